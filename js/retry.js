@@ -1,0 +1,70 @@
+// Abortable waits, and retries of requests that cannot be split.
+import { LONGEST_MS, statusOf } from './errors.js';
+
+/** Tries of a request that the server throttles. The delays add up to about 16 s. */
+const MAX_THROTTLED_TRIES = 7;
+/** Tries of a request that fails otherwise. Few, so that an outage is reported within a second. */
+const MAX_TRIES = 3;
+const FIRST_DELAY_MS = 250;
+const THROTTLING_STATUSES = [408, 425, 429, 503];
+
+/**
+ * Resolves after `ms`, or as soon as `signal` aborts. Never rejects.
+ * @param {number} ms
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<void>}
+ */
+export function sleep(ms, signal) {
+  if (signal?.aborted) return Promise.resolve();
+  return new Promise((resolve) => {
+    const finish = () => {
+      clearTimeout(timer);
+      signal?.removeEventListener('abort', finish);
+      resolve();
+    };
+    const timer = setTimeout(finish, ms);
+    signal?.addEventListener('abort', finish);
+  });
+}
+
+/**
+ * Parses `Retry-After`, which holds seconds or a date (RFC 9110, section 10.2.3).
+ * @param {{ get?: (name: string) => string | null } | undefined} headers
+ * @returns {number | undefined} milliseconds, or undefined unless the header names a time in the future
+ */
+export function parseRetryAfter(headers) {
+  const value = headers?.get?.('retry-after');
+  if (!value) return undefined;
+  const seconds = Number(value);
+  const delayMs = Number.isNaN(seconds) ? Date.parse(value) - Date.now() : seconds * 1000;
+  return delayMs > 0 ? delayMs : undefined;
+}
+
+/**
+ * Runs `request`, and retries transient failures with exponential backoff.
+ * @template T
+ * @param {(isRetry: boolean) => Promise<T>} request
+ * @param {AbortSignal} signal prevents further retries; does not abort a request in flight
+ * @returns {Promise<T>}
+ * @throws the last error
+ */
+export async function withRetries(request, signal) {
+  for (let tries = 1; ; tries++) {
+    try {
+      return await request(tries > 1);
+    } catch (/** @type {any} */ error) {
+      const delayMs = error.retryAfter ?? FIRST_DELAY_MS * 2 ** (tries - 1);
+      if (tries >= maxTriesFor(error) || delayMs > LONGEST_MS) throw error;
+      await sleep(delayMs, signal);
+      if (signal.aborted) throw error;
+    }
+  }
+}
+
+/** @param {any} error */
+function maxTriesFor(error) {
+  const status = statusOf(error);
+  if (THROTTLING_STATUSES.includes(status)) return MAX_THROTTLED_TRIES;
+  const isTransient = status >= 500 || error.code === 'fast_sync_network' || error.code === 'fast_sync_bad_json';
+  return isTransient ? MAX_TRIES : 1;
+}
