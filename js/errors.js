@@ -31,6 +31,17 @@ export function toError({ code, kind, status, reason, cause }, doing, url) {
   return Object.assign(new Error(message, cause && { cause }), { name, message, code, status: status || 500, reason: message, url: at, error: own?.[1] ?? true });
 }
 
+/**
+ * Why a document failed, for a message. CouchDB's `reason` alone may say nothing: that of
+ * `document_too_large` is the document's id.
+ * @param {any} failure an error, an error row, or an unsuccessful response
+ */
+export function reasonOf(failure) {
+  const parts = [failure.error, failure.reason ?? failure.message].filter((part) => part && typeof part === 'string');
+  if (parts.length > 0) return parts.join(': ');
+  return failure.status ? `status ${failure.status}` : String(failure);
+}
+
 /** An answer of another shape than asked for. @param {string} reason */
 export function badShape(reason) {
   return { code: 'fast_sync_bad_shape', kind: 'bad_shape', status: 0, reason };
@@ -71,6 +82,11 @@ export function isDenial(error) {
   return /^(unauthorized|forbidden)$/i.test(error?.name ?? '');
 }
 
+/** Whether the database rejected the credentials. No other request may follow: CouchDB locks accounts. @param {any} error */
+export function isLoginFailure(error) {
+  return error.status === 401 && isDenial(error);
+}
+
 /** A server that asks for a longer pause (ms) is left to the replication's own. */
 export const LONGEST_MS = 60_000;
 
@@ -82,7 +98,7 @@ export const LONGEST_MS = 60_000;
  */
 export function isFinal(error) {
   const { status = 0, code } = error;
-  if (isDenial(error) || code === 'fast_sync_storage_full') return true;
+  if (isDenial(error) || status === 501 || code === 'fast_sync_storage_full') return true;
   return status >= 400 && status < 500 && ![400, 403, 408, 413, 414, 425, 429, 431].includes(status);
 }
 

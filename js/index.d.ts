@@ -41,7 +41,7 @@ export interface FastSync {
 export interface Options {
   /**
    * How many requests for documents may run at once: a whole number from 1 to 6. While the server is
-   * overloaded, the plugin uses fewer.
+   * overloaded, the plugin uses fewer. Fallback requests after repeated failures have the same limit, counted separately.
    * @default 3
    */
   concurrency?: number | undefined;
@@ -176,7 +176,7 @@ export interface Stats {
   gone: number;
   /** These revisions, as `id@rev`. */
   goneRevisions: string[];
-  /** `_bulk_get` was refused or never worked, so at least some documents were fetched with one GET each. */
+  /** `_bulk_get` was refused or kept failing, so at least some documents were fetched with one GET each. */
   singleGets: boolean;
   /** The server did not stream attachments, so at least some were fetched with one GET each. */
   attachmentsOneByOne: boolean;

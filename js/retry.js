@@ -7,6 +7,13 @@ const MAX_THROTTLED_TRIES = 7;
 const MAX_TRIES = 3;
 const FIRST_DELAY_MS = 250;
 const THROTTLING_STATUSES = [408, 425, 429, 503];
+/** The slowest transfer that timeouts allow for, where its progress cannot be observed. */
+export const MIN_BYTES_PER_MS = 8;
+
+/** Whether the server asks for the request to be sent again later. @param {any} error */
+export function isThrottled(error) {
+  return THROTTLING_STATUSES.includes(statusOf(error));
+}
 
 /**
  * Resolves after `ms`, or as soon as `signal` aborts. Never rejects.
@@ -64,7 +71,7 @@ export async function withRetries(request, signal) {
 /** @param {any} error */
 function maxTriesFor(error) {
   const status = statusOf(error);
-  if (THROTTLING_STATUSES.includes(status)) return MAX_THROTTLED_TRIES;
+  if (isThrottled(error)) return MAX_THROTTLED_TRIES;
   const isTransient = status >= 500 || error.code === 'fast_sync_network' || error.code === 'fast_sync_bad_json';
   return isTransient ? MAX_TRIES : 1;
 }

@@ -13,6 +13,8 @@ export class Stats {
     this.feedMs = 0;
     this.diffMs = 0;
     this.failures = 0;
+    this.retries = 0;
+    this.singleGets = false;
     this.docsWritten = 0;
     /** Rows whose documents the target had. */
     this.present = 0;
@@ -80,12 +82,12 @@ export class Stats {
       bytes: this.bytes,
       bytesSent: this.bytesSent,
       docsWritten: this.docsWritten,
-      retries: engine.retries ?? 0,
+      retries: (engine.retries ?? 0) + this.retries,
       failures: (engine.failures ?? 0) + this.failures,
       peakBufferBytes: engine.peakBufferBytes ?? 0,
       gone: this.goneRevisions.length,
       goneRevisions: [...this.goneRevisions],
-      singleGets: engine.singleUntil > 0,
+      singleGets: this.singleGets,
       attachmentsOneByOne: engine.piecewiseUntil > 0,
       ms: {
         total: (this.ended ?? performance.now()) - this.began,

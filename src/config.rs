@@ -10,10 +10,11 @@ pub struct Config {
     pub max_buffer_bytes: u64,
     /// How long (ms) a request may bring nothing before it is given up and repeated.
     pub stall_ms: u64,
-    /// So many times as long it took a document to come that had none in time, in the run before.
-    pub patience: u64,
+    /// How long (ms) an aborted request may still deliver its response. An app's `fetch` may
+    /// ignore the signal, and a retry would then compete with the original for bandwidth.
+    pub abort_grace_ms: u64,
     /// Until then (ms, on the clock of `now`) the server is known to have no
-    /// `_bulk_get`; 0 where nothing is known.
+    /// `_bulk_get`, so all entries are left to the host; 0 where nothing is known.
     pub single_until: u64,
     /// Until then it is known not to stream attachments.
     pub piecewise_until: u64,
@@ -27,7 +28,7 @@ impl Default for Config {
             max_concurrency: 3,
             max_buffer_bytes: 16 << 20,
             stall_ms: 20_000,
-            patience: 1,
+            abort_grace_ms: 0,
             single_until: 0,
             piecewise_until: 0,
             seed: 1,

@@ -27,8 +27,6 @@ pub enum FailureKind {
     BadJson,
     /// JSON of another shape than asked for.
     BadShape,
-    /// One document's row carried an error other than "missing".
-    Row,
     /// A part of an attachment stream was wrong or did not match its digest.
     Attachment,
 }
@@ -52,7 +50,6 @@ impl Failure {
             FailureKind::Status => "fast_sync_status",
             FailureKind::BadJson => "fast_sync_bad_json",
             FailureKind::BadShape => "fast_sync_bad_shape",
-            FailureKind::Row => "fast_sync_row",
             FailureKind::Attachment => "fast_sync_attachment",
         }
     }
@@ -69,16 +66,13 @@ impl Failure {
         self.kind == FailureKind::Stalled || matches!(self.status, 413 | 502 | 504)
     }
 
-    /// Others may have come without these documents, or with fewer of them.
-    pub fn is_of_these(&self) -> bool {
-        let spoilt = matches!(self.kind, FailureKind::BadJson | FailureKind::BadShape);
-        spoilt || self.wants_smaller() || self.is_final()
-    }
-
-    /// Asking again cannot help: the server said no, and meant it.
-    pub fn is_final(&self) -> bool {
-        let passes = matches!(self.status, 408 | 413 | 425 | 429);
-        let refused = (400..500).contains(&self.status) && !passes || self.status == 501;
-        self.kind == FailureKind::Status && refused
+    /// Whether the same request is worth sending again. After a timeout it is not: each
+    /// try would take as long.
+    pub fn is_retryable(&self) -> bool {
+        match self.kind {
+            FailureKind::Stalled | FailureKind::Attachment => false,
+            FailureKind::Status => matches!(self.status, 408 | 413 | 425 | 429 | 500 | 502..),
+            FailureKind::Network | FailureKind::BadJson | FailureKind::BadShape => true,
+        }
     }
 }

@@ -7,7 +7,6 @@
 //! ```
 
 mod answers;
-mod doubts;
 mod failures;
 mod line;
 mod polls;
@@ -17,7 +16,6 @@ mod streams;
 mod takes;
 mod wants;
 
-use self::doubts::Doubts;
 use self::line::Line;
 use self::polls::Flight;
 use self::sizes::Sizes;
@@ -25,6 +23,7 @@ use self::streams::Streams;
 pub use self::takes::{Taken, Takes};
 use self::wants::Wants;
 use crate::config::Config;
+use crate::error::Failure;
 use crate::pace::Pace;
 use crate::request::RequestId;
 use crate::stats::Stats;
@@ -43,16 +42,19 @@ pub struct Planner {
     streams: Streams,
     line: Line,
     pace: Pace,
-    doubts: Doubts,
+    /// The source rejected the credentials.
+    refusal: Option<Failure>,
     /// A handful, in the order in which they left.
     flights: Vec<Flight>,
     next_request: u32,
     /// The server is CouchDB; not known before it said so.
     couch: Option<bool>,
-    /// Documents are asked for by a GET each until then.
-    single_until: u64,
-    /// A `_bulk_get` brought a document.
-    bulk_works: bool,
+    /// Until then (ms), entries are given up without a request.
+    suspended_until: u64,
+    /// When (ms) the latest document arrived.
+    answered_at: u64,
+    /// Requests that failed since then.
+    consecutive_failures: u8,
     /// When it was last asked for requests. What was due then and did not leave
     /// waits for something else than the time.
     polled_at: u64,
@@ -69,18 +71,17 @@ impl Planner {
             streams: Streams::new(config.piecewise_until),
             line: Line::default(),
             pace: Pace::new(config.max_concurrency, IDLE),
-            doubts: Doubts::default(),
+            refusal: None,
             flights: Vec::new(),
             next_request: 0,
             couch: None,
-            single_until: config.single_until,
-            bulk_works: false,
+            suspended_until: config.single_until,
+            answered_at: 0,
+            consecutive_failures: 0,
             polled_at: 0,
             seed: config.seed | 1,
             stats: Stats {
-                single_until: config.single_until,
                 piecewise_until: config.piecewise_until,
-                patience: 1,
                 ..Stats::default()
             },
             config,

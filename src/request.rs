@@ -11,8 +11,7 @@ pub struct RequestId(pub u32);
 pub struct Request {
     /// Its name, to be handed back with the answer.
     pub id: RequestId,
-    /// In the order in which the results are expected. None: the source is only to
-    /// show that it answers such requests.
+    /// In the order in which the results are expected. Never empty.
     pub entries: Vec<u32>,
     /// How.
     pub params: Params,
@@ -29,10 +28,8 @@ pub struct Params {
     /// With the attachments' bytes: in one stream with the documents.
     pub attachments: bool,
     /// With the attachments' bytes, but those one by one: the server does not
-    /// stream them, or not this document's.
+    /// stream them.
     pub piecewise: bool,
-    /// One GET a document: the server has no `_bulk_get`.
-    pub single: bool,
 }
 
 impl Params {

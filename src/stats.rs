@@ -16,28 +16,22 @@ pub struct Stats {
     pub peak_buffer_bytes: u64,
     /// Revisions that the source no longer had.
     pub gone: u64,
-    /// Until then (ms, on the planner's clock) the server is taken for one without
-    /// `_bulk_get`, whose documents come one by one; 0 where it has it.
-    pub single_until: u64,
-    /// The same of streams of attachments.
+    /// Until then (ms, on the planner's clock) the server is assumed not to stream
+    /// attachments; 0 if it does.
     pub piecewise_until: u64,
-    /// See [`Config::patience`](crate::config::Config::patience).
-    pub patience: u64,
 }
 
 impl Stats {
     /// All numbers, by the names that the host knows them by.
     #[cfg(target_arch = "wasm32")]
-    pub(crate) fn figures(&self) -> [(&'static str, u64); 8] {
+    pub(crate) fn figures(&self) -> [(&'static str, u64); 6] {
         [
             ("failures", self.failures),
             ("retries", self.retries),
             ("docsMs", self.docs_ms),
             ("peakBufferBytes", self.peak_buffer_bytes),
             ("gone", self.gone),
-            ("singleUntil", self.single_until),
             ("piecewiseUntil", self.piecewise_until),
-            ("patience", self.patience),
         ]
     }
 }

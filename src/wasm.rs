@@ -65,7 +65,7 @@ impl Engine {
         driver::pump(&self.driver);
     }
 
-    /// The next entries, `count` at most: `[how many, those gone, those failed, their failures]`.
+    /// The next entries, `count` at most: `[how many, those gone, those given up]`.
     pub fn take(&self, count: u32, all: bool) -> Promise {
         driver::take(&self.driver, count as usize, all)
     }

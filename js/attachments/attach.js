@@ -1,40 +1,52 @@
 // Attachments through the public methods of a database: those that a batch's documents
 // name are asked for one by one.
-import { tellsGone } from '../errors.js';
-import { sizeOf } from './bytes.js';
-import { attachmentsOf, inJson, isPath } from './incoming.js';
+import { isLoginFailure, tellsGone } from '../errors.js';
+import { isSafeId } from '../paths.js';
+import { isThrottled } from '../retry.js';
+import { AttachmentDownload } from './download.js';
+import { attachmentsOf } from './incoming.js';
+import { isTransient } from './lanes.js';
 
-/**
- * @typedef {(handle: any, doc: any, name: string, entry: any) => any} Read the bytes of an
- *   attachment, to which `entry` belongs
- */
+/** After this many documents in a row have used up their retries, the server is assumed to fail for all. */
+const MAX_CONSECUTIVE_FAILURES = 10;
 
 /**
  * A document whose attachments cannot be read does not stop the others.
- * @param {any} handle of the source
+ * @param {import('../databases/index.js').Database} source
  * @param {any[]} docs
  * @param {import('./lanes.js').Lanes} lanes
- * @param {Read} [read]
+ * @param {any} [target] handle of a local database, whose attachments need no download
  * @returns {Promise<{ docs: any[], failures: { doc: any, error: any }[], gone: any[] }>} those that are whole, what is wrong
  *   with others, and those that the source has no more
  */
-export async function attach(handle, docs, lanes, read = getAttachment) {
+export async function attach(source, docs, lanes, target) {
+  const { handle } = source;
+  const remote = source.isRemote && source.isUnmodified('getAttachment') ? source : undefined;
+  let consecutiveFailures = 0;
   /** @type {{ doc: any, error: any }[]} */
   const failures = [];
   /** @type {any[]} */
   const gone = [];
   const whole = await Promise.all(docs.map(async (doc) => {
+    if (attachmentsOf(doc).length === 0) return [doc];
+    const download = remote && new AttachmentDownload(remote, lanes, doc);
+    const reused = remote && target ? await readUnchanged(target, doc) : undefined;
     try {
       await Promise.all(attachmentsOf(doc).map(async ([name, entry]) => {
-        entry.data = await lanes.run(() => read(handle, doc, name, entry));
+        entry.data = reused?.get(name);
+        entry.data ??= await (download ? download.get(name) : lanes.run(() => getAttachment(handle, doc, name)));
         delete entry.stub;
         delete entry.length;
       }));
+      consecutiveFailures = 0;
       return [doc];
     } catch (/** @type {any} */ error) {
-      // A server that fails does so for all.
-      if (handle._remote && ![400, 404].includes(error.status)) throw error;
-      if (await isGone(handle, doc)) gone.push(doc);
+      if (lanes.isStopped || isLoginFailure(error) || isThrottled(error)) throw error;
+      if (handle._remote && isTransient(error)) {
+        consecutiveFailures += 1;
+        if (consecutiveFailures > MAX_CONSECUTIVE_FAILURES || !(await remote?.patience.answers())) throw error;
+      }
+      if (download ? error.isGone : await isGone(handle, doc)) gone.push(doc);
       else failures.push({ doc, error });
       return [];
     }
@@ -43,22 +55,29 @@ export async function attach(handle, docs, lanes, read = getAttachment) {
 }
 
 /**
- * With the revision: without it, a losing leaf would get the winner's bytes.
- * @type {Read}
+ * The attachments of `doc` that the target's winning revision has with the same digest.
+ * @param {any} target @param {any} doc
+ * @returns {Promise<Map<string, any>>} their data by name
  */
-export function getAttachment(handle, { _id: id, _rev: rev }, name) {
-  return handle.getAttachment(id, name, { rev });
+async function readUnchanged(target, doc) {
+  const unchanged = new Map();
+  try {
+    const current = await target.get(doc._id);
+    for (const [name, { digest }] of attachmentsOf(doc)) {
+      if (digest && current._attachments?.[name]?.digest === digest) unchanged.set(name, await getAttachment(target, current, name));
+    }
+  } catch {
+    // Usually, the document is new. Whatever was not read is downloaded.
+  }
+  return unchanged;
 }
 
 /**
- * From a server, checked: PouchDB's own method does not notice when a proxy has cut the
- * answer short.
- * @type {Read}
+ * With the revision: without it, a losing leaf would get the winner's bytes.
+ * @param {any} handle @param {any} doc @param {string} name
  */
-export async function getWhole(handle, doc, name, entry) {
-  if (!isPath(name)) return inJson(handle, doc, name);
-  const data = await getAttachment(handle, doc, name, entry);
-  return sizeOf(data) === (entry.length ?? sizeOf(data)) ? data : inJson(handle, doc, name);
+export function getAttachment(handle, { _id: id, _rev: rev }, name) {
+  return handle.getAttachment(id, name, { rev });
 }
 
 /**
@@ -66,5 +85,6 @@ export async function getWhole(handle, doc, name, entry) {
  * @param {any} handle @param {any} doc
  */
 function isGone(handle, { _id: id, _rev: rev }) {
+  if (handle._remote && !isSafeId(id)) return false;
   return handle.get(id, { rev }).then(() => false, tellsGone);
 }

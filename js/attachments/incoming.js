@@ -1,17 +1,19 @@
 // Attachments of documents that are fetched. Most come with their documents in a stream
 // (src/wasm/attachments.rs). What the answer left out is here looked for on the target,
 // or asked for alone, always with the revision.
-import { toError } from '../errors.js';
+import { reasonOf, toError } from '../errors.js';
 import { allowManyListeners } from '../platform.js';
-import { chunks, each, readText } from '../reading.js';
-import { Bytes, fromBase64 } from './bytes.js';
+import { each } from '../reading.js';
+import { fromBase64 } from './bytes.js';
+import { AttachmentDownload } from './download.js';
+import { isTransient } from './lanes.js';
 
 /** Documents of an answer that are completed at once. Their requests wait in the lanes. */
 const AT_ONCE = 20;
 
 /**
  * @typedef {object} Search what attachments are looked for with
- * @property {import('../databases/index.js').Database} source
+ * @property {import('../databases/remote.js').Remote} source
  * @property {import('../databases/index.js').Database} target
  * @property {boolean} targetEmpty it holds none
  * @property {import('./lanes.js').Lanes} lanes those that are asked for alone
@@ -40,21 +42,21 @@ export async function nameAncestors({ target, targetEmpty }, entries) {
  * Gives an entry that `follows` its bytes. What is wrong with them is the
  * document's failure, not that of the stream: {@link complete} tells it.
  * @param {any} entry of `_attachments`
- * @param {Bytes} bytes
+ * @param {import('./bytes.js').Bytes} bytes
  * @param {string} encoding
  */
 export async function fill(entry, bytes, encoding) {
   try {
     entry.data = await bytes.stored(entry, encoding);
     tidy(entry);
-  } catch (/** @type {any} */ error) {
-    entry.wrong = words(error);
+  } catch {
+    entry.wrong = true;
   }
 }
 
 /**
- * Gives the documents of an answer what it left out. In place of a document that
- * cannot be had whole stands `{ broken }`, with the reason.
+ * Gives the documents of an answer what it left out. The row of a document that
+ * cannot be completed is marked as `broken`.
  * @param {Search} search
  * @param {any} answer of `_bulk_get`
  * @param {{ id: string, atts_since?: string[] }[]} entries
@@ -65,15 +67,22 @@ export async function complete(search, answer, entries, signal, tick) {
   const items = (answer?.results ?? []).flatMap((/** @type {any} */ result) => result?.docs ?? []);
   const work = items.filter((/** @type {any} */ item) => attachmentsOf(item?.ok).length > 0);
   if (work.length === 0) return;
-  allowManyListeners(signal);
+  const downloads = new AbortController();
+  allowManyListeners(downloads.signal);
+  if (signal.aborted) downloads.abort();
+  signal.addEventListener('abort', () => downloads.abort());
   const leaves = new Map(entries.map((entry) => [entry.id, entry.atts_since?.[0]]));
   const all = each(work, AT_ONCE, async (item) => {
+    if (attachmentsOf(item.ok).some(([, entry]) => entry.wrong)) {
+      item.broken = true;
+      return;
+    }
     try {
-      await whole(search, item.ok, leaves.get(item.ok._id), signal);
+      await whole(search, item.ok, leaves.get(item.ok._id), downloads.signal);
     } catch (/** @type {any} */ error) {
-      signal.throwIfAborted();
-      delete item.ok;
-      item.broken = words(error);
+      // Its retries are used up. The fallback finds out whether the other documents are affected.
+      if (isTransient(error)) downloads.abort();
+      item.broken = true;
     }
   });
   await search.lanes.watch(all, tick);
@@ -97,17 +106,17 @@ export function attachmentsOf(doc) {
  */
 async function whole(search, doc, leaf, signal) {
   const attachments = attachmentsOf(doc);
-  for (const [name, entry] of attachments) {
-    if (entry.wrong) throw new Error(`${JSON.stringify(name)}: ${entry.wrong}`);
+  for (const [, entry] of attachments) {
     if (typeof entry.data === 'string') entry.data = fromBase64(entry.data, entry.content_type);
   }
   const stubs = attachments.filter(([, { data }]) => data === undefined);
   if (stubs.length === 0) return;
   const held = await heldBy(search, doc._id, leaf);
   const inherited = leaf && ancestorsOf(doc).includes(leaf) ? generation(leaf) : 0;
+  const download = new AttachmentDownload(search.source, search.lanes, doc, signal);
   await Promise.all(stubs.map(async ([name, entry]) => {
     const own = Object.hasOwn(held.attachments, name) ? held.attachments[name] : undefined;
-    if (!own || !isSame(own, entry, inherited)) return fetchOne(search, doc, name, entry, signal);
+    if (!own || !isSame(own, entry, inherited)) return fetchOne(download, name, entry);
     if (search.whole) {
       entry.data = await search.target.handle.getAttachment(doc._id, name, { rev: held.rev });
       return tidy(entry);
@@ -152,66 +161,10 @@ export function ancestorsOf({ _rev, _revisions }) {
 /** @param {string} rev */
 const generation = (rev) => parseInt(rev, 10);
 
-/**
- * With the revision: without it, stock gives a losing leaf the winner's bytes.
- * @param {Search} search
- * @param {any} doc
- * @param {string} name
- * @param {any} entry
- * @param {AbortSignal} [signal] without one, the request is given up when no byte comes
- */
-async function fetchOne(search, doc, name, entry, signal) {
-  entry.data = await search.lanes.run(() => ask(search, doc, name, entry, signal), signal);
+/** @param {AttachmentDownload} download @param {string} name @param {any} entry */
+async function fetchOne(download, name, entry) {
+  entry.data = await download.get(name);
   tidy(entry);
-}
-
-/** @param {Search} search @param {any} doc @param {string} name @param {any} entry @param {AbortSignal} [signal] */
-async function ask({ source, lanes }, doc, name, entry, signal) {
-  if (!source.isRemote) return source.handle.getAttachment(doc._id, name, { rev: doc._rev });
-  const move = () => lanes.move();
-  if (!isPath(name)) return inJson(source.twin, doc, name, move, signal);
-  const response = await source.twin.fetch(`${pathOf(doc._id)}/${name.split('/').map(encodeURIComponent).join('/')}?rev=${doc._rev}`, { signal });
-  if (!response.ok) throw response;
-  const bytes = new Bytes(entry.length);
-  for await (const piece of chunks(response)) {
-    bytes.push(piece);
-    move();
-  }
-  // What CouchDB says of bytes that it stores as they are.
-  const md5 = !response.headers.get('content-encoding') && response.headers.get('content-md5');
-  const other = md5 && bytes.digestMismatch(`md5-${md5}`);
-  if (other) throw new Error(`${JSON.stringify(name)}: ${other}`);
-  return bytes.plain(entry) ?? inJson(source.twin, doc, name, move, signal);
-}
-
-/** A request can name it: browsers and servers take dots and empty parts out of a path. @param {string} name */
-export function isPath(name) {
-  return !name.split('/').some((part) => /^\.{0,2}$/.test(part));
-}
-
-/**
- * The bytes of an attachment from its document as JSON, where a cut shows. For one that no
- * request can name, and where the length of an answer is not that of the stub: a proxy cut
- * it, or a client had compressed the attachment, and CouchDB names the compressed length.
- * @param {any} handle of a server's database
- * @param {any} doc @param {string} name
- * @param {() => void} [move] called as bytes arrive
- * @param {AbortSignal} [signal]
- */
-export async function inJson(handle, { _id: id, _rev: rev }, name, move = () => {}, signal) {
-  const headers = new Headers({ accept: 'application/json' });
-  const response = await handle.fetch(`${pathOf(id)}?rev=${rev}&attachments=true`, { signal, headers });
-  const doc = await readText(response, move).then(JSON.parse).catch(() => ({}));
-  const entry = doc._attachments?.[name];
-  if (entry?.data !== undefined) return fromBase64(entry.data, entry.content_type);
-  // A 400 is this document's failure alone: the same would come again.
-  const [status, reason] = response.ok ? [400, `${JSON.stringify(name)} is cut short`] : [response.status, `${doc.error}: ${doc.reason}`];
-  throw toError({ code: 'fast_sync_status', kind: 'status', status, reason }, 'Fetching attachments', handle.name);
-}
-
-/** The path of a document, as PouchDB writes it (pouchdb-adapter-http, `encodeDocId`). @param {string} id */
-export function pathOf(id) {
-  return id.startsWith('_design/') ? `_design/${encodeURIComponent(id.slice(8))}` : encodeURIComponent(id);
 }
 
 /**
@@ -223,22 +176,19 @@ export function pathOf(id) {
 export async function fetchLeftOut(search, docs) {
   const left = docs.filter((doc) => attachmentsOf(doc).some(isStub));
   try {
-    await each(left, AT_ONCE, (doc) => Promise.all(
-      attachmentsOf(doc).filter(isStub).map(([name, entry]) => fetchOne(search, doc, name, entry))));
+    await each(left, AT_ONCE, (doc) => {
+      const download = new AttachmentDownload(search.source, search.lanes, doc);
+      return Promise.all(attachmentsOf(doc).filter(isStub).map(([name, entry]) => fetchOne(download, name, entry)));
+    });
   } catch (/** @type {any} */ error) {
-    const failure = { code: 'fast_sync_attachment', kind: 'attachment', status: error?.status ?? 0, reason: words(error) };
-    throw toError(failure, 'Fetching attachments', search.source.isRemote ? search.source.base : search.source.handle.name);
+    const failure = { code: 'fast_sync_attachment', kind: 'attachment', status: error?.status ?? 0, reason: reasonOf(error) };
+    throw toError(failure, 'Fetching attachments', search.source.base);
   }
   return left.length > 0;
 }
 
 /** @param {[string, any]} attachment */
 const isStub = ([, { stub, data }]) => stub && data === undefined;
-
-/** Of an error, or of a response that is no success. @param {any} error */
-function words(error) {
-  return String(error?.message ?? error?.reason ?? (error?.status ? `status ${error.status}` : error));
-}
 
 /** What PouchDB has no use for. @param {any} entry */
 function tidy(entry) {

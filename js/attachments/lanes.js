@@ -1,18 +1,27 @@
 // How many attachments of a source are asked for one by one at a time, and when
 // such a request is repeated. Documents and streams have their pace in the engine
 // (src/pace.rs); these requests are the host's own.
+import { LONGEST_MS, statusOf } from '../errors.js';
+import { allowManyListeners } from '../platform.js';
+import { isThrottled, parseRetryAfter, sleep } from '../retry.js';
 
 /** Requests for one attachment before its document is given up. */
 const TRIES = 6;
+/** The same after a timeout, a server error or a malformed response. */
+const TRIES_AFTER_ERROR = 3;
 /** First wait (ms) where the server names none; doubles, up to the longest. */
 const WAIT_MS = 500;
-const LONGEST_MS = 60_000;
 /** How often (ms) whoever waits is told that something still moves. */
 const TELL_MS = 400;
 
 export class Lanes {
-  /** @param {number} most */
-  constructor(most) {
+  #abort = new AbortController();
+  #stats;
+
+  /** @param {number} most @param {import('../stats.js').Stats} stats */
+  constructor(most, stats) {
+    allowManyListeners(this.#abort.signal);
+    this.#stats = stats;
     this.most = most;
     this.room = most;
     this.running = 0;
@@ -24,6 +33,15 @@ export class Lanes {
     this.waiting = [];
   }
 
+  get isStopped() {
+    return this.#abort.signal.aborted;
+  }
+
+  /** Ends all backoffs. Queued requests are rejected instead of sent. */
+  stop() {
+    this.#abort.abort();
+  }
+
   /** A byte came, or the wait for one is the server's wish. */
   move() {
     this.moved = performance.now();
@@ -31,20 +49,22 @@ export class Lanes {
 
   /**
    * @template T
-   * @param {() => Promise<T>} request
+   * @param {(hasTimedOut: boolean) => Promise<T>} request is told whether an earlier try timed out
    * @param {AbortSignal} [signal]
    */
   async run(request, signal) {
+    let hasTimedOut = false;
     for (let tries = 1; ; tries++) {
       await this.enter(signal);
       try {
-        const answer = await request();
+        const answer = await request(hasTimedOut);
         this.move();
         this.room = Math.min(this.most, this.room + 1 / this.room);
         return answer;
       } catch (/** @type {any} */ error) {
-        signal?.throwIfAborted();
-        if (tries === TRIES || !passes(error)) throw error;
+        if (this.isStopped || signal?.aborted || tries >= maxTriesFor(error)) throw error;
+        hasTimedOut ||= error.code === 'fast_sync_stalled';
+        this.#stats.retries += 1;
         this.hold(error, tries);
       } finally {
         this.leave();
@@ -61,13 +81,13 @@ export class Lanes {
   async enter(signal) {
     while (this.running >= Math.floor(this.room)) await new Promise((resolve) => this.waiting.push(() => resolve(undefined)));
     this.running += 1;
-    while (performance.now() < this.until && !signal?.aborted) {
+    while (performance.now() < this.until && !this.isStopped && !signal?.aborted) {
       this.move();
-      await new Promise((resolve) => setTimeout(resolve, Math.min(TELL_MS, this.until - performance.now())));
+      await sleep(Math.min(TELL_MS, this.until - performance.now()), this.#abort.signal);
     }
-    if (signal?.aborted) {
+    if (this.isStopped || signal?.aborted) {
       this.leave();
-      signal.throwIfAborted();
+      throw new Error('cancelled');
     }
   }
 
@@ -77,8 +97,8 @@ export class Lanes {
    * @param {number} tries
    */
   hold(error, tries) {
-    const named = Number(error?.headers?.get?.('retry-after')) * 1000;
-    const wait = named > 0 ? named : WAIT_MS * 2 ** (tries - 1) * (0.5 + Math.random());
+    const named = error.retryAfter ?? parseRetryAfter(error.headers);
+    const wait = named ?? WAIT_MS * 2 ** (tries - 1) * (0.5 + Math.random());
     this.room = Math.max(1, this.room / 2);
     this.until = Math.max(this.until, performance.now() + Math.min(wait, LONGEST_MS));
   }
@@ -92,7 +112,8 @@ export class Lanes {
   async watch(work, tick) {
     let seen = 0;
     const timer = setInterval(() => {
-      if (this.moved > seen) tick();
+      if (this.isStopped) clearInterval(timer);
+      else if (this.moved > seen) tick();
       seen = this.moved;
     }, TELL_MS);
     try {
@@ -104,7 +125,14 @@ export class Lanes {
 }
 
 /** Another try may succeed. @param {any} error */
-function passes(error) {
-  const status = error?.status ?? 0;
-  return status === 0 ? !/^(AbortError|URIError)$/.test(error?.name) : status >= 500 || [408, 425, 429].includes(status);
+export function isTransient(error) {
+  const status = statusOf(error);
+  return status === 0 ? !/^(AbortError|URIError)$/.test(error.name) : status >= 500 || isThrottled(error);
+}
+
+/** @param {any} error */
+function maxTriesFor(error) {
+  if (!isTransient(error)) return 1;
+  const isNetworkError = !error.status || error.code === 'fast_sync_network';
+  return isNetworkError || isThrottled(error) ? TRIES : TRIES_AFTER_ERROR;
 }

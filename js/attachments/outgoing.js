@@ -1,9 +1,10 @@
 // Documents as they go to a server. Small attachments go as stock sends them, in
 // base64 inside the document's JSON. Large ones go behind it, as they are: base64
 // in JSON takes a multiple of their size in memory, and a third more on the wire.
+import { badShape, toError } from '../errors.js';
+import { documentPath, isSafeId } from '../paths.js';
 import { base64, binary, inNode, stream, utf8 } from '../platform.js';
 import { forgetText, textOf } from '../text.js';
-import { pathOf } from './incoming.js';
 
 /** How many bytes of attachments are worth a request of their own. */
 const LARGE = 256 * 1024;
@@ -21,8 +22,7 @@ const refused = new Map();
  */
 export async function outgoing(docs, remote) {
   docs.forEach(clean);
-  // Others than CouchDB may take it for something else.
-  const multipart = docs.some(isLarge) && mayUpload(remote.base) && (await remote.isCouch());
+  const multipart = docs.some(isLarge) && (await acceptsMultipart(remote));
   const out = [];
   for (const doc of docs) {
     if (!doc._attachments) out.push(textOf(doc));
@@ -51,33 +51,32 @@ function clean(doc) {
   }
 }
 
-/** Its server takes documents with their attachments behind them, as far as is known. @param {string} base of a database */
-export function mayUpload(base) {
-  const at = refused.get(base);
-  return at === undefined || performance.now() - at > ASK_AGAIN_MS;
+/** @param {import('../databases/remote.js').Remote} remote */
+async function acceptsMultipart(remote) {
+  const refusedAt = refused.get(remote.base) ?? -Infinity;
+  if (performance.now() - refusedAt < ASK_AGAIN_MS || !(await remote.isCouch())) return false;
+  // Before CouchDB 3.3, a multipart PUT of a revision that the server already has makes the connection hang.
+  const greeting = await remote.greet();
+  const [major, minor] = String(greeting?.version).split('.').map(Number);
+  return major > 3 || (major === 3 && minor >= 3);
+}
+
+/** Sends attachments to this database as JSON for a while. @param {import('../databases/remote.js').Remote} remote */
+export function suspendMultipart(remote) {
+  refused.set(remote.base, performance.now());
 }
 
 /** @param {any} doc */
 function isLarge(doc) {
   const all = Object.values(doc._attachments ?? {});
   const bytes = all.reduce((sum, { data }) => sum + sizeOf(data), 0);
-  // Of the paths `.` and `..`, a URL keeps nothing; a lone surrogate has no UTF-8.
-  return bytes > LARGE && !/^\.\.?$/.test(doc._id) && wellFormed(doc._id);
+  return bytes > LARGE && isSafeId(doc._id);
 }
 
 /** @param {any} data binary, or already base64 @returns {number} NaN for text */
 function sizeOf(data) {
   if (ArrayBuffer.isView(data)) return data.byteLength;
   return !inNode && data instanceof Blob ? data.size : NaN;
-}
-
-/** @param {string} id */
-function wellFormed(id) {
-  try {
-    return Boolean(encodeURIComponent(id));
-  } catch {
-    return false;
-  }
 }
 
 /**
@@ -119,8 +118,7 @@ export class Upload {
   /**
    * @param {import('../databases/remote.js').Remote} remote
    * @param {number} ms without an answer, after which it is given up
-   * @returns {Promise<boolean>} false where the server does not take it so: sent as any other
-   *   document, it shows in the server's own words what is wrong, if anything is
+   * @throws unless the response confirms this id and revision
    */
   async send(remote, ms) {
     const { streams } = remote.transport;
@@ -129,15 +127,10 @@ export class Upload {
       'content-type': `multipart/related; boundary=${this.boundary}`,
       ...(streams && { 'content-length': String(this.length) }),
     };
-    try {
-      await remote.request(`${pathOf(this.doc._id)}?new_edits=false`, { method: 'PUT', body: this.body(streams), raw, ms }, { doing: 'Writing documents', what: 'write' });
-      return true;
-    } catch (/** @type {any} */ error) {
-      if (error.code !== 'fast_sync_status' || [401, 408, 425, 429, 502, 503, 504].includes(error.status)) throw error;
-      // It knows no such request at all.
-      if ([400, 404, 405, 406, 415, 501].includes(error.status)) refused.set(remote.base, performance.now());
-      return false;
-    }
+    const { _id: id, _rev: rev } = this.doc;
+    const doing = 'Writing documents';
+    const result = await remote.request(`${documentPath(id)}?new_edits=false`, { method: 'PUT', body: this.body(streams), raw, ms }, { doing, what: 'write' });
+    if (result?.id !== id || result.rev !== rev || result.error) throw toError(badShape(`the response does not confirm ${id} at ${rev}`), doing, remote.base);
   }
 
   /** Anew for each try. @param {boolean} streams */

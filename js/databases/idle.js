@@ -24,24 +24,34 @@ const doubted = new Map();
  * @param {string} given.url
  * @param {number} given.ms
  * @param {AbortController} [given.controller] ends the request
+ * @param {number} [given.graceMs] how much longer to wait if the request ignores the abort
  * @param {(move: (more?: number) => void) => Promise<T>} request calls `move` as bytes come, with
  *   the ms that the next ones may take longer
  * @returns {Promise<T>}
  */
-export function unlessSilent({ doing, url, ms, controller }, request) {
+export function unlessSilent({ doing, url, ms, controller, graceMs }, request) {
   return new Promise((resolve, reject) => {
     /** @type {any} */
     let watch;
+    /** @type {Error | undefined} */
+    let timeout;
     const move = (more = 0) => {
       clearTimeout(watch);
       watch = setTimeout(() => {
         controller?.abort();
         doubtConnections(url);
-        reject(toError({ code: 'fast_sync_stalled', kind: 'stalled', status: 0, reason: `no answer in ${ms / 1000} s` }, doing, url));
+        timeout = toError({ code: 'fast_sync_stalled', kind: 'stalled', status: 0, reason: `no answer in ${ms / 1000} s` }, doing, url);
+        if (!graceMs) {
+          reject(timeout);
+          return;
+        }
+        watch = setTimeout(() => reject(timeout), graceMs);
+        // It must not keep Node running after a cancel.
+        watch.unref?.();
       }, ms + more);
     };
     move();
-    request(move).then(resolve, (error) => reject(isFailure(error) ? toError(error, doing, url) : error)).finally(() => clearTimeout(watch));
+    request(move).then(resolve, (error) => reject(timeout ?? (isFailure(error) ? toError(error, doing, url) : error))).finally(() => clearTimeout(watch));
   });
 }
 

@@ -3,6 +3,7 @@
 // constructor is called once more, on an object derived from the user's handle.
 import { originOf, toError, withoutPassword } from '../errors.js';
 import { inNode, preconnect } from '../platform.js';
+import { parseRetryAfter } from '../retry.js';
 import { doubtConnections, unlessSilent } from './idle.js';
 import { inherited } from './local.js';
 import { STALL_MS, Transport } from './transport.js';
@@ -11,9 +12,8 @@ import { unwrap, wrapped } from './wrapped.js';
 
 /**
  * What the servers of handles turned out to lack, and until when (ms, on the clock
- * of `performance`) that is believed: it is not asked for anew in every run. And how many
- * times as long as others a document took to come.
- * @type {WeakMap<any, { singleUntil: number, piecewiseUntil: number, patience: number }>}
+ * of `performance`) that is believed: it is not asked for anew in every run.
+ * @type {WeakMap<any, { singleUntil: number, piecewiseUntil: number }>}
  */
 const lacking = new WeakMap();
 
@@ -133,7 +133,7 @@ export class Remote {
 
   /** For requests that are divided: how long an answer may take, and whether the server answers at all. */
   get patience() {
-    return { stallMs: this.transport.stallMs, answers: () => this.ask(this.base).then(() => true, () => false) };
+    return { stallMs: this.transport.stallMs, answers: () => this.ask(this.base).then(({ status }) => status < 500, () => false) };
   }
 
   /** What the server says of itself; null where it does not answer, and is asked again. */
@@ -232,12 +232,12 @@ export class Remote {
 
   /** What it is known to lack. */
   get missingFeatures() {
-    return lacking.get(this.handle) ?? { singleUntil: 0, piecewiseUntil: 0, patience: 1 };
+    return lacking.get(this.handle) ?? { singleUntil: 0, piecewiseUntil: 0 };
   }
 
-  /** @param {any} figures of a run that came to its end */
-  learn({ singleUntil, piecewiseUntil, patience }) {
-    lacking.set(this.handle, { singleUntil, piecewiseUntil, patience });
+  /** @param {{ singleUntil?: number, piecewiseUntil?: number }} missing */
+  learn(missing) {
+    lacking.set(this.handle, { ...this.missingFeatures, ...missing });
   }
 
   /** What the user's own `fetch` threw last. */
@@ -308,6 +308,6 @@ export function answerOf({ ok, status, headers }, text, doing, url) {
   if (ok && value !== undefined) return value;
   const kind = ok ? 'bad_json' : 'status';
   const reason = ok ? 'the answer is no JSON, or was cut short' : value?.error ? `${value.error}: ${value.reason}` : 'no answer of CouchDB';
-  const retryAfter = Number(headers?.get?.('retry-after')) * 1000;
-  throw Object.assign(toError({ code: `fast_sync_${kind}`, kind, status, reason }, doing, url), retryAfter > 0 && { retryAfter });
+  const retryAfter = parseRetryAfter(headers);
+  throw Object.assign(toError({ code: `fast_sync_${kind}`, kind, status, reason }, doing, url), retryAfter && { retryAfter });
 }

@@ -35,6 +35,8 @@ const ANSWERED_MS = 2_000;
 export const STALL_MS = 20_000;
 /** So many times as long a filter may take for a page; as src/planner/polls.rs. */
 const FILTER_PATIENCE = 15;
+/** The grace period of an aborted request, as a multiple of the stall timeout. */
+const ABORT_GRACE_FACTOR = 8;
 /** How long (ms) a checkpoint that is being written at the end may take. */
 const LAST_WRITE_MS = 5_000;
 
@@ -60,8 +62,6 @@ export class Transport {
     this.began = performance.now();
     /** The server accepted this user another time. */
     this.isKnown = false;
-    /** Told how many bytes come of answers that are handed on whole. @type {Set<(bytes: number) => void>} */
-    this.watchers = new Set();
     /** What the server said when it refused this user, who may have no password but a cookie. @type {Promise<any> | undefined} */
     this.refusal = undefined;
     /** What the user's own `fetch` threw last. @type {any} */
@@ -88,6 +88,14 @@ export class Transport {
    */
   get through() {
     return Boolean(this.own ?? this.node);
+  }
+
+  /**
+   * How long a request that timed out may still deliver its response. An app's `fetch` may ignore the
+   * signal, and a retry would then compete with the original for bandwidth.
+   */
+  get abortGraceMs() {
+    return this.own ? this.stallMs * ABORT_GRACE_FACTOR : 0;
   }
 
   /** A body may be Node's stream: PouchDB's own fetch in Node takes one. */
@@ -128,11 +136,8 @@ export class Transport {
     for (const each of signals) each.addEventListener('abort', stop);
     const ms = init.ms ?? this.stallMs * (/[?&]filter=/.test(url) ? FILTER_PATIENCE : 1);
     try {
-      return await unlessSilent({ doing: init.doing ?? 'Asking', url, ms, controller }, async (move) => {
-        return read(await this.send(url, { ...init, signal: controller.signal }, !init.raw), (bytes) => {
-          move();
-          for (const tell of this.watchers) tell(bytes);
-        });
+      return await unlessSilent({ doing: init.doing ?? 'Asking', url, ms, controller, graceMs: init.ms && this.abortGraceMs }, async (move) => {
+        return read(await this.send(url, { ...init, signal: controller.signal }, !init.raw), () => move());
       });
     } finally {
       for (const each of signals) each.removeEventListener('abort', stop);

@@ -1,5 +1,6 @@
 // Which way the documents of one attempt come: by the engine, where the source is a server and
-// there is WebAssembly; else by the database's public methods.
+// there is WebAssembly; else by the database's public methods. These are also the fallback for
+// whatever the engine fails to fetch.
 import { hasWebAssembly } from '../platform.js';
 import { loadEngine } from '../engine/load.js';
 import { Trap } from '../engine/trap.js';
@@ -13,6 +14,9 @@ const METHODS = ['bulkGet', 'getAttachment', 'get'];
 /** @typedef {{ from: any, left: number }} Asked revisions that were asked for, and where they come from */
 
 export class Documents {
+  /** Entries that the engine gave up, and that are still to be taken from the fallback. */
+  #fallbackCount = 0;
+
   /**
    * @param {import('../pipeline/index.js').Place} place
    * @param {import('../pipeline/divider.js').Divider} divider
@@ -68,7 +72,7 @@ export class Documents {
   async want(entries) {
     const engine = await this.load();
     if (this.isStopped) throw new Error('cancelled');
-    const from = engine ?? (this.methods ??= new MethodsDocuments(this.place, this.divider));
+    const from = engine ?? this.#getMethods();
     from.want(entries);
     return { from, left: entries.length };
   }
@@ -83,11 +87,32 @@ export class Documents {
     // Somebody put a method of theirs there meanwhile: the next attempt asks that.
     const reason = asked.from === this.engine && this.whyNot();
     if (reason) throw new Trap(reason);
-    const fetched = await asked.from.take(asked.left, all);
+    const fetched = await (asked.from === this.engine ? this.#takeWithFallback(asked, all) : asked.from.take(asked.left, all));
     asked.left -= fetched.count;
-    const { source } = this.place;
-    // Those of methods.js have been there.
-    return asked.from === this.engine && isWrapped(source.handle, 'bulkGet') ? throughHandlers(source, fetched) : fetched;
+    return fetched;
+  }
+
+  /** @param {Asked} asked of the engine @param {boolean} all */
+  async #takeWithFallback({ from: engine, left }, all) {
+    if (this.#fallbackCount === 0) {
+      const { unfetched, ...fetched } = await engine.take(left, all);
+      if (this.isStopped) throw new Error('cancelled');
+      if (unfetched.length > 0) {
+        this.#fallbackCount = unfetched.length;
+        this.divider.degrade();
+        this.#getMethods().want(unfetched);
+      }
+      const { source } = this.place;
+      if (fetched.count > 0) return isWrapped(source.handle, 'bulkGet') ? throughHandlers(source, fetched) : fetched;
+    }
+    const fetched = await this.#getMethods().take(this.#fallbackCount, all);
+    this.#fallbackCount -= fetched.count;
+    return fetched;
+  }
+
+  #getMethods() {
+    this.methods ??= new MethodsDocuments(this.place, this.divider, () => this.targetEmpty);
+    return this.methods;
   }
 
   /** What attachments are looked for with, where some may be left to the target. */

@@ -1,5 +1,5 @@
 // Documents of a server by the engine: it asks for them ahead, in requests that suit the
-// server and the line, and goes on through whatever weather there is. Only numbers cross:
+// server and the line, and gives up those that keep failing. Only numbers cross:
 // entries are counted in the order in which they are wanted, and their documents wait here.
 import { Engine } from '../../pkg/engine.js';
 import { canInflate } from '../attachments/bytes.js';
@@ -15,8 +15,7 @@ export { ready } from '../engine/wasm.js';
 
 /**
  * @typedef {object} Fetched
- * @property {number} count how many of the wanted entries it answers for, from the first
- *   that was not taken yet; at least 1
+ * @property {number} count how many of the wanted entries it answers for; at least 1
  * @property {any[]} docs as `bulkDocs` with `new_edits: false` takes them: with histories
  *   (`_revisions`) and attachments
  * @property {Entry[]} gone the source has them no more: no document, no leaf below it
@@ -50,20 +49,19 @@ export class EngineDocuments {
     this.source = source;
     this.stats = stats;
     /** What attachments are looked for with. */
-    this.attachments = { source, target, targetEmpty, whole, lanes: new Lanes(concurrency) };
+    this.attachments = { source, target, targetEmpty, whole, lanes: new Lanes(concurrency, stats) };
     /** Wanted and not taken. @type {Entry[]} */
     this.entries = [];
     /** How many were taken: the number of the first entry. */
     this.taken = 0;
     /** Documents by the number of their entry. @type {Map<number, any[]>} */
     this.docs = new Map();
-    /** What the source said of single entries. @type {Map<number, string>} */
-    this.reasons = new Map();
     this.isStopped = false;
     this.engine = new Engine({
       maxConcurrency: concurrency,
       maxBufferBytes,
       stallMs: stallTimeout,
+      abortGraceMs: source.transport.abortGraceMs,
       ...source.missingFeatures,
       ...(!canInflate && { piecewiseUntil: Number.MAX_SAFE_INTEGER }),
       seed: Math.ceil(Math.random() * 2 ** 31),
@@ -113,43 +111,34 @@ export class EngineDocuments {
    * are all there, or as many as the memory holds. One call at a time.
    * @param {number} count
    * @param {boolean} [all]
-   * @returns {Promise<Fetched>}
-   * @throws where the source answers for none of them
+   * @returns {Promise<Fetched & { unfetched: Entry[] }>} `unfetched` are not part of `count`, which may be 0
+   * @throws if the source rejects the credentials
    */
   async take(count, all = false) {
     if (this.isStopped) throw new Error('cancelled');
-    /** @type {[number, Uint32Array, Uint32Array, any[]]} */
-    const [settled, gone, failed, failures] = await untilTrapped(() => this.engine.take(Math.min(count, MOST), all)).catch((error) => {
+    /** @type {[number, Uint32Array, Uint32Array]} */
+    const [settled, gone, unfetched] = await untilTrapped(() => this.engine.take(Math.min(count, MOST), all)).catch((error) => {
       throw this.error(error);
     });
     const first = this.taken;
     const entries = this.entries.splice(0, settled);
     this.taken += settled;
+    // A response that came too late would duplicate what the fallback fetches.
+    for (const number of unfetched) this.docs.delete(number);
     const docs = entries.flatMap((_, at) => this.docs.get(first + at) ?? []);
-    const wrong = Array.from(failed, (number, at) => {
-      const entry = entries[number - first];
-      return { entry, error: this.error(failures[at], entry, this.reasons.get(number)) };
-    });
     for (let number = first; number < this.taken; number++) {
       this.docs.delete(number);
-      this.reasons.delete(number);
     }
-    return { count: settled, docs, gone: Array.from(gone, (number) => entries[number - first]), failed: wrong };
+    const toEntries = (/** @type {Uint32Array} */ numbers) => Array.from(numbers, (number) => entries[number - first]);
+    return { count: settled - unfetched.length, docs, gone: toEntries(gone), failed: [], unfetched: toEntries(unfetched) };
   }
 
-  /**
-   * @param {any} thrown by the engine
-   * @param {Entry} [entry] that it is about
-   * @param {string} [reason] what the source said of that
-   */
-  error(thrown, entry, reason = thrown.reason) {
+  /** @param {any} thrown by the engine */
+  error(thrown) {
     if (!isFailure(thrown)) return thrown;
     // What the user's own `fetch` threw is told as it is.
-    if (!entry && /^fast_sync_(network|status)$/.test(thrown.code) && this.source.thrown) return this.source.thrown;
-    const named = entry ? `${entry.id} at ${entry.rev}: ${reason}` : reason;
-    // Only of a login do the server's words say enough.
-    const kind = [401, 403].includes(thrown.status) ? thrown.kind : 'documents';
-    return toError({ ...thrown, kind, reason: named }, 'Fetching documents', this.source.base);
+    if (/^fast_sync_(network|status)$/.test(thrown.code) && this.source.thrown) return this.source.thrown;
+    return toError(thrown, 'Fetching documents', this.source.base);
   }
 
   /** Ends every request. */
@@ -158,8 +147,9 @@ export class EngineDocuments {
     this.isStopped = true;
     const figures = this.engine.stats();
     // After a trap there are none.
-    if (figures) this.source.learn(figures);
+    if (figures) this.source.learn({ piecewiseUntil: figures.piecewiseUntil });
     this.stats.add(figures);
+    this.attachments.lanes.stop();
     this.engine.cancel();
     // It holds the host, which holds all of this: no collector of garbage sees through WebAssembly.
     this.engine.free();

@@ -1,47 +1,67 @@
 // Documents by the public methods of a database: one of this process, or a server where there is
-// no WebAssembly. The contract is that of engine.js.
-import { attach, getAttachment, getWhole } from '../attachments/attach.js';
+// no WebAssembly or the engine has failed. The contract is that of engine.js.
+import { attach } from '../attachments/attach.js';
 import { attachmentsOf } from '../attachments/incoming.js';
 import { Lanes } from '../attachments/lanes.js';
 import { confirmed } from '../databases/local.js';
 import { bulkGet } from '../databases/wrapped.js';
 import { Divider } from '../pipeline/divider.js';
-import { badShape, tellsGone, toError } from '../errors.js';
+import { isFinal, isLoginFailure, reasonOf, tellsGone, toError } from '../errors.js';
 import { textOf } from '../text.js';
+import { descendsFrom, getOpenRevs, postBulkGet } from './requests.js';
 
 /** Of one request; what it aims at is counted in entries. */
 const READS = { entries: 500, first: 200, least: 1, most: 500, ms: 1_000, atOnce: 1 };
-/** Requests at once. */
+/** One GET per document. Here, a 403 or 404 is about the document in the path. */
+const GETS = { ...READS, entries: 1, atOnce: 6, entryStatuses: [403, 404] };
+/** Requests at once, unless the option `concurrency` is set. */
 const AT_ONCE = 3;
+/** After this many entries in a row had an error even when requested alone, row errors are taken as they are. */
+const MAX_ISOLATED_ERRORS = 10;
 /** Bytes of a request, as far as the size of documents is known; and of attachments, which are all in memory. */
 const BYTES = 1_000_000, ATTACHED = 5_000_000;
 /** A server without `_bulk_get` may have been updated after so many ms. */
 const ASK_AGAIN_MS = 600_000;
+/** How long (ms) `_bulk_get` is avoided after failures that may be temporary. */
+const AVOID_BULK_GET_MS = 60_000;
 /** Bytes that are read ahead, where the caller does not say. */
 const AHEAD = 16 << 20;
 
 /** @param {import('../databases/index.js').Database} source */
 export function readsOf(source) {
-  return new Divider({ ...READS, ...(source.isRemote && source.patience) });
+  return new Divider({ ...READS, ...(source.isRemote && source.patience), isReplaced: () => !source.isUnmodified('bulkGet') });
 }
 
 /**
  * @typedef {import('./engine.js').Entry} Entry
- * @typedef {{ entry: Entry, docs: any[], isFound?: boolean, error?: any }} Item neither found nor wrong: the source has it no more
+ * @typedef {{ entry: Entry, docs: any[], isFound?: boolean, isOmitted?: boolean, error?: any }} Item neither found
+ *   nor wrong: the source has it no more. `isOmitted`: the response does not mention it
  * @typedef {{ size: number, items: Promise<Item[]> }} Block what one request asks for
  */
 
 export class MethodsDocuments {
+  #abort = new AbortController();
+  #concurrency;
+  #stats;
+  #target;
+  #isTargetEmpty;
+  #isolatedErrors = 0;
+
   /**
    * @param {import('../pipeline/index.js').Place} place
    * @param {import('../pipeline/divider.js').Divider} divider
+   * @param {() => boolean} [isTargetEmpty] while it is, no attachments are looked up there
    */
-  constructor({ source, chosen }, divider) {
+  constructor({ source, target, chosen, stats }, divider, isTargetEmpty = () => false) {
+    this.#target = target;
+    this.#isTargetEmpty = isTargetEmpty;
     this.source = source;
     this.divider = divider;
     this.most = chosen.maxBufferBytes ?? AHEAD;
     this.attached = Math.min(ATTACHED, this.most / 2);
-    this.lanes = new Lanes(AT_ONCE + 1);
+    this.#concurrency = chosen.concurrency;
+    this.#stats = stats;
+    this.lanes = new Lanes(chosen.concurrency ?? AT_ONCE + 1, stats);
     /** Not asked for yet; those of one call stay together. @type {Entry[][]} */
     this.waiting = [];
     /** In order. @type {Block[]} */
@@ -49,13 +69,25 @@ export class MethodsDocuments {
     this.running = 0;
     /** Bytes of a document, as far as is known. */
     this.each = 2_000;
-    this.isStopped = false;
   }
 
-  isOver = () => this.isStopped;
+  get isStopped() {
+    return this.#abort.signal.aborted;
+  }
 
   stop() {
-    this.isStopped = true;
+    this.#abort.abort();
+    this.lanes.stop();
+  }
+
+  /** The source, if we send the requests for documents ourselves. */
+  get #remote() {
+    const { source } = this;
+    return source.isRemote && source.isUnmodified('bulkGet') ? source : undefined;
+  }
+
+  get #avoidsBulkGet() {
+    return performance.now() < (this.#remote?.missingFeatures.singleUntil ?? 0);
   }
 
   /** @param {Entry[]} entries */
@@ -65,18 +97,20 @@ export class MethodsDocuments {
   }
 
   readOn() {
-    while (this.waiting.length > 0 && !this.isStopped && this.running < AT_ONCE) {
+    const maxRunning = this.divider.isDegraded || this.#avoidsBulkGet ? 1 : this.#concurrency ?? AT_ONCE;
+    while (this.waiting.length > 0 && !this.isStopped && this.running < maxRunning) {
       const ahead = this.blocks.reduce((sum, { size }) => sum + size, 0) * this.each;
       if (this.blocks.length > 0 && ahead >= this.most) return;
       const [entries] = this.waiting;
       const part = entries.splice(0, Math.max(1, Math.min(READS.entries / 2, Math.floor(BYTES / this.each))));
       if (entries.length === 0) this.waiting.shift();
       this.running += 1;
-      const items = this.read(part).finally(() => {
+      const items = this.read(part);
+      // A failure ends the attempt, and `take` reports it.
+      items.then(() => {
         this.running -= 1;
         this.readOn();
-      });
-      items.catch(() => {});
+      }, () => {});
       this.blocks.push({ size: part.length, items });
     }
   }
@@ -90,6 +124,7 @@ export class MethodsDocuments {
     /** @type {import('./engine.js').Fetched} */
     const fetched = { count: 0, docs: [], gone: [], failed: [] };
     let bytes = 0;
+    if (this.isStopped) throw new Error('cancelled');
     do {
       const [block] = this.blocks;
       const items = await block.items;
@@ -112,9 +147,9 @@ export class MethodsDocuments {
   /** With all attachments. @param {import('./engine.js').Fetched} fetched */
   async whole(fetched) {
     const { source, lanes } = this;
-    const isOwn = source.isRemote && source.isUnmodified('getAttachment');
-    const { docs, failures, gone } = await attach(isOwn ? source.twin : source.handle, fetched.docs, lanes, isOwn ? getWhole : getAttachment);
-    const failed = failures.map(({ doc: { _id: id, _rev: rev }, error }) => ({ entry: { id, rev }, error }));
+    const target = this.#target.handle._remote || this.#isTargetEmpty() ? undefined : this.#target.handle;
+    const { docs, failures, gone } = await attach(source, fetched.docs, lanes, target);
+    const failed = failures.map(({ doc: { _id: id, _rev: rev }, error }) => ({ entry: { id, rev }, error: named({ id, rev }, error, 'fast_sync_attachment') }));
     // Of a database of this process, the successor has a row of its own.
     if (source.isRemote) fetched.gone.push(...gone.map(({ _id: id, _rev: rev }) => ({ id, rev })));
     return { ...fetched, docs, failed: [...fetched.failed, ...failed] };
@@ -122,57 +157,103 @@ export class MethodsDocuments {
 
   /** @param {Entry[]} entries @returns {Promise<Item[]>} */
   async read(entries) {
-    const { answers, refused, failure } = await this.divider.all(entries, () => 1, (part, ms) => this.ask(part, ms), this.isOver);
-    if (failure) throw failure;
-    const items = [...answers.flatMap(({ answer }) => answer), ...refused.map(({ entry, error }) => ({ entry, docs: [], error: named(entry, error) }))];
+    const items = await (this.#avoidsBulkGet ? this.#readSingly(entries) : this.#readInBulk(entries));
     const [first] = items.flatMap(({ docs }) => docs);
     if (first) this.each = textOf(first).length;
-    return items;
+    const itemsByEntry = new Map(items.map((item) => [item.entry, item]));
+    return entries.map((entry) => /** @type {Item} */ (itemsByEntry.get(entry)));
   }
 
-  /** @param {Entry[]} entries @param {number} ms @returns {Promise<Item[]>} */
-  async ask(entries, ms) {
-    const { source } = this;
-    const isOwn = source.isRemote && source.isUnmodified('bulkGet');
-    // Of a revision that it has forgotten, PouchDB cannot tell the latest: it throws where nobody can catch it.
-    const options = { docs: entries, revs: true, ...(source.handle._remote && { latest: true }) };
-    const results = await bulkGet(source.handle, options, isOwn ? (/** @type {any} */ own) => fromServer(source, own, ms) : undefined);
-    if (!source.handle._remote) for (const result of results) result.docs = await confirmed(source.handle, result.id, result.docs);
-    const items = itemsOf(results, entries, isOwn);
-    // Where nothing can be had, it is not about one document.
-    if (entries.length > 1 && items.every(({ error }) => error)) throw items[0].error;
-    return items;
-  }
-}
+  /** Like PouchDB, falls back to a GET per document if `_bulk_get` fails. @param {Entry[]} entries @returns {Promise<Item[]>} */
+  async #readInBulk(entries) {
+    const { answers, refused, failure } = await this.#send(this.divider, entries, postBulkGet);
+    if (failure && !(await this.#mayGetsSucceed(failure))) throw withContext(failure);
+    const items = [];
+    for (const { answer } of answers) items.push(...await this.#isolateRowErrors(answer));
+    const remote = this.#remote;
+    if (!remote) return [...items, ...refused.map(failedItem)];
 
-/**
- * @param {import('../databases/remote.js').Remote} remote
- * @param {{ docs: Entry[] }} options of `bulkGet`
- * @param {number} ms
- */
-async function fromServer(remote, options, ms) {
-  if (performance.now() >= remote.missingFeatures.singleUntil) {
-    try {
-      const { docs } = options;
-      return await remote.post('_bulk_get?revs=true&latest=true', JSON.stringify({ docs }), { doing: 'Fetching documents', what: 'docs', ms });
-    } catch (/** @type {any} */ error) {
-      if (![404, 405, 406, 415, 501].includes(error.status)) throw error;
-      remote.learn({ ...remote.missingFeatures, singleUntil: performance.now() + ASK_AGAIN_MS });
+    items.push(...refused.filter(({ error }) => error.code === 'fast_sync_stalled').map(failedItem));
+    const settled = new Set(items.map(({ entry }) => entry));
+    const rest = await this.#readSingly(entries.filter((entry) => !settled.has(entry)));
+    if (failure && rest.some(({ isFound }) => isFound)) {
+      remote.learn({ singleUntil: performance.now() + (isFinal(failure) ? ASK_AGAIN_MS : AVOID_BULK_GET_MS) });
     }
+    return [...items, ...rest];
   }
-  // PouchDB's own goes on with a GET for each document.
-  return remote.twin.bulkGet(options);
+
+  /** @param {any} failure of `_bulk_get` */
+  async #mayGetsSucceed(failure) {
+    const remote = this.#remote;
+    if (!remote || this.isStopped || isLoginFailure(failure)) return false;
+    // More requests would only add to the load.
+    if (failure.retryAfter || failure.status === 429 || failure.code === 'fast_sync_stalled') return false;
+    return isFinal(failure) || remote.patience.answers();
+  }
+
+  /** @param {Entry[]} entries @returns {Promise<Item[]>} */
+  async #readSingly(entries) {
+    const divider = new Divider({ ...GETS, ...this.#remote?.patience, atOnce: this.#concurrency ?? GETS.atOnce });
+    const { answers, refused, failure } = await this.#send(divider, entries, getOpenRevs);
+    if (failure) throw withContext(failure);
+    this.#stats.singleGets ||= answers.length > 0;
+    return [...answers.flatMap(({ answer }) => answer), ...refused.map(failedItem)];
+  }
+
+  /**
+   * An error or an omission counts only once the revision was requested alone: one damaged document makes
+   * CouchDB report an error in every row, and a gateway may limit the number of results.
+   * @param {Item[]} items of one response
+   * @returns {Promise<Item[]>}
+   */
+  async #isolateRowErrors(items) {
+    if (items.some(({ isFound }) => isFound)) this.#isolatedErrors = 0;
+    if (items.length === 1) {
+      if (items[0].error) this.#isolatedErrors += 1;
+      return items;
+    }
+    const isolatesErrors = this.#isolatedErrors < MAX_ISOLATED_ERRORS;
+    const isDoubtful = (/** @type {Item} */ { isOmitted, error }) => isOmitted || (error && isolatesErrors);
+    const doubtful = items.filter(isDoubtful).map(({ entry }) => entry);
+    const settled = items.filter((item) => !isDoubtful(item));
+    const size = Math.ceil(doubtful.length / 4);
+    while (doubtful.length > 0) settled.push(...await this.read(doubtful.splice(0, size)));
+    return settled;
+  }
+
+  /** @param {Divider} divider @param {Entry[]} entries @param {import('./requests.js').DocumentRequest} request used for a server */
+  #send(divider, entries, request) {
+    const { handle } = this.source;
+    return divider.all(entries, () => 1, async (part, ms) => {
+      const remote = this.#remote;
+      // Of a revision that it has forgotten, PouchDB cannot tell the latest: it throws where nobody can catch it.
+      const options = { docs: part, revs: true, ...(handle._remote && { latest: true }) };
+      const results = await bulkGet(handle, options, remote && (({ docs }) => request(remote, docs, ms)));
+      if (!handle._remote) for (const result of results) result.docs = await confirmed(handle, result.id, result.docs);
+      return itemsOf(results, part, Boolean(remote));
+    }, { signal: this.#abort.signal, stats: this.#stats });
+  }
+}
+
+/** Adds the operation and the URL to an error in the server's words. Those of a 401 or 403 say enough. @param {any} error */
+function withContext(error) {
+  const { code, status, url } = error;
+  if (code !== 'fast_sync_status' || !url || error.name === 'fast_sync_error' || [401, 403].includes(status)) return error;
+  return toError({ code, kind: 'documents', status, reason: reasonOf(error) }, 'Fetching documents', url);
+}
+
+/** @param {{ entry: Entry, error: any }} refusal @returns {Item} */
+function failedItem({ entry, error }) {
+  return { entry, docs: [], error: named(entry, error) };
 }
 
 /**
- * What was answered for each entry. An answer that leaves one out is none: the revision would be
- * taken for gone.
+ * What was answered for each entry.
  * @param {any[]} results of `bulkGet`, with histories @param {Entry[]} entries
  * @param {boolean} isOwn what somebody else's method leaves out, it means to
  * @returns {Item[]}
  */
 function itemsOf(results, entries, isOwn) {
-  if (!Array.isArray(results)) throw incomplete();
   /** @type {Map<string, any[]>} */
   const answers = new Map();
   // Some gather what belongs to one document, and some do not.
@@ -181,31 +262,25 @@ function itemsOf(results, entries, isOwn) {
   return entries.map((entry) => {
     const own = answers.get(entry.id) ?? [];
     // Instead of a revision, its latest successors may come; one of them may stand for several.
-    const found = own.flatMap(({ ok }) => (ok && isOf(ok, entry) ? [ok] : []));
+    const found = own.flatMap(({ ok }) => (ok && descendsFrom(ok, entry) ? [ok] : []));
     const docs = found.filter((doc) => !given.has(doc));
     for (const doc of docs) given.add(doc);
     if (found.length > 0) return { entry, docs, isFound: true };
     const other = own.find(({ ok, missing, error }) => !ok && (missing ?? error?.rev ?? entry.rev) === entry.rev);
-    if (!other && isOwn) throw incomplete();
+    if (!other && isOwn) return { entry, docs, isOmitted: true };
     const { error } = other ?? {};
     return { entry, docs, ...(error && !tellsGone(error) && { error: named(entry, error) }) };
   });
 }
 
-const incomplete = () => toError(badShape('documents are missing in the answer'), 'Fetching documents', 'the source');
-
-/** @param {any} doc @param {Entry} entry */
-function isOf({ _rev, _revisions }, { rev }) {
-  return _rev === rev || Boolean(_revisions?.ids.includes(rev.slice(rev.indexOf('-') + 1)));
-}
-
 /**
  * Not by the server's name for it: that a user may not read one document ends no replication.
  * @param {Entry} entry @param {any} error as a server writes it, or as PouchDB throws it
+ * @param {string} [code]
  */
-function named({ id, rev }, error) {
-  const message = `${id} at ${rev}: ${error.reason ?? error.message ?? error.error ?? error}`;
-  return Object.assign(new Error(message), { name: 'fast_sync_error', status: error.status ?? 500, reason: message, code: error.code ?? 'fast_sync_row', error: true });
+function named({ id, rev }, error, code = error.code ?? 'fast_sync_row') {
+  const message = `${id} at ${rev}: ${reasonOf(error)}`;
+  return Object.assign(new Error(message), { name: 'fast_sync_error', status: error.status ?? 500, reason: message, code, url: error.url, error: true });
 }
 
 /** Bytes of the attachments that documents name. @param {any[]} docs */

@@ -17,7 +17,7 @@ export async function throughHandlers({ handle }, fetched) {
   const results = await bulkGet(handle, { docs: entries, revs: true, latest: true }, async () => answer);
   const docs = results.flatMap((result) => result.docs.flatMap((/** @type {any} */ { ok }) => ok ?? []));
   await Promise.all(docs.flatMap((doc) => attachmentsOf(doc).map(async ([name, entry]) => {
-    entry.data = taken.get(nameOf(doc))?.get(name) ?? (await getAttachment(handle, doc, name, entry));
+    entry.data = taken.get(nameOf(doc))?.get(name) ?? (await getAttachment(handle, doc, name));
     delete entry.stub;
     delete entry.length;
   })));

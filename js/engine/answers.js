@@ -16,7 +16,7 @@ import { tellsGone } from '../errors.js';
 /**
  * @typedef {object} Outcome of one entry: documents, none where the source has it no more, or an error
  * @property {any[]} docs
- * @property {string} [error]
+ * @property {boolean} [isError]
  * @property {boolean} [isBroken] the document came, and an attachment of it did not
  */
 
@@ -78,14 +78,13 @@ function belongs(docs, { rev }, latest) {
 function outcome(items, entry) {
   const docs = [];
   for (const { ok, error, broken } of items) {
-    if (broken) return { docs: [], error: broken, isBroken: true };
+    if (broken) return { docs: [], isBroken: true };
     if (ok !== undefined) {
       if (ok?._id !== entry.id) throw new TypeError(`a different document than ${entry.id}`);
       if (!ok._revisions) throw new TypeError(`${entry.id} at ${entry.rev} came without its history`);
       docs.push(ok);
     } else if (error && !tellsGone(error)) {
-      const name = typeof error === 'string' ? error : error.error ?? error.name ?? 'unknown error';
-      return { docs: [], error: `${name}: ${error.reason ?? ''}` };
+      return { docs: [], isError: true };
     }
   }
   return { docs };

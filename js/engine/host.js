@@ -2,9 +2,8 @@
 // those of src/wasm/host.rs.
 import { Bytes } from '../attachments/bytes.js';
 import { complete, fill, nameAncestors } from '../attachments/incoming.js';
-import { statusOf, tellsGone } from '../errors.js';
 import { yieldToEventLoop } from '../platform.js';
-import { chunks, each, nextChunk, readText } from '../reading.js';
+import { chunks, nextChunk, readText } from '../reading.js';
 import { leftOut, outcomes } from './answers.js';
 import { whenTrapped } from './trap.js';
 
@@ -20,10 +19,10 @@ export function host(documents) {
   /** @param {Question} question @param {any} answer @param {boolean} whole */
   const results = (question, answer, whole) => {
     const found = outcomes(answer, question, whole);
-    const codes = found.map(({ docs, error, isBroken }, at) => {
+    const codes = found.map(({ docs, isError, isBroken }, at) => {
       const number = question.numbers[question.came + at];
-      if (error !== undefined) documents.reasons.set(number, error);
-      if (error !== undefined) return isBroken ? BROKEN : ERROR;
+      if (isBroken) return BROKEN;
+      if (isError) return ERROR;
       if (docs.length === 0) return MISSING;
       const bytes = leftOut(docs);
       // Without its attachments it is going to come again.
@@ -42,19 +41,6 @@ export function host(documents) {
     /** @param {Question} question */
     body: ({ docs }) => JSON.stringify({ docs }),
     results,
-    /** @param {Question} question @param {Tick} tick */
-    single: async (question, tick) => {
-      const { twin, transport } = source;
-      const tell = (/** @type {number} */ bytes) => tick(undefined, bytes);
-      // Each is asked for with its leaves and its history.
-      question.latest = true;
-      transport.watchers.add(tell);
-      try {
-        return await single(twin, question.docs);
-      } finally {
-        transport.watchers.delete(tell);
-      }
-    },
     /** @param {string} path @param {any} init @param {string} accept */
     through: (path, init, accept) => source.twin.fetch(path, { ...init, raw: { accept, 'content-type': 'application/json' } }),
     /** @param {any} response @param {Question} question @param {Tick} tick */
@@ -91,41 +77,4 @@ export function host(documents) {
       };
     },
   };
-}
-
-/** What a server says with these is not about the document: log in, or ask for less. */
-const OF_ALL = [401, 408, 425, 429];
-
-/** Most documents asked for by a request each, as stock's own `bulkGet` of such a server. */
-const GETS = 6;
-
-/**
- * As stock asks a server without `_bulk_get`, but with a revision each. CouchDB
- * answers a GET in an order of its own, so each entry is asked for alone.
- * @param {any} db
- * @param {{ id: string, rev: string }[]} docs none: it is only to show that it answers
- */
-async function single(db, docs) {
-  if (docs.length === 0) {
-    const answer = await db.fetch('', {});
-    if (!answer.ok) throw Object.assign(new Error(`status ${answer.status}`), { status: answer.status });
-  }
-  /** @type {any[]} */
-  const failures = [];
-  const results = await each(docs, GETS, async ({ id, rev }) => {
-    try {
-      return { id, docs: await db.get(id, { open_revs: [rev], revs: true, latest: true }) };
-    } catch (/** @type {any} */ error) {
-      const { name, reason = error.message } = error;
-      const status = statusOf(error);
-      if (tellsGone(error)) return { id, docs: [{ missing: rev }] };
-      const failure = Object.assign(error, { reason: name ? `${name}: ${reason}` : reason });
-      if (!(status >= 400 && status <= 500) || OF_ALL.includes(status)) throw failure;
-      failures.push(failure);
-      return { id, docs: [{ error: { error: name, reason } }] };
-    }
-  });
-  // Where no other comes, it may not be about the documents.
-  if (failures.length > 0 && failures.length === docs.length) throw failures[0];
-  return { results };
 }

@@ -35,10 +35,10 @@ export class Comparison {
 
   /**
    * @param {any[]} rows
-   * @param {() => boolean} isOver
+   * @param {AbortSignal} signal
    * @returns {Promise<Compared>}
    */
-  async of(rows, isOver) {
+  async of(rows, signal) {
     // One that was deleted while the feed was read may have both rows here.
     const living = new Set(this.skipsDeleted ? rows.filter(({ deleted }) => !deleted).map(({ id }) => id) : []);
     const skipped = this.skipsDeleted ? rows.filter(({ id }) => !living.has(id)) : [];
@@ -46,7 +46,7 @@ export class Comparison {
     const first = await this.known.first;
     // A few may have been written here a moment ago, and uploaded by another replication.
     const isEmpty = this.known.targetEmpty && rest.length > FEW && this.database.isUnmodified('revsDiff');
-    return { skipped, ...isEmpty ? forEmpty(rest, first) : await this.ask(rest, isOver) };
+    return { skipped, ...isEmpty ? forEmpty(rest, first) : await this.ask(rest, signal) };
   }
 
   /**
@@ -64,14 +64,14 @@ export class Comparison {
     return { first: fresh, later: unsure };
   }
 
-  /** @param {any[]} rows @param {() => boolean} isOver */
-  async ask(rows, isOver) {
+  /** @param {any[]} rows @param {AbortSignal} signal */
+  async ask(rows, signal) {
     const { uploads, isSame } = this.known;
     // What was written here since the checkpoint, the server cannot have.
     const areFresh = uploads && isSame && rows.length <= FEW && (await uploads.divide(rows)).unsure.length === 0;
     if (areFresh) return { missing: allOf(rows), refused: [] };
     const began = performance.now();
-    const answer = await this.target.missing(rows, isOver);
+    const answer = await this.target.missing(rows, signal);
     this.stats.diffMs += performance.now() - began;
     return answer;
   }

@@ -1,22 +1,26 @@
 // Requests that name many documents: `_revs_diff`, `_bulk_docs`, `_bulk_get`. How many go into
 // one, and what becomes of one that fails, stands here alone. Knows sizes, not documents.
-import { isFinal, LONGEST_MS, statusOf } from '../errors.js';
-import { pause } from '../pause.js';
+//
+// Whatever the error, a batch that keeps failing is reduced to what PouchDB sends: 100 documents, one
+// request at a time. While the server responds, it is split further, down to the entry that fails.
+import { isFinal, isLoginFailure, LONGEST_MS, statusOf } from '../errors.js';
+import { allowManyListeners } from '../platform.js';
+import { isThrottled, MIN_BYTES_PER_MS, sleep } from '../retry.js';
 
 /** Tries of an entry that fails alone, and of a server that does not answer or asks for a pause. */
 const TRIES = 3, PATIENCE = 6;
 /** After so many times its patience without any answer, a server is silent whatever documents it is asked about. */
 const SILENCE = 3;
-/** A request that failed within so many ms found no server: its size was not the reason. */
-const AT_ONCE_MS = 250;
+/** PouchDB's default `batch_size`. */
+const STOCK_BATCH_SIZE = 100;
+/** Successful requests after which larger and parallel ones are tried again. */
+const SUCCESSES_TO_RECOVER = 20;
 /** First wait (ms) before a repeat; doubles. */
 const WAIT_MS = 250;
 /** So many entries in a row may fail alone, before it is taken for the server's word on all; of those refused with these, all, once something worked. */
 const MOST_REFUSED = 10, REFUSALS = [400, 403, 413];
 /** How many times as long a single entry may take, after one was given up that had no answer. */
 const MORE_PATIENCE = 8;
-/** Bytes a ms that the slowest upload makes: a document that is sent alone gets time for its size. */
-const SLOWEST = 8;
 
 /**
  * @typedef {object} Limits of one request. Sizes may be bytes or anything else that is counted
@@ -27,13 +31,20 @@ const SLOWEST = 8;
  * @property {number} ms what a request aims at
  * @property {number} atOnce requests
  * @property {number} [stallMs] how long an answer may take
- * @property {() => Promise<boolean>} [answers] whether the server answers at all
+ * @property {() => Promise<boolean>} [answers] whether the server answers at all; absent for a local database
+ * @property {() => boolean} [isReplaced] whether a method of the app sends the requests
+ * @property {number[]} [entryStatuses] statuses that are about the entry, though they are final otherwise
  *
  * @typedef {{ from: number, to: number, tries: number }} Range entries that go together
+ * @typedef {'all' | 'one' | Range[]} Verdict nothing works, this entry is to blame, or what is to be tried next
  */
 
 /** Lives as long as the replication, over all its attempts: what was learnt counts for the next. */
 export class Divider {
+  #successesToRecover = 0;
+  /** Shared by requests that fail together. @type {Promise<boolean> | undefined} */
+  #probe;
+
   /** @param {Limits} limits */
   constructor(limits) {
     this.limits = limits;
@@ -52,16 +63,27 @@ export class Divider {
     this.heard = 0;
   }
 
+  get isDegraded() {
+    return this.#successesToRecover > 0;
+  }
+
+  /** Limits requests to what PouchDB sends, until enough of them have succeeded. */
+  degrade() {
+    this.#successesToRecover = SUCCESSES_TO_RECOVER;
+    this.atOnce = 1;
+  }
+
   /**
    * @template T, R
    * @param {T[]} list
    * @param {(entry: T) => number} sizeOf
    * @param {(part: T[], ms: number) => Promise<R>} ask gives up after `ms` without an answer
-   * @param {() => boolean} isOver nobody waits for the rest any more
+   * @param {{ signal: AbortSignal, stats: import('../stats.js').Stats }} context `signal` ends backoffs and prevents further requests
    * @returns {Promise<{ answers: { part: T[], answer: R }[], refused: { entry: T, error: any }[], failure?: any }>}
    *   `refused` are those to blame for a failure; with `failure`, the rest was not answered
    */
-  async all(list, sizeOf, ask, isOver) {
+  async all(list, sizeOf, ask, { signal, stats }) {
+    allowManyListeners(signal);
     const sizes = list.map(sizeOf);
     this.heard = performance.now();
     /** @type {Range[]} */
@@ -78,16 +100,18 @@ export class Divider {
         const { from, to } = range;
         const size = sizes.slice(from, to).reduce((sum, each) => sum + each, 0);
         const wait = this.until - performance.now();
-        if (wait > 0) await pause(wait, () => {});
-        if (isOver()) failure ??= new Error('cancelled');
+        if (wait > 0) await sleep(wait, signal);
+        if (signal.aborted) failure ??= new Error('cancelled');
         if (failure) return;
         const part = list.slice(from, to);
         const began = performance.now();
         try {
           answers.push({ from, part, answer: await ask(part, this.patience(part.length, size, range.tries)) });
           this.worked(size, performance.now() - began);
-        } catch (/** @type {any} */ error) {
-          const verdict = await this.judge(error, range, size, performance.now() - began);
+        } catch (/** @type {any} */ thrown) {
+          const error = thrown || new Error('The request failed without a reason');
+          const verdict = signal.aborted || failure ? 'all' : await this.judge(error, range, size);
+          if (Array.isArray(verdict)) stats.retries += 1;
           if (verdict === 'all') failure ??= error;
           else if (verdict === 'one') refused.push({ entry: list[from], error });
           else waiting.unshift(...verdict);
@@ -103,8 +127,9 @@ export class Divider {
   next(waiting, sizes) {
     const [range] = waiting;
     const most = Math.min(this.aim, this.ceiling);
+    const maxEntries = Math.min(this.limits.entries, this.isDegraded ? STOCK_BATCH_SIZE : Infinity);
     let to = range.from + 1;
-    for (let size = sizes[range.from]; to < range.to && to - range.from < this.limits.entries; to++) {
+    for (let size = sizes[range.from]; to < range.to && to - range.from < maxEntries; to++) {
       size += sizes[to];
       if (size > most) break;
     }
@@ -116,7 +141,7 @@ export class Divider {
   /** ms for an answer. Several are rather sent again in parts. @param {number} count @param {number} size @param {number} tries */
   patience(count, size, tries) {
     const { stallMs = Infinity } = this.limits;
-    return count > 1 ? stallMs : (stallMs + size / SLOWEST) * this.slower * 2 ** tries;
+    return count > 1 ? stallMs : (stallMs + size / MIN_BYTES_PER_MS) * this.slower * 2 ** tries;
   }
 
   /** @param {number} size @param {number} took */
@@ -126,49 +151,80 @@ export class Divider {
     const aim = took > ms / 2 ? (size * ms) / took : Math.max(this.aim, size * 2);
     this.aim = Math.max(least, Math.min(most, aim));
     this.ceiling = Math.min(most, this.ceiling * 1.06);
-    this.atOnce = Math.min(atOnce, this.atOnce + 1);
+    if (this.isDegraded) this.#successesToRecover -= 1;
+    else this.atOnce = Math.min(atOnce, this.atOnce + 1);
     this.hasWorked = true;
     this.refused = 0;
     this.heard = Infinity;
     if (took < stallMs) this.slower = 1;
   }
 
-  /**
-   * What a failure means: nothing works, this entry is to blame, or what is to be tried next.
-   * @param {any} error @param {Range} range @param {number} size @param {number} took
-   * @returns {Promise<'all' | 'one' | Range[]>}
-   */
-  async judge(error, range, size, took) {
-    const { code } = error;
+  /** @param {any} error @param {Range} range @param {number} size @returns {Promise<Verdict>} */
+  async judge(error, range, size) {
+    const { answers, isReplaced, entryStatuses, stallMs = Infinity } = this.limits;
     const status = statusOf(error);
-    const { from, to, tries } = range;
-    const again = [{ ...range, tries: tries + 1 }];
-    // Without either, it is no request that failed, but a method or a `fetch` of the user's.
-    if (isFinal(error) || (!status && !code)) return 'all';
-    const isBusy = [408, 425, 429, 503].includes(status);
-    if (isBusy || (code === 'fast_sync_network' && took < AT_ONCE_MS)) {
-      this.atOnce = 1;
-      const wait = error.retryAfter ?? (isBusy || tries > 0 ? WAIT_MS * 2 ** tries : 0);
-      if (tries >= PATIENCE || wait > LONGEST_MS) return 'all';
-      this.until = performance.now() + wait;
-      return again;
+    const count = range.to - range.from;
+    const isRequest = answers && !isReplaced?.();
+    if (isLoginFailure(error) || (!isRequest && !status && !error.code)) return 'all';
+    if (entryStatuses?.includes(status)) return this.#refuse(true);
+    if (isFinal(error)) return isRequest && count > STOCK_BATCH_SIZE ? this.#split(range) : 'all';
+    if (isThrottled(error)) {
+      const retry = this.#backOff(range, error.retryAfter);
+      // Gateways also send 408 and 503 for requests that take too long.
+      const mayBeTooLarge = count > 1 && range.tries + 1 >= TRIES && status !== 429 && !error.retryAfter;
+      if (retry === 'all' || !mayBeTooLarge) return retry;
+      const [first, ...others] = this.#split(range);
+      return [{ ...first, tries: range.tries + 1 }, ...others];
     }
-    const count = to - from;
-    const isStalled = code === 'fast_sync_stalled';
+
+    const isStalled = error.code === 'fast_sync_stalled';
     if (!isStalled) this.heard = performance.now();
-    else if (count > 1 && performance.now() - this.heard >= SILENCE * (this.limits.stallMs ?? Infinity)) return 'all';
-    // Where nothing else is asked for, only this tells whose fault it is.
-    else if (!await this.limits.answers?.()) return 'all';
-    if (count > 1) {
-      // One of them may be to blame. But where size or time was, the next ones are smaller, too.
-      if (!REFUSALS.includes(status) || status === 413) this.ceiling = Math.max(this.limits.least, Math.min(this.ceiling, size) / 2);
-      const quarter = Math.ceil(count / 4);
-      return Array.from({ length: Math.ceil(count / quarter) }, (_, at) =>
-        ({ from: from + at * quarter, to: Math.min(to, from + (at + 1) * quarter), tries: 0 }));
+    else if (count > 1 && performance.now() - this.heard >= SILENCE * stallMs) return 'all';
+    // Most likely, a kept connection was closed.
+    if (error.code === 'fast_sync_network' && range.tries === 0) return this.#backOff(range, 0);
+    // A browser reports a 413 without CORS headers like an outage. Only another request tells them apart.
+    const mayBeOutage = isRequest && (status === 0 || status >= 500);
+    if (mayBeOutage && !(await this.#isResponding())) {
+      this.degrade();
+      // Errors of the app's `fetch` are reported without delay, as by PouchDB.
+      const isWorthWaiting = !isStalled && String(error.code).startsWith('fast_sync_');
+      return isWorthWaiting ? this.#backOff(range) : 'all';
     }
     const isRefused = REFUSALS.includes(status);
-    if (!isRefused && tries + 1 < TRIES && !(isStalled && this.slower > 1)) return again;
+    if (count > 1) {
+      // One of them may be to blame. But where size or time was, the next ones are smaller, too.
+      if (!isRefused || status === 413) this.ceiling = Math.max(this.limits.least, Math.min(this.ceiling, size) / 2);
+      return this.#split(range);
+    }
+    if (!isRefused && range.tries + 1 < TRIES && !(isStalled && this.slower > 1)) return [{ ...range, tries: range.tries + 1 }];
     if (isStalled) this.slower = MORE_PATIENCE;
+    return this.#refuse(isRefused);
+  }
+
+  #isResponding() {
+    this.#probe ??= this.limits.answers?.().finally(() => { this.#probe = undefined; });
+    return this.#probe;
+  }
+
+  /** @param {Range} range @param {number} [delayMs] @returns {Verdict} */
+  #backOff(range, delayMs = WAIT_MS * 2 ** range.tries) {
+    this.atOnce = 1;
+    if (range.tries >= PATIENCE || delayMs > LONGEST_MS) return 'all';
+    this.until = Math.max(this.until, performance.now() + delayMs);
+    return [{ ...range, tries: range.tries + 1 }];
+  }
+
+  /** @param {Range} range @returns {Range[]} */
+  #split({ from, to }) {
+    this.degrade();
+    const quarter = Math.ceil((to - from) / 4);
+    const parts = [];
+    for (let start = from; start < to; start += quarter) parts.push({ from: start, to: Math.min(to, start + quarter), tries: 0 });
+    return parts;
+  }
+
+  /** Gives up one entry. @param {boolean} isRefused the server rejected it explicitly @returns {Verdict} */
+  #refuse(isRefused) {
     this.refused += 1;
     const most = isRefused && this.hasWorked ? Infinity : MOST_REFUSED;
     if (this.refused <= most) return 'one';

@@ -11,11 +11,11 @@ import { allOf } from './comparison.js';
  * @param {import('./index.js').Place} place
  * @param {{ target: import('./target.js').Target, reads: import('./divider.js').Divider }} parts
  * @param {First} first
- * @param {() => boolean} isOver
+ * @param {AbortSignal} signal
  * @param {(rows: any[]) => Promise<any>} confirm notes that the server has these, before they are written
  * @returns {Promise<Set<string>>} the revisions that were written, as `id rev`
  */
-export async function fetchFirst(place, { target, reads }, { limit, ...filter }, isOver, confirm) {
+export async function fetchFirst(place, { target, reads }, { limit, ...filter }, signal, confirm) {
   const { doc_ids, selector } = filter;
   const remote = /** @type {import('../databases/remote.js').Remote} */ (place.source);
   const own = { ...changesOptions(place.options), heartbeat: undefined };
@@ -37,17 +37,19 @@ export async function fetchFirst(place, { target, reads }, { limit, ...filter },
   const found = await read(doc_ids ? { doc_ids } : isFiltered ? {} : living, limit);
   // A selector leaves out the other leaves of a document.
   const rows = selector ? await read({ doc_ids: found.map((/** @type {any} */ { id }) => id) }) : found;
+  if (signal.aborted) return new Set();
   const documents = new Documents(place, reads, { targetEmpty: true });
+  signal.addEventListener('abort', () => documents.stop());
   const written = new Set();
   const noted = confirm(rows);
   try {
     const asked = await documents.want(entriesOf(allOf(rows)));
     await noted;
-    while (asked.left > 0 && !isOver()) {
+    while (asked.left > 0 && !signal.aborted) {
       const { docs } = await documents.take(asked, false);
       // The source may have sent later revisions than its feed named.
       await confirm(asRows(docs));
-      const { docs: done, results: refused } = await target.write(docs, { isOver, complete: async () => false });
+      const { docs: done, results: refused } = await target.write(docs, { signal, complete: async () => false });
       if (refused.length === 0) for (const { _id, _rev } of done) written.add(`${_id} ${_rev}`);
     }
   } finally {

@@ -99,7 +99,7 @@ export class Pipeline {
     });
   }
 
-  isOver = () => this.stopped;
+  #abort = new AbortController();
 
   async readOn() {
     for (;;) {
@@ -167,7 +167,7 @@ export class Pipeline {
     let finish = () => {};
     const isOver = new Promise((resolve) => { finish = () => resolve(undefined); });
     // What an earlier row brings may not be written yet: what is still missing then, is asked then.
-    const compared = Promise.all([...before].map((batch) => batch?.isOver)).then(() => this.comparison.of(rows, this.isOver));
+    const compared = Promise.all([...before].map((batch) => batch?.isOver)).then(() => this.comparison.of(rows, this.#abort.signal));
     const documents = this.order.then(async () => {
       const entries = entriesOf((await compared).missing);
       return entries.length > 0 ? this.documents.want(entries) : null;
@@ -284,7 +284,7 @@ export class Pipeline {
     const { attachments } = this.documents;
     const complete = async (/** @type {any[]} */ part) => Boolean(attachments && await fetchLeftOut(attachments, part));
     const { rows } = batchOf(this).page;
-    const written = await this.target.write(docs, { isOver: this.isOver, complete });
+    const written = await this.target.write(docs, { signal: this.#abort.signal, complete });
     const refused = written.results.filter((result) => result.error && !isDenial(result));
     for (const error of refused) this.owe(error.id, rows, error);
     // Also one that names no document of these: something around the target may rename them.
@@ -302,6 +302,7 @@ export class Pipeline {
 
   stop() {
     this.stopped = true;
+    this.#abort.abort();
     this.feed.stop();
     this.documents.stop();
     this.arrived();

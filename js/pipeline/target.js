@@ -1,8 +1,8 @@
 // What is asked of the target: which revisions it lacks, and to write documents.
-import { mayUpload, outgoing } from '../attachments/outgoing.js';
+import { outgoing, suspendMultipart } from '../attachments/outgoing.js';
 import { asRows, revsOf } from '../databases/changes.js';
 import { isWrapped } from '../databases/wrapped.js';
-import { badShape, toError } from '../errors.js';
+import { badShape, isFinal, reasonOf, toError } from '../errors.js';
 import { inMainThread, yieldToEventLoop } from '../platform.js';
 import { utf8Length } from '../text.js';
 import { Divider } from './divider.js';
@@ -26,7 +26,7 @@ const IN_ONE_GO = { entries: Infinity, first: Infinity, least: 1, most: Infinity
  * @typedef {{ docs: any[], results: any[], failure?: any }} Written the documents that were answered for, as
  *   `bulkDocs` does; with `failure`, not all were
  * @typedef {{ left: Set<any>, results: any[], failure?: any }} Outcome `left`: no answer yet
- * @typedef {{ isOver: () => boolean, complete: (docs: any[]) => Promise<boolean> }} Run `complete` gives documents the
+ * @typedef {{ signal: AbortSignal, complete: (docs: any[]) => Promise<boolean> }} Run `complete` gives documents the
  *   attachments that were left to the target, and tells whether there were any
  */
 
@@ -47,10 +47,10 @@ export class Target {
   /**
    * What it lacks of these rows.
    * @param {any[]} rows of a feed
-   * @param {() => boolean} isOver
+   * @param {AbortSignal} signal
    * @returns {Promise<{ missing: Record<string, { missing: string[] }>, refused: any[] }>} `refused` as results of `bulkDocs`
    */
-  async missing(rows, isOver) {
+  async missing(rows, signal) {
     const { database } = this;
     const revs = revsOf(rows);
     if (!database.isRemote) return { missing: await /** @type {import('../databases/local.js').Local} */ (database).own('revsDiff')(revs), refused: [] };
@@ -58,11 +58,11 @@ export class Target {
     const texts = Object.entries(revs).map(([id, own]) => ({ id, text: `${JSON.stringify(id)}:${JSON.stringify(own)}` }));
     const { answers, refused, failure } = await this.diffs.all(texts, ({ text }) => utf8Length(text), async (part, ms) => {
       const answer = await database.post('_revs_diff', `{${part.map(({ text }) => text).join()}}`, { doing: 'Comparing revisions', what: 'diff', ms });
-      if (!Object.values(answer).every((each) => Array.isArray(each?.missing))) throw toError(badShape('a diff without `missing`'), 'Comparing revisions', database.base);
+      if (!answer || !Object.values(answer).every((each) => Array.isArray(each?.missing))) throw toError(badShape('a diff without `missing`'), 'Comparing revisions', database.base);
       return answer;
-    }, isOver);
+    }, { signal, stats: this.stats });
     if (failure) throw failure;
-    return { missing: Object.assign(Object.create(null), ...answers.map(({ answer }) => answer)), refused: refused.map(({ entry, error }) => refusal(entry.id, error)) };
+    return { missing: Object.assign(Object.create(null), ...answers.map(({ answer }) => answer)), refused: refused.map(({ entry, error }) => refusal({ _id: entry.id }, error)) };
   }
 
   /**
@@ -88,14 +88,14 @@ export class Target {
     };
     try {
       const results = await database.through('bulkDocs', own)({ docs: given, new_edits: false }, this.options);
-      return { docs: docs.filter((_, at) => !outcome.left.has(sent[at])), results, failure: outcome.failure };
+      return { docs: answeredDocs(docs, sent, outcome.left), results, failure: outcome.failure };
     } catch (failure) {
       return { docs: [], results: [], failure };
     }
   }
 
   /** @param {Outcome} outcome @param {Run} run */
-  async toLocal(outcome, { isOver, complete }) {
+  async toLocal(outcome, { signal, complete }) {
     const write = (/** @type {any[]} */ part) => this.database.own('bulkDocs')({ docs: part, new_edits: false }, this.options);
     const { refused, failure } = await this.writes.all([...outcome.left], () => 1, async (part) => {
       await yieldToEventLoop();
@@ -105,7 +105,7 @@ export class Target {
         return write(part);
       });
       this.wrote(outcome, part, results);
-    }, isOver);
+    }, { signal, stats: this.stats });
     this.blame(outcome, refused.map(({ entry: doc, error }) => ({ doc, error })), failure);
   }
 
@@ -114,21 +114,25 @@ export class Target {
    * batches, as where a batch is one request.
    * @param {import('../databases/remote.js').Remote} remote @param {Outcome} outcome @param {Run} run
    */
-  async toServer(remote, outcome, { isOver }) {
+  async toServer(remote, outcome, { signal }) {
     const isDesign = (/** @type {any} */ { _id: id }) => id.startsWith('_design/');
     const docs = [...outcome.left];
     for (const part of [docs.filter((doc) => !isDesign(doc)), docs.filter(isDesign)]) {
       const bodies = (await outgoing(part, remote)).map((body, at) => ({ doc: part[at], body }));
-      await this.upload(remote, outcome, bodies.filter(({ body }) => typeof body !== 'string'), isOver);
+      const failedUploads = await this.upload(remote, outcome, bodies.filter(({ body }) => typeof body !== 'string'), signal);
+      if (outcome.failure) return;
       // What was not taken with its attachments behind it goes as any other.
       const left = bodies.filter(({ doc }) => outcome.left.has(doc));
       const texts = await Promise.all(left.map(async ({ doc, body }) => ({ doc, text: typeof body === 'string' ? body : await body.inline() })));
       const { refused, failure } = await this.writes.all(texts, ({ text }) => utf8Length(text) + 1, async (entries, ms) => {
         const body = `{"new_edits":false,"docs":[${entries.map(({ text }) => text).join()}]}`;
         const rows = await remote.post('_bulk_docs', body, { doing: 'Writing documents', what: 'write', ms });
-        if (!Array.isArray(rows)) throw toError(badShape('no list of documents'), 'Writing documents', remote.base);
-        this.wrote(outcome, entries.map(({ doc }) => doc), rows.filter(({ error }) => error).map(asStock), body.length);
-      }, isOver);
+        const sent = entries.map(({ doc }) => doc);
+        const errors = errorsOf(rows, sent, remote.base);
+        const isAccepted = (/** @type {any} */ doc) => !errors.some(({ id }) => id === doc._id);
+        if (sent.some((doc) => failedUploads.has(doc) && isAccepted(doc))) suspendMultipart(remote);
+        this.wrote(outcome, sent, errors, body.length);
+      }, { signal, stats: this.stats });
       this.blame(outcome, refused.map(({ entry: { doc }, error }) => ({ doc, error })), failure);
       if (outcome.failure) return;
     }
@@ -138,22 +142,32 @@ export class Target {
    * Documents with large attachments, each in a request of its own. Those that came through before
    * an earlier attempt broke off are not sent again.
    * @param {import('../databases/remote.js').Remote} remote @param {Outcome} outcome
-   * @param {{ doc: any, body: any }[]} bodies @param {() => boolean} isOver
+   * @param {{ doc: any, body: any }[]} bodies @param {AbortSignal} signal
+   * @returns {Promise<Set<any>>} the documents whose request failed. They, and those not tried, stay in `outcome.left`
    */
-  async upload(remote, outcome, bodies, isOver) {
-    if (bodies.length === 0) return;
-    const { missing, refused } = await this.missing(asRows(bodies.map(({ doc }) => doc)), isOver);
+  async upload(remote, outcome, bodies, signal) {
+    const failed = new Set();
+    if (bodies.length === 0) return failed;
+    const { missing, refused } = await this.missing(asRows(bodies.map(({ doc }) => doc)), signal);
     const isThere = (/** @type {any} */ { doc: { _id, _rev } }) => !missing[_id]?.missing.includes(_rev) && !refused.some(({ id }) => id === _id);
     this.wrote(outcome, bodies.filter(isThere).map(({ doc }) => doc), []);
     const left = bodies.filter((body) => !isThere(body));
     // The first one tells whether the server takes them.
     for (const part of [left.slice(0, 1), left.slice(1)]) {
-      if (outcome.failure || !mayUpload(remote.base)) return;
       const { failure } = await this.uploads.all(part, ({ body }) => body.length, async ([{ doc, body }], ms) => {
-        if (await body.send(remote, ms)) this.wrote(outcome, [doc], [], body.length);
-      }, isOver);
-      outcome.failure = failure;
+        failed.add(doc);
+        await body.send(remote, ms);
+        failed.delete(doc);
+        this.wrote(outcome, [doc], [], body.length);
+      }, { signal, stats: this.stats });
+      // A 401 falls back too: it may come from `validate_doc_update`, which `_bulk_docs` reports in a row.
+      if (failure && !isFinal(failure)) {
+        const mayJsonSucceed = !signal.aborted && !failure.retryAfter && (await remote.patience.answers());
+        if (!mayJsonSucceed) outcome.failure = failure;
+      }
+      if (failed.size > 0) break;
     }
+    return failed;
   }
 
   /** The target answered for these. @param {Outcome} outcome @param {any[]} docs @param {any[]} results @param {number} [bytes] */
@@ -172,16 +186,52 @@ export class Target {
   blame(outcome, refused, failure) {
     for (const { doc, error } of refused) {
       outcome.left.delete(doc);
-      outcome.results.push(refusal(doc._id, error));
+      outcome.results.push(refusal(doc, error));
     }
     outcome.failure = failure;
   }
 }
 
-/** @param {string} id @param {any} error of the request for this document alone */
-function refusal(id, { name, status = 500, message, code }) {
-  const reason = `${id}: ${message}`;
-  return { id, error: name ?? 'error', name, status, reason, message: reason, code };
+/**
+ * The documents for which the target responded.
+ * @param {any[]} docs @param {any[]} sent the same after wrappers, which may reorder or drop some
+ * @param {Set<any>} unanswered those of `sent` without a response
+ */
+function answeredDocs(docs, sent, unanswered) {
+  if (unanswered.size === 0 && sent.length === docs.length) return docs;
+  const answered = new Set(sent.filter((doc) => !unanswered.has(doc)).map(({ _id, _rev }) => `${_id} ${_rev}`));
+  return docs.filter(({ _id, _rev }) => answered.has(`${_id} ${_rev}`));
+}
+
+/**
+ * Checks a response of `_bulk_docs` against the request. With `new_edits: false`, CouchDB lists only
+ * the documents that it rejected. Other servers list all.
+ * @param {any} rows @param {any[]} docs that were sent @param {string} url
+ * @returns {any[]} an error result for each revision that is not confirmed
+ * @throws if the response is not about these documents
+ */
+function errorsOf(rows, docs, url) {
+  const invalid = (/** @type {string} */ reason) => toError(badShape(reason), 'Writing documents', url);
+  if (!Array.isArray(rows)) throw invalid('no list of documents');
+  const errors = new Map();
+  for (const row of rows) {
+    const leaves = docs.filter(({ _id }) => _id === row?.id);
+    if (leaves.length === 0) throw invalid('the response names a document that was not sent');
+    const named = leaves.find(({ _rev }) => _rev === row.rev);
+    if (row.error) {
+      for (const doc of named ? [named] : leaves) errors.set(doc, asStock({ ...row, rev: doc._rev }));
+    } else if (row.rev && !named) {
+      for (const doc of leaves) errors.set(doc, refusal(doc, invalid(`the server stored revision ${row.rev} instead`)));
+    }
+  }
+  return [...errors.values()];
+}
+
+/** @param {{ _id: string, _rev?: string }} doc @param {any} error of the request for this document alone */
+function refusal({ _id: id, _rev: rev }, error) {
+  const { name, status = 500, code } = error;
+  const reason = `${id}: ${reasonOf(error.message === id ? { error: name } : error)}`;
+  return { id, ...(rev && { rev }), error: name || 'error', name, status, reason, message: reason, code };
 }
 
 /**

@@ -149,12 +149,13 @@ async function beginAt(run, checkpoints) {
  */
 async function tellFirst(run, attempt) {
   const isOver = () => run.machine.attempt !== attempt || run.replication.cancelled;
+  const { signal } = run;
   try {
     const confirm = async (/** @type {any[]} */ rows) => {
       await run.uploads?.begin().catch(() => {});
       await run.uploads?.confirm(rows);
     };
-    const writing = fetchFirst(run.place, run.parts, run.place.chosen.first ?? {}, isOver, confirm);
+    const writing = fetchFirst(run.place, run.parts, run.place.chosen.first ?? {}, signal, confirm);
     // Not before it: the feed has to be among the first requests.
     /** @type {import('../databases/remote.js').Remote} */ (run.place.source).warm(BULK_GET);
     const written = await writing;

@@ -14,6 +14,13 @@ import { open } from './opening.js';
 import { Task } from './task.js';
 
 export class Run {
+  #abort = new AbortController();
+
+  /** Aborts when the current attempt ends. */
+  get signal() {
+    return this.#abort.signal;
+  }
+
   /**
    * @param {object} given
    * @param {any} given.replication what the caller holds
@@ -176,6 +183,8 @@ export class Run {
 
   /** Nothing of this attempt is wanted any more, except the checkpoint of what it wrote. */
   stop() {
+    this.#abort.abort();
+    this.#abort = new AbortController();
     this.wake();
     this.pipeline?.stop();
     this.pipeline = null;

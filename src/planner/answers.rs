@@ -5,13 +5,6 @@ use super::wants::{Depth, State};
 use crate::error::{Failure, FailureKind};
 use crate::request::{Answer, RequestId};
 
-/// Tries of an entry whose own result was an error: the server answered, and said no.
-const MOST_ERRORS: u8 = 3;
-/// Answers without a document whose stubs came before, until its attachments are asked
-/// for one by one, and until it is given up.
-const MISSING_IN_STREAM: u8 = 3;
-const MOST_MISSING: u8 = 6;
-
 impl Planner {
     /// Answers came for as many entries, in the order asked. Others may follow.
     pub fn handle_docs(&mut self, id: RequestId, answers: &[Answer], now: u64) {
@@ -27,12 +20,13 @@ impl Planner {
         let found = answers.iter().filter(is_found).count();
         flight.came.0 += found;
         flight.came.1 += bytes;
-        let single = flight.params.single;
         if entries.is_empty() {
             return;
         }
-        self.doubts.answered(single, found > 0, now);
-        self.bulk_works |= !single && found > 0;
+        if found > 0 {
+            self.answered_at = now;
+            self.consecutive_failures = 0;
+        }
         self.reseed();
         let each = bytes / found.max(1) as u64;
         for (entry, &answer) in entries.into_iter().zip(answers) {
@@ -54,12 +48,6 @@ impl Planner {
             return;
         };
         self.pace.succeeded();
-        if flight.is_probe {
-            return self.cleared(&flight, now);
-        }
-        if flight.params.single {
-            self.stats.single_until = self.single_until;
-        }
         self.sizes.grow();
         let (docs, bytes) = flight.came;
         if flight.params.is_stream() && docs > 0 {
@@ -92,31 +80,14 @@ impl Planner {
                 // The document came, its stream does not: do not ask for both in turns forever.
                 if want.depth == Depth::Attached {
                     want.tries += 1;
-                    want.piecewise |= want.tries >= MISSING_IN_STREAM;
                 }
                 want.depth = Depth::Latest;
-                if want.tries >= MOST_MISSING {
-                    let reason = "missing with attachments";
-                    want.state = State::Failed(Failure::new(FailureKind::Attachment, reason));
-                }
             }
-            Answer::Attachment if !want.piecewise => {
+            Answer::Attachment => want.state = State::Failed,
+            Answer::Error => {
                 want.tries += 1;
-                want.piecewise = true;
-            }
-            Answer::Error | Answer::Attachment => {
-                want.tries += 1;
-                if want.tries >= MOST_ERRORS {
-                    let kind = match answer {
-                        Answer::Error => FailureKind::Row,
-                        _ => FailureKind::Attachment,
-                    };
-                    // The host knows what was said.
-                    want.state = State::Failed(Failure::new(kind, ""));
-                } else {
-                    let tries = want.tries;
-                    self.wants[entry].not_before = now + self.wait(tries);
-                }
+                let tries = want.tries;
+                self.wants[entry].not_before = now + self.wait(tries);
             }
         }
     }

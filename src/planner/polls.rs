@@ -11,8 +11,6 @@ const REQUEST_MS: f64 = 1_000.0;
 /// Another follows when what is on its way is no more than the line carries in this many:
 /// earlier, it would only share the line, and documents would come in another order.
 const ON_THE_WAY_MS: f64 = 400.0;
-/// Most times as long that a document may take as any other.
-const MOST_PATIENCE: u64 = 32;
 
 /// A request on its way.
 #[derive(Debug)]
@@ -20,8 +18,8 @@ pub(super) struct Flight {
     pub(super) id: RequestId,
     /// Those that have not come.
     pub(super) entries: Vec<u32>,
-    /// It is for none.
-    pub(super) is_probe: bool,
+    /// It was aborted for lack of a response, and is in its grace period.
+    pub(super) timed_out: bool,
     pub(super) params: Params,
     /// Of those that have not come, as expected.
     pub(super) bytes: u64,
@@ -45,11 +43,19 @@ impl Flight {
 
 impl Planner {
     /// The time that [`poll_timeout`](Self::poll_timeout) named has come. Answers the
-    /// requests that are given up.
+    /// requests to abort.
     pub fn handle_timeout(&mut self, now: u64) -> Vec<RequestId> {
         let late = self.flights.iter().filter(|each| each.deadline() <= now);
         let late: Vec<_> = late.map(|flight| flight.id).collect();
+        let grace_ms = self.config.abort_grace_ms;
         for &id in &late {
+            let awaits_response =
+                |flight: &&mut Flight| grace_ms > 0 && !flight.begun && !flight.timed_out;
+            if let Some(flight) = self.flight(id).filter(awaits_response) {
+                flight.timed_out = true;
+                flight.patience += grace_ms;
+                continue;
+            }
             let failure = Failure::new(FailureKind::Stalled, "no answer in time");
             self.handle_failure(id, failure, now);
         }
@@ -72,36 +78,29 @@ impl Planner {
     pub fn poll_request(&mut self, now: u64) -> Option<Request> {
         self.polled_at = now;
         let couch = self.couch?;
-        let room = self.pace.room(self.flights.len(), now);
-        if room == 0 || self.doubts.verdict.is_some() {
+        if self.refusal.is_some() {
             return None;
         }
-        let single = now < self.single_until;
-        if self.doubts.failure.is_some() {
-            let probes = self.flights.iter().any(|flight| flight.is_probe);
-            let params = Params {
-                // Either way may work.
-                single: single || !self.bulk_works && self.doubts.was_denied(),
-                ..Params::default()
-            };
-            return (!probes).then(|| self.launch(Vec::new(), params, 0, now));
+        self.give_up_exhausted(now);
+        let room = self.pace.room(self.flights.len(), now);
+        if room == 0 {
+            return None;
         }
         let enough = self.line.carries(ON_THE_WAY_MS);
         if !self.flights.is_empty() && self.coming() as f64 >= enough {
             return None;
         }
         self.sizes.line = self.line.carries(REQUEST_MS);
-        let (entries, bytes) = self.next_slice(room, single, now)?;
+        let (entries, bytes) = self.next_slice(room, now)?;
         let first = &self.wants[entries[0]];
         let latest = first.depth == Depth::Latest || first.by_leaves;
         let attachments = first.depth == Depth::Attached;
-        let piecewise = first.piecewise || single || self.streams.are_refused(now);
+        let piecewise = self.streams.are_refused(now);
         let params = Params {
             latest,
             one_replica: couch && !latest,
             attachments,
             piecewise: attachments && piecewise,
-            single,
         };
         Some(self.launch(entries, params, bytes, now))
     }
@@ -120,37 +119,26 @@ impl Planner {
         let id = RequestId(self.next_request);
         self.next_request += 1;
         self.pace.sent(now);
-        let mut stalls = 0;
         for &entry in &entries {
-            let want = &mut self.wants[entry];
-            want.state = State::Asked;
-            stalls = stalls.max(want.stalls);
+            self.wants[entry].state = State::Asked;
         }
         self.flights.push(Flight {
             id,
             entries: entries.clone(),
-            is_probe: entries.is_empty(),
+            timed_out: false,
             params,
             bytes,
             came: (0, 0),
             received: 0,
             sent_at: now,
             seen_at: now,
-            patience: self.config.stall_ms * self.patience(stalls),
+            patience: self.config.stall_ms,
             begun: false,
         });
         Request {
             id,
             entries,
             params,
-        }
-    }
-
-    /// How many times as long an entry gets that had no answer in time so often.
-    pub(super) fn patience(&self, stalls: u8) -> u64 {
-        match stalls {
-            0 => 1,
-            _ => (self.config.patience.max(1) << stalls.min(5)).min(MOST_PATIENCE),
         }
     }
 

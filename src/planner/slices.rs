@@ -5,8 +5,6 @@
 use super::Planner;
 use super::wants::Depth;
 
-/// GETs that count as one request where documents come one by one.
-const SINGLE_GETS: usize = 6;
 /// How many bytes a stream of attachments aims at; a document is never divided.
 const STREAM_BYTES: u64 = 4_000_000;
 /// Most documents of a stream.
@@ -14,12 +12,7 @@ const STREAM_DOCS: usize = 200;
 
 impl Planner {
     /// The entries, and the bytes that they are expected to have.
-    pub(super) fn next_slice(
-        &self,
-        room: usize,
-        single: bool,
-        now: u64,
-    ) -> Option<(Vec<u32>, u64)> {
+    pub(super) fn next_slice(&self, room: usize, now: u64) -> Option<(Vec<u32>, u64)> {
         let due = self.wants.iter().filter(|(_, want)| want.is_due(now));
         let (start, first) = due.clone().next()?;
         let alike = due.filter(|(_, want)| want.is_like(first));
@@ -27,10 +20,7 @@ impl Planner {
             Depth::Attached => (STREAM_DOCS, STREAM_BYTES.min(self.sizes.line as u64)),
             _ => (self.sizes.slice(alike.clone().count(), room), u64::MAX),
         };
-        let mut most = worth.min(match single {
-            true => SINGLE_GETS,
-            false => self.sizes.most(self.flights.len()),
-        });
+        let mut most = worth.min(self.sizes.most(self.flights.len()));
         // Leaves that answer for another revision can only be told apart alone.
         if first.by_leaves {
             most = 1;
@@ -40,7 +30,6 @@ impl Planner {
         let spare = self.spare(is_next);
         let (mut entries, mut bytes) = (Vec::new(), 0);
         for (entry, want) in alike {
-            most = most.min(want.most);
             let known = (want.bytes > 0).then_some(want.bytes);
             let sum = bytes + known.unwrap_or_else(|| self.sizes.estimate(1));
             let fits = match entries.is_empty() {

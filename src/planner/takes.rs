@@ -20,8 +20,8 @@ pub struct Takes {
     pub count: u32,
     /// Of them, those that the source has no more.
     pub gone: Vec<u32>,
-    /// Of them, those that cannot be fetched.
-    pub failed: Vec<(u32, Failure)>,
+    /// Of them, those that are left to the host's fallback.
+    pub failed: Vec<u32>,
 }
 
 /// What came of asking for some.
@@ -31,7 +31,7 @@ pub enum Taken {
     Some(Takes),
     /// Not yet.
     Pending,
-    /// The source does not answer, or refuses everything.
+    /// The source rejected the credentials.
     Failed(Failure),
 }
 
@@ -54,15 +54,15 @@ impl Planner {
             count += 1;
             bytes += own;
         }
-        let verdict = self.doubts.verdict.as_ref();
+        let refusal = self.refusal.as_ref();
         if count == 0 {
-            return verdict.cloned().map_or(Taken::Pending, Taken::Failed);
+            return refusal.cloned().map_or(Taken::Pending, Taken::Failed);
         }
         // Nothing more comes before some of it is taken, or not soon.
         let rests = self.flights.is_empty() && (!all || self.poll_timeout().is_none());
         let worth = !all && count >= self.worth();
         let whole = count == most.min(self.wants.iter().count());
-        if !(full || rests || worth || whole || verdict.is_some()) {
+        if !(full || rests || worth || whole || refusal.is_some()) {
             return Taken::Pending;
         }
         Taken::Some(self.pop(count))
@@ -73,7 +73,7 @@ impl Planner {
         for (entry, want) in std::iter::from_fn(|| self.wants.pop()).take(count) {
             match want.state {
                 State::Gone => takes.gone.push(entry),
-                State::Failed(failure) => takes.failed.push((entry, failure)),
+                State::Failed => takes.failed.push(entry),
                 _ => {}
             }
             takes.count += 1;

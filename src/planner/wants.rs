@@ -4,8 +4,6 @@
 use std::collections::VecDeque;
 use std::ops::{Index, IndexMut};
 
-use crate::error::Failure;
-
 /// What an entry is asked for next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Depth {
@@ -27,7 +25,8 @@ pub(super) enum State {
     Ready,
     /// The server has it no more, and no leaf below it.
     Gone,
-    Failed(Failure),
+    /// Left to the host's fallback.
+    Failed,
 }
 
 #[derive(Debug)]
@@ -36,17 +35,13 @@ pub(super) struct Want {
     pub(super) depth: Depth,
     /// Its leaves answered for it, and are to answer again.
     pub(super) by_leaves: bool,
-    /// Its attachments are not had from a stream.
-    pub(super) piecewise: bool,
     /// Of what came, or is expected with its attachments; 0 where nothing is known.
     pub(super) bytes: u64,
     pub(super) tries: u8,
-    /// Of them, those that had no answer in time.
-    pub(super) stalls: u8,
+    /// Tries that the server throttled. They do not count as `tries`.
+    pub(super) throttled: u8,
     /// When it may be asked for again.
     pub(super) not_before: u64,
-    /// Most entries of a request that it may be in: others failed with it.
-    pub(super) most: usize,
 }
 
 impl Want {
@@ -60,9 +55,7 @@ impl Want {
 
     /// One request can ask for both.
     pub(super) fn is_like(&self, other: &Self) -> bool {
-        self.depth == other.depth
-            && self.piecewise == other.piecewise
-            && self.by_leaves == other.by_leaves
+        self.depth == other.depth && self.by_leaves == other.by_leaves
     }
 }
 
@@ -82,18 +75,20 @@ impl Wants {
             state: State::Waiting,
             depth: Depth::Plain,
             by_leaves: false,
-            piecewise: false,
             bytes: 0,
             tries: 0,
-            stalls: 0,
+            throttled: 0,
             not_before: 0,
-            most: usize::MAX,
         });
     }
 
     /// In order, each with its number.
     pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &Want)> + Clone {
         (self.first..).zip(&self.all)
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Want> {
+        self.all.iter_mut()
     }
 
     /// Takes the first one.

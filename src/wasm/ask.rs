@@ -14,7 +14,7 @@ use web_sys::AbortSignal;
 
 use super::attachments;
 use super::host::{Host, get, number_of, words};
-use super::http::{Call, Json, Remote, failure_of, is_multipart, json, network};
+use super::http::{Call, Remote, failure_of, is_multipart, json, network};
 use crate::error::{Failure, FailureKind};
 use crate::request::{Answer, Params, Request};
 
@@ -71,32 +71,18 @@ impl Asking {
         if params.is_stream() {
             wait(host.name_ancestors(&self.question)).await?;
         }
-        let first = match params.single {
-            true => host.single(&self.question, tick),
-            false => self.remote.send(
-                host,
-                &Call {
-                    path: &bulk_get(params),
-                    body: host.body(&self.question),
-                    signal: &self.signal,
-                    stream: params.is_stream(),
-                },
-            ),
+        let call = Call {
+            path: &bulk_get(params),
+            body: host.body(&self.question),
+            signal: &self.signal,
+            stream: params.is_stream(),
         };
-        let first = wait(first).await?;
-        let answer = match params.single {
-            true => Json::of(first),
-            false if params.is_stream() && is_multipart(&first) => {
-                attachments::read(host, &first, tick).await?
-            }
-            false => {
-                let text = host.read_text(&first, &self.question, tick);
-                let text = wait(text).await.map_err(|failure| Failure {
-                    status: number_of(&first, "status") as u16,
-                    ..failure
-                })?;
-                json(&first, &text)?
-            }
+        let response = wait(self.remote.send(host, &call)).await?;
+        let answer = if params.is_stream() && is_multipart(&response) {
+            attachments::read(host, &response, tick).await?
+        } else {
+            let text = wait(host.read_text(&response, &self.question, tick)).await?;
+            json(&response, &text)?
         };
         let ready = match params.attachments {
             true => host.complete(&self.question, &answer.value, &self.signal, tick),
@@ -162,7 +148,7 @@ fn bulk_get(params: Params) -> String {
     path
 }
 
-/// As `js/engine/answers.js` writes them.
+/// As `js/engine/host.js` writes them.
 fn answers_of(codes: &Float64Array) -> Vec<Answer> {
     let answer = |code: f64| match code as i64 {
         -1 => Answer::Found { attached: None },

@@ -9,7 +9,7 @@ use wasm_bindgen::prelude::*;
 use web_sys::AbortSignal;
 
 use super::ask::{Asking, News};
-use super::host::{Host, now, rejection};
+use super::host::{Host, now};
 use super::http::Remote;
 use super::pending::{Aborts, Deferred, Timer, spawn};
 use crate::config::Config;
@@ -70,16 +70,10 @@ impl Driver {
 
 fn flat(takes: &Takes) -> Array {
     let numbers = |numbers: &[u32]| JsValue::from(Uint32Array::from(numbers));
-    let failed: Vec<u32> = takes.failed.iter().map(|(entry, _)| *entry).collect();
-    let failures = Array::new();
-    for (_, failure) in &takes.failed {
-        failures.push(&rejection(failure));
-    }
-    Array::of4(
+    Array::of3(
         &takes.count.into(),
         &numbers(&takes.gone),
-        &numbers(&failed),
-        &failures,
+        &numbers(&takes.failed),
     )
 }
 

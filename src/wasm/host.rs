@@ -26,15 +26,6 @@ extern "C" {
     #[wasm_bindgen(method)]
     pub(super) fn body(this: &Host, question: &JsValue) -> JsValue;
 
-    /// The answer of a source that is asked by one GET a document; `tick` is called as
-    /// bytes arrive.
-    #[wasm_bindgen(method, catch)]
-    pub(super) fn single(
-        this: &Host,
-        question: &JsValue,
-        tick: &Function,
-    ) -> Result<Promise, JsValue>;
-
     /// A request through the user's own handle.
     #[wasm_bindgen(method, catch)]
     pub(super) fn through(

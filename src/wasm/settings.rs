@@ -17,7 +17,7 @@ pub(super) fn config(value: &JsValue) -> Config {
         max_concurrency: number("maxConcurrency", default.max_concurrency.into()) as u32,
         max_buffer_bytes: number("maxBufferBytes", default.max_buffer_bytes),
         stall_ms: number("stallMs", default.stall_ms),
-        patience: number("patience", default.patience),
+        abort_grace_ms: number("abortGraceMs", default.abort_grace_ms),
         single_until: number("singleUntil", default.single_until),
         piecewise_until: number("piecewiseUntil", default.piecewise_until),
         seed: number("seed", default.seed),

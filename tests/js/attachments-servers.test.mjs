@@ -13,7 +13,7 @@ import { notes, replicated, rev, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
 
 const { stock, fast } = pouchesOnce(9);
-const STREAM = { path: /attachments=true/ };
+const STREAM = { path: /revs=true.*attachments=true/ };
 
 /** @param {number} count @param {number} [each] */
 const filed = (count, each = 1) => notes(count).map((doc, at) => ({ ...doc, _attachments: Object.fromEntries(
@@ -49,7 +49,8 @@ for (const [what, action] of refusals) {
     assert.ok(refused.hits <= 4, `${refused.hits} streams`);
     assert.equal(replication.fastSync.stats.attachmentsOneByOne, true);
     const pieces = /GET \/db\/(note|forked)[^/]*\/./;
-    assert.equal(couch.count(pieces), 62);
+    assert.equal(couch.count(pieces), 60);
+    assert.equal(couch.count(/_bulk_get\?attachments=true/), 2, 'names that a proxy could decode stay out of paths');
     assert.ok(couch.peak(pieces) <= 3, `${couch.peak(pieces)} at once`);
     for (const { url: path } of couch.matching(pieces)) assert.match(path, /\?rev=\d+-/);
 

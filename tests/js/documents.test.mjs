@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { open } from '../../js/databases/index.js';
+import { Documents } from '../../js/documents/choose.js';
 import { EngineDocuments, ready } from '../../js/documents/engine.js';
 import { MethodsDocuments, readsOf } from '../../js/documents/methods.js';
 import { Stats } from '../../js/stats.js';
@@ -16,9 +17,26 @@ import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
 
 await ready();
 
+/** The engine as the pipeline uses it, behind the interface of the other implementation. @param {any} place */
+function engineWithFallback(place) {
+  const documents = new Documents(place, readsOf(place.source));
+  /** @type {Promise<any>} */
+  let asked;
+  return {
+    source: place.source,
+    want: (/** @type {any[]} */ entries) => { asked = documents.want(entries); },
+    async take(/** @type {number} */ count, /** @type {boolean} */ all) {
+      const { from } = await asked;
+      assert.ok(from instanceof EngineDocuments);
+      return documents.take({ from, left: count }, all);
+    },
+    stop: () => documents.stop(),
+  };
+}
+
 /** @type {[string, (place: any) => any][]} */
 const implementations = [
-  ['the engine', (place) => new EngineDocuments(place)],
+  ['the engine', engineWithFallback],
   ['the methods', (place) => new MethodsDocuments(place, readsOf(place.source))],
 ];
 
@@ -109,6 +127,8 @@ for (const [name, make] of implementations) {
     for (const [at, action] of weather.entries()) couch.faults.add({ when: { path: /_bulk_get/ }, after: at % 2, action });
     const entries = leaves(database);
     const { docs, failed } = await collect(documents, entries);
+    // What the fallback fetches comes after the rest of its batch.
+    docs.sort((a, b) => a._id.localeCompare(b._id));
     assert.deepEqual([names(docs), failed], [entries, []]);
   });
 
@@ -228,7 +248,7 @@ for (const [name, make] of implementations) {
 }
 
 test('the engine: taken before they are wanted', limit, async (t) => {
-  const { database, documents } = await stage(t, implementations[0][1], { docs: 10 });
+  const { database, documents } = await stage(t, (place) => new EngineDocuments(place), { docs: 10 });
   const taken = documents.take(20, true);
   documents.want(leaves(database));
   assert.equal((await taken).count, 10);

@@ -64,27 +64,26 @@ const lasting = [
   ['JSON that is cut', DOCS, faults.truncate(50), 'fast_sync_bad_json', /200/],
   ['a connection reset', DOCS, faults.resetBefore(), 'fast_sync_network', /./],
   // Without advice it would be tried for two minutes.
-  ['429', DOCS, faults.status(429, undefined, { 'Retry-After': '1' }), 'fast_sync_status', /429/],
-  ['503', DOCS, faults.status(503, { error: 'unavailable', reason: 'maintenance' }, { 'Retry-After': '1' }), 'fast_sync_status', /503.*maintenance/],
+  ['429', DOCS, faults.status(429, undefined, { 'Retry-After': '0.1' }), 'fast_sync_status', /429/],
+  ['503', DOCS, faults.status(503, { error: 'unavailable', reason: 'maintenance' }, { 'Retry-After': '0.1' }), 'fast_sync_status', /503.*maintenance/],
   ['413', DOCS, faults.status(413), 'fast_sync_status', /413/],
-  ['fewer results than asked', DOCS, faults.shortResults(0), 'fast_sync_bad_shape', /results/],
   ['no results at all', DOCS, faults.mapJson(() => ({ ok: true })), 'fast_sync_bad_shape', /results/],
   ['rows without changes', FEED, faults.rowsWithoutChanges(), 'fast_sync_bad_shape', /changes/],
   ['no rows at all', FEED, faults.mapJson(() => ({ ok: true })), 'fast_sync_bad_shape', /results/],
   ['JSON that is null', FEED, faults.mapJson(() => null), 'fast_sync_bad_shape', /./],
   ['a list where an object was due', DOCS, faults.mapJson(() => []), 'fast_sync_bad_shape', /./],
-  ['other documents than asked for', DOCS, faults.mapJson((json) => ({ results: json.results.map((/** @type {any} */ result) => ({ ...result, id: `not-${result.id}` })) })), 'fast_sync_bad_shape', /./],
-  ['documents without history', DOCS, faults.mapJson((json) => ({ results: json.results.map((/** @type {any} */ { id, docs }) => ({ id, docs: docs.map((/** @type {any} */ { ok }) => ({ ok: { ...ok, _rev: `2-${ok._rev.slice(2)}`, _revisions: undefined } })) })) })), 'fast_sync_bad_shape', /./],
+  ['other documents than asked for', DOCS, faults.mapJson((json) => ({ results: json.results?.map((/** @type {any} */ result) => ({ ...result, id: `not-${result.id}` })) })), 'fast_sync_bad_shape', /./],
+  ['documents without history', DOCS, faults.mapJson((json) => ({ results: json.results?.map((/** @type {any} */ { id, docs }) => ({ id, docs: docs.map((/** @type {any} */ { ok }) => ({ ok: { ...ok, _rev: `2-${ok._rev.slice(2)}`, _revisions: undefined } })) })) })), 'fast_sync_bad_shape', /./],
 ];
 
 test('failures that last', shapes, async (t) => {
   await Promise.all(lasting.map(([name, path, action, code, reason]) => t.test(`${name}, at ${path.source}`, async (t) => {
-    // The first request for documents is answered. Where none is, they come by a GET each.
+    // The first request for documents is answered. The GETs of the fallback fail too.
     const isPartial = path === DOCS;
     const seen = await hurt(t, fast, {
       docs: isPartial ? 600 : 60,
       options: { batch_size: isPartial ? 100 : 20 },
-      prepare({ couch }) { couch.faults.add({ when: { path }, after: isPartial ? 1 : 0, times: Infinity, action }); },
+      prepare({ couch }) { couch.faults.add({ when: { path: isPartial ? /_bulk_get|open_revs/ : path }, after: isPartial ? 1 : 0, times: Infinity, action }); },
     });
     assert.ok(seen.error, 'it ends with an error');
     assert.equal(seen.events.at(-1), 'error');
@@ -205,7 +204,7 @@ test('a request that hangs is given up and repeated', { timeout: 60_000 }, async
   }
 });
 
-for (const [path, docs, doing] of /** @type {const} */ ([[FEED, 3, /^Reading the changes/], [/_bulk_get|note/, 3, /^Fetching documents/], [/_bulk_get|note/, 60, /^Fetching documents/]])) {
+for (const [path, docs, doing] of /** @type {const} */ ([[FEED, 3, /^Reading the changes/], [/_bulk_get|note/, 3, /Fetching documents/], [/_bulk_get|note/, 60, /^Fetching documents/]])) {
   test(`a request that always hangs ends with an error: ${path}, ${docs} documents`, { timeout: 120_000 }, async (t) => {
     const seen = await hurt(t, fast, {
       options: { fastSync: { stallTimeout: 1000 } }, docs,

@@ -235,7 +235,7 @@ test('an attachment that a proxy always cuts, without the engine: the other docu
   database.bulkDocs([{ _id: 'photo', _attachments: { file: { content_type: 'image/png', data } } }, ...notes(5, 100)]);
   couch.faults.add({ when: { method: 'GET', path: /photo/ }, times: Infinity, action: faults.truncate(1_000) });
   const db = local(t, plain);
-  await assert.rejects(db.replicate.from(url), /"file" is cut short/);
+  await assert.rejects(db.replicate.from(url), /photo at 1-.*cut short/);
   assert.equal((await db.info()).doc_count, 25);
 });
 

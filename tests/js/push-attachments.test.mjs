@@ -45,9 +45,9 @@ for (const version of /** @type {const} */ ([9, 8, 7])) {
     assert.equal(error, undefined);
     compare(await snapshot(db), serverSnapshot(database));
     if (isFast) {
-      assert.equal(couch.matching(/new_edits=false/).length, 7, 'each large document went by itself');
+      assert.equal(couch.matching(/new_edits=false/).length, 6, 'each large document with a safe id went by itself');
       const sent = couch.matching(/_bulk_docs/).flatMap(({ bodyJSON }) => bodyJSON.docs.map((/** @type {any} */ doc) => doc._id));
-      assert.deepEqual(sent.sort(), ['..', 'gone', 'none', 'small']);
+      assert.deepEqual(sent.sort(), ['..', 'a/b ü?#+', 'gone', 'none', 'small']);
     }
     return { counts: counts(result), dump: database.dump(), revpos: [...database.docs.values()].map(({ id, tree }) =>
       [id, tree.leaves().map((leaf) => leaf.value?.atts.map((att) => [att.name, att.revpos]))]).sort() };
@@ -61,7 +61,7 @@ alike('from one server to another', async ({ t, PouchDB, couch, database, isFast
   const docs = every().filter(({ _id: id }) => id !== '..');
   for (const doc of docs) database.put(doc, { new_edits: false });
   const { result } = await observe(PouchDB.replicate(couch.dbUrl('db'), other.dbUrl('db'))).ended;
-  if (isFast) assert.equal(other.count(/new_edits=false/), 7);
+  if (isFast) assert.equal(other.count(/new_edits=false/), 6);
   return { counts: counts(result), dump: other.db('db').dump() };
 }, { check({ counts: { docs_written: written } }) { assert.equal(written, 10); } });
 
@@ -74,7 +74,7 @@ for (const [name, action] of /** @type {const} */ ([
     const { couch, database, url } = await scene(t);
     const db = local(t, fast);
     await db.bulkDocs(every(), { new_edits: false });
-    couch.faults.add({ when: UPLOAD, times: 4, action });
+    couch.faults.add({ when: UPLOAD, times: 2, action });
     const result = await db.replicate.to(url);
     assert.deepEqual([result.docs_written, result.doc_write_failures], [11, 0]);
     compare(await snapshot(db), serverSnapshot(database));

@@ -64,16 +64,16 @@ impl Server {
     /// `truths`: of the entries of the request.
     pub(crate) fn serve(&mut self, request: &Request, truths: &[Truth], rng: &mut Rng) -> Fate {
         let params = &request.params;
-        if !params.single && !self.bulk_get {
+        if !self.bulk_get {
             return failed(status(404));
         }
         if params.is_stream() && !self.multipart {
             return failed(status(406));
         }
-        if truths.len() > self.most_entries && !params.single {
+        if truths.len() > self.most_entries {
             return failed(status(413));
         }
-        if truths.contains(&Truth::Bad) && !(params.single && truths.len() > 1) {
+        if truths.contains(&Truth::Bad) {
             return failed(status(*rng.pick(&[400, 403, 502, 500])));
         }
         let mut answers: Vec<_> = truths

@@ -2,14 +2,12 @@
 //! be true at every moment.
 
 use pouchdb_fast_sync::config::Config;
-use pouchdb_fast_sync::planner::{Planner, Taken};
+use pouchdb_fast_sync::planner::{Planner, Taken, Takes};
 use pouchdb_fast_sync::request::{Answer, Request, RequestId};
 
 use crate::rng::Rng;
 use crate::server::{Fate, Server, Truth};
 
-/// Runs that may fail before everything was fetched: each ends by some trouble.
-const MOST_RUNS: usize = 200;
 /// Far more than a run has.
 const MOST_STEPS: usize = 100_000;
 
@@ -29,8 +27,6 @@ pub(crate) struct Scenario {
 
 struct Flying {
     request: Request,
-    /// Of all requests' entries.
-    from: u32,
     fate: Fate,
     at: u64,
 }
@@ -39,7 +35,7 @@ pub(crate) struct World {
     scenario: Scenario,
     rng: Rng,
     now: u64,
-    /// Entries that were taken, in this run and those before.
+    /// Entries that were taken.
     taken: u32,
     failed: Vec<u32>,
 }
@@ -60,16 +56,12 @@ impl World {
         self.scenario.server.truth(entry, self.scenario.seed)
     }
 
-    /// Runs until everything was taken. One fails only where the network did.
+    /// Runs until everything was taken. With a healthy server, no entry is given up.
     pub(crate) fn complete(mut self) {
-        let calm = self.scenario.server.budget == 0;
-        for run in 0.. {
-            assert!(run < MOST_RUNS, "it never gets there");
-            if self.run() {
-                break;
-            }
-            assert!(!calm, "a run failed, and nothing was wrong with the server");
-        }
+        let Scenario { server, config, .. } = &self.scenario;
+        let accepts_all = server.bulk_get && server.bad == 0 && server.most_entries == usize::MAX;
+        let calm = accepts_all && server.budget == 0 && config.single_until == 0;
+        self.run();
         for entry in 0..self.scenario.entries {
             let bad = matches!(self.truth(entry), Truth::Bad | Truth::Unreadable);
             let failed = self.failed.contains(&entry);
@@ -78,13 +70,11 @@ impl World {
         }
     }
 
-    /// Answers whether everything was taken.
-    fn run(&mut self) -> bool {
+    fn run(&mut self) {
         let mut planner = Planner::new(self.scenario.config.clone());
-        let from = self.taken;
-        let mut wanted = from;
+        let mut wanted = 0;
         let mut flying: Vec<Flying> = Vec::new();
-        let mut state = vec![false; (self.scenario.entries - from) as usize];
+        let mut state = vec![false; self.scenario.entries as usize];
         planner.handle_identity(self.scenario.server.couch);
         for _ in 0..MOST_STEPS {
             // More is wanted now and then.
@@ -94,36 +84,35 @@ impl World {
             }
             loop {
                 while let Some(request) = planner.poll_request(self.now) {
-                    let flight = self.launch(request, from, &flying, &state);
+                    let flight = self.launch(request, &flying, &state);
                     flying.push(flight);
                     self.check_memory(&planner, &flying);
                 }
                 match planner.take(self.scenario.count, self.scenario.all) {
                     Taken::Pending => break,
-                    Taken::Failed(_) => return false,
+                    Taken::Failed(failure) => panic!("{failure:?}"),
                     Taken::Some(takes) => {
                         assert!(takes.count > 0 && takes.count as usize <= self.scenario.count);
                         let next = self.taken + takes.count;
-                        self.check_takes(from, next, &takes.gone, &state);
-                        let failed = takes.failed.iter().map(|(entry, _)| from + entry);
-                        self.failed.extend(failed);
+                        self.check_takes(next, &takes, &state);
+                        self.failed.extend(takes.failed);
                         self.taken = next;
                     }
                 }
             }
             if self.taken == self.scenario.entries {
-                assert!(flying.iter().all(|each| each.request.entries.is_empty()));
-                return true;
+                assert!(flying.is_empty());
+                return;
             }
             if self.taken == wanted {
                 continue;
             }
-            self.wait(&mut planner, &mut flying, from, &mut state);
+            self.wait(&mut planner, &mut flying, &mut state);
         }
         panic!("it never ends");
     }
 
-    fn launch(&mut self, request: Request, from: u32, flying: &[Flying], had: &[bool]) -> Flying {
+    fn launch(&mut self, request: Request, flying: &[Flying], had: &[bool]) -> Flying {
         assert!(flying.len() < self.scenario.config.max_concurrency as usize);
         for &entry in &request.entries {
             let under_way = |each: &Flying| each.request.entries.contains(&entry);
@@ -133,34 +122,21 @@ impl World {
         let truths: Vec<_> = request
             .entries
             .iter()
-            .map(|entry| self.truth(from + entry))
+            .map(|&entry| self.truth(entry))
             .collect();
         let fate = self.scenario.server.serve(&request, &truths, &mut self.rng);
         let latency = self.scenario.server.latency;
         let at = self.now + latency + self.rng.below(latency + 20);
-        Flying {
-            request,
-            from,
-            fate,
-            at,
-        }
+        Flying { request, fate, at }
     }
 
     /// Beyond the bound only what is next, alone.
     fn check_memory(&self, planner: &Planner, flying: &[Flying]) {
         let bound = self.scenario.config.max_buffer_bytes;
-        let asks_for_none = flying
-            .last()
-            .is_some_and(|last| last.request.entries.is_empty());
-        if planner.buffered() <= bound || asks_for_none {
+        if planner.buffered() <= bound {
             return;
         }
-        let next = |each: &Flying| {
-            each.request
-                .entries
-                .iter()
-                .any(|entry| each.from + entry == self.taken)
-        };
+        let next = |each: &Flying| each.request.entries.contains(&self.taken);
         assert!(
             flying.iter().any(next),
             "{} bytes, and nobody waits",
@@ -168,26 +144,22 @@ impl World {
         );
     }
 
-    fn check_takes(&self, from: u32, next: u32, gone: &[u32], had: &[bool]) {
+    fn check_takes(&self, next: u32, takes: &Takes, had: &[bool]) {
         for entry in self.taken..next {
-            let own = entry - from;
             let truth = self.truth(entry);
-            let calm = self.scenario.server.trouble == 0;
+            let failed = takes.failed.contains(&entry);
             let is_gone = truth == Truth::Gone;
-            assert!(gone.contains(&own) == is_gone || is_gone && !calm);
-            let lost = is_gone || matches!(truth, Truth::Bad | Truth::Unreadable);
-            assert!(had[own as usize] != lost || !calm, "{entry}: {truth:?}");
+            assert_eq!(takes.gone.contains(&entry), is_gone && !failed);
+            assert_eq!(
+                had[entry as usize],
+                !is_gone && !failed,
+                "{entry}: {truth:?}"
+            );
         }
     }
 
     /// The clock goes on to what happens next.
-    fn wait(
-        &mut self,
-        planner: &mut Planner,
-        flying: &mut Vec<Flying>,
-        from: u32,
-        had: &mut [bool],
-    ) {
+    fn wait(&mut self, planner: &mut Planner, flying: &mut Vec<Flying>, had: &mut [bool]) {
         let next = (0..flying.len())
             .filter(|&at| !matches!(flying[at].fate, Fate::Silence))
             .min_by_key(|&at| flying[at].at);
@@ -215,7 +187,7 @@ impl World {
                 }
             );
             let found = matches!(answer, Answer::Found { .. });
-            had[entry as usize] = found && whole && self.truth(from + entry) != Truth::Gone;
+            had[entry as usize] = found && whole && self.truth(entry) != Truth::Gone;
         }
         self.hand_in(planner, id, &answers);
         match failure {

@@ -83,15 +83,13 @@ fn a_server_without_streams_is_asked_for_attachments_one_by_one() {
 }
 
 #[test]
-fn an_attachment_that_is_wrong_is_tried_in_pieces_and_then_reported() {
+fn an_attachment_that_is_wrong_is_left_to_the_host() {
     let mut desk = Desk::new(Config::default(), 1);
     let first = desk.ask_one();
     desk.answer_with(&first, 100, |_| STUBS);
-    for piecewise in [false, true, true] {
-        let request = desk.next().unwrap();
-        assert_eq!(request.params.piecewise, piecewise);
-        desk.answer_with(&request, 100, |_| Answer::Attachment);
-    }
+    let stream = desk.next().unwrap();
+    assert!(stream.params.is_stream());
+    desk.answer_with(&stream, 100, |_| Answer::Attachment);
     assert_eq!(desk.take(1, true).unwrap().failed.len(), 1);
 }
 
