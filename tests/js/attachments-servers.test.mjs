@@ -50,7 +50,7 @@ for (const [what, action] of refusals) {
     assert.equal(replication.fastSync.stats.attachmentsOneByOne, true);
     const pieces = /GET \/db\/(note|forked)[^/]*\/./;
     assert.equal(couch.count(pieces), 60);
-    assert.equal(couch.count(/_bulk_get\?attachments=true/), 2, 'names that a proxy could decode stay out of paths');
+    assert.equal(couch.count(/forked\?rev=.*attachments=true/), 2, 'names that a proxy could decode stay out of paths');
     assert.ok(couch.peak(pieces) <= 3, `${couch.peak(pieces)} at once`);
     for (const { url: path } of couch.matching(pieces)) assert.match(path, /\?rev=\d+-/);
 

@@ -120,9 +120,9 @@ test('a batch fails in the middle: what was written stays, the rest comes with t
   const { fast } = pouchesOnce(9);
   const { couch, database, url } = await scene(t, { docs: 700 });
   const db = local(t, fast);
-  // One request brings at most 500 documents. It fails more often than the engine tries by itself.
+  // One request brings at most 500 documents. The GETs of the fallback fail too.
   const broken = couch.faults.add({
-    when: { path: /_bulk_get/ }, after: 1, times: Infinity, action: faults.status(500),
+    when: { path: /_bulk_get|open_revs/ }, after: 1, times: Infinity, action: faults.status(500),
   });
   const replication = db.replicate.from(url, { live: true, retry: true, batch_size: 100, back_off_function: () => 30 });
   const seen = observe(replication);
