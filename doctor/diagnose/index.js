@@ -8,6 +8,7 @@ import { findings } from './findings.js';
 import { costsOf, time } from './model.js';
 import { askNetwork } from './network.js';
 import { Requests } from './requests.js';
+import { escapePassword } from './url.js';
 import { writeDocuments } from './writes.js';
 
 /** The longest that all questions together may take (ms). */
@@ -62,7 +63,7 @@ export async function diagnose(db, { scratch, signal, progress = () => {}, ...fi
 
 /** @param {any} db @returns {{ url: URL, auth?: import('./database.js').Auth }} the URL without a password */
 function addressOf({ name, __opts: { prefix = '', auth } = {} }) {
-  const url = new URL(/^https?:/.test(name) ? name : `${prefix}${name}`);
+  const url = new URL(escapePassword(/^https?:/.test(name) ? name : `${prefix}${name}`));
   const [username, password] = [url.username, url.password].map(decodeURIComponent);
   url.username = url.password = '';
   return { url, auth: auth ?? (username ? { username, password } : undefined) };

@@ -5,6 +5,7 @@ import { Writable } from 'node:stream';
 import PouchDB from 'pouchdb';
 import { lookAt } from '../diagnose/database.js';
 import { Requests } from '../diagnose/requests.js';
+import { escapePassword } from '../diagnose/url.js';
 import { status } from './terminal.js';
 import { Told } from './told.js';
 
@@ -47,7 +48,8 @@ async function look(address) {
 
 /** @param {string} text @returns {Promise<Address>} */
 async function addressOf(text) {
-  const url = URL.canParse(text) ? new URL(text) : undefined;
+  const escaped = escapePassword(text);
+  const url = URL.canParse(escaped) ? new URL(escaped) : undefined;
   // Not repeated: what cannot be read as a URL may hold a password anywhere.
   if (!url || !/^https?:$/.test(url.protocol)) throw new Told('This is not the URL of a database. It looks like https://me@host/notes', 2);
   // What the address bar shows while CouchDB's own page is at a database.
