@@ -1,5 +1,39 @@
 // What the engine's failures look like to the user: errors with a stable `code`,
 // the HTTP status and the URL, and never a password.
+import { remoteIdentity } from './databases/identity.js';
+
+/** @typedef {import('./index.d.ts').FastSyncError} PublicError */
+
+/** @implements {PublicError} */
+export class FastSyncError extends Error {
+  /**
+   * @param {string} message
+   * @param {object} details
+   * @param {string} details.code
+   * @param {number} [details.status] HTTP status; 500 if absent or 0
+   * @param {string} [details.serverError] the `error` field of the server's response
+   * @param {string} [details.name]
+   * @param {string} [details.url] without credentials
+   * @param {any} [details.cause]
+   */
+  constructor(message, { code, status, serverError, name, url, cause }) {
+    super(message, cause && { cause });
+    this.name = name ?? serverError ?? 'fast_sync_error';
+    this.code = /** @type {PublicError['code']} */ (code);
+    this.status = status || 500;
+    this.reason = message;
+    this.url = url;
+    /** @type {string | true} */
+    this.error = serverError ?? true;
+  }
+}
+
+/** The local database no longer exists. Ends a replication even with `retry`. */
+export class DatabaseDeletedError extends FastSyncError {
+  constructor() {
+    super('The local database was deleted', { code: 'fast_sync_database_closed' });
+  }
+}
 
 /**
  * @typedef {object} Failure as the engine rejects
@@ -23,12 +57,11 @@ export function isFailure(thrown) {
  * @param {string} url
  */
 export function toError({ code, kind, status, reason, cause }, doing, url) {
-  const at = withoutPassword(url);
+  const at = remoteIdentity(url);
   const own = kind === 'status' ? /^(\w+): (.*)$/s.exec(reason) : null;
   const message = own ? own[2] : `${doing} at ${at}${status ? ` (status ${status})` : ''}: ${reason}`;
   // A 401 or 403 in other words than a database's may be a proxy's, and pass: it does not end what tries again.
-  const name = own?.[1] ?? 'fast_sync_error';
-  return Object.assign(new Error(message, cause && { cause }), { name, message, code, status: status || 500, reason: message, url: at, error: own?.[1] ?? true });
+  return new FastSyncError(message, { code, status, serverError: own?.[1], url: at, cause });
 }
 
 /** An answer of another shape than asked for. @param {string} reason */
@@ -42,6 +75,11 @@ export class WentBack extends Error {}
 /** There was no answer. @param {any} error what `fetch` threw */
 export function noAnswer(error) {
   return { code: 'fast_sync_network', kind: 'network', status: 0, reason: String(error?.message ?? error), cause: error };
+}
+
+/** The failure of a request whose signal aborted. */
+export function abortFailure() {
+  return noAnswer(new Error('the request was aborted'));
 }
 
 /**
@@ -82,7 +120,7 @@ export const LONGEST_MS = 60_000;
  */
 export function isFinal(error) {
   const { status = 0, code } = error;
-  if (isDenial(error) || code === 'fast_sync_storage_full') return true;
+  if (isDenial(error) || code === 'fast_sync_storage_full' || code === 'fast_sync_database_closed') return true;
   return status >= 400 && status < 500 && ![400, 403, 408, 413, 414, 425, 429, 431].includes(status);
 }
 
@@ -107,17 +145,11 @@ export function localError(error) {
 function coded(error, code, text) {
   const words = error.reason ?? error.message;
   const message = words ? `${text}: ${words}` : text;
-  return Object.assign(new Error(message, { cause: error }), { name: error.name ?? 'fast_sync_error', code, status: error.status ?? 500, reason: message, error: true });
+  return new FastSyncError(message, { code, name: error.name, status: error.status, cause: error });
 }
 
-/** @param {number} ms */
-export function unanswered(ms) {
-  return coded({}, 'fast_sync_database_silent', `The local database did not answer in ${ms / 1000} s`);
-}
-
-/** @param {string} url */
-export function withoutPassword(url) {
-  return url.replace(/\/\/[^/@]*@/, '//');
+export function unanswered() {
+  return new FastSyncError('The local database did not respond, although it is not busy', { code: 'fast_sync_database_silent' });
 }
 
 /** React Native's URL has no `origin`. @param {string} url without a password */

@@ -230,7 +230,7 @@ export interface SyncStats {
  * from PouchDB.
  */
 export interface FastSyncError extends Error {
-  /** `unauthorized` (401), `forbidden` (403) or `fast_sync_error`. */
+  /** The server's or the browser's name for the error, such as `unauthorized` or `not_found`; otherwise `fast_sync_error`. */
   name: string;
   /** Stable. docs/troubleshooting.md explains each code. */
   code: ErrorCode;
@@ -238,10 +238,10 @@ export interface FastSyncError extends Error {
   status: number;
   /** The same text as `message`. */
   reason: string;
-  /** The URL of the database without its password, or the name of a local database. */
-  url: string;
-  /** Always `true`, as in PouchDB's own errors. */
-  error: true;
+  /** The URL of the database or of the request, without credentials. Errors of a local database or of a single document may have none. */
+  url?: string;
+  /** The `error` field of the server's response, such as `not_found`; otherwise `true`. */
+  error: string | true;
 }
 
 /** The stable codes of {@link FastSyncError}. */

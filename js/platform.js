@@ -71,6 +71,16 @@ export function preconnect(href) {
   link.remove();
 }
 
+/**
+ * The body stream of a response. Bun's node-fetch wraps it in a Node stream that causes an unhandled
+ * rejection on abort (Bun 1.2 and 1.3), so the web stream underneath is used there.
+ * @param {any} response
+ */
+export function bodyOf(response) {
+  const native = process?.versions?.bun && response instanceof Response && Reflect.get(Response.prototype, 'body', response);
+  return native && !native.locked ? native : response.body;
+}
+
 /** Jest's jsdom has none among its globals. @returns {TextDecoder} */
 export function textDecoder() {
   return new (builtin('util') ?? globalThis).TextDecoder();

@@ -1,7 +1,7 @@
 // Reading many things, a few at a time, and answers as they arrive, by structure:
 // a handle's `fetch` need not answer with the platform's own Response.
 
-import { textDecoder, yieldToEventLoop } from './platform.js';
+import { bodyOf, textDecoder, yieldToEventLoop } from './platform.js';
 
 /**
  * @template T
@@ -28,7 +28,7 @@ export async function each(list, atOnce, read) {
  * @returns {AsyncGenerator<any, void>}
  */
 export async function* chunks(response) {
-  const { body } = response;
+  const body = bodyOf(response);
   if (body?.getReader) {
     const reader = body.getReader();
     for (let next; !(next = await reader.read()).done;) yield next.value;
@@ -41,6 +41,15 @@ export async function* chunks(response) {
 
 /** @param {any} body */
 const isStream = (body) => Boolean(body?.getReader ?? body?.[Symbol.asyncIterator]);
+
+/**
+ * The whole body as text. PouchDB only needs `json()` of what the app's `fetch` returns.
+ * @param {any} response
+ * @returns {Promise<string>}
+ */
+export async function textOf(response) {
+  return response.text ? response.text() : JSON.stringify(await response.json());
+}
 
 /** @param {AsyncIterator<any>} pieces */
 export async function nextChunk(pieces) {
@@ -84,8 +93,8 @@ export function readPage(response, tick, early) {
  * @param {Results} results
  */
 async function read(response, tick, results) {
-  if (!isStream(response.body)) {
-    const text = await response.text();
+  if (!isStream(bodyOf(response))) {
+    const text = await textOf(response);
     tick(undefined, text.length);
     return text;
   }

@@ -2,7 +2,7 @@
 import { LONGEST_MS, statusOf } from './errors.js';
 
 /** Tries of a request that the server throttles. The delays add up to about 16 s. */
-const MAX_THROTTLED_TRIES = 7;
+export const MAX_THROTTLED_TRIES = 7;
 /** Tries of a request that fails otherwise. Few, so that an outage is reported within a second. */
 const MAX_TRIES = 3;
 const FIRST_DELAY_MS = 250;
@@ -53,7 +53,7 @@ export async function withRetries(request, signal) {
     try {
       return await request(tries > 1);
     } catch (/** @type {any} */ error) {
-      const delayMs = error.retryAfter ?? FIRST_DELAY_MS * 2 ** (tries - 1);
+      const delayMs = retryDelay(error, tries);
       if (tries >= maxTriesFor(error) || delayMs > LONGEST_MS) throw error;
       await sleep(delayMs, signal);
       if (signal.aborted) throw error;
@@ -61,10 +61,20 @@ export async function withRetries(request, signal) {
   }
 }
 
+/** @param {any} error @param {number} tries so far @returns {number} milliseconds until the next try */
+export function retryDelay(error, tries) {
+  return error.retryAfter ?? FIRST_DELAY_MS * 2 ** (tries - 1);
+}
+
+/** Whether the server asks for fewer requests. @param {any} error */
+export function isThrottled(error) {
+  return THROTTLING_STATUSES.includes(statusOf(error));
+}
+
 /** @param {any} error */
 function maxTriesFor(error) {
   const status = statusOf(error);
-  if (THROTTLING_STATUSES.includes(status)) return MAX_THROTTLED_TRIES;
+  if (isThrottled(error)) return MAX_THROTTLED_TRIES;
   const isTransient = status >= 500 || error.code === 'fast_sync_network' || error.code === 'fast_sync_bad_json';
   return isTransient ? MAX_TRIES : 1;
 }

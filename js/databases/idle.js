@@ -1,6 +1,6 @@
 // Idle connections. Where one fell silent without being closed,
 // the others most likely did too, and what is asked next would wait on one of them.
-import { isFailure, originOf, toError } from '../errors.js';
+import { abortFailure, isFailure, originOf, toError } from '../errors.js';
 import { inNode } from '../platform.js';
 import { closeIdle } from './agent.js';
 
@@ -25,23 +25,37 @@ const doubted = new Map();
  * @param {number} given.ms
  * @param {AbortController} [given.controller] ends the request
  * @param {(move: (more?: number) => void) => Promise<T>} request calls `move` as bytes come, with
- *   the ms that the next ones may take longer
+ *   the ms that the next ones may take longer; `Infinity` suspends the timeout
  * @returns {Promise<T>}
  */
 export function unlessSilent({ doing, url, ms, controller }, request) {
   return new Promise((resolve, reject) => {
     /** @type {any} */
     let watch;
+    let isSettled = false;
+    const cleanUp = () => {
+      isSettled = true;
+      clearTimeout(watch);
+      controller?.signal.removeEventListener('abort', onAbort);
+    };
+    const fail = (/** @type {any} */ error) => {
+      cleanUp();
+      reject(isFailure(error) ? toError(error, doing, url) : error);
+    };
+    // The app's `fetch` may ignore the signal.
+    const onAbort = () => fail(abortFailure());
     const move = (more = 0) => {
       clearTimeout(watch);
+      if (isSettled || ms + more === Infinity) return;
       watch = setTimeout(() => {
+        fail({ code: 'fast_sync_stalled', kind: 'stalled', status: 0, reason: `no answer in ${ms / 1000} s` });
         controller?.abort();
         doubtConnections(url);
-        reject(toError({ code: 'fast_sync_stalled', kind: 'stalled', status: 0, reason: `no answer in ${ms / 1000} s` }, doing, url));
       }, ms + more);
     };
+    controller?.signal.addEventListener('abort', onAbort);
     move();
-    request(move).then(resolve, (error) => reject(isFailure(error) ? toError(error, doing, url) : error)).finally(() => clearTimeout(watch));
+    request(move).then(resolve).then(cleanUp, fail);
   });
 }
 
@@ -72,8 +86,8 @@ export function untilTried(url) {
 
 /**
  * Sends a request. In case of doubt, a GET is repeated on another connection if its answer does not
- * begin soon, while all others wait: so there is one request at most with a password that the server
- * accepts no more.
+ * begin soon, while all others wait. They wait for the short tries only: a slow database must not
+ * delay the others.
  * @param {string} url
  * @param {{ method?: string, signal?: AbortSignal }} init
  * @param {(init: any) => Promise<any>} send
@@ -82,14 +96,13 @@ export function throughDoubt(url, init, send) {
   const origin = originOf(url);
   const isQuick = (init.method ?? 'GET') === 'GET' && !url.includes('feed=');
   if (!isQuick || doubted.get(origin) !== null) return send(init);
-  const answer = tryEach(init, send);
-  // Whoever asked hears first: a refusal holds for the others.
-  const heard = () => new Promise((resolve) => { setTimeout(resolve); });
-  doubted.set(origin, answer.then(heard, heard).then(() => doubted.delete(origin)));
-  return answer;
+  const tried = tryEach(init, send);
+  const forget = () => doubted.delete(origin);
+  doubted.set(origin, tried.then(forget, forget));
+  return tried.then((response) => response ?? send(init));
 }
 
-/** @param {any} init @param {(init: any) => Promise<any>} send */
+/** @param {any} init @param {(init: any) => Promise<any>} send @returns {Promise<any>} undefined if every try timed out */
 async function tryEach({ signal, ...init }, send) {
   for (const ms of TRIES_MS) {
     const controller = new AbortController();
@@ -105,5 +118,5 @@ async function tryEach({ signal, ...init }, send) {
       clearTimeout(timer);
     }
   }
-  return send({ ...init, signal });
+  return undefined;
 }

@@ -13,8 +13,7 @@ import { Remote } from './remote.js';
  * @returns {Promise<Database>}
  */
 export async function open(handle, PouchDB, count, stallMs) {
-  // React Native's build has no Remote: there, the public methods are all that is called.
-  if (Remote && handle._remote === true && typeof handle.fetch === 'function' && PouchDB.adapters?.[handle.adapter]) {
+  if (handle._remote === true && typeof handle.fetch === 'function' && PouchDB.adapters?.[handle.adapter]) {
     const remote = new Remote(handle, PouchDB, count, stallMs);
     if (await remote.reach()) return remote;
     remote.close();

@@ -1,6 +1,6 @@
 // What a device knows of remote databases. PouchDB makes their ids of the server's uuid, which costs
 // a request, and checkpoints are named after them: with this, they can be read offline.
-import { withoutPassword } from '../errors.js';
+import { remoteIdentity } from './identity.js';
 import { readNote, updateNote } from './notes.js';
 
 const NOTE = '_local/fast-sync-servers';
@@ -32,5 +32,5 @@ export async function remember(localHandle, remoteUrl, id, isCouch = false) {
 
 /** One database has many spellings: with a user, or with a slash at its end. @param {string} url */
 function key(url) {
-  return withoutPassword(url).replace(/\/+$/, '');
+  return remoteIdentity(url);
 }

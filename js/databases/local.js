@@ -1,18 +1,8 @@
 // A database that is reached through the public methods of its handle alone: one of this
 // process, or one of an adapter that is not known here.
-import { unanswered } from '../errors.js';
-import { storageError } from './storage.js';
+import { callLocal, MAX_IDLE_LOCAL_DOC_MS } from './storage.js';
 import { isShared } from './tabs.js';
 import { unwrap, wrapped } from './wrapped.js';
-
-/**
- * A call that has no answer after so many ms gets none: PouchDB's `idb` forgets those whose
- * transaction the browser aborted. Counted in ticks, since a device may sleep meanwhile.
- */
-const ANSWER_MS = 60_000;
-/** The same for a `_local` document, which is small. */
-export const SMALL_MS = 10_000;
-const TICKS = 10;
 
 export class Local {
   /** @param {any} handle */
@@ -38,27 +28,27 @@ export class Local {
   }
 
   id() {
-    return this.answered(this.handle.id());
+    return callLocal(this.handle, () => this.handle.id());
   }
 
   info() {
-    return this.answered(this.handle.info());
+    return callLocal(this.handle, () => this.handle.info());
   }
 
   /** @param {string} id of a `_local` document */
   getLocal(id) {
-    return this.answered(this.handle.get(id), SMALL_MS);
+    return callLocal(this.handle, () => this.handle.get(id), MAX_IDLE_LOCAL_DOC_MS);
   }
 
   /** @param {any} doc a `_local` document */
   putLocal(doc) {
-    return this.inTurn(() => this.answered(this.handle.put(doc), SMALL_MS));
+    return this.inTurn(() => callLocal(this.handle, () => this.handle.put(doc), MAX_IDLE_LOCAL_DOC_MS));
   }
 
   /** The method without what is wrapped around it. @param {string} name @returns {(...args: any[]) => Promise<any>} */
   own(name) {
     const { method } = unwrap(this.handle, name);
-    const call = (/** @type {any[]} */ args) => this.answered(method.apply(this.handle, args));
+    const call = (/** @type {any[]} */ args) => callLocal(this.handle, () => method.apply(this.handle, args));
     return (...args) => (name === 'bulkDocs' ? this.inTurn(() => call(args)) : call(args));
   }
 
@@ -77,30 +67,6 @@ export class Local {
     const turn = this.writing.then(write);
     this.writing = turn.catch(() => {});
     return turn;
-  }
-
-  /**
-   * What the database answers, in bounded time.
-   * @template T
-   * @param {Promise<T>} answer
-   * @param {number} [ms]
-   * @returns {Promise<T>}
-   */
-  answered(answer, ms = ANSWER_MS) {
-    return new Promise((resolve, reject) => {
-      const failed = (/** @type {any} */ error) => storageError(this.handle, error).then(reject);
-      let ticks = 0;
-      /** @type {any} */
-      const clock = setInterval(() => {
-        ticks += 1;
-        if (ticks < TICKS) return;
-        clearInterval(clock);
-        failed(unanswered(ms));
-      }, ms / TICKS);
-      // It keeps no Node process running.
-      clock.unref?.();
-      answer.then(resolve, failed).finally(() => clearInterval(clock));
-    });
   }
 
   /** The method is PouchDB's own, wrapped or not. @param {string} name */

@@ -1,6 +1,6 @@
 // `_local` documents of the plugin's own, on the device. They are never replicated, and pass by
 // what is wrapped around the database's methods.
-import { Local, SMALL_MS } from './local.js';
+import { callLocal, MAX_IDLE_LOCAL_DOC_MS } from './storage.js';
 import { unwrap } from './wrapped.js';
 
 /** Another tab may write the same one. */
@@ -9,7 +9,7 @@ const TRIES = 5;
 /** @param {any} db a PouchDB of this device @param {string} id @returns {Promise<any>} an empty one where there is none */
 export async function readNote(db, id) {
   try {
-    return await new Local(db).answered(unwrap(db, 'get').method.call(db, id), SMALL_MS);
+    return await callLocal(db, () => unwrap(db, 'get').method.call(db, id), MAX_IDLE_LOCAL_DOC_MS);
   } catch (/** @type {any} */ error) {
     if (error.status !== 404) throw error;
     return { _id: id };
@@ -26,7 +26,7 @@ export async function updateNote(db, id, change) {
     const changed = await change(note);
     if (!changed) return;
     try {
-      await new Local(db).answered(put(db, { ...note, ...changed }), SMALL_MS);
+      await callLocal(db, () => put(db, { ...note, ...changed }), MAX_IDLE_LOCAL_DOC_MS);
       return;
     } catch (/** @type {any} */ error) {
       if (error.status !== 409 || tries === TRIES) throw error;
@@ -39,7 +39,8 @@ export async function updateNote(db, id, change) {
  * @param {any} db @param {any} note
  */
 function put(db, note) {
-  if (typeof db._putLocal !== 'function') return unwrap(db, 'put').method.call(db, note);
+  // Only the public method rejects a handle that is no longer usable.
+  if (typeof db._putLocal !== 'function' || db._destroyed || db._closed) return unwrap(db, 'put').method.call(db, note);
   return new Promise((resolve, reject) => {
     db._putLocal(note, {}, (/** @type {any} */ error, /** @type {any} */ result) => (error ? reject(error) : resolve(result)));
   });

@@ -1,11 +1,13 @@
 // A database on a server as PouchDB's own adapter sees it, over a transport of ours:
 // URLs, credentials, ids and the wording of errors are PouchDB's to the letter. Its
 // constructor is called once more, on an object derived from the user's handle.
-import { originOf, toError, withoutPassword } from '../errors.js';
+import { badShape, originOf, toError } from '../errors.js';
 import { inNode, preconnect } from '../platform.js';
+import { isThrottled, parseRetryAfter, sleep, withRetries } from '../retry.js';
+import { remoteIdentity } from './identity.js';
 import { doubtConnections, unlessSilent } from './idle.js';
 import { inherited } from './local.js';
-import { STALL_MS, Transport } from './transport.js';
+import { parseObject, STALL_MS, Transport } from './transport.js';
 import { whyUnreachable } from './unreachable.js';
 import { unwrap, wrapped } from './wrapped.js';
 
@@ -20,7 +22,13 @@ const lacking = new WeakMap();
 /** Handles whose database was there. As with stock, they do not create it anew should it be deleted. @type {WeakSet<any>} */
 const reached = new WeakSet();
 
+/** How long a request that the replication can do without is retried. */
+const OPTIONAL_RETRY_MS = 2_000;
+
 export class Remote {
+  /** `GET /` failed in a way that may pass, so the next attempt sends it again. */
+  #hasGreetingFailed = false;
+
   /**
    * @param {any} handle
    * @param {any} PouchDB
@@ -94,7 +102,7 @@ export class Remote {
 
   async askInfo() {
     const doing = 'Asking for the database';
-    const answer = await this.ask(this.base);
+    const answer = await (this.handle.__opts?.skip_setup ? this.#getOptional(this.base, doing) : this.#get(this.base, { doing }));
     if (answer.ok) {
       const info = await answer.json().catch(() => {
         const failure = { code: 'fast_sync_bad_json', kind: 'bad_json', status: answer.status, reason: 'the answer is no JSON' };
@@ -114,21 +122,62 @@ export class Remote {
   }
 
   /**
+   * Sends a GET, and retries transient failures.
+   * @param {string} url
+   * @param {{ doing: string, isOptional?: boolean }} details
+   * @param {AbortSignal} [signal] ends the retries
+   * @returns {Promise<any>} the response, unless its status is transient
+   */
+  #get(url, details, signal = this.transport.stopped.signal) {
+    return withRetries(async () => {
+      const response = await this.transport.whole(url, { ...this.getting(), ...details });
+      if (response.status >= 500 || isThrottled(response)) throw responseError(response, await response.text(), details.doing, url);
+      return response;
+    }, signal);
+  }
+
+  /** @param {string} url @param {string} doing @param {number} [retryMs] how long it is retried */
+  async #getOptional(url, doing, retryMs = OPTIONAL_RETRY_MS) {
+    const { signal: stopped } = this.transport.stopped;
+    const deadline = new AbortController();
+    const expire = () => deadline.abort();
+    stopped.addEventListener('abort', expire);
+    sleep(stopped.aborted ? 0 : retryMs, deadline.signal).then(expire);
+    try {
+      return await this.#get(url, { doing, isOptional: true }, deadline.signal);
+    } finally {
+      stopped.removeEventListener('abort', expire);
+      expire();
+    }
+  }
+
+  /** PouchDB takes part of the credentials for the host or path if they have an unescaped `:` or `@`. */
+  get #hasCredentialsInBase() {
+    return /:\/\/([^:/@]*:(?!\d+\/)[^:@]*:[^@]*@|[^@]*@[^/]*@)/.test(this.handle.__opts?.name);
+  }
+
+  /**
    * Adds to an error why there was no answer, as far as the page can find out: wrong CORS settings
    * look like no network at all.
    * @param {any} error
    */
   async explain(error) {
     const { transport, base, headers } = this;
+    if (this.#hasCredentialsInBase && error?.url) {
+      const url = remoteIdentity(this.handle);
+      const message = `A request to ${url} failed. Percent-encode ":" and "@" in the user name and password`;
+      Object.assign(error, { message, reason: message, stack: message, url, cause: undefined });
+      return;
+    }
     // It answered before, or this is no browser.
-    if (error?.code !== 'fast_sync_network' || transport.isAccepted || transport.through) return;
-    const reason = await whyUnreachable(withoutPassword(base), { headers, signal: transport.stopped.signal });
+    if (error?.code !== 'fast_sync_network' || transport.hasResponded || transport.through) return;
+    const reason = await whyUnreachable(base, { headers, signal: transport.stopped.signal });
     Object.assign(error, reason && { ...reason, reason: reason.message });
   }
 
   /** @param {string} url */
   ask(url) {
-    return this.transport.whole(url, this.getting());
+    return this.transport.whole(url, { ...this.getting(), isOptional: true });
   }
 
   /** For requests that are divided: how long an answer may take, and whether the server answers at all. */
@@ -136,23 +185,25 @@ export class Remote {
     return { stallMs: this.transport.stallMs, answers: () => this.ask(this.base).then(() => true, () => false) };
   }
 
-  /** What the server says of itself; null where it does not answer, and is asked again. */
-  async greet() {
-    this.greeting ??= this.askGreeting().catch(() => null);
-    const greeting = await this.greeting;
-    // The id that was made without it is another one.
-    if (!greeting) this.greeting = this.name = undefined;
-    return greeting;
+  /** The body of `GET /`, or null if there is none. Never rejects. */
+  greet() {
+    this.greeting ??= this.askGreeting();
+    return this.greeting;
   }
 
   async askGreeting() {
     const root = this.base.replace(/[^/]+\/$/, '');
-    let answer = await this.ask(root);
-    // It may have been one request's bad luck, and would cost the checkpoint.
-    if (answer.status >= 500) answer = await this.ask(root);
+    // A failure costs the checkpoint, unless the device remembers the id.
+    const pending = this.#getOptional(root, 'Identifying the server', this.remembered ? 0 : OPTIONAL_RETRY_MS);
     // The adapter makes the database's id of it.
-    this.transport.keep(root, Promise.resolve(answer));
-    return answer.ok ? answer.json() : null;
+    this.transport.keep(root, pending);
+    try {
+      const response = await pending;
+      return response.ok ? await response.json() : null;
+    } catch {
+      this.#hasGreetingFailed = true;
+      return null;
+    }
   }
 
   /**
@@ -169,9 +220,23 @@ export class Remote {
   /** What `id()` answers, asked for once. */
   id() {
     if (!this.isUnmodified('id')) return this.handle.id();
-    // Where it does not greet, it is still the one that it was.
-    this.name ??= this.greet().then((greeting) => (greeting ? undefined : this.remembered) ?? this.twin.id());
+    if (this.#hasGreetingFailed) {
+      this.#hasGreetingFailed = false;
+      this.greeting = undefined;
+      this.name = undefined;
+    }
+    this.name ??= this.#resolveId();
     return this.name;
+  }
+
+  /** @returns {Promise<string>} */
+  async #resolveId() {
+    const greeting = await this.greet();
+    // Where it does not greet, it is still the one that it was.
+    if (!greeting && this.remembered) return this.remembered;
+    // Without a uuid, PouchDB uses the URL.
+    if (!greeting?.uuid && this.#hasCredentialsInBase) return remoteIdentity(this.handle);
+    return this.twin.id();
   }
 
   /** @param {string} id of a `_local` document */
@@ -191,13 +256,13 @@ export class Remote {
   /**
    * @param {string} path below the database
    * @param {string} body JSON text
-   * @param {{ doing: string, what: string, ms?: number }} how `doing` for messages, `what` for statistics; `ms` an answer may take
+   * @param {{ doing: string, what: string, ms?: number, isOptional?: boolean }} how `doing` for messages, `what` for statistics; `ms` an answer may take
    * @returns {Promise<any>} what was answered
    * @throws what the server said, with its `status`, and `retryAfter` (ms) where it named a time
    */
-  post(path, body, { ms, ...how }) {
+  post(path, body, { ms, isOptional, ...how }) {
     const raw = { accept: 'application/json', 'content-type': 'application/json' };
-    return this.request(path, { method: 'POST', body, raw, ms }, how);
+    return this.request(path, { method: 'POST', body, raw, ms, isOptional }, how);
   }
 
   /** @param {string} path @param {any} init @param {{ doing: string, what: string }} how */
@@ -217,12 +282,12 @@ export class Remote {
   /**
    * A browser asks a server of another origin for leave before each request to a URL that is new
    * to it. A request that does no work gets it ahead of time.
-   * @param {string} path of a POST that takes `docs`
+   * @param {string} path of a `_bulk_get`
    */
   warm(path) {
     const { origin } = globalThis;
     if (inNode || !origin || originOf(this.base) === origin) return;
-    this.post(path, '{"docs":[]}', { doing: 'Asking', what: 'other' }).catch(() => {});
+    this.post(path, '{"docs":[]}', { doing: 'Asking', what: 'other', isOptional: true }).catch(() => {});
   }
 
   /** How the engine reaches it. */
@@ -298,16 +363,18 @@ function withCode(error) {
  * @param {any} answer its response @param {string} text @param {string} doing @param {string} url
  * @throws what it said, or that it is no JSON
  */
-export function answerOf({ ok, status, headers }, text, doing, url) {
-  let value;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    // A proxy's page, or an answer that was cut.
-  }
-  if (ok && value !== undefined) return value;
+export function answerOf(answer, text, doing, url) {
+  const value = answer.ok && parseObject(text);
+  if (value) return value;
+  if (answer.ok && text.trim() === 'null') throw toError(badShape('the response is null'), doing, url);
+  throw responseError(answer, text, doing, url);
+}
+
+/** @param {any} response @param {string} text its body @param {string} doing @param {string} url */
+function responseError({ ok, status, headers }, text, doing, url) {
+  const value = parseObject(text);
   const kind = ok ? 'bad_json' : 'status';
   const reason = ok ? 'the answer is no JSON, or was cut short' : value?.error ? `${value.error}: ${value.reason}` : 'no answer of CouchDB';
-  const retryAfter = Number(headers?.get?.('retry-after')) * 1000;
-  throw Object.assign(toError({ code: `fast_sync_${kind}`, kind, status, reason }, doing, url), retryAfter > 0 && { retryAfter });
+  const retryAfter = parseRetryAfter(headers);
+  return Object.assign(toError({ code: `fast_sync_${kind}`, kind, status, reason }, doing, url), retryAfter && { retryAfter });
 }

@@ -1,5 +1,7 @@
 // When a browser's storage fails: the disk is full, or the browser closed the database.
-import { localError } from '../errors.js';
+import { localError, unanswered } from '../errors.js';
+import { sleep } from '../retry.js';
+import { assertSameDatabase, deletionError, usesIndexedDb, waitForWrites } from './lifetime.js';
 import { repairCounter } from './tabs.js';
 
 /** Databases that are being opened again, and why they cannot be. @type {WeakMap<any, Promise<any>>} */
@@ -12,41 +14,131 @@ const PIECE = 1 << 20, PIECES = 16;
 /** ms that a look at the room holds: two tabs that write at once have transactions aborted, too. */
 const KNOWN_MS = 10_000;
 let hadRoom = -KNOWN_MS;
+/** Interval between checks of a call that has not settled. */
+const CHECK_INTERVAL_MS = 5_000;
+/** A call is lost if it is still pending after the database has been idle for this long. */
+const MAX_IDLE_MS = 60_000;
+/** The same for a `_local` document, which is small. */
+export const MAX_IDLE_LOCAL_DOC_MS = 15_000;
+/** A database counts as busy if a read has to wait this long. */
+const BUSY_MS = 250;
 
 /**
- * The error as an app can use it. The database is usable again afterwards, if that is possible.
+ * Calls a method of a local database, unless the database was deleted.
+ * @template T
+ * @param {any} handle
+ * @param {() => Promise<T>} call
+ * @param {number} [maxIdleMs]
+ * @returns {Promise<T>}
+ * @throws what {@link storageError} returns
+ */
+export async function callLocal(handle, call, maxIdleMs = MAX_IDLE_MS) {
+  // `indexeddb` reopens by name on any call. `idb` stays closed until `reopen`.
+  const reopensItself = usesIndexedDb(handle) && handle.adapter === 'indexeddb';
+  try {
+    if (opening.has(handle)) await opening.get(handle);
+    if (reopensItself || deletionError(handle)) await assertSameDatabase(handle);
+    return await rejectIfLost(handle, call(), maxIdleMs);
+  } catch (error) {
+    throw await storageError(handle, error);
+  }
+}
+
+/**
+ * PouchDB never settles some calls whose IndexedDB transaction was aborted. A call that waits behind
+ * other transactions is not lost, however long that takes.
+ * @template T @param {any} handle @param {Promise<T>} pending @param {number} maxIdleMs @returns {Promise<T>}
+ */
+function rejectIfLost(handle, pending, maxIdleMs) {
+  if (handle._remote) return pending;
+  return new Promise((resolve, reject) => {
+    const settled = new AbortController();
+    // A reason saves the construction of a DOMException.
+    Promise.resolve(pending).then(resolve, reject).finally(() => settled.abort('settled'));
+    monitorCall(handle, maxIdleMs, settled.signal).catch(reject);
+  });
+}
+
+/** @param {any} handle @param {number} maxIdleMs @param {AbortSignal} settled @throws once the call is lost */
+async function monitorCall(handle, maxIdleMs, settled) {
+  // `idb` replaces this object whenever it opens a connection.
+  const { _meta: connection } = handle;
+  let idleMs = 0;
+  while (idleMs < maxIdleMs) {
+    await sleep(CHECK_INTERVAL_MS, settled);
+    if (settled.aborted) return;
+    // Still opening, which may include a migration.
+    if (!handle.taskqueue?.isReady) continue;
+    const startedAt = performance.now();
+    if (usesIndexedDb(handle)) {
+      await assertSameDatabase(handle);
+      await waitForWrites(handle);
+      const wasReopened = connection && connection !== handle._meta;
+      if (wasReopened || isConnectionClosed(handle)) break;
+    } else {
+      // Unlike `info`, it queues behind LevelDB's writes.
+      await handle.allDocs({ limit: 0 });
+    }
+    idleMs = performance.now() - startedAt < BUSY_MS ? idleMs + CHECK_INTERVAL_MS : 0;
+  }
+  throw unanswered();
+}
+
+/**
+ * The error as an app can use it. The database is usable again afterwards, if it still exists.
  * @param {any} handle of a database of this process
  * @param {any} error that one of its methods threw, or that it did not answer
  */
 export async function storageError(handle, error) {
-  if (!globalThis.indexedDB || !/^(idb|indexeddb)$/.test(handle.adapter)) return localError(error);
-  // Until it is open again, PouchDB's calls fail in odd ways.
-  const busy = opening.get(handle);
-  if (busy) return localError(await busy ?? error);
+  if (!usesIndexedDb(handle) || error?.status === 404 || error?.status === 409) return localError(error);
+  if (!opening.has(handle) && !deletionError(handle) && isConnectionClosed(handle)) {
+    opening.set(handle, reopen(handle).catch((failure) => failure).finally(() => opening.delete(handle)));
+  }
+  const openError = await opening.get(handle);
+  if (handle.adapter === 'indexeddb') await assertSameDatabase(handle).catch(() => {});
+  const cause = deletionError(handle) ?? openError ?? error;
   // PouchDB does not always say why a transaction was aborted.
-  const isUnclear = error?.code === 'fast_sync_database_silent' || /\baborted\b/.test(error?.reason);
-  const told = localError(isUnclear && await isFull() ? { ...error, reason: 'QuotaExceededError' } : error);
-  if (isUnclear && told === error && handle.adapter === 'indexeddb') await repairCounter(handle);
-  // A DOMException has a number there.
-  if (typeof told.code !== 'string') return told;
-  const opened = opening.get(handle) ?? reopen(handle).finally(() => opening.delete(handle));
-  opening.set(handle, opened);
-  return localError(await opened ?? told);
+  const isUnclear = cause?.code === 'fast_sync_database_silent' || /\baborted\b/.test(cause?.reason);
+  if (isUnclear && await isFull()) return localError({ name: cause.name, reason: 'QuotaExceededError' });
+  if (isUnclear && handle.adapter === 'indexeddb') await repairCounter(handle).catch(() => {});
+  return localError(cause);
 }
 
 /**
  * PouchDB's `idb` closes a database of which a transaction was aborted, or leaves it closed if the
- * browser did so, and every call fails from then on. `indexeddb` opens it again itself.
+ * browser did so. Its `_info` then fails synchronously.
  * @param {any} handle
- * @returns {Promise<any>} why it cannot be opened
+ */
+function isConnectionClosed(handle) {
+  if (handle.adapter !== 'idb' || !handle.taskqueue.isReady) return false;
+  let isClosed = false;
+  handle._info((/** @type {any} */ error) => { isClosed = Boolean(error); });
+  return isClosed;
+}
+
+/**
+ * Reconnects a handle of `idb` to the same database.
+ * @param {any} handle
+ * @returns {Promise<any>} why PouchDB cannot open it
+ * @throws if the database was deleted, or cannot be checked
  */
 async function reopen(handle) {
-  if (handle.adapter !== 'idb') return undefined;
   // A browser that deletes the database needs a moment. PouchDB never opens another one if it is
   // deleted while it is being opened.
-  await new Promise((resolve) => { setTimeout(resolve, DELETED_MS); });
-  const isOpen = await handle.info().then(() => true, () => false);
-  if (isOpen || handle._closed || handle._destroyed) return undefined;
+  await sleep(DELETED_MS);
+  await assertSameDatabase(handle);
+  if (handle._closed || handle._destroyed) return undefined;
+  const openError = await connect(handle);
+  if (openError) return openError;
+  // It may have been deleted between the check and PouchDB's request.
+  return assertSameDatabase(handle).catch((error) => {
+    handle._close(() => {});
+    throw error;
+  });
+}
+
+/** @param {any} handle of `idb` @returns {Promise<any>} the error, if it fails */
+function connect(handle) {
   const { _meta: known } = handle;
   // Without it, calls throw outside of any promise, and are never answered.
   const keep = () => { handle._meta ??= known; };

@@ -6,11 +6,13 @@
 //   database that it has opened.
 // - If a tab that lags behind saved last, no new tab can write: the next sequence is taken, PouchDB
 //   opens the database again after the failure, and begins with the same one.
+import { remoteIdentity } from './identity.js';
+import { openExisting } from './lifetime.js';
 
 /** Resolved once this tab holds the lock. @type {Map<string, Promise<void>>} */
 const held = new Map();
 
-const lockOf = (/** @type {string} */ name) => `pouchdb-fast-sync ${name}`;
+const lockOf = (/** @type {string} */ name) => `pouchdb-fast-sync ${remoteIdentity(name)}`;
 
 /**
  * Held until the tab is closed. Browsers without locks, and pages that came over http, have none.
@@ -18,7 +20,7 @@ const lockOf = (/** @type {string} */ name) => `pouchdb-fast-sync ${name}`;
  */
 export function enter(name) {
   const locks = globalThis.navigator?.locks;
-  if (!locks) return undefined;
+  if (!locks || /^https?:\/\//.test(name)) return undefined;
   const entered = held.get(name) ?? new Promise((resolve) => {
     const hold = () => {
       resolve();
@@ -46,24 +48,17 @@ export async function isShared(name) {
  * @param {any} handle of the adapter `indexeddb`
  * @returns {Promise<void>}
  */
-export function repairCounter(handle) {
-  return new Promise((resolve) => {
-    const request = globalThis.indexedDB.open(handle.__opts.name);
-    // It is not there any more, and must not be made here.
-    request.onupgradeneeded = () => request.transaction?.abort();
-    request.onerror = () => resolve();
-    request.onsuccess = () => {
-      const { result: db } = request;
-      const change = db.transaction(['docs', 'meta'], 'readwrite');
-      const meta = change.objectStore('meta');
-      change.objectStore('docs').index('seq').openKeyCursor(null, 'prev').onsuccess = ({ target }) => {
-        const last = /** @type {any} */ (target).result?.key ?? 0;
-        const saved = meta.get('meta');
-        saved.onsuccess = () => saved.result?.seq < last && meta.put({ ...saved.result, seq: last });
-      };
-      change.oncomplete = change.onabort = () => resolve();
-      // Once the transaction is over.
-      db.close();
+export async function repairCounter(handle) {
+  const db = await openExisting(handle).catch(() => null);
+  if (!db) return;
+  await new Promise((resolve) => {
+    const change = db.transaction(['docs', 'meta'], 'readwrite');
+    const meta = change.objectStore('meta');
+    change.objectStore('docs').index('seq').openKeyCursor(null, 'prev').onsuccess = ({ target }) => {
+      const last = /** @type {any} */ (target).result?.key ?? 0;
+      const saved = meta.get('meta');
+      saved.onsuccess = () => saved.result?.seq < last && meta.put({ ...saved.result, seq: last });
     };
-  });
+    change.oncomplete = change.onabort = resolve;
+  }).finally(() => db.close());
 }

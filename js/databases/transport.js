@@ -1,39 +1,26 @@
 // Carries what PouchDB's HTTP adapter asks for: over connections that are kept, counted,
 // and ended when the replication ends. A GET that is sure to be asked for can be sent
-// ahead. Credentials that were refused are not sent again.
-import { noAnswer, originOf, withoutPassword } from '../errors.js';
-import { binary, inNode, allowManyListeners } from '../platform.js';
-import { pause } from '../pause.js';
-import { chunks } from '../reading.js';
+// ahead.
+import { abortFailure, noAnswer, toError } from '../errors.js';
+import { binary, bodyOf, inNode, allowManyListeners } from '../platform.js';
+import { chunks, textOf } from '../reading.js';
+import { parseRetryAfter, sleep } from '../retry.js';
 import { closeIdle, keptAgent } from './agent.js';
 import { throughDoubt, unlessSilent, untilTried } from './idle.js';
+import { LockoutGuard } from './lockout.js';
 
 /** @typedef {(url: string, init: any) => Promise<any>} Fetch */
 
-/**
- * Requests that may wait for an answer at once, as all of them may be refused: CouchDB 3.5 locks an
- * account after five. Fewer while the server has never accepted the credentials.
- */
-const MOST_AFTER_LOGIN = 4, MOST_BEFORE_LOGIN = 2;
-/** Those with credentials that were not accepted yet, for all databases of a server together. @type {Map<string, Set<Promise<any>>>} */
-const untried = new Map();
-/**
- * What a server answered last to a password that it refused, and when: that holds for every
- * replication that had begun by then, with any of its databases.
- * @type {Map<string, { at: number, answer: Promise<any> }>}
- */
-const refusals = new Map();
-/**
- * ms after which a request counts no more that has no answer, once credentials were accepted: it
- * waits for changes, is a long upload, or is lost. No server takes that long to refuse.
- */
-const ANSWERED_MS = 2_000;
+/** CouchDB's reason for a failed login (couch_httpd_auth), the only 401 that counts towards a lockout. */
+const WRONG_PASSWORD = 'Name or password is incorrect.';
+/** Delay of a request beyond the lockout limit. A call that the 401s end does so meanwhile. */
+const REJECTED_DELAY_MS = 500;
 /**
  * ms without a byte after which a request is given up. A connection that is silent for
  * longer is most likely gone, and a live replication has to notice within half a minute.
  */
 export const STALL_MS = 20_000;
-/** So many times as long a filter may take for a page; as src/planner/polls.rs. */
+/** So many times as long a filter may take for a page. */
 const FILTER_PATIENCE = 15;
 /** How long (ms) a checkpoint that is being written at the end may take. */
 const LAST_WRITE_MS = 5_000;
@@ -54,16 +41,10 @@ export class Transport {
     this.stallMs = stallMs;
     /** @type {Map<string, Promise<any>>} */
     this.early = new Map();
-    /** Requests whose answer has not begun, once the credentials were accepted. @type {Set<Promise<any>>} */
-    this.unanswered = new Set();
-    this.isAccepted = false;
-    this.began = performance.now();
-    /** The server accepted this user another time. */
-    this.isKnown = false;
+    this.lockout = new LockoutGuard(stallMs);
+    this.hasResponded = false;
     /** Told how many bytes come of answers that are handed on whole. @type {Set<(bytes: number) => void>} */
     this.watchers = new Set();
-    /** What the server said when it refused this user, who may have no password but a cookie. @type {Promise<any> | undefined} */
-    this.refusal = undefined;
     /** What the user's own `fetch` threw last. @type {any} */
     this.thrown = undefined;
     this.fetch = this.fetch.bind(this);
@@ -77,7 +58,6 @@ export class Transport {
     this.stopped.abort();
     this.ended.abort();
     this.early.clear();
-    this.unanswered.clear();
     this.stopped = controller();
     this.ended = controller();
   }
@@ -129,7 +109,7 @@ export class Transport {
     const ms = init.ms ?? this.stallMs * (/[?&]filter=/.test(url) ? FILTER_PATIENCE : 1);
     try {
       return await unlessSilent({ doing: init.doing ?? 'Asking', url, ms, controller }, async (move) => {
-        return read(await this.send(url, { ...init, signal: controller.signal }, !init.raw), (bytes) => {
+        return read(await this.send(url, { ...init, signal: controller.signal, resetTimeout: move }, !init.raw), (bytes) => {
           move();
           for (const tell of this.watchers) tell(bytes);
         });
@@ -159,65 +139,73 @@ export class Transport {
     this.early.set(url, answer);
   }
 
-  /** @param {string} url @param {any} init @param {boolean} counted @returns {Promise<any>} */
+  /**
+   * @param {string} url
+   * @param {any} init as for `fetch`. `resetTimeout` is the callback of `unlessSilent`; `isOptional` marks
+   *   a request that the replication can do without
+   * @param {boolean} counted
+   * @returns {Promise<any>}
+   */
   async send(url, init, counted) {
-    // Where there is no `_bulk_get`, documents are asked for one by one, and by many requests.
-    const isSingle = this.isAccepted && !url.includes('/_');
-    for (let all; !isSingle && (all = this.waiting(url)).size >= (this.isAccepted || this.isKnown ? MOST_AFTER_LOGIN : MOST_BEFORE_LOGIN);) await Promise.race(all);
-    for (let trying; (trying = untilTried(url));) await trying;
-    const password = init.headers?.get?.('authorization');
-    const own = `${originOf(url)} ${password}`;
-    const refused = password ? refusals.get(own) : undefined;
-    if (refused && refused.at > this.began) return refused.answer;
-    if (this.refusal) return this.refusal;
-    const asked = this.request(url, init);
-    if (!isSingle) this.hold(asked, this.waiting(url));
-    const answer = await asked;
-    if (counted) {
-      const sent = url.endsWith('/_bulk_docs') ? init.body.length : 0;
-      this.count('other', Number(answer.headers?.get?.('content-length')) || 0, sent);
+    if (!this.own || isWrite(url, init)) return this.#sendOnce(url, init, counted);
+    // A copy, because the app's `fetch` may append to them.
+    const headers = new init.headers.constructor(init.headers);
+    const response = await this.#sendOnce(url, { ...init, headers }, counted);
+    if (response.status !== 401) return response;
+    const hasPassword = /^basic /i.test(headers.get('authorization')) || await wrongPasswordError(response, url);
+    // The app may renew its token on a 401. Stock's later requests use the new one, but ours have been sent already.
+    return hasPassword ? response : this.#sendOnce(url, init, counted);
+  }
+
+  /** @param {string} url @param {any} init @param {boolean} counted @returns {Promise<any>} */
+  async #sendOnce(url, { resetTimeout, ...init }, counted) {
+    const { lockout } = this;
+    const signal = init.signal ?? this.stopped.signal;
+    // Like stock, many single documents and attachments are requested at once.
+    const skipsQueue = lockout.isAccepted && !url.includes('/_');
+    // Time in the queue is not a stall.
+    resetTimeout?.(Infinity);
+    const release = skipsQueue ? undefined : await lockout.acquire(signal);
+    /** @type {import('./lockout.js').Outcome} */
+    const outcome = {};
+    try {
+      if (lockout.isExhausted) await sleep(REJECTED_DELAY_MS, this.stopped.signal);
+      for (let trying; (trying = untilTried(url));) await trying;
+      // A last checkpoint is not worth a locked account.
+      if (signal.aborted || (this.stopped.signal.aborted && lockout.isExhausted)) throw abortFailure();
+      resetTimeout?.();
+      const response = await this.request(url, init);
+      resetTimeout?.();
+      this.hasResponded = true;
+      outcome.status = response.status;
+      if (counted) {
+        const sent = url.endsWith('/_bulk_docs') ? init.body.length : 0;
+        this.count('other', Number(response.headers?.get?.('content-length')) || 0, sent);
+      }
+      if (response.status !== 401 || isWrite(url, init)) return response;
+      const rejection = await read(response, () => {});
+      if (!init.isOptional) outcome.wrongPassword = await wrongPasswordError(rejection, url);
+      return rejection;
+    } finally {
+      release?.(outcome);
     }
-    // Somebody may be allowed to read, and not to write.
-    if (answer.status !== 401 || init.method === 'PUT') return answer;
-    const refusal = (this.refusal ??= read(answer, () => {}));
-    const words = await refusal.then((own) => own.text(), () => '');
-    // What a proxy or a gateway says in the database's place may pass.
-    if (!/"error"\s*:\s*"unauthorized"/i.test(words)) this.refusal = undefined;
-    else if (password) refusals.set(own, { at: performance.now(), answer: refusal });
-    return refusal;
   }
 
-  /** What others wait for. @param {string} url */
-  waiting(url) {
-    const origin = originOf(url);
-    if (!untried.has(origin)) untried.set(origin, new Set());
-    return this.isAccepted ? this.unanswered : /** @type {Set<Promise<any>>} */ (untried.get(origin));
-  }
-
-  /** Others wait for its answer. @param {Promise<any>} asked @param {Set<Promise<any>>} waiting */
-  hold(asked, waiting) {
-    /** @type {Promise<any>} */
-    const held = pause(this.isAccepted ? ANSWERED_MS : this.stallMs, (end) => {
-      asked.then(({ status }) => { this.isAccepted ||= status !== 401; }).then(end, end);
-    }).then(() => waiting.delete(held));
-    waiting.add(held);
-  }
-
-  /** @type {Fetch} */
-  async asUser(url, init) {
+  /** @param {string} url @param {any} init @param {boolean} [isOptional] */
+  async asUser(url, init, isOptional) {
     try {
       return await /** @type {Fetch} */ (this.own)(url, init);
     } catch (error) {
-      this.thrown = error;
+      if (!isOptional) this.thrown = error;
       throw error;
     }
   }
 
   /** @type {Fetch} */
-  async request(url, { raw, ms, doing, ...init }) {
+  async request(url, { raw, ms, doing, isOptional, ...init }) {
     for (const [name, value] of Object.entries(raw ?? {})) init.headers.set(name, value);
     const signal = init.signal ?? this.stopped.signal;
-    if (this.own) return this.asUser(url, { ...init, signal });
+    if (this.own) return this.asUser(url, { ...init, signal }, isOptional);
     // Without a body it would do nothing but force a preflight. That of a checkpoint's GET serves its PUT, too.
     if (!init.body && (inNode || !url.includes('/_local/'))) init.headers?.delete('content-type');
     init.signal?.addEventListener('abort', () => closeIdle(url), { once: true });
@@ -225,6 +213,18 @@ export class Transport {
       : throughDoubt(url, { ...init, signal }, (own) => fetch(url, { ...own, headers: new Headers([...(init.headers ?? [])]) }));
     return answer.catch((/** @type {any} */ error) => { throw noAnswer(error); });
   }
+}
+
+/** @param {string} url @param {{ method?: string }} init */
+function isWrite(url, { method }) {
+  return method === 'PUT' || url.endsWith('/_bulk_docs');
+}
+
+/** @param {any} response a 401, as `read` returns it @param {string} url */
+async function wrongPasswordError(response, url) {
+  const text = response.isBuffered ? await response.text() : '';
+  if (!text.includes(WRONG_PASSWORD)) return undefined;
+  return toError({ code: 'fast_sync_status', kind: 'status', status: 401, reason: `unauthorized: ${WRONG_PASSWORD}` }, 'Logging in', url);
 }
 
 function controller() {
@@ -262,9 +262,9 @@ async function read(answer, move) {
   const type = headers?.get?.('content-type') ?? '';
   // React Native answers when everything is there, as text or as a Blob only; a `fetch` of the
   // user's may answer with less than a Response.
-  if (!answer.body) {
+  if (!bodyOf(answer)) {
     if (answer.blob && type && !/json|^text/.test(type)) return answer;
-    const own = await answer.text();
+    const own = await textOf(answer);
     return { isBuffered: true, ok, status, headers, text: async () => own, json: async () => parse(own, answer), blob: async () => binary([own], type) };
   }
   const pieces = [];
@@ -284,14 +284,28 @@ async function read(answer, move) {
 }
 
 /**
- * A gateway's page says nothing but its status.
- * @param {string} text @param {any} answer
+ * Parses a body for PouchDB's adapter, which turns that of a failed request into its error. Either
+ * way, the error has `status`, and `retryAfter` (ms) if the server named a time.
+ * @param {string} text @param {any} response
  */
-function parse(text, { ok, status, url = 'the server' }) {
+function parse(text, { ok, status, headers, url }) {
+  const value = parseObject(text);
+  if (ok && value) return value;
+  const retryAfter = parseRetryAfter(headers);
+  if (value) return Object.assign(value, retryAfter && { retryAfter });
+  // A gateway's error page must not pass for a missing document or a conflict.
+  const hasStatus = !ok && status !== 404 && status !== 409;
+  const kind = hasStatus ? 'status' : 'bad_json';
+  const failure = { code: `fast_sync_${kind}`, kind, status: hasStatus ? status : 0, reason: 'the server did not answer in JSON' };
+  throw Object.assign(toError(failure, 'Reading a response', url || 'the server'), retryAfter && { retryAfter });
+}
+
+/** @param {string} text @returns {any} undefined unless the text is a JSON object or array */
+export function parseObject(text) {
   try {
-    return JSON.parse(text);
+    const value = JSON.parse(text);
+    return value && typeof value === 'object' ? value : undefined;
   } catch {
-    const error = Object.assign(new Error(`${withoutPassword(url)} did not answer in JSON`), { name: 'fast_sync_error', code: ok ? 'fast_sync_bad_json' : 'fast_sync_status' });
-    throw /^(400|413|5..)$/.test(String(status)) ? Object.assign(error, { status }) : error;
+    return undefined;
   }
 }

@@ -11,12 +11,18 @@ import { answerOf } from '../databases/remote.js';
 import { badShape, isFailure, isFinal, LONGEST_MS, originOf, toError } from '../errors.js';
 import { pause } from '../pause.js';
 import { readPage } from '../reading.js';
+import { isThrottled, MAX_THROTTLED_TRIES, retryDelay } from '../retry.js';
 import { claim, leave, untilNextLook } from './turns.js';
 
 /** Rows of the first page, which everything waits for; and of the others, each of which costs a round trip. */
 const FIRST_ROWS = 1_000, ROWS = 4_000;
-/** Of a page, after others broke off. */
-const LEAST_ROWS = 50;
+/** Rows of stock's pages, unless `batch_size` is smaller. */
+const STOCK_ROWS = 100;
+/** Growth of the page size after a success: at first, and after a fallback to stock's size. */
+const GROWTH = 4, CAUTIOUS_GROWTH = 1.25;
+/** Tries of a page before the fallback to stock's request. A server that throttles gets more, since small pages mean more requests. */
+const TRIES_BEFORE_FALLBACK = 2, THROTTLED_TRIES_BEFORE_FALLBACK = 5;
+const MAX_TIMEOUT_FACTOR = 16;
 /**
  * The server computes a sequence for one in so many rows: that is most of what a page costs in a
  * cluster. Where a page breaks off, the next one begins after the last of them.
@@ -46,7 +52,19 @@ const LEAST_MS = 1_000;
  */
 const buffered = new Set();
 
+/**
+ * By how much the timeout of a page is extended, for each remote of a call. It outlives an attempt. A
+ * `fetch` or proxy that buffers responses shows no progress until a page is complete.
+ * @type {WeakMap<object, number>}
+ */
+const timeoutFactors = new WeakMap();
+
 export class ServerFeed {
+  /** Pages are requested with stock's parameters. */
+  #hasFallenBack = false;
+  #stockQuery;
+  #stockRows;
+
   /**
    * @param {import('./index.js').Place} place
    * @param {any} options of `changes`
@@ -62,6 +80,8 @@ export class ServerFeed {
     const { heartbeat = HEARTBEAT, timeout } = options;
     this.silence = heartbeat ? Math.max(SHORTEST, heartbeat * MISSING) : (timeout || TIMEOUT) + HEARTBEAT;
     this.question = request({ ...options, heartbeat });
+    this.#stockQuery = request(options);
+    this.#stockRows = Math.min(batch ?? STOCK_ROWS, STOCK_ROWS);
     /** What is asked where heartbeats do not come through. */
     this.short = request({ ...options, heartbeat: undefined, timeout: this.silence * 0.8 });
     /** Rows that came and were not taken. @type {any[]} */
@@ -124,12 +144,13 @@ export class ServerFeed {
       const { limit, interval } = this.limits();
       try {
         const began = performance.now();
-        const { results, last_seq, pending } = (await this.ask(this.question, { limit, interval })) ?? {};
+        const query = this.#hasFallenBack ? this.#stockQuery : this.question;
+        const { results, last_seq, pending } = await this.ask(query, { limit, interval });
         this.stats.feedMs += performance.now() - began;
         const isExact = !this.question.filtered && last_seq !== null;
         this.add(results, isExact ? last_seq : undefined);
         this.pending = pending ?? null;
-        this.size = Math.max(this.size, Math.min(ROWS, this.size * 4));
+        this.#growAfter(this.total - before);
         this.hasEnded = this.total === before || (isExact && pending === 0);
         if (this.total === before) this.since = last_seq;
         if (this.hasEnded) this.end = { last_seq: this.since };
@@ -137,13 +158,59 @@ export class ServerFeed {
       } catch (/** @type {any} */ thrown) {
         const error = isFailure(thrown) ? toError(thrown, DOING, this.remote.base) : thrown;
         if (this.total > before) tries = 1;
-        if (this.isStopped || tries === TRIES || isFinal(error)) throw error;
-        this.size = Math.max(LEAST_ROWS, Math.ceil(limit / 4));
-        const wait = error.retryAfter ?? (tries - 1) * WAIT_MS;
-        if (wait > LONGEST_MS) throw error;
-        await this.pause(wait);
+        await this.#prepareRetry(error, tries);
       }
     }
+  }
+
+  /**
+   * Makes the next request for a page smaller, and waits until it may be sent.
+   * @param {any} error @param {number} tries so far
+   * @throws `error`, if the page is not to be retried
+   */
+  async #prepareRetry(error, tries) {
+    const wasStockRequest = this.#hasFallenBack && this.size <= this.#stockRows;
+    // A gateway may reject a large `limit` or an unknown parameter with any other status.
+    if (this.isStopped || error.status === 401 || (isFinal(error) && wasStockRequest)) throw error;
+    if (isThrottled(error)) {
+      if (tries >= THROTTLED_TRIES_BEFORE_FALLBACK) this.#fallBack();
+      await this.#waitOutThrottling(error, tries);
+      return;
+    }
+    const isStalled = error.code === 'fast_sync_stalled';
+    if (isStalled && wasStockRequest) {
+      if (!await this.remote.patience.answers()) throw error;
+      timeoutFactors.set(this.remote, Math.min(MAX_TIMEOUT_FACTOR, this.#timeoutFactor * 2));
+    }
+    const delayMs = error.retryAfter ?? (tries - 1) * WAIT_MS;
+    if ((tries >= TRIES && wasStockRequest) || delayMs > LONGEST_MS) throw error;
+    if (wasStockRequest) this.size = Math.ceil(this.size / 2);
+    else if (isStalled || isFinal(error) || tries >= TRIES_BEFORE_FALLBACK) this.#fallBack();
+    else this.size = Math.max(this.#stockRows, Math.ceil(this.size / GROWTH));
+    await this.pause(delayMs);
+  }
+
+  /** @param {any} error @param {number} tries so far @throws `error`, if that would take too long */
+  async #waitOutThrottling(error, tries) {
+    const delayMs = retryDelay(error, tries);
+    if (tries >= MAX_THROTTLED_TRIES || delayMs > LONGEST_MS) throw error;
+    await this.pause(delayMs);
+  }
+
+  #fallBack() {
+    this.#hasFallenBack = true;
+    this.size = Math.min(this.size, this.#stockRows);
+  }
+
+  /** @param {number} rows of a page that arrived */
+  #growAfter(rows) {
+    if (this.#hasFallenBack && rows < this.size) return;
+    const grown = Math.ceil(this.size * (this.#hasFallenBack ? CAUTIOUS_GROWTH : GROWTH));
+    this.size = Math.max(this.size, Math.min(ROWS, grown));
+  }
+
+  get #timeoutFactor() {
+    return timeoutFactors.get(this.remote) ?? 1;
   }
 
   /**
@@ -152,7 +219,7 @@ export class ServerFeed {
    */
   limits() {
     const { size, total, batch: interval = INTERVAL } = this;
-    if (!this.hasIntervals || interval < 2 || interval > size) return { limit: size, interval: 0 };
+    if (!this.hasIntervals || this.#hasFallenBack || interval < 2 || interval > size) return { limit: size, interval: 0 };
     return { limit: size - (size % interval) + interval - 1 - (total % interval), interval };
   }
 
@@ -170,7 +237,7 @@ export class ServerFeed {
     }
     // It would be read again for ever.
     if (rows.length > 0 && last !== undefined && this.since === since) throw badShape('a feed page without sequences');
-    this.rows.push(...rows);
+    for (const row of rows) this.rows.push(row);
     this.total += rows.length;
     this.wake();
   }
@@ -184,6 +251,7 @@ export class ServerFeed {
       if (!answer) continue;
       const { results, last_seq, pending } = answer;
       this.add(results);
+      this.#growAfter(this.total - total);
       this.pending = pending ?? null;
       if (results.length === 0) this.since = last_seq ?? this.since;
       if (results.length === 0 && performance.now() - began < LEAST_MS) await this.pause(LEAST_MS);
@@ -196,7 +264,7 @@ export class ServerFeed {
     const release = await claim(this, origin);
     try {
       if (release) {
-        const answer = await this.ask(buffered.has(origin) ? this.short : this.question, { limit: ROWS, feed: 'longpoll' });
+        const answer = await this.ask(buffered.has(origin) ? this.short : this.question, { limit: this.size, feed: 'longpoll' });
         // Something on the way may have answered instead.
         return Array.isArray(answer?.results) ? answer : undefined;
       }
@@ -204,7 +272,9 @@ export class ServerFeed {
     } catch (/** @type {any} */ error) {
       if (error.code === 'fast_sync_stalled') buffered.add(origin);
       // It would refuse a look, too.
-      if (isFinal(error)) throw error;
+      if (error.status === 401) throw error;
+      if (isThrottled(error)) await this.#waitOutThrottling(error, 1);
+      this.#fallBack();
     } finally {
       release?.();
     }
@@ -212,8 +282,16 @@ export class ServerFeed {
   }
 
   /** What there is now. */
-  look() {
-    return this.ask(this.question, { limit: ROWS });
+  async look() {
+    for (let tries = 1; ; tries++) {
+      try {
+        return await this.ask(this.question, { limit: this.size });
+      } catch (/** @type {any} */ error) {
+        if (isThrottled(error)) await this.#waitOutThrottling(error, tries);
+        else if (this.size > this.#stockRows && error.status !== 401) this.#fallBack();
+        else throw error;
+      }
+    }
   }
 
   /**
@@ -230,11 +308,12 @@ export class ServerFeed {
       isHurried = Boolean(feed);
       if (feed || this.isStopped) controller.abort();
     };
-    const ms = feed ? this.silence : transport.stallMs * (filtered ? FILTER_PATIENCE : 1);
+    const ms = feed ? this.silence : transport.stallMs * (filtered ? FILTER_PATIENCE : 1) * this.#timeoutFactor;
     try {
       return await unlessSilent({ doing: DOING, url, ms, controller }, async (move) => {
         const raw = { accept: 'application/json', ...(body !== null && { 'content-type': 'application/json' }) };
-        const init = { signal: controller.signal, raw, ...(body !== null && { method: 'POST', body }) };
+        const init = { signal: controller.signal, resetTimeout: move, raw, ...(body !== null && { method: 'POST', body }) };
+        const startedAt = performance.now();
         const response = await twin.fetch(path(query, this.since, limit, interval) + (feed ? `&feed=${feed}` : ''), init);
         /** When the first bytes came. */
         let first = Infinity;
@@ -243,10 +322,13 @@ export class ServerFeed {
           move();
         };
         const text = await readPage(response, moved, (rows, length) => {
+          // A `fetch` that ignores the signal keeps delivering rows that were requested again since.
+          if (controller.signal.aborted) return;
           this.add(rows);
           this.stats.bytes += length;
         });
         this.stats.count('feed', text.length);
+        if (performance.now() - startedAt < transport.stallMs / 2) timeoutFactors.delete(this.remote);
         // Bytes are seen as they come.
         if (feed && performance.now() - first > LEAST_MS) buffered.delete(this.origin);
         return answerOf(response, text, DOING, url);
@@ -259,7 +341,7 @@ export class ServerFeed {
 
   /** @param {number} ms */
   async pause(ms) {
-    if (ms > 0) await pause(ms, (end) => { this.hurry = end; });
+    if (ms > 0 && !this.isStopped) await pause(ms, (end) => { this.hurry = end; });
   }
 
   stop() {

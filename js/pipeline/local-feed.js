@@ -1,5 +1,6 @@
 // The feed of a database through its own `changes`: one of this process, one of an adapter that
 // is not known here, or one whose method somebody replaced.
+import { callLocal } from '../databases/storage.js';
 import { repairCounter } from '../databases/tabs.js';
 import { WentBack } from '../errors.js';
 
@@ -15,6 +16,7 @@ export class LocalFeed {
    * @param {any} since
    */
   constructor({ source, options: { batch_size: batch } }, options, since) {
+    this.source = source;
     this.handle = source.handle;
     this.countsAlone = !source.isRemote && /** @type {import('../databases/local.js').Local} */ (source).countsAlone;
     /** The database's last sequence when a page was empty. @type {any} */
@@ -44,7 +46,7 @@ export class LocalFeed {
   async next() {
     if (this.hasEnded) return this.follow();
     if (this.countsAlone && this.counter < 0) {
-      this.counter = (await this.handle.info()).update_seq;
+      this.counter = (await this.source.info()).update_seq;
       this.since = Math.min(this.since, this.counter);
       await repairCounter(this.handle);
     }
@@ -53,7 +55,8 @@ export class LocalFeed {
     /** @type {any} */
     let pending = null;
     this.feed.on?.('change', (/** @type {any} */ _, /** @type {any} */ behind) => { pending = behind ?? null; });
-    const { results: rows, last_seq: end } = await this.feed;
+    // No idle limit: a filter may read for a long time without blocking the database.
+    const { results: rows, last_seq: end } = await (this.handle._remote ? this.feed : callLocal(this.handle, () => this.feed, Infinity));
     const isEmpty = rows.length === 0;
     // That of a filtered page may lie beyond rows that were not sent.
     this.since = isEmpty ? end : rows[rows.length - 1].seq ?? end;
@@ -66,7 +69,7 @@ export class LocalFeed {
   async hasMore() {
     if (this.handle._remote) return false;
     const { since, written } = this;
-    this.written = (await this.handle.info()).update_seq;
+    this.written = (await this.source.info()).update_seq;
     // Not all adapters count what a filter left out.
     return this.written !== since && this.written !== written;
   }
@@ -100,7 +103,7 @@ export class LocalFeed {
   /** What this tab wrote at sequences that the feed has passed: another tab had written later ones (databases/tabs.js). */
   async lookBehind() {
     const { handle, options, since, counter } = this;
-    const { update_seq: now } = await handle.info();
+    const { update_seq: now } = await this.source.info();
     this.counter = now;
     // It begins to count anew where another tab wrote last, or where the database is a new one.
     if (now < counter) throw new WentBack('the database counts anew');

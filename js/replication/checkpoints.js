@@ -1,7 +1,8 @@
 // Where a replication stands, kept in a `_local` document of each of the two databases,
 // as PouchDB and CouchDB keep it (pouchdb-checkpointer): either continues what the other
 // began. What is saved may lag behind what was written, and never leads.
-import { WentBack, withoutPassword } from '../errors.js';
+import { remoteIdentity } from '../databases/identity.js';
+import { WentBack } from '../errors.js';
 import { pause } from '../pause.js';
 
 /** Sessions that a document names; as PouchDB. */
@@ -253,7 +254,7 @@ class Log {
       // CouchDB takes any revision of such a document. But where it is gone, all that was
       // written before is gone with it, and to note this sequence would hide that.
       if (this.seen > 0 && !found) throw recreated(this.db);
-      if (found && this.wentBack(found)) throw new WentBack(`${withoutPassword(this.db.handle.name)} was restored`);
+      if (found && this.wentBack(found)) throw new WentBack(`${remoteIdentity(this.db.handle.name)} was restored`);
       const doc = found ?? {};
       // Of two that name the same sequence in sessions of their own, the next replication learns nothing.
       if (isAt(doc) && (this.isCommon || doc.session_id === session)) return;
@@ -281,7 +282,7 @@ class Log {
 
 /** @param {Database} db */
 function recreated({ handle: { name } }) {
-  const message = `${withoutPassword(name)} was deleted and created again`;
+  const message = `${remoteIdentity(name)} was deleted and created again`;
   return Object.assign(new Error(message), { name: 'fast_sync_error', code: 'fast_sync_recreated', status: 500, error: true });
 }
 

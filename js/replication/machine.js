@@ -29,7 +29,7 @@
 // what that attempt took and did not write is read again from the checkpoint. Only the answer
 // to a write counts whatever happened meanwhile: the documents are in the database, and somebody
 // waits to hear of them.
-import { isDenial } from '../errors.js';
+import { DatabaseDeletedError, isDenial } from '../errors.js';
 
 /**
  * @typedef {object} Counts as PouchDB's results carry them
@@ -248,7 +248,7 @@ function complete(machine) {
 /** @param {Machine} machine @param {{ error: any }} input @returns {Step} */
 function failed(machine, { error }) {
   const value = { error, result: result(machine, 'aborting') };
-  if (!machine.retry || isDenial(error)) return [{ ...machine, state: 'ended' }, [{ tell: 'error', value }]];
+  if (!machine.retry || isDenial(error) || error instanceof DatabaseDeletedError) return [{ ...machine, state: 'ended' }, [{ tell: 'error', value }]];
   const paused = machine.mood === 'stopped' ? [] : [{ tell: 'paused', value }];
   return [{ ...machine, state: 'resting', mood: 'stopped', counts: none() }, [
     { tell: 'requestError', value }, ...paused, { ask: 'rest', value: error },

@@ -48,13 +48,13 @@ async function lookAhead(place, idOf) {
   const { id: server, isCouch } = await known;
   if (!server) return targetEmpty ? { since: 0, targetEmpty, isSame: false } : null;
   remote.remembered = server;
-  remote.transport.isKnown = true;
-  const warm = () => remote.warm(source === remote ? BULK_GET : '_bulk_docs');
+  remote.transport.lockout.raiseLimit();
+  const warm = () => remote.warm(BULK_GET);
   const end = { id: async () => server };
   const id = await idOf(source === remote ? [end, target] : [source, end]);
   await untilEnded(id);
   const { last_seq: since, session_id: session, skipsDeleted } = await local.getLocal(id).catch(() => ({}));
-  return { id, since: since || 0, targetEmpty, isSame: Boolean(session), skipsDeleted, ...(isCouch && { warm }) };
+  return { id, since: since || 0, targetEmpty, isSame: Boolean(session), skipsDeleted, ...(isCouch && source === remote && { warm }) };
 }
 
 /**

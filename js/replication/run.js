@@ -1,6 +1,7 @@
 // Carries out what the machine asks for, and tells the caller what it says. Here are the
 // promises, the clock and the databases that machine.js does without.
 import { asRows } from '../databases/changes.js';
+import { deletionError } from '../databases/lifetime.js';
 import { storageError } from '../databases/storage.js';
 import { readsOf } from '../documents/methods.js';
 import { WentBack } from '../errors.js';
@@ -108,7 +109,8 @@ export class Run {
     const { source, target } = this.place;
     const ends = [source, target];
     const local = ends.find((end) => !end.isRemote);
-    const error = local && typeof thrown?.code !== 'string' ? await storageError(local.handle, thrown) : thrown;
+    const cause = local && typeof thrown?.code !== 'string' ? await storageError(local.handle, thrown) : thrown;
+    const error = deletionError(source.handle) ?? deletionError(target.handle) ?? cause;
     for (const end of ends) if (end.isRemote) await end.explain(error);
     // Without its engine, the next attempt goes on by other means.
     const type = error instanceof WentBack || error?.name === 'Trap' ? 'restart' : 'failed';

@@ -2,6 +2,7 @@
 // It is made of the events of a replication, or of both halves of a `sync`. As long as nobody
 // looks at it, the database is asked for nothing.
 import { changesOptions } from '../databases/changes.js';
+import { remoteIdentity } from '../databases/identity.js';
 import { readNote, updateNote } from '../databases/notes.js';
 import { digest, pendingUploads } from './uploads.js';
 
@@ -31,7 +32,7 @@ export class Status {
     this.push = push;
     this.lasts = directions.some(({ options }) => options.live || options.continuous || options.retry);
     /** Its own among those of other replications with the same database. */
-    this.key = digest(uploads?.server.handle.name, JSON.stringify([Boolean(push), directions.map(({ options }) => changesOptions(options))]));
+    this.key = digest(uploads ? remoteIdentity(uploads.server.handle) : '', JSON.stringify([Boolean(push), directions.map(({ options }) => changesOptions(options))]));
     /** What was done when the app was closed in the middle. */
     this.floor = 0;
     /** Everything was exchanged: what comes next is counted from 0. */

@@ -1,4 +1,5 @@
 // The entry of a replication in `PouchDB.activeTasks`, which PouchDB has since version 8.
+import { remoteIdentity } from '../databases/identity.js';
 
 export class Task {
   /**
@@ -28,7 +29,8 @@ export class Task {
     const described = this.source.info().then((/** @type {any} */ { db_name: name, update_seq: seq }) => {
       const task = this.tasks.get(id);
       if (!task) return;
-      task.name = `${this.kind} from ${name}`;
+      // If the server sends no name, PouchDB fills in the URL, with its password.
+      task.name = `${this.kind} from ${remoteIdentity(name ?? this.source.handle)}`;
       task.total_items = parseInt(seq, 10) - (parseInt(since, 10) || 0);
     });
     described.catch(() => {});

@@ -1,4 +1,4 @@
-// A device without room, and a database that the browser closed.
+// A device without room, and a database that the browser deleted.
 
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
@@ -50,26 +50,17 @@ inEachBrowser((kind) => {
       compare(serverSnapshot(database), await tab.contents('fast'), 'the server and the browser');
     });
 
-    test(name('a database that the browser closed is opened again'), async (t) => {
-      const { database, url } = await scene(t, { docs: 50 });
+    test(name('a database that the browser deleted is not created again'), async (t) => {
+      const { url } = await scene(t, { docs: 50 });
       const tab = await openTab(t, kind);
       const { evict } = await storage(tab);
       await tab.call('open', 'fast', adapter);
       await tab.call('run', 'fast', 'sync', url);
       await evict();
-      const { error } = await tab.call('run', 'fast', 'sync', url);
-      if (adapter === 'indexeddb') {
-        // Once it was deleted, PouchDB cannot open it again on the same page.
-        assert.equal(error?.code, 'fast_sync_database_closed', JSON.stringify(error));
-        return;
-      }
-      assert.equal(error, undefined);
-      await tab.call('begin', 'fast', 'sync', url, { live: true, retry: true });
-      await until('everything', async () => await tab.call('count', 'fast').catch(() => 0) === 50);
-      await evict();
-      database.bulkDocs(notes(1, 100));
-      await until('everything again', async () => await tab.call('count', 'fast').catch(() => 0) === 51);
-      compare(serverSnapshot(database), await tab.contents('fast'), 'the server and the browser');
+      await until('the closed connection', () => tab.call('count', 'fast').then(() => false, () => true));
+      const { error } = await tab.call('run', 'fast', 'pull', url, { retry: true });
+      assert.equal(error?.code, 'fast_sync_database_closed', JSON.stringify(error));
+      assert.deepEqual(await tab.page.evaluate(() => globalThis.indexedDB.databases()), []);
     });
   }
 });

@@ -60,7 +60,7 @@ const lasting = [
   ['a proxy\'s page with status 502', DOCS, faults.html(502), 'fast_sync_status', /502/],
   ['a proxy\'s page with status 200', FEED, faults.html(200), 'fast_sync_bad_json', /status 200/],
   ['a proxy\'s page with status 200', DOCS, faults.html(200), 'fast_sync_bad_json', /status 200/],
-  ['JSON that is cut', FEED, faults.truncate(700), 'fast_sync_bad_json', /200/],
+  ['JSON that is cut', FEED, faults.truncate(50), 'fast_sync_bad_json', /200/],
   ['JSON that is cut', DOCS, faults.truncate(50), 'fast_sync_bad_json', /200/],
   ['a connection reset', DOCS, faults.resetBefore(), 'fast_sync_network', /./],
   // Without advice it would be tried for two minutes.

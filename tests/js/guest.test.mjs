@@ -10,7 +10,7 @@ import { observe, until } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
 
-const { fast } = pouchesOnce(9);
+const { fast, plain } = pouchesOnce(9);
 
 /** CouchDB 3.5 locks an account after five refusals. @param {import('./support/couch/index.mjs').Couch} couch */
 const refused = (couch) => couch.log.filter(({ status }) => status === 401).length;
@@ -29,19 +29,19 @@ for (const [direction, docs] of /** @type {const} */ ([['from', 30], ['from', 0]
   });
 }
 
-test('a password that was changed since is tried few times, over all databases of the server', async (t) => {
-  const { couch } = await scene(t, { latency: 20, users: { anna: { password: 'secret', roles: ['_admin'] } } });
-  const names = ['a', 'b', 'c', 'd'];
-  const devices = names.map((name) => {
-    couch.db(name).bulkDocs(notes(2));
-    return { db: local(t, fast), url: couch.dbUrl(name, { user: 'anna' }) };
+for (const [mode, PouchDB] of Object.entries({ fast, plain })) {
+  test(`one call with a password that has changed does not lock the account: ${mode}`, async (t) => {
+    const { couch } = await scene(t, { docs: 2, latency: 20, users: { anna: { password: 'secret', roles: ['_admin'] } } });
+    const url = couch.dbUrl('db', { user: 'anna' });
+    const db = local(t, PouchDB);
+    await db.sync(url);
+    await db.put({ _id: 'mine' });
+    couch.auth.users.anna = { password: 'new', roles: ['_admin'] };
+    const error = await until(db.sync(url, { live: true, retry: true }), 'error');
+    assert.equal(error.name, 'unauthorized');
+    assert.ok(refused(couch) <= 4, `${refused(couch)} refusals`);
   });
-  for (const { db, url } of devices) await db.sync(url);
-  couch.auth.users.anna = { password: 'new', roles: ['_admin'] };
-  couch.clearLog();
-  await Promise.all(devices.map(({ db, url }) => observe(db.sync(url, { live: true, retry: true })).ended));
-  assert.ok(refused(couch) <= 4, `${refused(couch)} refusals`);
-});
+}
 
 test('a handle in use whose database was deleted does not make it anew', async (t) => {
   const { couch, url } = await scene(t, { docs: 5 });

@@ -151,3 +151,10 @@ test('results that are not taken stay in the text, as do all of a good line', as
   assert.equal(await readText(response(text, 777), refuse, true), text);
   assert.equal(calls.length, 1);
 });
+
+test('under Bun, the Node stream of a node-fetch response is not created', async (t) => {
+  process.versions.bun = '1.3.5';
+  t.after(() => { delete process.versions.bun; });
+  const wrapped = Object.defineProperty(new Response('{}'), 'body', { get: () => assert.fail('aborting this stream rejects unhandled') });
+  assert.equal(await readText(wrapped, () => {}), '{}');
+});

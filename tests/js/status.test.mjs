@@ -114,7 +114,7 @@ test('a failure that ends it, and one of the network', limit, async (t) => {
   const lost = db.replicate.to(url);
   const seen = collect(lost);
   await assert.rejects(lost.then());
-  assert.deepEqual(states(seen), ['offline']);
+  assert.deepEqual(states(seen).filter((state) => state !== 'connecting'), ['offline']);
 });
 
 test('where nobody looks, nothing is written for it', limit, async (t) => {

@@ -7,6 +7,9 @@ import { startSite } from './site.mjs';
 /** In ms; a busy machine takes its time. */
 const PATIENCE = 40_000;
 
+/** Options of a site with and without WebAssembly. */
+export const MODES = { fast: {}, plain: { policy: "script-src 'self'" } };
+
 /**
  * Until it holds.
  * @param {string} what is waited for

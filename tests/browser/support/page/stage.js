@@ -31,6 +31,9 @@ const stage = {
     return (await db.info()).doc_count;
   },
 
+  /** @param {string} name */
+  destroy: (name) => dbs.get(name).destroy(),
+
   /** Edits, as a user makes them. @param {string} name @param {any[]} docs */
   write: (name, docs) => dbs.get(name).bulkDocs(docs),
 

@@ -1,0 +1,89 @@
+// Local databases that are deleted, replaced, closed or busy during a replication.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { notes, scene } from '../js/support/scene.mjs';
+import { inEachBrowser } from './support/browsers.mjs';
+import { MODES, openSite, openTab, until } from './support/stage.mjs';
+
+/** Starts a live pull, and waits until it has caught up. @param {import('./support/stage.mjs').Tab} tab @param {string} adapter @param {string} url */
+async function startPull(tab, adapter, url, retry = true) {
+  await tab.call('open', 'fast', adapter);
+  await tab.call('begin', 'fast', 'pull', url, { live: true, retry });
+  await until('the first pull', async () => (await tab.call('seen', 'fast')).events.includes('paused'));
+}
+
+inEachBrowser((kind) => {
+  for (const [mode, site] of Object.entries(MODES)) for (const adapter of kind.adapters) {
+    const name = (/** @type {string} */ what) => `${kind.name}, ${adapter}, ${mode}: ${what}`;
+
+    for (const isReplaced of [false, true]) {
+      test(name(`a logout${isReplaced ? ' and login' : ''} in another tab ends the replication`), async (t) => {
+        const { database, url } = await scene(t, { docs: 5 });
+        const browser = await openSite(t, kind, site);
+        const other = await browser.tab();
+        const syncing = await browser.tab();
+        await startPull(syncing, adapter, url);
+        await other.call('open', 'fast', adapter);
+        await other.call('destroy', 'fast');
+        if (isReplaced) await other.call('open', 'fast', adapter);
+        database.bulkDocs(notes(1, 100));
+        const { error } = await syncing.call('end', 'fast');
+        assert.equal(error?.code, 'fast_sync_database_closed', JSON.stringify(error));
+        await assert.rejects(syncing.call('pending', 'fast', url), /deleted/);
+        if (isReplaced) assert.deepEqual((await other.contents('fast')).docs, new Map());
+        else assert.deepEqual(await other.page.evaluate(() => globalThis.indexedDB.databases()), []);
+      });
+    }
+
+    test(name('destroy() in the same tab cancels the replication'), async (t) => {
+      const { url } = await scene(t, { docs: 5 });
+      const tab = await openTab(t, kind, site);
+      await startPull(tab, adapter, url);
+      await tab.call('destroy', 'fast');
+      assert.equal((await tab.call('end', 'fast')).result?.status, 'cancelled');
+      await assert.rejects(tab.call('pending', 'fast', url));
+      assert.deepEqual(await tab.page.evaluate(() => globalThis.indexedDB.databases()), []);
+    });
+
+    test(name('a closed connection is reopened to the same database'), async (t) => {
+      const { database, url } = await scene(t, { docs: 5 });
+      const tab = await openTab(t, kind, site);
+      await startPull(tab, adapter, url);
+      // An upgrade closes all connections, even if it is aborted.
+      await tab.page.evaluate(() => new Promise((resolve) => {
+        const request = globalThis.indexedDB.open('_pouch_fast', Number.MAX_SAFE_INTEGER);
+        request.onupgradeneeded = () => request.transaction?.abort();
+        request.onerror = () => resolve(null);
+      }));
+      database.bulkDocs(notes(1, 100));
+      await until('the new document', async () => await tab.call('count', 'fast').catch(() => 0) === 6);
+    });
+
+    test(name('a busy database is waited for'), async (t) => {
+      const { url } = await scene(t, { docs: 5 });
+      const tab = await openTab(t, kind, site);
+      await tab.call('open', 'fast', adapter);
+      await tab.page.evaluate(() => new Promise((resolve) => {
+        const request = globalThis.indexedDB.open('_pouch_fast');
+        request.onsuccess = () => {
+          // Timers run a hundred times faster while the transaction lasts, which makes it 200 s long.
+          const { setTimeout, setInterval } = globalThis;
+          const faster = (/** @type {any} */ schedule) => (/** @type {any} */ callback, ms = 0) => schedule(callback, ms / 100);
+          Object.assign(globalThis, { setTimeout: faster(setTimeout), setInterval: faster(setInterval) });
+          const stores = Array.from(request.result.objectStoreNames);
+          const store = request.result.transaction(stores, 'readwrite').objectStore(stores[0]);
+          const end = performance.now() + 2000;
+          const keepBusy = () => {
+            if (performance.now() < end) store.get('none').onsuccess = keepBusy;
+            else Object.assign(globalThis, { setTimeout, setInterval });
+          };
+          keepBusy();
+          resolve(null);
+        };
+      }));
+      const { error, result } = await tab.call('run', 'fast', 'pull', url);
+      assert.equal(result?.docs_written, 5, JSON.stringify(error));
+    });
+  }
+});
