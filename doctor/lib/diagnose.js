@@ -26,9 +26,10 @@ export async function diagnose([url], { json, ...rest }) {
   });
   off();
   console.log(json ? JSON.stringify(diagnosis, null, 2) : inWords(diagnosis));
-  const { findings, prediction, skipped } = diagnosis;
-  const isInVain = skipped.length > 0 && findings.length === 0 && !prediction;
-  return stop.signal.aborted ? 130 : isInVain ? 1 : 0;
+  const { figures, findings, prediction, skipped } = diagnosis;
+  // A finding about latency does not make up for a feed that cannot be read.
+  const hasFailed = skipped.length > 0 && !prediction && (findings.length === 0 || !figures.feed);
+  return stop.signal.aborted ? 130 : hasFailed ? 1 : 0;
 }
 
 /** @param {import('../index.js').Diagnosis} diagnosis */
