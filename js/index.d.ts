@@ -64,12 +64,6 @@ export interface Options {
    */
   first?: First | undefined;
   /**
-   * Does not fetch deletions of documents that this database never had, until it has caught up. Afterwards, such a
-   * document is unknown here instead of deleted.
-   * @default false
-   */
-  skipDeleted?: boolean | undefined;
-  /**
    * How many revisions of its history each fetched document keeps on this device: a whole number from 20 on. PouchDB
    * takes 10 ms to write a document with 1,000 revisions, and less than one for 20.
    * @default all that the server sends
@@ -125,9 +119,10 @@ export interface Progress {
 /** What an app shows about a replication in one line. For `db.sync()`, both directions in one. */
 export interface Status {
   /**
-   * `connecting`: the server has not answered yet. `syncing`: documents are being transferred. `up-to-date`: everything was
-   * exchanged. `offline`: there is no connection to the server. `error`: something else went wrong; see `error`. `stopped`:
-   * it was cancelled. With `retry`, the plugin goes on by itself after `offline` and `error`.
+   * `connecting`: the server has not answered yet. `syncing`: documents are being transferred. `up-to-date`: no
+   * transfer is outstanding, and `pendingUploads` has just been counted; it includes denied documents. `offline`: there is no
+   * connection to the server. `error`: something else went wrong; see `error`. `stopped`: it was cancelled, or has ended
+   * without being known to be up to date. With `retry`, the plugin goes on by itself after `offline` and `error`.
    */
   state: 'connecting' | 'syncing' | 'up-to-date' | 'offline' | 'error' | 'stopped';
   /** How much is done, from 0 to 1. It only falls when something new comes after everything was exchanged. */
@@ -254,7 +249,7 @@ export type ErrorCode =
   | 'fast_sync_bad_json'
   | 'fast_sync_bad_shape'
   | 'fast_sync_row'
-  | 'fast_sync_recreated'
+  | 'fast_sync_restarts'
   | 'fast_sync_attachment'
   | 'fast_sync_storage_full'
   | 'fast_sync_database_closed'
@@ -312,18 +307,70 @@ export interface BulkGetOptions {
  * restart, and before the first sync. Documents that were fetched from the server do not count, unless they were edited
  * since. You do not need to install the plugin for it, but only its replications leave the notes that it reads.
  *
- * An edit that the server lacks is never missed. One whose upload was not confirmed may be named until the next sync. What
- * the server refused (`denied`) is named until it accepts it.
+ * A document is pending unless the server has confirmed all its leaves. That includes denied documents, and those that
+ * PouchDB synced without the plugin, until {@link verify} or a sync whose status is observed has compared them. It cannot
+ * know what the server has lost since the last sync; {@link verify} can.
  *
  * @param db a local database
  * @param remote the URL of the remote database, as in the replication, or the database itself
  * @param options the filter of the replication that uploads, if it has one
+ * @throws {TypeError} unless `db` is local and `remote` is remote
  */
 export function pendingUploads(
   db: PouchDB.Database<any>,
   remote: string | PouchDB.Database<any>,
   options?: PouchDB.Replication.ReplicateOptions,
 ): Promise<string[]>;
+
+/**
+ * Compares all leaves of two databases in both directions, including conflicts and deletions, regardless of checkpoints.
+ * It reads both changes feeds in pages, and updates the records of {@link pendingUploads}. It never creates the remote
+ * database. You do not need to install the plugin for it.
+ *
+ * @param db a local database
+ * @param remote the remote database, or its URL
+ * @param options the filter of the sync, and what {@link VerifyOptions} adds
+ * @returns the documents that are missing on each side; with `repair`, those that still are
+ * @throws a `TypeError` for invalid arguments, the signal's reason if it aborts, or a {@link FastSyncError}
+ */
+export function verify(
+  db: PouchDB.Database<any>,
+  remote: string | PouchDB.Database<any>,
+  options?: VerifyOptions & PouchDB.Replication.SyncOptions,
+): Promise<VerifyResult>;
+
+/** The options of {@link verify}, in addition to `filter`, `query_params`, `view`, `selector`, `doc_ids`, `push` and `pull`. */
+export interface VerifyOptions {
+  /**
+   * Transfers what is missing, in both directions. This also restores documents that were purged on one side.
+   * @default false
+   */
+  repair?: boolean | undefined;
+  /** Stops the comparison. What was repaired until then stays. */
+  signal?: AbortSignal | undefined;
+  /** Called after each batch. */
+  onProgress?: ((progress: VerifyProgress) => void) | undefined;
+}
+
+/** The progress of {@link verify} in one direction. */
+export interface VerifyProgress {
+  /** First `pull`: the server's leaves are looked up locally. Then `push`: local leaves are looked up on the server. */
+  direction: 'pull' | 'push';
+  /** Changes compared so far. */
+  checked: number;
+  /** Changes still to compare. `null` if the source does not say. */
+  pending: number | null;
+  /** Documents found missing so far. */
+  missing: number;
+}
+
+/** The result of {@link verify}. Both lists are sorted. */
+export interface VerifyResult {
+  /** The ids of documents with a leaf that the local database lacks. */
+  missingOnLocal: string[];
+  /** The ids of documents with a leaf that the server lacks. */
+  missingOnRemote: string[];
+}
 
 /**
  * Finds out why a page cannot reach a server. A browser does not say whether the server is down or its CORS settings are

@@ -59,6 +59,16 @@ export async function pendingUploads(db, remote, options) {
 }
 
 /**
+ * Compares all leaves of a local and a remote database. See index.d.ts.
+ * @param {any} db
+ * @param {any} remote
+ * @param {any} [options]
+ */
+export async function verify(db, remote, options) {
+  return (await load()).verify(db, remote, options);
+}
+
+/**
  * Why a page cannot reach a server, in words.
  * @param {string} url
  * @param {{ headers?: Record<string, string> | [string, string][], signal?: AbortSignal }} [options]

@@ -6,7 +6,6 @@
  * @property {number} [maxBufferBytes] most bytes of documents read ahead, from 65536 on
  * @property {number} [stallTimeout] ms without a byte after which a request is repeated, 1000 to 2147483647
  * @property {import('./pipeline/first.js').First} [first] documents that come before all others, into an empty database
- * @property {boolean} [skipDeleted] deletions of documents that the device never had are not fetched, until it has caught up
  * @property {number} [revsLimit] revisions that the histories of fetched documents are cut to, from 20 on
  * @property {BufferSource | string | URL | WebAssembly.Module} [wasm] the engine,
  *   for the slim build; with `fastSync.with` only
@@ -27,7 +26,6 @@ const known = {
       && (first.limit === undefined ? Boolean(first.doc_ids ?? first.selector) : Number.isInteger(first.limit) && first.limit > 0),
     allowed: '{ limit }, { doc_ids } or { selector, limit }',
   },
-  skipDeleted: { is: (value) => typeof value === 'boolean', allowed: 'true or false' },
   revsLimit: { is: (n) => Number.isInteger(n) && n >= 20, allowed: 'a whole number from 20 on' },
 };
 

@@ -66,7 +66,15 @@ function statics(PouchDB, stock, installed) {
   /** @param {any} chosen @param {any[]} directions @param {any} returned what the caller gets */
   const start = (chosen, directions, returned) => {
     /** @type {import('./replication/status.js').Shown} */
-    const shown = { now: { state: 'connecting', done: 0, lastSync: null, pendingUploads: null, error: null }, read() {} };
+    const shown = { now: { state: 'connecting', done: 0, lastSync: null, pendingUploads: null, error: null }, isObserved: false, onObserved() {} };
+    const observe = () => {
+      if (shown.isObserved) return;
+      shown.isObserved = true;
+      shown.onObserved();
+    };
+    returned.on('newListener', (/** @type {string} */ event) => {
+      if (event === 'status') observe();
+    });
     const failed = (/** @type {any} */ error) => {
       const left = directions.filter(({ replication }) => !replication.cancelled);
       // Offline, the rest of the code cannot be loaded either.
@@ -80,7 +88,7 @@ function statics(PouchDB, stock, installed) {
     const [first, second] = directions.map((direction) => direction.stats);
     const value = {
       get status() {
-        shown.read();
+        observe();
         return shown.now;
       },
       pendingUploads: async () => (await load()).pendingOf(directions),

@@ -1,4 +1,6 @@
 // How an operation reaches a database: decided here and in `isUnmodified`, per call.
+import { rowOf } from '../revisions.js';
+import { revsOf } from './changes.js';
 import { Local } from './local.js';
 import { Remote } from './remote.js';
 
@@ -33,4 +35,16 @@ export async function isEmpty(db) {
   } catch {
     return false;
   }
+}
+
+/**
+ * Whether a database lacks any of a few revisions. Sends one request, without retries.
+ * @param {Database} db @param {import('../revisions.js').Revision[]} revisions
+ */
+export async function lacksAny(db, revisions) {
+  const revs = revsOf(revisions.map(rowOf));
+  const missing = db.isRemote && db.isUnmodified('revsDiff')
+    ? await db.post('_revs_diff', JSON.stringify(revs), { doing: 'Comparing revisions', what: 'diff' })
+    : await db.handle.revsDiff(revs);
+  return Object.values(missing).some((each) => each?.missing?.length > 0);
 }

@@ -1,36 +1,44 @@
 // What a device knows of remote databases. PouchDB makes their ids of the server's uuid, which costs
 // a request, and checkpoints are named after them: with this, they can be read offline.
-import { withoutPassword } from '../errors.js';
+import { remoteIdentity } from './identity.js';
 import { readNote, updateNote } from './notes.js';
 
 const NOTE = '_local/fast-sync-servers';
 
 /**
- * @param {any} localHandle a PouchDB of this device
- * @param {string} remoteUrl
- * @returns {Promise<{ id?: string, isCouch?: boolean }>} what `id()` of the remote database answered last, and
- *   whether its server is CouchDB
+ * @typedef {{ id?: string, isCouch?: boolean }} Server what `id()` of the remote database returned last, and whether it is on CouchDB
  */
-export async function remembered(localHandle, remoteUrl) {
-  const { servers = {} } = await readNote(localHandle, NOTE);
-  const name = key(remoteUrl);
-  return Object.hasOwn(servers, name) ? servers[name] : {};
+
+/** With a custom `fetch`, two handles can have the same URL and lead to different servers. @type {WeakMap<any, Server>} */
+const serversByHandle = new WeakMap();
+
+/**
+ * @param {any} db a local PouchDB
+ * @param {any} remote a PouchDB or a URL
+ * @returns {Promise<Server>} empty if `db` has never reached it
+ */
+export async function remembered(db, remote) {
+  const stored = await readServer(db, remote);
+  return stored ? serversByHandle.get(remote) ?? stored : {};
 }
 
 /**
- * @param {any} localHandle @param {string} remoteUrl @param {string} id
+ * @param {any} db @param {any} remote a PouchDB or a URL @param {string} id
  * @param {boolean} [isCouch] the server is CouchDB
  * @returns {Promise<string>} the id that is remembered now
  */
-export async function remember(localHandle, remoteUrl, id, isCouch = false) {
-  const { id: before } = await remembered(localHandle, remoteUrl);
-  // Where the server does not answer, PouchDB makes an id of the URL.
-  if (before === id || (before && id.includes('://'))) return before;
-  await updateNote(localHandle, NOTE, ({ servers }) => ({ servers: { ...servers, [key(remoteUrl)]: { id, isCouch } } }));
+export async function remember(db, remote, id, isCouch = false) {
+  const stored = await readServer(db, remote);
+  // If `GET /` fails, PouchDB uses the URL as the id.
+  if (stored?.id && id.includes('://')) return stored.id;
+  if (typeof remote !== 'string') serversByHandle.set(remote, { id, isCouch });
+  if (stored?.id !== id) await updateNote(db, NOTE, ({ servers }) => ({ servers: { ...servers, [remoteIdentity(remote)]: { id, isCouch } } }));
   return id;
 }
 
-/** One database has many spellings: with a user, or with a slash at its end. @param {string} url */
-function key(url) {
-  return withoutPassword(url).replace(/\/+$/, '');
+/** @param {any} db @param {any} remote @returns {Promise<Server | undefined>} */
+async function readServer(db, remote) {
+  const { servers = {} } = await readNote(db, NOTE);
+  const identity = remoteIdentity(remote);
+  return Object.hasOwn(servers, identity) ? servers[identity] : undefined;
 }

@@ -34,6 +34,11 @@ export async function updateNote(db, id, change) {
   }
 }
 
+/** @param {any} db @param {string} id */
+export async function removeNote(db, id) {
+  await updateNote(db, id, ({ _rev }) => _rev && { _deleted: true });
+}
+
 /**
  * Not by a `put` that the app replaced: that is meant for what PouchDB writes.
  * @param {any} db @param {any} note
@@ -41,6 +46,7 @@ export async function updateNote(db, id, change) {
 function put(db, note) {
   if (typeof db._putLocal !== 'function') return unwrap(db, 'put').method.call(db, note);
   return new Promise((resolve, reject) => {
-    db._putLocal(note, {}, (/** @type {any} */ error, /** @type {any} */ result) => (error ? reject(error) : resolve(result)));
+    const method = note._deleted ? '_removeLocal' : '_putLocal';
+    db[method](note, {}, (/** @type {any} */ error, /** @type {any} */ result) => (error ? reject(error) : resolve(result)));
   });
 }

@@ -1,36 +1,48 @@
-// What the target lacks of a page of the feed, and what of that is worth fetching.
+// Finds the revisions of a page of the feed that the target lacks.
 import { revsOf } from '../databases/changes.js';
 
-/** Up to so many rows, an upload is not compared first, and a download always is. */
-const FEW = 50;
+/** Up to this many rows, new local edits are uploaded without a diff, and even an empty target is diffed. */
+const SMALL_BATCH_ROWS = 50;
 
 /**
- * @typedef {object} Known what is known without asking
- * @property {boolean} targetEmpty nothing was ever written there
- * @property {boolean} isSame the replication ran before, between the same databases
- * @property {boolean} skipsDeleted the caller wants it, and the feed's end was never reached
- * @property {import('../replication/uploads.js').Uploads | null} uploads of a push: what the server is known to have
- * @property {import('../replication/uploads.js').Uploads | null} all the same, once the feed's end was reached
+ * @typedef {object} Hints what is known without a request
+ * @property {boolean} [targetEmpty] nothing was ever written to the target
+ * @property {boolean} [isSame] the replication ran before, between the same databases
+ * @property {import('../uploads/push-tracker.js').PushTracker} [push] if the target is a server
+ * @property {boolean} [isRetry] an earlier attempt failed, so everything is diffed until the end of the feed
  * @property {Promise<Set<string>>} [first] revisions that were written before all others (first.js)
  *
  * @typedef {object} Compared
- * @property {Record<string, { missing: string[] }>} missing as `revsDiff` answers
- * @property {any[]} refused the target says nothing of these: errors with an `id`
- * @property {any[]} skipped deletions that are not fetched, if the target never had the documents
+ * @property {Record<string, { missing: string[] }>} missing as `revsDiff` returns it
+ * @property {any[]} refused errors, with an `id`, for documents that could not be compared
+ * @property {boolean} [isAssumed] the server was not asked, because the rows look like new local edits
  */
 
 export class Comparison {
+  #place;
+  #target;
+  #hints;
+
   /**
    * @param {import('./index.js').Place} place
    * @param {import('./target.js').Target} target
-   * @param {Known} known
+   * @param {Hints} hints
    */
-  constructor({ target: database, stats }, target, known) {
-    this.database = database;
-    this.target = target;
-    this.stats = stats;
-    this.known = known;
-    this.skipsDeleted = known.skipsDeleted;
+  constructor(place, target, hints) {
+    this.#place = place;
+    this.#target = target;
+    this.#hints = hints;
+  }
+
+  /** Called at the end of the feed: both databases have been compared up to there. */
+  markCaughtUp() {
+    this.#hints = { push: this.#hints.push, isSame: true };
+  }
+
+  /** Removes the rows that the pull of the same `sync` has just fetched from the target. @param {any[]} rows */
+  withoutEchoes(rows) {
+    const { push, isRetry } = this.#hints;
+    return push && !isRetry ? rows.filter((row) => !push.isEcho(row)) : rows;
   }
 
   /**
@@ -39,53 +51,16 @@ export class Comparison {
    * @returns {Promise<Compared>}
    */
   async of(rows, isOver) {
-    // One that was deleted while the feed was read may have both rows here.
-    const living = new Set(this.skipsDeleted ? rows.filter(({ deleted }) => !deleted).map(({ id }) => id) : []);
-    const skipped = this.skipsDeleted ? rows.filter(({ id }) => !living.has(id)) : [];
-    const rest = this.skipsDeleted ? rows.filter(({ id }) => living.has(id)) : rows;
-    const first = await this.known.first;
-    // A few may have been written here a moment ago, and uploaded by another replication.
-    const isEmpty = this.known.targetEmpty && rest.length > FEW && this.database.isUnmodified('revsDiff');
-    return { skipped, ...isEmpty ? forEmpty(rest, first) : await this.ask(rest, isOver) };
-  }
-
-  /**
-   * To a server, what was written here goes first. In a first sync, documents that exist come before
-   * those that were deleted.
-   * @param {any[]} rows @returns {Promise<{ first: any[], later: any[] }>}
-   */
-  async order(rows) {
-    const { targetEmpty, skipsDeleted, uploads, isSame } = this.known;
-    if (targetEmpty && !skipsDeleted) {
-      return { first: rows.filter(({ deleted }) => !deleted), later: rows.filter(({ deleted }) => deleted) };
-    }
-    if (!uploads || !isSame) return { first: rows, later: [] };
-    const { fresh, unsure } = await uploads.divide(rows);
-    return { first: fresh, later: unsure };
-  }
-
-  /** @param {any[]} rows @param {() => boolean} isOver */
-  async ask(rows, isOver) {
-    const { uploads, isSame } = this.known;
-    // What was written here since the checkpoint, the server cannot have.
-    const areFresh = uploads && isSame && rows.length <= FEW && (await uploads.divide(rows)).unsure.length === 0;
-    if (areFresh) return { missing: allOf(rows), refused: [] };
-    const began = performance.now();
-    const answer = await this.target.missing(rows, isOver);
-    this.stats.diffMs += performance.now() - began;
-    return answer;
-  }
-
-  /**
-   * Which of the documents the target has after all. Looked up when their turn has come: they may
-   * have arrived since they were skipped.
-   * @param {any[]} rows
-   * @returns {Promise<string[]>}
-   */
-  async held(rows) {
-    if (rows.length === 0) return [];
-    const { rows: found } = await this.database.handle.allDocs({ keys: rows.map(({ id }) => id) });
-    return found.flatMap((/** @type {any} */ { key, value }) => (value ? [key] : []));
+    const { targetEmpty, isSame, push, isRetry, first } = this.#hints;
+    const writtenFirst = await first;
+    const isSmall = rows.length <= SMALL_BATCH_ROWS;
+    // A few rows may have been written a moment ago, and uploaded by another replication.
+    if (targetEmpty && !isSmall && this.#place.target.isUnmodified('revsDiff')) return forEmpty(rows, writtenFirst);
+    if (isSmall && isSame && !isRetry && await push?.areNewEdits(rows)) return { missing: allOf(rows), refused: [], isAssumed: true };
+    const startedAt = performance.now();
+    const compared = await this.#target.missing(rows, isOver);
+    this.#place.stats.diffMs += performance.now() - startedAt;
+    return compared;
   }
 }
 

@@ -2,11 +2,12 @@
 // and their documents fetched ahead; they are written in the order of the feed. The machine
 // (js/replication/machine.js) takes one batch after the other, and finds most of it ready.
 import { fetchLeftOut } from '../attachments/incoming.js';
-import { changesOptions, entriesOf, filterOf } from '../databases/changes.js';
+import { asRows, changesOptions, entriesOf, filterOf } from '../databases/changes.js';
 import { changedRows, isWrapped } from '../databases/wrapped.js';
-import { isDenial } from '../errors.js';
+import { isDenial, isFinal } from '../errors.js';
 import { pause } from '../pause.js';
 import { yieldToEventLoop } from '../platform.js';
+import { hasDescendant, leavesOf, revisionOf } from '../revisions.js';
 import { Documents } from '../documents/choose.js';
 import { Comparison } from './comparison.js';
 import { ServerFeed } from './feed.js';
@@ -14,8 +15,6 @@ import { LocalFeed } from './local-feed.js';
 
 /** Rows that are read ahead. */
 const AHEAD = 4_000;
-/** Rows that may be put off. */
-const PUT_OFF = 10_000;
 /** So many documents are refused together before it is taken for the target's word on all. */
 const MOST_REFUSED = 10;
 
@@ -42,25 +41,32 @@ const MOST_REFUSED = 10;
  * @property {Promise<import('../documents/choose.js').Asked | null>} documents nothing where nothing is missing
  * @property {(over?: any) => void} finish
  * @property {Promise<any>} isOver
+ *
+ * @typedef {import('./target.js').Written & { present?: import('../revisions.js').Revision[] }} WriteResult `present`:
+ *   revisions that the target turned out to have already
  */
 
 export class Pipeline {
+  #diffOnly;
+  /** The end of the last page, if that page needed no work and was not reported yet. @type {any} */
+  #skippedSeq;
+
   /**
    * @param {Place} place
    * @param {any} since
    * @param {object} parts that outlive the attempt
    * @param {import('./target.js').Target} parts.target
-   * @param {import('./owed.js').Owed} parts.owed
+   * @param {import('./retry-queue.js').RetryQueue} parts.retryQueue
    * @param {import('./divider.js').Divider} parts.reads
-   * @param {import('./comparison.js').Known & { passed: (seq: any) => void }} known `passed` is called where there
-   *   was nothing to do up to a sequence
+   * @param {import('./comparison.js').Hints & { diffOnly?: boolean }} hints `diffOnly`: fetch no documents
    */
-  constructor(place, since, { target, owed, reads }, known) {
+  constructor(place, since, { target, retryQueue, reads }, hints) {
     const { source, options } = place;
     this.place = place;
     this.target = target;
-    this.owed = owed;
-    this.documents = new Documents(place, reads, known);
+    this.retryQueue = retryQueue;
+    this.#diffOnly = hints.diffOnly;
+    this.documents = new Documents(place, reads, hints);
     this.isLive = Boolean(options.live || options.continuous);
     const asked = changesOptions(options);
     const isServer = source.isRemote && source.isUnmodified('changes') && source.isUnmodified('_changes');
@@ -77,14 +83,7 @@ export class Pipeline {
     this.underWay = new Map();
     /** How far the feed was dealt with. */
     this.reached = since;
-    /** Rows that can wait. @type {any[]} */
-    this.putOff = [];
-    /** The sequence before the first of them. */
-    this.added = since;
-    this.known = known;
-    this.comparison = new Comparison(place, target, known);
-    /** The feed's end was reached, and changes come as they happen. */
-    this.isThrough = false;
+    this.comparison = new Comparison(place, target, hints);
     /** Documents are asked for in the order of the feed. @type {Promise<any>} */
     this.order = Promise.resolve();
     /** @type {any} */
@@ -108,45 +107,26 @@ export class Pipeline {
       const read = await this.feed.next();
       const passed = (await this.changed(read.rows)).filter(this.filter);
       if (this.stopped) return;
-      // What a filter left out is no news, nor is what the other half of a `sync` has just brought.
-      const page = await this.sort({ ...read, rows: this.known.uploads?.news(passed) ?? passed });
-      if (this.stopped) return;
-      if (page.rows.length > 0 || page.end) this.add(page);
-      else if (this.ahead.length === 0) {
-        const { stats } = this.place;
-        stats.behind = page.pending ?? stats.behind;
-        if (!this.batch && this.owed.isEmpty) this.known.passed(page.last_seq);
+      const page = { ...read, rows: this.comparison.withoutEchoes(passed) };
+      if (page.rows.length === 0 && !page.end) {
+        this.#skip(page);
+        continue;
       }
+      this.#skippedSeq = undefined;
+      this.add(page);
       if (!page.end) continue;
       if (!this.isLive) return;
-      this.isThrough = true;
-      this.known.targetEmpty = this.comparison.skipsDeleted = false;
-      // The two have been compared up to here, whatever failed before.
-      Object.assign(this.known, { isSame: true, uploads: this.known.all });
+      this.comparison.markCaughtUp();
       this.documents.settle();
     }
   }
 
-  /**
-   * What people wait for comes first. The rest follows at the feed's end, or where it is too much,
-   * and until then the checkpoint stays before it.
-   * @param {Page} page @returns {Promise<Page>} what is left to add
-   */
-  async sort(page) {
-    // The caller's batches are those of the feed. Behind its end, nothing would follow.
-    if (this.place.options.batch_size || this.isThrough) return page;
-    const { first, later } = await this.comparison.order(page.rows);
-    if (this.stopped) return page;
-    const { putOff } = this;
-    putOff.push(...later);
-    if (putOff.length === 0) this.added = page.last_seq;
-    if (putOff.length === 0 || (putOff.length < PUT_OFF && !page.end)) return { ...page, rows: first, last_seq: this.added };
-    if (first.length > 0) this.add({ rows: first, last_seq: this.added });
-    const rows = putOff.splice(0);
-    this.added = page.last_seq;
-    if (!page.end) return { ...page, rows };
-    this.add({ rows, last_seq: page.last_seq });
-    return page;
+  /** @param {Page} page whose rows were all filtered out, or have just been pulled */
+  #skip({ last_seq, pending }) {
+    const { stats } = this.place;
+    if (this.ahead.length === 0) stats.behind = pending ?? stats.behind;
+    this.#skippedSeq = last_seq;
+    this.arrived();
   }
 
   /** @param {Page} page @param {number} [at] */
@@ -170,7 +150,7 @@ export class Pipeline {
     const compared = Promise.all([...before].map((batch) => batch?.isOver)).then(() => this.comparison.of(rows, this.isOver));
     const documents = this.order.then(async () => {
       const entries = entriesOf((await compared).missing);
-      return entries.length > 0 ? this.documents.want(entries) : null;
+      return entries.length > 0 && !this.#diffOnly ? this.documents.want(entries) : null;
     });
     // Whoever takes the batch hears of it.
     compared.catch(() => {});
@@ -181,37 +161,45 @@ export class Pipeline {
   }
 
   /**
-   * It could not be had, or not be written.
-   * @param {string} id @param {any[]} rows @param {any} [error]
+   * Queues every leaf of the documents that these errors name. The next diff drops those that the target has.
+   * @param {any[]} errors @param {any[]} rows
    */
-  owe(id, rows, error) {
-    const own = rows.filter((each) => each.id === id);
-    const row = own.length > 1 ? { ...own[own.length - 1], changes: own.flatMap(({ changes }) => changes) } : own[0];
-    return Boolean(row) && this.owed.add(this, row, error);
+  #retryDocuments(errors, rows) {
+    const errorsById = new Map(errors.map((error) => [error.id, error]));
+    for (const row of rows.filter(({ id }) => errorsById.has(id))) {
+      for (const leaf of leavesOf(row)) this.retryQueue.addFailed(leaf, row.seq, errorsById.get(row.id));
+    }
   }
 
   /**
-   * The next batch. With `idle`, it waits for changes at the feed's end, and says so.
-   * @param {(error?: any) => void} [idle]
+   * The next batch. Call {@link finish} for the previous one first.
+   * @param {object} [callbacks]
+   * @param {(error?: any) => void} [callbacks.onIdle] called before waiting for changes at the end of the feed
+   * @param {(seq: any) => Promise<void>} [callbacks.onSkipped] called if the changes up to `seq` need no work
    * @returns {Promise<Page>}
    */
-  async read(idle) {
-    this.finish();
+  async read({ onIdle, onSkipped } = {}) {
     for (let isIdle = false; ;) {
+      if (this.stopped) throw new Error('cancelled');
       const [next] = this.ahead;
-      const isAtEnd = next ? next.page.end && !this.isLive : !this.failure && Boolean(idle);
+      if (!next && this.#skippedSeq !== undefined) {
+        this.reached = this.#skippedSeq;
+        this.#skippedSeq = undefined;
+        await onSkipped?.(this.reached);
+        continue;
+      }
+      const isAtEnd = next ? next.page.end && !this.isLive : !this.failure && Boolean(onIdle);
       const wait = isAtEnd ? this.tryAgain() : undefined;
       if (wait === 0) continue;
       if (next && wait === undefined) return this.take();
       if (this.failure) throw this.failure;
       // A revision that is missing most likely comes soon.
-      if (idle && !isIdle && (wait === undefined || this.owed.error)) {
+      if (onIdle && !isIdle && (wait === undefined || this.retryQueue.error)) {
         isIdle = true;
-        idle(this.owed.error);
+        onIdle(this.retryQueue.error);
       }
       // `arrived` ends it.
       await (wait ? pause(wait, (end) => { this.arrived = end; }) : new Promise((resolve) => { this.arrived = () => resolve(undefined); }));
-      if (this.stopped) throw new Error('cancelled');
     }
   }
 
@@ -221,15 +209,10 @@ export class Pipeline {
    * @throws why it cannot be had, where that was tried again
    */
   tryAgain() {
-    const { owed, ahead } = this;
-    if (owed.isEmpty) return undefined;
-    const debts = owed.of(this);
-    if (debts.length === 0) throw owed.error;
-    const now = performance.now();
-    const due = debts.filter((debt) => debt.due <= now);
-    if (due.length === 0) return Math.ceil(Math.min(...debts.map((debt) => debt.due)) - now);
-    this.comparison.skipsDeleted = false;
-    this.add({ rows: due.map(({ row }) => row), last_seq: this.reached }, Math.max(0, ahead.length - 1));
+    if (this.retryQueue.isEmpty) return undefined;
+    const { rows, waitMs } = this.retryQueue.due();
+    if (rows.length === 0) return waitMs;
+    this.add({ rows, last_seq: this.reached }, 0);
     return 0;
   }
 
@@ -238,28 +221,30 @@ export class Pipeline {
     this.rowsAhead -= batch.page.rows.length;
     this.taken();
     this.batch = batch;
-    this.owed.try(batch.page.rows);
+    this.retryQueue.startBatch(batch.page.rows);
     return batch.page;
   }
 
   /** The machine is done with a batch. */
-  finish() {
+  async finish() {
     const { batch } = this;
     if (!batch) return;
     for (const { id } of batch.page.rows) if (this.underWay.get(id) === batch) this.underWay.delete(id);
     batch.finish();
-    this.owed.settle();
-    if (!batch.page.end) this.reached = batch.page.last_seq;
+    this.retryQueue.finishBatch();
+    this.reached = batch.page.last_seq;
     this.batch = null;
+    // A local target that has a descendant does not need the revision, and a local source lists the descendant in its feed.
+    const local = [this.place.source, this.place.target].find(({ handle }) => handle._getRevisionTree);
+    if (local && !this.retryQueue.isEmpty) await this.retryQueue.removeSuperseded(batch.page.rows, (revision) => hasDescendant(local.handle, revision));
   }
 
   /** What the target lacks of the batch. */
   async diff() {
-    const { compared, page: { rows } } = batchOf(this);
-    const { missing, refused, skipped } = await compared;
-    for (const error of refused) this.owe(error.id, rows, error);
-    for (const id of await this.comparison.held(skipped)) this.owe(id, rows);
-    return missing;
+    const batch = batchOf(this);
+    const compared = await batch.compared;
+    this.#retryDocuments(compared.refused, batch.page.rows);
+    return compared;
   }
 
   /**
@@ -274,28 +259,55 @@ export class Pipeline {
     const { target, options } = this.place;
     // To a server, each write is a round trip.
     const { docs, gone, failed } = await this.documents.take(asked, target.isRemote || Boolean(options.batch_size));
-    for (const { entry, error } of failed) this.owe(entry.id, rows, error);
-    for (const { id, rev } of gone) if (!this.owe(id, rows)) this.place.stats.goneRevisions.push(`${id}@${rev}`);
+    const seqOf = (/** @type {{ id: string }} */ { id }) => rows.find((row) => row.id === id)?.seq;
+    for (const { entry, error } of failed) this.retryQueue.addFailed(entry, seqOf(entry), error);
+    for (const entry of gone) {
+      const outcome = this.retryQueue.addMissing(entry, seqOf(entry));
+      if (outcome === 'skipped') this.place.stats.goneRevisions.push(`${entry.id}@${entry.rev}`);
+    }
     return { docs, more: asked.left > 0 };
   }
 
-  /** @param {any[]} docs @returns {Promise<import('./target.js').Written>} */
+  /** @param {any[]} docs @returns {Promise<WriteResult>} */
   async write(docs) {
     const { attachments } = this.documents;
     const complete = async (/** @type {any[]} */ part) => Boolean(attachments && await fetchLeftOut(attachments, part));
-    const { rows } = batchOf(this).page;
-    const written = await this.target.write(docs, { isOver: this.isOver, complete });
+    const { compared, page: { rows } } = batchOf(this);
+    const { isAssumed } = await compared;
+    const response = await this.target.write(docs, { isOver: this.isOver, complete });
+    const written = isAssumed ? await this.#withoutNeedlessErrors(docs, response) : response;
     const refused = written.results.filter((result) => result.error && !isDenial(result));
-    for (const error of refused) this.owe(error.id, rows, error);
+    this.#retryDocuments(refused, rows);
     // Also one that names no document of these: something around the target may rename them.
     const unknown = refused.find(({ id }) => !rows.some((row) => row.id === id));
     const isForAll = refused.length > MOST_REFUSED && refused.length >= written.docs.length;
     return { ...written, failure: written.failure ?? unknown ?? (isForAll ? refused[0] : undefined) };
   }
 
+  /**
+   * An upload without a diff may include revisions that the server has. PouchDB would not have sent those,
+   * so their rejection must not count.
+   * @param {any[]} docs @param {import('./target.js').Written} written @returns {Promise<WriteResult>}
+   */
+  async #withoutNeedlessErrors(docs, written) {
+    const failedIds = new Set(written.results.filter(({ error }) => error).map(({ id }) => id));
+    if (failedIds.size === 0 && !(written.failure && isFinal(written.failure))) return written;
+    const rejected = docs.filter((doc) => failedIds.has(doc._id) || !written.docs.includes(doc));
+    const diff = await this.target.missing(asRows(rejected), this.isOver).catch(() => undefined);
+    if (!diff || diff.refused.length > 0) return written;
+    const present = rejected.filter(({ _id }) => !Object.hasOwn(diff.missing, _id));
+    return {
+      ...written,
+      docs: written.docs.filter((doc) => !present.includes(doc)),
+      results: written.results.filter(({ id }) => !present.some(({ _id }) => _id === id)),
+      failure: present.length < rejected.length ? written.failure : undefined,
+      present: present.map(revisionOf),
+    };
+  }
+
   /** What waits looks at once. */
   hurry() {
-    this.owed.hurry();
+    this.retryQueue.retryNow();
     this.arrived();
     this.feed.hurry();
   }

@@ -23,9 +23,10 @@ const LOCAL = { entries: Infinity, first: 50, least: 25, most: 100, ms: 40, atOn
 const IN_ONE_GO = { entries: Infinity, first: Infinity, least: 1, most: Infinity, ms: Infinity, atOnce: 1 };
 
 /**
- * @typedef {{ docs: any[], results: any[], failure?: any }} Written the documents that were answered for, as
+ * @typedef {{ docs: any[], results: any[], failure?: any, samples?: Sample[] }} Written the documents that were answered for, as
  *   `bulkDocs` does; with `failure`, not all were
- * @typedef {{ left: Set<any>, results: any[], failure?: any }} Outcome `left`: no answer yet
+ * @typedef {import('../replication/checkpoints.js').Sample} Sample
+ * @typedef {{ left: Set<any>, results: any[], samples: Sample[], failure?: any }} Outcome `left`: no answer yet
  * @typedef {{ isOver: () => boolean, complete: (docs: any[]) => Promise<boolean> }} Run `complete` gives documents the
  *   attachments that were left to the target, and tells whether there were any
  */
@@ -79,7 +80,7 @@ export class Target {
     const given = isWrapped(database.handle, 'bulkDocs') ? docs.map((doc) => ({ ...doc })) : [...docs];
     let sent = given;
     /** @type {Outcome} */
-    const outcome = { left: new Set(), results: [] };
+    const outcome = { left: new Set(), results: [], samples: [] };
     const own = async (/** @type {{ docs: any[] }} */ { docs: all }) => {
       sent = all;
       outcome.left = new Set(all);
@@ -88,7 +89,7 @@ export class Target {
     };
     try {
       const results = await database.through('bulkDocs', own)({ docs: given, new_edits: false }, this.options);
-      return { docs: docs.filter((_, at) => !outcome.left.has(sent[at])), results, failure: outcome.failure };
+      return { docs: docs.filter((_, at) => !outcome.left.has(sent[at])), results, failure: outcome.failure, samples: outcome.samples };
     } catch (failure) {
       return { docs: [], results: [], failure };
     }
@@ -160,6 +161,8 @@ export class Target {
   wrote(outcome, docs, results, bytes = 0) {
     for (const doc of docs) outcome.left.delete(doc);
     outcome.results.push(...results);
+    const sample = this.database.isRemote && docs.find(({ _id }) => !results.some(({ id }) => id === _id));
+    if (sample) outcome.samples.push({ id: sample._id, rev: sample._rev, writtenAt: performance.now() });
     this.stats.docsWritten += docs.length - results.length;
     this.stats.bytesSent += bytes;
     this.progress('writing');

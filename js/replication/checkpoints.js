@@ -1,307 +1,262 @@
-// Where a replication stands, kept in a `_local` document of each of the two databases,
-// as PouchDB and CouchDB keep it (pouchdb-checkpointer): either continues what the other
-// began. What is saved may lag behind what was written, and never leads.
-import { WentBack, withoutPassword } from '../errors.js';
+// Writes a replication's position to both databases, in the background. A checkpoint may lag behind the
+// documents, but is never ahead of them. Each write also checks that the database was not restored.
+import { WentBack } from '../errors.js';
 import { pause } from '../pause.js';
+import { CheckpointLog, entriesOf, FRESH_MS, isEarlier, RollbackError } from './checkpoint-log.js';
 
-/** Sessions that a document names; as PouchDB. */
-const HISTORY = 5;
-/** ms between two writes while more is to come. A replication that breaks off reads so much again. */
+/** Minimum time between two checkpoints of a bulk transfer. */
 const INTERVAL_MS = 1_000;
-/** The same once a live replication has caught up; and where nothing had to be written: to compare that again costs little. */
-export const LIVE_MS = 3_000, LAZY_MS = 300_000;
-/** For this long (ms) after it was read, a document need not be read again before it is written. */
-const TRUSTED_MS = 500;
-/** Another tab may write the same document. */
-const TRIES = 5;
+/**
+ * More rollbacks in a row mean that reads are stale, for example because of a cache. Checkpoints are then
+ * written regardless, as PouchDB always does, until a check passes again.
+ */
+const MAX_CONSECUTIVE_ROLLBACKS = 2;
 
-/** @typedef {import('../databases/index.js').Database} Database */
+/**
+ * @typedef {import('../databases/index.js').Database} Database
+ * @typedef {{ id: string, rev: string, writtenAt: number }} Sample a revision from one write request, and the time of the response
+ *
+ * @typedef {object} Scheduled
+ * @property {number} dueAt on the clock of `performance`
+ * @property {(fingerprint: string | undefined) => void} [onWritten]
+ */
 
-/** @typedef {{ seq: any, due: number, isLazy: boolean, isVoid?: boolean }} Next */
-
-/** What replications that ended are still writing, by their id: who starts again waits for it. @type {Map<string, Promise<void>>} */
+/** The last writes of ended replications, by replication id. @type {Map<string, Promise<void>>} */
 const ending = new Map();
 
-/** Until a replication that was cancelled has written where it stood. @param {string} id */
+/** Waits until an earlier replication with this id has written its last checkpoint. @param {string} id */
 export function untilEnded(id) {
   return ending.get(id);
 }
 
-/** Those of one attempt: each has a session of its own, so that two documents of one session are of one feed. */
+/** The checkpoints of one attempt, which has a session of its own. */
 export class Checkpoints {
+  #params;
+  #source;
+  #target;
+  #closed = new AbortController();
+  #isSourceReadOnly = false;
+  /** @type {any} */
+  #sourceError;
+  /** @type {{ last_seq: any, writes_ahead?: number }} */
+  #position = { last_seq: 0 };
+  /** Both documents have the position, or are going to. */
+  #isPositionSaved = false;
+  /** Of the uploads that no checkpoint covers yet. @type {Sample[]} */
+  #samples = [];
+  /** @type {Scheduled | undefined} */
+  #scheduled;
+  #lastWriteAt = -Infinity;
+  /** Once rejected it stays rejected, so nothing is written after a failed check. @type {Promise<void> | undefined} */
+  #writing;
+  #reschedule = () => {};
+
   /**
-   * @param {object} given
-   * @param {Database} given.source
-   * @param {Database} given.target
-   * @param {string} given.id of the replication
-   * @param {boolean | 'source' | 'target' | undefined} given.checkpoint where PouchDB's option of that name wants them
-   * @param {(error: any) => void} given.failed a write failed that nobody waits for
+   * @param {object} params
+   * @param {Database} params.source
+   * @param {Database} params.target
+   * @param {string} params.id of the replication
+   * @param {boolean | 'source' | 'target' | undefined} params.checkpoint PouchDB's option
+   * @param {Map<Database, number>} params.rollbacks consecutive ones, counted across attempts
+   * @param {(samples: Sample[]) => Promise<boolean>} params.targetLacks whether the target lacks any of them
+   * @param {(error: any) => void} params.onError called if a write fails
    */
-  constructor({ source, target, id, checkpoint, failed }) {
-    this.id = id;
+  constructor(params) {
+    this.#params = params;
+    const { source, target, id, checkpoint } = params;
     const session = `${Date.now().toString(36)}-${Math.random().toString(36).slice(2)}`;
-    this.source = checkpoint === false || checkpoint === 'target' ? null : new Log(source, id, session);
-    this.target = checkpoint === false || checkpoint === 'source' ? null : new Log(target, id, session);
-    this.failed = failed;
-    /** What is to be written next, and when (ms, on the clock of `performance`). @type {Next | null} */
-    this.next = null;
-    /** Until all that was saved is written. @type {Promise<void> | null} */
-    this.writing = null;
-    /** The next one, unless it can wait longer. */
-    this.due = performance.now() + INTERVAL_MS;
-    /** What was read, or saved last. @type {any} */
-    this.reached = 0;
-    /** Why the source's document lags behind, where it is on this device. @type {any} */
-    this.lag = undefined;
-    /** Ends the wait for the next write. */
-    this.hurry = () => {};
-    /** Deletions are skipped until the feed's end: the target's document says so, for a sync that goes on another time. */
-    this.skipsDeleted = false;
+    const { signal } = this.#closed;
+    this.#source = checkpoint === false || checkpoint === 'target' ? undefined : new CheckpointLog(source, id, session, signal);
+    this.#target = checkpoint === false || checkpoint === 'source' ? undefined : new CheckpointLog(target, id, session, signal);
   }
 
-  /** The sequence that both databases have reached; 0 where there is none. */
+  get isWriting() {
+    return this.#writing !== undefined;
+  }
+
+  /** Why the checkpoint of a local source could not be written, if it could not. */
+  get sourceError() {
+    return this.#sourceError;
+  }
+
+  /** Identifies the state of the documents. Undefined if one that is in use has no session. */
+  get fingerprint() {
+    const logs = this.#isSourceReadOnly ? [this.#target] : [this.#source, this.#target];
+    const newest = logs.filter((log) => log !== undefined).map(({ last }) => entriesOf(last)[0]);
+    if (newest.length === 0 || !newest.every(Boolean)) return undefined;
+    return JSON.stringify(newest.map((entry) => [entry.session_id, entry.last_seq, entry.writes_ahead]));
+  }
+
+  /**
+   * @returns {Promise<{ since: any, sharesSession: boolean, isSourceAhead: boolean, isTargetAhead: boolean }>} `since` is
+   *   what both databases have reached, or 0. If one document is ahead of it, the other database may have been restored
+   */
   async read() {
-    await untilEnded(this.id);
-    const since = await this.common();
-    for (const log of [this.source, this.target]) if (log) log.isCommon = since !== 0;
-    this.reached = since;
-    return since;
+    await untilEnded(this.#params.id);
+    const sourceRead = this.#source?.read();
+    sourceRead?.catch(() => {});
+    const targetDoc = await this.#target?.read();
+    // A first pull need not wait for the server's document.
+    const isFirstPull = this.#target && !targetDoc && this.#params.source.isRemote;
+    const sourceDoc = isFirstPull ? undefined : await sourceRead;
+    const since = await this.#commonSeq(sourceDoc, targetDoc) || 0;
+    this.#position = { last_seq: since };
+    const docs = [sourceDoc, targetDoc];
+    this.#isPositionSaved = since !== 0 && docs.every((doc) => !doc || doc.last_seq === since);
+    const [isSourceAhead, isTargetAhead] = docs.map((doc) => Boolean(doc) && isEarlier(this.#position, doc));
+    return { since, sharesSession: sharedEntry(sourceDoc, targetDoc) !== undefined, isSourceAhead, isTargetAhead };
   }
 
-  async common() {
-    const { source, target } = this;
-    const ofSource = source?.read();
-    ofSource?.catch(() => {});
-    if (!target) return (await ofSource)?.last_seq || 0;
-    const there = await target.read();
-    if (!there) return 0;
-    if (!source) return there.last_seq || 0;
-    const here = await ofSource;
-    // It is read only, and what it says is older than what was just saved.
-    if (source.refused) return there.last_seq || 0;
-    if (here) return here.version === there.version ? sharedSeq(here, there) : 0;
-    // The source has none, but the target has: it was lost, or the source is read only.
-    if (!there.last_seq) return 0;
-    await this.writeSource(source, 0);
-    return source.refused ? there.last_seq : 0;
+  /** @param {any} sourceDoc @param {any} targetDoc */
+  async #commonSeq(sourceDoc, targetDoc) {
+    if (!this.#target) return sourceDoc?.last_seq;
+    if (!targetDoc?.last_seq) return 0;
+    // Either the source has lost its document, or it is read-only. A write tells which.
+    if (!sourceDoc) await this.#writeSource({ last_seq: 0 });
+    if (!this.#source || this.#isSourceReadOnly) return targetDoc.last_seq;
+    if (!sourceDoc || sourceDoc.version !== targetDoc.version) return 0;
+    // Checkpoints of very old PouchDB versions have no session.
+    if (!sourceDoc.session_id && !targetDoc.session_id) return sourceDoc.last_seq === targetDoc.last_seq ? sourceDoc.last_seq : 0;
+    return sharedEntry(sourceDoc, targetDoc)?.last_seq;
   }
 
-  /**
-   * Which sessions the two databases named last: as long as they do, they are the same databases
-   * as then, and nobody else went on. Nothing where one of them names none.
-   */
-  get mark() {
-    const logs = [this.source, this.target].filter((log) => log !== null);
-    const sessions = logs.map(({ last }) => last?.session_id && `${last.session_id} ${last.last_seq}`);
-    return sessions.length > 0 && sessions.every(Boolean) ? sessions.join() : undefined;
-  }
-
-  /** Both databases know a session of this replication: they are the same ones as then. */
-  get agree() {
-    const [here, there] = [this.source, this.target].map((log) => sessionsOf(log?.last ?? {}));
-    return here.some(([id]) => there.some(([other]) => other === id));
-  }
-
-  /** The source has saved more than the target now says: that was restored, or made anew. */
-  get wentBack() {
-    return parseInt(this.source?.last?.last_seq, 10) > parseInt(this.reached, 10);
-  }
-
-  /** The source says so too, from now on. */
-  async goBack() {
-    if (this.source) await this.writeSource(this.source, this.reached);
-  }
-
-  /** Stays where it is, and is written down there, even at the beginning. @returns {Promise<string | undefined>} the {@link mark} */
-  async hold() {
-    if (!this.mark) this.save(this.reached);
-    await this.settle();
-    return this.mark;
+  /** The next checkpoint first checks that the target still has these. @param {Sample[]} samples */
+  addSamples(samples) {
+    if (this.#target) this.#samples.push(...samples);
   }
 
   /**
-   * Saves it soon; {@link settle} waits for it.
-   * @param {any} seq
-   * @param {number} [ms] it can wait
+   * Schedules a checkpoint.
+   * @param {any} seq everything up to here is confirmed
+   * @param {boolean} [isUrgent] ignore the minimum interval
    */
-  save(seq, ms) {
-    if (!this.source && !this.target) return;
-    this.reached = seq;
-    const due = ms ? performance.now() + ms : this.due;
-    if (this.next) {
-      const { next } = this;
-      Object.assign(next, { seq, due: Math.min(due, next.due), isLazy: next.isLazy && Boolean(ms) });
-      // It waits until it is due anew.
-      this.hurry();
-      return;
-    }
-    this.next = { seq, due, isLazy: Boolean(ms) };
-    // A cancelled replication would write over it.
-    const writing = this.write(this.next, Promise.all([this.writing, ending.get(this.id)])).finally(() => {
-      // Behind one that failed, the next was not tried.
-      if (this.writing === writing) this.writing = this.next = null;
-    });
-    this.writing = writing;
-    writing.catch(this.failed);
-  }
-
-  /** Until everything that was saved before is written. What is saved meanwhile can wait. @throws what the databases answered */
-  async settle() {
-    if (this.next) this.next.due = 0;
-    this.hurry();
-    await this.writing;
+  save(seq, isUrgent = false) {
+    if (this.#closed.signal.aborted) return;
+    if (seq === this.#position.last_seq && this.#isPositionSaved) return;
+    this.#position = { last_seq: seq };
+    this.#schedule({ dueAt: isUrgent ? 0 : this.#lastWriteAt + INTERVAL_MS });
   }
 
   /**
-   * Nothing more is saved.
-   * @param {boolean} [isCancelled] the caller may delete the databases now, and make them anew: what can wait is not
-   *   written any more, and nothing without a look at them
+   * Schedules a change of both documents that leaves `last_seq` as it is, so that a later restore is noticed.
+   * @param {boolean} isUrgent @param {Scheduled['onWritten']} [onWritten]
    */
-  close(isCancelled = false) {
-    const { id, next } = this;
-    if (isCancelled && next) next.isVoid = next.isLazy;
-    if (isCancelled) for (const log of [this.source, this.target]) if (log) log.known = null;
-    const done = this.settle().catch(() => {}).then(() => {
+  touch(isUrgent, onWritten) {
+    const { last_seq, writes_ahead = 0 } = this.#position;
+    this.#position = { last_seq, writes_ahead: writes_ahead + 1 };
+    this.#schedule({ dueAt: isUrgent ? 0 : performance.now() + INTERVAL_MS, onWritten });
+  }
+
+  /** Writes what is scheduled now, and waits for it. @throws the error of a failed write */
+  async flush() {
+    if (this.#scheduled) this.#scheduled.dueAt = 0;
+    this.#reschedule();
+    await this.#writing;
+  }
+
+  /** Waits until a checkpoint covers the uploads so far. @throws the error of a failed write */
+  async flushUploads() {
+    if (this.#samples.length > 0) await this.flush();
+  }
+
+  /** Writes what is scheduled, without retries, and accepts nothing further. Never rejects. */
+  close() {
+    const { id } = this.#params;
+    this.#closed.abort();
+    const done = Promise.allSettled([ending.get(id), this.flush()]).then(() => {
       if (ending.get(id) === done) ending.delete(id);
     });
     ending.set(id, done);
     return done;
   }
 
-  /** @param {Next} next @param {Promise<any>} before */
-  async write(next, before) {
-    await before;
-    for (let wait; (wait = next.due - performance.now()) > 0;) await pause(wait, (end) => { this.hurry = end; });
-    if (next.isVoid) return;
-    this.next = null;
-    this.due = performance.now() + INTERVAL_MS;
-    // The target first: what the source says has then been reached there.
-    if (this.target) await this.target.write(next.seq, this.skipsDeleted || undefined);
-    if (this.source) await this.writeSource(this.source, next.seq);
-  }
-
-  /**
-   * A source that refuses it is read only, or too busy: it is asked again later at most.
-   * @param {Log} source @param {any} seq
-   */
-  async writeSource(source, seq) {
-    if (source.refused) return;
-    try {
-      await source.write(seq);
-      this.lag = undefined;
-    } catch (/** @type {any} */ error) {
-      if (error.code === 'fast_sync_recreated' || error instanceof WentBack) throw error;
-      if (Math.floor(error.status / 100) === 4) source.refused = error.status !== 429 && error.status !== 408;
-      else if (source.db.isRemote) throw error;
-      // A full disk must not stop a push: it is told at the end.
-      else this.lag = error;
+  /** @param {Scheduled} scheduled */
+  #schedule(scheduled) {
+    if (this.#closed.signal.aborted || !(this.#source || this.#target)) return;
+    this.#isPositionSaved = true;
+    if (this.#scheduled) {
+      this.#scheduled.dueAt = Math.min(this.#scheduled.dueAt, scheduled.dueAt);
+      this.#scheduled.onWritten = scheduled.onWritten;
+      this.#reschedule();
+      return;
     }
-  }
-}
-
-/** One `_local` document. */
-class Log {
-  /** @param {Database} db @param {string} id @param {string} session */
-  constructor(db, id, session) {
-    this.db = db;
-    this.id = id;
-    this.session = session;
-    this.refused = false;
-    /** The other database knows a session of it; undefined until both were read. @type {boolean | undefined} */
-    this.isCommon = undefined;
-    /** When it was there last (ms, on the clock of `performance`). */
-    this.seen = 0;
-    /** As it was read first, or written last. @type {any} */
-    this.last = undefined;
-    /** As the database has it. @type {Promise<any> | null} */
-    this.known = null;
-  }
-
-  /** Nothing where there is none. @returns {Promise<any>} */
-  async read() {
-    this.known ??= this.db.getLocal(this.id).then((/** @type {any} */ doc) => {
-      this.seen = performance.now();
-      this.last ??= doc;
-      return doc;
-    }).catch((/** @type {any} */ error) => {
-      if (error.status === 404) return undefined;
-      this.known = null;
-      throw error;
+    this.#scheduled = scheduled;
+    const earlierWrites = Promise.all([this.#writing, ending.get(this.#params.id)]);
+    const writing = earlierWrites.then(() => this.#write(scheduled)).then(() => {
+      if (this.#writing === writing) this.#writing = undefined;
     });
-    return this.known;
+    this.#writing = writing;
+    writing.catch(this.#params.onError);
+  }
+
+  /** @param {Scheduled} scheduled */
+  async #write(scheduled) {
+    while (scheduled.dueAt > performance.now()) {
+      await pause(scheduled.dueAt - performance.now(), (wake) => { this.#reschedule = wake; });
+    }
+    this.#scheduled = undefined;
+    this.#lastWriteAt = performance.now();
+    const position = this.#position;
+    const samples = [...this.#samples];
+    const target = this.#target;
+    // The target comes first, so that the source's document is only ahead after a restore.
+    await target?.write(position, (found, isRetry) => this.#check(target, found, samplesToCheck(samples, isRetry)));
+    this.#samples.splice(0, samples.length);
+    await this.#writeSource(position);
+    scheduled.onWritten?.(this.fingerprint);
+  }
+
+  /** @param {{ last_seq: any, writes_ahead?: number }} position */
+  async #writeSource(position) {
+    const source = this.#source;
+    if (!source || this.#isSourceReadOnly) return;
+    try {
+      await source.write(position, (found) => this.#check(source, found, []));
+      this.#sourceError = undefined;
+    } catch (/** @type {any} */ error) {
+      if (error instanceof WentBack) throw error;
+      if (Math.floor(error.status / 100) === 4) this.#isSourceReadOnly = error.status !== 429 && error.status !== 408;
+      else if (source.db.isRemote) throw error;
+      // A full disk must not stop a push. It is reported at the end.
+      else this.#sourceError = error;
+    }
   }
 
   /**
-   * The database is an older copy, or was made anew and another replication began there.
-   * Somebody else who only lags behind keeps what was written last among the sessions.
-   * @param {any} found
+   * @param {CheckpointLog} log @param {Promise<any>} stored its document as it is now @param {Sample[]} samples
+   * @throws {WentBack} if the database may have lost writes that the new checkpoint would cover
    */
-  wentBack(found) {
-    const { session_id: session, last_seq: seq } = this.last ?? {};
-    const isKept = sessionsOf(found).some(([id, reached]) => id === session && reached === seq);
-    return !isKept && parseInt(found.last_seq, 10) < parseInt(seq, 10);
-  }
-
-  /** @param {any} seq @param {boolean} [skipsDeleted] */
-  async write(seq, skipsDeleted) {
-    const { last, session } = this;
-    const isAt = (/** @type {any} */ doc) => doc?.last_seq === seq && doc.skipsDeleted === skipsDeleted;
-    if (isAt(last) && last.session_id === session) return;
-    if (this.seen > 0 && performance.now() - this.seen > TRUSTED_MS) this.known = null;
-    for (let tries = 1; ; tries++) {
-      const found = await this.read();
-      // CouchDB takes any revision of such a document. But where it is gone, all that was
-      // written before is gone with it, and to note this sequence would hide that.
-      if (this.seen > 0 && !found) throw recreated(this.db);
-      if (found && this.wentBack(found)) throw new WentBack(`${withoutPassword(this.db.handle.name)} was restored`);
-      const doc = found ?? {};
-      // Of two that name the same sequence in sessions of their own, the next replication learns nothing.
-      if (isAt(doc) && (this.isCommon || doc.session_id === session)) return;
-      // Where the caller says where to begin, what was reached before counts no more.
-      const before = this.isCommon === undefined ? [] : doc.history ?? [];
-      const others = before.filter((/** @type {any} */ entry) => entry.session_id !== session);
-      const history = [{ last_seq: seq, session_id: session }, ...others].slice(0, HISTORY);
-      const next = { ...doc, _id: this.id, session_id: session, history, replicator: 'pouchdb', version: 1, last_seq: seq, skipsDeleted };
-      try {
-        await this.db.putLocal(next);
-        this.seen = performance.now();
-        this.last = next;
-        // The database may be deleted and created again before the next one.
-        this.known = null;
-        return;
-      } catch (/** @type {any} */ error) {
-        this.known = null;
-        if (error.status !== 409) throw error;
-        // It may lag behind: another one follows.
-        if (tries === TRIES) return;
-      }
+  async #check(log, stored, samples) {
+    const { rollbacks, targetLacks } = this.#params;
+    const [found, lacksSamples] = await Promise.all([stored, samples.length > 0 && targetLacks(samples)]);
+    if (!lacksSamples && !log.isBehind(found)) {
+      if (log.wasWritten) rollbacks.delete(log.db);
+      return;
     }
+    const count = (rollbacks.get(log.db) ?? 0) + 1;
+    rollbacks.set(log.db, count);
+    if (count > MAX_CONSECUTIVE_ROLLBACKS) return;
+    if (!lacksSamples && log.isConcurrent(found)) throw new WentBack('Another replication overwrote the checkpoint');
+    throw new RollbackError(log.db, found?.last_seq ?? 0);
   }
-}
-
-/** @param {Database} db */
-function recreated({ handle: { name } }) {
-  const message = `${withoutPassword(name)} was deleted and created again`;
-  return Object.assign(new Error(message), { name: 'fast_sync_error', code: 'fast_sync_recreated', status: 500, error: true });
 }
 
 /**
- * Where the newest session that both know was. The source's document is written last, and
- * so never leads, unless the target is an older copy of itself: a restored backup. Then
- * the target's own sequence is the one that it has reached.
- * @param {any} source @param {any} target
+ * A backup from after the last checkpoint has the expected checkpoint document, so only the uploads
+ * themselves show that it was restored. A single upload that has just been confirmed needs no check.
+ * @param {Sample[]} samples @param {boolean} isRetry
  */
-function sharedSeq(source, target) {
-  // Very old ones name no session.
-  if (!source.session_id && !target.session_id) return source.last_seq === target.last_seq ? source.last_seq || 0 : 0;
-  const known = new Map(sessionsOf(target));
-  const [session = '', seq] = sessionsOf(source).find(([id]) => known.has(id)) ?? [];
-  const there = known.get(session);
-  return (parseInt(there, 10) < parseInt(seq, 10) ? there : seq) || 0;
+function samplesToCheck(samples, isRetry) {
+  const isJustConfirmed = samples.length === 1 && !isRetry && performance.now() - samples[0].writtenAt < FRESH_MS;
+  return isJustConfirmed ? [] : samples;
 }
 
-/** Each with the sequence that it has reached, the newest first. @param {any} log @returns {[string, any][]} */
-function sessionsOf({ session_id: id, last_seq: seq, history = [] }) {
-  const entries = [{ session_id: id, last_seq: seq }, ...history];
-  return entries.filter((entry) => entry.session_id).map((entry) => [entry.session_id, entry.last_seq]);
+/** The newest session that both documents have, at the earlier of its two positions. @param {any} sourceDoc @param {any} targetDoc */
+function sharedEntry(sourceDoc, targetDoc) {
+  const targetEntries = entriesOf(targetDoc);
+  for (const sourceEntry of entriesOf(sourceDoc)) {
+    const targetEntry = targetEntries.find(({ session_id }) => session_id === sourceEntry.session_id);
+    if (targetEntry) return isEarlier(targetEntry, sourceEntry) ? targetEntry : sourceEntry;
+  }
+  return undefined;
 }

@@ -2,12 +2,13 @@
 // of them.
 import { open } from '../databases/index.js';
 import { recognize } from '../platform.js';
+import { checkForRestore } from '../uploads/compare.js';
+import { RemoteState } from '../uploads/remote-state.js';
 import { replicationId } from './id.js';
 import { progressOf } from './progress.js';
 import { emitterOf } from './replication.js';
 import { Run } from './run.js';
 import { Status } from './status.js';
-import { Uploads } from './uploads.js';
 import { watchWorld } from './world.js';
 
 /**
@@ -39,8 +40,22 @@ export async function start({ PouchDB, stock, chosen, emitter, shown, directions
     for (const database of databases.values()) database.close();
   };
   const [first] = directions;
-  const uploads = uploadsOf(databases.get(first.source), databases.get(first.target));
-  new Status({ emitter, shown, directions, uploads, push: directions.find(({ target }) => target._remote) });
+  const remoteState = remoteStateOf(databases.get(first.source), databases.get(first.target));
+  const push = directions.find(({ target }) => target._remote);
+  const status = new Status({ emitter, shown, directions, remoteState, push });
+  /** @param {unknown} direction @returns {import('./run.js').Hooks} */
+  const hooksOf = (direction) => ({
+    async onRemoteBehind() {
+      if (!remoteState) return;
+      for (const other of running) if (other !== direction) other.replication.run?.restart();
+      // A push checks its own checkpoint. Otherwise ask the server, which may deny the request to a reader.
+      if (!push || !running.has(push)) await checkForRestore(remoteState).catch(() => {});
+    },
+    onSkipped() {
+      if (direction === push) status.onPushAdvanced();
+    },
+    beforeComplete: () => status.settled(),
+  });
   // What is new on the server is what people wait for: the pull asks first. A browser has few connections.
   let after = Promise.resolve();
   for (const direction of [...directions].reverse()) {
@@ -57,7 +72,8 @@ export async function start({ PouchDB, stock, chosen, emitter, shown, directions
     replication.run = new Run({
       replication,
       place: { source, target, options, chosen, stats, progress: progressOf(replication, stats) },
-      uploads,
+      remoteState,
+      hooks: hooksOf(direction),
       id: (ends) => replicationId(PouchDB, stock, ends, options),
       after: before,
       asked,
@@ -71,10 +87,10 @@ export async function start({ PouchDB, stock, chosen, emitter, shown, directions
  * Nothing where both are on this device, or neither.
  * @param {import('../databases/index.js').Database} source @param {import('../databases/index.js').Database} target
  */
-function uploadsOf(source, target) {
+function remoteStateOf(source, target) {
   const isServer = (/** @type {import('../databases/index.js').Database} */ { handle }) => Boolean(handle._remote);
   if (isServer(source) === isServer(target)) return null;
-  return isServer(source) ? new Uploads(target, source) : new Uploads(source, target);
+  return isServer(source) ? new RemoteState(target, source) : new RemoteState(source, target);
 }
 
 /**

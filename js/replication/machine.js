@@ -190,7 +190,7 @@ function written(machine, { docs, results, failure, held }) {
   const errors = docs.flatMap((doc) => refused.get(doc._id) ?? []);
   const changed = docs.filter((doc) => !refused.has(doc._id));
   const before = machine.counts;
-  const unanswered = batchOf(machine).docs.length - docs.length;
+  const unanswered = failure ? batchOf(machine).docs.length - docs.length : 0;
   const counts = {
     ...before,
     docs_written: before.docs_written + docs.length - refused.size,
@@ -207,7 +207,7 @@ function written(machine, { docs, results, failure, held }) {
  */
 function tell(machine, docs, denied = []) {
   const { last_seq, pending, more } = batchOf(machine);
-  // Somebody may begin there another time.
+  // Apps may pass `last_seq` as `since`, so advance it only after all earlier changes are written.
   const isWhole = !more && !machine.held && machine.after?.type !== 'failed';
   const counts = isWhole ? { ...machine.counts, last_seq } : machine.counts;
   const change = { ...counts, errors: [...counts.errors], docs, ...(typeof pending === 'number' && { pending }) };

@@ -1,11 +1,12 @@
 // Opening an app: the device knows where it stood. So the feed is asked for from there at once,
 // beside everything that has to be known before anything may be written.
-import { isEmpty } from '../databases/index.js';
+import { isEmpty, lacksAny } from '../databases/index.js';
 import { remembered } from '../databases/known.js';
 import { fetchFirst } from '../pipeline/first.js';
 import { Pipeline } from '../pipeline/index.js';
 import { WentBack } from '../errors.js';
-import { Checkpoints, LAZY_MS, untilEnded } from './checkpoints.js';
+import { PushTracker } from '../uploads/push-tracker.js';
+import { Checkpoints, untilEnded } from './checkpoints.js';
 
 /** As the engine asks for documents first (src/wasm/ask.rs). */
 const BULK_GET = '_bulk_get?revs=true&r=1';
@@ -18,7 +19,6 @@ const BULK_GET = '_bulk_get?revs=true&r=1';
  * @property {any} since
  * @property {boolean} targetEmpty
  * @property {boolean} isSame it ran before, between the same databases
- * @property {boolean} [skipsDeleted] it never reached the feed's end
  * @property {() => void} [warm] prepares for documents
  */
 
@@ -43,7 +43,7 @@ async function lookAhead(place, idOf) {
   const both = ends(place);
   if (!both) return null;
   const { remote, local } = both;
-  const known = remembered(local.handle, remote.base).catch(() => /** @type {{ id?: string, isCouch?: boolean }} */ ({}));
+  const known = remembered(local.handle, remote.handle).catch(() => /** @type {{ id?: string, isCouch?: boolean }} */ ({}));
   const targetEmpty = local === target && await isEmpty(local);
   const { id: server, isCouch } = await known;
   if (!server) return targetEmpty ? { since: 0, targetEmpty, isSame: false } : null;
@@ -53,8 +53,8 @@ async function lookAhead(place, idOf) {
   const end = { id: async () => server };
   const id = await idOf(source === remote ? [end, target] : [source, end]);
   await untilEnded(id);
-  const { last_seq: since, session_id: session, skipsDeleted } = await local.getLocal(id).catch(() => ({}));
-  return { id, since: since || 0, targetEmpty, isSame: Boolean(session), skipsDeleted, ...(isCouch && { warm }) };
+  const { last_seq: since, session_id: session } = await local.getLocal(id).catch(() => ({}));
+  return { id, since: since || 0, targetEmpty, isSame: Boolean(session), ...(isCouch && { warm }) };
 }
 
 /**
@@ -64,28 +64,24 @@ async function lookAhead(place, idOf) {
  * @returns {Promise<{ type: 'begun', since: any } | undefined>} nothing where something else happened meanwhile
  */
 export async function open(run, attempt) {
-  const { parts, place } = run;
+  const { parts, place, remoteState } = run;
   const { source, target, options, chosen } = place;
   run.startTime = new Date().toISOString();
   place.stats.isAgain = true;
   await run.after;
+  if (attempt > 1) remoteState?.reset();
   const mayLook = attempt === 1 && run.since === undefined && (options.checkpoint ?? true) === true;
   const ahead = mayLook ? await lookAhead(place, run.id) : null;
   if (!run.isStarting(attempt)) return undefined;
   /** @type {Promise<Set<string>> | undefined} */
   let first;
-  /** @param {any} since @param {{ targetEmpty: boolean, isSame: boolean, skipsDeleted?: boolean }} known */
-  const begin = (since, { targetEmpty, isSame, skipsDeleted }) => {
+  /** @param {any} since @param {{ targetEmpty: boolean, isSame: boolean }} known */
+  const begin = (since, { targetEmpty, isSame }) => {
     run.pipeline?.stop();
     const isPull = source.isRemote && !target.isRemote;
     if (chosen.first && isPull && targetEmpty) first ??= tellFirst(run, attempt);
-    // After a failure, everything is compared: an answer may have been lost.
-    const all = run.isPush ? run.uploads : null;
-    const uploads = attempt === 1 ? all : null;
-    // Of a database that counts in each tab by itself, no position is sure.
-    const passed = (/** @type {any} */ seq) => (!source.isRemote && source.countsAlone) || run.checkpoints?.save(seq, LAZY_MS);
-    const skips = Boolean(chosen.skipDeleted && !target.isRemote && (!since || skipsDeleted));
-    run.pipeline = new Pipeline(place, since, parts, { targetEmpty, isSame, skipsDeleted: skips, first, uploads, all, passed });
+    run.tracker = run.isPush && remoteState ? new PushTracker(remoteState, options, since) : undefined;
+    run.pipeline = new Pipeline(place, since, parts, { targetEmpty, isSame, first, push: run.tracker, isRetry: attempt > 1 });
   };
   // A server's database is there, or is made, before anything is written. One that we know says so by its answers.
   const isThere = () => Promise.all([source, target].map((end) => end.isRemote && end.ready()));
@@ -99,36 +95,38 @@ export async function open(run, attempt) {
     // The replication's id needs it.
     if (source.isRemote) source.greet();
   }
-  const actual = Promise.all([run.id([source, target]), run.uploads?.begin(attempt > 1)]);
+  const actual = Promise.all([run.id([source, target]), remoteState?.ledger()]);
   actual.catch(() => {});
   if (there) {
     run.asked();
     await there;
   }
   const id = ahead?.id ?? (await actual)[0];
-  const failed = (/** @type {any} */ error) => run.fail(error, attempt);
-  const checkpoints = new Checkpoints({ source, target, id, checkpoint: options.checkpoint, failed });
+  if (!run.isStarting(attempt)) return undefined;
+  const checkpoints = new Checkpoints({
+    source, target, id,
+    checkpoint: options.checkpoint,
+    rollbacks: parts.rollbacks,
+    targetLacks: (samples) => lacksAny(target, samples),
+    onError: (error) => run.fail(error, attempt),
+  });
+  run.checkpoints = checkpoints;
   if (run.since !== undefined) await beginAt(run, checkpoints);
   const reading = checkpoints.read();
   run.asked();
-  const since = await reading;
-  if ((await actual)[0] !== id) throw new WentBack('another server answers there');
+  const { since, sharesSession: isSame, isSourceAhead, isTargetAhead } = await reading;
+  if ((await actual)[0] !== id) throw new WentBack('The URL leads to a different server than before');
   // A server is asked what it holds only once.
   const targetEmpty = ahead?.targetEmpty ?? (place.stats.docsWritten === 0 && await isEmpty(target));
-  if (run.isPush && checkpoints.wentBack) {
-    await run.uploads?.forget();
-    await checkpoints.goBack();
-  }
-  const isSame = checkpoints.agree;
+  if (run.isPush && isSourceAhead) await remoteState?.rewind(options, since);
+  if (!run.isPush && isTargetAhead) await run.hooks.onRemoteBehind();
   // If the two checkpoints say something else than ours, what was asked for ahead is thrown away.
   const agrees = run.pipeline && !run.pipeline.failure && since === ahead?.since && isSame === ahead?.isSame;
   if (ahead?.id && !(agrees && isSame)) await isThere();
   // From here on nothing waits: what follows belongs to the attempt that is under way.
   if (!run.isStarting(attempt)) return undefined;
-  run.checkpoints = checkpoints;
-  const { owed } = parts;
-  if (!owed.mark || owed.mark !== checkpoints.mark) owed.clear();
-  if (!agrees) begin(owed.reached ?? since, { targetEmpty, isSame, skipsDeleted: checkpoints.target?.last?.skipsDeleted });
+  const resumeSeq = parts.retryQueue.resume(checkpoints.fingerprint);
+  if (!agrees) begin(resumeSeq ?? since, { targetEmpty, isSame });
   run.task.begin(since);
   return { type: 'begun', since };
 }
@@ -138,7 +136,7 @@ async function beginAt(run, checkpoints) {
   const since = /^(now|latest)$/.test(run.since) ? (await run.place.source.info()).update_seq : run.since;
   if (since === undefined) throw new Error('the source does not tell how far it is');
   checkpoints.save(since);
-  await checkpoints.settle();
+  await checkpoints.flush();
   run.since = undefined;
 }
 
@@ -150,10 +148,7 @@ async function beginAt(run, checkpoints) {
 async function tellFirst(run, attempt) {
   const isOver = () => run.machine.attempt !== attempt || run.replication.cancelled;
   try {
-    const confirm = async (/** @type {any[]} */ rows) => {
-      await run.uploads?.begin().catch(() => {});
-      await run.uploads?.confirm(rows);
-    };
+    const confirm = async (/** @type {any[]} */ rows) => run.remoteState?.recordPulled(rows);
     const writing = fetchFirst(run.place, run.parts, run.place.chosen.first ?? {}, isOver, confirm);
     // Not before it: the feed has to be among the first requests.
     /** @type {import('../databases/remote.js').Remote} */ (run.place.source).warm(BULK_GET);

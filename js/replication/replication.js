@@ -1,5 +1,6 @@
 // What a caller of `replicate` and `sync` holds. They behave as PouchDB's objects of the
 // same names do; the work is done by run.js, which is loaded with the first of them.
+import { callListener } from '../listeners.js';
 
 /** @typedef {import('./run.js').Run} Run */
 
@@ -7,7 +8,19 @@
  * @param {any} Emitter the platform's EventEmitter, as PouchDB has it
  */
 export function classes(Emitter) {
-  class Replication extends Emitter {
+  /** A listener that throws affects neither the replication nor other listeners. */
+  class SafeEmitter extends Emitter {
+    /** @param {string} event @param {any[]} args */
+    emit(event, ...args) {
+      const listeners = this.rawListeners(event);
+      // An `error` without a listener is thrown as usual.
+      if (listeners.length === 0) return super.emit(event, ...args);
+      for (const listener of listeners) callListener(listener, this, args);
+      return true;
+    }
+  }
+
+  class Replication extends SafeEmitter {
     /**
      * @param {any[]} ends both handles
      * @param {(error: any, result?: any) => void} [callback]
@@ -51,23 +64,20 @@ export function classes(Emitter) {
         this.end('complete', { ok: true, start_time: time, ...counts, status: 'cancelled', end_time: time });
       }
       // As in PouchDB, they hear of it after `complete`.
-      for (const listener of listeners) listener.call(this);
+      for (const listener of listeners) callListener(listener, this, []);
     }
 
     /** @param {'complete' | 'error'} event @param {any} value */
     end(event, value) {
       this.leave();
       this.leave = () => {};
-      try {
-        this.emit(event, value);
-      } finally {
-        this.removeAllListeners();
-      }
+      this.emit(event, value);
+      this.removeAllListeners();
     }
   }
 
   /** Both directions, and the sum of their moods. */
-  class Sync extends Emitter {
+  class Sync extends SafeEmitter {
     /**
      * @param {Replication} push
      * @param {Replication} pull

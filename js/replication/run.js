@@ -1,33 +1,52 @@
 // Carries out what the machine asks for, and tells the caller what it says. Here are the
 // promises, the clock and the databases that machine.js does without.
 import { asRows } from '../databases/changes.js';
+import { remoteIdentity } from '../databases/identity.js';
 import { storageError } from '../databases/storage.js';
 import { readsOf } from '../documents/methods.js';
-import { WentBack } from '../errors.js';
+import { toError, WentBack } from '../errors.js';
 import { pause } from '../pause.js';
-import { Owed } from '../pipeline/owed.js';
+import { RetryQueue } from '../pipeline/retry-queue.js';
 import { Target } from '../pipeline/target.js';
 import { backOff } from './back-off.js';
-import { LAZY_MS, LIVE_MS } from './checkpoints.js';
+import { RollbackError } from './checkpoint-log.js';
 import { create, step } from './machine.js';
 import { open } from './opening.js';
 import { Task } from './task.js';
 
+/** Restarts that do not reach the end of the feed, before the attempt counts as failed. */
+const MAX_CONSECUTIVE_RESTARTS = 6;
+/** The delay before the second restart in a row. It doubles with each further one. */
+const RESTART_DELAY_MS = 100;
+
+/**
+ * @typedef {object} Hooks connect a direction with the other one, and with the status
+ * @property {() => Promise<void>} onRemoteBehind the server's checkpoint is older than expected, so it may have been restored
+ * @property {() => void} onSkipped changes were passed without an event
+ * @property {() => Promise<void>} beforeComplete
+ */
+
 export class Run {
+  #restarts = 0;
+  /** The error that is being handled. A failed checkpoint can be reported twice. @type {any} */
+  #rollback;
+
   /**
    * @param {object} given
    * @param {any} given.replication what the caller holds
    * @param {import('../pipeline/index.js').Place} given.place
-   * @param {import('./uploads.js').Uploads | null} given.uploads
+   * @param {import('../uploads/remote-state.js').RemoteState | null} given.remoteState
+   * @param {Hooks} given.hooks
    * @param {(ends: { id: () => Promise<string> }[]) => Promise<string>} given.id of the replication between two databases
    * @param {Promise<void>} given.after before it asks for anything
    * @param {() => void} given.asked called when it has asked for what it begins with
    * @param {() => void} given.closed called when nothing is asked of the databases any more
    */
-  constructor({ replication, place, uploads, id, after, asked, closed }) {
+  constructor({ replication, place, remoteState, hooks, id, after, asked, closed }) {
     this.replication = replication;
     this.place = place;
-    this.uploads = uploads;
+    this.remoteState = remoteState;
+    this.hooks = hooks;
     this.isPush = Boolean(place.target.handle._remote);
     this.id = id;
     this.after = after;
@@ -39,7 +58,8 @@ export class Run {
     /** What outlives an attempt. */
     this.parts = {
       target: new Target(place),
-      owed: new Owed(live && retry),
+      retryQueue: new RetryQueue(live && retry),
+      rollbacks: new Map(),
       reads: readsOf(source),
     };
     this.task = new Task(source, options);
@@ -48,6 +68,8 @@ export class Run {
     this.pipeline = null;
     /** @type {import('./checkpoints.js').Checkpoints | null} */
     this.checkpoints = null;
+    /** Of the latest attempt of a push to a server. @type {import('../uploads/push-tracker.js').PushTracker | undefined} */
+    this.tracker = undefined;
     /** Where the caller wants to begin, until that is saved as a checkpoint. */
     this.since = options.since;
     /** Another tab may have written before what was reached. */
@@ -70,7 +92,7 @@ export class Run {
     this.machine = machine;
     if (machine.attempt !== before.attempt || isOver(machine) || machine.state === 'resting') this.stop();
     for (const output of outputs) {
-      // A listener cancelled, or threw: what was to follow is void.
+      // A listener cancelled: what was to follow is void.
       if (this.machine !== machine) return;
       if ('ask' in output) this.carryOut(output.ask, output.value, machine.attempt);
       else this.tell(output.tell, output.value);
@@ -86,7 +108,7 @@ export class Run {
     if (state === 'resting') {
       this.rested = 0;
       this.wake();
-    } else if (state === 'reading' && caughtUp && !(isNewNetwork && this.checkpoints?.writing)) {
+    } else if (state === 'reading' && caughtUp && !(isNewNetwork && this.checkpoints?.isWriting)) {
       this.pipeline?.hurry();
     } else if (isNewNetwork && !isOver(this.machine)) {
       this.handle({ type: 'restart', attempt });
@@ -105,14 +127,49 @@ export class Run {
 
   /** @param {any} thrown @param {number} attempt */
   async fail(thrown, attempt) {
+    if (thrown instanceof RollbackError) await this.#onRollback(thrown).catch(() => {});
     const { source, target } = this.place;
     const ends = [source, target];
     const local = ends.find((end) => !end.isRemote);
     const error = local && typeof thrown?.code !== 'string' ? await storageError(local.handle, thrown) : thrown;
     for (const end of ends) if (end.isRemote) await end.explain(error);
     // Without its engine, the next attempt goes on by other means.
-    const type = error instanceof WentBack || error?.name === 'Trap' ? 'restart' : 'failed';
-    this.handle({ type, error, attempt });
+    if (error instanceof WentBack || error?.name === 'Trap') this.#restartAfter(error, attempt);
+    else this.handle({ type: 'failed', error, attempt });
+  }
+
+  /** @param {RollbackError} error */
+  async #onRollback(error) {
+    if (error === this.#rollback || error.database !== this.remoteState?.remote) return;
+    this.#rollback = error;
+    if (this.isPush) await this.remoteState.rewind(this.place.options, error.seq);
+    await this.hooks.onRemoteBehind();
+  }
+
+  /** @param {Error} cause @param {number} attempt */
+  #restartAfter({ message }, attempt) {
+    if (attempt !== this.machine.attempt) return;
+    this.#restarts += 1;
+    if (this.#restarts <= MAX_CONSECUTIVE_RESTARTS) {
+      this.handle({ type: 'restart', attempt });
+      return;
+    }
+    this.#restarts = 0;
+    const failure = { code: 'fast_sync_restarts', kind: 'restarts', status: 0, reason: message };
+    this.handle({ type: 'failed', error: toError(failure, 'Too many restarts', remoteIdentity(this.place.target.handle)), attempt });
+  }
+
+  /** Reads the checkpoints again, unless that is about to happen anyway. */
+  restart() {
+    if (this.machine.state !== 'starting' && !isOver(this.machine)) this.handle({ type: 'restart' });
+  }
+
+  /** @param {number} attempt */
+  async startAttempt(attempt) {
+    if (this.#restarts > 1) await pause(RESTART_DELAY_MS * 2 ** (this.#restarts - 2), (end) => { this.wake = end; });
+    const started = await open(this, attempt);
+    if (started) await this.tracker?.loadEarlierEvidence();
+    return started;
   }
 
   /** @param {string} event @param {any} value */
@@ -130,11 +187,7 @@ export class Run {
     if (!isFailure) move();
     const told = event === 'change' ? { ok: true, start_time: this.startTime, ...value }
       : isFailure ? withResult(value.error, value.result) : value;
-    try {
-      replication.emit(event, told);
-    } catch (error) {
-      this.handle({ type: 'failed', error, attempt: machine.attempt });
-    }
+    replication.emit(event, told);
     // As with PouchDB, who hears of a failure still sees the state before it.
     if (isFailure && event === 'paused') move();
   }
@@ -158,20 +211,44 @@ export class Run {
     return this.machine.attempt === attempt && this.machine.state === 'starting';
   }
 
-  /** @returns {Promise<void> | undefined} until it is noted what a server has now */
-  finishBatch() {
-    const { batch, counts: { errors } } = this.machine;
-    const rows = batch?.rows ?? [];
-    this.pipeline?.finish();
+  /** Records the current batch, and checkpoints it. @param {{ seq: any, end: boolean }} position */
+  async finishBatch({ seq, end }) {
+    const { checkpoints, tracker, machine, place: { source, target } } = this;
+    const { rows = [], docs = [] } = machine.batch ?? {};
     this.task.move(rows.length);
-    if (!this.isPush) return undefined;
-    const left = new Set([...this.parts.owed.debts.keys(), ...errors.map(({ id }) => id)]);
-    return this.uploads?.confirm(rows.filter(({ id }) => !left.has(id)));
+    await pipelineOf(this).finish();
+    if (this.machine.attempt !== machine.attempt) return;
+    await this.advance(seq, rows, machine.caughtUp && docs.length > 0);
+    // An app that has replaced `put` expects to see every checkpoint.
+    if (end || !source.isUnmodified('put') || !target.isUnmodified('put')) await checkpoints?.flush();
+    if (!end) return;
+    this.#restarts = 0;
+    tracker?.markCaughtUp();
+    if (!machine.live && checkpoints?.sourceError) throw checkpoints.sourceError;
   }
 
-  /** Something could not be had, and the checkpoint stays before it. */
+  /**
+   * Everything up to `seq` is written, denied, or queued for a retry.
+   * @param {any} seq @param {any[]} rows since the last call @param {boolean} isUrgent
+   */
+  async advance(seq, rows, isUrgent) {
+    const { checkpoints, tracker, isHeld, parts: { retryQueue }, place: { source } } = this;
+    const stableSeq = source.isRemote ? seq : await source.final(seq);
+    const wasUncertain = this.isUncertain;
+    this.isUncertain = stableSeq === undefined;
+    if (wasUncertain && !this.isUncertain) {
+      retryQueue.clear();
+      throw new WentBack('Another tab may have written at earlier sequences');
+    }
+    if (this.isUncertain) checkpoints?.touch(isUrgent);
+    else if (isHeld) checkpoints?.touch(isUrgent, (fingerprint) => retryQueue.setResumePoint(stableSeq, fingerprint));
+    else checkpoints?.save(stableSeq, isUrgent);
+    await tracker?.advance(rows, stableSeq);
+  }
+
+  /** A revision is waiting for a retry, so the checkpoint cannot advance. */
   get isHeld() {
-    return !this.parts.owed.isEmpty;
+    return !this.parts.retryQueue.isEmpty;
   }
 
   /** Nothing of this attempt is wanted any more, except the checkpoint of what it wrote. */
@@ -179,7 +256,7 @@ export class Run {
     this.wake();
     this.pipeline?.stop();
     this.pipeline = null;
-    this.checkpoints?.close(this.replication.cancelled);
+    this.checkpoints?.close();
     if (this.machine.state !== 'starting') this.asked();
     if (isOver(this.machine)) {
       this.task.end();
@@ -193,20 +270,31 @@ export class Run {
  * @type {Record<string, (run: Run, value: any, attempt: number) => any>}
  */
 const asks = {
-  start: (run, _, attempt) => open(run, attempt),
+  start: (run, _, attempt) => run.startAttempt(attempt),
   async read(run, { wait }, attempt) {
-    const idle = (/** @type {any} */ error) => run.handle({ type: 'idle', error, attempt });
-    const page = await pipelineOf(run).read(wait ? idle : undefined);
+    const onIdle = (/** @type {any} */ error) => run.handle({ type: 'idle', error, attempt });
+    const onSkipped = async (/** @type {any} */ seq) => {
+      await run.advance(seq, [], false);
+      run.hooks.onSkipped();
+    };
+    const page = await pipelineOf(run).read({ onIdle: wait ? onIdle : undefined, onSkipped });
     const { source, stats, progress } = run.place;
     stats.handed(page.rows.length, page.end ? 0 : page.pending ?? (await behind(source, page.last_seq)));
     if (!page.end) progress('reading');
     return { type: 'page', page, held: run.isHeld };
   },
   async diff(run, rows) {
-    const missing = await pipelineOf(run).diff();
+    const { tracker, remoteState } = run;
+    const compared = await pipelineOf(run).diff();
+    const { missing } = compared;
     run.place.stats.present += rows.length - Object.keys(missing).length;
-    // Before they are written, but not before they are fetched.
-    if (!run.isPush) run.noted = run.uploads?.confirm(rows.filter((/** @type {any} */ { id }) => id in missing));
+    await tracker?.compared(rows, compared);
+    if (remoteState && !run.isPush) {
+      const isMissing = (/** @type {any} */ { id }) => Object.hasOwn(missing, id);
+      // The write waits for this, but the fetch need not.
+      run.noted = remoteState.recordPulled(rows.filter(isMissing));
+      await remoteState.recordShared(rows.filter((/** @type {any} */ row) => !isMissing(row)));
+    }
     return { type: 'diffed', missing, held: run.isHeld };
   },
   async fetch(run) {
@@ -216,51 +304,26 @@ const asks = {
   async write(run, docs) {
     await run.noted;
     // The source may have sent later revisions than its feed named.
-    if (!run.isPush) await run.uploads?.confirm(asRows(docs));
+    if (!run.isPush) await run.remoteState?.recordPulled(asRows(docs));
     const began = performance.now();
-    const written = await pipelineOf(run).write(docs).catch((failure) => ({ docs: [], results: [], failure }));
+    const written = await pipelineOf(run).write(docs).catch((failure) => ({ docs: [], results: [], samples: [], failure }));
     run.place.stats.writeMs += performance.now() - began;
-    if (run.isPush) await run.uploads?.answered(written);
-    return { type: 'written', ...written, held: run.isHeld };
+    run.checkpoints?.addSamples(written.samples ?? []);
+    if (run.machine.batch?.more) run.checkpoints?.touch(false);
+    // The state machine waits for the result of a write, so an error has to be part of it.
+    const recordError = await run.tracker?.written(written).catch((error) => error);
+    return { type: 'written', ...written, failure: written.failure ?? recordError, held: run.isHeld };
   },
-  told: () => ({ type: 'told' }),
-  async save(run, { seq: reached, end }) {
-    const { checkpoints, machine, parts, place: { source, target } } = run;
-    const noted = run.finishBatch();
-    const seq = source.isRemote ? reached : await source.final(reached);
-    const wasUncertain = run.isUncertain;
-    run.isUncertain = seq === undefined;
-    if (!checkpoints || run.isUncertain) {
-      await noted;
-      return { type: 'saved' };
-    }
-    if (wasUncertain) {
-      parts.owed.clear();
-      throw new WentBack('another tab was there');
-    }
-    const hasWritten = (machine.batch?.docs.length ?? 0) > 0;
-    checkpoints.skipsDeleted = !end && Boolean(run.pipeline?.comparison.skipsDeleted);
-    // Where deletions were put off, it stays before them.
-    if (end || seq !== checkpoints.reached) checkpoints.save(seq, machine.caughtUp ? hasWritten ? LIVE_MS : LAZY_MS : undefined);
-    // While more is to come, another one follows soon. Somebody who replaced `put` wants to see each.
-    const waits = end || !source.isUnmodified('put') || !target.isUnmodified('put');
-    if (waits) await checkpoints.settle();
-    await noted;
-    if (end && !machine.live && checkpoints.lag) throw checkpoints.lag;
+  async told(run) {
+    if (run.machine.state === 'finishing') await run.hooks.beforeComplete();
+    return { type: 'told' };
+  },
+  async save(run, position) {
+    await run.finishBatch(position);
     return { type: 'saved' };
   },
-  /** Instead of saving it: what lies before it could not all be had. */
-  async hold(run, { seq }) {
-    const { checkpoints, parts: { owed } } = run;
-    const noted = run.finishBatch();
-    // The last of it may have been settled just now.
-    if (!owed.isEmpty) {
-      owed.reached = seq;
-      owed.mark ??= await checkpoints?.hold();
-    }
-    await noted;
-    return { type: 'saved' };
-  },
+  // The batch may have emptied the retry queue, so `finishBatch` decides whether the checkpoint advances.
+  hold: (run, position, attempt) => asks.save(run, position, attempt),
   async rest(run) {
     const { back_off_function: own } = run.place.options;
     try {

@@ -1,185 +1,227 @@
-// What an app shows in one line: "Up to date", "Syncing 62 %", "Offline, 3 notes not uploaded".
-// It is made of the events of a replication, or of both halves of a `sync`. As long as nobody
-// looks at it, the database is asked for nothing.
-import { changesOptions } from '../databases/changes.js';
+// Derives `fastSync.status` from the events of a replication, or of both directions of a `sync`.
+// The local database is only read and written once the app observes the status.
+import { remoteIdentity } from '../databases/identity.js';
 import { readNote, updateNote } from '../databases/notes.js';
-import { digest, pendingUploads } from './uploads.js';
+import { hash } from '../hash.js';
+import { callListener } from '../listeners.js';
+import { scopeOf } from '../uploads/ledger.js';
+import { UploadCounter } from './upload-counter.js';
 
-const NOTE = '_local/fast-sync-status';
-/** ms between two notes of how much is done, and between two counts: these read what a pull brought. */
-const NOTE_MS = 1_000, COUNT_MS = 10_000;
+const DOC_ID = '_local/fast-sync-status';
+/** Replications whose progress and time of last sync are stored. The least recently used one is dropped. */
+const MAX_STORED_ENTRIES = 20;
+const STORE_INTERVAL_MS = 1_000;
+/** A count during a pull reads everything that was pulled since the last one. */
+const COUNT_INTERVAL_MS = 10_000;
 /** Of two directions, the one whose state comes first here is shown. */
 const STATES = /** @type {const} */ (['error', 'offline', 'syncing', 'connecting', 'stopped', 'up-to-date']);
 
-/** @typedef {typeof STATES[number]} State */
-/** @typedef {{ state: State, error: any, stats: import('../stats.js').Stats, before: number }} Half `before`: changes that had been dealt with when everything was exchanged last */
-/** @typedef {{ now: import('../index.js').Status, read: () => void }} Shown `read` is called by who looks */
+/**
+ * @typedef {typeof STATES[number]} State
+ * @typedef {import('../stats.js').Stats} Stats
+ * @typedef {{ replication: any, options: any, stats: Stats }} Direction
+ * @typedef {{ state: State, error: any, stats: Stats, isPush: boolean, baseline: number }} DirectionStatus `baseline`: the
+ *   number of changes when the direction last caught up
+ * @typedef {{ now: import('../index.js').Status, isObserved: boolean, onObserved: () => void }} Shown shared with plugin.js
+ */
 
 export class Status {
+  #emitter;
+  #shown;
+  #db;
+  #key;
+  #counter;
+  #directions;
+  #running;
+  #isLongLived;
+  /** The combined state of the directions, regardless of pending uploads. @type {State} */
+  #transferState = 'connecting';
+  #transferStateAt = new Date();
+  /** The progress of an earlier run that was interrupted. */
+  #initialDone = 0;
+  /** Everything was exchanged, so the next transfer starts at 0. */
+  #isDone = false;
+  /** @type {Date | null} */
+  #lastSync = null;
+  /** @type {Promise<void> | undefined} */
+  #loading;
+  #storedAt = performance.now();
+  #countedAt = performance.now();
+  /** An ended replication removes its listeners, but a last count may follow. @type {Function[]} */
+  #finalListeners = [];
+
   /**
-   * @param {object} given
-   * @param {any} given.emitter what the caller holds
-   * @param {Shown} given.shown
-   * @param {{ replication: any, options: any, stats: import('../stats.js').Stats }[]} given.directions
-   * @param {import('./uploads.js').Uploads | null} given.uploads nothing where no server takes part
-   * @param {any} given.push the direction that uploads, if there is one
+   * @param {object} params
+   * @param {any} params.emitter what the app holds
+   * @param {Shown} params.shown
+   * @param {Direction[]} params.directions
+   * @param {import('../uploads/remote-state.js').RemoteState | null} params.remoteState null unless exactly one database is remote
+   * @param {Direction | undefined} params.push the direction that uploads
    */
-  constructor({ emitter, shown, directions, uploads, push }) {
-    this.emitter = emitter;
-    this.shown = shown;
-    this.uploads = uploads;
-    this.push = push;
-    this.lasts = directions.some(({ options }) => options.live || options.continuous || options.retry);
-    /** Its own among those of other replications with the same database. */
-    this.key = digest(uploads?.server.handle.name, JSON.stringify([Boolean(push), directions.map(({ options }) => changesOptions(options))]));
-    /** What was done when the app was closed in the middle. */
-    this.floor = 0;
-    /** Everything was exchanged: what comes next is counted from 0. */
-    this.isOver = false;
-    this.isUsed = false;
-    /** When the last note and the last count began (ms, on the clock of `performance`). */
-    this.noted = this.counted = performance.now();
-    this.isCounting = false;
-    /** Another count is due after this one. */
-    this.isStale = false;
-    /** Who still listens after the end, for the last count. @type {((status: any) => void)[]} */
-    this.listeners = [];
-    /** The feed of this device, while nothing is transferred. @type {any} */
-    this.edits = null;
-    this.running = directions.filter(({ replication }) => !replication.cancelled).length;
-    this.halves = directions.map(({ replication, stats }) => this.follow(replication, stats));
-    shown.read = () => this.use();
-    if (emitter.listenerCount('status') > 0) this.use();
+  constructor({ emitter, shown, directions, remoteState, push }) {
+    this.#emitter = emitter;
+    this.#shown = shown;
+    this.#db = remoteState?.local.handle;
+    const identity = remoteState && remoteIdentity(remoteState.remote.handle);
+    this.#key = hash(JSON.stringify([identity, Boolean(push), directions.map(({ options }) => scopeOf(options))]));
+    this.#counter = remoteState && push && new UploadCounter(remoteState, push, () => this.#publish());
+    this.#isLongLived = directions.some(({ options }) => options.live || options.continuous || options.retry);
+    this.#running = directions.filter(({ replication }) => !replication.cancelled).length;
+    this.#directions = directions.map((direction) => this.#follow(direction, direction === push));
+    shown.onObserved = () => this.#activate();
+    if (shown.isObserved) this.#activate();
   }
 
-  /** @param {any} replication @param {import('../stats.js').Stats} stats @returns {Half} */
-  follow(replication, stats) {
-    /** @type {Half} */
-    const half = { state: replication.cancelled ? 'stopped' : 'connecting', error: null, stats, before: 0 };
-    const become = (/** @type {State} */ state, /** @type {any} */ error = null) => {
-      Object.assign(half, { state, error });
-      this.update();
+  /** Resolves once the snapshot reflects all events so far. A replication waits for it before it completes. */
+  async settled() {
+    await this.#loading;
+    if (this.#transferState === 'up-to-date') await this.#counter?.settled();
+  }
+
+  /** Called when the push has passed changes that needed no upload, for which it emits no event. */
+  onPushAdvanced() {
+    if (this.#shown.isObserved && this.#transferState === 'up-to-date') this.#counter?.count();
+  }
+
+  /** @param {Direction} direction @param {boolean} isPush @returns {DirectionStatus} */
+  #follow({ replication, stats }, isPush) {
+    /** @type {DirectionStatus} */
+    const status = { state: replication.cancelled ? 'stopped' : 'connecting', error: null, stats, isPush, baseline: 0 };
+    const enter = (/** @type {State} */ state, /** @type {any} */ error = null) => {
+      Object.assign(status, { state, error });
+      this.#update();
     };
-    const failed = (/** @type {any} */ error) => become(isOffline(error) ? 'offline' : 'error', error);
-    const ended = () => {
-      this.listeners = this.emitter.rawListeners('status');
-      this.running -= 1;
-      this.update();
+    const fail = (/** @type {any} */ error) => enter(isOffline(error) ? 'offline' : 'error', error);
+    const end = () => {
+      this.#finalListeners = this.#emitter.rawListeners('status');
+      this.#running -= 1;
+      this.#update();
     };
-    replication.on('active', () => {
-      // The push of a live sync looks at whatever the pull brought.
-      if (half.state !== 'up-to-date') become('syncing');
+    // Prepended, so that the app's listeners see the status that results from their event.
+    replication.prependListener('active', () => {
+      // A live pull also becomes active for changes that the push has just uploaded.
+      if (isPush || status.state !== 'up-to-date') enter('syncing');
     });
-    replication.on('progress', (/** @type {any} */ { phase }) => {
-      if (phase === 'writing') become('syncing');
-      else this.update();
+    replication.prependListener('progress', (/** @type {any} */ { phase }) => {
+      if (phase === 'writing') enter('syncing');
+      else this.#update();
     });
-    replication.on('paused', (/** @type {any} */ error) => {
+    replication.prependListener('paused', (/** @type {any} */ error) => {
       if (error) return;
-      half.before = stats.total ?? 0;
-      become('up-to-date');
+      status.baseline = stats.total ?? 0;
+      // A push that has restarted pauses again without having been active.
+      if (isPush && this.#transferState === 'up-to-date' && this.#shown.isObserved) this.#counter?.confirm();
+      enter('up-to-date');
     });
-    replication.on('requestError', failed);
-    replication.on('error', (/** @type {any} */ error) => {
-      failed(error);
-      ended();
+    replication.prependListener('requestError', fail);
+    replication.prependListener('error', (/** @type {any} */ error) => {
+      fail(error);
+      end();
     });
-    replication.on('complete', (/** @type {any} */ { status }) => {
-      if (status === 'cancelled') become('stopped');
-      ended();
+    replication.prependListener('complete', (/** @type {any} */ result) => {
+      if (result.status === 'cancelled') enter('stopped');
+      end();
     });
-    return half;
+    return status;
   }
 
-  /** Somebody looks. */
-  use() {
-    if (this.isUsed) return;
-    this.isUsed = true;
-    if (!this.uploads) return;
-    this.isRecalling = true;
-    this.recall(this.uploads.db);
-    this.count(this.uploads);
+  #activate() {
+    if (!this.#db) return;
+    this.#loading = this.#load();
+    this.#recount();
   }
 
-  /** What the last run left. @param {any} db */
-  async recall(db) {
-    const { [this.key]: last } = await readNote(db, NOTE).catch(() => ({}));
-    this.isRecalling = false;
-    if (last?.done < 1 && !this.isOver) this.floor = last.done;
-    if (last?.done === 1) this.isOver = true;
-    if (last?.lastSync && !this.shown.now.lastSync) this.show({ lastSync: new Date(last.lastSync) });
-    this.update();
+  async #load() {
+    const { entries = [] } = await readNote(this.#db, DOC_ID).catch(() => ({}));
+    const stored = entries.find((/** @type {any} */ { key }) => key === this.#key);
+    if (stored?.done < 1 && !this.#isDone) this.#initialDone = stored.done;
+    if (stored?.done === 1) this.#isDone = true;
+    if (stored?.lastSync) this.#lastSync ??= new Date(stored.lastSync);
+    this.#loading = undefined;
+    this.#update();
   }
 
-  update() {
-    if (this.isRecalling) return;
-    const { now } = this.shown;
-    const [{ state, error }] = [...this.halves].sort((a, b) => STATES.indexOf(a.state) - STATES.indexOf(b.state));
-    const begins = this.isOver && state === 'syncing';
-    this.isOver = state === 'up-to-date' || (this.isOver && !begins);
-    if (this.isOver) this.floor = 0;
-    const done = this.floor + (1 - this.floor) * share(this.halves);
-    const hasMoved = state !== now.state;
-    this.show({
-      state, error,
-      done: this.isOver ? 1 : Math.max(begins ? 0 : now.done, done),
-      ...(hasMoved && state === 'up-to-date' && { lastSync: new Date() }),
+  #store() {
+    this.#storedAt = performance.now();
+    const entry = { key: this.#key, done: this.#shown.now.done, lastSync: this.#lastSync?.getTime() };
+    const stored = updateNote(this.#db, DOC_ID, ({ entries = [] }) => {
+      const others = entries.filter((/** @type {any} */ { key }) => key !== entry.key);
+      return { entries: [entry, ...others].slice(0, MAX_STORED_ENTRIES) };
     });
-    if (!this.isUsed || !this.uploads) return;
-    this.watchEdits(this.uploads, this.lasts && this.running > 0 && state !== 'syncing');
-    const time = performance.now();
-    if (hasMoved || time - this.noted > NOTE_MS) this.note(this.uploads.db);
-    if ((hasMoved && state !== 'stopped') || time - this.counted > COUNT_MS) this.count(this.uploads);
+    stored.catch(() => {});
   }
 
-  /** @param {Partial<import('../index.js').Status>} change */
-  show(change) {
-    const { now } = this.shown;
-    if (Object.entries(change).every(([name, value]) => value === now[/** @type {keyof typeof now} */ (name)])) return;
-    this.shown.now = { ...now, ...change };
-    if (this.running > 0) this.emitter.emit('status', this.shown.now);
-    else for (const listener of this.listeners) listener.call(this.emitter, this.shown.now);
+  get #dominant() {
+    return this.#directions.reduce((a, b) => (STATES.indexOf(b.state) < STATES.indexOf(a.state) ? b : a));
   }
 
-  /** @param {any} db */
-  note(db) {
-    this.noted = performance.now();
-    const { done, lastSync } = this.shown.now;
-    updateNote(db, NOTE, () => ({ [this.key]: { done, lastSync: lastSync?.getTime() } })).catch(() => {});
-  }
-
-  /** @param {import('./uploads.js').Uploads} uploads */
-  async count({ db, server }) {
-    this.isStale = true;
-    if (this.isCounting || !this.push) return;
-    this.isCounting = true;
-    while (this.isStale) {
-      this.isStale = false;
-      this.counted = performance.now();
-      const ids = await pendingUploads(db, server.handle, this.push.options).catch(() => null);
-      if (ids) this.show({ pendingUploads: ids.length });
+  #update() {
+    const { state } = this.#dominant;
+    const hasChanged = state !== this.#transferState;
+    if (hasChanged) {
+      this.#transferState = state;
+      this.#transferStateAt = new Date();
+      this.#counter?.invalidate();
     }
-    this.isCounting = false;
+    if (this.#shown.isObserved) {
+      const isPulling = this.#directions.some((each) => !each.isPush && each.state === 'syncing');
+      this.#counter?.watchEdits(this.#isLongLived && this.#running > 0 && !isPulling);
+      const isCountDue = state === 'syncing' && performance.now() - this.#countedAt > COUNT_INTERVAL_MS;
+      if (state === 'stopped') this.#counter?.stop();
+      else if (hasChanged || isCountDue) this.#recount();
+    }
+    this.#publish();
   }
 
-  /** @param {import('./uploads.js').Uploads} uploads @param {boolean} isDue */
-  watchEdits(uploads, isDue) {
-    if (isDue === Boolean(this.edits)) return;
-    this.edits?.cancel();
-    this.edits = !isDue ? null : uploads.db.changes({ since: 'now', live: true, return_docs: false })
-      .on('change', () => this.count(uploads)).on('error', () => {});
+  #recount() {
+    this.#countedAt = performance.now();
+    if (this.#transferState === 'up-to-date') this.#counter?.confirm();
+    else this.#counter?.count();
+  }
+
+  /** `up-to-date` needs a count that began after both directions had caught up, and found no outstanding upload. @returns {State} */
+  #visibleState() {
+    if (this.#transferState !== 'up-to-date' || !this.#counter || this.#counter.isUpToDate) return this.#transferState;
+    if (this.#running === 0) return 'stopped';
+    return this.#shown.now.state === 'connecting' && this.#shown.isObserved && !this.#counter.hasOutstanding ? 'connecting' : 'syncing';
+  }
+
+  #nextDone() {
+    const startsAgain = this.#isDone && this.#transferState === 'syncing';
+    this.#isDone = this.#transferState === 'up-to-date' || (this.#isDone && !startsAgain);
+    if (this.#isDone) {
+      this.#initialDone = 0;
+      return 1;
+    }
+    const done = this.#initialDone + (1 - this.#initialDone) * fractionDone(this.#directions);
+    return startsAgain ? done : Math.max(this.#shown.now.done, done);
+  }
+
+  #publish() {
+    if (this.#loading) return;
+    const previous = this.#shown.now;
+    const state = this.#visibleState();
+    if (state === 'up-to-date') this.#lastSync = this.#transferStateAt;
+    const next = { state, done: this.#nextDone(), lastSync: this.#lastSync, pendingUploads: this.#counter?.pending ?? null, error: this.#dominant.error };
+    if (Object.entries(next).every(([name, value]) => value === previous[/** @type {keyof typeof next} */ (name)])) return;
+    this.#shown.now = next;
+    const isStoreDue = state !== previous.state || performance.now() - this.#storedAt > STORE_INTERVAL_MS;
+    if (this.#db && this.#shown.isObserved && isStoreDue) this.#store();
+    const removed = this.#finalListeners.filter((listener) => this.#running === 0 && !this.#emitter.rawListeners('status').includes(listener));
+    this.#emitter.emit('status', next);
+    for (const listener of removed) callListener(listener, this.#emitter, [next]);
   }
 }
 
-/** What is done of all changes, from 0 to 1. @param {Half[]} halves */
-function share(halves) {
-  const sum = (/** @type {(half: Half) => number} */ part) => halves.reduce((all, half) => all + part(half), 0);
-  // A direction that has not read its feed yet may have any number.
-  const total = sum(({ stats, before }) => (stats.total ?? Infinity) - before);
-  return total > 0 && total < Infinity ? Math.max(0, 1 - sum(({ stats }) => Number(stats.left)) / total) : 0;
+/** @param {DirectionStatus[]} directions @returns {number} from 0 to 1 */
+function fractionDone(directions) {
+  // A direction that has not read its feed yet may have any number of changes.
+  const total = directions.reduce((sum, { stats, baseline }) => sum + (stats.total ?? Infinity) - baseline, 0);
+  const left = directions.reduce((sum, { stats }) => sum + Number(stats.left), 0);
+  return total > 0 && total < Infinity ? Math.max(0, 1 - left / total) : 0;
 }
 
-/** There was no answer. @param {any} error */
+/** @param {any} error */
 function isOffline({ code }) {
   return code === 'fast_sync_network' || code === 'fast_sync_stalled' || globalThis.navigator?.onLine === false;
 }

@@ -1,6 +1,6 @@
-// `first`, `skipDeleted` and `revsLimit` in random lives of a device and a server: edits on both
+// `first` and `revsLimit` in random lives of a device and a server: edits on both
 // sides, conflicts, failures, cancels and restarts. When all is quiet, both hold every leaf that was
-// ever written and has no child; of deleted documents, `skipDeleted` may leave some out here.
+// ever written and has no child.
 // FC_RUNS widens a run, FC_SEED repeats one.
 
 import assert from 'node:assert/strict';
@@ -22,7 +22,6 @@ const STUCK_MS = 25_000;
 const chosen = fc.record({
   first: fc.constantFrom(undefined, { limit: 1 }, { limit: 8 }, { limit: 1000 }, { doc_ids: ids.slice(0, 8) },
     { selector: { n: { $exists: true } } }, { selector: { _id: { $gt: 'a' } }, limit: 5 }),
-  skipDeleted: fc.boolean(),
   revsLimit: fc.constantFrom(undefined, 20, 25),
 });
 
@@ -157,9 +156,7 @@ const play = (PouchDB, given) => withServers([[]], async ([couch]) => {
   let db = local({ after: (fn) => after.push(fn) }, PouchDB);
   try {
     for (const deed of given.early) await editHere(db, deed, truth);
-    let maySkip = false;
     for (const { kind, live, batch_size, chosen: fastSync, trouble, after: some, restarts, during, here } of given.syncs) {
-      maySkip ||= fastSync.skipDeleted;
       let asked = 0;
       /** One after the other, so that nothing is edited between the two looks of a check. */
       let deeds = Promise.resolve();
@@ -203,10 +200,7 @@ const play = (PouchDB, given) => withServers([[]], async ([couch]) => {
       const name = JSON.stringify(id);
       assert.ok(theirs, `the server has ${name}`);
       assert.deepEqual(Object.keys(theirs.leaves).sort(), truth.leaves(id), `the server has the leaves of ${name}, and no other`);
-      if (!ours) {
-        assert.ok(maySkip && Object.values(theirs.leaves).every(({ deleted }) => deleted), `the device has ${name}`);
-        continue;
-      }
+      assert.ok(ours, `the device has ${name}`);
       const bodies = ({ winner, conflicts, leaves }) => ({
         winner, conflicts: [...conflicts].sort(),
         leaves: Object.fromEntries(Object.entries(leaves).sort().map(([rev, { revisions, ...leaf }]) => [rev, leaf])),

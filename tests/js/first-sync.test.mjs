@@ -1,4 +1,4 @@
-// The options that make a first sync useful sooner, or lighter: `first`, `skipDeleted` and
+// The options that make a first sync useful sooner, or lighter: `first` and
 // `revsLimit`. Afterwards everything is as with stock, but for what an option says it gives up.
 
 import assert from 'node:assert/strict';
@@ -97,38 +97,16 @@ test('first: nothing of it where the device has documents', limit, async (t) => 
   assert.equal(couch.count(/descending/), 0);
 });
 
-test('the living come first: documents that exist, before those that were deleted', limit, async (t) => {
-  const { database, url } = await scene(t, { docs: 800 });
-  database.bulkDocs(notes(780).map(({ _id }) => ({ _id, _rev: database.leaves(_id)[0].rev, _deleted: true })));
-  const db = local(t, fast);
-  /** @type {any[]} */
-  const changes = [];
-  await db.replicate.from(url).on('change', ({ docs }) => changes.push(docs));
-  assert.equal(changes[0].filter((/** @type {any} */ { _deleted }) => !_deleted).length, 20);
-  compare(serverSnapshot(database), await snapshot(db));
-});
-
-test('skipDeleted: no tombstone of what the device never had, and every deletion of what it has', limit, async (t) => {
-  const { couch, database, url } = await scene(t);
-  fill(database);
-  const db = local(t, fast);
-  // The device has two of them from another time, living.
-  for (const _id of ['note-00003', 'note-00300']) {
-    const [{ rev: own }] = database.leaves(_id);
-    await db.bulkDocs([replicated(_id, [/^2/.test(own) ? rev(1, 'x') : own], { old: true })], { new_edits: false });
-  }
-  await db.replicate.from(url, { fastSync: { skipDeleted: true } });
-  const deleted = await db.allDocs({ keys: ['note-00003', 'note-00004'] });
-  assert.ok(deleted.rows[1].error, 'never had');
-  assert.equal((await db.info()).doc_count, 402 + 1);
-  const asked = couch.matching(/_bulk_get/).flatMap(({ bodyJSON }) => bodyJSON.docs.map((/** @type {any} */ { id }) => id));
-  assert.ok(asked.includes('note-00003') && !asked.includes('note-00004'));
-  // From now on, deletions arrive as always, and so does what is made again.
-  const [gone, again] = ['note-00500', 'note-00005'];
-  database.bulkDocs([{ _id: gone, _rev: database.leaves(gone)[0].rev, _deleted: true }, { _id: again, back: true }]);
-  await db.replicate.from(url, { fastSync: { skipDeleted: true } });
-  await assert.rejects(db.get(gone), { status: 404 });
-  assert.equal((await db.get(again)).back, true);
+test('a new device can recreate a deleted document with its first content', limit, async (t) => {
+  const { database, url } = await scene(t);
+  const [old, db] = [local(t, fast), local(t, fast)];
+  await old.remove('star', (await old.put({ _id: 'star' })).rev);
+  await old.sync(url);
+  assert.throws(() => db.sync(url, { fastSync: { skipDeleted: true } }), /unknown option "skipDeleted"/);
+  await db.sync(url);
+  await db.put({ _id: 'star' });
+  await db.sync(url);
+  assert.deepEqual(database.leaves('star').map(({ deleted }) => deleted), [false]);
 });
 
 test('revsLimit: short histories, and no conflict that would not have been there', limit, async (t) => {
@@ -154,12 +132,12 @@ test('revsLimit: short histories, and no conflict that would not have been there
   assert.equal((await other.get('long', { conflicts: true }))._conflicts, undefined);
 });
 
-test('skipDeleted and first: what is deleted while the first ones are fetched does not live on', limit, async (t) => {
+test('first: what is deleted while the first ones are fetched does not live on', limit, async (t) => {
   const { couch, database, url } = await scene(t, { docs: 3 });
   couch.faults.add({ when: { path: /_bulk_get/ }, action: faults.delay(500) });
   couch.faults.add({ when: ({ url: asked }) => /_changes/.test(asked) && !/descending/.test(asked), action: faults.delay(200) });
   const db = local(t, fast);
-  const pull = db.replicate.from(url, { batch_size: 3, fastSync: { first: { limit: 3 }, skipDeleted: true } });
+  const pull = db.replicate.from(url, { batch_size: 3, fastSync: { first: { limit: 3 } } });
   while (couch.count(/_bulk_get/) === 0) await sleep(1);
   wipe(database, notes(3));
   database.bulkDocs(notes(3, 10));
@@ -212,17 +190,17 @@ test('first: an app that is opened offline gets them when it comes online', limi
   assert.equal(count, 20);
 });
 
-test('the living come first, over all pages that are read ahead', limit, async (t) => {
+test('deletions are written in feed order', limit, async (t) => {
   const { database, url } = await scene(t, { docs: 1272 });
   wipe(database, notes(1249));
   database.bulkDocs(notes(23, 1249).map(({ _id }) => ({ _id, _rev: database.leaves(_id)[0].rev, late: true })));
   /** @type {any[]} */
   const changes = [];
   await local(t, fast).replicate.from(url).on('change', ({ docs }) => changes.push(docs));
-  assert.equal(changes[0].filter((/** @type {any} */ { _deleted }) => !_deleted).length, 23);
+  assert.deepEqual(changes.flat().map(({ _id }) => _id), [...database.docs.keys()]);
 });
 
-test('skipDeleted: a document that is deleted while its batch is read does not live on', limit, async (t) => {
+test('a document that is deleted while its batch is read does not live on', limit, async (t) => {
   const { database, url } = await scene(t, { docs: 1_400 });
   const id = 'note-00950';
   let pages = 0;
@@ -233,6 +211,6 @@ test('skipDeleted: a document that is deleted while its batch is read does not l
     database.bulkDocs(notes(400, 1_000).map((doc) => ({ ...doc, _rev: database.leaves(doc._id)[0].rev })));
   };
   const db = local(t, fast);
-  await db.replicate.from(url, { batch_size: 300, fastSync: { skipDeleted: true } });
+  await db.replicate.from(url, { batch_size: 300 });
   await assert.rejects(db.get(id), { status: 404 });
 });

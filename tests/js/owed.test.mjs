@@ -95,12 +95,12 @@ test('both of its rows are in one batch', limit, async (t) => {
   compare(serverSnapshot(database), await snapshot(db));
 });
 
-test('with skipDeleted, it is deleted before the next attempt', limit, async (t) => {
+test('it is deleted before the next attempt', limit, async (t) => {
   const { couch, database, url } = await scene(t, { docs: 20 });
   let isBad = true;
   failing(couch, () => isBad);
   const db = local(t, fast);
-  await db.replicate.from(url, { retry: true, back_off_function: () => 50, fastSync: { skipDeleted: true } }).on('requestError', () => {
+  await db.replicate.from(url, { retry: true, back_off_function: () => 50 }).on('requestError', () => {
     if (isBad) database.bulkDocs([{ _id: ID, _rev: database.leaves(ID)[0].rev, _deleted: true }]);
     isBad = false;
   });
@@ -134,3 +134,23 @@ test('others do not wait for it', limit, async (t) => {
   replication.cancel();
   await replication;
 });
+
+for (const [name, PouchDB] of Object.entries({ fast, plain })) {
+  test(`a row with an older revision does not end the retries of a newer one, ${name}`, limit, async (t) => {
+    const { couch, database, url } = await scene(t, { docs: 10 });
+    const { rev: older } = database.leaves(ID)[0];
+    database.put({ _id: ID, _rev: older, edited: true });
+    database.put({ _id: 'last' });
+    // A replica that lags repeats the earlier row.
+    couch.faults.add({ when: { path: /_changes/ }, action: faults.mapJson((json) => ({
+      ...json, results: [...json.results, { id: ID, seq: json.last_seq, changes: [{ rev: older }] }],
+    })) });
+    let isBad = true;
+    failing(couch, (rev) => isBad && rev !== older);
+    const db = local(t, PouchDB);
+    await db.replicate.from(url, { batch_size: 1 }).catch(() => {});
+    isBad = false;
+    await db.replicate.from(url);
+    compare(serverSnapshot(database), await snapshot(db));
+  });
+}

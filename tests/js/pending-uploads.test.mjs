@@ -236,19 +236,6 @@ test('a refused leaf is named, also when another one of the document was taken',
   assert.deepEqual(await pendingUploads(db, url), ['b']);
 });
 
-test('what was refused and then mended is noted no more', async (t) => {
-  const { url } = await scene(t, { docs: [careful] });
-  const db = local(t, fast);
-  await db.put({ _id: 'b', bad: true });
-  await db.sync(url);
-  await db.put({ ...await db.get('b'), bad: false });
-  await db.sync(url);
-  assert.deepEqual(await pendingUploads(db, url), []);
-  const { servers } = await db.get('_local/fast-sync-servers');
-  const [{ id }] = /** @type {any[]} */ (Object.values(servers));
-  assert.deepEqual((await db.get(`_local/fast-sync-uploads-${encodeURIComponent(id)}`)).refused, {});
-});
-
 test('what was refused is named where the app replaced `put`', async (t) => {
   const { url } = await scene(t, { docs: [careful] });
   const db = local(t, fast);

@@ -96,7 +96,7 @@ test('a rest is not cut short by what the failed attempt still hears', { timeout
   const { couch, url } = await scene(t, { docs: 3000 });
   const db = local(t, fast);
   const slow = couch.faults.add({ when: { path: /_bulk_get/ }, times: Infinity, action: faults.delay(200) });
-  couch.faults.add({ when: { method: 'PUT', path: /_local/ }, action: faults.status(500) });
+  couch.faults.add({ when: { method: 'PUT', path: /_local/ }, times: Infinity, action: faults.status(500) });
   let ended = false;
   const replication = db.replicate.from(url, { retry: true, batch_size: 100, back_off_function: () => 600_000 });
   replication.then(() => { ended = true; });

@@ -87,6 +87,18 @@ test('script tags', async (t) => {
   assert.deepEqual(outcome, [DOCS, true, 'function']);
 });
 
+test('a logout with verify uploads the last edit first', async (t) => {
+  const couch = await startNotes(t);
+  const folder = await folderWithPackage(t, {
+    'main.mjs': `import PouchDB from 'pouchdb';
+      const db = new PouchDB('notes').on('destroyed', () => console.log('destroyed'));
+      await db.put({ _id: 'mine' });
+      ${usage.take('import { verify', couch)}`,
+  });
+  assert.match(await output(process.execPath, ['main.mjs'], folder), /^destroyed\n/);
+  assert.ok(couch.db('notes').get('mine'));
+});
+
 test('the line that an app shows, and what is not uploaded yet when somebody logs out', async (t) => {
   const couch = await startNotes(t);
   const folder = await folderWithPackage(t, {

@@ -1,6 +1,8 @@
 // Runs a replication and notes what its caller can see: events in order, documents of `change`
 // events, the result or the error.
 
+import { setTimeout as sleep } from 'node:timers/promises';
+
 /**
  * @typedef {{ events: string[], changes: any[], docs: string[], result: any, error: any, replication: any,
  *   failures: string[] }} Seen `failures`: codes, one for each attempt that was to be repeated
@@ -54,4 +56,13 @@ export function until(emitter, name, fits = () => true) {
 export function counts(result) {
   const { ok, docs_read, docs_written, doc_write_failures, errors, status } = result;
   return { ok, docs_read, docs_written, doc_write_failures, errors, status };
+}
+
+/**
+ * Polls until a condition holds, or the test ends.
+ * @param {import('node:test').TestContext} t
+ * @param {() => unknown} condition may return a promise
+ */
+export async function waitFor(t, condition) {
+  while (!await condition()) await sleep(5, undefined, { signal: t.signal });
 }

@@ -11,17 +11,11 @@ import { isDeepStrictEqual } from 'node:util';
 /**
  * @param {import('../couch/database.mjs').Database} database
  * @param {any} db the local one
- * @param {Pick<import('./weather.mjs').Plan, 'direction' | 'fastSync'>} plan
+ * @param {Pick<import('./weather.mjs').Plan, 'direction'>} plan
  * @returns {Promise<{ lost: string[], different: string[] }>} documents
  */
-export async function judge(database, db, { direction, fastSync }) {
+export async function judge(database, db, { direction }) {
   const [remote, local] = [leavesOfServer(database), await leavesOfPouch(db)];
-  if (fastSync.skipDeleted) {
-    // What is deleted everywhere, and was never here, does not have to come.
-    for (const [id, leaves] of remote) {
-      if (!local.has(id) && [...leaves.values()].every(({ deleted }) => deleted)) remote.delete(id);
-    }
-  }
   const different = [];
   for (const [id, leaves] of remote) {
     for (const [rev, leaf] of leaves) {

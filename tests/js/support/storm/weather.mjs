@@ -61,7 +61,6 @@ export function forecast(seed) {
       ...(dice.chance(0.25) && { concurrency: dice.between(1, 6) }),
       ...(dice.chance(0.2) && { first: { limit: dice.magnitude(1, 300) } }),
       ...(dice.chance(0.2) && { revsLimit: 20 }),
-      ...(dice.chance(0.2) && { skipDeleted: true }),
     },
     /** Both sides were in sync before: the app is opened, as every day. */
     isAgain: dice.chance(0.3),

@@ -1,0 +1,253 @@
+// What a local database knows about the contents of one remote database, stored in `_local` documents.
+//
+// - A watermark is a local sequence. Every leaf at or before it is on the server, or listed as missing.
+// - Missing revisions are those that the server denied, or that a comparison did not find there. They
+//   outrank all other evidence.
+// - Hashes identify revisions after the watermark that the server has, mostly pulled ones. They are
+//   deleted once the watermark has passed them.
+//
+// Watermarks and missing revisions share one document, so they change atomically. A failed write or a
+// lost hash leaves documents pending.
+import { changesOptions } from '../databases/changes.js';
+import { readNote, removeNote, updateNote } from '../databases/notes.js';
+import { hash } from '../hash.js';
+import { readRevisionTree, revisionKey } from '../revisions.js';
+
+/** Hashes move to a document of their own at this count, because the main document is rewritten often. */
+const CHUNK_HASHES = 1_000;
+/**
+ * So many hashes outlive the watermark. A conflict that is pulled during an upload moves the uploaded leaf
+ * past the watermark again, where it would count as pending until the next push.
+ */
+const RETAINED_HASHES = 200;
+/** About 70 MB. Only a database that never pushes gets there; its oldest chunk is then dropped. */
+const MAX_CHUNKS = 4_096;
+/** Beyond this count the watermark stops advancing, which keeps further missing revisions pending. */
+const MAX_MISSING = 10_000;
+const MAX_FILTERED_WATERMARKS = 20;
+
+export const UNFILTERED = 'all';
+const BY_ID = 'ids';
+
+/**
+ * @typedef {import('../revisions.js').Revision} Revision
+ * @typedef {Revision & { willRetry?: boolean }} MissingRevision `willRetry`: the push's checkpoint stays before it
+ *
+ * @typedef {object} State
+ * @property {Record<string, number>} watermarks by scope, least recently advanced first
+ * @property {(MissingRevision & { scopes: string[] })[]} missing
+ * @property {number[]} hashes that are not in a chunk yet
+ * @property {number} hashesSeq the watermark at which `hashes` can be deleted
+ * @property {number} firstChunk the number of the oldest chunk
+ * @property {number[]} chunkSeqs for each chunk, the watermark at which it can be deleted
+ * @property {number} resentAtSeq the highest watermark when a revision behind the checkpoint last reached the server
+ * @property {number} rewinds how often evidence was discarded
+ *
+ * @typedef {object} Findings
+ * @property {string} [scope]
+ * @property {Revision[]} [present] the server has these
+ * @property {number} [presentSeq] the highest local sequence of `present`; without it, no hashes are stored
+ * @property {MissingRevision[]} [missing]
+ * @property {{ from: number, to: number }} [range] every leaf of the scope after `from`, up to `to`, is accounted for
+ */
+
+/**
+ * Identifies the set of documents that a replication covers. Each scope has its own watermark.
+ * @param {any} options of a replication
+ */
+export function scopeOf(options) {
+  const { style, doc_ids, selector, view, query_params } = changesOptions(options);
+  const filter = options.filter && [String(options.filter), query_params];
+  if (style === 'all_docs' && !doc_ids && !selector && !view && !filter) return UNFILTERED;
+  return `${doc_ids ? BY_ID : 'filter'}-${hash(JSON.stringify([style, doc_ids, selector, view, filter]))}`;
+}
+
+export class Ledger {
+  #db;
+  #docId;
+  /** Serialises the updates of both directions of a `sync`. @type {Promise<unknown>} */
+  #lastUpdate = Promise.resolve();
+
+  /**
+   * @param {any} db a local PouchDB
+   * @param {string} identity the URL of the remote database, from `remoteIdentity`
+   * @param {string} serverId what its `id()` returns
+   */
+  constructor(db, identity, serverId) {
+    this.#db = db;
+    this.#docId = `_local/fast-sync-uploads/${encodeURIComponent(identity)}/${encodeURIComponent(serverId)}`;
+  }
+
+  /** @returns {Promise<State>} */
+  async read() {
+    return stateOf(await readNote(this.#db, this.#docId));
+  }
+
+  /** @param {number} number @returns {Promise<number[] | undefined>} undefined if the chunk was deleted */
+  async readChunk(number) {
+    const chunk = await readNote(this.#db, this.#chunkId(number));
+    return chunk.number === number ? chunk.hashes : undefined;
+  }
+
+  /**
+   * Stores what a replication or a comparison has found. The watermark advances only if `range` adjoins it.
+   * @param {Findings} findings
+   */
+  record({ scope = UNFILTERED, present = [], presentSeq, missing = [], range }) {
+    return this.#update(async (state) => {
+      markArrived(state, present);
+      const ids = new Set([...present, ...missing].map(({ id }) => id));
+      await this.#removeNonLeaves(state, state.missing.filter(({ id }) => ids.has(id)));
+      if (!addMissing(state, missing, scope)) {
+        discardEvidence(state, scope, range?.from ?? 0);
+      } else if (range && range.from <= watermarkOf(state, scope)) {
+        advance(state, scope, range.to);
+      }
+      if (presentSeq !== undefined) await this.#addHashes(state, present, presentSeq);
+    });
+  }
+
+  /**
+   * Advances a watermark over rows that earlier records cover, unless those were discarded meanwhile.
+   * @param {string} scope @param {number} seq @param {number} rewinds as it was when the records were read
+   */
+  compact(scope, seq, rewinds) {
+    return this.#update((state) => {
+      if (state.rewinds === rewinds) advance(state, scope, seq);
+    });
+  }
+
+  /** Deletes the records of missing revisions that are no longer leaves. */
+  removeObsolete() {
+    return this.#update((state) => this.#removeNonLeaves(state, state.missing));
+  }
+
+  /** @param {State} state @param {Revision[]} records */
+  async #removeNonLeaves(state, records) {
+    const trees = await Promise.all(records.map(({ id }) => readRevisionTree(this.#db, id)));
+    removeMissing(state, records.filter(({ rev }, index) => !trees[index].get(rev)?.isLeaf));
+  }
+
+  /**
+   * The server has lost documents. Discards all evidence except the scope's watermark up to `seq`.
+   * @param {string} scope @param {number} seq
+   */
+  rewind(scope, seq) {
+    return this.#update((state) => discardEvidence(state, scope, seq > state.resentAtSeq ? seq : 0));
+  }
+
+  /** Never rejects, because a full disk must not stop a push. @param {(state: State) => unknown} change */
+  async #update(change) {
+    this.#lastUpdate = this.#lastUpdate.then(() => this.#apply(change)).catch(() => {});
+    await this.#lastUpdate;
+  }
+
+  /** @param {(state: State) => unknown} change */
+  async #apply(change) {
+    let dropped = { from: 0, to: 0 };
+    await updateNote(this.#db, this.#docId, async (doc) => {
+      const before = stateOf(doc);
+      const state = { ...before };
+      await change(state);
+      dropped = { from: before.firstChunk, to: state.firstChunk };
+      return JSON.stringify(state) === JSON.stringify(before) ? undefined : state;
+    });
+    for (let number = dropped.from; number < dropped.to; number++) await removeNote(this.#db, this.#chunkId(number));
+  }
+
+  /** @param {State} state @param {Revision[]} revisions @param {number} seq */
+  async #addHashes(state, revisions, seq) {
+    if (revisions.length === 0) return;
+    state.hashes = [...state.hashes, ...revisions.map(hashRevision)];
+    state.hashesSeq = Math.max(state.hashesSeq, seq);
+    trimHashes(state);
+    const { hashes } = state;
+    if (hashes.length < CHUNK_HASHES) return;
+    const number = state.firstChunk + state.chunkSeqs.length;
+    await updateNote(this.#db, this.#chunkId(number), () => ({ number, hashes }));
+    state.chunkSeqs = [...state.chunkSeqs, state.hashesSeq];
+    state.hashes = [];
+    if (state.chunkSeqs.length === MAX_CHUNKS) dropChunks(state, 1);
+  }
+
+  /** Ids are reused, so chunks that a crash left behind cannot accumulate. @param {number} number */
+  #chunkId(number) {
+    return `${this.#docId}/${number % MAX_CHUNKS}`;
+  }
+}
+
+/** @param {Revision} revision */
+export function hashRevision({ id, rev }) {
+  return hash(`${rev} ${id}`);
+}
+
+/** @param {State} state @param {string} scope */
+export function watermarkOf(state, scope) {
+  return state.watermarks[scope] ?? 0;
+}
+
+/** Fills in the defaults. Updates replace fields, and never change their values in place. @param {Partial<State>} doc @returns {State} */
+export function stateOf({ watermarks = {}, missing = [], hashes = [], hashesSeq = 0, firstChunk = 0, chunkSeqs = [], resentAtSeq = 0, rewinds = 0 }) {
+  return { watermarks, missing, hashes, hashesSeq, firstChunk, chunkSeqs, resentAtSeq, rewinds };
+}
+
+/** @param {State} state @param {Revision[]} revisions */
+function markArrived(state, revisions) {
+  const arrived = removeMissing(state, revisions);
+  // A restored checkpoint does not tell whether the backup has these.
+  if (arrived.some(({ willRetry }) => !willRetry)) state.resentAtSeq = Math.max(0, ...Object.values(state.watermarks));
+}
+
+/** @param {State} state @param {Revision[]} revisions @returns {MissingRevision[]} the removed records */
+function removeMissing(state, revisions) {
+  const { missing } = state;
+  if (missing.length === 0) return [];
+  const keys = new Set(revisions.map(revisionKey));
+  state.missing = missing.filter((record) => !keys.has(revisionKey(record)));
+  return missing.filter((record) => keys.has(revisionKey(record)));
+}
+
+/** @param {State} state @param {MissingRevision[]} revisions @param {string} scope @returns {boolean} false if they do not fit */
+function addMissing(state, revisions, scope) {
+  if (revisions.length === 0) return true;
+  const records = new Map(state.missing.map((record) => [revisionKey(record), record]));
+  for (const revision of revisions) {
+    const key = revisionKey(revision);
+    const others = records.get(key)?.scopes.filter((other) => other !== scope && other in state.watermarks) ?? [];
+    records.set(key, { ...revision, scopes: [...others, scope] });
+  }
+  if (records.size > MAX_MISSING) return false;
+  state.missing = [...records.values()];
+  return true;
+}
+
+/** @param {State} state @param {string} scope @param {number} seq */
+function advance(state, scope, seq) {
+  if (seq <= watermarkOf(state, scope)) return;
+  const others = Object.entries(state.watermarks).filter(([other]) => other !== scope);
+  const kept = others.filter(([other], index) => other === UNFILTERED || others.length - index < MAX_FILTERED_WATERMARKS);
+  state.watermarks = { ...Object.fromEntries(kept), [scope]: seq };
+
+  trimHashes(state);
+  // An occasional push of a few ids must not delete what the regular sync still needs.
+  if (!scope.startsWith(BY_ID)) dropChunks(state, state.chunkSeqs.filter((chunkSeq) => chunkSeq <= seq).length);
+}
+
+/** @param {State} state @param {string} scope @param {number} seq */
+function discardEvidence(state, scope, seq) {
+  state.watermarks = { [scope]: Math.min(watermarkOf(state, scope), seq) };
+  state.hashes = [];
+  dropChunks(state, state.chunkSeqs.length);
+  state.rewinds += 1;
+}
+
+/** @param {State} state @param {number} count */
+function dropChunks(state, count) {
+  state.firstChunk += count;
+  state.chunkSeqs = state.chunkSeqs.slice(count);
+}
+
+/** @param {State} state */
+function trimHashes(state) {
+  if (state.hashesSeq <= watermarkOf(state, UNFILTERED)) state.hashes = state.hashes.slice(-RETAINED_HASHES);
+}

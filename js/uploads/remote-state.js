@@ -1,0 +1,101 @@
+// The ledger of the remote database in a running replication. Both directions of a `sync` share it.
+import { remoteIdentity } from '../databases/identity.js';
+import { remember, remembered } from '../databases/known.js';
+import { leavesOf, revisionKey } from '../revisions.js';
+import { Ledger, scopeOf } from './ledger.js';
+
+/** Pulled revisions kept in memory. A push that lags further behind diffs them. */
+const MAX_RECENT_REVISIONS = 20_000;
+
+/** @typedef {import('../databases/index.js').Database} Database */
+
+/**
+ * The ledger of the database that was last reached under this name. Sends no request.
+ * @param {any} db a local PouchDB
+ * @param {any} remote a PouchDB or a URL
+ * @returns {Promise<Ledger | undefined>} undefined if it was never reached
+ */
+export async function findLedger(db, remote) {
+  const { id } = await remembered(db, remote);
+  return id === undefined ? undefined : new Ledger(db, remoteIdentity(remote), id);
+}
+
+export class RemoteState {
+  /** @type {Promise<Ledger> | undefined} */
+  #ledger;
+  /** @type {Set<string>} */
+  #recentlyPulled = new Set();
+
+  /** @param {Database} local @param {Database} remote */
+  constructor(local, remote) {
+    /** @readonly */
+    this.local = /** @type {import('../databases/local.js').Local} */ (local);
+    /** @readonly */
+    this.remote = remote;
+  }
+
+  /** Identifies the server on first use. */
+  ledger() {
+    this.#ledger ??= this.#openLedger().catch((error) => {
+      this.#ledger = undefined;
+      throw error;
+    });
+    return this.#ledger;
+  }
+
+  /** Called after a failure: the server may have been restored or replaced. */
+  reset() {
+    this.#ledger = undefined;
+    this.#recentlyPulled.clear();
+  }
+
+  async #openLedger() {
+    const { local, remote } = this;
+    const id = await remote.id();
+    const isCouch = remote.isRemote && await remote.isCouch();
+    // A full disk must not stop a push.
+    const serverId = await remember(local.handle, remote.handle, id, isCouch).catch(() => id);
+    return new Ledger(local.handle, remoteIdentity(remote.handle), serverId);
+  }
+
+  /** Whether all leaves of a local change have just been pulled. @param {any} row */
+  wasPulled(row) {
+    return this.#recentlyPulled.size > 0 && leavesOf(row).every((leaf) => this.#recentlyPulled.has(revisionKey(leaf)));
+  }
+
+  /**
+   * Records that the server has the leaves of these rows. Call it before they are written, so that they
+   * never count as pending.
+   * @param {any[]} rows
+   */
+  async recordPulled(rows) {
+    const present = rows.filter((row) => !this.wasPulled(row)).flatMap(leavesOf);
+    if (present.length === 0) return;
+    if (this.#recentlyPulled.size > MAX_RECENT_REVISIONS) this.#recentlyPulled.clear();
+    for (const leaf of present) this.#recentlyPulled.add(revisionKey(leaf));
+    try {
+      const [ledger, info] = await Promise.all([this.ledger(), this.local.info()]);
+      // Each revision is going to take one sequence. The estimate only decides when the hashes are deleted.
+      await ledger.record({ present, presentSeq: info.update_seq + present.length });
+    } catch {
+      // The revisions count as pending until a push has passed them.
+    }
+  }
+
+  /**
+   * The server may have lost whatever a push confirmed after a local sequence.
+   * @param {any} options of the push @param {any} seq
+   */
+  async rewind(options, seq) {
+    this.#recentlyPulled.clear();
+    const ledger = await this.ledger();
+    await ledger.rewind(scopeOf(options), Number(seq) || 0);
+  }
+
+  /** Ends the denials of revisions that both databases turn out to have. @param {any[]} rows of the server's feed */
+  async recordShared(rows) {
+    if (rows.length === 0) return;
+    const ledger = await this.ledger();
+    await ledger.record({ present: rows.flatMap(leavesOf) });
+  }
+}

@@ -1,0 +1,145 @@
+// A server that is restored from a backup gets back what it lost, and checkpoints follow writes promptly.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { pendingUploads } from '../../dist/index.js';
+import { pouchesOnce } from './support/alike.mjs';
+import { backUp } from './support/backup.mjs';
+import { faults } from './support/couch/index.mjs';
+import { until, waitFor } from './support/observe.mjs';
+import { local } from './support/pouches.mjs';
+import { notes, scene } from './support/scene.mjs';
+
+const { fast, plain } = pouchesOnce(9);
+const limit = { timeout: 30_000 };
+const live = { live: true, retry: true, back_off_function: () => 50 };
+
+/** @param {import('./support/couch/database.mjs').Database} database @returns {any[]} */
+const checkpointsOf = (database) => [...database.locals.values()].map(({ body }) => body);
+
+for (const [name, PouchDB] of Object.entries({ fast, plain })) {
+  test(`a restore is detected while a failing document blocks the checkpoint, ${name}`, limit, async (t) => {
+    const { database, url } = await scene(t);
+    const db = local(t, PouchDB);
+    database.busy = (id) => id === 'blocked';
+    const { rev } = await db.put({ _id: 'blocked' });
+    const push = db.replicate.to(url, live);
+    await until(push, 'paused', Boolean);
+    const restore = backUp(database);
+    const before = JSON.stringify(checkpointsOf(database));
+    await db.bulkDocs(notes(20));
+    await waitFor(t, () => database.docs.size === 20 && JSON.stringify(checkpointsOf(database)) !== before);
+    assert.equal(checkpointsOf(database)[0].last_seq, 0);
+    restore();
+    database.busy = null;
+    await db.put({ _id: 'blocked', _rev: rev });
+    await waitFor(t, () => database.docs.size === 21);
+    await waitFor(t, async () => (await pendingUploads(db, url)).length === 0);
+  });
+
+  for (const [backupAt, restoreAt] of [[1, 3], [2, 4], [3, 6]]) {
+    test(`a bulk push survives a backup before write ${backupAt} and a restore before write ${restoreAt}, ${name}`, limit, async (t) => {
+      const { database, url } = await scene(t);
+      const db = local(t, PouchDB);
+      await db.bulkDocs(notes(60));
+      let writes = 0;
+      let restore = () => {};
+      database.onRequest = ({ path }) => {
+        if (!path.endsWith('_bulk_docs')) return;
+        writes += 1;
+        if (writes === backupAt) restore = backUp(database);
+        if (writes === restoreAt) restore();
+      };
+      await db.replicate.to(url, { batch_size: 10 });
+      assert.equal(database.docs.size, 60);
+      assert.deepEqual(await pendingUploads(db, url), []);
+    });
+  }
+
+  test(`a checkpoint that is retried across a restore does not hide it, ${name}`, limit, async (t) => {
+    const { couch, database, url } = await scene(t);
+    const db = local(t, PouchDB);
+    await db.put({ _id: 'note' });
+    const restore = backUp(database);
+    const before = () => {
+      restore();
+      return { status: 503, headers: {}, body: '' };
+    };
+    couch.faults.add({ when: { method: 'PUT', path: /_local/ }, action: { name: 'restore', before } });
+    await db.replicate.to(url);
+    assert.ok(database.get('note'));
+  });
+
+  test(`a pulled document that the server purges is not uploaded again, ${name}`, limit, async (t) => {
+    const { database, url } = await scene(t);
+    const db = local(t, PouchDB);
+    const sync = db.sync(url, live);
+    await until(sync, 'paused');
+    database.put({ _id: 'private' });
+    await waitFor(t, () => checkpointsOf(database).some(({ last_seq }) => last_seq === 1));
+    sync.cancel();
+    database.docs.delete('private');
+    await db.sync(url);
+    assert.equal(database.docs.size, 0);
+  });
+
+  test(`an upload to an emptied server is not up to date until the rest has followed, ${name}`, limit, async (t) => {
+    const { database, url } = await scene(t);
+    const restore = backUp(database);
+    const db = local(t, PouchDB);
+    await db.bulkDocs(notes(20));
+    const sync = db.sync(url, live);
+    await until(sync, 'status', ({ state }) => state === 'up-to-date');
+    restore();
+    const uploaded = until(sync, 'change');
+    await db.put({ _id: 'note' });
+    await uploaded;
+    await until(sync, 'status', ({ state }) => state === 'up-to-date');
+    assert.equal(database.docs.size, 21);
+  });
+
+  test(`a pull that notices a restore makes the lost documents pending, ${name}`, limit, async (t) => {
+    const { database, url } = await scene(t);
+    const restore = backUp(database);
+    database.put({ _id: 'lost' });
+    const db = local(t, PouchDB);
+    await db.replicate.from(url);
+    restore();
+    await db.replicate.from(url);
+    assert.deepEqual(await pendingUploads(db, url), ['lost']);
+  });
+
+  for (const cached of ['an old checkpoint', 'a 404']) {
+    test(`a push completes although a cache always returns ${cached}, ${name}`, limit, async (t) => {
+      const { couch, database, url } = await scene(t);
+      const db = local(t, PouchDB);
+      await db.put({ _id: 'first' });
+      await db.replicate.to(url);
+      const action = cached === 'a 404' ? faults.status(404, { error: 'not_found', reason: 'missing' }) : faults.status(200, checkpointsOf(database)[0]);
+      couch.faults.add({ when: { method: 'GET', path: /_local/ }, times: Infinity, action });
+      // With a replaced `put`, every batch gets a checkpoint.
+      const { put } = db;
+      db.put = (/** @type {any[]} */ ...args) => put.apply(db, args);
+      await db.bulkDocs(notes(50));
+      await db.replicate.to(url, { batch_size: 10 });
+      assert.equal(database.docs.size, 51);
+    });
+  }
+
+  test(`throttled checkpoint requests are retried, ${name}`, limit, async (t) => {
+    const { couch, database, url } = await scene(t, { docs: 5 });
+    for (const method of ['GET', 'PUT']) couch.faults.add({ when: { method, path: /_local/ }, times: 2, action: faults.html(503) });
+    await local(t, PouchDB).sync(url);
+    assert.equal(database.locals.size, 2);
+  });
+}
+
+test('restarts are bounded', limit, async (t) => {
+  const { url } = await scene(t);
+  const db = local(t, fast);
+  await db.put({ _id: 'note' });
+  const remote = new fast(url);
+  // An error of this name restarts the attempt.
+  remote.revsDiff = async () => { throw Object.assign(new Error('again'), { name: 'Trap' }); };
+  await assert.rejects(db.replicate.to(remote).then(), { code: 'fast_sync_restarts' });
+});
