@@ -34,6 +34,11 @@ export async function updateNote(db, id, change) {
   }
 }
 
+/** @param {any} db @param {string} id */
+export async function removeNote(db, id) {
+  await updateNote(db, id, ({ _rev }) => _rev && { _deleted: true });
+}
+
 /**
  * Not by a `put` that the app replaced: that is meant for what PouchDB writes.
  * @param {any} db @param {any} note
@@ -42,6 +47,7 @@ function put(db, note) {
   // Only the public method rejects a handle that is no longer usable.
   if (typeof db._putLocal !== 'function' || db._destroyed || db._closed) return unwrap(db, 'put').method.call(db, note);
   return new Promise((resolve, reject) => {
-    db._putLocal(note, {}, (/** @type {any} */ error, /** @type {any} */ result) => (error ? reject(error) : resolve(result)));
+    const method = note._deleted ? '_removeLocal' : '_putLocal';
+    db[method](note, {}, (/** @type {any} */ error, /** @type {any} */ result) => (error ? reject(error) : resolve(result)));
   });
 }
