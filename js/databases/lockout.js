@@ -79,15 +79,20 @@ export class LockoutGuard {
     const rejectionsBefore = this.#totalRejections;
     const free = () => {
       clearTimeout(timer);
-      signal.removeEventListener('abort', free);
+      signal.removeEventListener('abort', onAbort);
       this.#slots.delete(free);
       // Deferred, so that requests that are aborted together do not make room for each other.
       Promise.resolve().then(() => this.#drain());
     };
+    const onAbort = () => {
+      // The server has probably rejected this request too.
+      if (this.#consecutiveRejections > 0) this.#consecutiveRejections += 1;
+      free();
+    };
     // The engine's timeouts also run in the queue, so the wait stays a small part of them.
     const holdMs = this.#isAuthenticated ? Math.min(MAX_REJECTION_DELAY_MS, this.#stallMs / 10) : this.#stallMs;
     const timer = setTimeout(free, holdMs);
-    signal.addEventListener('abort', free);
+    signal.addEventListener('abort', onAbort);
     this.#slots.add(free);
     return (outcome) => {
       this.#record(outcome, rejectionsBefore);

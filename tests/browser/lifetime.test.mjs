@@ -7,9 +7,9 @@ import { inEachBrowser } from './support/browsers.mjs';
 import { MODES, openSite, openTab, until } from './support/stage.mjs';
 
 /** Starts a live pull, and waits until it has caught up. @param {import('./support/stage.mjs').Tab} tab @param {string} adapter @param {string} url */
-async function startPull(tab, adapter, url, retry = true) {
+async function startPull(tab, adapter, url) {
   await tab.call('open', 'fast', adapter);
-  await tab.call('begin', 'fast', 'pull', url, { live: true, retry });
+  await tab.call('begin', 'fast', 'pull', url, { live: true, retry: true });
   await until('the first pull', async () => (await tab.call('seen', 'fast')).events.includes('paused'));
 }
 
@@ -63,7 +63,7 @@ inEachBrowser((kind) => {
     test(name('a busy database is waited for'), async (t) => {
       const { url } = await scene(t, { docs: 5 });
       const tab = await openTab(t, kind, site);
-      await tab.call('open', 'fast', adapter);
+      await tab.sync('fast', adapter, [], 'push', url);
       await tab.page.evaluate(() => new Promise((resolve) => {
         const request = globalThis.indexedDB.open('_pouch_fast');
         request.onsuccess = () => {
@@ -71,18 +71,20 @@ inEachBrowser((kind) => {
           const { setTimeout, setInterval } = globalThis;
           const faster = (/** @type {any} */ schedule) => (/** @type {any} */ callback, ms = 0) => schedule(callback, ms / 100);
           Object.assign(globalThis, { setTimeout: faster(setTimeout), setInterval: faster(setInterval) });
-          const stores = Array.from(request.result.objectStoreNames);
+          // Where each adapter keeps checkpoints.
+          const stores = ['local-store', 'meta'].filter((each) => request.result.objectStoreNames.contains(each));
           const store = request.result.transaction(stores, 'readwrite').objectStore(stores[0]);
-          const end = performance.now() + 2000;
+          let seconds = 0;
+          globalThis.setInterval(() => { seconds += 1; }, 1000);
           const keepBusy = () => {
-            if (performance.now() < end) store.get('none').onsuccess = keepBusy;
+            if (seconds < 200) store.get('none').onsuccess = keepBusy;
             else Object.assign(globalThis, { setTimeout, setInterval });
           };
           keepBusy();
           resolve(null);
         };
       }));
-      const { error, result } = await tab.call('run', 'fast', 'pull', url);
+      const { error, result } = await tab.call('run', 'fast', 'pull', url, { fastSync: { stallTimeout: 600_000 } });
       assert.equal(result?.docs_written, 5, JSON.stringify(error));
     });
   }

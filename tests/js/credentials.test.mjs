@@ -126,7 +126,7 @@ for (const [mode, PouchDB] of Object.entries({ fast, plain })) describe(mode, { 
         const names = new Set();
         JSON.stringify(written, (key, value) => {
           // Array indices and `_rev` depend on how often a document was written.
-          if (!/^(\d{0,3}|_rev)$/.test(key)) names.add(/^(_id|id|key)$/.test(key) ? value : key);
+          if (!/^(\d{0,3}|_rev)$/.test(key)) names.add(/^(_id|id|key)$/.test(key) ? String(value) : key);
           return value;
         });
         return [...names].sort();

@@ -1,12 +1,13 @@
 // Runs a replication and notes what its caller can see: events in order, documents of `change`
 // events, the result or the error.
 
-import { setTimeout as sleep } from 'node:timers/promises';
-
 /**
  * @typedef {{ events: string[], changes: any[], docs: string[], result: any, error: any, replication: any,
  *   failures: string[] }} Seen `failures`: codes, one for each attempt that was to be repeated
  */
+
+/** The real timer, even if a test installs a clock. Browser pages import this file too. */
+const { setTimeout } = globalThis;
 
 const EVENTS = ['active', 'paused', 'denied', 'complete', 'error', 'change'];
 
@@ -64,5 +65,8 @@ export function counts(result) {
  * @param {() => unknown} condition may return a promise
  */
 export async function waitFor(t, condition) {
-  while (!await condition()) await sleep(5, undefined, { signal: t.signal });
+  while (!await condition()) {
+    t.signal.throwIfAborted();
+    await new Promise((resolve) => { setTimeout(resolve, 5); });
+  }
 }
