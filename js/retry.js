@@ -2,18 +2,13 @@
 import { LONGEST_MS, statusOf } from './errors.js';
 
 /** Tries of a request that the server throttles. The delays add up to about 16 s. */
-const MAX_THROTTLED_TRIES = 7;
+export const MAX_THROTTLED_TRIES = 7;
 /** Tries of a request that fails otherwise. Few, so that an outage is reported within a second. */
 const MAX_TRIES = 3;
 const FIRST_DELAY_MS = 250;
 const THROTTLING_STATUSES = [408, 425, 429, 503];
 /** The slowest transfer that timeouts allow for, where its progress cannot be observed. */
 export const MIN_BYTES_PER_MS = 8;
-
-/** Whether the server asks for the request to be sent again later. @param {any} error */
-export function isThrottled(error) {
-  return THROTTLING_STATUSES.includes(statusOf(error));
-}
 
 /**
  * Resolves after `ms`, or as soon as `signal` aborts. Never rejects.
@@ -60,12 +55,22 @@ export async function withRetries(request, signal) {
     try {
       return await request(tries > 1);
     } catch (/** @type {any} */ error) {
-      const delayMs = error.retryAfter ?? FIRST_DELAY_MS * 2 ** (tries - 1);
+      const delayMs = retryDelay(error, tries);
       if (tries >= maxTriesFor(error) || delayMs > LONGEST_MS) throw error;
       await sleep(delayMs, signal);
       if (signal.aborted) throw error;
     }
   }
+}
+
+/** @param {any} error @param {number} tries so far @returns {number} milliseconds until the next try */
+export function retryDelay(error, tries) {
+  return error.retryAfter ?? FIRST_DELAY_MS * 2 ** (tries - 1);
+}
+
+/** Whether the server asks for fewer requests. @param {any} error */
+export function isThrottled(error) {
+  return THROTTLING_STATUSES.includes(statusOf(error));
 }
 
 /** @param {any} error */

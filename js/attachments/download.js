@@ -2,8 +2,8 @@
 import { answerOf } from '../databases/remote.js';
 import { isLoginFailure, tellsGone, toError } from '../errors.js';
 import { attachmentPath, documentPath, hasAttachmentPath, isSafeAttachment, isSafeId } from '../paths.js';
-import { inNode } from '../platform.js';
-import { chunks, readText } from '../reading.js';
+import { bodyOf, inNode } from '../platform.js';
+import { chunks, readText, textOf } from '../reading.js';
 import { isThrottled, MIN_BYTES_PER_MS } from '../retry.js';
 import { Bytes, fromBase64, sizeOf } from './bytes.js';
 
@@ -60,7 +60,7 @@ export class AttachmentDownload {
     const path = `${attachmentPath(id, name)}?rev=${encodeURIComponent(rev)}`;
     return this.#request(path, {}, async (response) => {
       if (!response.ok) {
-        const text = await response.text();
+        const text = await textOf(response);
         return [400, 404].includes(response.status) ? undefined : answerOf(response, text, DOING, this.#remote.base);
       }
       const bytes = new Bytes(this.#signal ? stub.length : -1);
@@ -79,11 +79,11 @@ export class AttachmentDownload {
    */
   async #readBody(response, bytes, stub) {
     // React Native cannot build a Blob from bytes.
-    if (!inNode && !response.body && response.blob) {
+    if (!inNode && !bodyOf(response) && response.blob) {
       const blob = await response.blob();
       return sizeOf(blob) === (stub.length ?? sizeOf(blob)) ? blob : undefined;
     }
-    const body = !response.body && response.buffer ? [await response.buffer()] : chunks(response);
+    const body = !bodyOf(response) && response.buffer ? [await response.buffer()] : chunks(response);
     for await (const chunk of body) {
       bytes.push(chunk);
       this.#lanes.move();

@@ -6,7 +6,7 @@ import { Lanes } from '../attachments/lanes.js';
 import { confirmed } from '../databases/local.js';
 import { bulkGet } from '../databases/wrapped.js';
 import { Divider } from '../pipeline/divider.js';
-import { isFinal, isLoginFailure, reasonOf, tellsGone, toError } from '../errors.js';
+import { FastSyncError, isFinal, isLoginFailure, reasonOf, tellsGone, toError } from '../errors.js';
 import { textOf } from '../text.js';
 import { descendsFrom, getOpenRevs, postBulkGet } from './requests.js';
 
@@ -280,7 +280,7 @@ function itemsOf(results, entries, isOwn) {
  */
 function named({ id, rev }, error, code = error.code ?? 'fast_sync_row') {
   const message = `${id} at ${rev}: ${reasonOf(error)}`;
-  return Object.assign(new Error(message), { name: 'fast_sync_error', status: error.status ?? 500, reason: message, code, url: error.url, error: true });
+  return new FastSyncError(message, { code, status: error.status, url: error.url });
 }
 
 /** Bytes of the attachments that documents name. @param {any[]} docs */

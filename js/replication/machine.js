@@ -29,7 +29,7 @@
 // what that attempt took and did not write is read again from the checkpoint. Only the answer
 // to a write counts whatever happened meanwhile: the documents are in the database, and somebody
 // waits to hear of them.
-import { isDenial } from '../errors.js';
+import { DatabaseDeletedError, isDenial } from '../errors.js';
 
 /**
  * @typedef {object} Counts as PouchDB's results carry them
@@ -190,7 +190,7 @@ function written(machine, { docs, results, failure, held }) {
   const errors = docs.flatMap((doc) => refused.get(doc._id) ?? []);
   const changed = docs.filter((doc) => !refused.has(doc._id));
   const before = machine.counts;
-  const unanswered = batchOf(machine).docs.length - docs.length;
+  const unanswered = failure ? batchOf(machine).docs.length - docs.length : 0;
   const counts = {
     ...before,
     docs_written: before.docs_written + docs.length - refused.size,
@@ -207,7 +207,7 @@ function written(machine, { docs, results, failure, held }) {
  */
 function tell(machine, docs, denied = []) {
   const { last_seq, pending, more } = batchOf(machine);
-  // Somebody may begin there another time.
+  // Apps may pass `last_seq` as `since`, so advance it only after all earlier changes are written.
   const isWhole = !more && !machine.held && machine.after?.type !== 'failed';
   const counts = isWhole ? { ...machine.counts, last_seq } : machine.counts;
   const change = { ...counts, errors: [...counts.errors], docs, ...(typeof pending === 'number' && { pending }) };
@@ -248,7 +248,7 @@ function complete(machine) {
 /** @param {Machine} machine @param {{ error: any }} input @returns {Step} */
 function failed(machine, { error }) {
   const value = { error, result: result(machine, 'aborting') };
-  if (!machine.retry || isDenial(error)) return [{ ...machine, state: 'ended' }, [{ tell: 'error', value }]];
+  if (!machine.retry || isDenial(error) || error instanceof DatabaseDeletedError) return [{ ...machine, state: 'ended' }, [{ tell: 'error', value }]];
   const paused = machine.mood === 'stopped' ? [] : [{ tell: 'paused', value }];
   return [{ ...machine, state: 'resting', mood: 'stopped', counts: none() }, [
     { tell: 'requestError', value }, ...paused, { ask: 'rest', value: error },

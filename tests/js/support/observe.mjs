@@ -6,6 +6,9 @@
  *   failures: string[] }} Seen `failures`: codes, one for each attempt that was to be repeated
  */
 
+/** The real timer, even if a test installs a clock. Browser pages import this file too. */
+const { setTimeout } = globalThis;
+
 const EVENTS = ['active', 'paused', 'denied', 'complete', 'error', 'change'];
 
 /**
@@ -54,4 +57,16 @@ export function until(emitter, name, fits = () => true) {
 export function counts(result) {
   const { ok, docs_read, docs_written, doc_write_failures, errors, status } = result;
   return { ok, docs_read, docs_written, doc_write_failures, errors, status };
+}
+
+/**
+ * Polls until a condition holds, or the test ends.
+ * @param {import('node:test').TestContext} t
+ * @param {() => unknown} condition may return a promise
+ */
+export async function waitFor(t, condition) {
+  while (!await condition()) {
+    t.signal.throwIfAborted();
+    await new Promise((resolve) => { setTimeout(resolve, 5); });
+  }
 }
