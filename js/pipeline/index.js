@@ -189,8 +189,12 @@ export class Pipeline {
         continue;
       }
       const isAtEnd = next ? next.page.end && !this.isLive : !this.failure && Boolean(onIdle);
-      const wait = isAtEnd ? this.tryAgain() : undefined;
-      if (wait === 0) continue;
+      const wait = isAtEnd ? this.#timeUntilRetry() : undefined;
+      if (wait === 0) {
+        await this.#addRetries();
+        isIdle = false;
+        continue;
+      }
       if (next && wait === undefined) return this.take();
       if (this.failure) throw this.failure;
       // A revision that is missing most likely comes soon.
@@ -204,16 +208,34 @@ export class Pipeline {
   }
 
   /**
-   * What could not be had comes once more, before the feed's end.
-   * @returns {number | undefined} ms until it is worth it, 0 where it was added; nothing where all was had
-   * @throws why it cannot be had, where that was tried again
+   * @returns {number | undefined} ms until a queued revision is due; undefined if there is none
+   * @throws the error of a revision, if this attempt has no tries left
    */
-  tryAgain() {
+  #timeUntilRetry() {
     if (this.retryQueue.isEmpty) return undefined;
     const { rows, waitMs } = this.retryQueue.due();
-    if (rows.length === 0) return waitMs;
-    this.add({ rows, last_seq: this.reached }, 0);
-    return 0;
+    return rows.length > 0 ? 0 : waitMs;
+  }
+
+  /** Adds the revisions that are due as a batch. */
+  async #addRetries() {
+    // The filter may have hidden the change that replaced a revision.
+    await this.#removeSuperseded(this.retryQueue.due().rows);
+    // Batches take their documents in the order in which they were added, so changes that arrived meanwhile go first.
+    if (this.stopped || this.ahead.some(({ page }) => !page.end)) return;
+    const rows = this.retryQueue.isEmpty ? [] : this.retryQueue.due().rows;
+    if (rows.length > 0) this.add({ rows, last_seq: this.reached }, 0);
+    else if (this.ahead.length === 0) this.#skippedSeq ??= this.reached;
+  }
+
+  /**
+   * A local target that has a descendant does not need the revision, and a local source lists the descendant in its feed.
+   * @param {any[]} rows
+   */
+  async #removeSuperseded(rows) {
+    const local = [this.place.source, this.place.target].find(({ handle }) => handle._getRevisionTree);
+    if (!local || this.retryQueue.isEmpty) return;
+    await this.retryQueue.removeSuperseded(rows, (revision) => hasDescendant(local.handle, revision));
   }
 
   take() {
@@ -234,9 +256,7 @@ export class Pipeline {
     this.retryQueue.finishBatch();
     this.reached = batch.page.last_seq;
     this.batch = null;
-    // A local target that has a descendant does not need the revision, and a local source lists the descendant in its feed.
-    const local = [this.place.source, this.place.target].find(({ handle }) => handle._getRevisionTree);
-    if (local && !this.retryQueue.isEmpty) await this.retryQueue.removeSuperseded(batch.page.rows, (revision) => hasDescendant(local.handle, revision));
+    await this.#removeSuperseded(batch.page.rows);
   }
 
   /** What the target lacks of the batch. */

@@ -21,13 +21,11 @@ const MAX_CONFLICTS = 5;
 
 /** A database has lost writes: it was restored from a backup, or deleted and created again. */
 export class RollbackError extends WentBack {
-  /** @param {Database} database @param {any} seq of the checkpoint that it has now */
-  constructor(database, seq) {
+  /** @param {Database} database */
+  constructor(database) {
     super(`${remoteIdentity(database.handle)} has lost earlier writes. Was it restored, or deleted and created again?`);
     /** @readonly */
     this.database = database;
-    /** @readonly */
-    this.seq = seq;
   }
 }
 
@@ -57,8 +55,9 @@ export class CheckpointLog {
     return this.#last;
   }
 
-  get wasWritten() {
-    return this.#last?.session_id === this.#session;
+  /** Whether a read returns the last write. Behind a cache it does not. */
+  readsOwnWrite() {
+    return this.#get().then((found) => !this.isBehind(found), () => false);
   }
 
   /** Reads the starting point. A write before this call, for the option `since`, discards the history. */

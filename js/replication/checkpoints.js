@@ -57,7 +57,7 @@ export class Checkpoints {
    * @param {Database} params.target
    * @param {string} params.id of the replication
    * @param {boolean | 'source' | 'target' | undefined} params.checkpoint PouchDB's option
-   * @param {Map<Database, number>} params.rollbacks consecutive ones, counted across attempts
+   * @param {Map<Database | 'samples', number>} params.rollbacks consecutive ones by the check that failed, counted across attempts
    * @param {(samples: Sample[]) => Promise<boolean>} params.targetLacks whether the target lacks any of them
    * @param {(error: any) => void} params.onError called if a write fails
    */
@@ -204,6 +204,10 @@ export class Checkpoints {
     this.#samples.splice(0, samples.length);
     await this.#writeSource(position);
     scheduled.onWritten?.(this.fingerprint);
+    const { rollbacks } = this.#params;
+    for (const log of [target, this.#source]) {
+      if (log && rollbacks.has(log.db) && await log.readsOwnWrite()) rollbacks.delete(log.db);
+    }
   }
 
   /** @param {{ last_seq: any, writes_ahead?: number }} position */
@@ -229,15 +233,18 @@ export class Checkpoints {
   async #check(log, stored, samples) {
     const { rollbacks, targetLacks } = this.#params;
     const [found, lacksSamples] = await Promise.all([stored, samples.length > 0 && targetLacks(samples)]);
-    if (!lacksSamples && !log.isBehind(found)) {
-      if (log.wasWritten) rollbacks.delete(log.db);
-      return;
-    }
-    const count = (rollbacks.get(log.db) ?? 0) + 1;
-    rollbacks.set(log.db, count);
-    if (count > MAX_CONSECUTIVE_ROLLBACKS) return;
-    if (!lacksSamples && log.isConcurrent(found)) throw new WentBack('Another replication overwrote the checkpoint');
-    throw new RollbackError(log.db, found?.last_seq ?? 0);
+    if (samples.length > 0 && !lacksSamples) rollbacks.delete('samples');
+    if (lacksSamples && this.#countRollback('samples')) throw new RollbackError(log.db);
+    if (!log.isBehind(found) || !this.#countRollback(log.db)) return;
+    throw log.isConcurrent(found) ? new WentBack('Another replication overwrote the checkpoint') : new RollbackError(log.db);
+  }
+
+  /** @param {Database | 'samples'} check @returns {boolean} whether the check is still credible */
+  #countRollback(check) {
+    const { rollbacks } = this.#params;
+    const count = (rollbacks.get(check) ?? 0) + 1;
+    rollbacks.set(check, count);
+    return count <= MAX_CONSECUTIVE_ROLLBACKS;
   }
 }
 

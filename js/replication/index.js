@@ -2,7 +2,6 @@
 // of them.
 import { open } from '../databases/index.js';
 import { recognize } from '../platform.js';
-import { checkForRestore } from '../uploads/compare.js';
 import { RemoteState } from '../uploads/remote-state.js';
 import { replicationId } from './id.js';
 import { progressOf } from './progress.js';
@@ -48,8 +47,8 @@ export async function start({ PouchDB, stock, chosen, emitter, shown, directions
     async onRemoteBehind() {
       if (!remoteState) return;
       for (const other of running) if (other !== direction) other.replication.run?.restart();
-      // A push checks its own checkpoint. Otherwise ask the server, which may deny the request to a reader.
-      if (!push || !running.has(push)) await checkForRestore(remoteState).catch(() => {});
+      // A push checks its own checkpoint.
+      if (!push || !running.has(push)) await remoteState.checkForRestore(push?.options ?? {});
     },
     onSkipped() {
       if (direction === push) status.onPushAdvanced();

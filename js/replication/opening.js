@@ -118,7 +118,9 @@ export async function open(run, attempt) {
   if ((await actual)[0] !== id) throw new WentBack('The URL leads to a different server than before');
   // A server is asked what it holds only once.
   const targetEmpty = ahead?.targetEmpty ?? (place.stats.docsWritten === 0 && await isEmpty(target));
-  if (run.isPush && isSourceAhead) await remoteState?.rewind(options, since);
+  if (run.isPush && isSourceAhead) await remoteState?.rewind();
+  const skipsUnchecked = since !== 0 && (options.since !== undefined || !isSame);
+  if (run.isPush && skipsUnchecked) await remoteState?.checkForRestore(options);
   if (!run.isPush && isTargetAhead) await run.hooks.onRemoteBehind();
   // If the two checkpoints say something else than ours, what was asked for ahead is thrown away.
   const agrees = run.pipeline && !run.pipeline.failure && since === ahead?.since && isSame === ahead?.isSame;

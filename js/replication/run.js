@@ -142,7 +142,7 @@ export class Run {
   async #onRollback(error) {
     if (error === this.#rollback || error.database !== this.remoteState?.remote) return;
     this.#rollback = error;
-    if (this.isPush) await this.remoteState.rewind(this.place.options, error.seq);
+    if (this.isPush) await this.remoteState.rewind();
     await this.hooks.onRemoteBehind();
   }
 

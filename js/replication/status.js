@@ -28,6 +28,7 @@ const STATES = /** @type {const} */ (['error', 'offline', 'syncing', 'connecting
 export class Status {
   #emitter;
   #shown;
+  #remoteState;
   #db;
   #key;
   #counter;
@@ -61,6 +62,7 @@ export class Status {
   constructor({ emitter, shown, directions, remoteState, push }) {
     this.#emitter = emitter;
     this.#shown = shown;
+    this.#remoteState = remoteState;
     this.#db = remoteState?.local.handle;
     const identity = remoteState && remoteIdentity(remoteState.remote.handle);
     this.#key = hash(JSON.stringify([identity, Boolean(push), directions.map(({ options }) => scopeOf(options))]));
@@ -109,6 +111,8 @@ export class Status {
     replication.prependListener('paused', (/** @type {any} */ error) => {
       if (error) return;
       status.baseline = stats.total ?? 0;
+      // After a restore, the evidence for earlier uploads has to be rebuilt even if the app never reads the status.
+      if (this.#remoteState?.wasRewound && !this.#shown.isObserved) this.#activate();
       // A push that has restarted pauses again without having been active.
       if (isPush && this.#transferState === 'up-to-date' && this.#shown.isObserved) this.#counter?.confirm();
       enter('up-to-date');
@@ -126,6 +130,7 @@ export class Status {
   }
 
   #activate() {
+    this.#shown.isObserved = true;
     if (!this.#db) return;
     this.#loading = this.#load();
     this.#recount();

@@ -1,6 +1,10 @@
 // Counts pending uploads for the status, and decides whether a push that has caught up is up to date.
 import { LeafComparison } from '../uploads/compare.js';
+import { onLedgerChange } from '../uploads/ledger.js';
 import { scanPending } from '../uploads/pending.js';
+
+/** The delay before a live sync retries a failed comparison. */
+const RETRY_DELAY_MS = 10_000;
 
 export class UploadCounter {
   #remoteState;
@@ -19,8 +23,10 @@ export class UploadCounter {
   /** @type {Promise<void> | undefined} */
   #counting;
   #confirming = Promise.resolve();
-  /** The live feed of the local database. @type {any} */
-  #edits;
+  /** @type {(() => void) | undefined} */
+  #stopWatching;
+  /** @type {any} */
+  #retryTimer;
 
   /**
    * @param {import('../uploads/remote-state.js').RemoteState} remoteState
@@ -61,7 +67,7 @@ export class UploadCounter {
       // The checkpoint shows whether the server still has earlier uploads. If it fails, the push restarts.
       await run.checkpoints?.flushUploads();
       // If the comparison fails, the documents stay pending.
-      await this.#compareSkippedChanges(run).catch(() => {});
+      await this.#compareSkippedChanges(run).catch(() => this.#retryLater(version));
       this.#confirmedVersion = version;
     }).catch(() => {}).then(() => this.count());
   }
@@ -81,13 +87,35 @@ export class UploadCounter {
 
   /** @param {boolean} isEnabled whether to count after each local change */
   watchEdits(isEnabled) {
-    if (isEnabled === Boolean(this.#edits)) return;
-    this.#edits?.cancel();
-    this.#edits = undefined;
-    if (!isEnabled) return;
-    this.#edits = this.#remoteState.local.handle.changes({ since: 'now', live: true, return_docs: false });
-    this.#edits.on('change', () => this.count());
-    this.#edits.on('error', () => {});
+    if (isEnabled) {
+      this.#stopWatching ??= this.#watch();
+      return;
+    }
+    clearTimeout(this.#retryTimer);
+    this.#stopWatching?.();
+    this.#stopWatching = undefined;
+  }
+
+  #watch() {
+    const db = this.#remoteState.local.handle;
+    const feed = db.changes({ since: 'now', live: true, return_docs: false });
+    feed.on('change', () => this.count());
+    feed.on('error', () => {});
+    // While this sync is idle, the change comes from `verify()` or from another replication.
+    const removeListener = onLedgerChange(db, () => {
+      if (this.#confirmedVersion === this.#version) this.count();
+    });
+    return () => {
+      feed.cancel();
+      removeListener();
+    };
+  }
+
+  /** @param {number} version */
+  #retryLater(version) {
+    clearTimeout(this.#retryTimer);
+    if (!this.#stopWatching) return;
+    this.#retryTimer = setTimeout(() => version === this.#version && this.confirm(), RETRY_DELAY_MS);
   }
 
   stop() {
@@ -108,7 +136,7 @@ export class UploadCounter {
     const { signal } = this.#stopped;
     await new LeafComparison({ remoteState: this.#remoteState, direction: 'push', options, chosen, signal, range: { from, to } }).run();
     // Do not repeat a comparison whose result cannot be stored.
-    this.#canAdvanceWatermark = await tracker.readWatermark() >= to;
+    this.#canAdvanceWatermark = await tracker.readWatermark() > from;
   }
 
   async #countUntilCurrent() {

@@ -1,18 +1,12 @@
 // Compares all leaves of a source with a target, regardless of checkpoints.
-import { lacksAny } from '../databases/index.js';
 import { readsOf } from '../documents/methods.js';
 import { isDenial } from '../errors.js';
 import { Pipeline } from '../pipeline/index.js';
 import { RetryQueue } from '../pipeline/retry-queue.js';
 import { Target } from '../pipeline/target.js';
-import { hasDescendant, leavesOf } from '../revisions.js';
+import { hasDescendant } from '../revisions.js';
 import { Stats } from '../stats.js';
-import { Evidence } from './evidence.js';
-import { UNFILTERED } from './ledger.js';
 import { PushTracker, unconfirmedLeaves } from './push-tracker.js';
-
-/** How many of the newest changes are checked. A restore loses the newest ones first. */
-const RESTORE_CHECK_ROWS = 100;
 
 /**
  * @typedef {import('./remote-state.js').RemoteState} RemoteState
@@ -114,18 +108,4 @@ export class LeafComparison {
     const isAncestor = await Promise.all(revisions.map((revision) => hasDescendant(this.#place.target.handle, revision)));
     return revisions.filter((_, index) => !isAncestor[index]);
   }
-}
-
-/**
- * Discards the ledger's evidence if the server lacks recent revisions that it is recorded to have.
- * @param {RemoteState} remoteState
- */
-export async function checkForRestore(remoteState) {
-  const { local, remote } = remoteState;
-  const ledger = await remoteState.ledger();
-  /** @type {{ results: any[] }} */
-  const { results } = await local.handle.changes({ style: 'all_docs', descending: true, limit: RESTORE_CHECK_ROWS });
-  const evidence = await new Evidence(ledger, UNFILTERED).load(1);
-  const recorded = results.flatMap((row) => leavesOf(row).filter((leaf) => evidence.isOnServer(leaf, row.seq)));
-  if (recorded.length > 0 && await lacksAny(remote, recorded)) await ledger.rewind(UNFILTERED, 0);
 }

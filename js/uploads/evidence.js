@@ -28,6 +28,11 @@ export class Evidence {
     return watermarkOf(this.#state, this.#scope);
   }
 
+  /** Roughly the last local sequence for which there is evidence. */
+  get lastSeq() {
+    return Math.max(this.watermark, this.#state.hashesSeq);
+  }
+
   /** If this changes between two loads, the view is invalid. */
   get rewinds() {
     return this.#state.rewinds;
@@ -61,9 +66,14 @@ export class Evidence {
     return this;
   }
 
+  /** @param {Revision} leaf */
+  isRecordedMissing(leaf) {
+    return this.#missingKeys.size > 0 && this.#missingKeys.has(revisionKey(leaf));
+  }
+
   /** @param {Revision} leaf @param {number} seq of its row in the local feed */
   isOnServer(leaf, seq) {
-    if (this.#missingKeys.size > 0 && this.#missingKeys.has(revisionKey(leaf))) return false;
+    if (this.isRecordedMissing(leaf)) return false;
     return seq <= this.watermark || seq <= watermarkOf(this.#state, UNFILTERED) || this.#hashes.has(hashRevision(leaf));
   }
 }

@@ -31,23 +31,21 @@ const BY_ID = 'ids';
 
 /**
  * @typedef {import('../revisions.js').Revision} Revision
- * @typedef {Revision & { willRetry?: boolean }} MissingRevision `willRetry`: the push's checkpoint stays before it
  *
  * @typedef {object} State
  * @property {Record<string, number>} watermarks by scope, least recently advanced first
- * @property {(MissingRevision & { scopes: string[] })[]} missing
+ * @property {(Revision & { scopes: string[] })[]} missing
  * @property {number[]} hashes that are not in a chunk yet
  * @property {number} hashesSeq the watermark at which `hashes` can be deleted
  * @property {number} firstChunk the number of the oldest chunk
  * @property {number[]} chunkSeqs for each chunk, the watermark at which it can be deleted
- * @property {number} resentAtSeq the highest watermark when a revision behind the checkpoint last reached the server
  * @property {number} rewinds how often evidence was discarded
  *
  * @typedef {object} Findings
  * @property {string} [scope]
  * @property {Revision[]} [present] the server has these
  * @property {number} [presentSeq] the highest local sequence of `present`; without it, no hashes are stored
- * @property {MissingRevision[]} [missing]
+ * @property {Revision[]} [missing]
  * @property {{ from: number, to: number }} [range] every leaf of the scope after `from`, up to `to`, is accounted for
  */
 
@@ -60,6 +58,20 @@ export function scopeOf(options) {
   const filter = options.filter && [String(options.filter), query_params];
   if (style === 'all_docs' && !doc_ids && !selector && !view && !filter) return UNFILTERED;
   return `${doc_ids ? BY_ID : 'filter'}-${hash(JSON.stringify([style, doc_ids, selector, view, filter]))}`;
+}
+
+/** @type {WeakMap<any, Set<() => void>>} */
+const listenersByDb = new WeakMap();
+
+/**
+ * Calls `listener` whenever a ledger is changed through this PouchDB instance.
+ * @param {any} db @param {() => void} listener
+ * @returns {() => void} removes the listener
+ */
+export function onLedgerChange(db, listener) {
+  const listeners = listenersByDb.get(db) ?? new Set();
+  listenersByDb.set(db, listeners.add(listener));
+  return () => listeners.delete(listener);
 }
 
 export class Ledger {
@@ -95,15 +107,17 @@ export class Ledger {
    */
   record({ scope = UNFILTERED, present = [], presentSeq, missing = [], range }) {
     return this.#update(async (state) => {
-      markArrived(state, present);
+      const previousWatermark = watermarkOf(state, scope);
+      const hasArrivals = removeMissing(state, present);
       const ids = new Set([...present, ...missing].map(({ id }) => id));
       await this.#removeNonLeaves(state, state.missing.filter(({ id }) => ids.has(id)));
-      if (!addMissing(state, missing, scope)) {
-        discardEvidence(state, scope, range?.from ?? 0);
+      if (!addMissing(state, missing, scope, range?.from ?? 0)) {
+        discardEvidence(state, { [scope]: Math.min(previousWatermark, range?.from ?? 0) });
       } else if (range && range.from <= watermarkOf(state, scope)) {
         advance(state, scope, range.to);
       }
-      if (presentSeq !== undefined) await this.#addHashes(state, present, presentSeq);
+      const isNew = presentSeq !== undefined && (presentSeq > previousWatermark || hasArrivals);
+      if (isNew) await this.#addHashes(state, present, presentSeq);
     });
   }
 
@@ -129,11 +143,11 @@ export class Ledger {
   }
 
   /**
-   * The server has lost documents. Discards all evidence except the scope's watermark up to `seq`.
-   * @param {string} scope @param {number} seq
+   * Discards all evidence, because the server has lost documents. Its checkpoint does not tell which: a
+   * repair or another push may have uploaded earlier changes after the backup was taken.
    */
-  rewind(scope, seq) {
-    return this.#update((state) => discardEvidence(state, scope, seq > state.resentAtSeq ? seq : 0));
+  rewind() {
+    return this.#update((state) => discardEvidence(state, {}));
   }
 
   /** Never rejects, because a full disk must not stop a push. @param {(state: State) => unknown} change */
@@ -144,14 +158,18 @@ export class Ledger {
 
   /** @param {(state: State) => unknown} change */
   async #apply(change) {
+    let hasChanged = false;
     let dropped = { from: 0, to: 0 };
     await updateNote(this.#db, this.#docId, async (doc) => {
       const before = stateOf(doc);
       const state = { ...before };
       await change(state);
       dropped = { from: before.firstChunk, to: state.firstChunk };
-      return JSON.stringify(state) === JSON.stringify(before) ? undefined : state;
+      hasChanged = JSON.stringify(state) !== JSON.stringify(before);
+      return hasChanged ? state : undefined;
     });
+    if (!hasChanged) return;
+    for (const listener of listenersByDb.get(this.#db) ?? []) listener();
     for (let number = dropped.from; number < dropped.to; number++) await removeNote(this.#db, this.#chunkId(number));
   }
 
@@ -187,28 +205,25 @@ export function watermarkOf(state, scope) {
 }
 
 /** Fills in the defaults. Updates replace fields, and never change their values in place. @param {Partial<State>} doc @returns {State} */
-export function stateOf({ watermarks = {}, missing = [], hashes = [], hashesSeq = 0, firstChunk = 0, chunkSeqs = [], resentAtSeq = 0, rewinds = 0 }) {
-  return { watermarks, missing, hashes, hashesSeq, firstChunk, chunkSeqs, resentAtSeq, rewinds };
+export function stateOf({ watermarks = {}, missing = [], hashes = [], hashesSeq = 0, firstChunk = 0, chunkSeqs = [], rewinds = 0 }) {
+  return { watermarks, missing, hashes, hashesSeq, firstChunk, chunkSeqs, rewinds };
 }
 
-/** @param {State} state @param {Revision[]} revisions */
-function markArrived(state, revisions) {
-  const arrived = removeMissing(state, revisions);
-  // A restored checkpoint does not tell whether the backup has these.
-  if (arrived.some(({ willRetry }) => !willRetry)) state.resentAtSeq = Math.max(0, ...Object.values(state.watermarks));
-}
-
-/** @param {State} state @param {Revision[]} revisions @returns {MissingRevision[]} the removed records */
+/** @param {State} state @param {Revision[]} revisions @returns {boolean} whether any was listed */
 function removeMissing(state, revisions) {
   const { missing } = state;
-  if (missing.length === 0) return [];
+  if (missing.length === 0) return false;
   const keys = new Set(revisions.map(revisionKey));
   state.missing = missing.filter((record) => !keys.has(revisionKey(record)));
-  return missing.filter((record) => keys.has(revisionKey(record)));
+  return state.missing.length < missing.length;
 }
 
-/** @param {State} state @param {MissingRevision[]} revisions @param {string} scope @returns {boolean} false if they do not fit */
-function addMissing(state, revisions, scope) {
+/**
+ * @param {State} state @param {Revision[]} revisions @param {string} scope
+ * @param {number} afterSeq their changes come after this sequence
+ * @returns {boolean} false if they do not fit
+ */
+function addMissing(state, revisions, scope, afterSeq) {
   if (revisions.length === 0) return true;
   const records = new Map(state.missing.map((record) => [revisionKey(record), record]));
   for (const revision of revisions) {
@@ -217,8 +232,21 @@ function addMissing(state, revisions, scope) {
     records.set(key, { ...revision, scopes: [...others, scope] });
   }
   if (records.size > MAX_MISSING) return false;
+  if (records.size > state.missing.length) reopenOtherFilters(state, scope, afterSeq);
   state.missing = [...records.values()];
   return true;
+}
+
+/**
+ * Other filters may match a newly missing revision too. They have to read its change again to tell.
+ * @param {State} state @param {string} scope @param {number} seq
+ */
+function reopenOtherFilters(state, scope, seq) {
+  for (const [other, watermark] of Object.entries(state.watermarks)) {
+    if (other === scope || other === UNFILTERED || watermark <= seq) continue;
+    state.watermarks = { ...state.watermarks, [other]: seq };
+    state.rewinds += 1;
+  }
 }
 
 /** @param {State} state @param {string} scope @param {number} seq */
@@ -233,9 +261,9 @@ function advance(state, scope, seq) {
   if (!scope.startsWith(BY_ID)) dropChunks(state, state.chunkSeqs.filter((chunkSeq) => chunkSeq <= seq).length);
 }
 
-/** @param {State} state @param {string} scope @param {number} seq */
-function discardEvidence(state, scope, seq) {
-  state.watermarks = { [scope]: Math.min(watermarkOf(state, scope), seq) };
+/** @param {State} state @param {State['watermarks']} watermarks those that remain valid */
+function discardEvidence(state, watermarks) {
+  state.watermarks = watermarks;
   state.hashes = [];
   dropChunks(state, state.chunkSeqs.length);
   state.rewinds += 1;

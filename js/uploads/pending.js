@@ -49,7 +49,7 @@ export function checkDatabases(caller, db, remote) {
  * @param {any} remote a PouchDB or a URL
  * @param {any} options the filter of the push
  * @param {AbortSignal} [signal]
- * @returns {Promise<{ ids: Set<string>, lastSeq: number }>} `lastSeq`: of the last pending change after the watermark, or 0
+ * @returns {Promise<{ ids: Set<string>, lastSeq: number }>} `lastSeq`: of the last pending change that has no record, or 0
  */
 export async function scanPending(local, remote, options, signal) {
   const scope = scopeOf(options);
@@ -66,10 +66,9 @@ export async function scanPending(local, remote, options, signal) {
     // A pull records revisions before it writes them, so load the records after the rows.
     await evidence.load();
     for (const row of rows) {
-      if (!leavesOf(row).every((leaf) => evidence.isOnServer(leaf, row.seq))) {
-        ids.add(row.id);
-        lastSeq = Math.max(lastSeq, row.seq);
-      }
+      const pending = leavesOf(row).filter((leaf) => !evidence.isOnServer(leaf, row.seq));
+      if (pending.length > 0) ids.add(row.id);
+      if (pending.some((leaf) => !evidence.isRecordedMissing(leaf))) lastSeq = Math.max(lastSeq, row.seq);
       if (ids.size === 0 && row.seq !== Infinity) confirmedSeq = row.seq;
     }
   });

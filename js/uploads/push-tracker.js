@@ -1,5 +1,5 @@
 // Records in the ledger what one pass over the local feed finds out about the server.
-import { isDenial } from '../errors.js';
+import { asRows, revsOf } from '../databases/changes.js';
 import { leavesOf, revisionKey, revisionOf } from '../revisions.js';
 import { Evidence } from './evidence.js';
 import { scopeOf, watermarkOf } from './ledger.js';
@@ -20,12 +20,11 @@ export function unconfirmedLeaves(rows, { missing, refused }) {
 
 export class PushTracker {
   #remoteState;
-  #options;
   #scope;
   #position;
   /** The ledger as it was before the pass. @type {Evidence | undefined} */
   #earlierEvidence;
-  /** Leaves of the current batch that the server has not confirmed. @type {Map<string, import('./ledger.js').MissingRevision>} */
+  /** Leaves of the current batch that the server has not confirmed. @type {Map<string, Revision>} */
   #unconfirmed = new Map();
 
   /**
@@ -35,7 +34,6 @@ export class PushTracker {
    */
   constructor(remoteState, options, since) {
     this.#remoteState = remoteState;
-    this.#options = options;
     this.#scope = scopeOf(options);
     this.#position = Number(since);
   }
@@ -86,7 +84,7 @@ export class PushTracker {
     const hasLostRevisions = rows.some((row) => leavesOf(row).some((leaf) => evidence.isOnServer(leaf, row.seq) && this.#unconfirmed.has(revisionKey(leaf))));
     if (!hasLostRevisions) return;
     this.#earlierEvidence = undefined;
-    await this.#remoteState.rewind(this.#options, this.#position);
+    await this.#remoteState.rewind();
   }
 
   /** Takes the server's response to a part of the batch. @param {import('../pipeline/index.js').WriteResult} written */
@@ -96,15 +94,26 @@ export class PushTracker {
     const ids = new Set(docs.map(({ _id }) => _id));
     // A wrapper around the target may have renamed the documents.
     if (errors.some(({ id }) => !ids.has(id))) return;
+    const dropped = await this.#findDropped(docs);
     const missing = [];
     for (const revision of docs.map(revisionOf)) {
       const error = errors.find(({ id, rev = revision.rev }) => id === revision.id && rev === revision.rev);
-      if (error) missing.push({ ...revision, willRetry: !isDenial(error) });
+      if (error || dropped[revision.id]?.missing?.includes(revision.rev)) missing.push(revision);
       else this.#unconfirmed.delete(revisionKey(revision));
     }
     for (const revision of missing) this.#unconfirmed.set(revisionKey(revision), revision);
     // The batch may never finish, and a denial has to outrank older evidence in any case.
     if (missing.length > 0) await this.#record({ missing }, this.#position);
+  }
+
+  /**
+   * If the app has replaced `bulkDocs`, its result is not the server's.
+   * @param {any[]} docs @returns {Promise<Record<string, { missing?: string[] }>>} as `revsDiff` returns it
+   */
+  async #findDropped(docs) {
+    const { remote } = this.#remoteState;
+    if (docs.length === 0 || !remote.isRemote || remote.isUnmodified('bulkDocs')) return {};
+    return remote.through('revsDiff', remote.own('revsDiff'))(revsOf(asRows(docs)));
   }
 
   /**
@@ -115,7 +124,10 @@ export class PushTracker {
   async advance(rows, seq) {
     const missing = [...this.#unconfirmed.values()];
     this.#unconfirmed.clear();
-    await this.#record({ ...presentLeaves(rows, missing), missing }, seq ?? this.#position);
+    // While the watermark cannot advance, every push reads the same rows. Store their hashes only once.
+    const evidence = seq === undefined ? this.#earlierEvidence : undefined;
+    const newRows = evidence ? rows.filter((row) => !leavesOf(row).every((leaf) => evidence.isOnServer(leaf, row.seq))) : rows;
+    await this.#record({ ...presentLeaves(newRows, missing), missing }, seq ?? this.#position);
   }
 
   /** Records that the server now has the leaves of finished rows, except `missing`. @param {any[]} rows @param {Revision[]} missing */

@@ -1,11 +1,16 @@
 // The ledger of the remote database in a running replication. Both directions of a `sync` share it.
+import { changesOptions, filterOf } from '../databases/changes.js';
 import { remoteIdentity } from '../databases/identity.js';
+import { lacksAny } from '../databases/index.js';
 import { remember, remembered } from '../databases/known.js';
 import { leavesOf, revisionKey } from '../revisions.js';
+import { Evidence } from './evidence.js';
 import { Ledger, scopeOf } from './ledger.js';
 
 /** Pulled revisions kept in memory. A push that lags further behind diffs them. */
 const MAX_RECENT_REVISIONS = 20_000;
+/** Changes that a check for a restore looks up: one batch of PouchDB's. */
+const SAMPLE_ROWS = 100;
 
 /** @typedef {import('../databases/index.js').Database} Database */
 
@@ -25,6 +30,7 @@ export class RemoteState {
   #ledger;
   /** @type {Set<string>} */
   #recentlyPulled = new Set();
+  #wasRewound = false;
 
   /** @param {Database} local @param {Database} remote */
   constructor(local, remote) {
@@ -82,14 +88,42 @@ export class RemoteState {
     }
   }
 
-  /**
-   * The server may have lost whatever a push confirmed after a local sequence.
-   * @param {any} options of the push @param {any} seq
-   */
-  async rewind(options, seq) {
+  /** Whether {@link rewind} was called. */
+  get wasRewound() {
+    return this.#wasRewound;
+  }
+
+  /** Discards all evidence, because the server has lost documents. */
+  async rewind() {
+    this.#wasRewound = true;
     this.#recentlyPulled.clear();
     const ledger = await this.ledger();
-    await ledger.rewind(scopeOf(options), Number(seq) || 0);
+    await ledger.rewind();
+  }
+
+  /**
+   * Rewinds if the server lacks any of a sample of the revisions that it is recorded to have. For
+   * replications whose checkpoints cannot tell. Never rejects: a gateway may deny the request to a reader.
+   * @param {any} options the filter of the push
+   */
+  async checkForRestore(options) {
+    const sample = await this.#sampleRecorded(options).catch(() => []);
+    const hasLostRevisions = sample.length > 0 && await lacksAny(this.remote, sample).catch(() => false);
+    if (hasLostRevisions) await this.rewind();
+  }
+
+  /** A restore loses the newest revisions first. @param {any} options */
+  async #sampleRecorded(options) {
+    const evidence = await new Evidence(await this.ledger(), scopeOf(options)).load();
+    const filter = filterOf(options);
+    for (let span = SAMPLE_ROWS; evidence.lastSeq > 0; span *= 4) {
+      const since = Math.max(0, evidence.lastSeq - span);
+      /** @type {{ results: any[] }} */
+      const { results } = await this.local.handle.changes({ ...changesOptions(options), since, limit: SAMPLE_ROWS });
+      const sample = results.filter(filter).flatMap((row) => leavesOf(row).filter((leaf) => evidence.isOnServer(leaf, row.seq)));
+      if (sample.length > 0 || since === 0) return sample;
+    }
+    return [];
   }
 
   /** Ends the denials of revisions that both databases turn out to have. @param {any[]} rows of the server's feed */

@@ -154,3 +154,16 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
     compare(serverSnapshot(database), await snapshot(db));
   });
 }
+
+test('a failed upload is not retried once the document no longer matches the filter', limit, async (t) => {
+  const { database, url } = await scene(t);
+  database.busy = () => true;
+  const db = local(t, fast);
+  const { rev } = await db.put({ _id: ID, shared: true });
+  const push = db.replicate.to(url, { live: true, retry: true, selector: { shared: true } });
+  await until(push, 'paused', Boolean);
+  await db.put({ _id: ID, _rev: rev });
+  database.busy = null;
+  await until(push, 'paused', (error) => !error);
+  assert.equal(database.docs.size, 0);
+});

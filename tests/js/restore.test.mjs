@@ -143,3 +143,46 @@ test('restarts are bounded', limit, async (t) => {
   remote.revsDiff = async () => { throw Object.assign(new Error('again'), { name: 'Trap' }); };
   await assert.rejects(db.replicate.to(remote).then(), { code: 'fast_sync_restarts' });
 });
+
+test('repeated restores are not mistaken for a cache', limit, async (t) => {
+  const { database, url } = await scene(t);
+  const restore = backUp(database);
+  const db = local(t, fast);
+  await db.bulkDocs(notes(5));
+  const push = db.replicate.to(url, live);
+  for (let round = 0; round < 4; round++) {
+    await until(push, 'status', ({ state }) => state === 'up-to-date' && database.docs.size === 5 + round);
+    restore();
+    await db.post({});
+  }
+  await waitFor(t, () => database.docs.size === 9);
+});
+
+test('a restore that undoes the resend of a denied document makes it pending again', limit, async (t) => {
+  const { database, url } = await scene(t);
+  const rule = database.put({ _id: '_design/check', validate_doc_update: 'function (doc) { if (doc.bad) throw { forbidden: "no" }; }' });
+  const db = local(t, fast);
+  await db.bulkDocs([{ _id: 'denied', bad: true }, { _id: 'accepted' }]);
+  await db.replicate.to(url, { fastSync: false });
+  database.put({ _id: rule.id, _rev: rule.rev, _deleted: true });
+  const restore = backUp(database);
+  await db.replicate.to(url, { doc_ids: ['denied'] });
+  await db.put({ _id: 'later' });
+  await db.replicate.to(url).on('status', () => {});
+  restore();
+  await db.replicate.to(url);
+  assert.deepEqual(await pendingUploads(db, url), ['denied']);
+});
+
+for (const options of [{ checkpoint: 'source' }, { since: 'now' }]) {
+  test(`a push with ${JSON.stringify(options)} notices an emptied server`, limit, async (t) => {
+    const { database, url } = await scene(t);
+    const restore = backUp(database);
+    const db = local(t, fast);
+    await db.put({ _id: 'note' });
+    await db.replicate.to(url);
+    restore();
+    await db.replicate.to(url, options);
+    assert.deepEqual(await pendingUploads(db, url), ['note']);
+  });
+}

@@ -200,3 +200,11 @@ test('pendingUploads reads a long feed in pages', limit, async (t) => {
   };
   assert.equal((await pendingUploads(db, 'http://nowhere.invalid/db')).length, total);
 });
+
+test('a document that a replaced `bulkDocs` drops stays pending', limit, async (t) => {
+  const { url } = await scene(t);
+  const db = local(t, fast);
+  await db.put({ _id: 'draft' });
+  await db.replicate.to(Object.assign(new fast(url), { bulkDocs: async () => [] }));
+  assert.deepEqual(await pendingUploads(db, url), ['draft']);
+});

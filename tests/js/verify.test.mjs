@@ -113,3 +113,17 @@ test('rejects bad arguments, a missing database and an unreachable server', limi
   await couch.stop();
   await assert.rejects(verify(db, url), { code: 'fast_sync_network' });
 });
+
+test('updates the status of a live sync that has another filter', limit, async (t) => {
+  const { database, url } = await scene(t);
+  const db = local(t, fast);
+  await db.bulkDocs([{ _id: 'note', shared: true }, { _id: 'private' }]);
+  const selector = { shared: true };
+  const { fastSync } = db.sync(url, { live: true, selector });
+  await waitFor(t, () => fastSync.status.state === 'up-to-date');
+  database.docs.delete('note');
+  await verify(db, url);
+  await waitFor(t, () => fastSync.status.pendingUploads === 1);
+  await verify(db, url, { selector, repair: true });
+  await waitFor(t, () => fastSync.status.pendingUploads === 0);
+});
