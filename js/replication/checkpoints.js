@@ -163,7 +163,7 @@ export class Checkpoints {
   close() {
     const { id } = this.#params;
     this.#closed.abort();
-    const done = Promise.allSettled([ending.get(id), this.flush()]).then(() => {
+    const done = Promise.all([ending.get(id), this.flush().catch(() => {})]).then(() => {
       if (ending.get(id) === done) ending.delete(id);
     });
     ending.set(id, done);
