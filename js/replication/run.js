@@ -2,6 +2,7 @@
 // promises, the clock and the databases that machine.js does without.
 import { asRows } from '../databases/changes.js';
 import { remoteIdentity } from '../databases/identity.js';
+import { deletionError } from '../databases/lifetime.js';
 import { storageError } from '../databases/storage.js';
 import { readsOf } from '../documents/methods.js';
 import { toError, WentBack } from '../errors.js';
@@ -131,7 +132,8 @@ export class Run {
     const { source, target } = this.place;
     const ends = [source, target];
     const local = ends.find((end) => !end.isRemote);
-    const error = local && typeof thrown?.code !== 'string' ? await storageError(local.handle, thrown) : thrown;
+    const cause = local && typeof thrown?.code !== 'string' ? await storageError(local.handle, thrown) : thrown;
+    const error = deletionError(source.handle) ?? deletionError(target.handle) ?? cause;
     for (const end of ends) if (end.isRemote) await end.explain(error);
     // Without its engine, the next attempt goes on by other means.
     if (error instanceof WentBack || error?.name === 'Trap') this.#restartAfter(error, attempt);
