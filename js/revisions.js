@@ -1,4 +1,5 @@
 // Revision references: `{ id, rev }` pairs.
+import { callLocal } from './databases/storage.js';
 
 /** @typedef {{ id: string, rev: string }} Revision */
 
@@ -30,12 +31,12 @@ export function rowOf({ id, rev }) {
  */
 export async function readRevisionTree(db, id) {
   /** @type {{ pos: number, ids: any[] }[]} */
-  const roots = await new Promise((resolve, reject) => {
+  const roots = await callLocal(db, () => new Promise((resolve, reject) => {
     db._getRevisionTree(id, (/** @type {any} */ error, /** @type {any[]} */ tree = []) => {
       if (error && error.status !== 404) reject(error);
       else resolve(tree);
     });
-  });
+  }));
   const revisions = new Map();
   // Iterative, because a history can be deeper than the call stack.
   const queue = [...roots];

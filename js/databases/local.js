@@ -35,6 +35,11 @@ export class Local {
     return callLocal(this.handle, () => this.handle.info());
   }
 
+  /** One page of the feed. It has no idle limit, because a filter may read for a long time. @param {any} options */
+  changes(options) {
+    return callLocal(this.handle, () => this.handle.changes(options), Infinity);
+  }
+
   /** @param {string} id of a `_local` document */
   getLocal(id) {
     return callLocal(this.handle, () => this.handle.get(id), MAX_IDLE_LOCAL_DOC_MS);

@@ -59,7 +59,7 @@ export async function readChanges(local, options, since, visit) {
 async function readRange(local, query, from, to, visit) {
   let since = from;
   do {
-    const { results } = await local.handle.changes({ ...query, since, limit: PAGE_ROWS });
+    const { results } = await local.changes({ ...query, since, limit: PAGE_ROWS });
     await visit(results);
     if (results.length < PAGE_ROWS) return;
     since = results[results.length - 1].seq;
@@ -78,7 +78,7 @@ async function hasEverySeq(local, from, to) {
 /** Reads the winning revisions in pages, which overlap by one row. @param {Local} local @param {Visitor} visit */
 async function readWinners(local, visit) {
   for (let start = {}; ;) {
-    const { rows } = await local.handle.allDocs({ ...start, limit: PAGE_ROWS });
+    const { rows } = await local.own('allDocs')({ ...start, limit: PAGE_ROWS });
     await visit(rows.map((/** @type {any} */ { id, value }) => ({ id, rev: value.rev })));
     if (rows.length < PAGE_ROWS) return;
     start = { startkey: rows[rows.length - 1].id };

@@ -119,7 +119,7 @@ export class RemoteState {
     for (let span = SAMPLE_ROWS; evidence.lastSeq > 0; span *= 4) {
       const since = Math.max(0, evidence.lastSeq - span);
       /** @type {{ results: any[] }} */
-      const { results } = await this.local.handle.changes({ ...changesOptions(options), since, limit: SAMPLE_ROWS });
+      const { results } = await this.local.changes({ ...changesOptions(options), since, limit: SAMPLE_ROWS });
       const sample = results.filter(filter).flatMap((row) => leavesOf(row).filter((leaf) => evidence.isOnServer(leaf, row.seq)));
       if (sample.length > 0 || since === 0) return sample;
     }
