@@ -47,6 +47,7 @@ const MOST_REFUSED = 10;
  */
 
 export class Pipeline {
+  #abort = new AbortController();
   #diffOnly;
   /** The end of the last page, if that page needed no work and was not reported yet. @type {any} */
   #skippedSeq;
@@ -98,15 +99,13 @@ export class Pipeline {
     });
   }
 
-  #abort = new AbortController();
-
   /** Aborts when the pipeline stops. */
   get signal() {
     return this.#abort.signal;
   }
 
   async readOn() {
-    for (;;) {
+    for (let isCaughtUp = false; ;) {
       while (this.rowsAhead >= AHEAD) await new Promise((resolve) => { this.taken = () => resolve(undefined); });
       if (this.stopped) return;
       const read = await this.feed.next();
@@ -118,12 +117,22 @@ export class Pipeline {
         continue;
       }
       this.#skippedSeq = undefined;
+      const earlierBatches = this.#waitForBatchesWith(page.rows);
       this.add(page);
+      // Batches of the same document run one after the other. Waiting lets the feed merge further edits into one page.
+      if (isCaughtUp) await earlierBatches;
       if (!page.end) continue;
       if (!this.isLive) return;
+      isCaughtUp = true;
       this.comparison.markCaughtUp();
       this.documents.settle();
     }
+  }
+
+  /** Resolves once the batches so far that have one of these documents are finished. @param {any[]} rows */
+  #waitForBatchesWith(rows) {
+    const batches = new Set(rows.map(({ id }) => this.underWay.get(id)));
+    return Promise.all([...batches].map((batch) => batch?.isOver));
   }
 
   /** @param {Page} page whose rows were all filtered out, or have just been pulled */
@@ -148,11 +157,10 @@ export class Pipeline {
    */
   begin(page) {
     const { rows } = page;
-    const before = new Set(rows.map(({ id }) => this.underWay.get(id)));
     let finish = () => {};
     const isOver = new Promise((resolve) => { finish = () => resolve(undefined); });
     // What an earlier row brings may not be written yet: what is still missing then, is asked then.
-    const compared = Promise.all([...before].map((batch) => batch?.isOver)).then(() => this.comparison.of(rows, this.signal));
+    const compared = this.#waitForBatchesWith(rows).then(() => this.comparison.of(rows, this.signal));
     const documents = this.order.then(async () => {
       const entries = entriesOf((await compared).missing);
       return entries.length > 0 && !this.#diffOnly ? this.documents.want(entries) : null;

@@ -164,3 +164,21 @@ test('LevelDB leaves out a row that moves while it reads: one sync sends it all 
     for (const { id, rev: own } of mine) assert.ok(database.docs.get(id)?.tree.get(own), `${id} is there`);
   }
 });
+
+test('edits of one document do not queue up behind a slow fetch', { timeout: 30_000 }, async (t) => {
+  const { couch, database, url } = await scene(t);
+  const db = local(t, fast);
+  const pull = db.replicate.from(url, { live: true });
+  await new Promise((resolve) => { pull.once('paused', resolve); });
+  let latest = database.put({ _id: 'note' }).rev;
+  const before = async () => {
+    for (let edit = 0; edit < 20; edit++) {
+      latest = database.put({ _id: 'note', _rev: latest, edit }).rev;
+      await sleep(10);
+    }
+  };
+  couch.faults.add({ when: { path: /_bulk_get/ }, action: { name: 'edits', before } });
+  await eventually(async () => (await db.get('note').catch(() => ({}))).edit === 19);
+  pull.cancel();
+  assert.ok(couch.count(/_bulk_get/) <= 3, `${couch.count(/_bulk_get/)} requests`);
+});

@@ -119,11 +119,13 @@ test('updates the status of a live sync that has another filter', limit, async (
   const db = local(t, fast);
   await db.bulkDocs([{ _id: 'note', shared: true }, { _id: 'private' }]);
   const selector = { shared: true };
-  const { fastSync } = db.sync(url, { live: true, selector });
+  const sync = db.sync(url, { live: true, selector });
+  const { fastSync } = sync;
   await waitFor(t, () => fastSync.status.state === 'up-to-date');
   database.docs.delete('note');
   await verify(db, url);
   await waitFor(t, () => fastSync.status.pendingUploads === 1);
   await verify(db, url, { selector, repair: true });
   await waitFor(t, () => fastSync.status.pendingUploads === 0);
+  sync.cancel();
 });
