@@ -110,8 +110,10 @@ export class CheckpointLog {
   }
 
   async #current() {
+    // A document that did not exist cannot be rolled back.
+    const maxAgeMs = this.#last ? FRESH_MS : Infinity;
     // After a replication has ended, the app may delete the database and create it again.
-    const isFresh = performance.now() - this.#readAt < FRESH_MS && !this.#signal.aborted;
+    const isFresh = performance.now() - this.#readAt < maxAgeMs && !this.#signal.aborted;
     this.#readAt = -Infinity;
     return isFresh ? this.#last : this.#get();
   }

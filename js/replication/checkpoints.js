@@ -2,10 +2,13 @@
 // documents, but is never ahead of them. Each write also checks that the database was not restored.
 import { WentBack } from '../errors.js';
 import { pause } from '../pause.js';
+import { withRetries } from '../retry.js';
 import { CheckpointLog, entriesOf, FRESH_MS, isEarlier, RollbackError } from './checkpoint-log.js';
 
 /** Minimum time between two checkpoints of a bulk transfer. */
 const INTERVAL_MS = 1_000;
+/** Lets the last batches of a short transfer share one checkpoint. */
+const MIN_DELAY_MS = 200;
 /**
  * More rollbacks in a row mean that reads are stale, for example because of a cache. Checkpoints are then
  * written regardless, as PouchDB always does, until a check passes again.
@@ -14,6 +17,7 @@ const MAX_CONSECUTIVE_ROLLBACKS = 2;
 
 /**
  * @typedef {import('../databases/index.js').Database} Database
+ * @typedef {{ last_seq: any, writes_ahead?: number }} Position
  * @typedef {{ id: string, rev: string, writtenAt: number }} Sample a revision from one write request, and the time of the response
  *
  * @typedef {object} Scheduled
@@ -38,7 +42,7 @@ export class Checkpoints {
   #isSourceReadOnly = false;
   /** @type {any} */
   #sourceError;
-  /** @type {{ last_seq: any, writes_ahead?: number }} */
+  /** @type {Position} */
   #position = { last_seq: 0 };
   /** Both documents have the position, or are going to. */
   #isPositionSaved = false;
@@ -134,7 +138,8 @@ export class Checkpoints {
     if (this.#closed.signal.aborted) return;
     if (seq === this.#position.last_seq && this.#isPositionSaved) return;
     this.#position = { last_seq: seq };
-    this.#schedule({ dueAt: isUrgent ? 0 : this.#lastWriteAt + INTERVAL_MS });
+    const dueAt = Math.max(performance.now() + MIN_DELAY_MS, this.#lastWriteAt + INTERVAL_MS);
+    this.#schedule({ dueAt: isUrgent ? 0 : dueAt });
   }
 
   /**
@@ -198,24 +203,38 @@ export class Checkpoints {
     this.#lastWriteAt = performance.now();
     const position = this.#position;
     const samples = [...this.#samples];
-    const target = this.#target;
     // The target comes first, so that the source's document is only ahead after a restore.
-    await target?.write(position, (found, isRetry) => this.#check(target, found, samplesToCheck(samples, isRetry)));
+    await this.#writeTarget(position, samples);
     this.#samples.splice(0, samples.length);
     await this.#writeSource(position);
     scheduled.onWritten?.(this.fingerprint);
     const { rollbacks } = this.#params;
-    for (const log of [target, this.#source]) {
+    for (const log of [this.#target, this.#source]) {
       if (log && rollbacks.has(log.db) && await log.readsOwnWrite()) rollbacks.delete(log.db);
     }
   }
 
-  /** @param {{ last_seq: any, writes_ahead?: number }} position */
+  /** @param {Position} position @param {Sample[]} samples */
+  async #writeTarget(position, samples) {
+    const target = this.#target;
+    // Replications resume at the earlier checkpoint. So if the source keeps one, only that has to wait for the samples.
+    const canOverlap = this.#source && !this.#source.db.isRemote && !this.#isSourceReadOnly;
+    let sampleCheck = Promise.resolve();
+    await target?.write(position, async (found, isRetry) => {
+      sampleCheck = this.#checkSamples(samplesToCheck(samples, isRetry));
+      sampleCheck.catch(() => {});
+      this.#checkDocument(target, await found);
+      if (!canOverlap) await sampleCheck;
+    });
+    await sampleCheck;
+  }
+
+  /** @param {Position} position */
   async #writeSource(position) {
     const source = this.#source;
     if (!source || this.#isSourceReadOnly) return;
     try {
-      await source.write(position, (found) => this.#check(source, found, []));
+      await source.write(position, async (found) => this.#checkDocument(source, await found));
       this.#sourceError = undefined;
     } catch (/** @type {any} */ error) {
       if (error instanceof WentBack) throw error;
@@ -226,15 +245,20 @@ export class Checkpoints {
     }
   }
 
+  /** @param {Sample[]} samples @throws {RollbackError} if the target has lost one */
+  async #checkSamples(samples) {
+    if (samples.length === 0) return;
+    const { target, rollbacks, targetLacks } = this.#params;
+    const lacksSamples = await withRetries(() => targetLacks(samples), this.#closed.signal);
+    if (!lacksSamples) rollbacks.delete('samples');
+    else if (this.#countRollback('samples')) throw new RollbackError(target);
+  }
+
   /**
-   * @param {CheckpointLog} log @param {Promise<any>} stored its document as it is now @param {Sample[]} samples
+   * @param {CheckpointLog} log @param {any} found its document as it is now
    * @throws {WentBack} if the database may have lost writes that the new checkpoint would cover
    */
-  async #check(log, stored, samples) {
-    const { rollbacks, targetLacks } = this.#params;
-    const [found, lacksSamples] = await Promise.all([stored, samples.length > 0 && targetLacks(samples)]);
-    if (samples.length > 0 && !lacksSamples) rollbacks.delete('samples');
-    if (lacksSamples && this.#countRollback('samples')) throw new RollbackError(log.db);
+  #checkDocument(log, found) {
     if (!log.isBehind(found) || !this.#countRollback(log.db)) return;
     throw log.isConcurrent(found) ? new WentBack('Another replication overwrote the checkpoint') : new RollbackError(log.db);
   }
