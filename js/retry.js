@@ -1,10 +1,12 @@
 // Abortable waits, and retries of requests that cannot be split.
-import { LONGEST_MS, statusOf } from './errors.js';
+import { isDenial, LONGEST_MS, statusOf } from './errors.js';
 
 /** Tries of a request that the server throttles. The delays add up to about 16 s. */
 export const MAX_THROTTLED_TRIES = 7;
 /** Tries of a request that fails otherwise. Few, so that an outage is reported within a second. */
 const MAX_TRIES = 3;
+/** Tries of a request that times out, for example while the app's `fetch` waits for a login. */
+const MAX_STALLED_TRIES = 2;
 const FIRST_DELAY_MS = 250;
 const THROTTLING_STATUSES = [408, 425, 429, 503];
 /** The slowest transfer that timeouts allow for, where its progress cannot be observed. */
@@ -42,21 +44,24 @@ export function parseRetryAfter(headers) {
   return delayMs > 0 ? delayMs : undefined;
 }
 
+/** @typedef {{ competesWithUploads?: boolean }} RetryOptions if so, a proxy's 403 is taken for a connection limit */
+
 /**
  * Runs `request`, and retries transient failures with exponential backoff.
  * @template T
  * @param {(isRetry: boolean) => Promise<T>} request
  * @param {AbortSignal} signal prevents further retries; does not abort a request in flight
+ * @param {RetryOptions} [options]
  * @returns {Promise<T>}
  * @throws the last error
  */
-export async function withRetries(request, signal) {
+export async function withRetries(request, signal, options = {}) {
   for (let tries = 1; ; tries++) {
     try {
       return await request(tries > 1);
     } catch (/** @type {any} */ error) {
       const delayMs = retryDelay(error, tries);
-      if (tries >= maxTriesFor(error) || delayMs > LONGEST_MS) throw error;
+      if (tries >= maxTriesFor(error, options) || delayMs > LONGEST_MS) throw error;
       await sleep(delayMs, signal);
       if (signal.aborted) throw error;
     }
@@ -73,10 +78,11 @@ export function isThrottled(error) {
   return THROTTLING_STATUSES.includes(statusOf(error));
 }
 
-/** @param {any} error */
-function maxTriesFor(error) {
+/** @param {any} error @param {RetryOptions} options */
+function maxTriesFor(error, { competesWithUploads }) {
   const status = statusOf(error);
-  if (isThrottled(error)) return MAX_THROTTLED_TRIES;
+  if (isThrottled(error) || (competesWithUploads && status === 403 && !isDenial(error))) return MAX_THROTTLED_TRIES;
+  if (error.code === 'fast_sync_stalled') return MAX_STALLED_TRIES;
   const isTransient = status >= 500 || error.code === 'fast_sync_network' || error.code === 'fast_sync_bad_json';
   return isTransient ? MAX_TRIES : 1;
 }

@@ -112,11 +112,11 @@ async function whole(search, doc, leaf, signal) {
   const stubs = attachments.filter(([, { data }]) => data === undefined);
   if (stubs.length === 0) return;
   const held = await heldBy(search, doc._id, leaf);
-  const inherited = leaf && ancestorsOf(doc).includes(leaf) ? generation(leaf) : 0;
   const download = new AttachmentDownload(search.source, search.lanes, doc, signal);
   await Promise.all(stubs.map(async ([name, entry]) => {
     const own = Object.hasOwn(held.attachments, name) ? held.attachments[name] : undefined;
-    if (!own || !isSame(own, entry, inherited)) return fetchOne(download, name, entry);
+    // Only the digest proves equal bytes: PouchDB keeps the old `revpos` of a renamed attachment.
+    if (!own || own.digest !== entry.digest) return fetchOne(download, name, entry);
     if (search.whole) {
       entry.data = await search.target.handle.getAttachment(doc._id, name, { rev: held.rev });
       return tidy(entry);
@@ -137,19 +137,6 @@ function heldBy({ target, targetEmpty }, id, leaf) {
   if (target.isRemote || targetEmpty) return none;
   const held = (/** @type {any} */ doc) => ({ rev: doc._rev, attachments: doc._attachments ?? {} });
   return target.handle.get(id, leaf ? { rev: leaf } : {}).then(held, () => none);
-}
-
-/**
- * The target's own is the same. CouchDB's digest of a compressed attachment is of
- * the compressed bytes: there it tells that the attachment came in with an ancestor
- * that the target has. Of one with `revpos` 0 it does not know where it came in,
- * and leaves it out in any case.
- * @param {any} own
- * @param {any} entry a stub
- * @param {number} inherited the generation of the ancestor
- */
-function isSame(own, { digest, encoding, length, revpos }, inherited) {
-  return own.digest === digest || (encoding === 'gzip' && length === own.length && revpos > 0 && revpos <= inherited);
 }
 
 /** Its history, the newest first: itself. @param {any} doc @returns {string[]} */

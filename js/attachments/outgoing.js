@@ -53,6 +53,7 @@ function clean(doc) {
 
 /** @param {import('../databases/remote.js').Remote} remote */
 async function acceptsMultipart(remote) {
+  if (!remote.transport.allowsMultipart) return false;
   const refusedAt = refused.get(remote.base) ?? -Infinity;
   if (performance.now() - refusedAt < ASK_AGAIN_MS || !(await remote.isCouch())) return false;
   // Before CouchDB 3.3, a multipart PUT of a revision that the server already has makes the connection hang.

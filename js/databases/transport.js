@@ -12,7 +12,7 @@ import { LockoutGuard } from './lockout.js';
 /** @typedef {(url: string, init: any) => Promise<any>} Fetch */
 
 /** CouchDB's reason for a failed login (couch_httpd_auth), the only 401 that counts towards a lockout. */
-const WRONG_PASSWORD = 'Name or password is incorrect.';
+export const WRONG_PASSWORD = 'Name or password is incorrect.';
 /** Delay of a request beyond the lockout limit. A call that the 401s end does so meanwhile. */
 const REJECTED_DELAY_MS = 500;
 /**
@@ -45,6 +45,8 @@ export class Transport {
     this.early = new Map();
     this.lockout = new LockoutGuard(stallMs);
     this.hasResponded = false;
+    /** A request got no response, or a server error. */
+    this.hasFailed = false;
     /** What the user's own `fetch` threw last. @type {any} */
     this.thrown = undefined;
     this.fetch = this.fetch.bind(this);
@@ -81,6 +83,11 @@ export class Transport {
   /** A body may be Node's stream: PouchDB's own fetch in Node takes one. */
   get streams() {
     return !this.own && Boolean(this.agent);
+  }
+
+  /** An app's `fetch` may transform JSON bodies, for example to encrypt them. Multipart would bypass that. */
+  get allowsMultipart() {
+    return !this.own;
   }
 
   /** Ends what is being read. A checkpoint may finish, within a few seconds. */
@@ -192,6 +199,7 @@ export class Transport {
       if (!init.isOptional) outcome.wrongPassword = await wrongPasswordError(rejection, url);
       return rejection;
     } finally {
+      this.hasFailed ||= outcome.status === undefined || outcome.status >= 500;
       release?.(outcome);
     }
   }

@@ -63,7 +63,7 @@ export class EngineDocuments {
       stallMs: stallTimeout,
       abortGraceMs: source.transport.abortGraceMs,
       ...source.missingFeatures,
-      ...(!canInflate && { piecewiseUntil: Number.MAX_SAFE_INTEGER }),
+      ...(!(canInflate && source.transport.allowsMultipart) && { piecewiseUntil: Number.MAX_SAFE_INTEGER }),
       seed: Math.ceil(Math.random() * 2 ** 31),
       ...source.endpoint(),
     }, /** @type {any} */ (host(this)));

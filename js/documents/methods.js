@@ -4,9 +4,10 @@ import { attach } from '../attachments/attach.js';
 import { attachmentsOf } from '../attachments/incoming.js';
 import { Lanes } from '../attachments/lanes.js';
 import { confirmed } from '../databases/local.js';
+import { WRONG_PASSWORD } from '../databases/transport.js';
 import { bulkGet } from '../databases/wrapped.js';
 import { Divider } from '../pipeline/divider.js';
-import { FastSyncError, isFinal, isLoginFailure, reasonOf, tellsGone, toError } from '../errors.js';
+import { FastSyncError, isFinal, reasonOf, tellsGone, toError } from '../errors.js';
 import { textOf } from '../text.js';
 import { descendsFrom, getOpenRevs, postBulkGet } from './requests.js';
 
@@ -185,7 +186,8 @@ export class MethodsDocuments {
   /** @param {any} failure of `_bulk_get` */
   async #mayGetsSucceed(failure) {
     const remote = this.#remote;
-    if (!remote || this.isStopped || isLoginFailure(failure)) return false;
+    // Any other 401 may come from a gateway that does not allow this endpoint.
+    if (!remote || this.isStopped || failure.reason === WRONG_PASSWORD) return false;
     // More requests would only add to the load.
     if (failure.retryAfter || failure.status === 429 || failure.code === 'fast_sync_stalled') return false;
     return isFinal(failure) || remote.patience.answers();

@@ -39,10 +39,10 @@ export class Comparison {
     this.#hints = { push: this.#hints.push, isSame: true };
   }
 
-  /** Removes the rows that the pull of the same `sync` has just fetched from the target. @param {any[]} rows */
-  withoutEchoes(rows) {
+  /** Whether the pull of the same `sync` has just fetched this change from the target. @param {any} row */
+  isEcho(row) {
     const { push, isRetry } = this.#hints;
-    return push && !isRetry ? rows.filter((row) => !push.isEcho(row)) : rows;
+    return Boolean(!isRetry && push?.isEcho(row));
   }
 
   /**

@@ -12,7 +12,7 @@ const TRIES = 3, PATIENCE = 6;
 /** After so many times its patience without any answer, a server is silent whatever documents it is asked about. */
 const SILENCE = 3;
 /** PouchDB's default `batch_size`. */
-const STOCK_BATCH_SIZE = 100;
+export const STOCK_BATCH_SIZE = 100;
 /** Successful requests after which larger and parallel ones are tried again. */
 const SUCCESSES_TO_RECOVER = 20;
 /** First wait (ms) before a repeat; doubles. */

@@ -33,6 +33,7 @@ const MOST_REFUSED = 10;
  * @property {any[]} rows
  * @property {any} last_seq of the last row; a checkpoint there never leads
  * @property {number | null} [pending] rows behind it, where the source tells
+ * @property {any[]} [echoes] rows up to `last_seq` that were skipped because they came from the target
  * @property {boolean} [end] the feed has no more rows at the moment
  *
  * @typedef {object} Batch
@@ -51,6 +52,8 @@ export class Pipeline {
   #diffOnly;
   /** The end of the last page, if that page needed no work and was not reported yet. @type {any} */
   #skippedSeq;
+  /** The newest skipped rows that were pulled from the target, until they are reported. @type {any[]} */
+  #echoes = [];
 
   /**
    * @param {Place} place
@@ -111,14 +114,16 @@ export class Pipeline {
       const read = await this.feed.next();
       const passed = (await this.changed(read.rows)).filter(this.filter);
       if (this.stopped) return;
-      const page = { ...read, rows: this.comparison.withoutEchoes(passed) };
+      const echoes = new Set(passed.filter((row) => this.comparison.isEcho(row)));
+      this.#echoes = [...this.#echoes, ...echoes].slice(-AHEAD);
+      const page = { ...read, rows: passed.filter((row) => !echoes.has(row)) };
       if (page.rows.length === 0 && !page.end) {
         this.#skip(page);
         continue;
       }
       this.#skippedSeq = undefined;
       const earlierBatches = this.#waitForBatchesWith(page.rows);
-      this.add(page);
+      this.add({ ...page, echoes: this.#echoes.splice(0) });
       // Batches of the same document run one after the other. Waiting lets the feed merge further edits into one page.
       if (isCaughtUp) await earlierBatches;
       if (!page.end) continue;
@@ -188,7 +193,7 @@ export class Pipeline {
    * The next batch. Call {@link finish} for the previous one first.
    * @param {object} [callbacks]
    * @param {(error?: any) => void} [callbacks.onIdle] called before waiting for changes at the end of the feed
-   * @param {(seq: any) => Promise<void>} [callbacks.onSkipped] called if the changes up to `seq` need no work
+   * @param {(seq: any, echoes: any[]) => Promise<void>} [callbacks.onSkipped] called if the changes up to `seq` need no work
    * @returns {Promise<Page>}
    */
   async read({ onIdle, onSkipped } = {}) {
@@ -198,7 +203,7 @@ export class Pipeline {
       if (!next && this.#skippedSeq !== undefined) {
         this.reached = this.#skippedSeq;
         this.#skippedSeq = undefined;
-        await onSkipped?.(this.reached);
+        await onSkipped?.(this.reached, this.#echoes.splice(0));
         continue;
       }
       const isAtEnd = next ? next.page.end && !this.isLive : !this.failure && Boolean(onIdle);
@@ -260,16 +265,20 @@ export class Pipeline {
     return batch.page;
   }
 
-  /** The machine is done with a batch. */
+  /** Finishes the current batch. @returns {Promise<any[]>} the rows that needed no transfer */
   async finish() {
     const { batch } = this;
-    if (!batch) return;
+    if (!batch) return [];
     for (const { id } of batch.page.rows) if (this.underWay.get(id) === batch) this.underWay.delete(id);
     batch.finish();
     this.retryQueue.finishBatch();
     this.reached = batch.page.last_seq;
     this.batch = null;
-    await this.#removeSuperseded(batch.page.rows);
+    const { rows, echoes = [] } = batch.page;
+    if (rows.length === 0) return echoes;
+    await this.#removeSuperseded(rows);
+    const { missing, refused } = await batch.compared;
+    return [...rows.filter(({ id }) => !Object.hasOwn(missing, id) && !refused.some((error) => error.id === id)), ...echoes];
   }
 
   /** What the target lacks of the batch. */

@@ -5,7 +5,7 @@ import { isWrapped } from '../databases/wrapped.js';
 import { badShape, isFinal, reasonOf, toError } from '../errors.js';
 import { inMainThread, yieldToEventLoop } from '../platform.js';
 import { utf8Length } from '../text.js';
-import { Divider } from './divider.js';
+import { Divider, STOCK_BATCH_SIZE } from './divider.js';
 import { cutHistories } from './histories.js';
 
 /** To a server. Proxies accept bodies of 1 MB by default. */
@@ -32,9 +32,12 @@ const IN_ONE_GO = { entries: Infinity, first: Infinity, least: 1, most: Infinity
  */
 
 export class Target {
+  #stockBatchSize;
+
   /** @param {import('./index.js').Place} place */
   constructor({ target, options, chosen, stats, progress }) {
     this.revsLimit = target.isRemote ? undefined : chosen.revsLimit;
+    this.#stockBatchSize = options.batch_size ?? STOCK_BATCH_SIZE;
     this.stats = stats;
     this.progress = progress;
     this.database = target;
@@ -111,14 +114,10 @@ export class Target {
   }
 
   /**
-   * Design documents after the others: what they say of documents holds for those of later
-   * batches, as where a batch is one request.
    * @param {import('../databases/remote.js').Remote} remote @param {Outcome} outcome @param {Run} run
    */
   async toServer(remote, outcome, { signal }) {
-    const isDesign = (/** @type {any} */ { _id: id }) => id.startsWith('_design/');
-    const docs = [...outcome.left];
-    for (const part of [docs.filter((doc) => !isDesign(doc)), docs.filter(isDesign)]) {
+    for (const part of splitAtDesignDocs([...outcome.left], this.#stockBatchSize)) {
       const bodies = (await outgoing(part, remote)).map((body, at) => ({ doc: part[at], body }));
       const failedUploads = await this.upload(remote, outcome, bodies.filter(({ body }) => typeof body !== 'string'), signal);
       if (outcome.failure) return;
@@ -136,6 +135,8 @@ export class Target {
       }, { signal, stats: this.stats });
       this.blame(outcome, refused.map(({ entry: { doc }, error }) => ({ doc, error })), failure);
       if (outcome.failure) return;
+      // CouchDB reloads validation functions asynchronously, and parallel requests would overtake that.
+      if (part.some((doc) => doc.validate_doc_update)) this.writes.degrade();
     }
   }
 
@@ -176,7 +177,7 @@ export class Target {
     for (const doc of docs) outcome.left.delete(doc);
     outcome.results.push(...results);
     const sample = this.database.isRemote && docs.find(({ _id }) => !results.some(({ id }) => id === _id));
-    if (sample) outcome.samples.push({ id: sample._id, rev: sample._rev, writtenAt: performance.now() });
+    if (sample) outcome.samples.push({ id: sample._id, rev: sample._rev, uploadedAt: performance.now() });
     this.stats.docsWritten += docs.length - results.length;
     this.stats.bytesSent += bytes;
     this.progress('writing');
@@ -193,6 +194,26 @@ export class Target {
     }
     outcome.failure = failure;
   }
+}
+
+/**
+ * With PouchDB, a design document validates the batches after its own. So it is written after the other
+ * documents of that batch, and before later ones.
+ * @param {any[]} docs @param {number} batchSize PouchDB's
+ * @returns {any[][]} groups to write one after the other
+ */
+function splitAtDesignDocs(docs, batchSize) {
+  const isDesign = (/** @type {any} */ { _id: id }) => id.startsWith('_design/');
+  const groups = [];
+  let start = 0;
+  for (let offset = 0; offset < docs.length; offset += batchSize) {
+    const end = offset + batchSize;
+    const designDocs = docs.slice(offset, end).filter(isDesign);
+    if (designDocs.length === 0) continue;
+    groups.push(docs.slice(start, end).filter((doc) => !isDesign(doc)), designDocs);
+    start = end;
+  }
+  return [...groups, docs.slice(start)];
 }
 
 /**

@@ -71,17 +71,18 @@ export class CheckpointLog {
   /**
    * CouchDB accepts any `_rev` for a `_local` document, so each try reads the document first.
    * @param {Omit<Entry, 'session_id'>} position
-   * @param {(found: Promise<any>, isRetry: boolean) => Promise<void>} check rejects to prevent the write
+   * @param {(found: any, isRetry: boolean) => Promise<void> | void} check throws to prevent the write
+   * @param {import('../retry.js').RetryOptions} [options]
    */
-  async write(position, check) {
+  async write(position, check, options) {
     const entry = { ...position, session_id: this.#session };
     for (let conflicts = 0; conflicts < MAX_CONFLICTS; conflicts++) {
       try {
         await this.#retry('put', async (isRetry) => {
-          const found = this.#current();
+          const found = await this.#current();
           await check(found, isRetry);
-          await this.#put(await found, entry);
-        });
+          await this.#put(found, entry);
+        }, options);
         return;
       } catch (/** @type {any} */ error) {
         if (error.status !== 409) throw error;
@@ -140,9 +141,10 @@ export class CheckpointLog {
   /**
    * The error of a method that the app replaced is passed on at once, as in PouchDB.
    * @template T @param {string} method @param {(isRetry: boolean) => Promise<T>} request
+   * @param {import('../retry.js').RetryOptions} [options]
    */
-  #retry(method, request) {
-    return this.#db.isRemote && this.#db.isUnmodified(method) ? withRetries(request, this.#signal) : request(false);
+  #retry(method, request, options) {
+    return this.#db.isRemote && this.#db.isUnmodified(method) ? withRetries(request, this.#signal, options) : request(false);
   }
 }
 

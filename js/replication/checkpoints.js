@@ -9,6 +9,10 @@ import { CheckpointLog, entriesOf, FRESH_MS, isEarlier, RollbackError } from './
 const INTERVAL_MS = 1_000;
 /** Lets the last batches of a short transfer share one checkpoint. */
 const MIN_DELAY_MS = 200;
+/** Of the revisions that needed no upload, one in so many is checked. Half a batch of PouchDB's. */
+const SAMPLE_INTERVAL = 50;
+/** As in PouchDB's `_revs_diff` requests. */
+const SAMPLES_PER_REQUEST = 100;
 /**
  * More rollbacks in a row mean that reads are stale, for example because of a cache. Checkpoints are then
  * written regardless, as PouchDB always does, until a check passes again.
@@ -18,10 +22,12 @@ const MAX_CONSECUTIVE_ROLLBACKS = 2;
 /**
  * @typedef {import('../databases/index.js').Database} Database
  * @typedef {{ last_seq: any, writes_ahead?: number }} Position
- * @typedef {{ id: string, rev: string, writtenAt: number }} Sample a revision from one write request, and the time of the response
+ * @typedef {{ id: string, rev: string, uploadedAt?: number }} Sample a revision that the target was
+ *   known to have. `uploadedAt` is absent if it needed no upload
  *
  * @typedef {object} Scheduled
  * @property {number} dueAt on the clock of `performance`
+ * @property {boolean} [isAwaited] the replication waits for the write
  * @property {(fingerprint: string | undefined) => void} [onWritten]
  */
 
@@ -124,9 +130,13 @@ export class Checkpoints {
     return sharedEntry(sourceDoc, targetDoc)?.last_seq;
   }
 
-  /** The next checkpoint first checks that the target still has these. @param {Sample[]} samples */
+  /**
+   * The next checkpoint checks that a server still has these.
+   * @param {Sample[]} samples one revision of each upload, and all that were diffed or pulled ahead of time
+   */
   addSamples(samples) {
-    if (this.#target) this.#samples.push(...samples);
+    if (!this.#target?.db.isRemote) return;
+    for (const sample of samples) this.#samples.push(sample);
   }
 
   /**
@@ -154,7 +164,7 @@ export class Checkpoints {
 
   /** Writes what is scheduled now, and waits for it. @throws the error of a failed write */
   async flush() {
-    if (this.#scheduled) this.#scheduled.dueAt = 0;
+    if (this.#scheduled) Object.assign(this.#scheduled, { dueAt: 0, isAwaited: true });
     this.#reschedule();
     await this.#writing;
   }
@@ -204,7 +214,7 @@ export class Checkpoints {
     const position = this.#position;
     const samples = [...this.#samples];
     // The target comes first, so that the source's document is only ahead after a restore.
-    await this.#writeTarget(position, samples);
+    await this.#writeTarget(position, samples, scheduled);
     this.#samples.splice(0, samples.length);
     await this.#writeSource(position);
     scheduled.onWritten?.(this.fingerprint);
@@ -214,19 +224,44 @@ export class Checkpoints {
     }
   }
 
-  /** @param {Position} position @param {Sample[]} samples */
-  async #writeTarget(position, samples) {
+  /**
+   * The checkpoint document does not show a restore of a backup taken after the last checkpoint, nor one
+   * between its read and its write. The samples do. Replications resume at the earlier checkpoint, so if
+   * the source keeps one, they can be checked after the target's is written.
+   * @param {Position} position @param {Sample[]} samples @param {Scheduled} scheduled
+   */
+  async #writeTarget(position, samples, { dueAt, isAwaited }) {
     const target = this.#target;
-    // Replications resume at the earlier checkpoint. So if the source keeps one, only that has to wait for the samples.
-    const canOverlap = this.#source && !this.#source.db.isRemote && !this.#isSourceReadOnly;
-    let sampleCheck = Promise.resolve();
+    const hasLocalCheckpoint = this.#source && !this.#source.db.isRemote && !this.#isSourceReadOnly;
+    let isTrusted = !position.writes_ahead && this.#isSingleEdit(samples, dueAt === 0);
+    /** @type {Promise<void> | undefined} */
+    let earlyCheck;
     await target?.write(position, async (found, isRetry) => {
-      sampleCheck = this.#checkSamples(samplesToCheck(samples, isRetry));
-      sampleCheck.catch(() => {});
-      this.#checkDocument(target, await found);
-      if (!canOverlap) await sampleCheck;
-    });
-    await sampleCheck;
+      this.#checkDocument(target, found);
+      isTrusted &&= !isRetry && this.#samples.length === 1;
+      if (isTrusted || (hasLocalCheckpoint && !isAwaited)) return;
+      // Alongside the write, which saves the waiting replication a round trip.
+      earlyCheck = this.#checkSamples(samples);
+      earlyCheck.catch(() => {});
+      if (!hasLocalCheckpoint) await earlyCheck;
+    }, { competesWithUploads: !isAwaited });
+    if (!isTrusted) await (earlyCheck ?? this.#checkSamples(samples));
+  }
+
+  /**
+   * One change that the checkpoint follows promptly is not worth another request.
+   * @param {Sample[]} samples @param {boolean} isImmediate
+   */
+  #isSingleEdit(samples, isImmediate) {
+    if (samples.length !== 1) return false;
+    const [{ uploadedAt }] = samples;
+    return uploadedAt === undefined ? !this.#hasTargetFailed : isImmediate && performance.now() - uploadedAt < FRESH_MS;
+  }
+
+  /** A restore usually comes with an outage, which retries hide. */
+  get #hasTargetFailed() {
+    const { target } = this.#params;
+    return target.isRemote && target.transport.hasFailed;
   }
 
   /** @param {Position} position */
@@ -234,7 +269,7 @@ export class Checkpoints {
     const source = this.#source;
     if (!source || this.#isSourceReadOnly) return;
     try {
-      await source.write(position, async (found) => this.#checkDocument(source, await found));
+      await source.write(position, (found) => this.#checkDocument(source, found));
       this.#sourceError = undefined;
     } catch (/** @type {any} */ error) {
       if (error instanceof WentBack) throw error;
@@ -249,7 +284,15 @@ export class Checkpoints {
   async #checkSamples(samples) {
     if (samples.length === 0) return;
     const { target, rollbacks, targetLacks } = this.#params;
-    const lacksSamples = await withRetries(() => targetLacks(samples), this.#closed.signal);
+    const uploaded = samples.filter(({ uploadedAt }) => uploadedAt !== undefined);
+    const presentNewestFirst = samples.filter(({ uploadedAt }) => uploadedAt === undefined).reverse();
+    const interval = this.#hasTargetFailed ? 1 : SAMPLE_INTERVAL;
+    const queue = [...uploaded, ...presentNewestFirst.filter((_, index) => index % interval === 0)];
+    let lacksSamples = false;
+    while (queue.length > 0 && !lacksSamples) {
+      const batch = queue.splice(0, SAMPLES_PER_REQUEST);
+      lacksSamples = await withRetries(() => targetLacks(batch), this.#closed.signal, { competesWithUploads: true });
+    }
     if (!lacksSamples) rollbacks.delete('samples');
     else if (this.#countRollback('samples')) throw new RollbackError(target);
   }
@@ -270,16 +313,6 @@ export class Checkpoints {
     rollbacks.set(check, count);
     return count <= MAX_CONSECUTIVE_ROLLBACKS;
   }
-}
-
-/**
- * A backup from after the last checkpoint has the expected checkpoint document, so only the uploads
- * themselves show that it was restored. A single upload that has just been confirmed needs no check.
- * @param {Sample[]} samples @param {boolean} isRetry
- */
-function samplesToCheck(samples, isRetry) {
-  const isJustConfirmed = samples.length === 1 && !isRetry && performance.now() - samples[0].writtenAt < FRESH_MS;
-  return isJustConfirmed ? [] : samples;
 }
 
 /** The newest session that both documents have, at the earlier of its two positions. @param {any} sourceDoc @param {any} targetDoc */

@@ -9,6 +9,7 @@ import { toError, WentBack } from '../errors.js';
 import { pause } from '../pause.js';
 import { RetryQueue } from '../pipeline/retry-queue.js';
 import { Target } from '../pipeline/target.js';
+import { leavesOf } from '../revisions.js';
 import { backOff } from './back-off.js';
 import { RollbackError } from './checkpoint-log.js';
 import { create, step } from './machine.js';
@@ -224,8 +225,9 @@ export class Run {
     const { checkpoints, tracker, machine, place: { source, target } } = this;
     const { rows = [], docs = [] } = machine.batch ?? {};
     this.task.move(rows.length);
-    await pipelineOf(this).finish();
+    const present = await pipelineOf(this).finish();
     if (this.machine.attempt !== machine.attempt) return;
+    checkpoints?.addSamples(present.flatMap(leavesOf));
     await this.advance(seq, rows, machine.caughtUp && docs.length > 0);
     // An app that has replaced `put` expects to see every checkpoint.
     if (end || !source.isUnmodified('put') || !target.isUnmodified('put')) await checkpoints?.flush();
@@ -283,7 +285,8 @@ const asks = {
   start: (run, _, attempt) => run.startAttempt(attempt),
   async read(run, { wait }, attempt) {
     const onIdle = (/** @type {any} */ error) => run.handle({ type: 'idle', error, attempt });
-    const onSkipped = async (/** @type {any} */ seq) => {
+    const onSkipped = async (/** @type {any} */ seq, /** @type {any[]} */ echoes) => {
+      run.checkpoints?.addSamples(echoes.flatMap(leavesOf));
       await run.advance(seq, [], false);
       run.hooks.onSkipped();
     };

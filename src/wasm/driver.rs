@@ -17,6 +17,9 @@ use crate::error::{Failure, FailureKind};
 use crate::planner::{Planner, Taken, Takes};
 use crate::request::Request;
 
+/// CouchDB's reason for a failed login (`couch_httpd_auth`).
+const WRONG_PASSWORD: &str = "Name or password is incorrect.";
+
 pub(super) struct Driver {
     pub(super) planner: Planner,
     remote: Rc<Remote>,
@@ -140,9 +143,9 @@ async fn carry_out(driver: Rc<RefCell<Driver>>, request: Request, signal: AbortS
                 inner.aborts.remove(id);
                 inner.planner.handle_docs_end(id, now());
             }
-            // Credentials that are refused are not tried again: CouchDB locks accounts. A proxy
-            // that says so in other words may let GETs through.
-            Err(failure) if failure.status == 401 && failure.reason.starts_with("unauthorized") => {
+            // A wrong password is not sent again, because CouchDB locks accounts. Any other 401
+            // may come from a gateway that accepts the fallback's requests.
+            Err(failure) if failure.status == 401 && failure.reason.ends_with(WRONG_PASSWORD) => {
                 inner.aborts.abort_all();
                 inner.planner.handle_refusal(failure);
             }

@@ -13,6 +13,12 @@ async function startPull(tab, adapter, url) {
   await until('the first pull', async () => (await tab.call('seen', 'fast')).events.includes('paused'));
 }
 
+/** WebKit also lists a database whose creation was aborted, with version 0. It has no stores. @param {any} tab */
+async function databasesOf(tab) {
+  const databases = await tab.page.evaluate(() => globalThis.indexedDB.databases());
+  return databases.filter((/** @type {any} */ { version }) => version > 0);
+}
+
 inEachBrowser((kind) => {
   for (const [mode, site] of Object.entries(MODES)) for (const adapter of kind.adapters) {
     const name = (/** @type {string} */ what) => `${kind.name}, ${adapter}, ${mode}: ${what}`;
@@ -32,7 +38,7 @@ inEachBrowser((kind) => {
         assert.equal(error?.code, 'fast_sync_database_closed', JSON.stringify(error));
         await assert.rejects(syncing.call('pending', 'fast', url), /deleted/);
         if (isReplaced) assert.deepEqual((await other.contents('fast')).docs, new Map());
-        else assert.deepEqual(await other.page.evaluate(() => globalThis.indexedDB.databases()), []);
+        else assert.deepEqual(await databasesOf(other), []);
       });
     }
 
@@ -43,7 +49,7 @@ inEachBrowser((kind) => {
       await tab.call('destroy', 'fast');
       assert.equal((await tab.call('end', 'fast')).result?.status, 'cancelled');
       await assert.rejects(tab.call('pending', 'fast', url));
-      assert.deepEqual(await tab.page.evaluate(() => globalThis.indexedDB.databases()), []);
+      assert.deepEqual(await databasesOf(tab), []);
     });
 
     test(name('a closed connection is reopened to the same database'), async (t) => {

@@ -172,7 +172,8 @@ test('documents without attachments cost the same beside those with', async (t) 
 
 test('getDocs: what the target holds is taken from there, and is no stub', async (t) => {
   const { couch, database, url } = await scene(t);
-  const files = { f: { content_type: 'text/plain', data: Buffer.from('text '.repeat(3000)).toString('base64'), revpos: 1 } };
+  // A type that CouchDB does not compress, so that the digests are equal.
+  const files = { f: { content_type: 'image/png', data: Buffer.from('text '.repeat(3000)).toString('base64'), revpos: 1 } };
   const [one, two] = [rev(1, 'one'), rev(2, 'two')];
   database.bulkDocs([replicated('doc', [one], { _attachments: files })], { new_edits: false });
   const db = local(t, stock);

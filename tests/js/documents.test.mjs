@@ -170,7 +170,7 @@ for (const [name, make] of implementations) {
     const { couch, database, documents } = await stage(t, make, { docs: 500, users: { admin: 'a' }, url: (/** @type {any} */ couch) => couch.dbUrl('db', { user: 'admin' }) });
     await documents.source.isCouch();
     couch.clearLog();
-    couch.faults.add({ when: { path: /./ }, times: Infinity, action: faults.status(401, { error: 'unauthorized', reason: 'no' }) });
+    couch.faults.add({ when: { path: /./ }, times: Infinity, action: faults.status(401, { error: 'unauthorized', reason: 'Name or password is incorrect.' }) });
     documents.want(leaves(database));
     await assert.rejects(documents.take(1000, false), { name: 'unauthorized', status: 401 });
     assert.ok(couch.count() <= 3, String(couch.count()));

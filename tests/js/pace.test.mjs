@@ -40,7 +40,7 @@ for (const headers of [{}, { 'Retry-After': '1' }]) {
 test('credentials that expire in the middle: only what was under way is refused', { timeout: 30_000 }, async (t) => {
   const { couch, url } = await scene(t, { docs: 5_000, latency: 60 });
   const db = local(t, fast);
-  const expired = faults.status(401, { error: 'unauthorized', reason: 'expired' });
+  const expired = faults.status(401, { error: 'unauthorized', reason: 'Name or password is incorrect.' });
   const refused = couch.faults.add({ when: () => true, after: 9, times: Infinity, action: expired });
   const replication = db.replicate.from(url, { retry: true });
   const error = await until(replication, 'error');

@@ -186,3 +186,33 @@ for (const options of [{ checkpoint: 'source' }, { since: 'now' }]) {
     assert.deepEqual(await pendingUploads(db, url), ['note']);
   });
 }
+
+test('a restore after the diff does not lose what the diff found present', limit, async (t) => {
+  const { database, url } = await scene(t);
+  const restore = backUp(database);
+  database.bulkDocs(notes(30));
+  const db = local(t, fast);
+  await db.replicate.from(url);
+  await db.put({ _id: 'new' });
+  database.onRequest = ({ path }) => {
+    if (!path.endsWith('_bulk_docs')) return;
+    database.onRequest = null;
+    restore();
+  };
+  await db.replicate.to(url);
+  assert.equal(database.docs.size, 31);
+});
+
+test('a restore right after a live pull gets the pulled documents back', limit, async (t) => {
+  const { couch, database, url } = await scene(t);
+  const sync = local(t, fast).sync(url, live);
+  await until(sync, 'paused');
+  const restore = backUp(database);
+  couch.faults.add({ when: { path: /_bulk_get/ }, action: faults.mapJson((json) => {
+    restore();
+    return json;
+  }) });
+  database.bulkDocs(notes(30));
+  await until(sync, 'change');
+  await waitFor(t, () => database.docs.size === 30);
+});

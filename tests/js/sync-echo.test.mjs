@@ -1,4 +1,4 @@
-// What the pull of a live sync has brought, its push sees as changes. It does not ask about them, and
+// What the pull of a live sync has brought, its push sees as changes. It asks only about a sample, and
 // pushes what only this side has.
 
 import assert from 'node:assert/strict';
@@ -26,7 +26,7 @@ const askedAbout = (couch) => couch.matching(/_revs_diff/).flatMap(({ bodyJSON }
 /** The requests of the push half. @param {import('./support/couch/index.mjs').Couch} couch */
 const push = (couch) => couch.matching(/_revs_diff|_bulk_docs/).length;
 
-test('live: the first pull of 5,000 documents costs the push nothing', { timeout: 60_000 }, async (t) => {
+test('live: the first pull of 5,000 documents costs the push only a sample for each checkpoint', { timeout: 60_000 }, async (t) => {
   const { couch, database, url } = await scene(t, { docs: 5_000 });
   const db = local(t, fast);
   const sync = db.sync(url, { live: true });
@@ -34,8 +34,8 @@ test('live: the first pull of 5,000 documents costs the push nothing', { timeout
   // Behind all of them in the feed.
   await db.put({ _id: 'mine' });
   await eventually(() => database.docs.has('mine'));
-  assert.ok(push(couch) <= 5, `${push(couch)} requests`);
-  assert.deepEqual(askedAbout(couch).filter((id) => id !== 'mine'), []);
+  assert.ok(push(couch) <= 5 + couch.count(/^PUT .*_local/), `${push(couch)} requests`);
+  assert.ok(askedAbout(couch).length <= 500, `${askedAbout(couch).length} of 5,000`);
   assert.ok(couch.count() <= 60, `${couch.count()} requests in all, where stock makes 560`);
   sync.cancel();
   await sync;
@@ -52,7 +52,7 @@ test('one-shot, both sides full: neither is asked about the other\'s documents',
   const asked = askedAbout(couch);
   const back = couch.matching(/_bulk_docs/).flatMap(({ bodyJSON }) => bodyJSON.docs.map((/** @type {any} */ doc) => doc._id));
   const theirs = (/** @type {string} */ id) => id < 'note-50000';
-  assert.ok(asked.filter(theirs).length <= 1_200, 'at most once, where the first sync was over before');
+  assert.ok(asked.filter(theirs).length <= 1_300, 'at most once and in a sample, where the first sync was over before');
   assert.deepEqual(back.filter(theirs), []);
   assert.equal(back.length, 1_200);
 });
