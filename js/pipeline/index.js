@@ -168,6 +168,7 @@ export class Pipeline {
     const compared = this.#waitForBatchesWith(rows).then(() => this.comparison.of(rows, this.signal));
     const documents = this.order.then(async () => {
       const entries = entriesOf((await compared).missing);
+      if (this.place.target.isRemote) sortInFeedOrder(entries, rows);
       return entries.length > 0 && !this.#diffOnly ? this.documents.want(entries) : null;
     });
     // Whoever takes the batch hears of it.
@@ -368,4 +369,13 @@ export class Pipeline {
 function batchOf({ batch }) {
   if (!batch) throw new Error('cancelled');
   return batch;
+}
+
+/**
+ * CouchDB responds to `_revs_diff` in an order of its own.
+ * @param {{ id: string }[]} entries @param {any[]} rows
+ */
+function sortInFeedOrder(entries, rows) {
+  const positions = new Map(rows.map(({ id }, index) => [id, index]));
+  entries.sort((a, b) => (positions.get(a.id) ?? 0) - (positions.get(b.id) ?? 0));
 }

@@ -135,8 +135,6 @@ export class Target {
       }, { signal, stats: this.stats });
       this.blame(outcome, refused.map(({ entry: { doc }, error }) => ({ doc, error })), failure);
       if (outcome.failure) return;
-      // CouchDB reloads validation functions asynchronously, and parallel requests would overtake that.
-      if (part.some((doc) => doc.validate_doc_update)) this.writes.degrade();
     }
   }
 

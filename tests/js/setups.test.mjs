@@ -12,7 +12,9 @@ const limit = { timeout: 30_000 };
 for (const [name, PouchDB] of Object.entries(pouchesOnce(9))) {
   test(`a changed validation rule applies to later batches, ${name}`, limit, async (t) => {
     const rule = { _id: '_design/check', validate_doc_update: 'function (doc) { if (doc.version) throw { forbidden: "no" }; }' };
-    const { database, url } = await scene(t, { docs: [rule] });
+    const { couch, database, url } = await scene(t, { docs: [rule] });
+    const reversed = faults.mapJson((json) => Object.fromEntries(Object.entries(json).reverse()));
+    couch.faults.add({ when: { path: /_revs_diff/ }, times: Infinity, action: reversed });
     const db = local(t, PouchDB);
     await db.replicate.from(url);
     await db.put({ ...await db.get(rule._id), validate_doc_update: 'function () {}' });
