@@ -71,7 +71,7 @@ export async function open(run, attempt) {
   await run.after;
   if (attempt > 1) remoteState?.reset();
   const mayLook = attempt === 1 && run.since === undefined && (options.checkpoint ?? true) === true;
-  const ahead = mayLook ? await lookAhead(place, run.id) : null;
+  let ahead = mayLook ? await lookAhead(place, run.id) : null;
   if (!run.isStarting(attempt)) return undefined;
   /** @type {Promise<Set<string>> | undefined} */
   let first;
@@ -100,6 +100,12 @@ export async function open(run, attempt) {
   if (there) {
     run.asked();
     await there;
+  }
+  // A new device has nothing to push. Reading its feed later would mean reading everything that the pull writes.
+  const isNewDevice = mayLook && !ahead && run.isPush && remoteState && await isEmpty(source);
+  if (isNewDevice && run.isStarting(attempt)) {
+    ahead = { since: 0, targetEmpty: false, isSame: false };
+    begin(ahead.since, ahead);
   }
   const id = ahead?.id ?? (await actual)[0];
   if (!run.isStarting(attempt)) return undefined;
