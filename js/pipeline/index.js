@@ -15,6 +15,8 @@ import { LocalFeed } from './local-feed.js';
 
 /** Rows that are read ahead. */
 const AHEAD = 4_000;
+/** A live local feed delivers rows one by one. While this many batches wait, they accumulate into one page. */
+const MAX_LIVE_BATCHES_AHEAD = 2;
 /** So many documents are refused together before it is taken for the target's word on all. */
 const MOST_REFUSED = 10;
 
@@ -109,7 +111,9 @@ export class Pipeline {
 
   async readOn() {
     for (let isCaughtUp = false; ;) {
-      while (this.rowsAhead >= AHEAD) await new Promise((resolve) => { this.taken = () => resolve(undefined); });
+      while (this.rowsAhead >= AHEAD || (isCaughtUp && this.ahead.length >= MAX_LIVE_BATCHES_AHEAD)) {
+        await new Promise((resolve) => { this.taken = () => resolve(undefined); });
+      }
       if (this.stopped) return;
       const read = await this.feed.next();
       const passed = (await this.changed(read.rows)).filter(this.filter);
