@@ -135,7 +135,7 @@ export class Run {
 
   /** @param {any} thrown @param {number} attempt */
   async fail(thrown, attempt) {
-    if (thrown instanceof RollbackError) await this.#onRollback(thrown).catch(() => {});
+    if (thrown instanceof RollbackError) await this.#onRollback(thrown, attempt).catch(() => {});
     const { source, target } = this.place;
     const ends = [source, target];
     const local = ends.find((end) => !end.isRemote);
@@ -147,12 +147,13 @@ export class Run {
     else this.handle({ type: 'failed', error, attempt });
   }
 
-  /** @param {RollbackError} error */
-  async #onRollback(error) {
+  /** @param {RollbackError} error @param {number} attempt */
+  async #onRollback(error, attempt) {
     if (error === this.#rollback || error.database !== this.remoteState?.remote) return;
     this.#rollback = error;
-    if (this.isPush) await this.remoteState.rewind();
-    await this.hooks.onRemoteBehind();
+    // Neither direction may record earlier responses after the rewind.
+    if (attempt === this.machine.attempt) this.tracker?.markStale();
+    await Promise.all([this.isPush && this.remoteState.rewind(), this.hooks.onRemoteBehind()]);
   }
 
   /** @param {Error} cause @param {number} attempt */

@@ -34,8 +34,8 @@ export class Evidence {
   }
 
   /** If this changes between two loads, the view is invalid. */
-  get rewinds() {
-    return this.#state.rewinds;
+  get epoch() {
+    return this.#state.epoch;
   }
 
   /** The revisions of the scope that are recorded as missing. */

@@ -6,8 +6,8 @@
 // - Hashes identify revisions after the watermark that the server has, mostly pulled ones. They are
 //   deleted once the watermark has passed them.
 //
-// Watermarks and missing revisions share one document, so they change atomically. A failed write or a
-// lost hash leaves documents pending.
+// Watermarks and missing revisions share one document, so they change atomically. If new evidence cannot
+// be stored, documents stay pending. If a denial or a restore cannot be stored, the ledger is deleted.
 import { changesOptions } from '../databases/changes.js';
 import { readNote, removeNote, updateNote } from '../databases/notes.js';
 import { hash } from '../hash.js';
@@ -39,7 +39,7 @@ const BY_ID = 'ids';
  * @property {number} hashesSeq the watermark at which `hashes` can be deleted
  * @property {number} firstChunk the number of the oldest chunk
  * @property {number[]} chunkSeqs for each chunk, the watermark at which it can be deleted
- * @property {number} rewinds how often evidence was discarded
+ * @property {number} epoch a random number that changes whenever evidence is discarded; 0 while nothing is stored
  *
  * @typedef {object} Findings
  * @property {string} [scope]
@@ -74,9 +74,14 @@ export function onLedgerChange(db, listener) {
   return () => listeners.delete(listener);
 }
 
+/** Keys of ledgers that are out of date and not deleted yet. They are read as empty. @type {Set<string>} */
+const invalidLedgers = new Set();
+
 export class Ledger {
   #db;
   #docId;
+  /** The same for all PouchDB instances of one local database. */
+  #key;
   /** Serialises the updates of both directions of a `sync`. @type {Promise<unknown>} */
   #lastUpdate = Promise.resolve();
 
@@ -88,10 +93,12 @@ export class Ledger {
   constructor(db, identity, serverId) {
     this.#db = db;
     this.#docId = `_local/fast-sync-uploads/${encodeURIComponent(identity)}/${encodeURIComponent(serverId)}`;
+    this.#key = `${this.#docId} ${db.adapter} ${db.name}`;
   }
 
   /** @returns {Promise<State>} */
   async read() {
+    if (invalidLedgers.has(this.#key)) return stateOf({});
     return stateOf(await readNote(this.#db, this.#docId));
   }
 
@@ -118,16 +125,16 @@ export class Ledger {
       }
       const isNew = presentSeq !== undefined && (presentSeq > previousWatermark || hasArrivals);
       if (isNew) await this.#addHashes(state, present, presentSeq);
-    });
+    }, { revokesEvidence: missing.length > 0 });
   }
 
   /**
    * Advances a watermark over rows that earlier records cover, unless those were discarded meanwhile.
-   * @param {string} scope @param {number} seq @param {number} rewinds as it was when the records were read
+   * @param {string} scope @param {number} seq @param {number} epoch as it was when the records were read
    */
-  compact(scope, seq, rewinds) {
+  compact(scope, seq, epoch) {
     return this.#update((state) => {
-      if (state.rewinds === rewinds) advance(state, scope, seq);
+      if (state.epoch === epoch) advance(state, scope, seq);
     });
   }
 
@@ -147,13 +154,47 @@ export class Ledger {
    * repair or another push may have uploaded earlier changes after the backup was taken.
    */
   rewind() {
-    return this.#update((state) => discardEvidence(state, {}));
+    return this.#update((state) => discardEvidence(state, {}), { revokesEvidence: true });
   }
 
-  /** Never rejects, because a full disk must not stop a push. @param {(state: State) => unknown} change */
-  async #update(change) {
-    this.#lastUpdate = this.#lastUpdate.then(() => this.#apply(change)).catch(() => {});
+  /**
+   * Never rejects, because a full disk must not stop a push.
+   * @param {(state: State) => unknown} change
+   * @param {{ revokesEvidence?: boolean }} [options] whether the stored state may be wrong without this change
+   */
+  async #update(change, { revokesEvidence = false } = {}) {
+    this.#lastUpdate = this.#lastUpdate.then(async () => {
+      if (invalidLedgers.has(this.#key)) await this.#delete();
+      try {
+        await this.#apply(change);
+      } catch {
+        if (revokesEvidence) await this.#invalidate();
+      }
+    }).catch(() => {});
     await this.#lastUpdate;
+  }
+
+  /** A full disk usually still allows a deletion. If not, the next update tries again. */
+  async #invalidate() {
+    invalidLedgers.add(this.#key);
+    this.#emitChange();
+    await this.#delete();
+  }
+
+  async #delete() {
+    const { firstChunk, chunkSeqs } = stateOf(await readNote(this.#db, this.#docId));
+    await removeNote(this.#db, this.#docId);
+    invalidLedgers.delete(this.#key);
+    await this.#deleteChunks(firstChunk, firstChunk + chunkSeqs.length);
+  }
+
+  /** @param {number} from @param {number} to exclusive */
+  async #deleteChunks(from, to) {
+    for (let number = from; number < to; number++) await removeNote(this.#db, this.#chunkId(number));
+  }
+
+  #emitChange() {
+    for (const listener of listenersByDb.get(this.#db) ?? []) listener();
   }
 
   /** @param {(state: State) => unknown} change */
@@ -166,11 +207,12 @@ export class Ledger {
       await change(state);
       dropped = { from: before.firstChunk, to: state.firstChunk };
       hasChanged = JSON.stringify(state) !== JSON.stringify(before);
+      state.epoch ||= newEpoch();
       return hasChanged ? state : undefined;
     });
     if (!hasChanged) return;
-    for (const listener of listenersByDb.get(this.#db) ?? []) listener();
-    for (let number = dropped.from; number < dropped.to; number++) await removeNote(this.#db, this.#chunkId(number));
+    this.#emitChange();
+    await this.#deleteChunks(dropped.from, dropped.to);
   }
 
   /** @param {State} state @param {Revision[]} revisions @param {number} seq */
@@ -205,8 +247,8 @@ export function watermarkOf(state, scope) {
 }
 
 /** Fills in the defaults. Updates replace fields, and never change their values in place. @param {Partial<State>} doc @returns {State} */
-export function stateOf({ watermarks = {}, missing = [], hashes = [], hashesSeq = 0, firstChunk = 0, chunkSeqs = [], rewinds = 0 }) {
-  return { watermarks, missing, hashes, hashesSeq, firstChunk, chunkSeqs, rewinds };
+export function stateOf({ watermarks = {}, missing = [], hashes = [], hashesSeq = 0, firstChunk = 0, chunkSeqs = [], epoch = 0 }) {
+  return { watermarks, missing, hashes, hashesSeq, firstChunk, chunkSeqs, epoch };
 }
 
 /** @param {State} state @param {Revision[]} revisions @returns {boolean} whether any was listed */
@@ -245,7 +287,7 @@ function reopenOtherFilters(state, scope, seq) {
   for (const [other, watermark] of Object.entries(state.watermarks)) {
     if (other === scope || other === UNFILTERED || watermark <= seq) continue;
     state.watermarks = { ...state.watermarks, [other]: seq };
-    state.rewinds += 1;
+    state.epoch = newEpoch();
   }
 }
 
@@ -266,7 +308,7 @@ function discardEvidence(state, watermarks) {
   state.watermarks = watermarks;
   state.hashes = [];
   dropChunks(state, state.chunkSeqs.length);
-  state.rewinds += 1;
+  state.epoch = newEpoch();
 }
 
 /** @param {State} state @param {number} count */
@@ -278,4 +320,9 @@ function dropChunks(state, count) {
 /** @param {State} state */
 function trimHashes(state) {
   if (state.hashesSeq <= watermarkOf(state, UNFILTERED)) state.hashes = state.hashes.slice(-RETAINED_HASHES);
+}
+
+/** Not a counter, which would repeat its values after the ledger was deleted. */
+function newEpoch() {
+  return Math.ceil(Math.random() * Number.MAX_SAFE_INTEGER);
 }

@@ -57,7 +57,7 @@ export async function scanPending(local, remote, options, signal) {
   // Before the scan, so that it finds the revisions that replaced them.
   await ledger?.removeObsolete();
   const evidence = await new Evidence(ledger, scope).load();
-  const { watermark, rewinds } = evidence;
+  const { watermark, epoch } = evidence;
   const ids = new Set();
   let lastSeq = 0;
   let confirmedSeq = watermark;
@@ -72,11 +72,11 @@ export async function scanPending(local, remote, options, signal) {
       if (ids.size === 0 && row.seq !== Infinity) confirmedSeq = row.seq;
     }
   });
-  const isStale = ledger ? evidence.rewinds !== rewinds : await findLedger(local.handle, remote) !== undefined;
+  const isStale = ledger ? evidence.epoch !== epoch : await findLedger(local.handle, remote) !== undefined;
   if (isStale) return scanPending(local, remote, options, signal);
 
   for (const { id } of evidence.missing) ids.add(id);
   // With `indexeddb`, another tab may still write at an earlier sequence (databases/tabs.js).
-  if (confirmedSeq - watermark >= MIN_COMPACTED_CHANGES && !local.countsAlone) await ledger?.compact(scope, confirmedSeq, rewinds);
+  if (confirmedSeq - watermark >= MIN_COMPACTED_CHANGES && !local.countsAlone) await ledger?.compact(scope, confirmedSeq, epoch);
   return { ids, lastSeq };
 }

@@ -22,6 +22,7 @@ export class PushTracker {
   #remoteState;
   #scope;
   #position;
+  #isStale = false;
   /** The ledger as it was before the pass. @type {Evidence | undefined} */
   #earlierEvidence;
   /** Leaves of the current batch that the server has not confirmed. @type {Map<string, Revision>} */
@@ -55,6 +56,11 @@ export class PushTracker {
 
   markCaughtUp() {
     this.#earlierEvidence = undefined;
+  }
+
+  /** Stops recording, because the responses of this pass may predate a restore. */
+  markStale() {
+    this.#isStale = true;
   }
 
   /** @param {number} maxChunks */
@@ -138,6 +144,7 @@ export class PushTracker {
   /** @param {import('./ledger.js').Findings} findings @param {number} to */
   async #record(findings, to) {
     const ledger = await this.#remoteState.ledger();
+    if (this.#isStale) return;
     await ledger.record({ ...findings, scope: this.#scope, range: { from: this.#position, to } });
     this.#position = to;
   }

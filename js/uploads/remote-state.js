@@ -59,9 +59,15 @@ export class RemoteState {
     const { local, remote } = this;
     const id = await remote.id();
     const isCouch = remote.isRemote && await remote.isCouch();
-    // A full disk must not stop a push.
-    const serverId = await remember(local.handle, remote.handle, id, isCouch).catch(() => id);
-    return new Ledger(local.handle, remoteIdentity(remote.handle), serverId);
+    const identity = remoteIdentity(remote.handle);
+    try {
+      return new Ledger(local.handle, identity, await remember(local.handle, remote.handle, id, isCouch));
+    } catch {
+      // A full disk must not stop a push. But offline, the URL would still lead to the previous server's ledger.
+      const previous = await findLedger(local.handle, identity).catch(() => undefined);
+      await previous?.rewind();
+      return new Ledger(local.handle, identity, id);
+    }
   }
 
   /** Whether all leaves of a local change have just been pulled. @param {any} row */

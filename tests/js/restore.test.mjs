@@ -216,3 +216,31 @@ test('a restore right after a live pull gets the pulled documents back', limit, 
   await until(sync, 'change');
   await waitFor(t, () => database.docs.size === 30);
 });
+
+test('a background checkpoint that a proxy\'s connection limit rejects is retried', limit, async (t) => {
+  const { couch, database, url } = await scene(t);
+  const db = local(t, fast);
+  const push = db.replicate.to(url, { live: true });
+  await until(push, 'paused');
+  couch.faults.add({ when: { method: 'PUT', path: /_local/ }, action: faults.html(403) });
+  await db.put({ _id: 'note' });
+  await waitFor(t, () => checkpointsOf(database)[0]?.last_seq === 1);
+});
+
+test('an upload that is confirmed while a restore is being handled is not recorded', limit, async (t) => {
+  const { couch, database, url } = await scene(t);
+  const db = local(t, fast);
+  const restore = backUp(database);
+  const push = db.replicate.to(url, live);
+  await until(push, 'paused');
+  const { tracker } = push.run;
+  const { id, rev } = await db.put({ _id: 'note' });
+  await waitFor(t, () => checkpointsOf(database)[0]?.last_seq === 1);
+  restore();
+  const hasRestarted = () => push.run.machine.attempt > 1;
+  couch.faults.add({ when: hasRestarted, times: Infinity, action: faults.hang() });
+  await db.put({ _id: 'later' });
+  await waitFor(t, hasRestarted);
+  await tracker.recordArrivals([{ id, seq: 1, changes: [{ rev }] }], []);
+  assert.ok((await pendingUploads(db, url)).includes('note'));
+});

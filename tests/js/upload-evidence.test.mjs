@@ -2,8 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { pendingUploads } from '../../dist/index.js';
+import { pendingUploads, verify } from '../../dist/index.js';
 import { pouchesOnce } from './support/alike.mjs';
+import { backUp } from './support/backup.mjs';
 import { faults } from './support/couch/index.mjs';
 import { until, waitFor } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
@@ -208,3 +209,33 @@ test('a document that a replaced `bulkDocs` drops stays pending', limit, async (
   await db.replicate.to(Object.assign(new fast(url), { bulkDocs: async () => [] }));
   assert.deepEqual(await pendingUploads(db, url), ['draft']);
 });
+
+/** Makes adapter methods fail as on a full disk. @param {any} db @param {string[]} methods @returns {() => void} undoes it */
+function fillDisk(db, methods) {
+  const originals = Object.fromEntries(methods.map((method) => [method, db[method]]));
+  for (const method of methods) db[method] = (/** @type {any[]} */ ...args) => args.at(-1)(new Error('No space left on device'));
+  return () => Object.assign(db, originals);
+}
+
+for (const methods of [['_putLocal'], ['_putLocal', '_removeLocal']]) {
+  for (const discovery of ['a push', 'verify()']) {
+    test(`a loss that ${discovery} finds is pending although ${methods.join(' and ')} cannot write`, limit, async (t) => {
+      const { database, url } = await scene(t);
+      const db = local(t, fast);
+      const restore = backUp(database);
+      await db.put({ _id: 'note', bad: true });
+      await db.replicate.to(url);
+      restore();
+      database.put(validation);
+      const freeDisk = fillDisk(db, methods);
+      if (discovery === 'a push') await assert.rejects(db.replicate.to(url).then());
+      else await verify(db, url);
+      assert.deepEqual(await pendingUploads(db, url), ['note']);
+
+      freeDisk();
+      await db.put({ _id: 'later' });
+      await db.replicate.to(url);
+      assert.deepEqual(await pendingUploads(db, url), ['note']);
+    });
+  }
+}
