@@ -6,7 +6,7 @@ import { settings } from './options.js';
 import { recognize } from './platform.js';
 import { emitterOf } from './replication/replication.js';
 import { LeafComparison } from './uploads/compare.js';
-import { checkDatabases } from './uploads/pending.js';
+import { checkDatabases, scanPending } from './uploads/pending.js';
 import { RemoteState } from './uploads/remote-state.js';
 
 /**
@@ -49,18 +49,24 @@ export async function verify(db, remote, options = {}) {
  * @returns {Promise<string[]>} sorted
  */
 async function findMissing(params, onProgress) {
+  const options = { ...params.options, style: 'all_docs' };
   const ids = new Set();
   let checked = 0;
   const comparison = new LeafComparison({
     ...params,
-    options: { ...params.options, style: 'all_docs' },
+    options,
     onBatch({ rows, missing, pending }) {
       for (const { id } of missing) ids.add(id);
       checked += rows.length;
       if (onProgress) callListener(onProgress, undefined, [{ direction: params.direction, checked, pending, missing: ids.size }]);
     },
   });
-  await comparison.run();
+  const { isTruncated } = await comparison.run();
+  if (isTruncated) {
+    const { local, remote } = params.remoteState;
+    const pending = await scanPending(local, remote.handle, options, params.signal);
+    for (const id of pending.ids) ids.add(id);
+  }
   return [...ids].sort();
 }
 

@@ -37,6 +37,7 @@ const MOST_REFUSED = 10;
  * @property {number | null} [pending] rows behind it, where the source tells
  * @property {any[]} [echoes] rows up to `last_seq` that were skipped because they came from the target
  * @property {boolean} [end] the feed has no more rows at the moment
+ * @property {boolean} [isTruncated] with `end`: it has more, but `maxTailReads` was reached
  *
  * @typedef {object} Batch
  * @property {Page} page
@@ -64,7 +65,8 @@ export class Pipeline {
    * @param {import('./target.js').Target} parts.target
    * @param {import('./retry-queue.js').RetryQueue} parts.retryQueue
    * @param {import('./divider.js').Divider} parts.reads
-   * @param {import('./comparison.js').Hints & { diffOnly?: boolean }} hints `diffOnly`: fetch no documents
+   * @param {import('./comparison.js').Hints & { diffOnly?: boolean, maxTailReads?: number }} hints `diffOnly`: fetch no
+   *   documents. `maxTailReads`: see {@link LocalFeed}
    */
   constructor(place, since, { target, retryQueue, reads }, hints) {
     const { source, options } = place;
@@ -76,7 +78,7 @@ export class Pipeline {
     this.isLive = Boolean(options.live || options.continuous);
     const asked = changesOptions(options);
     const isServer = source.isRemote && source.isUnmodified('changes') && source.isUnmodified('_changes');
-    this.feed = isServer ? new ServerFeed(place, asked, since) : new LocalFeed(place, asked, since);
+    this.feed = isServer ? new ServerFeed(place, asked, since) : new LocalFeed(place, asked, since, hints.maxTailReads);
     this.filter = filterOf(options);
     /** Somebody wants to see the rows of a feed that we read. */
     this.changed = isServer && isWrapped(source.handle, 'changes') ? changedRows(source.handle, asked) : (/** @type {any[]} */ rows) => rows;

@@ -10,12 +10,16 @@ const ROWS = 1_000;
 const LOOK_MS = 1_000;
 
 export class LocalFeed {
+  #tailReadsLeft;
+
   /**
    * @param {import('./index.js').Place} place
    * @param {any} options of `changes`
    * @param {any} since
+   * @param {number} [maxTailReads] end after this many pages that were not full, even if there are further changes
    */
-  constructor({ source, options: { batch_size: batch } }, options, since) {
+  constructor({ source, options: { batch_size: batch } }, options, since, maxTailReads = Infinity) {
+    this.#tailReadsLeft = maxTailReads;
     this.source = source;
     this.handle = source.handle;
     this.countsAlone = !source.isRemote && /** @type {import('../databases/local.js').Local} */ (source).countsAlone;
@@ -45,6 +49,7 @@ export class LocalFeed {
    */
   async next() {
     if (this.hasEnded) return this.follow();
+    if (this.#tailReadsLeft === 0) return { rows: [], last_seq: this.since, end: true, isTruncated: true };
     if (this.countsAlone && this.counter < 0) {
       this.counter = (await this.source.info()).update_seq;
       this.since = Math.min(this.since, this.counter);
@@ -57,6 +62,7 @@ export class LocalFeed {
     this.feed.on?.('change', (/** @type {any} */ _, /** @type {any} */ behind) => { pending = behind ?? null; });
     // No idle limit: a filter may read for a long time without blocking the database.
     const { results: rows, last_seq: end } = await (this.handle._remote ? this.feed : callLocal(this.handle, () => this.feed, Infinity));
+    if (rows.length < limit) this.#tailReadsLeft -= 1;
     const isEmpty = rows.length === 0;
     // That of a filtered page may lie beyond rows that were not sent.
     this.since = isEmpty ? end : rows[rows.length - 1].seq ?? end;

@@ -8,6 +8,9 @@ import { hasDescendant } from '../revisions.js';
 import { Stats } from '../stats.js';
 import { PushTracker, unconfirmedLeaves } from './push-tracker.js';
 
+/** An app that writes without a pause would keep a comparison from ever reaching the end of the local feed. */
+const MAX_TAIL_READS = 10;
+
 /**
  * @typedef {import('./remote-state.js').RemoteState} RemoteState
  * @typedef {import('../revisions.js').Revision} Revision
@@ -43,10 +46,14 @@ export class LeafComparison {
     this.#target = new Target(this.#place);
     this.#tracker = direction === 'push' ? new PushTracker(remoteState, options, since) : undefined;
     const parts = { target: this.#target, retryQueue: this.#retryQueue, reads: readsOf(source) };
-    this.#pipeline = new Pipeline(this.#place, since, parts, { diffOnly: !repair });
+    const maxTailReads = direction === 'push' ? MAX_TAIL_READS : Infinity;
+    this.#pipeline = new Pipeline(this.#place, since, parts, { diffOnly: !repair, maxTailReads });
   }
 
-  /** @throws if a database fails, or the signal aborts */
+  /**
+   * @returns {Promise<{ isTruncated: boolean }>} `isTruncated`: the latest local changes were not compared
+   * @throws if a database fails, or the signal aborts
+   */
   async run() {
     const { signal, range, remoteState: { local }, onBatch } = this.#params;
     const stop = () => this.#pipeline.stop();
@@ -63,7 +70,7 @@ export class LeafComparison {
         isOrdered &&= stableSeq !== undefined;
         const missing = await this.#compareBatch(rows, isOrdered ? stableSeq : undefined);
         onBatch?.({ rows, missing, pending: page.end ? 0 : page.pending ?? null });
-        if (page.end || lastSeq === range?.to) return;
+        if (page.end || lastSeq === range?.to) return { isTruncated: Boolean(page.isTruncated) };
         // What is still missing is reported, not retried.
         this.#retryQueue.clear();
         await this.#pipeline.finish();

@@ -129,3 +129,18 @@ test('updates the status of a live sync that has another filter', limit, async (
   await waitFor(t, () => fastSync.status.pendingUploads === 0);
   sync.cancel();
 });
+
+test('answers although the app edits a document after every read of the feed', limit, async (t) => {
+  const { url } = await scene(t);
+  const db = local(t, fast);
+  await db.put({ _id: 'finished' });
+  let draft = await db.put({ _id: 'draft' });
+  const changes = db.changes.bind(db);
+  db.changes = async (/** @type {any} */ options) => {
+    const page = await changes(options);
+    draft = await db.put({ _id: 'draft', _rev: draft.rev });
+    return page;
+  };
+  const { missingOnRemote } = await verify(db, url, { repair: true, signal: t.signal });
+  assert.deepEqual(missingOnRemote, ['draft']);
+});
