@@ -182,3 +182,19 @@ test('edits of one document do not queue up behind a slow fetch', { timeout: 30_
   pull.cancel();
   assert.ok(couch.count(/_bulk_get/) <= 3, `${couch.count(/_bulk_get/)} requests`);
 });
+
+test('a live push merges the changes of a bulk write into few requests', { timeout: 30_000 }, async (t) => {
+  const { couch, database, url } = await scene(t);
+  const db = local(t, fast);
+  const push = db.replicate.to(url, { live: true });
+  await new Promise((resolve) => { push.once('paused', resolve); });
+  const before = async () => {
+    await db.bulkDocs(notes(200));
+    await eventually(() => push.run.pipeline.feed.since === 201);
+  };
+  couch.faults.add({ when: { path: /_bulk_docs/ }, action: { name: 'bulk write', before } });
+  await db.put({ _id: 'first' });
+  await eventually(() => database.docs.size === 201);
+  push.cancel();
+  assert.ok(couch.count(/_bulk_docs/) <= 4, `${couch.count(/_bulk_docs/)} requests`);
+});
