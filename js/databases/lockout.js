@@ -89,7 +89,6 @@ export class LockoutGuard {
       if (this.#consecutiveRejections > 0) this.#consecutiveRejections += 1;
       free();
     };
-    // The engine's timeouts also run in the queue, so the wait stays a small part of them.
     const holdMs = this.#isAuthenticated ? Math.min(MAX_REJECTION_DELAY_MS, this.#stallMs / 10) : this.#stallMs;
     const timer = setTimeout(free, holdMs);
     signal.addEventListener('abort', onAbort);

@@ -41,8 +41,12 @@ export function host(documents) {
     /** @param {Question} question */
     body: ({ docs }) => JSON.stringify({ docs }),
     results,
-    /** @param {string} path @param {any} init @param {string} accept */
-    through: (path, init, accept) => source.twin.fetch(path, { ...init, raw: { accept, 'content-type': 'application/json' } }),
+    /** @param {string} path @param {any} init @param {string} accept @param {(isQueued: boolean) => void} onQueued */
+    through: (path, init, accept, onQueued) => source.twin.fetch(path, {
+      ...init,
+      raw: { accept, 'content-type': 'application/json' },
+      resetTimeout: (extraMs = 0) => onQueued(extraMs === Infinity),
+    }),
     /** @param {any} response @param {Question} question @param {Tick} tick */
     readText: (response, question, tick) => readText(response, (some, bytes = 0) => {
       tick(some && results(question, { results: some }, false), some ? 0 : bytes);

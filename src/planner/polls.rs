@@ -33,19 +33,33 @@ pub(super) struct Flight {
     patience: u64,
     /// Its answer is being received.
     pub(super) begun: bool,
+    /// The host has not sent it yet, so it cannot time out.
+    queued: bool,
 }
 
 impl Flight {
-    fn deadline(&self) -> u64 {
-        self.seen_at + self.patience
+    fn deadline(&self) -> Option<u64> {
+        (!self.queued).then_some(self.seen_at + self.patience)
     }
 }
 
 impl Planner {
+    /// A request entered or left the host's queue. Its timeout is suspended while it is
+    /// queued, and then starts again.
+    pub fn handle_queued(&mut self, id: RequestId, queued: bool, now: u64) {
+        if let Some(flight) = self.flight(id) {
+            flight.queued = queued;
+            flight.seen_at = now;
+        }
+    }
+
     /// The time that [`poll_timeout`](Self::poll_timeout) named has come. Answers the
     /// requests to abort.
     pub fn handle_timeout(&mut self, now: u64) -> Vec<RequestId> {
-        let late = self.flights.iter().filter(|each| each.deadline() <= now);
+        let late = self
+            .flights
+            .iter()
+            .filter(|each| each.deadline().is_some_and(|due| due <= now));
         let late: Vec<_> = late.map(|flight| flight.id).collect();
         let grace_ms = self.config.abort_grace_ms;
         for &id in &late {
@@ -70,7 +84,7 @@ impl Planner {
             .filter(|want| want.state == State::Waiting && want.not_before > self.polled_at)
             .map(|want| want.not_before)
             .chain(self.pace.hold_until(self.polled_at))
-            .chain(self.flights.iter().map(Flight::deadline))
+            .chain(self.flights.iter().filter_map(Flight::deadline))
             .min()
     }
 
@@ -134,6 +148,7 @@ impl Planner {
             seen_at: now,
             patience: self.config.stall_ms,
             begun: false,
+            queued: false,
         });
         Request {
             id,

@@ -20,6 +20,8 @@ use crate::request::{Answer, Params, Request};
 
 /// What is told of an answer while it comes.
 pub(super) enum News {
+    /// The request entered (`true`) or left the host's queue.
+    Queued(bool),
     /// So many bytes came.
     Bytes(u64),
     /// What came of the next entries.
@@ -71,11 +73,15 @@ impl Asking {
         if params.is_stream() {
             wait(host.name_ancestors(&self.question)).await?;
         }
+        let asking = self.clone();
+        let on_queued =
+            Closure::<dyn Fn(bool)>::new(move |queued| (asking.tell)(News::Queued(queued)));
         let call = Call {
             path: &bulk_get(params),
             body: host.body(&self.question),
             signal: &self.signal,
             stream: params.is_stream(),
+            on_queued: on_queued.as_ref().unchecked_ref(),
         };
         let response = wait(self.remote.send(host, &call)).await?;
         let answer = if params.is_stream() && is_multipart(&response) {

@@ -120,6 +120,10 @@ async fn carry_out(driver: Rc<RefCell<Driver>>, request: Request, signal: AbortS
         let inner = driver.borrow();
         let again = driver.clone();
         let tell = move |news| match news {
+            News::Queued(queued) => {
+                again.borrow_mut().planner.handle_queued(id, queued, now());
+                pump(&again);
+            }
             News::Bytes(bytes) => {
                 // The planner may be the one that is reading this very answer.
                 if let Ok(mut inner) = again.try_borrow_mut() {

@@ -26,13 +26,15 @@ extern "C" {
     #[wasm_bindgen(method)]
     pub(super) fn body(this: &Host, question: &JsValue) -> JsValue;
 
-    /// A request through the user's own handle.
+    /// A request through the user's own handle. `on_queued` is called with `true` when it
+    /// enters the host's queue, and with `false` once it has left.
     #[wasm_bindgen(method, catch)]
     pub(super) fn through(
         this: &Host,
         path: &str,
         init: &JsValue,
         accept: &str,
+        on_queued: &Function,
     ) -> Result<Promise, JsValue>;
 
     /// The text of a response; `tick` is called as bytes arrive, and with answers that

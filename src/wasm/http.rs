@@ -40,6 +40,8 @@ pub(super) struct Call<'a> {
     pub(super) signal: &'a AbortSignal,
     /// Documents with their attachments: as a stream, where the server can.
     pub(super) stream: bool,
+    /// See [`Host::through`].
+    pub(super) on_queued: &'a Function,
 }
 
 /// JSON that came.
@@ -69,7 +71,7 @@ impl Remote {
         init.set_body(&call.body);
         if self.through {
             // The handle makes the headers, and puts its own credentials in.
-            return host.through(call.path, &init, accept);
+            return host.through(call.path, &init, accept, call.on_queued);
         }
         let headers = Headers::new();
         headers.set("Accept", accept);
