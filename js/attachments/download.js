@@ -69,7 +69,7 @@ export class AttachmentDownload {
       const md5 = !response.headers.get('content-encoding') && response.headers.get('content-md5');
       if (md5 && bytes.digestMismatch(`md5-${md5}`)) return undefined;
       return isSafeAttachment(id, name) || matchesDigest(response, bytes, stub) ? data : undefined;
-    });
+    }, stub.length);
   }
 
   /**
@@ -139,15 +139,15 @@ export class AttachmentDownload {
     });
   }
 
-  /** @param {string} path @param {object} init @param {(response: any) => Promise<any>} read */
-  #request(path, init, read) {
+  /** @param {string} path @param {object} init @param {(response: any) => Promise<any>} read @param {number} [bytes] expected */
+  #request(path, init, read, bytes) {
     const { twin, transport } = this.#remote;
     const signal = this.#signal;
     return this.#lanes.run(async (hasTimedOut) => {
       // A `fetch` that buffers responses is silent for the whole transfer.
       const ms = transport.stallMs + (hasTimedOut ? this.#pendingBytes() / MIN_BYTES_PER_MS : 0);
       return read(await twin.fetch(path, { ...init, signal, ms, doing: DOING }));
-    }, signal);
+    }, signal, bytes);
   }
 
   #pendingBytes() {

@@ -13,24 +13,34 @@ const TRIES_AFTER_ERROR = 3;
 const WAIT_MS = 500;
 /** How often (ms) whoever waits is told that something still moves. */
 const TELL_MS = 400;
+/** Small attachments that may share one lane. Their download time is mostly latency. */
+const SHARES_PER_LANE = 8;
+/** An attachment takes one share for so many bytes, and at most a whole lane. */
+const SHARE_BYTES = 32 << 10;
 
 export class Lanes {
   #abort = new AbortController();
   #stats;
+  #isSharing;
+  #usedShares = 0;
+  /** @type {{ bytes: number, start: (shares: number) => void }[]} */
+  #queue = [];
 
-  /** @param {number} most @param {import('../stats.js').Stats} stats */
-  constructor(most, stats) {
+  /**
+   * @param {number} most lanes
+   * @param {import('../stats.js').Stats} stats
+   * @param {boolean} isSharing small attachments share lanes, until a request fails
+   */
+  constructor(most, stats, isSharing) {
+    this.#isSharing = isSharing;
     allowManyListeners(this.#abort.signal);
     this.#stats = stats;
     this.most = most;
     this.room = most;
-    this.running = 0;
     /** Nothing leaves before. */
     this.until = 0;
     /** When something moved last. */
     this.moved = 0;
-    /** @type {(() => void)[]} */
-    this.waiting = [];
   }
 
   get isStopped() {
@@ -51,44 +61,61 @@ export class Lanes {
    * @template T
    * @param {(hasTimedOut: boolean) => Promise<T>} request is told whether an earlier try timed out
    * @param {AbortSignal} [signal]
+   * @param {number} [bytes] the expected size of the response
    */
-  async run(request, signal) {
+  async run(request, signal, bytes = Infinity) {
     let hasTimedOut = false;
     for (let tries = 1; ; tries++) {
-      await this.enter(signal);
+      const shares = await this.#acquire(bytes, signal);
       try {
         const answer = await request(hasTimedOut);
         this.move();
         this.room = Math.min(this.most, this.room + 1 / this.room);
         return answer;
       } catch (/** @type {any} */ error) {
+        this.#isSharing = false;
         if (this.isStopped || signal?.aborted || tries >= maxTriesFor(error)) throw error;
         hasTimedOut ||= error.code === 'fast_sync_stalled';
         this.#stats.retries += 1;
         this.hold(error, tries);
       } finally {
-        this.leave();
+        this.#release(shares);
       }
     }
   }
 
-  leave() {
-    this.running -= 1;
-    for (let free = Math.floor(this.room) - this.running; free > 0; free--) this.waiting.shift()?.();
+  /** @param {number} shares */
+  #release(shares) {
+    this.#usedShares -= shares;
+    this.#drain();
   }
 
-  /** @param {AbortSignal} [signal] */
-  async enter(signal) {
-    while (this.running >= Math.floor(this.room)) await new Promise((resolve) => this.waiting.push(() => resolve(undefined)));
-    this.running += 1;
+  #drain() {
+    while (this.#queue.length > 0) {
+      const [{ bytes, start }] = this.#queue;
+      const shares = this.#isSharing ? Math.min(Math.ceil(bytes / SHARE_BYTES) || 1, SHARES_PER_LANE) : SHARES_PER_LANE;
+      if (this.#usedShares + shares > Math.floor(this.room) * SHARES_PER_LANE) return;
+      this.#queue.shift();
+      this.#usedShares += shares;
+      start(shares);
+    }
+  }
+
+  /** @param {number} bytes @param {AbortSignal} [signal] @returns {Promise<number>} the shares to release */
+  async #acquire(bytes, signal) {
+    const shares = await new Promise((start) => {
+      this.#queue.push({ bytes, start });
+      this.#drain();
+    });
     while (performance.now() < this.until && !this.isStopped && !signal?.aborted) {
       this.move();
       await sleep(Math.min(TELL_MS, this.until - performance.now()), this.#abort.signal);
     }
     if (this.isStopped || signal?.aborted) {
-      this.leave();
+      this.#release(shares);
       throw new Error('cancelled');
     }
+    return shares;
   }
 
   /**
@@ -122,6 +149,15 @@ export class Lanes {
       clearInterval(timer);
     }
   }
+}
+
+/**
+ * An app's `fetch` rules out multipart, so every attachment needs a request. PouchDB sends those of a
+ * whole batch at once, and a few at a time would be several times slower.
+ * @param {import('../databases/index.js').Database} source @param {import('../options.js').Options} chosen
+ */
+export function shouldShareLanes(source, { concurrency }) {
+  return concurrency === undefined && source.isRemote && !source.transport.allowsMultipart;
 }
 
 /** Another try may succeed. @param {any} error */

@@ -3,7 +3,7 @@
 // entries are counted in the order in which they are wanted, and their documents wait here.
 import { Engine } from '../../pkg/engine.js';
 import { canInflate } from '../attachments/bytes.js';
-import { Lanes } from '../attachments/lanes.js';
+import { Lanes, shouldShareLanes } from '../attachments/lanes.js';
 import { STALL_MS } from '../databases/transport.js';
 import { host } from '../engine/host.js';
 import { untilTrapped } from '../engine/trap.js';
@@ -49,7 +49,7 @@ export class EngineDocuments {
     this.source = source;
     this.stats = stats;
     /** What attachments are looked for with. */
-    this.attachments = { source, target, targetEmpty, whole, lanes: new Lanes(concurrency, stats) };
+    this.attachments = { source, target, targetEmpty, whole, lanes: new Lanes(concurrency, stats, shouldShareLanes(source, chosen)) };
     /** Wanted and not taken. @type {Entry[]} */
     this.entries = [];
     /** How many were taken: the number of the first entry. */

@@ -2,7 +2,7 @@
 // no WebAssembly or the engine has failed. The contract is that of engine.js.
 import { attach } from '../attachments/attach.js';
 import { attachmentsOf } from '../attachments/incoming.js';
-import { Lanes } from '../attachments/lanes.js';
+import { Lanes, shouldShareLanes } from '../attachments/lanes.js';
 import { confirmed } from '../databases/local.js';
 import { WRONG_PASSWORD } from '../databases/transport.js';
 import { bulkGet } from '../databases/wrapped.js';
@@ -62,7 +62,7 @@ export class MethodsDocuments {
     this.attached = Math.min(ATTACHED, this.most / 2);
     this.#concurrency = chosen.concurrency;
     this.#stats = stats;
-    this.lanes = new Lanes(chosen.concurrency ?? AT_ONCE + 1, stats);
+    this.lanes = new Lanes(chosen.concurrency ?? AT_ONCE + 1, stats, shouldShareLanes(source, chosen));
     /** Not asked for yet; those of one call stay together. @type {Entry[][]} */
     this.waiting = [];
     /** In order. @type {Block[]} */

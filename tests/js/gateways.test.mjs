@@ -17,6 +17,24 @@ const ROOT = /^\/$/;
 const INFO = /^\/db\/$/;
 
 for (const [mode, PouchDB] of Object.entries({ fast, plain })) describe(mode, { concurrency: 4, timeout: 120_000 }, () => {
+  for (const [fastSync, expected] of [[{}, 16], [{ concurrency: 2 }, 2]]) {
+    test(`the app's fetch gets ${expected} requests for small attachments at once, with ${JSON.stringify(fastSync)}`, async (t) => {
+      const { url } = await scene(t);
+      const attachments = Array.from({ length: 16 }, (_, index) => [index, { content_type: 'image/png', data: Buffer.alloc(20_000, index) }]);
+      await new PouchDB(url).put({ _id: 'album', _attachments: Object.fromEntries(attachments) });
+      let running = 0;
+      let peak = 0;
+      const countingFetch = (/** @type {string} */ resource, /** @type {any} */ init) => {
+        if (!resource.includes('/album/')) return fetch(resource, init);
+        running += 1;
+        peak = Math.max(peak, running);
+        return fetch(resource, init).finally(() => { running -= 1; });
+      };
+      await local(t, PouchDB).replicate.from(new PouchDB(url, { fetch: countingFetch }), { fastSync });
+      assert.equal(peak, expected);
+    });
+  }
+
   for (const action of [unauthorized, faults.html(503), faults.hang()]) {
     test(`a sync completes although GET / fails: ${action.name}`, async (t) => {
       const { couch } = await scene(t, { docs: 5, users });
@@ -165,4 +183,16 @@ test('time in the queue is not a stall', async (t) => {
   await Promise.all([lockout.acquire(blockers.signal), lockout.acquire(blockers.signal)]);
   setTimeout(() => blockers.abort(), 1200);
   assert.equal((await remote.info()).db_name, 'db');
+});
+
+test('time in the queue is not a stall for the engine either', async (t) => {
+  const { database, url } = await scene(t);
+  const pull = local(t, fast).replicate.from(url, { live: true, fastSync: { stallTimeout: 1000 } });
+  await until(pull, 'paused');
+  const { lockout } = pull.run.place.source.transport;
+  const acquire = lockout.acquire.bind(lockout);
+  lockout.acquire = (/** @type {AbortSignal} */ signal) => sleep(1200).then(() => acquire(signal));
+  database.put({ _id: 'note' });
+  await until(pull, 'change');
+  assert.equal(pull.fastSync.stats.retries, 0);
 });
