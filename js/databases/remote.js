@@ -40,7 +40,9 @@ export class Remote {
     this.isRemote = true;
     const node = inNode && typeof PouchDB.fetch === 'function' ? PouchDB.fetch : undefined;
     const opts = handle.__opts ?? {};
-    this.transport = new Transport(opts.fetch, node, count, stallMs);
+    this.transport = new Transport(opts.fetch, node, count, stallMs, (url) => {
+      if (url.startsWith(this.base)) reached.add(handle);
+    });
     this.twin = Object.create(handle);
     /** Takes the adapter's requests. @type {import('./transport.js').Fetch} */
     this.carry = this.transport.fetch;
@@ -103,12 +105,10 @@ export class Remote {
     const doing = 'Asking for the database';
     const answer = await (this.handle.__opts?.skip_setup ? this.#getOptional(this.base, doing) : this.#get(this.base, { doing }));
     if (answer.ok) {
-      const info = await answer.json().catch(() => {
+      return answer.json().catch(() => {
         const failure = { code: 'fast_sync_bad_json', kind: 'bad_json', status: answer.status, reason: 'the answer is no JSON' };
         throw toError(failure, doing, this.base);
       });
-      reached.add(this.handle);
-      return info;
     }
     // A handle creates a missing database when it is first used, and only then.
     const isMissing = answer.status === 404 && !this.handle.__opts?.skip_setup && !reached.has(this.handle);

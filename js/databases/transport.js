@@ -28,13 +28,17 @@ const ABORT_GRACE_FACTOR = 8;
 const LAST_WRITE_MS = 5_000;
 
 export class Transport {
+  #onSuccess;
+
   /**
    * @param {Fetch | undefined} own the `fetch` option of the user's handle
    * @param {Fetch | undefined} node PouchDB's fetch in Node, which holds its cookies
    * @param {import('./index.js').Count} count
    * @param {number} stallMs how long an answer may take
+   * @param {(url: string) => void} [onSuccess] called for each 2xx response
    */
-  constructor(own, node, count, stallMs) {
+  constructor(own, node, count, stallMs, onSuccess) {
+    this.#onSuccess = onSuccess;
     this.own = own;
     this.node = node;
     /** Without it, PouchDB's fetch opens a connection for every request. */
@@ -189,6 +193,7 @@ export class Transport {
       const response = await this.request(url, init);
       resetTimeout?.();
       this.hasResponded = true;
+      if (response.ok) this.#onSuccess?.(url);
       outcome.status = response.status;
       if (counted) {
         const sent = url.endsWith('/_bulk_docs') ? init.body.length : 0;

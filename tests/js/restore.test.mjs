@@ -244,3 +244,15 @@ test('an upload that is confirmed while a restore is being handled is not record
   await tracker.recordArrivals([{ id, seq: 1, changes: [{ rev }] }], []);
   assert.ok((await pendingUploads(db, url)).includes('note'));
 });
+
+test('a handle that has pushed to a known database does not create it again', limit, async (t) => {
+  const { url } = await scene(t);
+  const db = local(t, fast);
+  await db.put({ _id: 'note' });
+  await db.replicate.to(url);
+  const remote = new fast(url);
+  await db.replicate.to(remote);
+  await fetch(url, { method: 'DELETE' });
+  await assert.rejects(db.replicate.to(remote).then(), { status: 404 });
+  assert.equal((await fetch(url)).status, 404);
+});
