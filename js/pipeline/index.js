@@ -118,7 +118,8 @@ export class Pipeline {
       }
       if (this.stopped) return;
       const read = await this.feed.next();
-      const passed = (await this.changed(read.rows)).filter(this.filter);
+      const matching = (await this.changed(read.rows)).filter(this.filter);
+      const passed = isCaughtUp && !this.place.source.handle._remote ? withoutSuperseded(matching) : matching;
       if (this.stopped) return;
       const echoes = new Set(passed.filter((row) => this.comparison.isEcho(row)));
       this.#echoes = [...this.#echoes, ...echoes].slice(-AHEAD);
@@ -369,6 +370,16 @@ export class Pipeline {
     this.arrived();
     this.taken();
   }
+}
+
+/**
+ * A live local feed has one row per edit, and the last row of a document lists its current leaves.
+ * @param {any[]} rows
+ */
+function withoutSuperseded(rows) {
+  const lastSeqs = new Map(rows.map(({ id, seq }) => [id, seq]));
+  const isSuperseded = (/** @type {any} */ { id, seq }) => seq < lastSeqs.get(id);
+  return rows.filter((row) => !isSuperseded(row));
 }
 
 /** @param {Pipeline} pipeline */

@@ -198,3 +198,24 @@ test('a live push merges the changes of a bulk write into few requests', { timeo
   push.cancel();
   assert.ok(couch.count(/_bulk_docs/) <= 4, `${couch.count(/_bulk_docs/)} requests`);
 });
+
+test('a live push skips revisions that were superseded while they waited', { timeout: 30_000 }, async (t) => {
+  const { couch, database, url } = await scene(t);
+  const db = local(t, fast);
+  const push = db.replicate.to(url, { live: true });
+  await new Promise((resolve) => { push.once('paused', resolve); });
+  const before = async () => {
+    for (let edit = 1; edit <= 20; edit++) {
+      await db.put({ ...await db.get('note'), edit });
+      await eventually(() => push.run.pipeline.feed.since === edit + 1);
+    }
+  };
+  couch.faults.add({ when: { path: /_bulk_docs/ }, action: { name: 'edits', before } });
+  const uploaded = [];
+  push.on('change', (/** @type {any} */ { docs }) => uploaded.push(...docs));
+  await db.put({ _id: 'note' });
+  await eventually(() => push.run.tracker.position === 21);
+  push.cancel();
+  assert.equal(database.get('note')._rev, (await db.get('note'))._rev);
+  assert.ok(uploaded.length <= 3, `${uploaded.length} revisions`);
+});
