@@ -17,11 +17,14 @@ const TELL_MS = 400;
 const SHARES_PER_LANE = 8;
 /** An attachment takes one share for so many bytes, and at most a whole lane. */
 const SHARE_BYTES = 32 << 10;
+/** After a failure, lanes are shared again once this many requests in a row have succeeded. */
+const SUCCESSES_BEFORE_SHARING = 50;
 
 export class Lanes {
   #abort = new AbortController();
   #stats;
-  #isSharing;
+  #allowsSharing;
+  #successesSinceFailure = Infinity;
   #usedShares = 0;
   /** @type {{ bytes: number, start: (shares: number) => void }[]} */
   #queue = [];
@@ -29,10 +32,10 @@ export class Lanes {
   /**
    * @param {number} most lanes
    * @param {import('../stats.js').Stats} stats
-   * @param {boolean} isSharing small attachments share lanes, until a request fails
+   * @param {boolean} allowsSharing small attachments may share lanes
    */
-  constructor(most, stats, isSharing) {
-    this.#isSharing = isSharing;
+  constructor(most, stats, allowsSharing) {
+    this.#allowsSharing = allowsSharing;
     allowManyListeners(this.#abort.signal);
     this.#stats = stats;
     this.most = most;
@@ -69,11 +72,12 @@ export class Lanes {
       const shares = await this.#acquire(bytes, signal);
       try {
         const answer = await request(hasTimedOut);
+        this.#successesSinceFailure += 1;
         this.move();
         this.room = Math.min(this.most, this.room + 1 / this.room);
         return answer;
       } catch (/** @type {any} */ error) {
-        this.#isSharing = false;
+        this.#successesSinceFailure = 0;
         if (this.isStopped || signal?.aborted || tries >= maxTriesFor(error)) throw error;
         hasTimedOut ||= error.code === 'fast_sync_stalled';
         this.#stats.retries += 1;
@@ -91,9 +95,10 @@ export class Lanes {
   }
 
   #drain() {
+    const isSharing = this.#allowsSharing && this.#successesSinceFailure >= SUCCESSES_BEFORE_SHARING;
     while (this.#queue.length > 0) {
       const [{ bytes, start }] = this.#queue;
-      const shares = this.#isSharing ? Math.min(Math.ceil(bytes / SHARE_BYTES) || 1, SHARES_PER_LANE) : SHARES_PER_LANE;
+      const shares = isSharing ? Math.min(Math.ceil(bytes / SHARE_BYTES) || 1, SHARES_PER_LANE) : SHARES_PER_LANE;
       if (this.#usedShares + shares > Math.floor(this.room) * SHARES_PER_LANE) return;
       this.#queue.shift();
       this.#usedShares += shares;
