@@ -63,7 +63,7 @@ export class Target {
     const { answers, refused, failure } = await this.diffs.all(texts, ({ text }) => utf8Length(text), async (part, ms) => {
       const answer = await database.post('_revs_diff', `{${part.map(({ text }) => text).join()}}`, { doing: 'Comparing revisions', what: 'diff', ms });
       if (!answer || !Object.values(answer).every((each) => Array.isArray(each?.missing))) throw toError(badShape('a diff without `missing`'), 'Comparing revisions', database.base);
-      return answer;
+      return asRequested(answer, revs);
     }, { signal, stats: this.stats });
     if (failure) throw failure;
     return { missing: Object.assign(Object.create(null), ...answers.map(({ answer }) => answer)), refused: refused.map(({ entry, error }) => refusal({ _id: entry.id }, error)) };
@@ -192,6 +192,19 @@ export class Target {
     }
     outcome.failure = failure;
   }
+}
+
+/**
+ * CouchDB respells some revisions, such as those in upper case, which would then pass for present. If the
+ * response names a revision that was not requested, all requested ones of that document count as missing.
+ * @param {Record<string, { missing: string[] }>} diff @param {Record<string, string[]>} requested
+ */
+function asRequested(diff, requested) {
+  for (const [id, entry] of Object.entries(diff)) {
+    const revs = requested[id];
+    if (revs && entry.missing.some((rev) => !revs.includes(rev))) entry.missing = revs;
+  }
+  return diff;
 }
 
 /**

@@ -144,3 +144,12 @@ test('answers although the app edits a document after every read of the feed', l
   const { missingOnRemote } = await verify(db, url, { repair: true, signal: t.signal });
   assert.deepEqual(missingOnRemote, ['draft']);
 });
+
+test('a revision that the server respells in its diff is missing', limit, async (t) => {
+  const { couch, url } = await scene(t);
+  const db = local(t, fast);
+  await db.bulkDocs([{ _id: 'note', _rev: `1-${'A'.repeat(32)}` }], { new_edits: false });
+  const action = faults.mapJson((diff) => JSON.parse(JSON.stringify(diff).toLowerCase()));
+  couch.faults.add({ when: { path: /_revs_diff/ }, times: Infinity, action });
+  assert.deepEqual((await verify(db, url)).missingOnRemote, ['note']);
+});
