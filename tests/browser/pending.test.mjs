@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { waitFor } from '../js/support/observe.mjs';
 import { notes, scene } from '../js/support/scene.mjs';
 import { inEachBrowser } from './support/browsers.mjs';
 import { openSite } from './support/stage.mjs';
@@ -18,8 +19,11 @@ inEachBrowser((kind) => {
     await other.call('write', 'fast', notes(2, 10_000));
     const mine = ['note-10000', 'note-10001'];
     assert.deepEqual(await other.call('pending', 'fast', url), mine);
-    await syncing.call('begin', 'fast', 'pull', url, { batch_size: 100 });
     let looks = 0;
+    // The pull cannot finish before enough scans have overlapped it.
+    const before = async () => { await waitFor(t, () => looks > 1); };
+    couch.faults.add({ when: { path: /_bulk_get/ }, after: 1, action: { name: 'wait for scans', before } });
+    await syncing.call('begin', 'fast', 'pull', url, { batch_size: 100 });
     for (; await other.call('count', 'fast') < 1_002; looks += 1) assert.deepEqual(await other.call('pending', 'fast', url), mine);
     assert.ok(looks > 1, `${looks} looks`);
     await syncing.call('end', 'fast');

@@ -9,7 +9,7 @@ import { pendingUploads } from '../../dist/index.js';
 import { pouchesOnce } from './support/alike.mjs';
 import { faults } from './support/couch/index.mjs';
 import { deeds, edit, onServer } from './support/devices.mjs';
-import { until } from './support/observe.mjs';
+import { until, waitFor } from './support/observe.mjs';
 import { settings, withServers } from './support/pairs.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, replicated, rev, scene } from './support/scene.mjs';
@@ -106,10 +106,13 @@ test('during the first sync, seen from another tab', async (t) => {
   const db = local(t, fast);
   await db.put({ _id: 'mine' });
   const other = new fast(db.name, { adapter: 'memory' });
+  let looks = 0;
+  // The pull cannot finish before enough scans have overlapped it.
+  const before = async () => { await waitFor(t, () => looks > 2); };
+  couch.faults.add({ when: { path: /_bulk_get/ }, after: 1, action: { name: 'wait for scans', before } });
   const pull = db.replicate.from(url, { batch_size: 200 });
   let isOver = false;
   pull.then(() => { isOver = true; });
-  let looks = 0;
   for (; !isOver; looks++) assert.deepEqual(await pendingUploads(other, url), ['mine']);
   assert.ok(looks > 2, `${looks} looks`);
 });
