@@ -31,7 +31,8 @@ function normalize(name) {
   const host = authority.toLowerCase().replace(/:(\d*)$/, (suffix, port) => (port && port !== DEFAULT_PORTS[scheme] ? suffix : ''));
   const database = segments.pop();
   if (database) segments.push(normalizeEncoding(database));
-  return [`${scheme}://${host}`, ...segments].join('/');
+  // Identities are also passed as names, where everything before a literal `@` would count as credentials.
+  return [`${scheme}://${host}`, ...segments].join('/').replace(/@/g, '%40');
 }
 
 /**

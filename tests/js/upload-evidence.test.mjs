@@ -239,3 +239,12 @@ for (const methods of [['_putLocal'], ['_putLocal', '_removeLocal']]) {
     });
   }
 }
+
+test('a sub-path with an "@" is not mistaken for the host that follows it', limit, async (t) => {
+  const { url } = await scene(t);
+  const db = local(t, fast);
+  await db.put({ _id: 'note' });
+  await db.replicate.to(url);
+  const otherUrl = url.replace('://', '://anna:secret@gateway.invalid/anna@');
+  assert.deepEqual(await pendingUploads(db, otherUrl), ['note']);
+});
