@@ -146,6 +146,8 @@ test('a replication that fails says nothing of an end', async (t) => {
 
 test('statistics tell what went over the wire', async (t) => {
   const { couch, url } = await scene(t, { docs: 300 });
+  // `explain()` only describes replications of a minimum duration.
+  couch.latency = 50;
   const replication = local(t, fast).replicate.from(url);
   await replication;
   const { stats } = replication.fastSync;
