@@ -3,8 +3,10 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { Lanes } from '../../js/attachments/lanes.js';
 import { LockoutGuard } from '../../js/databases/lockout.js';
 import { Remote } from '../../js/databases/remote.js';
+import { Stats } from '../../js/stats.js';
 import { faults } from './support/couch/index.mjs';
 import { observe, until } from './support/observe.mjs';
 import { local, pouches } from './support/pouches.mjs';
@@ -195,4 +197,24 @@ test('time in the queue is not a stall for the engine either', async (t) => {
   database.put({ _id: 'note' });
   await until(pull, 'change');
   assert.equal(pull.fastSync.stats.retries, 0);
+});
+
+test('small attachments get less concurrency after a failure, and regain it', async () => {
+  const lanes = new Lanes(1, new Stats(), true);
+  const peakConcurrency = async (/** @type {number} */ length) => {
+    let running = 0;
+    let peak = 0;
+    const request = async () => {
+      running += 1;
+      peak = Math.max(peak, running);
+      await sleep(0);
+      running -= 1;
+    };
+    await Promise.all(Array.from({ length }, () => lanes.run(request, undefined, 1000)));
+    return peak;
+  };
+  assert.equal(await peakConcurrency(10), 8);
+  await assert.rejects(lanes.run(() => Promise.reject({ status: 403 })));
+  assert.equal(await peakConcurrency(10), 1);
+  assert.equal(await peakConcurrency(100), 8);
 });
