@@ -63,8 +63,11 @@ export function install(PouchDB, installed) {
  */
 function statics(PouchDB, stock, installed) {
   const { Replication, Sync } = classes(emitterOf(PouchDB));
-  /** @param {any} chosen @param {any[]} directions @param {any} returned what the caller gets */
-  const start = (chosen, directions, returned) => {
+  /**
+   * @param {any} chosen @param {any[]} databaseArgs the two handles or names that the caller passed
+   * @param {any[]} directions @param {any} returned what the caller gets
+   */
+  const start = (chosen, databaseArgs, directions, returned) => {
     /** @type {import('./replication/status.js').Shown} */
     const shown = { now: { state: 'connecting', done: 0, lastSync: null, pendingUploads: null, error: null }, isObserved: false, onObserved() {} };
     const observe = () => {
@@ -82,7 +85,7 @@ function statics(PouchDB, stock, installed) {
       else for (const { replication } of left) replication.end('error', error);
     };
     const begin = () => {
-      load().then((code) => code.start({ PouchDB, stock: stock.replicate, chosen, emitter: returned, shown, directions })).catch(failed);
+      load().then((code) => code.start({ PouchDB, stock: stock.replicate, chosen, emitter: returned, shown, databaseArgs, directions })).catch(failed);
     };
     begin();
     const [first, second] = directions.map((direction) => direction.stats);
@@ -104,7 +107,7 @@ function statics(PouchDB, stock, installed) {
     if (!chosen || !isList(options.doc_ids)) return stock.replicate.call(this, source, target, options, done);
     const direction = { source: open(source, options), target: open(target, options), options, stats: new Stats() };
     const replication = new Replication([direction.source, direction.target], done);
-    return start(chosen, [{ ...direction, replication }], replication);
+    return start(chosen, [source, target], [{ ...direction, replication }], replication);
   }
 
   /** @this {any} @param {any} a @param {any} b @param {any} [opts] @param {any} [callback] */
@@ -121,7 +124,7 @@ function statics(PouchDB, stock, installed) {
       { source: left, target: right, options: pushed, stats: new Stats(), replication: new Replication([left, right]) },
       { source: right, target: left, options: pulled, stats: new Stats(), replication: new Replication([left, right]) },
     ];
-    return start(chosen, directions, new Sync(directions[0].replication, directions[1].replication, Boolean(options.live), done));
+    return start(chosen, [a, b], directions, new Sync(directions[0].replication, directions[1].replication, Boolean(options.live), done));
   }
   return { replicate: Object.assign(replicate, { stock }), sync: Object.assign(sync, { stock }) };
 }

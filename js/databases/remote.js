@@ -4,6 +4,7 @@
 import { badShape, originOf, toError } from '../errors.js';
 import { inNode, preconnect } from '../platform.js';
 import { isThrottled, parseRetryAfter, sleep, withRetries } from '../retry.js';
+import { HandleSetup } from './handle-setup.js';
 import { remoteIdentity } from './identity.js';
 import { doubtConnections, unlessSilent } from './idle.js';
 import { inherited } from './local.js';
@@ -27,6 +28,8 @@ const OPTIONAL_RETRY_MS = 2_000;
 export class Remote {
   /** `GET /` failed in a way that may pass, so the next attempt sends it again. */
   #hasGreetingFailed = false;
+  /** @type {HandleSetup | undefined} */
+  #handleSetup;
 
   /**
    * @param {any} handle
@@ -41,7 +44,9 @@ export class Remote {
     const node = inNode && typeof PouchDB.fetch === 'function' ? PouchDB.fetch : undefined;
     const opts = handle.__opts ?? {};
     this.transport = new Transport(opts.fetch, node, count, stallMs, (url) => {
-      if (url.startsWith(this.base)) reached.add(handle);
+      if (!url.startsWith(this.base)) return;
+      reached.add(handle);
+      this.#handleSetup?.start();
     });
     this.twin = Object.create(handle);
     /** Takes the adapter's requests. @type {import('./transport.js').Fetch} */
@@ -82,6 +87,16 @@ export class Remote {
     this.getting = () => ({ headers: new Headers([['accept', 'application/json'], ...this.headers]), credentials: 'include' });
     preconnect(this.base);
     return true;
+  }
+
+  /** Runs PouchDB's one-time setup of the handle as soon as a request to the database succeeds. */
+  scheduleHandleSetup() {
+    this.#handleSetup = new HandleSetup(this.handle, this.transport.stallMs);
+  }
+
+  /** Resolves when the handle's setup, if one is running, has ended or timed out. */
+  async handleSetupSettled() {
+    await this.#handleSetup?.settled();
   }
 
   /** What `info()` answers, asked for once. */
@@ -334,6 +349,7 @@ export class Remote {
 
   /** Ends every request. */
   close() {
+    this.#handleSetup?.close();
     this.transport.stop();
   }
 

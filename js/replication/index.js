@@ -18,14 +18,19 @@ import { watchWorld } from './world.js';
  * @param {import('../options.js').Options} given.chosen
  * @param {any} given.emitter what the caller holds
  * @param {import('./status.js').Shown} given.shown its status
+ * @param {any[]} given.databaseArgs the two handles or names that the caller passed
  * @param {{ replication: any, source: any, target: any, options: any, stats: import('../stats.js').Stats }[]} given.directions
  */
-export async function start({ PouchDB, stock, chosen, emitter, shown, directions }) {
+export async function start({ PouchDB, stock, chosen, emitter, shown, databaseArgs, directions }) {
   recognize(PouchDB, emitterOf(PouchDB));
   const count = (/** @type {[string, number, number?]} */ ...figures) => directions[0].stats.count(...figures);
   const handles = [...new Set(directions.flatMap(({ source, target }) => [source, target]))];
   const databases = new Map();
   await Promise.all(handles.map(async (handle) => databases.set(handle, await open(handle, PouchDB, count, chosen.stallTimeout))));
+  for (const [handle, database] of databases) {
+    // The app cannot use a handle that we opened from a URL.
+    if (database.isRemote && databaseArgs.includes(handle)) database.scheduleHandleSetup();
+  }
   const running = new Set(directions);
   const lasts = directions.some(({ options }) => options.live || options.continuous || options.retry);
   const leave = !lasts ? () => {} : watchWorld((isNewNetwork) => {
