@@ -7,7 +7,7 @@ import { sleep } from '../retry.js';
 const MAX_FAILURES = 3;
 
 export class HandleSetup {
-  #handle;
+  #run;
   #timeoutMs;
   #failures = 0;
   /** Set while a setup is running, and after it has succeeded. @type {Promise<void> | undefined} */
@@ -16,11 +16,11 @@ export class HandleSetup {
   #isClosed = false;
 
   /**
-   * @param {any} handle a PouchDB with the HTTP adapter
+   * @param {() => Promise<unknown>} run makes a call on the handle that triggers its setup
    * @param {number} timeoutMs how long to wait for the setup, whose request cannot be aborted
    */
-  constructor(handle, timeoutMs) {
-    this.#handle = handle;
+  constructor(run, timeoutMs) {
+    this.#run = run;
     this.#timeoutMs = timeoutMs;
   }
 
@@ -33,12 +33,16 @@ export class HandleSetup {
     const wait = new AbortController();
     this.#stopWaiting = () => wait.abort();
     this.#attempt = sleep(this.#timeoutMs, wait.signal);
-    runSetup(this.#handle).then((hasSucceeded) => {
-      wait.abort();
-      if (hasSucceeded) return;
+    this.#runOnce().then(() => wait.abort());
+  }
+
+  async #runOnce() {
+    try {
+      await this.#run();
+    } catch {
       this.#failures += 1;
       this.#attempt = undefined;
-    });
+    }
   }
 
   /** Resolves when the running setup, if any, has ended or timed out. Never rejects. */
@@ -54,11 +58,11 @@ export class HandleSetup {
 }
 
 /**
- * Sends no request if the handle is already set up, or has `skip_setup`.
- * @param {any} handle
- * @returns {Promise<boolean>} whether the handle is set up
+ * Runs the setup of a handle. Sends no request if it is already set up, or has `skip_setup`.
+ * @param {any} handle whose `fetch` method is PouchDB's own
+ * @throws the error of the setup
  */
-async function runSetup(handle) {
+export async function runSetupOnly(handle) {
   // `setup()` is private. `fetch()` awaits it and then reads the headers, where we stop it from sending a request of its own.
   const interruption = new Error('The setup is complete');
   const options = {
@@ -68,8 +72,7 @@ async function runSetup(handle) {
   };
   try {
     await handle.fetch('', options);
-    return true;
   } catch (error) {
-    return error === interruption;
+    if (error !== interruption) throw error;
   }
 }

@@ -4,7 +4,7 @@
 import { badShape, originOf, toError } from '../errors.js';
 import { inNode, preconnect } from '../platform.js';
 import { isThrottled, parseRetryAfter, sleep, withRetries } from '../retry.js';
-import { HandleSetup } from './handle-setup.js';
+import { HandleSetup, runSetupOnly } from './handle-setup.js';
 import { remoteIdentity } from './identity.js';
 import { doubtConnections, unlessSilent } from './idle.js';
 import { inherited } from './local.js';
@@ -91,7 +91,8 @@ export class Remote {
 
   /** Runs PouchDB's one-time setup of the handle as soon as a request to the database succeeds. */
   scheduleHandleSetup() {
-    this.#handleSetup = new HandleSetup(this.handle, this.transport.stallMs);
+    const run = () => (this.isUnmodified('fetch') ? runSetupOnly(this.handle) : this.handle.info());
+    this.#handleSetup = new HandleSetup(run, this.transport.stallMs);
   }
 
   /** Resolves when the handle's setup, if one is running, has ended or timed out. */

@@ -131,6 +131,8 @@ export async function open(run, attempt) {
   // If the two checkpoints say something else than ours, what was asked for ahead is thrown away.
   const agrees = run.pipeline && !run.pipeline.failure && since === ahead?.since && isSame === ahead?.isSame;
   if (ahead?.id && !(agrees && isSame)) await isThere();
+  // Apps may delete the remote database once the replication is active, and a late setup would recreate it.
+  await Promise.all([source, target].map((end) => end.isRemote && end.handleSetupSettled()));
   // From here on nothing waits: what follows belongs to the attempt that is under way.
   if (!run.isStarting(attempt)) return undefined;
   const resumeSeq = parts.retryQueue.resume(checkpoints.fingerprint);

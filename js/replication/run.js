@@ -236,8 +236,6 @@ export class Run {
     this.#restarts = 0;
     tracker?.markCaughtUp();
     if (!machine.live && checkpoints?.sourceError) throw checkpoints.sourceError;
-    // Apps may delete the remote database on `paused` or `complete`, and a late setup would recreate it.
-    await Promise.all([source, target].map((database) => database.isRemote && database.handleSetupSettled()));
   }
 
   /**

@@ -39,9 +39,10 @@ inEachBrowser((kind) => {
         const log = couch.matching();
         for (const { method, url: path, headers } of log) {
           assert.ok(headers.authorization, `${method} ${path}`);
-          // The preflight of a checkpoint's GET has to serve its PUT, too.
-          if (who === 'fast' && method === 'GET' && !path.includes('/_local/')) assert.equal(headers['content-type'], undefined, path);
         }
+        // The preflight of a checkpoint's GET has to serve its PUT, too.
+        const withContentType = log.filter((entry) => entry.method === 'GET' && !entry.url.includes('/_local/') && entry.headers['content-type']);
+        if (who === 'fast') assert.deepEqual(withContentType.map((entry) => entry.url), ['/db/'], "only PouchDB's own setup request");
         sent.push(new Set(log.flatMap(headersOf)));
         preflights.push(couch.preflights);
       }

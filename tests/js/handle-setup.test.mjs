@@ -70,20 +70,26 @@ describe('the setup request', limit, () => {
     assert.equal(setups.count, 0);
   });
 
-  for (const live of [false, true]) {
-    test(`ends before the replication pauses, with live: ${live}`, async (t) => {
-      const { db, remote, url } = await interceptSetup(t, () => sleep(300));
-      const push = db.replicate.to(remote, { live });
-      await until(push, 'paused');
-      push.cancel();
-      await assertStaysDeleted(remote, url);
-    });
-  }
+  test('ends before the replication is active', async (t) => {
+    const { db, remote, url } = await interceptSetup(t, () => sleep(300));
+    const pull = db.replicate.from(remote, { live: true });
+    await until(pull, 'active');
+    pull.cancel();
+    await assertStaysDeleted(remote, url);
+  });
 
-  test('is retried after a failure', async (t) => {
-    const { db, remote, url } = await interceptSetup(t, (count) => assert.ok(count > 1));
+  test('is sent if the app has wrapped the fetch method', async (t) => {
+    const { db, remote, url } = await interceptSetup(t, () => {});
+    const original = remote.fetch;
+    remote.fetch = (/** @type {string} */ path, /** @type {object} */ options) => original(path, { ...options });
     await db.sync(remote);
     await assertStaysDeleted(remote, url);
+  });
+
+  test('is retried after a failure', async (t) => {
+    const { db, remote, setups } = await interceptSetup(t, (count) => assert.ok(count > 1));
+    await db.sync(remote);
+    assert.equal(setups.count, 2);
   });
 
   test('does not fail the replication, and is not retried forever', async (t) => {
@@ -97,10 +103,10 @@ describe('the setup request', limit, () => {
     assert.equal((await db.replicate.from(remote, { fastSync: { stallTimeout: 1000 } })).docs_written, 3);
   });
 
-  test('delays neither documents nor cancel()', async (t) => {
-    const { db, remote } = await interceptSetup(t, () => new Promise(() => {}));
+  test('does not delay cancel()', async (t) => {
+    const { db, remote, setups } = await interceptSetup(t, () => new Promise(() => {}));
     const pull = db.replicate.from(remote, { fastSync: { stallTimeout: 2 * limit.timeout } });
-    await waitFor(t, async () => (await db.info()).doc_count === 3);
+    await waitFor(t, () => setups.count === 1);
     pull.cancel();
     assert.equal((await pull).status, 'cancelled');
   });
