@@ -17,7 +17,8 @@ export const ids = [
 ];
 
 const value = fc.oneof(
-  { weight: 4, arbitrary: fc.jsonValue({ maxDepth: 2 }) },
+  // PouchDB drops the key `__proto__` when it clones a document, with or without the plugin.
+  { weight: 4, arbitrary: fc.jsonValue({ maxDepth: 2 }).filter((json) => !JSON.stringify(json).includes('"__proto__":')) },
   fc.constantFrom(12345678901234567000, 1e21, -0.1, '\ud800', '\u0000', '', [], {}, { constructor: 1, length: 2 }, [[['deep']]]),
 );
 
