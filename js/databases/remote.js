@@ -100,6 +100,11 @@ export class Remote {
     await this.#handleSetup?.settled();
   }
 
+  /** @throws the same error as PouchDB's methods (`adapterFun` in pouchdb-utils) if the app has closed the handle */
+  assertOpen() {
+    if (this.handle._closed) throw new Error('database is closed');
+  }
+
   /** What `info()` answers, asked for once. */
   info() {
     if (!this.isUnmodified('info')) return this.handle.info();

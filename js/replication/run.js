@@ -298,7 +298,8 @@ const asks = {
     return { type: 'page', page, held: run.isHeld };
   },
   async diff(run, rows) {
-    const { tracker, remoteState } = run;
+    const { tracker, remoteState, place: { source, target } } = run;
+    for (const end of [source, target]) if (end.isRemote) end.assertOpen();
     const compared = await pipelineOf(run).diff();
     const { missing } = compared;
     run.place.stats.present += rows.length - Object.keys(missing).length;

@@ -1,4 +1,4 @@
-// A replication counts as the first use of a remote handle, so later calls do not create the database.
+// The lifecycle of the app's remote handle: a replication counts as its first use, and ends when it is closed.
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -111,3 +111,22 @@ describe('the setup request', limit, () => {
     assert.equal((await pull).status, 'cancelled');
   });
 });
+
+for (const [mode, PouchDB] of Object.entries(pouchesOnce(9))) {
+  for (const direction of ['to', 'from']) {
+    test(`nothing is replicated ${direction} a closed handle: ${mode}`, limit, async (t) => {
+      const { database, url } = await scene(t);
+      const db = local(t, PouchDB);
+      const remote = new PouchDB(url);
+      const replication = db.replicate[direction](remote, { live: true });
+      const failed = assert.rejects(replication.then(), /database is closed/);
+      await until(replication, 'paused');
+      await remote.close();
+      await db.put({ _id: 'local' });
+      database.put({ _id: 'remote' });
+      await failed;
+      assert.equal(database.docs.size, 1);
+      assert.equal((await db.info()).doc_count, 1);
+    });
+  }
+}
