@@ -73,6 +73,7 @@ export class CheckpointLog {
    * @param {Omit<Entry, 'session_id'>} position
    * @param {(found: any, isRetry: boolean) => Promise<void> | void} check throws to prevent the write
    * @param {import('../retry.js').RetryOptions} [options]
+   * @returns {Promise<boolean>} false if nothing was written because every try ended in a conflict
    */
   async write(position, check, options) {
     const entry = { ...position, session_id: this.#session };
@@ -83,11 +84,12 @@ export class CheckpointLog {
           await check(found, isRetry);
           await this.#put(found, entry);
         }, options);
-        return;
+        return true;
       } catch (/** @type {any} */ error) {
         if (error.status !== 409) throw error;
       }
     }
+    return false;
   }
 
   /**

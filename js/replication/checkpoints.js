@@ -153,6 +153,18 @@ export class Checkpoints {
   }
 
   /**
+   * Replaces the stored position, for the option `since`. Call this before `read()`.
+   * @param {any} seq
+   * @throws {WentBack} if conflicts prevented the write, so that `read()` would return the old position
+   */
+  async overwrite(seq) {
+    if (this.#closed.signal.aborted) return;
+    this.save(seq);
+    await this.flush();
+    if (this.#target && !this.#isPositionSaved) throw new WentBack('The checkpoint for `since` could not be written because of repeated conflicts');
+  }
+
+  /**
    * Schedules a change of both documents that leaves `last_seq` as it is, so that a later restore is noticed.
    * @param {boolean} isUrgent @param {Scheduled['onWritten']} [onWritten]
    */
@@ -214,8 +226,12 @@ export class Checkpoints {
     const position = this.#position;
     const samples = [...this.#samples];
     // The target comes first, so that the source's document is only ahead after a restore.
-    await this.#writeTarget(position, samples, scheduled);
+    const isTargetWritten = await this.#writeTarget(position, samples, scheduled);
     this.#samples.splice(0, samples.length);
+    if (!isTargetWritten) {
+      this.#isPositionSaved = false;
+      return;
+    }
     await this.#writeSource(position);
     scheduled.onWritten?.(this.fingerprint);
     const { rollbacks } = this.#params;
@@ -229,14 +245,16 @@ export class Checkpoints {
    * between its read and its write. The samples do. Replications resume at the earlier checkpoint, so if
    * the source keeps one, they can be checked after the target's is written.
    * @param {Position} position @param {Sample[]} samples @param {Scheduled} scheduled
+   * @returns {Promise<boolean>} false if the target keeps a checkpoint, and conflicts prevented the write
    */
   async #writeTarget(position, samples, { dueAt, isAwaited }) {
     const target = this.#target;
+    if (!target) return true;
     const hasLocalCheckpoint = this.#source && !this.#source.db.isRemote && !this.#isSourceReadOnly;
     let isTrusted = !position.writes_ahead && this.#isSingleEdit(samples, dueAt === 0);
     /** @type {Promise<void> | undefined} */
     let earlyCheck;
-    await target?.write(position, async (found, isRetry) => {
+    const isWritten = await target.write(position, async (found, isRetry) => {
       this.#checkDocument(target, found);
       isTrusted &&= !isRetry && this.#samples.length === 1;
       if (isTrusted || (hasLocalCheckpoint && !isAwaited)) return;
@@ -246,6 +264,7 @@ export class Checkpoints {
       if (!hasLocalCheckpoint) await earlyCheck;
     }, { competesWithUploads: !isAwaited });
     if (!isTrusted) await (earlyCheck ?? this.#checkSamples(samples));
+    return isWritten;
   }
 
   /**

@@ -145,8 +145,7 @@ export async function open(run, attempt) {
 async function beginAt(run, checkpoints) {
   const since = /^(now|latest)$/.test(run.since) ? (await run.place.source.info()).update_seq : run.since;
   if (since === undefined) throw new Error('the source does not tell how far it is');
-  checkpoints.save(since);
-  await checkpoints.flush();
+  await checkpoints.overwrite(since);
   run.since = undefined;
 }
 
