@@ -52,6 +52,8 @@ export class Checkpoints {
   #position = { last_seq: 0 };
   /** Both documents have the position, or are going to. */
   #isPositionSaved = false;
+  /** The position being written is the option `since`, which may be ahead of the documents. */
+  #isOverwriting = false;
   /** Of the uploads that no checkpoint covers yet. @type {Sample[]} */
   #samples = [];
   /** @type {Scheduled | undefined} */
@@ -158,10 +160,12 @@ export class Checkpoints {
    * @throws {WentBack} if conflicts prevented the write, so that `read()` would return the old position
    */
   async overwrite(seq) {
-    if (this.#closed.signal.aborted) return;
+    if (!this.#isEnabled) return;
+    this.#isOverwriting = true;
     this.save(seq);
     await this.flush();
-    if (this.#target && !this.#isPositionSaved) throw new WentBack('The checkpoint for `since` could not be written because of repeated conflicts');
+    this.#isOverwriting = false;
+    if (!this.#isPositionSaved) throw new WentBack('The checkpoint for `since` could not be written because of repeated conflicts');
   }
 
   /**
@@ -197,9 +201,14 @@ export class Checkpoints {
     return done;
   }
 
+  /** False after `close()`, and with `checkpoint: false`. */
+  get #isEnabled() {
+    return !this.#closed.signal.aborted && Boolean(this.#source || this.#target);
+  }
+
   /** @param {Scheduled} scheduled */
   #schedule(scheduled) {
-    if (this.#closed.signal.aborted || !(this.#source || this.#target)) return;
+    if (!this.#isEnabled) return;
     this.#isPositionSaved = true;
     if (this.#scheduled) {
       this.#scheduled.dueAt = Math.min(this.#scheduled.dueAt, scheduled.dueAt);
@@ -288,7 +297,8 @@ export class Checkpoints {
     const source = this.#source;
     if (!source || this.#isSourceReadOnly) return;
     try {
-      await source.write(position, (found) => this.#checkDocument(source, found));
+      const isWritten = await source.write(position, (found) => this.#checkDocument(source, found));
+      if (!isWritten) this.#isPositionSaved = false;
       this.#sourceError = undefined;
     } catch (/** @type {any} */ error) {
       if (error instanceof WentBack) throw error;
@@ -318,9 +328,11 @@ export class Checkpoints {
 
   /**
    * @param {CheckpointLog} log @param {any} found its document as it is now
-   * @throws {WentBack} if the database may have lost writes that the new checkpoint would cover
+   * @throws {WentBack} if the database may have lost writes that the new checkpoint would cover, or if
+   *   the checkpoint would skip changes on behalf of a replication that has ended
    */
   #checkDocument(log, found) {
+    if (this.#isOverwriting && this.#closed.signal.aborted) throw new WentBack('The replication ended before `since` was stored');
     if (!log.isBehind(found) || !this.#countRollback(log.db)) return;
     throw log.isConcurrent(found) ? new WentBack('Another replication overwrote the checkpoint') : new RollbackError(log.db);
   }

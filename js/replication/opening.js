@@ -145,6 +145,8 @@ export async function open(run, attempt) {
 async function beginAt(run, checkpoints) {
   const since = /^(now|latest)$/.test(run.since) ? (await run.place.source.info()).update_seq : run.since;
   if (since === undefined) throw new Error('the source does not tell how far it is');
+  // A restart must not resolve 'now' to a later sequence.
+  run.since = since;
   await checkpoints.overwrite(since);
   run.since = undefined;
 }
