@@ -104,9 +104,16 @@ export function confirmed(handle, id, found) {
 }
 
 /**
- * A method that PouchDB's base class put there, on the prototype or bound.
+ * Whether a method is that of PouchDB's base class. PouchDB 8 and later bind theirs, as does pouchdb-wrappers.
+ * A bound function hides its source, so it can only be recognised by its name and number of parameters.
  * @param {any} handle @param {string} name @param {any} method
  */
 export function inherited(handle, name, method) {
-  return method === Object.getPrototypeOf(handle)[name] || (typeof method === 'function' && method.name.startsWith('bound '));
+  const prototypeMethod = Object.getPrototypeOf(handle)[name];
+  if (method === prototypeMethod) return true;
+  if (typeof method !== 'function' || !method.name.startsWith('bound ')) return false;
+  // Methods that are not on the prototype come from `adapterFun()` in pouchdb-utils.
+  const expected = prototypeMethod ?? { name: '', length: 0 };
+  const unboundName = method.name.replace(/^(bound )+/, '');
+  return unboundName === expected.name && method.length === expected.length;
 }

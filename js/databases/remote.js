@@ -370,7 +370,7 @@ export class Remote {
     const { method: own } = unwrap(handle, name);
     if (!reference) return inherited(handle, name, own);
     // Two that one constructor made have the same text, bound or not.
-    return typeof own === 'function' && String(own) === String(reference) && own.name === reference.name;
+    return typeof own === 'function' && String(own) === String(reference) && own.name === reference.name && own.length === reference.length;
   }
 }
 
