@@ -1,5 +1,6 @@
 // A database that is reached through the public methods of its handle alone: one of this
 // process, or one of an adapter that is not known here.
+import { guardLevelChanges } from './level-changes.js';
 import { callLocal, MAX_IDLE_LOCAL_DOC_MS } from './storage.js';
 import { isShared } from './tabs.js';
 import { unwrap, wrapped } from './wrapped.js';
@@ -7,6 +8,7 @@ import { unwrap, wrapped } from './wrapped.js';
 export class Local {
   /** @param {any} handle */
   constructor(handle) {
+    guardLevelChanges(handle);
     this.handle = handle;
     /** @type {false} */
     this.isRemote = false;
