@@ -45,7 +45,7 @@ function readWithRetry(read, options, retriedSeq) {
   /** @param {any} doc @param {any} request */
   function filter(doc, request) {
     if (failedRow) return false;
-    if (typeof options.filter === 'function' && !options.filter(doc, request)) return false;
+    if (typeof options.filter === 'function' && !options.filter.call(undefined, doc, request)) return false;
     rowCount += 1;
     return true;
   }
