@@ -3,7 +3,7 @@ import js from '@eslint/js';
 import globals from 'globals';
 
 export default [
-  { ignores: ['dist', 'pkg', 'target', 'www/dist'] },
+  { ignores: ['.tools', 'dist', 'pkg', 'target', 'www/dist'] },
   js.configs.recommended,
   {
     rules: {
