@@ -1,97 +1,168 @@
-// npm test [-- SUITE ...]: sets up, builds, runs the suites, and prints one line
-// for each, with its failures. The suites are rust, js, browser and packaging;
-// without a name, all.
-import { mkdirSync, writeFileSync } from 'node:fs';
-import { dirname, join, relative } from 'node:path';
+// npm test [-- SUITE_OR_GROUP ...]: sets up, builds, and runs the test files of all selected suites from one queue.
+import { existsSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
+import { availableParallelism } from 'node:os';
+import { join } from 'node:path';
+import { findBrowser, missingBrowserMessage } from './lib/browsers.mjs';
 import { build } from './lib/build.mjs';
-import { filesOf } from './lib/files.mjs';
-import { root, say, script, Told } from './lib/run.mjs';
+import { CouchDBUnavailableError, startCouchDB } from './lib/couchdb.mjs';
+import { put } from './lib/files.mjs';
+import { Report } from './lib/report.mjs';
+import { root, run, say, script, Told } from './lib/run.mjs';
 import { findChromium, needNode, needRust } from './lib/setup.mjs';
-import { runSuite } from './lib/suite.mjs';
+import { nodeJob, runJob } from './lib/suite.mjs';
 
-const log = join(root, 'target', 'test.log');
-// A test that hangs must end before the machine's patience does.
-const limitMs = 15 * 60_000;
+/** Two jobs per core, because tests also wait for timers and sockets. The limit bounds the memory that browsers use. */
+const CONCURRENCY = Math.min(2 * availableParallelism(), 8);
+/** For tests that download packages. */
+const INSTALL_TIMEOUT_MS = 600_000;
+/** Milliseconds per job in earlier runs. */
+const DURATIONS_FILE = join(root, 'target', 'test-durations.json');
+const EXIT_INTERRUPTED = 130;
 
-/** What each suite takes on two cores. @type {Record<string, number>} */
-const MINUTES = { rust: 1, js: 5, browser: 5, packaging: 3 };
+/** @typedef {import('./lib/suite.mjs').Job} Job */
+/** @typedef {Job & { suite: string }} SuiteJob */
 
-/** @typedef {import('./lib/suite.mjs').Results} Results */
+class BrowserUnavailableError extends Error {}
 
-/** @type {Record<string, () => Promise<Results | null>>} null where there is no Chromium to run it in */
-const suites = {
-  async rust() {
-    await needRust();
-    // The default of proptest; a nightly run or a hunt sets more.
-    const cases = process.env.PROPTEST_CASES ?? '256';
-    return runSuite(log, 'cargo', ['test', '--locked', '--no-fail-fast'], { PROPTEST_CASES: cases });
-  },
-  js: () => nodeTests('tests/js', { files: 4 }),
-  browser: withChromium(() => nodeTests('tests/browser', { files: 1 })),
-  packaging: withChromium(() => nodeTests('tests/packaging', { files: 1 })),
+/** @type {ReturnType<typeof startCouchDB> | undefined} */
+let couchDB;
+
+/** Each function sets up a suite and returns its jobs. @type {Record<string, () => Promise<Job[]>>} */
+const SUITES = {
+  rust: rustJobs,
+  js: async () => nodeJobs(['js']),
+  chromium: async () => nodeJobs(['browser', 'browser/chromium'], { env: await browserEnv('chromium') }),
+  couchdb: async () => nodeJobs(['couchdb'], { env: await couchDBEnv() }),
+  tarball: async () => nodeJobs(['tarball']),
+  firefox: async () => nodeJobs(['browser'], { env: await browserEnv('firefox') }),
+  webkit: async () => nodeJobs(['browser'], { env: await browserEnv('webkit') }),
+  packaging: async () => nodeJobs(['packaging'], { env: await browserEnv('chromium'), timeoutMs: INSTALL_TIMEOUT_MS }),
+  compat: async () => nodeJobs(['compat'], { env: await couchDBEnv(), timeoutMs: INSTALL_TIMEOUT_MS }),
 };
+
+const ALL = Object.keys(SUITES);
+const DEFAULT = ['rust', 'js', 'chromium', 'couchdb', 'tarball'];
+const EXTENDED = ALL.filter((suite) => !DEFAULT.includes(suite));
+const GROUPS = new Map([['all', ALL], ['extended', EXTENDED]]);
 
 await script(async () => {
   needNode();
-  const names = process.argv.slice(2);
-  const unknown = names.filter((name) => !Object.hasOwn(suites, name));
-  if (unknown.length > 0) throw new Told(`There is no suite ${unknown.join(', ')}. The suites are ${Object.keys(suites).join(', ')}`);
-  const chosen = names.length > 0 ? names : Object.keys(suites);
-  const minutes = chosen.reduce((sum, name) => sum + MINUTES[name], 0);
-  const needsChromium = chosen.some((name) => name === 'browser' || name === 'packaging');
-  console.log(`This takes about ${minutes} minutes, and a few more the first time. It needs Rust (rustup), a C linker${needsChromium ? ', Chromium' : ''}
-and the npm registry. If one of them is missing, it is installed, or you are told how to get it.\n`);
-  if (chosen.some((name) => name !== 'rust')) await build();
+  const suites = selectSuites(process.argv.slice(2));
+  mkdirSync(join(root, 'target'), { recursive: true });
+  if (suites.some((suite) => suite !== 'rust')) await build();
 
-  mkdirSync(dirname(log), { recursive: true });
-  writeFileSync(log, '');
-  console.log(`Running the tests. Their full output is in ${relative(process.cwd(), log)}\n`);
-  const total = { passed: 0, failed: 0, skipped: 0 };
-  let isMissing = false;
-  for (const name of chosen) {
-    const start = performance.now();
-    // Replaced by the results; elsewhere than on a terminal they are all there is.
-    if (process.stdout.isTTY) process.stdout.write(`${name.padEnd(10)} …\r`);
-    const results = await suites[name]();
-    if (results === null) {
-      isMissing = true;
-      say(`${name.padEnd(10)} not run: Chromium is missing`);
-      continue;
-    }
-    const took = Math.round((performance.now() - start) / 1000);
-    say(`${name.padEnd(10)} ${inWords(results)}  (${took} s)`);
-    if (results.failures) console.log(`\n${results.failures}\n`);
-    for (const key of /** @type {const} */ (['passed', 'failed', 'skipped'])) total[key] += results[key];
+  const controller = new AbortController();
+  for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(name, () => controller.abort());
+  try {
+    return await runSuites(suites, controller.signal);
+  } catch (error) {
+    if (controller.signal.aborted) return EXIT_INTERRUPTED;
+    controller.abort();
+    throw error;
+  } finally {
+    const server = await couchDB?.catch(() => undefined);
+    await server?.stop();
   }
-  console.log(`\n${inWords(total)}`);
-  // On a machine of one's own a missing browser is said, and no more.
-  return total.failed > 0 || (isMissing && process.env.CI) ? 1 : 0;
 });
 
-/** @param {{ passed: number, failed: number, skipped: number }} results */
-function inWords({ passed, failed, skipped }) {
-  return `${passed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ''}`;
+/** @param {string[]} names of suites and groups */
+function selectSuites(names) {
+  if (names.length === 0) return DEFAULT;
+  const suites = names.flatMap((name) => GROUPS.get(name) ?? [name]);
+  const unknown = suites.find((suite) => !ALL.includes(suite));
+  if (unknown !== undefined) throw new Told(`Unknown suite "${unknown}". Choose from: ${[...ALL, ...GROUPS.keys()].join(', ')}`);
+  return ALL.filter((suite) => suites.includes(suite));
 }
 
 /**
- * @param {string} folder
- * @param {{ files: number }} atATime
+ * @param {string[]} suites
+ * @param {AbortSignal} signal
+ * @returns {Promise<number>} the exit code
  */
-function nodeTests(folder, { files }) {
-  const tests = filesOf([join(root, folder)], '.test.mjs');
-  const options = ['--test-reporter=spec', `--test-concurrency=${files}`, `--test-timeout=${limitMs}`];
-  return runSuite(log, process.execPath, ['--test', ...options, ...tests]);
+async function runSuites(suites, signal) {
+  /** @type {SuiteJob[]} */
+  const jobs = [];
+  /** @type {Map<string, string>} */
+  const skipReasons = new Map();
+  for (const suite of suites) {
+    try {
+      for (const job of await SUITES[suite]()) jobs.push({ ...job, suite });
+    } catch (error) {
+      if (!(error instanceof BrowserUnavailableError || error instanceof CouchDBUnavailableError)) throw error;
+      if (process.env.CI) throw new Told(`The ${suite} suite is required in CI: ${error.message}`);
+      skipReasons.set(suite, error.message);
+    }
+    signal.throwIfAborted();
+  }
+
+  const report = await runQueue(jobs, signal);
+  console.log();
+  for (const suite of suites) {
+    if (skipReasons.has(suite)) say(`${suite.padEnd(10)} SKIPPED: ${skipReasons.get(suite)}`);
+    else report.printSummary(suite);
+  }
+  if (suites === DEFAULT) console.log(`\nOnly in \`npm run test:all\`: ${EXTENDED.join(', ')}`);
+  say(`\n${report.hasFailures ? 'Failed' : 'Passed'} in ${Math.round(process.uptime())} s`);
+  return report.hasFailures ? 1 : 0;
 }
 
 /**
- * @param {() => Promise<Results>} suite
- * @returns {() => Promise<Results | null>}
+ * Starts the slowest jobs first, so that none of them runs alone at the end.
+ * @param {SuiteJob[]} jobs
+ * @param {AbortSignal} signal
  */
-function withChromium(suite) {
-  return async () => {
-    const chromium = await findChromium();
-    if (!chromium) return null;
-    process.env.CHROMIUM = chromium;
-    return suite();
+async function runQueue(jobs, signal) {
+  /** @type {Record<string, number>} */
+  const durations = existsSync(DURATIONS_FILE) ? JSON.parse(readFileSync(DURATIONS_FILE, 'utf8')) : {};
+  const keyOf = (/** @type {SuiteJob} */ job) => `${job.suite} ${job.name}`;
+  const expectedMs = (/** @type {SuiteJob} */ job) => durations[keyOf(job)] ?? Number.MAX_SAFE_INTEGER;
+  const queue = jobs.toSorted((a, b) => expectedMs(b) - expectedMs(a)).values();
+  const report = new Report(jobs.length);
+
+  const worker = async () => {
+    for (const job of queue) {
+      const result = await runJob(job, signal);
+      if (signal.aborted) return;
+      durations[keyOf(job)] = Math.round(result.durationMs);
+      report.add({ ...result, suite: job.suite, name: job.name });
+    }
   };
+  await Promise.all(Array.from({ length: CONCURRENCY }, worker));
+  signal.throwIfAborted();
+  put(DURATIONS_FILE, JSON.stringify(durations, null, 2));
+  return report;
+}
+
+async function rustJobs() {
+  await needRust();
+  // Compiled first, so that the timeout applies only to the tests.
+  say('Compiling the Rust tests');
+  await run('cargo', ['test', '--locked', '--no-run']);
+  const env = { PROPTEST_CASES: process.env.PROPTEST_CASES ?? '256' };
+  return [{ name: 'cargo test', command: 'cargo', args: ['test', '--locked', '--no-fail-fast'], env }];
+}
+
+/**
+ * @param {string[]} folders in tests/; subfolders are not searched
+ * @param {Pick<Job, 'env' | 'timeoutMs'>} [options]
+ */
+function nodeJobs(folders, options) {
+  return folders
+    .filter((folder) => existsSync(join(root, 'tests', folder)))
+    .flatMap((folder) => readdirSync(join(root, 'tests', folder)).map((name) => join('tests', folder, name)))
+    .filter((file) => file.endsWith('.test.mjs'))
+    .map((file) => ({ ...nodeJob(file), ...options }));
+}
+
+/** @param {import('./lib/browsers.mjs').BrowserId} id */
+async function browserEnv(id) {
+  const path = id === 'chromium' ? await findChromium() : findBrowser(id);
+  if (!path) throw new BrowserUnavailableError(missingBrowserMessage(id));
+  return { BROWSERS: id };
+}
+
+async function couchDBEnv() {
+  couchDB ??= startCouchDB();
+  const { url } = await couchDB;
+  return { COUCH_URL: url };
 }

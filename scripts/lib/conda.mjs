@@ -1,9 +1,7 @@
 // Installs programs from conda-forge into .tools, with the micromamba on PATH.
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { closeSync, existsSync, mkdirSync, mkdtempSync, openSync, renameSync, rmSync, symlinkSync } from 'node:fs';
-import { join, relative } from 'node:path';
-import { output, root, Told } from './run.mjs';
+import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync } from 'node:fs';
+import { join } from 'node:path';
+import { output, root, run, Told } from './run.mjs';
 
 const TOOLS_DIR = join(root, '.tools');
 
@@ -30,36 +28,22 @@ export async function installCondaPackage(name, version) {
   mkdirSync(TOOLS_DIR, { recursive: true });
   const attempt = mkdtempSync(`${installed}-`);
   const prefix = join(attempt, 'env');
-  const logFile = `${installed}.log`;
   console.log(`Installing ${name} ${version} from conda-forge into .tools`);
-  const exitCode = await createEnvironment(prefix, `${name}=${version}`, logFile);
-  if (exitCode !== 0) {
+  try {
+    await run('micromamba', [
+      'create', '--yes',
+      '--root-prefix', join(TOOLS_DIR, 'cache'),
+      '--prefix', prefix,
+      '--override-channels', '--channel', 'conda-forge',
+      `${name}=${version}`,
+    ]);
+  } catch (error) {
     rmSync(attempt, { recursive: true, force: true });
-    throw new ToolUnavailableError(`micromamba could not install ${name} ${version} on ${process.platform}-${process.arch} (see ${relative(root, logFile)})`);
+    throw new ToolUnavailableError(`micromamba could not install ${name} ${version} on ${process.platform}-${process.arch}: ${/** @type {Error} */ (error).message}`);
   }
 
   const link = join(attempt, 'link');
   symlinkSync(prefix, link);
   renameSync(link, installed);
   return installed;
-}
-
-/**
- * @param {string} prefix
- * @param {string} spec
- * @param {string} logFile
- * @returns {Promise<number | null>} micromamba's exit code
- */
-async function createEnvironment(prefix, spec, logFile) {
-  const log = openSync(logFile, 'w');
-  const child = spawn('micromamba', [
-    'create', '--yes',
-    '--root-prefix', join(TOOLS_DIR, 'cache'),
-    '--prefix', prefix,
-    '--override-channels', '--channel', 'conda-forge',
-    spec,
-  ], { stdio: ['ignore', log, log] });
-  closeSync(log);
-  const [exitCode] = await once(child, 'close');
-  return exitCode;
 }

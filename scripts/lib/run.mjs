@@ -1,10 +1,15 @@
 // How the scripts start other programs and speak to the person who ran them.
 // Only Node's own modules: this runs before anything is installed.
 import { spawn, spawnSync } from 'node:child_process';
-import { dirname, join } from 'node:path';
+import { once } from 'node:events';
+import { appendFileSync, mkdirSync } from 'node:fs';
+import { dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 export const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
+
+const SETUP_LOG = join(root, 'target', 'setup.log');
+const MAX_FAILURE_LINES = 40;
 
 /** A failure whose message is all that a person needs: printed without a stack. */
 export class Told extends Error {}
@@ -44,14 +49,36 @@ export function exitCode(command, args, env = {}) {
 }
 
 /**
- * Runs a program that must succeed.
+ * Runs an installer or compiler, and appends its output to target/setup.log.
  * @param {string} command
  * @param {string[]} args
  * @param {Record<string, string>} [env]
+ * @throws {Told} with the end of the output, if the program fails
  */
 export async function run(command, args, env) {
-  const code = await exitCode(command, args, env);
-  if (code !== 0) throw new Told(`failed with ${code}: ${command} ${args.join(' ')}`);
+  const commandLine = [command, ...args].join(' ');
+  mkdirSync(dirname(SETUP_LOG), { recursive: true });
+  appendFileSync(SETUP_LOG, `== ${commandLine}\n`);
+  const child = spawn(command, args, { cwd: root, stdio: ['ignore', 'pipe', 'pipe'], env: { ...process.env, ...env } });
+  let text = '';
+  for (const stream of [child.stdout, child.stderr]) {
+    stream.setEncoding('utf8').on('data', (chunk) => {
+      text += chunk;
+      appendFileSync(SETUP_LOG, chunk);
+    });
+  }
+  const [code, signal] = await once(child, 'close');
+  if (code === 0) return;
+  const log = relative(process.cwd(), SETUP_LOG);
+  throw new Told(`\`${commandLine}\` exited with ${code ?? signal}. Its full output is in ${log}\n${tail(text, MAX_FAILURE_LINES)}`);
+}
+
+/**
+ * @param {string} text
+ * @param {number} lineCount
+ */
+export function tail(text, lineCount) {
+  return text.trimEnd().split('\n').slice(-lineCount).join('\n');
 }
 
 /**

@@ -2,7 +2,8 @@
 // or what is missing and how to get it. It installs nothing that is there, and
 // does not know what is built with the tools. Only Node's own modules are used.
 import { existsSync, readFileSync } from 'node:fs';
-import { delimiter, join } from 'node:path';
+import { join } from 'node:path';
+import { findBrowser } from './browsers.mjs';
 import { output, root, run, say, Told } from './run.mjs';
 
 const wasmTarget = 'wasm32-unknown-unknown';
@@ -97,15 +98,15 @@ export async function needBuildTools() {
  * `CHROMIUM` names another than those on PATH.
  */
 export async function findChromium() {
-  const find = () => process.env.CHROMIUM ?? onPath(['chromium', 'chromium-browser', 'google-chrome', 'google-chrome-stable']);
-  if (find()) return find();
+  const installed = findBrowser('chromium');
+  if (installed) return installed;
   try {
     await needDebian('Chromium, for the browser tests', ['chromium']);
   } catch (error) {
     if (!(error instanceof Told)) throw error;
     say(`${error.message}\nOr use one that you have: CHROMIUM=/path/to/chromium npm test`);
   }
-  return find() ?? null;
+  return findBrowser('chromium') ?? null;
 }
 
 /**
@@ -122,12 +123,6 @@ export async function needDebian(what, packages) {
   const quiet = { DEBIAN_FRONTEND: 'noninteractive' };
   await run('apt-get', ['update', '-qq'], quiet);
   await run('apt-get', ['install', '-qq', '-y', '--no-install-recommends', ...packages], quiet);
-}
-
-/** @param {string[]} names */
-function onPath(names) {
-  const folders = (process.env.PATH ?? '').split(delimiter);
-  return names.flatMap((name) => folders.map((folder) => join(folder, name))).find((path) => existsSync(path));
 }
 
 /** @param {string} file */

@@ -5,16 +5,14 @@ import { test } from 'node:test';
 import { startLine } from '../js/support/line.mjs';
 import { notes, scene } from '../js/support/scene.mjs';
 import { compare, serverSnapshot } from '../js/support/snapshot.mjs';
-import { inEachBrowser } from './support/browsers.mjs';
+import { inEachBrowser, requiresIdb } from './support/browsers.mjs';
 import { openSite, openTab, until } from './support/stage.mjs';
 
 /** More of them with CLOSED_TABS=30. */
 const CLOSED = Number(process.env.CLOSED_TABS ?? 3);
 
 inEachBrowser((kind) => {
-  // They use PouchDB's default adapter, which WebKit's build for Linux hangs in.
-  if (!kind.adapters.includes('idb')) return;
-  test(`${kind.name}: ${CLOSED} tabs closed at any moment, and nothing is lost`, async (t) => {
+  test(`${kind.name}: ${CLOSED} tabs closed at any moment, and nothing is lost`, requiresIdb(kind), async (t) => {
     const { database, url } = await scene(t, { docs: 1_000 });
     const site = await openSite(t, kind);
     const written = [];
@@ -37,7 +35,7 @@ inEachBrowser((kind) => {
     assert.deepEqual(written.filter((id) => !database.docs.has(id)), []);
   });
 
-  test(`${kind.name}: twelve live databases over the six connections of HTTP/1.1`, async (t) => {
+  test(`${kind.name}: twelve live databases over the six connections of HTTP/1.1`, requiresIdb(kind), async (t) => {
     const { couch, url } = await scene(t, { docs: 3_000 });
     const tab = await openTab(t, kind);
     const names = Array.from({ length: 12 }, (_, at) => `fast-${at}`);
@@ -64,7 +62,7 @@ inEachBrowser((kind) => {
     assert.deepEqual(tab.messages, []);
   });
 
-  test(`${kind.name}: when the browser is online again, a silent connection is not waited for`, async (t) => {
+  test(`${kind.name}: when the browser is online again, a silent connection is not waited for`, requiresIdb(kind), async (t) => {
     const { database, url } = await scene(t, { docs: 3 });
     const line = await startLine(url);
     t.after(() => line.stop());

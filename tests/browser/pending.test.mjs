@@ -4,13 +4,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { waitFor } from '../js/support/observe.mjs';
 import { notes, scene } from '../js/support/scene.mjs';
-import { inEachBrowser } from './support/browsers.mjs';
+import { inEachBrowser, requiresIdb } from './support/browsers.mjs';
 import { openSite } from './support/stage.mjs';
 
 inEachBrowser((kind) => {
   // `indexeddb` numbers changes in each tab by itself.
-  if (!kind.adapters.includes('idb')) return;
-  test(`${kind.name}: pending uploads during the first sync, offline, and after a reload`, async (t) => {
+  test(`${kind.name}: pending uploads during the first sync, offline, and after a reload`, requiresIdb(kind), async (t) => {
     const { couch, url } = await scene(t, { docs: 1_000 });
     couch.latency = 20;
     const site = await openSite(t, kind);

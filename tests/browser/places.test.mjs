@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { faults } from '../js/support/couch/index.mjs';
 import { notes, scene } from '../js/support/scene.mjs';
 import { compare, serverSnapshot } from '../js/support/snapshot.mjs';
-import { inEachBrowser } from './support/browsers.mjs';
+import { inEachBrowser, requiresIdb } from './support/browsers.mjs';
 import { openSite, openTab, until } from './support/stage.mjs';
 
 const ADAPTER = 'indexeddb';
@@ -121,7 +121,7 @@ inEachBrowser((kind) => {
 
   // With the indexeddb adapter, tabs number what they write without knowing of each other, and the
   // second fails, whoever replicates.
-  if (kind.adapters.includes('idb')) test(name('several tabs sync the same into the same database'), async (t) => {
+  test(name('several tabs sync the same into the same database'), requiresIdb(kind), async (t) => {
     const { database, url } = await scene(t, { docs: 300, latency: 10 });
     const site = await openSite(t, kind);
     const tabs = await Promise.all([site.tab(), site.tab(), site.tab()]);

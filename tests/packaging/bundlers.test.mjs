@@ -3,10 +3,11 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { startChromium } from '../browser/support/browsers.mjs';
 import { createRequire } from 'node:module';
 import { pathToFileURL } from 'node:url';
 import { folderWithPackage, neighbourhood, write } from './support/folders.mjs';
-import { openPage, servePages, startChromium } from './support/pages.mjs';
+import { openPage, servePages } from './support/pages.mjs';
 import { assertSynced, startNotes, syncOnce } from './support/sync.mjs';
 
 /** @type {import('puppeteer-core').Browser} */

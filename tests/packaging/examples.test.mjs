@@ -5,11 +5,12 @@ import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { startChromium } from '../browser/support/browsers.mjs';
 import { fileURLToPath } from 'node:url';
 import { filesOf } from '../../scripts/lib/files.mjs';
 import { Examples } from './support/examples.mjs';
 import { folderWithPackage, neighbour, neighbourhood, output } from './support/folders.mjs';
-import { openPage, servePages, startChromium } from './support/pages.mjs';
+import { openPage, servePages } from './support/pages.mjs';
 import { startNotes } from './support/sync.mjs';
 import { built, developed } from './support/vite.mjs';
 

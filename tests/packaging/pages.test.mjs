@@ -3,9 +3,10 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { startChromium } from '../browser/support/browsers.mjs';
 import { pathToFileURL } from 'node:url';
 import { folderWithPackage, neighbour, write } from './support/folders.mjs';
-import { openPage, servePages, startChromium } from './support/pages.mjs';
+import { openPage, servePages } from './support/pages.mjs';
 import { assertSynced, startNotes, syncOnce } from './support/sync.mjs';
 
 const plugin = 'node_modules/pouchdb-fast-sync/dist/pouchdb-fast-sync.min.js';

@@ -4,10 +4,11 @@ import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { startChromium } from '../browser/support/browsers.mjs';
 import { startCouch } from '../js/support/couch/index.mjs';
 import { Examples } from './support/examples.mjs';
 import { folderWithPackage, neighbour, neighbourhood, output, write } from './support/folders.mjs';
-import { openPage, servePages, startChromium } from './support/pages.mjs';
+import { openPage, servePages } from './support/pages.mjs';
 import { startNotes } from './support/sync.mjs';
 import { built } from './support/vite.mjs';
 

@@ -1,74 +1,72 @@
-// The browsers that tests run in, and how each is found and started. A browser that is missing is
-// said to be, and its tests are skipped, but not in CI: CHROMIUM, FIREFOX and WEBKIT name others than
-// those that are looked for.
+// Launches the browsers. `BROWSERS=firefox,webkit` selects them; the default is Chromium.
 
-import assert from 'node:assert/strict';
-import { existsSync } from 'node:fs';
-import { arch } from 'node:os';
-import { delimiter, join } from 'node:path';
-import { after, test } from 'node:test';
+import { after } from 'node:test';
 import { launch } from 'puppeteer-core';
+import { findBrowser, missingBrowserMessage } from '../../../scripts/lib/browsers.mjs';
 import { launchWebKit } from './webkit.mjs';
 
-/** No call of a test takes so many ms; one that never ends shall not take the three minutes of puppeteer's own. */
-const PATIENCE = 60_000;
+/** For the launch, and for each call into the browser. */
+const TIMEOUT_MS = 60_000;
 
 /** @typedef {{ name: string, adapters: string[], start: () => Promise<import('puppeteer-core').Browser> }} Kind */
 
-const machine = arch() === 'arm64' ? 'aarch64' : 'x86_64';
-
-const chromiumFlags = ['--no-sandbox', '--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking',
-  '--disable-component-update', '--disable-sync'];
-
-/** @param {any} options */
-const byPuppeteer = (options) => (/** @type {string} */ executablePath) =>
-  launch({ executablePath, headless: true, protocolTimeout: PATIENCE, ...options });
-
-const kinds = [
-  {
-    name: 'Chromium',
-    path: process.env.CHROMIUM ?? onPath(['chromium', 'chromium-browser', 'google-chrome', 'google-chrome-stable']),
-    adapters: ['indexeddb', 'idb'],
-    start: byPuppeteer({ args: chromiumFlags }),
-  },
-  {
-    // Through WebDriver BiDi.
-    name: 'Firefox',
-    path: process.env.FIREFOX ?? onPath(['firefox', 'firefox-esr']),
-    adapters: ['indexeddb', 'idb'],
-    start: byPuppeteer({ browser: 'firefox' }),
-  },
-  {
-    name: 'WebKit',
-    // Debian's libwebkit2gtk has it beside its libraries.
-    path: process.env.WEBKIT ?? (onPath(['WebKitWebDriver']) && ['4.1', '6.0'].map((version) => `/usr/lib/${machine}-linux-gnu/webkit2gtk-${version}/MiniBrowser`).find(existsSync)),
-    // PouchDB's idb never ends there, whoever replicates.
-    adapters: ['indexeddb'],
-    start: (/** @type {string} */ binary) => /** @type {any} */ (launchWebKit(binary)),
-  },
+const CHROMIUM_FLAGS = [
+  '--disable-gpu', '--disable-quic', '--disable-component-update',
+  // Each new context would otherwise start renderers for its address bar, and a spare one.
+  '--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,SpareRendererForSitePerProcess',
+  // The sandbox does not run as root.
+  ...(process.getuid?.() === 0 ? ['--no-sandbox'] : []),
 ];
 
+const launchOptions = { timeout: TIMEOUT_MS, protocolTimeout: TIMEOUT_MS };
+
+/** @type {Record<string, Kind>} */
+const kinds = {
+  chromium: { name: 'Chromium', adapters: ['indexeddb', 'idb'], start: startChromium },
+  firefox: {
+    name: 'Firefox',
+    adapters: ['indexeddb', 'idb'],
+    start: () => launch({ ...launchOptions, browser: 'firefox', executablePath: executableOf('firefox') }),
+  },
+  webkit: { name: 'WebKit', adapters: ['indexeddb'], start: () => /** @type {any} */ (launchWebKit(executableOf('webkit'))) },
+};
+
+/** Launches Chromium with a new profile. The caller closes it. */
+export function startChromium() {
+  // Over a pipe, Chromium also exits if this process is killed.
+  return launch({ ...launchOptions, executablePath: executableOf('chromium'), args: CHROMIUM_FLAGS, pipe: true });
+}
+
 /**
- * Defines tests for each browser. It is started when the first of them asks for it, and closed
- * after the last.
+ * Defines tests for each selected browser.
  * @param {(kind: Kind) => void} define
  */
 export function inEachBrowser(define) {
-  for (const { name, path, adapters, start } of kinds) {
-    if (!path) {
-      const missing = `there is no ${name} on PATH; ${name.toUpperCase()}=/path/to/it names one`;
-      test(name, { skip: process.env.CI ? false : missing }, () => assert.fail(missing));
-      continue;
-    }
-    /** @type {Promise<import('puppeteer-core').Browser> | undefined} */
-    let started;
-    define({ name, adapters, start: () => (started ??= start(path)) });
-    after(async () => (await started)?.close());
-  }
+  for (const id of (process.env.BROWSERS ?? 'chromium').split(',')) inBrowser(id, define);
 }
 
-/** @param {string[]} names */
-function onPath(names) {
-  const folders = (process.env.PATH ?? '').split(delimiter);
-  return names.flatMap((name) => folders.map((folder) => join(folder, name))).find((file) => existsSync(file));
+/**
+ * Defines tests for one browser. It is launched on first use, and closed after the last test.
+ * @param {string} id
+ * @param {(kind: Kind) => void} define
+ */
+export function inBrowser(id, define) {
+  const kind = kinds[id];
+  if (!kind) throw new Error(`Unknown browser "${id}". Choose from: ${Object.keys(kinds).join(', ')}`);
+  /** @type {ReturnType<Kind['start']> | undefined} */
+  let started;
+  define({ ...kind, start: () => (started ??= kind.start()) });
+  after(async () => (await started)?.close());
+}
+
+/** Options for a test that uses the `idb` adapter. @param {Kind} kind */
+export function requiresIdb({ name, adapters }) {
+  return { skip: !adapters.includes('idb') && `PouchDB's idb adapter hangs in ${name} for Linux, also without the plugin` };
+}
+
+/** @param {import('../../../scripts/lib/browsers.mjs').BrowserId} id */
+function executableOf(id) {
+  const path = findBrowser(id);
+  if (!path) throw new Error(missingBrowserMessage(id));
+  return path;
 }

@@ -5,7 +5,7 @@
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { cp, mkdir, mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises';
-import { existsSync } from 'node:fs';
+import { existsSync, rmSync } from 'node:fs';
 import { tmpdir, userInfo } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -45,7 +45,7 @@ export async function output(command, args, cwd, timeout = 120_000) {
 export function tarball() {
   packed ??= (async () => {
     const folder = await mkdtemp(join(tmpdir(), 'pouchdb-fast-sync-tarball-'));
-    process.on('exit', () => rm(folder, { recursive: true, force: true }).catch(() => {}));
+    process.on('exit', () => rmSync(folder, { recursive: true, force: true }));
     // dist/ was built before the tests; building it again here would hide a stale one.
     const args = ['pack', '--ignore-scripts', '--json', '--pack-destination', folder];
     const [{ filename }] = JSON.parse(await output('npm', args, project));
@@ -74,6 +74,18 @@ export function neighbourhood() {
 }
 
 /**
+ * Extracts the tarball into a folder's node_modules.
+ * @param {string} folder
+ * @returns {Promise<string>} the path of the package
+ */
+export async function unpackInto(folder) {
+  const destination = join(folder, 'node_modules', 'pouchdb-fast-sync');
+  await mkdir(destination, { recursive: true });
+  await output('tar', ['-xzf', await tarball(), '-C', destination, '--strip-components=1'], folder);
+  return destination;
+}
+
+/**
  * A clean folder that has the package installed, and the given files.
  * @param {import('node:test').TestContext} t
  * @param {Record<string, string>} [files] content by name
@@ -81,9 +93,7 @@ export function neighbourhood() {
 export async function folderWithPackage(t, files = {}) {
   const folder = await mkdtemp(join(await neighbourhood(), 'case-'));
   t.after(() => rm(folder, { recursive: true, force: true }));
-  const home = join(folder, 'node_modules', 'pouchdb-fast-sync');
-  await mkdir(home, { recursive: true });
-  await output('tar', ['-xzf', await tarball(), '-C', home, '--strip-components=1'], folder);
+  await unpackInto(folder);
   await write(folder, { 'package.json': '{ "type": "module" }', ...files });
   return folder;
 }

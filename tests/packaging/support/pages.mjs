@@ -2,7 +2,6 @@
 import { createServer } from 'node:http';
 import { readFile } from 'node:fs/promises';
 import { extname, join } from 'node:path';
-import { launch } from 'puppeteer-core';
 
 const types = {
   '.html': 'text/html; charset=utf-8',
@@ -32,15 +31,6 @@ export async function servePages(t, folder, { csp } = {}) {
   t.after(() => new Promise((resolve) => (server.close(resolve), server.closeAllConnections())));
   const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
   return `http://127.0.0.1:${port}`;
-}
-
-/** A Chromium with a fresh profile, to be closed by the caller. */
-export function startChromium() {
-  return launch({
-    executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
-    args: ['--no-sandbox', '--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking',
-      '--disable-component-update', '--disable-sync'],
-  });
 }
 
 /**

@@ -4,15 +4,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { scene } from '../js/support/scene.mjs';
-import { inEachBrowser } from './support/browsers.mjs';
-import { openSite, until } from './support/stage.mjs';
+import { scene } from '../../js/support/scene.mjs';
+import { inBrowser } from '../support/browsers.mjs';
+import { openSite, until } from '../support/stage.mjs';
 
 /** More of them with TWO_TABS=50. */
 const ROUNDS = Number(process.env.TWO_TABS ?? 3);
 
-inEachBrowser((kind) => {
-  if (kind.name !== 'Chromium') return;
+inBrowser('chromium', (kind) => {
   test(`${kind.name}: two tabs write to one database of indexeddb, ${ROUNDS} rounds`, { timeout: 60_000 + ROUNDS * 30_000 }, async (t) => {
     const { couch } = await scene(t);
     const site = await openSite(t, kind);

@@ -3,15 +3,15 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { test } from 'node:test';
-import { notes, scene } from '../js/support/scene.mjs';
-import { compare, serverSnapshot } from '../js/support/snapshot.mjs';
-import { inEachBrowser } from './support/browsers.mjs';
-import { openTab, until } from './support/stage.mjs';
+import { notes, scene } from '../../js/support/scene.mjs';
+import { compare, serverSnapshot } from '../../js/support/snapshot.mjs';
+import { inBrowser } from '../support/browsers.mjs';
+import { openTab, until } from '../support/stage.mjs';
 
 const COUNT = 400;
 const large = Array.from({ length: COUNT }, (_, at) => ({ _id: `large-${at}`, text: randomBytes(16_000).toString('base64') }));
 
-/** @param {import('./support/stage.mjs').Tab} tab */
+/** @param {import('../support/stage.mjs').Tab} tab */
 async function storage(tab) {
   const origin = await tab.page.evaluate(() => globalThis.location.origin);
   const session = await tab.page.createCDPSession();
@@ -22,9 +22,7 @@ async function storage(tab) {
   };
 }
 
-inEachBrowser((kind) => {
-  // Only Chromium can be told how much room there is.
-  if (kind.name !== 'Chromium') return;
+inBrowser('chromium', (kind) => {
   for (const adapter of kind.adapters) {
     const name = (/** @type {string} */ what) => `${kind.name}, ${adapter}: ${what}`;
 

@@ -1,10 +1,10 @@
 // The panel of www/doctor.js: `diagnose` in a browser, across origins, with a login.
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { buildPage } from '../../scripts/lib/page.mjs';
-import { serveFolder } from '../../www/serve.mjs';
-import { scene } from '../js/support/scene.mjs';
-import { startChromium } from '../packaging/support/pages.mjs';
+import { buildPage } from '../../../scripts/lib/page.mjs';
+import { serveFolder } from '../../../www/serve.mjs';
+import { scene } from '../../js/support/scene.mjs';
+import { startChromium } from '../support/browsers.mjs';
 
 /** @type {import('puppeteer-core').Browser} */
 let chromium;

@@ -6,20 +6,20 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { startServer } from '../../demo/server.mjs';
-import { buildPage } from '../../scripts/lib/page.mjs';
-import { serve, serveFolder } from '../../www/serve.mjs';
-import { startChromium } from '../packaging/support/pages.mjs';
+import { startServer } from '../../../demo/server.mjs';
+import { buildPage } from '../../../scripts/lib/page.mjs';
+import { serve, serveFolder } from '../../../www/serve.mjs';
+import { startChromium } from '../support/browsers.mjs';
 
-const screenshots = fileURLToPath(new URL('../../target/screenshots/', import.meta.url));
+const screenshots = fileURLToPath(new URL('../../../target/screenshots/', import.meta.url));
 const login = { user: 'anna', password: 'p@ss: wörd' };
 const NOTES = 150;
 
 /** @type {import('puppeteer-core').Browser} */
 let chromium;
-/** @type {import('../../www/serve.mjs').Served} */
+/** @type {import('../../../www/serve.mjs').Served} */
 let site;
-/** A server that asks who one is, with a small database. @type {import('../../demo/server.mjs').RunningServer} */
+/** A server that asks who one is, with a small database. @type {import('../../../demo/server.mjs').RunningServer} */
 let couch;
 
 before(async () => {
