@@ -18,9 +18,9 @@ const BROWSERS = {
     candidates: () => onPath(['firefox', 'firefox-esr']),
   },
   webkit: {
-    debianPackages: 'webkit2gtk-driver xvfb xauth',
+    debianPackages: 'webkit2gtk-driver xvfb',
     candidates() {
-      const hasDriver = ['WebKitWebDriver', 'xvfb-run'].every((name) => onPath([name]).length > 0);
+      const hasDriver = ['WebKitWebDriver', 'Xvfb'].every((name) => onPath([name]).length > 0);
       return hasDriver ? ['4.1', '6.0'].map((version) => `/usr/lib/${machine()}-linux-gnu/webkit2gtk-${version}/MiniBrowser`) : [];
     },
   },

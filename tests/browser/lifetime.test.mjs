@@ -70,12 +70,13 @@ inEachBrowser((kind) => {
       const { url } = await scene(t, { docs: 5 });
       const tab = await openTab(t, kind, site);
       await tab.sync('fast', adapter, [], 'push', url);
-      await tab.page.evaluate(() => new Promise((resolve) => {
+      const pull = JSON.stringify(['fast', 'pull', url, { fastSync: { stallTimeout: 2 ** 31 - 1 } }]);
+      await tab.page.evaluate((args) => new Promise((resolve) => {
         const request = globalThis.indexedDB.open('_pouch_fast');
         request.onsuccess = () => {
-          // Timers run a hundred times faster while the transaction lasts, which makes it 200 s long.
+          // Timers run 250 times faster while the transaction lasts, which makes it 200 s long.
           const { setTimeout, setInterval } = globalThis;
-          const faster = (/** @type {any} */ schedule) => (/** @type {any} */ callback, ms = 0) => schedule(callback, ms / 100);
+          const faster = (/** @type {any} */ schedule) => (/** @type {any} */ callback, ms = 0) => schedule(callback, ms / 250);
           Object.assign(globalThis, { setTimeout: faster(setTimeout), setInterval: faster(setInterval) });
           // Where each adapter keeps checkpoints.
           const stores = ['local-store', 'meta'].filter((each) => request.result.objectStoreNames.contains(each));
@@ -87,10 +88,11 @@ inEachBrowser((kind) => {
             else Object.assign(globalThis, { setTimeout, setInterval });
           };
           keepBusy();
-          resolve(null);
+          // Started here, because the transaction may be over before another call reaches the page.
+          resolve(/** @type {any} */ (globalThis).call('begin', args));
         };
-      }));
-      const { error, result } = await tab.call('run', 'fast', 'pull', url, { fastSync: { stallTimeout: 600_000 } });
+      }), pull);
+      const { error, result } = await tab.call('end', 'fast');
       assert.equal(result?.docs_written, 5, JSON.stringify(error));
     });
   }

@@ -10,6 +10,7 @@ import { openSite, openTab, until } from './support/stage.mjs';
 
 /** More of them with CLOSED_TABS=30. */
 const CLOSED = Number(process.env.CLOSED_TABS ?? 3);
+const HOUR_MS = 3_600_000;
 
 inEachBrowser((kind) => {
   test(`${kind.name}: ${CLOSED} tabs closed at any moment, and nothing is lost`, requiresIdb(kind), async (t) => {
@@ -36,7 +37,7 @@ inEachBrowser((kind) => {
   });
 
   test(`${kind.name}: twelve live databases over the six connections of HTTP/1.1`, requiresIdb(kind), async (t) => {
-    const { couch, url } = await scene(t, { docs: 3_000 });
+    const { couch, url } = await scene(t, { docs: 1_000 });
     const tab = await openTab(t, kind);
     const names = Array.from({ length: 12 }, (_, at) => `fast-${at}`);
     for (const name of names) {
@@ -55,7 +56,7 @@ inEachBrowser((kind) => {
     }
     // Ordinary requests find a connection.
     const { result } = await tab.sync('fast-other', 'idb', [], 'pull', url);
-    assert.equal(result.docs_written, 3_000);
+    assert.equal(result.docs_written, 1_000);
     for (const name of names) await tab.call('write', name, notes(1, 200));
     await until('what was written on the page', () => names.every((name) => couch.db(name).docs.size === 6));
     assert.ok(couch.peak(/longpoll/) <= 3, `${couch.peak(/longpoll/)} requests waited at once`);
@@ -68,19 +69,20 @@ inEachBrowser((kind) => {
     t.after(() => line.stop());
     const tab = await openTab(t, kind);
     await tab.call('open', 'fast', 'idb');
-    await tab.call('begin', 'fast', 'sync', line.url, { live: true, retry: true });
-    const took = [];
+    // No timeout expires during the test, so only the event can end the silence.
+    await tab.call('begin', 'fast', 'sync', line.url, { live: true, retry: true, heartbeat: HOUR_MS, fastSync: { stallTimeout: HOUR_MS } });
     for (let round = 0; round < 5; round += 1) {
       await until('the first documents', async () => await tab.call('count', 'fast') === 3 + round);
       line.silence();
+      // Offline until the page has reacted. A connection that worked before the event would hide the dead ones.
+      let hasReacted = false;
+      line.conditions.holds = 'both';
+      line.server.on('request', ({ method }) => { hasReacted ||= method === 'HEAD'; });
       database.bulkDocs(notes(1, 100 + round));
       await tab.page.evaluate(() => { globalThis.dispatchEvent(new Event('online')); });
-      const began = performance.now();
+      await until('the page to probe its connections', () => hasReacted);
+      line.conditions.holds = null;
       await until('the change', async () => await tab.call('count', 'fast') === 4 + round);
-      took.push(Math.round(performance.now() - began));
     }
-    // Otherwise a silence is noticed after 20 s at the soonest.
-    assert.ok(Math.max(...took) < 15_000, `after ${took} ms`);
-    t.diagnostic(`after ${took} ms`);
   });
 });

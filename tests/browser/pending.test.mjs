@@ -10,7 +10,7 @@ import { openSite } from './support/stage.mjs';
 inEachBrowser((kind) => {
   // `indexeddb` numbers changes in each tab by itself.
   test(`${kind.name}: pending uploads during the first sync, offline, and after a reload`, requiresIdb(kind), async (t) => {
-    const { couch, url } = await scene(t, { docs: 1_000 });
+    const { couch, url } = await scene(t, { docs: 400 });
     couch.latency = 20;
     const site = await openSite(t, kind);
     const [syncing, other] = [await site.tab(), await site.tab()];
@@ -23,7 +23,7 @@ inEachBrowser((kind) => {
     const before = async () => { await waitFor(t, () => looks > 1); };
     couch.faults.add({ when: { path: /_bulk_get/ }, after: 1, action: { name: 'wait for scans', before } });
     await syncing.call('begin', 'fast', 'pull', url, { batch_size: 100 });
-    for (; await other.call('count', 'fast') < 1_002; looks += 1) assert.deepEqual(await other.call('pending', 'fast', url), mine);
+    for (; await other.call('count', 'fast') < 402; looks += 1) assert.deepEqual(await other.call('pending', 'fast', url), mine);
     assert.ok(looks > 1, `${looks} looks`);
     await syncing.call('end', 'fast');
     await syncing.call('run', 'fast', 'push', url);

@@ -11,8 +11,8 @@ import { inEachBrowser, requiresIdb } from './support/browsers.mjs';
 import { openSite, openTab, until } from './support/stage.mjs';
 
 const ADAPTER = 'indexeddb';
-/** In ms: a request that was still to come would have come. */
-const QUIET = 300;
+/** How long a page is watched for requests that it must not send. */
+const OBSERVATION_MS = 300;
 
 /** What a client adds by itself depends on the client, not on who uses it. */
 const headersOf = (/** @type {any} */ { headers }) => Object.keys(headers).filter((name) => name !== 'content-length');
@@ -105,18 +105,18 @@ inEachBrowser((kind) => {
     away.remove();
     await has(45);
     await served(45);
-    await until('a pause', async () => (await tab.call('seen', 'fast')).events.at(-1) === 'paused');
-    // What was written comes back by the feed. Cancelled amid that, stock too may leave a request open.
-    await sleep(QUIET);
+    await until('both directions to be idle', async () => await tab.call('state', 'fast') === 'up-to-date');
     await tab.call('cancel', 'fast');
     const { result } = await tab.call('end', 'fast');
     assert.equal(result.status, 'cancelled');
-    await sleep(QUIET);
-    assert.deepEqual(couch.log.filter(({ end }) => end === null).map(({ url: path }) => path), [], 'no request is open');
-    const count = couch.log.length;
-    await sleep(QUIET);
-    assert.equal(couch.log.length, count, 'no request is sent');
     compare(serverSnapshot(database), await tab.contents('fast'), 'the server and the plugin');
+    // The last checkpoints are written after `complete`. Another sync waits for them.
+    await tab.call('run', 'fast', 'sync', url);
+    await until('all requests to be closed', () => couch.log.every(({ end }) => end !== null));
+    couch.clearLog();
+    await tab.call('write', 'fast', notes(1, 800));
+    await sleep(OBSERVATION_MS);
+    assert.deepEqual(couch.matching().map((request) => request.url), [], 'no request is sent');
   });
 
   // With the indexeddb adapter, tabs number what they write without knowing of each other, and the
@@ -142,11 +142,10 @@ inEachBrowser((kind) => {
     // The documents of the first request are written; those of the second never come.
     const never = couch.faults.add({ when: { path: /_bulk_get/ }, after: 1, times: Infinity, action: faults.hang() });
     await first.call('begin', 'fast', 'pull', url, { batch_size: 50, fastSync: { concurrency: 1 } });
-    await until('a checkpoint', () => couch.count(/^PUT .*_local/) > 0);
+    await until('a checkpoint', () => database.locals.size > 0);
     await first.page.close();
     never.remove();
-    await sleep(QUIET);
-    assert.deepEqual(couch.log.filter(({ end }) => end === null), [], 'what it asked for is ended with it');
+    await until('the requests of the tab to be closed', () => couch.log.every(({ end }) => end !== null));
 
     const before = new Set([...database.locals.values()].map(({ body }) => /** @type {any} */ (body).last_seq));
     couch.clearLog();

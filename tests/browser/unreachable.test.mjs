@@ -3,23 +3,24 @@
 import assert from 'node:assert/strict';
 import { createServer, request } from 'node:http';
 import { test } from 'node:test';
-import { startCouch } from '../js/support/couch/index.mjs';
 import { notes, scene } from '../js/support/scene.mjs';
 import { inEachBrowser } from './support/browsers.mjs';
 import { startSite } from './support/site.mjs';
-import { openTab, until } from './support/stage.mjs';
+import { openDevTools, openTab, until } from './support/stage.mjs';
 
 /**
  * How often the browser would have asked the person for a password.
+ * @param {import('node:test').TestContext} t
  * @param {import('puppeteer-core').Page} page
  */
-async function passwordDialogs(page) {
+async function passwordDialogs(t, page) {
   const dialogs = { count: 0 };
-  const session = await page.createCDPSession();
+  const session = await openDevTools(t, page);
+  // Both commands fail if the page has aborted the request in the meantime.
   session.on('Fetch.requestPaused', ({ requestId }) => session.send('Fetch.continueRequest', { requestId }).catch(() => {}));
   session.on('Fetch.authRequired', ({ requestId }) => {
     dialogs.count += 1;
-    session.send('Fetch.continueWithAuth', { requestId, authChallengeResponse: { response: 'CancelAuth' } });
+    session.send('Fetch.continueWithAuth', { requestId, authChallengeResponse: { response: 'CancelAuth' } }).catch(() => {});
   });
   await session.send('Fetch.enable', { handleAuthRequests: true });
   return dialogs;
@@ -33,7 +34,6 @@ async function passwordDialogs(page) {
  */
 async function sameSite(t, couch, isKnown) {
   const site = await startSite();
-  t.after(() => site.stop());
   /** @type {string[]} */
   const refused = [];
   const server = createServer((incoming, response) => {
@@ -73,12 +73,11 @@ inEachBrowser((kind) => {
       assert.ok(couch.matching(/^GET/).length <= 3);
       assert.deepEqual(await tab.call('inWorker', 'whyUnreachable', [url, options]), reason);
     }
-    const stopped = await startCouch();
-    await stopped.stop();
-    assert.equal((await tab.call('whyUnreachable', stopped.dbUrl('db'))).code, 'fast_sync_network');
+    // Not the port of a stopped server, which another test file may get next.
+    assert.equal((await tab.call('whyUnreachable', 'http://127.0.0.1:2/db')).code, 'fast_sync_network');
   });
 
-  test(`${kind.name}: a sync says so too, on a device that was in step before`, { timeout: 60_000 }, async (t) => {
+  test(`${kind.name}: a sync says so too, on a device that was in step before`, async (t) => {
     const { couch, url } = await scene(t, { docs: 5 });
     const tab = await openTab(t, kind);
     await tab.call('open', 'fast', kind.adapters[0]);
@@ -102,7 +101,7 @@ inEachBrowser((kind) => {
   test(`${kind.name}: nobody is asked for a password`, async (t) => {
     const tab = await openTab(t, kind);
     const { page } = tab;
-    const dialogs = await passwordDialogs(page);
+    const dialogs = await passwordDialogs(t, page);
     for (const allows of [true, false]) {
       const server = createServer(({ headers: { origin } }, response) => {
         if (allows && origin) response.setHeaders(new Map([['access-control-allow-origin', origin], ['access-control-allow-credentials', 'true']]));
@@ -126,7 +125,7 @@ inEachBrowser((kind) => {
     const { url, refused } = await sameSite(t, couch, ({ authorization }) => Boolean(authorization));
     const tab = await openTab(t, kind);
     await tab.page.goto(url);
-    const dialogs = await passwordDialogs(tab.page);
+    const dialogs = await passwordDialogs(t, tab.page);
     await tab.call('open', 'fast', 'idb');
     await tab.call('begin', 'fast', 'sync', `${url}/db`, { live: true, retry: true }, { auth: { username: 'anna', password: 'secret' } });
     for (const count of [5, 6, 7]) {
@@ -146,18 +145,18 @@ inEachBrowser((kind) => {
     const { url, refused } = await sameSite(t, couch, ({ cookie }) => couch.auth.sessions.has(/AuthSession=([^;]+)/.exec(cookie ?? '')?.[1] ?? ''));
     const tab = await openTab(t, kind);
     await tab.page.goto(url);
-    const dialogs = await passwordDialogs(tab.page);
+    const dialogs = await passwordDialogs(t, tab.page);
     await tab.call('logIn', url, 'anna', 'secret');
     await tab.call('open', 'fast', 'idb');
+    // The second sync passes the pulled documents, so that the live one has no checkpoint to write.
+    for (const written of [5, 0]) assert.equal((await tab.call('run', 'fast', 'sync', `${url}/db`)).result?.docs_written, written);
     await tab.call('begin', 'fast', 'sync', `${url}/db`, { live: true, retry: true });
-    await until('the documents', async () => await tab.call('count', 'fast') === 5);
+    await until('both directions to be idle', async () => await tab.call('state', 'fast') === 'up-to-date' && couch.count(/longpoll/) > 0);
     assert.equal(dialogs.count, 0);
-    // The last checkpoints are written.
-    await new Promise((resolve) => { setTimeout(resolve, 4000); });
     couch.auth.expireSessions();
     await tab.page.evaluate(() => { globalThis.dispatchEvent(new Event('online')); });
-    await until('the question', () => dialogs.count > 0);
-    await new Promise((resolve) => { setTimeout(resolve, 2000); });
+    assert.equal((await tab.call('end', 'fast')).error?.status, 401);
+    assert.ok(dialogs.count > 0);
     assert.equal(dialogs.count, refused.filter((asked) => asked.startsWith('GET')).length);
     assert.ok(dialogs.count <= 3, refused.join('\n'));
   });

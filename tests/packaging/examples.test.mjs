@@ -29,12 +29,14 @@ const html = (scripts) => `<!doctype html><meta charset="utf-8"><title>t</title>
 
 /** Ends when all is there, and the bar is full. */
 const done = `
-  sync.on('paused', async () => {
-    const { rows } = await db.allDocs();
-    if (rows.length === ${DOCS}) window.outcome = { bar: bar.value, before: seen };
-  });
   const seen = [];
-  sync.on('status', () => seen.push(bar.value));`;
+  sync.on('status', async ({ state }) => {
+    seen.push(bar.value);
+    if (state !== 'up-to-date') return;
+    const outcome = { bar: bar.value, before: seen };
+    const { rows } = await db.allDocs();
+    if (rows.length === ${DOCS}) window.outcome = outcome;
+  });`;
 
 for (const how of ['built', 'in development']) {
   test(`the README in a new Vite project, ${how}`, async (t) => {
@@ -57,10 +59,10 @@ test('the README in Node', async (t) => {
     'main.js': `${readme.take('// main.js', couch)}
       sync.on('paused', async () => {
         const { rows } = await db.allDocs();
-        if (rows.length < ${DOCS}) return;
-        console.log(rows.length);
-        sync.cancel();
-      });`,
+        if (rows.length >= ${DOCS}) sync.cancel();
+      });
+      await sync;
+      console.log((await db.allDocs()).rows.length);`,
   });
   assert.equal(await output(process.execPath, ['main.js'], folder), `${DOCS}\n`);
 });

@@ -6,15 +6,15 @@ import { test } from 'node:test';
 import { notes, scene } from '../../js/support/scene.mjs';
 import { compare, serverSnapshot } from '../../js/support/snapshot.mjs';
 import { inBrowser } from '../support/browsers.mjs';
-import { openTab, until } from '../support/stage.mjs';
+import { openDevTools, openTab, until } from '../support/stage.mjs';
 
 const COUNT = 400;
-const large = Array.from({ length: COUNT }, (_, at) => ({ _id: `large-${at}`, text: randomBytes(16_000).toString('base64') }));
+const large = Array.from({ length: COUNT }, (_, at) => ({ _id: `large-${at}`, text: randomBytes(4_000).toString('base64') }));
 
-/** @param {import('../support/stage.mjs').Tab} tab */
-async function storage(tab) {
+/** @param {import('node:test').TestContext} t @param {import('../support/stage.mjs').Tab} tab */
+async function storage(t, tab) {
   const origin = await tab.page.evaluate(() => globalThis.location.origin);
-  const session = await tab.page.createCDPSession();
+  const session = await openDevTools(t, tab.page);
   return {
     room: (/** @type {number} */ quotaSize) => session.send('Storage.overrideQuotaForOrigin', { origin, quotaSize }),
     /** The browser closes the databases, and deletes them. */
@@ -29,9 +29,9 @@ inBrowser('chromium', (kind) => {
     test(name('a full disk is reported; with retry, the sync goes on once there is room'), async (t) => {
       const { database, url } = await scene(t, { docs: large });
       const tab = await openTab(t, kind);
-      const { room } = await storage(tab);
+      const { room } = await storage(t, tab);
       // Before anything is written: Chromium remembers for half a minute that there was room.
-      await room(3_000_000);
+      await room(750_000);
       await tab.call('open', 'fast', adapter);
       const { error } = await tab.call('run', 'fast', 'pull', url);
       assert.equal(error?.code, 'fast_sync_storage_full', JSON.stringify(error));
@@ -51,7 +51,7 @@ inBrowser('chromium', (kind) => {
     test(name('a database that the browser deleted is not created again'), async (t) => {
       const { url } = await scene(t, { docs: 50 });
       const tab = await openTab(t, kind);
-      const { evict } = await storage(tab);
+      const { evict } = await storage(t, tab);
       await tab.call('open', 'fast', adapter);
       await tab.call('run', 'fast', 'sync', url);
       await evict();

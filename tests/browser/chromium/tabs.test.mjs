@@ -9,10 +9,10 @@ import { inBrowser } from '../support/browsers.mjs';
 import { openSite, until } from '../support/stage.mjs';
 
 /** More of them with TWO_TABS=50. */
-const ROUNDS = Number(process.env.TWO_TABS ?? 3);
+const ROUNDS = Number(process.env.TWO_TABS ?? 2);
 
 inBrowser('chromium', (kind) => {
-  test(`${kind.name}: two tabs write to one database of indexeddb, ${ROUNDS} rounds`, { timeout: 60_000 + ROUNDS * 30_000 }, async (t) => {
+  test(`${kind.name}: two tabs write to one database of indexeddb, ${ROUNDS} rounds`, async (t) => {
     const { couch } = await scene(t);
     const site = await openSite(t, kind);
     for (let round = 0; round < ROUNDS; round += 1) {

@@ -1,5 +1,5 @@
-// The page under www/, as a person uses it: with the embedded server behind it, and from a plain static host. Leaves
-// screenshots in both colour schemes and two widths in target/screenshots, to be looked at.
+// The page under www/, as a person uses it: with the embedded server behind it, and from a plain static host. With
+// SCREENSHOTS=1, it leaves screenshots in both colour schemes and two widths in target/screenshots.
 import assert from 'node:assert/strict';
 import { createServer, request } from 'node:http';
 import { mkdirSync } from 'node:fs';
@@ -9,6 +9,7 @@ import { fileURLToPath } from 'node:url';
 import { startServer } from '../../../demo/server.mjs';
 import { buildPage } from '../../../scripts/lib/page.mjs';
 import { serve, serveFolder } from '../../../www/serve.mjs';
+import { scene } from '../../js/support/scene.mjs';
 import { startChromium } from '../support/browsers.mjs';
 
 const screenshots = fileURLToPath(new URL('../../../target/screenshots/', import.meta.url));
@@ -24,7 +25,6 @@ let couch;
 
 before(async () => {
   await buildPage();
-  mkdirSync(screenshots, { recursive: true });
   [chromium, site, couch] = await Promise.all([startChromium(), serve({ notes: NOTES, rtt: 20 }), startServer(login)]);
   const docs = Array.from({ length: 40 }, (_, n) => ({ _id: `note-${n}`, n, text: 'Zürich 🙂' }));
   await ask('PUT', '/notes');
@@ -34,11 +34,13 @@ after(() => Promise.all([chromium?.close(), site?.stop(), couch?.stop()]));
 
 test('all three are run from the keyboard, and leave equal databases and nothing else', async (t) => {
   const { page, messages } = await open(t, site.url);
-  await shoot(page, 'idle');
+  await checkLayout(page, 'idle');
   assert.equal(await page.$eval('#own-fields', isHidden), true);
   await tabTo(page, 'run');
+  const release = await holdDocuments(page);
   await page.keyboard.press('Enter');
   await page.waitForFunction(`document.activeElement.id === 'cancel'`);
+  await release();
   await finish(page, /^Done: the databases are equal/);
   const table = await figures(page);
   assert.match(table['Same database'][0], /^Yes, equal: 150 documents, \d+ leaf revisions$/);
@@ -51,7 +53,7 @@ test('all three are run from the keyboard, and leave equal databases and nothing
   assert.equal(await page.$$eval('#waterfalls .kind, #chart .line', (lines) => lines.length > 9), true);
   const bars = await page.$$eval('progress', (all) => all.map((bar) => bar.value));
   assert.deepEqual(bars, [1, 1, 1]);
-  await shoot(page, 'done');
+  await checkLayout(page, 'done');
   await assertNothingLeft(page);
   assert.deepEqual(messages, []);
 });
@@ -60,10 +62,11 @@ test('settings are used; cancelling leaves nothing; a second tab waits', async (
   const { page, context, messages } = await open(t, site.url);
   await page.click('#attachments');
   await set(page, 'rtt', '400');
+  const release = await holdDocuments(page);
   await page.click('#run');
   await page.waitForFunction(`document.querySelector('#status').textContent === 'fast-sync is syncing.'`);
   await page.waitForSelector('#waterfall-fast .kind.feed');
-  await shoot(page, 'running');
+  await checkLayout(page, 'running');
 
   const other = await context.newPage();
   await other.goto(site.url);
@@ -74,12 +77,12 @@ test('settings are used; cancelling leaves nothing; a second tab waits', async (
   await page.bringToFront();
   await page.click('#cancel');
   await finish(page, /^Cancelled/);
-  await shoot(page, 'cancelled');
-  // The plugin may have finished before.
-  assert.deepEqual(await page.$$eval('#stock .figures, #tuned .figures', (all) => all.map((one) => one.textContent)), ['cancelled', 'cancelled']);
+  await checkLayout(page, 'cancelled');
+  assert.deepEqual(await page.$$eval('#stock .figures, #tuned .figures, #fast .figures', (all) => all.map((one) => one.textContent)), ['cancelled', 'cancelled', 'cancelled']);
   assert.deepEqual(await page.$$eval('#result, #waterfall-stock', (all) => all.map((one) => /** @type {any} */ (one).hidden)), [true, true]);
   await assertNothingLeft(page);
 
+  await release();
   await set(page, 'rtt', '0');
   await page.click('#run');
   await finish(page, /^Done: the databases are equal/);
@@ -120,7 +123,7 @@ test('mistakes are told in words, and nothing is created', async (t) => {
     assert.match(await page.$eval('#problem', text), words);
     assert.equal(await page.evaluate('document.activeElement.id'), focus);
   }
-  await shoot(page, 'mistake');
+  await checkLayout(page, 'mistake');
   assert.equal((await ask('GET', '/missing')).status, 404);
 });
 
@@ -139,7 +142,7 @@ test('a sync that fails is told, without a drawing, and gone when the next one b
   await page.click('#run');
   await finish(page, /failed: broken for the test/);
   assert.deepEqual(await page.$$eval('#over-time, #requests, #result', (all) => all.map((one) => /** @type {any} */ (one).hidden)), [true, true, true]);
-  await shoot(page, 'failed');
+  await checkLayout(page, 'failed');
   await set(page, 'url', 'notes');
   await page.click('#run');
   await page.waitForFunction(`!document.querySelector('#problem').hidden`);
@@ -147,14 +150,11 @@ test('a sync that fails is told, without a drawing, and gone when the next one b
 });
 
 test('one request fails: PouchDB alone loses documents, and the page says how many', async (t) => {
-  await ask('PUT', '/many');
-  await ask('POST', '/many/_bulk_docs', { docs: Array.from({ length: 1_000 }, (_, n) => ({ _id: `note-${n}` })) });
+  const { url } = await scene(t, { docs: Array.from({ length: 1_000 }, (_, n) => ({ _id: `note-${n}` })) });
   const host = await serveFolder();
   t.after(() => host.stop());
   const { page } = await open(t, host.url);
-  await set(page, 'url', `${couch.origin}/many`);
-  await set(page, 'user', login.user);
-  await set(page, 'password', login.password);
+  await set(page, 'url', url);
   await page.click('#fails');
   await page.click('#run');
   await finish(page, /^Done/);
@@ -164,7 +164,7 @@ test('one request fails: PouchDB alone loses documents, and the page says how ma
   const missing = 1_000 - Number(stock);
   assert.ok(missing > 0);
   assert.match(await page.$eval('#verdict', text), new RegExp(`^${missing}documents are missing with PouchDB alone`));
-  await shoot(page, 'fails');
+  await checkLayout(page, 'fails');
   await assertNothingLeft(page);
 });
 
@@ -186,7 +186,7 @@ test('from a plain static host: a database with a login, which is stored nowhere
   assert.deepEqual((await figures(page)).Documents, ['40', '40', '40']);
   assert.equal(await page.$eval('#url', value), `${couch.origin}/notes`);
   assert.equal(await page.$eval('#password', value), login.password);
-  await shoot(page, 'own');
+  await checkLayout(page, 'own');
   await assertNothingLeft(page);
   assert.ok(!(await page.content()).includes(login.password));
   assert.deepEqual(messages, []);
@@ -196,12 +196,31 @@ test('where a policy refuses WebAssembly, the page says that the plugin ran with
   const host = await serveFolder({ headers: { 'content-security-policy': "script-src 'self'" } });
   t.after(() => host.stop());
   const { page } = await open(t, host.url);
-  await page.type('#url', `${couch.origin}/notes`);
-  await page.type('#user', login.user);
-  await page.type('#password', login.password);
+  await set(page, 'url', `${couch.origin}/notes`);
+  await set(page, 'user', login.user);
+  await set(page, 'password', login.password);
   await page.click('#run');
   await finish(page, /^Done: the databases are equal/);
   assert.match(await page.$eval('#aside', text), /Content-Security-Policy.*'wasm-unsafe-eval'/);
+});
+
+test('the doctor asks the server of the form, answers in words, and leaves nothing', async (t) => {
+  const { couch: server, url } = await scene(t, { docs: 200, users: { admin: 'secret' }, latency: 90 });
+  const host = await serveFolder();
+  t.after(() => host.stop());
+  const { page } = await open(t, host.url);
+  await set(page, 'url', url);
+  await set(page, 'user', 'admin');
+  await set(page, 'password', 'secret');
+  await page.click('#doctor button');
+  await page.waitForSelector('#doctor li');
+  const report = await page.$eval('#doctor', text);
+  assert.match(report, /The server is \d+ ms away/);
+  assert.match(report, /In this browser, a first sync takes about/);
+  assert.equal(server.matching(/^(PUT|DELETE)/).length, 0);
+  await page.waitForSelector('#doctor button:enabled');
+  const left = await page.evaluate(async () => (await indexedDB.databases()).map(({ name }) => name));
+  assert.deepEqual(left.filter((name) => name?.includes('doctor')), []);
 });
 
 /** @param {import('node:test').TestContext} t @param {string} url */
@@ -209,6 +228,7 @@ async function open(t, url) {
   const context = await chromium.createBrowserContext();
   t.after(() => context.close());
   const page = await context.newPage();
+  page.setDefaultTimeout(60_000);
   await page.setViewport({ width: 1280, height: 800 });
   /** @type {string[]} */
   const messages = [];
@@ -221,16 +241,33 @@ async function open(t, url) {
   return { page, context, messages };
 }
 
-/** In both schemes and two widths. @param {import('puppeteer-core').Page} page @param {string} name */
-async function shoot(page, name) {
+/**
+ * Holds back the requests for documents, so that a sync cannot end before the test has looked at it.
+ * @param {import('puppeteer-core').Page} page
+ * @returns {Promise<() => Promise<void>>} releases them
+ */
+async function holdDocuments(page) {
+  const session = await page.createCDPSession();
+  await session.send('Fetch.enable', { patterns: [{ urlPattern: '*/_bulk_get*' }] });
+  return () => session.send('Fetch.disable');
+}
+
+/** @param {import('puppeteer-core').Page} page @param {string} name */
+async function saveScreenshots(page, name) {
+  mkdirSync(screenshots, { recursive: true });
+  for (const scheme of ['dark', 'light']) {
+    await page.emulateMediaFeatures([{ name: 'prefers-color-scheme', value: scheme }]);
+    await page.screenshot({ path: join(screenshots, `www-${name}-${scheme}.png`), fullPage: true });
+  }
+}
+
+/** Nothing overflows, on a phone or a desktop. @param {import('puppeteer-core').Page} page @param {string} name */
+async function checkLayout(page, name) {
   for (const width of [360, 1280]) {
     await page.setViewport({ width, height: 800 });
-    for (const scheme of ['dark', 'light']) {
-      await page.emulateMediaFeatures([{ name: 'prefers-color-scheme', value: scheme }]);
-      // The drawings follow the width in a frame of their own.
-      await page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))));
-      await page.screenshot({ path: join(screenshots, `www-${name}-${width}-${scheme}.png`), fullPage: true });
-    }
+    // The drawings follow the width in a frame of their own.
+    await page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))));
+    if (process.env.SCREENSHOTS) await saveScreenshots(page, `${name}-${width}`);
     const tooWide = await page.$$eval('html, #form, #stage, #stage > section', (boxes) => boxes.filter(({ scrollWidth, clientWidth }) => scrollWidth > clientWidth).map(({ id, scrollWidth }) => `${id} ${scrollWidth}`));
     assert.deepEqual(tooWide, [], `${name} on a screen of ${width}`);
   }
@@ -247,7 +284,7 @@ async function tabTo(page, id) {
 
 /** @param {import('puppeteer-core').Page} page @param {RegExp} status */
 async function finish(page, status) {
-  await page.waitForFunction(`!document.querySelector('#run').disabled`, { timeout: 60_000 });
+  await page.waitForSelector('#run:enabled');
   assert.match(await page.$eval('#status', text), status);
 }
 

@@ -11,9 +11,11 @@ const TIMEOUT_MS = 60_000;
 /** @typedef {{ name: string, adapters: string[], start: () => Promise<import('puppeteer-core').Browser> }} Kind */
 
 const CHROMIUM_FLAGS = [
-  '--disable-gpu', '--disable-quic', '--disable-component-update',
+  '--disable-gpu', '--disable-quic', '--disable-component-update', '--no-startup-window',
   // Each new context would otherwise start renderers for its address bar, and a spare one.
   '--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,SpareRendererForSitePerProcess',
+  // A page that is left has to end, because its tab is reused.
+  '--disable-features=BackForwardCache',
   // The sandbox does not run as root.
   ...(process.getuid?.() === 0 ? ['--no-sandbox'] : []),
 ];
@@ -33,8 +35,17 @@ const kinds = {
 
 /** Launches Chromium with a new profile. The caller closes it. */
 export function startChromium() {
-  // Over a pipe, Chromium also exits if this process is killed.
-  return launch({ ...launchOptions, executablePath: executableOf('chromium'), args: CHROMIUM_FLAGS, pipe: true });
+  return launch({
+    ...launchOptions,
+    executablePath: executableOf('chromium'),
+    args: CHROMIUM_FLAGS,
+    waitForInitialPage: false,
+    // No test listens to these events.
+    networkEnabled: false,
+    issuesEnabled: false,
+    // Over a pipe, Chromium also exits if this process is killed.
+    pipe: true,
+  });
 }
 
 /**

@@ -27,7 +27,10 @@ function bundle() {
   return bundled;
 }
 
-/** @param {{ policy?: string }} [options] a Content-Security-Policy for the page */
+/**
+ * Each site keeps its port until the process exits, so no other site gets its origin and storage.
+ * @param {{ policy?: string }} [options] a Content-Security-Policy for the page
+ */
 export async function startSite({ policy } = {}) {
   /** @type {Record<string, () => Promise<string> | string>} */
   const files = {
@@ -46,8 +49,6 @@ export async function startSite({ policy } = {}) {
   });
   await new Promise((resolve) => server.listen(0, '127.0.0.1', () => resolve(undefined)));
   const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
-  return {
-    url: `http://127.0.0.1:${port}/`,
-    stop: () => new Promise((resolve) => (server.close(resolve), server.closeAllConnections())),
-  };
+  server.unref();
+  return { url: `http://127.0.0.1:${port}/` };
 }

@@ -2,10 +2,13 @@
 // stands on its stage (page/stage.js).
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import { openContext } from './contexts.mjs';
 import { startSite } from './site.mjs';
 
 /** In ms; a busy machine takes its time. */
 const PATIENCE = 40_000;
+/** Most conditions call into the page, which takes CPU time from the replication. */
+const POLL_INTERVAL_MS = 100;
 
 /** Options of a site with and without WebAssembly. */
 export const MODES = { fast: {}, plain: { policy: "script-src 'self'" } };
@@ -19,7 +22,7 @@ export async function until(what, holds) {
   const end = performance.now() + PATIENCE;
   while (!await holds()) {
     if (performance.now() > end) throw new Error(`waited in vain: ${what}`);
-    await sleep(20);
+    await sleep(POLL_INTERVAL_MS);
   }
 }
 
@@ -66,16 +69,14 @@ export class Tab {
 }
 
 /**
- * A browser context with nothing in it, and the site. Both are gone when the test is over.
+ * A site with empty storage and no cookies. Its pages end with the test.
  * @param {import('node:test').TestContext} t
  * @param {import('./browsers.mjs').Kind} kind
  * @param {{ policy?: string }} [options]
  */
 export async function openSite(t, kind, options) {
   const site = await startSite(options);
-  t.after(() => site.stop());
-  const browser = await kind.start();
-  const context = await browser.createBrowserContext();
+  const context = await openContext(kind);
   t.after(() => context.close());
   return {
     async tab() {
@@ -85,6 +86,19 @@ export async function openSite(t, kind, options) {
       return tab;
     },
   };
+}
+
+/**
+ * A DevTools session that ends with the test. Only Chromium has them.
+ * @param {import('node:test').TestContext} t
+ * @param {import('puppeteer-core').Page} page
+ */
+export async function openDevTools(t, page) {
+  const session = await page.createCDPSession();
+  t.after(async () => {
+    if (!session.detached) await session.detach();
+  });
+  return session;
 }
 
 /**

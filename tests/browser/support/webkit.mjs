@@ -2,7 +2,7 @@
 // much of puppeteer's face as the tests use. What a page says on its console is not heard.
 
 import { spawn } from 'node:child_process';
-import { EventEmitter } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import { createServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -13,18 +13,29 @@ const LOOK = 20;
 
 /** @param {string} binary the browser */
 export async function launchWebKit(binary) {
+  // Xvfb chooses the display itself. `xvfb-run -a` can give two test files the same one.
+  const xvfb = spawn('Xvfb', ['-displayfd', '1', '-nolisten', 'tcp', '-noreset'], { stdio: ['ignore', 'pipe', 'ignore'] });
+  process.once('exit', () => xvfb.kill());
+  const [display] = await once(xvfb.stdout, 'data', { signal: AbortSignal.timeout(PATIENCE) });
   const port = await freePort();
-  // A group of its own, which is ended with it: xvfb-run, the driver, the browser.
-  const child = spawn('xvfb-run', ['-a', 'WebKitWebDriver', `--port=${port}`], { stdio: 'ignore', detached: true });
+  const env = { ...process.env, DISPLAY: `:${Number(display)}`, GDK_BACKEND: 'x11' };
+  const driver = spawn('WebKitWebDriver', [`--port=${port}`], { stdio: 'ignore', env });
+  // The browser exits when it loses its display.
   const end = () => {
-    try {
-      process.kill(-(/** @type {number} */ (child.pid)));
-    } catch {
-      // It is gone.
-    }
+    driver.kill();
+    xvfb.kill();
   };
   process.once('exit', end);
-  for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));
+  try {
+    return await connect(port, binary, end);
+  } catch (error) {
+    end();
+    throw error;
+  }
+}
+
+/** @param {number} port of the driver @param {string} binary @param {() => void} end */
+async function connect(port, binary, end) {
   const base = `http://127.0.0.1:${port}`;
   for (let left = PATIENCE / 100; !(await send(base, 'GET', '/status').catch(() => null)); left -= 1) {
     if (left <= 0) throw new Error('WebKitWebDriver does not answer');

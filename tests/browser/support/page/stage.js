@@ -12,6 +12,8 @@ PouchDB.plugin(fastSync);
 const dbs = new Map();
 /** @type {Map<string, ReturnType<typeof observe>>} */
 const runs = new Map();
+/** @type {Map<string, string>} */
+const states = new Map();
 /** @type {string[]} */
 const lines = [];
 for (const constructor of [StockPouchDB, PouchDB]) {
@@ -80,10 +82,14 @@ const stage = {
     if (direction === 'sync') {
       const sync = db.sync(remote, own);
       runs.set(name, Object.assign(observe(sync.pull), { cancel: () => sync.cancel() }));
+      sync.on('status', ({ state }) => states.set(name, state));
       const { ended } = runs.get(name);
       runs.get(name).ended = Promise.all([ended, sync.catch(() => {})]).then(([seen]) => seen);
     }
   },
+
+  /** The state in the last `status` event of a sync. @param {string} name */
+  state: (name) => states.get(name),
 
   /** @param {string} name */
   seen(name) {
