@@ -9,6 +9,7 @@ import { fileURLToPath } from 'node:url';
 import { startServer } from '../../../demo/server.mjs';
 import { buildPage } from '../../../scripts/lib/page.mjs';
 import { serve, serveFolder } from '../../../www/serve.mjs';
+import { waitFor } from '../../js/support/observe.mjs';
 import { scene } from '../../js/support/scene.mjs';
 import { startChromium } from '../support/browsers.mjs';
 
@@ -150,7 +151,8 @@ test('a sync that fails is told, without a drawing, and gone when the next one b
 });
 
 test('one request fails: PouchDB alone loses documents, and the page says how many', async (t) => {
-  const { url } = await scene(t, { docs: Array.from({ length: 1_000 }, (_, n) => ({ _id: `note-${n}` })) });
+  const { couch: server, url } = await scene(t, { docs: Array.from({ length: 1_000 }, (_, n) => ({ _id: `note-${n}` })) });
+  delayStockRetry(t, server, 1_000);
   const host = await serveFolder();
   t.after(() => host.stop());
   const { page } = await open(t, host.url);
@@ -239,6 +241,24 @@ async function open(t, url) {
   page.on('pageerror', (error) => messages.push(String(error)));
   await page.goto(url);
   return { page, context, messages };
+}
+
+/**
+ * Stock loses documents only if its failed attempt, which keeps running, writes a checkpoint before the
+ * retry reads one. Its backoff is random, so the server holds the retry's first request until then.
+ * @param {import('node:test').TestContext} t
+ * @param {import('../../js/support/couch/index.mjs').Couch} server
+ * @param {number} lastSeq
+ */
+function delayStockRetry(t, server, lastSeq) {
+  // The last one that succeeds (demo/failing.mjs). The other contestants have larger pages.
+  const seventhPage = () => server.matching(/_changes/).find(({ query }) => query.limit === '100' && parseInt(query.since) === 600);
+  const hasLastCheckpoint = () => server.matching(/^PUT .*_local/)
+    .some(({ id, status, bodyJSON }) => id > seventhPage().id && status === 201 && parseInt(bodyJSON.last_seq) === lastSeq);
+  server.faults.add({
+    when: ({ method, path }) => method === 'GET' && path === '/' && seventhPage() !== undefined,
+    action: { name: 'wait for the checkpoint', before: () => waitFor(t, hasLastCheckpoint) },
+  });
 }
 
 /**
