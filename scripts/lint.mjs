@@ -14,11 +14,11 @@ const bin = (/** @type {string} */ name) => join('node_modules', '.bin', name);
 const checks = [
   ['cargo', ['fmt', '--check']],
   ['cargo', ['fmt', '--check', '--manifest-path', 'scripts/bindgen/Cargo.toml']],
-  ['cargo', ['clippy', '--locked', '--all-targets', ...strict]],
+  ['cargo', ['clippy', '--quiet', '--locked', '--all-targets', ...strict]],
   // The tests and their crates are native only.
-  ['cargo', ['clippy', '--locked', '--lib', ...wasm, ...strict]],
-  ['cargo', ['doc', '--locked', '--no-deps'], strictDoc],
-  ['cargo', ['doc', '--locked', '--no-deps', ...wasm], strictDoc],
+  ['cargo', ['clippy', '--quiet', '--locked', '--lib', ...wasm, ...strict]],
+  ['cargo', ['doc', '--quiet', '--locked', '--no-deps'], strictDoc],
+  ['cargo', ['doc', '--quiet', '--locked', '--no-deps', ...wasm], strictDoc],
   [bin('eslint'), ['.']],
   // The plugin: a browser's world, strict. The scripts: Node's, strict. Tests,
   // demo and bench: loose, they hand wrong things over on purpose.
