@@ -54,8 +54,16 @@ inBrowser('chromium', (kind) => {
       const { evict } = await storage(t, tab);
       await tab.call('open', 'fast', adapter);
       await tab.call('run', 'fast', 'sync', url);
+      // Watched through a separate connection: a call to PouchDB's `indexeddb` may itself recreate the database.
+      const watched = await tab.page.evaluateHandle(() => new Promise((resolve) => {
+        const request = globalThis.indexedDB.open('_pouch_fast');
+        request.onsuccess = () => {
+          const connection = request.result;
+          resolve({ connection, closed: new Promise((onClose) => { connection.onclose = () => onClose(null); }) });
+        };
+      }));
       await evict();
-      await until('the closed connection', () => tab.call('count', 'fast').then(() => false, () => true));
+      await watched.evaluate(({ closed }) => closed);
       const { error } = await tab.call('run', 'fast', 'pull', url, { retry: true });
       assert.equal(error?.code, 'fast_sync_database_closed', JSON.stringify(error));
       assert.deepEqual(await tab.page.evaluate(() => globalThis.indexedDB.databases()), []);
