@@ -4,14 +4,20 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { checkpointTests, half } from '../shared/checkpoints.mjs';
 import { faults } from './support/couch/index.mjs';
-import { pouchesOnce } from './support/alike.mjs';
+import { counter, pouchesOnce } from './support/alike.mjs';
+import { observe } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
+import { fakeServer } from './support/server-database.mjs';
+import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
 
 const { fast } = pouchesOnce(9);
 const limit = { timeout: 30_000 };
 const live = { live: true, retry: true, back_off_function: () => 50 };
+
+checkpointTests(fakeServer, 'fast');
 
 test('batches that stock took ahead do not wait for checkpoints', async (t) => {
   const { couch, database, url } = await scene(t, { docs: 80 });
@@ -72,24 +78,6 @@ async function pushed(t) {
   return { couch, database, url, db, replication, backup };
 }
 
-for (const when of ['before the next push', 'during a push']) {
-  test(`a server that was restored from a backup gets what it lost: ${when}`, limit, async (t) => {
-    const { database, url, db, backup, ...first } = await pushed(t);
-    let { replication } = first;
-    if (when.startsWith('before')) {
-      replication.cancel();
-      await replication;
-    }
-    for (const { _id } of notes(10, 100)) database.docs.delete(_id);
-    database.locals = backup;
-    if (when.startsWith('before')) replication = db.replicate.to(url, live);
-    else await db.put({ _id: 'new' });
-    while (database.docs.size < (await db.info()).doc_count) await sleep(10);
-    replication.cancel();
-    await replication;
-  });
-}
-
 test('a database that was made anew, where another tab has begun from the start', limit, async (t) => {
   const { database, url } = await scene(t);
   const db = local(t, fast);
@@ -145,20 +133,6 @@ test('since: 0 from a source that has become read only, with an interruption', l
   assert.equal(mirror.docs.size, 30);
 });
 
-for (const side of ['source', 'target']) {
-  test(`a checkpoint that the ${side} lost is missed once`, async (t) => {
-    const { couch, database, url } = await scene(t, { docs: 20 });
-    const db = local(t, fast);
-    await db.replicate.from(url);
-    if (side === 'source') database.locals.clear();
-    else await db.remove(await db.get([...database.locals.keys()][0]));
-    await db.replicate.from(url);
-    couch.clearLog();
-    await db.replicate.from(url);
-    assert.deepEqual(couch.matching(/_changes/).map(({ query }) => parseInt(query.since, 10)), [20]);
-  });
-}
-
 test('a server that answers late in a replication has the same checkpoint', async (t) => {
   const { couch, database, url } = await scene(t, { docs: 20 });
   couch.faults.add({ when: { path: /^.(db.)?$/ }, times: 5, action: faults.status(503) });
@@ -167,3 +141,51 @@ test('a server that answers late in a replication has the same checkpoint', asyn
   await db.replicate.from(url);
   assert.equal(database.locals.size, 1);
 });
+
+test('both sides know what was reached when a slow one is cancelled', async (t) => {
+  const { database, url } = await scene(t, { docs: 100 });
+  const db = local(t, fast);
+  const { _bulkDocs: write } = db;
+  db._bulkDocs = (/** @type {any[]} */ ...args) => setTimeout(() => write.apply(db, args), 400);
+  const reached = await half(db.replicate.from(url, { batch_size: 10 }), 4);
+  // Waits for what the first still writes.
+  await db.replicate.from(url, { batch_size: 10, since: undefined }).on('active', function () { this.cancel(); });
+  const [[id, { body }]] = /** @type {any} */ (database.locals);
+  assert.deepEqual([body.last_seq, (await db.get(id)).last_seq].map(counter), [reached, reached]);
+});
+
+test('a sync interrupted by a failure, by turns with stock, until all is there', async (t) => {
+  const { couch, database, url } = await scene(t, { docs: 300 });
+  const db = local(t, fast);
+  let turns = 0;
+  for (let written = 0; written < 300; turns += 1) {
+    assert.ok(turns < 40, 'it gets on');
+    const broken = couch.faults.add({ when: { path: /_changes|_bulk_get/ }, after: 6, times: Infinity, action: faults.status(400) });
+    await observe(db.replicate.from(url, { batch_size: 20, ...(turns % 2 === 0 ? {} : { fastSync: false }) })).ended;
+    broken.remove();
+    const { doc_count } = await db.info();
+    assert.ok(doc_count >= written);
+    written = doc_count;
+    if (turns === 2) database.bulkDocs(database.leaves('note-00001').map(({ doc }) => ({ ...doc, edited: true })));
+  }
+  await db.replicate.from(url);
+  compare(serverSnapshot(database), await snapshot(db));
+});
+
+for (const version of /** @type {const} */ ([8, 7])) {
+  test(`by turns on PouchDB ${version}`, async (t) => {
+    const { fast: older } = pouchesOnce(version);
+    const { couch, database, url } = await scene(t, { docs: 60 });
+    const db = local(t, older);
+    await half(db.replicate.from(url, { batch_size: 10 }), 2);
+    await half(db.replicate.from(url, { batch_size: 10, fastSync: false }), 2);
+    await db.replicate.from(url, { batch_size: 10 });
+    const fetched = couch.matching(/_bulk_get|open_revs/).flatMap(({ bodyJSON }) => bodyJSON?.docs ?? []);
+    compare(serverSnapshot(database), await snapshot(db));
+    const twice = fetched.map(({ id }) => id).filter((id, at, all) => all.indexOf(id) !== at);
+    assert.ok(twice.length <= 60, 'only what was read ahead when it was cancelled');
+    couch.clearLog();
+    await db.replicate.from(url, { batch_size: 10, fastSync: false });
+    assert.equal(counter(couch.matching(/_changes/)[0].query.since), 60);
+  });
+}

@@ -8,62 +8,19 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { attachmentPushTests, every, file } from '../shared/push-attachments.mjs';
 import { alike, pouchesOnce, told } from './support/alike.mjs';
-import { faults, startCouch } from './support/couch/index.mjs';
-import { counts, observe } from './support/observe.mjs';
+import { faults } from './support/couch/index.mjs';
+import { observe } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
-import { replicated, rev, scene } from './support/scene.mjs';
+import { scene } from './support/scene.mjs';
+import { fakeServer } from './support/server-database.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
 
 const { fast } = pouchesOnce(9);
 const UPLOAD = { method: 'PUT', path: /new_edits=false/ };
 
-/** Bytes of a kind that looks like parts of a multipart body. @param {number} size @param {number} seed */
-const bytes = (size, seed) => Buffer.alloc(size, `--${seed}\r\n\r\n--boundary--\r\n`);
-/** @param {number} size @param {number} [seed] @param {string} [type] */
-const file = (size, seed = 1, type = 'image/png') => ({ content_type: type, data: bytes(size, seed).toString('base64') });
-
-/** Documents of every kind that makes a difference. */
-const every = () => [
-  { _id: 'none' },
-  { _id: 'small', _attachments: { 'a.txt': file(200, 2, 'text/plain'), empty: file(0) } },
-  { _id: 'large', text: 'ü\ud800', _attachments: { 'b.bin': file(300_000, 3) } },
-  { _id: 'many', _attachments: { z: file(90_000, 4), 10: file(90_000, 5), 9: file(90_000, 6), 'ü "q" \r\n/x+%': file(10, 7), empty: file(0) } },
-  { _id: 'text', _attachments: { 'a.txt': file(400_000, 8, 'text/plain'), 'b.json': file(10, 9, 'application/json') } },
-  { _id: 'a/b ü?#+', _attachments: { x: file(270_000, 10) } },
-  { _id: '_design/app', views: {}, _attachments: { 'index.html': file(270_000, 11, 'text/html') } },
-  { _id: '..', _attachments: { x: file(270_000, 12) } },
-  replicated('forked', [rev(2, 'a'), rev(1, 'r')], { _attachments: { x: file(270_000, 13) } }),
-  replicated('forked', [rev(2, 'b'), rev(1, 'r')], { _attachments: { x: file(280_000, 14) } }),
-  { ...replicated('gone', [rev(2, 'c'), rev(1, 's')]), _deleted: true, _attachments: { x: file(270_000, 15) } },
-].map((doc) => ('_rev' in doc ? doc : { ...doc, ...replicated(doc._id, [rev(1, doc._id)]) }));
-
-for (const version of /** @type {const} */ ([9, 8, 7])) {
-  alike(`every kind of attachment, PouchDB ${version}`, async ({ db, url, couch, database, isFast }) => {
-    await db.bulkDocs(every(), { new_edits: false });
-    const { result, error } = await observe(db.replicate.to(url)).ended;
-    assert.equal(error, undefined);
-    compare(await snapshot(db), serverSnapshot(database));
-    if (isFast) {
-      assert.equal(couch.matching(/new_edits=false/).length, 6, 'each large document with a safe id went by itself');
-      const sent = couch.matching(/_bulk_docs/).flatMap(({ bodyJSON }) => bodyJSON.docs.map((/** @type {any} */ doc) => doc._id));
-      assert.deepEqual(sent.sort(), ['..', 'a/b ü?#+', 'gone', 'none', 'small']);
-    }
-    return { counts: counts(result), dump: database.dump(), revpos: [...database.docs.values()].map(({ id, tree }) =>
-      [id, tree.leaves().map((leaf) => leaf.value?.atts.map((att) => [att.name, att.revpos]))]).sort() };
-  }, { pouch: version });
-}
-
-alike('from one server to another', async ({ t, PouchDB, couch, database, isFast }) => {
-  const other = await startCouch();
-  t.after(() => other.stop());
-  // Stock gets no attachment of a document of that name.
-  const docs = every().filter(({ _id: id }) => id !== '..');
-  for (const doc of docs) database.put(doc, { new_edits: false });
-  const { result } = await observe(PouchDB.replicate(couch.dbUrl('db'), other.dbUrl('db'))).ended;
-  if (isFast) assert.equal(other.count(/new_edits=false/), 6);
-  return { counts: counts(result), dump: other.db('db').dump() };
-}, { check({ counts: { docs_written: written } }) { assert.equal(written, 10); } });
+attachmentPushTests(fakeServer, ['fast'], [9, 8, 7]);
 
 for (const [name, action] of /** @type {const} */ ([
   ['a reset before', faults.resetBefore()], ['a reset after it was written', faults.resetAfter()],
@@ -107,17 +64,6 @@ test('a server that does not say that it is CouchDB gets none', async (t) => {
   assert.equal(couch.count(/new_edits=false/), 0);
 });
 
-alike('a refused document with a large attachment is denied', async ({ db, url, database }) => {
-  database.put({ _id: '_design/check', validate_doc_update: "function (doc) { if (doc._id === 'large') throw { forbidden: 'no' }; }" });
-  await db.bulkDocs(every(), { new_edits: false });
-  /** @type {any[]} */
-  const denied = [];
-  const replication = db.replicate.to(url);
-  replication.on('denied', (/** @type {any} */ { stack, ...error }) => denied.push(error));
-  const { result } = await observe(replication).ended;
-  return { denied, written: result.docs_written, failures: result.doc_write_failures };
-}, { check({ denied, failures }) { assert.deepEqual([denied[0].id, denied[0].name, failures], ['large', 'forbidden', 1]); } });
-
 alike('the session ends before a large attachment', async ({ db, url, couch, database }) => {
   await db.bulkDocs([every()[2]], { new_edits: false });
   const body = { error: 'unauthorized', reason: 'You are not authorized to access this db.' };
@@ -125,14 +71,6 @@ alike('the session ends before a large attachment', async ({ db, url, couch, dat
   const { events, error } = await observe(db.replicate.to(url)).ended;
   return { events, status: told(error).status, name: error.name, held: database.docs.size };
 }, { check({ status, held }) { assert.deepEqual([status, held], [401, 0]); } });
-
-test('a document with a small and one with a large attachment in many batches', async (t) => {
-  const { database, url } = await scene(t);
-  const db = local(t, fast);
-  await db.bulkDocs(every(), { new_edits: false });
-  await db.replicate.to(url, { batch_size: 1 });
-  compare(await snapshot(db), serverSnapshot(database));
-});
 
 test('a batch has no more attachments than the memory is to hold', async (t) => {
   const { database, url } = await scene(t);

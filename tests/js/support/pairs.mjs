@@ -27,7 +27,7 @@ const held = fc.oneof(
 
 /** What the source holds, and what the target holds of it and of its own. */
 export const standing = fc.record({
-  before: steps({ minLength: 1, maxLength: 30 }), own: steps({ minLength: 0, maxLength: 4 }), options: batchSizes, held,
+  before: steps({ minLength: 1, maxLength: 40 }), own: steps({ minLength: 0, maxLength: 4 }), options: batchSizes, held,
 });
 
 /** The documents of both sides, in the order of their writing. @param {any} given */
@@ -35,7 +35,7 @@ export function sides({ before, own, held: isHeld }) {
   const histories = new Histories();
   const source = histories.write(before);
   const target = [...source.filter((_doc, at) => isHeld(at)), ...new Histories(histories).write(own)];
-  return { source, target };
+  return { source, target, histories };
 }
 
 /**

@@ -1,14 +1,15 @@
-// Runs the same random requests against the scripted server and a real CouchDB (COUCH_URL, with
-// credentials; skipped without) and compares every answer. The recordings hold what was thought
-// of; this looks for what was not: odd trees, stemmed histories, stubs, tombstones, recreations.
+// Sends the same random requests to the fake server and to a real CouchDB, and compares the responses.
+// This covers what the recordings do not: odd trees, stemmed histories, stubs, tombstones, recreations.
 // SEED and ROUNDS repeat or widen a run.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { exchange } from './support/couch/exchange.mjs';
-import { startCouch } from './support/couch/index.mjs';
+import { basicAuthorization } from '../../scripts/lib/couchdb.mjs';
+import { exchange } from '../js/support/couch/exchange.mjs';
+import { startCouch } from '../js/support/couch/index.mjs';
+import { uniqueName } from '../js/support/server-database.mjs';
+import { server } from './support/server.mjs';
 
-const REAL = process.env.COUCH_URL;
 const SEED = Number(process.env.SEED ?? Date.now() % 100_000);
 const ROUNDS = Number(process.env.ROUNDS ?? 12);
 // CouchDB treats a replicated revision that it knows by name only in one way where there are
@@ -78,12 +79,11 @@ function generator(seed) {
  */
 async function ask(base, { method = 'GET', path, body, headers = {} }) {
   const url = new URL(base);
-  const authorization = url.username ? `Basic ${Buffer.from(`${url.username}:${url.password}`).toString('base64')}` : null;
   const answer = await exchange(url.origin, {
     method, path,
     headers: {
       accept: 'application/json', ...(body ? { 'content-type': 'application/json' } : {}),
-      ...(authorization ? { authorization } : {}), ...headers,
+      authorization: basicAuthorization(url), ...headers,
     },
     body: body && JSON.stringify(body),
   });
@@ -157,7 +157,7 @@ function step(gen, db, known, ids, isStemming) {
   return gen.pick([...kinds, kinds[0], kinds[0], kinds[1]])();
 }
 
-test('the same requests get the same answers from a real CouchDB', { skip: !REAL, timeout: 120_000 }, async () => {
+test('the same requests get the same answers from a real CouchDB', async () => {
   const couch = await startCouch({ users: { admin: 'secret' } });
   try {
     for (let round = 0; round < ROUNDS; round += 1) await compareRound(couch, SEED + round);
@@ -166,11 +166,11 @@ test('the same requests get the same answers from a real CouchDB', { skip: !REAL
   }
 });
 
-/** @param {import('./support/couch/index.mjs').Couch} couch @param {number} seed */
+/** @param {import('../js/support/couch/index.mjs').Couch} couch @param {number} seed */
 async function compareRound(couch, seed) {
   const gen = generator(seed);
-  const db = `compare-${seed}-${Date.now()}`;
-  const bases = [`${REAL}`, `http://admin:secret@127.0.0.1:${couch.port}`];
+  const db = uniqueName();
+  const bases = [server.url, `http://admin:secret@127.0.0.1:${couch.port}`];
   const both = async (/** @type {any} */ request) => Promise.all(bases.map((base) => ask(base, request)));
   await both({ method: 'PUT', path: `/${db}` });
   try {
@@ -181,7 +181,7 @@ async function compareRound(couch, seed) {
 }
 
 /**
- * @param {import('./support/couch/index.mjs').Couch} couch
+ * @param {import('../js/support/couch/index.mjs').Couch} couch
  * @param {number} seed
  * @param {string} db
  * @param {ReturnType<typeof generator>} gen

@@ -1,0 +1,28 @@
+// Generated databases, replicated by stock and by the plugin. FC_RUNS widens a run, FC_SEED repeats one.
+
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { settings, sides, standing } from '../js/support/pairs.mjs';
+import { withDatabase } from '../js/support/server-database.mjs';
+import { comparePulls, comparePushes } from '../shared/differential.mjs';
+import { MODES, server } from './support/server.mjs';
+
+for (const [version, runs] of /** @type {const} */ ([[9, 10], [8, 2], [7, 2]])) {
+  /** @param {any} given drawn from `standing` */
+  const comparisonOf = (given) => {
+    const { source, target } = sides(given);
+    return { version, modes: MODES, source: server.storable(source), target: server.storable(target), options: given.options };
+  };
+
+  test(`a pull, PouchDB ${version}`, async () => {
+    await fc.assert(fc.asyncProperty(standing, (given) => withDatabase(server, async (database) => {
+      const comparison = comparisonOf(given);
+      await database.putRevisions(comparison.source);
+      await comparePulls(database, comparison);
+    })), settings(runs));
+  });
+
+  test(`a push, PouchDB ${version}`, async () => {
+    await fc.assert(fc.asyncProperty(standing, (given) => comparePushes(server, comparisonOf(given))), settings(runs));
+  });
+}

@@ -1,0 +1,13 @@
+// The real CouchDB of a test file: the one at COUCH_URL, or a temporary one.
+
+import { after } from 'node:test';
+import { startCouchDB } from '../../../scripts/lib/couchdb.mjs';
+import { realServer } from '../../js/support/server-database.mjs';
+
+const couchdb = await startCouchDB();
+after(() => couchdb.stop());
+
+export const server = await realServer(couchdb.url);
+
+/** The plugin with and without WebAssembly, by their names in `pouches()`. */
+export const MODES = ['fast', 'plain'];
