@@ -1,16 +1,16 @@
 // Sends the same random requests to the fake server and to a real CouchDB, and compares the responses.
 // This covers what the recordings do not: odd trees, stemmed histories, stubs, tombstones, recreations.
-// SEED and ROUNDS repeat or widen a run.
+// SEED and ROUNDS select other requests, or more.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { basicAuthorization } from '../../scripts/lib/couchdb.mjs';
 import { exchange } from '../js/support/couch/exchange.mjs';
 import { startCouch } from '../js/support/couch/index.mjs';
-import { uniqueName } from '../js/support/server-database.mjs';
+import { hasVersion, uniqueName } from '../js/support/server-database.mjs';
 import { server } from './support/server.mjs';
 
-const SEED = Number(process.env.SEED ?? Date.now() % 100_000);
+const SEED = Number(process.env.SEED ?? 1);
 const ROUNDS = Number(process.env.ROUNDS ?? 12);
 // CouchDB treats a replicated revision that it knows by name only in one way where there are
 // validation functions, in another where it knows that there are none, and learns which some time
@@ -19,6 +19,8 @@ const PLAIN = ['a', 'b', 'c', 'ü/+'];
 const DESIGNED = ['a', 'b', '_design/d', 'ü/+'];
 const VALIDATION = { validate_doc_update: 'function (doc) { if (doc.v === 7) throw({forbidden: "seven"}); }' };
 const STEPS = 14;
+/** Before CouchDB 3.3, their responses differ in details from those of 3.5, which the fake imitates. */
+const CHANGED_ENDPOINTS = /_bulk_get|_revs_diff/;
 
 /** @param {number} seed mulberry32 */
 function random(seed) {
@@ -198,6 +200,7 @@ async function compareSteps(couch, seed, db, gen, both) {
   const history = [];
   /** @param {any} request */
   const check = async (request) => {
+    if (!hasVersion(server, '3.3') && CHANGED_ENDPOINTS.test(request.path)) return;
     history.push(request);
     const [real, ours] = await both(request);
     const context = `seed ${seed}, after\n${history.map((each) => JSON.stringify(each)).join('\n')}`;

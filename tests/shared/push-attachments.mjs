@@ -8,7 +8,7 @@ import { counts } from '../js/support/observe.mjs';
 import { local } from '../js/support/pouches.mjs';
 import { startRecordingProxy } from '../js/support/recording-proxy.mjs';
 import { replicated, rev } from '../js/support/scene.mjs';
-import { testDatabase } from '../js/support/server-database.mjs';
+import { hasVersion, testDatabase } from '../js/support/server-database.mjs';
 import { compare, snapshot } from '../js/support/snapshot.mjs';
 
 const MULTIPART_UPLOAD = /^PUT .*new_edits=false/;
@@ -39,7 +39,7 @@ export const every = () => [
  * @param {(7 | 8 | 9)[]} versions of PouchDB
  */
 export function attachmentPushTests(server, modes, versions) {
-  const usesMultipart = server.version.localeCompare('3.3', 'en', { numeric: true }) >= 0;
+  const usesMultipart = hasVersion(server, '3.3');
   const documents = () => server.storable(every());
 
   /**

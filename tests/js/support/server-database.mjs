@@ -197,6 +197,11 @@ export async function realServer(url) {
   };
 }
 
+/** @param {TestServer} server @param {string} minimum */
+export function hasVersion({ version }, minimum) {
+  return version.localeCompare(minimum, 'en', { numeric: true }) >= 0;
+}
+
 /**
  * A database that is destroyed when the test ends.
  * @param {import('node:test').TestContext} t
