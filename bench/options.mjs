@@ -67,9 +67,10 @@ How to measure:
   --json FILE        save every run
   --write            update docs/benchmarks.md, its chart and the README
 
-Set COUCH_URL=http://user:password@host:5984 to measure against a CouchDB.
-Databases named fast-sync-bench-* are created there, and deleted at the end.
-Without it, a small server is started, which runs on one thread.`;
+CouchDB is installed and started with micromamba. To use your own, set
+COUCH_URL=http://admin:password@host:5984. Databases named fast-sync-bench-*
+are created there, and deleted at the end. If neither is possible, a slower
+embedded server is used.`;
 
 export class UsageError extends Error {}
 

@@ -1,10 +1,11 @@
 // The server that is measured against, the distance to it, and the databases on it.
 //
-// Decides which server it is: the CouchDB that COUCH_URL names, or the demo's embedded one. Databases are named
+// Decides which server it is: a real CouchDB if there is one, or else the demo's embedded one. Databases are named
 // fast-sync-bench-…, made when needed and deleted at the end. Filling and checking go to the server directly; what is
 // measured goes through the delay proxy, or directly too where there is no distance and nothing to count.
 import { startDelay } from '../demo/delay.mjs';
 import { startServer } from '../demo/server.mjs';
+import { basicAuthorization, CouchDBUnavailableError, startCouchDB } from '../scripts/lib/couchdb.mjs';
 
 /** Bytes of one `_bulk_docs` request; CouchDB's limits on a request are far above. */
 const FILL_BYTES = 8e6;
@@ -17,24 +18,31 @@ export class Place {
   /** @type {Map<string, Promise<string>>} */
   #filled = new Map();
   #count = 0;
+  #couchdb;
 
-  /** @param {{server?: import('../demo/server.mjs').RunningServer, delay: import('../demo/delay.mjs').Distance, url: URL, name: string}} parts */
-  constructor({ server, delay, url, name }) {
+  /** @param {{couchdb?: import('../scripts/lib/couchdb.mjs').CouchDB, server?: import('../demo/server.mjs').RunningServer, delay: import('../demo/delay.mjs').Distance, url: URL, name: string}} parts */
+  constructor({ couchdb, server, delay, url, name }) {
+    this.#couchdb = couchdb;
     this.server = server;
     this.delay = delay;
     this.url = url;
     /** What it calls itself. */
     this.name = name;
-    const { username, password } = url;
-    this.headers = { 'content-type': 'application/json', ...(username ? { authorization: `Basic ${btoa(decodeURIComponent(`${username}:${password}`))}` } : {}) };
+    this.headers = { 'content-type': 'application/json', ...(url.username ? { authorization: basicAuthorization(url) } : {}) };
   }
 
-  static async open(couchUrl = process.env.COUCH_URL) {
-    const server = couchUrl ? undefined : await startServer({ user: 'bench', password: 'bench' });
-    const url = new URL(couchUrl ?? /** @type {any} */ (server).url);
+  /** @param {{ requireCouchDB?: boolean }} [options] */
+  static async open({ requireCouchDB = false } = {}) {
+    const couchdb = await startCouchDB().catch((error) => {
+      if (requireCouchDB || !(error instanceof CouchDBUnavailableError)) throw new PlaceError(error.message, { cause: error });
+      console.error(`${error.message}\nUsing the embedded server instead, which is slower.\n`);
+      return undefined;
+    });
+    const server = couchdb ? undefined : await startServer({ user: 'bench', password: 'bench' });
+    const url = new URL((couchdb ?? server).url);
     if (url.protocol !== 'http:') throw new PlaceError('COUCH_URL has to be plain http: the delay proxy cannot stand in a TLS connection');
     const delay = await startDelay({ host: url.hostname, port: Number(url.port || 80) });
-    const place = new Place({ server, delay, url, name: '' });
+    const place = new Place({ couchdb, server, delay, url, name: '' });
     const welcome = await place.ask('GET', '/').catch(async (error) => { await place.close(); throw error; });
     place.name = server ? 'embedded server' : `CouchDB ${welcome.version}`;
     return place;
@@ -119,5 +127,6 @@ export class Place {
     for (const name of this.#made) await this.drop(name).catch(() => {});
     await this.delay.stop();
     await this.server?.stop();
+    await this.#couchdb?.stop();
   }
 }

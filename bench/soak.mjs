@@ -2,7 +2,7 @@
 //
 // Decides nothing about speed: it shows that such a document arrives whole, what memory that takes beside stock, and when
 // the small documents behind it had come. Not in the everyday suite: it moves hundreds of MB. Each contestant runs in a
-// process of its own, as in the benchmark. COUCH_URL names the CouchDB; what is created there is deleted again.
+// process of its own, as in the benchmark. It needs a real CouchDB; what is created there is deleted again.
 import { createHash } from 'node:crypto';
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
@@ -66,8 +66,8 @@ async function main() {
     mb: { type: 'string', default: '200' }, only: { type: 'string', default: 'stock,fast' }, 'fast-options': { type: 'string' },
   } });
   const mb = Number(values.mb);
-  if (!process.env.COUCH_URL) throw new Error('COUCH_URL has to name a CouchDB: the embedded server holds attachments in memory');
-  const place = await Place.open();
+  // The embedded server holds attachments in memory.
+  const place = await Place.open({ requireCouchDB: true });
   const folder = await mkdtemp(path.join(os.tmpdir(), 'fast-sync-soak-'));
   try {
     const url = place.urlOf(await filled(place, mb), true);

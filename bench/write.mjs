@@ -122,14 +122,14 @@ Each cell reads PouchDB / \`batch_size: 1000\` / the plugin. "First 100 document
 
 ## Run it yourself
 
-In a clone of the repository, with a CouchDB on which the benchmark may create databases (\`fast-sync-bench-*\`, deleted at the end):
+In a clone of the repository:
 
 \`\`\`sh
-COUCH_URL=http://user:password@localhost:5984 npm run bench -- ${args.join(' ').replace(/ ?--write| ?--json \S+/g, '')} --write
+npm run bench -- ${args.join(' ').replace(/ ?--write| ?--json \S+/g, '')} --write
 npm run bench -- --help
 \`\`\`
 
-Without \`COUCH_URL\`, the benchmark starts a small server of its own, which runs on one thread and is slower than CouchDB.
+The benchmark installs and starts CouchDB 3.3.1 with \`micromamba\` (Linux on x86-64). For another server or version, set \`COUCH_URL=http://admin:password@localhost:5984\`. Databases named \`fast-sync-bench-*\` are created there, and deleted at the end. If neither is possible, it uses an embedded server, which runs on one thread and is slower than CouchDB.
 `;
 }
 
