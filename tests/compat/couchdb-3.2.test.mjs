@@ -1,0 +1,27 @@
+// Runs tests/couchdb against CouchDB 3.2.2.
+
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { basename, join } from 'node:path';
+import { after, test } from 'node:test';
+import { promisify } from 'node:util';
+import { installCondaPackage } from '../../scripts/lib/conda.mjs';
+import { startCouchDB } from '../../scripts/lib/couchdb.mjs';
+import { filesOf } from '../../scripts/lib/files.mjs';
+import { root } from '../../scripts/lib/run.mjs';
+import { optional } from './support/tools.mjs';
+
+const VERSION = '3.2.2';
+
+const { skip } = await optional(installCondaPackage('couchdb', VERSION));
+const couchdb = skip ? undefined : await startCouchDB({ version: VERSION });
+after(() => couchdb?.stop());
+
+for (const file of filesOf([join(root, 'tests', 'couchdb')], '.test.mjs')) {
+  test(`${basename(file)} on CouchDB ${VERSION}`, { skip }, async () => {
+    // With NODE_TEST_CONTEXT, the child would report in a binary format.
+    const env = { ...process.env, COUCH_URL: couchdb.url, NODE_TEST_CONTEXT: undefined };
+    await promisify(execFile)(process.execPath, ['--test-reporter=spec', file], { env })
+      .catch((error) => assert.fail(`${error.message}\n${error.stdout}`));
+  });
+}

@@ -1,0 +1,16 @@
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { installCondaPackage } from '../../scripts/lib/conda.mjs';
+import { filesOf } from '../../scripts/lib/files.mjs';
+import { root } from '../../scripts/lib/run.mjs';
+import { optional } from './support/tools.mjs';
+
+const { tool: prefix, skip } = await optional(installCondaPackage('actionlint', '1.7'));
+
+test('the GitHub workflows pass actionlint', { skip }, () => {
+  const workflows = filesOf([join(root, '.github', 'workflows')]);
+  const { status, stdout, stderr } = spawnSync(join(prefix, 'bin', 'actionlint'), workflows, { encoding: 'utf8' });
+  assert.equal(status, 0, `${stdout}${stderr}`);
+});
