@@ -30,6 +30,8 @@ after(async () => {
   await delay.stop();
   await server.stop();
 });
+/** The proxy handles commands in order, and only this one has a response. */
+const commandsApplied = () => delay.counters();
 const far = () => server.url.replace(String(server.port), String(delay.port));
 
 test('requests are counted however the stream is cut, and bodies that look like requests are not', () => {
@@ -53,6 +55,7 @@ test('requests are counted however the stream is cut, and bodies that look like 
 test('the proxy and the process count the same', async () => {
   const counted = countWire();
   delay.reset();
+  await commandsApplied();
   await PouchDB.replicate(`${far()}counting`, memory());
   const { requests, bytes } = counted();
   const counters = await delay.counters();
@@ -67,6 +70,7 @@ test('the distance can be changed, and is never shorter than asked', async () =>
     return performance.now() - start;
   };
   delay.setRtt(60);
+  await commandsApplied();
   assert.ok(await ask() > 58);
   delay.setRtt(0);
 });

@@ -2,12 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { cluster, slowFilter } from './support/ailments.mjs';
+import { slowFilter, tombstones } from './support/ailments.mjs';
 import { faults } from './support/couch/index.mjs';
 import { notes, scene } from './support/scene.mjs';
 
@@ -63,16 +64,18 @@ test('without arguments it explains itself; wrong ones are named', async () => {
 });
 
 test('diagnose: findings, prediction and figures in 80 columns, and as JSON', async (t) => {
-  const { couch, url } = await scene(t, { docs: 300, users: { admin: 'se%cret' } });
-  cluster(couch, 80);
+  const { couch, database, url } = await scene(t, { docs: 20, users: { admin: 'se%cret' } });
+  // A finding that does not depend on measured times. A busy machine may add others.
+  database.bulkDocs(tombstones(600), { new_edits: false });
   const asked = url.replace('//', '//admin@');
   const { code, said, complained } = await doctor([asked], { env: { COUCH_PASSWORD: 'se%cret' } });
   assert.deepEqual([code, complained], [0, '']);
-  assert.match(said, /^1\. Reads wait for other nodes/m);
+  assert.match(said, /^\d\. 600 of 620 documents are deleted/m);
   assert.match(said, /with pouchdb-fast-sync +\d/);
   assertPlain(said);
   const { findings, url: shown } = JSON.parse((await doctor([asked, '--json'], { env: { COUCH_PASSWORD: 'se%cret' } })).said);
-  assert.deepEqual([findings[0].id, shown], ['nodes', url]);
+  assert.ok(findings.some(({ id }) => id === 'tombstones'));
+  assert.equal(shown, url);
   assert.equal(couch.matching(/^(PUT|DELETE)/).length, 0);
 });
 
@@ -97,8 +100,9 @@ test('Ctrl-C: it concludes from what it has', async (t) => {
   const { code, said } = await doctor([url, '--filter', 'app/mine'], {
     onStart(child) {
       couch.db('db').onRequest = async ({ query }) => {
-        if (query.filter) child.kill('SIGINT');
-        if (query.filter) await new Promise((resolve) => setTimeout(resolve, 500));
+        if (!query.filter) return;
+        child.kill('SIGINT');
+        await once(child, 'exit');
       };
     },
   });
