@@ -13,6 +13,8 @@ import { nodeJob, runJob } from './lib/suite.mjs';
 
 /** Two jobs per core, because tests also wait for timers and sockets. The limit bounds the memory that browsers use. */
 const CONCURRENCY = Math.min(2 * availableParallelism(), 8);
+/** Processes for the test files that use virtual time. Each one more costs seconds of loading and JIT compilation. */
+const SHARDS = 3;
 /** For tests that download packages. */
 const INSTALL_TIMEOUT_MS = 600_000;
 /** Milliseconds per job in earlier runs. */
@@ -30,7 +32,7 @@ let couchDB;
 /** Each function sets up a suite and returns its jobs. @type {Record<string, () => Promise<Job[]>>} */
 const SUITES = {
   rust: rustJobs,
-  js: async () => nodeJobs(['js']),
+  js: async () => jsJobs(),
   chromium: async () => nodeJobs(['browser', 'browser/chromium'], { env: await browserEnv('chromium') }),
   couchdb: async () => nodeJobs(['couchdb'], { env: await couchDBEnv() }),
   tarball: async () => nodeJobs(['tarball']),
@@ -131,6 +133,23 @@ async function runQueue(jobs, signal) {
   signal.throwIfAborted();
   put(DURATIONS_FILE, JSON.stringify(durations, null, 2));
   return report;
+}
+
+function jsJobs() {
+  const jobs = nodeJobs(['js']);
+  const sharedFiles = jobs.map(({ name }) => name).filter(canShareProcess);
+  const { command, args } = nodeJob(join('scripts', 'lib', 'import-files.mjs'));
+  const shards = Array.from({ length: SHARDS }, (_, shard) => {
+    const files = sharedFiles.filter((_file, index) => index % SHARDS === shard);
+    return { name: `tests/js, shard ${shard + 1} of ${SHARDS}`, command, args: [...args, ...files] };
+  });
+  return [...shards, ...jobs.filter(({ name }) => !sharedFiles.includes(name))];
+}
+
+/** @param {string} file */
+function canShareProcess(file) {
+  const source = readFileSync(join(root, file), 'utf8');
+  return source.includes('/virtual-time.mjs') && !source.includes('// @isolated');
 }
 
 async function rustJobs() {

@@ -11,6 +11,7 @@ import { observe } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, replicated, rev, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const { fast } = pouchesOnce(9);
 const STREAM = { path: /attachments=true/ };

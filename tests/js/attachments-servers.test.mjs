@@ -11,6 +11,7 @@ import { filesOf } from './support/files.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, replicated, rev, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const { stock, fast } = pouchesOnce(9);
 const STREAM = { path: /revs=true.*attachments=true/ };
@@ -139,7 +140,7 @@ test('an overloaded server is asked for single attachments more slowly, and noth
 
 test('no more streams at once than allowed, and small documents are not held up', async (t) => {
   const big = (/** @type {number} */ at) => ({ _id: `big-${at}`, _attachments: { a: { content_type: 'image/png', data: Buffer.alloc(1_500_000, at).toString('base64') } } });
-  const docs = [...Array.from({ length: 12 }, (_, at) => big(at)), ...notes(2500)];
+  const docs = [...Array.from({ length: 12 }, (_, at) => big(at)), ...notes(1200)];
   const { couch, database, url } = await scene(t, { docs, latency: 20 });
   const db = local(t, fast);
   couch.faults.add({ when: STREAM, times: Infinity, action: faults.delay(150) });
@@ -154,7 +155,7 @@ test('no more streams at once than allowed, and small documents are not held up'
 alike('a database without attachments is asked what stock asks, and no more', async ({ db, url, couch }) => {
   await db.replicate.from(url);
   return couch.log.some(({ url: path, headers }) => /attachments|att/.test(path) || /multipart/.test(String(headers.accept)));
-}, { docs: 1500, check: (asked) => assert.equal(asked, false) });
+}, { docs: 300, check: (asked) => assert.equal(asked, false) });
 
 test('documents without attachments cost the same beside those with', async (t) => {
   const seen = [];

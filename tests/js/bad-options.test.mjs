@@ -7,6 +7,7 @@ import fastSync from '../../dist/index.js';
 import { pouchesOnce } from './support/alike.mjs';
 import { local } from './support/pouches.mjs';
 import { scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 const { fast } = pouchesOnce(9);
 

@@ -5,6 +5,7 @@ import { describe, test } from 'node:test';
 import { pouchesOnce } from './support/alike.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 /** @typedef {(...args: any[]) => any} Method */
 

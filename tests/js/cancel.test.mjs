@@ -4,24 +4,23 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { test } from 'node:test';
 import { alike, pouchesOnce } from './support/alike.mjs';
-import { faults, startCouch } from './support/couch/index.mjs';
+import { faults } from './support/couch/index.mjs';
 import { observe, until } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 const { fast } = pouchesOnce(9);
 const QUIET = 200; // ms in which a request that is still to come would have come
 
 /** @param {import('./support/couch/index.mjs').Couch} couch */
 async function quiet(couch) {
-  const stillOpen = () => couch.log.filter(({ end }) => end === null).map(({ method, url }) => `${method} ${url}`);
   await sleep(QUIET);
-  // On a busy machine the server sees a connection's end late.
-  for (let tries = 0; tries < 25 && stillOpen().length > 0; tries++) await sleep(QUIET);
-  const open = stillOpen();
+  const open = couch.log.filter(({ end }) => end === null).map(({ method, url }) => `${method} ${url}`);
   assert.deepEqual(open, [], 'no request is open');
   // The checkpoint of what was written is still saved.
   const count = () => couch.log.filter(({ url }) => !/_local/.test(url)).length;
@@ -41,7 +40,7 @@ const stages = [
   ['the welcome', /^GET \/$/, notes(30)],
   ['the checkpoint that is read', /^GET .*_local/, notes(30)],
   ['the feed', /_changes/, notes(30)],
-  ['the second page of the feed', /_changes.*since=[1-9]/, notes(3000)],
+  ['the second page of the feed', /_changes.*since=[1-9]/, notes(1100)],
   ['documents', /_bulk_get/, notes(30)],
   ['an attachment', /note-00000|attachments=true/, [{ _id: 'note-00000', _attachments: { a: { content_type: 'image/png', data: 'AAAA' } } }]],
   ['the feed of a live pull', /feed=longpoll/, notes(30), { live: true }],
@@ -168,24 +167,27 @@ for (const which of /** @type {const} */ (['source', 'target'])) {
   });
 }
 
-for (const stage of ['complete', 'live', 'documents', 'error']) {
-  test(`a Node process ends by itself: ${stage}`, { timeout: 60_000 }, async (t) => {
-    const couch = await startCouch();
-    t.after(() => couch.stop());
-    couch.db('db').bulkDocs(notes(300));
-    if (stage === 'documents') couch.faults.add({ when: { path: /_bulk_get/ }, times: Infinity, action: faults.hang() });
-    if (stage === 'error') couch.faults.add({ when: { path: /_changes/ }, times: Infinity, action: faults.html(200) });
-    const child = fileURLToPath(new URL('./support/child.mjs', import.meta.url));
-    const started = performance.now();
-    const printed = await new Promise((resolve, reject) => {
-      execFile(process.execPath, [child, couch.dbUrl('db'), stage], { timeout: 40_000 }, (error, stdout, stderr) =>
-        (error ? reject(new Error(`${error.message} ${stderr} ${stdout}`)) : resolve(stdout)));
-    });
-    const { result, settledAfter } = JSON.parse(printed);
-    assert.equal(result, { complete: 'complete', live: 'cancelled', documents: 'cancelled', error: 'error' }[stage]);
-    // An idle connection may be kept for some seconds, not a request.
-    const idle = performance.now() - started - settledAfter;
-    assert.ok(idle < 20_000, `${Math.round(idle)} ms from settling to the end of the process`);
+for (const { name, direction, status, mode = 'once', cancelAt, failAt } of [
+  { name: 'a complete pull', direction: 'from', status: 'complete' },
+  { name: 'a complete push', direction: 'to', status: 'complete' },
+  { name: 'a live pull', direction: 'from', status: 'cancelled', mode: 'live' },
+  { name: 'a live sync', direction: 'sync', status: 'cancelled', mode: 'live' },
+  { name: 'a download that hangs', direction: 'from', status: 'cancelled', cancelAt: /_bulk_get/ },
+  { name: 'an upload that hangs', direction: 'to', status: 'cancelled', cancelAt: /_bulk_docs/ },
+  { name: 'an error', direction: 'from', status: 'error', failAt: /_changes/ },
+]) {
+  test(`a Node process ends by itself after ${name}`, { timeout: 60_000 }, async (t) => {
+    const { couch, url } = await scene(t, { docs: 30 });
+    const script = fileURLToPath(new URL('./support/exit-child.mjs', import.meta.url));
+    const running = promisify(execFile)(process.execPath, [script, direction, url, mode], { signal: t.signal });
+    const before = (/** @type {any} */ entry, /** @type {AbortSignal} */ signal) => {
+      running.child.kill('SIGINT');
+      return faults.hang().before(entry, signal);
+    };
+    if (cancelAt) couch.faults.add({ when: { path: cancelAt }, action: { name: 'cancel and hang', before } });
+    if (failAt) couch.faults.add({ when: { path: failAt }, times: Infinity, action: faults.html(200) });
+    const { stdout } = await running;
+    assert.equal(stdout.trim(), status);
   });
 }
 

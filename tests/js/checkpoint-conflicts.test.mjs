@@ -6,6 +6,7 @@ import { pouchesOnce } from './support/alike.mjs';
 import { faults } from './support/couch/index.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 const { fast, plain } = pouchesOnce(9);
 const conflict = { error: 'conflict', reason: 'Document update conflict.' };

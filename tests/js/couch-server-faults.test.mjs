@@ -3,20 +3,21 @@
 // of replication leans on, so each is shown here to do what its name says.
 
 import assert from 'node:assert/strict';
-import { after, afterEach, before, describe, test } from 'node:test';
+import { afterEach, beforeEach, describe, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { concat } from './support/couch/bytes.mjs';
 import { exchange } from './support/couch/exchange.mjs';
 import { faults, startCouch } from './support/couch/index.mjs';
+import './support/virtual-time.mjs';
 
 /** @type {import('./support/couch/index.mjs').Couch} */
 let couch;
-before(async () => { couch = await startCouch(); });
-after(() => couch.stop());
-afterEach(() => {
-  couch.faults.clear();
-  couch.clearLog();
-  Object.assign(couch, { latency: 0, connectionLatency: false, idleTimeout: 0 });
-});
+
+/** Gives each test of the enclosing suite its own server. */
+function useServer() {
+  beforeEach(async () => { couch = await startCouch(); });
+  afterEach(() => couch.stop());
+}
 
 /** @param {string} path @param {RequestInit & { json?: object }} [init] */
 const ask = (path, { json, ...init } = {}) => fetch(couch.url + path, json === undefined ? init : {
@@ -35,6 +36,8 @@ const notes = (/** @type {string} */ name, count = 3) => {
 const wanted = (db) => ({ docs: [...db.docs.values()].map(({ id, tree }) => ({ id, rev: tree.winner().rev })) });
 
 describe('faults', () => {
+  useServer();
+
   test('a status, after some good answers, as often as told', async () => {
     const fault = couch.faults.add({
       when: { method: 'GET', path: /_up/ }, after: 1, times: 2,
@@ -82,7 +85,9 @@ describe('faults', () => {
 
   test('silence, until the client gives up', async () => {
     couch.faults.add({ when: { path: /_up/ }, action: faults.hang() });
-    await assert.rejects(ask('/_up', { signal: AbortSignal.timeout(30) }), { name: 'TimeoutError' });
+    const controller = new AbortController();
+    setTimeout(() => controller.abort(), 10_000);
+    await assert.rejects(ask('/_up', { signal: controller.signal }), { name: 'AbortError' });
     assert.equal((await ask('/_up')).status, 200);
   });
 
@@ -120,12 +125,13 @@ describe('faults', () => {
 });
 
 describe('a server that is far, slow to connect, or short of patience', () => {
+  useServer();
+
   test('latency holds back every answer, and can change while it runs', async () => {
     couch.latency = 40;
     await ask('/_up');
     const [entry] = couch.log;
-    // Timers may fire a millisecond early.
-    assert.ok((entry.end ?? 0) - entry.start >= 37);
+    assert.equal(entry.end - entry.start, 40);
     couch.latency = 0;
     await ask('/_up');
   });
@@ -134,13 +140,13 @@ describe('a server that is far, slow to connect, or short of patience', () => {
     Object.assign(couch, { latency: 40, connectionLatency: true });
     await exchange(couch.url, { method: 'GET', path: '/_up' });
     const [first] = couch.log;
-    assert.ok((first.end ?? 0) - first.start >= 75);
+    assert.equal(first.end - first.start, 80);
   });
 
   test('idle connections are closed', async () => {
     couch.idleTimeout = 20;
     await (await ask('/_up')).text();
-    await new Promise((resolve) => { setTimeout(resolve, 60); });
+    await sleep(60);
     await (await ask('/_up')).text();
     const [first, second] = couch.log;
     assert.notEqual(first.connection, second.connection);
@@ -148,6 +154,8 @@ describe('a server that is far, slow to connect, or short of patience', () => {
 });
 
 describe('what a database can be made to do', () => {
+  useServer();
+
   test('a replica that lags behind misses documents for r=1 only', async () => {
     const db = notes('lagging');
     db.lag(['n1'], { times: 1 });
@@ -227,6 +235,8 @@ describe('what a database can be made to do', () => {
 });
 
 describe('the log', () => {
+  useServer();
+
   test('tells what was asked, how often, how much, and how much at once', async () => {
     couch.latency = 20;
     couch.db('logged');

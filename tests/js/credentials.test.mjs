@@ -10,6 +10,7 @@ import { remoteIdentity } from '../../js/databases/identity.js';
 import { faults } from './support/couch/index.mjs';
 import { local, pouches } from './support/pouches.mjs';
 import { scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 const { fast, plain } = pouches();
 const PUNCTUATION = [...'/?#:@%&=+\\ []ü'];

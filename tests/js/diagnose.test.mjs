@@ -1,5 +1,5 @@
-// `diagnose` against servers with one thing wrong each: it is what is named first, and nothing else is. The delays are so
-// large that a busy machine does not hide them; the thresholds themselves are held in diagnose-conclusions.test.mjs.
+// `diagnose` against servers with one thing wrong each: it is what is named first, and nothing else is.
+// The thresholds themselves are held in diagnose-conclusions.test.mjs.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -9,6 +9,7 @@ import { cluster, edited, noKeepAlive, rateLimit, slowFilter, slowWrites, tombst
 import { faults } from './support/couch/index.mjs';
 import { freshPouch, local } from './support/pouches.mjs';
 import { notes, replicated, rev, scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 const PouchDB = freshPouch();
 
@@ -24,17 +25,6 @@ async function diagnosed(t, { ail, slow = 0, options = {}, docs = 400, ...server
   return { diagnosis, couch, found: diagnosis.findings.map(({ id }) => id) };
 }
 
-/**
- * A busy machine may add a delay of its own: then it is asked again.
- * @param {import('node:test').TestContext} t @param {Parameters<typeof diagnosed>[1]} options @param {string[]} expected
- */
-async function convinced(t, options, expected) {
-  for (let tries = 1; ; tries++) {
-    const told = await diagnosed(t, options);
-    if (tries === 3 || told.found.join() === expected.join()) return told;
-  }
-}
-
 /** @param {string} url */
 const remote = (url) => new PouchDB(url, { skip_setup: true });
 
@@ -42,7 +32,10 @@ const remote = (url) => new PouchDB(url, { skip_setup: true });
 const ailments = {
   nodes: { ail: (couch) => cluster(couch, 60) },
   tombstones: { docs: [...tombstones(400), ...edited(20, 1)] },
-  histories: { docs: edited(90, 700) },
+  histories: {
+    docs: edited(90, 120),
+    ail: (couch) => couch.faults.add({ when: { path: /revs=true/ }, times: Infinity, action: faults.delay(50) }),
+  },
   filter: { ail: (couch) => slowFilter(couch, 2), options: { filter: 'app/mine' } },
   limit: { ail: (couch) => rateLimit(couch, 4) },
   connections: { ail: noKeepAlive, latency: 15, connectionLatency: true },
@@ -52,14 +45,14 @@ const ailments = {
 
 for (const [id, ailment] of Object.entries(ailments)) {
   test(`names what is wrong: ${id}`, async (t) => {
-    const { diagnosis, found } = await convinced(t, ailment, [id]);
+    const { diagnosis, found } = await diagnosed(t, ailment);
     assert.deepEqual(found, [id], JSON.stringify(diagnosis, null, 1));
     assert.equal(diagnosis.summary, diagnosis.findings[0].text);
   });
 }
 
 test('a healthy one: nothing stands out, and nothing was written', async (t) => {
-  const { diagnosis, couch, found } = await convinced(t, {}, []);
+  const { diagnosis, couch, found } = await diagnosed(t, {});
   assert.deepEqual(found, [], JSON.stringify(diagnosis, null, 1));
   assert.match(diagnosis.summary, /^Nothing stands out/);
   assert.deepEqual(diagnosis.skipped, []);
@@ -71,7 +64,7 @@ test('a healthy one: nothing stands out, and nothing was written', async (t) => 
 test('a server without _bulk_get, and one whose feed fails', async (t) => {
   const refuse = (/** @type {RegExp} */ path) => (/** @type {any} */ couch) =>
     couch.faults.add({ when: { path }, times: Infinity, action: faults.status(405) });
-  const { found } = await convinced(t, { ail: refuse(/_bulk_get/), latency: 15 }, ['single']);
+  const { found } = await diagnosed(t, { ail: refuse(/_bulk_get/), latency: 15 });
   assert.deepEqual(found, ['single']);
   const { diagnosis } = await diagnosed(t, { ail: refuse(/_changes/) });
   assert.deepEqual([diagnosis.summary, diagnosis.skipped], ['Not enough was measured to draw a conclusion.', ['the changes feed: the answer holds no rows (status 405)']]);

@@ -14,6 +14,7 @@ import { faults } from './support/couch/index.mjs';
 import { freshPouch, local } from './support/pouches.mjs';
 import { notes, replicated, rev, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 await ready();
 

@@ -1,10 +1,12 @@
 // Events: which, in which order, with what in them; as stock emits them.
 
 import assert from 'node:assert/strict';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { alike, counter, told } from './support/alike.mjs';
 import { faults } from './support/couch/index.mjs';
 import { observe, until } from './support/observe.mjs';
 import { notes } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 /** @param {import('./support/observe.mjs').Seen} seen */
 function shown({ events, changes, docs, result, error }) {
@@ -133,7 +135,7 @@ alike('no listener stays on the two databases', async ({ PouchDB, db, url }) => 
   live.cancel();
   await live;
   // PouchDB waits until its own lists are settled.
-  await new Promise((resolve) => setTimeout(resolve, 50));
+  await sleep(50);
   return { before, after: count() };
 }, { docs: 10, check({ before, after }) { assert.deepEqual(after, before); } });
 

@@ -11,6 +11,7 @@ import { faults } from './support/couch/index.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, replicated, rev, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const { fast, plain } = pouchesOnce(9);
 const limit = { timeout: 45_000 };
@@ -189,8 +190,7 @@ for (const [mode, PouchDB] of Object.entries({ fast, plain })) {
       let retryAt = 0;
       const before = () => {
         retryAt ||= Math.ceil(Date.now() / 1000 + 1) * 1000;
-        // Timers may fire slightly early.
-        if (Date.now() > retryAt - 100) return undefined;
+        if (Date.now() >= retryAt) return undefined;
         return { status: 429, headers: { 'Retry-After': new Date(retryAt).toUTCString() }, body: '' };
       };
       const fault = couch.faults.add({ when: { path }, times: 3, action: { name: 'throttle', before } });

@@ -3,12 +3,14 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { pouchesOnce } from './support/alike.mjs';
 import { faults } from './support/couch/index.mjs';
 import { checkpointLags, hurt } from './support/hurt.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, replicated, rev, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const { fast } = pouchesOnce(9);
 const shapes = { timeout: 60_000, concurrency: 6 };
@@ -81,7 +83,7 @@ test('failures that last', shapes, async (t) => {
     // The first request for documents is answered. The GETs of the fallback fail too.
     const isPartial = path === DOCS;
     const seen = await hurt(t, fast, {
-      docs: isPartial ? 600 : 60,
+      docs: isPartial ? 300 : 60,
       options: { batch_size: isPartial ? 100 : 20 },
       prepare({ couch }) { couch.faults.add({ when: { path: isPartial ? /_bulk_get|open_revs/ : path }, after: isPartial ? 1 : 0, times: Infinity, action }); },
     });
@@ -108,7 +110,7 @@ test('failures that pass with the replication\'s own retry', shapes, async (t) =
       const db = local(t, fast);
       couch.faults.add({ when: { path }, times, action });
       const replication = db.replicate.from(url, { live: true, retry: true, batch_size: 20, back_off_function: () => 10 });
-      while ((await db.info()).doc_count < 60) await new Promise((resolve) => setTimeout(resolve, 20));
+      while ((await db.info()).doc_count < 60) await sleep(20);
       replication.cancel();
       await replication;
       compare(serverSnapshot(database), await snapshot(db));
@@ -151,7 +153,7 @@ test('a server whose connections are closed while idle', async (t) => {
   for (let round = 1; round <= 4; round += 1) {
     await db.replicate.from(url);
     database.bulkDocs(notes(10, round * 100));
-    await new Promise((resolve) => setTimeout(resolve, 15 * round));
+    await sleep(15 * round);
     if (round === 3) couch.closeIdleConnections();
   }
   await db.replicate.from(url);

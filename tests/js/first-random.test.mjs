@@ -14,6 +14,7 @@ import { settings, withServers } from './support/pairs.mjs';
 import { local } from './support/pouches.mjs';
 import { notes } from './support/scene.mjs';
 import { serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const { fast, plain } = pouchesOnce(9);
 /** After so many ms, a sync counts as stuck. */
@@ -122,13 +123,13 @@ async function checkPending(db, database, url, truth) {
 
 /** @param {any} replication @param {boolean} live */
 async function ended(replication, live) {
-  let clock;
-  const stuck = new Promise((_, reject) => { clock = setTimeout(() => reject(new Error('it is stuck')), STUCK_MS); });
+  let timer;
+  const stuck = new Promise((_, reject) => { timer = setTimeout(() => reject(new Error('it is stuck')), STUCK_MS); });
   /** @type {any} */
   const end = new Promise((resolve) => replication.on('complete', resolve).on('error', resolve));
   replication.catch(() => {});
   if (live) replication.on('paused', () => replication.cancel());
-  await Promise.race([end, stuck]).finally(() => clearTimeout(clock));
+  await Promise.race([end, stuck]).finally(() => clearTimeout(timer));
   return end;
 }
 

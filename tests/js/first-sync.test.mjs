@@ -10,6 +10,7 @@ import { until } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, replicated, rev, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const { stock, fast, plain } = pouchesOnce(9);
 const ways = /** @type {[string, any][]} */ ([['engine', fast], ['without the engine', plain]]);

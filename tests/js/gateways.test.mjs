@@ -11,6 +11,7 @@ import { faults } from './support/couch/index.mjs';
 import { observe, until } from './support/observe.mjs';
 import { local, pouches } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 const { fast, plain } = pouches();
 const users = { anna: { password: 'secret', roles: ['_admin'] } };

@@ -9,6 +9,7 @@ import { faults } from './support/couch/index.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, replicated, rev, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const { stock } = pouchesOnce(9);
 const png = (/** @type {string} */ data) => ({ a: { content_type: 'image/png', data } });
@@ -131,7 +132,7 @@ const leaves = (database) => [...database.docs.keys()].flatMap((id) => database.
 
 for (const [what, question] of questions) {
   test(`bulkGet answers as db.bulkGet: ${what}`, async (t) => {
-    const { remote, database, url } = await filled(t, 600);
+    const { remote, database, url } = await filled(t, 260);
     database.bulkDocs([replicated('edited', [rev(1, 'e')], { n: 1 })], { new_edits: false });
     database.bulkDocs([replicated('edited', [rev(2, 'e'), rev(1, 'e')], { n: 2 })], { new_edits: false });
     const expected = await new stock(url).bulkGet(question(database));

@@ -9,6 +9,7 @@ import { faults } from './support/couch/index.mjs';
 import { observe } from './support/observe.mjs';
 import { freshPouch, local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 const users = { admin: 'secret', reader: { password: 'p@ss:w/rd', roles: ['readers'] } };
 const security = { members: { names: ['reader'], roles: [] }, admins: { names: [], roles: ['_admin'] } };

@@ -3,13 +3,16 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { pouchesOnce } from './support/alike.mjs';
 import { faults } from './support/couch/index.mjs';
 import { decodeSeq } from './support/couch/seq.mjs';
+import { countTurns, waitTurns } from './support/event-loop.mjs';
 import { observe } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, replicated, rev, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const { fast } = pouchesOnce(9);
 const OPTIONS = { batch_size: 8 };
@@ -94,17 +97,18 @@ test('at any write of the target', { timeout: 120_000 }, async (t) => {
 });
 
 test('cancelled at any moment', { timeout: 120_000 }, async (t) => {
-  const { couch, database, url } = await filled(t);
-  couch.latency = 4;
-  for (let ms = 0; ms < 120; ms += 6) {
+  const { database, url } = await filled(t);
+  const totalTurns = await countTurns(local(t, fast).replicate.from(url, { ...OPTIONS }));
+  for (let turns = 0; turns < totalTurns; turns += Math.ceil(totalTurns / 20)) {
     database.locals.clear(); // those of the targets before
     const db = local(t, fast);
     const replication = db.replicate.from(url, { ...OPTIONS });
-    setTimeout(() => replication.cancel(), ms);
+    await waitTurns(turns);
+    replication.cancel();
     await replication;
     await claimed(db, database);
     await db.replicate.from(url, { ...OPTIONS });
-    compare(serverSnapshot(database), await snapshot(db), `cancelled after ${ms} ms`);
+    compare(serverSnapshot(database), await snapshot(db), `cancelled after ${turns} turns`);
   }
 });
 
@@ -118,7 +122,7 @@ test('the database is closed in mid-flight', async (t) => {
     replication.once('change', () => { closing = (which === 'target' ? db : remote).close(); });
     await observe(replication).ended;
     await closing;
-    await new Promise((resolve) => setTimeout(resolve, 200));
+    await sleep(200);
     assert.deepEqual(couch.log.filter(({ end }) => end === null), [], 'no request is open');
     const again = new fast(`closed-${which}`, { adapter: 'memory' });
     t.after(() => again.destroy());

@@ -2,12 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { setImmediate as nextTurn } from 'node:timers/promises';
 import { guardLevelChanges } from '../../js/databases/level-changes.js';
 import { pouchesOnce } from './support/alike.mjs';
+import { waitTurns } from './support/event-loop.mjs';
 import { until, waitFor } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 const CONFLICTS = 30;
 
@@ -24,7 +25,7 @@ for (const version of /** @type {const} */ ([7, 8, 9])) describe(`PouchDB ${vers
       for (let count = 0; count < CONFLICTS; count++) {
         await db.bulkDocs([{ ...note, _rev: `1-${String(count).padStart(32, '0')}` }], { new_edits: false });
         // Varies the point of the feed's read at which the edit lands.
-        for (let turn = 0; turn < count % 10; turn++) await nextTurn();
+        await waitTurns(count % 10);
         ({ rev } = await db.put({ ...note, _rev: rev }));
       }
       const remote = new stock(url);

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import http from 'node:http';
 import { test } from 'node:test';
 import { startLine } from './support/line.mjs';
+import './support/virtual-time.mjs';
 
 const BODY = 'x'.repeat(50_000);
 

@@ -6,32 +6,28 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { alike, pouchesOnce, told } from './support/alike.mjs';
 import { faults } from './support/couch/index.mjs';
-import { observe, until } from './support/observe.mjs';
+import { observe, until, waitFor } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
-/** @param {() => Promise<boolean> | boolean} holds */
-async function eventually(holds) {
-  while (!await holds()) await sleep(5);
-}
+/** @param {import('node:test').TestContext} t @param {any} db @param {number} count */
+const has = (t, db, count) => waitFor(t, async () => (await db.info()).doc_count >= count);
 
-/** @param {any} db @param {number} count */
-const has = (db, count) => eventually(async () => (await db.info()).doc_count >= count);
-
-alike('a live sync carries changes both ways', async ({ db, url, database }) => {
+alike('a live sync carries changes both ways', async ({ t, db, url, database }) => {
   await db.bulkDocs(notes(5, 300));
   const sync = db.sync(url, { live: true, retry: true });
   const [pull, push] = [observe(sync.pull), observe(sync.push)];
-  await eventually(async () => database.docs.size >= 25 && (await db.info()).doc_count >= 25);
+  await waitFor(t, async () => database.docs.size >= 25 && (await db.info()).doc_count >= 25);
   database.bulkDocs(notes(3, 400));
   await db.bulkDocs(notes(3, 500));
-  await eventually(async () => database.docs.size >= 31 && (await db.info()).doc_count >= 31);
+  await waitFor(t, async () => database.docs.size >= 31 && (await db.info()).doc_count >= 31);
   const doc = await db.get('note-00000');
   await db.put({ ...doc, edited: true });
-  await eventually(() => database.leaves('note-00000')[0].doc.edited === true);
+  await waitFor(t, () => database.leaves('note-00000')[0].doc.edited === true);
   database.put({ ...database.get('note-00001'), edited: true });
-  await eventually(async () => (await db.get('note-00001')).edited === true);
+  await waitFor(t, async () => (await db.get('note-00001')).edited === true);
   sync.cancel();
   await Promise.all([pull.ended, push.ended]);
   compare(serverSnapshot(database), await snapshot(db));
@@ -39,37 +35,37 @@ alike('a live sync carries changes both ways', async ({ db, url, database }) => 
   return { status: [pull.result.status, push.result.status], pulled: own(pull.docs).filter((id) => id !== 'note-00000') };
 }, { docs: 20, check({ status }) { assert.deepEqual(status, ['cancelled', 'cancelled']); } });
 
-alike('a live pull in which documents arrive in bursts', async ({ db, url, database }) => {
+alike('a live pull in which documents arrive in bursts', async ({ t, db, url, database }) => {
   const replication = db.replicate.from(url, { live: true, batch_size: 5 });
   const seen = observe(replication);
-  await has(db, 10);
+  await has(t, db, 10);
   for (let burst = 1; burst <= 4; burst += 1) {
     database.bulkDocs(notes(13, burst * 100));
-    if (burst % 2 === 0) await has(db, 10 + burst * 13);
+    if (burst % 2 === 0) await has(t, db, 10 + burst * 13);
   }
-  await has(db, 62);
+  await has(t, db, 62);
   replication.cancel();
   await seen.ended;
   compare(serverSnapshot(database), await snapshot(db));
   return seen.docs.sort();
 }, { docs: 10, check(docs) { assert.equal(docs.length, 62); } });
 
-alike('what a filter function leaves out is no news: `paused` is not repeated', async ({ db, url }) => {
+alike('what a filter function leaves out is no news: `paused` is not repeated', async ({ t, db, url }) => {
   await db.bulkDocs(notes(2));
   const replication = db.replicate.to(url, { live: true, filter: (/** @type {any} */ doc) => doc._id !== 'other' });
   /** @type {string[]} */
   const told = [];
   for (const event of ['active', 'paused']) replication.on(event, () => told.push(event));
-  await eventually(() => told.length === 2);
+  await waitFor(t, () => told.length === 2);
   await db.put({ _id: 'other' });
   await sleep(50);
   await db.bulkDocs(notes(1, 100));
-  await eventually(() => told.length >= 4);
+  await waitFor(t, () => told.length >= 4);
   replication.cancel();
   return told;
 }, { check(told) { assert.deepEqual(told, ['active', 'paused', 'active', 'paused']); } });
 
-alike('the server goes away and comes back', async ({ db, url, couch, database }) => {
+alike('the server goes away and comes back', async ({ t, db, url, couch, database }) => {
   /** @type {number[]} */
   const delays = [];
   const replication = db.replicate.from(url, {
@@ -80,16 +76,16 @@ alike('the server goes away and comes back', async ({ db, url, couch, database }
     },
   });
   const seen = observe(replication);
-  await has(db, 10);
+  await has(t, db, 10);
   // Stock asks for the database's information and lets nobody know how that ended.
   const away = couch.faults.add({ when: ({ url: path }) => !/^.db.$/.test(path), times: Infinity, action: faults.resetBefore() });
   const active = until(replication, 'active');
   // The longpoll that waits is answered by this, what follows is not.
   database.bulkDocs(notes(5, 100));
-  await eventually(() => seen.events.includes('paused with error') && delays.length >= 2);
+  await waitFor(t, () => seen.events.includes('paused with error') && delays.length >= 2);
   away.remove();
   await active;
-  await has(db, 15);
+  await has(t, db, 15);
   replication.cancel();
   await seen.ended;
   compare(serverSnapshot(database), await snapshot(db));
@@ -97,13 +93,13 @@ alike('the server goes away and comes back', async ({ db, url, couch, database }
   return { delays: delays.slice(0, 2), paused: seen.events.includes('paused with error'), docs: seen.docs.sort(), status: seen.result.status };
 }, { docs: 10, check({ docs, paused }) { assert.deepEqual([docs.length, paused], [15, true]); } });
 
-alike('the server is away from the start', async ({ db, url, couch, database }) => {
+alike('the server is away from the start', async ({ t, db, url, couch, database }) => {
   const away = couch.faults.add({ when: { path: /./ }, times: Infinity, action: faults.status(503) });
   const replication = db.replicate.from(url, { live: true, retry: true, back_off_function: () => 20 });
   const seen = observe(replication);
   await until(replication, 'paused');
   away.remove();
-  await has(db, 10);
+  await has(t, db, 10);
   replication.cancel();
   await seen.ended;
   compare(serverSnapshot(database), await snapshot(db));
@@ -128,7 +124,7 @@ test('a batch fails in the middle: what was written stays, the rest comes with t
   const seen = observe(replication);
   await until(replication, 'paused', (error) => Boolean(error));
   broken.remove();
-  await has(db, 700);
+  await has(t, db, 700);
   replication.cancel();
   await seen.ended;
   compare(serverSnapshot(database), await snapshot(db));

@@ -9,6 +9,7 @@ import { checkpointLags, hurt } from './support/hurt.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, replicated, rev, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const { stock, fast } = pouchesOnce(9);
 const DOCS = /_bulk_get/;

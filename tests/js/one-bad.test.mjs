@@ -8,30 +8,26 @@ import { gzipSync } from 'node:zlib';
 import { pouchesOnce } from './support/alike.mjs';
 import { badRequest } from './support/couch/errors.mjs';
 import { faults } from './support/couch/index.mjs';
-import { until } from './support/observe.mjs';
+import { until, waitFor } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, replicated, rev, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const { fast, plain } = pouchesOnce(9);
 const live = { live: true, retry: true, back_off_function: () => 50 };
 const limit = { timeout: 30_000 };
-
-/** @param {() => Promise<boolean> | boolean} holds */
-async function eventually(holds) {
-  while (!await holds()) await sleep(10);
-}
 
 test('a document that the server cannot read: those behind it arrive', limit, async (t) => {
   const { database, url } = await scene(t, { docs: 30 });
   database.busy = (id) => id === 'note-00010';
   const db = local(t, fast);
   const replication = db.replicate.from(url, live);
-  await eventually(async () => (await db.info()).doc_count === 29);
+  await waitFor(t, async () => (await db.info()).doc_count === 29);
   database.bulkDocs(notes(5, 100));
-  await eventually(async () => (await db.info()).doc_count === 34);
+  await waitFor(t, async () => (await db.info()).doc_count === 34);
   database.busy = null;
-  await eventually(async () => (await db.info()).doc_count === 35);
+  await waitFor(t, async () => (await db.info()).doc_count === 35);
   replication.cancel();
   await replication;
 });
@@ -154,13 +150,13 @@ test('a database deleted and made anew right after a checkpoint gets everything'
   const db = local(t, fast);
   await db.bulkDocs(notes(10));
   const replication = db.replicate.to(url, live);
-  await eventually(() => couch.db('db').locals.size > 0);
+  await waitFor(t, () => couch.db('db').locals.size > 0);
   await sleep(50);
   couch.db('db').destroy();
   couch.databases.delete('db');
   couch.db('db').created += 100;
   await db.put({ _id: 'after' });
-  await eventually(() => couch.db('db').docs.size === 11);
+  await waitFor(t, () => couch.db('db').docs.size === 11);
   replication.cancel();
   await replication;
 });

@@ -9,6 +9,7 @@ import { pouchesOnce } from './support/alike.mjs';
 import { until } from './support/observe.mjs';
 import { freshPouch, local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 const { fast } = pouchesOnce(9);
 /** As in a new process: this build knows nothing of what the other one learned. */
@@ -55,8 +56,7 @@ test('opening an app: new documents are there after two round trips, all is exch
   });
   const { pull, push } = await sync;
   assert.deepEqual([pull.docs_written, push.docs_written], [10, 2]);
-  // One more than on a quiet machine, where a slow one asks late.
-  assert.ok(readable <= 3 && rounds.length <= 4, JSON.stringify(rounds, null, 2));
+  assert.ok(readable <= 2 && rounds.length <= 3, JSON.stringify(rounds, null, 2));
 });
 
 test('a live edit is on the other device after two round trips', { timeout: 60_000 }, async (t) => {
@@ -71,6 +71,6 @@ test('a live edit is on the other device after two round trips', { timeout: 60_0
   const arrived = until(syncs[1], 'change');
   await devices[0].put({ _id: 'edit' });
   await arrived;
-  assert.ok(rounds.length <= 3, JSON.stringify(rounds, null, 2));
+  assert.ok(rounds.length <= 2, JSON.stringify(rounds, null, 2));
   for (const sync of syncs) sync.cancel();
 });

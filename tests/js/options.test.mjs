@@ -3,11 +3,13 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { alike, counter, pouchesOnce } from './support/alike.mjs';
 import { counts, observe } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, replicated, rev, scene } from './support/scene.mjs';
 import { snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 /** Notes of two kinds, a design document that tells them apart, a conflict and a deleted one. */
 const docs = [
@@ -115,9 +117,9 @@ alike('option: since a seq of the server, and "now"', async ({ db, url, database
 alike('option: live with doc_ids', async ({ db, url, database }) => {
   const replication = db.replicate.from(url, { live: true, doc_ids: ['note-00001', 'late'] });
   const seen = observe(replication);
-  while ((await db.info()).doc_count < 1) await new Promise((resolve) => setTimeout(resolve, 5));
+  while ((await db.info()).doc_count < 1) await sleep(5);
   database.bulkDocs([{ _id: 'late' }, { _id: 'other' }]);
-  while ((await db.info()).doc_count < 2) await new Promise((resolve) => setTimeout(resolve, 5));
+  while ((await db.info()).doc_count < 2) await sleep(5);
   replication.cancel();
   await seen.ended;
   return seen.docs.sort();
@@ -148,7 +150,7 @@ test('fastSync: false is stock: the same requests, and no statistics', async (t)
     const replication = local(t, PouchDB).replicate.from(url, options);
     assert.equal(replication.fastSync, undefined);
     const { docs_written } = await replication;
-    seen.push([docs_written, couch.log.map((entry) => `${entry.method} ${entry.path.replace(/_local.*/, '_local')} ${entry.query.limit}`)]);
+    seen.push([docs_written, couch.log.map((entry) => `${entry.method} ${entry.path.replace(/_local.*/, '_local')} ${entry.query.limit}`).sort()]);
   }
   assert.deepEqual(seen[1], seen[0]);
 });

@@ -3,12 +3,14 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { pouchesOnce } from './support/alike.mjs';
 import { faults } from './support/couch/index.mjs';
 import { until } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const { fast, plain } = pouchesOnce(9);
 const limit = { timeout: 60_000 };
@@ -75,7 +77,7 @@ test('it is edited again and again while a replica does not have it', limit, asy
   for (let n = 0; n < 4; n += 1) {
     const arrived = couch.count(/_bulk_get/);
     database.bulkDocs([{ _id: ID, _rev: database.leaves(ID)[0].rev, n }]);
-    while (couch.count(/_bulk_get/) === arrived) await new Promise((resolve) => { setTimeout(resolve, 10); });
+    while (couch.count(/_bulk_get/) === arrived) await sleep(10);
   }
   await until(replication, 'change', ({ docs }) => docs.some((/** @type {any} */ doc) => doc.n === 3));
   replication.cancel();

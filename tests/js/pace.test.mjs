@@ -3,12 +3,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { pouchesOnce } from './support/alike.mjs';
-import { Clock } from './support/clock.mjs';
 import { faults } from './support/couch/index.mjs';
 import { until } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const { fast } = pouchesOnce(9);
 
@@ -17,20 +17,16 @@ for (const headers of [{}, { 'Retry-After': '1' }]) {
   test(`a server that takes five requests a second ${how}`, { timeout: 30_000 }, async (t) => {
     const { couch, database, url } = await scene(t, { docs: 5_000 });
     const db = local(t, fast);
-    const clock = new Clock();
-    clock.install(t);
     /** @type {number[]} */
     let taken = [];
     const refused = couch.faults.add({
       when: () => {
-        taken = taken.filter((at) => clock.now - at < 1_000);
-        return taken.length >= 5 || taken.push(clock.now) < 0;
+        taken = taken.filter((at) => performance.now() - at < 1_000);
+        return taken.length >= 5 || taken.push(performance.now()) < 0;
       },
       times: Infinity, action: faults.status(429, { error: 'too_many_requests', reason: 'later' }, headers),
     });
-    let isOver = false;
-    db.replicate.from(url, { retry: true }).then(() => { isOver = true; });
-    await clock.until(() => isOver, 20);
+    await db.replicate.from(url, { retry: true });
     compare(serverSnapshot(database), await snapshot(db));
     // PouchDB makes hundreds of such requests, and does not get far.
     assert.ok(refused.hits <= 30, `${refused.hits} of ${couch.count()} refused`);

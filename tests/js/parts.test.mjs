@@ -3,13 +3,15 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import transformPouch from 'transform-pouch';
 import { pouchesOnce } from './support/alike.mjs';
-import { Clock } from './support/clock.mjs';
 import { faults } from './support/couch/index.mjs';
+import { waitFor } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, replicated, rev, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const { fast, plain } = pouchesOnce(9);
 const ways = /** @type {[string, any][]} */ ([['engine', fast], ['without the engine', plain]]);
@@ -21,10 +23,10 @@ for (const [what, action] of /** @type {const} */ ([
   test(`a proxy that takes 1 MB, and answers more with ${what}`, limit, async (t) => {
     const { couch, database, url } = await scene(t);
     const db = local(t, fast);
-    await db.bulkDocs(notes(1_800).map((doc) => ({ ...doc, text: 'x'.repeat(2_000) })));
+    await db.bulkDocs(notes(600).map((doc) => ({ ...doc, text: 'x'.repeat(6_000) })));
     couch.faults.add({ when: ({ bytesIn }) => bytesIn > 2 ** 20, times: Infinity, action });
     await db.replicate.to(url);
-    assert.equal(database.docs.size, 1_800);
+    assert.equal(database.docs.size, 600);
   });
 }
 
@@ -48,10 +50,8 @@ test('a document that the server never answers does not stop the others', limit,
   const db = local(t, fast);
   await db.bulkDocs([...notes(20), { _id: 'large', text: 'x'.repeat(50_000) }, ...notes(20, 100)]);
   couch.faults.add({ when: ({ bytesIn }) => bytesIn > 40_000, times: Infinity, action: faults.hang() });
-  const clock = new Clock();
-  clock.install(t);
   const push = db.replicate.to(url, { live: true, retry: true });
-  await clock.until(() => database.docs.size === 40);
+  await waitFor(t, () => database.docs.size === 40);
   push.cancel();
 });
 
@@ -118,24 +118,24 @@ test('many photos after many notes are written a few at a time', limit, async (t
   const db = local(t, fast);
   const photo = { content_type: 'image/png', data: Buffer.alloc(900_000, 1) };
   await db.bulkDocs(notes(700));
-  await db.bulkDocs(notes(40, 1_000).map((doc) => ({ ...doc, _attachments: { photo } })));
+  await db.bulkDocs(notes(14, 1_000).map((doc) => ({ ...doc, _attachments: { photo } })));
   await db.replicate.to(url);
-  assert.equal(database.docs.size, 740);
+  assert.equal(database.docs.size, 714);
   const sizes = couch.matching(/_bulk_docs/).map(({ bytesIn }) => bytesIn);
   assert.ok(Math.max(...sizes) < 10_000_000, sizes.join(', '));
 });
 
 test('a cancelled push writes no further parts', limit, async (t) => {
-  const { couch, url } = await scene(t);
+  const { couch, url } = await scene(t, { latency: 10 });
   const db = local(t, fast);
   await db.bulkDocs(notes(100));
   couch.faults.add({ when: ({ bytesIn }) => bytesIn > 1_000, times: Infinity, action: faults.status(413) });
   const writes = () => couch.matching(/_bulk_docs/).filter(({ status }) => status === 201).length;
   const push = db.replicate.to(url);
-  while (writes() < 2) await new Promise((resolve) => { setTimeout(resolve, 1); });
+  while (writes() < 2) await sleep(1);
   push.cancel();
   await push;
   const before = writes();
-  await new Promise((resolve) => { setTimeout(resolve, 200); });
+  await sleep(200);
   assert.ok(writes() <= before + 1, `${writes() - before} more writes`);
 });

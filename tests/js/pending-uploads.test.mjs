@@ -9,10 +9,12 @@ import { pendingUploads } from '../../dist/index.js';
 import { pouchesOnce } from './support/alike.mjs';
 import { faults } from './support/couch/index.mjs';
 import { deeds, edit, onServer } from './support/devices.mjs';
-import { until, waitFor } from './support/observe.mjs';
+import { countTurns, waitTurns } from './support/event-loop.mjs';
+import { until } from './support/observe.mjs';
 import { settings, withServers } from './support/pairs.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, replicated, rev, scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 const { fast, plain } = pouchesOnce(9);
 
@@ -28,7 +30,7 @@ const life = fc.record({
   deeds: deeds({ minLength: 1, maxLength: 30 }),
   syncs: fc.array(fc.record({
     kind: fc.constantFrom('sync', 'push', 'pull'),
-    /** What ends it early, after so many requests or ms. */
+    /** What ends it early, after so many requests, or five times as many event loop turns. */
     end: fc.constantFrom('', '', '', 'cancel', 'cancel', 'failure'),
     after: fc.nat(12),
     restarts: fc.boolean(),
@@ -60,7 +62,7 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
             const { kind, end, after: some, restarts, batch_size } = given.syncs[at];
             if (end === 'failure') couch.faults.add({ when: () => true, after: some, times: Infinity, action: faults.status(500) });
             const running = kind === 'sync' ? db.sync(url, { batch_size }) : kind === 'push' ? db.replicate.to(url, { batch_size }) : db.replicate.from(url, { batch_size });
-            if (end === 'cancel') setTimeout(() => running.cancel(), some * 2);
+            if (end === 'cancel') waitTurns(some * 5).then(() => running.cancel());
             const result = await running.catch(() => null);
             couch.faults.clear();
             const pushed = kind === 'sync' ? result?.push : kind === 'push' ? result : null;
@@ -101,14 +103,13 @@ test('without the server, after a restart', async (t) => {
 });
 
 test('during the first sync, seen from another tab', async (t) => {
-  const { couch, url } = await scene(t, { docs: 3_000 });
-  couch.latency = 3;
+  const { couch, url } = await scene(t, { docs: 2_200 });
   const db = local(t, fast);
   await db.put({ _id: 'mine' });
   const other = new fast(db.name, { adapter: 'memory' });
   let looks = 0;
   // The pull cannot finish before enough scans have overlapped it.
-  const before = async () => { await waitFor(t, () => looks > 2); };
+  const before = async () => { while (looks <= 2 && !t.signal.aborted) await waitTurns(1); };
   couch.faults.add({ when: { path: /_bulk_get/ }, after: 1, action: { name: 'wait for scans', before } });
   const pull = db.replicate.from(url, { batch_size: 200 });
   let isOver = false;
@@ -185,11 +186,12 @@ test('a push with a filter: its own', async (t) => {
 
 test('pendingUploads: an edit is named while a pull writes another leaf of the document', async (t) => {
   const db = local(t, fast);
-  await db.bulkDocs(notes(2000));
+  await db.bulkDocs(notes(1_100));
   await db.put({ _id: 'zz' });
+  const scanTurns = await countTurns(pendingUploads(db, 'http://nowhere.invalid/db'));
   for (let at = 0; at < 8; at++) {
     const asked = pendingUploads(db, 'http://nowhere.invalid/db');
-    await sleep(5 + at * 10);
+    await waitTurns(scanTurns * at / 8);
     await db.bulkDocs([replicated('zz', [rev(1, `${at}`)])], { new_edits: false });
     assert.ok((await asked).includes('zz'));
   }

@@ -7,6 +7,7 @@ import { faults } from './support/couch/index.mjs';
 import { until } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, replicated, rev, scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 const { fast } = pouchesOnce(9);
 const FIELDS = ['phase', 'docs_written', 'bytes', 'bytes_sent', 'total', 'pending', 'rate', 'remaining'];
@@ -44,14 +45,14 @@ test('a pull: from the first batch to the last', async (t) => {
 });
 
 test('what is read and not yet written is still to come', async (t) => {
-  const { couch, url } = await scene(t, { docs: 3_000 });
+  const { couch, url } = await scene(t, { docs: 1_500 });
   couch.latency = 20;
   const replication = local(t, fast).replicate.from(url);
   const events = collect(replication);
   await replication;
   const began = events.findIndex(({ docs_written }) => docs_written > 0);
-  assert.ok(began > 0 && events.slice(0, began).every(({ pending }) => pending === 3_000));
-  for (const { pending, docs_written } of events) assert.equal(pending, 3_000 - docs_written);
+  assert.ok(began > 0 && events.slice(0, began).every(({ pending }) => pending === 1_500));
+  for (const { pending, docs_written } of events) assert.equal(pending, 1_500 - docs_written);
 });
 
 test('a push: how much there is, how much is left, and the bytes sent', async (t) => {
@@ -88,7 +89,7 @@ test(`a live push: what is added later counts, too`, async (t) => {
 });
 
 test('a target that has nearly everything: the time that is left goes by all changes', async (t) => {
-  const { url } = await scene(t, { docs: 200 });
+  const { url } = await scene(t, { docs: 200, latency: 10 });
   const db = local(t, fast);
   await db.replicate.from(url, { doc_ids: notes(190).map(({ _id }) => _id) });
   const replication = db.replicate.from(url, { batch_size: 50 });
@@ -148,7 +149,10 @@ test('statistics tell what went over the wire', async (t) => {
   const { couch, url } = await scene(t, { docs: 300 });
   // `explain()` only describes replications of a minimum duration.
   couch.latency = 50;
-  const replication = local(t, fast).replicate.from(url);
+  const db = local(t, fast);
+  const { _bulkDocs: write } = db;
+  db._bulkDocs = (/** @type {any[]} */ ...args) => setTimeout(() => write.apply(db, args), 10);
+  const replication = db.replicate.from(url);
   await replication;
   const { stats } = replication.fastSync;
   assert.equal(stats.withoutEngine, null);

@@ -1,17 +1,16 @@
 // A push that ends in the middle: nothing more is asked, nothing is written twice, what was not
-// written goes with the next, and the process ends.
+// written goes with the next.
 
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
 import { alike, pouchesOnce } from './support/alike.mjs';
-import { faults, startCouch } from './support/couch/index.mjs';
+import { faults } from './support/couch/index.mjs';
 import { observe } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const { fast } = pouchesOnce(9);
 
@@ -80,25 +79,5 @@ for (const which of /** @type {const} */ (['source', 'target'])) {
     await seen.ended;
     assert.ok(seen.result?.status === 'cancelled' || seen.error, 'it ended');
     await quiet(couch);
-  });
-}
-
-for (const how of /** @type {const} */ (['complete', 'write', 'sync'])) {
-  test(`a Node process ends by itself: ${how}`, { timeout: 60_000 }, async (t) => {
-    const couch = await startCouch();
-    t.after(() => couch.stop());
-    if (how !== 'sync') couch.db('db');
-    else couch.db('db').bulkDocs(notes(300, 1000));
-    if (how === 'write') couch.faults.add({ when: { path: /_bulk_docs/ }, times: Infinity, action: faults.hang() });
-    const child = fileURLToPath(new URL('./support/push-cancel-child.mjs', import.meta.url));
-    const started = performance.now();
-    const printed = await new Promise((resolve, reject) => {
-      execFile(process.execPath, [child, couch.dbUrl('db'), how], { timeout: 40_000 }, (error, stdout, stderr) =>
-        (error ? reject(new Error(`${error.message} ${stderr} ${stdout}`)) : resolve(stdout)));
-    });
-    const { result, settledAfter } = JSON.parse(printed);
-    assert.equal(result, how === 'complete' ? 'complete' : 'cancelled');
-    const idle = performance.now() - started - settledAfter;
-    assert.ok(idle < 20_000, `${Math.round(idle)} ms from settling to the end of the process`);
   });
 }

@@ -4,12 +4,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { alike, pouchesOnce, told } from './support/alike.mjs';
-import { Clock } from './support/clock.mjs';
 import { faults } from './support/couch/index.mjs';
 import { counts, observe } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const WRITE = { path: /_bulk_docs/ };
 const { fast } = pouchesOnce(9);
@@ -213,12 +213,10 @@ for (const [name, wait] of SLOW) {
       return signal.aborted ? { status: 0, headers: {}, body: '', reset: true } : undefined;
     };
     couch.faults.add({ when: WRITE, times: Infinity, action: { name: 'slow', before } });
-    const clock = new Clock();
-    clock.install(t);
-    const seen = observe(db.replicate.to(url));
-    await clock.until(() => seen.result ?? seen.error);
-    assert.equal(seen.error, undefined);
+    const startedAt = performance.now();
+    await db.replicate.to(url);
     assert.equal(database.docs.size, 1_000);
-    assert.ok(clock.now < 400_000, `after ${clock.now} ms`);
+    const elapsedMs = performance.now() - startedAt;
+    assert.ok(elapsedMs < 400_000, `after ${elapsedMs} ms`);
   });
 }

@@ -7,6 +7,7 @@ import { pouchesOnce } from './support/alike.mjs';
 import { until, waitFor } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 const limit = { timeout: 60_000 };
 

@@ -11,6 +11,7 @@ import { done, settings, sides, standing, withServers } from './support/pairs.mj
 import { wholly } from './support/pouches.mjs';
 import { notes } from './support/scene.mjs';
 import { compare, serverSnapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 for (const [version, runs] of /** @type {const} */ ([[9, 30], [8, 4], [7, 4]])) {
   test(`between servers that hold nothing or something, PouchDB ${version}`, async () => {

@@ -8,6 +8,7 @@ import { faults } from './support/couch/index.mjs';
 import { observe } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 /** @param {any} seen */
 const outcome = ({ events, result, error, docs }) => ({

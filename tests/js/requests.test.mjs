@@ -7,6 +7,7 @@ import { faults } from './support/couch/index.mjs';
 import { observe } from './support/observe.mjs';
 import { local, pouches } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 const { stock, fast } = pouches();
 
@@ -96,7 +97,7 @@ test('no request header that stock does not send, and no Content-Type on a GET',
 });
 
 test('parameters of its own only after the server said that it is CouchDB', async (t) => {
-  const { couch, url, database } = await scene(t, { docs: 300 });
+  const { couch, url, database } = await scene(t, { docs: 300, latency: 10 });
   await pull(local(t, fast), url);
   // By its name, or by the shards of the database, which no other server has.
   const welcomed = Math.min(...couch.matching(/^GET \/(db\/)?$/).map((entry) => /** @type {number} */ (entry.end)));

@@ -9,6 +9,7 @@ import { faults } from './support/couch/index.mjs';
 import { until, waitFor } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 const { fast, plain } = pouchesOnce(9);
 const limit = { timeout: 30_000 };

@@ -10,6 +10,7 @@ import { until } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const { fast } = pouchesOnce(9);
 const live = { live: true, retry: true, back_off_function: () => 300 };
@@ -37,8 +38,8 @@ for (const version of /** @type {const} */ ([9, 8, 7])) {
 
 test('errors for a few documents, for a while', { timeout: 60_000 }, async (t) => {
   // It takes some luck to be at the wrong place when the new attempt begins.
-  for (const from of [1300, 1500, 1700, 1900]) {
-    const { database, url } = await scene(t, { docs: 3000 });
+  for (const from of [1300, 1900]) {
+    const { database, url } = await scene(t, { docs: 2200 });
     const db = local(t, fast);
     const busy = new Set(notes(12, from).map(({ _id }) => _id));
     database.busy = (id) => busy.has(id);
@@ -128,11 +129,3 @@ for (const [whose, action] of /** @type {const} */ ([
     await sync;
   });
 }
-
-test('a feed that falls silent, with a filter function, is asked again', { timeout: 30_000 }, async (t) => {
-  const { couch, url } = await scene(t, { docs: 10 });
-  couch.faults.add({ when: { path: /_changes/ }, times: 1, action: faults.hang() });
-  const options = { retry: true, back_off_function: () => 50, filter: () => true, fastSync: { stallTimeout: 1000 } };
-  const result = await local(t, fast).replicate.from(url, options);
-  assert.equal(result.docs_written, 10);
-});

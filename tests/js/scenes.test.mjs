@@ -3,35 +3,17 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { pouchesOnce } from './support/alike.mjs';
-import { Clock } from './support/clock.mjs';
 import { faults } from './support/couch/index.mjs';
-import { observe, until } from './support/observe.mjs';
+import { observe, until, waitFor } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 const { fast, plain } = pouchesOnce(9);
 const ways = /** @type {[string, any][]} */ ([['the engine', fast], ['without the engine', plain]]);
 const limit = { timeout: 60_000 };
 const again = { retry: true, back_off_function: () => 50 };
-
-/** @param {() => Promise<boolean> | boolean} holds */
-async function eventually(holds) {
-  while (!await holds()) await sleep(10);
-}
-
-/**
- * What a replication answers, in simulated time.
- * @param {Clock} clock @param {any} replication @param {() => void} [end]
- */
-async function ended(clock, replication, end = () => {}) {
-  const seen = observe(replication);
-  end();
-  await clock.until(() => seen.result ?? seen.error);
-  if (seen.error) throw seen.error;
-  return seen.result;
-}
 
 /** What is sent takes its time. @param {(entry: any) => number} ms */
 const slow = (ms) => ({
@@ -46,11 +28,11 @@ test('a server that needs 30 ms for each revision it compares', limit, async (t)
   const db = local(t, fast);
   await db.bulkDocs(notes(3_000));
   couch.faults.add({ when: { path: /_revs_diff/ }, times: Infinity, action: slow(({ bodyJSON }) => 30 * Object.keys(bodyJSON).length) });
-  const clock = new Clock();
-  clock.install(t);
-  await ended(clock, db.replicate.to(url));
+  const startedAt = performance.now();
+  await db.replicate.to(url);
   assert.equal(database.docs.size, 3_001);
-  assert.ok(clock.now < 240_000, `after ${clock.now} ms`);
+  const elapsedMs = performance.now() - startedAt;
+  assert.ok(elapsedMs < 240_000, `after ${elapsedMs} ms`);
 });
 
 test('long ids, and a gateway that takes 128 kB', limit, async (t) => {
@@ -93,11 +75,11 @@ test('one document of 600 kB on a line that carries 10 kB a second', limit, asyn
   const db = local(t, fast);
   await db.put({ _id: 'long', text: 'x'.repeat(600_000) });
   couch.faults.add({ when: { path: /_bulk_docs/ }, times: Infinity, action: slow(({ bytesIn }) => bytesIn / 10) });
-  const clock = new Clock();
-  clock.install(t);
-  await ended(clock, db.replicate.to(url));
+  const startedAt = performance.now();
+  await db.replicate.to(url);
   assert.equal(database.docs.size, 1);
-  assert.ok(clock.now < 120_000, `after ${clock.now} ms`);
+  const elapsedMs = performance.now() - startedAt;
+  assert.ok(elapsedMs < 120_000, `after ${elapsedMs} ms`);
 });
 
 test('edits that are stemmed away before they are sent', limit, async (t) => {
@@ -108,9 +90,9 @@ test('edits that are stemmed away before they are sent', limit, async (t) => {
   // After the feed named it, and before it is read.
   const comparing = couch.faults.add({ when: { path: /_revs_diff/ }, action: faults.delay(300) });
   const push = db.replicate.to(url, { live: true });
-  await eventually(() => comparing.hits > 0);
+  await waitFor(t, () => comparing.hits > 0);
   for (let at = 0; at < 10; at += 1) await edit();
-  await eventually(async () => database.get('edited')?._rev === (await db.get('edited'))._rev);
+  await waitFor(t, async () => database.get('edited')?._rev === (await db.get('edited'))._rev);
   push.cancel();
   assert.equal((await push).status, 'cancelled');
 });
@@ -127,9 +109,9 @@ for (const [what, action] of /** @type {[string, any][]} */ ([
     await until(pull, 'paused');
     const odd = couch.faults.add({ when: { path: /_changes/ }, action });
     database.bulkDocs(notes(1, 1));
-    await eventually(() => odd.hits > 0);
+    await waitFor(t, () => odd.hits > 0);
     database.bulkDocs(notes(1, 2));
-    await eventually(async () => (await db.info()).doc_count === 3);
+    await waitFor(t, async () => (await db.info()).doc_count === 3);
     pull.cancel();
     assert.equal((await pull).status, 'cancelled');
   });
@@ -171,10 +153,8 @@ for (const [how, PouchDB] of ways) {
     const { couch, url } = await scene(t, { docs: 20 });
     const db = local(t, PouchDB);
     const restarting = couch.faults.add({ when: { path: /_bulk_get/ }, times: Infinity, action: faults.missingInResults(['note-00005']) });
-    const clock = new Clock();
-    clock.install(t);
     setTimeout(restarting.remove, 3_000);
-    const { docs_written: written } = await ended(clock, db.replicate.from(url));
+    const { docs_written: written } = await db.replicate.from(url);
     assert.equal(written, 20);
   });
 
@@ -191,30 +171,29 @@ for (const [how, PouchDB] of ways) {
     };
     // As `idb` after the browser aborted a transaction.
     db._putLocal = function (/** @type {any[]} */ ...args) { if (writes < 2) save.apply(this, args); };
-    const clock = new Clock();
-    clock.install(t);
+    const startedAt = performance.now();
     for (let turn = 0; turn < 2; turn += 1) {
-      await assert.rejects(ended(clock, db.replicate.from(url, { batch_size: 500 })), { code: 'fast_sync_storage_full' });
+      await assert.rejects(db.replicate.from(url, { batch_size: 500 }), { code: 'fast_sync_storage_full' });
     }
-    assert.ok(clock.now < 120_000, `after ${clock.now} ms`);
+    const elapsedMs = performance.now() - startedAt;
+    assert.ok(elapsedMs < 120_000, `after ${elapsedMs} ms`);
   });
 
   test(`a document that can never be read costs little, ${how}`, limit, async (t) => {
     const { couch, database, url } = await scene(t, { docs: 2_000 });
     database.busy = (id) => id === 'note-00000';
     const db = local(t, PouchDB);
-    const clock = new Clock();
-    clock.install(t);
     const pull = db.replicate.from(url, { live: true, retry: true });
     let attempts = 0;
     pull.on('requestError', () => { attempts += 1; });
-    await clock.until(() => attempts === 2);
+    await waitFor(t, () => attempts === 2);
     couch.clearLog();
-    await clock.until(() => attempts === 7);
+    await waitFor(t, () => attempts === 7);
     const bytes = couch.log.reduce((sum, { bytesOut }) => sum + bytesOut, 0);
     assert.ok(bytes < 5 * 10_000, `${bytes} bytes for 5 attempts`);
     assert.equal((await db.info()).doc_count, 1_999);
-    await ended(clock, pull, () => pull.cancel());
+    pull.cancel();
+    await pull;
   });
 }
 
@@ -228,12 +207,13 @@ for (const batch of [1, 100]) {
         if (!pulls) await db.bulkDocs(notes(30));
         const when = (/** @type {any} */ entry) => /_bulk|note/.test(entry.url) && ['note-00005', 'note-00006'].some((id) => faults.holding(id)(entry));
         couch.faults.add({ when, times: Infinity, action: faults.hang() });
-        const clock = new Clock();
-        clock.install(t);
+        const startedAt = performance.now();
         const replication = db.replicate[direction](url, { live: true, retry: true, batch_size: batch });
-        await clock.until(async () => (pulls ? (await db.info()).doc_count : database.docs.size) === 28);
-        assert.ok(clock.now < 1_800_000, `after ${clock.now} ms`);
-        await ended(clock, replication, () => replication.cancel());
+        await waitFor(t, async () => (pulls ? (await db.info()).doc_count : database.docs.size) === 28);
+        const elapsedMs = performance.now() - startedAt;
+        assert.ok(elapsedMs < 1_800_000, `after ${elapsedMs} ms`);
+        replication.cancel();
+        await replication;
       });
     }
   }

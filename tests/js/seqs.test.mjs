@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { alike } from './support/alike.mjs';
 import { observe } from './support/observe.mjs';
 import { notes } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 /**
  * A handle whose server has other sequences than the scripted one.

@@ -6,6 +6,7 @@ import { pouchesOnce } from './support/alike.mjs';
 import { faults } from './support/couch/index.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 const limit = { timeout: 30_000 };
 

@@ -4,13 +4,15 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { pouchesOnce } from './support/alike.mjs';
-import { Clock } from './support/clock.mjs';
 import { faults } from './support/couch/index.mjs';
 import { startLine } from './support/line.mjs';
+import { waitFor } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const { fast } = pouchesOnce(9);
 
@@ -20,29 +22,27 @@ async function begin(t, remoteOptions) {
   const line = await startLine(stage.url);
   t.after(() => line.stop());
   const db = local(t, fast);
-  const clock = new Clock();
-  clock.install(t);
   const sync = db.sync(new fast(line.url, remoteOptions), { live: true, retry: true });
   t.after(() => sync.cancel());
-  return { ...stage, line, db, clock };
+  return { ...stage, line, db, t };
 }
 
 /**
  * A change on either side arrives on the other in time.
  * @param {Awaited<ReturnType<typeof begin>>} stage @param {string} id
  */
-async function arrives({ db, database, clock }, id) {
-  const began = clock.now;
+async function arrives({ db, database, t }, id) {
+  const began = performance.now();
   database.bulkDocs([{ _id: `${id}-server` }]);
   await db.put({ _id: `${id}-device` });
-  await clock.until(async () => database.docs.has(`${id}-device`) && Boolean(await db.get(`${id}-server`).catch(() => null)));
-  assert.ok(clock.now - began <= 30_000, `after ${clock.now - began} ms`);
+  await waitFor(t, async () => database.docs.has(`${id}-device`) && Boolean(await db.get(`${id}-server`).catch(() => null)));
+  assert.ok(performance.now() - began <= 30_000, `after ${performance.now() - began} ms`);
 }
 
 test('connections fall silent while nothing happens', { timeout: 30_000 }, async (t) => {
   const stage = await begin(t);
   await arrives(stage, 'first');
-  await stage.clock.pass(60_000);
+  await sleep(60_000);
   stage.line.silence();
   await arrives(stage, 'second');
   compare(serverSnapshot(stage.database), await snapshot(stage.db));
@@ -62,7 +62,7 @@ for (const [what, phase] of /** @type {[string, RegExp][]} */ ([
   for (const way of /** @type {const} */ (['up', 'down'])) {
     test(`connections fall silent when ${what}, on the way ${way}`, { timeout: 30_000 }, async (t) => {
       const stage = await begin(t);
-      const { line, clock } = stage;
+      const { line } = stage;
       let hits = 0;
       line.conditions.fate = ({ method, path }) => {
         if (hits > 0 || !phase.test(`${method} ${path}`)) return undefined;
@@ -72,7 +72,7 @@ for (const [what, phase] of /** @type {[string, RegExp][]} */ ([
         return undefined;
       };
       await arrives(stage, 'first');
-      await clock.until(() => hits > 0);
+      await waitFor(t, () => hits > 0);
       await arrives(stage, 'second');
       compare(serverSnapshot(stage.database), await snapshot(stage.db));
     });
@@ -90,12 +90,12 @@ async function whole(url, init) {
 
 test('connections fall silent behind something that keeps answers back until they are whole', { timeout: 30_000 }, async (t) => {
   const stage = await begin(t, { fetch: whole });
-  const { clock, couch, line } = stage;
+  const { couch, line } = stage;
   await arrives(stage, 'first');
-  await clock.pass(120_000);
+  await sleep(120_000);
   // Found out once, and remembered.
   couch.clearLog();
-  await clock.pass(600_000);
+  await sleep(600_000);
   const asked = couch.matching(/_changes/);
   assert.deepEqual(asked.filter(({ query }) => query.heartbeat), []);
   assert.ok(asked.length <= 31, `${asked.length} requests`);
@@ -115,13 +115,11 @@ test('the first page of a feed never comes, with a filter function', { timeout: 
 test('requests that are never answered, through a `fetch` that cannot be ended', { timeout: 30_000 }, async (t) => {
   const { couch, url } = await scene(t, { docs: 10 });
   const db = local(t, fast);
-  const clock = new Clock();
-  clock.install(t);
   couch.faults.add({ when: { path: /_changes/ }, times: 5, action: faults.hang() });
   const fetch = (/** @type {string} */ to, /** @type {any} */ { signal: _, ...init }) => fast.fetch(to, init);
   const replication = db.replicate.from(new fast(url, { fetch }), { live: true, retry: true });
   t.after(() => replication.cancel());
-  await clock.until(async () => (await db.info()).doc_count === 10);
+  await waitFor(t, async () => (await db.info()).doc_count === 10);
 });
 
 test('documents that come one by one, and take longer than a silence may last', { timeout: 30_000 }, async (t) => {

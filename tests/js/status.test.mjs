@@ -2,20 +2,15 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { pouchesOnce } from './support/alike.mjs';
 import { faults } from './support/couch/index.mjs';
-import { until } from './support/observe.mjs';
+import { until, waitFor } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 const limit = { timeout: 60_000 };
 const { fast, plain } = pouchesOnce(9);
-
-/** @param {() => boolean} holds */
-async function eventually(holds) {
-  while (!holds()) await sleep(5);
-}
 
 /** @param {any} emitter */
 function collect(emitter) {
@@ -48,7 +43,7 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
     });
     await sync;
     assert.equal(sync.fastSync.status.state, 'up-to-date');
-    await eventually(() => sync.fastSync.status.pendingUploads === 0);
+    await waitFor(t, () => sync.fastSync.status.pendingUploads === 0);
     assert.deepEqual(states(seen).filter((state) => state !== 'connecting'), ['syncing', 'up-to-date']);
     assertRising(seen);
     assert.ok(new Set(seen.map(({ done }) => done)).size > 5, 'it moves');

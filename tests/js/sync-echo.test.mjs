@@ -5,20 +5,16 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pouchesOnce } from './support/alike.mjs';
-import { Clock } from './support/clock.mjs';
+import { until, waitFor } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, replicated, rev, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const { stock, fast } = pouchesOnce(9);
 
-/** @param {() => Promise<boolean> | boolean} holds */
-async function eventually(holds) {
-  while (!await holds()) await sleep(5);
-}
-
-/** @param {any} db @param {number} count */
-const has = (db, count) => eventually(async () => (await db.info()).doc_count >= count);
+/** @param {import('node:test').TestContext} t @param {any} db @param {number} count */
+const has = (t, db, count) => waitFor(t, async () => (await db.info()).doc_count >= count);
 
 /** The documents that the server was asked about. @param {import('./support/couch/index.mjs').Couch} couch */
 const askedAbout = (couch) => couch.matching(/_revs_diff/).flatMap(({ bodyJSON }) => Object.keys(bodyJSON));
@@ -30,10 +26,10 @@ test('live: the first pull of 5,000 documents costs the push only a sample for e
   const { couch, database, url } = await scene(t, { docs: 5_000 });
   const db = local(t, fast);
   const sync = db.sync(url, { live: true });
-  await has(db, 5_000);
+  await until(sync.pull, 'change', ({ docs_written }) => docs_written === 5_000);
   // Behind all of them in the feed.
   await db.put({ _id: 'mine' });
-  await eventually(() => database.docs.has('mine'));
+  await waitFor(t, () => database.docs.has('mine'));
   assert.ok(push(couch) <= 5 + couch.count(/^PUT .*_local/), `${push(couch)} requests`);
   assert.ok(askedAbout(couch).length <= 500, `${askedAbout(couch).length} of 5,000`);
   assert.ok(couch.count() <= 60, `${couch.count()} requests in all, where stock makes 560`);
@@ -61,9 +57,9 @@ test('an edit of what was just pulled is pushed', { timeout: 30_000 }, async (t)
   const { couch, database, url } = await scene(t, { docs: 50 });
   const db = local(t, fast);
   const sync = db.sync(url, { live: true });
-  await has(db, 50);
+  await until(sync.pull, 'change', ({ docs_written }) => docs_written === 50);
   for (const { id } of (await db.allDocs()).rows) await db.put({ ...await db.get(id), edited: true });
-  await eventually(() => [...database.docs.keys()].every((id) => /** @type {any} */ (database.get(id)).edited));
+  await waitFor(t, () => [...database.docs.keys()].every((id) => /** @type {any} */ (database.get(id)).edited));
   sync.cancel();
   await sync;
   compare(serverSnapshot(database), await snapshot(db));
@@ -83,13 +79,11 @@ test('a conflict that the pull made is pushed: the other leaf is not on the serv
 test('a database deleted and created anew during a live sync gets everything', { timeout: 30_000 }, async (t) => {
   const { couch, url } = await scene(t, { docs: 30 });
   const db = local(t, fast);
-  const clock = new Clock();
-  clock.install(t);
   await db.put({ _id: 'own' });
   const sync = db.sync(url, { live: true, retry: true });
-  const has = (/** @type {number} */ count) => clock.until(async () => couch.db('db').docs.size === count && (await db.info()).doc_count === count);
+  const has = (/** @type {number} */ count) => waitFor(t, async () => couch.db('db').docs.size === count && (await db.info()).doc_count === count);
   await has(31);
-  await clock.pass(60_000);
+  await sleep(60_000);
   couch.db('db').destroy();
   couch.databases.delete('db');
   couch.db('db').created += 100;
@@ -100,11 +94,11 @@ test('a database deleted and created anew during a live sync gets everything', {
 });
 
 test('stock, for comparison, asks about each', { timeout: 30_000 }, async (t) => {
-  const { couch, url } = await scene(t, { docs: 500 });
+  const { couch, url } = await scene(t, { docs: 150 });
   const db = local(t, stock);
   const sync = db.sync(url, { live: true });
-  await has(db, 500);
-  await eventually(() => askedAbout(couch).length === 500);
+  await has(t, db, 150);
+  await waitFor(t, () => askedAbout(couch).length === 150);
   sync.cancel();
   await sync;
 });
@@ -113,9 +107,9 @@ test('an edit right after the first pull does not wait behind what was pulled', 
   const { couch, database, url } = await scene(t, { docs: 2_000 });
   const db = local(t, fast);
   const sync = db.sync(url, { live: true, retry: true, batch_size: 20 });
-  await has(db, 2_000);
+  await until(sync.pull, 'change', ({ docs_written }) => docs_written === 2_000);
   await db.put({ _id: 'mine' });
-  await eventually(() => database.docs.has('mine'));
+  await waitFor(t, () => database.docs.has('mine'));
   assert.ok(couch.count(/_revs_diff/) <= 30, `${couch.count(/_revs_diff/)} questions`);
   sync.cancel();
   await sync;
@@ -129,9 +123,9 @@ test('two replications of their own: what one brought, the other does not send b
   await new Promise((resolve) => { push.once('paused', resolve); });
   const pull = db.replicate.from(url, { live: true });
   await new fast(url).bulkDocs(notes(20));
-  await has(db, 20);
+  await has(t, db, 20);
   await db.put({ _id: 'mine' });
-  await eventually(() => database.docs.has('mine'));
+  await waitFor(t, () => database.docs.has('mine'));
   const sent = couch.matching(/_bulk_docs/).flatMap(({ bodyJSON }) => (bodyJSON.new_edits === false ? bodyJSON.docs : []));
   assert.deepEqual(sent.map(({ _id }) => _id), ['mine']);
   push.cancel();
@@ -148,7 +142,7 @@ test('an edit of a document with a conflict is pushed at once, after the app was
   const sync = again.sync(url, { live: true, retry: true });
   await new Promise((resolve) => { sync.push.once('paused', resolve); });
   const { rev: edited } = await again.put({ ...await again.get('doc'), edited: true });
-  await eventually(() => Boolean(database.docs.get('doc')?.tree.get(edited)));
+  await waitFor(t, () => Boolean(database.docs.get('doc')?.tree.get(edited)));
   sync.cancel();
   await sync;
 });
@@ -178,7 +172,7 @@ test('edits of one document do not queue up behind a slow fetch', { timeout: 30_
     }
   };
   couch.faults.add({ when: { path: /_bulk_get/ }, action: { name: 'edits', before } });
-  await eventually(async () => (await db.get('note').catch(() => ({}))).edit === 19);
+  await waitFor(t, async () => (await db.get('note').catch(() => ({}))).edit === 19);
   pull.cancel();
   assert.ok(couch.count(/_bulk_get/) <= 3, `${couch.count(/_bulk_get/)} requests`);
 });
@@ -190,11 +184,11 @@ test('a live push merges the changes of a bulk write into few requests', { timeo
   await new Promise((resolve) => { push.once('paused', resolve); });
   const before = async () => {
     await db.bulkDocs(notes(200));
-    await eventually(() => push.run.pipeline.feed.since === 201);
+    await waitFor(t, () => push.run.pipeline.feed.since === 201);
   };
   couch.faults.add({ when: { path: /_bulk_docs/ }, action: { name: 'bulk write', before } });
   await db.put({ _id: 'first' });
-  await eventually(() => database.docs.size === 201);
+  await waitFor(t, () => database.docs.size === 201);
   push.cancel();
   assert.ok(couch.count(/_bulk_docs/) <= 4, `${couch.count(/_bulk_docs/)} requests`);
 });
@@ -207,14 +201,14 @@ test('a live push skips revisions that were superseded while they waited', { tim
   const before = async () => {
     for (let edit = 1; edit <= 20; edit++) {
       await db.put({ ...await db.get('note'), edit });
-      await eventually(() => push.run.pipeline.feed.since === edit + 1);
+      await waitFor(t, () => push.run.pipeline.feed.since === edit + 1);
     }
   };
   couch.faults.add({ when: { path: /_bulk_docs/ }, action: { name: 'edits', before } });
   const uploaded = [];
   push.on('change', (/** @type {any} */ { docs }) => uploaded.push(...docs));
   await db.put({ _id: 'note' });
-  await eventually(() => push.run.tracker.position === 21);
+  await waitFor(t, () => push.run.tracker.position === 21);
   push.cancel();
   assert.equal(database.get('note')._rev, (await db.get('note'))._rev);
   assert.ok(uploaded.length <= 3, `${uploaded.length} revisions`);

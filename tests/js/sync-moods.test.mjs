@@ -8,6 +8,7 @@ import { faults } from './support/couch/index.mjs';
 import { until } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 const { fast } = pouchesOnce(9);
 const live = { live: true, retry: true };

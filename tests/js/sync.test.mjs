@@ -13,6 +13,7 @@ import { batchSizes, settings, withServers } from './support/pairs.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const story = fc.record({ deeds: deeds({ minLength: 1, maxLength: 30 }), options: batchSizes });
 
@@ -29,14 +30,19 @@ for (const [version, runs] of /** @type {const} */ ([[9, 12], [8, 2], [7, 2]])) 
     await fc.assert(fc.asyncProperty(story, async (given) => {
       const once = (/** @type {any[]} */ PouchDBs) => withServers([[]], ([couch]) => withDevices(PouchDBs, async ([a, b]) => {
         const places = { a, b, server: onServer(couch.db('db')) };
-        const sync = (/** @type {any} */ db) => ended(db.sync(couch.dbUrl('db'), { ...given.options }));
+        const url = couch.dbUrl('db');
+        const sync = async (/** @type {any} */ db) => {
+          if (db instanceof fast) return ended(db.sync(url, { ...given.options }));
+          // One direction at a time: stock's push misses a row that its pull moves, and later edits would then differ.
+          const push = await db.replicate.to(url, { ...given.options });
+          const pull = await db.replicate.from(url, { ...given.options });
+          return { push, pull };
+        };
         for (const deed of given.deeds) {
           if (deed.kind !== 'sync') await edit(places[deed.where], deed);
           else await sync(deed.where === 'b' ? b : a);
         }
-        // LevelDB leaves out a row that moves while stock reads: its next sync sends it.
-        const more = PouchDBs.includes(stock) ? [a, b] : [];
-        for (const db of [a, b, a, b, ...more]) await sync(db);
+        for (const db of [a, b, a]) await sync(db);
         const quiet = [await sync(a), await sync(b)];
         for (const each of quiet) assert.deepEqual([each.push.docs_written, each.pull.docs_written], [0, 0], 'nothing is left to be done');
         const [server, ...devices] = [serverSnapshot(couch.db('db')), await snapshot(a), await snapshot(b)];
@@ -73,7 +79,7 @@ const life = fc.record({
 test('live on two devices, one with stock, with failures between', { timeout: 110_000 }, async () => {
   const { stock, fast } = pouchesOnce(9);
   await fc.assert(fc.asyncProperty(life, async ({ deeds: list, pauses, failures }) => {
-    const couch = await startCouch();
+    const couch = await startCouch({ latency: 6 });
     const database = couch.db('db');
     try {
       await withDevices([stock, fast], async ([a, b]) => {
@@ -107,21 +113,21 @@ test('live on two devices, one with stock, with failures between', { timeout: 11
  * @param {any[]} devices
  */
 async function settled(database, ...devices) {
-  for (let left = 400; ; left -= 1) {
+  for (let left = 20; ; left -= 1) {
+    await sleep(500);
     try {
       const server = serverSnapshot(database);
       for (const db of devices) compare(server, await snapshot(db), 'the server and a device');
       return;
     } catch (error) {
       if (left === 0) throw error;
-      await sleep(25);
     }
   }
 }
 
 test('live, with changes on both sides at once, in bursts', { timeout: 60_000 }, async (t) => {
   const { fast } = pouchesOnce(9);
-  const { database, url } = await scene(t, { docs: 100 });
+  const { database, url } = await scene(t, { docs: 100, latency: 10 });
   const db = local(t, fast);
   await db.bulkDocs(notes(100, 1000));
   const sync = db.sync(url, { live: true, batch_size: 20 });

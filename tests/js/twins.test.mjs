@@ -6,13 +6,13 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { pouchesOnce } from './support/alike.mjs';
-import { Clock } from './support/clock.mjs';
 import { faults, startCouch } from './support/couch/index.mjs';
 import { Histories, steps } from './support/histories.mjs';
 import { counts, observe } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 const { fast, plain } = pouchesOnce(9);
 
@@ -70,15 +70,9 @@ for (const [what, weather, code] of /** @type {[string, any[], string | undefine
   ['one document that a firewall dislikes', one(faults.html(403)), 'fast_sync_status'],
   ['one document that the server says is missing', [{ when: { path: /_bulk_get(?!.*attachments=true)/ }, times: Infinity, action: faults.missingInResults(['note-00005']) }], undefined],
 ])) {
-  test(`for good: ${what}`, { timeout: 60_000 }, async (t) => {
+  test(`for good: ${what}`, { timeout: 60_000 }, async () => {
     const docs = notes(40).map((note, at) => ({ ...note, ...(at % 9 === 0 && { _attachments: photo }) }));
-    const clock = new Clock();
-    clock.install(t);
-    /** @type {any} */
-    let seen;
-    same({ docs, weather, lasts: true }).then((both) => { seen = both; }, (error) => { seen = { failure: error }; });
-    await clock.until(() => seen);
-    if (seen.failure) throw seen.failure;
+    const seen = await same({ docs, weather, lasts: true });
     assert.equal(seen.error?.code, code);
   });
 }

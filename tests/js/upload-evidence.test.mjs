@@ -6,9 +6,11 @@ import { pendingUploads, verify } from '../../dist/index.js';
 import { pouchesOnce } from './support/alike.mjs';
 import { backUp } from './support/backup.mjs';
 import { faults } from './support/couch/index.mjs';
-import { until, waitFor } from './support/observe.mjs';
+import { waitTurns } from './support/event-loop.mjs';
+import { until } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
+import './support/virtual-time.mjs';
 
 const { fast, plain } = pouchesOnce(9);
 const limit = { timeout: 30_000 };
@@ -182,7 +184,7 @@ for (const workload of ['imports documents', 'edits one document']) {
         else ({ rev } = await db.put({ _id: 'note', _rev: rev }));
       }
     })();
-    await waitFor(t, async () => (await db.info()).update_seq > 3);
+    while ((await db.info()).update_seq <= 3) await waitTurns(1);
     const ids = await pendingUploads(db, 'http://nowhere.invalid/db');
     isWriting = false;
     await writing;

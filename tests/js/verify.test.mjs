@@ -10,6 +10,7 @@ import { waitFor } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, replicated, rev, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import './support/virtual-time.mjs';
 
 // `pouches.mjs` has given the CommonJS build an engine that cannot be compiled.
 const { verify: verifyWithoutEngine } = createRequire(import.meta.url)('../../dist/index.cjs');

@@ -6,9 +6,6 @@
  *   failures: string[] }} Seen `failures`: codes, one for each attempt that was to be repeated
  */
 
-/** The real timer, even if a test installs a clock. Browser pages import this file too. */
-const { setTimeout } = globalThis;
-
 const EVENTS = ['active', 'paused', 'denied', 'complete', 'error', 'change'];
 
 /**
@@ -60,13 +57,13 @@ export function counts(result) {
 }
 
 /**
- * Polls until a condition holds, or the test ends.
+ * Polls until a condition holds, or the test ends. The interval grows, so that minutes of virtual time need few polls.
  * @param {import('node:test').TestContext} t
  * @param {() => unknown} condition may return a promise
  */
 export async function waitFor(t, condition) {
-  while (!await condition()) {
+  for (let intervalMs = 5; !await condition(); intervalMs *= 1.02) {
     t.signal.throwIfAborted();
-    await new Promise((resolve) => { setTimeout(resolve, 5); });
+    await new Promise((resolve) => { setTimeout(resolve, intervalMs); });
   }
 }

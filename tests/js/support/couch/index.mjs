@@ -5,8 +5,7 @@
 
 import { once } from 'node:events';
 import { createServer } from 'node:http';
-import { randomBytes } from 'node:crypto';
-import { performance } from 'node:perf_hooks';
+import { randomBytes, randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Auth } from './auth.mjs';
 import { corsHeaders, DEFAULT_CORS, preflight } from './cors.mjs';
@@ -156,7 +155,8 @@ export class Couch {
     const connection = this.sockets.get(socket) ?? { id: 0, opened: 0, used: true };
     clearTimeout(connection.idle);
     const abort = new AbortController();
-    res.on('close', () => abort.abort());
+    // With a reason, no DOMException has to be created.
+    res.on('close', () => abort.abort('closed'));
     const [path, search = ''] = (req.url ?? '/').split(/\?(.*)/s);
     const entry = this.requests.open({
       method: /** @type {string} */ (req.method), path, url: /** @type {string} */ (req.url),
@@ -181,7 +181,7 @@ export class Couch {
       }
       res.destroy();
     } finally {
-      entry.end = performance.now();
+      this.requests.close(entry);
       if (this.idleTimeout > 0 && !socket.destroyed) {
         // A test that has set it back to 0 meanwhile wants no more of it.
         connection.idle = setTimeout(() => { if (this.idleTimeout > 0) socket.destroy(); }, this.idleTimeout).unref();
@@ -256,7 +256,7 @@ export class Couch {
       ...answer,
       headers: {
         Server: `CouchDB/${this.version} (Erlang OTP/27)`,
-        'X-Couch-Request-ID': randomBytes(5).toString('hex'),
+        'X-Couch-Request-ID': randomUUID().slice(-10),
         ...headers,
         ...answer.headers,
       },
@@ -264,13 +264,24 @@ export class Couch {
   }
 }
 
-/** @param {CouchOptions} [options] */
+/**
+ * Ports of this process's earlier servers. Clients cache what they learn about a URL, and may still send requests to it.
+ * @type {Set<number>}
+ */
+const recentPorts = new Set();
+/** Far fewer than any system's ephemeral ports. */
+const MAX_RECENT_PORTS = 4_000;
+
+/** @param {CouchOptions} [options] @returns {Promise<Couch>} */
 export async function startCouch(options = {}) {
   const couch = new Couch(options);
-  await new Promise((resolve, reject) => {
-    couch.server.once('error', reject);
-    couch.server.listen(0, '127.0.0.1', () => resolve(undefined));
-  });
+  await once(couch.server.listen(0, '127.0.0.1'), 'listening');
   couch.port = /** @type {import('node:net').AddressInfo} */ (couch.server.address()).port;
+  if (recentPorts.has(couch.port)) {
+    await couch.stop();
+    return startCouch(options);
+  }
+  if (recentPorts.size === MAX_RECENT_PORTS) recentPorts.clear();
+  recentPorts.add(couch.port);
   return couch;
 }

@@ -10,6 +10,12 @@
  */
 
 export class RequestLog {
+  /**
+   * For each finished request, the id of the first one that arrived after it. Timestamps cannot tell: in virtual time, many are equal.
+   * @type {WeakMap<LogEntry, number>}
+   */
+  #successorIds = new WeakMap();
+
   constructor() {
     /** @type {LogEntry[]} */
     this.entries = [];
@@ -27,6 +33,12 @@ export class RequestLog {
     return entry;
   }
 
+  /** @param {LogEntry} entry */
+  close(entry) {
+    entry.end = performance.now();
+    this.#successorIds.set(entry, this.nextId);
+  }
+
   /**
    * Requests whose "METHOD /path?query" matches, preflights left out.
    * @param {RegExp} [pattern]
@@ -40,7 +52,7 @@ export class RequestLog {
    * @param {RegExp} [pattern]
    */
   peak(pattern) {
-    const edges = this.matching(pattern).flatMap(({ start, end }) => [[start, 1], [end ?? Infinity, -1]]);
+    const edges = this.matching(pattern).flatMap((entry) => [[entry.id, 1], [this.#successorIds.get(entry) ?? Infinity, -1]]);
     edges.sort((a, b) => a[0] - b[0] || a[1] - b[1]);
     let open = 0;
     return edges.reduce((most, [, step]) => Math.max(most, (open += step)), 0);
