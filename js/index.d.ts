@@ -131,7 +131,8 @@ export interface Status {
   lastSync: Date | null;
   /**
    * How many documents wait for their upload; see {@link pendingUploads}. `null` before they were counted, and in a
-   * replication that uploads nothing to a server.
+   * replication that uploads nothing to a server. While the replication runs, it is counted after every edit, or every
+   * ten seconds during a download. Before you delete data, call {@link pendingUploads} or {@link verify}.
    */
   pendingUploads: number | null;
   /** What went wrong, in the states `offline` and `error`. Otherwise `null`. */

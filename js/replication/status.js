@@ -11,8 +11,6 @@ const DOC_ID = '_local/fast-sync-status';
 /** Replications whose progress and time of last sync are stored. The least recently used one is dropped. */
 const MAX_STORED_ENTRIES = 20;
 const STORE_INTERVAL_MS = 1_000;
-/** A count during a pull reads everything that was pulled since the last one. */
-const COUNT_INTERVAL_MS = 10_000;
 /** Of two directions, the one whose state comes first here is shown. */
 const STATES = /** @type {const} */ (['error', 'offline', 'syncing', 'connecting', 'stopped', 'up-to-date']);
 
@@ -34,7 +32,7 @@ export class Status {
   #counter;
   #directions;
   #running;
-  #isLongLived;
+  #isLive;
   /** The combined state of the directions, regardless of pending uploads. @type {State} */
   #transferState = 'connecting';
   #transferStateAt = new Date();
@@ -47,7 +45,6 @@ export class Status {
   /** @type {Promise<void> | undefined} */
   #loading;
   #storedAt = performance.now();
-  #countedAt = performance.now();
   /** An ended replication removes its listeners, but a last count may follow. @type {Function[]} */
   #finalListeners = [];
 
@@ -67,7 +64,7 @@ export class Status {
     const identity = remoteState && remoteIdentity(remoteState.remote.handle);
     this.#key = hash(JSON.stringify([identity, Boolean(push), directions.map(({ options }) => scopeOf(options))]));
     this.#counter = remoteState && push && new UploadCounter(remoteState, push, () => this.#publish());
-    this.#isLongLived = directions.some(({ options }) => options.live || options.continuous || options.retry);
+    this.#isLive = directions.some(({ options }) => options.live || options.continuous);
     this.#running = directions.filter(({ replication }) => !replication.cancelled).length;
     this.#directions = directions.map((direction) => this.#follow(direction, direction === push));
     shown.onObserved = () => this.#activate();
@@ -160,6 +157,15 @@ export class Status {
     return this.#directions.reduce((a, b) => (STATES.indexOf(b.state) < STATES.indexOf(a.state) ? b : a));
   }
 
+  /** @returns {import('./upload-counter.js').EditTracking} */
+  get #editTracking() {
+    // A one-shot replication waits for its last count, so further edits must not start new ones.
+    const isCompleting = !this.#isLive && this.#transferState === 'up-to-date';
+    if (this.#running === 0 || isCompleting) return 'off';
+    const isPulling = this.#directions.some(({ isPush, state }) => !isPush && state === 'syncing');
+    return isPulling ? 'poll' : 'feed';
+  }
+
   #update() {
     const { state } = this.#dominant;
     const hasChanged = state !== this.#transferState;
@@ -169,17 +175,14 @@ export class Status {
       this.#counter?.invalidate();
     }
     if (this.#shown.isObserved) {
-      const isPulling = this.#directions.some((each) => !each.isPush && each.state === 'syncing');
-      this.#counter?.watchEdits(this.#isLongLived && this.#running > 0 && !isPulling);
-      const isCountDue = state === 'syncing' && performance.now() - this.#countedAt > COUNT_INTERVAL_MS;
+      this.#counter?.trackEdits(this.#editTracking);
       if (state === 'stopped') this.#counter?.stop();
-      else if (hasChanged || isCountDue) this.#recount();
+      else if (hasChanged) this.#recount();
     }
     this.#publish();
   }
 
   #recount() {
-    this.#countedAt = performance.now();
     if (this.#transferState === 'up-to-date') this.#counter?.confirm();
     else this.#counter?.count();
   }

@@ -5,6 +5,10 @@ import { scanPending } from '../uploads/pending.js';
 
 /** The delay before a live sync retries a failed comparison. */
 const RETRY_DELAY_MS = 10_000;
+/** A count during a pull reads everything that was pulled since the last one. */
+const POLL_INTERVAL_MS = 10_000;
+
+/** @typedef {'feed' | 'poll' | 'off'} EditTracking when to count: after each local change, at an interval, or never */
 
 export class UploadCounter {
   #remoteState;
@@ -23,8 +27,10 @@ export class UploadCounter {
   /** @type {Promise<void> | undefined} */
   #counting;
   #confirming = Promise.resolve();
+  /** @type {EditTracking} */
+  #tracking = 'off';
   /** @type {(() => void) | undefined} */
-  #stopWatching;
+  #stopTracking;
   /** @type {any} */
   #retryTimer;
 
@@ -78,22 +84,30 @@ export class UploadCounter {
     this.#counting ??= this.#countUntilCurrent();
   }
 
-  /** Stops counting after edits, and waits for the work in progress. */
+  /** Waits for the work in progress. */
   async settled() {
     await this.#confirming;
-    this.watchEdits(false);
     await this.#counting;
   }
 
-  /** @param {boolean} isEnabled whether to count after each local change */
-  watchEdits(isEnabled) {
-    if (isEnabled) {
-      this.#stopWatching ??= this.#watch();
-      return;
-    }
+  /** @param {EditTracking} tracking */
+  trackEdits(tracking) {
+    if (tracking === this.#tracking || this.#stopped.signal.aborted) return;
     clearTimeout(this.#retryTimer);
-    this.#stopWatching?.();
-    this.#stopWatching = undefined;
+    this.#stopTracking?.();
+    this.#stopTracking = undefined;
+    this.#tracking = tracking;
+    if (tracking === 'poll') this.#stopTracking = this.#poll();
+    if (tracking === 'feed') {
+      this.#stopTracking = this.#watch();
+      // The feed does not report edits since the last count.
+      this.count();
+    }
+  }
+
+  #poll() {
+    const timer = setInterval(() => this.count(), POLL_INTERVAL_MS);
+    return () => clearInterval(timer);
   }
 
   #watch() {
@@ -114,12 +128,12 @@ export class UploadCounter {
   /** @param {number} version */
   #retryLater(version) {
     clearTimeout(this.#retryTimer);
-    if (!this.#stopWatching) return;
+    if (this.#tracking !== 'feed') return;
     this.#retryTimer = setTimeout(() => version === this.#version && this.confirm(), RETRY_DELAY_MS);
   }
 
   stop() {
-    this.watchEdits(false);
+    this.trackEdits('off');
     this.#stopped.abort();
   }
 

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { pendingUploads, verify } from '../../dist/index.js';
 import { pouchesOnce } from './support/alike.mjs';
 import { backUp } from './support/backup.mjs';
@@ -142,6 +143,47 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
     assert.deepEqual([push.status, push.doc_write_failures], ['complete', 0]);
   });
 }
+
+test('the status counts an edit while a one-shot push waits for the server', limit, async (t) => {
+  const { couch, url } = await scene(t);
+  couch.faults.add({ when: { path: /_bulk_docs/ }, times: Infinity, action: faults.hang() });
+  const db = local(t, fast);
+  await db.put({ _id: 'first' });
+  const push = db.replicate.to(url);
+  await until(push, 'status', ({ state, pendingUploads: count }) => state === 'syncing' && count === 1);
+  await sleep(1000);
+  await db.put({ _id: 'second' });
+  await sleep(1000);
+  assert.equal(push.fastSync.status.pendingUploads, 2);
+  push.cancel();
+  await push;
+});
+
+test('the status counts an edit while a download makes no progress', limit, async (t) => {
+  const { couch, url } = await scene(t, { docs: 1000 });
+  couch.faults.add({ when: { path: /_bulk_get/ }, after: 1, times: Infinity, action: faults.hang() });
+  couch.faults.add({ when: { path: /_bulk_docs/ }, times: Infinity, action: faults.hang() });
+  const db = local(t, fast);
+  const sync = db.sync(url, { ...live, batch_size: 100, fastSync: { stallTimeout: 60_000 } });
+  await until(sync, 'status', ({ done }) => done > 0);
+  await sleep(1000);
+  await db.put({ _id: 'edit' });
+  await sleep(11_000);
+  assert.deepEqual([sync.fastSync.status.state, sync.fastSync.status.pendingUploads], ['syncing', 1]);
+  sync.cancel();
+  await sync;
+});
+
+test('the status does not change after a one-shot sync has completed and its database is closed', limit, async (t) => {
+  const { url } = await scene(t, { docs: 5 });
+  const db = local(t, fast);
+  await db.put({ _id: 'edit' });
+  const sync = db.sync(url).on('status', () => {});
+  await sync;
+  await db.close();
+  await sleep(30_000);
+  assert.deepEqual([sync.fastSync.status.state, sync.fastSync.status.pendingUploads], ['up-to-date', 0]);
+});
 
 test('a status listener that is added late gets a count', limit, async (t) => {
   const { url } = await scene(t, { docs: 3 });
