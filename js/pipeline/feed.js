@@ -64,13 +64,18 @@ export class ServerFeed {
   #hasFallenBack = false;
   #stockQuery;
   #stockRows;
+  #onReconnect;
+  /** A request has failed or was aborted since `onReconnect` was last called. */
+  #wasInterrupted = false;
 
   /**
    * @param {import('./index.js').Place} place
    * @param {any} options of `changes`
    * @param {any} since
+   * @param {() => void} [onReconnect] called when a live feed resumes waiting for changes after an interruption
    */
-  constructor({ source, options: { batch_size: batch }, stats }, options, since) {
+  constructor({ source, options: { batch_size: batch }, stats }, options, since, onReconnect) {
+    this.#onReconnect = onReconnect;
     this.remote = /** @type {import('../databases/remote.js').Remote} */ (source);
     this.origin = originOf(this.remote.base);
     this.stats = stats;
@@ -246,6 +251,8 @@ export class ServerFeed {
   async wait() {
     for (const { total } = this; this.total === total;) {
       if (this.isStopped) throw new Error('cancelled');
+      if (this.#wasInterrupted) this.#onReconnect?.();
+      this.#wasInterrupted = false;
       const began = performance.now();
       const answer = (await this.poll()) ?? (await this.look());
       if (!answer) continue;
@@ -334,6 +341,7 @@ export class ServerFeed {
         return answerOf(response, text, DOING, url);
       });
     } catch (error) {
+      this.#wasInterrupted = true;
       if (isHurried && !this.isStopped) return undefined;
       throw error;
     }

@@ -65,8 +65,8 @@ export class Pipeline {
    * @param {import('./target.js').Target} parts.target
    * @param {import('./retry-queue.js').RetryQueue} parts.retryQueue
    * @param {import('./divider.js').Divider} parts.reads
-   * @param {import('./comparison.js').Hints & { diffOnly?: boolean, maxTailReads?: number }} hints `diffOnly`: fetch no
-   *   documents. `maxTailReads`: see {@link LocalFeed}
+   * @param {import('./comparison.js').Hints & { diffOnly?: boolean, maxTailReads?: number, onReconnect?: () => void }} hints
+   *   `diffOnly`: fetch no documents. `maxTailReads`: see {@link LocalFeed}. `onReconnect`: see {@link ServerFeed}
    */
   constructor(place, since, { target, retryQueue, reads }, hints) {
     const { source, options } = place;
@@ -78,7 +78,7 @@ export class Pipeline {
     this.isLive = Boolean(options.live || options.continuous);
     const asked = changesOptions(options);
     const isServer = source.isRemote && source.isUnmodified('changes') && source.isUnmodified('_changes');
-    this.feed = isServer ? new ServerFeed(place, asked, since) : new LocalFeed(place, asked, since, hints.maxTailReads);
+    this.feed = isServer ? new ServerFeed(place, asked, since, hints.onReconnect) : new LocalFeed(place, asked, since, hints.maxTailReads);
     this.filter = filterOf(options);
     /** Somebody wants to see the rows of a feed that we read. */
     this.changed = isServer && isWrapped(source.handle, 'changes') ? changedRows(source.handle, asked) : (/** @type {any[]} */ rows) => rows;

@@ -62,10 +62,15 @@ export class CheckpointLog {
 
   /** Reads the starting point. A write before this call, for the option `since`, discards the history. */
   async read() {
-    this.#last = await this.#retry('get', () => this.#get());
+    this.#last = await this.reread();
     this.#readAt = performance.now();
     this.#keepsHistory = true;
     return this.#last;
+  }
+
+  /** The stored document, or undefined. Leaves `last` as it is. */
+  reread() {
+    return this.#retry('get', () => this.#get());
   }
 
   /**

@@ -178,6 +178,20 @@ export class Checkpoints {
     this.#schedule({ dueAt: isUrgent ? 0 : performance.now() + INTERVAL_MS, onWritten });
   }
 
+  /**
+   * Checks in the background that the source still has its last checkpoint, and calls `onError` if not.
+   * PouchDB reads the checkpoints again after every failure of its feed, and so detects a restore while idle.
+   */
+  checkSource() {
+    const source = this.#source;
+    const expected = source?.last;
+    if (!expected) return;
+    source.reread().then((found) => {
+      // A write in the meantime has made the same check, and `found` may predate it.
+      if (source.last === expected && !this.#closed.signal.aborted) this.#checkDocument(source, found);
+    }).catch(this.#params.onError);
+  }
+
   /** Writes what is scheduled now, and waits for it. @throws the error of a failed write */
   async flush() {
     if (this.#scheduled) Object.assign(this.#scheduled, { dueAt: 0, isAwaited: true });

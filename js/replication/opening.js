@@ -81,7 +81,8 @@ export async function open(run, attempt) {
     const isPull = source.isRemote && !target.isRemote;
     if (chosen.first && isPull && targetEmpty) first ??= tellFirst(run, attempt);
     run.tracker = run.isPush && remoteState ? new PushTracker(remoteState, options, since) : undefined;
-    run.pipeline = new Pipeline(place, since, parts, { targetEmpty, isSame, first, push: run.tracker, isRetry: attempt > 1 });
+    const onReconnect = () => run.checkpoints?.checkSource();
+    run.pipeline = new Pipeline(place, since, parts, { targetEmpty, isSame, first, push: run.tracker, isRetry: attempt > 1, onReconnect });
   };
   // A server's database is there, or is made, before anything is written. One that we know says so by its answers.
   const isThere = () => Promise.all([source, target].map((end) => end.isRemote && end.ready()));

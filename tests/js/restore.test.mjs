@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { pendingUploads } from '../../dist/index.js';
 import { pouchesOnce } from './support/alike.mjs';
 import { backUp } from './support/backup.mjs';
@@ -56,6 +57,23 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
       assert.deepEqual(await pendingUploads(db, url), []);
     });
   }
+
+  test(`an idle sync detects a restore that only breaks the feed's connection, ${name}`, limit, async (t) => {
+    const { couch, database, url } = await scene(t, { docs: 5 });
+    const restore = backUp(database);
+    const db = local(t, PouchDB);
+    await db.put({ _id: 'edit' });
+    const sync = db.sync(url, live);
+    await sleep(5000);
+    assert.ok(database.get('edit'));
+    restore();
+    couch.goAway();
+    await couch.comeBack();
+    await sleep(5000);
+    assert.ok(database.get('edit'));
+    sync.cancel();
+    await sync;
+  });
 
   test(`a checkpoint that is retried across a restore does not hide it, ${name}`, limit, async (t) => {
     const { couch, database, url } = await scene(t);
