@@ -88,6 +88,22 @@ export function noAnswer(error) {
   return { code: 'fast_sync_network', kind: 'network', status: 0, reason: String(error?.message ?? error), cause: error };
 }
 
+/** @type {WeakSet<object>} */
+const appNetworkErrors = new WeakSet();
+
+/**
+ * Has an error of the app's `fetch` retried like a network error. The app still receives it unchanged.
+ * @param {any} error ignored if it has an HTTP status
+ */
+export function markAsNetworkError(error) {
+  if (error && typeof error === 'object' && !error.status) appNetworkErrors.add(error);
+}
+
+/** Whether a request ended without a response, other than by a timeout. @param {any} error */
+export function isNetworkError(error) {
+  return error.code === 'fast_sync_network' || appNetworkErrors.has(error);
+}
+
 /** The failure of a request whose signal aborted. */
 export function abortFailure() {
   return noAnswer(new Error('the request was aborted'));

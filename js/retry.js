@@ -1,5 +1,5 @@
 // Abortable waits, and retries of requests that cannot be split.
-import { isDenial, LONGEST_MS, statusOf } from './errors.js';
+import { isDenial, isNetworkError, LONGEST_MS, statusOf } from './errors.js';
 
 /** Tries of a request that the server throttles. The delays add up to about 16 s. */
 export const MAX_THROTTLED_TRIES = 7;
@@ -83,6 +83,6 @@ function maxTriesFor(error, { competesWithUploads }) {
   const status = statusOf(error);
   if (isThrottled(error) || (competesWithUploads && status === 403 && !isDenial(error))) return MAX_THROTTLED_TRIES;
   if (error.code === 'fast_sync_stalled') return MAX_STALLED_TRIES;
-  const isTransient = status >= 500 || error.code === 'fast_sync_network' || error.code === 'fast_sync_bad_json';
+  const isTransient = status >= 500 || isNetworkError(error) || error.code === 'fast_sync_bad_json';
   return isTransient ? MAX_TRIES : 1;
 }

@@ -1,7 +1,7 @@
 // How many attachments of a source are asked for one by one at a time, and when
 // such a request is repeated. Documents and streams have their pace in the engine
 // (src/pace.rs); these requests are the host's own.
-import { LONGEST_MS, statusOf } from '../errors.js';
+import { isNetworkError, LONGEST_MS, statusOf } from '../errors.js';
 import { allowManyListeners } from '../platform.js';
 import { isThrottled, parseRetryAfter, sleep } from '../retry.js';
 
@@ -174,6 +174,5 @@ export function isTransient(error) {
 /** @param {any} error */
 function maxTriesFor(error) {
   if (!isTransient(error)) return 1;
-  const isNetworkError = !error.status || error.code === 'fast_sync_network';
-  return isNetworkError || isThrottled(error) ? TRIES : TRIES_AFTER_ERROR;
+  return !error.status || isNetworkError(error) || isThrottled(error) ? TRIES : TRIES_AFTER_ERROR;
 }

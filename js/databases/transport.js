@@ -1,7 +1,7 @@
 // Carries what PouchDB's HTTP adapter asks for: over connections that are kept, counted,
 // and ended when the replication ends. A GET that is sure to be asked for can be sent
 // ahead.
-import { abortFailure, noAnswer, toError } from '../errors.js';
+import { abortFailure, markAsNetworkError, noAnswer, toError } from '../errors.js';
 import { binary, bodyOf, inNode, allowManyListeners } from '../platform.js';
 import { chunks, textOf } from '../reading.js';
 import { parseRetryAfter, sleep } from '../retry.js';
@@ -215,6 +215,9 @@ export class Transport {
       return await /** @type {Fetch} */ (this.own)(url, init);
     } catch (error) {
       if (!isOptional) this.thrown = error;
+      // Our parallel requests may have hit a limit that PouchDB's would not. Before the first
+      // response that is unlikely, and the error is reported at once, as by PouchDB.
+      if (this.hasResponded) markAsNetworkError(error);
       throw error;
     }
   }

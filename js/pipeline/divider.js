@@ -3,7 +3,7 @@
 //
 // Whatever the error, a batch that keeps failing is reduced to what PouchDB sends: 100 documents, one
 // request at a time. While the server responds, it is split further, down to the entry that fails.
-import { isFinal, isLoginFailure, LONGEST_MS, statusOf } from '../errors.js';
+import { isFinal, isLoginFailure, isNetworkError, LONGEST_MS, statusOf } from '../errors.js';
 import { allowManyListeners } from '../platform.js';
 import { isThrottled, MIN_BYTES_PER_MS, sleep } from '../retry.js';
 
@@ -181,13 +181,13 @@ export class Divider {
     if (!isStalled) this.heard = performance.now();
     else if (count > 1 && performance.now() - this.heard >= SILENCE * stallMs) return 'all';
     // Most likely, a kept connection was closed.
-    if (error.code === 'fast_sync_network' && range.tries === 0) return this.#backOff(range, 0);
+    if (isNetworkError(error) && range.tries === 0) return this.#backOff(range, 0);
     // A browser reports a 413 without CORS headers like an outage. Only another request tells them apart.
     const mayBeOutage = isRequest && (status === 0 || status >= 500);
     if (mayBeOutage && !(await this.#isResponding())) {
       this.degrade();
-      // Errors of the app's `fetch` are reported without delay, as by PouchDB.
-      const isWorthWaiting = !isStalled && String(error.code).startsWith('fast_sync_');
+      // Other errors come from the app, and are reported without delay, as by PouchDB.
+      const isWorthWaiting = isNetworkError(error) || (!isStalled && String(error.code).startsWith('fast_sync_'));
       return isWorthWaiting ? this.#backOff(range) : 'all';
     }
     const isRefused = REFUSALS.includes(status);

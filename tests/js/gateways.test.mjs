@@ -91,6 +91,24 @@ for (const [mode, PouchDB] of Object.entries({ fast, plain })) describe(mode, { 
     });
   }
 
+  for (const path of ['_local', '_revs_diff', '_bulk_docs', '_bulk_get']) {
+    test(`a rate limit that makes the app's fetch reject is waited out: ${path}`, async (t) => {
+      const { database, url } = await scene(t, { docs: 5 });
+      let limitedUntil;
+      // A browser rejects like this if the 429 has no CORS headers.
+      const fetch = async (/** @type {string} */ address, /** @type {any} */ init) => {
+        if (address.includes(path)) limitedUntil ??= Date.now() + 500;
+        if (Date.now() < limitedUntil) throw new TypeError('Failed to fetch');
+        return PouchDB.fetch(address, init);
+      };
+      const db = local(t, PouchDB);
+      await db.bulkDocs(notes(60, 100));
+      await db.sync(new PouchDB(url, { fetch }));
+      assert.ok(limitedUntil);
+      assert.deepEqual([database.docs.size, (await db.info()).doc_count], [65, 65]);
+    });
+  }
+
   test('the feed waits for a slow fetch that buffers and cannot be aborted', async (t) => {
     const { url } = await scene(t, { docs: 20 });
     const fetch = async (/** @type {string} */ address, /** @type {any} */ init) => {
