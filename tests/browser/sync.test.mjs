@@ -1,18 +1,15 @@
 // Stock and the plugin side by side in real browsers, on both IndexedDB adapters, from a server of
-// another origin: both leave the same database, and say the same about it. FC_BROWSER_RUNS widens
-// a run, FC_SEED repeats one.
+// another origin: both leave the same database, and say the same about it.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { Histories, steps } from '../js/support/histories.mjs';
 import { notes, scene } from '../js/support/scene.mjs';
+import { SEED, settings } from '../js/support/properties.mjs';
 import { compare, serverSnapshot, withAttachmentsOf } from '../js/support/snapshot.mjs';
 import { inEachBrowser } from './support/browsers.mjs';
 import { openTab } from './support/stage.mjs';
-
-const SAMPLES = Number(process.env.FC_BROWSER_RUNS ?? 4);
-const SEED = Number(process.env.FC_SEED ?? Math.floor(Math.random() * 2 ** 31));
 
 /**
  * The indexeddb adapter cannot read the attachments of a leaf that is not the winner, whoever wrote
@@ -43,7 +40,7 @@ inEachBrowser((kind) => {
 
     test(name(`whatever happened on the server (FC_SEED=${SEED})`), async (t) => {
       const drawn = fc.record({ before: steps({ minLength: 10, maxLength: 40 }), own: steps({ minLength: 0, maxLength: 3 }), batch: fc.constantFrom({}, { batch_size: 3 }), held: fc.nat(20) });
-      for (const [at, { before, own, batch, held }] of fc.sample(drawn, { numRuns: SAMPLES, seed: SEED }).entries()) {
+      for (const [at, { before, own, batch, held }] of fc.sample(drawn, settings(4)).entries()) {
         await t.test(`sample ${at}`, async (t) => {
           const { database, url } = await scene(t);
           const histories = new Histories();

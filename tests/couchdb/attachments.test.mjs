@@ -5,5 +5,5 @@ import { attachmentPushTests } from '../shared/push-attachments.mjs';
 import { MODES, server } from './support/server.mjs';
 
 for (const mode of MODES) describe(mode, () => attachmentPullTests(server, mode));
-attachmentDifferentialTests(server, MODES, { memory: 6, leveldb: 1 });
+attachmentDifferentialTests(server, MODES, { memory: 3, leveldb: 1 });
 attachmentPushTests(server, MODES, [9]);

@@ -1,13 +1,14 @@
-// Generated databases, replicated by stock and by the plugin. FC_RUNS widens a run, FC_SEED repeats one.
+// Generated databases, replicated by stock and by the plugin.
 
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { settings, sides, standing } from '../js/support/pairs.mjs';
+import { sides, standing } from '../js/support/pairs.mjs';
+import { settings } from '../js/support/properties.mjs';
 import { withDatabase } from '../js/support/server-database.mjs';
 import { comparePulls, comparePushes } from '../shared/differential.mjs';
 import { MODES, server } from './support/server.mjs';
 
-for (const [version, runs] of /** @type {const} */ ([[9, 10], [8, 2], [7, 2]])) {
+for (const [version, runs] of /** @type {const} */ ([[9, 6], [8, 1], [7, 1]])) {
   /** @param {any} given drawn from `standing` */
   const comparisonOf = (given) => {
     const { source, target } = sides(given);

@@ -11,6 +11,7 @@ import { lookAt, withoutPassword } from '../../demo/remote.mjs';
 import { startServer } from '../../demo/server.mjs';
 import { countWire } from '../../demo/wire.mjs';
 import { plan } from '../../bench/options.mjs';
+import { settings } from './support/properties.mjs';
 
 const require = createRequire(import.meta.url);
 const PouchDB = require('pouchdb').plugin(require('pouchdb-adapter-memory'));
@@ -49,7 +50,7 @@ test('requests are counted however the stream is cut, and bodies that look like 
     const stream = Buffer.concat(/** @type {any[]} */ (requests.map(asBytes)));
     for (let at = 0, n = 0; at < stream.length; at += cuts[n++ % cuts.length]) parse(stream.subarray(at, at + cuts[n % cuts.length]));
     assert.deepEqual(seen, requests.map(({ method, path }) => `${method} ${path}`));
-  }));
+  }), settings(100));
 });
 
 test('the proxy and the process count the same', async () => {

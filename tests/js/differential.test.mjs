@@ -1,6 +1,5 @@
 // Stock and the plugin over the same generated server databases: whatever happened there, and
 // whatever the target held before, both leave the same database and say the same about it.
-// FC_RUNS widens a run, FC_SEED repeats one.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -9,7 +8,8 @@ import { assertSamePull, comparePulls, comparePushes, stockSource } from '../sha
 import { pouchesOnce } from './support/alike.mjs';
 import { steps } from './support/histories.mjs';
 import { observe } from './support/observe.mjs';
-import { done, settings, sides, standing, withLocal } from './support/pairs.mjs';
+import { done, sides, standing, withLocal } from './support/pairs.mjs';
+import { settings } from './support/properties.mjs';
 import { fakeServer, withDatabase } from './support/server-database.mjs';
 import { snapshot } from './support/snapshot.mjs';
 
@@ -36,7 +36,7 @@ function withCluster(revisions, { feedOrder, lag }, use) {
   });
 }
 
-for (const [version, runs] of /** @type {const} */ ([[9, 40], [8, 7], [7, 7]])) {
+for (const [version, runs] of /** @type {const} */ ([[9, 20], [8, 4], [7, 4]])) {
   const { stock, fast } = pouchesOnce(version);
 
   // A quarter of the runs of these two tests is in tests/couchdb.

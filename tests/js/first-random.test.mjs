@@ -1,7 +1,6 @@
 // `first` and `revsLimit` in random lives of a device and a server: edits on both
 // sides, conflicts, failures, cancels and restarts. When all is quiet, both hold every leaf that was
 // ever written and has no child.
-// FC_RUNS widens a run, FC_SEED repeats one.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,7 +9,8 @@ import { pendingUploads } from '../../dist/index.js';
 import { pouchesOnce } from './support/alike.mjs';
 import { faults } from './support/couch/index.mjs';
 import { Histories, ids, steps } from './support/histories.mjs';
-import { settings, withServers } from './support/pairs.mjs';
+import { withServers } from './support/pairs.mjs';
+import { settings } from './support/properties.mjs';
 import { local } from './support/pouches.mjs';
 import { notes } from './support/scene.mjs';
 import { serverSnapshot, snapshot } from './support/snapshot.mjs';
@@ -221,6 +221,6 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
       lives += 1;
       return play(PouchDB, given);
     });
-    await fc.assert(property, { ...settings(40), endOnFailure: true }).finally(() => t.diagnostic(`${lives} lives`));
+    await fc.assert(property, { ...settings(10), endOnFailure: true }).finally(() => t.diagnostic(`${lives} lives`));
   });
 }

@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { create, step } from '../../js/replication/machine.js';
+import { settings } from './support/properties.mjs';
 
 const ROWS = 12;
 
@@ -162,7 +163,6 @@ class Life {
     return { type: 'begin' };
   }
 }
-const lives = Number(process.env.FC_RUNS ?? 5_000);
 
 test('no life loses a row, stands still, or goes on after its end', () => {
   fc.assert(fc.property(fc.boolean(), fc.boolean(), fc.array(fc.nat(10_000), { maxLength: 400 }), (live, retry, draws) => {
@@ -176,7 +176,7 @@ test('no life loses a row, stands still, or goes on after its end', () => {
     // What is written while it is cancelled is nobody's news.
     const told = life.events.filter(({ tell }) => tell === 'change').flatMap(({ value }) => value.docs.map((/** @type {any} */ doc) => doc._id));
     if (end?.value.status !== 'cancelled') assert.deepEqual(new Set(told), life.present, 'every document is told');
-  }), { numRuns: lives });
+  }), settings(5_000));
 });
 
 test('an answer to an earlier attempt is nobody\'s', () => {

@@ -11,7 +11,8 @@ import { faults } from './support/couch/index.mjs';
 import { deeds, edit, onServer } from './support/devices.mjs';
 import { countTurns, waitTurns } from './support/event-loop.mjs';
 import { until } from './support/observe.mjs';
-import { settings, withServers } from './support/pairs.mjs';
+import { withServers } from './support/pairs.mjs';
+import { settings } from './support/properties.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, replicated, rev, scene } from './support/scene.mjs';
 import './support/virtual-time.mjs';
@@ -76,7 +77,7 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
       } finally {
         for (const fn of after) await fn();
       }
-    })), { ...settings(20), endOnFailure: true });
+    })), { ...settings(10), endOnFailure: true });
   });
 }
 

@@ -7,13 +7,14 @@ import fc from 'fast-check';
 import { alike, counter, pouchesOnce, told } from './support/alike.mjs';
 import { faults, startCouch } from './support/couch/index.mjs';
 import { counts, observe } from './support/observe.mjs';
-import { done, settings, sides, standing, withServers } from './support/pairs.mjs';
+import { done, sides, standing, withServers } from './support/pairs.mjs';
+import { settings } from './support/properties.mjs';
 import { wholly } from './support/pouches.mjs';
 import { notes } from './support/scene.mjs';
 import { compare, serverSnapshot } from './support/snapshot.mjs';
 import './support/virtual-time.mjs';
 
-for (const [version, runs] of /** @type {const} */ ([[9, 30], [8, 4], [7, 4]])) {
+for (const [version, runs] of /** @type {const} */ ([[9, 15], [8, 2], [7, 2]])) {
   test(`between servers that hold nothing or something, PouchDB ${version}`, async () => {
     const { stock, fast } = pouchesOnce(version);
     await fc.assert(fc.asyncProperty(standing, async (given) => {

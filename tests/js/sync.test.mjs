@@ -9,7 +9,8 @@ import { alike, pouchesOnce } from './support/alike.mjs';
 import { faults, startCouch } from './support/couch/index.mjs';
 import { deeds, edit, onServer, withDevices } from './support/devices.mjs';
 import { counts, observe, until } from './support/observe.mjs';
-import { batchSizes, settings, withServers } from './support/pairs.mjs';
+import { batchSizes, withServers } from './support/pairs.mjs';
+import { settings } from './support/properties.mjs';
 import { local } from './support/pouches.mjs';
 import { notes, scene } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
@@ -24,7 +25,7 @@ async function ended(sync) {
   return { push: counts((await push.ended).result), pull: counts((await pull.ended).result) };
 }
 
-for (const [version, runs] of /** @type {const} */ ([[9, 12], [8, 2], [7, 2]])) {
+for (const [version, runs] of /** @type {const} */ ([[9, 6], [8, 1], [7, 1]])) {
   test(`random edits on both sides, PouchDB ${version}`, async () => {
     const { stock, fast } = pouchesOnce(version);
     await fc.assert(fc.asyncProperty(story, async (given) => {

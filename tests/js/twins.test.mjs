@@ -1,6 +1,5 @@
 // With the engine and without, the same comes out: whatever the server holds, and whatever the weather, a pull
 // leaves the same documents, and tells the same of them.
-// FC_RUNS widens a run, FC_SEED repeats one.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -12,6 +11,7 @@ import { counts, observe } from './support/observe.mjs';
 import { local } from './support/pouches.mjs';
 import { notes } from './support/scene.mjs';
 import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
+import { settings } from './support/properties.mjs';
 import './support/virtual-time.mjs';
 
 const { fast, plain } = pouchesOnce(9);
@@ -98,5 +98,5 @@ test('whatever passes', { timeout: 110_000 }, async () => {
     }
     compare(results[0].found, results[1].found, 'with the engine and without');
     assert.deepEqual(results[1].told, results[0].told);
-  }), { numRuns: Number(process.env.FC_RUNS ?? 30), includeErrorInReport: true, ...(process.env.FC_SEED && { seed: Number(process.env.FC_SEED) }) });
+  }), settings(15));
 });

@@ -8,13 +8,6 @@ import { Histories, steps } from './histories.mjs';
 import { observe } from './observe.mjs';
 import { local } from './pouches.mjs';
 
-/** Runs of a property, and how it is repeated: FC_RUNS widens, FC_SEED repeats. @param {number} runs */
-export const settings = (runs) => ({
-  includeErrorInReport: true, timeout: 30_000, interruptAfterTimeLimit: 120_000,
-  numRuns: Math.ceil(process.env.FC_RUNS ? (Number(process.env.FC_RUNS) * runs) / 40 : runs),
-  ...(process.env.FC_SEED ? { seed: Number(process.env.FC_SEED) } : {}),
-});
-
 /** A batch of one, of a few, and what the plugin and stock choose themselves. */
 export const batchSizes = fc.constantFrom({}, { batch_size: 1 }, { batch_size: 2 }, { batch_size: 7 }, { batch_size: 1000 });
 
