@@ -15,6 +15,8 @@ import { nodeJob, runJob } from './lib/suite.mjs';
 const CONCURRENCY = Math.min(2 * availableParallelism(), 8);
 /** Processes for the test files that use virtual time. Each one more costs seconds of loading and JIT compilation. */
 const SHARDS = 3;
+/** The `js` suite runs seeds 1 to 10. */
+const CHAOS_SEED_RANGES = [[11, 100], [101, 200]];
 /** For tests that download packages. */
 const INSTALL_TIMEOUT_MS = 600_000;
 /** Milliseconds per job in earlier runs. */
@@ -36,6 +38,8 @@ const SUITES = {
   chromium: async () => nodeJobs(['browser', 'browser/chromium'], { env: await browserEnv('chromium') }),
   couchdb: async () => nodeJobs(['couchdb'], { env: await couchDBEnv() }),
   tarball: async () => nodeJobs(['tarball']),
+  chaos: async () => chaosJobs(),
+  property: propertyJobs,
   firefox: async () => nodeJobs(['browser'], { env: await browserEnv('firefox') }),
   webkit: async () => nodeJobs(['browser'], { env: await browserEnv('webkit') }),
   packaging: async () => nodeJobs(['packaging'], { env: await browserEnv('chromium'), timeoutMs: INSTALL_TIMEOUT_MS }),
@@ -147,9 +151,29 @@ function jsJobs() {
 }
 
 /** @param {string} file */
+function sourceOf(file) {
+  return readFileSync(join(root, file), 'utf8');
+}
+
+/** @param {string} file */
 function canShareProcess(file) {
-  const source = readFileSync(join(root, file), 'utf8');
+  const source = sourceOf(file);
   return source.includes('/virtual-time.mjs') && !source.includes('// @isolated');
+}
+
+function chaosJobs() {
+  return CHAOS_SEED_RANGES.map(([from, to]) => ({
+    ...nodeJob(join('tests', 'js', 'chaos.test.mjs')),
+    name: `tests/js/chaos.test.mjs, seeds ${from} to ${to}`,
+    env: { CHAOS_FROM: String(from), CHAOS_TO: String(to) },
+  }));
+}
+
+/** The files with property tests, with another seed and more cases than in the default suites. */
+async function propertyJobs() {
+  const env = { FC_SEED: process.env.FC_SEED ?? '2', FC_SCALE: process.env.FC_SCALE ?? '4' };
+  const jobs = [...nodeJobs(['js'], { env }), ...nodeJobs(['couchdb'], { env: { ...env, ...await couchDBEnv() } })];
+  return jobs.filter(({ name }) => /\/(properties|attachments-differential)\.mjs/.test(sourceOf(name)));
 }
 
 async function rustJobs() {
@@ -157,7 +181,7 @@ async function rustJobs() {
   // Compiled first, so that the timeout applies only to the tests.
   say('Compiling the Rust tests');
   await run('cargo', ['test', '--locked', '--no-run']);
-  const env = { PROPTEST_CASES: process.env.PROPTEST_CASES ?? '256' };
+  const env = { PROPTEST_CASES: process.env.PROPTEST_CASES ?? '256', PROPTEST_RNG_SEED: process.env.PROPTEST_RNG_SEED ?? '1' };
   return [{ name: 'cargo test', command: 'cargo', args: ['test', '--locked', '--no-fail-fast'], env }];
 }
 

@@ -1,0 +1,184 @@
+// A device: a local database, the app that currently runs on it, and that app's replications.
+
+import { randomUUID } from 'node:crypto';
+import { App } from './app.mjs';
+import { Oracle } from './oracle.mjs';
+import { LocalReplica } from './replicas.mjs';
+import { sleep } from './runtime.mjs';
+import { DATABASE_NAMES } from './scenario.mjs';
+import { SECRET } from './server.mjs';
+import { Session, TIMEOUT_MS } from './session.mjs';
+
+/** Under a rate limit, a replication without `retry` may need several calls. */
+const MAX_FINAL_ATTEMPTS = 5;
+const ATTEMPT_DELAY_MS = 5000;
+
+/**
+ * @typedef {object} Context shared by the devices of a simulation
+ * @property {import('./server.mjs').Server} server
+ * @property {string} pluginPath
+ * @property {Set<string>} idsPulledByStock
+ * @property {(violation: import('./oracle.mjs').Violation) => void} onViolation
+ * @property {(line: string) => void} log
+ */
+
+export class Device {
+  #user;
+  #context;
+  #databaseName = randomUUID();
+  #local = new LocalReplica(this.#databaseName);
+  /** @type {App} */
+  #app;
+  /** By remote database. @type {Map<string, Oracle>} */
+  #oracles = new Map();
+  /** By remote database. @type {Map<string, Session>} */
+  #sessions = new Map();
+  /** What the running app has replicated. @type {{ database: string, scope: import('./oracle.mjs').Scope }[]} */
+  #replicated = [];
+
+  /** @param {string} user @param {Context} context */
+  constructor(user, context) {
+    this.#user = user;
+    this.#context = context;
+    const { server, onViolation } = context;
+    for (const databaseName of DATABASE_NAMES) {
+      this.#oracles.set(databaseName, new Oracle({ server, user, databaseName, local: this.#local, onViolation }));
+    }
+  }
+
+  get app() {
+    return this.#app;
+  }
+
+  /** @param {string} database */
+  oracle(database) {
+    return this.#oracles.get(database);
+  }
+
+  /** Kills the running app, if there is one, and launches another. @param {any} config an app of a scenario */
+  async launch(config) {
+    await this.kill();
+    if (!this.#app?.plugin && config.replicator !== 'stock') {
+      for (const { database, scope } of this.#replicated) await this.oracle(database).recordSkipped(scope);
+    }
+    if (this.#app?.plugin || config.replicator !== 'stock') this.#replicated = [];
+    const { pluginPath } = this.#context;
+    await this.#local.leaves();
+    this.#app = new App(config, { databaseName: this.#databaseName, pluginPath, onStore: (doc) => this.#onStore(doc) });
+  }
+
+  /** @param {any} doc */
+  #onStore(doc) {
+    if (!this.#app.plugin) {
+      this.#context.idsPulledByStock.add(doc._id);
+    } else if (doc._id.startsWith('_local/') && JSON.stringify(doc).includes(SECRET)) {
+      this.#context.onViolation({ kind: 'password-leak', detail: `stored in ${doc._id}` });
+    }
+  }
+
+  /** @param {(db: any) => Promise<void>} write */
+  async edit(write) {
+    await write(this.#app.db);
+    for (const session of this.#sessions.values()) await session.onEdit();
+  }
+
+  /** Starts a replication in place of the previous one with that database. @param {any} step */
+  async replicate(step) {
+    const { database } = step;
+    await this.#sessions.get(database)?.stop();
+    const log = (/** @type {string} */ line) => this.#context.log(`${this.#user} ${step.direction} ${database}: ${line}`);
+    const session = new Session(this.#app, this.oracle(database), step, log);
+    this.#sessions.set(database, session);
+    this.#replicated.push({ database, scope: session.scope });
+    await session.start(this.#urlOf(database));
+    return session;
+  }
+
+  async settle() {
+    for (const session of this.#sessions.values()) await session.settle();
+  }
+
+  async cancel() {
+    for (const session of this.#sessions.values()) await session.stop();
+    this.#sessions.clear();
+  }
+
+  async kill() {
+    this.#app?.kill();
+    await this.cancel();
+  }
+
+  /** Call it some time after `cancel()`. */
+  checkIdle() {
+    const { plugin, leakedListeners } = this.#app;
+    if (!plugin || leakedListeners === 0) return;
+    this.#context.onViolation({ kind: 'listener-leak', detail: `${this.#user}: ${leakedListeners} after cancel()` });
+  }
+
+  /** Runs a one-shot sync in the absence of faults and edits, and checks the result. @param {string} database */
+  async converge(database) {
+    const oracle = this.oracle(database);
+    const canSync = !await oracle.isUnauthorized({ directions: ['push'] }) && !await oracle.isBlocked({});
+    // An error in one direction of a sync cancels the other.
+    for (const direction of canSync ? ['sync'] : ['pull', 'push']) await this.#replicateOnce(database, direction);
+    await oracle.checkConverged({}, 'not-converged');
+    await this.checkPending(database);
+  }
+
+  /** @param {string} database @param {string} direction */
+  async #replicateOnce(database, direction) {
+    const oracle = this.oracle(database);
+    for (let attempt = 1; attempt <= MAX_FINAL_ATTEMPTS; attempt++) {
+      await sleep(ATTEMPT_DELAY_MS);
+      const session = await this.replicate({ database, direction, mode: 'once' });
+      await session.settle();
+      const { error, scope } = session;
+      if (!error || await oracle.isUnauthorized(scope)) return;
+      if (!await oracle.isBlocked(scope)) oracle.report({ kind: 'one-shot-fails', detail: error.message, dependsOnStock: true });
+      else if ((await oracle.outstanding(scope)).length === 0) return;
+    }
+  }
+
+  /** @param {string} database */
+  async checkPending(database) {
+    const { plugin, db } = this.#app;
+    if (!plugin) return;
+    await this.oracle(database).checkPending(() => withTimeout(plugin.pendingUploads(db, this.#urlOf(database))));
+  }
+
+  /** @param {string} database @param {{ isIdle: boolean, repair?: boolean }} conditions see `Oracle.checkVerify` */
+  async verify(database, conditions) {
+    const { plugin, db } = this.#app;
+    // Neither stock nor older builds have it.
+    if (!plugin?.verify) return;
+    const oracle = this.oracle(database);
+    const { isIdle, repair } = conditions;
+    const remote = this.#app.remote(this.#urlOf(database));
+    try {
+      await oracle.checkVerify(() => withTimeout(plugin.verify(db, remote, { repair })), conditions);
+    } catch (error) {
+      this.#context.log(`${this.#user} verify ${database}: ${error.message}`);
+      const seesOutages = this.#context.server.isRateLimited && this.#app.hidesErrorPages;
+      const mayFail = !isIdle || seesOutages || await oracle.isUnauthorized({ directions: repair ? ['push'] : [] });
+      if (!mayFail || error instanceof TimeoutError) oracle.report({ kind: 'verify-fails', detail: error.message });
+    }
+    await this.checkPending(database);
+  }
+
+  destroy() {
+    return this.#local.destroy();
+  }
+
+  /** @param {string} database */
+  #urlOf(database) {
+    return this.#context.server.urlOf(database, this.#user);
+  }
+}
+
+class TimeoutError extends Error {}
+
+/** @template T @param {Promise<T>} promise @returns {Promise<T>} */
+function withTimeout(promise) {
+  const timeout = sleep(TIMEOUT_MS).then(() => Promise.reject(new TimeoutError('The call never returned')));
+  return Promise.race([promise, timeout]);
+}

@@ -1,0 +1,102 @@
+// Makes a thread deterministic: simulated time, seeded `Math.random`, synchronous compilation of
+// WebAssembly. Time advances only while no callback is runnable, so the outcome does not depend on
+// the speed of the machine. Code that runs this way must not wait for real I/O.
+
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import FakeTimers from '@sinonjs/fake-timers';
+import { uniformFloat64 } from 'pure-rand/distribution/uniformFloat64';
+import { mersenne } from 'pure-rand/generator/mersenne';
+
+/** Ends a loop in which simulated time stands still. Reading 10,000 documents takes about a tenth of this. */
+const MAX_TURNS_PER_TIMER = 300_000;
+/** Ends a flood of requests. Most scenarios need a few thousand. */
+const MAX_TIMERS = 200_000;
+
+/** @param {number} ms simulated */
+export function sleep(ms) {
+  return new Promise((resolve) => { setTimeout(resolve, ms); });
+}
+
+/**
+ * Polls with exponential backoff.
+ * @param {() => unknown} condition may return a promise
+ * @param {number} timeoutMs simulated
+ * @returns {Promise<boolean>} false on timeout
+ */
+export async function eventually(condition, timeoutMs) {
+  const deadline = Date.now() + timeoutMs;
+  for (let delayMs = 250; !await condition(); delayMs *= 1.5) {
+    if (Date.now() >= deadline) return false;
+    await sleep(Math.min(delayMs, deadline - Date.now()));
+  }
+  return true;
+}
+
+/**
+ * Runs a task, and discards the timers that it leaves behind.
+ * @template T
+ * @param {() => Promise<T>} task
+ * @returns {Promise<T>}
+ * @throws if the task is deadlocked or does not end; it may then still be running
+ */
+export async function runDeterministically(task) {
+  const { random } = Math;
+  const { compile, instantiate } = WebAssembly;
+  const generator = mersenne(1);
+  Math.random = () => uniformFloat64(generator);
+  Object.assign(WebAssembly, { compile: compileNow, instantiate: instantiateNow });
+  const clock = FakeTimers.install({
+    now: Date.UTC(2026, 0, 1),
+    toFake: ['setTimeout', 'clearTimeout', 'setInterval', 'clearInterval', 'Date', 'performance'],
+  });
+  // As in Node, a timeout takes at least a millisecond. Otherwise a wait for a fraction of one would never end.
+  const { setTimeout: schedule } = clock;
+  clock.setTimeout = (callback, ms, ...args) => schedule(callback, ms >= 1 ? ms : 1, ...args);
+  try {
+    const result = task();
+    await advanceUntilSettled(clock, result);
+    return await result;
+  } finally {
+    clock.uninstall();
+    Object.assign(WebAssembly, { compile, instantiate });
+    Math.random = random;
+  }
+}
+
+/** @param {any} clock @param {Promise<unknown>} promise */
+async function advanceUntilSettled(clock, promise) {
+  let isSettled = false;
+  Promise.allSettled([promise]).then(() => { isSettled = true; });
+  await untilIdle();
+  for (let timers = 0; !isSettled; timers++) {
+    if (timers === MAX_TIMERS) throw new Error(`The simulation has not ended after ${MAX_TIMERS} timers`);
+    if (clock.countTimers() === 0) throw new Error('Deadlock: the simulation is waiting, and no timer is pending');
+    fireNextTimer(clock);
+    await untilIdle();
+  }
+}
+
+/** As with a real timer, an error in the callback is an uncaught exception. @param {any} clock */
+function fireNextTimer(clock) {
+  setImmediate(() => clock.next());
+}
+
+async function untilIdle() {
+  for (let turns = 0; turns < MAX_TURNS_PER_TIMER; turns++) {
+    await nextTurn();
+    if (!process.getActiveResourcesInfo().includes('Immediate')) return;
+  }
+  throw new Error('Busy loop: callbacks keep scheduling each other');
+}
+
+/** @param {any} bytes */
+async function compileNow(bytes) {
+  return new WebAssembly.Module(bytes);
+}
+
+/** @param {any} source bytes or a module @param {any} imports */
+async function instantiateNow(source, imports) {
+  if (source instanceof WebAssembly.Module) return new WebAssembly.Instance(source, imports);
+  const module = new WebAssembly.Module(source);
+  return { module, instance: new WebAssembly.Instance(module, imports) };
+}

@@ -1,0 +1,171 @@
+// One call of `sync()` or `replicate()`. Passes what the app observes to the oracle.
+
+import { eventually } from './runtime.mjs';
+import { SECRET } from './server.mjs';
+
+/** Longer than PouchDB's longest backoff, which is ten minutes. */
+export const TIMEOUT_MS = 15 * 60_000;
+const CANCEL_TIMEOUT_MS = 5000;
+/** The time in which `status` has to reflect an edit. A count may have to wait for local writes. */
+const STATUS_DELAY_MS = 1000;
+/** During a download, the plugin counts every ten seconds instead of after every change. */
+const DOWNLOAD_STATUS_DELAY_MS = 10_000 + STATUS_DELAY_MS;
+
+export class Session {
+  #app;
+  #oracle;
+  #step;
+  #log;
+  /** @type {import('./oracle.mjs').Scope} */
+  #scope;
+  #startedAt = Date.now();
+  /** @type {any} */
+  #replication;
+  /** @type {import('./oracle.mjs').MissingLeaf[]} */
+  #missingAtStart = [];
+  /** The missing uploads after the last edit that the app has seen succeed. @type {import('./oracle.mjs').MissingLeaf[]} */
+  #uploads = [];
+  /** When a push without a pull caught up. It sends no request until the next edit. */
+  #idleSince = Infinity;
+  #isCancelled = false;
+  #hasEnded = false;
+  /** @type {any} */
+  #error;
+
+  /**
+   * @param {import('./app.mjs').App} app @param {import('./oracle.mjs').Oracle} oracle
+   * @param {any} step of type `replicate` @param {(line: string) => void} log
+   */
+  constructor(app, oracle, step, log) {
+    this.#app = app;
+    this.#oracle = oracle;
+    this.#step = { options: {}, ...step };
+    this.#log = log;
+    const directions = step.direction === 'sync' ? ['push', 'pull'] : [step.direction];
+    this.#scope = { directions, docIds: step.options?.doc_ids };
+  }
+
+  get scope() {
+    return this.#scope;
+  }
+
+  /** The error that ended the replication, if one did. */
+  get error() {
+    return this.#error;
+  }
+
+  /** @param {string} url */
+  async start(url) {
+    this.#missingAtStart = await this.#oracle.missing(this.#scope);
+    this.#uploads = this.#missingAtStart.filter(({ direction }) => direction === 'push');
+    const replication = this.#replicate(url);
+    this.#replication = replication;
+    const parts = this.#step.direction === 'sync' ? [replication.push, replication.pull] : [replication];
+    for (const part of parts) {
+      part.on('denied', (error) => this.#oracle.recordDenied(error.id));
+      part.on('paused', (error) => this.#logEvent('paused', error));
+    }
+    if (this.#step.direction === 'push') {
+      replication.on('active', () => { this.#idleSince = Infinity; });
+      replication.on('paused', (error) => { this.#idleSince = error ? Infinity : Date.now(); });
+    }
+    if (this.#step.observesStatus) replication.on('status', (status) => this.#onStatus(status));
+    replication.then(() => this.#onEnd(), (error) => this.#onEnd(error));
+  }
+
+  /** @param {string} url */
+  #replicate(url) {
+    const { direction, mode, backoffMs, options } = this.#step;
+    const allOptions = { ...options, live: mode === 'live', retry: mode !== 'once' };
+    if (backoffMs) allOptions.back_off_function = (/** @type {number} */ previousMs) => previousMs + backoffMs;
+    const { db } = this.#app;
+    const remote = this.#app.remote(url);
+    if (direction === 'push') return db.replicate.to(remote, allOptions);
+    if (direction === 'pull') return db.replicate.from(remote, allOptions);
+    return db.sync(remote, allOptions);
+  }
+
+  /** Called after the app has written to the local database. */
+  async onEdit() {
+    if (this.#hasEnded || !this.#step.observesStatus || !this.#app.plugin || this.#step.direction === 'pull') return;
+    const uploads = await this.#oracle.missing({ ...this.#scope, directions: ['push'] });
+    this.#uploads = uploads;
+    for (const delayMs of [STATUS_DELAY_MS, DOWNLOAD_STATUS_DELAY_MS]) setTimeout(() => this.#checkStatus(uploads, delayMs), delayMs);
+  }
+
+  /** @param {import('./oracle.mjs').MissingLeaf[]} uploads @param {number} ageMs since they were found missing */
+  #checkStatus(uploads, ageMs) {
+    if (this.#hasEnded || this.#isCancelled) return;
+    const { status } = this.#replication.fastSync;
+    const mayBeDownloading = this.#step.direction === 'sync' && status.state !== 'up-to-date';
+    if (!mayBeDownloading || ageMs >= DOWNLOAD_STATUS_DELAY_MS) this.#oracle.checkStatus(status, uploads);
+  }
+
+  /** @param {any} status */
+  #onStatus(status) {
+    if (this.#app.isKilled) return;
+    this.#logEvent(`status ${status.state}, ${status.pendingUploads} pending`, status.error);
+    if (status.state === 'up-to-date') this.#oracle.checkStatus(status, this.#uploads);
+  }
+
+  /** @param {string} event @param {any} [error] */
+  #logEvent(event, error) {
+    this.#log(error ? `${event}: ${error.message}` : event);
+    if (this.#app.plugin && `${error?.message} ${error?.url}`.includes(SECRET)) {
+      this.#oracle.report({ kind: 'password-leak', detail: error.message });
+    }
+  }
+
+  /** @param {any} [error] */
+  async #onEnd(error) {
+    this.#error = error;
+    if (!this.#isCancelled) {
+      this.#logEvent(error ? 'error' : 'complete', error);
+      if (this.#app.plugin) await (error ? this.#checkError(error) : this.#checkComplete());
+    }
+    this.#hasEnded = true;
+  }
+
+  /** @param {any} error */
+  async #checkError(error) {
+    if (this.#step.mode === 'once' || await this.#oracle.isUnauthorized(this.#scope)) return;
+    this.#oracle.report({ kind: 'gave-up', detail: `ended despite \`retry\`: ${error.message}` });
+  }
+
+  async #checkComplete() {
+    const { direction, mode, options } = this.#step;
+    if (mode === 'live') this.#oracle.report({ kind: 'gave-up', detail: 'a live replication completed' });
+    if (options.since) return;
+    await this.#oracle.checkComplete(this.#missingAtStart);
+    if (direction === 'sync' && !options.doc_ids && options.checkpoint !== false) this.#oracle.recordFullSync(this.#startedAt);
+  }
+
+  /** Once faults and edits have stopped, a replication has to end or catch up without the app's help. */
+  async settle() {
+    if (this.#step.mode === 'live' && this.#step.options.since) return;
+    const isSettled = await eventually(() => this.#isSettled(), TIMEOUT_MS);
+    if (isSettled) return;
+    if (this.#step.mode === 'live') await this.#oracle.checkConverged(this.#scope, 'live-not-converged', this.#idleSince);
+    else this.#oracle.report({ kind: 'never-ends', detail: `${this.#step.direction} (${this.#step.mode})` });
+  }
+
+  async #isSettled() {
+    if (this.#hasEnded) return true;
+    const { mode } = this.#step;
+    if (mode === 'once') return false;
+    if (mode === 'retry') return this.#oracle.isBlocked(this.#scope);
+    const outstanding = await this.#oracle.outstanding(this.#scope);
+    return outstanding.length === 0;
+  }
+
+  /** Cancels the replication, if it is still running. */
+  async stop() {
+    this.#isCancelled = true;
+    this.#replication.cancel();
+    if (this.#app.plugin && !this.#app.isKilled) {
+      const hasEnded = await eventually(() => this.#hasEnded, CANCEL_TIMEOUT_MS);
+      if (!hasEnded) this.#oracle.report({ kind: 'cancel-ignored', detail: this.#step.direction });
+    }
+    if (this.#step.options.since) await this.#oracle.recordSkipped(this.#scope);
+  }
+}

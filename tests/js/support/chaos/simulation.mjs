@@ -1,0 +1,201 @@
+// Runs one scenario in simulated time. It replaces globals, so it needs a thread of its own.
+
+import { Device } from './device.mjs';
+import { runDeterministically, sleep } from './runtime.mjs';
+import { DATABASE_NAMES } from './scenario.mjs';
+import { Server } from './server.mjs';
+import { attach, edit, importDocs } from './workload.mjs';
+
+const [MAIN_DATABASE] = DATABASE_NAMES;
+/** Long enough for the requests of a cancelled replication to end. */
+const DRAIN_MS = 60_000;
+
+/**
+ * @typedef {import('./oracle.mjs').Violation} Violation
+ *
+ * @typedef {object} Options
+ * @property {string} pluginPath of the CommonJS build under test
+ * @property {'wasm' | 'no-wasm' | 'stock'} [replicator] overrides the choice of every app
+ *
+ * @typedef {object} Output
+ * @property {Violation[]} violations
+ * @property {string[]} trace steps, requests and events, with their simulated times
+ */
+
+/** @param {any} scenario @param {Options} options @returns {Promise<Output>} after a `crash`, the thread is unusable */
+export async function simulate(scenario, options) {
+  /** @type {Output} */
+  const output = { violations: [], trace: [] };
+  try {
+    await runDeterministically(() => new Simulation(scenario, options, output).run());
+  } catch (error) {
+    output.violations.push({ kind: 'crash', detail: error.stack ?? JSON.stringify(error) });
+  }
+  return output;
+}
+
+class Simulation {
+  #scenario;
+  #replicator;
+  #server;
+  #devices;
+  #startedAt = Date.now();
+  #faultsEndAt = 0;
+  #hasRevsLimit = false;
+  /** Stock leaves rejections unhandled, also shortly after it was stopped. */
+  #stockStoppedAt = -Infinity;
+  /** @type {Set<string>} */
+  #idsPulledByStock = new Set();
+  #output;
+
+  /** @param {any} scenario @param {Options} options @param {Output} output */
+  constructor(scenario, { pluginPath, replicator }, output) {
+    this.#output = output;
+    this.#scenario = scenario;
+    this.#replicator = replicator;
+    const log = (/** @type {string} */ line) => this.#log(`  ${line}`);
+    this.#server = new Server(scenario.deployment, log);
+    const context = {
+      server: this.#server,
+      pluginPath,
+      idsPulledByStock: this.#idsPulledByStock,
+      onViolation: (/** @type {Violation} */ violation) => this.#report(violation),
+      log,
+    };
+    this.#devices = [new Device('device0', context), new Device('device1', context)];
+  }
+
+  async run() {
+    const onUnhandled = (/** @type {any} */ error) => this.#onUnhandled(error);
+    process.on('unhandledRejection', onUnhandled);
+    process.on('uncaughtException', onUnhandled);
+    try {
+      await this.#runSteps();
+      await this.#settle();
+      await this.#checkFinalState();
+      await this.#shutDown();
+    } finally {
+      process.off('unhandledRejection', onUnhandled);
+      process.off('uncaughtException', onUnhandled);
+      this.#server.close();
+    }
+  }
+
+  async #runSteps() {
+    const { apps, steps } = this.#scenario;
+    for (const [index, device] of this.#devices.entries()) await this.#launch(device, apps[index]);
+    for (const [index, step] of steps.entries()) {
+      await sleep(step.delayMs);
+      this.#log(JSON.stringify(step));
+      this.#faultsEndAt = Math.max(this.#faultsEndAt, Date.now() + (step.durationMs ?? 0));
+      await this.#runStep(step, `step${index}`);
+    }
+  }
+
+  /** @param {any} step @param {string} tag unique to the step */
+  #runStep(step, tag) {
+    const server = this.#server;
+    const device = this.#devices[step.device];
+    switch (step.type) {
+      case 'edit': return this.#write(step.writer, (db) => edit(db, step, tag));
+      case 'attach': return this.#write(step.writer, (db) => attach(db, step, tag));
+      case 'import': return this.#write(step.writer, (db) => importDocs(db, step, tag));
+      case 'replicate': return device.replicate(step);
+      case 'cancel': return device.cancel();
+      case 'restart': return this.#launch(device, step.app);
+      case 'checkPending': return device.checkPending(step.database);
+      case 'verify': return device.verify(step.database, { isIdle: false, repair: step.repair });
+      case 'failWrites': return device.app.failWrites(step.durationMs);
+      case 'failFetch': return device.app.failFetch(step.durationMs);
+      case 'failRequests': return server.failRequests(step);
+      case 'outage': return server.interrupt(step.durationMs);
+      case 'busyShard': return server.makeShardBusy(step.durationMs);
+      case 'damage': return server.damage(step);
+      case 'compact': return server.database().compact();
+      case 'backUp': return server.backUp();
+      case 'restore': return this.#restore(step);
+      default: throw new TypeError(`Unknown step: ${step.type}`);
+    }
+  }
+
+  /** @param {number | 'server'} writer @param {(db: any) => Promise<void>} write */
+  #write(writer, write) {
+    return writer === 'server' ? write(this.#server.database()) : this.#devices[writer].edit(write);
+  }
+
+  /** @param {Device} device @param {any} config */
+  async #launch(device, config) {
+    if (device.app && !device.app.plugin) this.#stockStoppedAt = Date.now();
+    this.#hasRevsLimit ||= config.fastSync?.revsLimit !== undefined;
+    await device.launch({ ...config, replicator: this.#replicator ?? config.replicator });
+  }
+
+  /** @param {any} step */
+  #restore(step) {
+    const replaced = this.#server.restore(step);
+    for (const device of this.#devices) device.oracle(MAIN_DATABASE).recordRestore(replaced);
+  }
+
+  /** Waits until the faults have ended and the running replications have caught up, and stops them. */
+  async #settle() {
+    await sleep(Math.max(1, this.#faultsEndAt - Date.now()));
+    this.#log('All steps and transient faults have ended');
+    for (const device of this.#devices) {
+      const isUnderTest = device.app.plugin || this.#replicator === 'stock';
+      if (isUnderTest) await device.settle();
+      else await this.#launch(device, { replicator: 'wasm', writeMs: 1 });
+    }
+    for (const device of this.#devices) await device.cancel();
+    await sleep(DRAIN_MS);
+    for (const device of this.#devices) device.checkIdle();
+  }
+
+  async #checkFinalState() {
+    const pairs = this.#devices.flatMap((device, index) => this.#databasesOf(index).map((database) => ({ device, database })));
+    for (const { device, database } of pairs) await device.checkPending(database);
+    // The first device syncs again to get what the second one has uploaded.
+    for (const { device, database } of [...pairs, pairs[0]]) {
+      this.#log('Final sync');
+      await device.converge(database);
+    }
+    for (const { device, database } of pairs) {
+      this.#log('Final verify()');
+      const oracle = device.oracle(database);
+      await device.verify(database, { isIdle: true });
+      const missing = await oracle.missing();
+      if (missing.length > 0) await device.verify(database, { isIdle: true, repair: true });
+      await oracle.checkContents({ hasRevsLimit: this.#hasRevsLimit, idsPulledByStock: this.#idsPulledByStock });
+    }
+  }
+
+  /** @param {number} deviceIndex @returns {string[]} the remote databases that the device uses */
+  #databasesOf(deviceIndex) {
+    const steps = this.#scenario.steps.filter(({ type, device }) => type === 'replicate' && device === deviceIndex);
+    return [...new Set([MAIN_DATABASE, ...steps.map(({ database }) => database)])];
+  }
+
+  async #shutDown() {
+    for (const device of this.#devices) await device.kill();
+    this.#server.interrupt(Infinity);
+    await sleep(DRAIN_MS);
+    for (const device of this.#devices) await device.destroy();
+  }
+
+  /** @param {any} error */
+  #onUnhandled(error) {
+    const mayBeFromStock = this.#devices.some(({ app }) => !app.plugin) || Date.now() - this.#stockStoppedAt < DRAIN_MS;
+    if (!mayBeFromStock) this.#report({ kind: 'unhandled-error', detail: error?.stack ?? JSON.stringify(error) });
+  }
+
+  /** @param {Violation} violation */
+  #report(violation) {
+    this.#output.violations.push(violation);
+    this.#log(`VIOLATION ${violation.kind}: ${violation.detail}`);
+  }
+
+  /** @param {string} line */
+  #log(line) {
+    const seconds = (Date.now() - this.#startedAt) / 1000;
+    this.#output.trace.push(`${seconds.toFixed(3).padStart(9)} ${line}`);
+  }
+}
