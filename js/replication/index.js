@@ -52,8 +52,8 @@ export async function start({ PouchDB, stock, chosen, emitter, shown, databaseAr
     async onRemoteBehind() {
       if (!remoteState) return;
       for (const other of running) if (other !== direction) other.replication.run?.restart();
-      // A push checks its own checkpoint.
-      if (!push || !running.has(push)) await remoteState.checkForRestore(push?.options ?? {});
+      // The push's checkpoint may not show the restore: it may have been written again since.
+      await remoteState.checkForRestore(push?.options ?? {});
     },
     onSkipped() {
       if (direction === push) status.onPushAdvanced();

@@ -75,6 +75,21 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
     await sync;
   });
 
+  test(`lost uploads are pending if only the pull's checkpoint reveals a restore, ${name}`, limit, async (t) => {
+    const { database, url } = await scene(t, { docs: 5 });
+    const restore = backUp(database);
+    const db = local(t, PouchDB);
+    await db.put({ _id: 'edit' });
+    await db.replicate.to(url);
+    const pushCheckpoints = structuredClone(database.locals);
+    await db.replicate.from(url);
+    restore();
+    // As if the push had written its checkpoint just after the restore.
+    database.locals = pushCheckpoints;
+    await db.sync(url);
+    assert.deepEqual(await pendingUploads(db, url), ['edit']);
+  });
+
   test(`a checkpoint that is retried across a restore does not hide it, ${name}`, limit, async (t) => {
     const { couch, database, url } = await scene(t);
     const db = local(t, PouchDB);
