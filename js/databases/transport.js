@@ -255,19 +255,20 @@ function controller() {
 }
 
 /**
- * A connection that was kept may turn out to be closed by the server just then:
- * what is read, or a `_local` document that is written, is repeated at once.
- * Documents are the engine's to repeat.
+ * Repeats a GET at once if the server has just closed its persistent connection. Other requests are
+ * retried by their callers: the server may have been restored, so a checkpoint has to be read again first.
  * @param {Fetch} node
  * @param {string} url
  * @param {any} init
  */
 function repeated(node, url, init) {
   const answer = node(url, init);
-  if (!init.agent || init.method === 'POST' || init.body?.pipe) return answer;
+  if (!init.agent) return answer;
   return answer.catch((error) => {
     if (!/^(ECONNRESET|EPIPE)$/.test(error.code) || init.signal?.aborted) throw error;
-    // Others that were kept may be closed too: this one is new.
+    // The other idle connections may be closed too, and would fail the retries.
+    closeIdle(url);
+    if ((init.method ?? 'GET') !== 'GET') throw error;
     return node(url, { ...init, agent: undefined });
   });
 }

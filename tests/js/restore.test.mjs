@@ -90,6 +90,23 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
     assert.deepEqual(await pendingUploads(db, url), ['edit']);
   });
 
+  test(`a checkpoint whose connection is reset by a restore does not hide it, ${name}`, limit, async (t) => {
+    const { couch, database, url } = await scene(t);
+    const restore = backUp(database);
+    const db = local(t, PouchDB);
+    await db.put({ _id: 'earlier' });
+    await db.replicate.to(url);
+    await db.put({ _id: 'later' });
+    const when = (/** @type {any} */ { method }) => {
+      if (method !== 'PUT' || fault.hits > 0) return false;
+      restore();
+      return true;
+    };
+    const fault = couch.faults.add({ when, action: faults.resetBefore() });
+    await db.replicate.to(url);
+    assert.deepEqual([...database.docs.keys()].sort(), ['earlier', 'later']);
+  });
+
   test(`a checkpoint that is retried across a restore does not hide it, ${name}`, limit, async (t) => {
     const { couch, database, url } = await scene(t);
     const db = local(t, PouchDB);
