@@ -28,7 +28,8 @@ export class Oracle {
   #deniedIds = new Set();
   /** The server's contents before each restore that the device need not have noticed. @type {{ at: number, before: RemoteReplica }[]} */
   #restores = [];
-  #wasRestored = false;
+  /** The server's contents before every restore. @type {RemoteReplica[]} */
+  #replaced = [];
   /** False once stock or `since` may have overwritten the checkpoints that would reveal a restore. */
   #canDetectRestore = true;
 
@@ -46,6 +47,10 @@ export class Oracle {
     this.#databaseName = databaseName;
     this.#local = local;
     this.#onViolation = onViolation;
+  }
+
+  get #wasRestored() {
+    return this.#replaced.length > 0;
   }
 
   get #remote() {
@@ -93,10 +98,10 @@ export class Oracle {
 
   /** Whether a checkpoint may have passed the leaf, through no fault of the plugin. @param {MissingLeaf} leaf */
   #mayBeSkipped(leaf) {
-    // A restored server reuses sequences. Only a checkpoint on the server reveals that, to stock as well.
-    const hasNoServerCheckpoint = this.#server.readOnlyMode(this.#user) === 'database';
-    if (leaf.direction === 'pull' && this.#wasRestored && hasNoServerCheckpoint) return true;
-    return this.#skipped.has(keyOf(leaf));
+    if (this.#skipped.has(keyOf(leaf))) return true;
+    if (!this.#wasRestored || !this.#server.hidesRestoreFrom(this.#user)) return false;
+    // A restored server reuses sequences, so a pull can miss any leaf.
+    return leaf.direction === 'pull' || this.#replaced.some((before) => before.has(leaf));
   }
 
   /** Whether an oversized or damaged document keeps a replication from completing. @param {Scope} scope */
@@ -131,13 +136,14 @@ export class Oracle {
 
   /** @param {import('../couch/database.mjs').Database} replaced */
   recordRestore(replaced) {
-    this.#wasRestored = true;
-    this.#restores.push({ at: Date.now(), before: new RemoteReplica(replaced) });
+    const before = new RemoteReplica(replaced);
+    this.#replaced.push(before);
+    this.#restores.push({ at: Date.now(), before });
   }
 
   /** A complete sync with checkpoints reveals the restores before its start. @param {number} startedAt */
   recordFullSync(startedAt) {
-    if (this.#canDetectRestore) this.#expectRestoresKnown(startedAt);
+    if (this.#canDetectRestore && !this.#server.hidesRestoreFrom(this.#user)) this.#expectRestoresKnown(startedAt);
   }
 
   /** @param {number} time of restores up to which the device has to know */

@@ -16,6 +16,8 @@ const USERS = ['device0', READER];
 const [MAIN_DATABASE] = DATABASE_NAMES;
 /** An upper bound for what `_bulk_docs` adds around one document. */
 const ENVELOPE_BYTES = 100;
+/** The longest time between the read of a checkpoint and its write that excuses an unnoticed restore. */
+const CHECKPOINT_RACE_MS = 1000;
 
 /** @typedef {import('../couch/database.mjs').Database} Database */
 
@@ -26,6 +28,11 @@ export class Server {
   #backup;
   /** @type {Set<string>} */
   #damagedIds = new Set();
+  #restoredAt = -Infinity;
+  /** By path. @type {Map<string, number>} */
+  #checkpointReadAt = new Map();
+  /** @type {Set<string>} */
+  #usersWhoRacedRestore = new Set();
 
   /** @param {any} deployment @param {(line: string) => void} log */
   constructor(deployment, log) {
@@ -42,9 +49,31 @@ export class Server {
     const gateway = new Gateway(deployment, this.#couch);
     const server = createServer({ keepAliveTimeout: 0 }, (request, response) => {
       logRequest(request, response, log);
+      this.#trackCheckpoint(request);
       gateway.handle(request, response);
     });
     this.#network = new Network(server, deployment);
+  }
+
+  /** @param {import('node:http').IncomingMessage} request */
+  #trackCheckpoint(request) {
+    const { method, url } = request;
+    if (!url.startsWith(`/${MAIN_DATABASE}/_local/`)) return;
+    if (method === 'GET') {
+      this.#checkpointReadAt.set(url, Date.now());
+      return;
+    }
+    const readAt = this.#checkpointReadAt.get(url);
+    if (readAt <= this.#restoredAt && Date.now() - readAt < CHECKPOINT_RACE_MS) this.#usersWhoRacedRestore.add(userOf(request));
+  }
+
+  /**
+   * Whether the user's checkpoints cannot reveal a restore, to stock or to the plugin: they cannot be
+   * stored on the server, or one was read just before a restore and written just after it.
+   * @param {string} user
+   */
+  hidesRestoreFrom(user) {
+    return this.readOnlyMode(user) === 'database' || this.#usersWhoRacedRestore.has(user);
   }
 
   /** A restore replaces the main database, so do not keep the result. @param {string} [name] */
@@ -147,6 +176,7 @@ export class Server {
    */
   restore({ isEmpty }) {
     const replaced = this.database();
+    this.#restoredAt = Date.now();
     this.#network.interrupt(0);
     this.#couch.databases.delete(MAIN_DATABASE);
     const database = this.#createDatabase(MAIN_DATABASE);
