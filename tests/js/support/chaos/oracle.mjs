@@ -70,9 +70,11 @@ export class Oracle {
   /** @param {MissingLeaf[]} leaves @returns {Promise<MissingLeaf[]>} those that are still missing leaves */
   async #stillMissing(leaves) {
     if (leaves.length === 0) return [];
-    const keys = new Set(leaves.map(keyOf));
+    // After a restore, a leaf that was pulled is missing in the other direction.
+    const directedKeyOf = (/** @type {MissingLeaf} */ leaf) => `${leaf.direction} ${keyOf(leaf)}`;
+    const keys = new Set(leaves.map(directedKeyOf));
     const missing = await this.missing();
-    return missing.filter((leaf) => keys.has(keyOf(leaf)));
+    return missing.filter((leaf) => keys.has(directedKeyOf(leaf)));
   }
 
   /** @param {MissingLeaf} leaf @returns {Promise<'denied' | 'error' | undefined>} why no client can transfer it */
