@@ -1,7 +1,7 @@
 // How many attachments of a source are asked for one by one at a time, and when
 // such a request is repeated. Documents and streams have their pace in the engine
 // (src/pace.rs); these requests are the host's own.
-import { isNetworkError, LONGEST_MS, statusOf } from '../errors.js';
+import { isDenial, isNetworkError, LONGEST_MS, statusOf } from '../errors.js';
 import { allowManyListeners } from '../platform.js';
 import { isThrottled, parseRetryAfter, sleep } from '../retry.js';
 
@@ -68,8 +68,9 @@ export class Lanes {
    */
   async run(request, signal, bytes = Infinity) {
     let hasTimedOut = false;
+    let acquiring = this.#acquire(bytes, signal);
     for (let tries = 1; ; tries++) {
-      const shares = await this.#acquire(bytes, signal);
+      const shares = await acquiring;
       try {
         const answer = await request(hasTimedOut);
         this.#successesSinceFailure += 1;
@@ -82,6 +83,8 @@ export class Lanes {
         hasTimedOut ||= error.code === 'fast_sync_stalled';
         this.#stats.retries += 1;
         this.hold(error, tries);
+        // Retries go first. Otherwise, during an outage, none would give up until all others had been tried as often.
+        acquiring = this.#acquire(bytes, signal, { isRetry: true });
       } finally {
         this.#release(shares);
       }
@@ -107,9 +110,10 @@ export class Lanes {
   }
 
   /** @param {number} bytes @param {AbortSignal} [signal] @returns {Promise<number>} the shares to release */
-  async #acquire(bytes, signal) {
+  async #acquire(bytes, signal, { isRetry = false } = {}) {
     const shares = await new Promise((start) => {
-      this.#queue.push({ bytes, start });
+      if (isRetry) this.#queue.unshift({ bytes, start });
+      else this.#queue.push({ bytes, start });
       this.#drain();
     });
     while (performance.now() < this.until && !this.isStopped && !signal?.aborted) {
@@ -167,6 +171,7 @@ export function shouldShareLanes(source, { concurrency }) {
 
 /** Another try may succeed. @param {any} error */
 export function isTransient(error) {
+  if (isDenial(error)) return false;
   const status = statusOf(error);
   return status === 0 ? !/^(AbortError|URIError)$/.test(error.name) : status >= 500 || isThrottled(error);
 }

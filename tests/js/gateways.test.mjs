@@ -109,6 +109,19 @@ for (const [mode, PouchDB] of Object.entries({ fast, plain })) describe(mode, { 
     });
   }
 
+  test('the time until an outage is reported does not grow with the number of attachments', async (t) => {
+    const docs = notes(40).map((doc) => ({ ...doc, _attachments: { file: { content_type: 'image/png', data: btoa(doc._id) } } }));
+    const { url } = await scene(t, { docs });
+    let failedRequests = 0;
+    const fetch = async (/** @type {string} */ address, /** @type {any} */ init) => {
+      if (failedRequests === 0 && !address.includes('/file')) return PouchDB.fetch(address, init);
+      failedRequests += 1;
+      throw new TypeError('Failed to fetch');
+    };
+    await assert.rejects(local(t, PouchDB).replicate.from(new PouchDB(url, { fetch })).then(), /Failed to fetch/);
+    assert.ok(failedRequests < 2 * docs.length, `${failedRequests} requests`);
+  });
+
   test('the feed waits for a slow fetch that buffers and cannot be aborted', async (t) => {
     const { url } = await scene(t, { docs: 20 });
     const fetch = async (/** @type {string} */ address, /** @type {any} */ init) => {
