@@ -4,6 +4,7 @@ import { attach } from '../attachments/attach.js';
 import { attachmentsOf } from '../attachments/incoming.js';
 import { Lanes, shouldShareLanes } from '../attachments/lanes.js';
 import { confirmed } from '../databases/local.js';
+import { callLocal } from '../databases/storage.js';
 import { WRONG_PASSWORD } from '../databases/transport.js';
 import { bulkGet } from '../databases/wrapped.js';
 import { Divider } from '../pipeline/divider.js';
@@ -230,7 +231,9 @@ export class MethodsDocuments {
       const remote = this.#remote;
       // Of a revision that it has forgotten, PouchDB cannot tell the latest: it throws where nobody can catch it.
       const options = { docs: part, revs: true, ...(handle._remote && { latest: true }) };
-      const results = await bulkGet(handle, options, remote && (({ docs }) => request(remote, docs, ms)));
+      const read = () => bulkGet(handle, options, remote && (({ docs }) => request(remote, docs, ms)));
+      // PouchDB's `bulkGet` never settles if the database is closed meanwhile. No idle limit: a transform may be slow.
+      const results = await (handle._remote ? read() : callLocal(handle, read, Infinity));
       if (!handle._remote) for (const result of results) result.docs = await confirmed(handle, result.id, result.docs);
       return itemsOf(results, part, Boolean(remote));
     }, { signal: this.#abort.signal, stats: this.#stats });

@@ -81,3 +81,16 @@ for (const which of /** @type {const} */ (['source', 'target'])) {
     await quiet(couch);
   });
 }
+
+test('a push ends with an error if the local database is closed while documents are read', async (t) => {
+  const { url } = await scene(t);
+  const db = local(t, fast);
+  await db.bulkDocs(notes(300));
+  const push = db.replicate.to(url);
+  const { _get: get } = db;
+  db._get = (/** @type {any[]} */ ...args) => {
+    if (!db._closed) db.close();
+    return get.apply(db, args);
+  };
+  await assert.rejects(push.then(), /closed|not open/);
+});
