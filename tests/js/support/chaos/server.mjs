@@ -153,13 +153,15 @@ export class Server {
     const failRows = faults.mapJson(({ results }, { bodyJSON }) => ({
       results: bodyJSON.docs.map((doc, index) => (failsAllRows || doc.id === id ? errorRow(doc) : results[index])),
     }));
+    // A restore may remove the document.
+    const exists = () => this.database().docs.has(id);
     this.#couch.faults.add({
-      when: (request) => isInBulkGet(request) && !request.headers.accept?.includes('multipart'),
+      when: (request) => exists() && isInBulkGet(request) && !request.headers.accept?.includes('multipart'),
       times: Infinity,
       action: failRows,
     });
     this.#couch.faults.add({
-      when: (request) => isInBulkGet(request) || isRequestedAlone(request),
+      when: (request) => exists() && (isInBulkGet(request) || isRequestedAlone(request)),
       times: Infinity,
       action: faults.status(500, { error: 'error', reason: 'badarg' }),
     });
