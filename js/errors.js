@@ -93,10 +93,10 @@ const appNetworkErrors = new WeakSet();
 
 /**
  * Has an error of the app's `fetch` retried like a network error. The app still receives it unchanged.
- * @param {any} error ignored if it has an HTTP status
+ * @param {any} error ignored if it has an HTTP status, or is a denial
  */
 export function markAsNetworkError(error) {
-  if (error && typeof error === 'object' && !error.status) appNetworkErrors.add(error);
+  if (error && typeof error === 'object' && !error.status && !isDenial(error)) appNetworkErrors.add(error);
 }
 
 /** Whether a request ended without a response, other than by a timeout. @param {any} error */
@@ -116,6 +116,12 @@ export function abortFailure() {
  */
 export function statusOf({ code, status = 0 }) {
   return /^fast_sync_(network|stalled|bad_json|bad_shape)$/.test(code) ? 0 : status;
+}
+
+/** Whether a request got no usable response, or a server error. @param {any} error */
+export function mayBeOutage(error) {
+  const status = statusOf(error);
+  return status === 0 || status >= 500;
 }
 
 /**

@@ -3,7 +3,7 @@
 //
 // Whatever the error, a batch that keeps failing is reduced to what PouchDB sends: 100 documents, one
 // request at a time. While the server responds, it is split further, down to the entry that fails.
-import { isFinal, isLoginFailure, isNetworkError, LONGEST_MS, statusOf } from '../errors.js';
+import { isFinal, isLoginFailure, isNetworkError, LONGEST_MS, mayBeOutage, statusOf } from '../errors.js';
 import { allowManyListeners } from '../platform.js';
 import { isThrottled, MIN_BYTES_PER_MS, sleep } from '../retry.js';
 
@@ -183,8 +183,7 @@ export class Divider {
     // Most likely, a kept connection was closed.
     if (isNetworkError(error) && range.tries === 0) return this.#backOff(range, 0);
     // A browser reports a 413 without CORS headers like an outage. Only another request tells them apart.
-    const mayBeOutage = isRequest && (status === 0 || status >= 500);
-    if (mayBeOutage && !(await this.#isResponding())) {
+    if (isRequest && mayBeOutage(error) && !(await this.#isResponding())) {
       this.degrade();
       // Other errors come from the app, and are reported without delay, as by PouchDB.
       const isWorthWaiting = isNetworkError(error) || (!isStalled && String(error.code).startsWith('fast_sync_'));

@@ -8,7 +8,7 @@
 import { path, request } from '../databases/changes.js';
 import { unlessSilent } from '../databases/idle.js';
 import { answerOf } from '../databases/remote.js';
-import { badShape, isFailure, isFinal, LONGEST_MS, originOf, toError } from '../errors.js';
+import { badShape, isFailure, isFinal, LONGEST_MS, mayBeOutage, originOf, toError } from '../errors.js';
 import { pause } from '../pause.js';
 import { readPage } from '../reading.js';
 import { isThrottled, MAX_THROTTLED_TRIES, retryDelay } from '../retry.js';
@@ -59,20 +59,29 @@ const buffered = new Set();
  */
 const timeoutFactors = new WeakMap();
 
+/** @typedef {{ wasOutage: boolean }} Interruption `wasOutage`: a request got no response, or a server error */
+/** @typedef {(interruption: Interruption) => void} OnReconnect */
+
 export class ServerFeed {
   /** Pages are requested with stock's parameters. */
   #hasFallenBack = false;
   #stockQuery;
   #stockRows;
   #onReconnect;
-  /** A request has failed or was aborted since `onReconnect` was last called. */
-  #wasInterrupted = false;
+  /** Set if a request has failed or was aborted since `onReconnect` was last called. @type {Interruption | undefined} */
+  #interruption;
+  /**
+   * How far the server has found no matching change, beyond `since`. No checkpoint covers it, so it is
+   * dropped after an interruption: a restored server would use those sequences again.
+   * @type {any}
+   */
+  #scannedSeq;
 
   /**
    * @param {import('./index.js').Place} place
    * @param {any} options of `changes`
    * @param {any} since
-   * @param {() => void} [onReconnect] called when a live feed resumes waiting for changes after an interruption
+   * @param {OnReconnect} [onReconnect] called when a live feed resumes waiting for changes after an interruption
    */
   constructor({ source, options: { batch_size: batch }, stats }, options, since, onReconnect) {
     this.#onReconnect = onReconnect;
@@ -243,6 +252,7 @@ export class ServerFeed {
     // It would be read again for ever.
     if (rows.length > 0 && last !== undefined && this.since === since) throw badShape('a feed page without sequences');
     for (const row of rows) this.rows.push(row);
+    if (rows.length > 0) this.#scannedSeq = undefined;
     this.total += rows.length;
     this.wake();
   }
@@ -251,8 +261,8 @@ export class ServerFeed {
   async wait() {
     for (const { total } = this; this.total === total;) {
       if (this.isStopped) throw new Error('cancelled');
-      if (this.#wasInterrupted) this.#onReconnect?.();
-      this.#wasInterrupted = false;
+      if (this.#interruption) this.#onReconnect?.(this.#interruption);
+      this.#interruption = undefined;
       const began = performance.now();
       const answer = (await this.poll()) ?? (await this.look());
       if (!answer) continue;
@@ -260,7 +270,7 @@ export class ServerFeed {
       this.add(results);
       this.#growAfter(this.total - total);
       this.pending = pending ?? null;
-      if (results.length === 0) this.since = last_seq ?? this.since;
+      if (this.total === total) this.#scannedSeq = last_seq;
       if (results.length === 0 && performance.now() - began < LEAST_MS) await this.pause(LEAST_MS);
     }
   }
@@ -321,7 +331,7 @@ export class ServerFeed {
         const raw = { accept: 'application/json', ...(body !== null && { 'content-type': 'application/json' }) };
         const init = { signal: controller.signal, resetTimeout: move, raw, ...(body !== null && { method: 'POST', body }) };
         const startedAt = performance.now();
-        const response = await twin.fetch(path(query, this.since, limit, interval) + (feed ? `&feed=${feed}` : ''), init);
+        const response = await twin.fetch(path(query, this.#scannedSeq ?? this.since, limit, interval) + (feed ? `&feed=${feed}` : ''), init);
         /** When the first bytes came. */
         let first = Infinity;
         const moved = () => {
@@ -340,8 +350,10 @@ export class ServerFeed {
         if (feed && performance.now() - first > LEAST_MS) buffered.delete(this.origin);
         return answerOf(response, text, DOING, url);
       });
-    } catch (error) {
-      this.#wasInterrupted = true;
+    } catch (/** @type {any} */ error) {
+      this.#scannedSeq = undefined;
+      this.#interruption ??= { wasOutage: false };
+      this.#interruption.wasOutage ||= !isHurried && mayBeOutage(error);
       if (isHurried && !this.isStopped) return undefined;
       throw error;
     }

@@ -21,6 +21,7 @@ const MAX_LIVE_BATCHES_AHEAD = 2;
 const MOST_REFUSED = 10;
 
 /** @typedef {import('../databases/index.js').Database} Database */
+/** @typedef {import('./feed.js').OnReconnect} OnReconnect */
 
 /**
  * @typedef {object} Place what the attempts of a replication share
@@ -65,7 +66,7 @@ export class Pipeline {
    * @param {import('./target.js').Target} parts.target
    * @param {import('./retry-queue.js').RetryQueue} parts.retryQueue
    * @param {import('./divider.js').Divider} parts.reads
-   * @param {import('./comparison.js').Hints & { diffOnly?: boolean, maxTailReads?: number, onReconnect?: () => void }} hints
+   * @param {import('./comparison.js').Hints & { diffOnly?: boolean, maxTailReads?: number, onReconnect?: OnReconnect }} hints
    *   `diffOnly`: fetch no documents. `maxTailReads`: see {@link LocalFeed}. `onReconnect`: see {@link ServerFeed}
    */
   constructor(place, since, { target, retryQueue, reads }, hints) {

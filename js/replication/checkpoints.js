@@ -39,6 +39,11 @@ export function untilEnded(id) {
   return ending.get(id);
 }
 
+/** Whether a value of `since` stands for the end of the feed, wherever that is. @param {any} seq */
+export function isRelativeSeq(seq) {
+  return seq === 'now' || seq === 'latest';
+}
+
 /** The checkpoints of one attempt, which has a session of its own. */
 export class Checkpoints {
   #params;
@@ -111,7 +116,9 @@ export class Checkpoints {
     // A first pull need not wait for the server's document.
     const isFirstPull = this.#target && !targetDoc && this.#params.source.isRemote;
     const sourceDoc = isFirstPull ? undefined : await sourceRead;
-    const since = await this.#commonSeq(sourceDoc, targetDoc) || 0;
+    const commonSeq = await this.#commonSeq(sourceDoc, targetDoc);
+    // PouchDB stores `since: 'now'` as it is, until its first batch. Resuming there would skip everything written since.
+    const since = !commonSeq || isRelativeSeq(commonSeq) ? 0 : commonSeq;
     this.#position = { last_seq: since };
     const docs = [sourceDoc, targetDoc];
     this.#isPositionSaved = since !== 0 && docs.every((doc) => !doc || doc.last_seq === since);

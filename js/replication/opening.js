@@ -6,7 +6,7 @@ import { fetchFirst } from '../pipeline/first.js';
 import { Pipeline } from '../pipeline/index.js';
 import { WentBack } from '../errors.js';
 import { PushTracker } from '../uploads/push-tracker.js';
-import { Checkpoints, untilEnded } from './checkpoints.js';
+import { Checkpoints, isRelativeSeq, untilEnded } from './checkpoints.js';
 
 /** As the engine asks for documents first (src/wasm/ask.rs). */
 const BULK_GET = '_bulk_get?revs=true&r=1';
@@ -75,13 +75,18 @@ export async function open(run, attempt) {
   if (!run.isStarting(attempt)) return undefined;
   /** @type {Promise<Set<string>> | undefined} */
   let first;
+  /** @type {import('../pipeline/feed.js').OnReconnect} */
+  const onReconnect = ({ wasOutage }) => {
+    // Without checkpoints nothing reveals a restore, so the feed is read again, as by PouchDB.
+    if (options.checkpoint === false && wasOutage) run.restart();
+    else run.checkpoints?.checkSource();
+  };
   /** @param {any} since @param {{ targetEmpty: boolean, isSame: boolean }} known */
   const begin = (since, { targetEmpty, isSame }) => {
     run.pipeline?.stop();
     const isPull = source.isRemote && !target.isRemote;
     if (chosen.first && isPull && targetEmpty) first ??= tellFirst(run, attempt);
     run.tracker = run.isPush && remoteState ? new PushTracker(remoteState, options, since) : undefined;
-    const onReconnect = () => run.checkpoints?.checkSource();
     run.pipeline = new Pipeline(place, since, parts, { targetEmpty, isSame, first, push: run.tracker, isRetry: attempt > 1, onReconnect });
   };
   // A server's database is there, or is made, before anything is written. One that we know says so by its answers.
@@ -144,7 +149,7 @@ export async function open(run, attempt) {
 
 /** Where the caller says. @param {import('./run.js').Run} run @param {Checkpoints} checkpoints */
 async function beginAt(run, checkpoints) {
-  const since = /^(now|latest)$/.test(run.since) ? (await run.place.source.info()).update_seq : run.since;
+  const since = isRelativeSeq(run.since) ? (await run.place.source.info()).update_seq : run.since;
   if (since === undefined) throw new Error('the source does not tell how far it is');
   // A restart must not resolve 'now' to a later sequence.
   run.since = since;

@@ -107,6 +107,32 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
     assert.deepEqual([...database.docs.keys()].sort(), ['earlier', 'later']);
   });
 
+  for (const options of [{ selector: { isMine: true } }, { checkpoint: false }]) {
+    test(`a live pull with ${Object.keys(options)} gets changes whose sequences a restore reuses, ${name}`, limit, async (t) => {
+      const { couch, database, url } = await scene(t, { docs: [{ _id: 'first', isMine: true }] });
+      const reconnect = async () => {
+        couch.goAway();
+        await couch.comeBack();
+        await sleep(5000);
+      };
+      const db = local(t, PouchDB);
+      const pull = db.replicate.from(url, { ...live, ...options });
+      await until(pull, 'paused');
+      const restore = backUp(database);
+      const seqs = structuredClone(database.seqs);
+      database.bulkDocs(notes(20));
+      await reconnect();
+      restore();
+      database.seqs = seqs;
+      await reconnect();
+      database.put({ _id: 'new', isMine: true });
+      await sleep(5000);
+      await db.get('new');
+      pull.cancel();
+      await pull;
+    });
+  }
+
   test(`a checkpoint that is retried across a restore does not hide it, ${name}`, limit, async (t) => {
     const { couch, database, url } = await scene(t);
     const db = local(t, PouchDB);

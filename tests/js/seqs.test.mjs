@@ -1,9 +1,11 @@
 // Sequences are opaque: whatever JSON value a server gives is given back as it came.
 
 import assert from 'node:assert/strict';
-import { alike } from './support/alike.mjs';
+import { test } from 'node:test';
+import { alike, pouchesOnce } from './support/alike.mjs';
 import { observe } from './support/observe.mjs';
-import { notes } from './support/scene.mjs';
+import { local } from './support/pouches.mjs';
+import { notes, scene } from './support/scene.mjs';
 import './support/virtual-time.mjs';
 
 /**
@@ -58,3 +60,16 @@ for (const [name, outside, inside] of kinds) {
     }, { docs: 40, check: ({ written, since }) => assert.deepEqual([written, since], [[40, 5], 40]) });
   }
 }
+
+test('a checkpoint in which PouchDB left `since: "now"` unresolved skips nothing', async (t) => {
+  const { database, url } = await scene(t, { docs: 3 });
+  const db = local(t, pouchesOnce(9).fast);
+  await db.replicate.from(url);
+  for (const [id, { body }] of database.locals) {
+    const unresolved = { last_seq: 'now', history: [{ session_id: body.session_id, last_seq: 'now' }] };
+    Object.assign(body, unresolved);
+    await db.put({ ...await db.get(id), ...unresolved });
+  }
+  database.bulkDocs(notes(2, 100));
+  assert.equal((await db.replicate.from(url)).docs_written, 2);
+});
