@@ -1,7 +1,7 @@
 // A database that is reached through the public methods of its handle alone: one of this
 // process, or one of an adapter that is not known here.
 import { guardLevelChanges } from './level-changes.js';
-import { callLocal, MAX_IDLE_LOCAL_DOC_MS } from './storage.js';
+import { callLocal, MAX_IDLE_LOCAL_DOC_MS, queueWrite } from './storage.js';
 import { isShared } from './tabs.js';
 import { unwrap, wrapped } from './wrapped.js';
 
@@ -14,8 +14,6 @@ export class Local {
     this.isRemote = false;
     /** Each tab counts sequences by itself, see tabs.js. */
     this.countsAlone = handle.adapter === 'indexeddb';
-    /** One write after the other, for adapters that need it. @type {Promise<any>} */
-    this.writing = Promise.resolve();
   }
 
   /**
@@ -49,31 +47,19 @@ export class Local {
 
   /** @param {any} doc a `_local` document */
   putLocal(doc) {
-    return this.inTurn(() => callLocal(this.handle, () => this.handle.put(doc), MAX_IDLE_LOCAL_DOC_MS));
+    return queueWrite(this.handle, () => callLocal(this.handle, () => this.handle.put(doc), MAX_IDLE_LOCAL_DOC_MS));
   }
 
   /** The method without what is wrapped around it. @param {string} name @returns {(...args: any[]) => Promise<any>} */
   own(name) {
     const { method } = unwrap(this.handle, name);
     const call = (/** @type {any[]} */ args) => callLocal(this.handle, () => method.apply(this.handle, args));
-    return (...args) => (name === 'bulkDocs' ? this.inTurn(() => call(args)) : call(args));
+    return (...args) => (name === 'bulkDocs' ? queueWrite(this.handle, () => call(args)) : call(args));
   }
 
   /** `own` with what is wrapped around the method. @param {string} name @param {(...args: any[]) => any} own @returns {(...args: any[]) => any} */
   through(name, own) {
     return wrapped(this.handle, name, own);
-  }
-
-  /**
-   * PouchDB's `indexeddb` counts its documents wrongly from then on, if the disk is full while
-   * two writes are under way.
-   * @template T @param {() => Promise<T>} write @returns {Promise<T>}
-   */
-  inTurn(write) {
-    if (!this.countsAlone) return write();
-    const turn = this.writing.then(write);
-    this.writing = turn.catch(() => {});
-    return turn;
   }
 
   /** The method is PouchDB's own, wrapped or not. @param {string} name */

@@ -1,6 +1,6 @@
 // `_local` documents of the plugin's own, on the device. They are never replicated, and pass by
 // what is wrapped around the database's methods.
-import { callLocal, MAX_IDLE_LOCAL_DOC_MS } from './storage.js';
+import { callLocal, MAX_IDLE_LOCAL_DOC_MS, queueWrite } from './storage.js';
 import { unwrap } from './wrapped.js';
 
 /** Another tab may write the same one. */
@@ -26,7 +26,7 @@ export async function updateNote(db, id, change) {
     const changed = await change(note);
     if (!changed) return;
     try {
-      await callLocal(db, () => put(db, { ...note, ...changed }), MAX_IDLE_LOCAL_DOC_MS);
+      await queueWrite(db, () => callLocal(db, () => put(db, { ...note, ...changed }), MAX_IDLE_LOCAL_DOC_MS));
       return;
     } catch (/** @type {any} */ error) {
       if (error.status !== 409 || tries === TRIES) throw error;

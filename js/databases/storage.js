@@ -7,6 +7,9 @@ import { repairCounter } from './tabs.js';
 /** Databases that are being opened again, and why they cannot be. @type {WeakMap<any, Promise<any>>} */
 const opening = new WeakMap();
 
+/** The last write that was queued for each handle of `indexeddb`. @type {WeakMap<any, Promise<unknown>>} */
+const lastWrites = new WeakMap();
+
 /** ms before a database that the browser closed is opened again. */
 const DELETED_MS = 500;
 /** More than one write needs. In pieces, and random: browsers compress what they store. */
@@ -42,6 +45,19 @@ export async function callLocal(handle, call, maxIdleMs = MAX_IDLE_MS) {
   } catch (error) {
     throw await storageError(handle, error);
   }
+}
+
+/**
+ * Runs the writes to a database of the adapter `indexeddb` one at a time. That adapter updates its document
+ * count before it commits, and if a full disk aborts one write, an overlapping one stores the wrong count.
+ * @template T @param {any} handle @param {() => Promise<T>} write @returns {Promise<T>}
+ */
+export function queueWrite(handle, write) {
+  if (handle.adapter !== 'indexeddb') return write();
+  const previous = lastWrites.get(handle) ?? Promise.resolve();
+  const result = previous.then(write);
+  lastWrites.set(handle, result.catch(() => {}));
+  return result;
 }
 
 /**

@@ -23,6 +23,33 @@ async function storage(t, tab) {
 }
 
 inBrowser('chromium', (kind) => {
+  // If the first one is aborted, PouchDB stores its document count with the second.
+  test(`${kind.name}, indexeddb: the writes of a sync do not overlap`, async (t) => {
+    const { url } = await scene(t, { docs: 200 });
+    const tab = await openTab(t, kind);
+    await tab.call('open', 'fast', 'indexeddb');
+    await tab.call('write', 'fast', notes(5, 1000));
+    const writes = await tab.page.evaluateHandle(() => {
+      const counts = { peak: 0 };
+      /** By connection, because only that of PouchDB has a count in memory. */
+      const running = new Map();
+      const { prototype } = globalThis.IDBDatabase;
+      const { transaction } = prototype;
+      prototype.transaction = function (stores, mode) {
+        const started = transaction.call(this, stores, mode);
+        if (mode !== 'readwrite') return started;
+        running.set(this, (running.get(this) ?? 0) + 1);
+        counts.peak = Math.max(counts.peak, running.get(this));
+        started.addEventListener('complete', () => running.set(this, running.get(this) - 1));
+        return started;
+      };
+      return counts;
+    });
+    const { error } = await tab.call('run', 'fast', 'sync', url, { batch_size: 50 });
+    assert.equal(error, undefined);
+    assert.equal(await writes.evaluate(({ peak }) => peak), 1);
+  });
+
   for (const adapter of kind.adapters) {
     const name = (/** @type {string} */ what) => `${kind.name}, ${adapter}: ${what}`;
 
