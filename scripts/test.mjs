@@ -13,10 +13,8 @@ import { nodeJob, runJob } from './lib/suite.mjs';
 
 /** Two jobs per core, because tests also wait for timers and sockets. The limit bounds the memory that browsers use. */
 const CONCURRENCY = Math.min(2 * availableParallelism(), 8);
-/** Processes for the test files that use virtual time. Each one more costs seconds of loading and JIT compilation. */
-const SHARDS = 3;
-/** The `js` suite runs seeds 1 to 10. */
-const CHAOS_SEED_RANGES = [[11, 100], [101, 200]];
+/** The `js` suite runs seeds 1 to 6. */
+const CHAOS_SEED_RANGES = [[7, 100], [101, 200]];
 /** For tests that download packages. */
 const INSTALL_TIMEOUT_MS = 600_000;
 /** Milliseconds per job in earlier runs. */
@@ -35,11 +33,12 @@ let couchDB;
 const SUITES = {
   rust: rustJobs,
   js: async () => jsJobs(),
-  chromium: async () => nodeJobs(['browser', 'browser/chromium'], { env: await browserEnv('chromium') }),
-  couchdb: async () => nodeJobs(['couchdb'], { env: await couchDBEnv() }),
+  chromium: async () => shard('tests/browser', nodeJobs(['browser', 'browser/chromium'], { env: await browserEnv('chromium') }), 2),
+  couchdb: async () => shard('tests/couchdb', nodeJobs(['couchdb'], { env: await couchDBEnv() }), 1),
   tarball: async () => nodeJobs(['tarball']),
   chaos: async () => chaosJobs(),
   property: propertyJobs,
+  tools: async () => nodeJobs(['tools'], { env: await browserEnv('chromium') }),
   firefox: async () => nodeJobs(['browser'], { env: await browserEnv('firefox') }),
   webkit: async () => nodeJobs(['browser'], { env: await browserEnv('webkit') }),
   packaging: async () => nodeJobs(['packaging'], { env: await browserEnv('chromium'), timeoutMs: INSTALL_TIMEOUT_MS }),
@@ -127,7 +126,7 @@ async function runQueue(jobs, signal) {
 
   const worker = async () => {
     for (const job of queue) {
-      const result = await runJob(job, signal);
+      const result = await runJob(job, signal, () => report.countTest());
       if (signal.aborted) return;
       durations[keyOf(job)] = Math.round(result.durationMs);
       report.add({ ...result, suite: job.suite, name: job.name });
@@ -139,26 +138,34 @@ async function runQueue(jobs, signal) {
   return report;
 }
 
+/** Files that use virtual time cannot share a process with those that do not. */
 function jsJobs() {
   const jobs = nodeJobs(['js']);
-  const sharedFiles = jobs.map(({ name }) => name).filter(canShareProcess);
+  const isolated = jobs.filter(({ name }) => sourceOf(name).includes('// @isolated'));
+  const shared = jobs.filter((job) => !isolated.includes(job));
+  const virtualTime = shared.filter(({ name }) => sourceOf(name).includes('/virtual-time.mjs'));
+  const realTime = shared.filter((job) => !virtualTime.includes(job));
+  return [...shard('tests/js in virtual time', virtualTime, 3), ...shard('tests/js in real time', realTime, 1), ...isolated];
+}
+
+/**
+ * Distributes test files over a few processes. Each process costs seconds of loading and JIT compilation.
+ * @param {string} name
+ * @param {Job[]} jobs one for each file, all with the same environment
+ * @param {number} count of processes
+ * @returns {Job[]}
+ */
+function shard(name, jobs, count) {
   const { command, args } = nodeJob(join('scripts', 'lib', 'import-files.mjs'));
-  const shards = Array.from({ length: SHARDS }, (_, shard) => {
-    const files = sharedFiles.filter((_file, index) => index % SHARDS === shard);
-    return { name: `tests/js, shard ${shard + 1} of ${SHARDS}`, command, args: [...args, ...files] };
+  return Array.from({ length: count }, (_, index) => {
+    const files = jobs.filter((_job, position) => position % count === index).map((job) => job.name);
+    return { name: count > 1 ? `${name}, part ${index + 1} of ${count}` : name, command, args: [...args, ...files], env: jobs[0].env };
   });
-  return [...shards, ...jobs.filter(({ name }) => !sharedFiles.includes(name))];
 }
 
 /** @param {string} file */
 function sourceOf(file) {
   return readFileSync(join(root, file), 'utf8');
-}
-
-/** @param {string} file */
-function canShareProcess(file) {
-  const source = sourceOf(file);
-  return source.includes('/virtual-time.mjs') && !source.includes('// @isolated');
 }
 
 function chaosJobs() {

@@ -5,6 +5,7 @@ import { root, say, tail } from './run.mjs';
 
 const LOG = join(root, 'target', 'test.log');
 const MAX_FAILURE_LINES = 150;
+const PROGRESS_INTERVAL_MS = 10_000;
 
 /** @typedef {import('./suite.mjs').JobResult & { suite: string, name: string }} SuiteJobResult */
 
@@ -12,6 +13,8 @@ export class Report {
   #jobCount;
   /** @type {SuiteJobResult[]} */
   #results = [];
+  #testCount = 0;
+  #progressPrintedAt = performance.now();
 
   /** @param {number} jobCount */
   constructor(jobCount) {
@@ -22,6 +25,14 @@ export class Report {
 
   get hasFailures() {
     return this.#results.some(({ error }) => error);
+  }
+
+  /** Counts a finished test, and prints the total from time to time. */
+  countTest() {
+    this.#testCount += 1;
+    if (performance.now() - this.#progressPrintedAt < PROGRESS_INTERVAL_MS) return;
+    this.#progressPrintedAt = performance.now();
+    console.log(`${this.#testCount} tests finished after ${Math.round(process.uptime())} s`);
   }
 
   /** @param {SuiteJobResult} result */

@@ -1,4 +1,4 @@
-// Runs one job of a test suite: a test file, or `cargo test`.
+// Runs one job of a test suite: a process with test files, or `cargo test`.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
@@ -39,9 +39,10 @@ export function nodeJob(file) {
  * Runs a job in its own process group, which is killed afterwards.
  * @param {Job} job
  * @param {AbortSignal} signal interrupts the job
+ * @param {() => void} onTest called after each test
  * @returns {Promise<JobResult>} rejects only if the command cannot be started
  */
-export async function runJob({ command, args, env, timeoutMs = DEFAULT_TIMEOUT_MS }, signal) {
+export async function runJob({ command, args, env, timeoutMs = DEFAULT_TIMEOUT_MS }, signal, onTest) {
   const start = performance.now();
   const child = spawn(command, args, { cwd: root, env: { ...process.env, ...env }, stdio: ['ignore', 'pipe', 'pipe', 'pipe'], detached: true });
   const [, stdout, stderr, events] = /** @type {import('node:stream').Readable[]} */ (child.stdio);
@@ -76,7 +77,9 @@ export async function runJob({ command, args, env, timeoutMs = DEFAULT_TIMEOUT_M
       return;
     }
     running.delete(event.name);
-    if (!event.isSuite) result.tests.push(event);
+    if (event.isSuite) return;
+    result.tests.push(event);
+    onTest();
   });
 
   try {

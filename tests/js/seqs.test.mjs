@@ -66,7 +66,7 @@ test('a checkpoint in which PouchDB left `since: "now"` unresolved skips nothing
   const db = local(t, pouchesOnce(9).fast);
   await db.replicate.from(url);
   for (const [id, { body }] of database.locals) {
-    const unresolved = { last_seq: 'now', history: [{ session_id: body.session_id, last_seq: 'now' }] };
+    const unresolved = { last_seq: 'now', history: [{ session_id: body['session_id'], last_seq: 'now' }] };
     Object.assign(body, unresolved);
     await db.put({ ...await db.get(id), ...unresolved });
   }

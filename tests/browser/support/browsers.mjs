@@ -33,6 +33,9 @@ const kinds = {
   webkit: { name: 'WebKit', adapters: ['indexeddb'], start: () => /** @type {any} */ (launchWebKit(executableOf('webkit'))) },
 };
 
+/** The test files of a process share their browsers. @type {Map<string, Kind>} */
+const sharedKinds = new Map();
+
 /** Launches Chromium with a new profile. The caller closes it. */
 export function startChromium() {
   return launch({
@@ -64,10 +67,16 @@ export function inEachBrowser(define) {
 export function inBrowser(id, define) {
   const kind = kinds[id];
   if (!kind) throw new Error(`Unknown browser "${id}". Choose from: ${Object.keys(kinds).join(', ')}`);
+  if (!sharedKinds.has(id)) sharedKinds.set(id, launchOnce(kind));
+  define(sharedKinds.get(id));
+}
+
+/** @param {Kind} kind @returns {Kind} */
+function launchOnce(kind) {
   /** @type {ReturnType<Kind['start']> | undefined} */
   let started;
-  define({ ...kind, start: () => (started ??= kind.start()) });
   after(async () => (await started)?.close());
+  return { ...kind, start: () => (started ??= kind.start()) };
 }
 
 /** Options for a test that uses the `idb` adapter. @param {Kind} kind */

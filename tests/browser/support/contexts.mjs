@@ -1,5 +1,5 @@
 // Provides the tabs of a test. In Chromium, a new context and tab cost more than most tests, so the
-// tests of a file reuse them. Their storage is separate because each site has its own origin.
+// tests of a process reuse them. Their storage is separate because each site has its own origin.
 
 /** @typedef {import('puppeteer-core').Page} Page */
 

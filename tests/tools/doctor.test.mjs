@@ -8,9 +8,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { slowFilter, tombstones } from './support/ailments.mjs';
-import { faults } from './support/couch/index.mjs';
-import { notes, scene } from './support/scene.mjs';
+import { slowFilter, tombstones } from '../js/support/ailments.mjs';
+import { faults } from '../js/support/couch/index.mjs';
+import { notes, scene } from '../js/support/scene.mjs';
 
 const bin = fileURLToPath(new URL('../../doctor/bin.js', import.meta.url));
 

@@ -11,7 +11,7 @@ import { lookAt, withoutPassword } from '../../demo/remote.mjs';
 import { startServer } from '../../demo/server.mjs';
 import { countWire } from '../../demo/wire.mjs';
 import { plan } from '../../bench/options.mjs';
-import { settings } from './support/properties.mjs';
+import { settings } from '../js/support/properties.mjs';
 
 const require = createRequire(import.meta.url);
 const PouchDB = require('pouchdb').plugin(require('pouchdb-adapter-memory'));

@@ -5,11 +5,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { diagnose } from '../../doctor/index.js';
-import { cluster, edited, noKeepAlive, rateLimit, slowFilter, slowWrites, tombstones } from './support/ailments.mjs';
-import { faults } from './support/couch/index.mjs';
-import { freshPouch, local } from './support/pouches.mjs';
-import { notes, replicated, rev, scene } from './support/scene.mjs';
-import './support/virtual-time.mjs';
+import { cluster, edited, noKeepAlive, rateLimit, slowFilter, slowWrites, tombstones } from '../js/support/ailments.mjs';
+import { faults } from '../js/support/couch/index.mjs';
+import { freshPouch, local } from '../js/support/pouches.mjs';
+import { notes, replicated, rev, scene } from '../js/support/scene.mjs';
+import '../js/support/virtual-time.mjs';
 
 const PouchDB = freshPouch();
 

@@ -6,22 +6,22 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { startServer } from '../../../demo/server.mjs';
-import { buildPage } from '../../../scripts/lib/page.mjs';
-import { serve, serveFolder } from '../../../www/serve.mjs';
-import { waitFor } from '../../js/support/observe.mjs';
-import { scene } from '../../js/support/scene.mjs';
-import { startChromium } from '../support/browsers.mjs';
+import { startServer } from '../../demo/server.mjs';
+import { buildPage } from '../../scripts/lib/page.mjs';
+import { serve, serveFolder } from '../../www/serve.mjs';
+import { waitFor } from '../js/support/observe.mjs';
+import { scene } from '../js/support/scene.mjs';
+import { startChromium } from '../browser/support/browsers.mjs';
 
-const screenshots = fileURLToPath(new URL('../../../target/screenshots/', import.meta.url));
+const screenshots = fileURLToPath(new URL('../../target/screenshots/', import.meta.url));
 const login = { user: 'anna', password: 'p@ss: wörd' };
 const NOTES = 150;
 
 /** @type {import('puppeteer-core').Browser} */
 let chromium;
-/** @type {import('../../../www/serve.mjs').Served} */
+/** @type {import('../../www/serve.mjs').Served} */
 let site;
-/** A server that asks who one is, with a small database. @type {import('../../../demo/server.mjs').RunningServer} */
+/** A server that asks who one is, with a small database. @type {import('../../demo/server.mjs').RunningServer} */
 let couch;
 
 before(async () => {
@@ -247,7 +247,7 @@ async function open(t, url) {
  * Stock loses documents only if its failed attempt, which keeps running, writes a checkpoint before the
  * retry reads one. Its backoff is random, so the server holds the retry's first request until then.
  * @param {import('node:test').TestContext} t
- * @param {import('../../js/support/couch/index.mjs').Couch} server
+ * @param {import('../js/support/couch/index.mjs').Couch} server
  * @param {number} lastSeq
  */
 function delayStockRetry(t, server, lastSeq) {
