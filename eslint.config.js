@@ -21,7 +21,7 @@ export default [
   },
   {
     // Functions in these files are also handed to a page.
-    files: ['tests/browser/**', 'tests/packaging/**', 'bench/**', 'www/**'],
+    files: ['tests/browser/**', 'tests/packaging/**', 'tests/tools/www.test.mjs', 'bench/**', 'www/**'],
     languageOptions: { globals: { ...globals.browser, PouchDB: 'readonly', fastSync: 'readonly' } },
   },
 ];

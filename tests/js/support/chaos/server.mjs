@@ -227,8 +227,7 @@ function copyState({ uuid, created, seqs, designIds, locals, docs }) {
  */
 function logRequest(request, response, log) {
   const receivedAt = Date.now();
-  // Sequences and checkpoint ids are long, and differ between runs.
-  const url = request.url.replace(/-g1AAA[^&]+/, '').replace(/_local\/.+/, '_local/…');
+  const { url } = request;
   response.on('close', () => {
     const status = response.writableEnded ? response.statusCode : 'closed';
     log(`${userOf(request)} ${request.method} ${url} (${request.headers['content-length'] ?? 0} bytes): ${status} after ${Date.now() - receivedAt} ms`);

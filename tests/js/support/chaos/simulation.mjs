@@ -196,6 +196,8 @@ class Simulation {
   /** @param {string} line */
   #log(line) {
     const seconds = (Date.now() - this.#startedAt) / 1000;
-    this.#output.trace.push(`${seconds.toFixed(3).padStart(9)} ${line}`);
+    // Sequences and checkpoint ids are long, and differ between runs.
+    const stable = line.replaceAll(/-g1AAA[^&\s]+/g, '').replaceAll(/_local\/\S+%3D%3D/g, '_local/…');
+    this.#output.trace.push(`${seconds.toFixed(3).padStart(9)} ${stable}`);
   }
 }
