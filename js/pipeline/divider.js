@@ -185,8 +185,9 @@ export class Divider {
     // A browser reports a 413 without CORS headers like an outage. Only another request tells them apart.
     if (isRequest && mayBeOutage(error) && !(await this.#isResponding())) {
       this.degrade();
-      // Other errors come from the app, and are reported without delay, as by PouchDB.
-      const isWorthWaiting = isNetworkError(error) || (!isStalled && String(error.code).startsWith('fast_sync_'));
+      // The app's `fetch` may throw on purpose, and PouchDB reports that at once. So it gets fewer tries.
+      const isOwnError = String(error.code).startsWith('fast_sync_');
+      const isWorthWaiting = isOwnError ? !isStalled : isNetworkError(error) && range.tries < TRIES;
       return isWorthWaiting ? this.#backOff(range) : 'all';
     }
     const isRefused = REFUSALS.includes(status);

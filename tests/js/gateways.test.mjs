@@ -109,6 +109,20 @@ for (const [mode, PouchDB] of Object.entries({ fast, plain })) describe(mode, { 
     });
   }
 
+  test("an upload is given up after a few tries if the app's fetch keeps throwing", async (t) => {
+    const { url } = await scene(t);
+    let uploads = 0;
+    const fetch = (/** @type {string} */ address, /** @type {any} */ init) => {
+      if (address.includes('_bulk_docs')) uploads += 1;
+      if (uploads > 0) throw new Error('logged out');
+      return PouchDB.fetch(address, init);
+    };
+    const db = local(t, PouchDB);
+    await db.put({ _id: 'note' });
+    await assert.rejects(db.replicate.to(new PouchDB(url, { fetch })).then(), /logged out/);
+    assert.equal(uploads, 4);
+  });
+
   test('the time until an outage is reported does not grow with the number of attachments', async (t) => {
     const docs = notes(40).map((doc) => ({ ...doc, _attachments: { file: { content_type: 'image/png', data: btoa(doc._id) } } }));
     const { url } = await scene(t, { docs });
