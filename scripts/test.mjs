@@ -5,7 +5,6 @@ import { join } from 'node:path';
 import { findBrowser, missingBrowserMessage } from './lib/browsers.mjs';
 import { build } from './lib/build.mjs';
 import { CouchDBUnavailableError, startCouchDB } from './lib/couchdb.mjs';
-import { put } from './lib/files.mjs';
 import { Report } from './lib/report.mjs';
 import { root, run, say, script, Told } from './lib/run.mjs';
 import { findChromium, needNode, needRust } from './lib/setup.mjs';
@@ -17,8 +16,6 @@ const CONCURRENCY = Math.min(2 * availableParallelism(), 8);
 const CHAOS_SEED_RANGES = [[7, 100], [101, 200]];
 /** For tests that download packages. */
 const INSTALL_TIMEOUT_MS = 600_000;
-/** Milliseconds per job in earlier runs. */
-const DURATIONS_FILE = join(root, 'target', 'test-durations.json');
 const EXIT_INTERRUPTED = 130;
 
 /** @typedef {import('./lib/suite.mjs').Job} Job */
@@ -29,12 +26,16 @@ class BrowserUnavailableError extends Error {}
 /** @type {ReturnType<typeof startCouchDB> | undefined} */
 let couchDB;
 
-/** Each function sets up a suite and returns its jobs. @type {Record<string, () => Promise<Job[]>>} */
+/**
+ * Each function sets up a suite and returns its jobs. Jobs start in this order: those that often wait
+ * come first, so that no core idles at the end.
+ * @type {Record<string, () => Promise<Job[]>>}
+ */
 const SUITES = {
-  rust: rustJobs,
-  js: async () => jsJobs(),
   chromium: async () => shard('tests/browser', nodeJobs(['browser', 'browser/chromium'], { env: await browserEnv('chromium') }), 2),
   couchdb: async () => shard('tests/couchdb', nodeJobs(['couchdb'], { env: await couchDBEnv() }), 1),
+  js: async () => jsJobs(),
+  rust: rustJobs,
   tarball: async () => nodeJobs(['tarball']),
   chaos: async () => chaosJobs(),
   property: propertyJobs,
@@ -46,7 +47,7 @@ const SUITES = {
 };
 
 const ALL = Object.keys(SUITES);
-const DEFAULT = ['rust', 'js', 'chromium', 'couchdb', 'tarball'];
+const DEFAULT = ['chromium', 'couchdb', 'js', 'rust', 'tarball'];
 const EXTENDED = ALL.filter((suite) => !DEFAULT.includes(suite));
 const GROUPS = new Map([['all', ALL], ['extended', EXTENDED]]);
 
@@ -112,29 +113,22 @@ async function runSuites(suites, signal) {
 }
 
 /**
- * Starts the slowest jobs first, so that none of them runs alone at the end.
  * @param {SuiteJob[]} jobs
  * @param {AbortSignal} signal
  */
 async function runQueue(jobs, signal) {
-  /** @type {Record<string, number>} */
-  const durations = existsSync(DURATIONS_FILE) ? JSON.parse(readFileSync(DURATIONS_FILE, 'utf8')) : {};
-  const keyOf = (/** @type {SuiteJob} */ job) => `${job.suite} ${job.name}`;
-  const expectedMs = (/** @type {SuiteJob} */ job) => durations[keyOf(job)] ?? Number.MAX_SAFE_INTEGER;
-  const queue = jobs.toSorted((a, b) => expectedMs(b) - expectedMs(a)).values();
+  const queue = jobs.values();
   const report = new Report(jobs.length);
 
   const worker = async () => {
     for (const job of queue) {
       const result = await runJob(job, signal, () => report.countTest());
       if (signal.aborted) return;
-      durations[keyOf(job)] = Math.round(result.durationMs);
       report.add({ ...result, suite: job.suite, name: job.name });
     }
   };
   await Promise.all(Array.from({ length: CONCURRENCY }, worker));
   signal.throwIfAborted();
-  put(DURATIONS_FILE, JSON.stringify(durations, null, 2));
   return report;
 }
 
@@ -145,7 +139,7 @@ function jsJobs() {
   const shared = jobs.filter((job) => !isolated.includes(job));
   const virtualTime = shared.filter(({ name }) => sourceOf(name).includes('/virtual-time.mjs'));
   const realTime = shared.filter((job) => !virtualTime.includes(job));
-  return [...shard('tests/js in virtual time', virtualTime, 3), ...shard('tests/js in real time', realTime, 1), ...isolated];
+  return [...shard('tests/js in real time', realTime, 1), ...shard('tests/js in virtual time', virtualTime, 3), ...isolated];
 }
 
 /**
@@ -178,7 +172,7 @@ function chaosJobs() {
 
 /** The files with property tests, with another seed and more cases than in the default suites. */
 async function propertyJobs() {
-  const env = { FC_SEED: process.env.FC_SEED ?? '2', FC_SCALE: process.env.FC_SCALE ?? '4' };
+  const env = { FC_SEED: process.env.FC_SEED ?? '2', FC_SCALE: process.env.FC_SCALE ?? '6' };
   const jobs = [...nodeJobs(['js'], { env }), ...nodeJobs(['couchdb'], { env: { ...env, ...await couchDBEnv() } })];
   return jobs.filter(({ name }) => /\/(properties|attachments-differential)\.mjs/.test(sourceOf(name)));
 }

@@ -20,7 +20,10 @@ async function databasesOf(tab) {
 }
 
 inEachBrowser((kind) => {
-  for (const [mode, site] of Object.entries(MODES)) for (const adapter of kind.adapters) {
+  // The engine never touches the local database, so one adapter is enough without it.
+  const setups = [...kind.adapters.map((adapter) => ['fast', adapter]), ['plain', kind.adapters[0]]];
+  for (const [mode, adapter] of setups) {
+    const site = MODES[mode];
     const name = (/** @type {string} */ what) => `${kind.name}, ${adapter}, ${mode}: ${what}`;
 
     for (const isReplaced of [false, true]) {

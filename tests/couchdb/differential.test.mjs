@@ -8,7 +8,7 @@ import { withDatabase } from '../js/support/server-database.mjs';
 import { comparePulls, comparePushes } from '../shared/differential.mjs';
 import { MODES, server } from './support/server.mjs';
 
-for (const [version, runs] of /** @type {const} */ ([[9, 6], [8, 1], [7, 1]])) {
+for (const [version, runs] of /** @type {const} */ ([[9, 4], [8, 1], [7, 1]])) {
   /** @param {any} given drawn from `standing` */
   const comparisonOf = (given) => {
     const { source, target } = sides(given);

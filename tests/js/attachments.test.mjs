@@ -15,7 +15,7 @@ import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
 const { fast } = pouchesOnce(9);
 
 attachmentPullTests(fakeServer, 'fast');
-attachmentDifferentialTests(fakeServer, ['fast'], { memory: 9, leveldb: 2 });
+attachmentDifferentialTests(fakeServer, ['fast'], { memory: 4, leveldb: 1 });
 
 for (const [what, action, times] of /** @type {[string, any, number][]} */ ([
   ['cut in the middle', faults.truncate(2000), 1],

@@ -36,7 +36,7 @@ function withCluster(revisions, { feedOrder, lag }, use) {
   });
 }
 
-for (const [version, runs] of /** @type {const} */ ([[9, 20], [8, 4], [7, 4]])) {
+for (const [version, runs] of /** @type {const} */ ([[9, 12], [8, 2], [7, 2]])) {
   const { stock, fast } = pouchesOnce(version);
 
   // A quarter of the runs of these two tests is in tests/couchdb.

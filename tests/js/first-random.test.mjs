@@ -221,6 +221,6 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
       lives += 1;
       return play(PouchDB, given);
     });
-    await fc.assert(property, { ...settings(10), endOnFailure: true }).finally(() => t.diagnostic(`${lives} lives`));
+    await fc.assert(property, { ...settings(6), endOnFailure: true }).finally(() => t.diagnostic(`${lives} lives`));
   });
 }

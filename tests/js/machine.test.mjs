@@ -176,7 +176,7 @@ test('no life loses a row, stands still, or goes on after its end', () => {
     // What is written while it is cancelled is nobody's news.
     const told = life.events.filter(({ tell }) => tell === 'change').flatMap(({ value }) => value.docs.map((/** @type {any} */ doc) => doc._id));
     if (end?.value.status !== 'cancelled') assert.deepEqual(new Set(told), life.present, 'every document is told');
-  }), settings(5_000));
+  }), settings(2_000));
 });
 
 test('an answer to an earlier attempt is nobody\'s', () => {

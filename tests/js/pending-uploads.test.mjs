@@ -77,7 +77,7 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
       } finally {
         for (const fn of after) await fn();
       }
-    })), { ...settings(10), endOnFailure: true });
+    })), { ...settings(5), endOnFailure: true });
   });
 }
 

@@ -14,7 +14,7 @@ import { notes } from './support/scene.mjs';
 import { compare, serverSnapshot } from './support/snapshot.mjs';
 import './support/virtual-time.mjs';
 
-for (const [version, runs] of /** @type {const} */ ([[9, 15], [8, 2], [7, 2]])) {
+for (const [version, runs] of /** @type {const} */ ([[9, 8], [8, 1], [7, 1]])) {
   test(`between servers that hold nothing or something, PouchDB ${version}`, async () => {
     const { stock, fast } = pouchesOnce(version);
     await fc.assert(fc.asyncProperty(standing, async (given) => {

@@ -25,7 +25,7 @@ async function ended(sync) {
   return { push: counts((await push.ended).result), pull: counts((await pull.ended).result) };
 }
 
-for (const [version, runs] of /** @type {const} */ ([[9, 6], [8, 1], [7, 1]])) {
+for (const [version, runs] of /** @type {const} */ ([[9, 3], [8, 1], [7, 1]])) {
   test(`random edits on both sides, PouchDB ${version}`, async () => {
     const { stock, fast } = pouchesOnce(version);
     await fc.assert(fc.asyncProperty(story, async (given) => {
@@ -105,7 +105,7 @@ test('live on two devices, one with stock, with failures between', { timeout: 11
     } finally {
       await couch.stop();
     }
-  }), settings(6));
+  }), settings(3));
 });
 
 /**

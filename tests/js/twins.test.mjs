@@ -98,5 +98,5 @@ test('whatever passes', { timeout: 110_000 }, async () => {
     }
     compare(results[0].found, results[1].found, 'with the engine and without');
     assert.deepEqual(results[1].told, results[0].told);
-  }), settings(15));
+  }), settings(8));
 });

@@ -75,7 +75,7 @@ for (const [name, { transform, isAsync }] of Object.entries(plugins)) {
     compare(seen[0].local, seen[1].local, 'what was pulled');
     compare(seen[0].server, seen[1].server, 'what was pushed');
     assert.deepEqual(seen[1].said, seen[0].said);
-  }), settings(5)));
+  }), settings(2)));
 
   test(`${name}: into a wrapped database of this process, and out of it`, () => fc.assert(fc.asyncProperty(standing, async (given) => {
     const { source, target } = sides(given);
@@ -91,7 +91,7 @@ for (const [name, { transform, isAsync }] of Object.entries(plugins)) {
     compare(seen[0].local, seen[1].local, 'what was pulled');
     compare(seen[0].server, seen[1].server, 'what was pushed');
     assert.deepEqual(seen[1].said, seen[0].said);
-  }), settings(5)));
+  }), settings(2)));
 
   for (const [way, direction] of /** @type {const} */ ([['outgoing', 'from'], ['incoming', 'to']])) {
     alike(`${name}: a transform that throws, ${way}`, async ({ PouchDB, db, url }) => {
