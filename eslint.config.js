@@ -7,7 +7,15 @@ export default [
   js.configs.recommended,
   {
     rules: {
-      'no-unused-vars': ['error', { argsIgnorePattern: '^_', varsIgnorePattern: '^_', ignoreRestSiblings: true, caughtErrors: 'none' }],
+      'no-unused-vars': [
+        'error',
+        {
+          argsIgnorePattern: '^_',
+          varsIgnorePattern: '^_',
+          ignoreRestSiblings: true,
+          caughtErrors: 'none',
+        },
+      ],
     },
   },
   {
@@ -21,7 +29,13 @@ export default [
   },
   {
     // Functions in these files are also handed to a page.
-    files: ['tests/browser/**', 'tests/packaging/**', 'tests/tools/www.test.mjs', 'bench/**', 'www/**'],
+    files: [
+      'tests/browser/**',
+      'tests/packaging/**',
+      'tests/tools/www.test.mjs',
+      'bench/**',
+      'www/**',
+    ],
     languageOptions: { globals: { ...globals.browser, PouchDB: 'readonly', fastSync: 'readonly' } },
   },
 ];

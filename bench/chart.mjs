@@ -1,6 +1,11 @@
 // The picture of the README: how long the three contestants took, as bars. Knows nothing of how it was measured.
 
-const WIDTH = 760, LEFT = 210, RIGHT = 80, TOP = 62, STEP = 44, BAR = 24;
+const WIDTH = 760,
+  LEFT = 210,
+  RIGHT = 80,
+  TOP = 62,
+  STEP = 44,
+  BAR = 24;
 
 const STYLE = `
     .ground { fill: #fbfaf7; } .ink { fill: #1c1b19; } .soft { fill: #5d594f; } .b { font-weight: 600; }
@@ -18,7 +23,8 @@ export function chart(title, bars) {
   const longest = Math.max(...bars.map(({ ms }) => ms));
   const height = TOP + bars.length * STEP + 6;
   const rows = bars.map(({ name, colour, ms }, i) => {
-    const y = TOP + i * STEP, width = Math.max(2, (ms / longest) * (WIDTH - LEFT - RIGHT));
+    const y = TOP + i * STEP,
+      width = Math.max(2, (ms / longest) * (WIDTH - LEFT - RIGHT));
     return `  <text class="ink" x="${LEFT - 14}" y="${y + 17}" text-anchor="end">${escaped(name)}</text>
   <rect class="${colour}" x="${LEFT}" y="${y}" width="${width.toFixed(1)}" height="${BAR}" rx="4"/>
   <text class="ink b" x="${(LEFT + width + 10).toFixed(1)}" y="${y + 17}">${(ms / 1000).toFixed(1)} s</text>`;

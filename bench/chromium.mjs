@@ -16,7 +16,16 @@ import { findChromium } from '../scripts/lib/setup.mjs';
 const ROOT = fileURLToPath(new URL('..', import.meta.url));
 /** A browser that was just started is busy with itself for so many ms: with a process for its own pages, among others. */
 const SETTLED_MS = 4_000;
-const FLAGS = ['--no-sandbox', '--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking', '--disable-component-update', '--disable-sync', '--disable-dev-shm-usage'];
+const FLAGS = [
+  '--no-sandbox',
+  '--disable-gpu',
+  '--disable-quic',
+  '--no-first-run',
+  '--disable-background-networking',
+  '--disable-component-update',
+  '--disable-sync',
+  '--disable-dev-shm-usage',
+];
 const PAGE = `<!doctype html><meta charset="utf-8"><title>bench</title><link rel="icon" href="data:,">
 <script src="/node_modules/pouchdb/dist/pouchdb.min.js"></script>
 <script src="/node_modules/pouchdb/dist/pouchdb.indexeddb.min.js"></script>
@@ -36,19 +45,31 @@ export async function chromiumRunner({ on, documents, plugin = PLUGIN, patience 
   return {
     async run(job, { start, end }) {
       const profile = await mkdtemp(path.join(os.tmpdir(), 'fast-sync-bench-'));
-      const browser = await puppeteer.launch({ executablePath, args: FLAGS, userDataDir: profile, protocolTimeout: patience });
+      const browser = await puppeteer.launch({
+        executablePath,
+        args: FLAGS,
+        userDataDir: profile,
+        protocolTimeout: patience,
+      });
       try {
         const page = await browser.newPage();
         page.on('pageerror', (error) => console.error(`in the page: ${error}`));
         await page.goto(origin);
         await page.waitForFunction('globalThis.bench');
         const local = { name: 'local', adapter: on.replace('chromium-', '') };
-        await page.evaluate((j, p) => /** @type {any} */ (globalThis).bench.prepare(j, p), { ...job, local }, job.runner === 'fast' ? `/plugin/${path.basename(plugin)}` : undefined);
+        await page.evaluate(
+          (j, p) => /** @type {any} */ (globalThis).bench.prepare(j, p),
+          { ...job, local },
+          job.runner === 'fast' ? `/plugin/${path.basename(plugin)}` : undefined,
+        );
         await new Promise((settled) => setTimeout(settled, SETTLED_MS));
         await start();
         const done = await page.evaluate(() => /** @type {any} */ (globalThis).bench.run());
         await end();
-        return { ...done, leaves: await page.evaluate(() => /** @type {any} */ (globalThis).bench.result()) };
+        return {
+          ...done,
+          leaves: await page.evaluate(() => /** @type {any} */ (globalThis).bench.result()),
+        };
       } finally {
         await browser.close();
         await rm(profile, { recursive: true, force: true, maxRetries: 5 });
@@ -69,14 +90,26 @@ function serve(request, response, { documents, folder }) {
     response.end(PAGE);
     return;
   }
-  const file = pathname === '/documents' ? documents
-    : pathname.startsWith('/plugin/') ? path.join(folder, pathname.slice('/plugin/'.length))
-      : /^\/(bench|demo|node_modules)\//.test(pathname) ? path.join(ROOT, pathname) : '';
+  const file =
+    pathname === '/documents'
+      ? documents
+      : pathname.startsWith('/plugin/')
+        ? path.join(folder, pathname.slice('/plugin/'.length))
+        : /^\/(bench|demo|node_modules)\//.test(pathname)
+          ? path.join(ROOT, pathname)
+          : '';
   if (!file || !existsSync(file)) {
     response.statusCode = 404;
     response.end();
     return;
   }
-  response.setHeader('content-type', /\.m?js$/.test(file) ? 'text/javascript' : pathname === '/documents' ? 'application/json' : 'application/octet-stream');
+  response.setHeader(
+    'content-type',
+    /\.m?js$/.test(file)
+      ? 'text/javascript'
+      : pathname === '/documents'
+        ? 'application/json'
+        : 'application/octet-stream',
+  );
   createReadStream(file).pipe(response);
 }

@@ -5,7 +5,13 @@ import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { table } from '../demo/terminal.mjs';
-import { cluster, edited, noKeepAlive, slowFilter, tombstones } from '../tests/js/support/ailments.mjs';
+import {
+  cluster,
+  edited,
+  noKeepAlive,
+  slowFilter,
+  tombstones,
+} from '../tests/js/support/ailments.mjs';
 import { startCouch } from '../tests/js/support/couch/index.mjs';
 import { notes } from '../tests/js/support/scene.mjs';
 
@@ -20,12 +26,18 @@ const scenes = {
   tombstones: { docs: [...tombstones(3000), ...edited(100, 1)], latency: 20 },
   histories: { docs: edited(400, 700), latency: 20 },
   connections: { docs: notes(3000), latency: 15, ail: noKeepAlive },
-  filter: { docs: notes(2000), ail: (couch) => slowFilter(couch, 2), args: ['--filter', 'app/all'] },
+  filter: {
+    docs: notes(2000),
+    ail: (couch) => slowFilter(couch, 2),
+    args: ['--filter', 'app/all'],
+  },
 };
 
 /** @param {string[]} args */
 async function doctor(...args) {
-  const { stdout } = await promisify(execFile)(process.execPath, [bin, ...args, '--json'], { maxBuffer: 1e8 });
+  const { stdout } = await promisify(execFile)(process.execPath, [bin, ...args, '--json'], {
+    maxBuffer: 1e8,
+  });
   return JSON.parse(stdout);
 }
 
@@ -43,23 +55,31 @@ async function rows(name, url, args = []) {
       took.push(seconds);
     }
   }
-  const median = (/** @type {number[]} */ values) => values.sort((a, b) => a - b)[values.length >> 1];
+  const median = (/** @type {number[]} */ values) =>
+    values.sort((a, b) => a - b)[values.length >> 1];
   return Object.entries(seen).map(([who, { predicted, took }]) => {
     const [one, other] = [median(predicted), median(took)];
-    return [name, finding, who, `${one.toFixed(1)} s`, `${other.toFixed(1)} s`, (one / other).toFixed(2)];
+    return [
+      name,
+      finding,
+      who,
+      `${one.toFixed(1)} s`,
+      `${other.toFixed(1)} s`,
+      (one / other).toFixed(2),
+    ];
   });
 }
 
 const [only, ...args] = process.argv.slice(2);
 const all = [];
-if (only?.includes('://')) all.push(...await rows('yours', only, args));
+if (only?.includes('://')) all.push(...(await rows('yours', only, args)));
 else {
   for (const [name, { docs, latency, ail, args: filter }] of Object.entries(scenes)) {
     if (only && name !== only) continue;
     const couch = await startCouch({ latency, connectionLatency: true });
     couch.db('db').bulkDocs(docs, { new_edits: !docs[0]._rev });
     ail?.(couch);
-    all.push(...await rows(name, couch.dbUrl('db'), filter));
+    all.push(...(await rows(name, couch.dbUrl('db'), filter)));
     await couch.stop();
   }
 }

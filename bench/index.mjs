@@ -23,7 +23,9 @@ export async function main(argv) {
   /** @type {Bench | undefined} */
   let bench;
   const folder = await mkdtemp(path.join(os.tmpdir(), 'fast-sync-bench-'));
-  const stop = () => { if (bench) bench.stopped = true; };
+  const stop = () => {
+    if (bench) bench.stopped = true;
+  };
   process.once('SIGINT', stop); // a second one ends at once; databases then stay on the server
   try {
     const plan = planFor(argv);
@@ -32,7 +34,11 @@ export async function main(argv) {
       return 0;
     }
     if (plan.runners.includes('fast') && !existsSync(plan.plugin ?? PLUGIN)) {
-      throw new UsageError(plan.plugin ? `--plugin: ${plan.plugin} does not exist` : 'the plugin is not built: run `npm run build`, or measure without it: --only stock,tuned');
+      throw new UsageError(
+        plan.plugin
+          ? `--plugin: ${plan.plugin} does not exist`
+          : 'the plugin is not built: run `npm run build`, or measure without it: --only stock,tuned',
+      );
     }
     if (plan.runners.includes('fast')) plan.plugin ??= await copyOfBuild(folder);
     place = await Place.open();
@@ -44,8 +50,11 @@ export async function main(argv) {
       return 0;
     }
     bench = new Bench(place, plan, folder, (run) => console.error(inALine(run)));
-    console.error(`${place.name}, Node ${process.versions.node}, ${plan.rows.length} rows of ${plan.rounds} rounds`);
-    const results = [], failed = [];
+    console.error(
+      `${place.name}, Node ${process.versions.node}, ${plan.rows.length} rows of ${plan.rounds} rounds`,
+    );
+    const results = [],
+      failed = [];
     for (const row of plan.rows) {
       if (bench.stopped) break;
       console.error(`\n${rowInALine(row)}`);
@@ -57,14 +66,37 @@ export async function main(argv) {
         console.error(`  ${error.message}`);
       }
     }
-    console.log(`\nAgainst ${place.name}, medians of ${plan.rounds}${plan.warm ? `, each after ${plan.warm} more in its process` : ''}:\n\n${markdown(results)}`);
+    console.log(
+      `\nAgainst ${place.name}, medians of ${plan.rounds}${plan.warm ? `, each after ${plan.warm} more in its process` : ''}:\n\n${markdown(results)}`,
+    );
     for (const line of failed) console.log(`- not measured: ${line}`);
     if (plan.json) {
-      const about = { server: place.name, node: process.versions.node, when: new Date().toISOString(), rounds: plan.rounds, warm: plan.warm };
-      await writeFile(plan.json, JSON.stringify({ about, rows: results.map((result) => ({ ...summary(result), runs: result.runs })) }, null, 1));
+      const about = {
+        server: place.name,
+        node: process.versions.node,
+        when: new Date().toISOString(),
+        rounds: plan.rounds,
+        warm: plan.warm,
+      };
+      await writeFile(
+        plan.json,
+        JSON.stringify(
+          { about, rows: results.map((result) => ({ ...summary(result), runs: result.runs })) },
+          null,
+          1,
+        ),
+      );
     }
-    const isGood = !failed.length && results.every(({ runs }) => runs.every(({ equal, error }) => equal && !error));
-    if (plan.write && isGood) await writePages(results.map(summary), { server: place.name, rounds: plan.rounds, warm: plan.warm, args: argv });
+    const isGood =
+      !failed.length &&
+      results.every(({ runs }) => runs.every(({ equal, error }) => equal && !error));
+    if (plan.write && isGood)
+      await writePages(results.map(summary), {
+        server: place.name,
+        rounds: plan.rounds,
+        warm: plan.warm,
+        args: argv,
+      });
     else if (plan.write) console.log('Nothing was written: a run failed, or its database differs.');
     return isGood ? 0 : 1;
   } catch (error) {
@@ -89,4 +121,5 @@ async function copyOfBuild(folder) {
 }
 
 // Node 20 does not end by itself where a bad line has reset a connection that was being written to.
-if (process.argv[1] === fileURLToPath(import.meta.url)) process.exit(await main(process.argv.slice(2)));
+if (process.argv[1] === fileURLToPath(import.meta.url))
+  process.exit(await main(process.argv.slice(2)));

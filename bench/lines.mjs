@@ -15,12 +15,32 @@ const DOCS = 10_000;
 
 /** @type {{name: string, seconds: number, conditions: import('../tests/js/support/line.mjs').Conditions}[]} */
 const LINES = [
-  { name: '250 kB/s, a break every 6 s', seconds: 60, conditions: { bytesPerSecond: 250_000, breakEvery: 6_000 } },
-  { name: '100 kB/s, a break every 8 s', seconds: 80, conditions: { bytesPerSecond: 100_000, breakEvery: 8_000 } },
-  { name: '30 kB/s, a break every 30 s', seconds: 90, conditions: { bytesPerSecond: 30_000, breakEvery: 30_000 } },
+  {
+    name: '250 kB/s, a break every 6 s',
+    seconds: 60,
+    conditions: { bytesPerSecond: 250_000, breakEvery: 6_000 },
+  },
+  {
+    name: '100 kB/s, a break every 8 s',
+    seconds: 80,
+    conditions: { bytesPerSecond: 100_000, breakEvery: 8_000 },
+  },
+  {
+    name: '30 kB/s, a break every 30 s',
+    seconds: 90,
+    conditions: { bytesPerSecond: 30_000, breakEvery: 30_000 },
+  },
   { name: '250 kB/s', seconds: 30, conditions: { bytesPerSecond: 250_000 } },
-  { name: 'answers are cut at 60 kB', seconds: 30, conditions: { fate: () => ({ cutAfter: 60_000 }) } },
-  { name: '502 for answers above 200 kB', seconds: 30, conditions: { fate: () => ({ refuseAbove: 200_000 }) } },
+  {
+    name: 'answers are cut at 60 kB',
+    seconds: 30,
+    conditions: { fate: () => ({ cutAfter: 60_000 }) },
+  },
+  {
+    name: '502 for answers above 200 kB',
+    seconds: 30,
+    conditions: { fate: () => ({ refuseAbove: 200_000 }) },
+  },
 ];
 /** At these parts of the time it is looked how many there are. */
 const LOOKS = [0.1, 0.25, 0.5, 1];
@@ -30,10 +50,18 @@ const LOOKS = [0.1, 0.25, 0.5, 1];
  * @returns {Promise<string>} a Markdown table
  */
 export async function measureLines(place, plan) {
-  const source = await place.filled(`notes ${DOCS}`, () => /** @type {any} */ (SETS.notes.make(DOCS)));
+  const source = await place.filled(
+    `notes ${DOCS}`,
+    () => /** @type {any} */ (SETS.notes.make(DOCS)),
+  );
   const runners = plan.runners.filter((name) => name in CONTESTANTS);
-  const lines = [`| Connection | ${runners.join(' | ')} |`, `|---|${'---:|'.repeat(runners.length)}`];
-  for (const { name, seconds, conditions } of LINES.filter((line) => !plan.line || line.name.includes(plan.line))) {
+  const lines = [
+    `| Connection | ${runners.join(' | ')} |`,
+    `|---|${'---:|'.repeat(runners.length)}`,
+  ];
+  for (const { name, seconds, conditions } of LINES.filter(
+    (line) => !plan.line || line.name.includes(plan.line),
+  )) {
     const cells = [];
     for (const runner of runners) {
       const line = await startLine(place.urlOf(source, true), { latency: 20, ...conditions });
@@ -55,7 +83,9 @@ async function run(runner, url, seconds, plugin) {
     const began = performance.now();
     const counts = [];
     for (const part of LOOKS) {
-      await new Promise((resolve) => { setTimeout(resolve, began + part * seconds * 1000 - performance.now()); });
+      await new Promise((resolve) => {
+        setTimeout(resolve, began + part * seconds * 1000 - performance.now());
+      });
       child.send('count');
       counts.push((await once(child, 'message'))[0]);
     }
@@ -75,7 +105,13 @@ if (process.argv[1] === HERE) {
   await db.info();
   process.on('message', async () => process.send?.((await db.info()).doc_count));
   process.send?.('ready');
-  const replication = db.replicate.from(url, { ...CONTESTANTS[/** @type {'stock'} */ (runner)].options, live: true, retry: true });
-  replication.on('error', (/** @type {any} */ error) => console.error(`  ${runner} ended: ${error.message}`));
+  const replication = db.replicate.from(url, {
+    ...CONTESTANTS[/** @type {'stock'} */ (runner)].options,
+    live: true,
+    retry: true,
+  });
+  replication.on('error', (/** @type {any} */ error) =>
+    console.error(`  ${runner} ended: ${error.message}`),
+  );
   replication.catch(() => {});
 }

@@ -40,14 +40,25 @@ export class Bench {
     const { place, plan } = this;
     const { file, docs } = await this.documents(row);
     if (row.on.startsWith('chromium')) await place.checkCors();
-    const runner = await (row.on.startsWith('node') ? nodeRunner : chromiumRunner)({ on: row.on, documents: file, plugin: plan.plugin, patience: PATIENCE });
+    const runner = await (row.on.startsWith('node') ? nodeRunner : chromiumRunner)({
+      on: row.on,
+      documents: file,
+      plugin: plan.plugin,
+      patience: PATIENCE,
+    });
     // The floors write to an empty local database.
-    const runners = plan.runners.filter((name) => !name.startsWith('floor') || row.dir === 'pull' || row.dir === 'sync');
+    const runners = plan.runners.filter(
+      (name) => !name.startsWith('floor') || row.dir === 'pull' || row.dir === 'sync',
+    );
     const source = await place.filled(`${row.set} ${row.docs}`, async () => docs);
     const expected = await place.leaves(source);
     /** @type {Measured[]} */
     const runs = [];
-    const once = async (/** @type {string} */ name, /** @type {number} */ round, /** @type {boolean} */ near) => {
+    const once = async (
+      /** @type {string} */ name,
+      /** @type {number} */ round,
+      /** @type {boolean} */ near,
+    ) => {
       if (this.stopped) return;
       const run = await this.#run(runner, { row, name, round, near, source, expected });
       this.tell(run);
@@ -59,7 +70,8 @@ export class Bench {
       place.delay.setRtt(row.rtt);
       place.delay.setCluster(row.cluster);
       for (let round = 1; round <= plan.rounds; round++) {
-        for (const at of runners.keys()) await once(runners[(at + round - 1) % runners.length], round, near);
+        for (const at of runners.keys())
+          await once(runners[(at + round - 1) % runners.length], round, near);
       }
       if (near) for (const name of runners) if (name in CONTESTANTS) await once(name, 0, false);
     } finally {
@@ -82,31 +94,50 @@ export class Bench {
     let counters;
     let busy = 0;
     try {
-      const { leaves, ...run } = await runner.run({
-        runner: name, dir: row.dir, local: undefined,
-        source: row.dir === 'push' ? '' : place.urlOf(source, near),
-        target: target ? place.urlOf(target, near) : '',
-        warm: warm.map((name) => (name ? place.urlOf(name, near) : '')),
-        options: {
-          ...CONTESTANTS[/** @type {import('../demo/pouch.mjs').Contestant} */ (name)]?.options,
-          ...(name === 'fast' && plan.fastOptions ? { fastSync: plan.fastOptions } : {}),
+      const { leaves, ...run } = await runner.run(
+        {
+          runner: name,
+          dir: row.dir,
+          local: undefined,
+          source: row.dir === 'push' ? '' : place.urlOf(source, near),
+          target: target ? place.urlOf(target, near) : '',
+          warm: warm.map((name) => (name ? place.urlOf(name, near) : '')),
+          options: {
+            ...CONTESTANTS[/** @type {import('../demo/pouch.mjs').Contestant} */ (name)]?.options,
+            ...(name === 'fast' && plan.fastOptions ? { fastSync: plan.fastOptions } : {}),
+          },
         },
-      }, {
-        start: async () => {
-          place.delay.reset();
-          await place.delay.counters(); // the reset has happened
-          busy = await place.server?.busy() ?? 0;
+        {
+          start: async () => {
+            place.delay.reset();
+            await place.delay.counters(); // the reset has happened
+            busy = (await place.server?.busy()) ?? 0;
+          },
+          end: async () => {
+            const after = (await place.server?.busy()) ?? 0;
+            busy = after - busy;
+            counters = near || name.startsWith('floor') ? undefined : await place.delay.counters();
+          },
         },
-        end: async () => {
-          const after = await place.server?.busy() ?? 0;
-          busy = after - busy;
-          counters = near || name.startsWith('floor') ? undefined : await place.delay.counters();
-        },
-      });
+      );
       const found = target ? await place.leaves(target) : leaves;
-      return { runner: name, round, ...run, equal: same(expected, found ?? {}), counters, serverBusy: place.server && busy };
+      return {
+        runner: name,
+        round,
+        ...run,
+        equal: same(expected, found ?? {}),
+        counters,
+        serverBusy: place.server && busy,
+      };
     } catch (error) {
-      return { runner: name, round, ms: NaN, docs: 0, failures: 0, error: /** @type {Error} */ (error).message };
+      return {
+        runner: name,
+        round,
+        ms: NaN,
+        docs: 0,
+        failures: 0,
+        error: /** @type {Error} */ (error).message,
+      };
     } finally {
       for (const name of [target, ...warm]) if (name) await place.drop(name);
     }
@@ -117,12 +148,15 @@ export class Bench {
     const key = `${set}-${docs}`;
     let made = this.#documents.get(key);
     if (!made) {
-      this.#documents.set(key, made = (async () => {
-        const file = path.join(this.folder, `${key}.json`);
-        const leaves = await SETS[set].make(docs);
-        await writeFile(file, JSON.stringify(leaves));
-        return { file, docs: leaves };
-      })());
+      this.#documents.set(
+        key,
+        (made = (async () => {
+          const file = path.join(this.folder, `${key}.json`);
+          const leaves = await SETS[set].make(docs);
+          await writeFile(file, JSON.stringify(leaves));
+          return { file, docs: leaves };
+        })()),
+      );
     }
     return made;
   }

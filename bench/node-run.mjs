@@ -17,12 +17,24 @@ try {
   await work.prepare();
   send({ ready: true });
   await once(process, 'message');
-  try { writeFileSync('/proc/self/clear_refs', '5'); } catch { /* elsewhere the mark is the process's whole life's */ }
-  const cpu = process.cpuUsage(), start = performance.now();
+  try {
+    writeFileSync('/proc/self/clear_refs', '5');
+  } catch {
+    /* elsewhere the mark is the process's whole life's */
+  }
+  const cpu = process.cpuUsage(),
+    start = performance.now();
   const outcome = await work.run();
   const ms = performance.now() - start;
   const { user, system } = process.cpuUsage(cpu);
-  await send({ done: { ...outcome, ms, cpu: (user + system) / 1000, peak: process.resourceUsage().maxRSS * 1024 } });
+  await send({
+    done: {
+      ...outcome,
+      ms,
+      cpu: (user + system) / 1000,
+      peak: process.resourceUsage().maxRSS * 1024,
+    },
+  });
   await send({ leaves: await work.result() });
   process.exit(0);
 } catch (error) {

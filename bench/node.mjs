@@ -24,7 +24,10 @@ export function nodeRunner({ on, documents, plugin, patience }) {
   return {
     async run(job, { start, end }) {
       const folder = await mkdtemp(path.join(os.tmpdir(), 'fast-sync-bench-'));
-      const local = on === 'node-memory' ? { name: 'local', adapter: 'memory' } : { name: path.join(folder, 'local'), adapter: 'leveldb' };
+      const local =
+        on === 'node-memory'
+          ? { name: 'local', adapter: 'memory' }
+          : { name: path.join(folder, 'local'), adapter: 'leveldb' };
       const child = fork(RUN, [], { stdio: ['ignore', 'inherit', 'inherit', 'ipc'] });
       const timer = setTimeout(() => child.kill('SIGKILL'), patience);
       try {
@@ -33,11 +36,21 @@ export function nodeRunner({ on, documents, plugin, patience }) {
           let done;
           child.on('message', (/** @type {any} */ message) => {
             if (message.ready) start().then(() => child.send({ go: true }), reject);
-            else if (message.done) { done = message.done; end().catch(reject); }
-            else if (message.failed) reject(new Error(message.failed));
+            else if (message.done) {
+              done = message.done;
+              end().catch(reject);
+            } else if (message.failed) reject(new Error(message.failed));
             else resolve({ ...done, leaves: message.leaves });
           });
-          child.once('exit', (code, signal) => reject(new Error(signal === 'SIGKILL' ? `took longer than ${patience / 1000} s` : `ended with ${signal ?? code}`)));
+          child.once('exit', (code, signal) =>
+            reject(
+              new Error(
+                signal === 'SIGKILL'
+                  ? `took longer than ${patience / 1000} s`
+                  : `ended with ${signal ?? code}`,
+              ),
+            ),
+          );
           child.send({ job: { ...job, local }, documents, plugin });
         });
       } finally {

@@ -21,7 +21,12 @@ export const RUNNERS = ['stock', 'tuned', 'fast', 'floor', 'floor1000'];
  */
 
 /** The rows of the README, the first of which is its picture, and a cluster. @type {Partial<Row>[]} */
-const QUICK = [{ set: 'notes', on: 'chromium-idb' }, { set: 'notes' }, { set: 'attachments', on: 'chromium-indexeddb' }, { rtt: 0, cluster: 166 }];
+const QUICK = [
+  { set: 'notes', on: 'chromium-idb' },
+  { set: 'notes' },
+  { set: 'attachments', on: 'chromium-indexeddb' },
+  { rtt: 0, cluster: 166 },
+];
 
 /** The rows of docs/benchmarks.md. @type {Partial<Row>[]} */
 const PROMISED = [
@@ -31,12 +36,17 @@ const PROMISED = [
   ...[0, 166].map((rtt) => ({ set: 'notes', rtt })),
   { on: 'node-leveldb' },
   { set: 'notes', on: 'node-leveldb' },
-  { on: 'chromium-idb' }, { on: 'chromium-indexeddb' }, { set: 'notes', on: 'chromium-indexeddb' },
+  { on: 'chromium-idb' },
+  { on: 'chromium-indexeddb' },
+  { set: 'notes', on: 'chromium-indexeddb' },
   { dir: 'resync' },
-  { set: 'attachments-1mb' }, { set: 'attachments-2kb' },
+  { set: 'attachments-1mb' },
+  { set: 'attachments-2kb' },
   { set: 'attachments' },
-  { dir: 'push' }, { dir: 'push', set: 'notes' },
-  { dir: 'remote' }, { dir: 'remote', set: 'notes' },
+  { dir: 'push' },
+  { dir: 'push', set: 'notes' },
+  { dir: 'remote' },
+  { dir: 'remote', set: 'notes' },
   { dir: 'sync', set: 'notes' },
 ];
 
@@ -78,23 +88,50 @@ export class UsageError extends Error {}
 export function plan(argv) {
   let values;
   try {
-    const text = { type: /** @type {'string'} */ ('string') }, flag = { type: /** @type {'boolean'} */ ('boolean') };
-    ({ values } = parseArgs({ args: argv, options: {
-      dir: text, set: text, docs: text, rtt: text, cluster: text, on: text, rounds: text, warm: text, only: text, plugin: text, 'fast-options': text, json: text,
-      quick: flag, write: flag, lines: flag, line: text, waits: flag, help: { ...flag, short: 'h' },
-    } }));
+    const text = { type: /** @type {'string'} */ ('string') },
+      flag = { type: /** @type {'boolean'} */ ('boolean') };
+    ({ values } = parseArgs({
+      args: argv,
+      options: {
+        dir: text,
+        set: text,
+        docs: text,
+        rtt: text,
+        cluster: text,
+        on: text,
+        rounds: text,
+        warm: text,
+        only: text,
+        plugin: text,
+        'fast-options': text,
+        json: text,
+        quick: flag,
+        write: flag,
+        lines: flag,
+        line: text,
+        waits: flag,
+        help: { ...flag, short: 'h' },
+      },
+    }));
   } catch (error) {
     throw new UsageError(/** @type {Error} */ (error).message);
   }
   if (values.help) return undefined;
-  const rows = values.dir || values.set || values.docs || values.rtt || values.cluster || values.on ? product(values)
-    : (values.quick ? QUICK : PROMISED).map(complete);
+  const rows =
+    values.dir || values.set || values.docs || values.rtt || values.cluster || values.on
+      ? product(values)
+      : (values.quick ? QUICK : PROMISED).map(complete);
   return {
     rows,
     rounds: number('rounds', values.rounds ?? (values.quick ? '1' : '3')),
     warm: number('warm', values.warm ?? '0'),
     runners: values.only ? names('only', values.only, RUNNERS) : RUNNERS,
-    write: values.write ?? false, json: values.json, plugin: values.plugin, lines: Boolean(values.lines || values.line), line: values.line, waits: values.waits ?? false,
+    write: values.write ?? false,
+    json: values.json,
+    plugin: values.plugin,
+    lines: Boolean(values.lines || values.line),
+    line: values.line,
+    waits: values.waits ?? false,
     fastOptions: values['fast-options'] ? json(values['fast-options']) : undefined,
   };
 }
@@ -102,29 +139,59 @@ export function plan(argv) {
 /** @param {Partial<Row>} some @returns {Row} */
 function complete(some) {
   const set = some.set ?? 'small';
-  return { dir: 'pull', docs: SETS[set].docs, rtt: 45, cluster: 0, on: 'node-memory', ...some, set };
+  return {
+    dir: 'pull',
+    docs: SETS[set].docs,
+    rtt: 45,
+    cluster: 0,
+    on: 'node-memory',
+    ...some,
+    set,
+  };
 }
 
 /** @param {{dir?: string, set?: string, docs?: string, rtt?: string, cluster?: string, on?: string}} values */
 function product(values) {
-  const dirs = /** @type {Row['dir'][]} */ (names('dir', values.dir ?? 'pull', Object.keys(DIRECTIONS)));
+  const dirs = /** @type {Row['dir'][]} */ (
+    names('dir', values.dir ?? 'pull', Object.keys(DIRECTIONS))
+  );
   const sets = names('set', values.set ?? 'small', Object.keys(SETS));
   const rtts = (values.rtt ?? '45').split(',').map((rtt) => number('rtt', rtt));
   const cluster = number('cluster', values.cluster ?? '0');
   const platforms = names('on', values.on ?? 'node-memory', PLATFORMS);
   const counts = values.docs?.split(',').map((docs) => ({ docs: number('docs', docs) })) ?? [{}];
-  return dirs.flatMap((dir) => sets.flatMap((set) => counts.flatMap((count) => rtts.flatMap((rtt) =>
-    platforms.map((on) => complete({ dir, set, rtt, cluster, on, ...count }))))));
+  return dirs.flatMap((dir) =>
+    sets.flatMap((set) =>
+      counts.flatMap((count) =>
+        rtts.flatMap((rtt) =>
+          platforms.map((on) => complete({ dir, set, rtt, cluster, on, ...count })),
+        ),
+      ),
+    ),
+  );
 }
 
-const PLACES = { 'node-memory': 'Node, in memory', 'node-leveldb': 'Node, LevelDB', 'chromium-indexeddb': 'Chromium, `indexeddb`', 'chromium-idb': 'Chromium, `idb`' };
-const WAYS = { pull: '', resync: ', again with nothing new', push: ', to the server', remote: ', from server to server', sync: ', both ways' };
+const PLACES = {
+  'node-memory': 'Node, in memory',
+  'node-leveldb': 'Node, LevelDB',
+  'chromium-indexeddb': 'Chromium, `indexeddb`',
+  'chromium-idb': 'Chromium, `idb`',
+};
+const WAYS = {
+  pull: '',
+  resync: ', again with nothing new',
+  push: ', to the server',
+  remote: ', from server to server',
+  sync: ', both ways',
+};
 
 /** A row in words. @param {Row} row */
 export function inWords({ dir, set, docs, rtt, cluster, on }) {
   return {
     what: `${docs.toLocaleString('en-US')} ${SETS[set].words}${WAYS[dir]}`,
-    distance: [rtt && `${rtt} ms`, cluster && `nodes ${cluster} ms apart`].filter(Boolean).join(', ') || 'none',
+    distance:
+      [rtt && `${rtt} ms`, cluster && `nodes ${cluster} ms apart`].filter(Boolean).join(', ') ||
+      'none',
     local: dir === 'remote' ? '–' : PLACES[/** @type {keyof typeof PLACES} */ (on)],
   };
 }
@@ -138,14 +205,18 @@ export function inALine(row) {
 function names(option, list, allowed) {
   const chosen = list.split(',').map((name) => name.trim());
   const wrong = chosen.find((name) => !allowed.includes(name));
-  if (wrong !== undefined) throw new UsageError(`--${option}: ${JSON.stringify(wrong)} is not one of ${allowed.join(', ')}`);
+  if (wrong !== undefined)
+    throw new UsageError(
+      `--${option}: ${JSON.stringify(wrong)} is not one of ${allowed.join(', ')}`,
+    );
   return chosen;
 }
 
 /** @param {string} option @param {string} text */
 function number(option, text) {
   const value = Number(text);
-  if (!Number.isInteger(value) || value < 0 || text.trim() === '') throw new UsageError(`--${option}: ${JSON.stringify(text)} is not a whole number`);
+  if (!Number.isInteger(value) || value < 0 || text.trim() === '')
+    throw new UsageError(`--${option}: ${JSON.stringify(text)} is not a whole number`);
   return value;
 }
 

@@ -9,7 +9,9 @@ const REPORTED_WITHIN = 200;
 
 /** @type {{duration: number, startTime: number}[]} */
 const longTasks = [];
-new PerformanceObserver((list) => longTasks.push(...list.getEntries())).observe({ type: 'longtask' });
+new PerformanceObserver((list) => longTasks.push(...list.getEntries())).observe({
+  type: 'longtask',
+});
 
 /** @type {Work} */
 let work;
@@ -27,8 +29,15 @@ let work;
     const outcome = await work.run();
     const end = performance.now();
     await new Promise((resolve) => setTimeout(resolve, REPORTED_WITHIN));
-    const during = longTasks.filter(({ startTime, duration }) => startTime < end && startTime + duration > start).map(({ duration }) => duration);
-    return { ...outcome, ms: end - start, longTasks: during.length, longest: Math.max(0, ...during) };
+    const during = longTasks
+      .filter(({ startTime, duration }) => startTime < end && startTime + duration > start)
+      .map(({ duration }) => duration);
+    return {
+      ...outcome,
+      ms: end - start,
+      longTasks: during.length,
+      longest: Math.max(0, ...during),
+    };
   },
 
   result: () => work.result(),

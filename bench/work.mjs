@@ -34,7 +34,13 @@ export class Work {
   /** Everything up to the start. */
   async prepare() {
     const { dir, local, warm = [] } = this.job;
-    for (const [at, target] of warm.entries()) await this.#warmUp({ ...this.job, target, warm: [], local: { ...local, name: `${local.name}-${at}` } });
+    for (const [at, target] of warm.entries())
+      await this.#warmUp({
+        ...this.job,
+        target,
+        warm: [],
+        local: { ...local, name: `${local.name}-${at}` },
+      });
     if (dir !== 'remote') {
       this.local = new this.PouchDB(local);
       await this.local.info();
@@ -42,7 +48,8 @@ export class Work {
     if (this.isFloor) this.docs = await this.documents();
     if (dir === 'push') {
       const docs = await this.documents();
-      for (let at = 0; at < docs.length; at += FILL_BATCH) await this.local.bulkDocs(docs.slice(at, at + FILL_BATCH), { new_edits: false });
+      for (let at = 0; at < docs.length; at += FILL_BATCH)
+        await this.local.bulkDocs(docs.slice(at, at + FILL_BATCH), { new_edits: false });
     }
     if (dir === 'resync') await this.replicate();
   }
@@ -60,7 +67,8 @@ export class Work {
     if (!this.isFloor) return this.replicate();
     const docs = /** @type {any[]} */ (this.docs);
     const size = this.job.runner === 'floor' ? docs.length : FLOOR_BATCH;
-    for (let at = 0; at < docs.length; at += size) await this.local.bulkDocs(docs.slice(at, at + size), { new_edits: false });
+    for (let at = 0; at < docs.length; at += size)
+      await this.local.bulkDocs(docs.slice(at, at + size), { new_edits: false });
     return { docs: docs.length, failures: 0 };
   }
 
@@ -74,13 +82,20 @@ export class Work {
     const start = performance.now();
     /** @type {number | undefined} */
     let first;
-    const replication = dir === 'remote' ? this.PouchDB.replicate(source, target, options)
-      : dir === 'push' ? this.local.replicate.to(target, options)
-        : dir === 'sync' ? this.local.sync(source, options)
-          : this.local.replicate.from(source, options);
-    (replication.pull ?? replication).on('change', (/** @type {any} */ { docs_written: written }) => {
-      if (written >= FIRST) first ??= performance.now() - start;
-    });
+    const replication =
+      dir === 'remote'
+        ? this.PouchDB.replicate(source, target, options)
+        : dir === 'push'
+          ? this.local.replicate.to(target, options)
+          : dir === 'sync'
+            ? this.local.sync(source, options)
+            : this.local.replicate.from(source, options);
+    (replication.pull ?? replication).on(
+      'change',
+      (/** @type {any} */ { docs_written: written }) => {
+        if (written >= FIRST) first ??= performance.now() - start;
+      },
+    );
     const result = await replication;
     const { docs_written: docs, doc_write_failures: failures } = result.pull ?? result;
     return { docs, failures, first, stats: replication.fastSync?.stats };

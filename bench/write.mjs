@@ -37,39 +37,78 @@ export async function writePages(summaries, about) {
   const title = `First sync of ${inWords(race.row).what}, ${where(race)}`;
   const names = ['PouchDB', 'with batch_size 1000', 'with pouchdb-fast-sync'];
   const colours = /** @type {const} */ (['stock', 'tuned', 'fast']);
-  const bars = colours.map((colour, i) => ({ name: names[i], colour, ms: /** @type {number} */ (race.by[colour]?.ms) }));
-  const spoken = `${title}: ${bars.map(({ name, ms }) => `${name} ${seconds(ms)}`).join(', ')}`.replaceAll('`', '');
+  const bars = colours.map((colour, i) => ({
+    name: names[i],
+    colour,
+    ms: /** @type {number} */ (race.by[colour]?.ms),
+  }));
+  const spoken =
+    `${title}: ${bars.map(({ name, ms }) => `${name} ${seconds(ms)}`).join(', ')}`.replaceAll(
+      '`',
+      '',
+    );
   const readme = await readFile(new URL('README.md', ROOT), 'utf8');
-  if (!MARKS.test(readme)) throw new Error('README.md has lost the marks measured:begin and measured:end');
+  if (!MARKS.test(readme))
+    throw new Error('README.md has lost the marks measured:begin and measured:end');
   const { eager, lazy } = loadedBy(PLUGIN);
   const size = `The plugin adds ${kB(eager)} to your app, and loads another ${kB(lazy)} when the first replication starts (gzipped).`;
   const figures = `![${spoken}](docs/race.svg)\n\n${readmeTable(summaries.slice(0, IN_README))}\n\n${size}\n`;
   await writeFile(new URL('docs/race.svg', ROOT), chart(title.replaceAll('`', ''), bars));
-  await writeFile(new URL('README.md', ROOT), readme.replace(MARKS, (_, begin, end) => begin + figures + end));
+  await writeFile(
+    new URL('README.md', ROOT),
+    readme.replace(MARKS, (_, begin, end) => begin + figures + end),
+  );
   await writeFile(BENCHMARKS, await page(summaries, about, spoken));
   console.log('Written: docs/benchmarks.md, docs/race.svg, README.md');
 }
 
 /** The part about bad connections. @param {string} table as `--lines` prints it */
 export async function writeLines(table) {
-  await writePart(LINES, `Documents that can be read after a tenth, a quarter, a half and all of the time, on ${today()}. In Node, with \`live\` and \`retry\`, 10,000 notes of 1 kB.`, table);
+  await writePart(
+    LINES,
+    `Documents that can be read after a tenth, a quarter, a half and all of the time, on ${today()}. In Node, with \`live\` and \`retry\`, 10,000 notes of 1 kB.`,
+    table,
+  );
 }
 
 /** The part about opening an app, here and in the README. @param {import('./waits.mjs').Wait[]} waits */
 export async function writeWaits(waits) {
-  await writePart(WAITS, `In Node with LevelDB, each run in a fresh process, on ${today()}. In brackets: until everything is exchanged, both ways.`, waitsTable(waits));
-  const rows = waits.filter(({ scene }) => scene.short).map(({ scene, by }) => {
-    const best = by[RECENT_FIRST] ?? by.fast;
-    return [`${scene.short}, ${scene.rtt} ms away`, seconds(by.stock.readable), seconds(by.tuned.readable), seconds(best.readable)];
-  });
+  await writePart(
+    WAITS,
+    `In Node with LevelDB, each run in a fresh process, on ${today()}. In brackets: until everything is exchanged, both ways.`,
+    waitsTable(waits),
+  );
+  const rows = waits
+    .filter(({ scene }) => scene.short)
+    .map(({ scene, by }) => {
+      const best = by[RECENT_FIRST] ?? by.fast;
+      return [
+        `${scene.short}, ${scene.rtt} ms away`,
+        seconds(by.stock.readable),
+        seconds(by.tuned.readable),
+        seconds(best.readable),
+      ];
+    });
   const file = new URL('README.md', ROOT);
-  await writeFile(file, (await readFile(file, 'utf8')).replace(WAITS, (_, begin, end) => `${begin}${table(['Until you can read', ...HEADS], rows)}\n${end}`));
+  await writeFile(
+    file,
+    (await readFile(file, 'utf8')).replace(
+      WAITS,
+      (_, begin, end) => `${begin}${table(['Until you can read', ...HEADS], rows)}\n${end}`,
+    ),
+  );
 }
 
 /** @param {RegExp} marks @param {string} told @param {string} table */
 async function writePart(marks, told, table) {
   const named = WHO.reduce((text, who, i) => text.replace(`| ${who} |`, `| ${HEADS[i]} |`), table);
-  await writeFile(BENCHMARKS, (await readFile(BENCHMARKS, 'utf8')).replace(marks, (_, begin, end) => `${begin}${told}\n\n${named}\n${end}`));
+  await writeFile(
+    BENCHMARKS,
+    (await readFile(BENCHMARKS, 'utf8')).replace(
+      marks,
+      (_, begin, end) => `${begin}${told}\n\n${named}\n${end}`,
+    ),
+  );
   console.log('Written: docs/benchmarks.md');
 }
 
@@ -117,7 +156,7 @@ Each cell reads PouchDB / \`batch_size: 1000\` / the plugin. "First 100 document
 - ${today()}, on ${os.cpus().length} cores (${os.cpus()[0].model.trim()}), ${Math.round(os.totalmem() / 2 ** 30)} GB of memory, ${os.type()}
 - ${(await versions(summaries, server)).join(', ')}
 - Server, browser and Node run on the same machine. A proxy between them simulates the distance.
-- ${rounds === 1 ? 'One run of each' : `Medians of ${rounds} runs`}. The contestants take turns, ${warm ? `each run after ${warm} more in its process` : 'each in a fresh process or browser, so the time includes loading the plugin\'s engine'}.
+- ${rounds === 1 ? 'One run of each' : `Medians of ${rounds} runs`}. The contestants take turns, ${warm ? `each run after ${warm} more in its process` : "each in a fresh process or browser, so the time includes loading the plugin's engine"}.
 - After every run, the databases were compared and found equal.
 
 ## Run it yourself
@@ -135,35 +174,73 @@ The benchmark installs and starts CouchDB 3.3.1 with \`micromamba\` (Linux on x8
 
 /** @param {Summary[]} summaries */
 function readmeTable(summaries) {
-  return table(['First sync of', ...HEADS], summaries.map((summary) => [
-    `${inWords(summary.row).what}, ${where(summary)}`, ...WHO.map((who) => seconds(summary.by[who]?.ms)),
-  ]));
+  return table(
+    ['First sync of', ...HEADS],
+    summaries.map((summary) => [
+      `${inWords(summary.row).what}, ${where(summary)}`,
+      ...WHO.map((who) => seconds(summary.by[who]?.ms)),
+    ]),
+  );
 }
 
 /** @param {Summary[]} summaries */
 function times(summaries) {
-  return table(['', 'Distance', 'Local database', ...HEADS, 'Faster', 'Bounded by'], summaries.map((summary) => {
-    const { what, distance, local } = inWords(summary.row);
-    return [what, distance, local, ...WHO.map((who) => seconds(summary.by[who]?.ms)), `${factor(summary.vsStock)} / ${factor(summary.vsTuned)}`, bound(summary)];
-  }));
+  return table(
+    ['', 'Distance', 'Local database', ...HEADS, 'Faster', 'Bounded by'],
+    summaries.map((summary) => {
+      const { what, distance, local } = inWords(summary.row);
+      return [
+        what,
+        distance,
+        local,
+        ...WHO.map((who) => seconds(summary.by[who]?.ms)),
+        `${factor(summary.vsStock)} / ${factor(summary.vsTuned)}`,
+        bound(summary),
+      ];
+    }),
+  );
 }
 
 /** @param {Summary[]} summaries */
 function costs(summaries) {
-  const heads = ['', 'Distance', 'Local database', 'First 100 documents', 'Requests', 'MB', 'Memory, MB', 'Long tasks'];
-  return table(heads, summaries.map(({ row, by }) => {
-    const { what, distance, local } = inWords(row);
-    const each = (/** @type {(entry: any) => string | undefined} */ cell) => {
-      const cells = WHO.map((who) => cell(by[who]));
-      return cells.every((text) => text === undefined) ? '' : cells.join(' / ');
-    };
-    const whole = (/** @type {number | undefined} */ n) => (n === undefined ? undefined : Math.round(n).toLocaleString('en-US'));
-    return [what, distance, local,
-      each(({ first }) => (first === undefined ? undefined : seconds(first))),
-      each(({ requests }) => whole(requests)), each(({ bytes }) => (bytes === undefined ? undefined : (bytes / 1e6).toFixed(1))),
-      each(({ peak }) => whole(peak && peak / 1e6)),
-      each(({ longTasks, longest }) => (longTasks === undefined ? undefined : longTasks ? `${whole(longTasks)} (${whole(longest)} ms)` : '0'))];
-  }));
+  const heads = [
+    '',
+    'Distance',
+    'Local database',
+    'First 100 documents',
+    'Requests',
+    'MB',
+    'Memory, MB',
+    'Long tasks',
+  ];
+  return table(
+    heads,
+    summaries.map(({ row, by }) => {
+      const { what, distance, local } = inWords(row);
+      const each = (/** @type {(entry: any) => string | undefined} */ cell) => {
+        const cells = WHO.map((who) => cell(by[who]));
+        return cells.every((text) => text === undefined) ? '' : cells.join(' / ');
+      };
+      const whole = (/** @type {number | undefined} */ n) =>
+        n === undefined ? undefined : Math.round(n).toLocaleString('en-US');
+      return [
+        what,
+        distance,
+        local,
+        each(({ first }) => (first === undefined ? undefined : seconds(first))),
+        each(({ requests }) => whole(requests)),
+        each(({ bytes }) => (bytes === undefined ? undefined : (bytes / 1e6).toFixed(1))),
+        each(({ peak }) => whole(peak && peak / 1e6)),
+        each(({ longTasks, longest }) =>
+          longTasks === undefined
+            ? undefined
+            : longTasks
+              ? `${whole(longTasks)} (${whole(longest)} ms)`
+              : '0',
+        ),
+      ];
+    }),
+  );
 }
 
 /** What most of the plugin's time goes into. @param {Summary} summary */
@@ -184,12 +261,16 @@ function where({ row }) {
 
 /** @param {Summary[]} summaries @param {string} server */
 async function versions(summaries, server) {
-  const version = async (/** @type {string} */ file) => JSON.parse(await readFile(new URL(file, ROOT), 'utf8')).version;
+  const version = async (/** @type {string} */ file) =>
+    JSON.parse(await readFile(new URL(file, ROOT), 'utf8')).version;
   const hasBrowser = summaries.some(({ row }) => row.on.startsWith('chromium'));
   const chromium = hasBrowser ? output((await findChromium()) ?? '', ['--version']) : null;
   return [
-    `pouchdb-fast-sync ${await version('package.json')}`, `PouchDB ${await version('node_modules/pouchdb/package.json')}`,
-    server, `Node ${process.versions.node}`, ...(chromium ? [/^Chromium [\d.]+/.exec(chromium)?.[0] ?? chromium] : []),
+    `pouchdb-fast-sync ${await version('package.json')}`,
+    `PouchDB ${await version('node_modules/pouchdb/package.json')}`,
+    server,
+    `Node ${process.versions.node}`,
+    ...(chromium ? [/^Chromium [\d.]+/.exec(chromium)?.[0] ?? chromium] : []),
   ];
 }
 
@@ -197,7 +278,11 @@ async function versions(summaries, server) {
 function table(head, rows) {
   const kept = head.map((_, i) => i).filter((i) => rows.some((row) => row[i]));
   const line = (/** @type {string[]} */ cells) => `| ${kept.map((i) => cells[i]).join(' | ')} |`;
-  return [line(head), `|${kept.map((i) => (/^($|Dist|Local|First sync|Until|Bound)/.test(head[i]) ? '---' : '---:')).join('|')}|`, ...rows.map(line)].join('\n');
+  return [
+    line(head),
+    `|${kept.map((i) => (/^($|Dist|Local|First sync|Until|Bound)/.test(head[i]) ? '---' : '---:')).join('|')}|`,
+    ...rows.map(line),
+  ].join('\n');
 }
 
 /** @param {number | undefined} ms */

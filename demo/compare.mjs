@@ -24,16 +24,22 @@ export async function describe(db) {
   /** @type {Description} */
   const description = Object.create(null); // a document may be called constructor
   for (let at = 0; at < results.length; at += AT_ONCE) {
-    await Promise.all(results.slice(at, at + AT_ONCE).map(async (/** @type {any} */ row) => {
-      const answers = await db.get(row.id, { open_revs: row.changes.map((/** @type {any} */ c) => c.rev), revs: true, attachments: true });
-      /** @type {DocumentDescription} */
-      const entry = { winner: row.doc._rev, deleted: Boolean(row.deleted), leaves: {} };
-      for (const answer of answers) {
-        if (answer.ok) entry.leaves[answer.ok._rev] = await describeLeaf(answer.ok);
-        else entry.leaves[answer.missing] = { deleted: false, body: 'missing', attachments: '' };
-      }
-      description[row.id] = entry;
-    }));
+    await Promise.all(
+      results.slice(at, at + AT_ONCE).map(async (/** @type {any} */ row) => {
+        const answers = await db.get(row.id, {
+          open_revs: row.changes.map((/** @type {any} */ c) => c.rev),
+          revs: true,
+          attachments: true,
+        });
+        /** @type {DocumentDescription} */
+        const entry = { winner: row.doc._rev, deleted: Boolean(row.deleted), leaves: {} };
+        for (const answer of answers) {
+          if (answer.ok) entry.leaves[answer.ok._rev] = await describeLeaf(answer.ok);
+          else entry.leaves[answer.missing] = { deleted: false, body: 'missing', attachments: '' };
+        }
+        description[row.id] = entry;
+      }),
+    );
   }
   return description;
 }
@@ -46,7 +52,11 @@ export async function describe(db) {
 export async function leaves(db) {
   const { results } = await db.changes({ since: 0, style: 'all_docs' });
   const byId = Object.create(null);
-  for (const row of results) byId[row.id] = row.changes.map((/** @type {any} */ c) => c.rev).sort().join(' ');
+  for (const row of results)
+    byId[row.id] = row.changes
+      .map((/** @type {any} */ c) => c.rev)
+      .sort()
+      .join(' ');
   return byId;
 }
 
@@ -64,7 +74,8 @@ export function differences(expected, found) {
       continue;
     }
     const b = found[id];
-    if (a.winner !== b.winner || a.deleted !== b.deleted) all.push({ id, kind: 'winner', expected: a.winner, found: b.winner });
+    if (a.winner !== b.winner || a.deleted !== b.deleted)
+      all.push({ id, kind: 'winner', expected: a.winner, found: b.winner });
     const [revsA, revsB] = [Object.keys(a.leaves).sort(), Object.keys(b.leaves).sort()];
     if (revsA.join() !== revsB.join()) {
       all.push({ id, kind: 'leaves', expected: revsA, found: revsB });
@@ -73,10 +84,12 @@ export function differences(expected, found) {
     for (const rev of revsA) {
       const [x, y] = [a.leaves[rev], b.leaves[rev]];
       if (x.body !== y.body || x.deleted !== y.deleted) all.push({ id, rev, kind: 'body' });
-      else if (x.attachments !== y.attachments) all.push({ id, rev, kind: 'attachments', losing: rev !== a.winner });
+      else if (x.attachments !== y.attachments)
+        all.push({ id, rev, kind: 'attachments', losing: rev !== a.winner });
     }
   }
-  for (const id of Object.keys(found)) if (!Object.hasOwn(expected, id)) all.push({ id, kind: 'extra' });
+  for (const id of Object.keys(found))
+    if (!Object.hasOwn(expected, id)) all.push({ id, kind: 'extra' });
   return all;
 }
 
@@ -84,22 +97,34 @@ export function differences(expected, found) {
 export function inWords({ id, kind, rev, losing, expected, found }) {
   const at = rev ? `${JSON.stringify(id)} at ${rev}` : JSON.stringify(id);
   switch (kind) {
-    case 'missing': return `${at} is missing`;
-    case 'extra': return `${at} should not be there`;
-    case 'winner': return `${at} has the winner ${found}, not ${expected}`;
-    case 'leaves': return `${at} has the leaves ${found}, not ${expected}`;
-    case 'body': return `${at} has a different body, history or deleted flag`;
-    case 'attachments': return `${at}${losing ? ', a losing leaf,' : ''} has different attachments`;
+    case 'missing':
+      return `${at} is missing`;
+    case 'extra':
+      return `${at} should not be there`;
+    case 'winner':
+      return `${at} has the winner ${found}, not ${expected}`;
+    case 'leaves':
+      return `${at} has the leaves ${found}, not ${expected}`;
+    case 'body':
+      return `${at} has a different body, history or deleted flag`;
+    case 'attachments':
+      return `${at}${losing ? ', a losing leaf,' : ''} has different attachments`;
   }
 }
 
 /** @param {any} doc @returns {Promise<LeafDescription>} */
 async function describeLeaf({ _attachments, ...doc }) {
-  const files = Object.entries(_attachments ?? {}).map(([name, { content_type, data, stub }]) => [name, content_type, stub ? 'stub' : data]);
+  const files = Object.entries(_attachments ?? {}).map(([name, { content_type, data, stub }]) => [
+    name,
+    content_type,
+    stub ? 'stub' : data,
+  ]);
   return {
     deleted: Boolean(doc._deleted),
     body: await digest(canonical(doc)),
-    attachments: files.length ? await digest(canonical(files.sort(([a], [b]) => (a < b ? -1 : 1)))) : '',
+    attachments: files.length
+      ? await digest(canonical(files.sort(([a], [b]) => (a < b ? -1 : 1))))
+      : '',
   };
 }
 
@@ -108,7 +133,11 @@ function canonical(value) {
   return JSON.stringify(value, (_key, v) => {
     if (v === null || typeof v !== 'object' || Array.isArray(v)) return v;
     // As entries, for the order of keys that look like numbers cannot be chosen in an object.
-    return { entries: Object.keys(v).sort().map((key) => [key, v[key]]) };
+    return {
+      entries: Object.keys(v)
+        .sort()
+        .map((key) => [key, v[key]]),
+    };
   });
 }
 
@@ -116,5 +145,7 @@ function canonical(value) {
 async function digest(text) {
   if (!crypto.subtle) return text; // a page that came over plain http from another machine has none
   const hash = await crypto.subtle.digest('SHA-256', new TextEncoder().encode(text));
-  return Array.from(new Uint8Array(hash).subarray(0, 16), (byte) => byte.toString(16).padStart(2, '0')).join('');
+  return Array.from(new Uint8Array(hash).subarray(0, 16), (byte) =>
+    byte.toString(16).padStart(2, '0'),
+  ).join('');
 }

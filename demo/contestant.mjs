@@ -25,18 +25,33 @@ async function run({ contestant, url, skipSetup, fails }, tell) {
   let docs = 0;
   const start = performance.now();
   const clock = setInterval(() => tell(docs, performance.now() - start), TELL_EVERY);
-  const progress = (/** @type {{docs_written: number}} */ info) => { docs = info.docs_written; };
+  const progress = (/** @type {{docs_written: number}} */ info) => {
+    docs = info.docs_written;
+  };
   // A handle that is not set up never creates the database, should it vanish after the parent has looked.
   const { options } = CONTESTANTS[contestant];
-  const source = new PouchDB(url, { ...(skipSetup && { skip_setup: true }), ...(fails && { fetch: failingOnce(PouchDB.fetch, contestant) }) });
-  const watch = (/** @type {any} */ replication) => replication.on('change', progress).on('progress', progress);
-  const result = await (fails ? untilQuiet(local, source, options, watch) : watch(local.replicate.from(source, options)));
+  const source = new PouchDB(url, {
+    ...(skipSetup && { skip_setup: true }),
+    ...(fails && { fetch: failingOnce(PouchDB.fetch, contestant) }),
+  });
+  const watch = (/** @type {any} */ replication) =>
+    replication.on('change', progress).on('progress', progress);
+  const result = await (fails
+    ? untilQuiet(local, source, options, watch)
+    : watch(local.replicate.from(source, options)));
   const ms = performance.now() - start;
   clearInterval(clock);
   const { requests, bytes } = counted();
   tell(result.docs_written, ms);
   process.send?.({ synced: true });
-  return { ms, docs: result.docs_written, failures: result.doc_write_failures, requests, bytes, description: await describe(local) };
+  return {
+    ms,
+    docs: result.docs_written,
+    failures: result.doc_write_failures,
+    requests,
+    bytes,
+    description: await describe(local),
+  };
 }
 
 process.once('disconnect', () => process.exit(0));
@@ -46,5 +61,7 @@ try {
   process.send?.({ outcome }, () => process.exit(0));
 } catch (error) {
   const { name, message, reason, status } = /** @type {any} */ (error);
-  process.send?.({ failed: [name, status, message || reason].filter(Boolean).join(': ') }, () => process.exit(1));
+  process.send?.({ failed: [name, status, message || reason].filter(Boolean).join(': ') }, () =>
+    process.exit(1),
+  );
 }

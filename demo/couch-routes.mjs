@@ -9,7 +9,10 @@ const handles = new Map();
 /** A handle of a database that exists: opening one creates it, which asking a server must not. */
 async function existing(/** @type {any} */ Pouch, /** @type {string} */ name) {
   if (!handles.has(name) && (await Pouch.allDbs()).includes(name)) {
-    handles.set(name, new Pouch(name).once('destroyed', () => handles.delete(name)));
+    handles.set(
+      name,
+      new Pouch(name).once('destroyed', () => handles.delete(name)),
+    );
   }
   return handles.get(name);
 }
@@ -38,7 +41,8 @@ export function changes(Pouch, json) {
     let low = 0;
     for (let high = entry.seqs.length; low < high;) {
       const middle = (low + high) >> 1;
-      if (entry.seqs[middle] > seq) high = middle; else low = middle + 1;
+      if (entry.seqs[middle] > seq) high = middle;
+      else low = middle + 1;
     }
     return entry.seqs.length - low;
   }
@@ -52,19 +56,32 @@ export function changes(Pouch, json) {
       const failed = await new Promise((done) => json(req, res, done));
       if (failed) return res.status(400).json({ error: 'bad_request', reason: 'invalid_json' });
     }
-    const since = query.since === undefined ? 0 : query.since === 'now' ? 'now' : Number(String(query.since).replace(/"/g, ''));
+    const since =
+      query.since === undefined
+        ? 0
+        : query.since === 'now'
+          ? 'now'
+          : Number(String(query.since).replace(/"/g, ''));
     const limit = query.limit === undefined ? undefined : Number(query.limit);
     const options = {
-      since, style: query.style, descending: query.descending === 'true',
-      include_docs: query.include_docs === 'true', conflicts: query.conflicts === 'true', attachments: query.attachments === 'true',
+      since,
+      style: query.style,
+      descending: query.descending === 'true',
+      include_docs: query.include_docs === 'true',
+      conflicts: query.conflicts === 'true',
+      attachments: query.attachments === 'true',
       ...(limit === undefined ? {} : { limit: Math.max(limit, 1) }),
       ...(query.filter === '_selector' ? { selector: req.body?.selector } : {}),
-      ...(query.filter === '_doc_ids' ? { doc_ids: req.body?.doc_ids ?? JSON.parse(query.doc_ids ?? '[]') } : {}),
+      ...(query.filter === '_doc_ids'
+        ? { doc_ids: req.body?.doc_ids ?? JSON.parse(query.doc_ids ?? '[]') }
+        : {}),
     };
     try {
       let answer = await db.changes(options);
-      if (query.feed === 'longpoll' && !answer.results.length) answer = await firstChange(db, options, query, res) ?? answer;
-      if (limit === 0) answer = { ...answer, results: [], last_seq: since === 'now' ? answer.last_seq : since };
+      if (query.feed === 'longpoll' && !answer.results.length)
+        answer = (await firstChange(db, options, query, res)) ?? answer;
+      if (limit === 0)
+        answer = { ...answer, results: [], last_seq: since === 'now' ? answer.last_seq : since };
       // CouchDB counts what is left after the last row given, filtered or not.
       send(res, { ...answer, pending: await pending(db, answer.last_seq) });
     } catch (error) {
@@ -82,13 +99,21 @@ function send(/** @type {import('express').Response} */ res, /** @type {object} 
 }
 
 /** Waits for the first change, the timeout or the client's leaving. */
-function firstChange(/** @type {any} */ db, /** @type {any} */ options, /** @type {any} */ query, /** @type {any} */ res) {
+function firstChange(
+  /** @type {any} */ db,
+  /** @type {any} */ options,
+  /** @type {any} */ query,
+  /** @type {any} */ res,
+) {
   return new Promise((resolve, reject) => {
     const feed = db.changes({ ...options, live: true });
-    const beat = setInterval(() => {
-      if (!res.headersSent) res.setHeader('Content-Type', 'application/json');
-      res.write('\n');
-    }, Number(query.heartbeat) || 60_000);
+    const beat = setInterval(
+      () => {
+        if (!res.headersSent) res.setHeader('Content-Type', 'application/json');
+        res.write('\n');
+      },
+      Number(query.heartbeat) || 60_000,
+    );
     const timer = query.timeout ? setTimeout(() => end(), Number(query.timeout)) : undefined;
     const end = (/** @type {any} */ change = undefined) => {
       clearInterval(beat);
@@ -114,32 +139,56 @@ export function bulkGet(Pouch, json) {
     if (!db) return next();
     const failed = await new Promise((done) => json(req, res, done));
     if (failed || !Array.isArray(req.body?.docs)) {
-      return res.status(400).json({ error: 'bad_request', reason: failed ? 'invalid_json' : "Missing JSON list of 'docs'." });
+      return res
+        .status(400)
+        .json({
+          error: 'bad_request',
+          reason: failed ? 'invalid_json' : "Missing JSON list of 'docs'.",
+        });
     }
-    const asked = { ...req.query, ...(req.body.latest === undefined ? {} : { latest: String(req.body.latest) }) };
+    const asked = {
+      ...req.query,
+      ...(req.body.latest === undefined ? {} : { latest: String(req.body.latest) }),
+    };
     const options = { revs: asked.revs === 'true', attachments: asked.attachments === 'true' };
     const one = async (/** @type {string} */ id, /** @type {string | undefined} */ rev) => {
       try {
         return { ok: await db.get(id, { ...options, ...(rev ? { rev } : {}) }) };
       } catch (error) {
         const { name, message, status } = /** @type {any} */ (error);
-        return { error: status === 404 ? notFound(id, rev) : { id, rev, error: name, reason: message } };
+        return {
+          error: status === 404 ? notFound(id, rev) : { id, rev, error: name, reason: message },
+        };
       }
     };
     const entry = async (/** @type {{id: string, rev?: string}} */ { id, rev }) => {
       const revs = rev && asked.latest === 'true' ? await latest(db, id, rev) : [rev];
-      return { id, docs: revs.length ? await Promise.all(revs.map((r) => one(id, r))) : [{ error: notFound(id, rev) }] };
+      return {
+        id,
+        docs: revs.length
+          ? await Promise.all(revs.map((r) => one(id, r)))
+          : [{ error: notFound(id, rev) }],
+      };
     };
     send(res, { results: await Promise.all(req.body.docs.map(entry)) });
   };
 }
 
 /** @param {string} id @param {string | undefined} rev */
-const notFound = (id, rev) => ({ id, rev: rev ?? 'undefined', error: 'not_found', reason: 'missing' });
+const notFound = (id, rev) => ({
+  id,
+  rev: rev ?? 'undefined',
+  error: 'not_found',
+  reason: 'missing',
+});
 
 /** The leaves that descend from a revision; none when the document or the revision is unknown. */
 async function latest(/** @type {any} */ db, /** @type {string} */ id, /** @type {string} */ rev) {
-  const tree = await new Promise((resolve) => db._getRevisionTree(id, (/** @type {any} */ error, /** @type {any} */ t) => resolve(error ? [] : t)));
+  const tree = await new Promise((resolve) =>
+    db._getRevisionTree(id, (/** @type {any} */ error, /** @type {any} */ t) =>
+      resolve(error ? [] : t),
+    ),
+  );
   /** @type {string[]} */
   const leaves = [];
   for (const { pos, ids } of tree) {

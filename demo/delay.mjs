@@ -41,7 +41,9 @@ export async function startDelay({ host = '127.0.0.1', port, rtt = 0 }) {
   child.send({ host, port, rtt });
   const [{ port: own }] = await Promise.race([
     once(child, 'message'),
-    once(child, 'exit').then(() => Promise.reject(new Error('the delay proxy could not be started'))),
+    once(child, 'exit').then(() =>
+      Promise.reject(new Error('the delay proxy could not be started')),
+    ),
   ]);
   return {
     port: own,
@@ -72,7 +74,10 @@ export async function startDelay({ host = '127.0.0.1', port, rtt = 0 }) {
 function carry(from, to, due) {
   /** @type {OnTheWay[]} */
   const queue = [];
-  let bytes = 0, last = 0, waiting = false, blocked = false;
+  let bytes = 0,
+    last = 0,
+    waiting = false,
+    blocked = false;
 
   const deliver = () => {
     waiting = false;
@@ -115,7 +120,9 @@ function carry(from, to, due) {
   });
   from.on('end', () => put({ kind: 'end' }));
   from.on('error', abort);
-  from.on('close', () => { if (!from.readableEnded) abort(); });
+  from.on('close', () => {
+    if (!from.readableEnded) abort();
+  });
   to.on('drain', () => {
     blocked = false;
     if (!waiting) deliver();
@@ -154,12 +161,19 @@ function serve(/** @type {{host: string, port: number, rtt: number}} */ { host, 
       counter.add(method, path);
       betweenNodes = cluster * tripsBetweenNodes(method, path);
     });
-    client.on('data', (chunk) => { counters.bytesUp += chunk.length; parse(chunk); });
-    target.on('data', (chunk) => { counters.bytesDown += chunk.length; });
+    client.on('data', (chunk) => {
+      counters.bytesUp += chunk.length;
+      parse(chunk);
+    });
+    target.on('data', (chunk) => {
+      counters.bytesDown += chunk.length;
+    });
     carry(client, target, () => Math.max(performance.now(), shaken) + rtt / 2 + betweenNodes);
     carry(target, client, () => Math.max(performance.now() + rtt / 2, shaken));
   });
-  server.listen(0, '127.0.0.1', 1024, () => process.send?.({ port: /** @type {net.AddressInfo} */ (server.address()).port }));
+  server.listen(0, '127.0.0.1', 1024, () =>
+    process.send?.({ port: /** @type {net.AddressInfo} */ (server.address()).port }),
+  );
 }
 
 if (process.argv[1] === HERE) {

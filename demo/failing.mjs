@@ -13,7 +13,10 @@ export function failingOnce(fetch, who) {
   let asked = 0;
   return async (/** @type {string} */ url, /** @type {any} */ init) => {
     if (!/_changes\?/.test(String(url)) || ++asked !== AT[who]) return fetch(url, init);
-    const body = JSON.stringify({ error: 'internal_server_error', reason: 'No DB shards could be opened.' });
+    const body = JSON.stringify({
+      error: 'internal_server_error',
+      reason: 'No DB shards could be opened.',
+    });
     return new Response(body, { status: 500, headers: { 'content-type': 'application/json' } });
   };
 }
@@ -26,9 +29,17 @@ export function failingOnce(fetch, who) {
 export async function untilQuiet(local, source, options, watch) {
   const replication = local.replicate.from(source, { ...options, live: true, retry: true });
   watch(replication);
-  replication.on('paused', (/** @type {any} */ error) => { if (!error) replication.cancel(); });
+  replication.on('paused', (/** @type {any} */ error) => {
+    if (!error) replication.cancel();
+  });
   const result = await replication;
   await local.replicate.from(source, options);
   const { results } = await local.changes({ style: 'all_docs' });
-  return { ...result, docs_written: results.reduce((/** @type {number} */ sum, /** @type {any} */ { changes }) => sum + changes.length, 0) };
+  return {
+    ...result,
+    docs_written: results.reduce(
+      (/** @type {number} */ sum, /** @type {any} */ { changes }) => sum + changes.length,
+      0,
+    ),
+  };
 }

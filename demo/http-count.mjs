@@ -31,8 +31,8 @@ export class RequestCounter {
   static parser(onRequest) {
     /** @type {'head' | 'body' | 'chunk size' | 'trailer' | 'lost'} */
     let state = 'head';
-    let text = '';   // what of a head or a chunk's size line has come so far
-    let left = 0;    // bytes of a body or chunk still to come
+    let text = ''; // what of a head or a chunk's size line has come so far
+    let left = 0; // bytes of a body or chunk still to come
     let chunked = false;
 
     /** Takes one line's or head's worth out of `text`; undefined while it is incomplete. */
@@ -45,7 +45,10 @@ export class RequestCounter {
     };
     const headDone = (/** @type {string} */ head) => {
       const [, method, path] = /^([A-Z]+) (\S+) HTTP\/1/.exec(head.trimStart()) ?? [];
-      if (!method) { state = 'lost'; return; }
+      if (!method) {
+        state = 'lost';
+        return;
+      }
       onRequest(method, path);
       chunked = /^transfer-encoding:.*chunked/im.test(head);
       left = Number(/^content-length: *(\d+)/im.exec(head)?.[1] ?? 0);
@@ -56,7 +59,8 @@ export class RequestCounter {
       for (let at = 0; state !== 'lost' && (at < chunk.length || text);) {
         if (state === 'body') {
           const taken = Math.min(left, text.length || chunk.length - at);
-          if (text) text = text.slice(taken); else at += taken;
+          if (text) text = text.slice(taken);
+          else at += taken;
           left -= taken;
           if (!left) state = chunked ? 'chunk size' : 'head';
           else if (at >= chunk.length && !text) return;
@@ -75,7 +79,8 @@ export class RequestCounter {
           const line = until('\r\n');
           if (line === undefined) return;
           if (state === 'trailer') state = line === '' ? 'head' : 'trailer';
-          else if (line === '') continue; // the line end behind a chunk
+          else if (line === '')
+            continue; // the line end behind a chunk
           else {
             left = parseInt(line, 16);
             state = left ? 'body' : 'trailer';
@@ -91,6 +96,7 @@ function kindOfPath(/** @type {string} */ url) {
   const [, db, first, second] = url.split('?')[0].split('/');
   if (!db || db.startsWith('_')) return `/${db}`;
   if (!first) return '/db';
-  if (first === '_design' || !first.startsWith('_')) return second && first !== '_design' ? 'attachment' : 'document';
+  if (first === '_design' || !first.startsWith('_'))
+    return second && first !== '_design' ? 'attachment' : 'document';
   return first;
 }

@@ -35,12 +35,16 @@ export async function startServer({ user, password } = {}) {
   child.send({ user, password });
   const port = await new Promise((resolve, reject) => {
     child.once('message', (/** @type {any} */ m) => resolve(m.port));
-    child.once('exit', (code) => reject(new Error(`the embedded server ended with code ${code} before it listened`)));
+    child.once('exit', (code) =>
+      reject(new Error(`the embedded server ended with code ${code} before it listened`)),
+    );
   });
   const origin = `http://127.0.0.1:${port}`;
   const login = user ? `${encodeURIComponent(user)}:${encodeURIComponent(password ?? '')}@` : '';
   return {
-    origin, port, url: `http://${login}127.0.0.1:${port}/`,
+    origin,
+    port,
+    url: `http://${login}127.0.0.1:${port}/`,
     async busy() {
       child.send({ busy: true });
       const [{ busy }] = await once(child, 'message');
@@ -62,7 +66,9 @@ export async function startServer({ user, password } = {}) {
  */
 export async function listen({ user, password, port = 0 } = {}) {
   const express = require('express');
-  const Pouch = require('pouchdb').plugin(require('pouchdb-adapter-memory')).defaults({ adapter: 'memory' });
+  const Pouch = require('pouchdb')
+    .plugin(require('pouchdb-adapter-memory'))
+    .defaults({ adapter: 'memory' });
   const app = express();
   app.disable('x-powered-by');
   app.use(cors);
@@ -72,7 +78,10 @@ export async function listen({ user, password, port = 0 } = {}) {
   const couch = require('express-pouchdb')(Pouch, {
     mode: 'minimumForPouchDB',
     // Compression costs both sides more than it saves, and CouchDB does not compress JSON either.
-    overrideMode: { include: ['config-infrastructure', 'logging-infrastructure', 'validation'], exclude: ['compression'] },
+    overrideMode: {
+      include: ['config-infrastructure', 'logging-infrastructure', 'validation'],
+      exclude: ['compression'],
+    },
     inMemoryConfig: true,
     logPath: os.devNull,
   });
@@ -96,12 +105,18 @@ function cors(/** @type {any} */ req, /** @type {any} */ res, /** @type {() => v
   if (origin) {
     res.setHeader('Access-Control-Allow-Origin', origin);
     res.setHeader('Access-Control-Allow-Credentials', 'true');
-    res.setHeader('Access-Control-Expose-Headers', 'content-type, cache-control, accept-ranges, etag, server, x-couch-request-id');
+    res.setHeader(
+      'Access-Control-Expose-Headers',
+      'content-type, cache-control, accept-ranges, etag, server, x-couch-request-id',
+    );
     res.setHeader('Vary', 'Origin');
   }
   if (req.method !== 'OPTIONS' || !origin) return next();
   // CouchDB lists headers by name, so a client that sends an unusual one fails here as it would there.
-  res.setHeader('Access-Control-Allow-Headers', 'accept, authorization, content-type, origin, referer');
+  res.setHeader(
+    'Access-Control-Allow-Headers',
+    'accept, authorization, content-type, origin, referer',
+  );
   res.setHeader('Access-Control-Allow-Methods', 'GET, PUT, POST, HEAD, DELETE');
   res.setHeader('Access-Control-Max-Age', '600');
   res.status(204).end();
@@ -109,25 +124,35 @@ function cors(/** @type {any} */ req, /** @type {any} */ res, /** @type {() => v
 
 /** @param {string} user @param {string} password @returns {import('express').RequestHandler} */
 function basicAuth(user, password) {
-  const digest = (/** @type {string} */ text) => new Uint8Array(createHash('sha256').update(text).digest());
+  const digest = (/** @type {string} */ text) =>
+    new Uint8Array(createHash('sha256').update(text).digest());
   const wanted = digest(`${user}:${password}`);
   return (req, res, next) => {
     const [scheme, value] = (req.headers.authorization ?? '').split(' ');
-    const given = scheme.toLowerCase() === 'basic' ? Buffer.from(value ?? '', 'base64').toString() : '';
+    const given =
+      scheme.toLowerCase() === 'basic' ? Buffer.from(value ?? '', 'base64').toString() : '';
     if (req.path === '/_up' || timingSafeEqual(digest(given), wanted)) return next();
-    const reason = given ? 'Name or password is incorrect.' : 'You are not authorized to access this db.';
+    const reason = given
+      ? 'Name or password is incorrect.'
+      : 'You are not authorized to access this db.';
     res.status(401).json({ error: 'unauthorized', reason });
   };
 }
 
 /** Clients look for `couchdb` here before they use what only CouchDB understands. */
 function welcome(/** @type {any} */ couch) {
-  const uuid = createHash('md5').update(String(process.pid) + Date.now()).digest('hex');
+  const uuid = createHash('md5')
+    .update(String(process.pid) + Date.now())
+    .digest('hex');
   const { version } = require('express-pouchdb/package.json');
-  return (/** @type {any} */ _req, /** @type {any} */ res) => res.json({
-    couchdb: 'Welcome', version: '3.5.0', uuid, features: [],
-    vendor: { name: `express-pouchdb ${version}, ${couch.opts.mode}` },
-  });
+  return (/** @type {any} */ _req, /** @type {any} */ res) =>
+    res.json({
+      couchdb: 'Welcome',
+      version: '3.5.0',
+      uuid,
+      features: [],
+      vendor: { name: `express-pouchdb ${version}, ${couch.opts.mode}` },
+    });
 }
 
 if (process.argv[1] === HERE) {
@@ -143,6 +168,8 @@ if (process.argv[1] === HERE) {
     process.send({ port: /** @type {import('node:net').AddressInfo} */ (server.address()).port });
   } else {
     const server = await listen({ port: Number(process.argv[2] ?? 0) });
-    console.log(`http://127.0.0.1:${/** @type {import('node:net').AddressInfo} */ (server.address()).port}/`);
+    console.log(
+      `http://127.0.0.1:${/** @type {import('node:net').AddressInfo} */ (server.address()).port}/`,
+    );
   }
 }

@@ -50,10 +50,14 @@ npm start -- --fail     one request fails: which documents are missing afterward
   let source;
   try {
     source = argv[0] ? await theirs(argv[0]) : await ours();
-    const lines = new Lines(NAMES.map((name) => CONTESTANTS[name].title), source.total);
+    const lines = new Lines(
+      NAMES.map((name) => CONTESTANTS[name].title),
+      source.total,
+    );
     /** @type {Outcomes} */
     const outcomes = {};
-    for (const [at, name] of NAMES.entries()) outcomes[name] = await sync(name, source, fails, (change) => lines.update(at, change));
+    for (const [at, name] of NAMES.entries())
+      outcomes[name] = await sync(name, source, fails, (change) => lines.update(at, change));
     if (fails) return tellMissing(outcomes);
     const winner = fastest(outcomes);
     if (winner) lines.update(NAMES.indexOf(winner), { isWinner: true });
@@ -77,8 +81,15 @@ async function ours() {
   for (let at = 0; at < notes.leaves.length; at += FILL_BATCH) {
     const docs = notes.leaves.slice(at, at + FILL_BATCH);
     const body = JSON.stringify({ docs, new_edits: false });
-    const answer = await fetch(`${db}/_bulk_docs`, { method: 'POST', headers: { 'content-type': 'application/json' }, body });
-    if (!answer.ok) throw new Error(`the embedded server refused the notes: ${answer.status} ${await answer.text()}`);
+    const answer = await fetch(`${db}/_bulk_docs`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body,
+    });
+    if (!answer.ok)
+      throw new Error(
+        `the embedded server refused the notes: ${answer.status} ${await answer.text()}`,
+      );
     await answer.arrayBuffer();
     passing(`Preparing sample notes: ${count(at + docs.length)} of ${count(notes.leaves.length)}`);
   }
@@ -90,7 +101,9 @@ time, they go into an empty database in memory. ${count(notes.edited)} of them w
 ${count(notes.deleted)} deleted, ${count(notes.conflicts)} are in conflict, and ${count(notes.attachments)} have an attachment.
 `);
   return {
-    url: `http://127.0.0.1:${delay.port}/notes`, total: notes.leaves.length, skipSetup: false,
+    url: `http://127.0.0.1:${delay.port}/notes`,
+    total: notes.leaves.length,
+    skipSetup: false,
     serverBusy: server.busy,
     async stop() {
       await delay.stop();
@@ -107,9 +120,14 @@ Syncing ${remote.shown}
 ${count(remote.docs)} documents${remote.bytes ? `, ${megabytes(remote.bytes)}` : ''}, three times, each time into an empty database in memory.
 Nothing is written to your server except checkpoints (_local/ documents).
 `);
-  if (remote.bytes > LARGE) console.log('This is a large database. It will take a while, and as much memory. Press Ctrl-C to stop.\n');
+  if (remote.bytes > LARGE)
+    console.log(
+      'This is a large database. It will take a while, and as much memory. Press Ctrl-C to stop.\n',
+    );
   return {
-    url, total: remote.docs, skipSetup: true,
+    url,
+    total: remote.docs,
+    skipSetup: true,
     changed: async () => (await lookAt(url)).updateSeq !== remote.updateSeq,
     async stop() {},
   };
@@ -132,14 +150,19 @@ async function sync(contestant, { url, skipSetup, serverBusy }, fails, show) {
       else if ('outcome' in message || 'failed' in message) resolve(message);
       if (message.synced) busyAfter = await serverBusy?.();
     });
-    child.once('exit', (code, signal) => resolve({ failed: `the process ended (${signal ?? code})` }));
+    child.once('exit', (code, signal) =>
+      resolve({ failed: `the process ended (${signal ?? code})` }),
+    );
   });
   if (!answer.outcome) {
     show({ state: 'failed' });
     return { failed: withoutPassword(answer.failed, url) };
   }
   show({ state: 'done', ms: answer.outcome.ms });
-  return { ...answer.outcome, busy: busyAfter === undefined || busyBefore === undefined ? undefined : busyAfter - busyBefore };
+  return {
+    ...answer.outcome,
+    busy: busyAfter === undefined || busyBefore === undefined ? undefined : busyAfter - busyBefore,
+  };
 }
 
 /** @param {Outcomes} outcomes @returns {Contestant | undefined} nothing unless there is one to be faster than */
@@ -155,57 +178,93 @@ function fastest(outcomes) {
 function tellMissing(outcomes) {
   const arrived = NAMES.map((name) => /** @type {any} */ (outcomes[name]).docs ?? 0);
   const all = Math.max(...arrived);
-  const rows = NAMES.map((name, at) => [CONTESTANTS[name].title, count(arrived[at]), count(all - arrived[at])]);
+  const rows = NAMES.map((name, at) => [
+    CONTESTANTS[name].title,
+    count(arrived[at]),
+    count(all - arrived[at]),
+  ]);
   console.log(`\nEach synced with live and retry. One request for changes was answered with 500.
 Afterwards, each synced once more, without a failure.\n\n${table(['', 'documents', 'missing'], rows)}`);
-  if (Math.min(...arrived) === all) console.log('\nNothing is missing this time: it depends on the moment of the failure. Try again.');
+  if (Math.min(...arrived) === all)
+    console.log(
+      '\nNothing is missing this time: it depends on the moment of the failure. Try again.',
+    );
   return arrived[NAMES.indexOf('fast')] === all ? 0 : 1;
 }
 
 /** @param {Outcomes} outcomes @param {Source} source */
 async function report(outcomes, source) {
-  const done = /** @type {Partial<Record<Contestant, import('./contestant.mjs').Outcome & {busy?: number}>>} */ (
-    Object.fromEntries(Object.entries(outcomes).filter(([, outcome]) => 'ms' in outcome)));
+  const done =
+    /** @type {Partial<Record<Contestant, import('./contestant.mjs').Outcome & {busy?: number}>>} */ (
+      Object.fromEntries(Object.entries(outcomes).filter(([, outcome]) => 'ms' in outcome))
+    );
   const { stock, fast } = done;
   const found = NAMES.map((name) => {
     const outcome = done[name];
-    return { name, title: CONTESTANTS[name].title, list: stock && outcome && differences(stock.description, outcome.description) };
+    return {
+      name,
+      title: CONTESTANTS[name].title,
+      list: stock && outcome && differences(stock.description, outcome.description),
+    };
   });
   const rows = found.map(({ name, title, list }) => {
     const outcome = done[name];
     if (!outcome) return [title, 'failed', '', '', ''];
-    const same = name === 'stock' ? '' : !list ? 'unknown' : list.length ? `NO, ${count(list.length)} differ` : 'yes';
+    const same =
+      name === 'stock'
+        ? ''
+        : !list
+          ? 'unknown'
+          : list.length
+            ? `NO, ${count(list.length)} differ`
+            : 'yes';
     return [title, seconds(outcome.ms), count(outcome.requests), megabytes(outcome.bytes), same];
   });
   if (process.stdout.isTTY) console.log('');
   console.log(`${table(['', 'time', 'requests', 'traffic', 'same database'], rows)}\n`);
   for (const [name, outcome] of Object.entries(outcomes)) {
-    if ('failed' in outcome) console.log(`${CONTESTANTS[/** @type {Contestant} */ (name)].title} failed: ${outcome.failed}`);
+    if ('failed' in outcome)
+      console.log(
+        `${CONTESTANTS[/** @type {Contestant} */ (name)].title} failed: ${outcome.failed}`,
+      );
   }
   const winner = fastest(outcomes);
   if (winner) {
     const ms = /** @type {any} */ (done[winner]).ms;
-    const others = NAMES.filter((name) => name !== winner && done[name]).map((name) => `${faster(/** @type {any} */ (done[name]).ms / ms)} as fast as ${CONTESTANTS[name].title}`);
-    console.log(`${paint('green', `${CONTESTANTS[winner].title} won`)}: ${others.join(',\nand ')}.`);
+    const others = NAMES.filter((name) => name !== winner && done[name]).map(
+      (name) =>
+        `${faster(/** @type {any} */ (done[name]).ms / ms)} as fast as ${CONTESTANTS[name].title}`,
+    );
+    console.log(
+      `${paint('green', `${CONTESTANTS[winner].title} won`)}: ${others.join(',\nand ')}.`,
+    );
   }
   for (const { title, list } of found) if (list?.length) tellDifferences(title, list);
-  if (await source.changed?.()) console.log('The database changed in the meantime, which may explain differences.');
+  if (await source.changed?.())
+    console.log('The database changed in the meantime, which may explain differences.');
   if (source.serverBusy) {
     const isBound = fast?.busy !== undefined && fast.busy > fast.ms * BOUND_FROM;
     if (isBound) console.log('The small server was the bottleneck here; a real CouchDB is faster.');
-    console.log('\nTry it with your own database: npm start -- URL\nSee what happens if one request fails: npm start -- --fail');
+    console.log(
+      '\nTry it with your own database: npm start -- URL\nSee what happens if one request fails: npm start -- --fail',
+    );
   }
-  return NAMES.every((name) => done[name]) && found.every(({ list }) => list && !list.length) ? 0 : 1;
+  return NAMES.every((name) => done[name]) && found.every(({ list }) => list && !list.length)
+    ? 0
+    : 1;
 }
 
 /** @param {string} title @param {import('./compare.mjs').Difference[]} list */
 function tellDifferences(title, list) {
   console.log(`\nDifferences between ${title} and PouchDB alone:`);
-  for (const difference of list.slice(0, SHOWN_DIFFERENCES)) console.log(`  ${inWords(difference)}`);
-  if (list.length > SHOWN_DIFFERENCES) console.log(`  and ${count(list.length - SHOWN_DIFFERENCES)} more`);
+  for (const difference of list.slice(0, SHOWN_DIFFERENCES))
+    console.log(`  ${inWords(difference)}`);
+  if (list.length > SHOWN_DIFFERENCES)
+    console.log(`  and ${count(list.length - SHOWN_DIFFERENCES)} more`);
   if (list.every(({ kind, losing }) => kind === 'attachments' && losing)) {
-    console.log('  PouchDB is known to store the winner\'s attachments with a losing revision.');
+    console.log("  PouchDB is known to store the winner's attachments with a losing revision.");
   }
 }
 
-if (process.argv[1] === fileURLToPath(import.meta.url)) process.exitCode = await main(process.argv.slice(2));
+if (process.argv[1] === fileURLToPath(import.meta.url))
+  process.exitCode = await main(process.argv.slice(2));

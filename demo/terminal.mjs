@@ -4,7 +4,8 @@
 // nothing moves, and only what stays is written.
 
 /** What stands on a line beside its bar: title, documents, time, and the gaps between them. */
-const TITLE = 25, BESIDE_BAR = 47;
+const TITLE = 25,
+  BESIDE_BAR = 47;
 const BAR = { least: 8, most: 60 };
 
 /** @typedef {{title: string, docs: number, ms: number, state: 'waiting' | 'running' | 'done' | 'failed', isWinner?: boolean}} Line */
@@ -41,7 +42,9 @@ export class Lines {
     if (state === 'waiting') return paint('dim', start.trimEnd(), this.out);
     if (state === 'failed') return `${start} failed`;
     const width = Math.min(BAR.most, Math.max(BAR.least, this.out.columns - BESIDE_BAR - 1));
-    const longest = Math.max(...this.lines.filter((line) => line.state === 'done').map((line) => line.ms));
+    const longest = Math.max(
+      ...this.lines.filter((line) => line.state === 'done').map((line) => line.ms),
+    );
     // The first has nothing to be compared with yet: its bar shows how many documents have come.
     const share = longest > 0 ? ms / Math.max(ms, longest) : docs / Math.max(1, docs, this.total);
     const full = Math.max(1, Math.round(share * width));
@@ -67,9 +70,17 @@ export function paint(colour, text, out = /** @type {NodeJS.WriteStream} */ (pro
  * @returns {string}
  */
 export function table(head, rows) {
-  const widths = head.map((title, i) => Math.max(title.length, ...rows.map((row) => row[i].length)));
-  const line = (/** @type {string[]} */ cells) => cells.map((cell, i) => (i ? cell.padStart(widths[i]) : cell.padEnd(widths[i]))).join('  ').trimEnd();
-  return [line(head), widths.map((width) => '─'.repeat(width)).join('──'), ...rows.map(line)].join('\n');
+  const widths = head.map((title, i) =>
+    Math.max(title.length, ...rows.map((row) => row[i].length)),
+  );
+  const line = (/** @type {string[]} */ cells) =>
+    cells
+      .map((cell, i) => (i ? cell.padStart(widths[i]) : cell.padEnd(widths[i])))
+      .join('  ')
+      .trimEnd();
+  return [line(head), widths.map((width) => '─'.repeat(width)).join('──'), ...rows.map(line)].join(
+    '\n',
+  );
 }
 
 /** @param {number} n */
@@ -79,4 +90,5 @@ export const seconds = (ms) => `${(ms / 1000).toFixed(ms < 10_000 ? 2 : 1)} s`;
 /** @param {number} bytes */
 export const megabytes = (bytes) => `${(bytes / 1e6).toFixed(1)} MB`;
 /** "2.4 times", to stand before "as fast as". @param {number} ratio */
-export const faster = (ratio) => (ratio < 1.05 ? 'about' : `${ratio.toFixed(ratio < 9.95 ? 1 : 0)} times`);
+export const faster = (ratio) =>
+  ratio < 1.05 ? 'about' : `${ratio.toFixed(ratio < 9.95 ? 1 : 0)} times`;

@@ -5,7 +5,9 @@ import { subscribe } from 'node:diagnostics_channel';
 
 /** @returns {() => {requests: number, bytes: number, connections: number}} what was counted so far; bytes of both directions */
 export function countWire() {
-  let requests = 0, connections = 0, closedBytes = 0;
+  let requests = 0,
+    connections = 0,
+    closedBytes = 0;
   /** @type {Set<import('node:net').Socket>} */
   const open = new Set();
   const watch = (/** @type {import('node:net').Socket} */ socket) => {
@@ -19,12 +21,18 @@ export function countWire() {
   };
   subscribe('http.client.request.start', (/** @type {any} */ { request }) => {
     requests++;
-    if (request.socket) watch(request.socket); else request.once('socket', watch);
+    if (request.socket) watch(request.socket);
+    else request.once('socket', watch);
   });
-  subscribe('undici:request:create', () => { requests++; });
+  subscribe('undici:request:create', () => {
+    requests++;
+  });
   subscribe('undici:client:connected', (/** @type {any} */ { socket }) => watch(socket));
   return () => ({
-    requests, connections,
-    bytes: closedBytes + [...open].reduce((sum, socket) => sum + socket.bytesRead + socket.bytesWritten, 0),
+    requests,
+    connections,
+    bytes:
+      closedBytes +
+      [...open].reduce((sum, socket) => sum + socket.bytesRead + socket.bytesWritten, 0),
   });
 }

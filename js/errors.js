@@ -46,7 +46,11 @@ export class DatabaseDeletedError extends FastSyncError {
 
 /** @param {any} thrown */
 export function isFailure(thrown) {
-  return typeof thrown?.code === 'string' && thrown.code.startsWith('fast_sync_') && !(thrown instanceof Error);
+  return (
+    typeof thrown?.code === 'string' &&
+    thrown.code.startsWith('fast_sync_') &&
+    !(thrown instanceof Error)
+  );
 }
 
 /**
@@ -59,7 +63,9 @@ export function isFailure(thrown) {
 export function toError({ code, kind, status, reason, cause }, doing, url) {
   const at = remoteIdentity(url);
   const own = kind === 'status' ? /^(\w+): (.*)$/s.exec(reason) : null;
-  const message = own ? own[2] : `${doing} at ${at}${status ? ` (status ${status})` : ''}: ${reason}`;
+  const message = own
+    ? own[2]
+    : `${doing} at ${at}${status ? ` (status ${status})` : ''}: ${reason}`;
   // A 401 or 403 in other words than a database's may be a proxy's, and pass: it does not end what tries again.
   return new FastSyncError(message, { code, status, serverError: own?.[1], url: at, cause });
 }
@@ -70,7 +76,9 @@ export function toError({ code, kind, status, reason, cause }, doing, url) {
  * @param {any} failure an error, an error row, or an unsuccessful response
  */
 export function reasonOf(failure) {
-  const parts = [failure.error, failure.reason ?? failure.message].filter((part) => part && typeof part === 'string');
+  const parts = [failure.error, failure.reason ?? failure.message].filter(
+    (part) => part && typeof part === 'string',
+  );
   if (parts.length > 0) return parts.join(': ');
   return failure.status ? `status ${failure.status}` : String(failure);
 }
@@ -85,7 +93,13 @@ export class WentBack extends Error {}
 
 /** There was no answer. @param {any} error what `fetch` threw */
 export function noAnswer(error) {
-  return { code: 'fast_sync_network', kind: 'network', status: 0, reason: String(error?.message ?? error), cause: error };
+  return {
+    code: 'fast_sync_network',
+    kind: 'network',
+    status: 0,
+    reason: String(error?.message ?? error),
+    cause: error,
+  };
 }
 
 /** @type {WeakSet<object>} */
@@ -96,7 +110,8 @@ const appNetworkErrors = new WeakSet();
  * @param {any} error ignored if it has an HTTP status, or is a denial
  */
 export function markAsNetworkError(error) {
-  if (error && typeof error === 'object' && !error.status && !isDenial(error)) appNetworkErrors.add(error);
+  if (error && typeof error === 'object' && !error.status && !isDenial(error))
+    appNetworkErrors.add(error);
 }
 
 /** Whether a request ended without a response, other than by a timeout. @param {any} error */
@@ -130,7 +145,11 @@ export function mayBeOutage(error) {
  * @param {any} error as CouchDB writes it in an answer, or as PouchDB throws it
  */
 export function tellsGone({ error, name, reason, message, status = 404 }) {
-  return status === 404 && [error, name].includes('not_found') && /^(missing|deleted)$/.test(reason ?? message);
+  return (
+    status === 404 &&
+    [error, name].includes('not_found') &&
+    /^(missing|deleted)$/.test(reason ?? message)
+  );
 }
 
 /**
@@ -158,8 +177,16 @@ export const LONGEST_MS = 60_000;
  */
 export function isFinal(error) {
   const { status = 0, code } = error;
-  if (isDenial(error) || status === 501 || code === 'fast_sync_storage_full' || code === 'fast_sync_database_closed') return true;
-  return status >= 400 && status < 500 && ![400, 403, 408, 413, 414, 425, 429, 431].includes(status);
+  if (
+    isDenial(error) ||
+    status === 501 ||
+    code === 'fast_sync_storage_full' ||
+    code === 'fast_sync_database_closed'
+  )
+    return true;
+  return (
+    status >= 400 && status < 500 && ![400, 403, 408, 413, 414, 425, 429, 431].includes(status)
+  );
 }
 
 /**
@@ -170,11 +197,21 @@ export function isFinal(error) {
 export function localError(error) {
   if (error?.code?.startsWith?.('fast_sync_')) return error;
   const words = [error?.name, error?.reason, error?.message].join(' ');
-  if (/quota|disk is full|ENOSPC/i.test(words)) return coded(error, 'fast_sync_storage_full', 'This device has no room left for the database');
+  if (/quota|disk is full|ENOSPC/i.test(words))
+    return coded(error, 'fast_sync_storage_full', 'This device has no room left for the database');
   // Where PouchDB could not open the database, it calls `transaction` of null.
   const isUnopened = error?.name === 'TypeError' && words.includes('transaction');
-  if (isUnopened || /InvalidStateError|connection (is closing|was closed)|database is not open|version change transaction|deleted while open/i.test(words)) {
-    return coded(error, 'fast_sync_database_closed', 'The browser closed the local database. If the next sync fails too, reload the page');
+  if (
+    isUnopened ||
+    /InvalidStateError|connection (is closing|was closed)|database is not open|version change transaction|deleted while open/i.test(
+      words,
+    )
+  ) {
+    return coded(
+      error,
+      'fast_sync_database_closed',
+      'The browser closed the local database. If the next sync fails too, reload the page',
+    );
   }
   return error;
 }
@@ -187,7 +224,9 @@ function coded(error, code, text) {
 }
 
 export function unanswered() {
-  return new FastSyncError('The local database did not respond, although it is not busy', { code: 'fast_sync_database_silent' });
+  return new FastSyncError('The local database did not respond, although it is not busy', {
+    code: 'fast_sync_database_silent',
+  });
 }
 
 /** React Native's URL has no `origin`. @param {string} url without a password */

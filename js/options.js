@@ -16,14 +16,28 @@ const isObject = (value) => typeof value === 'object' && value !== null;
 
 /** @type {Record<string, { is: (value: any) => boolean, allowed: string }>} */
 const known = {
-  concurrency: { is: (n) => Number.isInteger(n) && n >= 1 && n <= 6, allowed: 'a whole number from 1 to 6' },
-  maxBufferBytes: { is: (n) => Number.isFinite(n) && n >= 65536, allowed: 'a number of bytes, 65536 or more' },
+  concurrency: {
+    is: (n) => Number.isInteger(n) && n >= 1 && n <= 6,
+    allowed: 'a whole number from 1 to 6',
+  },
+  maxBufferBytes: {
+    is: (n) => Number.isFinite(n) && n >= 65536,
+    allowed: 'a number of bytes, 65536 or more',
+  },
   // Timers take no more.
-  stallTimeout: { is: (n) => Number.isFinite(n) && n >= 1000 && n <= 2147483647, allowed: 'a number of ms, from 1000 to 2147483647' },
+  stallTimeout: {
+    is: (n) => Number.isFinite(n) && n >= 1000 && n <= 2147483647,
+    allowed: 'a number of ms, from 1000 to 2147483647',
+  },
   first: {
-    is: (first) => isObject(first) && Object.keys(first).every((name) => ['limit', 'doc_ids', 'selector'].includes(name))
-      && isObject(first.doc_ids ?? first.selector ?? {}) && Array.isArray(first.doc_ids ?? [])
-      && (first.limit === undefined ? Boolean(first.doc_ids ?? first.selector) : Number.isInteger(first.limit) && first.limit > 0),
+    is: (first) =>
+      isObject(first) &&
+      Object.keys(first).every((name) => ['limit', 'doc_ids', 'selector'].includes(name)) &&
+      isObject(first.doc_ids ?? first.selector ?? {}) &&
+      Array.isArray(first.doc_ids ?? []) &&
+      (first.limit === undefined
+        ? Boolean(first.doc_ids ?? first.selector)
+        : Number.isInteger(first.limit) && first.limit > 0),
     allowed: '{ limit }, { doc_ids } or { selector, limit }',
   },
   revsLimit: { is: (n) => Number.isInteger(n) && n >= 20, allowed: 'a whole number from 20 on' },
@@ -48,7 +62,9 @@ export function check(options, where) {
   for (const [name, value] of Object.entries(options)) {
     const rule = Object.hasOwn(allowed, name) ? allowed[name] : undefined;
     if (!rule) {
-      throw new TypeError(`${where}: unknown option "${name}"; the options are ${Object.keys(allowed).join(', ')}`);
+      throw new TypeError(
+        `${where}: unknown option "${name}"; the options are ${Object.keys(allowed).join(', ')}`,
+      );
     }
     if (value !== undefined && !rule.is(value)) {
       throw new TypeError(`${where}: "${name}" must be ${rule.allowed}, got ${describe(value)}`);
@@ -71,5 +87,9 @@ export function settings(given, installed) {
 
 /** @param {any} value */
 function describe(value) {
-  return typeof value === 'string' ? JSON.stringify(value) : Array.isArray(value) ? 'an array' : String(value);
+  return typeof value === 'string'
+    ? JSON.stringify(value)
+    : Array.isArray(value)
+      ? 'an array'
+      : String(value);
 }

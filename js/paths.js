@@ -23,7 +23,9 @@ export function isSafeAttachment(id, name) {
  * @param {string} id @param {string} name
  */
 export function hasAttachmentPath(id, name) {
-  return [id, ...name.split('/')].every((segment) => !/^\.{0,2}$/.test(segment) && isWellFormed(segment));
+  return [id, ...name.split('/')].every(
+    (segment) => !/^\.{0,2}$/.test(segment) && isWellFormed(segment),
+  );
 }
 
 /** The path of a document, as PouchDB writes it (pouchdb-adapter-http, `encodeDocId`). @param {string} id */

@@ -66,7 +66,11 @@ export async function yieldToEventLoop() {
  */
 export function preconnect(href) {
   if (!inMainThread) return;
-  const link = Object.assign(document.createElement('link'), { rel: 'preconnect', crossOrigin: 'use-credentials', href });
+  const link = Object.assign(document.createElement('link'), {
+    rel: 'preconnect',
+    crossOrigin: 'use-credentials',
+    href,
+  });
   document.head?.append(link);
   link.remove();
 }
@@ -77,7 +81,10 @@ export function preconnect(href) {
  * @param {any} response
  */
 export function bodyOf(response) {
-  const native = process?.versions?.bun && response instanceof Response && Reflect.get(Response.prototype, 'body', response);
+  const native =
+    process?.versions?.bun &&
+    response instanceof Response &&
+    Reflect.get(Response.prototype, 'body', response);
   return native && !native.locked ? native : response.body;
 }
 
@@ -107,7 +114,11 @@ export function allocate(length) {
  * @param {string} type
  */
 export function binary(pieces, type) {
-  if (inNode) return Object.assign(pieces.length === 1 && Buffer.isBuffer(pieces[0]) ? pieces[0] : Buffer.concat(pieces), { type });
+  if (inNode)
+    return Object.assign(
+      pieces.length === 1 && Buffer.isBuffer(pieces[0]) ? pieces[0] : Buffer.concat(pieces),
+      { type },
+    );
   return new Blob(pieces, { type });
 }
 
@@ -116,11 +127,15 @@ export function binary(pieces, type) {
  * @returns {Promise<string>}
  */
 export async function base64(data) {
-  const bytes = ArrayBuffer.isView(data) ? /** @type {Uint8Array} */ (data) : new Uint8Array(await data.arrayBuffer());
-  if (inNode) return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('base64');
+  const bytes = ArrayBuffer.isView(data)
+    ? /** @type {Uint8Array} */ (data)
+    : new Uint8Array(await data.arrayBuffer());
+  if (inNode)
+    return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('base64');
   let text = '';
   // As many arguments as every engine takes.
-  for (let at = 0; at < bytes.length; at += 32_768) text += String.fromCharCode(...bytes.subarray(at, at + 32_768));
+  for (let at = 0; at < bytes.length; at += 32_768)
+    text += String.fromCharCode(...bytes.subarray(at, at + 32_768));
   return btoa(text);
 }
 

@@ -17,14 +17,21 @@ const AGAIN_MS = 5_000;
 export function install(PouchDB, installed) {
   const stock = PouchDB.replicate?.stock ?? { replicate: PouchDB.replicate, sync: PouchDB.sync };
   if (typeof stock.replicate !== 'function') {
-    throw new TypeError('fastSync: this PouchDB has no replication; install pouchdb-replication before the plugin');
+    throw new TypeError(
+      'fastSync: this PouchDB has no replication; install pouchdb-replication before the plugin',
+    );
   }
   PouchDB.on('created', (/** @type {string} */ name) => {
-    if (PouchDB.adapters.indexeddb) load().then(({ enter }) => enter(name)).catch(() => {});
+    if (PouchDB.adapters.indexeddb)
+      load()
+        .then(({ enter }) => enter(name))
+        .catch(() => {});
   });
   const fast = statics(PouchDB, stock, installed);
   // Its code, not yet the engine: the first replication need not wait for that.
-  setTimeout(() => Promise.all([load(), typeof WebAssembly === 'object' && engineCode()]).catch(() => {}));
+  setTimeout(() =>
+    Promise.all([load(), typeof WebAssembly === 'object' && engineCode()]).catch(() => {}),
+  );
   Object.assign(PouchDB, fast);
 
   // A child that `PouchDB.defaults()` made before keeps stock's statics. Any
@@ -42,8 +49,10 @@ export function install(PouchDB, installed) {
     get() {
       if (!methods.has(this)) {
         methods.set(this, {
-          from: (/** @type {any} */ other, /** @type {any[]} */ ...rest) => of(this, 'replicate')(other, this, ...rest),
-          to: (/** @type {any} */ other, /** @type {any[]} */ ...rest) => of(this, 'replicate')(this, other, ...rest),
+          from: (/** @type {any} */ other, /** @type {any[]} */ ...rest) =>
+            of(this, 'replicate')(other, this, ...rest),
+          to: (/** @type {any} */ other, /** @type {any[]} */ ...rest) =>
+            of(this, 'replicate')(this, other, ...rest),
         });
       }
       return methods.get(this);
@@ -69,7 +78,11 @@ function statics(PouchDB, stock, installed) {
    */
   const start = (chosen, databaseArgs, directions, returned) => {
     /** @type {import('./replication/status.js').Shown} */
-    const shown = { now: { state: 'connecting', done: 0, lastSync: null, pendingUploads: null, error: null }, isObserved: false, onObserved() {} };
+    const shown = {
+      now: { state: 'connecting', done: 0, lastSync: null, pendingUploads: null, error: null },
+      isObserved: false,
+      onObserved() {},
+    };
     const observe = () => {
       if (shown.isObserved) return;
       shown.isObserved = true;
@@ -85,7 +98,19 @@ function statics(PouchDB, stock, installed) {
       else for (const { replication } of left) replication.end('error', error);
     };
     const begin = () => {
-      load().then((code) => code.start({ PouchDB, stock: stock.replicate, chosen, emitter: returned, shown, databaseArgs, directions })).catch(failed);
+      load()
+        .then((code) =>
+          code.start({
+            PouchDB,
+            stock: stock.replicate,
+            chosen,
+            emitter: returned,
+            shown,
+            databaseArgs,
+            directions,
+          }),
+        )
+        .catch(failed);
     };
     begin();
     const [first, second] = directions.map((direction) => direction.stats);
@@ -95,8 +120,13 @@ function statics(PouchDB, stock, installed) {
         return shown.now;
       },
       pendingUploads: async () => (await load()).pendingOf(directions),
-      get stats() { return second ? { push: first.all(), pull: second.all() } : first.all(); },
-      explain: () => (second ? `Push: ${explain(first.all(), 'nothing to send.')} Pull: ${explain(second.all(), 'nothing to fetch.')}` : explain(first.all())),
+      get stats() {
+        return second ? { push: first.all(), pull: second.all() } : first.all();
+      },
+      explain: () =>
+        second
+          ? `Push: ${explain(first.all(), 'nothing to send.')} Pull: ${explain(second.all(), 'nothing to fetch.')}`
+          : explain(first.all()),
     };
     return Object.defineProperty(returned, 'fastSync', { value });
   };
@@ -104,8 +134,14 @@ function statics(PouchDB, stock, installed) {
   /** @this {any} @param {any} source @param {any} target @param {any} [opts] @param {any} [callback] */
   function replicate(source, target, opts, callback) {
     const { options, chosen, done } = given(this, opts, callback, installed);
-    if (!chosen || !isList(options.doc_ids)) return stock.replicate.call(this, source, target, options, done);
-    const direction = { source: open(source, options), target: open(target, options), options, stats: new Stats() };
+    if (!chosen || !isList(options.doc_ids))
+      return stock.replicate.call(this, source, target, options, done);
+    const direction = {
+      source: open(source, options),
+      target: open(target, options),
+      options,
+      stats: new Stats(),
+    };
     const replication = new Replication([direction.source, direction.target], done);
     return start(chosen, [source, target], [{ ...direction, replication }], replication);
   }
@@ -117,14 +153,35 @@ function statics(PouchDB, stock, installed) {
     if (push.fastSync !== undefined || pull.fastSync !== undefined) {
       throw new TypeError('fastSync: put it next to "push" and "pull", not inside them');
     }
-    const [pushed, pulled] = [{ ...shared, ...push }, { ...shared, ...pull }];
-    if (!chosen || !isList(pushed.doc_ids) || !isList(pulled.doc_ids)) return stock.sync.call(this, a, b, options, done);
+    const [pushed, pulled] = [
+      { ...shared, ...push },
+      { ...shared, ...pull },
+    ];
+    if (!chosen || !isList(pushed.doc_ids) || !isList(pulled.doc_ids))
+      return stock.sync.call(this, a, b, options, done);
     const [left, right] = [open(a, options), open(b, options)];
     const directions = [
-      { source: left, target: right, options: pushed, stats: new Stats(), replication: new Replication([left, right]) },
-      { source: right, target: left, options: pulled, stats: new Stats(), replication: new Replication([left, right]) },
+      {
+        source: left,
+        target: right,
+        options: pushed,
+        stats: new Stats(),
+        replication: new Replication([left, right]),
+      },
+      {
+        source: right,
+        target: left,
+        options: pulled,
+        stats: new Stats(),
+        replication: new Replication([left, right]),
+      },
     ];
-    return start(chosen, [a, b], directions, new Sync(directions[0].replication, directions[1].replication, Boolean(options.live), done));
+    return start(
+      chosen,
+      [a, b],
+      directions,
+      new Sync(directions[0].replication, directions[1].replication, Boolean(options.live), done),
+    );
   }
   return { replicate: Object.assign(replicate, { stock }), sync: Object.assign(sync, { stock }) };
 }
@@ -137,7 +194,11 @@ function given(constructor, opts, callback, installed) {
   const [own, done] = typeof opts === 'function' ? [{}, opts] : [opts ?? {}, callback];
   const { fastSync, ...options } = own;
   const chosen = settings(fastSync, installed);
-  return { chosen, done, options: { ...options, PouchConstructor: options.PouchConstructor || constructor } };
+  return {
+    chosen,
+    done,
+    options: { ...options, PouchConstructor: options.PouchConstructor || constructor },
+  };
 }
 
 /** Stock throws at once if the ids are not a list. @param {any} ids */

@@ -12,12 +12,14 @@ import { bodyOf, textDecoder, yieldToEventLoop } from './platform.js';
 export async function each(list, atOnce, read) {
   const results = new Array(list.length);
   let next = 0;
-  await Promise.all(Array.from({ length: Math.min(atOnce, list.length) }, async () => {
-    while (next < list.length) {
-      const at = next++;
-      results[at] = await read(list[at]);
-    }
-  }));
+  await Promise.all(
+    Array.from({ length: Math.min(atOnce, list.length) }, async () => {
+      while (next < list.length) {
+        const at = next++;
+        results[at] = await read(list[at]);
+      }
+    }),
+  );
   return results;
 }
 
@@ -161,7 +163,8 @@ class Results {
       if (count === 0) return;
       const { end } = this.waiting[count - 1];
       const results = this.waiting.splice(0, count).map(({ result }) => result);
-      if (this.take(results, end - this.taken) === false) throw new Error('other results than asked for');
+      if (this.take(results, end - this.taken) === false)
+        throw new Error('other results than asked for');
       this.taken = end;
     } catch {
       // The rest is read as a whole, which tells what is wrong.
@@ -171,7 +174,8 @@ class Results {
 
   look() {
     const { text } = this;
-    if (this.taken === 0) this.taken = this.read = /^\s*\{\s*"results"\s*:\s*\[/.exec(text)?.[0].length ?? 0;
+    if (this.taken === 0)
+      this.taken = this.read = /^\s*\{\s*"results"\s*:\s*\[/.exec(text)?.[0].length ?? 0;
     if (this.taken === 0) return;
     for (; this.read < text.length && this.depth >= 0; this.read++) {
       const character = text[this.read];
@@ -184,14 +188,20 @@ class Results {
         this.depth += 1;
       } else if (character === '}' || character === ']') {
         this.depth -= 1;
-        if (this.depth === 0) this.waiting.push({ result: JSON.parse(text.slice(this.open, this.read + 1)), end: this.read + 1 });
+        if (this.depth === 0)
+          this.waiting.push({
+            result: JSON.parse(text.slice(this.open, this.read + 1)),
+            end: this.read + 1,
+          });
       }
     }
   }
 
   rest() {
     this.text += this.decoder?.decode() ?? '';
-    return this.taken > 0 ? `{"results":[${this.text.slice(this.taken).replace(/^\s*,/, '')}` : this.text;
+    return this.taken > 0
+      ? `{"results":[${this.text.slice(this.taken).replace(/^\s*,/, '')}`
+      : this.text;
   }
 }
 

@@ -81,7 +81,8 @@ export function isThrottled(error) {
 /** @param {any} error @param {RetryOptions} options */
 function maxTriesFor(error, { competesWithUploads }) {
   const status = statusOf(error);
-  if (isThrottled(error) || (competesWithUploads && status === 403 && !isDenial(error))) return MAX_THROTTLED_TRIES;
+  if (isThrottled(error) || (competesWithUploads && status === 403 && !isDenial(error)))
+    return MAX_THROTTLED_TRIES;
   if (error.code === 'fast_sync_stalled') return MAX_STALLED_TRIES;
   const isTransient = status >= 500 || isNetworkError(error) || error.code === 'fast_sync_bad_json';
   return isTransient ? MAX_TRIES : 1;

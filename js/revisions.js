@@ -31,16 +31,23 @@ export function rowOf({ id, rev }) {
  */
 export async function readRevisionTree(db, id) {
   /** @type {{ pos: number, ids: any[] }[]} */
-  const roots = await callLocal(db, () => new Promise((resolve, reject) => {
-    db._getRevisionTree(id, (/** @type {any} */ error, /** @type {any[]} */ tree = []) => {
-      if (error && error.status !== 404) reject(error);
-      else resolve(tree);
-    });
-  }));
+  const roots = await callLocal(
+    db,
+    () =>
+      new Promise((resolve, reject) => {
+        db._getRevisionTree(id, (/** @type {any} */ error, /** @type {any[]} */ tree = []) => {
+          if (error && error.status !== 404) reject(error);
+          else resolve(tree);
+        });
+      }),
+  );
   const revisions = new Map();
   // Iterative, because a history can be deeper than the call stack.
   const queue = [...roots];
-  for (const { pos, ids: [hash, , children] } of queue) {
+  for (const {
+    pos,
+    ids: [hash, , children],
+  } of queue) {
     revisions.set(`${pos}-${hash}`, { isLeaf: children.length === 0 });
     for (const child of children) queue.push({ pos: pos + 1, ids: child });
   }

@@ -105,7 +105,8 @@ function sum(a, b) {
   /** @type {any} */
   const out = { ...a };
   for (const [name, value] of Object.entries(b ?? {})) {
-    if (typeof value === 'number' && name !== 'peakBufferBytes') out[name] = (out[name] ?? 0) + value;
+    if (typeof value === 'number' && name !== 'peakBufferBytes')
+      out[name] = (out[name] ?? 0) + value;
     else if (Array.isArray(value)) out[name] = [...(out[name] ?? []), ...value];
     else if (typeof value === 'number') out[name] = Math.max(out[name] ?? 0, value);
     else out[name] = out[name] || value;

@@ -19,22 +19,42 @@ import { RemoteState } from './uploads/remote-state.js';
 export async function verify(db, remote, options = {}) {
   checkDatabases('verify', db, remote);
   checkOptions(options);
-  const { signal = new AbortController().signal, repair, onProgress, fastSync, push, pull, ...shared } = options;
+  const {
+    signal = new AbortController().signal,
+    repair,
+    onProgress,
+    fastSync,
+    push,
+    pull,
+    ...shared
+  } = options;
   const chosen = settings(fastSync, {}) || {};
   const PouchDB = db.constructor;
   recognize(PouchDB, emitterOf(PouchDB));
   // Opening any other name would create a local database.
-  if (typeof remote === 'string' && !remoteIdentity(remote, { ...PouchDB.__defaults, ...shared }).includes('://')) {
+  if (
+    typeof remote === 'string' &&
+    !remoteIdentity(remote, { ...PouchDB.__defaults, ...shared }).includes('://')
+  ) {
     throw new TypeError('verify: the second argument must be a remote database or its URL');
   }
-  const handle = typeof remote === 'string' ? new PouchDB(remote, { ...shared, skip_setup: true }) : remote;
-  const [local, server] = await Promise.all([db, handle].map((each) => open(each, PouchDB, () => {}, chosen.stallTimeout)));
+  const handle =
+    typeof remote === 'string' ? new PouchDB(remote, { ...shared, skip_setup: true }) : remote;
+  const [local, server] = await Promise.all(
+    [db, handle].map((each) => open(each, PouchDB, () => {}, chosen.stallTimeout)),
+  );
   const params = { remoteState: new RemoteState(local, server), chosen, signal, repair };
   try {
     return await unlessAborted(signal, async () => {
-      const missingOnLocal = await findMissing({ ...params, direction: 'pull', options: { ...shared, ...pull } }, onProgress);
+      const missingOnLocal = await findMissing(
+        { ...params, direction: 'pull', options: { ...shared, ...pull } },
+        onProgress,
+      );
       // Uploads come last, so that the result includes edits made in the meantime.
-      const missingOnRemote = await findMissing({ ...params, direction: 'push', options: { ...shared, ...push } }, onProgress);
+      const missingOnRemote = await findMissing(
+        { ...params, direction: 'push', options: { ...shared, ...push } },
+        onProgress,
+      );
       return { missingOnLocal, missingOnRemote };
     });
   } finally {
@@ -58,7 +78,10 @@ async function findMissing(params, onProgress) {
     onBatch({ rows, missing, pending }) {
       for (const { id } of missing) ids.add(id);
       checked += rows.length;
-      if (onProgress) callListener(onProgress, undefined, [{ direction: params.direction, checked, pending, missing: ids.size }]);
+      if (onProgress)
+        callListener(onProgress, undefined, [
+          { direction: params.direction, checked, pending, missing: ids.size },
+        ]);
     },
   });
   const { isTruncated } = await comparison.run();
@@ -72,12 +95,16 @@ async function findMissing(params, onProgress) {
 
 /** @param {any} options @throws {TypeError} */
 function checkOptions(options) {
-  if (options === null || typeof options !== 'object') throw new TypeError('verify: the options must be an object');
+  if (options === null || typeof options !== 'object')
+    throw new TypeError('verify: the options must be an object');
   const { repair = false, onProgress, signal, push, pull } = options;
   if (typeof repair !== 'boolean') throw new TypeError('verify: "repair" must be true or false');
-  if (onProgress !== undefined && typeof onProgress !== 'function') throw new TypeError('verify: "onProgress" must be a function');
-  if (signal !== undefined && typeof signal?.addEventListener !== 'function') throw new TypeError('verify: "signal" must be an AbortSignal');
-  if (![options, push, pull].every((each) => Array.isArray(each?.doc_ids ?? []))) throw new TypeError('verify: "doc_ids" must be an array');
+  if (onProgress !== undefined && typeof onProgress !== 'function')
+    throw new TypeError('verify: "onProgress" must be a function');
+  if (signal !== undefined && typeof signal?.addEventListener !== 'function')
+    throw new TypeError('verify: "signal" must be an AbortSignal');
+  if (![options, push, pull].every((each) => Array.isArray(each?.doc_ids ?? [])))
+    throw new TypeError('verify: "doc_ids" must be an array');
 }
 
 /**
@@ -87,12 +114,18 @@ function checkOptions(options) {
 function unlessAborted(signal, task) {
   return new Promise((resolve, reject) => {
     // React Native's signals have no `reason`.
-    const abort = () => reject(signal.reason ?? Object.assign(new Error('The operation was aborted'), { name: 'AbortError' }));
+    const abort = () =>
+      reject(
+        signal.reason ??
+          Object.assign(new Error('The operation was aborted'), { name: 'AbortError' }),
+      );
     if (signal.aborted) {
       abort();
       return;
     }
     signal.addEventListener('abort', abort);
-    task().then(resolve, reject).finally(() => signal.removeEventListener('abort', abort));
+    task()
+      .then(resolve, reject)
+      .finally(() => signal.removeEventListener('abort', abort));
   });
 }

@@ -7,7 +7,9 @@ import { script } from './lib/run.mjs';
 import { reportSizes } from './lib/sizes.mjs';
 
 await script(async () => {
-  const { values } = parseArgs({ options: { dev: { type: 'boolean' }, check: { type: 'boolean' } } });
+  const { values } = parseArgs({
+    options: { dev: { type: 'boolean' }, check: { type: 'boolean' } },
+  });
   const eager = await build(values);
   reportSizes(eager, values);
 });

@@ -23,9 +23,15 @@ await script(async () => {
 /** @param {string} source */
 function reference(source) {
   const all = declarations(source);
-  const byDefault = all.map(({ code }) => /^export default (?:function )?(\w+)/.exec(code)?.[1]).find(Boolean);
-  const shown = all.filter(({ code, kind, name }) => kind !== 'import' && !/^export (default \w+$|[{*])/.test(code)
-    && (code.startsWith('export ') || name === byDefault || /^declare (global|module)/.test(code)));
+  const byDefault = all
+    .map(({ code }) => /^export default (?:function )?(\w+)/.exec(code)?.[1])
+    .find(Boolean);
+  const shown = all.filter(
+    ({ code, kind, name }) =>
+      kind !== 'import' &&
+      !/^export (default \w+$|[{*])/.test(code) &&
+      (code.startsWith('export ') || name === byDefault || /^declare (global|module)/.test(code)),
+  );
   const sections = shown.flatMap((found) => section(found, byDefault, ''));
   return `<!-- Written by scripts/docs.mjs from js/index.d.ts: change it there. -->\n# API reference\n\n${contents(sections)}\n\n${sections.join('\n\n')}\n`;
 }
@@ -33,7 +39,11 @@ function reference(source) {
 /** @param {string[]} sections */
 function contents(sections) {
   const titles = sections.map((text) => /^## (.*)/.exec(text)?.[1] ?? '');
-  const anchor = (/** @type {string} */ title) => title.toLowerCase().replace(/[^\w\- ]/g, '').replaceAll(' ', '-');
+  const anchor = (/** @type {string} */ title) =>
+    title
+      .toLowerCase()
+      .replace(/[^\w\- ]/g, '')
+      .replaceAll(' ', '-');
   return titles.map((title) => `- [${title.replaceAll('`', '')}](#${anchor(title)})`).join('\n');
 }
 
@@ -48,9 +58,22 @@ function section(found, byDefault, inside) {
     const path = kind === 'namespace' ? `${inside}${name}.` : inside;
     return members.flatMap((member) => section(member, byDefault, path));
   }
-  const note = name === byDefault || /^export default/.test(found.code) ? ' (the default export)' : inside.startsWith('PouchDB.') ? ' (added to PouchDB’s types)' : '';
-  const parts = [`## \`${inside}${name || 'default'}\`${note}`, doc.text, signature(found), details(doc), table(members)];
-  for (const member of members) if (member.doc.example || member.doc.params.length) parts.push(`### \`${name}.${member.name}\``, details(member.doc));
+  const note =
+    name === byDefault || /^export default/.test(found.code)
+      ? ' (the default export)'
+      : inside.startsWith('PouchDB.')
+        ? ' (added to PouchDB’s types)'
+        : '';
+  const parts = [
+    `## \`${inside}${name || 'default'}\`${note}`,
+    doc.text,
+    signature(found),
+    details(doc),
+    table(members),
+  ];
+  for (const member of members)
+    if (member.doc.example || member.doc.params.length)
+      parts.push(`### \`${name}.${member.name}\``, details(member.doc));
   return [parts.filter(Boolean).join('\n\n')];
 }
 
@@ -70,7 +93,9 @@ function details({ params, tags, example }) {
   const lines = params.map(([name, text]) => `- \`${name}\`: ${text}`);
   if (tags.returns) lines.push(`- returns ${tags.returns}`);
   if (tags.throws) lines.push(`- throws ${tags.throws}`);
-  return [lines.join('\n'), example && (example.startsWith('```') ? example : code(example))].filter(Boolean).join('\n\n');
+  return [lines.join('\n'), example && (example.startsWith('```') ? example : code(example))]
+    .filter(Boolean)
+    .join('\n\n');
 }
 
 /** @param {Declaration[]} members */
@@ -84,7 +109,10 @@ function rows(members, path) {
     const split = hasTable(inner);
     const type = path + (split ? head.replace(/:$/, '') : whole.replace(/\s+/g, ' '));
     const byDefault = doc.tags.default ?? doc.tags.defaultValue;
-    const words = doc.text.replace(/\s*\n\s*/g, ' ') + (byDefault ? ` Default: ${byDefault}.` : '') + (doc.tags.deprecated !== undefined ? ' **Deprecated.**' : '');
+    const words =
+      doc.text.replace(/\s*\n\s*/g, ' ') +
+      (byDefault ? ` Default: ${byDefault}.` : '') +
+      (doc.tags.deprecated !== undefined ? ' **Deprecated.**' : '');
     const row = `| \`${type.replaceAll('|', '\\|')}\` | ${words.replaceAll('|', '\\|')} |`;
     return [row, ...(split ? rows(inner, `${path}${name}.`) : [])];
   });

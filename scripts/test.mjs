@@ -13,7 +13,10 @@ import { nodeJob, runJob } from './lib/suite.mjs';
 /** Two jobs per core, because tests also wait for timers and sockets. The limit bounds the memory that browsers use. */
 const CONCURRENCY = Math.min(2 * availableParallelism(), 8);
 /** The `js` suite runs seeds 1 to 6. */
-const CHAOS_SEED_RANGES = [[7, 100], [101, 200]];
+const CHAOS_SEED_RANGES = [
+  [7, 100],
+  [101, 200],
+];
 /** For tests that download packages. */
 const INSTALL_TIMEOUT_MS = 600_000;
 const EXIT_INTERRUPTED = 130;
@@ -32,8 +35,14 @@ let couchDB;
  * @type {Record<string, () => Promise<Job[]>>}
  */
 const SUITES = {
-  chromium: async () => shard('tests/browser', nodeJobs(['browser', 'browser/chromium'], { env: await browserEnv('chromium') }), 2),
-  couchdb: async () => shard('tests/couchdb', nodeJobs(['couchdb'], { env: await couchDBEnv() }), 1),
+  chromium: async () =>
+    shard(
+      'tests/browser',
+      nodeJobs(['browser', 'browser/chromium'], { env: await browserEnv('chromium') }),
+      2,
+    ),
+  couchdb: async () =>
+    shard('tests/couchdb', nodeJobs(['couchdb'], { env: await couchDBEnv() }), 1),
   js: async () => jsJobs(),
   rust: rustJobs,
   tarball: async () => nodeJobs(['tarball']),
@@ -42,14 +51,19 @@ const SUITES = {
   tools: async () => nodeJobs(['tools'], { env: await browserEnv('chromium') }),
   firefox: async () => nodeJobs(['browser'], { env: await browserEnv('firefox') }),
   webkit: async () => nodeJobs(['browser'], { env: await browserEnv('webkit') }),
-  packaging: async () => nodeJobs(['packaging'], { env: await browserEnv('chromium'), timeoutMs: INSTALL_TIMEOUT_MS }),
-  compat: async () => nodeJobs(['compat'], { env: await couchDBEnv(), timeoutMs: INSTALL_TIMEOUT_MS }),
+  packaging: async () =>
+    nodeJobs(['packaging'], { env: await browserEnv('chromium'), timeoutMs: INSTALL_TIMEOUT_MS }),
+  compat: async () =>
+    nodeJobs(['compat'], { env: await couchDBEnv(), timeoutMs: INSTALL_TIMEOUT_MS }),
 };
 
 const ALL = Object.keys(SUITES);
 const DEFAULT = ['chromium', 'couchdb', 'js', 'rust', 'tarball'];
 const EXTENDED = ALL.filter((suite) => !DEFAULT.includes(suite));
-const GROUPS = new Map([['all', ALL], ['extended', EXTENDED]]);
+const GROUPS = new Map([
+  ['all', ALL],
+  ['extended', EXTENDED],
+]);
 
 await script(async () => {
   needNode();
@@ -76,7 +90,10 @@ function selectSuites(names) {
   if (names.length === 0) return DEFAULT;
   const suites = names.flatMap((name) => GROUPS.get(name) ?? [name]);
   const unknown = suites.find((suite) => !ALL.includes(suite));
-  if (unknown !== undefined) throw new Told(`Unknown suite "${unknown}". Choose from: ${[...ALL, ...GROUPS.keys()].join(', ')}`);
+  if (unknown !== undefined)
+    throw new Told(
+      `Unknown suite "${unknown}". Choose from: ${[...ALL, ...GROUPS.keys()].join(', ')}`,
+    );
   return ALL.filter((suite) => suites.includes(suite));
 }
 
@@ -94,7 +111,8 @@ async function runSuites(suites, signal) {
     try {
       for (const job of await SUITES[suite]()) jobs.push({ ...job, suite });
     } catch (error) {
-      if (!(error instanceof BrowserUnavailableError || error instanceof CouchDBUnavailableError)) throw error;
+      if (!(error instanceof BrowserUnavailableError || error instanceof CouchDBUnavailableError))
+        throw error;
       if (process.env.CI) throw new Told(`The ${suite} suite is required in CI: ${error.message}`);
       skipReasons.set(suite, error.message);
     }
@@ -139,7 +157,11 @@ function jsJobs() {
   const shared = jobs.filter((job) => !isolated.includes(job));
   const virtualTime = shared.filter(({ name }) => sourceOf(name).includes('/virtual-time.mjs'));
   const realTime = shared.filter((job) => !virtualTime.includes(job));
-  return [...shard('tests/js in real time', realTime, 1), ...shard('tests/js in virtual time', virtualTime, 3), ...isolated];
+  return [
+    ...shard('tests/js in real time', realTime, 1),
+    ...shard('tests/js in virtual time', virtualTime, 3),
+    ...isolated,
+  ];
 }
 
 /**
@@ -152,8 +174,15 @@ function jsJobs() {
 function shard(name, jobs, count) {
   const { command, args } = nodeJob(join('scripts', 'lib', 'import-files.mjs'));
   return Array.from({ length: count }, (_, index) => {
-    const files = jobs.filter((_job, position) => position % count === index).map((job) => job.name);
-    return { name: count > 1 ? `${name}, part ${index + 1} of ${count}` : name, command, args: [...args, ...files], env: jobs[0].env };
+    const files = jobs
+      .filter((_job, position) => position % count === index)
+      .map((job) => job.name);
+    return {
+      name: count > 1 ? `${name}, part ${index + 1} of ${count}` : name,
+      command,
+      args: [...args, ...files],
+      env: jobs[0].env,
+    };
   });
 }
 
@@ -173,8 +202,13 @@ function chaosJobs() {
 /** The files with property tests, with another seed and more cases than in the default suites. */
 async function propertyJobs() {
   const env = { FC_SEED: process.env.FC_SEED ?? '2', FC_SCALE: process.env.FC_SCALE ?? '6' };
-  const jobs = [...nodeJobs(['js'], { env }), ...nodeJobs(['couchdb'], { env: { ...env, ...await couchDBEnv() } })];
-  return jobs.filter(({ name }) => /\/(properties|attachments-differential)\.mjs/.test(sourceOf(name)));
+  const jobs = [
+    ...nodeJobs(['js'], { env }),
+    ...nodeJobs(['couchdb'], { env: { ...env, ...(await couchDBEnv()) } }),
+  ];
+  return jobs.filter(({ name }) =>
+    /\/(properties|attachments-differential)\.mjs/.test(sourceOf(name)),
+  );
 }
 
 async function rustJobs() {
@@ -182,8 +216,13 @@ async function rustJobs() {
   // Compiled first, so that the timeout applies only to the tests.
   say('Compiling the Rust tests');
   await run('cargo', ['test', '--locked', '--no-run']);
-  const env = { PROPTEST_CASES: process.env.PROPTEST_CASES ?? '256', PROPTEST_RNG_SEED: process.env.PROPTEST_RNG_SEED ?? '1' };
-  return [{ name: 'cargo test', command: 'cargo', args: ['test', '--locked', '--no-fail-fast'], env }];
+  const env = {
+    PROPTEST_CASES: process.env.PROPTEST_CASES ?? '256',
+    PROPTEST_RNG_SEED: process.env.PROPTEST_RNG_SEED ?? '1',
+  };
+  return [
+    { name: 'cargo test', command: 'cargo', args: ['test', '--locked', '--no-fail-fast'], env },
+  ];
 }
 
 /**
@@ -193,7 +232,9 @@ async function rustJobs() {
 function nodeJobs(folders, options) {
   return folders
     .filter((folder) => existsSync(join(root, 'tests', folder)))
-    .flatMap((folder) => readdirSync(join(root, 'tests', folder)).map((name) => join('tests', folder, name)))
+    .flatMap((folder) =>
+      readdirSync(join(root, 'tests', folder)).map((name) => join('tests', folder, name)),
+    )
     .filter((file) => file.endsWith('.test.mjs'))
     .map((file) => ({ ...nodeJob(file), ...options }));
 }

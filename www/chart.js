@@ -5,9 +5,11 @@ import { AXIS, element, ticks, timeAxis } from './svg.js';
 import { count, NAMES, seconds, WHO } from './words.js';
 
 /** Room above for the words at the end of a line, and height, in px. */
-const TOP = 58, HEIGHT = 260;
+const TOP = 58,
+  HEIGHT = 260;
 /** What the words at a line's end need, in px. */
-const WORDS = 170, ROW = 18;
+const WORDS = 170,
+  ROW = 18;
 
 /** @typedef {[ms: number, docs: number][]} Line */
 
@@ -21,7 +23,8 @@ const WORDS = 170, ROW = 18;
 export function drawChart(place, lines, extent, done, recent) {
   const width = place.clientWidth;
   if (!width) return;
-  const max = Math.max(1, extent.docs), bottom = HEIGHT - AXIS;
+  const max = Math.max(1, extent.docs),
+    bottom = HEIGHT - AXIS;
   const marks = ticks(max, 5).slice(1);
   const left = 10 + 7 * Math.max(...marks.map((n) => count(n).length), 1);
   const x = (/** @type {number} */ ms) => left + (ms / Math.max(1, extent.ms)) * (width - left - 8);
@@ -30,21 +33,45 @@ export function drawChart(place, lines, extent, done, recent) {
   const svg = element('svg', { viewBox: `0 0 ${width} ${HEIGHT}`, height: HEIGHT, role: 'img' });
   svg.append(...timeAxis({ ms: extent.ms, x, width: width - left, top: TOP, bottom }));
   for (const docs of marks) {
-    svg.append(element('path', { class: 'grid', d: `M${left} ${y(docs)}H${width}` }),
-      element('text', { x: left - 6, y: y(docs) + 4, 'text-anchor': 'end' }, count(docs)));
+    svg.append(
+      element('path', { class: 'grid', d: `M${left} ${y(docs)}H${width}` }),
+      element('text', { x: left - 6, y: y(docs) + 4, 'text-anchor': 'end' }, count(docs)),
+    );
   }
   svg.append(element('path', { class: 'grid', d: `M${left} ${bottom}H${width}` }));
   for (const [row, who] of WHO.entries()) {
     const points = lines[who];
     if (!points.length) continue;
     const [ms, docs] = points[points.length - 1];
-    svg.append(element('path', { class: `line ${who}`, d: path(points, x, y) }), element('circle', { class: who, cx: x(ms), cy: y(docs), r: 4 }));
+    svg.append(
+      element('path', { class: `line ${who}`, d: path(points, x, y) }),
+      element('circle', { class: who, cx: x(ms), cy: y(docs), r: 4 }),
+    );
     const at = recent(who);
-    if (at) svg.append(element('circle', { class: `recent ${who}`, cx: x(at), cy: y(points.findLast(([when]) => when <= at)?.[1] ?? 0), r: 6 }));
+    if (at)
+      svg.append(
+        element('circle', {
+          class: `recent ${who}`,
+          cx: x(at),
+          cy: y(points.findLast(([when]) => when <= at)?.[1] ?? 0),
+          r: 6,
+        }),
+      );
     if (done.has(who)) {
       const atLeft = x(ms) + WORDS / 2 > width;
       // One above the other, so that ends that are close do not hide each other.
-      svg.append(element('text', { class: who, x: atLeft ? width : Math.max(left, x(ms) - WORDS / 2), y: TOP - 10 - ROW * row, 'text-anchor': atLeft ? 'end' : 'start' }, `${NAMES[who]} ${seconds(ms)}`));
+      svg.append(
+        element(
+          'text',
+          {
+            class: who,
+            x: atLeft ? width : Math.max(left, x(ms) - WORDS / 2),
+            y: TOP - 10 - ROW * row,
+            'text-anchor': atLeft ? 'end' : 'start',
+          },
+          `${NAMES[who]} ${seconds(ms)}`,
+        ),
+      );
     }
     told.push(`${NAMES[who]}: ${count(docs)} documents after ${seconds(ms)}`);
   }

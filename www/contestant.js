@@ -32,7 +32,11 @@ let local;
 const duties = {
   /** @param {Place} place */
   async open({ name, plugin }) {
-    scope.importScripts('pouchdb.min.js', 'pouchdb.indexeddb.min.js', ...(plugin ? ['pouchdb-fast-sync.min.js'] : []));
+    scope.importScripts(
+      'pouchdb.min.js',
+      'pouchdb.indexeddb.min.js',
+      ...(plugin ? ['pouchdb-fast-sync.min.js'] : []),
+    );
     PouchDB = scope.PouchDB;
     await new PouchDB(name, { adapter: 'indexeddb' }).destroy(); // what a closed tab left
     local = new PouchDB(name, { adapter: 'indexeddb' });
@@ -51,8 +55,15 @@ const duties = {
     const recent = new Recent(() => meter.ms());
     meter.start(url);
     // A handle that is not set up never creates the database, should it vanish after the page has looked.
-    const source = new PouchDB(url, { skip_setup: true, auth, ...(fails && { fetch: failingOnce(PouchDB.fetch, fails) }) });
-    const options = { ...(batchSize && { batch_size: batchSize }), ...(!fails && { fastSync: { first: { limit: RECENT } } }) };
+    const source = new PouchDB(url, {
+      skip_setup: true,
+      auth,
+      ...(fails && { fetch: failingOnce(PouchDB.fetch, fails) }),
+    });
+    const options = {
+      ...(batchSize && { batch_size: batchSize }),
+      ...(!fails && { fastSync: { first: { limit: RECENT } } }),
+    };
     /** @type {any} */
     let replication;
     const watch = (/** @type {any} */ begun) => {
@@ -60,17 +71,23 @@ const duties = {
       recent.watch(begun);
       return begun;
     };
-    const result = await (fails ? untilQuiet(local, source, options, watch) : watch(local.replicate.from(source, options)));
+    const result = await (fails
+      ? untilQuiet(local, source, options, watch)
+      : watch(local.replicate.from(source, options)));
     const ms = meter.ms();
     await new Promise((resolve) => setTimeout(resolve, LISTED_WITHIN));
     meter.stop();
     const stats = replication.fastSync?.stats;
     // PouchDB's count leaves out what came first.
-    const docs = fails ? result.docs_written : stats?.docsWritten ?? result.docs_written;
+    const docs = fails ? result.docs_written : (stats?.docsWritten ?? result.docs_written);
     scope.postMessage({ progress: { docs, ms, received: meter.received } });
     const reason = stats?.withoutEngine;
     return {
-      ms, docs, failures: result.doc_write_failures, requests: meter.requests, received: meter.received,
+      ms,
+      docs,
+      failures: result.doc_write_failures,
+      requests: meter.requests,
+      received: meter.received,
       recent: await recent.time(source),
       withoutEngine: reason ? why(reason) : null,
     };
@@ -78,7 +95,8 @@ const duties = {
 
   /** @returns {Promise<import('../demo/compare.mjs').Description>} */
   async describe() {
-    let read = 0, told = performance.now();
+    let read = 0,
+      told = performance.now();
     return describe({
       changes: (/** @type {any} */ options) => local.changes(options),
       get: (/** @type {string} */ id, /** @type {any} */ options) => {
@@ -105,7 +123,9 @@ function why(said) {
   }
 }
 
-scope.onmessage = async (/** @type {MessageEvent<{duty: string, arg: any}>} */ { data: { duty, arg } }) => {
+scope.onmessage = async (
+  /** @type {MessageEvent<{duty: string, arg: any}>} */ { data: { duty, arg } },
+) => {
   try {
     scope.postMessage({ done: duty, result: await duties[duty](arg) });
   } catch (error) {

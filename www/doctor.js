@@ -18,7 +18,8 @@ const answer = element('div');
 export function addDoctor() {
   const panel = element('section');
   const heading = element('h2', 'Why is my sync slow?');
-  const about = 'Checks the server, the network, the documents and this browser with about fifty requests. Nothing is written to the server.';
+  const about =
+    'Checks the server, the network, the documents and this browser with about fifty requests. Nothing is written to the server.';
   panel.id = 'doctor';
   heading.id = 'doctor-title';
   panel.setAttribute('aria-labelledby', heading.id);
@@ -32,13 +33,20 @@ async function run() {
   button.disabled = true;
   showMistake(undefined);
   try {
-    const { sync: { fast: { url, auth } } } = await task(new AbortController().signal);
+    const {
+      sync: {
+        fast: { url, auth },
+      },
+    } = await task(new AbortController().signal);
     for (const name of ['pouchdb', 'pouchdb.indexeddb']) await load(`${name}.min.js`);
     const scratch = new scope.PouchDB(SCRATCH, { adapter: 'indexeddb' });
     try {
-      const progress = (/** @type {{ step: number, steps: number, doing: string }} */ { step, steps, doing }) =>
-        answer.replaceChildren(element('p', `${step} of ${steps}: measuring ${doing}.`));
-      show(await diagnose(new scope.PouchDB(url, { skip_setup: true, auth }), { scratch, progress }));
+      const progress = (
+        /** @type {{ step: number, steps: number, doing: string }} */ { step, steps, doing },
+      ) => answer.replaceChildren(element('p', `${step} of ${steps}: measuring ${doing}.`));
+      show(
+        await diagnose(new scope.PouchDB(url, { skip_setup: true, auth }), { scratch, progress }),
+      );
     } finally {
       await scratch.destroy();
     }
@@ -53,15 +61,26 @@ async function run() {
 /** @param {import('../doctor/index.js').Diagnosis} diagnosis */
 function show({ summary, findings, prediction }) {
   const list = element('ol');
-  list.append(...findings.map(({ text, advice }) => {
-    const item = element('li');
-    // The backticks are for a terminal.
-    item.append(element('strong', text.replaceAll('`', '')), ` ${advice.replaceAll('`', '')}`);
-    return item;
-  }));
+  list.append(
+    ...findings.map(({ text, advice }) => {
+      const item = element('li');
+      // The backticks are for a terminal.
+      item.append(element('strong', text.replaceAll('`', '')), ` ${advice.replaceAll('`', '')}`);
+      return item;
+    }),
+  );
   const { stock, tuned, plugin } = prediction ?? {};
-  answer.replaceChildren(findings.length ? list : element('p', summary), ...(prediction ? [element('p',
-    `In this browser, a first sync takes about ${seconds(stock * 1000)} with PouchDB alone, ${seconds(tuned * 1000)} with batch_size: 1000, and ${seconds(plugin * 1000)} with pouchdb-fast-sync.`)] : []));
+  answer.replaceChildren(
+    findings.length ? list : element('p', summary),
+    ...(prediction
+      ? [
+          element(
+            'p',
+            `In this browser, a first sync takes about ${seconds(stock * 1000)} with PouchDB alone, ${seconds(tuned * 1000)} with batch_size: 1000, and ${seconds(plugin * 1000)} with pouchdb-fast-sync.`,
+          ),
+        ]
+      : []),
+  );
 }
 
 /** @param {string} name @returns {Promise<void>} */

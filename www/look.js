@@ -31,10 +31,14 @@ export function parse(text) {
     // Not repeated: what cannot be parsed may hold a password anywhere.
     throw new Mistake('This is not a URL. It looks like https://host:6984/database.');
   }
-  if (!/^https?:$/.test(url.protocol)) throw new Mistake(`The URL must begin with http or https, not ${url.protocol}`);
+  if (!/^https?:$/.test(url.protocol))
+    throw new Mistake(`The URL must begin with http or https, not ${url.protocol}`);
   const [username, password] = [decode(url.username), decode(url.password)];
   url.username = url.password = url.hash = url.search = '';
-  if (!/[^/]/.test(url.pathname)) throw new Mistake(`${url.origin} is a server. Add the name of a database, as in ${url.origin}/notes.`);
+  if (!/[^/]/.test(url.pathname))
+    throw new Mistake(
+      `${url.origin} is a server. Add the name of a database, as in ${url.origin}/notes.`,
+    );
   return { url: url.href, ...(username && { auth: { username, password } }) };
 }
 
@@ -44,14 +48,29 @@ export async function lookAt(url, auth, signal) {
   const body = await response.json().catch(() => undefined);
   const { status } = response;
   if (status === 401 || status === 403) {
-    throw new Mistake(auth
-      ? `The server does not accept “${auth.username}” and this password (${status}), or this user is not allowed to read the database.`
-      : `The server requires a user and a password (${status}).`, auth ? 'password' : 'user');
+    throw new Mistake(
+      auth
+        ? `The server does not accept “${auth.username}” and this password (${status}), or this user is not allowed to read the database.`
+        : `The server requires a user and a password (${status}).`,
+      auth ? 'password' : 'user',
+    );
   }
-  if (status === 404) throw new Mistake(`There is no database at ${url} (404). Nothing was created.`);
-  if (!response.ok) throw new Mistake(`The server responded with ${status}${body?.reason ? `: ${body.reason}` : ''}.`);
-  if (!body?.db_name) throw new Mistake(`${url} responds, but not like a CouchDB database. Is the name of the database the last part of the URL?`);
-  return { url, auth, docs: (body.doc_count ?? 0) + (body.doc_del_count ?? 0), updateSeq: String(body.update_seq) };
+  if (status === 404)
+    throw new Mistake(`There is no database at ${url} (404). Nothing was created.`);
+  if (!response.ok)
+    throw new Mistake(
+      `The server responded with ${status}${body?.reason ? `: ${body.reason}` : ''}.`,
+    );
+  if (!body?.db_name)
+    throw new Mistake(
+      `${url} responds, but not like a CouchDB database. Is the name of the database the last part of the URL?`,
+    );
+  return {
+    url,
+    auth,
+    docs: (body.doc_count ?? 0) + (body.doc_del_count ?? 0),
+    updateSeq: String(body.update_seq),
+  };
 }
 
 /**
@@ -65,18 +84,25 @@ async function ask(url, auth, cancelled) {
   const headers = headersOf(auth);
   try {
     const response = await fetch(url, { headers, signal, credentials: 'omit', cache: 'no-store' });
-    return response.ok ? await fetch(url, { headers, signal, credentials: 'include', cache: 'no-store' }) : response;
+    return response.ok
+      ? await fetch(url, { headers, signal, credentials: 'include', cache: 'no-store' })
+      : response;
   } catch (error) {
     if (cancelled?.aborted) throw error;
     if (patience.aborted) throw new Mistake(`${url} did not respond within ${PATIENCE / 1000} s.`);
     const why = await whyUnreachable(url, { headers, signal: cancelled });
-    throw new Mistake(why?.message ?? `The connection to ${new URL(url).origin} was interrupted. Try again.`);
+    throw new Mistake(
+      why?.message ?? `The connection to ${new URL(url).origin} was interrupted. Try again.`,
+    );
   }
 }
 
 /** @param {Auth} [auth] @returns {Record<string, string>} */
 function headersOf(auth) {
-  return { accept: 'application/json', ...(auth && { authorization: `Basic ${base64(`${auth.username}:${auth.password}`)}` }) };
+  return {
+    accept: 'application/json',
+    ...(auth && { authorization: `Basic ${base64(`${auth.username}:${auth.password}`)}` }),
+  };
 }
 
 /** @param {string} text */

@@ -54,8 +54,11 @@ async function run() {
 async function show(asked, signal) {
   stage.expect(asked.total);
   const listener = {
-    started: stage.started.bind(stage), progress: stage.progress.bind(stage), requests: stage.requests.bind(stage),
-    failed: stage.failed.bind(stage), comparing: stage.comparing.bind(stage),
+    started: stage.started.bind(stage),
+    progress: stage.progress.bind(stage),
+    requests: stage.requests.bind(stage),
+    failed: stage.failed.bind(stage),
+    comparing: stage.comparing.bind(stage),
     /** @param {import('./race.js').Who} who @param {import('./race.js').Outcome} outcome */
     synced(who, outcome) {
       stage.synced(who, outcome);
@@ -64,22 +67,35 @@ async function show(asked, signal) {
   };
   /** @type {unknown} */
   let ended;
-  const comparison = await race(asked, listener, signal).catch((error) => { ended = error; return undefined; });
+  const comparison = await race(asked, listener, signal).catch((error) => {
+    ended = error;
+    return undefined;
+  });
   const { stock, fast } = stage.seen;
   const complete = stock.outcome && fast.outcome;
   // What was measured is shown, even when the comparison was cancelled.
   if (ended && !(complete && ended instanceof Cancelled)) throw ended;
   if (!complete) return;
   const differ = Boolean(comparison?.differences.length);
-  const changed = differ && await asked.changed().catch(() => false);
+  const changed = differ && (await asked.changed().catch(() => false));
   const fails = Boolean(asked.sync.stock.fails);
   stage.result(comparison, { preflights: await asked.preflights?.(), changed, fails });
-  stage.say(fails ? 'Done.' : !comparison ? 'The comparison was cancelled.' : differ ? 'Done: the databases differ.' : 'Done: the databases are equal.');
+  stage.say(
+    fails
+      ? 'Done.'
+      : !comparison
+        ? 'The comparison was cancelled.'
+        : differ
+          ? 'Done: the databases differ.'
+          : 'Done: the databases are equal.',
+  );
 }
 
 /** @param {boolean} is */
 function busy(is) {
-  const hadFocus = document.activeElement === byId(is ? 'run' : 'cancel') || document.activeElement === document.body;
+  const hadFocus =
+    document.activeElement === byId(is ? 'run' : 'cancel') ||
+    document.activeElement === document.body;
   byId('settings').disabled = is;
   byId('run').disabled = is;
   byId('cancel').disabled = !is;

@@ -65,7 +65,10 @@ async function run(job, listener, signal) {
       }
     }
     if (!done.has('stock') || !done.has('fast')) return undefined;
-    const [stock, fast] = [await contestants[0].do('describe'), await contestants[2].do('describe')];
+    const [stock, fast] = [
+      await contestants[0].do('describe'),
+      await contestants[2].do('describe'),
+    ];
     const documents = Object.values(fast);
     return {
       documents: documents.length,

@@ -15,7 +15,9 @@ export class Recent {
   /** @param {any} replication */
   watch(replication) {
     replication.on('first', (/** @type {{ids: string[]}} */ { ids }) => this.#note(ids));
-    replication.on('change', (/** @type {{docs: {_id: string}[]}} */ { docs }) => this.#note(docs.map(({ _id }) => _id)));
+    replication.on('change', (/** @type {{docs: {_id: string}[]}} */ { docs }) =>
+      this.#note(docs.map(({ _id }) => _id)),
+    );
   }
 
   /** @param {string[]} ids */
@@ -28,7 +30,9 @@ export class Recent {
   async time(source) {
     // A server mixes the shards of a database: which ones are the very latest, nobody can tell.
     const { results } = await source.changes({ descending: true, limit: 5 * RECENT });
-    const times = results.flatMap((/** @type {{id: string}} */ { id }) => this.#readable.get(id) ?? []);
+    const times = results.flatMap(
+      (/** @type {{id: string}} */ { id }) => this.#readable.get(id) ?? [],
+    );
     times.sort((/** @type {number} */ a, /** @type {number} */ b) => a - b);
     return times[Math.min(RECENT, results.length) - 1] ?? null;
   }

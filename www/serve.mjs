@@ -24,7 +24,11 @@ const RTT = 45;
 const RTT_MAX = 400;
 
 /** @type {Record<string, string>} */
-const TYPES = { '.html': 'text/html; charset=utf-8', '.js': 'text/javascript; charset=utf-8', '.css': 'text/css; charset=utf-8' };
+const TYPES = {
+  '.html': 'text/html; charset=utf-8',
+  '.js': 'text/javascript; charset=utf-8',
+  '.css': 'text/css; charset=utf-8',
+};
 
 /** @typedef {{notes: number, leaves: number, attachments: number, rtt: number, rttMax: number, origins: Record<import('./words.js').Who, string>, plain: string, withAttachments: string}} Embedded */
 /** @typedef {{url: string, stop: () => Promise<void>}} Served */
@@ -41,17 +45,30 @@ export async function serve({ notes, rtt = RTT, port = 0, tell = () => {} } = {}
   try {
     const { leaves, ...counts } = await corpus({ notes });
     tell(`Preparing a small server with ${counts.notes.toLocaleString('en-US')} notes`);
-    await fill(`${couch.origin}/notes`, leaves.map(({ _attachments, ...doc }) => doc));
+    await fill(
+      `${couch.origin}/notes`,
+      leaves.map(({ _attachments, ...doc }) => doc),
+    );
     await fill(`${couch.origin}/notes-with-files`, leaves);
     setRtt(rtt);
     /** @type {Embedded} */
     const embedded = {
-      notes: counts.notes, leaves: leaves.length, attachments: counts.attachments, rtt, rttMax: RTT_MAX,
-      origins: byWho(proxies.map(({ port: own }) => `http://127.0.0.1:${own}`)), plain: 'notes', withAttachments: 'notes-with-files',
+      notes: counts.notes,
+      leaves: leaves.length,
+      attachments: counts.attachments,
+      rtt,
+      rttMax: RTT_MAX,
+      origins: byWho(proxies.map(({ port: own }) => `http://127.0.0.1:${own}`)),
+      plain: 'notes',
+      withAttachments: 'notes-with-files',
     };
     const site = await serveFolder({
       port,
-      index: (html) => html.replace('<!-- embedded server -->', `<script type="application/json" id="embedded">${JSON.stringify(embedded)}</script>`),
+      index: (html) =>
+        html.replace(
+          '<!-- embedded server -->',
+          `<script type="application/json" id="embedded">${JSON.stringify(embedded)}</script>`,
+        ),
       answer: (request) => answer(request, proxies, setRtt),
     });
     return {
@@ -72,7 +89,12 @@ export async function serve({ notes, rtt = RTT, port = 0, tell = () => {} } = {}
  * @param {{port?: number, headers?: Record<string, string>, index?: (html: string) => string, answer?: (request: import('node:http').IncomingMessage) => Promise<any>}} [options]
  * @returns {Promise<Served>}
  */
-export async function serveFolder({ port = 0, headers = {}, index = (html) => html, answer = async () => {} } = {}) {
+export async function serveFolder({
+  port = 0,
+  headers = {},
+  index = (html) => html,
+  answer = async () => {},
+} = {}) {
   const server = createServer(async (request, response) => {
     // Not as a URL: `//` is none, and anybody may ask for it.
     const [pathname] = (request.url ?? '/').split('?');
@@ -81,7 +103,9 @@ export async function serveFolder({ port = 0, headers = {}, index = (html) => ht
     try {
       const said = await answer(request);
       if (said) {
-        response.writeHead(said.status, { 'content-type': 'application/json' }).end(JSON.stringify(said.body));
+        response
+          .writeHead(said.status, { 'content-type': 'application/json' })
+          .end(JSON.stringify(said.body));
         return;
       }
       // The built folder is flat: a name with a slash in it is none of its files.
@@ -115,13 +139,19 @@ async function answer(request, proxies, setRtt) {
     let body = '';
     for await (const chunk of request) body += chunk;
     const { rtt } = JSON.parse(body);
-    if (!(rtt >= 0 && rtt <= RTT_MAX)) return { status: 400, body: { reason: `rtt is from 0 to ${RTT_MAX}` } };
+    if (!(rtt >= 0 && rtt <= RTT_MAX))
+      return { status: 400, body: { reason: `rtt is from 0 to ${RTT_MAX}` } };
     setRtt(rtt);
     for (const proxy of proxies) proxy.reset();
     return { status: 200, body: { rtt } };
   }
   if (request.method === 'GET' && request.url === '/preflights') {
-    return { status: 200, body: byWho(await Promise.all(proxies.map(async (proxy) => (await proxy.counters()).preflights))) };
+    return {
+      status: 200,
+      body: byWho(
+        await Promise.all(proxies.map(async (proxy) => (await proxy.counters()).preflights)),
+      ),
+    };
   }
 }
 
@@ -134,36 +164,56 @@ function byWho(values) {
 async function fill(db, docs) {
   await ask(db, 'PUT');
   for (let at = 0; at < docs.length; at += FILL_BATCH) {
-    await ask(`${db}/_bulk_docs`, 'POST', { docs: docs.slice(at, at + FILL_BATCH), new_edits: false });
+    await ask(`${db}/_bulk_docs`, 'POST', {
+      docs: docs.slice(at, at + FILL_BATCH),
+      new_edits: false,
+    });
   }
   // The code that answers a replication is warm before the first contestant comes, who would pay for it alone.
   const { results } = await ask(`${db}/_changes?style=all_docs`, 'GET');
-  const some = results.slice(0, FILL_BATCH).map((/** @type {any} */ { id, changes: [{ rev }] }) => ({ id, rev }));
+  const some = results
+    .slice(0, FILL_BATCH)
+    .map((/** @type {any} */ { id, changes: [{ rev }] }) => ({ id, rev }));
   await ask(`${db}/_bulk_get?revs=true&attachments=true`, 'POST', { docs: some });
 }
 
 /** @param {string} url @param {string} method @param {object} [body] @returns {Promise<any>} */
 async function ask(url, method, body) {
-  const response = await fetch(url, { method, headers: { 'content-type': 'application/json' }, body: body && JSON.stringify(body) });
+  const response = await fetch(url, {
+    method,
+    headers: { 'content-type': 'application/json' },
+    body: body && JSON.stringify(body),
+  });
   const text = await response.text();
-  if (!response.ok) throw new Error(`the embedded server refused ${method} ${url}: ${response.status} ${text}`);
+  if (!response.ok)
+    throw new Error(`the embedded server refused ${method} ${url}: ${response.status} ${text}`);
   return JSON.parse(text);
 }
 
 /** @returns {Promise<number>} the exit code */
 async function main() {
-  const { values } = parseArgs({ options: { port: { type: 'string' }, notes: { type: 'string' } } });
-  const [port, notes] = [values.port, values.notes].map((value) => (value === undefined ? undefined : Number(value)));
-  if ([port, notes].some((n) => n !== undefined && !(Number.isInteger(n) && n >= 0 && n < 65_536))) {
+  const { values } = parseArgs({
+    options: { port: { type: 'string' }, notes: { type: 'string' } },
+  });
+  const [port, notes] = [values.port, values.notes].map((value) =>
+    value === undefined ? undefined : Number(value),
+  );
+  if (
+    [port, notes].some((n) => n !== undefined && !(Number.isInteger(n) && n >= 0 && n < 65_536))
+  ) {
     console.error('--port and --notes expect a number');
     return 2;
   }
   const served = await serve({ port, notes, tell: console.log }).catch((error) => {
     if (error.code !== 'EADDRINUSE') throw error;
-    console.error(`Port ${port} is in use. Try another one: npm run www -- --port ${Number(port) + 1}`);
+    console.error(
+      `Port ${port} is in use. Try another one: npm run www -- --port ${Number(port) + 1}`,
+    );
   });
   if (!served) return 1;
-  console.log(`\nOpen ${served.url} in your browser. Press Ctrl-C to stop.\nTo use the page elsewhere, put the folder www/dist on any web server.`);
+  console.log(
+    `\nOpen ${served.url} in your browser. Press Ctrl-C to stop.\nTo use the page elsewhere, put the folder www/dist on any web server.`,
+  );
   await new Promise((resolve) => process.once('SIGINT', resolve).once('SIGTERM', resolve));
   await served.stop();
   return 0;

@@ -15,7 +15,8 @@ const embedded = JSON.parse(byId('embedded')?.textContent ?? 'null') ?? undefine
 export function setUpForm() {
   if (embedded) {
     byId('sources').hidden = false;
-    byId('corpus').textContent = `${count(embedded.notes)} notes on a small server on this machine. Some are edited, deleted or in conflict. A real CouchDB is faster.`;
+    byId('corpus').textContent =
+      `${count(embedded.notes)} notes on a small server on this machine. Some are edited, deleted or in conflict. A real CouchDB is faster.`;
     byId('attachments-count').textContent = `(${count(embedded.attachments)} notes)`;
     Object.assign(byId('rtt'), { max: embedded.rttMax, value: embedded.rtt });
     byId('rtt').addEventListener('input', showDistance);
@@ -44,7 +45,8 @@ export async function task(signal) {
 export function showMistake(mistake) {
   byId('problem').hidden = !mistake;
   byId('problem').textContent = mistake?.message ?? '';
-  for (const input of byId('form').querySelectorAll('[aria-invalid]')) input.removeAttribute('aria-invalid');
+  for (const input of byId('form').querySelectorAll('[aria-invalid]'))
+    input.removeAttribute('aria-invalid');
   if (!mistake) return;
   const field = byId(mistake.field);
   field.setAttribute('aria-invalid', 'true');
@@ -56,14 +58,22 @@ async function taskOfEmbedded(signal) {
   const server = /** @type {import('./serve.mjs').Embedded} */ (embedded);
   const name = byId('attachments').checked ? server.withAttachments : server.plain;
   try {
-    const response = await fetch('distance', { method: 'PUT', body: JSON.stringify({ rtt: Number(byId('rtt').value) }), signal });
+    const response = await fetch('distance', {
+      method: 'PUT',
+      body: JSON.stringify({ rtt: Number(byId('rtt').value) }),
+      signal,
+    });
     if (!response.ok) throw new Error(String(response.status));
   } catch (error) {
     if (signal.aborted) throw error;
-    throw new Mistake('The server behind this page has stopped. Start it again: npm run www', 'rtt');
+    throw new Mistake(
+      'The server behind this page has stopped. Start it again: npm run www',
+      'rtt',
+    );
   }
   return {
-    total: server.leaves, sync: forEach((who) => ({ url: `${server.origins[who]}/${name}` })),
+    total: server.leaves,
+    sync: forEach((who) => ({ url: `${server.origins[who]}/${name}` })),
     changed: async () => false,
     preflights: async () => (await fetch('preflights')).json(),
   };
@@ -73,17 +83,23 @@ async function taskOfEmbedded(signal) {
 async function taskOfOwn(signal) {
   takeLoginOutOfUrl();
   const { url } = parse(byId('url').value.trim());
-  const auth = byId('user').value ? { username: byId('user').value, password: byId('password').value } : undefined;
+  const auth = byId('user').value
+    ? { username: byId('user').value, password: byId('password').value }
+    : undefined;
   const { docs, updateSeq } = await lookAt(url, auth, signal);
   return {
-    total: docs, sync: forEach(() => ({ url, auth })),
+    total: docs,
+    sync: forEach(() => ({ url, auth })),
     changed: async () => (await lookAt(url, auth, signal)).updateSeq !== updateSeq,
   };
 }
 
 /** @param {(who: import('./words.js').Who) => import('./contestant.js').Sync} sync @returns {import('./race.js').Job['sync']} */
 function forEach(sync) {
-  const one = (/** @type {import('./words.js').Who} */ who) => ({ ...sync(who), ...(byId('fails').checked && { fails: who }) });
+  const one = (/** @type {import('./words.js').Who} */ who) => ({
+    ...sync(who),
+    ...(byId('fails').checked && { fails: who }),
+  });
   return { stock: one('stock'), tuned: { ...one('tuned'), batchSize: TUNED }, fast: one('fast') };
 }
 
@@ -115,10 +131,14 @@ function showDistance() {
 
 /** @returns {'embedded' | 'own'} */
 function source() {
-  return embedded && radios().find(({ checked }) => checked)?.value === 'embedded' ? 'embedded' : 'own';
+  return embedded && radios().find(({ checked }) => checked)?.value === 'embedded'
+    ? 'embedded'
+    : 'own';
 }
 
 /** @returns {HTMLInputElement[]} */
 function radios() {
-  return [...document.querySelectorAll('input[name=source]')].map((input) => /** @type {HTMLInputElement} */ (input));
+  return [...document.querySelectorAll('input[name=source]')].map(
+    (input) => /** @type {HTMLInputElement} */ (input),
+  );
 }

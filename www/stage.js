@@ -8,7 +8,8 @@ import { count, failure, many, NAMES, seconds, weight, WHO } from './words.js';
 import { drawWaterfall, KINDS } from './waterfall.js';
 
 /** ms between two drawings, and between two looks at the clock. */
-const REDRAW_EVERY = 250, TICK = 100;
+const REDRAW_EVERY = 250,
+  TICK = 100;
 const SHOWN_DIFFERENCES = 10;
 
 /** @typedef {import('./words.js').Who} Who */
@@ -114,30 +115,46 @@ export class Stage {
    * @param {{preflights?: Record<Who, number>, changed?: boolean, fails: boolean}} more `fails`: one request of each did
    */
   result(comparison, { preflights, changed, fails }) {
-    const { stock: { outcome: stock }, tuned: { outcome: tuned }, fast: { outcome: fast } } = this.seen;
+    const {
+      stock: { outcome: stock },
+      tuned: { outcome: tuned },
+      fast: { outcome: fast },
+    } = this.seen;
     if (!stock || !fast) return;
     for (const who of WHO) if (this.seen[who].outcome) this.#finished(who);
     byId('result').hidden = false;
-    byId('verdict').replaceChildren(...(fails ? missing(fast.docs - stock.docs) : verdict({ stock: stock.ms, tuned: tuned?.ms, fast: fast.ms }, comparison)));
+    byId('verdict').replaceChildren(
+      ...(fails
+        ? missing(fast.docs - stock.docs)
+        : verdict({ stock: stock.ms, tuned: tuned?.ms, fast: fast.ms }, comparison)),
+    );
     byId('verdict').classList.toggle('bad', !fails && Boolean(comparison?.differences.length));
     byId('aside').hidden = !fast.withoutEngine;
     byId('aside').textContent = fast.withoutEngine === null ? '' : aside(fast.withoutEngine);
-    const each = (/** @type {(outcome: import('./race.js').Outcome, who: Who) => string} */ cell) => WHO.map((who) => {
-      const { outcome } = this.seen[who];
-      return outcome ? cell(outcome, who) : 'failed';
-    });
+    const each = (/** @type {(outcome: import('./race.js').Outcome, who: Who) => string} */ cell) =>
+      WHO.map((who) => {
+        const { outcome } = this.seen[who];
+        return outcome ? cell(outcome, who) : 'failed';
+      });
     rows(byId('figures').tBodies[0], [
       ['Time', ...each(({ ms }) => seconds(ms))],
-      ['200 recent documents after', ...each(({ recent }) => (recent === null ? 'missing' : seconds(recent)))],
+      [
+        '200 recent documents after',
+        ...each(({ recent }) => (recent === null ? 'missing' : seconds(recent))),
+      ],
       ['Documents', ...each(({ docs }) => count(docs))],
       ['Documents per second', ...each(({ docs, ms }) => count(Math.round((docs / ms) * 1000)))],
       ['Requests', ...each(({ requests }) => count(requests))],
       ...(preflights ? [['Preflights', ...each((_, who) => count(preflights[who]))]] : []),
       ['Received', ...each(({ received }) => weight(received))],
-      ...(stock.failures || fast.failures ? [['Refused by this browser', ...each(({ failures }) => count(failures))]] : []),
+      ...(stock.failures || fast.failures
+        ? [['Refused by this browser', ...each(({ failures }) => count(failures))]]
+        : []),
       ['Same database', same(comparison)],
     ]);
-    byId('differences').replaceChildren(...list(fails ? [] : comparison?.differences ?? [], changed));
+    byId('differences').replaceChildren(
+      ...list(fails ? [] : (comparison?.differences ?? []), changed),
+    );
     this.#draw();
     byId('result').focus({ preventScroll: true });
     byId('result').scrollIntoView({ block: 'nearest' });
@@ -153,25 +170,46 @@ export class Stage {
     const { seen } = this;
     byId('over-time').hidden = WHO.every((who) => !seen[who].line.some(([, docs]) => docs > 0));
     byId('requests').hidden = WHO.every((who) => !seen[who].requests.length);
-    const ends = WHO.flatMap((who) => [...seen[who].line.map(([ms]) => ms), ...seen[who].requests.map(({ end }) => end)]);
+    const ends = WHO.flatMap((who) => [
+      ...seen[who].line.map(([ms]) => ms),
+      ...seen[who].requests.map(({ end }) => end),
+    ]);
     const done = new Set(WHO.filter((who) => seen[who].outcome));
     // While they run, axes that are stretched by every answer would be a restless sight.
     const ms = ends.reduce((a, b) => Math.max(a, b), done.size < WHO.length ? 1000 : 1);
-    const docs = WHO.reduce((most, who) => Math.max(most, seen[who].line.at(-1)?.[1] ?? 0), this.#total);
-    drawChart(byId('chart'), { stock: seen.stock.line, tuned: seen.tuned.line, fast: seen.fast.line }, { ms, docs }, done, (who) => seen[who].outcome?.recent);
+    const docs = WHO.reduce(
+      (most, who) => Math.max(most, seen[who].line.at(-1)?.[1] ?? 0),
+      this.#total,
+    );
+    drawChart(
+      byId('chart'),
+      { stock: seen.stock.line, tuned: seen.tuned.line, fast: seen.fast.line },
+      { ms, docs },
+      done,
+      (who) => seen[who].outcome?.recent,
+    );
     for (const who of WHO) {
       const place = byId(`waterfall-${who}`);
       place.hidden = place.previousElementSibling.hidden = !seen[who].requests.length;
       drawWaterfall(place, seen[who].requests, ms);
     }
-    rows(byId('kinds').tBodies[0], Object.entries(KINDS).map(([kind, title]) => {
-      const swatch = Object.assign(document.createElement('span'), { className: `swatch ${kind}` });
-      const counts = WHO.map((who) => seen[who].requests.filter((request) => request.kind === kind).length);
-      // None of its own, where others needed some: they came in the answers that brought the documents.
-      const isInside = (/** @type {number} */ n, /** @type {Who} */ who) => kind === 'attachments' && !n && seen[who].outcome && counts.some(Boolean);
-      const cell = (/** @type {number} */ n, /** @type {Who} */ who) => (isInside(n, who) ? 'with the documents' : seen[who].requests.length ? count(n) : '');
-      return [[swatch, title], ...counts.map((n, i) => cell(n, WHO[i]))];
-    }));
+    rows(
+      byId('kinds').tBodies[0],
+      Object.entries(KINDS).map(([kind, title]) => {
+        const swatch = Object.assign(document.createElement('span'), {
+          className: `swatch ${kind}`,
+        });
+        const counts = WHO.map(
+          (who) => seen[who].requests.filter((request) => request.kind === kind).length,
+        );
+        // None of its own, where others needed some: they came in the answers that brought the documents.
+        const isInside = (/** @type {number} */ n, /** @type {Who} */ who) =>
+          kind === 'attachments' && !n && seen[who].outcome && counts.some(Boolean);
+        const cell = (/** @type {number} */ n, /** @type {Who} */ who) =>
+          isInside(n, who) ? 'with the documents' : seen[who].requests.length ? count(n) : '';
+        return [[swatch, title], ...counts.map((n, i) => cell(n, WHO[i]))];
+      }),
+    );
   }
 
   /** Of the documents that are expected. The server counts them without the conflicts: more may come. @param {Who} who */
@@ -183,7 +221,9 @@ export class Stage {
   /** @param {Who} who */
   #finished(who) {
     clearInterval(this.#ticking);
-    const { ms, docs, requests, received } = /** @type {import('./race.js').Outcome} */ (this.seen[who].outcome);
+    const { ms, docs, requests, received } = /** @type {import('./race.js').Outcome} */ (
+      this.seen[who].outcome
+    );
     this.#track(who, seconds(ms), figures(docs, requests, received));
   }
 
@@ -211,7 +251,8 @@ export class Stage {
 }
 
 /** @param {number} docs @param {number} requests @param {number} received */
-const figures = (docs, requests, received) => `${many(docs, 'document')}, ${many(requests, 'request')}, ${weight(received)}`;
+const figures = (docs, requests, received) =>
+  `${many(docs, 'document')}, ${many(requests, 'request')}, ${weight(received)}`;
 
 /** @returns {Record<Who, Seen>} */
 function nothing() {
@@ -225,14 +266,20 @@ function verdict({ stock, tuned, fast }, comparison) {
   const times = (/** @type {number} */ factor) => `${factor.toFixed(factor < 9.95 ? 1 : 0)}×`;
   const big = Object.assign(document.createElement('b'), { textContent: times(stock / fast) });
   const also = tuned ? `, and ${times(tuned / fast)} as fast as with a batch_size of 1000` : '';
-  return [big, `as fast as PouchDB${also}. ${comparison ? 'The databases are equal.' : 'They were not compared.'}`];
+  return [
+    big,
+    `as fast as PouchDB${also}. ${comparison ? 'The databases are equal.' : 'They were not compared.'}`,
+  ];
 }
 
 /** @param {number} docs that PouchDB did not get @returns {(Node | string)[]} */
 function missing(docs) {
   if (docs <= 0) return ['One request failed. PouchDB got all documents this time.'];
   const big = Object.assign(document.createElement('b'), { textContent: count(docs) });
-  return [big, 'documents are missing with PouchDB alone, because one request failed. A second sync did not fetch them either. With the plugin, all arrived.'];
+  return [
+    big,
+    'documents are missing with PouchDB alone, because one request failed. A second sync did not fetch them either. With the plugin, all arrived.',
+  ];
 }
 
 /** @param {import('./race.js').Comparison} [comparison] */
@@ -246,7 +293,7 @@ function same(comparison) {
 /** @param {string} why */
 function aside(why) {
   return why === 'wasm'
-    ? 'The plugin ran without its engine, which is slower: the Content-Security-Policy of this page blocks WebAssembly. Add \'wasm-unsafe-eval\' to script-src.'
+    ? "The plugin ran without its engine, which is slower: the Content-Security-Policy of this page blocks WebAssembly. Add 'wasm-unsafe-eval' to script-src."
     : `The plugin ran without its engine, which is slower: ${why}`;
 }
 
@@ -254,26 +301,35 @@ function aside(why) {
 function list(differences, changed) {
   if (!differences.length) return [];
   const lines = differences.slice(0, SHOWN_DIFFERENCES).map(inWords);
-  if (differences.length > lines.length) lines.push(`and ${count(differences.length - lines.length)} more`);
-  if (differences.every(({ kind, losing }) => kind === 'attachments' && losing)) lines.push('PouchDB is known to store the winner’s attachments with a losing revision.');
+  if (differences.length > lines.length)
+    lines.push(`and ${count(differences.length - lines.length)} more`);
+  if (differences.every(({ kind, losing }) => kind === 'attachments' && losing))
+    lines.push('PouchDB is known to store the winner’s attachments with a losing revision.');
   if (changed) lines.push('The database changed in the meantime, which may explain differences.');
   const made = document.createElement('ul');
-  made.append(...lines.map((text) => Object.assign(document.createElement('li'), { textContent: text })));
+  made.append(
+    ...lines.map((text) => Object.assign(document.createElement('li'), { textContent: text })),
+  );
   return [made];
 }
 
 /** @param {HTMLTableSectionElement} body @param {any[][]} cells a single one beside the head reaches over all columns */
 function rows(body, cells) {
-  body.replaceChildren(...cells.map(([head, ...rest]) => {
-    const row = document.createElement('tr');
-    const title = document.createElement('th');
-    title.scope = 'row';
-    title.append(...[head].flat());
-    row.append(title, ...rest.map((text) => {
-      const cell = Object.assign(document.createElement('td'), { textContent: text });
-      if (rest.length === 1) cell.colSpan = WHO.length;
-      return cell;
-    }));
-    return row;
-  }));
+  body.replaceChildren(
+    ...cells.map(([head, ...rest]) => {
+      const row = document.createElement('tr');
+      const title = document.createElement('th');
+      title.scope = 'row';
+      title.append(...[head].flat());
+      row.append(
+        title,
+        ...rest.map((text) => {
+          const cell = Object.assign(document.createElement('td'), { textContent: text });
+          if (rest.length === 1) cell.colSpan = WHO.length;
+          return cell;
+        }),
+      );
+      return row;
+    }),
+  );
 }

@@ -20,7 +20,7 @@ export function element(name, attributes = {}, ...children) {
 export function ticks(max, wanted) {
   const rough = max / wanted;
   const power = 10 ** Math.floor(Math.log10(rough));
-  const step = power * (/** @type {number} */ ([1, 2, 5, 10].find((m) => m * power >= rough)));
+  const step = power * /** @type {number} */ ([1, 2, 5, 10].find((m) => m * power >= rough));
   return Array.from({ length: Math.floor(max / step + 1e-9) + 1 }, (_, i) => i * step);
 }
 
@@ -37,7 +37,11 @@ export function timeAxis({ ms, x, width, top, bottom }) {
     const unit = i === marks.length - 1 ? ' s' : '';
     return [
       element('path', { class: 'grid', d: `M${at} ${top}V${bottom}` }),
-      element('text', { x: at, y: bottom + 15, 'text-anchor': !i ? 'start' : at > end - 16 ? 'end' : 'middle' }, second.toFixed(digits) + unit),
+      element(
+        'text',
+        { x: at, y: bottom + 15, 'text-anchor': !i ? 'start' : at > end - 16 ? 'end' : 'middle' },
+        second.toFixed(digits) + unit,
+      ),
     ];
   });
 }

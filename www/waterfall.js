@@ -6,11 +6,16 @@ import { AXIS, element, timeAxis } from './svg.js';
 import { many } from './words.js';
 
 /** Of one line, in px, and of all together. */
-const LINE = 9, HEIGHT = [54, 280];
+const LINE = 9,
+  HEIGHT = [54, 280];
 
 /** Kinds of requests, in the order in which the table tells them. @type {Record<import('./meter.js').Kind, string>} */
 export const KINDS = {
-  feed: 'Changes feed', documents: 'Documents', attachments: 'Attachments', checkpoints: 'Checkpoints', about: 'Server and database',
+  feed: 'Changes feed',
+  documents: 'Documents',
+  attachments: 'Attachments',
+  checkpoints: 'Checkpoints',
+  about: 'Server and database',
 };
 
 /**
@@ -24,18 +29,30 @@ export function drawWaterfall(place, requests, ms) {
   const line = Math.min(LINE, height / Math.max(1, requests.length));
   const x = (/** @type {number} */ at) => 1 + (at / Math.max(1, ms)) * (width - 14);
   const svg = element('svg', {
-    viewBox: `0 0 ${width} ${height + AXIS}`, height: height + AXIS, role: 'img',
+    viewBox: `0 0 ${width} ${height + AXIS}`,
+    height: height + AXIS,
+    role: 'img',
     'aria-label': `${many(requests.length, 'request')}; the table below counts them by kind`,
   });
   svg.append(...timeAxis({ ms, x, width, top: 0, bottom: height }));
   /** @type {Record<string, string>} */
   const paths = {};
-  [...requests].sort((a, b) => a.start - b.start).forEach(({ kind, start, end }, i) => {
-    const from = x(start), to = Math.max(x(end), from + 1);
-    paths[kind] = `${paths[kind] ?? ''}M${from.toFixed(1)} ${((i + 0.5) * line).toFixed(1)}H${to.toFixed(1)}`;
-  });
+  [...requests]
+    .sort((a, b) => a.start - b.start)
+    .forEach(({ kind, start, end }, i) => {
+      const from = x(start),
+        to = Math.max(x(end), from + 1);
+      paths[kind] =
+        `${paths[kind] ?? ''}M${from.toFixed(1)} ${((i + 0.5) * line).toFixed(1)}H${to.toFixed(1)}`;
+    });
   for (const [kind, d] of Object.entries(paths)) {
-    svg.append(element('path', { class: `kind ${kind}`, d, 'stroke-width': Math.max(1.5, line - (line > 4 ? 2 : 0)).toFixed(1) }));
+    svg.append(
+      element('path', {
+        class: `kind ${kind}`,
+        d,
+        'stroke-width': Math.max(1.5, line - (line > 4 ? 2 : 0)).toFixed(1),
+      }),
+    );
   }
   place.replaceChildren(svg);
 }

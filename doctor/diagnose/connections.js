@@ -25,7 +25,9 @@ export class Connections {
 
   /** @param {boolean} keepAlive @returns {(url: URL) => any} by the protocol, as node-fetch wants it */
   pair(keepAlive) {
-    const [plain, secure] = ['http', 'https'].map((name) => this.counted(new (this.builtin(name).Agent)({ keepAlive })));
+    const [plain, secure] = ['http', 'https'].map((name) =>
+      this.counted(new (this.builtin(name).Agent)({ keepAlive })),
+    );
     return ({ protocol }) => (protocol === 'https:' ? secure : plain);
   }
 
@@ -36,7 +38,9 @@ export class Connections {
       const socket = createConnection.apply(agent, args);
       this.opened += 1;
       let connected = 0;
-      socket.once('connect', () => { connected = performance.now(); });
+      socket.once('connect', () => {
+        connected = performance.now();
+      });
       socket.once('secureConnect', () => {
         this.tls = { version: socket.getProtocol(), ms: performance.now() - connected };
       });
@@ -54,7 +58,12 @@ export class Connections {
    */
   async offersHttp2({ protocol, hostname, port }) {
     if (protocol !== 'https:') return false;
-    const options = { host: hostname, port: port || 443, ALPNProtocols: ['h2', 'http/1.1'], timeout: 5_000 };
+    const options = {
+      host: hostname,
+      port: port || 443,
+      ALPNProtocols: ['h2', 'http/1.1'],
+      timeout: 5_000,
+    };
     return new Promise((resolve) => {
       const socket = this.builtin('tls').connect(options, () => done(socket.alpnProtocol === 'h2'));
       const done = (/** @type {boolean | null} */ answer) => {

@@ -23,19 +23,37 @@ export async function lookAt(requests, at, auth) {
     if (requests.signal.aborted) throw error;
     // A handle that was not set up yet looks for its database first, and throws what the server said.
     if (!(error.status >= 400)) {
-      const why = await whyUnreachable(at, { headers: headersOf(auth), signal: requests.signal }).catch(() => null);
+      const why = await whyUnreachable(at, {
+        headers: headersOf(auth),
+        signal: requests.signal,
+      }).catch(() => null);
       throw failure('unreachable', 0, why?.message ?? `${at} cannot be reached: ${reason(error)}.`);
     }
     answer = { status: error.status, ok: false, json: error };
   }
   const { status, ok, json } = answer;
-  if (status === 401) throw failure('unauthorized', status, `${at} ${auth ? 'does not accept this' : 'requires a'} user and password (401).`);
-  if (status === 403) throw failure('forbidden', status, `This user is not allowed to read ${at} (403).`);
-  if (status === 404 && json?.error) throw failure('not_found', status, `There is no database at ${at} (404).`);
+  if (status === 401)
+    throw failure(
+      'unauthorized',
+      status,
+      `${at} ${auth ? 'does not accept this' : 'requires a'} user and password (401).`,
+    );
+  if (status === 403)
+    throw failure('forbidden', status, `This user is not allowed to read ${at} (403).`);
+  if (status === 404 && json?.error)
+    throw failure('not_found', status, `There is no database at ${at} (404).`);
   if (!ok || typeof json?.db_name !== 'string') {
-    throw failure('not_couchdb', status, `${at} does not respond like a CouchDB database (status ${status}).`);
+    throw failure(
+      'not_couchdb',
+      status,
+      `${at} does not respond like a CouchDB database (status ${status}).`,
+    );
   }
-  return { living: json.doc_count ?? 0, deleted: json.doc_del_count ?? 0, bytes: json.sizes?.external ?? json.data_size ?? 0 };
+  return {
+    living: json.doc_count ?? 0,
+    deleted: json.doc_del_count ?? 0,
+    bytes: json.sizes?.external ?? json.data_size ?? 0,
+  };
 }
 
 /** @param {Code} code @param {number} status @param {string} message */
@@ -50,13 +68,22 @@ function headersOf(auth) {
 
 /** @type {Record<string, string>} */
 const words = {
-  ECONNREFUSED: 'the connection was refused', ENOTFOUND: 'there is no such host', EAI_AGAIN: 'the host name could not be looked up',
-  ECONNRESET: 'the connection was closed', ETIMEDOUT: 'there was no answer', EHOSTUNREACH: 'there is no route to the host',
+  ECONNREFUSED: 'the connection was refused',
+  ENOTFOUND: 'there is no such host',
+  EAI_AGAIN: 'the host name could not be looked up',
+  ECONNRESET: 'the connection was closed',
+  ETIMEDOUT: 'there was no answer',
+  EHOSTUNREACH: 'there is no route to the host',
   EPROTO: 'it does not speak HTTPS, perhaps HTTP',
 };
 
 /** Why a request got no answer. @param {any} error */
 export function reason(error) {
   const { code, message } = error.cause ?? error;
-  return words[code] ?? String(message).replace(/^request to .* failed, reason: /, '').replace(/\.$/, '');
+  return (
+    words[code] ??
+    String(message)
+      .replace(/^request to .* failed, reason: /, '')
+      .replace(/\.$/, '')
+  );
 }

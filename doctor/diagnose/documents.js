@@ -13,7 +13,12 @@ const AT_ONCE = [2, 4, 8];
 /** Several requests at once ask for no more than this, however large a document is. */
 const BYTES_AT_ONCE = 8 * BYTES;
 
-const WAYS = { plain: 'revs=true', oneReplica: 'revs=true&r=1', latest: 'revs=true&latest=true', withoutHistory: '' };
+const WAYS = {
+  plain: 'revs=true',
+  oneReplica: 'revs=true&r=1',
+  latest: 'revs=true&latest=true',
+  withoutHistory: '',
+};
 
 /**
  * @typedef {keyof typeof WAYS} Way
@@ -46,21 +51,40 @@ export async function askDocuments(requests, parts, isCouch) {
   if (!first.json?.results) throw new Error(`the answer holds none (status ${first.status})`);
   const each = first.bytes / few.length;
   const speed = first.bodyMs > 5 ? first.bytes / first.bodyMs : Infinity;
-  const asked = Math.max(1, Math.min(SET, Math.round(Math.min(BYTES, speed * SECONDS * 1000) / each)));
+  const asked = Math.max(
+    1,
+    Math.min(SET, Math.round(Math.min(BYTES, speed * SECONDS * 1000) / each)),
+  );
   const sample = drawn(parts, asked * SETS);
-  const sets = Array.from({ length: SETS }, (_, set) => sample.filter((_revision, at) => at % SETS === set)).filter((set) => set.length > 0);
+  const sets = Array.from({ length: SETS }, (_, set) =>
+    sample.filter((_revision, at) => at % SETS === set),
+  ).filter((set) => set.length > 0);
 
-  const ways = /** @type {Way[]} */ (Object.keys(WAYS)).filter((way) => isCouch || way !== 'oneReplica');
-  const seen = /** @type {Record<Way, import('./requests.js').Answer[]>} */ ({ plain: [], oneReplica: [], latest: [], withoutHistory: [] });
+  const ways = /** @type {Way[]} */ (Object.keys(WAYS)).filter(
+    (way) => isCouch || way !== 'oneReplica',
+  );
+  const seen = /** @type {Record<Way, import('./requests.js').Answer[]>} */ ({
+    plain: [],
+    oneReplica: [],
+    latest: [],
+    withoutHistory: [],
+  });
   // Each way is the first for another set, which the server then has to read from its disk.
   for (const [at, set] of sets.entries()) {
-    for (const way of [...ways.slice(at), ...ways.slice(0, at)]) seen[way].push(await bulkGet(requests, way, set));
+    for (const way of [...ways.slice(at), ...ways.slice(0, at)])
+      seen[way].push(await bulkGet(requests, way, set));
   }
   const docs = seen.plain.flatMap(documentsOf);
   return {
     asked: sets[0].length,
-    ms: /** @type {any} */ (Object.fromEntries(Object.entries(seen).map(([way, answers]) =>
-      [way, answers.length ? spread(answers.map(({ ms }) => ms)) : null]))),
+    ms: /** @type {any} */ (
+      Object.fromEntries(
+        Object.entries(seen).map(([way, answers]) => [
+          way,
+          answers.length ? spread(answers.map(({ ms }) => ms)) : null,
+        ]),
+      )
+    ),
     atOnce: await askAtOnce(requests, isCouch ? 'oneReplica' : 'plain', sets, each),
     bytesPerSecond: bandwidth(Object.values(seen).flat()),
     sample: describe(docs, seen.plain),
@@ -83,7 +107,8 @@ async function askAtOnce(requests, way, sets, each) {
 }
 
 /** @param {import('./requests.js').Requests} requests @param {Way} way @param {import('./feed.js').Revision[]} docs */
-const bulkGet = (requests, way, docs, patient = true) => requests.ask(`_bulk_get?${WAYS[way]}`, { body: { docs }, patient });
+const bulkGet = (requests, way, docs, patient = true) =>
+  requests.ask(`_bulk_get?${WAYS[way]}`, { body: { docs }, patient });
 
 /** As many from each part, evenly spread. @param {import('./feed.js').Revision[][]} parts @param {number} count */
 function drawn(parts, count) {
@@ -94,12 +119,16 @@ function drawn(parts, count) {
     return Array.from({ length: wanted }, (_, at) => part[Math.floor((at * part.length) / wanted)]);
   });
   // One of each part in turn, so that any run of them is a sample too.
-  return Array.from({ length: share }, (_, at) => each.flatMap((part) => part.slice(at, at + 1))).flat();
+  return Array.from({ length: share }, (_, at) =>
+    each.flatMap((part) => part.slice(at, at + 1)),
+  ).flat();
 }
 
 /** @param {import('./requests.js').Answer} answer */
-const documentsOf = ({ json }) => (json?.results ?? []).flatMap((/** @type {any} */ { docs }) =>
-  docs.filter((/** @type {any} */ { ok }) => ok).map((/** @type {any} */ { ok }) => ok));
+const documentsOf = ({ json }) =>
+  (json?.results ?? []).flatMap((/** @type {any} */ { docs }) =>
+    docs.filter((/** @type {any} */ { ok }) => ok).map((/** @type {any} */ { ok }) => ok),
+  );
 
 /** @param {any[]} docs @param {import('./requests.js').Answer[]} answers @returns {Sample} */
 function describe(docs, answers) {
@@ -109,12 +138,16 @@ function describe(docs, answers) {
     bytes: answers.reduce((sum, { bytes }) => sum + bytes, 0) / Math.max(1, docs.length),
     revisions: mean(docs.map(({ _revisions }) => _revisions?.ids.length ?? 1)),
     attachments: mean(attachments.map(({ length }) => length)),
-    attachmentBytes: mean(attachments.map((list) => list.reduce((sum, { length }) => sum + (length ?? 0), 0))),
+    attachmentBytes: mean(
+      attachments.map((list) => list.reduce((sum, { length }) => sum + (length ?? 0), 0)),
+    ),
   };
 }
 
 /** @param {import('./requests.js').Answer[]} answers */
 function bandwidth(answers) {
   const telling = answers.filter(({ bytes, bodyMs }) => bytes > 20_000 && bodyMs > 10);
-  return telling.length >= 3 ? spread(telling.map(({ bytes, bodyMs }) => (bytes / bodyMs) * 1000)).median : null;
+  return telling.length >= 3
+    ? spread(telling.map(({ bytes, bodyMs }) => (bytes / bodyMs) * 1000)).median
+    : null;
 }

@@ -39,19 +39,26 @@ const LIMIT_MS = 120_000;
  * @throws what `lookAt` throws, or a filter that the server does not know
  */
 export async function diagnose(db, { scratch, signal, progress = () => {}, ...filter } = {}) {
-  if (typeof db?.fetch !== 'function') throw new TypeError('diagnose: expected a remote database, such as new PouchDB(url)');
+  if (typeof db?.fetch !== 'function')
+    throw new TypeError('diagnose: expected a remote database, such as new PouchDB(url)');
   const { url, auth } = addressOf(db);
   const stop = new AbortController();
   const onAbort = () => stop.abort(signal?.reason);
   if (signal?.aborted) onAbort();
   signal?.addEventListener('abort', onAbort);
-  const timer = setTimeout(() => stop.abort(new Error(`it took longer than ${LIMIT_MS / 1000} s`)), LIMIT_MS);
+  const timer = setTimeout(
+    () => stop.abort(new Error(`it took longer than ${LIMIT_MS / 1000} s`)),
+    LIMIT_MS,
+  );
   const requests = new Requests(db, stop.signal);
   try {
     const database = await lookAt(requests, url.href, auth);
     /** @type {Figures} */
     const figures = { database };
-    const skipped = database.living + database.deleted === 0 ? [] : await measure(requests, figures, { url, scratch, filter, progress });
+    const skipped =
+      database.living + database.deleted === 0
+        ? []
+        : await measure(requests, figures, { url, scratch, filter, progress });
     Object.assign(figures, { refused: requests.refused, compressed: requests.compressed > 0 });
     return conclude(url.href, figures, { skipped, requests: requests.count });
   } finally {
@@ -83,20 +90,38 @@ async function measure(requests, figures, { url, scratch, filter, progress }) {
   const isCouch = () => Boolean(figures.network?.version);
   /** @type {[doing: string, run: () => Promise<void>][]} */
   const steps = [
-    ['the network', async () => { figures.network = await askNetwork(requests, url); }],
-    ['the changes feed', async () => {
-      const isFiltered = Boolean(filter.filter || filter.selector);
-      ({ parts, ...figures.feed } = await askFeed(requests, figures.database, { isCouch: isCouch(), filter: isFiltered ? filter : undefined }));
-    }],
-    ['documents', async () => {
-      if (parts.flat().length === 0) return;
-      const answer = await askDocuments(requests, parts, isCouch());
-      if (typeof answer === 'number') figures.noBulkGet = answer;
-      else ({ docs, ...figures.documents } = answer);
-    }],
-    ['the local database', async () => {
-      if (scratch && docs.length > 0) figures.writes = await writeDocuments(scratch, docs, requests.signal);
-    }],
+    [
+      'the network',
+      async () => {
+        figures.network = await askNetwork(requests, url);
+      },
+    ],
+    [
+      'the changes feed',
+      async () => {
+        const isFiltered = Boolean(filter.filter || filter.selector);
+        ({ parts, ...figures.feed } = await askFeed(requests, figures.database, {
+          isCouch: isCouch(),
+          filter: isFiltered ? filter : undefined,
+        }));
+      },
+    ],
+    [
+      'documents',
+      async () => {
+        if (parts.flat().length === 0) return;
+        const answer = await askDocuments(requests, parts, isCouch());
+        if (typeof answer === 'number') figures.noBulkGet = answer;
+        else ({ docs, ...figures.documents } = answer);
+      },
+    ],
+    [
+      'the local database',
+      async () => {
+        if (scratch && docs.length > 0)
+          figures.writes = await writeDocuments(scratch, docs, requests.signal);
+      },
+    ],
   ];
   const skipped = [];
   for (const [at, [doing, run]] of steps.entries()) {
@@ -105,7 +130,9 @@ async function measure(requests, figures, { url, scratch, filter, progress }) {
       await run();
     } catch (/** @type {any} */ error) {
       if (error.code === 'filter') throw error;
-      skipped.push(`${doing}: ${requests.signal.aborted ? requests.signal.reason?.message ?? 'stopped' : reason(error)}`);
+      skipped.push(
+        `${doing}: ${requests.signal.aborted ? (requests.signal.reason?.message ?? 'stopped') : reason(error)}`,
+      );
       if (requests.signal.aborted) break;
     }
   }
@@ -123,11 +150,16 @@ export function conclude(url, figures, { skipped, requests }) {
   const seconds = (/** @type {import('./model.js').Who} */ who) => time[who](costs) / 1000;
   return {
     url,
-    summary: isEmpty ? 'The database is empty: there is nothing to sync.'
-      : found[0]?.text ?? (figures.documents ? 'Nothing stands out: the server, the network and the documents look fine.'
-        : 'Not enough was measured to draw a conclusion.'),
+    summary: isEmpty
+      ? 'The database is empty: there is nothing to sync.'
+      : (found[0]?.text ??
+        (figures.documents
+          ? 'Nothing stands out: the server, the network and the documents look fine.'
+          : 'Not enough was measured to draw a conclusion.')),
     findings: found,
-    prediction: figures.documents ? { stock: seconds('stock'), tuned: seconds('tuned'), plugin: seconds('plugin') } : null,
+    prediction: figures.documents
+      ? { stock: seconds('stock'), tuned: seconds('tuned'), plugin: seconds('plugin') }
+      : null,
     figures,
     requests,
     skipped,

@@ -33,13 +33,16 @@ import { beyond } from './spread.js';
 /** Where something was not measured: an ordinary CouchDB, and leveldb. */
 const USUAL = { row: 0.02, doc: 0.3, write: 0.12, bytesPerSecond: 50e6 };
 /** Round trips before the first documents are asked for. */
-const STOCK_SETS_UP = 4, PLUGIN_SETS_UP = 4;
+const STOCK_SETS_UP = 4,
+  PLUGIN_SETS_UP = 4;
 /** The plugin's first page of the feed is short, and it waits for the second. */
-const FIRST_PAGE = 1000, SECOND_PAGE_TRIPS = 2;
+const FIRST_PAGE = 1000,
+  SECOND_PAGE_TRIPS = 2;
 /** Loading and compiling the engine, and code that runs for the first time. */
 const ENGINE = 100;
 /** Requests at a time: the plugin's, and for single documents anybody's. */
-const AT_ONCE = 3, SINGLES_AT_ONCE = 6;
+const AT_ONCE = 3,
+  SINGLES_AT_ONCE = 6;
 /** What a request of the plugin aims at. The first ones are smaller. */
 const REQUEST = { docs: 400, bytes: 1e6 };
 /** What stock does around a batch, its checkpoint in the target included. */
@@ -53,7 +56,8 @@ export function costsOf({ database, network, feed, documents, noBulkGet, writes,
   const request = network?.roundTrip.median ?? 0;
   // Where every request has a connection of its own, half of it at least is spent on opening that.
   const trip = keepAlive ? request : request / 2;
-  const over = (/** @type {import('./spread.js').Spread | null | undefined} */ ms) => Math.max(0, (ms?.median ?? request) - request);
+  const over = (/** @type {import('./spread.js').Spread | null | undefined} */ ms) =>
+    Math.max(0, (ms?.median ?? request) - request);
   const { ms, asked = 1, atOnce = [], sample, bytesPerSecond } = documents ?? {};
   const all = database.living + database.deleted;
   const filter = feed?.filter;
@@ -70,13 +74,25 @@ export function costsOf({ database, network, feed, documents, noBulkGet, writes,
     keepAlive,
     nodes: Math.min(beyond(ms?.plain, ms?.oneReplica), beyond(ms?.latest, ms?.oneReplica)),
     checkpoint: beyond(network?.checkpoint, network?.roundTrip),
-    row: filter ? Math.max(0, filter.ms - request) / Math.max(1, filter.looked) : feed?.rows ? beyond(feed.page, network?.roundTrip) / feed.rows : USUAL.row,
-    quickRow: feed?.rows && feed.withInterval && !filter ? beyond(feed.withInterval, network?.roundTrip) / feed.rows : Infinity,
+    row: filter
+      ? Math.max(0, filter.ms - request) / Math.max(1, filter.looked)
+      : feed?.rows
+        ? beyond(feed.page, network?.roundTrip) / feed.rows
+        : USUAL.row,
+    quickRow:
+      feed?.rows && feed.withInterval && !filter
+        ? beyond(feed.withInterval, network?.roundTrip) / feed.rows
+        : Infinity,
     perRequest: Math.max(1, Math.min(REQUEST.docs, REQUEST.bytes / (sample?.bytes || 1))),
     doc: perDoc,
-    docAtOnce: Math.min(perDoc, ...atOnce.map((wave) => Math.max(0, wave.ms - request) / wave.documents)),
+    docAtOnce: Math.min(
+      perDoc,
+      ...atOnce.map((wave) => Math.max(0, wave.ms - request) / wave.documents),
+    ),
     transfer: bytesPerSecond && sample ? Math.min(perDoc, sample.bytes / speed) : 0,
-    history: ms?.withoutHistory ? Math.max(0, (ms.plain?.median ?? 0) - ms.withoutHistory.median) / asked : 0,
+    history: ms?.withoutHistory
+      ? Math.max(0, (ms.plain?.median ?? 0) - ms.withoutHistory.median) / asked
+      : 0,
     write: writes?.whole.median ?? USUAL.write,
     shortWrite: writes?.withoutHistory.median ?? USUAL.write,
     attachments: sample?.attachments ?? 0,
@@ -103,11 +119,21 @@ function stock(costs, size) {
   const request = trip + (stockOpens || !keepAlive ? opening : 0);
   const batches = Math.ceil(docs / size);
   const feed = batches * request + rows * costs.row;
-  const attachments = costs.attachments ? batches * request + docs * (costs.attachments * ATTACHMENT + costs.attachmentTransfer) : 0;
+  const attachments = costs.attachments
+    ? batches * request + docs * (costs.attachments * ATTACHMENT + costs.attachmentTransfer)
+    : 0;
   const singles = costs.oneByOne ? (docs * request) / SINGLES_AT_ONCE : 0;
-  const chain = batches * (BATCH + 3 * request + nodes + 2 * checkpoint) + docs * (costs.doc + costs.write) + attachments + singles;
+  const chain =
+    batches * (BATCH + 3 * request + nodes + 2 * checkpoint) +
+    docs * (costs.doc + costs.write) +
+    attachments +
+    singles;
   const first = feed / Math.max(1, batches);
-  return atLeast(STOCK_SETS_UP * request + 2 * checkpoint + first + Math.max(feed - first, chain), batches * 5, costs);
+  return atLeast(
+    STOCK_SETS_UP * request + 2 * checkpoint + first + Math.max(feed - first, chain),
+    batches * 5,
+    costs,
+  );
 }
 
 /**
@@ -121,7 +147,11 @@ function plugin(costs) {
   const single = costs.oneByOne ? request / SINGLES_AT_ONCE : 0;
   const requests = docs / costs.perRequest;
   const feed = rows * Math.min(costs.row, costs.quickRow);
-  const longest = Math.max(feed, requests * request / AT_ONCE, docs * (costs.docAtOnce + costs.attachmentTransfer + costs.write + single));
+  const longest = Math.max(
+    feed,
+    (requests * request) / AT_ONCE,
+    docs * (costs.docAtOnce + costs.attachmentTransfer + costs.write + single),
+  );
   const trips = PLUGIN_SETS_UP + (rows > FIRST_PAGE ? SECOND_PAGE_TRIPS : 0);
   return atLeast(ENGINE + trips * request + 2 * checkpoint + longest, 10 + requests, costs);
 }

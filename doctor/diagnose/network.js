@@ -25,11 +25,16 @@ export async function askNetwork(requests, url) {
   // A gateway may not let anybody at the server's root: then the database itself is the smallest request.
   const smallest = welcome.ok ? '/' : '';
   // Before the smallest: the first requests also pay for code that runs for the first time.
-  const checkpoint = await times(CHECKPOINTS, async () => (await requests.ask('_local/pouchdb-fast-sync-diagnosis')).ms);
+  const checkpoint = await times(
+    CHECKPOINTS,
+    async () => (await requests.ask('_local/pouchdb-fast-sync-diagnosis')).ms,
+  );
   const before = connections?.opened ?? 0;
   const kept = await times(ROUND_TRIPS, async () => (await requests.ask(smallest)).ms);
   const reopened = (connections?.opened ?? 0) - before;
-  const fresh = connections?.opened ? await times(NEW_CONNECTIONS, async () => (await requests.ask(smallest, { fresh: true })).ms) : [];
+  const fresh = connections?.opened
+    ? await times(NEW_CONNECTIONS, async () => (await requests.ask(smallest, { fresh: true })).ms)
+    : [];
   return {
     version: welcome.json?.couchdb === 'Welcome' ? String(welcome.json.version) : null,
     roundTrip: spread(kept),

@@ -59,13 +59,19 @@ export class Requests {
     this.count += 1;
     const limit = new AbortController();
     const stop = () => limit.abort(this.signal.reason);
-    const timer = setTimeout(() => limit.abort(new Error(`no answer within ${LIMIT_MS / 1000} s`)), LIMIT_MS);
+    const timer = setTimeout(
+      () => limit.abort(new Error(`no answer within ${LIMIT_MS / 1000} s`)),
+      LIMIT_MS,
+    );
     this.signal.addEventListener('abort', stop);
     try {
       const began = performance.now();
       const response = await this.db.fetch(path, {
         signal: limit.signal,
-        headers: new Headers({ accept: 'application/json', ...(body && { 'content-type': 'application/json' }) }),
+        headers: new Headers({
+          accept: 'application/json',
+          ...(body && { 'content-type': 'application/json' }),
+        }),
         ...(body && { method: 'POST', body: JSON.stringify(body) }),
         ...(this.connections && { agent: this.connections.agent(fresh) }),
       });
@@ -74,8 +80,13 @@ export class Requests {
       const end = performance.now();
       if (response.headers.get('content-encoding')) this.compressed += 1;
       return {
-        response, status: response.status, ok: response.ok, json: parsed(text),
-        ms: end - began, bodyMs: end - head, bytes: text.length,
+        response,
+        status: response.status,
+        ok: response.ok,
+        json: parsed(text),
+        ms: end - began,
+        bodyMs: end - head,
+        bytes: text.length,
       };
     } catch (error) {
       // What fetch says of an abort is not why it was aborted.
@@ -89,7 +100,13 @@ export class Requests {
   /** @param {string} kind */
   wasRefused(kind) {
     const since = performance.now() - 1000;
-    this.refused ??= { count: 0, perSecond: Math.max(1, this.accepted.filter((one) => one.kind === kind && one.at > since).length) };
+    this.refused ??= {
+      count: 0,
+      perSecond: Math.max(
+        1,
+        this.accepted.filter((one) => one.kind === kind && one.at > since).length,
+      ),
+    };
     this.refused.count += 1;
   }
 
@@ -111,9 +128,13 @@ function parsed(text) {
 function pause(ms, signal) {
   return new Promise((resolve, reject) => {
     const timer = setTimeout(resolve, ms);
-    signal.addEventListener('abort', () => {
-      clearTimeout(timer);
-      reject(signal.reason);
-    }, { once: true });
+    signal.addEventListener(
+      'abort',
+      () => {
+        clearTimeout(timer);
+        reject(signal.reason);
+      },
+      { once: true },
+    );
   });
 }

@@ -11,7 +11,8 @@ export function spread(values) {
 }
 
 /** @param {number[]} values */
-export const mean = (values) => values.reduce((sum, value) => sum + value, 0) / Math.max(1, values.length);
+export const mean = (values) =>
+  values.reduce((sum, value) => sum + value, 0) / Math.max(1, values.length);
 
 /**
  * By how much one is slower than the other: as medians, and as the best of both. The smaller of the two, since a busy

@@ -6,5 +6,8 @@
 export function escapePassword(url) {
   // In an address copied from Fauxton, an `@` after `/_utils` belongs to a document id.
   const credentials = /^(https?:\/\/[^:/@]*:)(?!\d+\/_utils)([^@]*)@/;
-  return url.replace(credentials, (_, start, password) => `${start}${password.replace(/[/\\?#]/g, encodeURIComponent)}@`);
+  return url.replace(
+    credentials,
+    (_, start, password) => `${start}${password.replace(/[/\\?#]/g, encodeURIComponent)}@`,
+  );
 }

@@ -12,5 +12,7 @@ export const percent = (share) => `${Math.round(share * 100)}%`;
 /** @param {number} bytes */
 export function size(bytes) {
   if (bytes < 1000) return `${count(bytes)} bytes`;
-  return bytes < 1e6 ? `${Number((bytes / 1e3).toPrecision(2))} kB` : `${Number((bytes / 1e6).toPrecision(2))} MB`;
+  return bytes < 1e6
+    ? `${Number((bytes / 1e3).toPrecision(2))} kB`
+    : `${Number((bytes / 1e6).toPrecision(2))} MB`;
 }

@@ -39,5 +39,9 @@ export async function writeDocuments(scratch, docs, signal) {
 
 /** Attachments are left out: their bytes were not fetched. @param {any} doc @param {string} prefix @param {boolean} isWhole */
 function renamed({ _attachments, _revisions: { start, ids }, ...doc }, prefix, isWhole) {
-  return { ...doc, _id: `${prefix}${doc._id.replace(/^_design\//, '')}`, _revisions: { start, ids: isWhole ? ids : ids.slice(0, 1) } };
+  return {
+    ...doc,
+    _id: `${prefix}${doc._id.replace(/^_design\//, '')}`,
+    _revisions: { start, ids: isWhole ? ids : ids.slice(0, 1) },
+  };
 }

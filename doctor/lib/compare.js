@@ -17,7 +17,11 @@ import { Told } from './told.js';
  */
 
 /** @type {Record<Who, string>} */
-const titles = { stock: 'plain PouchDB', tuned: 'with batch_size: 1000', plugin: 'with pouchdb-fast-sync' };
+const titles = {
+  stock: 'plain PouchDB',
+  tuned: 'with batch_size: 1000',
+  plugin: 'with pouchdb-fast-sync',
+};
 const contestant = fileURLToPath(new URL('./contestant.js', import.meta.url));
 
 /** @param {string[]} positionals @param {import('./options.js').Options} options */
@@ -32,13 +36,18 @@ export async function compare([url], { json, ...rest }) {
     /** @type {Map<string, string> | undefined} */
     let expected;
     for (const who of /** @type {Who[]} */ (Object.keys(titles))) {
-      const seconds = await run({ who, address, options, folder: join(folder, who) }, documents, stop.signal);
+      const seconds = await run(
+        { who, address, options, folder: join(folder, who) },
+        documents,
+        stop.signal,
+      );
       status(`${titles[who]}: reading what it wrote …`);
       const found = await digestsIn(join(folder, who), stop.signal);
       expected ??= found;
       results.push({ who, seconds, differ: differences(expected, found) });
       status();
-      if (!json) console.log(table([[titles[who].padEnd(titles.plugin.length), duration(seconds)]]));
+      if (!json)
+        console.log(table([[titles[who].padEnd(titles.plugin.length), duration(seconds)]]));
     }
     if (!json) console.log(`\n${verdict(results, expected?.size ?? 0)}`);
   }).catch((error) => {
@@ -46,14 +55,21 @@ export async function compare([url], { json, ...rest }) {
     if (!json || !stop.signal.aborted) throw error;
   });
   const equal = results.every(({ differ }) => differ === 0);
-  if (json) console.log(JSON.stringify({ complete: !stop.signal.aborted, results, equal }, null, 2));
+  if (json)
+    console.log(JSON.stringify({ complete: !stop.signal.aborted, results, equal }, null, 2));
   return stop.signal.aborted ? 130 : equal ? 0 : 3;
 }
 
 /** @param {Result[]} results @param {number} documents */
 function verdict(results, documents) {
-  const lines = results.filter(({ differ }) => differ > 0).map(({ who, differ }) => `${counted(differ, 'document')} differ between ${titles.stock} and the sync ${titles[who]}.`);
-  if (lines.length === 0) return `The three databases are equal: ${counted(documents, 'document')}.`;
+  const lines = results
+    .filter(({ differ }) => differ > 0)
+    .map(
+      ({ who, differ }) =>
+        `${counted(differ, 'document')} differ between ${titles.stock} and the sync ${titles[who]}.`,
+    );
+  if (lines.length === 0)
+    return `The three databases are equal: ${counted(documents, 'document')}.`;
   return `${lines.join('\n')}\nDid the database change in the meantime?`;
 }
 

@@ -11,7 +11,10 @@ const target = new PouchDB(folder);
 await target.info();
 const began = performance.now();
 try {
-  const replication = target.replicate.from(open(address), { ...options, ...(who === 'tuned' && { batch_size: 1000 }) });
+  const replication = target.replicate.from(open(address), {
+    ...options,
+    ...(who === 'tuned' && { batch_size: 1000 }),
+  });
   replication.on('change', ({ docs_written: written }) => void process.send?.({ written }));
   await replication;
   const seconds = (performance.now() - began) / 1000;

@@ -17,7 +17,8 @@ export async function diagnose([url], { json, ...rest }) {
   const diagnosis = await inTemporaryFolder(async (folder) => {
     const scratch = new PouchDB(join(folder, 'scratch'));
     try {
-      const progress = (/** @type {any} */ { step, steps, doing }) => status(`${step} of ${steps}: measuring ${doing} …`);
+      const progress = (/** @type {any} */ { step, steps, doing }) =>
+        status(`${step} of ${steps}: measuring ${doing} …`);
       return await ask(db, { ...replication, scratch, progress, signal: stop.signal });
     } finally {
       await scratch.close();
@@ -41,43 +42,82 @@ function inWords({ url, summary, findings, prediction, figures, requests, skippe
   }
   if (prediction) {
     const { stock, tuned, plugin } = prediction;
-    blocks.push(`With Node on this machine, a first sync takes about\n${table([
-      ['plain PouchDB', duration(stock)], ['with batch_size: 1000', duration(tuned)], ['with pouchdb-fast-sync', duration(plugin)],
-    ])}`);
+    blocks.push(
+      `With Node on this machine, a first sync takes about\n${table([
+        ['plain PouchDB', duration(stock)],
+        ['with batch_size: 1000', duration(tuned)],
+        ['with pouchdb-fast-sync', duration(plugin)],
+      ])}`,
+    );
   }
   const rows = measured(figures);
   if (rows.length > 0) blocks.push(`Measurements: median (range)\n${table(rows)}`);
-  if (skipped.length > 0) blocks.push(`Not measured\n${skipped.map((line) => wrapped(line, '    ', '  ')).join('\n')}`);
+  if (skipped.length > 0)
+    blocks.push(`Not measured\n${skipped.map((line) => wrapped(line, '    ', '  ')).join('\n')}`);
   return blocks.join('\n\n');
 }
 
 /** @param {any} figures @param {number} requests */
 function about({ database: { living, deleted }, network }, requests) {
-  const server = network ? (network.version ? `CouchDB ${network.version}, ` : 'does not identify itself as CouchDB, ') : '';
+  const server = network
+    ? network.version
+      ? `CouchDB ${network.version}, `
+      : 'does not identify itself as CouchDB, '
+    : '';
   return `${server}${counted(living, 'document')}, ${count(deleted)} deleted. Checked with ${counted(requests, 'request')}.`;
 }
 
 /** @param {any} figures @returns {[string, string][]} */
 function measured({ network, feed, documents, writes, compressed }) {
   const ms = (/** @type {number} */ value) => (value < 10 ? value.toFixed(1) : count(value));
-  const range = (/** @type {any} */ spread) => `${ms(spread.median)} ms (${ms(spread.low)} to ${ms(spread.high)})`;
-  const yes = (/** @type {boolean | null} */ value) => (value === null ? 'unknown' : value ? 'yes' : 'no');
+  const range = (/** @type {any} */ spread) =>
+    `${ms(spread.median)} ms (${ms(spread.low)} to ${ms(spread.high)})`;
+  const yes = (/** @type {boolean | null} */ value) =>
+    value === null ? 'unknown' : value ? 'yes' : 'no';
   /** @type {[string, any, ((value: any) => string)?][]} */
   const rows = [
     ['round trip', network?.roundTrip],
     ['with a new connection', network?.newConnection],
     ['reading a checkpoint', network?.checkpoint],
-    ['connections', network, ({ keepAlive, tls, http2 }) => `keep-alive: ${yes(keepAlive)}; ${tls ? `${tls.version}, ${ms(tls.ms)} ms` : 'no TLS'}; HTTP/2: ${yes(http2)}; compression: ${yes(compressed)}`],
+    [
+      'connections',
+      network,
+      ({ keepAlive, tls, http2 }) =>
+        `keep-alive: ${yes(keepAlive)}; ${tls ? `${tls.version}, ${ms(tls.ms)} ms` : 'no TLS'}; HTTP/2: ${yes(http2)}; compression: ${yes(compressed)}`,
+    ],
     [`feed, ${counted(feed?.rows ?? 0, 'row')}`, feed?.page],
     ['  with seq_interval', feed?.withInterval],
     [`_bulk_get of ${documents?.asked}`, documents?.ms.plain],
     ['  with r=1', documents?.ms.oneReplica],
     ['  with latest=true', documents?.ms.latest],
     ['  without revs', documents?.ms.withoutHistory],
-    ['  documents per second', documents?.atOnce.length ? documents.atOnce : null, (waves) => waves.map((/** @type {any} */ wave) => `${count((wave.documents / wave.ms) * 1000)} (${wave.requests} requests)`).join(', ')],
-    ['average document', documents?.sample, ({ bytes, revisions, attachments }) => `${count(bytes)} bytes; revisions: ${count(revisions)}; attachments: ${Number(attachments.toFixed(1))}; in conflict: ${Math.round(feed.conflicts * 100)}%`],
-    ['bandwidth', documents?.bytesPerSecond, (bytes) => `${Number((bytes / 1e6).toPrecision(2))} MB/s`],
-    ['local writes', writes, ({ whole }) => `${count(1000 / whole.median)} documents per second (LevelDB)`],
+    [
+      '  documents per second',
+      documents?.atOnce.length ? documents.atOnce : null,
+      (waves) =>
+        waves
+          .map(
+            (/** @type {any} */ wave) =>
+              `${count((wave.documents / wave.ms) * 1000)} (${wave.requests} requests)`,
+          )
+          .join(', '),
+    ],
+    [
+      'average document',
+      documents?.sample,
+      ({ bytes, revisions, attachments }) =>
+        `${count(bytes)} bytes; revisions: ${count(revisions)}; attachments: ${Number(attachments.toFixed(1))}; in conflict: ${Math.round(feed.conflicts * 100)}%`,
+    ],
+    [
+      'bandwidth',
+      documents?.bytesPerSecond,
+      (bytes) => `${Number((bytes / 1e6).toPrecision(2))} MB/s`,
+    ],
+    [
+      'local writes',
+      writes,
+      ({ whole }) => `${count(1000 / whole.median)} documents per second (LevelDB)`,
+    ],
   ];
   return rows.flatMap(([name, value, say = range]) => (value ? [[name, say(value)]] : []));
 }

@@ -12,12 +12,23 @@ export async function digests(db, signal) {
   const found = new Map();
   for (let at = 0; at < results.length; at += AT_ONCE) {
     signal.throwIfAborted();
-    await Promise.all(results.slice(at, at + AT_ONCE).map(async (/** @type {any} */ { id, changes }) => {
-      const revs = changes.map((/** @type {any} */ { rev }) => rev);
-      const leaves = await db.get(id, { open_revs: [...revs].sort(), revs: true, attachments: true });
-      // The first in the feed is the winner.
-      found.set(id, createHash('sha256').update(JSON.stringify([revs[0], leaves], sorted)).digest('base64'));
-    }));
+    await Promise.all(
+      results.slice(at, at + AT_ONCE).map(async (/** @type {any} */ { id, changes }) => {
+        const revs = changes.map((/** @type {any} */ { rev }) => rev);
+        const leaves = await db.get(id, {
+          open_revs: [...revs].sort(),
+          revs: true,
+          attachments: true,
+        });
+        // The first in the feed is the winner.
+        found.set(
+          id,
+          createHash('sha256')
+            .update(JSON.stringify([revs[0], leaves], sorted))
+            .digest('base64'),
+        );
+      }),
+    );
   }
   return found;
 }

@@ -21,7 +21,10 @@ export async function reach(text) {
     return await look(address);
   } catch (/** @type {any} */ error) {
     if (error.code !== 'unauthorized' || address.auth) throw error;
-    if (!process.stdin.isTTY) throw new Told(`${error.message} Put the user into the URL, as in https://me@host/notes, and the password into COUCH_PASSWORD.`);
+    if (!process.stdin.isTTY)
+      throw new Told(
+        `${error.message} Put the user into the URL, as in https://me@host/notes, and the password into COUCH_PASSWORD.`,
+      );
     const username = await ask('User: ');
     return look({ ...address, auth: { username, password: await passwordOf(username) } });
   }
@@ -51,22 +54,28 @@ async function addressOf(text) {
   const escaped = escapePassword(text);
   const url = URL.canParse(escaped) ? new URL(escaped) : undefined;
   // Not repeated: what cannot be read as a URL may hold a password anywhere.
-  if (!url || !/^https?:$/.test(url.protocol)) throw new Told('This is not the URL of a database. It looks like https://me@host/notes', 2);
+  if (!url || !/^https?:$/.test(url.protocol))
+    throw new Told('This is not the URL of a database. It looks like https://me@host/notes', 2);
   // What the address bar shows while CouchDB's own page is at a database.
   const shown = /^#\/?database\/([^/?]+)/.exec(url.hash);
   if (shown) url.pathname = url.pathname.replace(/_utils\/?$/, shown[1]);
   url.hash = '';
-  if (!/[^/]/.test(url.pathname)) throw new Told(`${url.origin} is a server. Add the name of a database, as in ${url.origin}/notes`, 2);
+  if (!/[^/]/.test(url.pathname))
+    throw new Told(
+      `${url.origin} is a server. Add the name of a database, as in ${url.origin}/notes`,
+      2,
+    );
   const [username, password] = [url.username, url.password].map(decoded);
   url.username = url.password = '';
   if (!username) return { url: url.href };
-  return { url: url.href, auth: { username, password: password || await passwordOf(username) } };
+  return { url: url.href, auth: { username, password: password || (await passwordOf(username)) } };
 }
 
 /** @param {string} username */
 async function passwordOf(username) {
   if (process.env.COUCH_PASSWORD !== undefined) return process.env.COUCH_PASSWORD;
-  if (!process.stdin.isTTY) throw new Told(`The password for ${username} is missing. Put it into COUCH_PASSWORD.`, 2);
+  if (!process.stdin.isTTY)
+    throw new Told(`The password for ${username} is missing. Put it into COUCH_PASSWORD.`, 2);
   return ask(`Password for ${username}: `, true);
 }
 
@@ -74,7 +83,9 @@ async function passwordOf(username) {
 async function ask(question, hidden = false) {
   // The prompt goes through it too, so a hidden one is written before.
   if (hidden) process.stderr.write(question);
-  const output = hidden ? new Writable({ write: (_chunk, _encoding, done) => done() }) : process.stderr;
+  const output = hidden
+    ? new Writable({ write: (_chunk, _encoding, done) => done() })
+    : process.stderr;
   const lines = createInterface({ input: process.stdin, output, terminal: true });
   // In its raw mode the terminal sends Ctrl-C as a character.
   lines.on('SIGINT', () => process.exit(130));

@@ -25,7 +25,8 @@ export async function sync([url, folder], { json, ...rest }) {
       replication.cancel();
     });
     replication.on('progress', (/** @type {any} */ { total, pending, remaining }) => {
-      if (total) status(`${bar(total - pending, total)}${remaining ? `, ${duration(remaining)} left` : ''}`);
+      if (total)
+        status(`${bar(total - pending, total)}${remaining ? `, ${duration(remaining)} left` : ''}`);
     });
     const result = await replication;
     off();
@@ -33,16 +34,27 @@ export async function sync([url, folder], { json, ...rest }) {
     const seconds = (performance.now() - began) / 1000;
     const { doc_count: documents } = await target.info();
     const explained = replication.fastSync?.explain?.();
-    if (json) console.log(JSON.stringify({ complete: !stopped, written: result.docs_written, documents, seconds, explained }, null, 2));
+    if (json)
+      console.log(
+        JSON.stringify(
+          { complete: !stopped, written: result.docs_written, documents, seconds, explained },
+          null,
+          2,
+        ),
+      );
     else {
-      console.log(`${counted(result.docs_written, 'revision')} written in ${duration(seconds)}; ${folder} holds ${counted(documents, 'document')}.`);
+      console.log(
+        `${counted(result.docs_written, 'revision')} written in ${duration(seconds)}; ${folder} holds ${counted(documents, 'document')}.`,
+      );
       if (explained && result.docs_written > 0) console.log(wrapped(explained));
       if (stopped) console.log('Stopped. Run the same command again to continue.');
     }
     return stopped ? 130 : 0;
   } catch (/** @type {any} */ error) {
     status();
-    throw new Told(`${String(error.reason ?? error.message ?? error).replace(/\.?$/, '.')} Run the same command again to continue.`);
+    throw new Told(
+      `${String(error.reason ?? error.message ?? error).replace(/\.?$/, '.')} Run the same command again to continue.`,
+    );
   } finally {
     await target.close();
   }
@@ -57,7 +69,11 @@ async function opened(folder) {
     return target;
   } catch (/** @type {any} */ error) {
     const isLocked = /LOCK: (Resource temporarily|already held)/.test(error.message);
-    throw new Told(isLocked ? `Another process has ${folder} open.` : `${folder} cannot be opened: ${error.message}`);
+    throw new Told(
+      isLocked
+        ? `Another process has ${folder} open.`
+        : `${folder} cannot be opened: ${error.message}`,
+    );
   }
 }
 
@@ -67,5 +83,9 @@ async function refuseOthers(folder) {
     if (error.code === 'ENOENT') return [];
     throw new Told(`${folder} is not a folder.`, 2);
   });
-  if (files.length > 0 && !files.includes('CURRENT')) throw new Told(`${folder} contains other files. Choose an empty folder, or one that does not exist yet.`, 2);
+  if (files.length > 0 && !files.includes('CURRENT'))
+    throw new Told(
+      `${folder} contains other files. Choose an empty folder, or one that does not exist yet.`,
+      2,
+    );
 }

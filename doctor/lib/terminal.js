@@ -36,7 +36,9 @@ export function bar(done, total) {
 /** @param {[string, string][]} rows */
 export function table(rows) {
   const width = Math.max(...rows.map(([name]) => name.length));
-  return rows.map(([name, value]) => wrapped(value, ' '.repeat(width + 4), `  ${name.padEnd(width)}  `)).join('\n');
+  return rows
+    .map(([name, value]) => wrapped(value, ' '.repeat(width + 4), `  ${name.padEnd(width)}  `))
+    .join('\n');
 }
 
 /** @param {number} value @param {string} noun */

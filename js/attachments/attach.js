@@ -27,30 +27,37 @@ export async function attach(source, docs, lanes, target) {
   const failures = [];
   /** @type {any[]} */
   const gone = [];
-  const whole = await Promise.all(docs.map(async (doc) => {
-    if (attachmentsOf(doc).length === 0) return [doc];
-    const download = remote && new AttachmentDownload(remote, lanes, doc);
-    const reused = remote && target ? await readUnchanged(target, doc) : undefined;
-    try {
-      await Promise.all(attachmentsOf(doc).map(async ([name, entry]) => {
-        entry.data = reused?.get(name);
-        entry.data ??= await (download ? download.get(name) : lanes.run(() => getAttachment(handle, doc, name)));
-        delete entry.stub;
-        delete entry.length;
-      }));
-      consecutiveFailures = 0;
-      return [doc];
-    } catch (/** @type {any} */ error) {
-      if (lanes.isStopped || isLoginFailure(error) || isThrottled(error)) throw error;
-      if (handle._remote && isTransient(error)) {
-        consecutiveFailures += 1;
-        if (consecutiveFailures > MAX_CONSECUTIVE_FAILURES || !(await remote?.patience.answers())) throw error;
+  const whole = await Promise.all(
+    docs.map(async (doc) => {
+      if (attachmentsOf(doc).length === 0) return [doc];
+      const download = remote && new AttachmentDownload(remote, lanes, doc);
+      const reused = remote && target ? await readUnchanged(target, doc) : undefined;
+      try {
+        await Promise.all(
+          attachmentsOf(doc).map(async ([name, entry]) => {
+            entry.data = reused?.get(name);
+            entry.data ??= await (download
+              ? download.get(name)
+              : lanes.run(() => getAttachment(handle, doc, name)));
+            delete entry.stub;
+            delete entry.length;
+          }),
+        );
+        consecutiveFailures = 0;
+        return [doc];
+      } catch (/** @type {any} */ error) {
+        if (lanes.isStopped || isLoginFailure(error) || isThrottled(error)) throw error;
+        if (handle._remote && isTransient(error)) {
+          consecutiveFailures += 1;
+          if (consecutiveFailures > MAX_CONSECUTIVE_FAILURES || !(await remote?.patience.answers()))
+            throw error;
+        }
+        if (download ? error.isGone : await isGone(handle, doc)) gone.push(doc);
+        else failures.push({ doc, error });
+        return [];
       }
-      if (download ? error.isGone : await isGone(handle, doc)) gone.push(doc);
-      else failures.push({ doc, error });
-      return [];
-    }
-  }));
+    }),
+  );
   return { docs: whole.flat(), failures, gone };
 }
 
@@ -64,7 +71,8 @@ async function readUnchanged(target, doc) {
   try {
     const current = await target.get(doc._id);
     for (const [name, { digest }] of attachmentsOf(doc)) {
-      if (digest && current._attachments?.[name]?.digest === digest) unchanged.set(name, await getAttachment(target, current, name));
+      if (digest && current._attachments?.[name]?.digest === digest)
+        unchanged.set(name, await getAttachment(target, current, name));
     }
   } catch {
     // Usually, the document is new. Whatever was not read is downloaded.

@@ -85,7 +85,8 @@ export class Bytes {
    */
   async stored(entry, encoding) {
     const stored = encoding === 'gzip' ? entry.encoded_length : entry.length;
-    if (encoding && !/^(gzip|identity)$/.test(encoding)) throw new Error(`unknown encoding ${encoding}`);
+    if (encoding && !/^(gzip|identity)$/.test(encoding))
+      throw new Error(`unknown encoding ${encoding}`);
     same(this.length, stored);
     const other = this.digestMismatch(entry.digest);
     if (other) throw new Error(other);
@@ -103,7 +104,10 @@ export class Bytes {
    * @param {any} entry of `_attachments`
    */
   plain(entry) {
-    const fits = typeof entry.length !== 'number' || this.length === entry.length || (this.hash && this.digest() === entry.digest);
+    const fits =
+      typeof entry.length !== 'number' ||
+      this.length === entry.length ||
+      (this.hash && this.digest() === entry.digest);
     return fits ? binary(this.all(), entry.content_type) : undefined;
   }
 }
@@ -137,10 +141,13 @@ async function inflate(pieces, length) {
   if (zlib) {
     return new Promise((resolve, reject) => {
       zlib.gunzip(binary(pieces, ''), (/** @type {any} */ error, /** @type {any} */ plain) =>
-        (error ? reject(error) : resolve(plain)));
+        error ? reject(error) : resolve(plain),
+      );
     });
   }
-  return new Response(new Blob(pieces).stream().pipeThrough(new DecompressionStream('gzip'))).blob();
+  return new Response(
+    new Blob(pieces).stream().pipeThrough(new DecompressionStream('gzip')),
+  ).blob();
 }
 
 /** @param {any} bytes */

@@ -1,7 +1,13 @@
 // Downloads attachments from a server without a multipart stream.
 import { answerOf } from '../databases/remote.js';
 import { isLoginFailure, tellsGone, toError } from '../errors.js';
-import { attachmentPath, documentPath, hasAttachmentPath, isSafeAttachment, isSafeId } from '../paths.js';
+import {
+  attachmentPath,
+  documentPath,
+  hasAttachmentPath,
+  isSafeAttachment,
+  isSafeId,
+} from '../paths.js';
 import { bodyOf, inNode } from '../platform.js';
 import { chunks, readText, textOf } from '../reading.js';
 import { isThrottled, MIN_BYTES_PER_MS } from '../retry.js';
@@ -45,7 +51,13 @@ export class AttachmentDownload {
     try {
       return await this.#getInline(name);
     } catch (/** @type {any} */ error) {
-      if (error.isGone || isLoginFailure(error) || isThrottled(error) || !hasAttachmentPath(id, name)) throw error;
+      if (
+        error.isGone ||
+        isLoginFailure(error) ||
+        isThrottled(error) ||
+        !hasAttachmentPath(id, name)
+      )
+        throw error;
       // The JSON may be too large for the connection, and most servers do get the path unchanged.
       const data = await this.#getByPath(name);
       if (!data) throw error;
@@ -55,21 +67,35 @@ export class AttachmentDownload {
 
   /** @param {string} name @returns {Promise<any>} undefined if the path does not yield this attachment */
   #getByPath(name) {
-    const { _id: id, _rev: rev, _attachments: { [name]: stub } } = this.#doc;
+    const {
+      _id: id,
+      _rev: rev,
+      _attachments: { [name]: stub },
+    } = this.#doc;
     // Without `rev`, a losing leaf would get the winner's bytes.
     const path = `${attachmentPath(id, name)}?rev=${encodeURIComponent(rev)}`;
-    return this.#request(path, {}, async (response) => {
-      if (!response.ok) {
-        const text = await textOf(response);
-        return [400, 404].includes(response.status) ? undefined : answerOf(response, text, DOING, this.#remote.base);
-      }
-      const bytes = new Bytes(this.#signal ? stub.length : -1);
-      const data = await this.#readBody(response, bytes, stub);
-      // CouchDB sends Content-MD5 for attachments that it stores uncompressed.
-      const md5 = !response.headers.get('content-encoding') && response.headers.get('content-md5');
-      if (md5 && bytes.digestMismatch(`md5-${md5}`)) return undefined;
-      return isSafeAttachment(id, name) || matchesDigest(response, bytes, stub) ? data : undefined;
-    }, stub.length);
+    return this.#request(
+      path,
+      {},
+      async (response) => {
+        if (!response.ok) {
+          const text = await textOf(response);
+          return [400, 404].includes(response.status)
+            ? undefined
+            : answerOf(response, text, DOING, this.#remote.base);
+        }
+        const bytes = new Bytes(this.#signal ? stub.length : -1);
+        const data = await this.#readBody(response, bytes, stub);
+        // CouchDB sends Content-MD5 for attachments that it stores uncompressed.
+        const md5 =
+          !response.headers.get('content-encoding') && response.headers.get('content-md5');
+        if (md5 && bytes.digestMismatch(`md5-${md5}`)) return undefined;
+        return isSafeAttachment(id, name) || matchesDigest(response, bytes, stub)
+          ? data
+          : undefined;
+      },
+      stub.length,
+    );
   }
 
   /**
@@ -83,7 +109,8 @@ export class AttachmentDownload {
       const blob = await response.blob();
       return sizeOf(blob) === (stub.length ?? sizeOf(blob)) ? blob : undefined;
     }
-    const body = !bodyOf(response) && response.buffer ? [await response.buffer()] : chunks(response);
+    const body =
+      !bodyOf(response) && response.buffer ? [await response.buffer()] : chunks(response);
     for await (const chunk of body) {
       bytes.push(chunk);
       this.#lanes.move();
@@ -95,7 +122,8 @@ export class AttachmentDownload {
   async #getInline(name) {
     this.#inline ??= this.#fetchInline();
     const attachment = (await this.#inline)?.[name];
-    if (typeof attachment?.data !== 'string') throw this.#error(`the response lacks the attachment ${JSON.stringify(name)}`);
+    if (typeof attachment?.data !== 'string')
+      throw this.#error(`the response lacks the attachment ${JSON.stringify(name)}`);
     try {
       return fromBase64(attachment.data, attachment.content_type);
     } catch {
@@ -109,13 +137,20 @@ export class AttachmentDownload {
     const row = await (isSafeId(id) ? this.#getRow(id, rev) : this.#bulkGetRow(id, rev));
     if (row?.ok?._id === id && row.ok._rev === rev) return row.ok._attachments;
     const isGone = row?.missing === rev || Boolean(row?.error && tellsGone(row.error));
-    throw Object.assign(this.#error(row?.error?.reason ?? 'the response lacks the revision'), { isGone });
+    throw Object.assign(this.#error(row?.error?.reason ?? 'the response lacks the revision'), {
+      isGone,
+    });
   }
 
   /** @param {string} id @param {string} rev @returns {Promise<any>} shaped like a row of `_bulk_get` */
   async #getRow(id, rev) {
     try {
-      return { ok: await this.#requestJson(`${documentPath(id)}?rev=${encodeURIComponent(rev)}&attachments=true`, {}) };
+      return {
+        ok: await this.#requestJson(
+          `${documentPath(id)}?rev=${encodeURIComponent(rev)}&attachments=true`,
+          {},
+        ),
+      };
     } catch (error) {
       if (tellsGone(error)) return { error };
       throw error;
@@ -125,7 +160,10 @@ export class AttachmentDownload {
   /** @param {string} id @param {string} rev */
   async #bulkGetRow(id, rev) {
     const body = JSON.stringify({ docs: [{ id, rev }] });
-    const response = await this.#requestJson('_bulk_get?attachments=true', { method: 'POST', body });
+    const response = await this.#requestJson('_bulk_get?attachments=true', {
+      method: 'POST',
+      body,
+    });
     return response?.results?.[0]?.docs?.[0];
   }
 
@@ -143,11 +181,15 @@ export class AttachmentDownload {
   #request(path, init, read, bytes) {
     const { twin, transport } = this.#remote;
     const signal = this.#signal;
-    return this.#lanes.run(async (hasTimedOut) => {
-      // A `fetch` that buffers responses is silent for the whole transfer.
-      const ms = transport.stallMs + (hasTimedOut ? this.#pendingBytes() / MIN_BYTES_PER_MS : 0);
-      return read(await twin.fetch(path, { ...init, signal, ms, doing: DOING }));
-    }, signal, bytes);
+    return this.#lanes.run(
+      async (hasTimedOut) => {
+        // A `fetch` that buffers responses is silent for the whole transfer.
+        const ms = transport.stallMs + (hasTimedOut ? this.#pendingBytes() / MIN_BYTES_PER_MS : 0);
+        return read(await twin.fetch(path, { ...init, signal, ms, doing: DOING }));
+      },
+      signal,
+      bytes,
+    );
   }
 
   #pendingBytes() {
@@ -156,7 +198,11 @@ export class AttachmentDownload {
 
   /** Status 400 marks an error that a retry would not fix. @param {string} reason */
   #error(reason) {
-    return toError({ code: 'fast_sync_attachment', kind: 'attachment', status: 400, reason }, DOING, this.#remote.base);
+    return toError(
+      { code: 'fast_sync_attachment', kind: 'attachment', status: 400, reason },
+      DOING,
+      this.#remote.base,
+    );
   }
 }
 

@@ -113,18 +113,25 @@ async function whole(search, doc, leaf, signal) {
   if (stubs.length === 0) return;
   const held = await heldBy(search, doc._id, leaf);
   const download = new AttachmentDownload(search.source, search.lanes, doc, signal);
-  await Promise.all(stubs.map(async ([name, entry]) => {
-    const own = Object.hasOwn(held.attachments, name) ? held.attachments[name] : undefined;
-    // Only the digest proves equal bytes: PouchDB keeps the old `revpos` of a renamed attachment.
-    if (!own || own.digest !== entry.digest) return fetchOne(download, name, entry);
-    if (search.whole) {
-      entry.data = await search.target.handle.getAttachment(doc._id, name, { rev: held.rev });
-      return tidy(entry);
-    }
-    tidy(entry);
-    // Stock hands over the bytes, to which PouchDB gives the document's generation.
-    return Object.assign(entry, { stub: true, digest: own.digest, length: own.length, revpos: generation(doc._rev) });
-  }));
+  await Promise.all(
+    stubs.map(async ([name, entry]) => {
+      const own = Object.hasOwn(held.attachments, name) ? held.attachments[name] : undefined;
+      // Only the digest proves equal bytes: PouchDB keeps the old `revpos` of a renamed attachment.
+      if (!own || own.digest !== entry.digest) return fetchOne(download, name, entry);
+      if (search.whole) {
+        entry.data = await search.target.handle.getAttachment(doc._id, name, { rev: held.rev });
+        return tidy(entry);
+      }
+      tidy(entry);
+      // Stock hands over the bytes, to which PouchDB gives the document's generation.
+      return Object.assign(entry, {
+        stub: true,
+        digest: own.digest,
+        length: own.length,
+        revpos: generation(doc._rev),
+      });
+    }),
+  );
 }
 
 /**
@@ -165,10 +172,19 @@ export async function fetchLeftOut(search, docs) {
   try {
     await each(left, AT_ONCE, (doc) => {
       const download = new AttachmentDownload(search.source, search.lanes, doc);
-      return Promise.all(attachmentsOf(doc).filter(isStub).map(([name, entry]) => fetchOne(download, name, entry)));
+      return Promise.all(
+        attachmentsOf(doc)
+          .filter(isStub)
+          .map(([name, entry]) => fetchOne(download, name, entry)),
+      );
     });
   } catch (/** @type {any} */ error) {
-    const failure = { code: 'fast_sync_attachment', kind: 'attachment', status: error?.status ?? 0, reason: reasonOf(error) };
+    const failure = {
+      code: 'fast_sync_attachment',
+      kind: 'attachment',
+      status: error?.status ?? 0,
+      reason: reasonOf(error),
+    };
     throw toError(failure, 'Fetching attachments', search.source.base);
   }
   return left.length > 0;
@@ -179,5 +195,6 @@ const isStub = ([, { stub, data }]) => stub && data === undefined;
 
 /** What PouchDB has no use for. @param {any} entry */
 function tidy(entry) {
-  for (const name of ['follows', 'stub', 'length', 'encoding', 'encoded_length']) delete entry[name];
+  for (const name of ['follows', 'stub', 'length', 'encoding', 'encoded_length'])
+    delete entry[name];
 }

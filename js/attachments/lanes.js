@@ -98,10 +98,13 @@ export class Lanes {
   }
 
   #drain() {
-    const isSharing = this.#allowsSharing && this.#successesSinceFailure >= SUCCESSES_BEFORE_SHARING;
+    const isSharing =
+      this.#allowsSharing && this.#successesSinceFailure >= SUCCESSES_BEFORE_SHARING;
     while (this.#queue.length > 0) {
       const [{ bytes, start }] = this.#queue;
-      const shares = isSharing ? Math.min(Math.ceil(bytes / SHARE_BYTES) || 1, SHARES_PER_LANE) : SHARES_PER_LANE;
+      const shares = isSharing
+        ? Math.min(Math.ceil(bytes / SHARE_BYTES) || 1, SHARES_PER_LANE)
+        : SHARES_PER_LANE;
       if (this.#usedShares + shares > Math.floor(this.room) * SHARES_PER_LANE) return;
       this.#queue.shift();
       this.#usedShares += shares;
@@ -173,7 +176,9 @@ export function shouldShareLanes(source, { concurrency }) {
 export function isTransient(error) {
   if (isDenial(error)) return false;
   const status = statusOf(error);
-  return status === 0 ? !/^(AbortError|URIError)$/.test(error.name) : status >= 500 || isThrottled(error);
+  return status === 0
+    ? !/^(AbortError|URIError)$/.test(error.name)
+    : status >= 500 || isThrottled(error);
 }
 
 /** @param {any} error */

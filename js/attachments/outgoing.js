@@ -47,7 +47,9 @@ function clean(doc) {
     return;
   }
   for (const [name, attachment] of Object.entries(doc._attachments)) {
-    doc._attachments[name] = Object.fromEntries(KEPT.filter((key) => key in attachment).map((key) => [key, attachment[key]]));
+    doc._attachments[name] = Object.fromEntries(
+      KEPT.filter((key) => key in attachment).map((key) => [key, attachment[key]]),
+    );
   }
 }
 
@@ -104,7 +106,8 @@ export class Upload {
     const attachments = Object.entries(doc._attachments);
     const follows = attachments.map(([name, { data, digest, stub, ...rest }]) =>
       // The digest may be that of another encoding; the server makes its own.
-      [name, { ...rest, follows: true, length: sizeOf(data) }]);
+      [name, { ...rest, follows: true, length: sizeOf(data) }],
+    );
     const json = JSON.stringify({ ...doc, _attachments: Object.fromEntries(follows) });
     const open = `\r\n--${this.boundary}`;
     this.pieces = [
@@ -130,8 +133,13 @@ export class Upload {
     };
     const { _id: id, _rev: rev } = this.doc;
     const doing = 'Writing documents';
-    const result = await remote.request(`${documentPath(id)}?new_edits=false`, { method: 'PUT', body: this.body(streams), raw, ms }, { doing, what: 'write' });
-    if (result?.id !== id || result.rev !== rev || result.error) throw toError(badShape(`the response does not confirm ${id} at ${rev}`), doing, remote.base);
+    const result = await remote.request(
+      `${documentPath(id)}?new_edits=false`,
+      { method: 'PUT', body: this.body(streams), raw, ms },
+      { doing, what: 'write' },
+    );
+    if (result?.id !== id || result.rev !== rev || result.error)
+      throw toError(badShape(`the response does not confirm ${id} at ${rev}`), doing, remote.base);
   }
 
   /** Anew for each try. @param {boolean} streams */

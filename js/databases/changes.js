@@ -5,9 +5,28 @@
  * What `changes()` is asked with for a replication (pouchdb-replication, `replicate`).
  * @param {any} options of the replication
  */
-export function changesOptions({ style = 'all_docs', doc_ids, selector, filter, view, query_params, heartbeat, timeout }) {
+export function changesOptions({
+  style = 'all_docs',
+  doc_ids,
+  selector,
+  filter,
+  view,
+  query_params,
+  heartbeat,
+  timeout,
+}) {
   const isFunction = typeof filter === 'function';
-  const asked = { style, doc_ids, selector, filter: isFunction ? undefined : filter, view, query_params, heartbeat, timeout, include_docs: isFunction || undefined };
+  const asked = {
+    style,
+    doc_ids,
+    selector,
+    filter: isFunction ? undefined : filter,
+    view,
+    query_params,
+    heartbeat,
+    timeout,
+    include_docs: isFunction || undefined,
+  };
   // PouchDB looks at which names are there.
   return Object.fromEntries(Object.entries(asked).filter(([, value]) => value !== undefined));
 }
@@ -55,7 +74,9 @@ export function request(opts) {
     params.filter = '_selector';
     body = JSON.stringify({ selector: opts.selector });
   }
-  const query = Object.entries(params).map(([name, value]) => `${name}=${encodeURIComponent(value)}`).join('&');
+  const query = Object.entries(params)
+    .map(([name, value]) => `${name}=${encodeURIComponent(value)}`)
+    .join('&');
   return { query, body, filtered: 'filter' in params };
 }
 
@@ -100,5 +121,7 @@ export function asRows(docs) {
  * @returns {{ id: string, rev: string }[]}
  */
 export function entriesOf(missing) {
-  return Object.entries(missing).flatMap(([id, { missing: revs = [] }]) => revs.map((rev) => ({ id, rev })));
+  return Object.entries(missing).flatMap(([id, { missing: revs = [] }]) =>
+    revs.map((rev) => ({ id, rev })),
+  );
 }

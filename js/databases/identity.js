@@ -28,7 +28,9 @@ function normalize(name) {
   const [, scheme, rest] = url;
   const [location] = stripUserInfo(rest).split(/[?#]/);
   const [authority, ...segments] = location.replace(/\/+$/, '').split('/');
-  const host = authority.toLowerCase().replace(/:(\d*)$/, (suffix, port) => (port && port !== DEFAULT_PORTS[scheme] ? suffix : ''));
+  const host = authority
+    .toLowerCase()
+    .replace(/:(\d*)$/, (suffix, port) => (port && port !== DEFAULT_PORTS[scheme] ? suffix : ''));
   const database = segments.pop();
   if (database) segments.push(normalizeEncoding(database));
   // Identities are also passed as names, where everything before a literal `@` would count as credentials.

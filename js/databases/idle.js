@@ -51,7 +51,12 @@ export function unlessSilent({ doing, url, ms, controller, graceMs }, request) {
       clearTimeout(watch);
       if (isSettled || ms + more === Infinity) return;
       watch = setTimeout(() => {
-        timeout = { code: 'fast_sync_stalled', kind: 'stalled', status: 0, reason: `no answer in ${ms / 1000} s` };
+        timeout = {
+          code: 'fast_sync_stalled',
+          kind: 'stalled',
+          status: 0,
+          reason: `no answer in ${ms / 1000} s`,
+        };
         if (graceMs) {
           controller?.signal.removeEventListener('abort', onAbort);
           watch = setTimeout(() => fail(timeout), graceMs);
@@ -66,7 +71,9 @@ export function unlessSilent({ doing, url, ms, controller, graceMs }, request) {
     };
     controller?.signal.addEventListener('abort', onAbort);
     move();
-    request(move).then(resolve).then(cleanUp, (error) => fail(timeout ?? error));
+    request(move)
+      .then(resolve)
+      .then(cleanUp, (error) => fail(timeout ?? error));
   });
 }
 
@@ -85,7 +92,13 @@ export function doubtConnections(url) {
   doubted.set(origin, null);
   // Preflights go over connections of their own, without credentials.
   const controller = new AbortController();
-  const init = /** @type {const} */ ({ method: 'HEAD', mode: 'no-cors', credentials: 'omit', cache: 'no-store', signal: controller.signal });
+  const init = /** @type {const} */ ({
+    method: 'HEAD',
+    mode: 'no-cors',
+    credentials: 'omit',
+    cache: 'no-store',
+    signal: controller.signal,
+  });
   for (let count = 0; count < CONNECTIONS; count++) fetch(url, init).catch(() => {});
   setTimeout(() => controller.abort(), TRIES_MS[0]);
 }

@@ -15,7 +15,11 @@ import { Remote } from './remote.js';
  * @returns {Promise<Database>}
  */
 export async function open(handle, PouchDB, count, stallMs) {
-  if (handle._remote === true && typeof handle.fetch === 'function' && PouchDB.adapters?.[handle.adapter]) {
+  if (
+    handle._remote === true &&
+    typeof handle.fetch === 'function' &&
+    PouchDB.adapters?.[handle.adapter]
+  ) {
     const remote = new Remote(handle, PouchDB, count, stallMs);
     if (await remote.reach()) return remote;
     remote.close();
@@ -42,8 +46,12 @@ export async function isEmpty(db) {
  */
 export async function lacksAny(db, revisions) {
   const revs = revsOf(revisions.map(rowOf));
-  const missing = db.isRemote && db.isUnmodified('revsDiff')
-    ? await db.post('_revs_diff', JSON.stringify(revs), { doing: 'Comparing revisions', what: 'diff' })
-    : await db.handle.revsDiff(revs);
+  const missing =
+    db.isRemote && db.isUnmodified('revsDiff')
+      ? await db.post('_revs_diff', JSON.stringify(revs), {
+          doing: 'Comparing revisions',
+          what: 'diff',
+        })
+      : await db.handle.revsDiff(revs);
   return Object.values(missing).some((each) => each?.missing?.length > 0);
 }

@@ -19,7 +19,7 @@ const serversByHandle = new WeakMap();
  */
 export async function remembered(db, remote) {
   const stored = await readServer(db, remote);
-  return stored ? serversByHandle.get(remote) ?? stored : {};
+  return stored ? (serversByHandle.get(remote) ?? stored) : {};
 }
 
 /**
@@ -32,7 +32,10 @@ export async function remember(db, remote, id, isCouch = false) {
   // If `GET /` fails, PouchDB uses the URL as the id.
   if (stored?.id && id.includes('://')) return stored.id;
   if (typeof remote !== 'string') serversByHandle.set(remote, { id, isCouch });
-  if (stored?.id !== id) await updateNote(db, NOTE, ({ servers }) => ({ servers: { ...servers, [remoteIdentity(remote)]: { id, isCouch } } }));
+  if (stored?.id !== id)
+    await updateNote(db, NOTE, ({ servers }) => ({
+      servers: { ...servers, [remoteIdentity(remote)]: { id, isCouch } },
+    }));
   return id;
 }
 

@@ -14,10 +14,12 @@ const guardedHandles = new WeakSet();
  */
 export function guardLevelChanges(handle) {
   const compactsOnWrite = handle.auto_compaction || handle.__opts?.revs_limit;
-  if (!compactsOnWrite || !LEVEL_ADAPTERS.includes(handle.adapter) || guardedHandles.has(handle)) return;
+  if (!compactsOnWrite || !LEVEL_ADAPTERS.includes(handle.adapter) || guardedHandles.has(handle))
+    return;
   guardedHandles.add(handle);
   const read = handle._changes.bind(handle);
-  handle._changes = (/** @type {any} */ options) => (options.continuous || options.descending ? read(options) : readWithRetry(read, options));
+  handle._changes = (/** @type {any} */ options) =>
+    options.continuous || options.descending ? read(options) : readWithRetry(read, options);
 }
 
 /**
@@ -45,7 +47,8 @@ function readWithRetry(read, options, retriedSeq) {
   /** @param {any} doc @param {any} request */
   function filter(doc, request) {
     if (failedRow) return false;
-    if (typeof options.filter === 'function' && !options.filter.call(undefined, doc, request)) return false;
+    if (typeof options.filter === 'function' && !options.filter.call(undefined, doc, request))
+      return false;
     rowCount += 1;
     return true;
   }
@@ -55,16 +58,24 @@ function readWithRetry(read, options, retriedSeq) {
     if (isComplete) return;
     isComplete = true;
     if (error || !failedRow) options.complete(error, response);
-    else if (failedRow.seq === retriedSeq) options.complete(new Error(`The winning revision of ${failedRow.id} could not be read`));
+    else if (failedRow.seq === retriedSeq)
+      options.complete(new Error(`The winning revision of ${failedRow.id} could not be read`));
     else retryFrom(failedRow.seq, response.results);
   }
 
   /** @param {number} seq @param {any[]} earlierRows */
   function retryFrom(seq, earlierRows) {
     const completeWithEarlierRows = (/** @type {any} */ error, /** @type {any} */ response) => {
-      options.complete(error, response && { ...response, results: [...earlierRows, ...response.results] });
+      options.complete(
+        error,
+        response && { ...response, results: [...earlierRows, ...response.results] },
+      );
     };
     const limit = options.limit > 0 ? options.limit - rowCount : undefined;
-    feed = readWithRetry(read, { ...options, since: seq - 1, limit, complete: completeWithEarlierRows }, seq);
+    feed = readWithRetry(
+      read,
+      { ...options, since: seq - 1, limit, complete: completeWithEarlierRows },
+      seq,
+    );
   }
 }

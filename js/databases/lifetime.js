@@ -80,7 +80,8 @@ async function initialId(handle) {
  * @returns {Promise<string | undefined>}
  */
 async function readInstanceId(handle, connection) {
-  const [store, field] = handle.adapter === 'idb' ? ['meta-store', `${handle.__opts.name}_id`] : ['meta', 'db_uuid'];
+  const [store, field] =
+    handle.adapter === 'idb' ? ['meta-store', `${handle.__opts.name}_id`] : ['meta', 'db_uuid'];
   if (!connection.objectStoreNames.contains(store)) return undefined;
   const metadata = await resultOf(connection.transaction(store).objectStore(store).get(store));
   return metadata?.[field];

@@ -47,14 +47,18 @@ export class Local {
 
   /** @param {any} doc a `_local` document */
   putLocal(doc) {
-    return queueWrite(this.handle, () => callLocal(this.handle, () => this.handle.put(doc), MAX_IDLE_LOCAL_DOC_MS));
+    return queueWrite(this.handle, () =>
+      callLocal(this.handle, () => this.handle.put(doc), MAX_IDLE_LOCAL_DOC_MS),
+    );
   }
 
   /** The method without what is wrapped around it. @param {string} name @returns {(...args: any[]) => Promise<any>} */
   own(name) {
     const { method } = unwrap(this.handle, name);
-    const call = (/** @type {any[]} */ args) => callLocal(this.handle, () => method.apply(this.handle, args));
-    return (...args) => (name === 'bulkDocs' ? queueWrite(this.handle, () => call(args)) : call(args));
+    const call = (/** @type {any[]} */ args) =>
+      callLocal(this.handle, () => method.apply(this.handle, args));
+    return (...args) =>
+      name === 'bulkDocs' ? queueWrite(this.handle, () => call(args)) : call(args);
   }
 
   /** `own` with what is wrapped around the method. @param {string} name @param {(...args: any[]) => any} own @returns {(...args: any[]) => any} */
@@ -80,15 +84,17 @@ export class Local {
  * @param {any[]} found
  */
 export function confirmed(handle, id, found) {
-  return Promise.all(found.map(async (item) => {
-    if (!item.missing) return item;
-    try {
-      return { ok: await handle.get(id, { rev: item.missing, revs: true }) };
-    } catch (/** @type {any} */ error) {
-      if (error.status !== 404) throw error;
-      return item;
-    }
-  }));
+  return Promise.all(
+    found.map(async (item) => {
+      if (!item.missing) return item;
+      try {
+        return { ok: await handle.get(id, { rev: item.missing, revs: true }) };
+      } catch (/** @type {any} */ error) {
+        if (error.status !== 404) throw error;
+        return item;
+      }
+    }),
+  );
 }
 
 /**

@@ -89,7 +89,9 @@ export class LockoutGuard {
       if (this.#consecutiveRejections > 0) this.#consecutiveRejections += 1;
       free();
     };
-    const holdMs = this.#isAuthenticated ? Math.min(MAX_REJECTION_DELAY_MS, this.#stallMs / 10) : this.#stallMs;
+    const holdMs = this.#isAuthenticated
+      ? Math.min(MAX_REJECTION_DELAY_MS, this.#stallMs / 10)
+      : this.#stallMs;
     const timer = setTimeout(free, holdMs);
     signal.addEventListener('abort', onAbort);
     this.#slots.add(free);

@@ -26,7 +26,9 @@ export async function updateNote(db, id, change) {
     const changed = await change(note);
     if (!changed) return;
     try {
-      await queueWrite(db, () => callLocal(db, () => put(db, { ...note, ...changed }), MAX_IDLE_LOCAL_DOC_MS));
+      await queueWrite(db, () =>
+        callLocal(db, () => put(db, { ...note, ...changed }), MAX_IDLE_LOCAL_DOC_MS),
+      );
       return;
     } catch (/** @type {any} */ error) {
       if (error.status !== 409 || tries === TRIES) throw error;
@@ -45,9 +47,12 @@ export async function removeNote(db, id) {
  */
 function put(db, note) {
   // Only the public method rejects a handle that is no longer usable.
-  if (typeof db._putLocal !== 'function' || db._destroyed || db._closed) return unwrap(db, 'put').method.call(db, note);
+  if (typeof db._putLocal !== 'function' || db._destroyed || db._closed)
+    return unwrap(db, 'put').method.call(db, note);
   return new Promise((resolve, reject) => {
     const method = note._deleted ? '_removeLocal' : '_putLocal';
-    db[method](note, {}, (/** @type {any} */ error, /** @type {any} */ result) => (error ? reject(error) : resolve(result)));
+    db[method](note, {}, (/** @type {any} */ error, /** @type {any} */ result) =>
+      error ? reject(error) : resolve(result),
+    );
   });
 }

@@ -52,7 +52,11 @@ export class Remote {
     /** Takes the adapter's requests. @type {import('./transport.js').Fetch} */
     this.carry = this.transport.fetch;
     // The user's handle sets the database up, as it would without us.
-    const own = { ...opts, fetch: (/** @type {string} */ url, /** @type {any} */ init) => this.carry(url, init), skip_setup: true };
+    const own = {
+      ...opts,
+      fetch: (/** @type {string} */ url, /** @type {any} */ init) => this.carry(url, init),
+      skip_setup: true,
+    };
     PouchDB.adapters[handle.adapter].call(this.twin, own, () => {});
     this.base = '';
     /** @type {[string, string][]} */
@@ -77,14 +81,20 @@ export class Remote {
     /** @type {{ url: string, headers: any } | null} */
     const seen = await new Promise((resolve) => {
       this.carry = async (url, { headers }) => resolve({ url, headers });
-      this.twin.fetch('', {}).then(() => resolve(null), () => resolve(null));
+      this.twin.fetch('', {}).then(
+        () => resolve(null),
+        () => resolve(null),
+      );
     });
     this.carry = this.transport.fetch;
     if (!seen) return false;
     this.base = seen.url;
     this.headers = [...seen.headers].filter(([name]) => !/^(accept|content-type)$/i.test(name));
     const Headers = seen.headers.constructor;
-    this.getting = () => ({ headers: new Headers([['accept', 'application/json'], ...this.headers]), credentials: 'include' });
+    this.getting = () => ({
+      headers: new Headers([['accept', 'application/json'], ...this.headers]),
+      credentials: 'include',
+    });
     preconnect(this.base);
     return true;
   }
@@ -109,7 +119,9 @@ export class Remote {
   info() {
     if (!this.isUnmodified('info')) return this.handle.info();
     this.information ??= this.askInfo();
-    const forget = () => { this.information = undefined; };
+    const forget = () => {
+      this.information = undefined;
+    };
     // What a proxy answered in its place is no information.
     this.information.then((info) => info.update_seq ?? forget(), forget);
     return this.information;
@@ -124,20 +136,35 @@ export class Remote {
 
   async askInfo() {
     const doing = 'Asking for the database';
-    const answer = await (this.handle.__opts?.skip_setup ? this.#getOptional(this.base, doing) : this.#get(this.base, { doing }));
+    const answer = await (this.handle.__opts?.skip_setup
+      ? this.#getOptional(this.base, doing)
+      : this.#get(this.base, { doing }));
     if (answer.ok) {
       return answer.json().catch(() => {
-        const failure = { code: 'fast_sync_bad_json', kind: 'bad_json', status: answer.status, reason: 'the answer is no JSON' };
+        const failure = {
+          code: 'fast_sync_bad_json',
+          kind: 'bad_json',
+          status: answer.status,
+          reason: 'the answer is no JSON',
+        };
         throw toError(failure, doing, this.base);
       });
     }
     // A handle creates a missing database when it is first used, and only then.
-    const isMissing = answer.status === 404 && !this.handle.__opts?.skip_setup && !reached.has(this.handle);
+    const isMissing =
+      answer.status === 404 && !this.handle.__opts?.skip_setup && !reached.has(this.handle);
     const info = isMissing
-      ? await unlessSilent({ doing, url: this.base, ms: this.transport.stallMs }, () => this.handle.info())
+      ? await unlessSilent({ doing, url: this.base, ms: this.transport.stallMs }, () =>
+          this.handle.info(),
+        )
       : await answer.json().catch(() => ({}));
     if (!info.error) return info;
-    const failure = { code: 'fast_sync_status', kind: 'status', status: answer.status, reason: `${info.error}: ${info.reason}` };
+    const failure = {
+      code: 'fast_sync_status',
+      kind: 'status',
+      status: answer.status,
+      reason: `${info.error}: ${info.reason}`,
+    };
     throw toError(failure, doing, this.base);
   }
 
@@ -151,7 +178,8 @@ export class Remote {
   #get(url, details, signal = this.transport.stopped.signal) {
     return withRetries(async () => {
       const response = await this.transport.whole(url, { ...this.getting(), ...details });
-      if (response.status >= 500 || isThrottled(response)) throw responseError(response, await response.text(), details.doing, url);
+      if (response.status >= 500 || isThrottled(response))
+        throw responseError(response, await response.text(), details.doing, url);
       return response;
     }, signal);
   }
@@ -202,7 +230,14 @@ export class Remote {
 
   /** For requests that are divided: how long an answer may take, and whether the server answers at all. */
   get patience() {
-    return { stallMs: this.transport.stallMs, answers: () => this.ask(this.base).then(({ status }) => status < 500, () => false) };
+    return {
+      stallMs: this.transport.stallMs,
+      answers: () =>
+        this.ask(this.base).then(
+          ({ status }) => status < 500,
+          () => false,
+        ),
+    };
   }
 
   /** The body of `GET /`, or null if there is none. Never rejects. */
@@ -214,7 +249,11 @@ export class Remote {
   async askGreeting() {
     const root = this.base.replace(/[^/]+\/$/, '');
     // A failure costs the checkpoint, unless the device remembers the id.
-    const pending = this.#getOptional(root, 'Identifying the server', this.remembered ? 0 : OPTIONAL_RETRY_MS);
+    const pending = this.#getOptional(
+      root,
+      'Identifying the server',
+      this.remembered ? 0 : OPTIONAL_RETRY_MS,
+    );
     // The adapter makes the database's id of it.
     this.transport.keep(root, pending);
     try {
@@ -266,10 +305,12 @@ export class Remote {
 
   /** @param {any} doc a `_local` document */
   putLocal(doc) {
-    const put = (/** @type {any} */ own) => new Promise((resolve, reject) => {
-      const done = (/** @type {any} */ error, /** @type {any} */ result) => (error ? reject(error) : resolve(result));
-      this.twin._put({ ...own }, {}, done);
-    });
+    const put = (/** @type {any} */ own) =>
+      new Promise((resolve, reject) => {
+        const done = (/** @type {any} */ error, /** @type {any} */ result) =>
+          error ? reject(error) : resolve(result);
+        this.twin._put({ ...own }, {}, done);
+      });
     return this.through('put', put)(doc).catch(withCode);
   }
 
@@ -307,7 +348,9 @@ export class Remote {
   warm(path) {
     const { origin } = globalThis;
     if (inNode || !origin || originOf(this.base) === origin) return;
-    this.post(path, '{"docs":[]}', { doing: 'Asking', what: 'other', isOptional: true }).catch(() => {});
+    this.post(path, '{"docs":[]}', { doing: 'Asking', what: 'other', isOptional: true }).catch(
+      () => {},
+    );
   }
 
   /** How the engine reaches it. */
@@ -350,7 +393,9 @@ export class Remote {
    * @returns {(...args: any[]) => any}
    */
   through(name, own) {
-    return this.isUnmodified(name) ? wrapped(this.handle, name, own) : (...args) => this.handle[name](...args);
+    return this.isUnmodified(name)
+      ? wrapped(this.handle, name, own)
+      : (...args) => this.handle[name](...args);
   }
 
   /** Ends every request. */
@@ -370,7 +415,12 @@ export class Remote {
     const { method: own } = unwrap(handle, name);
     if (!reference) return inherited(handle, name, own);
     // Two that one constructor made have the same text, bound or not.
-    return typeof own === 'function' && String(own) === String(reference) && own.name === reference.name && own.length === reference.length;
+    return (
+      typeof own === 'function' &&
+      String(own) === String(reference) &&
+      own.name === reference.name &&
+      own.length === reference.length
+    );
   }
 }
 
@@ -387,7 +437,8 @@ function withCode(error) {
 export function answerOf(answer, text, doing, url) {
   const value = answer.ok && parseObject(text);
   if (value) return value;
-  if (answer.ok && text.trim() === 'null') throw toError(badShape('the response is null'), doing, url);
+  if (answer.ok && text.trim() === 'null')
+    throw toError(badShape('the response is null'), doing, url);
   throw responseError(answer, text, doing, url);
 }
 
@@ -395,7 +446,14 @@ export function answerOf(answer, text, doing, url) {
 function responseError({ ok, status, headers }, text, doing, url) {
   const value = parseObject(text);
   const kind = ok ? 'bad_json' : 'status';
-  const reason = ok ? 'the answer is no JSON, or was cut short' : value?.error ? `${value.error}: ${value.reason}` : 'no answer of CouchDB';
+  const reason = ok
+    ? 'the answer is no JSON, or was cut short'
+    : value?.error
+      ? `${value.error}: ${value.reason}`
+      : 'no answer of CouchDB';
   const retryAfter = parseRetryAfter(headers);
-  return Object.assign(toError({ code: `fast_sync_${kind}`, kind, status, reason }, doing, url), retryAfter && { retryAfter });
+  return Object.assign(
+    toError({ code: `fast_sync_${kind}`, kind, status, reason }, doing, url),
+    retryAfter && { retryAfter },
+  );
 }

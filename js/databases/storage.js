@@ -13,7 +13,8 @@ const lastWrites = new WeakMap();
 /** ms before a database that the browser closed is opened again. */
 const DELETED_MS = 500;
 /** More than one write needs. In pieces, and random: browsers compress what they store. */
-const PIECE = 1 << 20, PIECES = 16;
+const PIECE = 1 << 20,
+  PIECES = 16;
 /** ms that a look at the room holds: two tabs that write at once have transactions aborted, too. */
 const KNOWN_MS = 10_000;
 let hadRoom = -KNOWN_MS;
@@ -56,7 +57,10 @@ export function queueWrite(handle, write) {
   if (handle.adapter !== 'indexeddb') return write();
   const previous = lastWrites.get(handle) ?? Promise.resolve();
   const result = previous.then(write);
-  lastWrites.set(handle, result.catch(() => {}));
+  lastWrites.set(
+    handle,
+    result.catch(() => {}),
+  );
   return result;
 }
 
@@ -70,7 +74,9 @@ function rejectIfLost(handle, pending, maxIdleMs) {
   return new Promise((resolve, reject) => {
     const settled = new AbortController();
     // A reason saves the construction of a DOMException.
-    Promise.resolve(pending).then(resolve, reject).finally(() => settled.abort('settled'));
+    Promise.resolve(pending)
+      .then(resolve, reject)
+      .finally(() => settled.abort('settled'));
     monitorCall(handle, maxIdleMs, settled.signal).catch(reject);
   });
 }
@@ -106,16 +112,24 @@ async function monitorCall(handle, maxIdleMs, settled) {
  * @param {any} error that one of its methods threw, or that it did not answer
  */
 export async function storageError(handle, error) {
-  if (!usesIndexedDb(handle) || error?.status === 404 || error?.status === 409) return localError(error);
+  if (!usesIndexedDb(handle) || error?.status === 404 || error?.status === 409)
+    return localError(error);
   if (!opening.has(handle) && !deletionError(handle) && isConnectionClosed(handle)) {
-    opening.set(handle, reopen(handle).catch((failure) => failure).finally(() => opening.delete(handle)));
+    opening.set(
+      handle,
+      reopen(handle)
+        .catch((failure) => failure)
+        .finally(() => opening.delete(handle)),
+    );
   }
   const openError = await opening.get(handle);
   if (handle.adapter === 'indexeddb') await assertSameDatabase(handle).catch(() => {});
   const cause = deletionError(handle) ?? openError ?? error;
   // PouchDB does not always say why a transaction was aborted.
-  const isUnclear = cause?.code === 'fast_sync_database_silent' || /\baborted\b/.test(cause?.reason);
-  if (isUnclear && await isFull()) return localError({ name: cause.name, reason: 'QuotaExceededError' });
+  const isUnclear =
+    cause?.code === 'fast_sync_database_silent' || /\baborted\b/.test(cause?.reason);
+  if (isUnclear && (await isFull()))
+    return localError({ name: cause.name, reason: 'QuotaExceededError' });
   if (isUnclear && handle.adapter === 'indexeddb') await repairCounter(handle).catch(() => {});
   return localError(cause);
 }
@@ -128,7 +142,9 @@ export async function storageError(handle, error) {
 function isConnectionClosed(handle) {
   if (handle.adapter !== 'idb' || !handle.taskqueue.isReady) return false;
   let isClosed = false;
-  handle._info((/** @type {any} */ error) => { isClosed = Boolean(error); });
+  handle._info((/** @type {any} */ error) => {
+    isClosed = Boolean(error);
+  });
   return isClosed;
 }
 
@@ -157,7 +173,9 @@ async function reopen(handle) {
 function connect(handle) {
   const { _meta: known } = handle;
   // Without it, calls throw outside of any promise, and are never answered.
-  const keep = () => { handle._meta ??= known; };
+  const keep = () => {
+    handle._meta ??= known;
+  };
   return new Promise((resolve) => {
     const open = () => {
       handle.constructor.adapters.idb.call(handle, handle.__opts, (/** @type {any} */ error) => {
@@ -191,7 +209,8 @@ function isFull() {
     request.onsuccess = () => {
       const write = request.result.transaction('room', 'readwrite');
       const piece = new Uint8Array(PIECE);
-      for (let at = 0; at < PIECE; at += 65_536) crypto.getRandomValues(piece.subarray(at, at + 65_536));
+      for (let at = 0; at < PIECE; at += 65_536)
+        crypto.getRandomValues(piece.subarray(at, at + 65_536));
       for (let at = 0; at < PIECES; at++) write.objectStore('room').put(piece, at);
       write.oncomplete = () => {
         hadRoom = performance.now();

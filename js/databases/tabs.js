@@ -21,13 +21,15 @@ const lockOf = (/** @type {string} */ name) => `pouchdb-fast-sync ${remoteIdenti
 export function enter(name) {
   const locks = globalThis.navigator?.locks;
   if (!locks || /^https?:\/\//.test(name)) return undefined;
-  const entered = held.get(name) ?? new Promise((resolve) => {
-    const hold = () => {
-      resolve();
-      return new Promise(() => {});
-    };
-    locks.request(lockOf(name), { mode: 'shared' }, hold).catch(resolve);
-  });
+  const entered =
+    held.get(name) ??
+    new Promise((resolve) => {
+      const hold = () => {
+        resolve();
+        return new Promise(() => {});
+      };
+      locks.request(lockOf(name), { mode: 'shared' }, hold).catch(resolve);
+    });
   held.set(name, entered);
   return entered;
 }
@@ -54,7 +56,9 @@ export async function repairCounter(handle) {
   await new Promise((resolve) => {
     const change = db.transaction(['docs', 'meta'], 'readwrite');
     const meta = change.objectStore('meta');
-    change.objectStore('docs').index('seq').openKeyCursor(null, 'prev').onsuccess = ({ target }) => {
+    change.objectStore('docs').index('seq').openKeyCursor(null, 'prev').onsuccess = ({
+      target,
+    }) => {
       const last = /** @type {any} */ (target).result?.key ?? 0;
       const saved = meta.get('meta');
       saved.onsuccess = () => saved.result?.seq < last && meta.put({ ...saved.result, seq: last });

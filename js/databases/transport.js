@@ -127,9 +127,25 @@ export class Transport {
     for (const each of signals) each.addEventListener('abort', stop);
     const ms = init.ms ?? this.stallMs * (/[?&]filter=/.test(url) ? FILTER_PATIENCE : 1);
     try {
-      return await unlessSilent({ doing: init.doing ?? 'Asking', url, ms, controller, graceMs: init.ms && this.abortGraceMs }, async (move) => {
-        return read(await this.send(url, { ...init, signal: controller.signal, resetTimeout: move }, !init.raw), () => move());
-      });
+      return await unlessSilent(
+        {
+          doing: init.doing ?? 'Asking',
+          url,
+          ms,
+          controller,
+          graceMs: init.ms && this.abortGraceMs,
+        },
+        async (move) => {
+          return read(
+            await this.send(
+              url,
+              { ...init, signal: controller.signal, resetTimeout: move },
+              !init.raw,
+            ),
+            () => move(),
+          );
+        },
+      );
     } finally {
       for (const each of signals) each.removeEventListener('abort', stop);
     }
@@ -168,7 +184,8 @@ export class Transport {
     const headers = new init.headers.constructor(init.headers);
     const response = await this.#sendOnce(url, { ...init, headers }, counted);
     if (response.status !== 401) return response;
-    const hasPassword = /^basic /i.test(headers.get('authorization')) || await wrongPasswordError(response, url);
+    const hasPassword =
+      /^basic /i.test(headers.get('authorization')) || (await wrongPasswordError(response, url));
     // The app may renew its token on a 401. Stock's later requests use the new one, but ours have been sent already.
     return hasPassword ? response : this.#sendOnce(url, init, counted);
   }
@@ -188,7 +205,8 @@ export class Transport {
       if (lockout.isExhausted) await sleep(REJECTED_DELAY_MS, this.stopped.signal);
       for (let trying; (trying = untilTried(url));) await trying;
       // A last checkpoint is not worth a locked account.
-      if (signal.aborted || (this.stopped.signal.aborted && lockout.isExhausted)) throw abortFailure();
+      if (signal.aborted || (this.stopped.signal.aborted && lockout.isExhausted))
+        throw abortFailure();
       resetTimeout?.();
       const response = await this.request(url, init);
       resetTimeout?.();
@@ -230,9 +248,14 @@ export class Transport {
     // Without a body it would do nothing but force a preflight. That of a checkpoint's GET serves its PUT, too.
     if (!init.body && (inNode || !url.includes('/_local/'))) init.headers?.delete('content-type');
     init.signal?.addEventListener('abort', () => closeIdle(url), { once: true });
-    const answer = this.node ? repeated(this.node, url, { ...init, signal, agent: this.agent })
-      : throughDoubt(url, { ...init, signal }, (own) => fetch(url, { ...own, headers: new Headers([...(init.headers ?? [])]) }));
-    return answer.catch((/** @type {any} */ error) => { throw noAnswer(error); });
+    const answer = this.node
+      ? repeated(this.node, url, { ...init, signal, agent: this.agent })
+      : throughDoubt(url, { ...init, signal }, (own) =>
+          fetch(url, { ...own, headers: new Headers([...(init.headers ?? [])]) }),
+        );
+    return answer.catch((/** @type {any} */ error) => {
+      throw noAnswer(error);
+    });
   }
 }
 
@@ -245,7 +268,16 @@ function isWrite(url, { method }) {
 async function wrongPasswordError(response, url) {
   const text = response.isBuffered ? await response.text() : '';
   if (!text.includes(WRONG_PASSWORD)) return undefined;
-  return toError({ code: 'fast_sync_status', kind: 'status', status: 401, reason: `unauthorized: ${WRONG_PASSWORD}` }, 'Logging in', url);
+  return toError(
+    {
+      code: 'fast_sync_status',
+      kind: 'status',
+      status: 401,
+      reason: `unauthorized: ${WRONG_PASSWORD}`,
+    },
+    'Logging in',
+    url,
+  );
 }
 
 function controller() {
@@ -287,7 +319,15 @@ async function read(answer, move) {
   if (!bodyOf(answer)) {
     if (answer.blob && type && !/json|^text/.test(type)) return answer;
     const own = await textOf(answer);
-    return { isBuffered: true, ok, status, headers, text: async () => own, json: async () => parse(own, answer), blob: async () => binary([own], type) };
+    return {
+      isBuffered: true,
+      ok,
+      status,
+      headers,
+      text: async () => own,
+      json: async () => parse(own, answer),
+      blob: async () => binary([own], type),
+    };
   }
   const pieces = [];
   for await (const piece of chunks(answer)) {
@@ -297,7 +337,11 @@ async function read(answer, move) {
   const bytes = binary(pieces, type);
   const text = async () => (inNode ? bytes.toString() : bytes.text());
   return {
-    isBuffered: true, ok, status, headers, text,
+    isBuffered: true,
+    ok,
+    status,
+    headers,
+    text,
     json: async () => parse(await text(), answer),
     blob: async () => bytes,
     arrayBuffer: async () => (inNode ? bytes : bytes.arrayBuffer()),
@@ -318,8 +362,16 @@ function parse(text, { ok, status, headers, url }) {
   // A gateway's error page must not pass for a missing document or a conflict.
   const hasStatus = !ok && status !== 404 && status !== 409;
   const kind = hasStatus ? 'status' : 'bad_json';
-  const failure = { code: `fast_sync_${kind}`, kind, status: hasStatus ? status : 0, reason: 'the server did not answer in JSON' };
-  throw Object.assign(toError(failure, 'Reading a response', url || 'the server'), retryAfter && { retryAfter });
+  const failure = {
+    code: `fast_sync_${kind}`,
+    kind,
+    status: hasStatus ? status : 0,
+    reason: 'the server did not answer in JSON',
+  };
+  throw Object.assign(
+    toError(failure, 'Reading a response', url || 'the server'),
+    retryAfter && { retryAfter },
+  );
 }
 
 /** @param {string} text @returns {any} undefined unless the text is a JSON object or array */

@@ -22,21 +22,32 @@ export async function whyUnreachable(url, { headers, signal } = {}) {
   const timer = setTimeout(onAbort, LIMIT_MS);
   signal?.addEventListener('abort', onAbort);
   let isRefused = false;
-  const onRefused = (/** @type {any} */ { blockedURI }) => { isRefused ||= blockedURI.startsWith(origin); };
+  const onRefused = (/** @type {any} */ { blockedURI }) => {
+    isRefused ||= blockedURI.startsWith(origin);
+  };
   globalThis.addEventListener('securitypolicyviolation', onRefused);
   const ask = (/** @type {RequestInit} */ init) =>
-    fetch(url, { credentials: 'omit', cache: 'no-store', signal: stop.signal, ...init }).catch(() => null);
+    fetch(url, { credentials: 'omit', cache: 'no-store', signal: stop.signal, ...init }).catch(
+      () => null,
+    );
   try {
     // Succeeds whenever there is a response, even if the page may not read it.
-    if (!await ask({ mode: 'no-cors' })) {
+    if (!(await ask({ mode: 'no-cors' }))) {
       // The event comes after the failure.
       await new Promise((resolve) => setTimeout(resolve));
-      return isRefused ? blocked(`The Content-Security-Policy of this page blocks ${origin}. Add it to connect-src.`) : noResponse(new URL(url));
+      return isRefused
+        ? blocked(
+            `The Content-Security-Policy of this page blocks ${origin}. Add it to connect-src.`,
+          )
+        : noResponse(new URL(url));
     }
     if (origin === page) return null;
     const response = await ask({ headers });
-    const isReadable = response && (response.status === 401 || await ask({ headers, credentials: 'include' }));
-    return isReadable || stop.signal.aborted ? null : { code: 'fast_sync_cors', message: corsAdvice(origin, page) };
+    const isReadable =
+      response && (response.status === 401 || (await ask({ headers, credentials: 'include' })));
+    return isReadable || stop.signal.aborted
+      ? null
+      : { code: 'fast_sync_cors', message: corsAdvice(origin, page) };
   } finally {
     clearTimeout(timer);
     signal?.removeEventListener('abort', onAbort);
@@ -47,11 +58,21 @@ export async function whyUnreachable(url, { headers, signal } = {}) {
 /** @param {URL} url @returns {Reason} */
 function noResponse({ origin, protocol, hostname }) {
   const { location, navigator } = globalThis;
-  if (navigator.onLine === false) return { code: 'fast_sync_network', message: 'This device is offline.' };
-  if (location.protocol === 'https:' && protocol === 'http:' && !/^(localhost$|127\.|\[::1\])/.test(hostname)) {
-    return blocked(`This page was loaded over https, so the browser does not let it connect to ${origin}, which uses http.`);
+  if (navigator.onLine === false)
+    return { code: 'fast_sync_network', message: 'This device is offline.' };
+  if (
+    location.protocol === 'https:' &&
+    protocol === 'http:' &&
+    !/^(localhost$|127\.|\[::1\])/.test(hostname)
+  ) {
+    return blocked(
+      `This page was loaded over https, so the browser does not let it connect to ${origin}, which uses http.`,
+    );
   }
-  return { code: 'fast_sync_network', message: `${origin} cannot be reached. Is the server running, and is the address correct?` };
+  return {
+    code: 'fast_sync_network',
+    message: `${origin} cannot be reached. Is the server running, and is the address correct?`,
+  };
 }
 
 /** @param {string} message @returns {Reason} */
@@ -61,6 +82,8 @@ function blocked(message) {
 
 /** @param {string} origin of the server @param {string} page its origin, which is "null" for a file */
 function corsAdvice(origin, page) {
-  return `${origin} responds, but its CORS settings do not let this page read the response. In CouchDB, set enable_cors = true in [chttpd], `
-    + `and in [cors] set origins = ${page === 'null' ? '*' : page}, credentials = true and headers = accept, authorization, content-type, origin, referer.`;
+  return (
+    `${origin} responds, but its CORS settings do not let this page read the response. In CouchDB, set enable_cors = true in [chttpd], ` +
+    `and in [cors] set origins = ${page === 'null' ? '*' : page}, credentials = true and headers = accept, authorization, content-type, origin, referer.`
+  );
 }

@@ -10,8 +10,14 @@
 const methods = {
   changes: { named: (options) => ({ options }), listed: ({ options }) => [options] },
   bulkGet: { named: (options) => ({ options }), listed: ({ options }) => [options] },
-  get: { named: (docId, options = {}) => ({ docId, options }), listed: ({ docId, options }) => [docId, options] },
-  put: { named: (doc, options = {}) => ({ doc, options }), listed: ({ doc, options }) => [doc, options] },
+  get: {
+    named: (docId, options = {}) => ({ docId, options }),
+    listed: ({ docId, options }) => [docId, options],
+  },
+  put: {
+    named: (doc, options = {}) => ({ doc, options }),
+    listed: ({ doc, options }) => [doc, options],
+  },
   bulkDocs: {
     named: ({ docs, new_edits }, options) => ({ docs, options: { ...options, new_edits } }),
     listed: ({ docs, options }) => [{ docs, new_edits: options.new_edits }, options],
@@ -36,8 +42,18 @@ export function unwrap(handle, name) {
       const { _handlers: handlers } = method;
       layers.push((own) => byName(handle, name, handlers, own));
       method = method._original;
-    } else if (handle._handlers?.[name] && method !== handle._originals[name] && isWrapper(method)) {
-      layers.push((own) => handle._handlers[name].reduce((/** @type {Method} */ below, /** @type {Method} */ handler) => handler.bind(handle, below), own));
+    } else if (
+      handle._handlers?.[name] &&
+      method !== handle._originals[name] &&
+      isWrapper(method)
+    ) {
+      layers.push((own) =>
+        handle._handlers[name].reduce(
+          (/** @type {Method} */ below, /** @type {Method} */ handler) =>
+            handler.bind(handle, below),
+          own,
+        ),
+      );
       method = handle._originals[name];
     } else {
       break;
@@ -63,7 +79,10 @@ function byName(handle, name, handlers, own) {
   const { named, listed } = methods[name];
   return (...args) => {
     const given = { base: handle, ...named(...args) };
-    return handlers.reduceRight((below, handler) => () => handler(below, given), () => own(...listed(given)))();
+    return handlers.reduceRight(
+      (below, handler) => () => handler(below, given),
+      () => own(...listed(given)),
+    )();
   };
 }
 
@@ -89,7 +108,12 @@ export function wrapped(handle, name, own) {
 export function changedRows(handle, options) {
   return async (rows) => {
     const answer = Promise.resolve({ results: rows, last_seq: rows[rows.length - 1]?.seq });
-    const feed = { on: () => feed, cancel() {}, then: answer.then.bind(answer), catch: answer.catch.bind(answer) };
+    const feed = {
+      on: () => feed,
+      cancel() {},
+      then: answer.then.bind(answer),
+      catch: answer.catch.bind(answer),
+    };
     return (await wrapped(handle, 'changes', () => feed)(options)).results;
   };
 }
@@ -108,18 +132,23 @@ export async function bulkGet(handle, options, read = unwrap(handle, 'bulkGet').
   const histories = new Map();
   const own = async (/** @type {any[]} */ ...given) => {
     const answer = await read.apply(handle, given);
-    for (const { ok } of itemsOf(answer.results)) if (ok) histories.set(`${ok._id} ${ok._rev}`, ok._revisions);
+    for (const { ok } of itemsOf(answer.results))
+      if (ok) histories.set(`${ok._id} ${ok._rev}`, ok._revisions);
     return answer;
   };
   const { results } = await wrapped(handle, 'bulkGet', own)(options);
   const lacking = itemsOf(results).filter(({ ok }) => ok && !ok._revisions);
-  await Promise.all(lacking.map(async (item) => {
-    // Of asynchronous transforms, transform-pouch 1 hands on the promises.
-    item.ok = await item.ok;
-    const { _id: id, _rev: rev } = item.ok;
-    // Where `bulkGet` calls `get`, that is wrapped too.
-    item.ok._revisions ??= histories.get(`${id} ${rev}`) ?? (await unwrap(handle, 'get').method.call(handle, id, { rev, revs: true }))._revisions;
-  }));
+  await Promise.all(
+    lacking.map(async (item) => {
+      // Of asynchronous transforms, transform-pouch 1 hands on the promises.
+      item.ok = await item.ok;
+      const { _id: id, _rev: rev } = item.ok;
+      // Where `bulkGet` calls `get`, that is wrapped too.
+      item.ok._revisions ??=
+        histories.get(`${id} ${rev}`) ??
+        (await unwrap(handle, 'get').method.call(handle, id, { rev, revs: true }))._revisions;
+    }),
+  );
   return results;
 }
 

@@ -27,7 +27,10 @@ export class Documents {
     this.divider = divider;
     this.targetEmpty = targetEmpty;
     // What is wrapped around a database sees them, too.
-    this.isWhole = whole || isWrapped(place.source.handle, 'bulkGet') || isWrapped(place.target.handle, 'bulkDocs');
+    this.isWhole =
+      whole ||
+      isWrapped(place.source.handle, 'bulkGet') ||
+      isWrapped(place.target.handle, 'bulkDocs');
     /** @type {Promise<any> | undefined} */
     this.loading = undefined;
     /** @type {import('./engine.js').EngineDocuments | null} */
@@ -56,11 +59,22 @@ export class Documents {
     // What this device holds is read by PouchDB in any case.
     if (!source.isRemote) return Promise.resolve(null);
     const reason = this.whyNot();
-    this.loading ??= reason ? Promise.resolve(withoutEngine(reason)) : loadEngine().then(({ EngineDocuments }) => {
-      if (this.isStopped) return null;
-      this.engine = new EngineDocuments({ source, target, targetEmpty: this.targetEmpty, whole: this.isWhole, chosen, stats });
-      return this.engine;
-    }).catch((error) => withoutEngine(error.message));
+    this.loading ??= reason
+      ? Promise.resolve(withoutEngine(reason))
+      : loadEngine()
+          .then(({ EngineDocuments }) => {
+            if (this.isStopped) return null;
+            this.engine = new EngineDocuments({
+              source,
+              target,
+              targetEmpty: this.targetEmpty,
+              whole: this.isWhole,
+              chosen,
+              stats,
+            });
+            return this.engine;
+          })
+          .catch((error) => withoutEngine(error.message));
     return this.loading;
   }
 
@@ -87,7 +101,9 @@ export class Documents {
     // Somebody put a method of theirs there meanwhile: the next attempt asks that.
     const reason = asked.from === this.engine && this.whyNot();
     if (reason) throw new Trap(reason);
-    const fetched = await (asked.from === this.engine ? this.#takeWithFallback(asked, all) : asked.from.take(asked.left, all));
+    const fetched = await (asked.from === this.engine
+      ? this.#takeWithFallback(asked, all)
+      : asked.from.take(asked.left, all));
     asked.left -= fetched.count;
     return fetched;
   }
@@ -103,7 +119,8 @@ export class Documents {
         this.#getMethods().want(unfetched);
       }
       const { source } = this.place;
-      if (fetched.count > 0) return isWrapped(source.handle, 'bulkGet') ? throughHandlers(source, fetched) : fetched;
+      if (fetched.count > 0)
+        return isWrapped(source.handle, 'bulkGet') ? throughHandlers(source, fetched) : fetched;
     }
     const fetched = await this.#getMethods().take(this.#fallbackCount, all);
     this.#fallbackCount -= fetched.count;

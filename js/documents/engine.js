@@ -49,7 +49,13 @@ export class EngineDocuments {
     this.source = source;
     this.stats = stats;
     /** What attachments are looked for with. */
-    this.attachments = { source, target, targetEmpty, whole, lanes: new Lanes(concurrency, stats, shouldShareLanes(source, chosen)) };
+    this.attachments = {
+      source,
+      target,
+      targetEmpty,
+      whole,
+      lanes: new Lanes(concurrency, stats, shouldShareLanes(source, chosen)),
+    };
     /** Wanted and not taken. @type {Entry[]} */
     this.entries = [];
     /** How many were taken: the number of the first entry. */
@@ -57,16 +63,21 @@ export class EngineDocuments {
     /** Documents by the number of their entry. @type {Map<number, any[]>} */
     this.docs = new Map();
     this.isStopped = false;
-    this.engine = new Engine({
-      maxConcurrency: concurrency,
-      maxBufferBytes,
-      stallMs: stallTimeout,
-      abortGraceMs: source.transport.abortGraceMs,
-      ...source.missingFeatures,
-      ...(!(canInflate && source.transport.allowsMultipart) && { piecewiseUntil: Number.MAX_SAFE_INTEGER }),
-      seed: Math.ceil(Math.random() * 2 ** 31),
-      ...source.endpoint(),
-    }, /** @type {any} */ (host(this)));
+    this.engine = new Engine(
+      {
+        maxConcurrency: concurrency,
+        maxBufferBytes,
+        stallMs: stallTimeout,
+        abortGraceMs: source.transport.abortGraceMs,
+        ...source.missingFeatures,
+        ...(!(canInflate && source.transport.allowsMultipart) && {
+          piecewiseUntil: Number.MAX_SAFE_INTEGER,
+        }),
+        seed: Math.ceil(Math.random() * 2 ** 31),
+        ...source.endpoint(),
+      },
+      /** @type {any} */ (host(this)),
+    );
     stats.running = () => this.engine.stats();
     this.inform().catch(() => !this.isStopped && this.engine.identity(false));
   }
@@ -117,7 +128,9 @@ export class EngineDocuments {
   async take(count, all = false) {
     if (this.isStopped) throw new Error('cancelled');
     /** @type {[number, Uint32Array, Uint32Array]} */
-    const [settled, gone, unfetched] = await untilTrapped(() => this.engine.take(Math.min(count, MOST), all)).catch((error) => {
+    const [settled, gone, unfetched] = await untilTrapped(() =>
+      this.engine.take(Math.min(count, MOST), all),
+    ).catch((error) => {
       throw this.error(error);
     });
     const first = this.taken;
@@ -129,15 +142,23 @@ export class EngineDocuments {
     for (let number = first; number < this.taken; number++) {
       this.docs.delete(number);
     }
-    const toEntries = (/** @type {Uint32Array} */ numbers) => Array.from(numbers, (number) => entries[number - first]);
-    return { count: settled - unfetched.length, docs, gone: toEntries(gone), failed: [], unfetched: toEntries(unfetched) };
+    const toEntries = (/** @type {Uint32Array} */ numbers) =>
+      Array.from(numbers, (number) => entries[number - first]);
+    return {
+      count: settled - unfetched.length,
+      docs,
+      gone: toEntries(gone),
+      failed: [],
+      unfetched: toEntries(unfetched),
+    };
   }
 
   /** @param {any} thrown by the engine */
   error(thrown) {
     if (!isFailure(thrown)) return thrown;
     // What the user's own `fetch` threw is told as it is.
-    if (/^fast_sync_(network|status)$/.test(thrown.code) && this.source.thrown) return this.source.thrown;
+    if (/^fast_sync_(network|status)$/.test(thrown.code) && this.source.thrown)
+      return this.source.thrown;
     return toError(thrown, 'Fetching documents', this.source.base);
   }
 

@@ -53,8 +53,11 @@ function slicesOf(docs) {
  */
 export async function getDocs(src, target, diffs, state) {
   const stats = new Stats();
-  const count = (/** @type {string} */ what, /** @type {number} */ bytes) => stats.count(what, bytes);
-  const [source, own] = await Promise.all([src, target].map((handle) => open(handle, handle.constructor, count)));
+  const count = (/** @type {string} */ what, /** @type {number} */ bytes) =>
+    stats.count(what, bytes);
+  const [source, own] = await Promise.all(
+    [src, target].map((handle) => open(handle, handle.constructor, count)),
+  );
   const place = { source, target: own, options: {}, chosen: {}, stats, progress() {} };
   const all = () => allOf(place, entriesOf(diffs), state);
   try {

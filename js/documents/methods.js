@@ -21,7 +21,8 @@ const AT_ONCE = 3;
 /** After this many entries in a row had an error even when requested alone, row errors are taken as they are. */
 const MAX_ISOLATED_ERRORS = 10;
 /** Bytes of a request, as far as the size of documents is known; and of attachments, which are all in memory. */
-const BYTES = 1_000_000, ATTACHED = 5_000_000;
+const BYTES = 1_000_000,
+  ATTACHED = 5_000_000;
 /** A server without `_bulk_get` may have been updated after so many ms. */
 const ASK_AGAIN_MS = 600_000;
 /** How long (ms) `_bulk_get` is avoided after failures that may be temporary. */
@@ -31,7 +32,11 @@ const AHEAD = 16 << 20;
 
 /** @param {import('../databases/index.js').Database} source */
 export function readsOf(source) {
-  return new Divider({ ...READS, ...(source.isRemote && source.patience), isReplaced: () => !source.isUnmodified('bulkGet') });
+  return new Divider({
+    ...READS,
+    ...(source.isRemote && source.patience),
+    isReplaced: () => !source.isUnmodified('bulkGet'),
+  });
 }
 
 /**
@@ -63,7 +68,11 @@ export class MethodsDocuments {
     this.attached = Math.min(ATTACHED, this.most / 2);
     this.#concurrency = chosen.concurrency;
     this.#stats = stats;
-    this.lanes = new Lanes(chosen.concurrency ?? AT_ONCE + 1, stats, shouldShareLanes(source, chosen));
+    this.lanes = new Lanes(
+      chosen.concurrency ?? AT_ONCE + 1,
+      stats,
+      shouldShareLanes(source, chosen),
+    );
     /** Not asked for yet; those of one call stay together. @type {Entry[][]} */
     this.waiting = [];
     /** In order. @type {Block[]} */
@@ -99,20 +108,27 @@ export class MethodsDocuments {
   }
 
   readOn() {
-    const maxRunning = this.divider.isDegraded || this.#avoidsBulkGet ? 1 : this.#concurrency ?? AT_ONCE;
+    const maxRunning =
+      this.divider.isDegraded || this.#avoidsBulkGet ? 1 : (this.#concurrency ?? AT_ONCE);
     while (this.waiting.length > 0 && !this.isStopped && this.running < maxRunning) {
       const ahead = this.blocks.reduce((sum, { size }) => sum + size, 0) * this.each;
       if (this.blocks.length > 0 && ahead >= this.most) return;
       const [entries] = this.waiting;
-      const part = entries.splice(0, Math.max(1, Math.min(READS.entries / 2, Math.floor(BYTES / this.each))));
+      const part = entries.splice(
+        0,
+        Math.max(1, Math.min(READS.entries / 2, Math.floor(BYTES / this.each))),
+      );
       if (entries.length === 0) this.waiting.shift();
       this.running += 1;
       const items = this.read(part);
       // A failure ends the attempt, and `take` reports it.
-      items.then(() => {
-        this.running -= 1;
-        this.readOn();
-      }, () => {});
+      items.then(
+        () => {
+          this.running -= 1;
+          this.readOn();
+        },
+        () => {},
+      );
       this.blocks.push({ size: part.length, items });
     }
   }
@@ -149,9 +165,13 @@ export class MethodsDocuments {
   /** With all attachments. @param {import('./engine.js').Fetched} fetched */
   async whole(fetched) {
     const { source, lanes } = this;
-    const target = this.#target.handle._remote || this.#isTargetEmpty() ? undefined : this.#target.handle;
+    const target =
+      this.#target.handle._remote || this.#isTargetEmpty() ? undefined : this.#target.handle;
     const { docs, failures, gone } = await attach(source, fetched.docs, lanes, target);
-    const failed = failures.map(({ doc: { _id: id, _rev: rev }, error }) => ({ entry: { id, rev }, error: named({ id, rev }, error, 'fast_sync_attachment') }));
+    const failed = failures.map(({ doc: { _id: id, _rev: rev }, error }) => ({
+      entry: { id, rev },
+      error: named({ id, rev }, error, 'fast_sync_attachment'),
+    }));
     // Of a database of this process, the successor has a row of its own.
     if (source.isRemote) fetched.gone.push(...gone.map(({ _id: id, _rev: rev }) => ({ id, rev })));
     return { ...fetched, docs, failed: [...fetched.failed, ...failed] };
@@ -159,7 +179,9 @@ export class MethodsDocuments {
 
   /** @param {Entry[]} entries @returns {Promise<Item[]>} */
   async read(entries) {
-    const items = await (this.#avoidsBulkGet ? this.#readSingly(entries) : this.#readInBulk(entries));
+    const items = await (this.#avoidsBulkGet
+      ? this.#readSingly(entries)
+      : this.#readInBulk(entries));
     const [first] = items.flatMap(({ docs }) => docs);
     if (first) this.each = textOf(first).length;
     const itemsByEntry = new Map(items.map((item) => [item.entry, item]));
@@ -171,15 +193,19 @@ export class MethodsDocuments {
     const { answers, refused, failure } = await this.#send(this.divider, entries, postBulkGet);
     if (failure && !(await this.#mayGetsSucceed(failure))) throw withContext(failure);
     const items = [];
-    for (const { answer } of answers) items.push(...await this.#isolateRowErrors(answer));
+    for (const { answer } of answers) items.push(...(await this.#isolateRowErrors(answer)));
     const remote = this.#remote;
     if (!remote) return [...items, ...refused.map(failedItem)];
 
-    items.push(...refused.filter(({ error }) => error.code === 'fast_sync_stalled').map(failedItem));
+    items.push(
+      ...refused.filter(({ error }) => error.code === 'fast_sync_stalled').map(failedItem),
+    );
     const settled = new Set(items.map(({ entry }) => entry));
     const rest = await this.#readSingly(entries.filter((entry) => !settled.has(entry)));
     if (failure && rest.some(({ isFound }) => isFound)) {
-      remote.learn({ singleUntil: performance.now() + (isFinal(failure) ? ASK_AGAIN_MS : AVOID_BULK_GET_MS) });
+      remote.learn({
+        singleUntil: performance.now() + (isFinal(failure) ? ASK_AGAIN_MS : AVOID_BULK_GET_MS),
+      });
     }
     return [...items, ...rest];
   }
@@ -190,13 +216,18 @@ export class MethodsDocuments {
     // Any other 401 may come from a gateway that does not allow this endpoint.
     if (!remote || this.isStopped || failure.reason === WRONG_PASSWORD) return false;
     // More requests would only add to the load.
-    if (failure.retryAfter || failure.status === 429 || failure.code === 'fast_sync_stalled') return false;
+    if (failure.retryAfter || failure.status === 429 || failure.code === 'fast_sync_stalled')
+      return false;
     return isFinal(failure) || remote.patience.answers();
   }
 
   /** @param {Entry[]} entries @returns {Promise<Item[]>} */
   async #readSingly(entries) {
-    const divider = new Divider({ ...GETS, ...this.#remote?.patience, atOnce: this.#concurrency ?? GETS.atOnce });
+    const divider = new Divider({
+      ...GETS,
+      ...this.#remote?.patience,
+      atOnce: this.#concurrency ?? GETS.atOnce,
+    });
     const { answers, refused, failure } = await this.#send(divider, entries, getOpenRevs);
     if (failure) throw withContext(failure);
     this.#stats.singleGets ||= answers.length > 0;
@@ -216,35 +247,54 @@ export class MethodsDocuments {
       return items;
     }
     const isolatesErrors = this.#isolatedErrors < MAX_ISOLATED_ERRORS;
-    const isDoubtful = (/** @type {Item} */ { isOmitted, error }) => isOmitted || (error && isolatesErrors);
+    const isDoubtful = (/** @type {Item} */ { isOmitted, error }) =>
+      isOmitted || (error && isolatesErrors);
     const doubtful = items.filter(isDoubtful).map(({ entry }) => entry);
     const settled = items.filter((item) => !isDoubtful(item));
     const size = Math.ceil(doubtful.length / 4);
-    while (doubtful.length > 0) settled.push(...await this.read(doubtful.splice(0, size)));
+    while (doubtful.length > 0) settled.push(...(await this.read(doubtful.splice(0, size))));
     return settled;
   }
 
   /** @param {Divider} divider @param {Entry[]} entries @param {import('./requests.js').DocumentRequest} request used for a server */
   #send(divider, entries, request) {
     const { handle } = this.source;
-    return divider.all(entries, () => 1, async (part, ms) => {
-      const remote = this.#remote;
-      // Of a revision that it has forgotten, PouchDB cannot tell the latest: it throws where nobody can catch it.
-      const options = { docs: part, revs: true, ...(handle._remote && { latest: true }) };
-      const read = () => bulkGet(handle, options, remote && (({ docs }) => request(remote, docs, ms)));
-      // PouchDB's `bulkGet` never settles if the database is closed meanwhile. No idle limit: a transform may be slow.
-      const results = await (handle._remote ? read() : callLocal(handle, read, Infinity));
-      if (!handle._remote) for (const result of results) result.docs = await confirmed(handle, result.id, result.docs);
-      return itemsOf(results, part, Boolean(remote));
-    }, { signal: this.#abort.signal, stats: this.#stats });
+    return divider.all(
+      entries,
+      () => 1,
+      async (part, ms) => {
+        const remote = this.#remote;
+        // Of a revision that it has forgotten, PouchDB cannot tell the latest: it throws where nobody can catch it.
+        const options = { docs: part, revs: true, ...(handle._remote && { latest: true }) };
+        const read = () =>
+          bulkGet(handle, options, remote && (({ docs }) => request(remote, docs, ms)));
+        // PouchDB's `bulkGet` never settles if the database is closed meanwhile. No idle limit: a transform may be slow.
+        const results = await (handle._remote ? read() : callLocal(handle, read, Infinity));
+        if (!handle._remote)
+          for (const result of results)
+            result.docs = await confirmed(handle, result.id, result.docs);
+        return itemsOf(results, part, Boolean(remote));
+      },
+      { signal: this.#abort.signal, stats: this.#stats },
+    );
   }
 }
 
 /** Adds the operation and the URL to an error in the server's words. Those of a 401 or 403 say enough. @param {any} error */
 function withContext(error) {
   const { code, status, url } = error;
-  if (code !== 'fast_sync_status' || !url || error.name === 'fast_sync_error' || [401, 403].includes(status)) return error;
-  return toError({ code, kind: 'documents', status, reason: reasonOf(error) }, 'Fetching documents', url);
+  if (
+    code !== 'fast_sync_status' ||
+    !url ||
+    error.name === 'fast_sync_error' ||
+    [401, 403].includes(status)
+  )
+    return error;
+  return toError(
+    { code, kind: 'documents', status, reason: reasonOf(error) },
+    'Fetching documents',
+    url,
+  );
 }
 
 /** @param {{ entry: Entry, error: any }} refusal @returns {Item} */
@@ -271,7 +321,9 @@ function itemsOf(results, entries, isOwn) {
     const docs = found.filter((doc) => !given.has(doc));
     for (const doc of docs) given.add(doc);
     if (found.length > 0) return { entry, docs, isFound: true };
-    const other = own.find(({ ok, missing, error }) => !ok && (missing ?? error?.rev ?? entry.rev) === entry.rev);
+    const other = own.find(
+      ({ ok, missing, error }) => !ok && (missing ?? error?.rev ?? entry.rev) === entry.rev,
+    );
     if (!other && isOwn) return { entry, docs, isOmitted: true };
     const { error } = other ?? {};
     return { entry, docs, ...(error && !tellsGone(error) && { error: named(entry, error) }) };

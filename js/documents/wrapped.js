@@ -14,13 +14,23 @@ export async function throughHandlers({ handle }, fetched) {
   const taken = new Map(fetched.docs.map((doc) => [nameOf(doc), takeBytes(doc)]));
   const entries = fetched.docs.map(({ _id: id, _rev: rev }) => ({ id, rev }));
   const answer = { results: fetched.docs.map((ok) => ({ id: ok._id, docs: [{ ok }] })) };
-  const results = await bulkGet(handle, { docs: entries, revs: true, latest: true }, async () => answer);
-  const docs = results.flatMap((result) => result.docs.flatMap((/** @type {any} */ { ok }) => ok ?? []));
-  await Promise.all(docs.flatMap((doc) => attachmentsOf(doc).map(async ([name, entry]) => {
-    entry.data = taken.get(nameOf(doc))?.get(name) ?? (await getAttachment(handle, doc, name));
-    delete entry.stub;
-    delete entry.length;
-  })));
+  const results = await bulkGet(
+    handle,
+    { docs: entries, revs: true, latest: true },
+    async () => answer,
+  );
+  const docs = results.flatMap((result) =>
+    result.docs.flatMap((/** @type {any} */ { ok }) => ok ?? []),
+  );
+  await Promise.all(
+    docs.flatMap((doc) =>
+      attachmentsOf(doc).map(async ([name, entry]) => {
+        entry.data = taken.get(nameOf(doc))?.get(name) ?? (await getAttachment(handle, doc, name));
+        delete entry.stub;
+        delete entry.length;
+      }),
+    ),
+  );
   return { ...fetched, docs };
 }
 

@@ -37,7 +37,10 @@ export function outcomes(answer, question, whole) {
   // asked for alone, so they all do, once it has ended.
   if (question.stream && question.latest) {
     if (!whole) return [];
-    if (results.length > 1) results = [{ id: results[0].id, docs: results.flatMap((/** @type {any} */ result) => result.docs) }];
+    if (results.length > 1)
+      results = [
+        { id: results[0].id, docs: results.flatMap((/** @type {any} */ result) => result.docs) },
+      ];
   }
   if (results.length !== entries.length) {
     throw new TypeError(`${results.length} results for ${entries.length} requested revisions`);
@@ -46,7 +49,9 @@ export function outcomes(answer, question, whole) {
   return entries.map((entry, at) => {
     // An error in a stream names its revision only.
     const fits = (/** @type {any} */ result) =>
-      result && (result.id ?? entry.id) === entry.id && belongs(result.docs, entry, question.latest);
+      result &&
+      (result.id ?? entry.id) === entry.id &&
+      belongs(result.docs, entry, question.latest);
     const from = fits(left[at]) ? at : left.findIndex(fits);
     if (from < 0) throw new TypeError(`no result for ${entry.id} at ${entry.rev}`);
     const { docs } = left[from];
@@ -62,10 +67,13 @@ export function outcomes(answer, question, whole) {
  * @param {boolean} latest
  */
 function belongs(docs, { rev }, latest) {
-  return Array.isArray(docs) && docs.every((doc) => {
-    const named = doc?.ok?._rev ?? doc?.missing ?? doc?.error?.rev;
-    return named === undefined || latest || named === rev;
-  });
+  return (
+    Array.isArray(docs) &&
+    docs.every((doc) => {
+      const named = doc?.ok?._rev ?? doc?.missing ?? doc?.error?.rev;
+      return named === undefined || latest || named === rev;
+    })
+  );
 }
 
 /**
@@ -81,7 +89,8 @@ function outcome(items, entry) {
     if (broken) return { docs: [], isBroken: true };
     if (ok !== undefined) {
       if (ok?._id !== entry.id) throw new TypeError(`a different document than ${entry.id}`);
-      if (!ok._revisions) throw new TypeError(`${entry.id} at ${entry.rev} came without its history`);
+      if (!ok._revisions)
+        throw new TypeError(`${entry.id} at ${entry.rev} came without its history`);
       docs.push(ok);
     } else if (error && !tellsGone(error)) {
       return { docs: [], isError: true };
@@ -97,6 +106,9 @@ function outcome(items, entry) {
  */
 export function leftOut(docs) {
   const attachments = docs.flatMap(attachmentsOf);
-  const length = (/** @type {any} */ [, { data, length: own }]) => (data === undefined ? own ?? 0 : 0);
-  return attachments.length === 0 ? -1 : attachments.reduce((sum, attachment) => sum + length(attachment), 0);
+  const length = (/** @type {any} */ [, { data, length: own }]) =>
+    data === undefined ? (own ?? 0) : 0;
+  return attachments.length === 0
+    ? -1
+    : attachments.reduce((sum, attachment) => sum + length(attachment), 0);
 }

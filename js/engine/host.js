@@ -11,7 +11,10 @@ import { whenTrapped } from './trap.js';
 /** @typedef {(answers: Float64Array | undefined, bytes: number) => void} Tick */
 
 /** What came of an entry, where that is no document with attachments (src/wasm/ask.rs). */
-const FOUND = -1, MISSING = -2, ERROR = -3, BROKEN = -4;
+const FOUND = -1,
+  MISSING = -2,
+  ERROR = -3,
+  BROKEN = -4;
 
 /** @param {import('../documents/engine.js').EngineDocuments} documents */
 export function host(documents) {
@@ -36,21 +39,34 @@ export function host(documents) {
     /** @param {Uint32Array} entries @param {boolean} latest @param {boolean} withBytes @param {boolean} stream @returns {Question} */
     question: (entries, latest, withBytes, stream) => {
       const numbers = Array.from(entries);
-      return { numbers, docs: numbers.map((number) => ({ ...documents.entry(number) })), latest, attachments: withBytes, stream, came: 0 };
+      return {
+        numbers,
+        docs: numbers.map((number) => ({ ...documents.entry(number) })),
+        latest,
+        attachments: withBytes,
+        stream,
+        came: 0,
+      };
     },
     /** @param {Question} question */
     body: ({ docs }) => JSON.stringify({ docs }),
     results,
     /** @param {string} path @param {any} init @param {string} accept @param {(isQueued: boolean) => void} onQueued */
-    through: (path, init, accept, onQueued) => source.twin.fetch(path, {
-      ...init,
-      raw: { accept, 'content-type': 'application/json' },
-      resetTimeout: (extraMs = 0) => onQueued(extraMs === Infinity),
-    }),
+    through: (path, init, accept, onQueued) =>
+      source.twin.fetch(path, {
+        ...init,
+        raw: { accept, 'content-type': 'application/json' },
+        resetTimeout: (extraMs = 0) => onQueued(extraMs === Infinity),
+      }),
     /** @param {any} response @param {Question} question @param {Tick} tick */
-    readText: (response, question, tick) => readText(response, (some, bytes = 0) => {
-      tick(some && results(question, { results: some }, false), some ? 0 : bytes);
-    }, response.status === 200 && !question.attachments),
+    readText: (response, question, tick) =>
+      readText(
+        response,
+        (some, bytes = 0) => {
+          tick(some && results(question, { results: some }, false), some ? 0 : bytes);
+        },
+        response.status === 200 && !question.attachments,
+      ),
     chunks,
     nextChunk,
     /** @param {Uint8Array} bytes */
@@ -61,7 +77,8 @@ export function host(documents) {
     piece: (part, piece) => part.push(piece),
     fill,
     /** @param {Question} question @param {any} answer @param {AbortSignal} signal @param {Tick} tick */
-    complete: ({ docs }, answer, signal, tick) => complete(attachments, answer, docs, signal, () => tick(undefined, 0)),
+    complete: ({ docs }, answer, signal, tick) =>
+      complete(attachments, answer, docs, signal, () => tick(undefined, 0)),
     yieldToEventLoop,
     /** @param {Question} question */
     nameAncestors: ({ docs }) => nameAncestors(attachments, docs),

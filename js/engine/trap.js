@@ -43,22 +43,27 @@ const NOTHING = 0;
  */
 export function guarded(exports) {
   let depth = 0;
-  const guard = (/** @type {Function} */ call) => (/** @type {any[]} */ ...args) => {
-    // What the engine itself called must not return to it.
-    if (trap && depth > 0) throw trap;
-    if (trap) return NOTHING;
-    depth += 1;
-    try {
-      return call(...args);
-    } catch (error) {
-      trapped(error);
-      if (depth > 1) throw error;
-      return NOTHING;
-    } finally {
-      depth -= 1;
-    }
-  };
-  const own = Object.entries(exports).map(([name, value]) => [name, typeof value === 'function' ? guard(value) : value]);
+  const guard =
+    (/** @type {Function} */ call) =>
+    (/** @type {any[]} */ ...args) => {
+      // What the engine itself called must not return to it.
+      if (trap && depth > 0) throw trap;
+      if (trap) return NOTHING;
+      depth += 1;
+      try {
+        return call(...args);
+      } catch (error) {
+        trapped(error);
+        if (depth > 1) throw error;
+        return NOTHING;
+      } finally {
+        depth -= 1;
+      }
+    };
+  const own = Object.entries(exports).map(([name, value]) => [
+    name,
+    typeof value === 'function' ? guard(value) : value,
+  ]);
   return Object.fromEntries(own);
 }
 

@@ -55,8 +55,10 @@ export class Comparison {
     const writtenFirst = await first;
     const isSmall = rows.length <= SMALL_BATCH_ROWS;
     // A few rows may have been written a moment ago, and uploaded by another replication.
-    if (targetEmpty && !isSmall && this.#place.target.isUnmodified('revsDiff')) return forEmpty(rows, writtenFirst);
-    if (isSmall && isSame && !isRetry && await push?.areNewEdits(rows)) return { missing: allOf(rows), refused: [], isAssumed: true };
+    if (targetEmpty && !isSmall && this.#place.target.isUnmodified('revsDiff'))
+      return forEmpty(rows, writtenFirst);
+    if (isSmall && isSame && !isRetry && (await push?.areNewEdits(rows)))
+      return { missing: allOf(rows), refused: [], isAssumed: true };
     const startedAt = performance.now();
     const compared = await this.#target.missing(rows, signal);
     this.#place.stats.diffMs += performance.now() - startedAt;

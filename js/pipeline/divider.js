@@ -3,12 +3,20 @@
 //
 // Whatever the error, a batch that keeps failing is reduced to what PouchDB sends: 100 documents, one
 // request at a time. While the server responds, it is split further, down to the entry that fails.
-import { isFinal, isLoginFailure, isNetworkError, LONGEST_MS, mayBeOutage, statusOf } from '../errors.js';
+import {
+  isFinal,
+  isLoginFailure,
+  isNetworkError,
+  LONGEST_MS,
+  mayBeOutage,
+  statusOf,
+} from '../errors.js';
 import { allowManyListeners } from '../platform.js';
 import { isThrottled, MIN_BYTES_PER_MS, sleep } from '../retry.js';
 
 /** Tries of an entry that fails alone, and of a server that does not answer or asks for a pause. */
-const TRIES = 3, PATIENCE = 6;
+const TRIES = 3,
+  PATIENCE = 6;
 /** After so many times its patience without any answer, a server is silent whatever documents it is asked about. */
 const SILENCE = 3;
 /** PouchDB's default `batch_size`. */
@@ -18,7 +26,8 @@ const SUCCESSES_TO_RECOVER = 20;
 /** First wait (ms) before a repeat; doubles. */
 const WAIT_MS = 250;
 /** So many entries in a row may fail alone, before it is taken for the server's word on all; of those refused with these, all, once something worked. */
-const MOST_REFUSED = 10, REFUSALS = [400, 403, 413];
+const MOST_REFUSED = 10,
+  REFUSALS = [400, 403, 413];
 /** How many times as long a single entry may take, after one was given up that had no answer. */
 const MORE_PATIENCE = 8;
 
@@ -106,7 +115,11 @@ export class Divider {
         const part = list.slice(from, to);
         const began = performance.now();
         try {
-          answers.push({ from, part, answer: await ask(part, this.patience(part.length, size, range.tries)) });
+          answers.push({
+            from,
+            part,
+            answer: await ask(part, this.patience(part.length, size, range.tries)),
+          });
           this.worked(size, performance.now() - began);
         } catch (/** @type {any} */ thrown) {
           const error = thrown || new Error('The request failed without a reason');
@@ -118,7 +131,8 @@ export class Divider {
         }
       }
     };
-    while (!failure && waiting.length > 0) await Promise.all(Array.from({ length: this.atOnce }, (_, lane) => serve(lane)));
+    while (!failure && waiting.length > 0)
+      await Promise.all(Array.from({ length: this.atOnce }, (_, lane) => serve(lane)));
     answers.sort((a, b) => a.from - b.from);
     return { answers, refused, failure };
   }
@@ -171,7 +185,8 @@ export class Divider {
     if (isThrottled(error)) {
       const retry = this.#backOff(range, error.retryAfter);
       // Gateways also send 408 and 503 for requests that take too long.
-      const mayBeTooLarge = count > 1 && range.tries + 1 >= TRIES && status !== 429 && !error.retryAfter;
+      const mayBeTooLarge =
+        count > 1 && range.tries + 1 >= TRIES && status !== 429 && !error.retryAfter;
       if (retry === 'all' || !mayBeTooLarge) return retry;
       const [first, ...others] = this.#split(range);
       return [{ ...first, tries: range.tries + 1 }, ...others];
@@ -193,16 +208,20 @@ export class Divider {
     const isRefused = REFUSALS.includes(status);
     if (count > 1) {
       // One of them may be to blame. But where size or time was, the next ones are smaller, too.
-      if (!isRefused || status === 413) this.ceiling = Math.max(this.limits.least, Math.min(this.ceiling, size) / 2);
+      if (!isRefused || status === 413)
+        this.ceiling = Math.max(this.limits.least, Math.min(this.ceiling, size) / 2);
       return this.#split(range);
     }
-    if (!isRefused && range.tries + 1 < TRIES && !(isStalled && this.slower > 1)) return [{ ...range, tries: range.tries + 1 }];
+    if (!isRefused && range.tries + 1 < TRIES && !(isStalled && this.slower > 1))
+      return [{ ...range, tries: range.tries + 1 }];
     if (isStalled) this.slower = MORE_PATIENCE;
     return this.#refuse(isRefused);
   }
 
   #isResponding() {
-    this.#probe ??= this.limits.answers?.().finally(() => { this.#probe = undefined; });
+    this.#probe ??= this.limits.answers?.().finally(() => {
+      this.#probe = undefined;
+    });
     return this.#probe;
   }
 
@@ -219,7 +238,8 @@ export class Divider {
     this.degrade();
     const quarter = Math.ceil((to - from) / 4);
     const parts = [];
-    for (let start = from; start < to; start += quarter) parts.push({ from: start, to: Math.min(to, start + quarter), tries: 0 });
+    for (let start = from; start < to; start += quarter)
+      parts.push({ from: start, to: Math.min(to, start + quarter), tries: 0 });
     return parts;
   }
 

@@ -8,20 +8,31 @@
 import { path, request } from '../databases/changes.js';
 import { unlessSilent } from '../databases/idle.js';
 import { answerOf } from '../databases/remote.js';
-import { badShape, isFailure, isFinal, LONGEST_MS, mayBeOutage, originOf, toError } from '../errors.js';
+import {
+  badShape,
+  isFailure,
+  isFinal,
+  LONGEST_MS,
+  mayBeOutage,
+  originOf,
+  toError,
+} from '../errors.js';
 import { pause } from '../pause.js';
 import { readPage } from '../reading.js';
 import { isThrottled, MAX_THROTTLED_TRIES, retryDelay } from '../retry.js';
 import { claim, leave, untilNextLook } from './turns.js';
 
 /** Rows of the first page, which everything waits for; and of the others, each of which costs a round trip. */
-const FIRST_ROWS = 1_000, ROWS = 4_000;
+const FIRST_ROWS = 1_000,
+  ROWS = 4_000;
 /** Rows of stock's pages, unless `batch_size` is smaller. */
 const STOCK_ROWS = 100;
 /** Growth of the page size after a success: at first, and after a fallback to stock's size. */
-const GROWTH = 4, CAUTIOUS_GROWTH = 1.25;
+const GROWTH = 4,
+  CAUTIOUS_GROWTH = 1.25;
 /** Tries of a page before the fallback to stock's request. A server that throttles gets more, since small pages mean more requests. */
-const TRIES_BEFORE_FALLBACK = 2, THROTTLED_TRIES_BEFORE_FALLBACK = 5;
+const TRIES_BEFORE_FALLBACK = 2,
+  THROTTLED_TRIES_BEFORE_FALLBACK = 5;
 const MAX_TIMEOUT_FACTOR = 16;
 /**
  * The server computes a sequence for one in so many rows: that is most of what a page costs in a
@@ -39,7 +50,8 @@ const DOING = 'Reading the changes';
 /** ms; as PouchDB. */
 const HEARTBEAT = 10_000;
 /** How many heartbeats may be missing before it counts as silence, and the least time (ms) for that. */
-const MISSING = 2.5, SHORTEST = 10_000;
+const MISSING = 2.5,
+  SHORTEST = 10_000;
 /** CouchDB ends a request without heartbeats after a minute. */
 const TIMEOUT = 60_000;
 /** A server that ends every wait at once is asked no more often than this (ms). */
@@ -92,7 +104,9 @@ export class ServerFeed {
     /** The caller's batches are as large as with PouchDB, and each ends with a row that has a sequence. */
     this.batch = batch;
     const { heartbeat = HEARTBEAT, timeout } = options;
-    this.silence = heartbeat ? Math.max(SHORTEST, heartbeat * MISSING) : (timeout || TIMEOUT) + HEARTBEAT;
+    this.silence = heartbeat
+      ? Math.max(SHORTEST, heartbeat * MISSING)
+      : (timeout || TIMEOUT) + HEARTBEAT;
     this.question = request({ ...options, heartbeat });
     this.#stockQuery = request(options);
     this.#stockRows = Math.min(batch ?? STOCK_ROWS, STOCK_ROWS);
@@ -108,7 +122,10 @@ export class ServerFeed {
     this.size = Math.max(FIRST_ROWS, batch ?? 0);
     /** Only CouchDB knows `seq_interval`, and a page that is filtered needs every sequence. */
     this.hasIntervals = false;
-    if (!this.question.filtered) this.remote.isCouch().then((isCouch) => { this.hasIntervals = isCouch; });
+    if (!this.question.filtered)
+      this.remote.isCouch().then((isCouch) => {
+        this.hasIntervals = isCouch;
+      });
     /** Where the feed ends, until that was told. @type {{ last_seq: any } | null} */
     this.end = null;
     this.hasEnded = false;
@@ -131,11 +148,17 @@ export class ServerFeed {
       const page = this.cut();
       if (page) return page;
       if (this.failure) throw this.failure;
-      this.reading ??= (this.hasEnded ? this.wait() : this.page()).catch((error) => { this.failure = error; }).then(() => {
-        this.reading = null;
-        this.wake();
+      this.reading ??= (this.hasEnded ? this.wait() : this.page())
+        .catch((error) => {
+          this.failure = error;
+        })
+        .then(() => {
+          this.reading = null;
+          this.wake();
+        });
+      await new Promise((resolve) => {
+        this.wake = () => resolve(undefined);
       });
-      await new Promise((resolve) => { this.wake = () => resolve(undefined); });
     }
   }
 
@@ -144,7 +167,11 @@ export class ServerFeed {
     const { rows, batch, end, hasEnded } = this;
     if (rows.length >= (hasEnded || !batch ? 1 : batch)) {
       const taken = rows.splice(0, batch || FIRST_ROWS);
-      return { rows: taken, last_seq: taken[taken.length - 1].seq, pending: this.pending === null ? null : this.pending + rows.length };
+      return {
+        rows: taken,
+        last_seq: taken[taken.length - 1].seq,
+        pending: this.pending === null ? null : this.pending + rows.length,
+      };
     }
     if (!end) return null;
     this.end = null;
@@ -193,7 +220,7 @@ export class ServerFeed {
     }
     const isStalled = error.code === 'fast_sync_stalled';
     if (isStalled && wasStockRequest) {
-      if (!await this.remote.patience.answers()) throw error;
+      if (!(await this.remote.patience.answers())) throw error;
       timeoutFactors.set(this.remote, Math.min(MAX_TIMEOUT_FACTOR, this.#timeoutFactor * 2));
     }
     const delayMs = error.retryAfter ?? (tries - 1) * WAIT_MS;
@@ -233,7 +260,8 @@ export class ServerFeed {
    */
   limits() {
     const { size, total, batch: interval = INTERVAL } = this;
-    if (!this.hasIntervals || this.#hasFallenBack || interval < 2 || interval > size) return { limit: size, interval: 0 };
+    if (!this.hasIntervals || this.#hasFallenBack || interval < 2 || interval > size)
+      return { limit: size, interval: 0 };
     return { limit: size - (size % interval) + interval - 1 - (total % interval), interval };
   }
 
@@ -243,14 +271,16 @@ export class ServerFeed {
    */
   add(rows, last) {
     if (!Array.isArray(rows)) throw badShape('a feed page without `results`');
-    if (!rows.every((row) => typeof row?.id === 'string' && Array.isArray(row.changes))) throw badShape('a feed row without `changes`');
+    if (!rows.every((row) => typeof row?.id === 'string' && Array.isArray(row.changes)))
+      throw badShape('a feed row without `changes`');
     const { since } = this;
     for (const [at, row] of rows.entries()) {
       this.since = row.seq ?? (at === rows.length - 1 ? last : undefined) ?? this.since;
       row.seq = this.since;
     }
     // It would be read again for ever.
-    if (rows.length > 0 && last !== undefined && this.since === since) throw badShape('a feed page without sequences');
+    if (rows.length > 0 && last !== undefined && this.since === since)
+      throw badShape('a feed page without sequences');
     for (const row of rows) this.rows.push(row);
     if (rows.length > 0) this.#scannedSeq = undefined;
     this.total += rows.length;
@@ -281,7 +311,10 @@ export class ServerFeed {
     const release = await claim(this, origin);
     try {
       if (release) {
-        const answer = await this.ask(buffered.has(origin) ? this.short : this.question, { limit: this.size, feed: 'longpoll' });
+        const answer = await this.ask(buffered.has(origin) ? this.short : this.question, {
+          limit: this.size,
+          feed: 'longpoll',
+        });
         // Something on the way may have answered instead.
         return Array.isArray(answer?.results) ? answer : undefined;
       }
@@ -318,20 +351,37 @@ export class ServerFeed {
    */
   async ask({ query, body }, { limit, interval = 0, feed }) {
     if (this.isStopped) throw new Error('cancelled');
-    const { remote: { twin, base: url, transport }, question: { filtered } } = this;
+    const {
+      remote: { twin, base: url, transport },
+      question: { filtered },
+    } = this;
     const controller = new AbortController();
     let isHurried = false;
     this.hurry = () => {
       isHurried = Boolean(feed);
       if (feed || this.isStopped) controller.abort();
     };
-    const ms = feed ? this.silence : transport.stallMs * (filtered ? FILTER_PATIENCE : 1) * this.#timeoutFactor;
+    const ms = feed
+      ? this.silence
+      : transport.stallMs * (filtered ? FILTER_PATIENCE : 1) * this.#timeoutFactor;
     try {
       return await unlessSilent({ doing: DOING, url, ms, controller }, async (move) => {
-        const raw = { accept: 'application/json', ...(body !== null && { 'content-type': 'application/json' }) };
-        const init = { signal: controller.signal, resetTimeout: move, raw, ...(body !== null && { method: 'POST', body }) };
+        const raw = {
+          accept: 'application/json',
+          ...(body !== null && { 'content-type': 'application/json' }),
+        };
+        const init = {
+          signal: controller.signal,
+          resetTimeout: move,
+          raw,
+          ...(body !== null && { method: 'POST', body }),
+        };
         const startedAt = performance.now();
-        const response = await twin.fetch(path(query, this.#scannedSeq ?? this.since, limit, interval) + (feed ? `&feed=${feed}` : ''), init);
+        const response = await twin.fetch(
+          path(query, this.#scannedSeq ?? this.since, limit, interval) +
+            (feed ? `&feed=${feed}` : ''),
+          init,
+        );
         /** When the first bytes came. */
         let first = Infinity;
         const moved = () => {
@@ -345,7 +395,8 @@ export class ServerFeed {
           this.stats.bytes += length;
         });
         this.stats.count('feed', text.length);
-        if (performance.now() - startedAt < transport.stallMs / 2) timeoutFactors.delete(this.remote);
+        if (performance.now() - startedAt < transport.stallMs / 2)
+          timeoutFactors.delete(this.remote);
         // Bytes are seen as they come.
         if (feed && performance.now() - first > LEAST_MS) buffered.delete(this.origin);
         return answerOf(response, text, DOING, url);
@@ -361,7 +412,10 @@ export class ServerFeed {
 
   /** @param {number} ms */
   async pause(ms) {
-    if (ms > 0 && !this.isStopped) await pause(ms, (end) => { this.hurry = end; });
+    if (ms > 0 && !this.isStopped)
+      await pause(ms, (end) => {
+        this.hurry = end;
+      });
   }
 
   stop() {

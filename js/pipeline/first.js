@@ -1,6 +1,13 @@
 // `first`: a few documents before all others, for a device that has none yet. Somebody who opens a
 // note app there wants to see what was edited last, and not wait for the rest.
-import { asRows, changesOptions, entriesOf, filterOf, path, request } from '../databases/changes.js';
+import {
+  asRows,
+  changesOptions,
+  entriesOf,
+  filterOf,
+  path,
+  request,
+} from '../databases/changes.js';
 import { Documents } from '../documents/choose.js';
 import { allOf } from './comparison.js';
 
@@ -29,14 +36,25 @@ export async function fetchFirst(place, { target, reads }, { limit, ...filter },
     const { query, body } = request({ ...own, ...by });
     // Backwards from the newest change. The shards of a database are mixed as they come.
     const feed = most ? path(`${query}&descending=true`, 0, most, 0) : path(query, 0, 1_000_000, 0);
-    const raw = { accept: 'application/json', ...(body !== null && { 'content-type': 'application/json' }) };
+    const raw = {
+      accept: 'application/json',
+      ...(body !== null && { 'content-type': 'application/json' }),
+    };
     const how = { doing: 'Reading the changes', what: 'feed' };
-    const { results } = await remote.request(feed, { raw, ...(body !== null && { method: 'POST', body }) }, how);
-    return results.filter(filterOf(place.options)).filter((/** @type {any} */ { deleted }) => !deleted);
+    const { results } = await remote.request(
+      feed,
+      { raw, ...(body !== null && { method: 'POST', body }) },
+      how,
+    );
+    return results
+      .filter(filterOf(place.options))
+      .filter((/** @type {any} */ { deleted }) => !deleted);
   };
   const found = await read(doc_ids ? { doc_ids } : isFiltered ? {} : living, limit);
   // A selector leaves out the other leaves of a document.
-  const rows = selector ? await read({ doc_ids: found.map((/** @type {any} */ { id }) => id) }) : found;
+  const rows = selector
+    ? await read({ doc_ids: found.map((/** @type {any} */ { id }) => id) })
+    : found;
   if (signal.aborted) return new Set();
   const documents = new Documents(place, reads, { targetEmpty: true });
   signal.addEventListener('abort', () => documents.stop());
@@ -49,7 +67,10 @@ export async function fetchFirst(place, { target, reads }, { limit, ...filter },
       const { docs } = await documents.take(asked, false);
       // The source may have sent later revisions than its feed named.
       await confirm(asRows(docs));
-      const { docs: done, results: refused } = await target.write(docs, { signal, complete: async () => false });
+      const { docs: done, results: refused } = await target.write(docs, {
+        signal,
+        complete: async () => false,
+      });
       if (refused.length === 0) for (const { _id, _rev } of done) written.add(`${_id} ${_rev}`);
     }
   } finally {

@@ -11,11 +11,13 @@ import { readRevisionTree } from '../revisions.js';
  * @param {number} limit revisions
  */
 export async function cutHistories(handle, docs, limit) {
-  await Promise.all(docs.map(async (doc) => {
-    const { ids } = doc._revisions;
-    if (ids.length <= limit) return;
-    const held = await readRevisionTree(handle, doc._id);
-    const newest = ancestorsOf(doc).findIndex((rev) => held.has(rev));
-    doc._revisions = { ...doc._revisions, ids: ids.slice(0, Math.max(limit, newest + 1)) };
-  }));
+  await Promise.all(
+    docs.map(async (doc) => {
+      const { ids } = doc._revisions;
+      if (ids.length <= limit) return;
+      const held = await readRevisionTree(handle, doc._id);
+      const newest = ancestorsOf(doc).findIndex((rev) => held.has(rev));
+      doc._revisions = { ...doc._revisions, ids: ids.slice(0, Math.max(limit, newest + 1)) };
+    }),
+  );
 }

@@ -78,11 +78,17 @@ export class Pipeline {
     this.documents = new Documents(place, reads, hints);
     this.isLive = Boolean(options.live || options.continuous);
     const asked = changesOptions(options);
-    const isServer = source.isRemote && source.isUnmodified('changes') && source.isUnmodified('_changes');
-    this.feed = isServer ? new ServerFeed(place, asked, since, hints.onReconnect) : new LocalFeed(place, asked, since, hints.maxTailReads);
+    const isServer =
+      source.isRemote && source.isUnmodified('changes') && source.isUnmodified('_changes');
+    this.feed = isServer
+      ? new ServerFeed(place, asked, since, hints.onReconnect)
+      : new LocalFeed(place, asked, since, hints.maxTailReads);
     this.filter = filterOf(options);
     /** Somebody wants to see the rows of a feed that we read. */
-    this.changed = isServer && isWrapped(source.handle, 'changes') ? changedRows(source.handle, asked) : (/** @type {any[]} */ rows) => rows;
+    this.changed =
+      isServer && isWrapped(source.handle, 'changes')
+        ? changedRows(source.handle, asked)
+        : (/** @type {any[]} */ rows) => rows;
     /** Read, and not yet taken. @type {Batch[]} */
     this.ahead = [];
     this.rowsAhead = 0;
@@ -114,13 +120,19 @@ export class Pipeline {
 
   async readOn() {
     for (let isCaughtUp = false; ;) {
-      while (this.rowsAhead >= AHEAD || (isCaughtUp && this.ahead.length >= MAX_LIVE_BATCHES_AHEAD)) {
-        await new Promise((resolve) => { this.taken = () => resolve(undefined); });
+      while (
+        this.rowsAhead >= AHEAD ||
+        (isCaughtUp && this.ahead.length >= MAX_LIVE_BATCHES_AHEAD)
+      ) {
+        await new Promise((resolve) => {
+          this.taken = () => resolve(undefined);
+        });
       }
       if (this.stopped) return;
       const read = await this.feed.next();
       const matching = (await this.changed(read.rows)).filter(this.filter);
-      const passed = isCaughtUp && !this.place.source.handle._remote ? withoutSuperseded(matching) : matching;
+      const passed =
+        isCaughtUp && !this.place.source.handle._remote ? withoutSuperseded(matching) : matching;
       if (this.stopped) return;
       const echoes = new Set(passed.filter((row) => this.comparison.isEcho(row)));
       this.#echoes = [...this.#echoes, ...echoes].slice(-AHEAD);
@@ -171,9 +183,13 @@ export class Pipeline {
   begin(page) {
     const { rows } = page;
     let finish = () => {};
-    const isOver = new Promise((resolve) => { finish = () => resolve(undefined); });
+    const isOver = new Promise((resolve) => {
+      finish = () => resolve(undefined);
+    });
     // What an earlier row brings may not be written yet: what is still missing then, is asked then.
-    const compared = this.#waitForBatchesWith(rows).then(() => this.comparison.of(rows, this.signal));
+    const compared = this.#waitForBatchesWith(rows).then(() =>
+      this.comparison.of(rows, this.signal),
+    );
     const documents = this.order.then(async () => {
       const entries = entriesOf((await compared).missing);
       if (this.place.target.isRemote) sortInFeedOrder(entries, rows);
@@ -194,7 +210,8 @@ export class Pipeline {
   #retryDocuments(errors, rows) {
     const errorsById = new Map(errors.map((error) => [error.id, error]));
     for (const row of rows.filter(({ id }) => errorsById.has(id))) {
-      for (const leaf of leavesOf(row)) this.retryQueue.addFailed(leaf, row.seq, errorsById.get(row.id));
+      for (const leaf of leavesOf(row))
+        this.retryQueue.addFailed(leaf, row.seq, errorsById.get(row.id));
     }
   }
 
@@ -230,7 +247,13 @@ export class Pipeline {
         onIdle(this.retryQueue.error);
       }
       // `arrived` ends it.
-      await (wait ? pause(wait, (end) => { this.arrived = end; }) : new Promise((resolve) => { this.arrived = () => resolve(undefined); }));
+      await (wait
+        ? pause(wait, (end) => {
+            this.arrived = end;
+          })
+        : new Promise((resolve) => {
+            this.arrived = () => resolve(undefined);
+          }));
     }
   }
 
@@ -260,9 +283,13 @@ export class Pipeline {
    * @param {any[]} rows
    */
   async #removeSuperseded(rows) {
-    const local = [this.place.source, this.place.target].find(({ handle }) => handle._getRevisionTree);
+    const local = [this.place.source, this.place.target].find(
+      ({ handle }) => handle._getRevisionTree,
+    );
     if (!local || this.retryQueue.isEmpty) return;
-    await this.retryQueue.removeSuperseded(rows, (revision) => hasDescendant(local.handle, revision));
+    await this.retryQueue.removeSuperseded(rows, (revision) =>
+      hasDescendant(local.handle, revision),
+    );
   }
 
   take() {
@@ -278,7 +305,8 @@ export class Pipeline {
   async finish() {
     const { batch } = this;
     if (!batch) return [];
-    for (const { id } of batch.page.rows) if (this.underWay.get(id) === batch) this.underWay.delete(id);
+    for (const { id } of batch.page.rows)
+      if (this.underWay.get(id) === batch) this.underWay.delete(id);
     batch.finish();
     this.retryQueue.finishBatch();
     this.reached = batch.page.last_seq;
@@ -287,7 +315,12 @@ export class Pipeline {
     if (rows.length === 0) return echoes;
     await this.#removeSuperseded(rows);
     const { missing, refused } = await batch.compared;
-    return [...rows.filter(({ id }) => !Object.hasOwn(missing, id) && !refused.some((error) => error.id === id)), ...echoes];
+    return [
+      ...rows.filter(
+        ({ id }) => !Object.hasOwn(missing, id) && !refused.some((error) => error.id === id),
+      ),
+      ...echoes,
+    ];
   }
 
   /** What the target lacks of the batch. */
@@ -304,12 +337,18 @@ export class Pipeline {
    */
   async fetch() {
     await yieldToEventLoop();
-    const { documents, page: { rows } } = batchOf(this);
+    const {
+      documents,
+      page: { rows },
+    } = batchOf(this);
     const asked = await documents;
     if (!asked) return { docs: [], more: false };
     const { target, options } = this.place;
     // To a server, each write is a round trip.
-    const { docs, gone, failed } = await this.documents.take(asked, target.isRemote || Boolean(options.batch_size));
+    const { docs, gone, failed } = await this.documents.take(
+      asked,
+      target.isRemote || Boolean(options.batch_size),
+    );
     const seqOf = (/** @type {{ id: string }} */ { id }) => rows.find((row) => row.id === id)?.seq;
     for (const { entry, error } of failed) this.retryQueue.addFailed(entry, seqOf(entry), error);
     for (const entry of gone) {
@@ -322,8 +361,12 @@ export class Pipeline {
   /** @param {any[]} docs @returns {Promise<WriteResult>} */
   async write(docs) {
     const { attachments } = this.documents;
-    const complete = async (/** @type {any[]} */ part) => Boolean(attachments && await fetchLeftOut(attachments, part));
-    const { compared, page: { rows } } = batchOf(this);
+    const complete = async (/** @type {any[]} */ part) =>
+      Boolean(attachments && (await fetchLeftOut(attachments, part)));
+    const {
+      compared,
+      page: { rows },
+    } = batchOf(this);
     const { isAssumed } = await compared;
     const response = await this.target.write(docs, { signal: this.signal, complete });
     const written = isAssumed ? await this.#withoutNeedlessErrors(docs, response) : response;
@@ -332,7 +375,10 @@ export class Pipeline {
     // Also one that names no document of these: something around the target may rename them.
     const unknown = refused.find(({ id }) => !rows.some((row) => row.id === id));
     const isForAll = refused.length > MOST_REFUSED && refused.length >= written.docs.length;
-    return { ...written, failure: written.failure ?? unknown ?? (isForAll ? refused[0] : undefined) };
+    return {
+      ...written,
+      failure: written.failure ?? unknown ?? (isForAll ? refused[0] : undefined),
+    };
   }
 
   /**

@@ -22,7 +22,8 @@ export class LocalFeed {
     this.#tailReadsLeft = maxTailReads;
     this.source = source;
     this.handle = source.handle;
-    this.countsAlone = !source.isRemote && /** @type {import('../databases/local.js').Local} */ (source).countsAlone;
+    this.countsAlone =
+      !source.isRemote && /** @type {import('../databases/local.js').Local} */ (source).countsAlone;
     /** The database's last sequence when a page was empty. @type {any} */
     this.written = undefined;
     /** What this tab wrote last; below 0 before the first look. */
@@ -49,24 +50,35 @@ export class LocalFeed {
    */
   async next() {
     if (this.hasEnded) return this.follow();
-    if (this.#tailReadsLeft === 0) return { rows: [], last_seq: this.since, end: true, isTruncated: true };
+    if (this.#tailReadsLeft === 0)
+      return { rows: [], last_seq: this.since, end: true, isTruncated: true };
     if (this.countsAlone && this.counter < 0) {
       this.counter = (await this.source.info()).update_seq;
       this.since = Math.min(this.since, this.counter);
       await repairCounter(this.handle);
     }
     const { options, since, most: limit } = this;
-    this.feed = this.handle.changes({ ...options, since, limit, batch_size: limit, return_docs: true });
+    this.feed = this.handle.changes({
+      ...options,
+      since,
+      limit,
+      batch_size: limit,
+      return_docs: true,
+    });
     /** @type {any} */
     let pending = null;
-    this.feed.on?.('change', (/** @type {any} */ _, /** @type {any} */ behind) => { pending = behind ?? null; });
+    this.feed.on?.('change', (/** @type {any} */ _, /** @type {any} */ behind) => {
+      pending = behind ?? null;
+    });
     // No idle limit: a filter may read for a long time without blocking the database.
-    const { results: rows, last_seq: end } = await (this.handle._remote ? this.feed : callLocal(this.handle, () => this.feed, Infinity));
+    const { results: rows, last_seq: end } = await (this.handle._remote
+      ? this.feed
+      : callLocal(this.handle, () => this.feed, Infinity));
     if (rows.length < limit) this.#tailReadsLeft -= 1;
     const isEmpty = rows.length === 0;
     // That of a filtered page may lie beyond rows that were not sent.
-    this.since = isEmpty ? end : rows[rows.length - 1].seq ?? end;
-    if (isEmpty && await this.hasMore()) return this.next();
+    this.since = isEmpty ? end : (rows[rows.length - 1].seq ?? end);
+    if (isEmpty && (await this.hasMore())) return this.next();
     this.hasEnded = isEmpty;
     return { rows, last_seq: this.since, pending, end: this.hasEnded };
   }
@@ -83,7 +95,10 @@ export class LocalFeed {
   /** Changes from now on. */
   async follow() {
     if (!this.isFollowing) this.listen();
-    while (this.waiting.length === 0 && !this.failure) await new Promise((resolve) => { this.wake = () => resolve(undefined); });
+    while (this.waiting.length === 0 && !this.failure)
+      await new Promise((resolve) => {
+        this.wake = () => resolve(undefined);
+      });
     if (this.waiting.length === 0) throw this.failure;
     const taken = this.waiting.splice(0, this.most);
     const { pending, last_seq } = taken[taken.length - 1];
@@ -92,12 +107,21 @@ export class LocalFeed {
 
   listen() {
     this.isFollowing = true;
-    this.feed = this.handle.changes({ ...this.options, since: this.since, live: true, continuous: true, return_docs: false });
-    this.feed.on('change', (/** @type {any} */ row, /** @type {any} */ pending, /** @type {any} */ last) => {
-      this.since = row.seq ?? last;
-      this.waiting.push({ row, pending, last_seq: this.since });
-      this.wake();
+    this.feed = this.handle.changes({
+      ...this.options,
+      since: this.since,
+      live: true,
+      continuous: true,
+      return_docs: false,
     });
+    this.feed.on(
+      'change',
+      (/** @type {any} */ row, /** @type {any} */ pending, /** @type {any} */ last) => {
+        this.since = row.seq ?? last;
+        this.waiting.push({ row, pending, last_seq: this.since });
+        this.wake();
+      },
+    );
     const failed = (/** @type {any} */ error) => {
       this.failure = error;
       this.wake();
@@ -115,8 +139,14 @@ export class LocalFeed {
     if (now < counter) throw new WentBack('the database counts anew');
     if (now < since) await repairCounter(handle);
     if (now === counter || counter >= since) return;
-    const { results } = await handle.changes({ ...options, since: counter, limit: now - counter, return_docs: true });
-    for (const row of results) if (row.seq <= now) this.waiting.push({ row, pending: null, last_seq: since });
+    const { results } = await handle.changes({
+      ...options,
+      since: counter,
+      limit: now - counter,
+      return_docs: true,
+    });
+    for (const row of results)
+      if (row.seq <= now) this.waiting.push({ row, pending: null, last_seq: since });
     this.wake();
   }
 

@@ -62,7 +62,15 @@ export class RetryQueue {
     const missingSince = previous ?? now;
     if (now - missingSince >= MISSING_GRACE_MS) return 'skipped';
     const dueAt = previous === undefined ? now : missingSince + MISSING_GRACE_MS;
-    this.#add({ revision, seq, error: undefined, missingSince, dueAt, backoffMs: 0, wasTried: true });
+    this.#add({
+      revision,
+      seq,
+      error: undefined,
+      missingSince,
+      dueAt,
+      backoffMs: 0,
+      wasTried: true,
+    });
     return 'queued';
   }
 
@@ -78,10 +86,14 @@ export class RetryQueue {
    * @throws the error of an entry, if the current attempt has no tries left
    */
   due() {
-    const eligible = [...this.#entries.values()].filter(({ error, wasTried }) => !error || !wasTried || this.#retriesInBackground);
+    const eligible = [...this.#entries.values()].filter(
+      ({ error, wasTried }) => !error || !wasTried || this.#retriesInBackground,
+    );
     if (eligible.length === 0) throw this.error;
     const now = performance.now();
-    const rows = eligible.filter(({ dueAt }) => dueAt <= now).map(({ revision, seq }) => ({ ...rowOf(revision), seq }));
+    const rows = eligible
+      .filter(({ dueAt }) => dueAt <= now)
+      .map(({ revision, seq }) => ({ ...rowOf(revision), seq }));
     const nextDueAt = eligible.reduce((earliest, { dueAt }) => Math.min(earliest, dueAt), Infinity);
     return { rows, waitMs: Math.ceil(nextDueAt - now) };
   }
@@ -110,7 +122,7 @@ export class RetryQueue {
   async removeSuperseded(rows, isSuperseded) {
     const ids = new Set(rows.map(({ id }) => id));
     for (const [key, { revision }] of this.#entries) {
-      if (ids.has(revision.id) && await isSuperseded(revision)) this.#remove(key);
+      if (ids.has(revision.id) && (await isSuperseded(revision))) this.#remove(key);
     }
   }
 

@@ -9,7 +9,14 @@ import { Divider, STOCK_BATCH_SIZE } from './divider.js';
 import { cutHistories } from './histories.js';
 
 /** To a server. Proxies accept bodies of 1 MB by default. */
-const REQUESTS = { entries: 500, first: 600_000, least: 4_000, most: 1_000_000, ms: 1_000, atOnce: 3 };
+const REQUESTS = {
+  entries: 500,
+  first: 600_000,
+  least: 4_000,
+  most: 1_000_000,
+  ms: 1_000,
+  atOnce: 3,
+};
 /** Each names an id and its revisions only. */
 const DIFFS = { ...REQUESTS, entries: 2_000, first: 250_000 };
 /** Each is one document with large attachments. */
@@ -20,7 +27,14 @@ const UPLOADS = { ...REQUESTS, entries: 1, atOnce: 2 };
  * thread works less than half of this time, but shares its processor.
  */
 const LOCAL = { entries: Infinity, first: 50, least: 25, most: 100, ms: 40, atOnce: 1 };
-const IN_ONE_GO = { entries: Infinity, first: Infinity, least: 1, most: Infinity, ms: Infinity, atOnce: 1 };
+const IN_ONE_GO = {
+  entries: Infinity,
+  first: Infinity,
+  least: 1,
+  most: Infinity,
+  ms: Infinity,
+  atOnce: 1,
+};
 
 /**
  * @typedef {{ docs: any[], results: any[], failure?: any, samples?: Sample[] }} Written the documents that were answered for, as
@@ -42,9 +56,14 @@ export class Target {
     this.progress = progress;
     this.database = target;
     this.options = { timeout: options.timeout };
-    const limits = (/** @type {any} */ own) => ({ ...own, ...(target.isRemote && target.patience) });
+    const limits = (/** @type {any} */ own) => ({
+      ...own,
+      ...(target.isRemote && target.patience),
+    });
     this.diffs = new Divider(limits(DIFFS));
-    this.writes = new Divider(target.isRemote ? limits(REQUESTS) : inMainThread ? LOCAL : IN_ONE_GO);
+    this.writes = new Divider(
+      target.isRemote ? limits(REQUESTS) : inMainThread ? LOCAL : IN_ONE_GO,
+    );
     this.uploads = new Divider(limits(UPLOADS));
   }
 
@@ -57,16 +76,39 @@ export class Target {
   async missing(rows, signal) {
     const { database } = this;
     const revs = revsOf(rows);
-    if (!database.isRemote) return { missing: await /** @type {import('../databases/local.js').Local} */ (database).own('revsDiff')(revs), refused: [] };
-    if (!database.isUnmodified('revsDiff')) return { missing: await database.handle.revsDiff(revs), refused: [] };
-    const texts = Object.entries(revs).map(([id, own]) => ({ id, text: `${JSON.stringify(id)}:${JSON.stringify(own)}` }));
-    const { answers, refused, failure } = await this.diffs.all(texts, ({ text }) => utf8Length(text), async (part, ms) => {
-      const answer = await database.post('_revs_diff', `{${part.map(({ text }) => text).join()}}`, { doing: 'Comparing revisions', what: 'diff', ms });
-      if (!answer || !Object.values(answer).every((each) => Array.isArray(each?.missing))) throw toError(badShape('a diff without `missing`'), 'Comparing revisions', database.base);
-      return asRequested(answer, revs);
-    }, { signal, stats: this.stats });
+    if (!database.isRemote)
+      return {
+        missing: await /** @type {import('../databases/local.js').Local} */ (database).own(
+          'revsDiff',
+        )(revs),
+        refused: [],
+      };
+    if (!database.isUnmodified('revsDiff'))
+      return { missing: await database.handle.revsDiff(revs), refused: [] };
+    const texts = Object.entries(revs).map(([id, own]) => ({
+      id,
+      text: `${JSON.stringify(id)}:${JSON.stringify(own)}`,
+    }));
+    const { answers, refused, failure } = await this.diffs.all(
+      texts,
+      ({ text }) => utf8Length(text),
+      async (part, ms) => {
+        const answer = await database.post(
+          '_revs_diff',
+          `{${part.map(({ text }) => text).join()}}`,
+          { doing: 'Comparing revisions', what: 'diff', ms },
+        );
+        if (!answer || !Object.values(answer).every((each) => Array.isArray(each?.missing)))
+          throw toError(badShape('a diff without `missing`'), 'Comparing revisions', database.base);
+        return asRequested(answer, revs);
+      },
+      { signal, stats: this.stats },
+    );
     if (failure) throw failure;
-    return { missing: Object.assign(Object.create(null), ...answers.map(({ answer }) => answer)), refused: refused.map(({ entry, error }) => refusal({ _id: entry.id }, error)) };
+    return {
+      missing: Object.assign(Object.create(null), ...answers.map(({ answer }) => answer)),
+      refused: refused.map(({ entry, error }) => refusal({ _id: entry.id }, error)),
+    };
   }
 
   /**
@@ -80,19 +122,31 @@ export class Target {
     const { database } = this;
     if (this.revsLimit) await cutHistories(database.handle, docs, this.revsLimit);
     // Copies: some wrappers change the documents themselves.
-    const given = isWrapped(database.handle, 'bulkDocs') ? docs.map((doc) => ({ ...doc })) : [...docs];
+    const given = isWrapped(database.handle, 'bulkDocs')
+      ? docs.map((doc) => ({ ...doc }))
+      : [...docs];
     let sent = given;
     /** @type {Outcome} */
     const outcome = { left: new Set(), results: [], samples: [] };
     const own = async (/** @type {{ docs: any[] }} */ { docs: all }) => {
       sent = all;
       outcome.left = new Set(all);
-      await (database.isRemote ? this.toServer(database, outcome, run) : this.toLocal(outcome, run));
+      await (database.isRemote
+        ? this.toServer(database, outcome, run)
+        : this.toLocal(outcome, run));
       return outcome.results;
     };
     try {
-      const results = await database.through('bulkDocs', own)({ docs: given, new_edits: false }, this.options);
-      return { docs: answeredDocs(docs, sent, outcome.left), results, failure: outcome.failure, samples: outcome.samples };
+      const results = await database.through('bulkDocs', own)(
+        { docs: given, new_edits: false },
+        this.options,
+      );
+      return {
+        docs: answeredDocs(docs, sent, outcome.left),
+        results,
+        failure: outcome.failure,
+        samples: outcome.samples,
+      };
     } catch (failure) {
       return { docs: [], results: [], failure };
     }
@@ -100,17 +154,27 @@ export class Target {
 
   /** @param {Outcome} outcome @param {Run} run */
   async toLocal(outcome, { signal, complete }) {
-    const write = (/** @type {any[]} */ part) => this.database.own('bulkDocs')({ docs: part, new_edits: false }, this.options);
-    const { refused, failure } = await this.writes.all([...outcome.left], () => 1, async (part) => {
-      await yieldToEventLoop();
-      const results = await write(part).catch(async (/** @type {any} */ error) => {
-        // An attachment that was left to the target may be gone by now, with the leaf that had it.
-        if (error?.status !== 412 || !(await complete(part))) throw error;
-        return write(part);
-      });
-      this.wrote(outcome, part, results);
-    }, { signal, stats: this.stats });
-    this.blame(outcome, refused.map(({ entry: doc, error }) => ({ doc, error })), failure);
+    const write = (/** @type {any[]} */ part) =>
+      this.database.own('bulkDocs')({ docs: part, new_edits: false }, this.options);
+    const { refused, failure } = await this.writes.all(
+      [...outcome.left],
+      () => 1,
+      async (part) => {
+        await yieldToEventLoop();
+        const results = await write(part).catch(async (/** @type {any} */ error) => {
+          // An attachment that was left to the target may be gone by now, with the leaf that had it.
+          if (error?.status !== 412 || !(await complete(part))) throw error;
+          return write(part);
+        });
+        this.wrote(outcome, part, results);
+      },
+      { signal, stats: this.stats },
+    );
+    this.blame(
+      outcome,
+      refused.map(({ entry: doc, error }) => ({ doc, error })),
+      failure,
+    );
   }
 
   /**
@@ -119,21 +183,45 @@ export class Target {
   async toServer(remote, outcome, { signal }) {
     for (const part of splitAtDesignDocs([...outcome.left], this.#stockBatchSize)) {
       const bodies = (await outgoing(part, remote)).map((body, at) => ({ doc: part[at], body }));
-      const failedUploads = await this.upload(remote, outcome, bodies.filter(({ body }) => typeof body !== 'string'), signal);
+      const failedUploads = await this.upload(
+        remote,
+        outcome,
+        bodies.filter(({ body }) => typeof body !== 'string'),
+        signal,
+      );
       if (outcome.failure) return;
       // What was not taken with its attachments behind it goes as any other.
       const left = bodies.filter(({ doc }) => outcome.left.has(doc));
-      const texts = await Promise.all(left.map(async ({ doc, body }) => ({ doc, text: typeof body === 'string' ? body : await body.inline() })));
-      const { refused, failure } = await this.writes.all(texts, ({ text }) => utf8Length(text) + 1, async (entries, ms) => {
-        const body = `{"new_edits":false,"docs":[${entries.map(({ text }) => text).join()}]}`;
-        const rows = await remote.post('_bulk_docs', body, { doing: 'Writing documents', what: 'write', ms });
-        const sent = entries.map(({ doc }) => doc);
-        const errors = errorsOf(rows, sent, remote.base);
-        const isAccepted = (/** @type {any} */ doc) => !errors.some(({ id }) => id === doc._id);
-        if (sent.some((doc) => failedUploads.has(doc) && isAccepted(doc))) suspendMultipart(remote);
-        this.wrote(outcome, sent, errors, body.length);
-      }, { signal, stats: this.stats });
-      this.blame(outcome, refused.map(({ entry: { doc }, error }) => ({ doc, error })), failure);
+      const texts = await Promise.all(
+        left.map(async ({ doc, body }) => ({
+          doc,
+          text: typeof body === 'string' ? body : await body.inline(),
+        })),
+      );
+      const { refused, failure } = await this.writes.all(
+        texts,
+        ({ text }) => utf8Length(text) + 1,
+        async (entries, ms) => {
+          const body = `{"new_edits":false,"docs":[${entries.map(({ text }) => text).join()}]}`;
+          const rows = await remote.post('_bulk_docs', body, {
+            doing: 'Writing documents',
+            what: 'write',
+            ms,
+          });
+          const sent = entries.map(({ doc }) => doc);
+          const errors = errorsOf(rows, sent, remote.base);
+          const isAccepted = (/** @type {any} */ doc) => !errors.some(({ id }) => id === doc._id);
+          if (sent.some((doc) => failedUploads.has(doc) && isAccepted(doc)))
+            suspendMultipart(remote);
+          this.wrote(outcome, sent, errors, body.length);
+        },
+        { signal, stats: this.stats },
+      );
+      this.blame(
+        outcome,
+        refused.map(({ entry: { doc }, error }) => ({ doc, error })),
+        failure,
+      );
       if (outcome.failure) return;
     }
   }
@@ -149,20 +237,31 @@ export class Target {
     const failed = new Set();
     if (bodies.length === 0) return failed;
     const { missing, refused } = await this.missing(asRows(bodies.map(({ doc }) => doc)), signal);
-    const isThere = (/** @type {any} */ { doc: { _id, _rev } }) => !missing[_id]?.missing.includes(_rev) && !refused.some(({ id }) => id === _id);
-    this.wrote(outcome, bodies.filter(isThere).map(({ doc }) => doc), []);
+    const isThere = (/** @type {any} */ { doc: { _id, _rev } }) =>
+      !missing[_id]?.missing.includes(_rev) && !refused.some(({ id }) => id === _id);
+    this.wrote(
+      outcome,
+      bodies.filter(isThere).map(({ doc }) => doc),
+      [],
+    );
     const left = bodies.filter((body) => !isThere(body));
     // The first one tells whether the server takes them.
     for (const part of [left.slice(0, 1), left.slice(1)]) {
-      const { failure } = await this.uploads.all(part, ({ body }) => body.length, async ([{ doc, body }], ms) => {
-        failed.add(doc);
-        await body.send(remote, ms);
-        failed.delete(doc);
-        this.wrote(outcome, [doc], [], body.length);
-      }, { signal, stats: this.stats });
+      const { failure } = await this.uploads.all(
+        part,
+        ({ body }) => body.length,
+        async ([{ doc, body }], ms) => {
+          failed.add(doc);
+          await body.send(remote, ms);
+          failed.delete(doc);
+          this.wrote(outcome, [doc], [], body.length);
+        },
+        { signal, stats: this.stats },
+      );
       // A 401 falls back too: it may come from `validate_doc_update`, which `_bulk_docs` reports in a row.
       if (failure && !isFinal(failure)) {
-        const mayJsonSucceed = !signal.aborted && !failure.retryAfter && (await remote.patience.answers());
+        const mayJsonSucceed =
+          !signal.aborted && !failure.retryAfter && (await remote.patience.answers());
         if (!mayJsonSucceed) outcome.failure = failure;
       }
       if (failed.size > 0) break;
@@ -174,8 +273,10 @@ export class Target {
   wrote(outcome, docs, results, bytes = 0) {
     for (const doc of docs) outcome.left.delete(doc);
     outcome.results.push(...results);
-    const sample = this.database.isRemote && docs.find(({ _id }) => !results.some(({ id }) => id === _id));
-    if (sample) outcome.samples.push({ id: sample._id, rev: sample._rev, uploadedAt: performance.now() });
+    const sample =
+      this.database.isRemote && docs.find(({ _id }) => !results.some(({ id }) => id === _id));
+    if (sample)
+      outcome.samples.push({ id: sample._id, rev: sample._rev, uploadedAt: performance.now() });
     this.stats.docsWritten += docs.length - results.length;
     this.stats.bytesSent += bytes;
     this.progress('writing');
@@ -221,7 +322,10 @@ function splitAtDesignDocs(docs, batchSize) {
     const end = offset + batchSize;
     const designDocs = docs.slice(offset, end).filter(isDesign);
     if (designDocs.length === 0) continue;
-    groups.push(docs.slice(start, end).filter((doc) => !isDesign(doc)), designDocs);
+    groups.push(
+      docs.slice(start, end).filter((doc) => !isDesign(doc)),
+      designDocs,
+    );
     start = end;
   }
   return [...groups, docs.slice(start)];
@@ -234,7 +338,9 @@ function splitAtDesignDocs(docs, batchSize) {
  */
 function answeredDocs(docs, sent, unanswered) {
   if (unanswered.size === 0 && sent.length === docs.length) return docs;
-  const answered = new Set(sent.filter((doc) => !unanswered.has(doc)).map(({ _id, _rev }) => `${_id} ${_rev}`));
+  const answered = new Set(
+    sent.filter((doc) => !unanswered.has(doc)).map(({ _id, _rev }) => `${_id} ${_rev}`),
+  );
   return docs.filter(({ _id, _rev }) => answered.has(`${_id} ${_rev}`));
 }
 
@@ -246,7 +352,8 @@ function answeredDocs(docs, sent, unanswered) {
  * @throws if the response is not about these documents
  */
 function errorsOf(rows, docs, url) {
-  const invalid = (/** @type {string} */ reason) => toError(badShape(reason), 'Writing documents', url);
+  const invalid = (/** @type {string} */ reason) =>
+    toError(badShape(reason), 'Writing documents', url);
   if (!Array.isArray(rows)) throw invalid('no list of documents');
   const errors = new Map();
   for (const row of rows) {
@@ -254,9 +361,11 @@ function errorsOf(rows, docs, url) {
     if (leaves.length === 0) throw invalid('the response names a document that was not sent');
     const named = leaves.find(({ _rev }) => _rev === row.rev);
     if (row.error) {
-      for (const doc of named ? [named] : leaves) errors.set(doc, asStock({ ...row, rev: doc._rev }));
+      for (const doc of named ? [named] : leaves)
+        errors.set(doc, asStock({ ...row, rev: doc._rev }));
     } else if (row.rev && !named) {
-      for (const doc of leaves) errors.set(doc, refusal(doc, invalid(`the server stored revision ${row.rev} instead`)));
+      for (const doc of leaves)
+        errors.set(doc, refusal(doc, invalid(`the server stored revision ${row.rev} instead`)));
     }
   }
   return [...errors.values()];
@@ -266,7 +375,16 @@ function errorsOf(rows, docs, url) {
 function refusal({ _id: id, _rev: rev }, error) {
   const { name, status = 500, code } = error;
   const reason = `${id}: ${reasonOf(error.message === id ? { error: name } : error)}`;
-  return { id, ...(rev && { rev }), error: name || 'error', name, status, reason, message: reason, code };
+  return {
+    id,
+    ...(rev && { rev }),
+    error: name || 'error',
+    name,
+    status,
+    reason,
+    message: reason,
+    code,
+  };
 }
 
 /**
@@ -275,6 +393,6 @@ function refusal({ _id: id, _rev: rev }, error) {
  * @param {any} row
  */
 function asStock(row) {
-  const status = row.error === 'conflict' ? 409 : row.status ?? 500;
+  const status = row.error === 'conflict' ? 409 : (row.status ?? 500);
   return { ...row, name: row.error, status, message: row.reason, stack: new Error().stack };
 }

@@ -51,7 +51,10 @@ export function untilNextLook() {
  */
 function isMultiplexed(origin) {
   const entries = globalThis.performance?.getEntriesByType?.('resource') ?? [];
-  return entries.some((/** @type {any} */ { name, nextHopProtocol }) => /^h[23]/.test(nextHopProtocol) && name.startsWith(`${origin}/`));
+  return entries.some(
+    (/** @type {any} */ { name, nextHopProtocol }) =>
+      /^h[23]/.test(nextHopProtocol) && name.startsWith(`${origin}/`),
+  );
 }
 
 /**
@@ -63,7 +66,9 @@ async function take(name) {
   if (taken.has(name)) return null;
   taken.add(name);
   let end = () => {};
-  const kept = new Promise((resolve) => { end = () => resolve(undefined); });
+  const kept = new Promise((resolve) => {
+    end = () => resolve(undefined);
+  });
   const isOurs = await new Promise((resolve) => {
     const hold = (/** @type {any} */ lock) => {
       resolve(Boolean(lock));

@@ -23,7 +23,9 @@ const MAX_CONFLICTS = 5;
 export class RollbackError extends WentBack {
   /** @param {Database} database */
   constructor(database) {
-    super(`${remoteIdentity(database.handle)} has lost earlier writes. Was it restored, or deleted and created again?`);
+    super(
+      `${remoteIdentity(database.handle)} has lost earlier writes. Was it restored, or deleted and created again?`,
+    );
     /** @readonly */
     this.database = database;
   }
@@ -57,7 +59,10 @@ export class CheckpointLog {
 
   /** Whether a read returns the last write. Behind a cache it does not. */
   readsOwnWrite() {
-    return this.#get().then((found) => !this.isBehind(found), () => false);
+    return this.#get().then(
+      (found) => !this.isBehind(found),
+      () => false,
+    );
   }
 
   /** Reads the starting point. A write before this call, for the option `since`, discards the history. */
@@ -84,11 +89,15 @@ export class CheckpointLog {
     const entry = { ...position, session_id: this.#session };
     for (let conflicts = 0; conflicts < MAX_CONFLICTS; conflicts++) {
       try {
-        await this.#retry('put', async (isRetry) => {
-          const found = await this.#current();
-          await check(found, isRetry);
-          await this.#put(found, entry);
-        }, options);
+        await this.#retry(
+          'put',
+          async (isRetry) => {
+            const found = await this.#current();
+            await check(found, isRetry);
+            await this.#put(found, entry);
+          },
+          options,
+        );
         return true;
       } catch (/** @type {any} */ error) {
         if (error.status !== 409) throw error;
@@ -138,9 +147,20 @@ export class CheckpointLog {
   /** @param {any} found @param {Entry} entry */
   async #put(found, entry) {
     /** @type {Entry[]} */
-    const earlier = this.#keepsHistory ? found?.history ?? [] : [];
-    const history = [entry, ...earlier.filter(({ session_id }) => session_id !== this.#session)].slice(0, MAX_HISTORY);
-    const doc = { ...found, _id: this.#id, session_id: this.#session, history, replicator: 'pouchdb', version: 1, last_seq: entry.last_seq };
+    const earlier = this.#keepsHistory ? (found?.history ?? []) : [];
+    const history = [
+      entry,
+      ...earlier.filter(({ session_id }) => session_id !== this.#session),
+    ].slice(0, MAX_HISTORY);
+    const doc = {
+      ...found,
+      _id: this.#id,
+      session_id: this.#session,
+      history,
+      replicator: 'pouchdb',
+      version: 1,
+      last_seq: entry.last_seq,
+    };
     await this.#db.putLocal(doc);
     this.#last = doc;
   }
@@ -151,7 +171,9 @@ export class CheckpointLog {
    * @param {import('../retry.js').RetryOptions} [options]
    */
   #retry(method, request, options) {
-    return this.#db.isRemote && this.#db.isUnmodified(method) ? withRetries(request, this.#signal, options) : request(false);
+    return this.#db.isRemote && this.#db.isUnmodified(method)
+      ? withRetries(request, this.#signal, options)
+      : request(false);
   }
 }
 
@@ -161,7 +183,11 @@ export function entriesOf(doc) {
   const { session_id, last_seq } = doc;
   /** @type {Entry[]} */
   const history = doc.history ?? [];
-  const newest = { ...history.find((entry) => entry.session_id === session_id), session_id, last_seq };
+  const newest = {
+    ...history.find((entry) => entry.session_id === session_id),
+    session_id,
+    last_seq,
+  };
   return [newest, ...history.filter((entry) => entry.session_id !== session_id)];
 }
 

@@ -83,8 +83,14 @@ export class Checkpoints {
     const { source, target, id, checkpoint } = params;
     const session = `${Date.now().toString(36)}-${Math.random().toString(36).slice(2)}`;
     const { signal } = this.#closed;
-    this.#source = checkpoint === false || checkpoint === 'target' ? undefined : new CheckpointLog(source, id, session, signal);
-    this.#target = checkpoint === false || checkpoint === 'source' ? undefined : new CheckpointLog(target, id, session, signal);
+    this.#source =
+      checkpoint === false || checkpoint === 'target'
+        ? undefined
+        : new CheckpointLog(source, id, session, signal);
+    this.#target =
+      checkpoint === false || checkpoint === 'source'
+        ? undefined
+        : new CheckpointLog(target, id, session, signal);
   }
 
   get isWriting() {
@@ -101,7 +107,9 @@ export class Checkpoints {
     const logs = this.#isSourceReadOnly ? [this.#target] : [this.#source, this.#target];
     const newest = logs.filter((log) => log !== undefined).map(({ last }) => entriesOf(last)[0]);
     if (newest.length === 0 || !newest.every(Boolean)) return undefined;
-    return JSON.stringify(newest.map((entry) => [entry.session_id, entry.last_seq, entry.writes_ahead]));
+    return JSON.stringify(
+      newest.map((entry) => [entry.session_id, entry.last_seq, entry.writes_ahead]),
+    );
   }
 
   /**
@@ -122,8 +130,15 @@ export class Checkpoints {
     this.#position = { last_seq: since };
     const docs = [sourceDoc, targetDoc];
     this.#isPositionSaved = since !== 0 && docs.every((doc) => !doc || doc.last_seq === since);
-    const [isSourceAhead, isTargetAhead] = docs.map((doc) => Boolean(doc) && isEarlier(this.#position, doc));
-    return { since, sharesSession: sharedEntry(sourceDoc, targetDoc) !== undefined, isSourceAhead, isTargetAhead };
+    const [isSourceAhead, isTargetAhead] = docs.map(
+      (doc) => Boolean(doc) && isEarlier(this.#position, doc),
+    );
+    return {
+      since,
+      sharesSession: sharedEntry(sourceDoc, targetDoc) !== undefined,
+      isSourceAhead,
+      isTargetAhead,
+    };
   }
 
   /** @param {any} sourceDoc @param {any} targetDoc */
@@ -135,7 +150,8 @@ export class Checkpoints {
     if (!this.#source || this.#isSourceReadOnly) return targetDoc.last_seq;
     if (!sourceDoc || sourceDoc.version !== targetDoc.version) return 0;
     // Checkpoints of very old PouchDB versions have no session.
-    if (!sourceDoc.session_id && !targetDoc.session_id) return sourceDoc.last_seq === targetDoc.last_seq ? sourceDoc.last_seq : 0;
+    if (!sourceDoc.session_id && !targetDoc.session_id)
+      return sourceDoc.last_seq === targetDoc.last_seq ? sourceDoc.last_seq : 0;
     return sharedEntry(sourceDoc, targetDoc)?.last_seq;
   }
 
@@ -172,7 +188,10 @@ export class Checkpoints {
     this.save(seq);
     await this.flush();
     this.#isOverwriting = false;
-    if (!this.#isPositionSaved) throw new WentBack('The checkpoint for `since` could not be written because of repeated conflicts');
+    if (!this.#isPositionSaved)
+      throw new WentBack(
+        'The checkpoint for `since` could not be written because of repeated conflicts',
+      );
   }
 
   /**
@@ -193,10 +212,14 @@ export class Checkpoints {
     const source = this.#source;
     const expected = source?.last;
     if (!expected) return;
-    source.reread().then((found) => {
-      // A write in the meantime has made the same check, and `found` may predate it.
-      if (source.last === expected && !this.#closed.signal.aborted) this.#checkDocument(source, found);
-    }).catch(this.#params.onError);
+    source
+      .reread()
+      .then((found) => {
+        // A write in the meantime has made the same check, and `found` may predate it.
+        if (source.last === expected && !this.#closed.signal.aborted)
+          this.#checkDocument(source, found);
+      })
+      .catch(this.#params.onError);
   }
 
   /** Writes what is scheduled now, and waits for it. @throws the error of a failed write */
@@ -239,9 +262,11 @@ export class Checkpoints {
     }
     this.#scheduled = scheduled;
     const earlierWrites = Promise.all([this.#writing, ending.get(this.#params.id)]);
-    const writing = earlierWrites.then(() => this.#write(scheduled)).then(() => {
-      if (this.#writing === writing) this.#writing = undefined;
-    });
+    const writing = earlierWrites
+      .then(() => this.#write(scheduled))
+      .then(() => {
+        if (this.#writing === writing) this.#writing = undefined;
+      });
     this.#writing = writing;
     writing.catch(this.#params.onError);
   }
@@ -249,7 +274,9 @@ export class Checkpoints {
   /** @param {Scheduled} scheduled */
   async #write(scheduled) {
     while (scheduled.dueAt > performance.now()) {
-      await pause(scheduled.dueAt - performance.now(), (wake) => { this.#reschedule = wake; });
+      await pause(scheduled.dueAt - performance.now(), (wake) => {
+        this.#reschedule = wake;
+      });
     }
     this.#scheduled = undefined;
     this.#lastWriteAt = performance.now();
@@ -266,7 +293,7 @@ export class Checkpoints {
     scheduled.onWritten?.(this.fingerprint);
     const { rollbacks } = this.#params;
     for (const log of [this.#target, this.#source]) {
-      if (log && rollbacks.has(log.db) && await log.readsOwnWrite()) rollbacks.delete(log.db);
+      if (log && rollbacks.has(log.db) && (await log.readsOwnWrite())) rollbacks.delete(log.db);
     }
   }
 
@@ -284,15 +311,19 @@ export class Checkpoints {
     let isTrusted = !position.writes_ahead && this.#isSingleEdit(samples, dueAt === 0);
     /** @type {Promise<void> | undefined} */
     let earlyCheck;
-    const isWritten = await target.write(position, async (found, isRetry) => {
-      this.#checkDocument(target, found);
-      isTrusted &&= !isRetry && this.#samples.length === 1;
-      if (isTrusted || (hasLocalCheckpoint && !isAwaited)) return;
-      // Alongside the write, which saves the waiting replication a round trip.
-      earlyCheck = this.#checkSamples(samples);
-      earlyCheck.catch(() => {});
-      if (!hasLocalCheckpoint) await earlyCheck;
-    }, { competesWithUploads: !isAwaited });
+    const isWritten = await target.write(
+      position,
+      async (found, isRetry) => {
+        this.#checkDocument(target, found);
+        isTrusted &&= !isRetry && this.#samples.length === 1;
+        if (isTrusted || (hasLocalCheckpoint && !isAwaited)) return;
+        // Alongside the write, which saves the waiting replication a round trip.
+        earlyCheck = this.#checkSamples(samples);
+        earlyCheck.catch(() => {});
+        if (!hasLocalCheckpoint) await earlyCheck;
+      },
+      { competesWithUploads: !isAwaited },
+    );
     if (!isTrusted) await (earlyCheck ?? this.#checkSamples(samples));
     return isWritten;
   }
@@ -304,7 +335,9 @@ export class Checkpoints {
   #isSingleEdit(samples, isImmediate) {
     if (samples.length !== 1) return false;
     const [{ uploadedAt }] = samples;
-    return uploadedAt === undefined ? !this.#hasTargetFailed : isImmediate && performance.now() - uploadedAt < FRESH_MS;
+    return uploadedAt === undefined
+      ? !this.#hasTargetFailed
+      : isImmediate && performance.now() - uploadedAt < FRESH_MS;
   }
 
   /** A restore usually comes with an outage, which retries hide. */
@@ -323,7 +356,8 @@ export class Checkpoints {
       this.#sourceError = undefined;
     } catch (/** @type {any} */ error) {
       if (error instanceof WentBack) throw error;
-      if (Math.floor(error.status / 100) === 4) this.#isSourceReadOnly = error.status !== 429 && error.status !== 408;
+      if (Math.floor(error.status / 100) === 4)
+        this.#isSourceReadOnly = error.status !== 429 && error.status !== 408;
       else if (source.db.isRemote) throw error;
       // A full disk must not stop a push. It is reported at the end.
       else this.#sourceError = error;
@@ -335,13 +369,17 @@ export class Checkpoints {
     if (samples.length === 0) return;
     const { target, rollbacks, targetLacks } = this.#params;
     const uploaded = samples.filter(({ uploadedAt }) => uploadedAt !== undefined);
-    const presentNewestFirst = samples.filter(({ uploadedAt }) => uploadedAt === undefined).reverse();
+    const presentNewestFirst = samples
+      .filter(({ uploadedAt }) => uploadedAt === undefined)
+      .reverse();
     const interval = this.#hasTargetFailed ? 1 : SAMPLE_INTERVAL;
     const queue = [...uploaded, ...presentNewestFirst.filter((_, index) => index % interval === 0)];
     let lacksSamples = false;
     while (queue.length > 0 && !lacksSamples) {
       const batch = queue.splice(0, SAMPLES_PER_REQUEST);
-      lacksSamples = await withRetries(() => targetLacks(batch), this.#closed.signal, { competesWithUploads: true });
+      lacksSamples = await withRetries(() => targetLacks(batch), this.#closed.signal, {
+        competesWithUploads: true,
+      });
     }
     if (!lacksSamples) rollbacks.delete('samples');
     else if (this.#countRollback('samples')) throw new RollbackError(target);
@@ -353,9 +391,12 @@ export class Checkpoints {
    *   the checkpoint would skip changes on behalf of a replication that has ended
    */
   #checkDocument(log, found) {
-    if (this.#isOverwriting && this.#closed.signal.aborted) throw new WentBack('The replication ended before `since` was stored');
+    if (this.#isOverwriting && this.#closed.signal.aborted)
+      throw new WentBack('The replication ended before `since` was stored');
     if (!log.isBehind(found) || !this.#countRollback(log.db)) return;
-    throw log.isConcurrent(found) ? new WentBack('Another replication overwrote the checkpoint') : new RollbackError(log.db);
+    throw log.isConcurrent(found)
+      ? new WentBack('Another replication overwrote the checkpoint')
+      : new RollbackError(log.db);
   }
 
   /** @param {Database | 'samples'} check @returns {boolean} whether the check is still credible */
@@ -371,7 +412,9 @@ export class Checkpoints {
 function sharedEntry(sourceDoc, targetDoc) {
   const targetEntries = entriesOf(targetDoc);
   for (const sourceEntry of entriesOf(sourceDoc)) {
-    const targetEntry = targetEntries.find(({ session_id }) => session_id === sourceEntry.session_id);
+    const targetEntry = targetEntries.find(
+      ({ session_id }) => session_id === sourceEntry.session_id,
+    );
     if (targetEntry) return isEarlier(targetEntry, sourceEntry) ? targetEntry : sourceEntry;
   }
   return undefined;

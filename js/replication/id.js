@@ -10,7 +10,12 @@
  * @param {any} options of the replication
  * @returns {Promise<string>} `_local/…`
  */
-export async function replicationId(PouchDB, stock, ends, { doc_ids, filter, view, query_params, selector }) {
+export async function replicationId(
+  PouchDB,
+  stock,
+  ends,
+  { doc_ids, filter, view, query_params, selector },
+) {
   const [source, target] = await Promise.all(ends.map((end) => end.id()));
   return new Promise((resolve, reject) => {
     const standIn = (/** @type {string} */ id) => ({

@@ -23,20 +23,29 @@ import { watchWorld } from './world.js';
  */
 export async function start({ PouchDB, stock, chosen, emitter, shown, databaseArgs, directions }) {
   recognize(PouchDB, emitterOf(PouchDB));
-  const count = (/** @type {[string, number, number?]} */ ...figures) => directions[0].stats.count(...figures);
+  const count = (/** @type {[string, number, number?]} */ ...figures) =>
+    directions[0].stats.count(...figures);
   const handles = [...new Set(directions.flatMap(({ source, target }) => [source, target]))];
   const databases = new Map();
-  await Promise.all(handles.map(async (handle) => databases.set(handle, await open(handle, PouchDB, count, chosen.stallTimeout))));
+  await Promise.all(
+    handles.map(async (handle) =>
+      databases.set(handle, await open(handle, PouchDB, count, chosen.stallTimeout)),
+    ),
+  );
   for (const [handle, database] of databases) {
     // The app cannot use a handle that we opened from a URL.
     if (database.isRemote && databaseArgs.includes(handle)) database.scheduleHandleSetup();
   }
   const running = new Set(directions);
-  const lasts = directions.some(({ options }) => options.live || options.continuous || options.retry);
-  const leave = !lasts ? () => {} : watchWorld((isNewNetwork) => {
-    if (isNewNetwork) for (const database of databases.values()) database.renew();
-    for (const { replication } of running) replication.run?.wakeUp(isNewNetwork);
-  });
+  const lasts = directions.some(
+    ({ options }) => options.live || options.continuous || options.retry,
+  );
+  const leave = !lasts
+    ? () => {}
+    : watchWorld((isNewNetwork) => {
+        if (isNewNetwork) for (const database of databases.values()) database.renew();
+        for (const { replication } of running) replication.run?.wakeUp(isNewNetwork);
+      });
   const closed = (/** @type {any} */ direction) => {
     running.delete(direction);
     if (running.size > 0) return;
@@ -72,7 +81,9 @@ export async function start({ PouchDB, stock, chosen, emitter, shown, databaseAr
     }
     const before = after;
     let asked = () => {};
-    after = new Promise((resolve) => { asked = resolve; });
+    after = new Promise((resolve) => {
+      asked = resolve;
+    });
     replication.run = new Run({
       replication,
       place: { source, target, options, chosen, stats, progress: progressOf(replication, stats) },
@@ -92,7 +103,8 @@ export async function start({ PouchDB, stock, chosen, emitter, shown, databaseAr
  * @param {import('../databases/index.js').Database} source @param {import('../databases/index.js').Database} target
  */
 function remoteStateOf(source, target) {
-  const isServer = (/** @type {import('../databases/index.js').Database} */ { handle }) => Boolean(handle._remote);
+  const isServer = (/** @type {import('../databases/index.js').Database} */ { handle }) =>
+    Boolean(handle._remote);
   if (isServer(source) === isServer(target)) return null;
   return isServer(source) ? new RemoteState(target, source) : new RemoteState(source, target);
 }

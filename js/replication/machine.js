@@ -69,7 +69,15 @@ import { DatabaseDeletedError, isDenial } from '../errors.js';
  */
 export function create({ live = false, retry = false }) {
   return {
-    live, retry, state: 'resting', attempt: 0, mood: 'pending', caughtUp: false, batch: null, counts: none(), after: null,
+    live,
+    retry,
+    state: 'resting',
+    attempt: 0,
+    mood: 'pending',
+    caughtUp: false,
+    batch: null,
+    counts: none(),
+    after: null,
   };
 }
 
@@ -115,7 +123,14 @@ function begin(machine) {
 
 /** @param {Machine} machine @returns {Step} */
 function start(machine) {
-  const next = { ...machine, attempt: machine.attempt + 1, caughtUp: false, batch: null, after: null, held: false };
+  const next = {
+    ...machine,
+    attempt: machine.attempt + 1,
+    caughtUp: false,
+    batch: null,
+    after: null,
+    held: false,
+  };
   return [{ ...next, state: 'starting' }, [{ ask: 'start' }]];
 }
 
@@ -126,7 +141,10 @@ function begun(machine, { since }) {
 
 /** @param {Machine} machine @returns {Step} */
 function read(machine) {
-  return [{ ...machine, state: 'reading', batch: null }, [{ ask: 'read', value: { wait: machine.caughtUp } }]];
+  return [
+    { ...machine, state: 'reading', batch: null },
+    [{ ask: 'read', value: { wait: machine.caughtUp } }],
+  ];
 }
 
 /** @param {Machine} before @param {{ page: Batch, held?: boolean }} input @returns {Step} */
@@ -138,13 +156,16 @@ function page(before, { page: { rows, last_seq, pending, end }, held }) {
     return save({ ...machine, batch, counts });
   }
   const checkpoint = (/** @type {any} */ value) => ({ tell: 'checkpoint', value });
-  return [{ ...machine, state: 'diffing', mood: 'active', batch }, [
-    ...rows.map((row) => checkpoint({ pending_batch: row.seq })),
-    ...(machine.mood === 'active' ? [] : [{ tell: 'active' }]),
-    checkpoint({ start_next_batch: last_seq }),
-    ...rows.map((row) => checkpoint({ revs_diff: row })),
-    { ask: 'diff', value: rows },
-  ]];
+  return [
+    { ...machine, state: 'diffing', mood: 'active', batch },
+    [
+      ...rows.map((row) => checkpoint({ pending_batch: row.seq })),
+      ...(machine.mood === 'active' ? [] : [{ tell: 'active' }]),
+      checkpoint({ start_next_batch: last_seq }),
+      ...rows.map((row) => checkpoint({ revs_diff: row })),
+      { ask: 'diff', value: rows },
+    ],
+  ];
 }
 
 /**
@@ -154,7 +175,13 @@ function page(before, { page: { rows, last_seq, pending, end }, held }) {
 function idle(machine, { error }) {
   if (!error) return [{ ...machine, mood: 'pending' }, [{ tell: 'paused' }]];
   const value = { error, result: result(machine, 'aborting') };
-  return [{ ...machine, mood: 'stopped' }, [{ tell: 'requestError', value }, { tell: 'paused', value }]];
+  return [
+    { ...machine, mood: 'stopped' },
+    [
+      { tell: 'requestError', value },
+      { tell: 'paused', value },
+    ],
+  ];
 }
 
 /** @param {Machine} machine @param {{ missing: Record<string, any>, held?: boolean }} input @returns {Step} */
@@ -186,7 +213,9 @@ function wait(machine, input) {
  * @param {Machine} machine @param {{ docs: any[], results: any[], failure?: any, held?: boolean }} input @returns {Step}
  */
 function written(machine, { docs, results, failure, held }) {
-  const refused = new Map(results.filter((result) => result.error).map((result) => [result.id, result]));
+  const refused = new Map(
+    results.filter((result) => result.error).map((result) => [result.id, result]),
+  );
   const errors = docs.flatMap((doc) => refused.get(doc._id) ?? []);
   const changed = docs.filter((doc) => !refused.has(doc._id));
   const before = machine.counts;
@@ -198,7 +227,11 @@ function written(machine, { docs, results, failure, held }) {
     errors: [...before.errors, ...errors],
   };
   const after = machine.after ?? (failure ? { type: 'failed', error: failure } : null);
-  return tell({ ...machine, held, counts, after }, changed, errors.filter(isDenial).map((error) => ({ tell: 'denied', value: error })));
+  return tell(
+    { ...machine, held, counts, after },
+    changed,
+    errors.filter(isDenial).map((error) => ({ tell: 'denied', value: error })),
+  );
 }
 
 /**
@@ -210,23 +243,39 @@ function tell(machine, docs, denied = []) {
   // Apps may pass `last_seq` as `since`, so advance it only after all earlier changes are written.
   const isWhole = !more && !machine.held && machine.after?.type !== 'failed';
   const counts = isWhole ? { ...machine.counts, last_seq } : machine.counts;
-  const change = { ...counts, errors: [...counts.errors], docs, ...(typeof pending === 'number' && { pending }) };
-  const outputs = [...denied, ...(docs.length > 0 ? [{ tell: 'change', value: change }] : []), { ask: 'told' }];
+  const change = {
+    ...counts,
+    errors: [...counts.errors],
+    docs,
+    ...(typeof pending === 'number' && { pending }),
+  };
+  const outputs = [
+    ...denied,
+    ...(docs.length > 0 ? [{ tell: 'change', value: change }] : []),
+    { ask: 'told' },
+  ];
   return [{ ...machine, state: 'telling', counts }, outputs];
 }
 
 /** @param {Machine} machine @returns {Step} */
 function told(machine) {
   const { after } = machine;
-  if (after) return after.type === 'restart' ? start(machine) : failed({ ...machine, after: null }, /** @type {any} */ (after));
-  if (batchOf(machine).more) return [{ ...machine, state: 'fetching' }, [{ ask: 'fetch', value: null }]];
+  if (after)
+    return after.type === 'restart'
+      ? start(machine)
+      : failed({ ...machine, after: null }, /** @type {any} */ (after));
+  if (batchOf(machine).more)
+    return [{ ...machine, state: 'fetching' }, [{ ask: 'fetch', value: null }]];
   return save(machine);
 }
 
 /** How far the batch reached. @param {Machine} machine @returns {Step} */
 function save(machine) {
   const { last_seq: seq, end = false } = batchOf(machine);
-  return [{ ...machine, state: 'saving' }, [{ ask: machine.held ? 'hold' : 'save', value: { seq, end } }]];
+  return [
+    { ...machine, state: 'saving' },
+    [{ ask: machine.held ? 'hold' : 'save', value: { seq, end } }],
+  ];
 }
 
 /** @param {Machine} machine @returns {Step} */
@@ -234,30 +283,46 @@ function saved(machine) {
   const { last_seq, end } = batchOf(machine);
   if (!end) {
     const [next, outputs] = read(machine);
-    return [next, machine.held ? outputs : [{ tell: 'checkpoint', value: { checkpoint: last_seq } }, ...outputs]];
+    return [
+      next,
+      machine.held
+        ? outputs
+        : [{ tell: 'checkpoint', value: { checkpoint: last_seq } }, ...outputs],
+    ];
   }
   if (machine.live) return read({ ...machine, caughtUp: true });
-  return [{ ...machine, state: 'finishing', mood: 'pending' }, [{ tell: 'paused' }, { ask: 'told' }]];
+  return [
+    { ...machine, state: 'finishing', mood: 'pending' },
+    [{ tell: 'paused' }, { ask: 'told' }],
+  ];
 }
 
 /** @param {Machine} machine @returns {Step} */
 function complete(machine) {
-  return [{ ...machine, state: 'ended' }, [{ tell: 'complete', value: result(machine, 'complete') }]];
+  return [
+    { ...machine, state: 'ended' },
+    [{ tell: 'complete', value: result(machine, 'complete') }],
+  ];
 }
 
 /** @param {Machine} machine @param {{ error: any }} input @returns {Step} */
 function failed(machine, { error }) {
   const value = { error, result: result(machine, 'aborting') };
-  if (!machine.retry || isDenial(error) || error instanceof DatabaseDeletedError) return [{ ...machine, state: 'ended' }, [{ tell: 'error', value }]];
+  if (!machine.retry || isDenial(error) || error instanceof DatabaseDeletedError)
+    return [{ ...machine, state: 'ended' }, [{ tell: 'error', value }]];
   const paused = machine.mood === 'stopped' ? [] : [{ tell: 'paused', value }];
-  return [{ ...machine, state: 'resting', mood: 'stopped', counts: none() }, [
-    { tell: 'requestError', value }, ...paused, { ask: 'rest', value: error },
-  ]];
+  return [
+    { ...machine, state: 'resting', mood: 'stopped', counts: none() },
+    [{ tell: 'requestError', value }, ...paused, { ask: 'rest', value: error }],
+  ];
 }
 
 /** @param {Machine} machine @returns {Step} */
 function cancel(machine) {
-  return [{ ...machine, state: 'ended' }, [{ tell: 'complete', value: result(machine, 'cancelled') }]];
+  return [
+    { ...machine, state: 'ended' },
+    [{ tell: 'complete', value: result(machine, 'cancelled') }],
+  ];
 }
 
 /** @param {Machine} machine @returns {Step} */

@@ -43,8 +43,10 @@ async function lookAhead(place, idOf) {
   const both = ends(place);
   if (!both) return null;
   const { remote, local } = both;
-  const known = remembered(local.handle, remote.handle).catch(() => /** @type {{ id?: string, isCouch?: boolean }} */ ({}));
-  const targetEmpty = local === target && await isEmpty(local);
+  const known = remembered(local.handle, remote.handle).catch(
+    () => /** @type {{ id?: string, isCouch?: boolean }} */ ({}),
+  );
+  const targetEmpty = local === target && (await isEmpty(local));
   const { id: server, isCouch } = await known;
   if (!server) return targetEmpty ? { since: 0, targetEmpty, isSame: false } : null;
   remote.remembered = server;
@@ -54,7 +56,13 @@ async function lookAhead(place, idOf) {
   const id = await idOf(source === remote ? [end, target] : [source, end]);
   await untilEnded(id);
   const { last_seq: since, session_id: session } = await local.getLocal(id).catch(() => ({}));
-  return { id, since: since || 0, targetEmpty, isSame: Boolean(session), ...(isCouch && source === remote && { warm }) };
+  return {
+    id,
+    since: since || 0,
+    targetEmpty,
+    isSame: Boolean(session),
+    ...(isCouch && source === remote && { warm }),
+  };
 }
 
 /**
@@ -86,8 +94,16 @@ export async function open(run, attempt) {
     run.pipeline?.stop();
     const isPull = source.isRemote && !target.isRemote;
     if (chosen.first && isPull && targetEmpty) first ??= tellFirst(run, attempt);
-    run.tracker = run.isPush && remoteState ? new PushTracker(remoteState, options, since) : undefined;
-    run.pipeline = new Pipeline(place, since, parts, { targetEmpty, isSame, first, push: run.tracker, isRetry: attempt > 1, onReconnect });
+    run.tracker =
+      run.isPush && remoteState ? new PushTracker(remoteState, options, since) : undefined;
+    run.pipeline = new Pipeline(place, since, parts, {
+      targetEmpty,
+      isSame,
+      first,
+      push: run.tracker,
+      isRetry: attempt > 1,
+      onReconnect,
+    });
   };
   // A server's database is there, or is made, before anything is written. One that we know says so by its answers.
   const isThere = () => Promise.all([source, target].map((end) => end.isRemote && end.ready()));
@@ -108,7 +124,7 @@ export async function open(run, attempt) {
     await there;
   }
   // A new device has nothing to push. Reading its feed later would mean reading everything that the pull writes.
-  const isNewDevice = mayLook && !ahead && run.isPush && remoteState && await isEmpty(source);
+  const isNewDevice = mayLook && !ahead && run.isPush && remoteState && (await isEmpty(source));
   if (isNewDevice && run.isStarting(attempt)) {
     ahead = { since: 0, targetEmpty: false, isSame: false };
     begin(ahead.since, ahead);
@@ -116,7 +132,9 @@ export async function open(run, attempt) {
   const id = ahead?.id ?? (await actual)[0];
   if (!run.isStarting(attempt)) return undefined;
   const checkpoints = new Checkpoints({
-    source, target, id,
+    source,
+    target,
+    id,
     checkpoint: options.checkpoint,
     rollbacks: parts.rollbacks,
     targetLacks: (samples) => lacksAny(target, samples),
@@ -127,15 +145,18 @@ export async function open(run, attempt) {
   const reading = checkpoints.read();
   run.asked();
   const { since, sharesSession: isSame, isSourceAhead, isTargetAhead } = await reading;
-  if ((await actual)[0] !== id) throw new WentBack('The URL leads to a different server than before');
+  if ((await actual)[0] !== id)
+    throw new WentBack('The URL leads to a different server than before');
   // A server is asked what it holds only once.
-  const targetEmpty = ahead?.targetEmpty ?? (place.stats.docsWritten === 0 && await isEmpty(target));
+  const targetEmpty =
+    ahead?.targetEmpty ?? (place.stats.docsWritten === 0 && (await isEmpty(target)));
   if (run.isPush && isSourceAhead) await remoteState?.rewind();
   const skipsUnchecked = since !== 0 && (options.since !== undefined || !isSame);
   if (run.isPush && skipsUnchecked) await remoteState?.checkForRestore(options);
   if (!run.isPush && isTargetAhead) await run.hooks.onRemoteBehind();
   // If the two checkpoints say something else than ours, what was asked for ahead is thrown away.
-  const agrees = run.pipeline && !run.pipeline.failure && since === ahead?.since && isSame === ahead?.isSame;
+  const agrees =
+    run.pipeline && !run.pipeline.failure && since === ahead?.since && isSame === ahead?.isSame;
   if (ahead?.id && !(agrees && isSame)) await isThere();
   // Apps may delete the remote database once the replication is active, and a late setup would recreate it.
   await Promise.all([source, target].map((end) => end.isRemote && end.handleSetupSettled()));

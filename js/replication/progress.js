@@ -22,7 +22,8 @@ export function progressOf(replication, stats) {
       total,
       pending: left,
       rate: docsWritten / (Math.max(1_000, now - stats.began) / 1000),
-      remaining: phase === 'complete' || left === 0 ? 0 : speed > 0 ? Number(left) / speed / 1000 : null,
+      remaining:
+        phase === 'complete' || left === 0 ? 0 : speed > 0 ? Number(left) / speed / 1000 : null,
     });
   };
 }

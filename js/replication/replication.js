@@ -60,8 +60,20 @@ export function classes(Emitter) {
         this.run.handle({ type: 'cancel' });
       } else {
         const time = new Date().toISOString();
-        const counts = { docs_read: 0, docs_written: 0, doc_write_failures: 0, errors: [], last_seq: 0 };
-        this.end('complete', { ok: true, start_time: time, ...counts, status: 'cancelled', end_time: time });
+        const counts = {
+          docs_read: 0,
+          docs_written: 0,
+          doc_write_failures: 0,
+          errors: [],
+          last_seq: 0,
+        };
+        this.end('complete', {
+          ok: true,
+          start_time: time,
+          ...counts,
+          status: 'cancelled',
+          end_time: time,
+        });
       }
       // As in PouchDB, they hear of it after `complete`.
       for (const listener of listeners) callListener(listener, this, []);
@@ -91,11 +103,18 @@ export function classes(Emitter) {
       this.pull = pull;
       /** @type {Record<string, { mood: string, error?: any }>} */
       const moods = { push: { mood: 'begins' }, pull: { mood: 'begins' } };
-      for (const [direction, half, other] of /** @type {const} */ ([['push', push, 'pull'], ['pull', pull, 'push']])) {
-        half.on('change', (/** @type {any} */ change) => this.emit('change', { direction, change }));
+      for (const [direction, half, other] of /** @type {const} */ ([
+        ['push', push, 'pull'],
+        ['pull', pull, 'push'],
+      ])) {
+        half.on('change', (/** @type {any} */ change) =>
+          this.emit('change', { direction, change }),
+        );
         half.on('denied', (/** @type {any} */ doc) => this.emit('denied', { direction, doc }));
         half.on('first', (/** @type {any} */ first) => this.emit('first', first));
-        half.on('progress', (/** @type {any} */ progress) => this.emit('progress', { direction, ...progress }));
+        half.on('progress', (/** @type {any} */ progress) =>
+          this.emit('progress', { direction, ...progress }),
+        );
         half.on('active', () => {
           moods[direction] = { mood: 'active' };
           if (moods[other].mood !== 'active') this.emit('active', { direction });
@@ -106,20 +125,23 @@ export function classes(Emitter) {
         });
         if (live) half.on('complete', () => this[other].cancel());
       }
-      const promise = Promise.all([push, pull]).then(([pushed, pulled]) => {
-        const result = { push: pushed, pull: pulled };
-        this.emit('complete', result);
-        callback?.(null, result);
-        this.removeAllListeners();
-        return result;
-      }, (error) => {
-        this.cancel();
-        // As PouchDB: a callback gets the error in the event's place.
-        if (callback) callback(error);
-        else this.emit('error', error);
-        this.removeAllListeners();
-        if (callback) throw error;
-      });
+      const promise = Promise.all([push, pull]).then(
+        ([pushed, pulled]) => {
+          const result = { push: pushed, pull: pulled };
+          this.emit('complete', result);
+          callback?.(null, result);
+          this.removeAllListeners();
+          return result;
+        },
+        (error) => {
+          this.cancel();
+          // As PouchDB: a callback gets the error in the event's place.
+          if (callback) callback(error);
+          else this.emit('error', error);
+          this.removeAllListeners();
+          if (callback) throw error;
+        },
+      );
       this.then = promise.then.bind(promise);
       this.catch = promise.catch.bind(promise);
     }

@@ -98,7 +98,8 @@ export class Run {
     // A late answer ends no rest.
     if (machine === before) return;
     this.machine = machine;
-    if (machine.attempt !== before.attempt || isOver(machine) || machine.state === 'resting') this.stop();
+    if (machine.attempt !== before.attempt || isOver(machine) || machine.state === 'resting')
+      this.stop();
     for (const output of outputs) {
       // A listener cancelled: what was to follow is void.
       if (this.machine !== machine) return;
@@ -139,7 +140,8 @@ export class Run {
     const { source, target } = this.place;
     const ends = [source, target];
     const local = ends.find((end) => !end.isRemote);
-    const cause = local && typeof thrown?.code !== 'string' ? await storageError(local.handle, thrown) : thrown;
+    const cause =
+      local && typeof thrown?.code !== 'string' ? await storageError(local.handle, thrown) : thrown;
     const error = deletionError(source.handle) ?? deletionError(target.handle) ?? cause;
     for (const end of ends) if (end.isRemote) await end.explain(error);
     // Without its engine, the next attempt goes on by other means.
@@ -166,17 +168,25 @@ export class Run {
     }
     this.#restarts = 0;
     const failure = { code: 'fast_sync_restarts', kind: 'restarts', status: 0, reason: message };
-    this.handle({ type: 'failed', error: toError(failure, 'Too many restarts', remoteIdentity(this.place.target.handle)), attempt });
+    this.handle({
+      type: 'failed',
+      error: toError(failure, 'Too many restarts', remoteIdentity(this.place.target.handle)),
+      attempt,
+    });
   }
 
   /** Reads the checkpoints again, unless that is about to happen anyway. */
   restart() {
-    if (this.machine.state !== 'starting' && !isOver(this.machine)) this.handle({ type: 'restart' });
+    if (this.machine.state !== 'starting' && !isOver(this.machine))
+      this.handle({ type: 'restart' });
   }
 
   /** @param {number} attempt */
   async startAttempt(attempt) {
-    if (this.#restarts > 1) await pause(RESTART_DELAY_MS * 2 ** (this.#restarts - 2), (end) => { this.wake = end; });
+    if (this.#restarts > 1)
+      await pause(RESTART_DELAY_MS * 2 ** (this.#restarts - 2), (end) => {
+        this.wake = end;
+      });
     const started = await open(this, attempt);
     if (started) await this.tracker?.loadEarlierEvidence();
     return started;
@@ -195,8 +205,12 @@ export class Run {
       if (!replication.cancelled) replication.state = machine.mood;
     };
     if (!isFailure) move();
-    const told = event === 'change' ? { ok: true, start_time: this.startTime, ...value }
-      : isFailure ? withResult(value.error, value.result) : value;
+    const told =
+      event === 'change'
+        ? { ok: true, start_time: this.startTime, ...value }
+        : isFailure
+          ? withResult(value.error, value.result)
+          : value;
     replication.emit(event, told);
     // As with PouchDB, who hears of a failure still sees the state before it.
     if (isFailure && event === 'paused') move();
@@ -223,7 +237,12 @@ export class Run {
 
   /** Records the current batch, and checkpoints it. @param {{ seq: any, end: boolean }} position */
   async finishBatch({ seq, end }) {
-    const { checkpoints, tracker, machine, place: { source, target } } = this;
+    const {
+      checkpoints,
+      tracker,
+      machine,
+      place: { source, target },
+    } = this;
     const { rows = [], docs = [] } = machine.batch ?? {};
     this.task.move(rows.length);
     const present = await pipelineOf(this).finish();
@@ -231,7 +250,8 @@ export class Run {
     checkpoints?.addSamples(present.flatMap(leavesOf));
     await this.advance(seq, rows, machine.caughtUp && docs.length > 0);
     // An app that has replaced `put` expects to see every checkpoint.
-    if (end || !source.isUnmodified('put') || !target.isUnmodified('put')) await checkpoints?.flush();
+    if (end || !source.isUnmodified('put') || !target.isUnmodified('put'))
+      await checkpoints?.flush();
     if (!end) return;
     this.#restarts = 0;
     tracker?.markCaughtUp();
@@ -243,7 +263,13 @@ export class Run {
    * @param {any} seq @param {any[]} rows since the last call @param {boolean} isUrgent
    */
   async advance(seq, rows, isUrgent) {
-    const { checkpoints, tracker, isHeld, parts: { retryQueue }, place: { source } } = this;
+    const {
+      checkpoints,
+      tracker,
+      isHeld,
+      parts: { retryQueue },
+      place: { source },
+    } = this;
     const stableSeq = source.isRemote ? seq : await source.final(seq);
     const wasUncertain = this.isUncertain;
     this.isUncertain = stableSeq === undefined;
@@ -252,7 +278,10 @@ export class Run {
       throw new WentBack('Another tab may have written at earlier sequences');
     }
     if (this.isUncertain) checkpoints?.touch(isUrgent);
-    else if (isHeld) checkpoints?.touch(isUrgent, (fingerprint) => retryQueue.setResumePoint(stableSeq, fingerprint));
+    else if (isHeld)
+      checkpoints?.touch(isUrgent, (fingerprint) =>
+        retryQueue.setResumePoint(stableSeq, fingerprint),
+      );
     else checkpoints?.save(stableSeq, isUrgent);
     await tracker?.advance(rows, stableSeq);
   }
@@ -293,12 +322,19 @@ const asks = {
     };
     const page = await pipelineOf(run).read({ onIdle: wait ? onIdle : undefined, onSkipped });
     const { source, stats, progress } = run.place;
-    stats.handed(page.rows.length, page.end ? 0 : page.pending ?? (await behind(source, page.last_seq)));
+    stats.handed(
+      page.rows.length,
+      page.end ? 0 : (page.pending ?? (await behind(source, page.last_seq))),
+    );
     if (!page.end) progress('reading');
     return { type: 'page', page, held: run.isHeld };
   },
   async diff(run, rows) {
-    const { tracker, remoteState, place: { source, target } } = run;
+    const {
+      tracker,
+      remoteState,
+      place: { source, target },
+    } = run;
     for (const end of [source, target]) if (end.isRemote) end.assertOpen();
     const compared = await pipelineOf(run).diff();
     const { missing } = compared;
@@ -321,13 +357,20 @@ const asks = {
     // The source may have sent later revisions than its feed named.
     if (!run.isPush) await run.remoteState?.recordPulled(asRows(docs));
     const began = performance.now();
-    const written = await pipelineOf(run).write(docs).catch((failure) => ({ docs: [], results: [], samples: [], failure }));
+    const written = await pipelineOf(run)
+      .write(docs)
+      .catch((failure) => ({ docs: [], results: [], samples: [], failure }));
     run.place.stats.writeMs += performance.now() - began;
     run.checkpoints?.addSamples(written.samples ?? []);
     if (run.machine.batch?.more) run.checkpoints?.touch(false);
     // The state machine waits for the result of a write, so an error has to be part of it.
     const recordError = await run.tracker?.written(written).catch((error) => error);
-    return { type: 'written', ...written, failure: written.failure ?? recordError, held: run.isHeld };
+    return {
+      type: 'written',
+      ...written,
+      failure: written.failure ?? recordError,
+      held: run.isHeld,
+    };
   },
   async told(run) {
     if (run.machine.state === 'finishing') await run.hooks.beforeComplete();
@@ -346,7 +389,9 @@ const asks = {
     } catch {
       run.rested = backOff(run.rested);
     }
-    await pause(run.rested, (end) => { run.wake = end; });
+    await pause(run.rested, (end) => {
+      run.wake = end;
+    });
     return { type: 'begin' };
   },
 };
@@ -380,7 +425,8 @@ function pipelineOf({ pipeline }) {
 function withResult(error, result) {
   const told = Object.create(Error.prototype);
   // Those of a browser's exception are not its own.
-  if (!Object.hasOwn(error, 'message')) Object.assign(told, { name: error.name, message: error.message });
+  if (!Object.hasOwn(error, 'message'))
+    Object.assign(told, { name: error.name, message: error.message });
   for (const name of Object.getOwnPropertyNames(error)) told[name] = error[name];
   return Object.assign(told, { result });
 }

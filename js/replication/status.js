@@ -12,7 +12,14 @@ const DOC_ID = '_local/fast-sync-status';
 const MAX_STORED_ENTRIES = 20;
 const STORE_INTERVAL_MS = 1_000;
 /** Of two directions, the one whose state comes first here is shown. */
-const STATES = /** @type {const} */ (['error', 'offline', 'syncing', 'connecting', 'stopped', 'up-to-date']);
+const STATES = /** @type {const} */ ([
+  'error',
+  'offline',
+  'syncing',
+  'connecting',
+  'stopped',
+  'up-to-date',
+]);
 
 /**
  * @typedef {typeof STATES[number]} State
@@ -62,8 +69,11 @@ export class Status {
     this.#remoteState = remoteState;
     this.#db = remoteState?.local.handle;
     const identity = remoteState && remoteIdentity(remoteState.remote.handle);
-    this.#key = hash(JSON.stringify([identity, Boolean(push), directions.map(({ options }) => scopeOf(options))]));
-    this.#counter = remoteState && push && new UploadCounter(remoteState, push, () => this.#publish());
+    this.#key = hash(
+      JSON.stringify([identity, Boolean(push), directions.map(({ options }) => scopeOf(options))]),
+    );
+    this.#counter =
+      remoteState && push && new UploadCounter(remoteState, push, () => this.#publish());
     this.#isLive = directions.some(({ options }) => options.live || options.continuous);
     this.#running = directions.filter(({ replication }) => !replication.cancelled).length;
     this.#directions = directions.map((direction) => this.#follow(direction, direction === push));
@@ -85,7 +95,13 @@ export class Status {
   /** @param {Direction} direction @param {boolean} isPush @returns {DirectionStatus} */
   #follow({ replication, stats }, isPush) {
     /** @type {DirectionStatus} */
-    const status = { state: replication.cancelled ? 'stopped' : 'connecting', error: null, stats, isPush, baseline: 0 };
+    const status = {
+      state: replication.cancelled ? 'stopped' : 'connecting',
+      error: null,
+      stats,
+      isPush,
+      baseline: 0,
+    };
     const enter = (/** @type {State} */ state, /** @type {any} */ error = null) => {
       Object.assign(status, { state, error });
       this.#update();
@@ -111,7 +127,8 @@ export class Status {
       // After a restore, the evidence for earlier uploads has to be rebuilt even if the app never reads the status.
       if (this.#remoteState?.wasRewound && !this.#shown.isObserved) this.#activate();
       // A push that has restarted pauses again without having been active.
-      if (isPush && this.#transferState === 'up-to-date' && this.#shown.isObserved) this.#counter?.confirm();
+      if (isPush && this.#transferState === 'up-to-date' && this.#shown.isObserved)
+        this.#counter?.confirm();
       enter('up-to-date');
     });
     replication.prependListener('requestError', fail);
@@ -145,7 +162,11 @@ export class Status {
 
   #store() {
     this.#storedAt = performance.now();
-    const entry = { key: this.#key, done: this.#shown.now.done, lastSync: this.#lastSync?.getTime() };
+    const entry = {
+      key: this.#key,
+      done: this.#shown.now.done,
+      lastSync: this.#lastSync?.getTime(),
+    };
     const stored = updateNote(this.#db, DOC_ID, ({ entries = [] }) => {
       const others = entries.filter((/** @type {any} */ { key }) => key !== entry.key);
       return { entries: [entry, ...others].slice(0, MAX_STORED_ENTRIES) };
@@ -154,7 +175,9 @@ export class Status {
   }
 
   get #dominant() {
-    return this.#directions.reduce((a, b) => (STATES.indexOf(b.state) < STATES.indexOf(a.state) ? b : a));
+    return this.#directions.reduce((a, b) =>
+      STATES.indexOf(b.state) < STATES.indexOf(a.state) ? b : a,
+    );
   }
 
   /** @returns {import('./upload-counter.js').EditTracking} */
@@ -189,9 +212,14 @@ export class Status {
 
   /** `up-to-date` needs a count that began after both directions had caught up, and found no outstanding upload. @returns {State} */
   #visibleState() {
-    if (this.#transferState !== 'up-to-date' || !this.#counter || this.#counter.isUpToDate) return this.#transferState;
+    if (this.#transferState !== 'up-to-date' || !this.#counter || this.#counter.isUpToDate)
+      return this.#transferState;
     if (this.#running === 0) return 'stopped';
-    return this.#shown.now.state === 'connecting' && this.#shown.isObserved && !this.#counter.hasOutstanding ? 'connecting' : 'syncing';
+    return this.#shown.now.state === 'connecting' &&
+      this.#shown.isObserved &&
+      !this.#counter.hasOutstanding
+      ? 'connecting'
+      : 'syncing';
   }
 
   #nextDone() {
@@ -210,12 +238,26 @@ export class Status {
     const previous = this.#shown.now;
     const state = this.#visibleState();
     if (state === 'up-to-date') this.#lastSync = this.#transferStateAt;
-    const next = { state, done: this.#nextDone(), lastSync: this.#lastSync, pendingUploads: this.#counter?.pending ?? null, error: this.#dominant.error };
-    if (Object.entries(next).every(([name, value]) => value === previous[/** @type {keyof typeof next} */ (name)])) return;
+    const next = {
+      state,
+      done: this.#nextDone(),
+      lastSync: this.#lastSync,
+      pendingUploads: this.#counter?.pending ?? null,
+      error: this.#dominant.error,
+    };
+    if (
+      Object.entries(next).every(
+        ([name, value]) => value === previous[/** @type {keyof typeof next} */ (name)],
+      )
+    )
+      return;
     this.#shown.now = next;
-    const isStoreDue = state !== previous.state || performance.now() - this.#storedAt > STORE_INTERVAL_MS;
+    const isStoreDue =
+      state !== previous.state || performance.now() - this.#storedAt > STORE_INTERVAL_MS;
     if (this.#db && this.#shown.isObserved && isStoreDue) this.#store();
-    const removed = this.#finalListeners.filter((listener) => this.#running === 0 && !this.#emitter.rawListeners('status').includes(listener));
+    const removed = this.#finalListeners.filter(
+      (listener) => this.#running === 0 && !this.#emitter.rawListeners('status').includes(listener),
+    );
     this.#emitter.emit('status', next);
     for (const listener of removed) callListener(listener, this.#emitter, [next]);
   }
@@ -224,12 +266,19 @@ export class Status {
 /** @param {DirectionStatus[]} directions @returns {number} from 0 to 1 */
 function fractionDone(directions) {
   // A direction that has not read its feed yet may have any number of changes.
-  const total = directions.reduce((sum, { stats, baseline }) => sum + (stats.total ?? Infinity) - baseline, 0);
+  const total = directions.reduce(
+    (sum, { stats, baseline }) => sum + (stats.total ?? Infinity) - baseline,
+    0,
+  );
   const left = directions.reduce((sum, { stats }) => sum + Number(stats.left), 0);
   return total > 0 && total < Infinity ? Math.max(0, 1 - left / total) : 0;
 }
 
 /** @param {any} error */
 function isOffline({ code }) {
-  return code === 'fast_sync_network' || code === 'fast_sync_stalled' || globalThis.navigator?.onLine === false;
+  return (
+    code === 'fast_sync_network' ||
+    code === 'fast_sync_stalled' ||
+    globalThis.navigator?.onLine === false
+  );
 }

@@ -26,13 +26,15 @@ export class Task {
     const id = this.tasks.add({ name: this.kind });
     this.id = id;
     this.done = 0;
-    const described = this.source.info().then((/** @type {any} */ { db_name: name, update_seq: seq }) => {
-      const task = this.tasks.get(id);
-      if (!task) return;
-      // If the server sends no name, PouchDB fills in the URL, with its password.
-      task.name = `${this.kind} from ${remoteIdentity(name ?? this.source.handle)}`;
-      task.total_items = parseInt(seq, 10) - (parseInt(since, 10) || 0);
-    });
+    const described = this.source
+      .info()
+      .then((/** @type {any} */ { db_name: name, update_seq: seq }) => {
+        const task = this.tasks.get(id);
+        if (!task) return;
+        // If the server sends no name, PouchDB fills in the URL, with its password.
+        task.name = `${this.kind} from ${remoteIdentity(name ?? this.source.handle)}`;
+        task.total_items = parseInt(seq, 10) - (parseInt(since, 10) || 0);
+      });
     described.catch(() => {});
   }
 

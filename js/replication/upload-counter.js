@@ -67,15 +67,18 @@ export class UploadCounter {
   /** Called when both directions have caught up: completes the records of uploads, and counts. */
   confirm() {
     const version = this.#version;
-    this.#confirming = this.#confirming.then(async () => {
-      const { run } = this.#push.replication;
-      if (!run || version !== this.#version) return;
-      // The checkpoint shows whether the server still has earlier uploads. If it fails, the push restarts.
-      await run.checkpoints?.flushUploads();
-      // If the comparison fails, the documents stay pending.
-      await this.#compareSkippedChanges(run).catch(() => this.#retryLater(version));
-      this.#confirmedVersion = version;
-    }).catch(() => {}).then(() => this.count());
+    this.#confirming = this.#confirming
+      .then(async () => {
+        const { run } = this.#push.replication;
+        if (!run || version !== this.#version) return;
+        // The checkpoint shows whether the server still has earlier uploads. If it fails, the push restarts.
+        await run.checkpoints?.flushUploads();
+        // If the comparison fails, the documents stay pending.
+        await this.#compareSkippedChanges(run).catch(() => this.#retryLater(version));
+        this.#confirmedVersion = version;
+      })
+      .catch(() => {})
+      .then(() => this.count());
   }
 
   /** Counts now, or after the count in progress. */
@@ -129,7 +132,10 @@ export class UploadCounter {
   #retryLater(version) {
     clearTimeout(this.#retryTimer);
     if (this.#tracking !== 'feed') return;
-    this.#retryTimer = setTimeout(() => version === this.#version && this.confirm(), RETRY_DELAY_MS);
+    this.#retryTimer = setTimeout(
+      () => version === this.#version && this.confirm(),
+      RETRY_DELAY_MS,
+    );
   }
 
   stop() {
@@ -148,9 +154,16 @@ export class UploadCounter {
     if (from >= to) return;
     const { options, chosen } = place;
     const { signal } = this.#stopped;
-    await new LeafComparison({ remoteState: this.#remoteState, direction: 'push', options, chosen, signal, range: { from, to } }).run();
+    await new LeafComparison({
+      remoteState: this.#remoteState,
+      direction: 'push',
+      options,
+      chosen,
+      signal,
+      range: { from, to },
+    }).run();
     // Do not repeat a comparison whose result cannot be stored.
-    this.#canAdvanceWatermark = await tracker.readWatermark() > from;
+    this.#canAdvanceWatermark = (await tracker.readWatermark()) > from;
   }
 
   async #countUntilCurrent() {
@@ -160,7 +173,9 @@ export class UploadCounter {
       this.#needsCount = false;
       const version = this.#confirmedVersion;
       const pushedSeq = this.#push.replication.run?.tracker?.position ?? 0;
-      const result = await scanPending(local, remote.handle, this.#push.options, signal).catch(() => undefined);
+      const result = await scanPending(local, remote.handle, this.#push.options, signal).catch(
+        () => undefined,
+      );
       if (signal.aborted) break;
       this.#pending = result?.ids.size ?? null;
       this.#hasOutstanding = !result || result.lastSeq > pushedSeq;

@@ -55,21 +55,26 @@ export class LeafComparison {
    * @throws if a database fails, or the signal aborts
    */
   async run() {
-    const { signal, range, remoteState: { local }, onBatch } = this.#params;
+    const {
+      signal,
+      range,
+      remoteState: { local },
+      onBatch,
+    } = this.#params;
     const stop = () => this.#pipeline.stop();
     signal.addEventListener('abort', stop);
     try {
       // Once another tab may have written at earlier sequences, the rest of the pass cannot advance the watermark.
-      let isOrdered = await local.final(0) !== undefined;
+      let isOrdered = (await local.final(0)) !== undefined;
       for (;;) {
         if (signal.aborted) throw new Error('cancelled');
         const page = await this.#pipeline.read();
         const lastSeq = range ? Math.min(page.last_seq, range.to) : page.last_seq;
         const rows = range ? page.rows.filter(({ seq }) => seq <= range.to) : page.rows;
-        const stableSeq = this.#tracker && await local.final(lastSeq);
+        const stableSeq = this.#tracker && (await local.final(lastSeq));
         isOrdered &&= stableSeq !== undefined;
         const missing = await this.#compareBatch(rows, isOrdered ? stableSeq : undefined);
-        onBatch?.({ rows, missing, pending: page.end ? 0 : page.pending ?? null });
+        onBatch?.({ rows, missing, pending: page.end ? 0 : (page.pending ?? null) });
         if (page.end || lastSeq === range?.to) return { isTruncated: Boolean(page.isTruncated) };
         // What is still missing is reported, not retried.
         this.#retryQueue.clear();
@@ -112,7 +117,9 @@ export class LeafComparison {
 
   /** PouchDB's `revsDiff` also lists ancestors whose bodies were compacted away. @param {Revision[]} revisions */
   async #withoutAncestors(revisions) {
-    const isAncestor = await Promise.all(revisions.map((revision) => hasDescendant(this.#place.target.handle, revision)));
+    const isAncestor = await Promise.all(
+      revisions.map((revision) => hasDescendant(this.#place.target.handle, revision)),
+    );
     return revisions.filter((_, index) => !isAncestor[index]);
   }
 }

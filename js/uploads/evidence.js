@@ -40,7 +40,9 @@ export class Evidence {
 
   /** The revisions of the scope that are recorded as missing. */
   get missing() {
-    return this.#state.missing.filter(({ scopes }) => this.#scope === UNFILTERED || scopes.includes(this.#scope));
+    return this.#state.missing.filter(
+      ({ scopes }) => this.#scope === UNFILTERED || scopes.includes(this.#scope),
+    );
   }
 
   /**
@@ -74,6 +76,10 @@ export class Evidence {
   /** @param {Revision} leaf @param {number} seq of its row in the local feed */
   isOnServer(leaf, seq) {
     if (this.isRecordedMissing(leaf)) return false;
-    return seq <= this.watermark || seq <= watermarkOf(this.#state, UNFILTERED) || this.#hashes.has(hashRevision(leaf));
+    return (
+      seq <= this.watermark ||
+      seq <= watermarkOf(this.#state, UNFILTERED) ||
+      this.#hashes.has(hashRevision(leaf))
+    );
   }
 }

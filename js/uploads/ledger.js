@@ -113,19 +113,25 @@ export class Ledger {
    * @param {Findings} findings
    */
   record({ scope = UNFILTERED, present = [], presentSeq, missing = [], range }) {
-    return this.#update(async (state) => {
-      const previousWatermark = watermarkOf(state, scope);
-      const hasArrivals = removeMissing(state, present);
-      const ids = new Set([...present, ...missing].map(({ id }) => id));
-      await this.#removeNonLeaves(state, state.missing.filter(({ id }) => ids.has(id)));
-      if (!addMissing(state, missing, scope, range?.from ?? 0)) {
-        discardEvidence(state, { [scope]: Math.min(previousWatermark, range?.from ?? 0) });
-      } else if (range && range.from <= watermarkOf(state, scope)) {
-        advance(state, scope, range.to);
-      }
-      const isNew = presentSeq !== undefined && (presentSeq > previousWatermark || hasArrivals);
-      if (isNew) await this.#addHashes(state, present, presentSeq);
-    }, { revokesEvidence: missing.length > 0 });
+    return this.#update(
+      async (state) => {
+        const previousWatermark = watermarkOf(state, scope);
+        const hasArrivals = removeMissing(state, present);
+        const ids = new Set([...present, ...missing].map(({ id }) => id));
+        await this.#removeNonLeaves(
+          state,
+          state.missing.filter(({ id }) => ids.has(id)),
+        );
+        if (!addMissing(state, missing, scope, range?.from ?? 0)) {
+          discardEvidence(state, { [scope]: Math.min(previousWatermark, range?.from ?? 0) });
+        } else if (range && range.from <= watermarkOf(state, scope)) {
+          advance(state, scope, range.to);
+        }
+        const isNew = presentSeq !== undefined && (presentSeq > previousWatermark || hasArrivals);
+        if (isNew) await this.#addHashes(state, present, presentSeq);
+      },
+      { revokesEvidence: missing.length > 0 },
+    );
   }
 
   /**
@@ -146,7 +152,10 @@ export class Ledger {
   /** @param {State} state @param {Revision[]} records */
   async #removeNonLeaves(state, records) {
     const trees = await Promise.all(records.map(({ id }) => readRevisionTree(this.#db, id)));
-    removeMissing(state, records.filter(({ rev }, index) => !trees[index].get(rev)?.isLeaf));
+    removeMissing(
+      state,
+      records.filter(({ rev }, index) => !trees[index].get(rev)?.isLeaf),
+    );
   }
 
   /**
@@ -163,14 +172,16 @@ export class Ledger {
    * @param {{ revokesEvidence?: boolean }} [options] whether the stored state may be wrong without this change
    */
   async #update(change, { revokesEvidence = false } = {}) {
-    this.#lastUpdate = this.#lastUpdate.then(async () => {
-      if (invalidLedgers.has(this.#key)) await this.#delete();
-      try {
-        await this.#apply(change);
-      } catch {
-        if (revokesEvidence) await this.#invalidate();
-      }
-    }).catch(() => {});
+    this.#lastUpdate = this.#lastUpdate
+      .then(async () => {
+        if (invalidLedgers.has(this.#key)) await this.#delete();
+        try {
+          await this.#apply(change);
+        } catch {
+          if (revokesEvidence) await this.#invalidate();
+        }
+      })
+      .catch(() => {});
     await this.#lastUpdate;
   }
 
@@ -190,7 +201,8 @@ export class Ledger {
 
   /** @param {number} from @param {number} to exclusive */
   async #deleteChunks(from, to) {
-    for (let number = from; number < to; number++) await removeNote(this.#db, this.#chunkId(number));
+    for (let number = from; number < to; number++)
+      await removeNote(this.#db, this.#chunkId(number));
   }
 
   #emitChange() {
@@ -247,7 +259,15 @@ export function watermarkOf(state, scope) {
 }
 
 /** Fills in the defaults. Updates replace fields, and never change their values in place. @param {Partial<State>} doc @returns {State} */
-export function stateOf({ watermarks = {}, missing = [], hashes = [], hashesSeq = 0, firstChunk = 0, chunkSeqs = [], epoch = 0 }) {
+export function stateOf({
+  watermarks = {},
+  missing = [],
+  hashes = [],
+  hashesSeq = 0,
+  firstChunk = 0,
+  chunkSeqs = [],
+  epoch = 0,
+}) {
   return { watermarks, missing, hashes, hashesSeq, firstChunk, chunkSeqs, epoch };
 }
 
@@ -270,7 +290,9 @@ function addMissing(state, revisions, scope, afterSeq) {
   const records = new Map(state.missing.map((record) => [revisionKey(record), record]));
   for (const revision of revisions) {
     const key = revisionKey(revision);
-    const others = records.get(key)?.scopes.filter((other) => other !== scope && other in state.watermarks) ?? [];
+    const others =
+      records.get(key)?.scopes.filter((other) => other !== scope && other in state.watermarks) ??
+      [];
     records.set(key, { ...revision, scopes: [...others, scope] });
   }
   if (records.size > MAX_MISSING) return false;
@@ -295,12 +317,15 @@ function reopenOtherFilters(state, scope, seq) {
 function advance(state, scope, seq) {
   if (seq <= watermarkOf(state, scope)) return;
   const others = Object.entries(state.watermarks).filter(([other]) => other !== scope);
-  const kept = others.filter(([other], index) => other === UNFILTERED || others.length - index < MAX_FILTERED_WATERMARKS);
+  const kept = others.filter(
+    ([other], index) => other === UNFILTERED || others.length - index < MAX_FILTERED_WATERMARKS,
+  );
   state.watermarks = { ...Object.fromEntries(kept), [scope]: seq };
 
   trimHashes(state);
   // An occasional push of a few ids must not delete what the regular sync still needs.
-  if (!scope.startsWith(BY_ID)) dropChunks(state, state.chunkSeqs.filter((chunkSeq) => chunkSeq <= seq).length);
+  if (!scope.startsWith(BY_ID))
+    dropChunks(state, state.chunkSeqs.filter((chunkSeq) => chunkSeq <= seq).length);
 }
 
 /** @param {State} state @param {State['watermarks']} watermarks those that remain valid */
@@ -319,7 +344,8 @@ function dropChunks(state, count) {
 
 /** @param {State} state */
 function trimHashes(state) {
-  if (state.hashesSeq <= watermarkOf(state, UNFILTERED)) state.hashes = state.hashes.slice(-RETAINED_HASHES);
+  if (state.hashesSeq <= watermarkOf(state, UNFILTERED))
+    state.hashes = state.hashes.slice(-RETAINED_HASHES);
 }
 
 /** Not a counter, which would repeat its values after the ledger was deleted. */

@@ -19,7 +19,10 @@ const MIN_COMPACTED_CHANGES = 1_000;
 export async function pendingUploads(db, remote, options = {}) {
   checkDatabases('pendingUploads', db, remote);
   const pushOptions = { ...options, ...options.push };
-  const resolved = typeof remote === 'string' ? remoteIdentity(remote, { ...db.constructor.__defaults, ...options }) : remote;
+  const resolved =
+    typeof remote === 'string'
+      ? remoteIdentity(remote, { ...db.constructor.__defaults, ...options })
+      : remote;
   const { ids } = await scanPending(new Local(db), resolved, pushOptions);
   return [...ids];
 }
@@ -40,8 +43,10 @@ export function pendingOf(directions) {
  * @throws {TypeError} unless `db` is a local database, and `remote` a remote one or a string
  */
 export function checkDatabases(caller, db, remote) {
-  if (typeof db?.changes !== 'function' || db._remote) throw new TypeError(`${caller}: the first argument must be a local database`);
-  if (typeof remote !== 'string' && !remote?._remote) throw new TypeError(`${caller}: the second argument must be a remote database or its URL`);
+  if (typeof db?.changes !== 'function' || db._remote)
+    throw new TypeError(`${caller}: the first argument must be a local database`);
+  if (typeof remote !== 'string' && !remote?._remote)
+    throw new TypeError(`${caller}: the second argument must be a remote database or its URL`);
 }
 
 /**
@@ -68,15 +73,19 @@ export async function scanPending(local, remote, options, signal) {
     for (const row of rows) {
       const pending = leavesOf(row).filter((leaf) => !evidence.isOnServer(leaf, row.seq));
       if (pending.length > 0) ids.add(row.id);
-      if (pending.some((leaf) => !evidence.isRecordedMissing(leaf))) lastSeq = Math.max(lastSeq, row.seq);
+      if (pending.some((leaf) => !evidence.isRecordedMissing(leaf)))
+        lastSeq = Math.max(lastSeq, row.seq);
       if (ids.size === 0 && row.seq !== Infinity) confirmedSeq = row.seq;
     }
   });
-  const isStale = ledger ? evidence.epoch !== epoch : await findLedger(local.handle, remote) !== undefined;
+  const isStale = ledger
+    ? evidence.epoch !== epoch
+    : (await findLedger(local.handle, remote)) !== undefined;
   if (isStale) return scanPending(local, remote, options, signal);
 
   for (const { id } of evidence.missing) ids.add(id);
   // With `indexeddb`, another tab may still write at an earlier sequence (databases/tabs.js).
-  if (confirmedSeq - watermark >= MIN_COMPACTED_CHANGES && !local.countsAlone) await ledger?.compact(scope, confirmedSeq, epoch);
+  if (confirmedSeq - watermark >= MIN_COMPACTED_CHANGES && !local.countsAlone)
+    await ledger?.compact(scope, confirmedSeq, epoch);
   return { ids, lastSeq };
 }

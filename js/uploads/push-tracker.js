@@ -15,7 +15,9 @@ import { scopeOf, watermarkOf } from './ledger.js';
  */
 export function unconfirmedLeaves(rows, { missing, refused }) {
   const failedIds = new Set(refused.map(({ id }) => id));
-  return rows.flatMap(leavesOf).filter(({ id, rev }) => failedIds.has(id) || missing[id]?.missing?.includes(rev));
+  return rows
+    .flatMap(leavesOf)
+    .filter(({ id, rev }) => failedIds.has(id) || missing[id]?.missing?.includes(rev));
 }
 
 export class PushTracker {
@@ -84,10 +86,16 @@ export class PushTracker {
 
   /** Starts a batch. @param {any[]} rows @param {Compared} compared */
   async compared(rows, compared) {
-    this.#unconfirmed = new Map(unconfirmedLeaves(rows, compared).map((leaf) => [revisionKey(leaf), leaf]));
+    this.#unconfirmed = new Map(
+      unconfirmedLeaves(rows, compared).map((leaf) => [revisionKey(leaf), leaf]),
+    );
     const evidence = this.#earlierEvidence;
     if (!evidence) return;
-    const hasLostRevisions = rows.some((row) => leavesOf(row).some((leaf) => evidence.isOnServer(leaf, row.seq) && this.#unconfirmed.has(revisionKey(leaf))));
+    const hasLostRevisions = rows.some((row) =>
+      leavesOf(row).some(
+        (leaf) => evidence.isOnServer(leaf, row.seq) && this.#unconfirmed.has(revisionKey(leaf)),
+      ),
+    );
     if (!hasLostRevisions) return;
     this.#earlierEvidence = undefined;
     await this.#remoteState.rewind();
@@ -103,7 +111,9 @@ export class PushTracker {
     const dropped = await this.#findDropped(docs);
     const missing = [];
     for (const revision of docs.map(revisionOf)) {
-      const error = errors.find(({ id, rev = revision.rev }) => id === revision.id && rev === revision.rev);
+      const error = errors.find(
+        ({ id, rev = revision.rev }) => id === revision.id && rev === revision.rev,
+      );
       if (error || dropped[revision.id]?.missing?.includes(revision.rev)) missing.push(revision);
       else this.#unconfirmed.delete(revisionKey(revision));
     }
@@ -132,7 +142,9 @@ export class PushTracker {
     this.#unconfirmed.clear();
     // While the watermark cannot advance, every push reads the same rows. Store their hashes only once.
     const evidence = seq === undefined ? this.#earlierEvidence : undefined;
-    const newRows = evidence ? rows.filter((row) => !leavesOf(row).every((leaf) => evidence.isOnServer(leaf, row.seq))) : rows;
+    const newRows = evidence
+      ? rows.filter((row) => !leavesOf(row).every((leaf) => evidence.isOnServer(leaf, row.seq)))
+      : rows;
     await this.#record({ ...presentLeaves(newRows, missing), missing }, seq ?? this.#position);
   }
 
@@ -153,6 +165,8 @@ export class PushTracker {
 /** @param {any[]} rows @param {Revision[]} missing */
 function presentLeaves(rows, missing) {
   const keys = new Set(missing.map(revisionKey));
-  const present = rows.flatMap(leavesOf).filter((leaf) => keys.size === 0 || !keys.has(revisionKey(leaf)));
+  const present = rows
+    .flatMap(leavesOf)
+    .filter((leaf) => keys.size === 0 || !keys.has(revisionKey(leaf)));
   return { present, presentSeq: rows.reduce((max, { seq }) => Math.max(max, seq), 0) };
 }

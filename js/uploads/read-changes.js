@@ -37,12 +37,14 @@ export async function readChanges(local, options, since, visit) {
     const from = position;
     await readPass();
     if ((await local.info()).update_seq === position) return;
-    if (pass > 1 && await hasEverySeq(local, from, position)) return;
+    if (pass > 1 && (await hasEverySeq(local, from, position))) return;
   }
 
   // `allDocs` never omits a live document. Comparing it before and after a pass finds those that moved.
   const before = new Set();
-  await readWinners(local, (winners) => winners.forEach((winner) => before.add(hashRevision(winner))));
+  await readWinners(local, (winners) =>
+    winners.forEach((winner) => before.add(hashRevision(winner))),
+  );
   await readPass();
   await readWinners(local, (winners) => {
     const moved = winners.filter((winner) => !before.has(hashRevision(winner)));

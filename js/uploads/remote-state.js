@@ -58,10 +58,14 @@ export class RemoteState {
   async #openLedger() {
     const { local, remote } = this;
     const id = await remote.id();
-    const isCouch = remote.isRemote && await remote.isCouch();
+    const isCouch = remote.isRemote && (await remote.isCouch());
     const identity = remoteIdentity(remote.handle);
     try {
-      return new Ledger(local.handle, identity, await remember(local.handle, remote.handle, id, isCouch));
+      return new Ledger(
+        local.handle,
+        identity,
+        await remember(local.handle, remote.handle, id, isCouch),
+      );
     } catch {
       // A full disk must not stop a push. But offline, the URL would still lead to the previous server's ledger.
       const previous = await findLedger(local.handle, identity).catch(() => undefined);
@@ -72,7 +76,10 @@ export class RemoteState {
 
   /** Whether all leaves of a local change have just been pulled. @param {any} row */
   wasPulled(row) {
-    return this.#recentlyPulled.size > 0 && leavesOf(row).every((leaf) => this.#recentlyPulled.has(revisionKey(leaf)));
+    return (
+      this.#recentlyPulled.size > 0 &&
+      leavesOf(row).every((leaf) => this.#recentlyPulled.has(revisionKey(leaf)))
+    );
   }
 
   /**
@@ -114,7 +121,8 @@ export class RemoteState {
    */
   async checkForRestore(options) {
     const sample = await this.#sampleRecorded(options).catch(() => []);
-    const hasLostRevisions = sample.length > 0 && await lacksAny(this.remote, sample).catch(() => false);
+    const hasLostRevisions =
+      sample.length > 0 && (await lacksAny(this.remote, sample).catch(() => false));
     if (hasLostRevisions) await this.rewind();
   }
 
@@ -125,8 +133,14 @@ export class RemoteState {
     for (let span = SAMPLE_ROWS; evidence.lastSeq > 0; span *= 4) {
       const since = Math.max(0, evidence.lastSeq - span);
       /** @type {{ results: any[] }} */
-      const { results } = await this.local.changes({ ...changesOptions(options), since, limit: SAMPLE_ROWS });
-      const sample = results.filter(filter).flatMap((row) => leavesOf(row).filter((leaf) => evidence.isOnServer(leaf, row.seq)));
+      const { results } = await this.local.changes({
+        ...changesOptions(options),
+        since,
+        limit: SAMPLE_ROWS,
+      });
+      const sample = results
+        .filter(filter)
+        .flatMap((row) => leavesOf(row).filter((leaf) => evidence.isOnServer(leaf, row.seq)));
       if (sample.length > 0 || since === 0) return sample;
     }
     return [];

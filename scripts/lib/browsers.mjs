@@ -21,7 +21,11 @@ const BROWSERS = {
     debianPackages: 'webkit2gtk-driver xvfb',
     candidates() {
       const hasDriver = ['WebKitWebDriver', 'Xvfb'].every((name) => onPath([name]).length > 0);
-      return hasDriver ? ['4.1', '6.0'].map((version) => `/usr/lib/${machine()}-linux-gnu/webkit2gtk-${version}/MiniBrowser`) : [];
+      return hasDriver
+        ? ['4.1', '6.0'].map(
+            (version) => `/usr/lib/${machine()}-linux-gnu/webkit2gtk-${version}/MiniBrowser`,
+          )
+        : [];
     },
   },
 };
@@ -32,7 +36,9 @@ const BROWSERS = {
  * @returns {string | undefined} the path of the executable
  */
 export function findBrowser(id) {
-  return process.env[id.toUpperCase()] || BROWSERS[id].candidates().find((path) => existsSync(path));
+  return (
+    process.env[id.toUpperCase()] || BROWSERS[id].candidates().find((path) => existsSync(path))
+  );
 }
 
 /** @param {BrowserId} id */
@@ -43,5 +49,7 @@ export function missingBrowserMessage(id) {
 /** @param {string[]} names */
 function onPath(names) {
   const folders = (process.env.PATH ?? '').split(delimiter);
-  return names.flatMap((name) => folders.map((folder) => join(folder, name))).filter((path) => existsSync(path));
+  return names
+    .flatMap((name) => folders.map((folder) => join(folder, name)))
+    .filter((path) => existsSync(path));
 }

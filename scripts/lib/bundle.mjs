@@ -48,7 +48,14 @@ const commonJs = {
 export async function bundle() {
   const { modules, eager } = await asModules();
   for (const { path, contents } of modules) put(path, contents);
-  const others = [...(await asCommonJs(modules)), ...(await asSlim()), ...(await asReactNative()), ...(await asScript()), ...types(), engineFile()];
+  const others = [
+    ...(await asCommonJs(modules)),
+    ...(await asSlim()),
+    ...(await asReactNative()),
+    ...(await asScript()),
+    ...types(),
+    engineFile(),
+  ];
   for (const { path, contents } of others) put(path, contents);
   const built = new Set([...modules, ...others].map(({ path }) => path));
   for (const path of filesOf([dist])) if (!built.has(path)) rmSync(path, { force: true });
@@ -60,11 +67,18 @@ export async function bundle() {
  */
 async function asModules() {
   const entryPoints = [entry];
-  const built = await build({ ...common, entryPoints, format: 'esm', splitting: true, metafile: true });
+  const built = await build({
+    ...common,
+    entryPoints,
+    format: 'esm',
+    splitting: true,
+    metafile: true,
+  });
   const { outputs } = built.metafile;
   const eager = new Set(['dist/index.js']);
   for (const path of eager) {
-    for (const { kind, path: needed } of outputs[path].imports) if (kind === 'import-statement') eager.add(needed);
+    for (const { kind, path: needed } of outputs[path].imports)
+      if (kind === 'import-statement') eager.add(needed);
   }
   return { modules: built.outputFiles, eager: [...eager].map((path) => join(root, path)) };
 }
@@ -75,7 +89,9 @@ async function asModules() {
  * @returns {Promise<Output[]>}
  */
 async function asCommonJs(modules) {
-  const [index, ...rest] = [...modules].sort((a) => (basename(a.path) === 'index.js' ? -1 : 1)).map(({ path }) => path);
+  const [index, ...rest] = [...modules]
+    .sort((a) => (basename(a.path) === 'index.js' ? -1 : 1))
+    .map(({ path }) => path);
   const options = { ...common, ...commonJs, plugins: [siblingsStayOutside] };
   const built = await Promise.all([
     build({ ...options, entryPoints: [index], footer: commonJsIsThePlugin }),
@@ -88,7 +104,10 @@ async function asCommonJs(modules) {
 const siblingsStayOutside = {
   name: 'siblings stay outside',
   setup({ onResolve }) {
-    onResolve({ filter: /^\.\// }, ({ path }) => ({ path: path.replace(/\.js$/, '.cjs'), external: true }));
+    onResolve({ filter: /^\.\// }, ({ path }) => ({
+      path: path.replace(/\.js$/, '.cjs'),
+      external: true,
+    }));
   },
 };
 
@@ -109,7 +128,9 @@ async function asSlim() {
 const withoutBytes = {
   name: 'without bytes',
   setup({ onLoad }) {
-    onLoad({ filter: /[\\/]engine-bytes\.js$/ }, () => ({ contents: 'export function bytes() {}' }));
+    onLoad({ filter: /[\\/]engine-bytes\.js$/ }, () => ({
+      contents: 'export function bytes() {}',
+    }));
   },
 };
 
@@ -119,7 +140,12 @@ const withoutBytes = {
  * @returns {Promise<Output[]>}
  */
 async function asReactNative() {
-  const { outputFiles } = await build({ ...common, entryPoints: { 'react-native': entry }, format: 'esm', plugins: [withoutEngine] });
+  const { outputFiles } = await build({
+    ...common,
+    entryPoints: { 'react-native': entry },
+    format: 'esm',
+    plugins: [withoutEngine],
+  });
   return outputFiles;
 }
 
@@ -145,10 +171,16 @@ async function asScript() {
     globalThis.PouchDB?.plugin(fastSync);`;
   const stdin = { contents, resolveDir: join(root, 'js') };
   const { outputFiles } = await build({ ...common, stdin, format: 'iife', platform: 'browser' });
-  return outputFiles.map((file) => ({ path: join(dist, 'pouchdb-fast-sync.min.js'), contents: file.contents }));
+  return outputFiles.map((file) => ({
+    path: join(dist, 'pouchdb-fast-sync.min.js'),
+    contents: file.contents,
+  }));
 }
 
 /** @returns {Output} */
 function engineFile() {
-  return { path: join(dist, 'engine.wasm'), contents: readFileSync(join(root, 'pkg', 'engine.wasm')) };
+  return {
+    path: join(dist, 'engine.wasm'),
+    contents: readFileSync(join(root, 'pkg', 'engine.wasm')),
+  };
 }

@@ -38,8 +38,22 @@ export function circlesOf(imports) {
 /** @returns {Promise<Imports>} */
 async function ofJavaScript() {
   const entryPoints = filesOf([join(root, 'js')], '.js');
-  const { metafile } = await build({ absWorkingDir: root, entryPoints, bundle: true, metafile: true, write: false, outdir: 'unused', platform: 'neutral', logLevel: 'error' });
-  return new Map(Object.entries(metafile.inputs).map(([path, { imports }]) => [path, imports.map((each) => each.path)]));
+  const { metafile } = await build({
+    absWorkingDir: root,
+    entryPoints,
+    bundle: true,
+    metafile: true,
+    write: false,
+    outdir: 'unused',
+    platform: 'neutral',
+    logLevel: 'error',
+  });
+  return new Map(
+    Object.entries(metafile.inputs).map(([path, { imports }]) => [
+      path,
+      imports.map((each) => each.path),
+    ]),
+  );
 }
 
 /**
@@ -49,15 +63,25 @@ async function ofJavaScript() {
  */
 function ofRust() {
   const src = join(root, 'src');
-  const files = new Map(filesOf([src], '.rs').map((file) => [relative(src, file).replace(/\.rs$/, '').replaceAll('\\', '/'), file]));
-  return new Map([...files].map(([name, file]) => {
-    const above = name.split('/').slice(0, -1);
-    const paths = readFileSync(file, 'utf8').matchAll(/\b(crate|super)((?:::\w+)+)/g);
-    const used = [...paths].map(([, from, path]) => {
-      const parts = [...(from === 'super' ? above : []), ...path.split('::').slice(1)];
-      while (parts.length > 0 && !files.has(parts.join('/'))) parts.pop();
-      return parts.join('/');
-    });
-    return [name, [...new Set(used)].filter((other) => other && !`${name}/`.startsWith(`${other}/`))];
-  }));
+  const files = new Map(
+    filesOf([src], '.rs').map((file) => [
+      relative(src, file).replace(/\.rs$/, '').replaceAll('\\', '/'),
+      file,
+    ]),
+  );
+  return new Map(
+    [...files].map(([name, file]) => {
+      const above = name.split('/').slice(0, -1);
+      const paths = readFileSync(file, 'utf8').matchAll(/\b(crate|super)((?:::\w+)+)/g);
+      const used = [...paths].map(([, from, path]) => {
+        const parts = [...(from === 'super' ? above : []), ...path.split('::').slice(1)];
+        while (parts.length > 0 && !files.has(parts.join('/'))) parts.pop();
+        return parts.join('/');
+      });
+      return [
+        name,
+        [...new Set(used)].filter((other) => other && !`${name}/`.startsWith(`${other}/`)),
+      ];
+    }),
+  );
 }

@@ -22,7 +22,9 @@ export async function installCondaPackage(name, version) {
   const installed = join(TOOLS_DIR, `${name}-${version}`);
   if (existsSync(installed)) return installed;
   if (output('micromamba', ['--version']) === null) {
-    throw new ToolUnavailableError(`micromamba is needed to install ${name} ${version}, and is not on PATH (https://mamba.readthedocs.io)`);
+    throw new ToolUnavailableError(
+      `micromamba is needed to install ${name} ${version}, and is not on PATH (https://mamba.readthedocs.io)`,
+    );
   }
 
   mkdirSync(TOOLS_DIR, { recursive: true });
@@ -31,15 +33,22 @@ export async function installCondaPackage(name, version) {
   console.log(`Installing ${name} ${version} from conda-forge into .tools`);
   try {
     await run('micromamba', [
-      'create', '--yes',
-      '--root-prefix', join(TOOLS_DIR, 'cache'),
-      '--prefix', prefix,
-      '--override-channels', '--channel', 'conda-forge',
+      'create',
+      '--yes',
+      '--root-prefix',
+      join(TOOLS_DIR, 'cache'),
+      '--prefix',
+      prefix,
+      '--override-channels',
+      '--channel',
+      'conda-forge',
       `${name}=${version}`,
     ]);
   } catch (error) {
     rmSync(attempt, { recursive: true, force: true });
-    throw new ToolUnavailableError(`micromamba could not install ${name} ${version} on ${process.platform}-${process.arch}: ${/** @type {Error} */ (error).message}`);
+    throw new ToolUnavailableError(
+      `micromamba could not install ${name} ${version} on ${process.platform}-${process.arch}: ${/** @type {Error} */ (error).message}`,
+    );
   }
 
   const link = join(attempt, 'link');

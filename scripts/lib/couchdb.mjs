@@ -16,9 +16,12 @@ const EXAMPLE_URL = 'http://admin:secret@127.0.0.1:5984';
 export class CouchDBUnavailableError extends ToolUnavailableError {
   /** @param {ToolUnavailableError} cause */
   constructor(cause) {
-    super(`No CouchDB: ${cause.message}.
+    super(
+      `No CouchDB: ${cause.message}.
 Start the official container, and set COUCH_URL=${EXAMPLE_URL}
-  docker run --rm -d -p 127.0.0.1:5984:5984 -e COUCHDB_USER=admin -e COUCHDB_PASSWORD=secret couchdb:3.5`, { cause });
+  docker run --rm -d -p 127.0.0.1:5984:5984 -e COUCHDB_USER=admin -e COUCHDB_PASSWORD=secret couchdb:3.5`,
+      { cause },
+    );
   }
 }
 
@@ -63,22 +66,28 @@ export function basicAuthorization({ username, password }) {
 async function checkCouchUrl(text) {
   const isServerUrl = URL.canParse(text) && /^https?:\/\/([^/?#%]|%[\da-f]{2})+\/?$/i.test(text);
   if (!isServerUrl) {
-    throw new Told(`COUCH_URL must look like ${EXAMPLE_URL}, without a path. Percent-encode special characters in the password.`);
+    throw new Told(
+      `COUCH_URL must look like ${EXAMPLE_URL}, without a path. Percent-encode special characters in the password.`,
+    );
   }
   const url = new URL(text);
   const response = await fetch(`${url.origin}/_session`, {
     headers: url.username ? { authorization: basicAuthorization(url) } : {},
     signal: AbortSignal.timeout(CHECK_TIMEOUT_MS),
   }).catch((error) => {
-    throw new Told(`The server at COUCH_URL cannot be reached (${error.cause?.code ?? error.name}).`);
+    throw new Told(
+      `The server at COUCH_URL cannot be reached (${error.cause?.code ?? error.name}).`,
+    );
   });
   /** @type {any} */
   const session = await response.json().catch(() => null);
   if (response.status === 401 || response.status === 403) {
     throw new Told(`The server at COUCH_URL rejected the credentials (${response.status}).`);
   }
-  if (!session?.userCtx) throw new Told(`The server at COUCH_URL does not respond like CouchDB (${response.status}).`);
-  if (!session.userCtx.roles.includes('_admin')) throw new Told(`COUCH_URL needs the credentials of a server admin, as in ${EXAMPLE_URL}`);
+  if (!session?.userCtx)
+    throw new Told(`The server at COUCH_URL does not respond like CouchDB (${response.status}).`);
+  if (!session.userCtx.roles.includes('_admin'))
+    throw new Told(`COUCH_URL needs the credentials of a server admin, as in ${EXAMPLE_URL}`);
   return url.href.replace(/\/$/, '');
 }
 
@@ -101,11 +110,19 @@ async function startRelease(release) {
   const { readyMatch, stop } = await startServerProcess({
     command: join(release, 'bin', 'couchdb'),
     args: [
-      '-couch_ini', join(release, 'etc', 'default.ini'), configFile,
+      '-couch_ini',
+      join(release, 'etc', 'default.ini'),
+      configFile,
       // Idle schedulers must not busy-wait: the client runs on the same cores.
-      '+sbwt', 'none', '+sbwtdcpu', 'none', '+sbwtdio', 'none',
+      '+sbwt',
+      'none',
+      '+sbwtdcpu',
+      'none',
+      '+sbwtdio',
+      'none',
       // Runs once all applications have started.
-      '-eval', 'io:format("Listening on port ~b.~n", [mochiweb_socket_server:get(chttpd, port)])',
+      '-eval',
+      'io:format("Listening on port ~b.~n", [mochiweb_socket_server:get(chttpd, port)])',
     ],
     env: { COUCHDB_ARGS_FILE: vmArgsFile },
     tempDir,

@@ -6,8 +6,10 @@
 /** @typedef {{code: string, doc: Doc, name: string, kind: string, head: string, members: Declaration[]}} Declaration */
 
 /** Declarations whose last brace ends them; the others end with a semicolon. */
-const endsWithBrace = /^(?:export |declare |default |abstract )*(?:interface|namespace|module|class|enum|global)\b/;
-const hasMembers = /^(?:export |declare |default |abstract )*(?:interface|namespace|module|class|global)\b|^(?:export |declare )*(?:type|const) [^=;{(]*(?:=|:)\s*\{[^]*\}$|^(?:readonly )?\w+\??:\s*\{[^]*\}$/;
+const endsWithBrace =
+  /^(?:export |declare |default |abstract )*(?:interface|namespace|module|class|enum|global)\b/;
+const hasMembers =
+  /^(?:export |declare |default |abstract )*(?:interface|namespace|module|class|global)\b|^(?:export |declare )*(?:type|const) [^=;{(]*(?:=|:)\s*\{[^]*\}$|^(?:readonly )?\w+\??:\s*\{[^]*\}$/;
 
 /**
  * @param {string} source
@@ -47,7 +49,8 @@ function statement(text) {
     if ('{(['.includes(part)) depth++;
     if ('})]'.includes(part)) depth--;
     // A brace that something follows is part of a type.
-    const closes = part === '}' && endsWithBrace.test(text) && !/^\s*[>,&|)[]/.test(text.slice(index + 1));
+    const closes =
+      part === '}' && endsWithBrace.test(text) && !/^\s*[>,&|)[]/.test(text.slice(index + 1));
     if (depth === 0 && (part === ';' || closes)) return text.slice(0, index + 1);
   }
   return text;
@@ -66,20 +69,33 @@ function bodyOf(code) {
 
 /** @param {string} code @param {string} comment @returns {Declaration} */
 function declaration(code, comment) {
-  const members = hasMembers.test(code) ? declarations(code.slice(bodyOf(code) + 1, code.lastIndexOf('}'))) : [];
-  const words = code.replace(/^(?:export |declare |abstract |readonly |static |default (?=function|class|interface))+/, '');
-  const [, kind = '', name = ''] = /^(default|function|const|let|interface|type|namespace|module|class|enum|import|global)\b\s*['"]?([\w$.-]*)/.exec(words) ?? [];
+  const members = hasMembers.test(code)
+    ? declarations(code.slice(bodyOf(code) + 1, code.lastIndexOf('}')))
+    : [];
+  const words = code.replace(
+    /^(?:export |declare |abstract |readonly |static |default (?=function|class|interface))+/,
+    '',
+  );
+  const [, kind = '', name = ''] =
+    /^(default|function|const|let|interface|type|namespace|module|class|enum|import|global)\b\s*['"]?([\w$.-]*)/.exec(
+      words,
+    ) ?? [];
   return {
-    code, members, kind,
+    code,
+    members,
+    kind,
     doc: document(comment),
-    name: kind ? name : /^(?:(?:get|set) )?([\w$]+|\[[^\]]*\])/.exec(words)?.[1] ?? '',
+    name: kind ? name : (/^(?:(?:get|set) )?([\w$]+|\[[^\]]*\])/.exec(words)?.[1] ?? ''),
     head: members.length ? code.slice(0, bodyOf(code)).trim() : code,
   };
 }
 
 /** @param {string} comment @returns {Doc} */
 function document(comment) {
-  const lines = comment.replace(/^\/\*\*|\*\/$/g, '').split('\n').map((line) => line.replace(/^\s*\* ?/, '').trimEnd());
+  const lines = comment
+    .replace(/^\/\*\*|\*\/$/g, '')
+    .split('\n')
+    .map((line) => line.replace(/^\s*\* ?/, '').trimEnd());
   const [text, ...tagged] = lines.join('\n').trim().split(/^@/m);
   /** @type {Doc} */
   const doc = { text: plain(text), params: [], tags: {}, example: '' };

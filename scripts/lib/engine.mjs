@@ -10,13 +10,26 @@ const pkg = join(root, 'pkg');
 const wasm = join(root, 'target', 'wasm32-unknown-unknown', 'release', 'pouchdb_fast_sync.wasm');
 
 /** The program that writes the glue, apart from the engine: it is compiled for this machine, once. */
-const bindgen = ['-q', '--locked', '--manifest-path', 'scripts/bindgen/Cargo.toml', '--target-dir', 'target/bindgen'];
+const bindgen = [
+  '-q',
+  '--locked',
+  '--manifest-path',
+  'scripts/bindgen/Cargo.toml',
+  '--target-dir',
+  'target/bindgen',
+];
 
 /**
  * The second time gains another 0.2 kB. Functions with one caller stay apart: all in one is
  * smaller, but compresses worse by 4 kB.
  */
-const optimise = ['-Oz', '-Oz', '--one-caller-inline-max-function-size=18', '--strip-debug', '--strip-producers'];
+const optimise = [
+  '-Oz',
+  '-Oz',
+  '--one-caller-inline-max-function-size=18',
+  '--strip-debug',
+  '--strip-producers',
+];
 /** Names that cross, with hashes in them, are 3 kB of what is loaded, gzipped. Prints the short ones. */
 const shorten = '--minify-imports-and-exports-and-modules';
 
@@ -30,11 +43,17 @@ export async function buildEngine({ dev = false }) {
   const stamp = stampOf(dev);
   if (existsSync(stampFile) && readFileSync(stampFile, 'utf8') === stamp) return;
   const isFirst = !existsSync(join(root, 'target', 'bindgen'));
-  say(`Compiling the engine from Rust to WebAssembly${isFirst ? ' (this takes a minute or two the first time)' : ''}`);
+  say(
+    `Compiling the engine from Rust to WebAssembly${isFirst ? ' (this takes a minute or two the first time)' : ''}`,
+  );
   // Two cargos that create it at the same time fail.
   mkdirSync(join(root, 'target'), { recursive: true });
   await Promise.all([
-    run('cargo', ['build', '-q', '--release', '--lib', '--target', 'wasm32-unknown-unknown'], withoutPaths()),
+    run(
+      'cargo',
+      ['build', '-q', '--release', '--lib', '--target', 'wasm32-unknown-unknown'],
+      withoutPaths(),
+    ),
     run('cargo', ['build', ...bindgen]),
   ]);
   const draft = mkdtempSync(join(root, 'target', 'pkg-'));
@@ -55,8 +74,18 @@ export async function buildEngine({ dev = false }) {
 
 /** @param {boolean} dev */
 function stampOf(dev) {
-  const inputs = ['src', 'Cargo.toml', 'Cargo.lock', 'rust-toolchain.toml', 'scripts/bindgen', 'scripts/lib/engine.mjs', 'scripts/lib/paths.mjs'];
-  const { version } = JSON.parse(readFileSync(join(root, 'node_modules', 'binaryen', 'package.json'), 'utf8'));
+  const inputs = [
+    'src',
+    'Cargo.toml',
+    'Cargo.lock',
+    'rust-toolchain.toml',
+    'scripts/bindgen',
+    'scripts/lib/engine.mjs',
+    'scripts/lib/paths.mjs',
+  ];
+  const { version } = JSON.parse(
+    readFileSync(join(root, 'node_modules', 'binaryen', 'package.json'), 'utf8'),
+  );
   const tools = [output('rustc', ['--version']) ?? '', version, dev ? 'dev' : 'release'];
   return digest(filesOf(inputs.map((path) => join(root, path))), tools);
 }
@@ -84,7 +113,8 @@ function optimised(file, glue) {
     // All modules that are imported become one of this name.
     .replace(/^( +)"\.\/engine_bg\.js"(?=: )/gm, '$1"a"')
     .replace(/\bwasm\.(\w+)/g, (whole, name) => `wasm.${exports.get(name) ?? name}`);
-  if (found !== imports.size) throw new Told("wasm-bindgen's glue has a form that engine.mjs does not know");
+  if (found !== imports.size)
+    throw new Told("wasm-bindgen's glue has a form that engine.mjs does not know");
   return shortened;
 }
 
@@ -95,7 +125,8 @@ function optimised(file, glue) {
  */
 function trapsTold(glue) {
   const [before, after, ...more] = glue.split('wasm = instance.exports;');
-  if (after === undefined || more.length > 0) throw new Told("wasm-bindgen's glue has a form that engine.mjs does not know");
+  if (after === undefined || more.length > 0)
+    throw new Told("wasm-bindgen's glue has a form that engine.mjs does not know");
   return `import { guarded } from '../js/engine/trap.js';\n${before}wasm = guarded(instance.exports);${after}`;
 }
 

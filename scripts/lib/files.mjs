@@ -2,7 +2,15 @@
 // time while tests read it, so a file is replaced whole, and only when it
 // changed.
 import { createHash } from 'node:crypto';
-import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname, join } from 'node:path';
 
 /**
@@ -29,7 +37,12 @@ export function filesOf(paths, ending = '') {
   return paths
     .filter((path) => existsSync(path))
     .flatMap((path) =>
-      statSync(path).isDirectory() ? filesOf(readdirSync(path).map((name) => join(path, name)), ending) : [path],
+      statSync(path).isDirectory()
+        ? filesOf(
+            readdirSync(path).map((name) => join(path, name)),
+            ending,
+          )
+        : [path],
     )
     .filter((path) => path.endsWith(ending))
     .sort();
@@ -42,6 +55,10 @@ export function filesOf(paths, ending = '') {
  */
 export function digest(files, words = []) {
   const hash = createHash('sha256');
-  for (const file of files) hash.update(`${file}\0`).update(/** @type {any} */ (readFileSync(file))).update('\0');
+  for (const file of files)
+    hash
+      .update(`${file}\0`)
+      .update(/** @type {any} */ (readFileSync(file)))
+      .update('\0');
   return hash.update(words.join('\0')).digest('hex');
 }

@@ -19,15 +19,34 @@ const asTheyAre = [
 /** Needs dist/, which `build` makes. */
 export async function buildPage() {
   /** @satisfies {import('esbuild').BuildOptions} */
-  const common = { absWorkingDir: root, bundle: true, minify: true, write: /** @type {const} */ (false), outdir: pageFolder, target: 'es2022', logLevel: /** @type {const} */ ('warning') };
+  const common = {
+    absWorkingDir: root,
+    bundle: true,
+    minify: true,
+    write: /** @type {const} */ (false),
+    outdir: pageFolder,
+    target: 'es2022',
+    logLevel: /** @type {const} */ ('warning'),
+  };
   const built = await Promise.all([
     // The doctor takes one function from the plugin. The rest of it stays out of the page.
-    build({ ...common, entryPoints: ['www/page.js', 'www/page.css'], format: 'esm', alias: { 'pouchdb-fast-sync': './js/databases/unreachable.js' } }),
+    build({
+      ...common,
+      entryPoints: ['www/page.js', 'www/page.css'],
+      format: 'esm',
+      alias: { 'pouchdb-fast-sync': './js/databases/unreachable.js' },
+    }),
     // A classic worker: it loads PouchDB by importScripts.
     build({ ...common, entryPoints: ['www/contestant.js'], format: 'iife' }),
   ]);
-  const files = built.flatMap(({ outputFiles }) => outputFiles.map(({ path, contents }) => ({ path, contents })));
-  for (const path of asTheyAre) files.push({ path: join(pageFolder, basename(path)), contents: /** @type {any} */ (readFileSync(path)) });
+  const files = built.flatMap(({ outputFiles }) =>
+    outputFiles.map(({ path, contents }) => ({ path, contents })),
+  );
+  for (const path of asTheyAre)
+    files.push({
+      path: join(pageFolder, basename(path)),
+      contents: /** @type {any} */ (readFileSync(path)),
+    });
   for (const { path, contents } of files) put(path, contents);
   const kept = new Set(files.map(({ path }) => path));
   for (const path of filesOf([pageFolder])) if (!kept.has(path)) rmSync(path, { force: true });

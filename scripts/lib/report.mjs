@@ -54,11 +54,15 @@ export class Report {
       .filter(({ count }) => count > 0)
       .map(({ status, count }) => `${count} ${status}`);
     const failures = results.filter(({ error }) => error);
-    say(`${suite.padEnd(10)} ${failures.length > 0 ? 'FAILED' : 'ok'}${counts.length > 0 ? `: ${counts.join(', ')}` : ''}`);
-    for (const { name, reason } of testsWithStatus(results, 'skipped')) console.log(`  skipped "${name}": ${reason}`);
+    say(
+      `${suite.padEnd(10)} ${failures.length > 0 ? 'FAILED' : 'ok'}${counts.length > 0 ? `: ${counts.join(', ')}` : ''}`,
+    );
+    for (const { name, reason } of testsWithStatus(results, 'skipped'))
+      console.log(`  skipped "${name}": ${reason}`);
     for (const failure of failures) {
       console.log(`  ${failure.name} ${failure.error}`);
-      for (const { name } of testsWithStatus([failure], 'failed')) console.log(`    failed "${name}"`);
+      for (const { name } of testsWithStatus([failure], 'failed'))
+        console.log(`    failed "${name}"`);
     }
   }
 }

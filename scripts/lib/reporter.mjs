@@ -29,6 +29,11 @@ function toTestEvent(type, { name, skip, todo, details }) {
   if (type === 'test:dequeue') return { status: 'started', name };
   if (type !== 'test:pass' && type !== 'test:fail') return undefined;
   const reason = skip || todo;
-  if (reason) return { status: 'skipped', name, reason: reason === true ? 'no reason given' : reason };
-  return { status: type === 'test:pass' ? 'passed' : 'failed', name, isSuite: details?.type === 'suite' };
+  if (reason)
+    return { status: 'skipped', name, reason: reason === true ? 'no reason given' : reason };
+  return {
+    status: type === 'test:pass' ? 'passed' : 'failed',
+    name,
+    isSuite: details?.type === 'suite',
+  };
 }

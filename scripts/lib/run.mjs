@@ -28,7 +28,11 @@ export function say(text) {
  * @param {string[]} args
  */
 export function output(command, args) {
-  const run = spawnSync(command, args, { cwd: root, encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] });
+  const run = spawnSync(command, args, {
+    cwd: root,
+    encoding: 'utf8',
+    stdio: ['ignore', 'pipe', 'ignore'],
+  });
   return run.status === 0 ? run.stdout.trim() : null;
 }
 
@@ -41,7 +45,11 @@ export function output(command, args) {
  */
 export function exitCode(command, args, env = {}) {
   return new Promise((resolve, reject) => {
-    const child = spawn(command, args, { cwd: root, stdio: 'inherit', env: { ...process.env, ...env } });
+    const child = spawn(command, args, {
+      cwd: root,
+      stdio: 'inherit',
+      env: { ...process.env, ...env },
+    });
     child.on('error', reject);
     // A program ended by a signal has no code; it failed all the same.
     child.on('close', (code) => resolve(code ?? 1));
@@ -59,7 +67,11 @@ export async function run(command, args, env) {
   const commandLine = [command, ...args].join(' ');
   mkdirSync(dirname(SETUP_LOG), { recursive: true });
   appendFileSync(SETUP_LOG, `== ${commandLine}\n`);
-  const child = spawn(command, args, { cwd: root, stdio: ['ignore', 'pipe', 'pipe'], env: { ...process.env, ...env } });
+  const child = spawn(command, args, {
+    cwd: root,
+    stdio: ['ignore', 'pipe', 'pipe'],
+    env: { ...process.env, ...env },
+  });
   let text = '';
   for (const stream of [child.stdout, child.stderr]) {
     stream.setEncoding('utf8').on('data', (chunk) => {
@@ -70,7 +82,9 @@ export async function run(command, args, env) {
   const [code, signal] = await once(child, 'close');
   if (code === 0) return;
   const log = relative(process.cwd(), SETUP_LOG);
-  throw new Told(`\`${commandLine}\` exited with ${code ?? signal}. Its full output is in ${log}\n${tail(text, MAX_FAILURE_LINES)}`);
+  throw new Told(
+    `\`${commandLine}\` exited with ${code ?? signal}. Its full output is in ${log}\n${tail(text, MAX_FAILURE_LINES)}`,
+  );
 }
 
 /**

@@ -10,7 +10,9 @@ const wasmTarget = 'wasm32-unknown-unknown';
 
 export function needNode() {
   if (olderThan(process.versions.node, '20.11')) {
-    throw new Told(`Node 20.11 or later is needed; this is ${process.versions.node}. See https://nodejs.org`);
+    throw new Told(
+      `Node 20.11 or later is needed; this is ${process.versions.node}. See https://nodejs.org`,
+    );
   }
 }
 
@@ -48,7 +50,9 @@ function packagesOf(file) {
 export async function needRust() {
   if (output('cargo', ['--version']) === null) {
     if (output('rustup', ['--version']) === null) {
-      throw new Told('Rust is missing. Install rustup from https://rustup.rs (or your system\'s packages), then run this again.');
+      throw new Told(
+        "Rust is missing. Install rustup from https://rustup.rs (or your system's packages), then run this again.",
+      );
     }
     // Whoever switched off rustup's own installing of toolchains wants to be asked.
     if (process.env.RUSTUP_AUTO_INSTALL === '0') {
@@ -60,7 +64,9 @@ export async function needRust() {
   const minimum = /^rust-version = "(.+)"/m.exec(read('Cargo.toml'))?.[1] ?? '0';
   const version = /\d+\.\d+\.\d+/.exec(output('rustc', ['--version']) ?? '')?.[0] ?? '0';
   if (olderThan(version, minimum)) {
-    throw new Told(`Rust ${minimum} or later is needed; this is ${version}. Run \`rustup update stable\`.`);
+    throw new Told(
+      `Rust ${minimum} or later is needed; this is ${version}. Run \`rustup update stable\`.`,
+    );
   }
   if (output('cc', ['--version']) === null) {
     await needDebian('a C linker (cc), which cargo needs for build scripts', ['gcc', 'libc6-dev']);
@@ -68,7 +74,9 @@ export async function needRust() {
   const libdir = output('rustc', ['--print', 'target-libdir', '--target', wasmTarget]);
   if (!libdir || !existsSync(libdir)) {
     if (output('rustup', ['--version']) === null) {
-      throw new Told(`Rust's standard library for ${wasmTarget} is missing, and so is rustup, which would add it. Install it from your system's packages or install rustup from https://rustup.rs.`);
+      throw new Told(
+        `Rust's standard library for ${wasmTarget} is missing, and so is rustup, which would add it. Install it from your system's packages or install rustup from https://rustup.rs.`,
+      );
     }
     say(`Adding Rust's ${wasmTarget} target (the engine runs as WebAssembly)`);
     await run('rustup', ['target', 'add', wasmTarget]);
@@ -77,10 +85,15 @@ export async function needRust() {
 
 /** rustfmt and clippy, which a minimal toolchain lacks. */
 export async function needRustLints() {
-  for (const [program, component] of [['cargo-fmt', 'rustfmt'], ['cargo-clippy', 'clippy']]) {
+  for (const [program, component] of [
+    ['cargo-fmt', 'rustfmt'],
+    ['cargo-clippy', 'clippy'],
+  ]) {
     if (output(program, ['--version']) !== null) continue;
     if (output('rustup', ['--version']) === null) {
-      throw new Told(`Rust's ${component} is missing, and so is rustup, which would add it. Install it from your system's packages or install rustup from https://rustup.rs.`);
+      throw new Told(
+        `Rust's ${component} is missing, and so is rustup, which would add it. Install it from your system's packages or install rustup from https://rustup.rs.`,
+      );
     }
     say(`Adding Rust's ${component} (lint)`);
     await run('rustup', ['component', 'add', component]);

@@ -29,7 +29,9 @@ export function reportSizes(eager, { check }) {
 export function loadedBy(entry) {
   const follow = (/** @type {string[]} */ files, /** @type {RegExp} */ imports) => {
     const all = new Set(files);
-    for (const file of all) for (const [, path] of readFileSync(file, 'utf8').matchAll(imports)) all.add(join(dirname(file), path));
+    for (const file of all)
+      for (const [, path] of readFileSync(file, 'utf8').matchAll(imports))
+        all.add(join(dirname(file), path));
     return [...all];
   };
   const eager = follow([entry], /\b(?:from|import) ?"(\.[^"]+)"/g);
@@ -39,7 +41,10 @@ export function loadedBy(entry) {
 
 /** @param {string[]} files */
 function gzipped(files) {
-  return files.reduce((sum, file) => sum + gzipSync(/** @type {any} */ (readFileSync(file)), { level: 9 }).length, 0);
+  return files.reduce(
+    (sum, file) => sum + gzipSync(/** @type {any} */ (readFileSync(file)), { level: 9 }).length,
+    0,
+  );
 }
 
 /** @param {number} bytes */

@@ -31,7 +31,10 @@ const SHUTDOWN_TIMEOUT_MS = 5_000;
  */
 export function nodeJob(file) {
   const reporters = ['spec', new URL('reporter.mjs', import.meta.url).href];
-  const flags = reporters.flatMap((reporter) => [`--test-reporter=${reporter}`, '--test-reporter-destination=stdout']);
+  const flags = reporters.flatMap((reporter) => [
+    `--test-reporter=${reporter}`,
+    '--test-reporter-destination=stdout',
+  ]);
   return { name: file, command: process.execPath, args: [...flags, file] };
 }
 
@@ -42,9 +45,18 @@ export function nodeJob(file) {
  * @param {() => void} onTest called after each test
  * @returns {Promise<JobResult>} rejects only if the command cannot be started
  */
-export async function runJob({ command, args, env, timeoutMs = DEFAULT_TIMEOUT_MS }, signal, onTest) {
+export async function runJob(
+  { command, args, env, timeoutMs = DEFAULT_TIMEOUT_MS },
+  signal,
+  onTest,
+) {
   const start = performance.now();
-  const child = spawn(command, args, { cwd: root, env: { ...process.env, ...env }, stdio: ['ignore', 'pipe', 'pipe', 'pipe'], detached: true });
+  const child = spawn(command, args, {
+    cwd: root,
+    env: { ...process.env, ...env },
+    stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
+    detached: true,
+  });
   const [, stdout, stderr, events] = /** @type {import('node:stream').Readable[]} */ (child.stdio);
   const closed = new Promise((resolve) => child.on('close', resolve));
   /** @type {JobResult} */
@@ -66,7 +78,9 @@ export async function runJob({ command, args, env, timeoutMs = DEFAULT_TIMEOUT_M
   signal.addEventListener('abort', interrupt);
 
   for (const stream of [stdout, stderr]) {
-    stream.setEncoding('utf8').on('data', (chunk) => { result.output += chunk; });
+    stream.setEncoding('utf8').on('data', (chunk) => {
+      result.output += chunk;
+    });
   }
   createInterface({ input: events }).on('line', (line) => {
     /** @type {import('./reporter.mjs').TestEvent} */
@@ -88,8 +102,10 @@ export async function runJob({ command, args, env, timeoutMs = DEFAULT_TIMEOUT_M
     // A process that left the group may keep the pipes open.
     await Promise.race([closed, sleep(SHUTDOWN_TIMEOUT_MS, undefined, { ref: false })]);
     // Node 26 exits with 0 if only a file's `after` hook fails.
-    if (result.tests.some(({ status }) => status === 'failed')) result.error ??= 'has failing tests';
-    if (running.size > 0) result.error ??= `exited with ${code ?? exitSignal}${describePosition(running, result.tests)}`;
+    if (result.tests.some(({ status }) => status === 'failed'))
+      result.error ??= 'has failing tests';
+    if (running.size > 0)
+      result.error ??= `exited with ${code ?? exitSignal}${describePosition(running, result.tests)}`;
     if (code !== 0) result.error ??= `exited with ${code ?? exitSignal}`;
     result.durationMs = performance.now() - start;
     return result;
@@ -108,7 +124,9 @@ export async function runJob({ command, args, env, timeoutMs = DEFAULT_TIMEOUT_M
 function describePosition(running, finished) {
   if (running.size > 0) return ` in ${[...running].map((name) => `"${name}"`).join(', ')}`;
   const last = finished.at(-1);
-  return last ? ` after "${last.name}" (an open handle, or a later test that blocks the event loop)` : '';
+  return last
+    ? ` after "${last.name}" (an open handle, or a later test that blocks the event loop)`
+    : '';
 }
 
 /**

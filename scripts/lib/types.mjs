@@ -24,7 +24,9 @@ export function types() {
  * @param {string} source
  */
 function commonJsTypes(source) {
-  const names = [...source.matchAll(/^export (?:interface|type) (\w+)\s*(<(?:[^<>]|<[^<>]*>)*>)?/gm)];
+  const names = [
+    ...source.matchAll(/^export (?:interface|type) (\w+)\s*(<(?:[^<>]|<[^<>]*>)*>)?/gm),
+  ];
   const aliases = names.map(([, name, parameters = '']) => {
     const args = parameters.replace(/(\w+)[^,<>]*(<[^<>]*>)?[^,<>]*/g, '$1');
     return `  type ${name}${parameters} = esm.${name}${args};\n`;

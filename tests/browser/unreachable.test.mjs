@@ -17,10 +17,17 @@ async function passwordDialogs(t, page) {
   const dialogs = { count: 0 };
   const session = await openDevTools(t, page);
   // Both commands fail if the page has aborted the request in the meantime.
-  session.on('Fetch.requestPaused', ({ requestId }) => session.send('Fetch.continueRequest', { requestId }).catch(() => {}));
+  session.on('Fetch.requestPaused', ({ requestId }) =>
+    session.send('Fetch.continueRequest', { requestId }).catch(() => {}),
+  );
   session.on('Fetch.authRequired', ({ requestId }) => {
     dialogs.count += 1;
-    session.send('Fetch.continueWithAuth', { requestId, authChallengeResponse: { response: 'CancelAuth' } }).catch(() => {});
+    session
+      .send('Fetch.continueWithAuth', {
+        requestId,
+        authChallengeResponse: { response: 'CancelAuth' },
+      })
+      .catch(() => {});
   });
   await session.send('Fetch.enable', { handleAuthRequests: true });
   return dialogs;
@@ -41,13 +48,19 @@ async function sameSite(t, couch, isKnown) {
     const isForCouch = /^\/(db|_)/.test(url);
     if (isForCouch && !url.startsWith('/_session') && !isKnown(headers)) {
       refused.push(`${method} ${url}`);
-      response.writeHead(401, { 'www-authenticate': 'Basic realm="server"' }).end('{"error":"unauthorized","reason":"Authentication required."}');
+      response
+        .writeHead(401, { 'www-authenticate': 'Basic realm="server"' })
+        .end('{"error":"unauthorized","reason":"Authentication required."}');
       return;
     }
-    const outgoing = request(new URL(url, isForCouch ? couch.url : site.url), { method, headers }, (answer) => {
-      response.writeHead(answer.statusCode ?? 500, answer.headers);
-      answer.pipe(response);
-    });
+    const outgoing = request(
+      new URL(url, isForCouch ? couch.url : site.url),
+      { method, headers },
+      (answer) => {
+        response.writeHead(answer.statusCode ?? 500, answer.headers);
+        answer.pipe(response);
+      },
+    );
     outgoing.on('error', () => response.destroy());
     response.on('close', () => outgoing.destroy());
     incoming.pipe(outgoing);
@@ -62,19 +75,28 @@ inEachBrowser((kind) => {
     const tab = await openTab(t, kind);
     const origin = await tab.page.evaluate(() => globalThis.location.origin);
     /** @type {[cors: any, code: string | undefined][]} */
-    const settings = [[false, 'fast_sync_cors'], [{ origins: ['https://elsewhere.example'] }, 'fast_sync_cors'],
-      [{ credentials: false }, 'fast_sync_cors'], [{ headers: ['accept'] }, 'fast_sync_cors'], [true, undefined]];
+    const settings = [
+      [false, 'fast_sync_cors'],
+      [{ origins: ['https://elsewhere.example'] }, 'fast_sync_cors'],
+      [{ credentials: false }, 'fast_sync_cors'],
+      [{ headers: ['accept'] }, 'fast_sync_cors'],
+      [true, undefined],
+    ];
     for (const [cors, code] of settings) {
       const { couch, url } = await scene(t, { docs: 1, cors, users: { anna: 'secret' } });
       const options = { headers: { authorization: `Basic ${btoa('anna:secret')}` } };
       const reason = await tab.call('whyUnreachable', url, options);
       assert.equal(reason?.code, code, JSON.stringify(cors));
-      if (reason) assert.match(reason.message, new RegExp(`origins = ${origin}, credentials = true`));
+      if (reason)
+        assert.match(reason.message, new RegExp(`origins = ${origin}, credentials = true`));
       assert.ok(couch.matching(/^GET/).length <= 3);
       assert.deepEqual(await tab.call('inWorker', 'whyUnreachable', [url, options]), reason);
     }
     // Not the port of a stopped server, which another test file may get next.
-    assert.equal((await tab.call('whyUnreachable', 'http://127.0.0.1:2/db')).code, 'fast_sync_network');
+    assert.equal(
+      (await tab.call('whyUnreachable', 'http://127.0.0.1:2/db')).code,
+      'fast_sync_network',
+    );
   });
 
   test(`${kind.name}: a sync says so too, on a device that was in step before`, async (t) => {
@@ -85,12 +107,15 @@ inEachBrowser((kind) => {
     await tab.page.goto(await tab.page.evaluate(() => globalThis.location.href));
     couch.cors = null;
     await tab.call('open', 'fast', kind.adapters[0]);
-    for (const how of ['pull', 'push']) assert.equal((await tab.call('run', 'fast', how, url)).error.code, 'fast_sync_cors');
+    for (const how of ['pull', 'push'])
+      assert.equal((await tab.call('run', 'fast', how, url)).error.code, 'fast_sync_cors');
   });
 
   test(`${kind.name}: names the page's own policy`, async (t) => {
     const { url } = await scene(t, { docs: 1 });
-    const { code, message } = await (await openTab(t, kind, { policy: "connect-src 'self'" })).call('whyUnreachable', url);
+    const { code, message } = await (
+      await openTab(t, kind, { policy: "connect-src 'self'" })
+    ).call('whyUnreachable', url);
     assert.equal(code, 'fast_sync_blocked');
     assert.match(message, /connect-src/);
   });
@@ -104,7 +129,13 @@ inEachBrowser((kind) => {
     const dialogs = await passwordDialogs(t, page);
     for (const allows of [true, false]) {
       const server = createServer(({ headers: { origin } }, response) => {
-        if (allows && origin) response.setHeaders(new Map([['access-control-allow-origin', origin], ['access-control-allow-credentials', 'true']]));
+        if (allows && origin)
+          response.setHeaders(
+            new Map([
+              ['access-control-allow-origin', origin],
+              ['access-control-allow-credentials', 'true'],
+            ]),
+          );
         response.writeHead(401, { 'www-authenticate': 'Basic realm="server"' }).end('{}');
       });
       await new Promise((resolve) => server.listen(0, '127.0.0.1', () => resolve(undefined)));
@@ -121,19 +152,33 @@ inEachBrowser((kind) => {
   });
 
   test(`${kind.name}: nor when the network is back, on the page's own site, where every request needs a password`, async (t) => {
-    const { couch, database } = await scene(t, { docs: 5, users: { anna: { password: 'secret', roles: ['_admin'] } } });
-    const { url, refused } = await sameSite(t, couch, ({ authorization }) => Boolean(authorization));
+    const { couch, database } = await scene(t, {
+      docs: 5,
+      users: { anna: { password: 'secret', roles: ['_admin'] } },
+    });
+    const { url, refused } = await sameSite(t, couch, ({ authorization }) =>
+      Boolean(authorization),
+    );
     const tab = await openTab(t, kind);
     await tab.page.goto(url);
     const dialogs = await passwordDialogs(t, tab.page);
     await tab.call('open', 'fast', 'idb');
-    await tab.call('begin', 'fast', 'sync', `${url}/db`, { live: true, retry: true }, { auth: { username: 'anna', password: 'secret' } });
+    await tab.call(
+      'begin',
+      'fast',
+      'sync',
+      `${url}/db`,
+      { live: true, retry: true },
+      { auth: { username: 'anna', password: 'secret' } },
+    );
     for (const count of [5, 6, 7]) {
-      await until(`${count} documents`, async () => await tab.call('count', 'fast') === count);
-      await tab.page.evaluate(() => { globalThis.dispatchEvent(new Event('online')); });
+      await until(`${count} documents`, async () => (await tab.call('count', 'fast')) === count);
+      await tab.page.evaluate(() => {
+        globalThis.dispatchEvent(new Event('online'));
+      });
       database.bulkDocs(notes(1, 100 + count));
     }
-    await until('the last document', async () => await tab.call('count', 'fast') === 8);
+    await until('the last document', async () => (await tab.call('count', 'fast')) === 8);
     assert.equal(dialogs.count, 0);
     await tab.page.evaluate((at) => fetch(at).catch(() => {}), `${url}/db`);
     assert.equal(dialogs.count, 1);
@@ -141,20 +186,34 @@ inEachBrowser((kind) => {
   });
 
   test(`${kind.name}: after the session has expired, only what a sync asks anyway makes the browser ask`, async (t) => {
-    const { couch } = await scene(t, { docs: 5, users: { anna: { password: 'secret', roles: ['_admin'] } } });
-    const { url, refused } = await sameSite(t, couch, ({ cookie }) => couch.auth.sessions.has(/AuthSession=([^;]+)/.exec(cookie ?? '')?.[1] ?? ''));
+    const { couch } = await scene(t, {
+      docs: 5,
+      users: { anna: { password: 'secret', roles: ['_admin'] } },
+    });
+    const { url, refused } = await sameSite(t, couch, ({ cookie }) =>
+      couch.auth.sessions.has(/AuthSession=([^;]+)/.exec(cookie ?? '')?.[1] ?? ''),
+    );
     const tab = await openTab(t, kind);
     await tab.page.goto(url);
     const dialogs = await passwordDialogs(t, tab.page);
     await tab.call('logIn', url, 'anna', 'secret');
     await tab.call('open', 'fast', 'idb');
     // The second sync passes the pulled documents, so that the live one has no checkpoint to write.
-    for (const written of [5, 0]) assert.equal((await tab.call('run', 'fast', 'sync', `${url}/db`)).result?.docs_written, written);
+    for (const written of [5, 0])
+      assert.equal(
+        (await tab.call('run', 'fast', 'sync', `${url}/db`)).result?.docs_written,
+        written,
+      );
     await tab.call('begin', 'fast', 'sync', `${url}/db`, { live: true, retry: true });
-    await until('both directions to be idle', async () => await tab.call('state', 'fast') === 'up-to-date' && couch.count(/longpoll/) > 0);
+    await until(
+      'both directions to be idle',
+      async () => (await tab.call('state', 'fast')) === 'up-to-date' && couch.count(/longpoll/) > 0,
+    );
     assert.equal(dialogs.count, 0);
     couch.auth.expireSessions();
-    await tab.page.evaluate(() => { globalThis.dispatchEvent(new Event('online')); });
+    await tab.page.evaluate(() => {
+      globalThis.dispatchEvent(new Event('online'));
+    });
     assert.equal((await tab.call('end', 'fast')).error?.status, 401);
     assert.ok(dialogs.count > 0);
     assert.equal(dialogs.count, refused.filter((asked) => asked.startsWith('GET')).length);

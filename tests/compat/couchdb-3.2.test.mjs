@@ -21,7 +21,8 @@ for (const file of filesOf([join(root, 'tests', 'couchdb')], '.test.mjs')) {
   test(`${basename(file)} on CouchDB ${VERSION}`, { skip }, async () => {
     // With NODE_TEST_CONTEXT, the child would report in a binary format.
     const env = { ...process.env, COUCH_URL: couchdb.url, NODE_TEST_CONTEXT: undefined };
-    await promisify(execFile)(process.execPath, ['--test-reporter=spec', file], { env })
-      .catch((error) => assert.fail(`${error.message}\n${error.stdout}`));
+    await promisify(execFile)(process.execPath, ['--test-reporter=spec', file], { env }).catch(
+      (error) => assert.fail(`${error.message}\n${error.stdout}`),
+    );
   });
 }

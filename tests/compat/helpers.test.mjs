@@ -16,23 +16,34 @@ import { scene } from '../js/support/scene.mjs';
 const createTempDir = () => mkdtempSync(join(tmpdir(), 'fast-sync-'));
 
 for (const signal of ['SIGINT', 'SIGKILL']) {
-  test(`a server and its data are removed after ${signal} to the parent's process group`, { timeout: 60_000 }, async (t) => {
-    const tempDir = createTempDir();
-    const options = { command: 'sh', args: ['-c', 'echo $$; exec sleep 600'], tempDir };
-    const script = `
+  test(
+    `a server and its data are removed after ${signal} to the parent's process group`,
+    { timeout: 60_000 },
+    async (t) => {
+      const tempDir = createTempDir();
+      const options = { command: 'sh', args: ['-c', 'echo $$; exec sleep 600'], tempDir };
+      const script = `
       import { startServerProcess } from ${JSON.stringify(import.meta.resolve('../../scripts/lib/server-process.mjs'))};
       const { readyMatch } = await startServerProcess({ ...${JSON.stringify(options)}, readyPattern: /[0-9]+/ });
       console.log(readyMatch[0]);`;
-    const parent = spawn(process.execPath, ['--input-type=module', '--eval', script], { detached: true });
-    const [serverPid] = await once(parent.stdout, 'data');
-    process.kill(-parent.pid, signal);
-    await waitFor(t, () => !existsSync(tempDir));
-    assert.throws(() => process.kill(Number(serverPid), 0), { code: 'ESRCH' });
-  });
+      const parent = spawn(process.execPath, ['--input-type=module', '--eval', script], {
+        detached: true,
+      });
+      const [serverPid] = await once(parent.stdout, 'data');
+      process.kill(-parent.pid, signal);
+      await waitFor(t, () => !existsSync(tempDir));
+      assert.throws(() => process.kill(Number(serverPid), 0), { code: 'ESRCH' });
+    },
+  );
 }
 
 test('a server that exits is reported with its output', async () => {
-  const options = { command: 'sh', args: ['-c', 'echo bad config >&2'], tempDir: createTempDir(), readyPattern: /ready/ };
+  const options = {
+    command: 'sh',
+    args: ['-c', 'echo bad config >&2'],
+    tempDir: createTempDir(),
+    readyPattern: /ready/,
+  };
   await assert.rejects(startServerProcess(options), /bad config/);
 });
 

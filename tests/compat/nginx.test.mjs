@@ -6,7 +6,13 @@ import { findBrowser, missingBrowserMessage } from '../../scripts/lib/browsers.m
 import { installCondaPackage } from '../../scripts/lib/conda.mjs';
 import { server } from '../couchdb/support/server.mjs';
 import { startNginx } from './support/nginx.mjs';
-import { assertRoundTrip, chromiumClient, NOTES, processClient, WASM_MODES } from './support/round-trip.mjs';
+import {
+  assertRoundTrip,
+  chromiumClient,
+  NOTES,
+  processClient,
+  WASM_MODES,
+} from './support/round-trip.mjs';
 import { optional, skipUnlessCI } from './support/tools.mjs';
 
 const { tool: prefix, skip } = await optional(installCondaPackage('nginx', '1.30'));
@@ -16,13 +22,19 @@ const nodeClient = processClient(process.execPath);
 
 /** @param {Awaited<ReturnType<typeof startNginx>>} nginx */
 function assertLimitReached(nginx) {
-  assert.ok(nginx.accessLog().some(({ status }) => status === '413'), 'nginx rejected no request');
+  assert.ok(
+    nginx.accessLog().some(({ status }) => status === '413'),
+    'nginx rejected no request',
+  );
 }
 
 /** @param {Awaited<ReturnType<typeof startNginx>>} nginx */
 function assertHttp2(nginx) {
   for (const endpoint of ['_changes', '_bulk_get', '_bulk_docs']) {
-    const protocols = nginx.accessLog().filter(({ uri }) => uri.includes(endpoint)).map(({ protocol }) => protocol);
+    const protocols = nginx
+      .accessLog()
+      .filter(({ uri }) => uri.includes(endpoint))
+      .map(({ protocol }) => protocol);
     assert.deepEqual(new Set(protocols), new Set(['HTTP/2.0']), endpoint);
   }
 }
@@ -52,10 +64,19 @@ for (const [mode, useWasm] of WASM_MODES) {
     assertHttp2(nginx);
   });
 
-  test(`HTTP/2 and a body limit in Chromium, ${mode}`, { skip: skip || skipChromium }, async (t) => {
-    const nginx = await startNginx(t, { ...base, tls: true, bodyLimit: '32k' });
-    await assertRoundTrip(t, { client: chromiumClient, useWasm, serverUrl: nginx.url, docs: NOTES });
-    assertHttp2(nginx);
-    assertLimitReached(nginx);
-  });
+  test(
+    `HTTP/2 and a body limit in Chromium, ${mode}`,
+    { skip: skip || skipChromium },
+    async (t) => {
+      const nginx = await startNginx(t, { ...base, tls: true, bodyLimit: '32k' });
+      await assertRoundTrip(t, {
+        client: chromiumClient,
+        useWasm,
+        serverUrl: nginx.url,
+        docs: NOTES,
+      });
+      assertHttp2(nginx);
+      assertLimitReached(nginx);
+    },
+  );
 }

@@ -16,7 +16,10 @@ const RUNTIMES = [
 // Before the first test is defined: otherwise the `after` hook could stop CouchDB during an installation.
 const installed = [];
 for (const runtime of RUNTIMES) {
-  installed.push({ ...runtime, ...await optional(installCondaPackage(runtime.name, runtime.version)) });
+  installed.push({
+    ...runtime,
+    ...(await optional(installCondaPackage(runtime.name, runtime.version))),
+  });
 }
 
 for (const { program, version, tool: prefix, skip } of installed) {

@@ -11,6 +11,8 @@ const { tool: prefix, skip } = await optional(installCondaPackage('actionlint', 
 
 test('the GitHub workflows pass actionlint', { skip }, () => {
   const workflows = filesOf([join(root, '.github', 'workflows')]);
-  const { status, stdout, stderr } = spawnSync(join(prefix, 'bin', 'actionlint'), workflows, { encoding: 'utf8' });
+  const { status, stdout, stderr } = spawnSync(join(prefix, 'bin', 'actionlint'), workflows, {
+    encoding: 'utf8',
+  });
   assert.equal(status, 0, `${stdout}${stderr}`);
 });

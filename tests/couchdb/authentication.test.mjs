@@ -10,7 +10,12 @@ import { observe, until, waitFor } from '../js/support/observe.mjs';
 import { local } from '../js/support/pouches.mjs';
 import { startRecordingProxy } from '../js/support/recording-proxy.mjs';
 import { notes } from '../js/support/scene.mjs';
-import { requestJson, ServerDatabase, testDatabase, uniqueName } from '../js/support/server-database.mjs';
+import {
+  requestJson,
+  ServerDatabase,
+  testDatabase,
+  uniqueName,
+} from '../js/support/server-database.mjs';
 import { compare, snapshot } from '../js/support/snapshot.mjs';
 import { file } from '../shared/push-attachments.mjs';
 import { MODES, server } from './support/server.mjs';
@@ -54,7 +59,10 @@ function withCredentials(href, { username, password }) {
 }
 
 /** Notes, and an attachment that is large enough for a request of its own. @param {number} from */
-const documents = (from) => [...notes(3, from), { _id: `photo-${from}`, _attachments: { photo: file(270_000) } }];
+const documents = (from) => [
+  ...notes(3, from),
+  { _id: `photo-${from}`, _attachments: { photo: file(270_000) } },
+];
 
 /**
  * A remote database with one member, and a local database. Each has four documents.
@@ -71,88 +79,113 @@ async function setUp(t, PouchDB) {
 }
 
 /** @param {Awaited<ReturnType<typeof startRecordingProxy>>} proxy */
-const countRejected = (proxy) => proxy.requests().filter(({ status }) => status === 401 || status === 403).length;
+const countRejected = (proxy) =>
+  proxy.requests().filter(({ status }) => status === 401 || status === 403).length;
 
-for (const mode of MODES) describe(mode, { timeout: 120_000 }, () => {
-  const PouchDB = pouchesOnce(9)[mode];
-  before(ensureUsersDatabase);
+for (const mode of MODES)
+  describe(mode, { timeout: 120_000 }, () => {
+    const PouchDB = pouchesOnce(9)[mode];
+    before(ensureUsersDatabase);
 
-  test('a member syncs with credentials in the URL, and with the option auth', async (t) => {
-    const { user, database, db } = await setUp(t, PouchDB);
-    await db.sync(withCredentials(database.url, user));
-    const other = local(t, PouchDB);
-    await other.bulkDocs(documents(200));
-    await other.sync(new PouchDB(withCredentials(database.url, ANONYMOUS), { auth: user }));
-    assert.equal(await database.docCount(), 12);
-    compare(await database.snapshot(), await snapshot(other));
-  });
-
-  test('a session cookie works until the user logs out', async (t) => {
-    const { user, database, db } = await setUp(t, PouchDB);
-    const remote = new PouchDB(withCredentials(database.url, ANONYMOUS), { skip_setup: true });
-    const login = await remote.fetch('/_session', { method: 'POST', body: new URLSearchParams(user) });
-    assert.equal((await login.json()).name, user.username);
-    await db.sync(remote);
-    compare(await database.snapshot(), await snapshot(db));
-
-    const logout = await remote.fetch('/_session', { method: 'DELETE' });
-    assert.equal((await logout.json()).ok, true);
-    await db.put({ _id: 'late' });
-    await assert.rejects(db.replicate.to(remote), { status: 401 });
-    assert.deepEqual(await pendingUploads(db, remote), ['late']);
-  });
-
-  test('anonymous users and non-members get the same errors as with stock', async (t) => {
-    const { database, db } = await setUp(t, PouchDB);
-    const stockDb = local(t, stock);
-    await stockDb.bulkDocs(documents(100));
-    const cases = [{ credentials: ANONYMOUS, status: 401 }, { credentials: await createUser(t), status: 403 }];
-    for (const { credentials, status } of cases) {
-      const url = withCredentials(database.url, credentials);
-      for (const direction of ['from', 'to']) {
-        const expected = await observe(stockDb.replicate[direction](url)).ended;
-        const actual = await observe(db.replicate[direction](url)).ended;
-        assert.equal(actual.error.status, status);
-        assert.deepEqual(told(actual.error), told(expected.error));
-      }
-    }
-  });
-
-  test('a read-only user pulls everything, and denied documents stay pending', async (t) => {
-    const { user, database, db } = await setUp(t, PouchDB);
-    await database.rejectWrites(`user.name === '${user.username}'`);
-    const url = withCredentials(database.url, user);
-    const { pull, push } = await db.sync(url);
-    assert.deepEqual([pull.docs_written, push.docs_written, push.doc_write_failures], [5, 0, 4]);
-    const pending = await pendingUploads(db, url);
-    assert.deepEqual(pending.sort(), documents(100).map(({ _id }) => _id));
-  });
-
-  for (const direction of ['from', 'to', 'sync']) {
-    test(`a wrong password is sent at most twice, and does not lock the account: ${direction}`, async (t) => {
+    test('a member syncs with credentials in the URL, and with the option auth', async (t) => {
       const { user, database, db } = await setUp(t, PouchDB);
-      const proxy = await startRecordingProxy(t, withCredentials(database.url, { ...user, password: 'wrong' }));
-      const replication = direction === 'sync' ? db.sync(proxy.url, LIVE) : db.replicate[direction](proxy.url, LIVE);
-      const [error] = await Promise.all([until(replication, 'error'), observe(replication).ended]);
-      assert.equal(error.name, 'unauthorized');
-      await requestJson('GET', withCredentials(database.url, user));
-      assert.ok(countRejected(proxy) <= 2, `${countRejected(proxy)} rejected requests`);
+      await db.sync(withCredentials(database.url, user));
+      const other = local(t, PouchDB);
+      await other.bulkDocs(documents(200));
+      await other.sync(new PouchDB(withCredentials(database.url, ANONYMOUS), { auth: user }));
+      assert.equal(await database.docCount(), 12);
+      compare(await database.snapshot(), await snapshot(other));
     });
-  }
 
-  test('a password that has changed is sent at most four times', async (t) => {
-    const { user, database, db } = await setUp(t, PouchDB);
-    const url = withCredentials(database.url, user);
-    const proxy = await startRecordingProxy(t, url);
-    await db.sync(proxy.url);
-    await db.put({ _id: 'late' });
-    await users.put({ ...await users.get(userId(user.username)), password: randomUUID() });
-    // CouchDB updates its cache of users asynchronously. Waiting for that costs one failed login.
-    await waitFor(t, () => requestJson('GET', url).then(() => false, (error) => error.status === 401));
+    test('a session cookie works until the user logs out', async (t) => {
+      const { user, database, db } = await setUp(t, PouchDB);
+      const remote = new PouchDB(withCredentials(database.url, ANONYMOUS), { skip_setup: true });
+      const login = await remote.fetch('/_session', {
+        method: 'POST',
+        body: new URLSearchParams(user),
+      });
+      assert.equal((await login.json()).name, user.username);
+      await db.sync(remote);
+      compare(await database.snapshot(), await snapshot(db));
 
-    const sync = db.sync(proxy.url, LIVE);
-    const [error] = await Promise.all([until(sync, 'error'), observe(sync).ended]);
-    assert.equal(error.name, 'unauthorized');
-    assert.ok(countRejected(proxy) <= 4, `${countRejected(proxy)} rejected requests`);
+      const logout = await remote.fetch('/_session', { method: 'DELETE' });
+      assert.equal((await logout.json()).ok, true);
+      await db.put({ _id: 'late' });
+      await assert.rejects(db.replicate.to(remote), { status: 401 });
+      assert.deepEqual(await pendingUploads(db, remote), ['late']);
+    });
+
+    test('anonymous users and non-members get the same errors as with stock', async (t) => {
+      const { database, db } = await setUp(t, PouchDB);
+      const stockDb = local(t, stock);
+      await stockDb.bulkDocs(documents(100));
+      const cases = [
+        { credentials: ANONYMOUS, status: 401 },
+        { credentials: await createUser(t), status: 403 },
+      ];
+      for (const { credentials, status } of cases) {
+        const url = withCredentials(database.url, credentials);
+        for (const direction of ['from', 'to']) {
+          const expected = await observe(stockDb.replicate[direction](url)).ended;
+          const actual = await observe(db.replicate[direction](url)).ended;
+          assert.equal(actual.error.status, status);
+          assert.deepEqual(told(actual.error), told(expected.error));
+        }
+      }
+    });
+
+    test('a read-only user pulls everything, and denied documents stay pending', async (t) => {
+      const { user, database, db } = await setUp(t, PouchDB);
+      await database.rejectWrites(`user.name === '${user.username}'`);
+      const url = withCredentials(database.url, user);
+      const { pull, push } = await db.sync(url);
+      assert.deepEqual([pull.docs_written, push.docs_written, push.doc_write_failures], [5, 0, 4]);
+      const pending = await pendingUploads(db, url);
+      assert.deepEqual(
+        pending.sort(),
+        documents(100).map(({ _id }) => _id),
+      );
+    });
+
+    for (const direction of ['from', 'to', 'sync']) {
+      test(`a wrong password is sent at most twice, and does not lock the account: ${direction}`, async (t) => {
+        const { user, database, db } = await setUp(t, PouchDB);
+        const proxy = await startRecordingProxy(
+          t,
+          withCredentials(database.url, { ...user, password: 'wrong' }),
+        );
+        const replication =
+          direction === 'sync'
+            ? db.sync(proxy.url, LIVE)
+            : db.replicate[direction](proxy.url, LIVE);
+        const [error] = await Promise.all([
+          until(replication, 'error'),
+          observe(replication).ended,
+        ]);
+        assert.equal(error.name, 'unauthorized');
+        await requestJson('GET', withCredentials(database.url, user));
+        assert.ok(countRejected(proxy) <= 2, `${countRejected(proxy)} rejected requests`);
+      });
+    }
+
+    test('a password that has changed is sent at most four times', async (t) => {
+      const { user, database, db } = await setUp(t, PouchDB);
+      const url = withCredentials(database.url, user);
+      const proxy = await startRecordingProxy(t, url);
+      await db.sync(proxy.url);
+      await db.put({ _id: 'late' });
+      await users.put({ ...(await users.get(userId(user.username))), password: randomUUID() });
+      // CouchDB updates its cache of users asynchronously. Waiting for that costs one failed login.
+      await waitFor(t, () =>
+        requestJson('GET', url).then(
+          () => false,
+          (error) => error.status === 401,
+        ),
+      );
+
+      const sync = db.sync(proxy.url, LIVE);
+      const [error] = await Promise.all([until(sync, 'error'), observe(sync).ended]);
+      assert.equal(error.name, 'unauthorized');
+      assert.ok(countRejected(proxy) <= 4, `${countRejected(proxy)} rejected requests`);
+    });
   });
-});

@@ -17,7 +17,9 @@ const ROUNDS = Number(process.env.ROUNDS ?? 12);
 // after a design document changed. So there is one from the start, or there never is.
 const PLAIN = ['a', 'b', 'c', 'ü/+'];
 const DESIGNED = ['a', 'b', '_design/d', 'ü/+'];
-const VALIDATION = { validate_doc_update: 'function (doc) { if (doc.v === 7) throw({forbidden: "seven"}); }' };
+const VALIDATION = {
+  validate_doc_update: 'function (doc) { if (doc.v === 7) throw({forbidden: "seven"}); }',
+};
 const STEPS = 14;
 /** Before CouchDB 3.3, their responses differ in details from those of 3.5, which the fake imitates. */
 const CHANGED_ENDPOINTS = /_bulk_get|_revs_diff/;
@@ -43,7 +45,8 @@ function generator(seed) {
   // paths meet, extend and stem each other.
   const hash = (/** @type {number} */ pos, /** @type {number} */ which) =>
     `${pos.toString(16)}${'abc'[which]}`.padStart(32, '0');
-  const parentOf = (/** @type {number} */ pos, /** @type {number} */ which) => (pos * 7 + which * (pos % 3)) % 3;
+  const parentOf = (/** @type {number} */ pos, /** @type {number} */ which) =>
+    (pos * 7 + which * (pos % 3)) % 3;
   const path = () => {
     const start = 1 + below(7);
     const ids = [];
@@ -54,20 +57,41 @@ function generator(seed) {
     }
     return { start, ids };
   };
-  const rev = () => { const pos = 1 + below(7); return `${pos}-${hash(pos, below(3))}`; };
-  const atts = () => Object.fromEntries(['x.txt', 'y.bin'].filter(() => chance(0.5)).map((name) => [name, {
-    content_type: name === 'x.txt' ? 'text/plain' : 'image/png',
-    data: Buffer.from(`${name} ${below(3)}`).toString('base64'),
-    ...(chance(0.5) ? { revpos: 1 + below(4) } : {}),
-  }]));
+  const rev = () => {
+    const pos = 1 + below(7);
+    return `${pos}-${hash(pos, below(3))}`;
+  };
+  const atts = () =>
+    Object.fromEntries(
+      ['x.txt', 'y.bin']
+        .filter(() => chance(0.5))
+        .map((name) => [
+          name,
+          {
+            content_type: name === 'x.txt' ? 'text/plain' : 'image/png',
+            data: Buffer.from(`${name} ${below(3)}`).toString('base64'),
+            ...(chance(0.5) ? { revpos: 1 + below(4) } : {}),
+          },
+        ]),
+    );
   // What a revision holds goes with its id: never two bodies for one revision.
   const replicated = (/** @type {string} */ id) => {
     const revisions = path();
     const kind = parseInt(revisions.ids[0], 16) % 11;
-    const text = { content_type: 'text/plain', data: Buffer.from(`text ${kind}`).toString('base64') };
-    const image = { content_type: 'image/png', data: Buffer.from(`image ${kind}`).toString('base64'), revpos: revisions.start };
+    const text = {
+      content_type: 'text/plain',
+      data: Buffer.from(`text ${kind}`).toString('base64'),
+    };
+    const image = {
+      content_type: 'image/png',
+      data: Buffer.from(`image ${kind}`).toString('base64'),
+      revpos: revisions.start,
+    };
     return {
-      _id: id, _rev: `${revisions.start}-${revisions.ids[0]}`, _revisions: revisions, v: kind,
+      _id: id,
+      _rev: `${revisions.start}-${revisions.ids[0]}`,
+      _revisions: revisions,
+      v: kind,
       ...(kind % 4 === 0 ? { _deleted: true } : {}),
       ...(kind % 3 === 0 ? { _attachments: { 'x.txt': text, 'y.bin': image } } : {}),
     };
@@ -82,14 +106,21 @@ function generator(seed) {
 async function ask(base, { method = 'GET', path, body, headers = {} }) {
   const url = new URL(base);
   const answer = await exchange(url.origin, {
-    method, path,
+    method,
+    path,
     headers: {
-      accept: 'application/json', ...(body ? { 'content-type': 'application/json' } : {}),
-      authorization: basicAuthorization(url), ...headers,
+      accept: 'application/json',
+      ...(body ? { 'content-type': 'application/json' } : {}),
+      authorization: basicAuthorization(url),
+      ...headers,
     },
     body: body && JSON.stringify(body),
   });
-  return { status: answer.status, type: answer.headers['content-type'] ?? '', text: answer.body.toString() };
+  return {
+    status: answer.status,
+    type: answer.headers['content-type'] ?? '',
+    text: answer.body.toString(),
+  };
 }
 
 /** @param {string} path @param {{ status: number, type: string, text: string }} answer */
@@ -97,12 +128,15 @@ function comparable(path, { status, type, text }) {
   if (status === 301) return { status };
   if (!type.startsWith('application/json')) {
     const boundary = /boundary="?([^"]*)/.exec(type)?.[1] ?? '';
-    const plain = text.replaceAll(boundary, 'OUTER').replace(/(boundary=--|----)[0-9a-f]{32}/g, '$1INNER');
+    const plain = text
+      .replaceAll(boundary, 'OUTER')
+      .replace(/(boundary=--|----)[0-9a-f]{32}/g, '$1INNER');
     return { status, type: type.replace(boundary, 'OUTER'), text: plain };
   }
   const json = JSON.parse(text);
   if (!path.includes('/_changes')) return { status, type, json };
-  const rows = json.results?.map(({ seq: _seq, ...row }) => row)
+  const rows = json.results
+    ?.map(({ seq: _seq, ...row }) => row)
     .sort((/** @type {any} */ a, /** @type {any} */ b) => (a.id < b.id ? -1 : 1));
   // The number in a seq counts updates, also such as left everything as it was: not compared.
   return { status, type, rows, pending: json.pending };
@@ -118,7 +152,10 @@ function comparable(path, { status, type, text }) {
 function edit(gen, id, leaf) {
   const rev = gen.chance(0.7) ? leaf : undefined;
   return {
-    _id: id, n: gen.below(100), f: 0.5, list: [1, 2, 300, 'é', null, { deep: true }],
+    _id: id,
+    n: gen.below(100),
+    f: 0.5,
+    list: [1, 2, 300, 'é', null, { deep: true }],
     ...(rev ? { _rev: rev } : {}),
     ...(gen.chance(0.3) ? { _deleted: true } : {}),
     ...(rev && gen.chance(0.4) ? { _attachments: gen.atts() } : {}),
@@ -140,18 +177,60 @@ function step(gen, db, known, ids, isStemming) {
   const id = gen.pick(ids);
   const url = urlOf(db, id);
   const kinds = [
-    () => ({ method: 'POST', path: `/${db}/_bulk_docs`, body: { new_edits: false, docs: [gen.replicated(id)] } }),
-    () => ({ method: 'POST', path: `/${db}/_bulk_docs`, body: { new_edits: false, docs: ids.flatMap((each) => (gen.chance(0.5) ? [gen.replicated(each), gen.replicated(each)] : [])) } }),
-    () => ({ method: 'POST', path: `/${db}/_bulk_docs`, body: { docs: [edit(gen, id, known.get(id))] } }),
-    () => ({ method: 'PUT', path: url + (gen.chance(0.5) && known.has(id) ? `?rev=${known.get(id)}` : ''), body: { edited: gen.below(9) } }),
+    () => ({
+      method: 'POST',
+      path: `/${db}/_bulk_docs`,
+      body: { new_edits: false, docs: [gen.replicated(id)] },
+    }),
+    () => ({
+      method: 'POST',
+      path: `/${db}/_bulk_docs`,
+      body: {
+        new_edits: false,
+        docs: ids.flatMap((each) =>
+          gen.chance(0.5) ? [gen.replicated(each), gen.replicated(each)] : [],
+        ),
+      },
+    }),
+    () => ({
+      method: 'POST',
+      path: `/${db}/_bulk_docs`,
+      body: { docs: [edit(gen, id, known.get(id))] },
+    }),
+    () => ({
+      method: 'PUT',
+      path: url + (gen.chance(0.5) && known.has(id) ? `?rev=${known.get(id)}` : ''),
+      body: { edited: gen.below(9) },
+    }),
     () => ({ method: 'PUT', path: `${url}?new_edits=false`, body: gen.replicated(id) }),
     () => ({ method: 'DELETE', path: url + (known.has(id) ? `?rev=${known.get(id)}` : '') }),
     () => ({ method: 'GET', path: `${url}?conflicts=true&deleted_conflicts=true&revs=true` }),
     () => ({ method: 'GET', path: `${url}?rev=${gen.rev()}&revs=true` }),
-    () => ({ method: 'GET', path: `${url}?open_revs=${encodeURIComponent(JSON.stringify([gen.rev()]))}&revs=true${gen.pick(['', '&latest=true'])}` }),
-    () => ({ method: 'POST', path: `/${db}/_revs_diff`, body: Object.fromEntries(ids.map((each) => [each, [gen.rev(), gen.rev()]])) }),
-    () => ({ method: 'POST', path: `/${db}/_bulk_get?revs=true${gen.pick(['', '&latest=true', '&attachments=true'])}`, body: { docs: ids.map((each) => ({ id: each, ...(gen.chance(0.7) ? { rev: gen.rev() } : {}), ...(gen.chance(0.3) ? { atts_since: [gen.rev()] } : {}) })) }, headers: gen.chance(0.4) ? { accept: 'multipart/mixed' } : {} }),
-    () => ({ method: 'GET', path: `/${db}/_changes?style=${gen.pick(['all_docs', 'main_only'])}&include_docs=${gen.chance(0.5)}&conflicts=true` }),
+    () => ({
+      method: 'GET',
+      path: `${url}?open_revs=${encodeURIComponent(JSON.stringify([gen.rev()]))}&revs=true${gen.pick(['', '&latest=true'])}`,
+    }),
+    () => ({
+      method: 'POST',
+      path: `/${db}/_revs_diff`,
+      body: Object.fromEntries(ids.map((each) => [each, [gen.rev(), gen.rev()]])),
+    }),
+    () => ({
+      method: 'POST',
+      path: `/${db}/_bulk_get?revs=true${gen.pick(['', '&latest=true', '&attachments=true'])}`,
+      body: {
+        docs: ids.map((each) => ({
+          id: each,
+          ...(gen.chance(0.7) ? { rev: gen.rev() } : {}),
+          ...(gen.chance(0.3) ? { atts_since: [gen.rev()] } : {}),
+        })),
+      },
+      headers: gen.chance(0.4) ? { accept: 'multipart/mixed' } : {},
+    }),
+    () => ({
+      method: 'GET',
+      path: `/${db}/_changes?style=${gen.pick(['all_docs', 'main_only'])}&include_docs=${gen.chance(0.5)}&conflicts=true`,
+    }),
     () => ({ method: 'GET', path: `${url}/x.txt` }),
   ];
   const replications = [kinds[0], kinds[1], kinds[4]];
@@ -173,7 +252,8 @@ async function compareRound(couch, seed) {
   const gen = generator(seed);
   const db = uniqueName();
   const bases = [server.url, `http://admin:secret@127.0.0.1:${couch.port}`];
-  const both = async (/** @type {any} */ request) => Promise.all(bases.map((base) => ask(base, request)));
+  const both = async (/** @type {any} */ request) =>
+    Promise.all(bases.map((base) => ask(base, request)));
   await both({ method: 'PUT', path: `/${db}` });
   try {
     await compareSteps(couch, seed, db, gen, both);

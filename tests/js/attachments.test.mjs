@@ -20,10 +20,13 @@ attachmentDifferentialTests(fakeServer, ['fast'], { memory: 4, leveldb: 1 });
 for (const [what, action, times] of /** @type {[string, any, number][]} */ ([
   ['cut in the middle', faults.truncate(2000), 1],
   ['whose connection is lost', faults.truncate(2000, { reset: true }), 1],
-  ['that is a proxy\'s page', faults.html(200), 1],
+  ["that is a proxy's page", faults.html(200), 1],
 ])) {
   test(`a stream of attachments ${what}`, async (t) => {
-    const docs = notes(20).map((doc, at) => ({ ...doc, _attachments: { a: file(`bytes of ${at} `.repeat(30), 0) } }));
+    const docs = notes(20).map((doc, at) => ({
+      ...doc,
+      _attachments: { a: file(`bytes of ${at} `.repeat(30), 0) },
+    }));
     const { couch, database, url } = await scene(t, { docs });
     const db = local(t, fast);
     const fault = couch.faults.add({ when: { path: /attachments=true/ }, times, action });
@@ -34,12 +37,16 @@ for (const [what, action, times] of /** @type {[string, any, number][]} */ ([
 }
 
 test('a server that answers JSON where a stream was asked for', async (t) => {
-  const docs = notes(20).map((doc, at) => ({ ...doc, _attachments: { a: file(`bytes of ${at}`, 0) } }));
+  const docs = notes(20).map((doc, at) => ({
+    ...doc,
+    _attachments: { a: file(`bytes of ${at}`, 0) },
+  }));
   const { couch, database, url } = await scene(t, { docs });
   // As if it did not know multipart: the accept header is lost on the way.
   const { handle } = couch;
   couch.handle = (request, ...rest) => {
-    if (/_bulk_get/.test(request.url)) request.headers = { ...request.headers, accept: 'application/json' };
+    if (/_bulk_get/.test(request.url))
+      request.headers = { ...request.headers, accept: 'application/json' };
     return handle.call(couch, request, ...rest);
   };
   const db = local(t, fast);

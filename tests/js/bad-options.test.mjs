@@ -38,17 +38,30 @@ for (const [given, message] of bad) {
   test(`refused: ${JSON.stringify(given)}`, async (t) => {
     const { url, couch } = await scene(t);
     const db = local(t, fast);
-    const refused = (/** @type {any} */ error) => error instanceof TypeError && /fastSync/.test(error.message) && message.test(error.message);
+    const refused = (/** @type {any} */ error) =>
+      error instanceof TypeError && /fastSync/.test(error.message) && message.test(error.message);
     assert.throws(() => fastSync.with(given), refused);
     for (const start of [
-      () => db.replicate.from(url, { fastSync: given }), () => db.replicate.to(url, { fastSync: given }),
-      () => fast.replicate(url, db, { fastSync: given }), () => db.sync(url, { fastSync: given }), () => fast.sync(db, url, { fastSync: given }),
-    ]) assert.throws(start, refused);
+      () => db.replicate.from(url, { fastSync: given }),
+      () => db.replicate.to(url, { fastSync: given }),
+      () => fast.replicate(url, db, { fastSync: given }),
+      () => db.sync(url, { fastSync: given }),
+      () => fast.sync(db, url, { fastSync: given }),
+    ])
+      assert.throws(start, refused);
     assert.equal(couch.count(), 0, 'nothing was asked');
   });
 }
 
-for (const given of [undefined, true, {}, { concurrency: 1 }, { concurrency: 6, maxBufferBytes: 65536, stallTimeout: 1000 }, { maxBufferBytes: 8e6 }, { concurrency: undefined }]) {
+for (const given of [
+  undefined,
+  true,
+  {},
+  { concurrency: 1 },
+  { concurrency: 6, maxBufferBytes: 65536, stallTimeout: 1000 },
+  { maxBufferBytes: 8e6 },
+  { concurrency: undefined },
+]) {
   test(`taken: ${JSON.stringify(given)}`, async (t) => {
     const { url } = await scene(t, { docs: 20 });
     const replication = local(t, fast).replicate.from(url, { fastSync: given });
@@ -61,7 +74,10 @@ test('not inside push or pull of a sync', async (t) => {
   const { url, couch } = await scene(t);
   const db = local(t, fast);
   for (const direction of ['push', 'pull']) {
-    assert.throws(() => db.sync(url, { [direction]: { fastSync: { concurrency: 2 } } }), /next to "push" and "pull"/);
+    assert.throws(
+      () => db.sync(url, { [direction]: { fastSync: { concurrency: 2 } } }),
+      /next to "push" and "pull"/,
+    );
   }
   assert.equal(couch.count(), 0, 'nothing was asked');
 });
@@ -73,7 +89,10 @@ test('wasm is bytes, a URL or a module', () => {
 test('wasm belongs to fastSync.with', async (t) => {
   const { url } = await scene(t);
   const db = local(t, fast);
-  assert.throws(() => db.replicate.from(url, { fastSync: { wasm: new Uint8Array(8) } }), /unknown option "wasm"/);
+  assert.throws(
+    () => db.replicate.from(url, { fastSync: { wasm: new Uint8Array(8) } }),
+    /unknown option "wasm"/,
+  );
   assert.throws(() => fastSync.with({ wasm: /** @type {any} */ (null) }), /"wasm" must be/);
 });
 
@@ -85,12 +104,18 @@ test('concurrency is kept to', async (t) => {
 });
 
 test('what is read ahead is bounded', async (t) => {
-  const docs = Array.from({ length: 1500 }, (_, at) => ({ _id: `big-${at}`, text: 'x'.repeat(5000) }));
+  const docs = Array.from({ length: 1500 }, (_, at) => ({
+    _id: `big-${at}`,
+    text: 'x'.repeat(5000),
+  }));
   const { database, url } = await scene(t, { docs });
   // As the real one, it tells how large its documents are.
   const info = database.info();
   database.info = () => ({ ...info, sizes: { file: 0, active: 0, external: 1500 * 5000 } });
-  const replication = local(t, fast).replicate.from(url, { batch_size: 20, fastSync: { maxBufferBytes: 1e6 } });
+  const replication = local(t, fast).replicate.from(url, {
+    batch_size: 20,
+    fastSync: { maxBufferBytes: 1e6 },
+  });
   assert.equal((await replication).docs_written, 1500);
   const { peakBufferBytes } = replication.fastSync.stats;
   assert.ok(peakBufferBytes > 100_000 && peakBufferBytes < 1.5e6, String(peakBufferBytes));

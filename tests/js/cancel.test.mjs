@@ -20,7 +20,9 @@ const QUIET = 200; // ms in which a request that is still to come would have com
 /** @param {import('./support/couch/index.mjs').Couch} couch */
 async function quiet(couch) {
   await sleep(QUIET);
-  const open = couch.log.filter(({ end }) => end === null).map(({ method, url }) => `${method} ${url}`);
+  const open = couch.log
+    .filter(({ end }) => end === null)
+    .map(({ method, url }) => `${method} ${url}`);
   assert.deepEqual(open, [], 'no request is open');
   // The checkpoint of what was written is still saved.
   const count = () => couch.log.filter(({ url }) => !/_local/.test(url)).length;
@@ -36,13 +38,17 @@ async function arrived(couch, pattern) {
 
 /** @type {[name: string, hangs: RegExp | null, docs: any[], options?: any][]} */
 const stages = [
-  ['the database\'s information', /^GET \/db\/$/, notes(30)],
+  ["the database's information", /^GET \/db\/$/, notes(30)],
   ['the welcome', /^GET \/$/, notes(30)],
   ['the checkpoint that is read', /^GET .*_local/, notes(30)],
   ['the feed', /_changes/, notes(30)],
   ['the second page of the feed', /_changes.*since=[1-9]/, notes(1100)],
   ['documents', /_bulk_get/, notes(30)],
-  ['an attachment', /note-00000|attachments=true/, [{ _id: 'note-00000', _attachments: { a: { content_type: 'image/png', data: 'AAAA' } } }]],
+  [
+    'an attachment',
+    /note-00000|attachments=true/,
+    [{ _id: 'note-00000', _attachments: { a: { content_type: 'image/png', data: 'AAAA' } } }],
+  ],
   ['the feed of a live pull', /feed=longpoll/, notes(30), { live: true }],
 ];
 
@@ -64,7 +70,11 @@ for (const [name, pattern, docs, options] of stages) {
 
 test('cancel while the checkpoint is written: that is finished, as by stock', async (t) => {
   const { couch, database, url } = await scene(t, { docs: 30 });
-  couch.faults.add({ when: { method: 'PUT', path: /_local/ }, times: Infinity, action: faults.delay(300) });
+  couch.faults.add({
+    when: { method: 'PUT', path: /_local/ },
+    times: Infinity,
+    action: faults.delay(300),
+  });
   const replication = local(t, fast).replicate.from(url);
   const seen = observe(replication);
   await arrived(couch, /^PUT .*_local/);
@@ -77,7 +87,11 @@ test('cancel while the checkpoint is written: that is finished, as by stock', as
 
 test('cancel while stock is at a checkpoint that is still being read: no error, as with stock', async (t) => {
   const { couch, url } = await scene(t, { docs: 30 });
-  couch.faults.add({ when: { method: 'GET', path: /_local/ }, times: Infinity, action: faults.hang() });
+  couch.faults.add({
+    when: { method: 'GET', path: /_local/ },
+    times: Infinity,
+    action: faults.hang(),
+  });
   const replication = local(t, fast).replicate.from(url);
   const seen = observe(replication);
   replication.on('change', () => setTimeout(() => replication.cancel(), 20));
@@ -103,7 +117,9 @@ test('cancel while the local database writes', async (t) => {
   const { bulkDocs } = db;
   /** @type {(value?: any) => void} */
   let begin = () => {};
-  const writing = new Promise((resolve) => { begin = resolve; });
+  const writing = new Promise((resolve) => {
+    begin = resolve;
+  });
   db.bulkDocs = async (/** @type {any[]} */ ...args) => {
     begin();
     await sleep(50);
@@ -123,7 +139,11 @@ test('cancel while the local database writes', async (t) => {
 test('cancel while it waits to try again', async (t) => {
   const { couch, url } = await scene(t, { docs: 10 });
   couch.faults.add({ when: { path: /./ }, times: Infinity, action: faults.status(500) });
-  const replication = local(t, fast).replicate.from(url, { live: true, retry: true, back_off_function: () => 50 });
+  const replication = local(t, fast).replicate.from(url, {
+    live: true,
+    retry: true,
+    back_off_function: () => 50,
+  });
   await until(replication, 'paused');
   replication.cancel();
   assert.equal((await replication).status, 'cancelled');
@@ -132,13 +152,22 @@ test('cancel while it waits to try again', async (t) => {
 });
 
 for (const when of /** @type {const} */ (['active', 'change', 'paused'])) {
-  alike(`cancel at the first "${when}"`, async ({ db, url, couch, isFast }) => {
-    const replication = db.replicate.from(url, { batch_size: 10 });
-    replication.once(when, () => replication.cancel());
-    const result = await replication;
-    if (isFast) await quiet(couch);
-    return { status: result.status, written: result.docs_written };
-  }, { docs: 40, check({ status }) { assert.equal(status, 'cancelled'); } });
+  alike(
+    `cancel at the first "${when}"`,
+    async ({ db, url, couch, isFast }) => {
+      const replication = db.replicate.from(url, { batch_size: 10 });
+      replication.once(when, () => replication.cancel());
+      const result = await replication;
+      if (isFast) await quiet(couch);
+      return { status: result.status, written: result.docs_written };
+    },
+    {
+      docs: 40,
+      check({ status }) {
+        assert.equal(status, 'cancelled');
+      },
+    },
+  );
 }
 
 test('sync.cancel() ends both directions', async (t) => {
@@ -179,13 +208,17 @@ for (const { name, direction, status, mode = 'once', cancelAt, failAt } of [
   test(`a Node process ends by itself after ${name}`, { timeout: 60_000 }, async (t) => {
     const { couch, url } = await scene(t, { docs: 30 });
     const script = fileURLToPath(new URL('./support/exit-child.mjs', import.meta.url));
-    const running = promisify(execFile)(process.execPath, [script, direction, url, mode], { signal: t.signal });
+    const running = promisify(execFile)(process.execPath, [script, direction, url, mode], {
+      signal: t.signal,
+    });
     const before = (/** @type {any} */ entry, /** @type {AbortSignal} */ signal) => {
       running.child.kill('SIGINT');
       return faults.hang().before(entry, signal);
     };
-    if (cancelAt) couch.faults.add({ when: { path: cancelAt }, action: { name: 'cancel and hang', before } });
-    if (failAt) couch.faults.add({ when: { path: failAt }, times: Infinity, action: faults.html(200) });
+    if (cancelAt)
+      couch.faults.add({ when: { path: cancelAt }, action: { name: 'cancel and hang', before } });
+    if (failAt)
+      couch.faults.add({ when: { path: failAt }, times: Infinity, action: faults.html(200) });
     const { stdout } = await running;
     assert.equal(stdout.trim(), status);
   });

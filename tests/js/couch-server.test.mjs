@@ -16,10 +16,15 @@ const require = createRequire(import.meta.url);
 const PouchDB = require('pouchdb');
 PouchDB.plugin(require('pouchdb-adapter-memory'));
 
-const recorded = JSON.parse(readFileSync(new URL('../fixtures/couchdb-3.5.2.json', import.meta.url), 'utf8'));
+const recorded = JSON.parse(
+  readFileSync(new URL('../fixtures/couchdb-3.5.2.json', import.meta.url), 'utf8'),
+);
 
 // Limits that the real server had been given for two of the exchanges.
-const LIMITS = { 'document-too-large': { maxDocumentSize: 150 }, 'request-too-large': { maxRequestSize: 1000 } };
+const LIMITS = {
+  'document-too-large': { maxDocumentSize: 150 },
+  'request-too-large': { maxRequestSize: 1000 },
+};
 // Which shard the real server drew rows from, where the rows that it showed do not tell.
 const DRAWN = { 'changes-selector': [0, 0, 0, 0, 1, 1, 1, 1] };
 
@@ -38,7 +43,8 @@ function withoutBoundaries(text) {
   /** @type {string[]} */
   const seen = [];
   return text.replace(/[0-9a-f]{32}(?=[\r"-]|$)/g, (boundary, at) => {
-    if (text.slice(at - 2, at) !== '--' && !/boundary="?-*$/.test(text.slice(0, at))) return boundary;
+    if (text.slice(at - 2, at) !== '--' && !/boundary="?-*$/.test(text.slice(0, at)))
+      return boundary;
     if (!seen.includes(boundary)) seen.push(boundary);
     return `boundary${seen.indexOf(boundary)}`;
   });
@@ -53,14 +59,30 @@ function normalBody(name, body, type) {
   return name === 'revs-diff' ? JSON.parse(text) : text;
 }
 
-const CORS = ['access-control-allow-origin', 'access-control-allow-credentials', 'access-control-allow-methods',
-  'access-control-allow-headers', 'access-control-max-age'];
-const COMPARED = ['content-encoding', 'content-length', 'allow', 'cache-control', 'connection', 'accept-ranges',
-  'content-security-policy', 'transfer-encoding', ...CORS];
+const CORS = [
+  'access-control-allow-origin',
+  'access-control-allow-credentials',
+  'access-control-allow-methods',
+  'access-control-allow-headers',
+  'access-control-max-age',
+];
+const COMPARED = [
+  'content-encoding',
+  'content-length',
+  'allow',
+  'cache-control',
+  'connection',
+  'accept-ranges',
+  'content-security-policy',
+  'transfer-encoding',
+  ...CORS,
+];
 
 /** @param {Record<string, any>} headers @param {string} name */
 function normalHeaders(headers, name) {
-  const kept = Object.fromEntries(COMPARED.filter((key) => headers[key] !== undefined).map((key) => [key, headers[key]]));
+  const kept = Object.fromEntries(
+    COMPARED.filter((key) => headers[key] !== undefined).map((key) => [key, headers[key]]),
+  );
   // The length of an answer that holds a seq is as long as the seq.
   if (/^database-info|session-cookie-read|^welcome/.test(name)) delete kept['content-length'];
   const etag = headers.etag;
@@ -89,15 +111,22 @@ describe('the recordings of CouchDB 3.5.2', () => {
   for (const [index, { name, request, response }] of recorded.entries()) {
     test(`${index} ${name}`, async () => {
       const db = couch.databases.get('rec');
-      const body = response.bodyBase64 ? Buffer.from(response.bodyBase64, 'base64') : Buffer.from(response.body);
+      const body = response.bodyBase64
+        ? Buffer.from(response.bodyBase64, 'base64')
+        : Buffer.from(response.body);
       if (db) {
-        const shown = [...body.toString().matchAll(/"seq":[^,]*,"id":"([^"]*)"/g)].map(([, id]) => db.shardOf(id));
+        const shown = [...body.toString().matchAll(/"seq":[^,]*,"id":"([^"]*)"/g)].map(([, id]) =>
+          db.shardOf(id),
+        );
         db.feedOrder = DRAWN[/** @type {keyof typeof DRAWN} */ (name)] ?? shown;
       }
       const limits = { ...couch.limits };
       Object.assign(couch.limits, LIMITS[/** @type {keyof typeof LIMITS} */ (name)]);
-      const path = request.path.replace(/(since=)(\d+-g1AAA[^&]*)/, (/** @type {any} */ _all, /** @type {string} */ key,
-        /** @type {string} */ seq) => key + encodeURIComponent(seqs.get(seq) ?? assert.fail(`unknown seq ${seq}`)));
+      const path = request.path.replace(
+        /(since=)(\d+-g1AAA[^&]*)/,
+        (/** @type {any} */ _all, /** @type {string} */ key, /** @type {string} */ seq) =>
+          key + encodeURIComponent(seqs.get(seq) ?? assert.fail(`unknown seq ${seq}`)),
+      );
       const headers = { ...request.headers, ...(request.headers.cookie ? { cookie } : {}) };
       const answer = await exchange(couch.url, { ...request, path, headers });
       Object.assign(couch.limits, limits);
@@ -113,9 +142,12 @@ describe('the recordings of CouchDB 3.5.2', () => {
 
   /** @param {string | undefined} theirs @param {string} ours */
   function learnSeqs(theirs, ours) {
-    const find = (/** @type {string} */ text) => [...text.matchAll(/"seq":"([^"]*)","id":"([^"]*)"/g)];
+    const find = (/** @type {string} */ text) => [
+      ...text.matchAll(/"seq":"([^"]*)","id":"([^"]*)"/g),
+    ];
     const here = new Map(find(ours).map(([, seq, id]) => [id, seq]));
-    for (const [, seq, id] of find(theirs ?? '')) if (here.has(id) && !seqs.has(seq)) seqs.set(seq, here.get(id));
+    for (const [, seq, id] of find(theirs ?? ''))
+      if (here.has(id) && !seqs.has(seq)) seqs.set(seq, here.get(id));
     const last = (/** @type {string} */ text) => /"last_seq":"([^"]*)"/.exec(text)?.[1];
     if (theirs && last(theirs) && last(ours)) seqs.set(last(theirs), last(ours));
   }
@@ -124,30 +156,60 @@ describe('the recordings of CouchDB 3.5.2', () => {
 describe('stock PouchDB', () => {
   /** @type {import('./support/couch/index.mjs').Couch} */
   let couch;
-  before(async () => { couch = await startCouch({ users: { admin: 'secret', reader: { password: 'read', roles: ['r'] } } }); });
+  before(async () => {
+    couch = await startCouch({
+      users: { admin: 'secret', reader: { password: 'read', roles: ['r'] } },
+    });
+  });
   after(() => couch.stop());
 
   let count = 0;
-  const local = () => new PouchDB(`couch-server-${process.pid}-${count += 1}`, { adapter: 'memory' });
+  const local = () =>
+    new PouchDB(`couch-server-${process.pid}-${(count += 1)}`, { adapter: 'memory' });
   const url = (/** @type {string} */ name) => couch.dbUrl(name, { user: 'admin' });
 
-  const rev = (/** @type {number} */ pos, /** @type {string} */ letter) => `${pos}-${letter.repeat(32)}`;
-  const doc = (/** @type {string} */ id, /** @type {string} */ revs, /** @type {object} */ body = {}) =>
-    ({ _id: id, _rev: rev(revs.length, revs[0]), _revisions: { start: revs.length, ids: [...revs].map((one) => one.repeat(32)) }, ...body });
+  const rev = (/** @type {number} */ pos, /** @type {string} */ letter) =>
+    `${pos}-${letter.repeat(32)}`;
+  const doc = (
+    /** @type {string} */ id,
+    /** @type {string} */ revs,
+    /** @type {object} */ body = {},
+  ) => ({
+    _id: id,
+    _rev: rev(revs.length, revs[0]),
+    _revisions: { start: revs.length, ids: [...revs].map((one) => one.repeat(32)) },
+    ...body,
+  });
 
   /** @param {import('./support/couch/database.mjs').Database} db */
   function fill(db) {
     db.bulkDocs(Array.from({ length: 250 }, (_, i) => ({ _id: `note-${i}`, n: i })));
-    db.bulkDocs([
-      doc('conflicted', 'ba', { leaf: 'b' }), doc('conflicted', 'ca', { leaf: 'c' }), doc('conflicted', 'dca', { leaf: 'd' }),
-      doc('gone', 'ba', { _deleted: true, why: 'kept' }), doc('loser-gone', 'ba'), doc('loser-gone', 'ca', { _deleted: true }),
-      doc('ü/+ %41', 'a'), doc('_design/d', 'a', { language: 'javascript' }),
-      doc('attached', 'ba', { _attachments: {
-        'note.txt': { content_type: 'text/plain', data: Buffer.from('text '.repeat(500)).toString('base64') },
-        'dir/ü.bin': { content_type: 'application/octet-stream', data: Buffer.from([0, 1, 255, 13, 10]).toString('base64') },
-        empty: { content_type: 'application/json', data: '' },
-      } }),
-    ], { new_edits: false });
+    db.bulkDocs(
+      [
+        doc('conflicted', 'ba', { leaf: 'b' }),
+        doc('conflicted', 'ca', { leaf: 'c' }),
+        doc('conflicted', 'dca', { leaf: 'd' }),
+        doc('gone', 'ba', { _deleted: true, why: 'kept' }),
+        doc('loser-gone', 'ba'),
+        doc('loser-gone', 'ca', { _deleted: true }),
+        doc('ü/+ %41', 'a'),
+        doc('_design/d', 'a', { language: 'javascript' }),
+        doc('attached', 'ba', {
+          _attachments: {
+            'note.txt': {
+              content_type: 'text/plain',
+              data: Buffer.from('text '.repeat(500)).toString('base64'),
+            },
+            'dir/ü.bin': {
+              content_type: 'application/octet-stream',
+              data: Buffer.from([0, 1, 255, 13, 10]).toString('base64'),
+            },
+            empty: { content_type: 'application/json', data: '' },
+          },
+        }),
+      ],
+      { new_edits: false },
+    );
     db.put({ _id: 'edited', v: 1 });
     for (let v = 2; v < 6; v += 1) db.put({ ...db.get('edited'), v });
   }
@@ -175,11 +237,16 @@ describe('stock PouchDB', () => {
     const here = local();
     await here.put({ _id: 'from-here' });
     const sync = here.sync(url('live'), { live: true, heartbeat: 1000 });
-    const arrived = (/** @type {() => unknown} */ found) => new Promise((resolve, reject) => {
-      const look = () => Promise.resolve(found()).then((yes) => (yes ? resolve(yes) : setTimeout(look, 20)), () => setTimeout(look, 20));
-      sync.once('error', reject);
-      look();
-    });
+    const arrived = (/** @type {() => unknown} */ found) =>
+      new Promise((resolve, reject) => {
+        const look = () =>
+          Promise.resolve(found()).then(
+            (yes) => (yes ? resolve(yes) : setTimeout(look, 20)),
+            () => setTimeout(look, 20),
+          );
+        sync.once('error', reject);
+        look();
+      });
     await arrived(() => db.get('from-here'));
     await arrived(() => here.get('edited'));
     db.put({ _id: 'later', from: 'there' });
@@ -187,21 +254,37 @@ describe('stock PouchDB', () => {
     await arrived(() => here.get('later'));
     await arrived(() => db.get('later-too'));
     db.put({ ...db.get('later'), _deleted: true });
-    await arrived(() => here.get('later').then(() => false, (/** @type {any} */ error) => error.reason === 'deleted'));
-    const ended = new Promise((resolve) => { sync.on('complete', resolve); });
+    await arrived(() =>
+      here.get('later').then(
+        () => false,
+        (/** @type {any} */ error) => error.reason === 'deleted',
+      ),
+    );
+    const ended = new Promise((resolve) => {
+      sync.on('complete', resolve);
+    });
     sync.cancel();
     await ended;
   });
 
   test('is told which documents are refused, and by whom', async () => {
     const db = couch.db('guarded');
-    db.put({ _id: '_design/v', validate_doc_update:
-      'function (doc, old, user) { if (doc.bad) throw {forbidden: "no " + user.name}; if (doc.secret) throw {unauthorized: "log in"}; }' });
+    db.put({
+      _id: '_design/v',
+      validate_doc_update:
+        'function (doc, old, user) { if (doc.bad) throw {forbidden: "no " + user.name}; if (doc.secret) throw {unauthorized: "log in"}; }',
+    });
     const here = local();
-    await here.bulkDocs([{ _id: 'fine' }, { _id: 'bad', bad: true }, { _id: 'secret', secret: true }]);
+    await here.bulkDocs([
+      { _id: 'fine' },
+      { _id: 'bad', bad: true },
+      { _id: 'secret', secret: true },
+    ]);
     /** @type {string[]} */
     const denied = [];
-    const done = await here.replicate.to(url('guarded')).on('denied', (error) => denied.push(/** @type {any} */ (error).reason));
+    const done = await here.replicate
+      .to(url('guarded'))
+      .on('denied', (error) => denied.push(/** @type {any} */ (error).reason));
     assert.deepEqual(denied.sort(), ['log in', 'no admin']);
     assert.equal(done.docs_written, 1);
     assert.deepEqual(Object.keys(db.dump()), ['_design/v', 'fine']);
@@ -222,7 +305,9 @@ describe('stock PouchDB', () => {
 
   test('filters on the server', async () => {
     const db = couch.db('filtered');
-    db.bulkDocs(Array.from({ length: 10 }, (_, i) => ({ _id: `n${i}`, n: i, kind: i % 2 ? 'odd' : 'even' })));
+    db.bulkDocs(
+      Array.from({ length: 10 }, (_, i) => ({ _id: `n${i}`, n: i, kind: i % 2 ? 'odd' : 'even' })),
+    );
     db.put({
       _id: '_design/f',
       filters: { least: 'function (doc, req) { return doc.n >= Number(req.query.n); }' },

@@ -4,7 +4,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { assertSamePull, comparePulls, comparePushes, stockSource } from '../shared/differential.mjs';
+import {
+  assertSamePull,
+  comparePulls,
+  comparePushes,
+  stockSource,
+} from '../shared/differential.mjs';
 import { pouchesOnce } from './support/alike.mjs';
 import { steps } from './support/histories.mjs';
 import { observe } from './support/observe.mjs';
@@ -20,7 +25,14 @@ const cluster = fc.record({
 });
 
 /** What happens on the server before the n-th request for rows or documents is answered. */
-const concurrentEdits = fc.array(fc.record({ at: fc.nat(8), steps: steps({ minLength: 1, maxLength: 8 }), compacts: fc.boolean() }), { minLength: 1, maxLength: 4 });
+const concurrentEdits = fc.array(
+  fc.record({
+    at: fc.nat(8),
+    steps: steps({ minLength: 1, maxLength: 8 }),
+    compacts: fc.boolean(),
+  }),
+  { minLength: 1, maxLength: 4 },
+);
 
 /**
  * @param {any[]} revisions
@@ -36,53 +48,84 @@ function withCluster(revisions, { feedOrder, lag }, use) {
   });
 }
 
-for (const [version, runs] of /** @type {const} */ ([[9, 12], [8, 2], [7, 2]])) {
+for (const [version, runs] of /** @type {const} */ ([
+  [9, 12],
+  [8, 2],
+  [7, 2],
+])) {
   const { stock, fast } = pouchesOnce(version);
 
   // A quarter of the runs of these two tests is in tests/couchdb.
   test(`a pull, PouchDB ${version}`, async () => {
-    await fc.assert(fc.asyncProperty(standing, cluster, async (given, behaviour) => {
-      const { source, target } = sides(given);
-      await withCluster(source, behaviour, (database) => comparePulls(database, { version, modes: ['fast'], target, options: given.options }));
-    }), settings(runs * 0.75));
+    await fc.assert(
+      fc.asyncProperty(standing, cluster, async (given, behaviour) => {
+        const { source, target } = sides(given);
+        await withCluster(source, behaviour, (database) =>
+          comparePulls(database, { version, modes: ['fast'], target, options: given.options }),
+        );
+      }),
+      settings(runs * 0.75),
+    );
   });
 
   test(`a push, PouchDB ${version}`, async () => {
-    await fc.assert(fc.asyncProperty(standing, async (given) => {
-      const { source, target } = sides(given);
-      await comparePushes(fakeServer, { version, modes: ['fast'], source, target, options: given.options });
-    }), settings(runs * 0.75));
+    await fc.assert(
+      fc.asyncProperty(standing, async (given) => {
+        const { source, target } = sides(given);
+        await comparePushes(fakeServer, {
+          version,
+          modes: ['fast'],
+          source,
+          target,
+          options: given.options,
+        });
+      }),
+      settings(runs * 0.75),
+    );
   });
 
   test(`a pull from a database that changes meanwhile, PouchDB ${version}`, async () => {
-    await fc.assert(fc.asyncProperty(standing, cluster, concurrentEdits, async (given, behaviour, edits) => {
-      const { source, target, histories } = sides(given);
-      await withCluster(source, behaviour, async (database) => {
-        const { state, url } = database;
-        let asked = 0;
-        state.onRequest = ({ url: path }) => {
-          if (!/_changes|_bulk_get/.test(path)) return;
-          for (const { steps: list, compacts } of edits.filter(({ at }) => at === asked)) {
-            for (const doc of histories.write(list)) state.bulkDocs([doc], { new_edits: false });
-            if (compacts) state.compact();
-          }
-          asked += 1;
-        };
-        const found = await withLocal(fast, target, async (db) => {
-          const { error } = await observe(db.replicate.from(url, { ...given.options })).ended;
-          // An attachment may be compacted away between its document and itself, as with stock.
-          if (error) assert.ok(edits.some(({ compacts }) => compacts), error);
-          state.onRequest = null;
-          await done(db.replicate.from(url, { ...given.options }));
-          return snapshot(db);
+    await fc.assert(
+      fc.asyncProperty(standing, cluster, concurrentEdits, async (given, behaviour, edits) => {
+        const { source, target, histories } = sides(given);
+        await withCluster(source, behaviour, async (database) => {
+          const { state, url } = database;
+          let asked = 0;
+          state.onRequest = ({ url: path }) => {
+            if (!/_changes|_bulk_get/.test(path)) return;
+            for (const { steps: list, compacts } of edits.filter(({ at }) => at === asked)) {
+              for (const doc of histories.write(list)) state.bulkDocs([doc], { new_edits: false });
+              if (compacts) state.compact();
+            }
+            asked += 1;
+          };
+          const found = await withLocal(fast, target, async (db) => {
+            const { error } = await observe(db.replicate.from(url, { ...given.options })).ended;
+            // An attachment may be compacted away between its document and itself, as with stock.
+            if (error)
+              assert.ok(
+                edits.some(({ compacts }) => compacts),
+                error,
+              );
+            state.onRequest = null;
+            await done(db.replicate.from(url, { ...given.options }));
+            return snapshot(db);
+          });
+          // Stock pulls after the last edit.
+          const oracle = await withLocal(stock, target, async (db) => {
+            await done(db.replicate.from(stockSource(version, url)));
+            return snapshot(db);
+          });
+          assertSamePull({
+            stock: oracle,
+            plugin: found,
+            server: await database.snapshot(),
+            target,
+            mode: 'fast',
+          });
         });
-        // Stock pulls after the last edit.
-        const oracle = await withLocal(stock, target, async (db) => {
-          await done(db.replicate.from(stockSource(version, url)));
-          return snapshot(db);
-        });
-        assertSamePull({ stock: oracle, plugin: found, server: await database.snapshot(), target, mode: 'fast' });
-      });
-    }), settings(runs));
+      }),
+      settings(runs),
+    );
   });
 }

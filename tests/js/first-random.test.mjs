@@ -21,8 +21,15 @@ const { fast, plain } = pouchesOnce(9);
 const STUCK_MS = 25_000;
 
 const chosen = fc.record({
-  first: fc.constantFrom(undefined, { limit: 1 }, { limit: 8 }, { limit: 1000 }, { doc_ids: ids.slice(0, 8) },
-    { selector: { n: { $exists: true } } }, { selector: { _id: { $gt: 'a' } }, limit: 5 }),
+  first: fc.constantFrom(
+    undefined,
+    { limit: 1 },
+    { limit: 8 },
+    { limit: 1000 },
+    { doc_ids: ids.slice(0, 8) },
+    { selector: { n: { $exists: true } } },
+    { selector: { _id: { $gt: 'a' } }, limit: 5 },
+  ),
   revsLimit: fc.constantFrom(undefined, 20, 25),
 });
 
@@ -39,29 +46,50 @@ const life = fc.record({
   deleted: fc.nat(40),
   feedOrder: /** @type {fc.Arbitrary<any>} */ (fc.constantFrom('update', [0, 1], [1, 1, 0])),
   early: fc.array(edit, { maxLength: 1 }),
-  syncs: fc.array(fc.record({
-    kind: fc.constantFrom('sync', 'sync', 'pull', 'pull', 'push'),
-    live: fc.boolean(),
-    batch_size: fc.constantFrom(undefined, undefined, 1, 3, 10),
-    chosen,
-    /** What ends it early, or disturbs it, after so many requests. */
-    trouble: fc.constantFrom('', 'slow', 'slow', 'cancel', 'status', 'reset before', 'reset after', 'truncate'),
-    after: fc.nat(14),
-    restarts: fc.boolean(),
-    /** What happens before the n-th request is answered. */
-    during: fc.array(fc.record({
-      at: fc.nat(12), there: steps({ maxLength: 4 }), here: fc.array(edit, { maxLength: 2 }),
-      /** So many notes are deleted at once, and as many new ones written. */
-      turnover: fc.constantFrom(0, 0, 3, 40),
-    }), { maxLength: 3 }),
-    /** What happens on the device afterwards. */
-    here: fc.array(edit, { maxLength: 3 }),
-  }), { minLength: 1, maxLength: 4 }),
+  syncs: fc.array(
+    fc.record({
+      kind: fc.constantFrom('sync', 'sync', 'pull', 'pull', 'push'),
+      live: fc.boolean(),
+      batch_size: fc.constantFrom(undefined, undefined, 1, 3, 10),
+      chosen,
+      /** What ends it early, or disturbs it, after so many requests. */
+      trouble: fc.constantFrom(
+        '',
+        'slow',
+        'slow',
+        'cancel',
+        'status',
+        'reset before',
+        'reset after',
+        'truncate',
+      ),
+      after: fc.nat(14),
+      restarts: fc.boolean(),
+      /** What happens before the n-th request is answered. */
+      during: fc.array(
+        fc.record({
+          at: fc.nat(12),
+          there: steps({ maxLength: 4 }),
+          here: fc.array(edit, { maxLength: 2 }),
+          /** So many notes are deleted at once, and as many new ones written. */
+          turnover: fc.constantFrom(0, 0, 3, 40),
+        }),
+        { maxLength: 3 },
+      ),
+      /** What happens on the device afterwards. */
+      here: fc.array(edit, { maxLength: 3 }),
+    }),
+    { minLength: 1, maxLength: 4 },
+  ),
 });
 
 /** @type {Record<string, () => any>} */
 const troubles = {
-  slow: () => faults.delay(100), status: () => faults.status(500), 'reset before': faults.resetBefore, 'reset after': faults.resetAfter, truncate: () => faults.truncate(40),
+  slow: () => faults.delay(100),
+  status: () => faults.status(500),
+  'reset before': faults.resetBefore,
+  'reset after': faults.resetAfter,
+  truncate: () => faults.truncate(40),
 };
 
 /** A server that does not say who it is gets another name, as with stock: what is noted of it counts for that run alone. @param {{ path: string }} entry */
@@ -99,9 +127,19 @@ class Truth {
 async function editHere(db, { id, kind, value }, truth) {
   const { _revisions, ...known } = await db.get(id).catch(() => ({}));
   if (kind === 'delete' && !known._rev) return;
-  const note = { content_type: 'text/plain', data: Buffer.from(`${id} ${value}`.repeat(30)).toString('base64') };
-  const doc = kind === 'delete' ? { _id: id, _rev: known._rev, _deleted: true }
-    : { ...known, _id: id, value, ...(kind === 'attach' && { _attachments: { ...known._attachments, note } }) };
+  const note = {
+    content_type: 'text/plain',
+    data: Buffer.from(`${id} ${value}`.repeat(30)).toString('base64'),
+  };
+  const doc =
+    kind === 'delete'
+      ? { _id: id, _rev: known._rev, _deleted: true }
+      : {
+          ...known,
+          _id: id,
+          value,
+          ...(kind === 'attach' && { _attachments: { ...known._attachments, note } }),
+        };
   const written = await db.put(doc).catch((/** @type {any} */ error) => {
     // A pull was faster.
     if (error.status !== 409) throw error;
@@ -115,16 +153,32 @@ async function editHere(db, { id, kind, value }, truth) {
 async function checkPending(db, database, url, truth) {
   const named = await pendingUploads(db, url);
   const { results } = await db.changes({ style: 'all_docs' });
-  const isThere = (/** @type {string} */ id, /** @type {string} */ rev) => Boolean(database.docs.get(id)?.tree.get(rev));
-  const due = results.filter((/** @type {any} */ { id, changes }) => !changes.every((/** @type {any} */ { rev }) => isThere(id, rev)));
-  assert.deepEqual(due.map((/** @type {any} */ { id }) => id).filter((/** @type {string} */ id) => !named.includes(id)), [], 'no upload is missed');
-  assert.deepEqual(named.filter((id) => !truth.here.has(id)), [], 'nothing is named that was not edited here');
+  const isThere = (/** @type {string} */ id, /** @type {string} */ rev) =>
+    Boolean(database.docs.get(id)?.tree.get(rev));
+  const due = results.filter(
+    (/** @type {any} */ { id, changes }) =>
+      !changes.every((/** @type {any} */ { rev }) => isThere(id, rev)),
+  );
+  assert.deepEqual(
+    due
+      .map((/** @type {any} */ { id }) => id)
+      .filter((/** @type {string} */ id) => !named.includes(id)),
+    [],
+    'no upload is missed',
+  );
+  assert.deepEqual(
+    named.filter((id) => !truth.here.has(id)),
+    [],
+    'nothing is named that was not edited here',
+  );
 }
 
 /** @param {any} replication @param {boolean} live */
 async function ended(replication, live) {
   let timer;
-  const stuck = new Promise((_, reject) => { timer = setTimeout(() => reject(new Error('it is stuck')), STUCK_MS); });
+  const stuck = new Promise((_, reject) => {
+    timer = setTimeout(() => reject(new Error('it is stuck')), STUCK_MS);
+  });
   /** @type {any} */
   const end = new Promise((resolve) => replication.on('complete', resolve).on('error', resolve));
   replication.catch(() => {});
@@ -134,93 +188,137 @@ async function ended(replication, live) {
 }
 
 /** @param {any} PouchDB @param {any} given */
-const play = (PouchDB, given) => withServers([[]], async ([couch]) => {
-  const [database, url, truth, histories] = [couch.db('db'), couch.dbUrl('db'), new Truth(), new Histories()];
-  database.feedOrder = given.feedOrder;
-  const editThere = (/** @type {any[]} */ list) => {
-    for (const doc of histories.write(list)) {
-      database.bulkDocs([doc], { new_edits: false });
-      truth.add(doc);
-    }
-  };
-  const fill = (/** @type {any[]} */ docs) => database.bulkDocs(docs).forEach(({ id, rev }) => truth.add(database.get(id, rev)));
-  fill(notes(given.notes));
-  editThere(given.before);
-  const wipe = (/** @type {any[]} */ docs) => {
-    const living = docs.flatMap(({ _id }) => database.leaves(_id).slice(0, 1).filter(({ deleted }) => !deleted).map(({ rev: _rev }) => ({ _id, _rev })));
-    fill(living.map((doc) => ({ ...doc, _deleted: true })));
-  };
-  wipe(notes(Math.min(given.deleted, given.notes)));
-  let newest = given.notes;
-  /** @type {(() => unknown)[]} */
-  const after = [];
-  let db = local({ after: (fn) => after.push(fn) }, PouchDB);
-  try {
-    for (const deed of given.early) await editHere(db, deed, truth);
-    for (const { kind, live, batch_size, chosen: fastSync, trouble, after: some, restarts, during, here } of given.syncs) {
-      let asked = 0;
-      /** One after the other, so that nothing is edited between the two looks of a check. */
-      let deeds = Promise.resolve();
-      /** @type {any} */
-      let running;
-      database.onRequest = () => {
-        for (const { there, here: own, turnover } of during.filter(({ at }) => at === asked)) {
-          editThere(there);
-          wipe(notes(turnover, Math.max(0, newest - turnover)));
-          fill(notes(turnover, newest));
-          newest += turnover;
-          deeds = deeds.then(async () => {
-            for (const deed of own) await editHere(db, deed, truth);
-            await checkPending(db, database, url, truth);
-          });
-          deeds.catch(() => {});
-        }
-        if (trouble === 'cancel' && asked === some) running?.cancel();
-        asked += 1;
-      };
-      if (troubles[trouble]) couch.faults.add({ when: isLater, after: some, action: troubles[trouble]() });
-      const options = { live, batch_size, fastSync };
-      running = kind === 'sync' ? db.sync(url, options) : kind === 'push' ? db.replicate.to(url, options) : db.replicate.from(url, options);
-      await ended(running, live);
-      database.onRequest = null;
-      await deeds;
-      couch.faults.clear();
-      await checkPending(db, database, url, truth);
-      if (restarts) db = new PouchDB(db.name, { adapter: 'memory' });
-      for (const deed of here) await editHere(db, deed, truth);
-      await checkPending(db, database, url, truth);
-    }
-    const { chosen: fastSync } = given.syncs[0];
-    // What the push brings at the end may come back with another leaf beside it.
-    for (let times = 0; times < 2; times++) await db.sync(url, { fastSync });
-    assert.deepEqual(await pendingUploads(db, url), []);
+const play = (PouchDB, given) =>
+  withServers([[]], async ([couch]) => {
+    const [database, url, truth, histories] = [
+      couch.db('db'),
+      couch.dbUrl('db'),
+      new Truth(),
+      new Histories(),
+    ];
+    database.feedOrder = given.feedOrder;
+    const editThere = (/** @type {any[]} */ list) => {
+      for (const doc of histories.write(list)) {
+        database.bulkDocs([doc], { new_edits: false });
+        truth.add(doc);
+      }
+    };
+    const fill = (/** @type {any[]} */ docs) =>
+      database.bulkDocs(docs).forEach(({ id, rev }) => truth.add(database.get(id, rev)));
+    fill(notes(given.notes));
+    editThere(given.before);
+    const wipe = (/** @type {any[]} */ docs) => {
+      const living = docs.flatMap(({ _id }) =>
+        database
+          .leaves(_id)
+          .slice(0, 1)
+          .filter(({ deleted }) => !deleted)
+          .map(({ rev: _rev }) => ({ _id, _rev })),
+      );
+      fill(living.map((doc) => ({ ...doc, _deleted: true })));
+    };
+    wipe(notes(Math.min(given.deleted, given.notes)));
+    let newest = given.notes;
+    /** @type {(() => unknown)[]} */
+    const after = [];
+    let db = local({ after: (fn) => after.push(fn) }, PouchDB);
+    try {
+      for (const deed of given.early) await editHere(db, deed, truth);
+      for (const {
+        kind,
+        live,
+        batch_size,
+        chosen: fastSync,
+        trouble,
+        after: some,
+        restarts,
+        during,
+        here,
+      } of given.syncs) {
+        let asked = 0;
+        /** One after the other, so that nothing is edited between the two looks of a check. */
+        let deeds = Promise.resolve();
+        /** @type {any} */
+        let running;
+        database.onRequest = () => {
+          for (const { there, here: own, turnover } of during.filter(({ at }) => at === asked)) {
+            editThere(there);
+            wipe(notes(turnover, Math.max(0, newest - turnover)));
+            fill(notes(turnover, newest));
+            newest += turnover;
+            deeds = deeds.then(async () => {
+              for (const deed of own) await editHere(db, deed, truth);
+              await checkPending(db, database, url, truth);
+            });
+            deeds.catch(() => {});
+          }
+          if (trouble === 'cancel' && asked === some) running?.cancel();
+          asked += 1;
+        };
+        if (troubles[trouble])
+          couch.faults.add({ when: isLater, after: some, action: troubles[trouble]() });
+        const options = { live, batch_size, fastSync };
+        running =
+          kind === 'sync'
+            ? db.sync(url, options)
+            : kind === 'push'
+              ? db.replicate.to(url, options)
+              : db.replicate.from(url, options);
+        await ended(running, live);
+        database.onRequest = null;
+        await deeds;
+        couch.faults.clear();
+        await checkPending(db, database, url, truth);
+        if (restarts) db = new PouchDB(db.name, { adapter: 'memory' });
+        for (const deed of here) await editHere(db, deed, truth);
+        await checkPending(db, database, url, truth);
+      }
+      const { chosen: fastSync } = given.syncs[0];
+      // What the push brings at the end may come back with another leaf beside it.
+      for (let times = 0; times < 2; times++) await db.sync(url, { fastSync });
+      assert.deepEqual(await pendingUploads(db, url), []);
 
-    const [device, server] = [await snapshot(db), serverSnapshot(database)];
-    for (const id of truth.docs.keys()) {
-      const [ours, theirs] = [device.docs.get(id), server.docs.get(id)];
-      const name = JSON.stringify(id);
-      assert.ok(theirs, `the server has ${name}`);
-      assert.deepEqual(Object.keys(theirs.leaves).sort(), truth.leaves(id), `the server has the leaves of ${name}, and no other`);
-      assert.ok(ours, `the device has ${name}`);
-      const bodies = ({ winner, conflicts, leaves }) => ({
-        winner, conflicts: [...conflicts].sort(),
-        leaves: Object.fromEntries(Object.entries(leaves).sort().map(([rev, { revisions, ...leaf }]) => [rev, leaf])),
-      });
-      assert.deepEqual(bodies(ours), bodies(theirs), `both have the same of ${name}`);
+      const [device, server] = [await snapshot(db), serverSnapshot(database)];
+      for (const id of truth.docs.keys()) {
+        const [ours, theirs] = [device.docs.get(id), server.docs.get(id)];
+        const name = JSON.stringify(id);
+        assert.ok(theirs, `the server has ${name}`);
+        assert.deepEqual(
+          Object.keys(theirs.leaves).sort(),
+          truth.leaves(id),
+          `the server has the leaves of ${name}, and no other`,
+        );
+        assert.ok(ours, `the device has ${name}`);
+        const bodies = ({ winner, conflicts, leaves }) => ({
+          winner,
+          conflicts: [...conflicts].sort(),
+          leaves: Object.fromEntries(
+            Object.entries(leaves)
+              .sort()
+              .map(([rev, { revisions, ...leaf }]) => [rev, leaf]),
+          ),
+        });
+        assert.deepEqual(bodies(ours), bodies(theirs), `both have the same of ${name}`);
+      }
+    } finally {
+      database.onRequest = null;
+      for (const fn of after) await fn();
     }
-  } finally {
-    database.onRequest = null;
-    for (const fn of after) await fn();
-  }
-});
+  });
 
 for (const [name, PouchDB] of Object.entries({ fast, plain })) {
-  test(`random lives with the options for a first sync, ${name}`, { timeout: 150_000 }, async (t) => {
-    let lives = 0;
-    const property = fc.asyncProperty(life, (given) => {
-      lives += 1;
-      return play(PouchDB, given);
-    });
-    await fc.assert(property, { ...settings(6), endOnFailure: true }).finally(() => t.diagnostic(`${lives} lives`));
-  });
+  test(
+    `random lives with the options for a first sync, ${name}`,
+    { timeout: 150_000 },
+    async (t) => {
+      let lives = 0;
+      const property = fc.asyncProperty(life, (given) => {
+        lives += 1;
+        return play(PouchDB, given);
+      });
+      await fc
+        .assert(property, { ...settings(6), endOnFailure: true })
+        .finally(() => t.diagnostic(`${lives} lives`));
+    },
+  );
 }

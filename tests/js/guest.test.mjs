@@ -16,15 +16,25 @@ const { fast, plain } = pouchesOnce(9);
 /** CouchDB 3.5 locks an account after five refusals. @param {import('./support/couch/index.mjs').Couch} couch */
 const refused = (couch) => couch.log.filter(({ status }) => status === 401).length;
 
-for (const [direction, docs] of /** @type {const} */ ([['from', 30], ['from', 0], ['to', 30], ['sync', 30]])) {
+for (const [direction, docs] of /** @type {const} */ ([
+  ['from', 30],
+  ['from', 0],
+  ['to', 30],
+  ['sync', 30],
+])) {
   test(`a wrong password is tried twice at most: ${direction}, ${docs} documents`, async (t) => {
     const { couch } = await scene(t, { docs, users: { admin: 'secret' } });
-    couch.db('db').security = { members: { names: ['admin'], roles: [] }, admins: { names: [], roles: ['_admin'] } };
+    couch.db('db').security = {
+      members: { names: ['admin'], roles: [] },
+      admins: { names: [], roles: ['_admin'] },
+    };
     const url = couch.dbUrl('db', { user: 'admin' }).replace('secret', 'wrong');
     const db = local(t, fast);
     await db.bulkDocs(notes(10, 900));
     const options = { live: true, retry: true };
-    const { error } = await observe(direction === 'sync' ? db.sync(url, options) : db.replicate[direction](url, options)).ended;
+    const { error } = await observe(
+      direction === 'sync' ? db.sync(url, options) : db.replicate[direction](url, options),
+    ).ended;
     if (direction !== 'sync') assert.equal(error.name, 'unauthorized');
     assert.ok(refused(couch) <= 2, `${refused(couch)} refusals`);
   });
@@ -32,7 +42,11 @@ for (const [direction, docs] of /** @type {const} */ ([['from', 30], ['from', 0]
 
 for (const [mode, PouchDB] of Object.entries({ fast, plain })) {
   test(`one call with a password that has changed does not lock the account: ${mode}`, async (t) => {
-    const { couch } = await scene(t, { docs: 2, latency: 20, users: { anna: { password: 'secret', roles: ['_admin'] } } });
+    const { couch } = await scene(t, {
+      docs: 2,
+      latency: 20,
+      users: { anna: { password: 'secret', roles: ['_admin'] } },
+    });
     const url = couch.dbUrl('db', { user: 'anna' });
     const db = local(t, PouchDB);
     await db.sync(url);
@@ -59,7 +73,10 @@ test('a handle in use whose database was deleted does not make it anew', async (
 test('a server that tells another time of its start, and another name, is the same', async (t) => {
   const { couch, url } = await scene(t, { docs: 50 });
   let asked = 0;
-  const restarted = faults.mapJson((/** @type {any} */ info) => ({ ...info, instance_start_time: String(asked++) }));
+  const restarted = faults.mapJson((/** @type {any} */ info) => ({
+    ...info,
+    instance_start_time: String(asked++),
+  }));
   couch.faults.add({ when: { path: /^\/db\/$/ }, times: Infinity, action: restarted });
   const db = local(t, fast);
   await db.bulkDocs(notes(50, 900));
@@ -70,30 +87,58 @@ test('a server that tells another time of its start, and another name, is the sa
 test('Couchbase Sync Gateway greets as CouchDB does, and gets no parameter of its own', async (t) => {
   const { couch, url } = await scene(t, { docs: 300 });
   const vendor = { name: 'Couchbase Sync Gateway', version: '3.1' };
-  const gateway = faults.mapJson(() => ({ couchdb: 'Welcome', vendor, version: 'Couchbase Sync Gateway/3.1.0(593;)' }));
+  const gateway = faults.mapJson(() => ({
+    couchdb: 'Welcome',
+    vendor,
+    version: 'Couchbase Sync Gateway/3.1.0(593;)',
+  }));
   couch.faults.add({ when: { path: /^\/$/ }, times: Infinity, action: gateway });
-  couch.faults.add({ when: { path: /^\/db\/$/ }, times: Infinity, action: faults.mapJson(({ cluster: _, ...info }) => info) });
+  couch.faults.add({
+    when: { path: /^\/db\/$/ },
+    times: Infinity,
+    action: faults.mapJson(({ cluster: _, ...info }) => info),
+  });
   assert.equal((await local(t, fast).replicate.from(url)).docs_written, 300);
-  assert.deepEqual(couch.log.filter(({ query }) => 'seq_interval' in query || 'r' in query), []);
+  assert.deepEqual(
+    couch.log.filter(({ query }) => 'seq_interval' in query || 'r' in query),
+    [],
+  );
 });
 
-for (const pattern of [/^GET \/db\/$/, /^GET \/$/, /_changes/, /_bulk_get/, /^GET .*_local/, /^PUT .*_local/, /_revs_diff/, /_bulk_docs/]) {
-  test(`a server that never answers is given up: ${pattern.source}`, { timeout: 15_000 }, async (t) => {
-    const pushes = /docs|diff/.test(pattern.source);
-    const { couch, url } = await scene(t, { docs: 20 });
-    const db = local(t, fast);
-    await db.bulkDocs(notes(20, 900));
-    couch.faults.add({ when: ({ method, url: path }) => pattern.test(`${method} ${path}`), times: Infinity, action: faults.hang() });
-    const options = { live: true, retry: true, fastSync: { stallTimeout: 1000 } };
-    const replication = pushes ? db.replicate.to(url, options) : db.replicate.from(url, options);
-    // With an error; or without one, where the rest can do without the answer.
-    await until(replication, 'paused');
-    replication.cancel();
-    await replication;
-  });
+for (const pattern of [
+  /^GET \/db\/$/,
+  /^GET \/$/,
+  /_changes/,
+  /_bulk_get/,
+  /^GET .*_local/,
+  /^PUT .*_local/,
+  /_revs_diff/,
+  /_bulk_docs/,
+]) {
+  test(
+    `a server that never answers is given up: ${pattern.source}`,
+    { timeout: 15_000 },
+    async (t) => {
+      const pushes = /docs|diff/.test(pattern.source);
+      const { couch, url } = await scene(t, { docs: 20 });
+      const db = local(t, fast);
+      await db.bulkDocs(notes(20, 900));
+      couch.faults.add({
+        when: ({ method, url: path }) => pattern.test(`${method} ${path}`),
+        times: Infinity,
+        action: faults.hang(),
+      });
+      const options = { live: true, retry: true, fastSync: { stallTimeout: 1000 } };
+      const replication = pushes ? db.replicate.to(url, options) : db.replicate.from(url, options);
+      // With an error; or without one, where the rest can do without the answer.
+      await until(replication, 'paused');
+      replication.cancel();
+      await replication;
+    },
+  );
 }
 
-test('a proxy in the place of Node\'s global agent is used', async (t) => {
+test("a proxy in the place of Node's global agent is used", async (t) => {
   const { couch, url } = await scene(t, { docs: 20 });
   let passed = 0;
   class Proxy extends Agent {
@@ -113,7 +158,7 @@ test('a proxy in the place of Node\'s global agent is used', async (t) => {
   assert.equal(passed, couch.count());
 });
 
-test('what Node\'s global agent was told holds: the proxy of NODE_USE_ENV_PROXY, and how many sockets', async (t) => {
+test("what Node's global agent was told holds: the proxy of NODE_USE_ENV_PROXY, and how many sockets", async (t) => {
   const { url } = await scene(t, { docs: 20 });
   const http = process.getBuiltinModule('http');
   /** @type {any[]} */

@@ -20,12 +20,20 @@ const OPTIONS = { batch_size: 8 };
 /** @param {import('node:test').TestContext} t */
 async function filled(t) {
   const docs = /** @type {any[]} */ (notes(36));
-  docs[5]._attachments = docs[30]._attachments = { a: { content_type: 'text/plain', data: 'aGVsbG8=' } };
+  docs[5]._attachments = docs[30]._attachments = {
+    a: { content_type: 'text/plain', data: 'aGVsbG8=' },
+  };
   const stage = await scene(t, { docs });
-  stage.database.bulkDocs([
-    replicated('forked', [rev(2, 'a'), rev(1, 'f')], { which: 'a' }), replicated('forked', [rev(2, 'b'), rev(1, 'f')], { which: 'b' }),
-    replicated('note-00002', [rev(2, 'd'), stage.database.leaves('note-00002')[0].rev], { _deleted: true }),
-  ], { new_edits: false });
+  stage.database.bulkDocs(
+    [
+      replicated('forked', [rev(2, 'a'), rev(1, 'f')], { which: 'a' }),
+      replicated('forked', [rev(2, 'b'), rev(1, 'f')], { which: 'b' }),
+      replicated('note-00002', [rev(2, 'd'), stage.database.leaves('note-00002')[0].rev], {
+        _deleted: true,
+      }),
+    ],
+    { new_edits: false },
+  );
   return stage;
 }
 
@@ -41,7 +49,12 @@ async function claimed(db, database) {
     if (typeof seq !== 'string') continue;
     const read = decodeSeq(seq, database.uuid, database.seqs.length);
     const before = [...database.docs.values()].filter((doc) => doc.seq <= read[doc.shard]);
-    const leaves = Object.fromEntries(before.map((doc) => [doc.id, database.leaves(doc.id).map((/** @type {any} */ leaf) => leaf.rev)]));
+    const leaves = Object.fromEntries(
+      before.map((doc) => [
+        doc.id,
+        database.leaves(doc.id).map((/** @type {any} */ leaf) => leaf.rev),
+      ]),
+    );
     assert.deepEqual(await db.revsDiff(leaves), {}, `all up to ${seq} is there`);
   }
 }
@@ -60,7 +73,12 @@ test('after any request', { timeout: 120_000 }, async (t) => {
         const db = local(t, fast);
         // Refused for good, so that nothing waits: the last ones are lost after they were handled.
         couch.faults.add({ when: { path: /./ }, after, times: 2, action: faults.resetAfter() });
-        couch.faults.add({ when: { path: /./ }, times: Infinity, after, action: faults.status(400) });
+        couch.faults.add({
+          when: { path: /./ },
+          times: Infinity,
+          after,
+          action: faults.status(400),
+        });
         await observe(db.replicate.from(url, { ...OPTIONS })).ended;
         couch.faults.clear();
         await claimed(db, database);
@@ -82,14 +100,19 @@ test('at any write of the target', { timeout: 120_000 }, async (t) => {
         let calls = 0;
         db[name] = (/** @type {any[]} */ ...args) => {
           calls += 1;
-          return calls === failing ? Promise.reject(new Error('disk full')) : original.apply(db, args);
+          return calls === failing
+            ? Promise.reject(new Error('disk full'))
+            : original.apply(db, args);
         };
         const { error } = await observe(db.replicate.from(url, { ...OPTIONS })).ended;
         // Checkpoints are written a second apart, and at the end.
         assert.equal(error?.message, calls >= failing ? 'disk full' : undefined);
         await claimed(db, database);
         db[name] = original;
-        await db.replicate.from(url, { ...OPTIONS, fastSync: failing % 2 === 0 ? false : undefined });
+        await db.replicate.from(url, {
+          ...OPTIONS,
+          fastSync: failing % 2 === 0 ? false : undefined,
+        });
         compare(serverSnapshot(database), await snapshot(db));
       });
     }
@@ -119,11 +142,17 @@ test('the database is closed in mid-flight', async (t) => {
     const remote = new fast(url);
     const replication = db.replicate.from(remote, { ...OPTIONS });
     let closing;
-    replication.once('change', () => { closing = (which === 'target' ? db : remote).close(); });
+    replication.once('change', () => {
+      closing = (which === 'target' ? db : remote).close();
+    });
     await observe(replication).ended;
     await closing;
     await sleep(200);
-    assert.deepEqual(couch.log.filter(({ end }) => end === null), [], 'no request is open');
+    assert.deepEqual(
+      couch.log.filter(({ end }) => end === null),
+      [],
+      'no request is open',
+    );
     const again = new fast(`closed-${which}`, { adapter: 'memory' });
     t.after(() => again.destroy());
     await claimed(again, database);

@@ -22,10 +22,18 @@ test(`killed ${KILLS} times`, { timeout: 20_000 + KILLS * 5_000 }, async (t) => 
   t.after(() => rmSync(folder, { recursive: true, force: true }));
   let written = '';
   for (let number = 0; number < KILLS; number += 1) {
-    const device = spawn(process.execPath, [child, url, join(folder, 'db'), String(number)], { stdio: ['ignore', 'pipe', 'inherit'] });
-    const ended = new Promise((resolve) => { device.once('exit', resolve); });
-    const began = new Promise((resolve) => { device.stdout.once('data', resolve); });
-    device.stdout.on('data', (text) => { written += text; });
+    const device = spawn(process.execPath, [child, url, join(folder, 'db'), String(number)], {
+      stdio: ['ignore', 'pipe', 'inherit'],
+    });
+    const ended = new Promise((resolve) => {
+      device.once('exit', resolve);
+    });
+    const began = new Promise((resolve) => {
+      device.stdout.once('data', resolve);
+    });
+    device.stdout.on('data', (text) => {
+      written += text;
+    });
     await Promise.race([began, ended]);
     database.bulkDocs(notes(20, 10_000 + number * 20));
     await sleep(Math.random() * 400);
@@ -39,5 +47,8 @@ test(`killed ${KILLS} times`, { timeout: 20_000 + KILLS * 5_000 }, async (t) => 
   await db.close();
   const ids = written.split('\n').slice(0, -1);
   assert.ok(ids.length >= KILLS);
-  assert.deepEqual(ids.filter((id) => !database.docs.has(id)), []);
+  assert.deepEqual(
+    ids.filter((id) => !database.docs.has(id)),
+    [],
+  );
 });

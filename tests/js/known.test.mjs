@@ -13,16 +13,33 @@ test('by URL, whoever is logged in, also after a restart', async (t) => {
   await remember(db, 'https://ann:secret@couch.example.com/notes', 'uuid-notes');
   await remember(db, 'https://couch.example.com/constructor', 'uuid-constructor');
   const again = new fast(db.name, { adapter: 'memory' });
-  assert.equal((await remembered(again, 'https://bob:other@couch.example.com/notes/')).id, 'uuid-notes');
-  assert.equal((await remembered(again, 'https://couch.example.com/constructor')).id, 'uuid-constructor');
+  assert.equal(
+    (await remembered(again, 'https://bob:other@couch.example.com/notes/')).id,
+    'uuid-notes',
+  );
+  assert.equal(
+    (await remembered(again, 'https://couch.example.com/constructor')).id,
+    'uuid-constructor',
+  );
   assert.equal((await remembered(again, 'https://couch.example.com/note')).id, undefined);
   assert.ok(!JSON.stringify(await db.get('_local/fast-sync-servers')).includes('secret'));
 });
 
 test('several at once, and a server that was installed anew', async (t) => {
   const db = local(t, pouchesOnce(9).fast);
-  await Promise.all(['a', 'b', 'c'].map((name) => remember(db, `http://host/${name}`, `old-${name}`)));
+  await Promise.all(
+    ['a', 'b', 'c'].map((name) => remember(db, `http://host/${name}`, `old-${name}`)),
+  );
   assert.equal(await remember(db, 'http://host/b', 'new-b'), 'new-b');
-  assert.equal(await remember(db, 'http://host/b', 'http://host/b/'), 'new-b', 'the server did not answer');
-  assert.deepEqual(await Promise.all(['a', 'b', 'c'].map((name) => remembered(db, `http://host/${name}`))).then((all) => all.map(({ id }) => id)), ['old-a', 'new-b', 'old-c']);
+  assert.equal(
+    await remember(db, 'http://host/b', 'http://host/b/'),
+    'new-b',
+    'the server did not answer',
+  );
+  assert.deepEqual(
+    await Promise.all(['a', 'b', 'c'].map((name) => remembered(db, `http://host/${name}`))).then(
+      (all) => all.map(({ id }) => id),
+    ),
+    ['old-a', 'new-b', 'old-c'],
+  );
 });

@@ -17,7 +17,10 @@ async function scene(t, conditions) {
     response.end(request.method === 'POST' ? body : BODY);
   });
   await new Promise((resolve) => server.listen(0, '127.0.0.1', () => resolve(undefined)));
-  const line = await startLine(`http://127.0.0.1:${/** @type {any} */ (server.address()).port}/db`, conditions);
+  const line = await startLine(
+    `http://127.0.0.1:${/** @type {any} */ (server.address()).port}/db`,
+    conditions,
+  );
   t.after(async () => {
     await line.stop();
     server.close();
@@ -40,13 +43,17 @@ async function read(url, init) {
 test('a good line changes nothing', async (t) => {
   const { line } = await scene(t, { latency: 5 });
   assert.deepEqual(await read(line.url), { length: 50_000, status: 200 });
-  assert.deepEqual(await read(line.url, { method: 'POST', body: BODY }), { length: 50_000, status: 200 });
+  assert.deepEqual(await read(line.url, { method: 'POST', body: BODY }), {
+    length: 50_000,
+    status: 200,
+  });
 });
 
 test('answers are cut, or refused', async (t) => {
   const { line } = await scene(t, { bytesPerSecond: 1e6, fate: () => ({ cutAfter: 20_000 }) });
   assert.deepEqual(await read(line.url), { length: 20_000, status: 0 });
-  line.conditions.fate = ({ path }) => (path === '/db' ? { refuseAbove: 49_999 } : { refuseAbove: 50_000 });
+  line.conditions.fate = ({ path }) =>
+    path === '/db' ? { refuseAbove: 49_999 } : { refuseAbove: 50_000 };
   assert.equal((await read(line.url)).status, 502);
   assert.deepEqual(await read(`${line.url}/other`), { length: 50_000, status: 200 });
 });
@@ -68,7 +75,15 @@ test('a silent connection stays open, and others work', async (t) => {
   const text = response.text();
   line.conditions.fate = undefined;
   assert.equal((await read(line.url)).status, 200);
-  assert.equal(await Promise.race([text, new Promise((resolve) => { setTimeout(resolve, 50, 'nothing'); })]), 'nothing');
+  assert.equal(
+    await Promise.race([
+      text,
+      new Promise((resolve) => {
+        setTimeout(resolve, 50, 'nothing');
+      }),
+    ]),
+    'nothing',
+  );
   end.abort();
   await assert.rejects(text);
   assert.equal(seen.requests, 2);
@@ -76,11 +91,22 @@ test('a silent connection stays open, and others work', async (t) => {
 
 test('what is held goes on later: a request arrived, or did not', async (t) => {
   const { line, seen } = await scene(t);
-  for (const [way, arrived] of /** @type {const} */ ([['up', 0], ['down', 1]])) {
+  for (const [way, arrived] of /** @type {const} */ ([
+    ['up', 0],
+    ['down', 1],
+  ])) {
     seen.requests = 0;
     line.conditions.holds = way;
     const answer = read(line.url);
-    assert.equal(await Promise.race([answer, new Promise((resolve) => { setTimeout(resolve, 100, 'nothing'); })]), 'nothing');
+    assert.equal(
+      await Promise.race([
+        answer,
+        new Promise((resolve) => {
+          setTimeout(resolve, 100, 'nothing');
+        }),
+      ]),
+      'nothing',
+    );
     assert.equal(seen.requests, arrived);
     line.conditions.holds = null;
     assert.deepEqual(await answer, { length: 50_000, status: 200 });

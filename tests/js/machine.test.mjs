@@ -93,7 +93,11 @@ class Life {
   /** @param {number} attempt */
   fail(attempt) {
     this.failures += 1;
-    this.handle({ type: this.draw(10) === 9 ? 'restart' : 'failed', error: new Error('weather'), attempt });
+    this.handle({
+      type: this.draw(10) === 9 ? 'restart' : 'failed',
+      error: new Error('weather'),
+      attempt,
+    });
   }
 
   /** @param {any} _ @param {number} attempt */
@@ -108,27 +112,40 @@ class Life {
    */
   read(_, attempt) {
     const from = this.cursors.get(attempt) ?? 0;
-    if (from === this.available && this.owed === attempt) return { type: 'failed', error: new Error('one could not be had') };
+    if (from === this.available && this.owed === attempt)
+      return { type: 'failed', error: new Error('one could not be had') };
     const to = Math.min(this.available, from + 1 + this.draw(4));
     this.cursors.set(attempt, to);
-    const rows = Array.from({ length: to - from }, (__, at) => ({ id: String(from + at + 1), seq: from + at + 1 }));
+    const rows = Array.from({ length: to - from }, (__, at) => ({
+      id: String(from + at + 1),
+      seq: from + at + 1,
+    }));
     return { type: 'page', page: { rows, last_seq: to, end: rows.length === 0 } };
   }
 
   /** @param {{ id: string }[]} rows @param {number} attempt */
   diff(rows, attempt) {
-    const missing = rows.filter(({ id }) => !this.present.has(id)).map(({ id }) => [id, { missing: ['1-a'] }]);
+    const missing = rows
+      .filter(({ id }) => !this.present.has(id))
+      .map(({ id }) => [id, { missing: ['1-a'] }]);
     return { type: 'diffed', missing: Object.fromEntries(missing), held: this.owed === attempt };
   }
 
   /** @param {Record<string, any> | null} missing @param {number} attempt */
   fetch(missing, attempt) {
-    const all = missing ? Object.keys(missing).map((_id) => ({ _id })) : this.rests.get(attempt) ?? [];
+    const all = missing
+      ? Object.keys(missing).map((_id) => ({ _id }))
+      : (this.rests.get(attempt) ?? []);
     const docs = all.slice(0, this.draw(3) === 2 ? 1 : all.length);
     this.rests.set(attempt, all.slice(docs.length));
     const isShort = this.draw(10) === 9;
     if (isShort) this.owed = attempt;
-    return { type: 'fetched', docs: isShort ? docs.slice(1) : docs, held: this.owed === attempt, more: docs.length < all.length };
+    return {
+      type: 'fetched',
+      docs: isShort ? docs.slice(1) : docs,
+      held: this.owed === attempt,
+      more: docs.length < all.length,
+    };
   }
 
   /** @param {{ _id: string }[]} docs @param {number} attempt */
@@ -139,14 +156,20 @@ class Life {
     const count = this.draw(10) === 9 ? this.draw(docs.length) : docs.length;
     const answered = docs.slice(0, count);
     for (const doc of answered) if (!refused.includes(doc)) this.present.add(doc._id);
-    const results = refused.filter((doc) => answered.includes(doc)).map(({ _id }) => ({ id: _id, error: true, name: 'full' }));
+    const results = refused
+      .filter((doc) => answered.includes(doc))
+      .map(({ _id }) => ({ id: _id, error: true, name: 'full' }));
     const failure = count < docs.length ? new Error('weather') : undefined;
     return { type: 'written', docs: answered, results, failure, held: this.owed === attempt };
   }
 
   /** @param {{ seq: number }} saved */
   save({ seq }) {
-    for (let at = 1; at <= seq; at++) assert.ok(this.present.has(String(at)), `the checkpoint says ${seq}, and ${at} was not written`);
+    for (let at = 1; at <= seq; at++)
+      assert.ok(
+        this.present.has(String(at)),
+        `the checkpoint says ${seq}, and ${at} was not written`,
+      );
     this.checkpoint = seq;
     return { type: 'saved' };
   }
@@ -165,21 +188,33 @@ class Life {
 }
 
 test('no life loses a row, stands still, or goes on after its end', () => {
-  fc.assert(fc.property(fc.boolean(), fc.boolean(), fc.array(fc.nat(10_000), { maxLength: 400 }), (live, retry, draws) => {
-    const life = new Life({ live, retry, draws });
-    life.live();
-    const ends = life.events.filter(({ tell }) => tell === 'complete' || tell === 'error');
-    assert.equal(ends.length, life.machine.state === 'ended' ? 1 : 0);
-    const [end] = ends;
-    if (end?.value.status === 'complete' || !end) assert.equal(life.present.size, ROWS, 'everything is there');
-    if (end?.tell === 'error') assert.equal(life.machine.retry, false);
-    // What is written while it is cancelled is nobody's news.
-    const told = life.events.filter(({ tell }) => tell === 'change').flatMap(({ value }) => value.docs.map((/** @type {any} */ doc) => doc._id));
-    if (end?.value.status !== 'cancelled') assert.deepEqual(new Set(told), life.present, 'every document is told');
-  }), settings(2_000));
+  fc.assert(
+    fc.property(
+      fc.boolean(),
+      fc.boolean(),
+      fc.array(fc.nat(10_000), { maxLength: 400 }),
+      (live, retry, draws) => {
+        const life = new Life({ live, retry, draws });
+        life.live();
+        const ends = life.events.filter(({ tell }) => tell === 'complete' || tell === 'error');
+        assert.equal(ends.length, life.machine.state === 'ended' ? 1 : 0);
+        const [end] = ends;
+        if (end?.value.status === 'complete' || !end)
+          assert.equal(life.present.size, ROWS, 'everything is there');
+        if (end?.tell === 'error') assert.equal(life.machine.retry, false);
+        // What is written while it is cancelled is nobody's news.
+        const told = life.events
+          .filter(({ tell }) => tell === 'change')
+          .flatMap(({ value }) => value.docs.map((/** @type {any} */ doc) => doc._id));
+        if (end?.value.status !== 'cancelled')
+          assert.deepEqual(new Set(told), life.present, 'every document is told');
+      },
+    ),
+    settings(2_000),
+  );
 });
 
-test('an answer to an earlier attempt is nobody\'s', () => {
+test("an answer to an earlier attempt is nobody's", () => {
   const [first] = step(create({ retry: true }), { type: 'begin' });
   const [failed] = step(first, { type: 'failed', error: new Error('weather'), attempt: 1 });
   const [second] = step(failed, { type: 'begin' });

@@ -15,10 +15,14 @@ const { stock, fast } = pouchesOnce(9);
 const DOCS = /_bulk_get/;
 
 /** Answers other rows for some documents. @param {Record<string, (rev: string) => any[]>} instead */
-const rows = (instead) => faults.mapJson((json, { bodyJSON }) => ({
-  results: json.results.map((/** @type {any} */ result, /** @type {number} */ at) =>
-    (instead[result.id] ? { id: result.id, docs: instead[result.id](bodyJSON.docs[at].rev) } : result)),
-}));
+const rows = (instead) =>
+  faults.mapJson((json, { bodyJSON }) => ({
+    results: json.results.map((/** @type {any} */ result, /** @type {number} */ at) =>
+      instead[result.id]
+        ? { id: result.id, docs: instead[result.id](bodyJSON.docs[at].rev) }
+        : result,
+    ),
+  }));
 
 test('a replica that lags behind: asked again with the full quorum, and only for what it missed', async (t) => {
   const { couch, database, url } = await scene(t, { docs: 120 });
@@ -29,7 +33,10 @@ test('a replica that lags behind: asked again with the full quorum, and only for
   assert.equal(docs_written, 120);
   compare(serverSnapshot(database), await snapshot(db));
   const again = couch.matching(DOCS).filter(({ query }) => query.latest === 'true');
-  assert.deepEqual(again.flatMap(({ bodyJSON }) => bodyJSON.docs.map((/** @type {any} */ doc) => doc.id)).sort(), ['note-00003', 'note-00070', 'note-00119']);
+  assert.deepEqual(
+    again.flatMap(({ bodyJSON }) => bodyJSON.docs.map((/** @type {any} */ doc) => doc.id)).sort(),
+    ['note-00003', 'note-00070', 'note-00119'],
+  );
   assert.ok(again.every(({ query }) => query.r === undefined));
   assert.equal(/** @type {any} */ (replication).fastSync.stats.gone, 0);
 });
@@ -44,24 +51,32 @@ test('a replica that lags behind in every read of one', async (t) => {
 
 test('a revision that was edited and compacted meanwhile: its newest leaves come instead', async (t) => {
   const { couch, database, url } = await scene(t, { docs: 20 });
-  database.bulkDocs([
-    replicated('forks', [rev(1, 'f')], { n: 1 }),
-  ], { new_edits: false });
+  database.bulkDocs([replicated('forks', [rev(1, 'f')], { n: 1 })], { new_edits: false });
   let done = false;
   database.onRequest = ({ url: path }) => {
     if (!DOCS.test(path) || done) return;
     done = true;
-    database.bulkDocs([
-      replicated('forks', [rev(2, 'g'), rev(1, 'f')], { n: 2 }), replicated('forks', [rev(3, 'h'), rev(2, 'h'), rev(1, 'f')], { n: 3 }),
-      replicated('note-00004', [rev(2, 'i'), database.leaves('note-00004')[0].rev], { edited: true }),
-    ], { new_edits: false });
+    database.bulkDocs(
+      [
+        replicated('forks', [rev(2, 'g'), rev(1, 'f')], { n: 2 }),
+        replicated('forks', [rev(3, 'h'), rev(2, 'h'), rev(1, 'f')], { n: 3 }),
+        replicated('note-00004', [rev(2, 'i'), database.leaves('note-00004')[0].rev], {
+          edited: true,
+        }),
+      ],
+      { new_edits: false },
+    );
     database.compact();
   };
   const db = local(t, fast);
   await db.replicate.from(url, { batch_size: 5 });
   assert.equal(done, true);
   const entry = (await snapshot(db)).docs.get('forks');
-  assert.deepEqual(Object.keys(entry?.leaves ?? {}).sort(), [rev(2, 'g'), rev(3, 'h')].sort(), 'both leaves, from one entry asked for');
+  assert.deepEqual(
+    Object.keys(entry?.leaves ?? {}).sort(),
+    [rev(2, 'g'), rev(3, 'h')].sort(),
+    'both leaves, from one entry asked for',
+  );
   assert.equal((await db.get('note-00004')).edited, true);
   await db.replicate.from(url);
   compare(serverSnapshot(database), await snapshot(db));
@@ -69,22 +84,35 @@ test('a revision that was edited and compacted meanwhile: its newest leaves come
 });
 
 for (const [what, row] of /** @type {[string, (rev: string) => any[]][]} */ ([
-  ['as CouchDB says it', (gone) => [{ error: { id: 'note-00007', rev: gone, error: 'not_found', reason: 'missing' } }]],
-  ['as PouchDB\'s servers say it', (gone) => [{ missing: gone }]],
+  [
+    'as CouchDB says it',
+    (gone) => [{ error: { id: 'note-00007', rev: gone, error: 'not_found', reason: 'missing' } }],
+  ],
+  ["as PouchDB's servers say it", (gone) => [{ missing: gone }]],
   ['as an empty object', () => [{}]],
   ['as no document at all', () => []],
 ])) {
   test(`a revision that is gone for good, ${what}: passed over, counted and named`, async (t) => {
     const seen = await hurt(t, fast, {
-      options: { batch_size: 10 }, equalAfterwards: false,
-      prepare({ couch }) { couch.faults.add({ when: { path: DOCS }, times: Infinity, action: rows({ 'note-00007': row }) }); },
+      options: { batch_size: 10 },
+      equalAfterwards: false,
+      prepare({ couch }) {
+        couch.faults.add({
+          when: { path: DOCS },
+          times: Infinity,
+          action: rows({ 'note-00007': row }),
+        });
+      },
     });
     assert.equal(seen.error, undefined);
     assert.equal(seen.result.docs_written, 59);
     assert.equal(seen.result.last_seq, seen.database.updateSeq);
     assert.equal(seen.stats.gone, 1);
     assert.deepEqual(seen.stats.goneRevisions.map(String).length, 1);
-    assert.match(JSON.stringify(seen.stats.goneRevisions), new RegExp(`note-00007.*${seen.database.leaves('note-00007')[0].rev}`));
+    assert.match(
+      JSON.stringify(seen.stats.goneRevisions),
+      new RegExp(`note-00007.*${seen.database.leaves('note-00007')[0].rev}`),
+    );
     // It is not waited for: the rest of the feed has a checkpoint beyond it.
     seen.couch.clearLog();
     const again = await seen.db.replicate.from(seen.url);
@@ -93,28 +121,49 @@ for (const [what, row] of /** @type {[string, (rev: string) => any[]][]} */ ([
 }
 
 for (const [what, row, reason] of /** @type {[string, any, RegExp][]} */ ([
-  ['an error of the cluster', { error: 'internal_fabric_error', reason: 'No DB shards could be opened.' }, /note-00025.*internal_fabric_error.*No DB shards/],
+  [
+    'an error of the cluster',
+    { error: 'internal_fabric_error', reason: 'No DB shards could be opened.' },
+    /note-00025.*internal_fabric_error.*No DB shards/,
+  ],
   ['a refusal', { error: 'forbidden', reason: 'not yours' }, /note-00025.*forbidden.*not yours/],
   ['an error that has no name', { reason: 'odd' }, /note-00025.*odd/],
 ])) {
-  test(`a row with ${what}, for good: it fails after everything before it was written`, { timeout: 60_000 }, async (t) => {
-    const seen = await hurt(t, fast, {
-      options: { batch_size: 10 },
-      prepare({ couch }) {
-        couch.faults.add({ when: { path: DOCS }, times: Infinity, action: rows({ 'note-00025': (bad) => [{ error: { id: 'note-00025', rev: bad, ...row } }] }) });
-      },
-    });
-    assert.equal(seen.error.code, 'fast_sync_row');
-    assert.match(seen.error.message, reason);
-    for (const id of seen.order.slice(0, 20)) assert.ok(seen.written.has(id), `${id} was written`);
-    checkpointLags(seen);
-  });
+  test(
+    `a row with ${what}, for good: it fails after everything before it was written`,
+    { timeout: 60_000 },
+    async (t) => {
+      const seen = await hurt(t, fast, {
+        options: { batch_size: 10 },
+        prepare({ couch }) {
+          couch.faults.add({
+            when: { path: DOCS },
+            times: Infinity,
+            action: rows({
+              'note-00025': (bad) => [{ error: { id: 'note-00025', rev: bad, ...row } }],
+            }),
+          });
+        },
+      });
+      assert.equal(seen.error.code, 'fast_sync_row');
+      assert.match(seen.error.message, reason);
+      for (const id of seen.order.slice(0, 20))
+        assert.ok(seen.written.has(id), `${id} was written`);
+      checkpointLags(seen);
+    },
+  );
 
   test(`a row with ${what}, once`, async (t) => {
     const seen = await hurt(t, fast, {
       options: { batch_size: 10 },
       prepare({ couch }) {
-        couch.faults.add({ when: { path: DOCS }, times: 1, action: rows({ 'note-00002': (bad) => [{ error: { id: 'note-00002', rev: bad, ...row } }] }) });
+        couch.faults.add({
+          when: { path: DOCS },
+          times: 1,
+          action: rows({
+            'note-00002': (bad) => [{ error: { id: 'note-00002', rev: bad, ...row } }],
+          }),
+        });
       },
     });
     assert.equal(seen.error, undefined);
@@ -125,13 +174,20 @@ for (const [what, row, reason] of /** @type {[string, any, RegExp][]} */ ([
 test('an answer in another order, and one that gathers what belongs to one document', async (t) => {
   for (const change of [
     (/** @type {any} */ json) => ({ results: json.results.toReversed() }),
-    (/** @type {any} */ json) => ({ results: [...json.results].sort((a, b) => (a.id < b.id ? -1 : 1)) }),
+    (/** @type {any} */ json) => ({
+      results: [...json.results].sort((a, b) => (a.id < b.id ? -1 : 1)),
+    }),
   ]) {
     const seen = await hurt(t, fast, {
       docs: [...notes(30)].toReversed(),
       prepare({ couch, database }) {
         const parent = database.leaves('note-00004')[0].rev;
-        database.bulkDocs(['a', 'b', 'c'].map((which) => replicated('note-00004', [rev(2, which), parent], { which })), { new_edits: false });
+        database.bulkDocs(
+          ['a', 'b', 'c'].map((which) =>
+            replicated('note-00004', [rev(2, which), parent], { which }),
+          ),
+          { new_edits: false },
+        );
         couch.faults.add({ when: { path: DOCS }, times: Infinity, action: faults.mapJson(change) });
       },
     });
@@ -143,7 +199,13 @@ test('an answer in another order, and one that gathers what belongs to one docum
 test('an answer with more results than asked for', { timeout: 60_000 }, async (t) => {
   for (const first of [false, true]) {
     const seen = await hurt(t, fast, {
-      prepare({ couch }) { couch.faults.add({ when: { path: DOCS }, times: Infinity, action: faults.strangerInResults({ first }) }); },
+      prepare({ couch }) {
+        couch.faults.add({
+          when: { path: DOCS },
+          times: Infinity,
+          action: faults.strangerInResults({ first }),
+        });
+      },
     });
     assert.ok(!seen.written.has('stranger'), 'a stranger is never written');
     if (seen.error) assert.equal(seen.error.code, 'fast_sync_bad_shape');
@@ -166,7 +228,10 @@ test('a revision of generation 1 whose history was not asked for makes no confli
 // Stock of PouchDB 7 writes the winner a second time instead, in every direction.
 test('PouchDB 7: a tombstone of generation 1, where the target holds the winner beside it', async (t) => {
   const { fast: PouchDB } = pouchesOnce(7);
-  const [tombstone, winner] = [replicated('both', [rev(1, 'a')], { _deleted: true }), replicated('both', [rev(1, 'b')], { text: 'kept' })];
+  const [tombstone, winner] = [
+    replicated('both', [rev(1, 'a')], { _deleted: true }),
+    replicated('both', [rev(1, 'b')], { text: 'kept' }),
+  ];
   const { couch, database, url } = await scene(t);
   const db = local(t, PouchDB);
   const [pushed, copied] = [couch.db('pushed'), couch.db('copied')];
@@ -174,8 +239,11 @@ test('PouchDB 7: a tombstone of generation 1, where the target holds the winner 
   for (const target of [pushed, copied]) target.bulkDocs([winner], { new_edits: false });
   await db.bulkDocs([winner], { new_edits: false });
   const written = [
-    await db.replicate.from(url), await db.replicate.to(couch.dbUrl('pushed')), await PouchDB.replicate(url, couch.dbUrl('copied')),
+    await db.replicate.from(url),
+    await db.replicate.to(couch.dbUrl('pushed')),
+    await PouchDB.replicate(url, couch.dbUrl('copied')),
   ].map((result) => result.docs_written);
   assert.deepEqual(written, [1, 1, 1]);
-  for (const found of [await snapshot(db), serverSnapshot(pushed), serverSnapshot(copied)]) compare(serverSnapshot(database), found);
+  for (const found of [await snapshot(db), serverSnapshot(pushed), serverSnapshot(copied)])
+    compare(serverSnapshot(database), found);
 });

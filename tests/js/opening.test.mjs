@@ -32,32 +32,37 @@ function inRounds(couch) {
   };
   /** @type {NodeJS.Timeout | undefined} */
   let timer;
-  const before = (/** @type {{ method: string, url: string }} */ { method, url }) => new Promise((/** @type {(_: void) => void} */ resolve) => {
-    waiting.push({ asked: `${method} ${url}`, answer: resolve });
-    clearTimeout(timer);
-    timer = setTimeout(answer, QUIET_MS);
-  });
+  const before = (/** @type {{ method: string, url: string }} */ { method, url }) =>
+    new Promise((/** @type {(_: void) => void} */ resolve) => {
+      waiting.push({ asked: `${method} ${url}`, answer: resolve });
+      clearTimeout(timer);
+      timer = setTimeout(answer, QUIET_MS);
+    });
   couch.faults.add({ when: () => true, times: Infinity, action: { name: 'in rounds', before } });
   return rounds;
 }
 
-test('opening an app: new documents are there after two round trips, all is exchanged after three', { timeout: 60_000 }, async (t) => {
-  const { couch, database, url } = await scene(t, { docs: 300 });
-  const db = local(t, fast);
-  // The first one brings everything, the second finds that nothing has to go back.
-  for (let before = 0; before < 2; before += 1) await db.sync(url);
-  database.bulkDocs(notes(10, 1000));
-  await db.bulkDocs(notes(2, 2000));
-  const rounds = inRounds(couch);
-  const sync = new opened(db.name, { adapter: 'memory' }).sync(url);
-  let readable = 0;
-  sync.on('change', (/** @type {any} */ { direction }) => {
-    if (direction === 'pull') readable ||= rounds.length;
-  });
-  const { pull, push } = await sync;
-  assert.deepEqual([pull.docs_written, push.docs_written], [10, 2]);
-  assert.ok(readable <= 2 && rounds.length <= 3, JSON.stringify(rounds, null, 2));
-});
+test(
+  'opening an app: new documents are there after two round trips, all is exchanged after three',
+  { timeout: 60_000 },
+  async (t) => {
+    const { couch, database, url } = await scene(t, { docs: 300 });
+    const db = local(t, fast);
+    // The first one brings everything, the second finds that nothing has to go back.
+    for (let before = 0; before < 2; before += 1) await db.sync(url);
+    database.bulkDocs(notes(10, 1000));
+    await db.bulkDocs(notes(2, 2000));
+    const rounds = inRounds(couch);
+    const sync = new opened(db.name, { adapter: 'memory' }).sync(url);
+    let readable = 0;
+    sync.on('change', (/** @type {any} */ { direction }) => {
+      if (direction === 'pull') readable ||= rounds.length;
+    });
+    const { pull, push } = await sync;
+    assert.deepEqual([pull.docs_written, push.docs_written], [10, 2]);
+    assert.ok(readable <= 2 && rounds.length <= 3, JSON.stringify(rounds, null, 2));
+  },
+);
 
 test('a live edit is on the other device after two round trips', { timeout: 60_000 }, async (t) => {
   const { couch, url } = await scene(t, { docs: 30 });

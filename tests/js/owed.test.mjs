@@ -23,12 +23,18 @@ const ID = 'note-00007';
  * @param {() => any} [error]
  */
 function failing(couch, isBad, error = () => ({ error: 'internal_server_error', reason: 'busy' })) {
-  couch.faults.add({ when: { path: /_bulk_get/ }, times: Infinity, action: faults.mapJson((json, { bodyJSON }) => ({
-    results: json.results.map((/** @type {any} */ result, /** @type {number} */ at) => {
-      const { rev } = bodyJSON.docs[at];
-      return result.id === ID && isBad(rev) ? { id: ID, docs: [{ error: { id: ID, rev, ...error() } }] } : result;
-    }),
-  })) });
+  couch.faults.add({
+    when: { path: /_bulk_get/ },
+    times: Infinity,
+    action: faults.mapJson((json, { bodyJSON }) => ({
+      results: json.results.map((/** @type {any} */ result, /** @type {number} */ at) => {
+        const { rev } = bodyJSON.docs[at];
+        return result.id === ID && isBad(rev)
+          ? { id: ID, docs: [{ error: { id: ID, rev, ...error() } }] }
+          : result;
+      }),
+    })),
+  });
 }
 const missing = () => ({ error: 'not_found', reason: 'missing' });
 
@@ -58,12 +64,20 @@ test('errors are no word that a revision is gone', limit, async (t) => {
   const { couch, database, url } = await scene(t, { docs: 20 });
   let attempt = 1;
   let end = Infinity;
-  failing(couch, () => {
-    if (attempt === 3) end = Math.min(end, performance.now() + 1000);
-    return performance.now() < end;
-  }, () => (attempt < 3 ? { error: 'internal_server_error', reason: 'busy' } : missing()));
+  failing(
+    couch,
+    () => {
+      if (attempt === 3) end = Math.min(end, performance.now() + 1000);
+      return performance.now() < end;
+    },
+    () => (attempt < 3 ? { error: 'internal_server_error', reason: 'busy' } : missing()),
+  );
   const db = local(t, fast);
-  await db.replicate.from(url, { retry: true, back_off_function: () => 50 }).on('requestError', () => { attempt += 1; });
+  await db.replicate
+    .from(url, { retry: true, back_off_function: () => 50 })
+    .on('requestError', () => {
+      attempt += 1;
+    });
   compare(serverSnapshot(database), await snapshot(db));
 });
 
@@ -79,7 +93,9 @@ test('it is edited again and again while a replica does not have it', limit, asy
     database.bulkDocs([{ _id: ID, _rev: database.leaves(ID)[0].rev, n }]);
     while (couch.count(/_bulk_get/) === arrived) await sleep(10);
   }
-  await until(replication, 'change', ({ docs }) => docs.some((/** @type {any} */ doc) => doc.n === 3));
+  await until(replication, 'change', ({ docs }) =>
+    docs.some((/** @type {any} */ doc) => doc.n === 3),
+  );
   replication.cancel();
   await replication;
 });
@@ -88,7 +104,8 @@ test('both of its rows are in one batch', limit, async (t) => {
   const { couch, database, url } = await scene(t, { docs: 1050 });
   let pages = 0;
   database.onRequest = ({ url: asked }) => {
-    if (/_changes/.test(asked) && (pages += 1) === 2) database.bulkDocs([{ _id: ID, _rev: database.leaves(ID)[0].rev, edited: true }]);
+    if (/_changes/.test(asked) && (pages += 1) === 2)
+      database.bulkDocs([{ _id: ID, _rev: database.leaves(ID)[0].rev, edited: true }]);
   };
   const end = performance.now() + 1500;
   failing(couch, (rev) => rev.startsWith('2-') && performance.now() < end, missing);
@@ -102,10 +119,12 @@ test('it is deleted before the next attempt', limit, async (t) => {
   let isBad = true;
   failing(couch, () => isBad);
   const db = local(t, fast);
-  await db.replicate.from(url, { retry: true, back_off_function: () => 50 }).on('requestError', () => {
-    if (isBad) database.bulkDocs([{ _id: ID, _rev: database.leaves(ID)[0].rev, _deleted: true }]);
-    isBad = false;
-  });
+  await db.replicate
+    .from(url, { retry: true, back_off_function: () => 50 })
+    .on('requestError', () => {
+      if (isBad) database.bulkDocs([{ _id: ID, _rev: database.leaves(ID)[0].rev, _deleted: true }]);
+      isBad = false;
+    });
   await assert.rejects(db.get(ID), { status: 404 });
 });
 
@@ -113,7 +132,11 @@ test('its attachment is missing for a moment, without the engine', limit, async 
   const { couch, database, url } = await scene(t, { docs: 20 });
   const photo = { content_type: 'image/png', data: Buffer.alloc(3_000, 7).toString('base64') };
   database.bulkDocs([{ _id: 'photo', _attachments: { photo } }]);
-  couch.faults.add({ when: { method: 'GET', path: /\/db\/photo/ }, times: 2, action: faults.status(404, missing()) });
+  couch.faults.add({
+    when: { method: 'GET', path: /\/db\/photo/ },
+    times: 2,
+    action: faults.status(404, missing()),
+  });
   const db = local(t, plain);
   await db.replicate.from(url);
   compare(serverSnapshot(database), await snapshot(db));
@@ -132,40 +155,54 @@ test('others do not wait for it', limit, async (t) => {
   database.bulkDocs([{ _id: 'new' }]);
   assert.notEqual(await Promise.race([until(replication, 'change'), failed]), 'failed');
   database.busy = null;
-  await until(replication, 'change', ({ docs }) => docs.some((/** @type {any} */ { _id }) => _id === ID));
+  await until(replication, 'change', ({ docs }) =>
+    docs.some((/** @type {any} */ { _id }) => _id === ID),
+  );
   replication.cancel();
   await replication;
 });
 
 for (const [name, PouchDB] of Object.entries({ fast, plain })) {
-  test(`a row with an older revision does not end the retries of a newer one, ${name}`, limit, async (t) => {
-    const { couch, database, url } = await scene(t, { docs: 10 });
-    const { rev: older } = database.leaves(ID)[0];
-    database.put({ _id: ID, _rev: older, edited: true });
-    database.put({ _id: 'last' });
-    // A replica that lags repeats the earlier row.
-    couch.faults.add({ when: { path: /_changes/ }, action: faults.mapJson((json) => ({
-      ...json, results: [...json.results, { id: ID, seq: json.last_seq, changes: [{ rev: older }] }],
-    })) });
-    let isBad = true;
-    failing(couch, (rev) => isBad && rev !== older);
-    const db = local(t, PouchDB);
-    await db.replicate.from(url, { batch_size: 1 }).catch(() => {});
-    isBad = false;
-    await db.replicate.from(url);
-    compare(serverSnapshot(database), await snapshot(db));
-  });
+  test(
+    `a row with an older revision does not end the retries of a newer one, ${name}`,
+    limit,
+    async (t) => {
+      const { couch, database, url } = await scene(t, { docs: 10 });
+      const { rev: older } = database.leaves(ID)[0];
+      database.put({ _id: ID, _rev: older, edited: true });
+      database.put({ _id: 'last' });
+      // A replica that lags repeats the earlier row.
+      couch.faults.add({
+        when: { path: /_changes/ },
+        action: faults.mapJson((json) => ({
+          ...json,
+          results: [...json.results, { id: ID, seq: json.last_seq, changes: [{ rev: older }] }],
+        })),
+      });
+      let isBad = true;
+      failing(couch, (rev) => isBad && rev !== older);
+      const db = local(t, PouchDB);
+      await db.replicate.from(url, { batch_size: 1 }).catch(() => {});
+      isBad = false;
+      await db.replicate.from(url);
+      compare(serverSnapshot(database), await snapshot(db));
+    },
+  );
 }
 
-test('a failed upload is not retried once the document no longer matches the filter', limit, async (t) => {
-  const { database, url } = await scene(t);
-  database.busy = () => true;
-  const db = local(t, fast);
-  const { rev } = await db.put({ _id: ID, shared: true });
-  const push = db.replicate.to(url, { live: true, retry: true, selector: { shared: true } });
-  await until(push, 'paused', Boolean);
-  await db.put({ _id: ID, _rev: rev });
-  database.busy = null;
-  await until(push, 'paused', (error) => !error);
-  assert.equal(database.docs.size, 0);
-});
+test(
+  'a failed upload is not retried once the document no longer matches the filter',
+  limit,
+  async (t) => {
+    const { database, url } = await scene(t);
+    database.busy = () => true;
+    const db = local(t, fast);
+    const { rev } = await db.put({ _id: ID, shared: true });
+    const push = db.replicate.to(url, { live: true, retry: true, selector: { shared: true } });
+    await until(push, 'paused', Boolean);
+    await db.put({ _id: ID, _rev: rev });
+    database.busy = null;
+    await until(push, 'paused', (error) => !error);
+    assert.equal(database.docs.size, 0);
+  },
+);

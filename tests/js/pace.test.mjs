@@ -24,7 +24,8 @@ for (const headers of [{}, { 'Retry-After': '1' }]) {
         taken = taken.filter((at) => performance.now() - at < 1_000);
         return taken.length >= 5 || taken.push(performance.now()) < 0;
       },
-      times: Infinity, action: faults.status(429, { error: 'too_many_requests', reason: 'later' }, headers),
+      times: Infinity,
+      action: faults.status(429, { error: 'too_many_requests', reason: 'later' }, headers),
     });
     await db.replicate.from(url, { retry: true });
     compare(serverSnapshot(database), await snapshot(db));
@@ -33,17 +34,29 @@ for (const headers of [{}, { 'Retry-After': '1' }]) {
   });
 }
 
-test('credentials that expire in the middle: only what was under way is refused', { timeout: 30_000 }, async (t) => {
-  const { couch, url } = await scene(t, { docs: 5_000, latency: 60 });
-  const db = local(t, fast);
-  const expired = faults.status(401, { error: 'unauthorized', reason: 'Name or password is incorrect.' });
-  const refused = couch.faults.add({ when: () => true, after: 9, times: Infinity, action: expired });
-  const replication = db.replicate.from(url, { retry: true });
-  const error = await until(replication, 'error');
-  assert.equal(error.name, 'unauthorized');
-  // Three for documents, and the checkpoint. CouchDB locks an account after five.
-  assert.ok(refused.hits <= 4, `${refused.hits} requests refused`);
-  refused.remove();
-  await db.replicate.from(url);
-  assert.equal((await db.info()).doc_count, notes(5_000).length);
-});
+test(
+  'credentials that expire in the middle: only what was under way is refused',
+  { timeout: 30_000 },
+  async (t) => {
+    const { couch, url } = await scene(t, { docs: 5_000, latency: 60 });
+    const db = local(t, fast);
+    const expired = faults.status(401, {
+      error: 'unauthorized',
+      reason: 'Name or password is incorrect.',
+    });
+    const refused = couch.faults.add({
+      when: () => true,
+      after: 9,
+      times: Infinity,
+      action: expired,
+    });
+    const replication = db.replicate.from(url, { retry: true });
+    const error = await until(replication, 'error');
+    assert.equal(error.name, 'unauthorized');
+    // Three for documents, and the checkpoint. CouchDB locks an account after five.
+    assert.ok(refused.hits <= 4, `${refused.hits} requests refused`);
+    refused.remove();
+    await db.replicate.from(url);
+    assert.equal((await db.info()).doc_count, notes(5_000).length);
+  },
+);

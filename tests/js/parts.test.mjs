@@ -14,11 +14,16 @@ import { compare, serverSnapshot, snapshot } from './support/snapshot.mjs';
 import './support/virtual-time.mjs';
 
 const { fast, plain } = pouchesOnce(9);
-const ways = /** @type {[string, any][]} */ ([['engine', fast], ['without the engine', plain]]);
+const ways = /** @type {[string, any][]} */ ([
+  ['engine', fast],
+  ['without the engine', plain],
+]);
 const limit = { timeout: 60_000 };
 
 for (const [what, action] of /** @type {const} */ ([
-  ['413', faults.html(413)], ['a 502', faults.html(502)], ['a reset', faults.resetBefore()],
+  ['413', faults.html(413)],
+  ['a 502', faults.html(502)],
+  ['a reset', faults.resetBefore()],
 ])) {
   test(`a proxy that takes 1 MB, and answers more with ${what}`, limit, async (t) => {
     const { couch, database, url } = await scene(t);
@@ -49,7 +54,11 @@ test('a document that the server never answers does not stop the others', limit,
   const { couch, database, url } = await scene(t);
   const db = local(t, fast);
   await db.bulkDocs([...notes(20), { _id: 'large', text: 'x'.repeat(50_000) }, ...notes(20, 100)]);
-  couch.faults.add({ when: ({ bytesIn }) => bytesIn > 40_000, times: Infinity, action: faults.hang() });
+  couch.faults.add({
+    when: ({ bytesIn }) => bytesIn > 40_000,
+    times: Infinity,
+    action: faults.hang(),
+  });
   const push = db.replicate.to(url, { live: true, retry: true });
   await waitFor(t, () => database.docs.size === 40);
   push.cancel();
@@ -59,29 +68,50 @@ test('what is sent again is transformed once', limit, async (t) => {
   const { couch, database, url } = await scene(t);
   const db = local(t, fast);
   await db.bulkDocs(notes(90));
-  couch.faults.add({ when: ({ bytesIn }) => bytesIn > 6_000, times: Infinity, action: faults.status(413) });
+  couch.faults.add({
+    when: ({ bytesIn }) => bytesIn > 6_000,
+    times: Infinity,
+    action: faults.status(413),
+  });
   const remote = new fast(url);
   const incoming = (/** @type {any} */ doc) => Object.assign(doc, { text: `sealed ${doc.text}` });
   transformPouch.transform.call(remote, { incoming });
   await db.replicate.to(remote);
   const texts = [...database.docs.keys()].map((id) => /** @type {any} */ (database.get(id)).text);
-  assert.deepEqual(texts.sort(), notes(90).map(({ text }) => `sealed ${text}`).sort());
+  assert.deepEqual(
+    texts.sort(),
+    notes(90)
+      .map(({ text }) => `sealed ${text}`)
+      .sort(),
+  );
 });
 
 for (const [how, PouchDB] of ways) {
-  test(`a gateway's 404 without a reason is no word that a document is gone, ${how}`, limit, async (t) => {
-    const { couch, database, url } = await scene(t, { docs: 30 });
-    const db = local(t, PouchDB);
-    couch.faults.add({ when: { path: /_bulk_get/ }, times: Infinity, action: faults.status(404, { error: 'not_found', reason: 'missing' }) });
-    const gateway = couch.faults.add({ when: { path: /note-0000[3-5]/ }, times: Infinity, action: faults.status(404, { error: 'not_found' }) });
-    await assert.rejects(db.replicate.from(url));
-    gateway.remove();
-    await db.replicate.from(url);
-    compare(serverSnapshot(database), await snapshot(db));
-  });
+  test(
+    `a gateway's 404 without a reason is no word that a document is gone, ${how}`,
+    limit,
+    async (t) => {
+      const { couch, database, url } = await scene(t, { docs: 30 });
+      const db = local(t, PouchDB);
+      couch.faults.add({
+        when: { path: /_bulk_get/ },
+        times: Infinity,
+        action: faults.status(404, { error: 'not_found', reason: 'missing' }),
+      });
+      const gateway = couch.faults.add({
+        when: { path: /note-0000[3-5]/ },
+        times: Infinity,
+        action: faults.status(404, { error: 'not_found' }),
+      });
+      await assert.rejects(db.replicate.from(url));
+      gateway.remove();
+      await db.replicate.from(url);
+      compare(serverSnapshot(database), await snapshot(db));
+    },
+  );
 }
 
-test('a gateway\'s 502 in the words of a refusal refuses no document', limit, async (t) => {
+test("a gateway's 502 in the words of a refusal refuses no document", limit, async (t) => {
   const { couch, database, url } = await scene(t);
   const db = local(t, fast);
   await db.bulkDocs(notes(40));
@@ -96,7 +126,10 @@ test('a gateway\'s 502 in the words of a refusal refuses no document', limit, as
 for (const [how, PouchDB] of ways) {
   test(`an answer that lacks one of two leaves, ${how}`, limit, async (t) => {
     const { couch, database, url } = await scene(t);
-    database.bulkDocs(['a', 'b'].map((leaf) => replicated('forked', [rev(1, leaf)])), { new_edits: false });
+    database.bulkDocs(
+      ['a', 'b'].map((leaf) => replicated('forked', [rev(1, leaf)])),
+      { new_edits: false },
+    );
     const db = local(t, PouchDB);
     couch.faults.add({ when: { path: /_bulk_get/ }, action: faults.shortResults(1) });
     await db.replicate.from(url);
@@ -104,11 +137,14 @@ for (const [how, PouchDB] of ways) {
   });
 }
 
-test('a diff in other words than CouchDB\'s', limit, async (t) => {
+test("a diff in other words than CouchDB's", limit, async (t) => {
   const { couch, database, url } = await scene(t);
   const db = local(t, fast);
   await db.bulkDocs(notes(30));
-  couch.faults.add({ when: { path: /_revs_diff/ }, action: faults.status(200, { message: 'one moment' }) });
+  couch.faults.add({
+    when: { path: /_revs_diff/ },
+    action: faults.status(200, { message: 'one moment' }),
+  });
   await db.replicate.to(url);
   assert.equal(database.docs.size, 30);
 });
@@ -129,7 +165,11 @@ test('a cancelled push writes no further parts', limit, async (t) => {
   const { couch, url } = await scene(t, { latency: 10 });
   const db = local(t, fast);
   await db.bulkDocs(notes(100));
-  couch.faults.add({ when: ({ bytesIn }) => bytesIn > 1_000, times: Infinity, action: faults.status(413) });
+  couch.faults.add({
+    when: ({ bytesIn }) => bytesIn > 1_000,
+    times: Infinity,
+    action: faults.status(413),
+  });
   const writes = () => couch.matching(/_bulk_docs/).filter(({ status }) => status === 201).length;
   const push = db.replicate.to(url);
   while (writes() < 2) await sleep(1);

@@ -10,7 +10,16 @@ import { notes, replicated, rev, scene } from './support/scene.mjs';
 import './support/virtual-time.mjs';
 
 const { fast } = pouchesOnce(9);
-const FIELDS = ['phase', 'docs_written', 'bytes', 'bytes_sent', 'total', 'pending', 'rate', 'remaining'];
+const FIELDS = [
+  'phase',
+  'docs_written',
+  'bytes',
+  'bytes_sent',
+  'total',
+  'pending',
+  'rate',
+  'remaining',
+];
 
 /** @param {any} emitter */
 function collect(emitter) {
@@ -34,13 +43,19 @@ test('a pull: from the first batch to the last', async (t) => {
     assert.equal(event.total, 250, 'known from the first batch on');
     assert.ok(event.pending >= 0 && event.pending <= 250);
     assert.ok(event.rate >= 0 && Number.isFinite(event.rate));
-    assert.ok(event.remaining === null || (event.remaining >= 0 && Number.isFinite(event.remaining)));
+    assert.ok(
+      event.remaining === null || (event.remaining >= 0 && Number.isFinite(event.remaining)),
+    );
   }
-  const rising = (/** @type {string} */ field) => events.every((event, at) => at === 0 || event[field] >= events[at - 1][field]);
+  const rising = (/** @type {string} */ field) =>
+    events.every((event, at) => at === 0 || event[field] >= events[at - 1][field]);
   assert.ok(rising('docs_written') && rising('bytes'));
   assert.equal(events.filter(({ phase }) => phase === 'complete').length, 1);
   const last = events.at(-1);
-  assert.deepEqual([last.phase, last.docs_written, last.pending, last.remaining], ['complete', 250, 0, 0]);
+  assert.deepEqual(
+    [last.phase, last.docs_written, last.pending, last.remaining],
+    ['complete', 250, 0, 0],
+  );
   assert.ok(last.bytes > 250 * 20);
 });
 
@@ -63,9 +78,15 @@ test('a push: how much there is, how much is left, and the bytes sent', async (t
   const events = collect(replication);
   await replication;
   for (const event of events) assert.equal(event.total, 250);
-  assert.deepEqual(events.filter(({ phase }) => phase === 'reading').map(({ pending }) => pending), [250, 200, 150, 100, 50]);
+  assert.deepEqual(
+    events.filter(({ phase }) => phase === 'reading').map(({ pending }) => pending),
+    [250, 200, 150, 100, 50],
+  );
   const last = events.at(-1);
-  assert.deepEqual([last.phase, last.docs_written, last.pending, last.remaining], ['complete', 250, 0, 0]);
+  assert.deepEqual(
+    [last.phase, last.docs_written, last.pending, last.remaining],
+    ['complete', 250, 0, 0],
+  );
   assert.ok(last.bytes_sent > 250 * 50, `${last.bytes_sent} bytes`);
 });
 
@@ -96,7 +117,8 @@ test('a target that has nearly everything: the time that is left goes by all cha
   const events = collect(replication);
   await replication;
   assert.equal(events.at(-1).remaining, 0);
-  for (const { remaining } of events) assert.ok(remaining === null || remaining < 10, `${remaining} s`);
+  for (const { remaining } of events)
+    assert.ok(remaining === null || remaining < 10, `${remaining} s`);
 });
 
 test('a pull that goes on: only what is new counts as written, and the total is what is left', async (t) => {
@@ -129,7 +151,8 @@ test('sync: with the direction', async (t) => {
   const [events, pulled] = [collect(sync), collect(sync.pull)];
   await sync;
   await new Promise((resolve) => setImmediate(resolve));
-  const last = (/** @type {string} */ direction) => events.filter((event) => event.direction === direction).at(-1);
+  const last = (/** @type {string} */ direction) =>
+    events.filter((event) => event.direction === direction).at(-1);
   assert.deepEqual([last('pull').docs_written, last('pull').phase], [40, 'complete']);
   assert.deepEqual([last('push').docs_written, last('push').phase], [7, 'complete']);
   assert.ok(pulled.every(({ direction }) => direction === undefined));
@@ -160,11 +183,20 @@ test('statistics tell what went over the wire', async (t) => {
   assert.equal(stats.requests.feed, couch.count(/_changes/));
   assert.equal(stats.requests.docs, couch.count(/_bulk_get/));
   assert.equal(stats.docsWritten, 300);
-  assert.deepEqual([stats.retries, stats.failures, stats.gone, stats.goneRevisions, stats.singleGets], [0, 0, 0, [], false]);
+  assert.deepEqual(
+    [stats.retries, stats.failures, stats.gone, stats.goneRevisions, stats.singleGets],
+    [0, 0, 0, [], false],
+  );
   const answered = couch.log.reduce((sum, { bytesOut }) => sum + bytesOut, 0);
-  assert.ok(stats.bytes > answered / 2 && stats.bytes < answered * 1.2, `${stats.bytes} of ${answered}`);
-  for (const name of ['total', 'feed', 'documents', 'diff', 'write']) assert.ok(stats.ms[name] >= 0, name);
-  assert.ok(stats.ms.total > 0 && stats.ms.write > 0 && stats.ms.feed > 0 && stats.ms.documents > 0);
+  assert.ok(
+    stats.bytes > answered / 2 && stats.bytes < answered * 1.2,
+    `${stats.bytes} of ${answered}`,
+  );
+  for (const name of ['total', 'feed', 'documents', 'diff', 'write'])
+    assert.ok(stats.ms[name] >= 0, name);
+  assert.ok(
+    stats.ms.total > 0 && stats.ms.write > 0 && stats.ms.feed > 0 && stats.ms.documents > 0,
+  );
   assert.doesNotThrow(() => JSON.stringify(stats));
   assert.match(replication.fastSync.explain(), /time/);
 });
@@ -194,7 +226,11 @@ test('statistics of a sync: of each direction', async (t) => {
 test('statistics name what is gone and how it was asked for', async (t) => {
   const { couch, database, url } = await scene(t, { docs: 10 });
   database.bulkDocs([replicated('lost', [rev(2, 'l'), rev(1, 'l')])], { new_edits: false });
-  couch.faults.add({ when: { path: /_bulk_get/ }, times: Infinity, action: faults.missingInResults(['lost']) });
+  couch.faults.add({
+    when: { path: /_bulk_get/ },
+    times: Infinity,
+    action: faults.missingInResults(['lost']),
+  });
   const replication = local(t, fast).replicate.from(url);
   await replication;
   assert.equal(replication.fastSync.stats.gone, 1);

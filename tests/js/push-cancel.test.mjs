@@ -30,7 +30,10 @@ async function quiet(couch) {
 }
 
 for (const [name, pattern] of /** @type {const} */ ([
-  ['the diff', /_revs_diff/], ['a write', /_bulk_docs/], ['the checkpoint', /PUT .*_local/], ['the database\'s information', /GET .db.$/],
+  ['the diff', /_revs_diff/],
+  ['a write', /_bulk_docs/],
+  ['the checkpoint', /PUT .*_local/],
+  ["the database's information", /GET .db.$/],
 ])) {
   test(`cancel while it waits for ${name}`, { timeout: 30_000 }, async (t) => {
     const { couch, database, url } = await scene(t);
@@ -38,7 +41,11 @@ for (const [name, pattern] of /** @type {const} */ ([
     database.bulkDocs(notes(5, 900));
     const db = local(t, fast);
     await db.bulkDocs(notes(300));
-    const hanging = couch.faults.add({ when: (entry) => pattern.test(`${entry.method} ${entry.url}`), times: Infinity, action: faults.hang() });
+    const hanging = couch.faults.add({
+      when: (entry) => pattern.test(`${entry.method} ${entry.url}`),
+      times: Infinity,
+      action: faults.hang(),
+    });
     const replication = db.replicate.to(url, { batch_size: 100 });
     await arrived(couch, pattern);
     await sleep(20);
@@ -57,14 +64,27 @@ for (const [name, pattern] of /** @type {const} */ ([
   });
 }
 
-alike('cancel at the first change', async ({ db, url, database }) => {
-  await db.bulkDocs(notes(40));
-  const replication = db.replicate.to(url, { batch_size: 10 });
-  replication.once('change', () => replication.cancel());
-  const { events, result } = await observe(replication).ended;
-  await sleep(50);
-  return { events, status: result.status, written: result.docs_written, held: database.docs.size };
-}, { check({ status, held }) { assert.deepEqual([status, held], ['cancelled', 10]); } });
+alike(
+  'cancel at the first change',
+  async ({ db, url, database }) => {
+    await db.bulkDocs(notes(40));
+    const replication = db.replicate.to(url, { batch_size: 10 });
+    replication.once('change', () => replication.cancel());
+    const { events, result } = await observe(replication).ended;
+    await sleep(50);
+    return {
+      events,
+      status: result.status,
+      written: result.docs_written,
+      held: database.docs.size,
+    };
+  },
+  {
+    check({ status, held }) {
+      assert.deepEqual([status, held], ['cancelled', 10]);
+    },
+  },
+);
 
 for (const which of /** @type {const} */ (['source', 'target'])) {
   test(`destroying the ${which} in mid-push`, { timeout: 30_000 }, async (t) => {

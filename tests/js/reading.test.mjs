@@ -6,12 +6,16 @@ import { test } from 'node:test';
 import { readPage, readText } from '../../js/reading.js';
 
 /** @param {number} count @param {(at: number) => any} [seq] */
-const rowsOf = (count, seq = (at) => `${at}-abc`) => Array.from({ length: count }, (_, at) => ({
-  seq: seq(at), id: `note ,\n ü ${at}`, changes: [{ rev: `1-${'0'.repeat(200)}` }],
-}));
+const rowsOf = (count, seq = (at) => `${at}-abc`) =>
+  Array.from({ length: count }, (_, at) => ({
+    seq: seq(at),
+    id: `note ,\n ü ${at}`,
+    changes: [{ rev: `1-${'0'.repeat(200)}` }],
+  }));
 
 /** As CouchDB lays it out. @param {any[]} rows @param {string} [before] @param {string} [between] */
-const couch = (rows, before = '', between = ',\r\n') => `${before}{"results":[\n${rows.map((row) => JSON.stringify(row)).join(between)}\n],\n"last_seq":"9-z","pending":0}\n`;
+const couch = (rows, before = '', between = ',\r\n') =>
+  `${before}{"results":[\n${rows.map((row) => JSON.stringify(row)).join(between)}\n],\n"last_seq":"9-z","pending":0}\n`;
 
 /** @param {string} text @param {number} size of a chunk */
 function response(text, size) {
@@ -32,7 +36,9 @@ async function slowly(reading) {
   const { now } = performance;
   let pieces = 0;
   performance.now = () => (pieces += 1_000);
-  return reading().finally(() => { performance.now = now; });
+  return reading().finally(() => {
+    performance.now = now;
+  });
 }
 
 /** @param {any} given */
@@ -40,7 +46,15 @@ async function read(given) {
   /** @type {any[]} */
   const early = [];
   let ticks = 0;
-  const text = await slowly(() => readPage(given, () => { ticks += 1; }, (rows) => early.push(...rows)));
+  const text = await slowly(() =>
+    readPage(
+      given,
+      () => {
+        ticks += 1;
+      },
+      (rows) => early.push(...rows),
+    ),
+  );
   return { early, text, ticks };
 }
 
@@ -81,17 +95,26 @@ test('the layout does not matter, as long as the rows come first', async () => {
     assert.deepEqual([...got.early, ...JSON.parse(got.text).results], rows);
   }
   for (const text of [JSON.stringify({ last_seq: 1, ...page }), '<html>\n,\n']) {
-    assert.deepEqual(await read(response(text, 4_000)).then(({ early, text: whole }) => [early, whole]), [[], text]);
+    assert.deepEqual(
+      await read(response(text, 4_000)).then(({ early, text: whole }) => [early, whole]),
+      [[], text],
+    );
   }
 });
 
 test('rows that are refused are left to the rest', async () => {
   const rows = rowsOf(500);
   let calls = 0;
-  const text = await slowly(() => readPage(response(couch(rows), 4_000), () => {}, () => {
-    calls += 1;
-    throw new TypeError('a feed row without id');
-  }));
+  const text = await slowly(() =>
+    readPage(
+      response(couch(rows), 4_000),
+      () => {},
+      () => {
+        calls += 1;
+        throw new TypeError('a feed row without id');
+      },
+    ),
+  );
   assert.equal(calls, 1);
   assert.deepEqual(JSON.parse(text).results, rows);
 });
@@ -104,10 +127,20 @@ test('a response without a stream comes whole', async () => {
 /** As CouchDB lays an answer of `_bulk_get` out: on one line, or before 3.3 each result on its own. */
 const answers = {
   'on one line': (/** @type {any[]} */ results) => `${JSON.stringify({ results })}\n`,
-  'each on its own': (/** @type {any[]} */ results) => `{"results": [\n${results.map((each) => JSON.stringify(each)).join(',\n')}\n]}\n`,
+  'each on its own': (/** @type {any[]} */ results) =>
+    `{"results": [\n${results.map((each) => JSON.stringify(each)).join(',\n')}\n]}\n`,
 };
 const results = Array.from({ length: 200 }, (_, at) => ({
-  id: `"]},{"id":${at}\\`, docs: [{ ok: { _id: `"]},{"id":${at}\\`, list: [{ docs: [{}] }, { id: '}\\"' }], text: 'ü'.repeat(at) } }],
+  id: `"]},{"id":${at}\\`,
+  docs: [
+    {
+      ok: {
+        _id: `"]},{"id":${at}\\`,
+        list: [{ docs: [{}] }, { id: '}\\"' }],
+        text: 'ü'.repeat(at),
+      },
+    },
+  ],
 }));
 
 /** A body that breaks off after so many bytes, or ends there as if that was all. @param {string} text @param {number} end @param {boolean} breaks */
@@ -130,7 +163,10 @@ for (const [layout, write] of Object.entries(answers)) {
       for (const breaks of [true, false]) {
         /** @type {any[]} */
         const came = [];
-        const take = (/** @type {any} */ some) => { if (some) came.push(...some); return true; };
+        const take = (/** @type {any} */ some) => {
+          if (some) came.push(...some);
+          return true;
+        };
         const rest = await readText(cut(text, end, breaks), take, true).catch(() => 'broke off');
         assert.deepEqual(came, results.slice(0, came.length));
         const missed = text.slice(0, end).split('"docs":[{"ok"').length - 1 - came.length;
@@ -145,7 +181,10 @@ for (const [layout, write] of Object.entries(answers)) {
 test('results that are not taken stay in the text, as do all of a good line', async () => {
   const text = answers['on one line'](results);
   const calls = [];
-  const refuse = (/** @type {any} */ some) => { if (some) calls.push(some); return !some; };
+  const refuse = (/** @type {any} */ some) => {
+    if (some) calls.push(some);
+    return !some;
+  };
   assert.equal(await readText(cut(text, 9_999, false), refuse, true), text.slice(0, 9_999));
   assert.equal(calls.length, 1);
   assert.equal(await readText(response(text, 777), refuse, true), text);
@@ -154,7 +193,11 @@ test('results that are not taken stay in the text, as do all of a good line', as
 
 test('under Bun, the Node stream of a node-fetch response is not created', async (t) => {
   process.versions.bun = '1.3.5';
-  t.after(() => { delete process.versions.bun; });
-  const wrapped = Object.defineProperty(new Response('{}'), 'body', { get: () => assert.fail('aborting this stream rejects unhandled') });
+  t.after(() => {
+    delete process.versions.bun;
+  });
+  const wrapped = Object.defineProperty(new Response('{}'), 'body', {
+    get: () => assert.fail('aborting this stream rejects unhandled'),
+  });
   assert.equal(await readText(wrapped, () => {}), '{}');
 });

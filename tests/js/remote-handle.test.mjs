@@ -18,23 +18,24 @@ async function assertStaysDeleted(remote, url) {
   assert.equal((await fetch(url)).status, 404);
 }
 
-for (const version of /** @type {const} */ ([7, 8, 9])) describe(`PouchDB ${version}`, limit, () => {
-  for (const [mode, PouchDB] of Object.entries(pouchesOnce(version))) {
-    for (const device of ['new', 'known']) {
-      test(`info() does not recreate a database that was deleted during a live pull: ${mode}, ${device} device`, async (t) => {
-        const { url } = await scene(t, { docs: notes(3) });
-        const db = local(t, PouchDB);
-        if (device === 'known') await db.replicate.from(url);
-        const remote = new PouchDB(url);
-        const pull = db.replicate.from(remote, { live: true });
-        pull.on('error', () => {});
-        await until(pull, 'paused');
-        await assertStaysDeleted(remote, url);
-        pull.cancel();
-      });
+for (const version of /** @type {const} */ ([7, 8, 9]))
+  describe(`PouchDB ${version}`, limit, () => {
+    for (const [mode, PouchDB] of Object.entries(pouchesOnce(version))) {
+      for (const device of ['new', 'known']) {
+        test(`info() does not recreate a database that was deleted during a live pull: ${mode}, ${device} device`, async (t) => {
+          const { url } = await scene(t, { docs: notes(3) });
+          const db = local(t, PouchDB);
+          if (device === 'known') await db.replicate.from(url);
+          const remote = new PouchDB(url);
+          const pull = db.replicate.from(remote, { live: true });
+          pull.on('error', () => {});
+          await until(pull, 'paused');
+          await assertStaysDeleted(remote, url);
+          pull.cancel();
+        });
+      }
     }
-  }
-});
+  });
 
 describe('the setup request', limit, () => {
   const { fast } = pouchesOnce(9);
@@ -54,7 +55,13 @@ describe('the setup request', limit, () => {
       }
       return fetch(resource, init);
     };
-    return { url, setups, db: local(t, fast), remote: new fast(url, { ...options, fetch: interceptingFetch }), interceptingFetch };
+    return {
+      url,
+      setups,
+      db: local(t, fast),
+      remote: new fast(url, { ...options, fetch: interceptingFetch }),
+      interceptingFetch,
+    };
   }
 
   test('is sent once per handle', async (t) => {
@@ -65,7 +72,9 @@ describe('the setup request', limit, () => {
   });
 
   test('is not sent for a URL, or with skip_setup', async (t) => {
-    const { db, remote, url, setups, interceptingFetch } = await interceptSetup(t, () => {}, { skip_setup: true });
+    const { db, remote, url, setups, interceptingFetch } = await interceptSetup(t, () => {}, {
+      skip_setup: true,
+    });
     await db.sync(remote);
     await db.sync(url, { fetch: interceptingFetch });
     assert.equal(setups.count, 0);
@@ -82,7 +91,8 @@ describe('the setup request', limit, () => {
   test('is sent if the app has wrapped the fetch method', async (t) => {
     const { db, remote, url } = await interceptSetup(t, () => {});
     const original = remote.fetch;
-    remote.fetch = (/** @type {string} */ path, /** @type {object} */ options) => original(path, { ...options });
+    remote.fetch = (/** @type {string} */ path, /** @type {object} */ options) =>
+      original(path, { ...options });
     await db.sync(remote);
     await assertStaysDeleted(remote, url);
   });
@@ -94,14 +104,19 @@ describe('the setup request', limit, () => {
   });
 
   test('does not fail the replication, and is not retried forever', async (t) => {
-    const { db, remote, setups } = await interceptSetup(t, () => Promise.reject(new Error('rejected')));
+    const { db, remote, setups } = await interceptSetup(t, () =>
+      Promise.reject(new Error('rejected')),
+    );
     assert.equal((await db.replicate.from(remote)).docs_written, 3);
     assert.equal(setups.count, 3);
   });
 
   test('times out', async (t) => {
     const { db, remote } = await interceptSetup(t, () => new Promise(() => {}));
-    assert.equal((await db.replicate.from(remote, { fastSync: { stallTimeout: 1000 } })).docs_written, 3);
+    assert.equal(
+      (await db.replicate.from(remote, { fastSync: { stallTimeout: 1000 } })).docs_written,
+      3,
+    );
   });
 
   test('does not delay cancel()', async (t) => {

@@ -21,11 +21,19 @@ async function pull(db, url, options) {
 for (const attachments of [false, true]) {
   test(`a first sync of 1,000 documents costs at most 10 requests${attachments ? ' apart from attachments' : ''}`, async (t) => {
     const docs = notes(1000);
-    if (attachments) docs.slice(0, 3).forEach((doc) => Object.assign(doc, { _attachments: { a: { content_type: 'image/png', data: 'AAAA' } } }));
+    if (attachments)
+      docs
+        .slice(0, 3)
+        .forEach((doc) =>
+          Object.assign(doc, { _attachments: { a: { content_type: 'image/png', data: 'AAAA' } } }),
+        );
     const { couch, url } = await scene(t, { docs });
     const result = await pull(local(t, fast), url);
     assert.equal(result.docs_written, 1000);
-    assert.ok(couch.count(/\/db\/(?!note)/) + couch.count(/ \/$/) <= 10, couch.log.map((entry) => `${entry.method} ${entry.url}`).join('\n'));
+    assert.ok(
+      couch.count(/\/db\/(?!note)/) + couch.count(/ \/$/) <= 10,
+      couch.log.map((entry) => `${entry.method} ${entry.url}`).join('\n'),
+    );
   });
 }
 
@@ -34,11 +42,14 @@ for (const version of /** @type {const} */ ([8, 7])) {
     const { couch, url } = await scene(t, { docs: 1000 });
     const result = await pull(local(t, pouches(version).fast), url);
     assert.equal(result.docs_written, 1000);
-    assert.ok(couch.count() <= 10, couch.log.map((entry) => `${entry.method} ${entry.url}`).join('\n'));
+    assert.ok(
+      couch.count() <= 10,
+      couch.log.map((entry) => `${entry.method} ${entry.url}`).join('\n'),
+    );
   });
 }
 
-test('a sync with nothing to do costs no more than stock\'s', async (t) => {
+test("a sync with nothing to do costs no more than stock's", async (t) => {
   const { couch, url } = await scene(t, { docs: 20 });
   const costs = [];
   for (const PouchDB of [stock, fast]) {
@@ -51,7 +62,7 @@ test('a sync with nothing to do costs no more than stock\'s', async (t) => {
   assert.ok(costs[1] <= costs[0], `${costs[1]} requests, stock ${costs[0]}`);
 });
 
-test('an empty database costs no more than stock\'s, the first time and again', async (t) => {
+test("an empty database costs no more than stock's, the first time and again", async (t) => {
   /** @type {number[][]} */
   const costs = [];
   for (const PouchDB of [stock, fast]) {
@@ -67,7 +78,17 @@ test('an empty database costs no more than stock\'s, the first time and again', 
 });
 
 /** What a client adds by itself depends on the client, not on who uses it. */
-const ofTheClient = new Set(['host', 'connection', 'accept-encoding', 'user-agent', 'accept-language', 'sec-fetch-mode', 'content-length', 'transfer-encoding', 'keep-alive']);
+const ofTheClient = new Set([
+  'host',
+  'connection',
+  'accept-encoding',
+  'user-agent',
+  'accept-language',
+  'sec-fetch-mode',
+  'content-length',
+  'transfer-encoding',
+  'keep-alive',
+]);
 
 /** @param {any} entry */
 const headersOf = ({ headers }) => Object.keys(headers).filter((name) => !ofTheClient.has(name));
@@ -80,19 +101,30 @@ test('no request header that stock does not send, and no Content-Type on a GET',
     const sent = [];
     for (const PouchDB of [stock, fast]) {
       const { couch } = await scene(t, { docs, users: { admin: 'secret' } });
-      const remote = new PouchDB(couch.dbUrl('db', { user: 'admin' }), { headers: { 'X-Mine': 'yes' } });
+      const remote = new PouchDB(couch.dbUrl('db', { user: 'admin' }), {
+        headers: { 'X-Mine': 'yes' },
+      });
       await pull(local(t, PouchDB), remote, { ...options });
       sent.push(new Set(couch.log.flatMap(headersOf)));
       if (PouchDB === fast) {
-        const withContentType = couch.matching(/^GET/).filter(({ headers }) => headers['content-type']);
-        assert.deepEqual(withContentType.map(({ url }) => url), ['/db/'], "only PouchDB's own setup request");
+        const withContentType = couch
+          .matching(/^GET/)
+          .filter(({ headers }) => headers['content-type']);
+        assert.deepEqual(
+          withContentType.map(({ url }) => url),
+          ['/db/'],
+          "only PouchDB's own setup request",
+        );
       }
       for (const entry of couch.log) {
         assert.equal(entry.headers['x-mine'], 'yes', `${entry.method} ${entry.url}`);
         assert.ok(entry.headers.authorization, `${entry.method} ${entry.url}`);
       }
     }
-    assert.deepEqual([...sent[1]].filter((name) => !sent[0].has(name)), []);
+    assert.deepEqual(
+      [...sent[1]].filter((name) => !sent[0].has(name)),
+      [],
+    );
   }
 });
 
@@ -100,35 +132,67 @@ test('parameters of its own only after the server said that it is CouchDB', asyn
   const { couch, url, database } = await scene(t, { docs: 300, latency: 10 });
   await pull(local(t, fast), url);
   // By its name, or by the shards of the database, which no other server has.
-  const welcomed = Math.min(...couch.matching(/^GET \/(db\/)?$/).map((entry) => /** @type {number} */ (entry.end)));
+  const welcomed = Math.min(
+    ...couch.matching(/^GET \/(db\/)?$/).map((entry) => /** @type {number} */ (entry.end)),
+  );
   const own = couch.log.filter(({ query }) => 'seq_interval' in query || 'r' in query);
   assert.ok(own.length > 0);
-  for (const entry of own) assert.ok(entry.start >= welcomed, `${entry.url} went out before the welcome`);
+  for (const entry of own)
+    assert.ok(entry.start >= welcomed, `${entry.url} went out before the welcome`);
 
   // A server that does not say so never gets one.
-  couch.faults.add({ when: { path: /^\/$/ }, times: Infinity, action: faults.mapJson(({ version }) => ({ server: 'other', version })) });
-  couch.faults.add({ when: { path: /^\/db\/$/ }, times: Infinity, action: faults.mapJson(({ cluster: _, ...info }) => info) });
+  couch.faults.add({
+    when: { path: /^\/$/ },
+    times: Infinity,
+    action: faults.mapJson(({ version }) => ({ server: 'other', version })),
+  });
+  couch.faults.add({
+    when: { path: /^\/db\/$/ },
+    times: Infinity,
+    action: faults.mapJson(({ cluster: _, ...info }) => info),
+  });
   database.bulkDocs(notes(300, 1000));
   couch.clearLog();
   const result = await pull(local(t, fast), url);
   assert.equal(result.docs_written, 600);
-  assert.deepEqual(couch.log.filter(({ query }) => 'seq_interval' in query || 'r' in query).map(({ url: path }) => path), []);
+  assert.deepEqual(
+    couch.log
+      .filter(({ query }) => 'seq_interval' in query || 'r' in query)
+      .map(({ url: path }) => path),
+    [],
+  );
 });
 
 test('a filtered feed gets no seq_interval', async (t) => {
-  for (const options of [{ doc_ids: notes(40).map(({ _id }) => _id) }, { selector: { text: { $gt: 'number 5' } } }]) {
+  for (const options of [
+    { doc_ids: notes(40).map(({ _id }) => _id) },
+    { selector: { text: { $gt: 'number 5' } } },
+  ]) {
     const { couch, url } = await scene(t, { docs: 200 });
     await pull(local(t, fast), url, { ...options, batch_size: 10 });
-    assert.equal(couch.log.some(({ query }) => 'seq_interval' in query), false);
+    assert.equal(
+      couch.log.some(({ query }) => 'seq_interval' in query),
+      false,
+    );
   }
 });
 
 test('what is asked is asked once', async (t) => {
   const { couch, url } = await scene(t, { docs: 700 });
   await pull(local(t, fast), url);
-  const asked = couch.matching(/_bulk_get/).flatMap(({ bodyJSON }) => bodyJSON.docs.map((/** @type {any} */ doc) => `${doc.id} ${doc.rev}`));
+  const asked = couch
+    .matching(/_bulk_get/)
+    .flatMap(({ bodyJSON }) =>
+      bodyJSON.docs.map((/** @type {any} */ doc) => `${doc.id} ${doc.rev}`),
+    );
   assert.equal(new Set(asked).size, asked.length);
   assert.equal(asked.length, 700);
-  const reads = couch.matching(/^GET .*(_local|_changes|\/db\/$| \/$)/).map(({ url: path }) => path);
-  assert.deepEqual(reads.filter((path, at) => reads.indexOf(path) !== at), [], 'no URL was read twice');
+  const reads = couch
+    .matching(/^GET .*(_local|_changes|\/db\/$| \/$)/)
+    .map(({ url: path }) => path);
+  assert.deepEqual(
+    reads.filter((path, at) => reads.indexOf(path) !== at),
+    [],
+    'no URL was read twice',
+  );
 });

@@ -20,20 +20,28 @@ const rests = (replication) => until(replication, 'paused', (error) => !error);
 
 for (const version of /** @type {const} */ ([9, 8, 7])) {
   // PouchDB's own loop leaves 40 of 60 here, and reports `complete`.
-  test(`one 503 on the feed while a batch is written and another waits, PouchDB ${version}`, { timeout: 60_000 }, async (t) => {
-    const PouchDB = pouchesOnce(version).fast;
-    const { couch, url } = await scene(t, { docs: 60 });
-    const db = local(t, PouchDB);
-    const { bulkDocs } = db;
-    db.bulkDocs = async (/** @type {any[]} */ ...args) => {
-      await sleep(60);
-      return bulkDocs.apply(db, args);
-    };
-    couch.faults.add({ when: { path: /_changes.*since=30/ }, times: 1, action: faults.status(503) });
-    const options = { batch_size: 10, retry: true, back_off_function: () => 500 };
-    const result = await db.replicate.from(url, options);
-    assert.deepEqual([result.status, (await db.info()).doc_count], ['complete', 60]);
-  });
+  test(
+    `one 503 on the feed while a batch is written and another waits, PouchDB ${version}`,
+    { timeout: 60_000 },
+    async (t) => {
+      const PouchDB = pouchesOnce(version).fast;
+      const { couch, url } = await scene(t, { docs: 60 });
+      const db = local(t, PouchDB);
+      const { bulkDocs } = db;
+      db.bulkDocs = async (/** @type {any[]} */ ...args) => {
+        await sleep(60);
+        return bulkDocs.apply(db, args);
+      };
+      couch.faults.add({
+        when: { path: /_changes.*since=30/ },
+        times: 1,
+        action: faults.status(503),
+      });
+      const options = { batch_size: 10, retry: true, back_off_function: () => 500 };
+      const result = await db.replicate.from(url, options);
+      assert.deepEqual([result.status, (await db.info()).doc_count], ['complete', 60]);
+    },
+  );
 }
 
 test('errors for a few documents, for a while', { timeout: 60_000 }, async (t) => {
@@ -46,7 +54,9 @@ test('errors for a few documents, for a while', { timeout: 60_000 }, async (t) =
     const replication = db.replicate.from(url, live);
     const resting = rests(replication);
     await until(replication, 'requestError');
-    setTimeout(() => { database.busy = null; }, 500);
+    setTimeout(() => {
+      database.busy = null;
+    }, 500);
     await resting;
     replication.cancel();
     await replication;
@@ -56,18 +66,28 @@ test('errors for a few documents, for a while', { timeout: 60_000 }, async (t) =
 
 test('a write of the local database that fails once', { timeout: 30_000 }, async (t) => {
   const text = 'a'.repeat(1000);
-  const { database, url } = await scene(t, { docs: notes(3000).map((note) => ({ ...note, text })) });
+  const { database, url } = await scene(t, {
+    docs: notes(3000).map((note) => ({ ...note, text })),
+  });
   const db = local(t, fast);
   const { _bulkDocs: write } = db;
   let writes = 0;
-  db._bulkDocs = function (/** @type {any} */ request, /** @type {any} */ options, /** @type {any} */ done) {
+  db._bulkDocs = function (
+    /** @type {any} */ request,
+    /** @type {any} */ options,
+    /** @type {any} */ done,
+  ) {
     writes += 1;
     if (writes !== 14) return write.call(this, request, options, done);
     // Slow enough for the next batch to be taken meanwhile.
     setTimeout(done, 100, Object.assign(new Error('the quota is exceeded'), { status: 500 }));
   };
   // Batches that are cut by their size have a sequence in common.
-  const replication = db.replicate.from(url, { ...live, batches_limit: 1, fastSync: { maxBufferBytes: 200_000 } });
+  const replication = db.replicate.from(url, {
+    ...live,
+    batches_limit: 1,
+    fastSync: { maxBufferBytes: 200_000 },
+  });
   await rests(replication);
   replication.cancel();
   await replication;
@@ -77,7 +97,7 @@ test('a write of the local database that fails once', { timeout: 30_000 }, async
 
 for (const [what, action] of /** @type {const} */ ([
   ['the attempts failed', faults.status(503)],
-  ['a proxy answered in the server\'s place', faults.html(502)],
+  ["a proxy answered in the server's place", faults.html(502)],
 ])) {
   test(`\`since: "now"\` counts though ${what} first`, { timeout: 30_000 }, async (t) => {
     const { couch, url } = await scene(t, { docs: 10 });
@@ -93,27 +113,45 @@ for (const [what, action] of /** @type {const} */ ([
   });
 }
 
-test('a rest is not cut short by what the failed attempt still hears', { timeout: 30_000 }, async (t) => {
-  const { couch, url } = await scene(t, { docs: 3000 });
-  const db = local(t, fast);
-  const slow = couch.faults.add({ when: { path: /_bulk_get/ }, times: Infinity, action: faults.delay(200) });
-  couch.faults.add({ when: { method: 'PUT', path: /_local/ }, times: Infinity, action: faults.status(500) });
-  let ended = false;
-  const replication = db.replicate.from(url, { retry: true, batch_size: 100, back_off_function: () => 600_000 });
-  replication.then(() => { ended = true; });
-  await until(replication, 'requestError');
-  slow.remove();
-  const { length } = couch.matching(/_changes/);
-  await sleep(500);
-  assert.deepEqual([ended, couch.matching(/_changes/).length - length], [false, 0]);
-  replication.cancel();
-  await replication;
-});
+test(
+  'a rest is not cut short by what the failed attempt still hears',
+  { timeout: 30_000 },
+  async (t) => {
+    const { couch, url } = await scene(t, { docs: 3000 });
+    const db = local(t, fast);
+    const slow = couch.faults.add({
+      when: { path: /_bulk_get/ },
+      times: Infinity,
+      action: faults.delay(200),
+    });
+    couch.faults.add({
+      when: { method: 'PUT', path: /_local/ },
+      times: Infinity,
+      action: faults.status(500),
+    });
+    let ended = false;
+    const replication = db.replicate.from(url, {
+      retry: true,
+      batch_size: 100,
+      back_off_function: () => 600_000,
+    });
+    replication.then(() => {
+      ended = true;
+    });
+    await until(replication, 'requestError');
+    slow.remove();
+    const { length } = couch.matching(/_changes/);
+    await sleep(500);
+    assert.deepEqual([ended, couch.matching(/_changes/).length - length], [false, 0]);
+    replication.cancel();
+    await replication;
+  },
+);
 
 for (const [whose, action] of /** @type {const} */ ([
-  ['a proxy\'s page with a 401', faults.html(401)],
-  ['a proxy\'s page with a 403', faults.html(403)],
-  ['a gateway\'s JSON with a 401', faults.status(401, { message: 'The token has expired' })],
+  ["a proxy's page with a 401", faults.html(401)],
+  ["a proxy's page with a 403", faults.html(403)],
+  ["a gateway's JSON with a 401", faults.status(401, { message: 'The token has expired' })],
 ])) {
   test(`${whose} does not end what tries again`, { timeout: 30_000 }, async (t) => {
     const { couch, database, url } = await scene(t);

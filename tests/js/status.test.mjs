@@ -21,12 +21,16 @@ function collect(emitter) {
 }
 
 /** Each once, in their order. @param {any[]} seen */
-const states = (seen) => seen.map(({ state }) => state).filter((state, at, all) => state !== all[at - 1]);
+const states = (seen) =>
+  seen.map(({ state }) => state).filter((state, at, all) => state !== all[at - 1]);
 
 /** @param {any[]} seen */
 function assertRising(seen) {
   for (const [at, { done }] of seen.entries()) {
-    assert.ok(done >= 0 && done <= 1 && (at === 0 || done >= seen[at - 1].done), `${seen.map((each) => each.done)}`);
+    assert.ok(
+      done >= 0 && done <= 1 && (at === 0 || done >= seen[at - 1].done),
+      `${seen.map((each) => each.done)}`,
+    );
   }
 }
 
@@ -36,7 +40,13 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
     const db = local(t, PouchDB);
     await db.bulkDocs(notes(20, 5_000));
     const sync = db.sync(url, { batch_size: 100 });
-    assert.deepEqual(sync.fastSync.status, { state: 'connecting', done: 0, lastSync: null, pendingUploads: null, error: null });
+    assert.deepEqual(sync.fastSync.status, {
+      state: 'connecting',
+      done: 0,
+      lastSync: null,
+      pendingUploads: null,
+      error: null,
+    });
     const seen = collect(sync);
     sync.on('status', ({ state, done }) => {
       if (state === 'syncing') assert.ok(done < 1 || database.docs.size === 920);
@@ -44,7 +54,10 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
     await sync;
     assert.equal(sync.fastSync.status.state, 'up-to-date');
     await waitFor(t, () => sync.fastSync.status.pendingUploads === 0);
-    assert.deepEqual(states(seen).filter((state) => state !== 'connecting'), ['syncing', 'up-to-date']);
+    assert.deepEqual(
+      states(seen).filter((state) => state !== 'connecting'),
+      ['syncing', 'up-to-date'],
+    );
     assertRising(seen);
     assert.ok(new Set(seen.map(({ done }) => done)).size > 5, 'it moves');
     const last = seen.at(-1);
@@ -58,7 +71,8 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
     const db = local(t, PouchDB);
     const sync = db.sync(url, { live: true, retry: true, back_off_function: () => 50 });
     const seen = collect(sync);
-    const comes = (/** @type {(status: any) => boolean} */ fits) => (fits(sync.fastSync.status) ? null : until(sync, 'status', fits));
+    const comes = (/** @type {(status: any) => boolean} */ fits) =>
+      fits(sync.fastSync.status) ? null : until(sync, 'status', fits);
     await comes(({ state, pendingUploads }) => state === 'up-to-date' && pendingUploads === 0);
     couch.goAway();
     await db.bulkDocs(notes(3, 100));
@@ -67,12 +81,20 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
     await db.put({ _id: 'one more' });
     await comes(({ pendingUploads }) => pendingUploads === 4);
     await couch.comeBack();
-    await comes(({ state, pendingUploads, error }) => state === 'up-to-date' && pendingUploads === 0 && !error);
+    await comes(
+      ({ state, pendingUploads, error }) =>
+        state === 'up-to-date' && pendingUploads === 0 && !error,
+    );
     assert.equal(database.docs.size, 14);
     sync.cancel();
     await sync;
     assert.equal(sync.fastSync.status.state, 'stopped');
-    assert.deepEqual(states(seen).filter((state) => state !== 'connecting').slice(0, 3), ['syncing', 'up-to-date', 'offline']);
+    assert.deepEqual(
+      states(seen)
+        .filter((state) => state !== 'connecting')
+        .slice(0, 3),
+      ['syncing', 'up-to-date', 'offline'],
+    );
   });
 
   test(`what was done is not forgotten when the app is closed, ${name}`, limit, async (t) => {
@@ -83,7 +105,9 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
     const { done } = await until(first, 'status', (status) => status.done > 0.5);
     first.cancel();
     await first;
-    const again = new PouchDB(db.name, { adapter: 'memory' }).replicate.from(url, { batch_size: 100 });
+    const again = new PouchDB(db.name, { adapter: 'memory' }).replicate.from(url, {
+      batch_size: 100,
+    });
     const seen = collect(again);
     await again;
     const known = seen.findIndex((status) => status.done > 0);
@@ -99,17 +123,27 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
 
 test('a failure that ends it, and one of the network', limit, async (t) => {
   const { couch, url } = await scene(t);
-  couch.faults.add({ when: { path: /_changes/ }, times: Infinity, action: faults.status(403, { error: 'forbidden', reason: 'no' }) });
+  couch.faults.add({
+    when: { path: /_changes/ },
+    times: Infinity,
+    action: faults.status(403, { error: 'forbidden', reason: 'no' }),
+  });
   const refused = local(t, fast).replicate.from(url);
   await assert.rejects(refused.then());
-  assert.deepEqual([refused.fastSync.status.state, refused.fastSync.status.error.name], ['error', 'forbidden']);
+  assert.deepEqual(
+    [refused.fastSync.status.state, refused.fastSync.status.error.name],
+    ['error', 'forbidden'],
+  );
   await couch.stop();
   const db = local(t, fast);
   await db.put({ _id: 'a' });
   const lost = db.replicate.to(url);
   const seen = collect(lost);
   await assert.rejects(lost.then());
-  assert.deepEqual(states(seen).filter((state) => state !== 'connecting'), ['offline']);
+  assert.deepEqual(
+    states(seen).filter((state) => state !== 'connecting'),
+    ['offline'],
+  );
 });
 
 test('where nobody looks, nothing is written for it', limit, async (t) => {

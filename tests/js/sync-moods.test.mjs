@@ -51,22 +51,36 @@ test('one direction that fails is told by "paused", though the other has caught 
   await sync;
 });
 
-test('two tabs that push to a server where a checkpoint of an old revision is a conflict', { timeout: 60_000 }, async (t) => {
-  const { couch, database, url } = await scene(t);
-  // PouchDB Server refuses what CouchDB takes.
-  let writes = 0;
-  const conflict = faults.status(409, { error: 'conflict', reason: 'Document update conflict.' });
-  couch.faults.add({ when: ({ method, url: path }) => method === 'PUT' && /_local/.test(path) && (writes += 1) % 2 === 0, times: Infinity, action: conflict });
-  const db = local(t, fast);
-  const tabs = [db, new fast(db.name, { adapter: db.adapter })].map((tab) => tab.replicate.to(url, live));
-  const failures = /** @type {any[]} */ ([]);
-  for (const tab of tabs) tab.on('error', (/** @type {any} */ error) => failures.push(error)).on('requestError', (/** @type {any} */ error) => failures.push(error));
-  for (let edit = 0; edit < 20; edit += 1) {
-    await db.bulkDocs(notes(3, edit * 10));
-    await sleep(10);
-  }
-  while (database.docs.size < 60) await sleep(10);
-  for (const tab of tabs) tab.cancel();
-  await Promise.all(tabs);
-  assert.deepEqual(failures, []);
-});
+test(
+  'two tabs that push to a server where a checkpoint of an old revision is a conflict',
+  { timeout: 60_000 },
+  async (t) => {
+    const { couch, database, url } = await scene(t);
+    // PouchDB Server refuses what CouchDB takes.
+    let writes = 0;
+    const conflict = faults.status(409, { error: 'conflict', reason: 'Document update conflict.' });
+    couch.faults.add({
+      when: ({ method, url: path }) =>
+        method === 'PUT' && /_local/.test(path) && (writes += 1) % 2 === 0,
+      times: Infinity,
+      action: conflict,
+    });
+    const db = local(t, fast);
+    const tabs = [db, new fast(db.name, { adapter: db.adapter })].map((tab) =>
+      tab.replicate.to(url, live),
+    );
+    const failures = /** @type {any[]} */ ([]);
+    for (const tab of tabs)
+      tab
+        .on('error', (/** @type {any} */ error) => failures.push(error))
+        .on('requestError', (/** @type {any} */ error) => failures.push(error));
+    for (let edit = 0; edit < 20; edit += 1) {
+      await db.bulkDocs(notes(3, edit * 10));
+      await sleep(10);
+    }
+    while (database.docs.size < 60) await sleep(10);
+    for (const tab of tabs) tab.cancel();
+    await Promise.all(tabs);
+    assert.deepEqual(failures, []);
+  },
+);

@@ -13,7 +13,12 @@ const { Instance } = WebAssembly;
 
 const attachments = { 'a.txt': { content_type: 'text/plain', data: 'aGVsbG8=' } };
 const docs = [
-  ...notes(120).map(({ _id, text }, index) => replicated(_id, [rev(1, _id)], { text, ...(index % 16 === 0 && { _attachments: attachments }) })),
+  ...notes(120).map(({ _id, text }, index) =>
+    replicated(_id, [rev(1, _id)], {
+      text,
+      ...(index % 16 === 0 && { _attachments: attachments }),
+    }),
+  ),
   ...['a', 'b'].map((leaf) => replicated('forked', [rev(2, leaf), rev(1, 'f')], { leaf })),
 ];
 
@@ -34,21 +39,30 @@ function loadPlugin() {
 function interceptEngine(trapAt) {
   const engine = { calls: 0, trapAt };
   let isInEngine = false;
-  const intercept = (/** @type {Function} */ call) => (/** @type {any[]} */ ...args) => {
-    if (isInEngine) return call(...args);
-    engine.calls += 1;
-    isInEngine = true;
-    try {
-      if (engine.calls < engine.trapAt) return call(...args);
-      if (engine.calls === engine.trapAt && engine.calls % 2 === 0) call(...args);
-      throw new WebAssembly.RuntimeError('unreachable');
-    } finally {
-      isInEngine = false;
-    }
-  };
+  const intercept =
+    (/** @type {Function} */ call) =>
+    (/** @type {any[]} */ ...args) => {
+      if (isInEngine) return call(...args);
+      engine.calls += 1;
+      isInEngine = true;
+      try {
+        if (engine.calls < engine.trapAt) return call(...args);
+        if (engine.calls === engine.trapAt && engine.calls % 2 === 0) call(...args);
+        throw new WebAssembly.RuntimeError('unreachable');
+      } finally {
+        isInEngine = false;
+      }
+    };
   /** @type {any} */ (WebAssembly).Instance = function (module, imports) {
     const entries = Object.entries(new Instance(module, imports).exports);
-    return { exports: Object.fromEntries(entries.map(([name, value]) => [name, typeof value === 'function' ? intercept(value) : value])) };
+    return {
+      exports: Object.fromEntries(
+        entries.map(([name, value]) => [
+          name,
+          typeof value === 'function' ? intercept(value) : value,
+        ]),
+      ),
+    };
   };
   return engine;
 }
@@ -70,7 +84,9 @@ const operations = {
   },
   async getDocs({ db, database, url, plugin, PouchDB }) {
     database.bulkDocs(docs, { new_edits: false });
-    const diffs = Object.fromEntries(docs.map(({ _id }) => [_id, { missing: database.leaves(_id).map((leaf) => leaf.rev) }]));
+    const diffs = Object.fromEntries(
+      docs.map(({ _id }) => [_id, { missing: database.leaves(_id).map((leaf) => leaf.rev) }]),
+    );
     const fetched = await plugin.getDocs(new PouchDB(url), db, diffs, {});
     await db.bulkDocs(fetched.docs, { new_edits: false });
   },
@@ -90,13 +106,21 @@ async function runWithTrap(t, operation, trapAt) {
   const { database, url } = await scene(t);
   const db = local(t, PouchDB);
   const stats = await operation({ db, database, url, plugin, PouchDB });
-  compare(serverSnapshot(database), await snapshot(db), `after a trap at call ${trapAt}, the databases`);
+  compare(
+    serverSnapshot(database),
+    await snapshot(db),
+    `after a trap at call ${trapAt}, the databases`,
+  );
 
   const { calls } = engine;
   engine.trapAt = Math.min(trapAt, calls + 1);
   database.put({ _id: 'later' });
   const { pull, push } = await db.sync(url);
-  assert.deepEqual([pull.docs_written, push.docs_written], [1, 0], `after a trap at call ${engine.trapAt}`);
+  assert.deepEqual(
+    [pull.docs_written, push.docs_written],
+    [1, 0],
+    `after a trap at call ${engine.trapAt}`,
+  );
   assert.ok(engine.calls >= engine.trapAt, 'the engine trapped');
   return { stats, calls };
 }

@@ -21,7 +21,12 @@ const nothingMissing = { missingOnLocal: [], missingOnRemote: [] };
 for (const [name, check] of Object.entries({ fast: verify, plain: verifyWithoutEngine })) {
   test(`finds and repairs what lies behind the checkpoints, ${name}`, limit, async (t) => {
     const _attachments = { photo: { content_type: 'image/png', data: 'AAEC' } };
-    const { couch, database, url } = await scene(t, { docs: [{ _id: 'theirs', _attachments }, { _id: 'constructor', _deleted: true }] });
+    const { couch, database, url } = await scene(t, {
+      docs: [
+        { _id: 'theirs', _attachments },
+        { _id: 'constructor', _deleted: true },
+      ],
+    });
     const db = local(t, stock);
     const leaves = ['a', 'b', 'c'].map((seed) => replicated('conflict', [rev(1, seed)]));
     database.bulkDocs(leaves.slice(0, 2), { new_edits: false });
@@ -29,7 +34,10 @@ for (const [name, check] of Object.entries({ fast: verify, plain: verifyWithoutE
     await db.put({ _id: 'mine', _attachments });
     await db.sync(url, { since: 'now' });
     couch.clearLog();
-    assert.deepEqual(await check(db, url), { missingOnLocal: ['conflict', 'constructor', 'theirs'], missingOnRemote: ['conflict', 'mine'] });
+    assert.deepEqual(await check(db, url), {
+      missingOnLocal: ['conflict', 'constructor', 'theirs'],
+      missingOnRemote: ['conflict', 'mine'],
+    });
     assert.equal(couch.count(/_bulk_get|_bulk_docs|_local/), 0);
     assert.deepEqual((await pendingUploads(db, url)).sort(), ['conflict', 'mine']);
     assert.deepEqual(await check(db, url, { repair: true }), nothingMissing);
@@ -39,11 +47,17 @@ for (const [name, check] of Object.entries({ fast: verify, plain: verifyWithoutE
 
   test(`a repair returns what is still denied or unreadable, ${name}`, limit, async (t) => {
     const { database, url } = await scene(t, { docs: 3 });
-    const rule = database.put({ _id: '_design/check', validate_doc_update: 'function (doc) { if (doc.bad) throw { forbidden: "no" }; }' });
+    const rule = database.put({
+      _id: '_design/check',
+      validate_doc_update: 'function (doc) { if (doc.bad) throw { forbidden: "no" }; }',
+    });
     database.busy = (id) => id === 'note-00001';
     const db = local(t, fast);
     await db.bulkDocs([{ _id: 'denied', bad: true }, { _id: 'accepted' }]);
-    assert.deepEqual(await check(db, url, { repair: true }), { missingOnLocal: ['note-00001'], missingOnRemote: ['denied'] });
+    assert.deepEqual(await check(db, url, { repair: true }), {
+      missingOnLocal: ['note-00001'],
+      missingOnRemote: ['denied'],
+    });
     database.busy = null;
     database.put({ _id: rule.id, _rev: rule.rev, _deleted: true });
     assert.deepEqual(await check(db, url, { repair: true }), nothingMissing);
@@ -55,9 +69,18 @@ test('takes a filter for both directions, or for each', limit, async (t) => {
   const db = local(t, fast);
   await db.bulkDocs([{ _id: 'c', shared: true }, { _id: 'd' }]);
   const selector = { shared: true };
-  assert.deepEqual(await verify(db, url, { selector }), { missingOnLocal: ['a'], missingOnRemote: ['c'] });
-  const options = { pull: { doc_ids: ['b'] }, push: { filter: (/** @type {any} */ doc) => !doc.shared } };
-  assert.deepEqual(await verify(db, url, options), { missingOnLocal: ['b'], missingOnRemote: ['d'] });
+  assert.deepEqual(await verify(db, url, { selector }), {
+    missingOnLocal: ['a'],
+    missingOnRemote: ['c'],
+  });
+  const options = {
+    pull: { doc_ids: ['b'] },
+    push: { filter: (/** @type {any} */ doc) => !doc.shared },
+  };
+  assert.deepEqual(await verify(db, url, options), {
+    missingOnLocal: ['b'],
+    missingOnRemote: ['d'],
+  });
   assert.deepEqual(await pendingUploads(db, url, { selector }), ['c']);
 });
 
@@ -79,22 +102,35 @@ test('a compacted ancestor is not missing', limit, async (t) => {
   assert.deepEqual(await verify(db, url), { missingOnLocal: [], missingOnRemote: ['note'] });
 });
 
-test('reports progress, and more missing documents than the ledger lists stay pending', limit, async (t) => {
-  const { url } = await scene(t);
-  const db = local(t, fast);
-  for (let from = 0; from < 10_500; from += 500) await db.bulkDocs(notes(500, from));
-  const reports = [];
-  await verify(db, url, { onProgress: (progress) => reports.push(progress) });
-  assert.ok(reports.length > 10);
-  assert.deepEqual(reports.at(-1), { direction: 'push', checked: 10_500, pending: 0, missing: 10_500 });
-  assert.equal((await pendingUploads(db, url)).length, 10_500);
-});
+test(
+  'reports progress, and more missing documents than the ledger lists stay pending',
+  limit,
+  async (t) => {
+    const { url } = await scene(t);
+    const db = local(t, fast);
+    for (let from = 0; from < 10_500; from += 500) await db.bulkDocs(notes(500, from));
+    const reports = [];
+    await verify(db, url, { onProgress: (progress) => reports.push(progress) });
+    assert.ok(reports.length > 10);
+    assert.deepEqual(reports.at(-1), {
+      direction: 'push',
+      checked: 10_500,
+      pending: 0,
+      missing: 10_500,
+    });
+    assert.equal((await pendingUploads(db, url)).length, 10_500);
+  },
+);
 
 test('can be aborted', limit, async (t) => {
   const { couch, url } = await scene(t);
   const db = local(t, fast);
   await db.put({ _id: 'note' });
-  const hanging = couch.faults.add({ when: { path: /_revs_diff/ }, times: Infinity, action: faults.hang() });
+  const hanging = couch.faults.add({
+    when: { path: /_revs_diff/ },
+    times: Infinity,
+    action: faults.hang(),
+  });
   const controller = new AbortController();
   const running = verify(db, url, { signal: controller.signal });
   await waitFor(t, () => hanging.hits > 0);

@@ -32,14 +32,21 @@ const core = {
 };
 // What PouchDB's own source expects of every bundler.
 const define = { global: 'globalThis', 'process.env.NODE_ENV': '"production"' };
-const page = (/** @type {string} */ script) => `<!doctype html><meta charset="utf-8"><title>t</title><link rel="icon" href="data:,">${script}`;
+const page = (/** @type {string} */ script) =>
+  `<!doctype html><meta charset="utf-8"><title>t</title><link rel="icon" href="data:,">${script}`;
 
 /**
  * @param {import('node:test').TestContext} t
  * @param {{ imports: string, plugins: string }} pouch
  * @param {string} html
  */
-async function application(t, { imports, plugins }, html, plugin = 'fastSync', entry = 'pouchdb-fast-sync') {
+async function application(
+  t,
+  { imports, plugins },
+  html,
+  plugin = 'fastSync',
+  entry = 'pouchdb-fast-sync',
+) {
   const couch = await startNotes(t);
   const main = `${imports}
     import fastSync, { getDocs } from '${entry}';
@@ -62,15 +69,27 @@ async function assertWorks(t, url) {
 test('Vite, built', async (t) => {
   const folder = await application(t, whole, '<script type="module" src="/main.js"></script>');
   const vite = await load('vite');
-  await vite.build({ root: folder, configFile: false, logLevel: 'silent', define: { global: 'globalThis' } });
+  await vite.build({
+    root: folder,
+    configFile: false,
+    logLevel: 'silent',
+    define: { global: 'globalThis' },
+  });
   await assertWorks(t, `${await servePages(t, join(folder, 'dist'))}/index.html`);
 });
 
 test("Vite's development server", async (t) => {
-  const folder = await application(t, browserOnly, '<script type="module" src="/main.js"></script>');
+  const folder = await application(
+    t,
+    browserOnly,
+    '<script type="module" src="/main.js"></script>',
+  );
   const vite = await load('vite');
   const server = await vite.createServer({
-    root: folder, configFile: false, logLevel: 'silent', define: { global: 'globalThis' },
+    root: folder,
+    configFile: false,
+    logLevel: 'silent',
+    define: { global: 'globalThis' },
     server: { host: '127.0.0.1', port: 0, fs: { strict: false } },
   });
   t.after(() => server.close());
@@ -79,7 +98,11 @@ test("Vite's development server", async (t) => {
 });
 
 test('Vite, in a module worker', async (t) => {
-  const folder = await application(t, browserOnly, '<script type="module" src="/page.js"></script>');
+  const folder = await application(
+    t,
+    browserOnly,
+    '<script type="module" src="/page.js"></script>',
+  );
   await write(folder, {
     'worker.js': `import './globals.js'; import './main.js'; self.outcome.then(postMessage, (error) => { throw error; });`,
     // The shared application speaks to a page.
@@ -89,7 +112,11 @@ test('Vite, in a module worker', async (t) => {
   });
   const vite = await load('vite');
   await vite.build({
-    root: folder, configFile: false, logLevel: 'silent', define: { global: 'globalThis' }, worker: { format: 'es' },
+    root: folder,
+    configFile: false,
+    logLevel: 'silent',
+    define: { global: 'globalThis' },
+    worker: { format: 'es' },
   });
   await assertWorks(t, `${await servePages(t, join(folder, 'dist'))}/index.html`);
 });
@@ -99,8 +126,16 @@ test('webpack 5', async (t) => {
   const { default: webpack } = await load('webpack');
   const stats = await new Promise((resolve, reject) => {
     const output = { path: join(folder, 'dist') };
-    const config = { mode: 'production', context: folder, entry: './main.js', output, performance: { hints: false } };
-    webpack(config, (/** @type {any} */ error, /** @type {any} */ done) => (error ? reject(error) : resolve(done)));
+    const config = {
+      mode: 'production',
+      context: folder,
+      entry: './main.js',
+      output,
+      performance: { hints: false },
+    };
+    webpack(config, (/** @type {any} */ error, /** @type {any} */ done) =>
+      error ? reject(error) : resolve(done),
+    );
   });
   assert.deepEqual(stats.toJson().errors, []);
   assert.deepEqual(stats.toJson().warnings, []);
@@ -111,28 +146,58 @@ test('esbuild, one file', async (t) => {
   const folder = await application(t, core, '<script src="out.js"></script>');
   const esbuild = await load('esbuild');
   await esbuild.build({
-    absWorkingDir: folder, entryPoints: ['main.js'], bundle: true, outfile: 'out.js', define, logLevel: 'silent',
+    absWorkingDir: folder,
+    entryPoints: ['main.js'],
+    bundle: true,
+    outfile: 'out.js',
+    define,
+    logLevel: 'silent',
   });
   await assertWorks(t, `${await servePages(t, folder)}/index.html`);
 });
 
 test('esbuild, split', async (t) => {
-  const folder = await application(t, browserOnly, '<script type="module" src="out/main.js"></script>');
+  const folder = await application(
+    t,
+    browserOnly,
+    '<script type="module" src="out/main.js"></script>',
+  );
   const esbuild = await load('esbuild');
   await esbuild.build({
-    absWorkingDir: folder, entryPoints: ['main.js'], bundle: true, outdir: 'out', define, logLevel: 'silent',
-    format: 'esm', splitting: true,
+    absWorkingDir: folder,
+    entryPoints: ['main.js'],
+    bundle: true,
+    outdir: 'out',
+    define,
+    logLevel: 'silent',
+    format: 'esm',
+    splitting: true,
   });
   await assertWorks(t, `${await servePages(t, folder)}/index.html`);
 });
 
 test('rollup', async (t) => {
-  const folder = await application(t, browserOnly, '<script type="module" src="out/main.js"></script>');
-  const [{ rollup }, { default: resolve }, { default: commonjs }, { default: json }] = await Promise.all([
-    'rollup', '@rollup/plugin-node-resolve', '@rollup/plugin-commonjs', '@rollup/plugin-json'].map(load));
+  const folder = await application(
+    t,
+    browserOnly,
+    '<script type="module" src="out/main.js"></script>',
+  );
+  const [{ rollup }, { default: resolve }, { default: commonjs }, { default: json }] =
+    await Promise.all(
+      [
+        'rollup',
+        '@rollup/plugin-node-resolve',
+        '@rollup/plugin-commonjs',
+        '@rollup/plugin-json',
+      ].map(load),
+    );
   const plugins = [resolve({ browser: true, preferBuiltins: false }), commonjs(), json()];
   const bundle = await rollup({ input: join(folder, 'main.js'), plugins, logLevel: 'silent' });
-  await bundle.write({ dir: join(folder, 'out'), format: 'es', intro: 'const global = globalThis;' });
+  await bundle.write({
+    dir: join(folder, 'out'),
+    format: 'es',
+    intro: 'const global = globalThis;',
+  });
   await bundle.close();
   await assertWorks(t, `${await servePages(t, folder)}/index.html`);
 });
@@ -142,11 +207,22 @@ for (const [how, wasm] of Object.entries({
   'a Module': `await WebAssembly.compileStreaming(fetch('/node_modules/pouchdb-fast-sync/dist/engine.wasm'))`,
 })) {
   test(`/slim with ${how}, by esbuild`, async (t) => {
-    const folder = await application(t, browserOnly, '<script type="module" src="out.js"></script>',
-      `fastSync.with({ wasm: ${wasm} })`, 'pouchdb-fast-sync/slim');
+    const folder = await application(
+      t,
+      browserOnly,
+      '<script type="module" src="out.js"></script>',
+      `fastSync.with({ wasm: ${wasm} })`,
+      'pouchdb-fast-sync/slim',
+    );
     const esbuild = await load('esbuild');
     await esbuild.build({
-      absWorkingDir: folder, entryPoints: ['main.js'], bundle: true, outfile: 'out.js', define, format: 'esm', logLevel: 'silent',
+      absWorkingDir: folder,
+      entryPoints: ['main.js'],
+      bundle: true,
+      outfile: 'out.js',
+      define,
+      format: 'esm',
+      logLevel: 'silent',
     });
     await assertWorks(t, `${await servePages(t, folder)}/index.html`);
   });

@@ -15,7 +15,9 @@ import { startNotes } from './support/sync.mjs';
 import { built, developed } from './support/vite.mjs';
 
 const DOCS = 41;
-const [readme, usage] = await Promise.all(['README.md', 'docs/usage.md'].map((path) => Examples.of(path)));
+const [readme, usage] = await Promise.all(
+  ['README.md', 'docs/usage.md'].map((path) => Examples.of(path)),
+);
 
 /** @type {import('puppeteer-core').Browser} */
 let chromium;
@@ -25,7 +27,8 @@ before(async () => {
 after(() => chromium.close());
 
 /** @param {string} scripts */
-const html = (scripts) => `<!doctype html><meta charset="utf-8"><title>t</title><link rel="icon" href="data:,"><body>${scripts}`;
+const html = (scripts) =>
+  `<!doctype html><meta charset="utf-8"><title>t</title><link rel="icon" href="data:,"><body>${scripts}`;
 
 /** Ends when all is there, and the bar is full. */
 const done = `
@@ -46,10 +49,16 @@ for (const how of ['built', 'in development']) {
       'vite.config.js': readme.take('// vite.config.js'),
       'index.html': html('<script type="module" src="/main.js"></script>'),
     });
-    const url = how === 'built' ? `${await servePages(t, await built(folder))}/index.html` : await developed(t, folder);
+    const url =
+      how === 'built'
+        ? `${await servePages(t, await built(folder))}/index.html`
+        : await developed(t, folder);
     const { outcome } = await openPage(t, chromium, url);
     assert.equal(outcome.bar, 1);
-    assert.ok(outcome.before.length > 0 && outcome.before.every((/** @type {number} */ share) => share >= 0 && share <= 1));
+    assert.ok(
+      outcome.before.length > 0 &&
+        outcome.before.every((/** @type {number} */ share) => share >= 0 && share <= 1),
+    );
   });
 }
 
@@ -74,7 +83,8 @@ test('the README and the API reference under strict TypeScript', async (t) => {
     'reference.ts': reference.take('await db.replicate.from'),
   });
   const tsc = join(await neighbourhood(), 'node_modules/typescript/bin/tsc');
-  const options = '--strict --noEmit --skipLibCheck --target es2022 --module esnext --moduleResolution bundler --types pouchdb --pretty false';
+  const options =
+    '--strict --noEmit --skipLibCheck --target es2022 --module esnext --moduleResolution bundler --types pouchdb --pretty false';
   await output(process.execPath, [tsc, ...options.split(' '), 'main.ts', 'reference.ts'], folder);
 });
 
@@ -108,7 +118,9 @@ test('the line that an app shows, and what is not uploaded yet when somebody log
     // There, the app's own variables are around them.
     'main.js': `import PouchDB from 'pouchdb';
       import fastSync from 'pouchdb-fast-sync';
-      ${usage.take('import { pendingUploads', couch).replace(/^const ids/m, `PouchDB.plugin(fastSync);
+      ${usage.take('import { pendingUploads', couch).replace(
+        /^const ids/m,
+        `PouchDB.plugin(fastSync);
         const [db, url] = [new PouchDB('notes'), '${couch.url}/notes'];
         const line = document.body;
         const shown = new Set();
@@ -123,13 +135,22 @@ test('the line that an app shows, and what is not uploaded yet when somebody log
         await db.put({ _id: 'mine' });
         let asked;
         const confirm = (text) => { asked = text; };
-        const ids`)}
+        const ids`,
+      )}
       window.outcome = { ids, asked, isShown: shown.has('Up to date') };`,
     'vite.config.js': readme.take('// vite.config.js'),
     'index.html': html('<script type="module" src="/main.js"></script>'),
   });
-  const { outcome } = await openPage(t, chromium, `${await servePages(t, await built(folder))}/index.html`);
-  assert.deepEqual(outcome, { ids: ['mine'], asked: '1 notes are not uploaded yet. Log out anyway?', isShown: true });
+  const { outcome } = await openPage(
+    t,
+    chromium,
+    `${await servePages(t, await built(folder))}/index.html`,
+  );
+  assert.deepEqual(outcome, {
+    ids: ['mine'],
+    asked: '1 notes are not uploaded yet. Log out anyway?',
+    isShown: true,
+  });
 });
 
 test('/slim', async (t) => {
@@ -143,7 +164,11 @@ test('/slim', async (t) => {
   });
   await output('mkdir', ['-p', 'public/assets'], folder);
   await output('cp', ['node_modules/pouchdb-fast-sync/dist/engine.wasm', 'public/assets'], folder);
-  const { outcome } = await openPage(t, chromium, `${await servePages(t, await built(folder))}/index.html`);
+  const { outcome } = await openPage(
+    t,
+    chromium,
+    `${await servePages(t, await built(folder))}/index.html`,
+  );
   assert.deepEqual(outcome, { ok: true, withoutEngine: null });
 });
 
@@ -153,12 +178,15 @@ test('options, progress, and documents without a replication, in Node', async (t
     'main.mjs': `
       import PouchDB from 'pouchdb';
       import fastSync from 'pouchdb-fast-sync';
-      ${usage.take('import { getDocs').replace(/^import .*\n/, (line) => `${line}
+      ${usage.take('import { getDocs').replace(
+        /^import .*\n/,
+        (line) => `${line}
         const [db, url] = [new PouchDB('here'), '${couch.url}/notes'];
         const [remote, local] = [new PouchDB(url), new PouchDB('there')];
         const { results: rows } = await remote.changes();
         const revs = Object.fromEntries(rows.map(({ id, changes }) => [id, changes.map(({ rev }) => rev)]));
-        const [{ id, changes: [{ rev }] }] = rows;`)}
+        const [{ id, changes: [{ rev }] }] = rows;`,
+      )}
       ${usage.take('fastSync.with({ concurrency')}
       const seen = [];
       await new PouchDB('third').replicate.from(url).on('progress', (progress) => seen.push(progress));
@@ -195,7 +223,9 @@ test('pouchdb-doctor in a program', async (t) => {
   const project = new URL('../../', import.meta.url);
   const index = String(new URL('doctor/index.js', project));
   for (const page of ['docs/doctor.md', 'doctor/README.md']) {
-    const example = (await Examples.of(page)).take('diagnose', couch).replace("'pouchdb-doctor'", `'${index}'`);
+    const example = (await Examples.of(page))
+      .take('diagnose', couch)
+      .replace("'pouchdb-doctor'", `'${index}'`);
     const folder = await folderWithPackage(t, {
       'main.mjs': `import PouchDB from 'pouchdb';\nconst [url, auth] = ['${couch.url}/notes'];\n${example}\nconsole.log(typeof summary, Array.isArray(findings));\nprocess.exit();`,
     });
@@ -205,18 +235,41 @@ test('pouchdb-doctor in a program', async (t) => {
 
 test('every code of an error is explained, and no other', async () => {
   const project = fileURLToPath(new URL('../../', import.meta.url));
-  const codes = (/** @type {string} */ text) => new Set((text.match(/\bfast_sync_[a-z_]+/g) ?? []).sort());
-  const sources = filesOf([join(project, 'js'), join(project, 'src')]).filter((file) => /\.(js|rs)$/.test(file));
+  const codes = (/** @type {string} */ text) =>
+    new Set((text.match(/\bfast_sync_[a-z_]+/g) ?? []).sort());
+  const sources = filesOf([join(project, 'js'), join(project, 'src')]).filter((file) =>
+    /\.(js|rs)$/.test(file),
+  );
   const used = codes((await Promise.all(sources.map((file) => readFile(file, 'utf8')))).join('\n'));
   // That is the name of all of them.
   used.delete('fast_sync_error');
-  const table = (await readFile(join(project, 'docs/troubleshooting.md'), 'utf8')).match(/^\| `fast_sync_.*?` \|/gm) ?? [];
+  const table =
+    (await readFile(join(project, 'docs/troubleshooting.md'), 'utf8')).match(
+      /^\| `fast_sync_.*?` \|/gm,
+    ) ?? [];
   assert.deepEqual(codes(table.join()), used);
-  assert.deepEqual(codes(/type ErrorCode =[^;]+/.exec(await readFile(join(project, 'js/index.d.ts'), 'utf8'))?.[0] ?? ''), used);
+  assert.deepEqual(
+    codes(
+      /type ErrorCode =[^;]+/.exec(await readFile(join(project, 'js/index.d.ts'), 'utf8'))?.[0] ??
+        '',
+    ),
+    used,
+  );
 });
 
 test('no example of these pages was forgotten', async () => {
   assert.deepEqual([...readme.left, ...usage.left], []);
-  const pages = ['docs/how-it-works.md', 'docs/differences.md', 'docs/troubleshooting.md', 'docs/pains.md', 'docs/benchmarks.md'];
-  for (const page of pages) assert.doesNotMatch(await readFile(new URL(`../../${page}`, import.meta.url), 'utf8'), /^```(js|ts|html)/m, page);
+  const pages = [
+    'docs/how-it-works.md',
+    'docs/differences.md',
+    'docs/troubleshooting.md',
+    'docs/pains.md',
+    'docs/benchmarks.md',
+  ];
+  for (const page of pages)
+    assert.doesNotMatch(
+      await readFile(new URL(`../../${page}`, import.meta.url), 'utf8'),
+      /^```(js|ts|html)/m,
+      page,
+    );
 });

@@ -10,10 +10,19 @@ import { assertSynced, startNotes, syncOnce } from './support/sync.mjs';
 const memory = `{ adapter: 'memory' }`;
 const pouches = {
   pouchdb: { adapter: `{ prefix: './' }`, imports: { PouchDB: 'pouchdb' }, plugins: [] },
-  'pouchdb-node': { adapter: `{ prefix: './' }`, imports: { PouchDB: 'pouchdb-node' }, plugins: [] },
+  'pouchdb-node': {
+    adapter: `{ prefix: './' }`,
+    imports: { PouchDB: 'pouchdb-node' },
+    plugins: [],
+  },
   'pouchdb-core with plugins': {
     adapter: memory,
-    imports: { PouchDB: 'pouchdb-core', memory: 'pouchdb-adapter-memory', http: 'pouchdb-adapter-http', replication: 'pouchdb-replication' },
+    imports: {
+      PouchDB: 'pouchdb-core',
+      memory: 'pouchdb-adapter-memory',
+      http: 'pouchdb-adapter-http',
+      replication: 'pouchdb-replication',
+    },
     plugins: ['memory', 'http', 'replication'],
   },
 };
@@ -37,7 +46,9 @@ for (const [pouch, { adapter, imports, plugins }] of Object.entries(pouches)) {
           for (const one of [${[...plugins, plugin]}]) PouchDB.plugin(one);
           const outcome = await (${syncOnce})(PouchDB, '${couch.url}/notes', ${adapter});
           console.log(JSON.stringify({ outcome, named: [typeof getDocs, typeof bulkGet] }));`;
-        const folder = await folderWithPackage(t, { [file]: source({ ...imports, fastSync: entry }, entry, body) });
+        const folder = await folderWithPackage(t, {
+          [file]: source({ ...imports, fastSync: entry }, entry, body),
+        });
         const { outcome, named } = JSON.parse(await output(process.execPath, [file], folder));
         assertSynced(outcome);
         assert.deepEqual(named, ['function', 'function']);
@@ -50,7 +61,14 @@ test('npm installs it beside PouchDB without a complaint, and nothing more', asy
   const folder = await mkdtemp(join(tmpdir(), 'pouchdb-fast-sync-install-'));
   t.after(() => rm(folder, { recursive: true, force: true }));
   await write(folder, { 'package.json': '{ "dependencies": { "pouchdb-core": "9.0.0" } }' });
-  const args = ['install', '--ignore-scripts', '--no-audit', '--no-fund', '--strict-peer-deps', await tarball()];
+  const args = [
+    'install',
+    '--ignore-scripts',
+    '--no-audit',
+    '--no-fund',
+    '--strict-peer-deps',
+    await tarball(),
+  ];
   await output('npm', args, folder);
   const installed = await readdir(join(folder, 'node_modules'));
   assert.ok(installed.includes('pouchdb-fast-sync'));
@@ -77,7 +95,10 @@ function esModule(imports, entry, body) {
  */
 function commonJs(imports, entry, body) {
   const lines = Object.entries(imports).map(([name, from]) =>
-    name === 'fastSync' ? `const fastSync = require('${from}');` : `const ${name} = require('${from}').default ?? require('${from}');`);
+    name === 'fastSync'
+      ? `const fastSync = require('${from}');`
+      : `const ${name} = require('${from}').default ?? require('${from}');`,
+  );
   return `${lines.join('\n')}
     const { getDocs, bulkGet } = require('${entry}');
     const { readFileSync } = require('node:fs');

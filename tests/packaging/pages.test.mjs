@@ -35,7 +35,10 @@ async function site(t, files = {}) {
     'index.html': html(pouchScript, pluginScript, mainScript),
     'main.js': `window.outcome = ${sync};`,
   });
-  await write(folder, Object.fromEntries(Object.entries(files).map(([name, content]) => [name, content(sync)])));
+  await write(
+    folder,
+    Object.fromEntries(Object.entries(files).map(([name, content]) => [name, content(sync)])),
+  );
   return { couch, folder };
 }
 
@@ -54,7 +57,11 @@ function unusual(messages) {
 
 test('a <script> after PouchDB registers itself', async (t) => {
   const { folder } = await site(t);
-  const { outcome, messages } = await openPage(t, chromium, `${await servePages(t, folder)}/index.html`);
+  const { outcome, messages } = await openPage(
+    t,
+    chromium,
+    `${await servePages(t, folder)}/index.html`,
+  );
   assertSynced(outcome);
   assert.deepEqual(unusual(messages), []);
 });
@@ -62,7 +69,8 @@ test('a <script> after PouchDB registers itself', async (t) => {
 test('a <script> before PouchDB leaves the plugin in window.fastSync', async (t) => {
   const { folder } = await site(t, {
     'index.html': () => html(pluginScript, pouchScript, mainScript),
-    'main.js': (sync) => `PouchDB.plugin(fastSync.with({ concurrency: 2 })); fastSync.getDocs.call; window.outcome = ${sync};`,
+    'main.js': (sync) =>
+      `PouchDB.plugin(fastSync.with({ concurrency: 2 })); fastSync.getDocs.call; window.outcome = ${sync};`,
   });
   const { outcome } = await openPage(t, chromium, `${await servePages(t, folder)}/index.html`);
   assertSynced(outcome);
@@ -70,7 +78,11 @@ test('a <script> before PouchDB leaves the plugin in window.fastSync', async (t)
 
 test('a file:// page', async (t) => {
   const { folder } = await site(t);
-  const { outcome } = await openPage(t, chromium, String(pathToFileURL(join(folder, 'index.html'))));
+  const { outcome } = await openPage(
+    t,
+    chromium,
+    String(pathToFileURL(join(folder, 'index.html'))),
+  );
   assertSynced(outcome);
 });
 
@@ -91,7 +103,8 @@ test('a web worker', async (t) => {
 test('a service worker, one sync for an event', async (t) => {
   const { folder } = await site(t, {
     'index.html': () => html(mainScript),
-    'main.js': () => `window.outcome = navigator.serviceWorker.register('worker.js').then(async () => {
+    'main.js':
+      () => `window.outcome = navigator.serviceWorker.register('worker.js').then(async () => {
       const { active } = await navigator.serviceWorker.ready;
       return new Promise((resolve) => {
         const channel = new MessageChannel();
@@ -109,7 +122,11 @@ test('a service worker, one sync for an event', async (t) => {
 test("a strict policy with 'wasm-unsafe-eval'", async (t) => {
   const { couch, folder } = await site(t);
   const csp = `default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; connect-src ${couch.url}; img-src data:`;
-  const { outcome, messages } = await openPage(t, chromium, `${await servePages(t, folder, { csp })}/index.html`);
+  const { outcome, messages } = await openPage(
+    t,
+    chromium,
+    `${await servePages(t, folder, { csp })}/index.html`,
+  );
   assertSynced(outcome);
   assert.deepEqual(unusual(messages), []);
 });
@@ -117,7 +134,11 @@ test("a strict policy with 'wasm-unsafe-eval'", async (t) => {
 test("a strict policy without 'wasm-unsafe-eval': the same without the engine", async (t) => {
   const { couch, folder } = await site(t);
   const csp = `default-src 'none'; script-src 'self'; connect-src ${couch.url}; img-src data:`;
-  const { outcome, messages } = await openPage(t, chromium, `${await servePages(t, folder, { csp })}/index.html`);
+  const { outcome, messages } = await openPage(
+    t,
+    chromium,
+    `${await servePages(t, folder, { csp })}/index.html`,
+  );
   assert.match(outcome.withoutEngine, /WebAssembly/);
   assertSynced(outcome, outcome.withoutEngine);
   assert.deepEqual(unusual(messages), []);
@@ -126,7 +147,8 @@ test("a strict policy without 'wasm-unsafe-eval': the same without the engine", 
 // Electron's renderer with node integration is Chromium with these on `window`.
 test("a page with Node's globals", async (t) => {
   const { folder } = await site(t, {
-    'index.html': () => html(pouchScript, '<script src="node.js"></script>', pluginScript, mainScript),
+    'index.html': () =>
+      html(pouchScript, '<script src="node.js"></script>', pluginScript, mainScript),
     'node.js': () => `
       window.global = window;
       window.process = { type: 'renderer', platform: 'linux', env: {}, argv: [], versions: { node: '20.0.0', electron: '30.0.0' }, nextTick: queueMicrotask };

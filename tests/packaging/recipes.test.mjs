@@ -37,36 +37,48 @@ async function recipe(t, names, others, couch = startNotes(t)) {
 }
 
 /** @param {string} script */
-const page = (script) => `<!doctype html><meta charset="utf-8"><title>none</title><link rel="icon" href="data:,"><body><script type="module">${script}</script>`;
+const page = (script) =>
+  `<!doctype html><meta charset="utf-8"><title>none</title><link rel="icon" href="data:,"><body><script type="module">${script}</script>`;
 
 /** Becomes the page's outcome when it is true. @param {string} value */
-const until = (value) => `const look = async () => { const value = ${value}; if (value) window.outcome = value; else setTimeout(look, 20); }; look();`;
+const until = (value) =>
+  `const look = async () => { const value = ${value}; if (value) window.outcome = value; else setTimeout(look, 20); }; look();`;
 
 /** @param {import('node:test').TestContext} t @param {string} folder */
 async function outcomeOf(t, folder) {
-  return (await openPage(t, chromium, `${await servePages(t, await built(folder))}/index.html`)).outcome;
+  return (await openPage(t, chromium, `${await servePages(t, await built(folder))}/index.html`))
+    .outcome;
 }
 
 test('Vite', async (t) => {
   const folder = await recipe(t, ['notes.js', 'vite.config.js'], {
-    'index.html': page(`import { sync } from './notes.js'; window.outcome = sync().then(({ pull }) => pull.docs_written);`),
+    'index.html': page(
+      `import { sync } from './notes.js'; window.outcome = sync().then(({ pull }) => pull.docs_written);`,
+    ),
   });
   assert.equal(await outcomeOf(t, folder), COUNT);
 });
 
 test('a web worker: the page shows what it brings, and it sends what the page writes', async (t) => {
   const couch = await startNotes(t);
-  const folder = await recipe(t, ['notes.js', 'vite.config.js', 'worker.js', 'page.js'], {
-    'index.html': page(`import { save } from './page.js';
+  const folder = await recipe(
+    t,
+    ['notes.js', 'vite.config.js', 'worker.js', 'page.js'],
+    {
+      'index.html': page(`import { save } from './page.js';
       save({ _id: 'mine' });
       ${until(`document.title === '${LIVING + 1} notes' && (await fetch('${couch.url}/notes/mine')).ok`)}`),
-  }, Promise.resolve(couch));
+    },
+    Promise.resolve(couch),
+  );
   assert.equal(await outcomeOf(t, folder), true);
 });
 
 test('a list that stays up to date', async (t) => {
   const folder = await recipe(t, ['notes.js', 'vite.config.js', 'list.js'], {
-    'index.html': page(`import './list.js'; ${until(`document.querySelectorAll('li').length === ${LIVING} && document.querySelector('li:nth-child(2)').textContent`)}`),
+    'index.html': page(
+      `import './list.js'; ${until(`document.querySelectorAll('li').length === ${LIVING} && document.querySelector('li:nth-child(2)').textContent`)}`,
+    ),
   });
   assert.equal(await outcomeOf(t, folder), 'edited 0');
 });
@@ -74,8 +86,16 @@ test('a list that stays up to date', async (t) => {
 test('logging in, a session that ends, and CORS', async (t) => {
   const app = await folderWithPackage(t);
   const origin = await servePages(t, join(app, 'dist'));
-  const settings = Object.fromEntries([...recipes.take('[cors]').matchAll(/^(\w+) = (.*)$/gm)].map(([, name, value]) => [name, value]));
-  assert.deepEqual([settings.enable_cors, settings.origins, settings.credentials], ['true', 'https://app.example.com', 'true']);
+  const settings = Object.fromEntries(
+    [...recipes.take('[cors]').matchAll(/^(\w+) = (.*)$/gm)].map(([, name, value]) => [
+      name,
+      value,
+    ]),
+  );
+  assert.deepEqual(
+    [settings.enable_cors, settings.origins, settings.credentials],
+    ['true', 'https://app.example.com', 'true'],
+  );
   const couch = await startCouch({
     users: { admin: 'secret', anna: 'her password' },
     cors: { origins: [origin], methods: settings.methods, headers: settings.headers.split(', ') },
@@ -85,7 +105,8 @@ test('logging in, a session that ends, and CORS', async (t) => {
   db.put({ _id: 'note' });
   db.setSecurity({ members: { names: ['anna'] } });
   const names = ['account.js', 'vite.config.js'];
-  await write(app, { ...Object.fromEntries(names.map((name) => [name, recipes.take(` ${name}`, couch)])),
+  await write(app, {
+    ...Object.fromEntries(names.map((name) => [name, recipes.take(` ${name}`, couch)])),
     'index.html': page(`import { logIn, start } from './account.js';
       const wrong = await logIn('anna', 'wrong').catch(({ message }) => message);
       await logIn('anna', 'her password');
@@ -98,7 +119,8 @@ test('logging in, a session that ends, and CORS', async (t) => {
           notes.put({ _id: 'later' });
         });
       });
-      window.outcome = ended.then((expired) => ({ wrong, expired }));`) });
+      window.outcome = ended.then((expired) => ({ wrong, expired }));`),
+  });
   await built(app);
   const { outcome } = await openPage(t, chromium, `${origin}/index.html`);
   assert.deepEqual(outcome, { wrong: 'Name or password is incorrect.', expired: true });
@@ -156,12 +178,16 @@ test('encrypted on the server', async (t) => {
 
 test('SvelteKit renders the page on the server, and loads nothing of PouchDB there', async (t) => {
   const folder = await recipe(t, ['notes.js', 'src/routes/+page.svelte'], {
-    'src/app.html': '<!doctype html><html><head>%sveltekit.head%</head><body>%sveltekit.body%</body></html>',
+    'src/app.html':
+      '<!doctype html><html><head>%sveltekit.head%</head><body>%sveltekit.body%</body></html>',
     'vite.config.js': `import { sveltekit } from '@sveltejs/kit/vite';\nexport default { define: { global: 'globalThis' }, plugins: [sveltekit()] };`,
   });
   const vite = join(await neighbourhood(), 'node_modules/vite/bin/vite.js');
   await output(process.execPath, [vite, 'build'], folder);
-  const rendered = await readFile(join(folder, '.svelte-kit/output/server/entries/pages/_page.svelte.js'), 'utf8');
+  const rendered = await readFile(
+    join(folder, '.svelte-kit/output/server/entries/pages/_page.svelte.js'),
+    'utf8',
+  );
   assert.match(rendered, /notes<\/h1>/);
   assert.doesNotMatch(rendered, /notes\.js|pouchdb/i);
 });
@@ -174,7 +200,10 @@ test('Node', async (t) => {
 test('documents that the server refused are sent again', async (t) => {
   const couch = await startNotes(t);
   const database = couch.db('notes');
-  const check = database.put({ _id: '_design/check', validate_doc_update: "function () { throw { forbidden: 'read only' }; }" });
+  const check = database.put({
+    _id: '_design/check',
+    validate_doc_update: "function () { throw { forbidden: 'read only' }; }",
+  });
   const [push, again] = recipes.take('const refused').split('// Later.');
   const folder = await folderWithPackage(t, {
     'main.mjs': `

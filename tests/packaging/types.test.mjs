@@ -49,16 +49,33 @@ for (const [compiler, bin] of Object.entries(compilers)) {
   for (const [resolution, options] of Object.entries(resolutions)) {
     test(`${compiler}, moduleResolution ${resolution}`, async (t) => {
       const entries = ['pouchdb-fast-sync', 'pouchdb-fast-sync/slim'];
-      const files = Object.fromEntries(entries.flatMap((entry, n) => [
-        [`module${n}.mts`, asModule(entry)],
-        // A bundler's resolution knows no CommonJS of its own.
-        ...(resolution === 'node16' ? [[`common${n}.cts`, asCommonJs(entry)]] : []),
-      ]));
+      const files = Object.fromEntries(
+        entries.flatMap((entry, n) => [
+          [`module${n}.mts`, asModule(entry)],
+          // A bundler's resolution knows no CommonJS of its own.
+          ...(resolution === 'node16' ? [[`common${n}.cts`, asCommonJs(entry)]] : []),
+        ]),
+      );
       // The definitions of PouchDB and Node contradict each other in some versions; ours are looked at below.
-      const compilerOptions = { ...options, strict: true, noEmit: true, skipLibCheck: true, esModuleInterop: true, target: 'es2022', types: [] };
+      const compilerOptions = {
+        ...options,
+        strict: true,
+        noEmit: true,
+        skipLibCheck: true,
+        esModuleInterop: true,
+        target: 'es2022',
+        types: [],
+      };
       const config = { compilerOptions, files: Object.keys(files) };
-      const folder = await folderWithPackage(t, { ...files, 'tsconfig.json': JSON.stringify(config) });
-      await output(process.execPath, [join(await neighbourhood(), 'node_modules', bin), '-p', '.'], folder);
+      const folder = await folderWithPackage(t, {
+        ...files,
+        'tsconfig.json': JSON.stringify(config),
+      });
+      await output(
+        process.execPath,
+        [join(await neighbourhood(), 'node_modules', bin), '-p', '.'],
+        folder,
+      );
     });
   }
 }
@@ -69,7 +86,21 @@ test('the definitions themselves hold no mistake', async (t) => {
     'all.cts': `import a = require('pouchdb-fast-sync'); import b = require('pouchdb-fast-sync/slim'); a; b;`,
   });
   const tsc = join(await neighbourhood(), 'node_modules', compilers['TypeScript 7']);
-  const args = ['--noEmit', '--strict', '--module', 'node16', '--pretty', 'false', 'all.mts', 'all.cts'];
-  const said = await output(process.execPath, [tsc, ...args], folder).catch((error) => String(error));
-  assert.deepEqual(said.split('\n').filter((line) => line.includes('pouchdb-fast-sync/')), []);
+  const args = [
+    '--noEmit',
+    '--strict',
+    '--module',
+    'node16',
+    '--pretty',
+    'false',
+    'all.mts',
+    'all.cts',
+  ];
+  const said = await output(process.execPath, [tsc, ...args], folder).catch((error) =>
+    String(error),
+  );
+  assert.deepEqual(
+    said.split('\n').filter((line) => line.includes('pouchdb-fast-sync/')),
+    [],
+  );
 });

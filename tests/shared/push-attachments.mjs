@@ -16,22 +16,49 @@ const MULTIPART_UPLOAD = /^PUT .*new_edits=false/;
 /** Bytes of a kind that looks like parts of a multipart body. @param {number} size @param {number} seed */
 const bytes = (size, seed) => Buffer.alloc(size, `--${seed}\r\n\r\n--boundary--\r\n`);
 /** @param {number} size @param {number} [seed] @param {string} [type] */
-export const file = (size, seed = 1, type = 'image/png') => ({ content_type: type, data: bytes(size, seed).toString('base64') });
+export const file = (size, seed = 1, type = 'image/png') => ({
+  content_type: type,
+  data: bytes(size, seed).toString('base64'),
+});
 
 /** Documents of every kind that makes a difference. */
-export const every = () => [
-  { _id: 'none' },
-  { _id: 'small', _attachments: { 'a.txt': file(200, 2, 'text/plain'), empty: file(0) } },
-  { _id: 'large', text: 'ü\ud800', _attachments: { 'b.bin': file(300_000, 3) } },
-  { _id: 'many', _attachments: { z: file(90_000, 4), 10: file(90_000, 5), 9: file(90_000, 6), 'ü "q" \r\n/x+%': file(10, 7), empty: file(0) } },
-  { _id: 'text', _attachments: { 'a.txt': file(400_000, 8, 'text/plain'), 'b.json': file(10, 9, 'application/json') } },
-  { _id: 'a/b ü?#+', _attachments: { x: file(270_000, 10) } },
-  { _id: '_design/app', views: {}, _attachments: { 'index.html': file(270_000, 11, 'text/html') } },
-  { _id: '..', _attachments: { x: file(270_000, 12) } },
-  replicated('forked', [rev(2, 'a'), rev(1, 'r')], { _attachments: { x: file(270_000, 13) } }),
-  replicated('forked', [rev(2, 'b'), rev(1, 'r')], { _attachments: { x: file(280_000, 14) } }),
-  { ...replicated('gone', [rev(2, 'c'), rev(1, 's')]), _deleted: true, _attachments: { x: file(270_000, 15) } },
-].map((doc) => ('_rev' in doc ? doc : { ...doc, ...replicated(doc._id, [rev(1, doc._id)]) }));
+export const every = () =>
+  [
+    { _id: 'none' },
+    { _id: 'small', _attachments: { 'a.txt': file(200, 2, 'text/plain'), empty: file(0) } },
+    { _id: 'large', text: 'ü\ud800', _attachments: { 'b.bin': file(300_000, 3) } },
+    {
+      _id: 'many',
+      _attachments: {
+        z: file(90_000, 4),
+        10: file(90_000, 5),
+        9: file(90_000, 6),
+        'ü "q" \r\n/x+%': file(10, 7),
+        empty: file(0),
+      },
+    },
+    {
+      _id: 'text',
+      _attachments: {
+        'a.txt': file(400_000, 8, 'text/plain'),
+        'b.json': file(10, 9, 'application/json'),
+      },
+    },
+    { _id: 'a/b ü?#+', _attachments: { x: file(270_000, 10) } },
+    {
+      _id: '_design/app',
+      views: {},
+      _attachments: { 'index.html': file(270_000, 11, 'text/html') },
+    },
+    { _id: '..', _attachments: { x: file(270_000, 12) } },
+    replicated('forked', [rev(2, 'a'), rev(1, 'r')], { _attachments: { x: file(270_000, 13) } }),
+    replicated('forked', [rev(2, 'b'), rev(1, 'r')], { _attachments: { x: file(280_000, 14) } }),
+    {
+      ...replicated('gone', [rev(2, 'c'), rev(1, 's')]),
+      _deleted: true,
+      _attachments: { x: file(270_000, 15) },
+    },
+  ].map((doc) => ('_rev' in doc ? doc : { ...doc, ...replicated(doc._id, [rev(1, doc._id)]) }));
 
 /**
  * @param {import('../js/support/server-database.mjs').TestServer} server
@@ -50,7 +77,8 @@ export function attachmentPushTests(server, modes, versions) {
   function testAgainstStock(name, run) {
     test(name, async (t) => {
       const expected = await run(t, 'stock');
-      for (const mode of modes) assert.deepEqual(await run(t, mode), expected, `${mode} differs from stock`);
+      for (const mode of modes)
+        assert.deepEqual(await run(t, mode), expected, `${mode} differs from stock`);
     });
   }
 
@@ -63,13 +91,22 @@ export function attachmentPushTests(server, modes, versions) {
       const result = await db.replicate.to(proxy.url);
       compare(await snapshot(db), await database.snapshot());
       if (mode !== 'stock' && usesMultipart) {
-        assert.equal(proxy.requests(MULTIPART_UPLOAD).length, 6, 'each large document with a safe id went by itself');
-        const sent = proxy.requests(/_bulk_docs/).flatMap(({ body }) => JSON.parse(body).docs.map((doc) => doc._id));
+        assert.equal(
+          proxy.requests(MULTIPART_UPLOAD).length,
+          6,
+          'each large document with a safe id went by itself',
+        );
+        const sent = proxy
+          .requests(/_bulk_docs/)
+          .flatMap(({ body }) => JSON.parse(body).docs.map((doc) => doc._id));
         assert.deepEqual(sent.sort(), ['..', 'a/b ü?#+', 'gone', 'none', 'small']);
       }
       const leaves = await database.leaves({ attachments: false });
-      const positions = leaves.map(({ _id, _rev, _attachments = {} }) =>
-        [_id, _rev, Object.entries(_attachments).map(([name, { revpos }]) => [name, revpos])]);
+      const positions = leaves.map(({ _id, _rev, _attachments = {} }) => [
+        _id,
+        _rev,
+        Object.entries(_attachments).map(([name, { revpos }]) => [name, revpos]),
+      ]);
       return { counts: counts(result), positions: positions.sort() };
     });
   }
@@ -82,7 +119,10 @@ export function attachmentPushTests(server, modes, versions) {
     await source.putRevisions(documents().filter(({ _id: id }) => id !== '..'));
     const result = await pouchesOnce(9)[mode].replicate(source.url, proxy.url);
     assert.equal(result.docs_written, 10);
-    assert.equal(proxy.requests(MULTIPART_UPLOAD).length, mode !== 'stock' && usesMultipart ? 6 : 0);
+    assert.equal(
+      proxy.requests(MULTIPART_UPLOAD).length,
+      mode !== 'stock' && usesMultipart ? 6 : 0,
+    );
     return { counts: counts(result), found: await target.snapshot() };
   });
 
@@ -92,8 +132,13 @@ export function attachmentPushTests(server, modes, versions) {
     const db = local(t, pouchesOnce(9)[mode]);
     await db.bulkDocs(documents(), { new_edits: false });
     const denied = [];
-    const result = await db.replicate.to(database.url).on('denied', ({ stack, ...error }) => denied.push(error));
-    assert.deepEqual([denied[0].id, denied[0].name, result.doc_write_failures], ['large', 'forbidden', 1]);
+    const result = await db.replicate
+      .to(database.url)
+      .on('denied', ({ stack, ...error }) => denied.push(error));
+    assert.deepEqual(
+      [denied[0].id, denied[0].name, result.doc_write_failures],
+      ['large', 'forbidden', 1],
+    );
     return { denied, written: result.docs_written };
   });
 

@@ -15,17 +15,30 @@ await symlink(join(root, 'node_modules', 'pouchdb'), join(app, 'node_modules', '
 after(() => rm(app, { recursive: true, force: true }));
 
 /** @param {string | object} entry @returns {string[]} */
-const targetsOf = (entry) => (typeof entry === 'string' ? [entry] : Object.values(entry).flatMap(targetsOf));
+const targetsOf = (entry) =>
+  typeof entry === 'string' ? [entry] : Object.values(entry).flatMap(targetsOf);
 
 test('contains every file that package.json exports', async () => {
-  const { exports, main, module, types } = JSON.parse(await readFile(join(installed, 'package.json'), 'utf8'));
-  const missing = targetsOf([exports, main, module, types]).filter((path) => !existsSync(join(installed, path)));
+  const { exports, main, module, types } = JSON.parse(
+    await readFile(join(installed, 'package.json'), 'utf8'),
+  );
+  const missing = targetsOf([exports, main, module, types]).filter(
+    (path) => !existsSync(join(installed, path)),
+  );
   assert.deepEqual(missing, []);
 });
 
 for (const [format, file, imports] of [
-  ['an ES module', 'main.mjs', "import PouchDB from 'pouchdb'; import fastSync from 'pouchdb-fast-sync';"],
-  ['CommonJS', 'main.cjs', "const PouchDB = require('pouchdb'); const fastSync = require('pouchdb-fast-sync');"],
+  [
+    'an ES module',
+    'main.mjs',
+    "import PouchDB from 'pouchdb'; import fastSync from 'pouchdb-fast-sync';",
+  ],
+  [
+    'CommonJS',
+    'main.cjs',
+    "const PouchDB = require('pouchdb'); const fastSync = require('pouchdb-fast-sync');",
+  ],
 ]) {
   test(`replicates with the engine as ${format}`, async (t) => {
     const couch = await startNotes(t);

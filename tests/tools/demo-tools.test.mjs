@@ -37,20 +37,40 @@ const far = () => server.url.replace(String(server.port), String(delay.port));
 
 test('requests are counted however the stream is cut, and bodies that look like requests are not', () => {
   const body = fc.constantFrom('', 'x', 'GET /trap HTTP/1.1\r\n\r\n', '0\r\n\r\n', 'é€😀');
-  const request = fc.record({ method: fc.constantFrom('GET', 'POST', 'OPTIONS'), path: fc.constantFrom('/', '/db', '/db/_changes?since=0'), body, chunked: fc.boolean() });
+  const request = fc.record({
+    method: fc.constantFrom('GET', 'POST', 'OPTIONS'),
+    path: fc.constantFrom('/', '/db', '/db/_changes?since=0'),
+    body,
+    chunked: fc.boolean(),
+  });
   const asBytes = (/** @type {any} */ { method, path, body, chunked }) => {
     const length = Buffer.byteLength(body);
-    const chunks = length ? `${length.toString(16)};extension\r\n${body}\r\n0\r\nTrailer: x\r\n\r\n` : '0\r\n\r\n';
-    return Buffer.from(`${method} ${path} HTTP/1.1\r\nHost: x\r\n${chunked ? `Transfer-Encoding: chunked\r\n\r\n${chunks}` : `Content-Length: ${length}\r\n\r\n${body}`}`);
+    const chunks = length
+      ? `${length.toString(16)};extension\r\n${body}\r\n0\r\nTrailer: x\r\n\r\n`
+      : '0\r\n\r\n';
+    return Buffer.from(
+      `${method} ${path} HTTP/1.1\r\nHost: x\r\n${chunked ? `Transfer-Encoding: chunked\r\n\r\n${chunks}` : `Content-Length: ${length}\r\n\r\n${body}`}`,
+    );
   };
-  fc.assert(fc.property(fc.array(request, { maxLength: 6 }), fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1 }), (requests, cuts) => {
-    /** @type {string[]} */
-    const seen = [];
-    const parse = RequestCounter.parser((method, path) => seen.push(`${method} ${path}`));
-    const stream = Buffer.concat(/** @type {any[]} */ (requests.map(asBytes)));
-    for (let at = 0, n = 0; at < stream.length; at += cuts[n++ % cuts.length]) parse(stream.subarray(at, at + cuts[n % cuts.length]));
-    assert.deepEqual(seen, requests.map(({ method, path }) => `${method} ${path}`));
-  }), settings(100));
+  fc.assert(
+    fc.property(
+      fc.array(request, { maxLength: 6 }),
+      fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1 }),
+      (requests, cuts) => {
+        /** @type {string[]} */
+        const seen = [];
+        const parse = RequestCounter.parser((method, path) => seen.push(`${method} ${path}`));
+        const stream = Buffer.concat(/** @type {any[]} */ (requests.map(asBytes)));
+        for (let at = 0, n = 0; at < stream.length; at += cuts[n++ % cuts.length])
+          parse(stream.subarray(at, at + cuts[n % cuts.length]));
+        assert.deepEqual(
+          seen,
+          requests.map(({ method, path }) => `${method} ${path}`),
+        );
+      },
+    ),
+    settings(100),
+  );
 });
 
 test('the proxy and the process count the same', async () => {
@@ -72,7 +92,7 @@ test('the distance can be changed, and is never shorter than asked', async () =>
   };
   delay.setRtt(60);
   await commandsApplied();
-  assert.ok(await ask() > 58);
+  assert.ok((await ask()) > 58);
   delay.setRtt(0);
 });
 
@@ -90,26 +110,71 @@ test('the corpus is the same each time, and the server keeps it as it is', async
 });
 
 test('every kind of difference is seen', async () => {
-  const doc = (/** @type {string} */ id, /** @type {number} */ generation, /** @type {object} */ rest = {}) => {
+  const doc = (
+    /** @type {string} */ id,
+    /** @type {number} */ generation,
+    /** @type {object} */ rest = {},
+  ) => {
     const ids = Array.from({ length: generation }, (_, i) => `${generation - i}`.padStart(32, 'a'));
-    return { _id: id, _rev: `${generation}-${ids[0]}`, _revisions: { start: generation, ids }, ...rest };
+    return {
+      _id: id,
+      _rev: `${generation}-${ids[0]}`,
+      _revisions: { start: generation, ids },
+      ...rest,
+    };
   };
-  const file = (/** @type {string} */ data) => ({ _attachments: { f: { content_type: 'text/plain', data } } });
+  const file = (/** @type {string} */ data) => ({
+    _attachments: { f: { content_type: 'text/plain', data } },
+  });
   const [expected, found] = [memory(), memory()];
-  await expected.bulkDocs([doc('constructor', 1), doc('body', 1, { x: 1 }), doc('leaves', 2), doc('file', 1, file('YQ==')), doc('same', 3, file('YQ=='))], { new_edits: false });
-  await found.bulkDocs([doc('extra', 1), doc('body', 1, { x: 2 }), doc('leaves', 3), doc('file', 1, file('Yg==')), doc('same', 3, file('YQ=='))], { new_edits: false });
+  await expected.bulkDocs(
+    [
+      doc('constructor', 1),
+      doc('body', 1, { x: 1 }),
+      doc('leaves', 2),
+      doc('file', 1, file('YQ==')),
+      doc('same', 3, file('YQ==')),
+    ],
+    { new_edits: false },
+  );
+  await found.bulkDocs(
+    [
+      doc('extra', 1),
+      doc('body', 1, { x: 2 }),
+      doc('leaves', 3),
+      doc('file', 1, file('Yg==')),
+      doc('same', 3, file('YQ==')),
+    ],
+    { new_edits: false },
+  );
   const sent = JSON.parse(JSON.stringify(await describe(found))); // as from another process: with a prototype
   const kinds = differences(await describe(expected), sent).map(({ id, kind }) => `${id} ${kind}`);
-  assert.deepEqual(kinds.sort(), ['body body', 'constructor missing', 'extra extra', 'file attachments', 'leaves leaves', 'leaves winner']);
+  assert.deepEqual(kinds.sort(), [
+    'body body',
+    'constructor missing',
+    'extra extra',
+    'file attachments',
+    'leaves leaves',
+    'leaves winner',
+  ]);
 });
 
 test('the embedded server answers for a revision that it does not have', async () => {
   const db = new PouchDB(`${server.url}missing`);
   const { rev } = await db.put({ _id: 'a' });
-  const docs = [{ id: 'a', rev: '7-unknown' }, { id: 'b', rev: '1-x' }, { id: 'a', rev }];
+  const docs = [
+    { id: 'a', rev: '7-unknown' },
+    { id: 'b', rev: '1-x' },
+    { id: 'a', rev },
+  ];
   for (const latest of [true, false]) {
     const { results } = await db.bulkGet({ docs, revs: true, latest });
-    assert.deepEqual(results.map((/** @type {any} */ { docs: [one] }) => one.ok?._rev ?? one.error.error ?? one.error.name), ['not_found', 'not_found', rev]);
+    assert.deepEqual(
+      results.map(
+        (/** @type {any} */ { docs: [one] }) => one.ok?._rev ?? one.error.error ?? one.error.name,
+      ),
+      ['not_found', 'not_found', rev],
+    );
   }
 });
 
@@ -117,8 +182,12 @@ test('a mistyped database is told in words, is not created, and its password is 
   const { origin, url } = server;
   /** @type {[string, RegExp][]} */
   const cases = [
-    ['notes', /not a URL/], ['ftp://h/x', /http or https/], [origin, /name of a database/], [`${origin}/x`, /requires a user/],
-    [url.replace('me:', 'you:') + 'x', /does not accept this user/], [`${url}nowhere`, /There is no database at.*Nothing was created/],
+    ['notes', /not a URL/],
+    ['ftp://h/x', /http or https/],
+    [origin, /name of a database/],
+    [`${origin}/x`, /requires a user/],
+    [url.replace('me:', 'you:') + 'x', /does not accept this user/],
+    [`${url}nowhere`, /There is no database at.*Nothing was created/],
     ['http://me:secret@127.0.0.1:9/x', /cannot be reached/],
   ];
   for (const [given, expected] of cases) {
@@ -136,6 +205,15 @@ test('the benchmark refuses what it does not know', () => {
   assert.throws(() => plan(['--dir', 'sideways']), /"sideways" is not one of pull/);
   assert.throws(() => plan(['--rtt', '1.5']), /not a whole number/);
   assert.throws(() => plan(['--quickly']), /quickly/);
-  assert.deepEqual(plan(['--dir', 'pull,push', '--rtt', '0,45', '--docs', '10'])?.rows.map(({ dir, rtt, docs }) => [dir, rtt, docs]),
-    [['pull', 0, 10], ['pull', 45, 10], ['push', 0, 10], ['push', 45, 10]]);
+  assert.deepEqual(
+    plan(['--dir', 'pull,push', '--rtt', '0,45', '--docs', '10'])?.rows.map(
+      ({ dir, rtt, docs }) => [dir, rtt, docs],
+    ),
+    [
+      ['pull', 0, 10],
+      ['pull', 45, 10],
+      ['push', 0, 10],
+      ['push', 45, 10],
+    ],
+  );
 });

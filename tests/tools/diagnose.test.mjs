@@ -5,7 +5,15 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { diagnose } from '../../doctor/index.js';
-import { cluster, edited, noKeepAlive, rateLimit, slowFilter, slowWrites, tombstones } from '../js/support/ailments.mjs';
+import {
+  cluster,
+  edited,
+  noKeepAlive,
+  rateLimit,
+  slowFilter,
+  slowWrites,
+  tombstones,
+} from '../js/support/ailments.mjs';
 import { faults } from '../js/support/couch/index.mjs';
 import { freshPouch, local } from '../js/support/pouches.mjs';
 import { notes, replicated, rev, scene } from '../js/support/scene.mjs';
@@ -19,9 +27,14 @@ const PouchDB = freshPouch();
  */
 async function diagnosed(t, { ail, slow = 0, options = {}, docs = 400, ...server } = {}) {
   const { couch, database, url } = await scene(t, server);
-  database.bulkDocs(typeof docs === 'number' ? notes(docs) : docs, { new_edits: typeof docs === 'number' });
+  database.bulkDocs(typeof docs === 'number' ? notes(docs) : docs, {
+    new_edits: typeof docs === 'number',
+  });
   ail?.(couch);
-  const diagnosis = await diagnose(remote(url), { scratch: slowWrites(local(t, PouchDB), slow), ...options });
+  const diagnosis = await diagnose(remote(url), {
+    scratch: slowWrites(local(t, PouchDB), slow),
+    ...options,
+  });
   return { diagnosis, couch, found: diagnosis.findings.map(({ id }) => id) };
 }
 
@@ -34,7 +47,8 @@ const ailments = {
   tombstones: { docs: [...tombstones(400), ...edited(20, 1)] },
   histories: {
     docs: edited(90, 120),
-    ail: (couch) => couch.faults.add({ when: { path: /revs=true/ }, times: Infinity, action: faults.delay(50) }),
+    ail: (couch) =>
+      couch.faults.add({ when: { path: /revs=true/ }, times: Infinity, action: faults.delay(50) }),
   },
   filter: { ail: (couch) => slowFilter(couch, 2), options: { filter: 'app/mine' } },
   limit: { ail: (couch) => rateLimit(couch, 4) },
@@ -58,7 +72,10 @@ test('a healthy one: nothing stands out, and nothing was written', async (t) => 
   assert.deepEqual(diagnosis.skipped, []);
   assert.equal(couch.count(), diagnosis.requests);
   assert.ok(couch.count() <= 60, String(couch.count()));
-  assert.equal(couch.matching().every(({ method, url }) => method === 'GET' || /_bulk_get|_changes/.test(url)), true);
+  assert.equal(
+    couch.matching().every(({ method, url }) => method === 'GET' || /_bulk_get|_changes/.test(url)),
+    true,
+  );
 });
 
 test('a server without _bulk_get, and one whose feed fails', async (t) => {
@@ -67,20 +84,41 @@ test('a server without _bulk_get, and one whose feed fails', async (t) => {
   const { found } = await diagnosed(t, { ail: refuse(/_bulk_get/), latency: 15 });
   assert.deepEqual(found, ['single']);
   const { diagnosis } = await diagnosed(t, { ail: refuse(/_changes/) });
-  assert.deepEqual([diagnosis.summary, diagnosis.skipped], ['Not enough was measured to draw a conclusion.', ['the changes feed: the answer holds no rows (status 405)']]);
+  assert.deepEqual(
+    [diagnosis.summary, diagnosis.skipped],
+    [
+      'Not enough was measured to draw a conclusion.',
+      ['the changes feed: the answer holds no rows (status 405)'],
+    ],
+  );
 });
 
 test('a proxy that answers in place of the server is no healthy one, and one that would not wait shows a slow filter', async (t) => {
-  const instead = (/** @type {RegExp} */ path, /** @type {any} */ action) => (/** @type {any} */ couch) => couch.faults.add({ when: { path }, times: Infinity, action });
+  const instead =
+    (/** @type {RegExp} */ path, /** @type {any} */ action) => (/** @type {any} */ couch) =>
+      couch.faults.add({ when: { path }, times: Infinity, action });
   const { diagnosis } = await diagnosed(t, { ail: instead(/_bulk_get/, faults.html(200)) });
-  assert.deepEqual([diagnosis.prediction, diagnosis.skipped], [null, ['documents: the answer holds none (status 200)']]);
-  const gaveUp = { name: 'gave up', before: () => sleep(1000, { status: 504, headers: {}, body: 'Gateway Timeout' }) };
-  const { found } = await diagnosed(t, { ail: instead(/filter=/, gaveUp), options: { filter: 'app/mine' } });
+  assert.deepEqual(
+    [diagnosis.prediction, diagnosis.skipped],
+    [null, ['documents: the answer holds none (status 200)']],
+  );
+  const gaveUp = {
+    name: 'gave up',
+    before: () => sleep(1000, { status: 504, headers: {}, body: 'Gateway Timeout' }),
+  };
+  const { found } = await diagnosed(t, {
+    ail: instead(/filter=/, gaveUp),
+    options: { filter: 'app/mine' },
+  });
   assert.ok(found.includes('filter'), found.join());
 });
 
 test('large documents are not fetched again and again', async (t) => {
-  const { couch } = await diagnosed(t, { docs: [{ _id: 'large', text: 'x'.repeat(5e6) }].map((doc) => replicated(doc._id, [rev(1, 'a')], doc)) });
+  const { couch } = await diagnosed(t, {
+    docs: [{ _id: 'large', text: 'x'.repeat(5e6) }].map((doc) =>
+      replicated(doc._id, [rev(1, 'a')], doc),
+    ),
+  });
   assert.equal(couch.peak(/_bulk_get/), 1);
 });
 
@@ -96,8 +134,16 @@ test('what cannot be diagnosed is told in one sentence, after one request', asyn
   /** @type {[string, RegExp, string][]} */
   const cases = [
     [wrong, /^http:\S+\/db does not accept this user and password \(401\)\.$/, 'unauthorized'],
-    [couch.dbUrl('none', { user: 'admin' }), /^There is no database at http:\S+\/none \(404\)\.$/, 'not_found'],
-    ['http://127.0.0.1:1/db', /^http:\S+\/db cannot be reached: the connection was refused\.$/, 'unreachable'],
+    [
+      couch.dbUrl('none', { user: 'admin' }),
+      /^There is no database at http:\S+\/none \(404\)\.$/,
+      'not_found',
+    ],
+    [
+      'http://127.0.0.1:1/db',
+      /^http:\S+\/db cannot be reached: the connection was refused\.$/,
+      'unreachable',
+    ],
   ];
   for (const [at, message, code] of cases) {
     couch.clearLog();
@@ -109,10 +155,16 @@ test('what cannot be diagnosed is told in one sentence, after one request', asyn
   await assert.rejects(diagnose(new PouchDB(wrong)), { code: 'unauthorized' });
   assert.equal(couch.count(), 1);
   couch.faults.add({ when: () => true, action: faults.html(200) });
-  await assert.rejects(diagnose(remote(url)), { message: /does not respond like a CouchDB database/, code: 'not_couchdb' });
+  await assert.rejects(diagnose(remote(url)), {
+    message: /does not respond like a CouchDB database/,
+    code: 'not_couchdb',
+  });
   await assert.rejects(diagnose(local(t, PouchDB)), TypeError);
   const admin = remote(couch.dbUrl('db', { user: 'admin' }));
-  await assert.rejects(diagnose(admin, { filter: 'app/none' }), { message: /^The server rejected the filter \(404\): /, code: 'filter' });
+  await assert.rejects(diagnose(admin, { filter: 'app/none' }), {
+    message: /^The server rejected the filter \(404\): /,
+    code: 'filter',
+  });
 });
 
 test('stopped: it concludes from what it has', async (t) => {
@@ -123,7 +175,10 @@ test('stopped: it concludes from what it has', async (t) => {
     steps.push(doing);
     if (doing === 'documents') stop.abort();
   };
-  const { diagnosis, couch } = await diagnosed(t, { docs: tombstones(300), options: { signal: stop.signal, progress } });
+  const { diagnosis, couch } = await diagnosed(t, {
+    docs: tombstones(300),
+    options: { signal: stop.signal, progress },
+  });
   assert.deepEqual(steps, ['the network', 'the changes feed', 'documents']);
   assert.equal(diagnosis.findings[0].id, 'tombstones');
   assert.equal(diagnosis.prediction, null);

@@ -21,10 +21,17 @@ const bin = fileURLToPath(new URL('../../doctor/bin.js', import.meta.url));
  */
 function doctor(args, { env = {}, onStart } = {}) {
   return new Promise((resolve, reject) => {
-    const child = spawn(process.execPath, [bin, ...args], { env: { ...process.env, ...env }, stdio: ['ignore', 'pipe', 'pipe'] });
+    const child = spawn(process.execPath, [bin, ...args], {
+      env: { ...process.env, ...env },
+      stdio: ['ignore', 'pipe', 'pipe'],
+    });
     const text = { said: '', complained: '' };
-    child.stdout.on('data', (chunk) => { text.said += chunk; });
-    child.stderr.on('data', (chunk) => { text.complained += chunk; });
+    child.stdout.on('data', (chunk) => {
+      text.said += chunk;
+    });
+    child.stderr.on('data', (chunk) => {
+      text.complained += chunk;
+    });
     child.on('error', reject);
     child.on('close', (code) => resolve({ code: code ?? -1, ...text }));
     onStart?.(child);
@@ -52,8 +59,12 @@ test('without arguments it explains itself; wrong ones are named', async () => {
   assert.equal((await doctor(['--help'])).code, 0);
   /** @type {[string[], RegExp][]} */
   const cases = [
-    [['--jsno'], /'--jsno'/], [['syn', 'http://127.0.0.1:1/db'], /no command "syn"/], [['couch.example.com/notes'], /not the URL/], [['http://127.0.0.1:5984'], /Add the name of a database/],
-    [['sync', 'http://127.0.0.1:1/db'], /a folder/], [['http://127.0.0.1:1/db', '--selector', '{'], /expects JSON/],
+    [['--jsno'], /'--jsno'/],
+    [['syn', 'http://127.0.0.1:1/db'], /no command "syn"/],
+    [['couch.example.com/notes'], /not the URL/],
+    [['http://127.0.0.1:5984'], /Add the name of a database/],
+    [['sync', 'http://127.0.0.1:1/db'], /a folder/],
+    [['http://127.0.0.1:1/db', '--selector', '{'], /expects JSON/],
   ];
   for (const [args, message] of cases) {
     const { code, said, complained } = await doctor(args);
@@ -73,7 +84,9 @@ test('diagnose: findings, prediction and figures in 80 columns, and as JSON', as
   assert.match(said, /^\d\. 600 of 620 documents are deleted/m);
   assert.match(said, /with pouchdb-fast-sync +\d/);
   assertPlain(said);
-  const { findings, url: shown } = JSON.parse((await doctor([asked, '--json'], { env: { COUCH_PASSWORD: 'se%cret' } })).said);
+  const { findings, url: shown } = JSON.parse(
+    (await doctor([asked, '--json'], { env: { COUCH_PASSWORD: 'se%cret' } })).said,
+  );
   assert.ok(findings.some(({ id }) => id === 'tombstones'));
   assert.equal(shown, url);
   assert.equal(couch.matching(/^(PUT|DELETE)/).length, 0);
@@ -83,7 +96,11 @@ test('a wrong password is sent once, and one that is missing is asked for', asyn
   const { couch, url } = await scene(t, { docs: 1, users: { admin: 'secret' } });
   for (const command of [[], ['compare'], ['sync']]) {
     couch.clearLog();
-    const args = [...command, url.replace('//', '//admin@'), ...(command[0] === 'sync' ? [join(folder(t), 'db')] : [])];
+    const args = [
+      ...command,
+      url.replace('//', '//admin@'),
+      ...(command[0] === 'sync' ? [join(folder(t), 'db')] : []),
+    ];
     const { code, complained } = await doctor(args, { env: { COUCH_PASSWORD: 'wrong' } });
     assert.equal(code, 1);
     assert.match(complained, /^http:\S+ does not accept this user and password \(401\)\.\n$/);
@@ -91,7 +108,10 @@ test('a wrong password is sent once, and one that is missing is asked for', asyn
   }
   const anonymous = await doctor([url]);
   assert.match(anonymous.complained, /requires a user and password \(401\)\. .*COUCH_PASSWORD/);
-  assert.match((await doctor([url.replace('//', '//admin@')])).complained, /The password for admin is missing/);
+  assert.match(
+    (await doctor([url.replace('//', '//admin@')])).complained,
+    /The password for admin is missing/,
+  );
 });
 
 test('Ctrl-C: it concludes from what it has', async (t) => {
@@ -126,7 +146,9 @@ test('sync: into a folder, and on from there', async (t) => {
   assert.deepEqual([first.code, first.complained], [0, '']);
   assert.match(first.said, /^50 revisions written in .* holds 50 documents\.$/m);
   database.bulkDocs(notes(7, 100));
-  const { written, documents, complete } = JSON.parse((await doctor(['sync', url, path, '--json'])).said);
+  const { written, documents, complete } = JSON.parse(
+    (await doctor(['sync', url, path, '--json'])).said,
+  );
   assert.deepEqual({ written, documents, complete }, { written: 7, documents: 57, complete: true });
 
   const other = folder(t);
@@ -141,7 +163,10 @@ test('sync: into a folder, and on from there', async (t) => {
 
 test('compare: three times, and equal', async (t) => {
   const { url, database } = await scene(t, { docs: 60 });
-  const { rev } = database.put({ _id: 'gone', _attachments: { a: { content_type: 'text/plain', data: 'YWJj' } } });
+  const { rev } = database.put({
+    _id: 'gone',
+    _attachments: { a: { content_type: 'text/plain', data: 'YWJj' } },
+  });
   database.put({ _id: 'gone', _rev: rev, _deleted: true });
   const { code, said } = await doctor(['compare', url]);
   assert.equal(code, 0, said);

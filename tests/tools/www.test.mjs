@@ -26,7 +26,11 @@ let couch;
 
 before(async () => {
   await buildPage();
-  [chromium, site, couch] = await Promise.all([startChromium(), serve({ notes: NOTES, rtt: 20 }), startServer(login)]);
+  [chromium, site, couch] = await Promise.all([
+    startChromium(),
+    serve({ notes: NOTES, rtt: 20 }),
+    startServer(login),
+  ]);
   const docs = Array.from({ length: 40 }, (_, n) => ({ _id: `note-${n}`, n, text: 'Zürich 🙂' }));
   await ask('PUT', '/notes');
   await ask('POST', '/notes/_bulk_docs', { docs });
@@ -51,7 +55,10 @@ test('all three are run from the keyboard, and leave equal databases and nothing
   assert.ok(Number(table.Preflights[0]) > 0);
   assert.equal(await page.$eval('#aside', isHidden), true);
   assert.equal(await page.evaluate('document.activeElement.id'), 'result');
-  assert.equal(await page.$$eval('#waterfalls .kind, #chart .line', (lines) => lines.length > 9), true);
+  assert.equal(
+    await page.$$eval('#waterfalls .kind, #chart .line', (lines) => lines.length > 9),
+    true,
+  );
   const bars = await page.$$eval('progress', (all) => all.map((bar) => bar.value));
   assert.deepEqual(bars, [1, 1, 1]);
   await checkLayout(page, 'done');
@@ -65,7 +72,9 @@ test('settings are used; cancelling leaves nothing; a second tab waits', async (
   await set(page, 'rtt', '400');
   const release = await holdDocuments(page);
   await page.click('#run');
-  await page.waitForFunction(`document.querySelector('#status').textContent === 'fast-sync is syncing.'`);
+  await page.waitForFunction(
+    `document.querySelector('#status').textContent === 'fast-sync is syncing.'`,
+  );
   await page.waitForSelector('#waterfall-fast .kind.feed');
   await checkLayout(page, 'running');
 
@@ -79,15 +88,27 @@ test('settings are used; cancelling leaves nothing; a second tab waits', async (
   await page.click('#cancel');
   await finish(page, /^Cancelled/);
   await checkLayout(page, 'cancelled');
-  assert.deepEqual(await page.$$eval('#stock .figures, #tuned .figures, #fast .figures', (all) => all.map((one) => one.textContent)), ['cancelled', 'cancelled', 'cancelled']);
-  assert.deepEqual(await page.$$eval('#result, #waterfall-stock', (all) => all.map((one) => /** @type {any} */ (one).hidden)), [true, true]);
+  assert.deepEqual(
+    await page.$$eval('#stock .figures, #tuned .figures, #fast .figures', (all) =>
+      all.map((one) => one.textContent),
+    ),
+    ['cancelled', 'cancelled', 'cancelled'],
+  );
+  assert.deepEqual(
+    await page.$$eval('#result, #waterfall-stock', (all) =>
+      all.map((one) => /** @type {any} */ (one).hidden),
+    ),
+    [true, true],
+  );
   await assertNothingLeft(page);
 
   await release();
   await set(page, 'rtt', '0');
   await page.click('#run');
   await finish(page, /^Done: the databases are equal/);
-  const attachments = await page.$eval('#kinds .attachments', (swatch) => [...(swatch.closest('tr')?.cells ?? [])].map((cell) => cell.textContent));
+  const attachments = await page.$eval('#kinds .attachments', (swatch) =>
+    [...(swatch.closest('tr')?.cells ?? [])].map((cell) => cell.textContent),
+  );
   assert.match(String(attachments[1]), /^[1-9]/);
   assert.equal(attachments[3], 'with the documents');
   assert.deepEqual(messages, []);
@@ -99,17 +120,35 @@ test('mistakes are told in words, and nothing is created', async (t) => {
   await page.keyboard.press('ArrowRight');
   assert.equal(await page.$eval('#own-fields', isHidden), false);
   const closed = await plainServer(t, (_request, response) => response.end('{}'));
-  const careful = await plainServer(t, (_request, response) => response.setHeader('access-control-allow-origin', '*').end('{"db_name":"notes"}'));
-  const pages = await plainServer(t, ({ headers }, response) => response.setHeader('access-control-allow-origin', headers.origin ?? '*')
-    .setHeader('access-control-allow-credentials', 'true').end('{"hello":"world"}'));
+  const careful = await plainServer(t, (_request, response) =>
+    response.setHeader('access-control-allow-origin', '*').end('{"db_name":"notes"}'),
+  );
+  const pages = await plainServer(t, ({ headers }, response) =>
+    response
+      .setHeader('access-control-allow-origin', headers.origin ?? '*')
+      .setHeader('access-control-allow-credentials', 'true')
+      .end('{"hello":"world"}'),
+  );
 
   /** @type {[url: string, user: string, password: string, words: RegExp, focus: string][]} */
   const mistakes = [
     ['notes', '', '', /not a URL/, 'url'],
     [couch.origin, '', '', /is a server\. Add the name/, 'url'],
     [`${couch.origin}/notes`, '', '', /requires a user and a password \(401\)/, 'user'],
-    [`${couch.origin}/notes`, 'anna', 'wrong', /does not accept “anna” and this password \(401\)/, 'password'],
-    [`${couch.origin}/missing`, 'anna', login.password, /There is no database at .*missing \(404\)\. Nothing was created/, 'url'],
+    [
+      `${couch.origin}/notes`,
+      'anna',
+      'wrong',
+      /does not accept “anna” and this password \(401\)/,
+      'password',
+    ],
+    [
+      `${couch.origin}/missing`,
+      'anna',
+      login.password,
+      /There is no database at .*missing \(404\)\. Nothing was created/,
+      'url',
+    ],
     ['http://127.0.0.1:9/notes', '', '', /cannot be reached/, 'url'],
     [`${closed}/notes`, '', '', /CORS.*enable_cors/s, 'url'],
     [`${careful}/notes`, '', '', /CORS.*credentials = true/s, 'url'],
@@ -120,7 +159,9 @@ test('mistakes are told in words, and nothing is created', async (t) => {
     await set(page, 'user', user);
     await set(page, 'password', password);
     await page.click('#run');
-    await page.waitForFunction(`!document.querySelector('#run').disabled && !document.querySelector('#problem').hidden`);
+    await page.waitForFunction(
+      `!document.querySelector('#run').disabled && !document.querySelector('#problem').hidden`,
+    );
     assert.match(await page.$eval('#problem', text), words);
     assert.equal(await page.evaluate('document.activeElement.id'), focus);
   }
@@ -134,15 +175,30 @@ test('a sync that fails is told, without a drawing, and gone when the next one b
   await page.keyboard.press('ArrowRight');
   // Lets itself be looked at, and answers nothing else.
   const broken = await plainServer(t, (request, response) => {
-    response.setHeader('access-control-allow-origin', request.headers.origin ?? '*').setHeader('access-control-allow-credentials', 'true');
-    response.setHeader('access-control-allow-headers', 'content-type').setHeader('content-type', 'application/json');
+    response
+      .setHeader('access-control-allow-origin', request.headers.origin ?? '*')
+      .setHeader('access-control-allow-credentials', 'true');
+    response
+      .setHeader('access-control-allow-headers', 'content-type')
+      .setHeader('content-type', 'application/json');
     const isDatabase = /^\/notes\/?$/.test(request.url ?? '');
-    response.writeHead(isDatabase || request.method === 'OPTIONS' ? 200 : 400).end(isDatabase ? '{"db_name":"notes","doc_count":3}' : '{"error":"bad_request","reason":"broken for the test"}');
+    response
+      .writeHead(isDatabase || request.method === 'OPTIONS' ? 200 : 400)
+      .end(
+        isDatabase
+          ? '{"db_name":"notes","doc_count":3}'
+          : '{"error":"bad_request","reason":"broken for the test"}',
+      );
   });
   await set(page, 'url', `${broken}/notes`);
   await page.click('#run');
   await finish(page, /failed: broken for the test/);
-  assert.deepEqual(await page.$$eval('#over-time, #requests, #result', (all) => all.map((one) => /** @type {any} */ (one).hidden)), [true, true, true]);
+  assert.deepEqual(
+    await page.$$eval('#over-time, #requests, #result', (all) =>
+      all.map((one) => /** @type {any} */ (one).hidden),
+    ),
+    [true, true, true],
+  );
   await checkLayout(page, 'failed');
   await set(page, 'url', 'notes');
   await page.click('#run');
@@ -151,7 +207,9 @@ test('a sync that fails is told, without a drawing, and gone when the next one b
 });
 
 test('one request fails: PouchDB alone loses documents, and the page says how many', async (t) => {
-  const { couch: server, url } = await scene(t, { docs: Array.from({ length: 1_000 }, (_, n) => ({ _id: `note-${n}` })) });
+  const { couch: server, url } = await scene(t, {
+    docs: Array.from({ length: 1_000 }, (_, n) => ({ _id: `note-${n}` })),
+  });
   delayStockRetry(t, server, 1_000);
   const host = await serveFolder();
   t.after(() => host.stop());
@@ -165,14 +223,19 @@ test('one request fails: PouchDB alone loses documents, and the page says how ma
   // How many, depends on what was under way.
   const missing = 1_000 - Number(stock);
   assert.ok(missing > 0);
-  assert.match(await page.$eval('#verdict', text), new RegExp(`^${missing}documents are missing with PouchDB alone`));
+  assert.match(
+    await page.$eval('#verdict', text),
+    new RegExp(`^${missing}documents are missing with PouchDB alone`),
+  );
   await checkLayout(page, 'fails');
   await assertNothingLeft(page);
 });
 
 test('a request for // is answered', async () => {
   const { hostname, port } = new URL(site.url);
-  const response = await new Promise((resolve, reject) => request({ hostname, port, path: '//' }, resolve).on('error', reject).end());
+  const response = await new Promise((resolve, reject) =>
+    request({ hostname, port, path: '//' }, resolve).on('error', reject).end(),
+  );
   assert.equal(/** @type {any} */ (response).statusCode, 404);
 });
 
@@ -207,7 +270,11 @@ test('where a policy refuses WebAssembly, the page says that the plugin ran with
 });
 
 test('the doctor asks the server of the form, answers in words, and leaves nothing', async (t) => {
-  const { couch: server, url } = await scene(t, { docs: 200, users: { admin: 'secret' }, latency: 90 });
+  const { couch: server, url } = await scene(t, {
+    docs: 200,
+    users: { admin: 'secret' },
+    latency: 90,
+  });
   const host = await serveFolder();
   t.after(() => host.stop());
   const { page } = await open(t, host.url);
@@ -221,8 +288,13 @@ test('the doctor asks the server of the form, answers in words, and leaves nothi
   assert.match(report, /In this browser, a first sync takes about/);
   assert.equal(server.matching(/^(PUT|DELETE)/).length, 0);
   await page.waitForSelector('#doctor button:enabled');
-  const left = await page.evaluate(async () => (await indexedDB.databases()).map(({ name }) => name));
-  assert.deepEqual(left.filter((name) => name?.includes('doctor')), []);
+  const left = await page.evaluate(async () =>
+    (await indexedDB.databases()).map(({ name }) => name),
+  );
+  assert.deepEqual(
+    left.filter((name) => name?.includes('doctor')),
+    [],
+  );
 });
 
 /** @param {import('node:test').TestContext} t @param {string} url */
@@ -236,7 +308,8 @@ async function open(t, url) {
   const messages = [];
   page.on('console', (message) => {
     // The browser itself reports that a checkpoint, which a first sync asks for, is not there.
-    if (['error', 'warn'].includes(message.type()) && !/\b404\b/.test(message.text())) messages.push(message.text());
+    if (['error', 'warn'].includes(message.type()) && !/\b404\b/.test(message.text()))
+      messages.push(message.text());
   });
   page.on('pageerror', (error) => messages.push(String(error)));
   await page.goto(url);
@@ -252,9 +325,17 @@ async function open(t, url) {
  */
 function delayStockRetry(t, server, lastSeq) {
   // The last one that succeeds (demo/failing.mjs). The other contestants have larger pages.
-  const seventhPage = () => server.matching(/_changes/).find(({ query }) => query.limit === '100' && parseInt(query.since) === 600);
-  const hasLastCheckpoint = () => server.matching(/^PUT .*_local/)
-    .some(({ id, status, bodyJSON }) => id > seventhPage().id && status === 201 && parseInt(bodyJSON.last_seq) === lastSeq);
+  const seventhPage = () =>
+    server
+      .matching(/_changes/)
+      .find(({ query }) => query.limit === '100' && parseInt(query.since) === 600);
+  const hasLastCheckpoint = () =>
+    server
+      .matching(/^PUT .*_local/)
+      .some(
+        ({ id, status, bodyJSON }) =>
+          id > seventhPage().id && status === 201 && parseInt(bodyJSON.last_seq) === lastSeq,
+      );
   server.faults.add({
     when: ({ method, path }) => method === 'GET' && path === '/' && seventhPage() !== undefined,
     action: { name: 'wait for the checkpoint', before: () => waitFor(t, hasLastCheckpoint) },
@@ -286,9 +367,15 @@ async function checkLayout(page, name) {
   for (const width of [360, 1280]) {
     await page.setViewport({ width, height: 800 });
     // The drawings follow the width in a frame of their own.
-    await page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))));
+    await page.evaluate(
+      () => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))),
+    );
     if (process.env.SCREENSHOTS) await saveScreenshots(page, `${name}-${width}`);
-    const tooWide = await page.$$eval('html, #form, #stage, #stage > section', (boxes) => boxes.filter(({ scrollWidth, clientWidth }) => scrollWidth > clientWidth).map(({ id, scrollWidth }) => `${id} ${scrollWidth}`));
+    const tooWide = await page.$$eval('html, #form, #stage, #stage > section', (boxes) =>
+      boxes
+        .filter(({ scrollWidth, clientWidth }) => scrollWidth > clientWidth)
+        .map(({ id, scrollWidth }) => `${id} ${scrollWidth}`),
+    );
     assert.deepEqual(tooWide, [], `${name} on a screen of ${width}`);
   }
 }
@@ -297,7 +384,7 @@ async function checkLayout(page, name) {
 async function tabTo(page, id) {
   for (let presses = 0; presses < 12; presses++) {
     await page.keyboard.press('Tab');
-    if (await page.evaluate('document.activeElement.id') === id) return;
+    if ((await page.evaluate('document.activeElement.id')) === id) return;
   }
   assert.fail(`#${id} is not reached by Tab`);
 }
@@ -310,26 +397,36 @@ async function finish(page, status) {
 
 /** @param {import('puppeteer-core').Page} page @returns {Promise<Record<string, string[]>>} */
 async function figures(page) {
-  return Object.fromEntries(await page.$$eval('#figures tbody tr', (rows) => rows.map((row) => {
-    const [head, ...cells] = [...row.cells].map(({ textContent }) => textContent ?? '');
-    return [head, cells];
-  })));
+  return Object.fromEntries(
+    await page.$$eval('#figures tbody tr', (rows) =>
+      rows.map((row) => {
+        const [head, ...cells] = [...row.cells].map(({ textContent }) => textContent ?? '');
+        return [head, cells];
+      }),
+    ),
+  );
 }
 
 /** @param {import('puppeteer-core').Page} page */
 async function assertNothingLeft(page) {
   const left = await page.evaluate(async () => ({
-    databases: (await indexedDB.databases()).map(({ name }) => name), stored: localStorage.length + sessionStorage.length, cookies: document.cookie,
+    databases: (await indexedDB.databases()).map(({ name }) => name),
+    stored: localStorage.length + sessionStorage.length,
+    cookies: document.cookie,
   }));
   assert.deepEqual(left, { databases: [], stored: 0, cookies: '' });
 }
 
 /** @param {import('puppeteer-core').Page} page @param {string} id @param {string} to */
 async function set(page, id, to) {
-  await page.$eval(`#${id}`, (input, v) => {
-    /** @type {any} */ (input).value = v;
-    input.dispatchEvent(new Event('input', { bubbles: true }));
-  }, to);
+  await page.$eval(
+    `#${id}`,
+    (input, v) => {
+      /** @type {any} */ (input).value = v;
+      input.dispatchEvent(new Event('input', { bubbles: true }));
+    },
+    to,
+  );
 }
 
 /** @param {import('node:test').TestContext} t @param {import('node:http').RequestListener} listener */
@@ -343,7 +440,11 @@ async function plainServer(t, listener) {
 /** Of the server with the login. @param {string} method @param {string} path @param {object} [body] */
 async function ask(method, path, body) {
   const authorization = `Basic ${Buffer.from(`${login.user}:${login.password}`).toString('base64')}`;
-  return fetch(couch.origin + path, { method, headers: { 'content-type': 'application/json', authorization }, body: body && JSON.stringify(body) });
+  return fetch(couch.origin + path, {
+    method,
+    headers: { 'content-type': 'application/json', authorization },
+    body: body && JSON.stringify(body),
+  });
 }
 
 const isHidden = (/** @type {any} */ element) => element.offsetParent === null;

@@ -9,14 +9,18 @@ import { inBrowser } from '../support/browsers.mjs';
 import { openDevTools, openTab, until } from '../support/stage.mjs';
 
 const COUNT = 400;
-const large = Array.from({ length: COUNT }, (_, at) => ({ _id: `large-${at}`, text: randomBytes(4_000).toString('base64') }));
+const large = Array.from({ length: COUNT }, (_, at) => ({
+  _id: `large-${at}`,
+  text: randomBytes(4_000).toString('base64'),
+}));
 
 /** @param {import('node:test').TestContext} t @param {import('../support/stage.mjs').Tab} tab */
 async function storage(t, tab) {
   const origin = await tab.page.evaluate(() => globalThis.location.origin);
   const session = await openDevTools(t, tab.page);
   return {
-    room: (/** @type {number} */ quotaSize) => session.send('Storage.overrideQuotaForOrigin', { origin, quotaSize }),
+    room: (/** @type {number} */ quotaSize) =>
+      session.send('Storage.overrideQuotaForOrigin', { origin, quotaSize }),
     /** The browser closes the databases, and deletes them. */
     evict: () => session.send('Storage.clearDataForOrigin', { origin, storageTypes: 'indexeddb' }),
   };
@@ -53,27 +57,33 @@ inBrowser('chromium', (kind) => {
   for (const adapter of kind.adapters) {
     const name = (/** @type {string} */ what) => `${kind.name}, ${adapter}: ${what}`;
 
-    test(name('a full disk is reported; with retry, the sync goes on once there is room'), async (t) => {
-      const { database, url } = await scene(t, { docs: large });
-      const tab = await openTab(t, kind);
-      const { room } = await storage(t, tab);
-      // Before anything is written: Chromium remembers for half a minute that there was room.
-      await room(750_000);
-      await tab.call('open', 'fast', adapter);
-      const { error } = await tab.call('run', 'fast', 'pull', url);
-      assert.equal(error?.code, 'fast_sync_storage_full', JSON.stringify(error));
-      await tab.call('begin', 'fast', 'sync', url, { live: true, retry: true });
-      const seen = async () => (await tab.call('seen', 'fast'));
-      for (const count of [1, 2, 3]) {
-        await until(`failure ${count}`, async () => (await seen()).failures.length >= count);
-      }
-      assert.deepEqual(new Set((await seen()).failures), new Set(['fast_sync_storage_full']));
-      await room(1_000_000_000);
-      await until('the last document', async () => await tab.call('count', 'fast').catch(() => 0) === COUNT);
-      await tab.call('write', 'fast', notes(1));
-      await until('the push', () => database.docs.size === COUNT + 1);
-      compare(serverSnapshot(database), await tab.contents('fast'), 'the server and the browser');
-    });
+    test(
+      name('a full disk is reported; with retry, the sync goes on once there is room'),
+      async (t) => {
+        const { database, url } = await scene(t, { docs: large });
+        const tab = await openTab(t, kind);
+        const { room } = await storage(t, tab);
+        // Before anything is written: Chromium remembers for half a minute that there was room.
+        await room(750_000);
+        await tab.call('open', 'fast', adapter);
+        const { error } = await tab.call('run', 'fast', 'pull', url);
+        assert.equal(error?.code, 'fast_sync_storage_full', JSON.stringify(error));
+        await tab.call('begin', 'fast', 'sync', url, { live: true, retry: true });
+        const seen = async () => await tab.call('seen', 'fast');
+        for (const count of [1, 2, 3]) {
+          await until(`failure ${count}`, async () => (await seen()).failures.length >= count);
+        }
+        assert.deepEqual(new Set((await seen()).failures), new Set(['fast_sync_storage_full']));
+        await room(1_000_000_000);
+        await until(
+          'the last document',
+          async () => (await tab.call('count', 'fast').catch(() => 0)) === COUNT,
+        );
+        await tab.call('write', 'fast', notes(1));
+        await until('the push', () => database.docs.size === COUNT + 1);
+        compare(serverSnapshot(database), await tab.contents('fast'), 'the server and the browser');
+      },
+    );
 
     test(name('a database that the browser deleted is not created again'), async (t) => {
       const { url } = await scene(t, { docs: 50 });
@@ -82,13 +92,21 @@ inBrowser('chromium', (kind) => {
       await tab.call('open', 'fast', adapter);
       await tab.call('run', 'fast', 'sync', url);
       // Watched through a separate connection: a call to PouchDB's `indexeddb` may itself recreate the database.
-      const watched = await tab.page.evaluateHandle(() => new Promise((resolve) => {
-        const request = globalThis.indexedDB.open('_pouch_fast');
-        request.onsuccess = () => {
-          const connection = request.result;
-          resolve({ connection, closed: new Promise((onClose) => { connection.onclose = () => onClose(null); }) });
-        };
-      }));
+      const watched = await tab.page.evaluateHandle(
+        () =>
+          new Promise((resolve) => {
+            const request = globalThis.indexedDB.open('_pouch_fast');
+            request.onsuccess = () => {
+              const connection = request.result;
+              resolve({
+                connection,
+                closed: new Promise((onClose) => {
+                  connection.onclose = () => onClose(null);
+                }),
+              });
+            };
+          }),
+      );
       await evict();
       await watched.evaluate(({ closed }) => closed);
       const { error } = await tab.call('run', 'fast', 'pull', url, { retry: true });

@@ -26,20 +26,29 @@ inBrowser('chromium', (kind) => {
         return tab;
       };
       const tabs = [await open(), await open()];
-      const begin = (/** @type {any} */ tab) => tab.call('begin', name, 'sync', couch.dbUrl(name), { live: true, retry: true });
+      const begin = (/** @type {any} */ tab) =>
+        tab.call('begin', name, 'sync', couch.dbUrl(name), { live: true, retry: true });
       for (const tab of tabs) await begin(tab);
       const work = async (/** @type {number} */ at, /** @type {number} */ count) => {
         for (let edit = 0; edit < count; edit += 1) {
-          const doc = { _id: `tab-${at}-${Math.floor(Math.random() * 4)}`, text: `${Math.random()}` };
+          const doc = {
+            _id: `tab-${at}-${Math.floor(Math.random() * 4)}`,
+            text: `${Math.random()}`,
+          };
           await tabs[at].call('edit', name, [doc]);
           written.set(doc._id, doc.text);
           if (Math.random() < 0.3) await sleep(Math.random() * 300);
         }
       };
-      const isMissing = (/** @type {string} */ id) => /** @type {any} */ (database.get(id))?.text !== written.get(id);
+      const isMissing = (/** @type {string} */ id) =>
+        /** @type {any} */ (database.get(id))?.text !== written.get(id);
       await Promise.all([work(0, 15), work(1, 5)]);
       // While both are open, everything arrives without a reload.
-      if (round % 2 === 0) await until(`round ${round}: everything on the server`, () => ![...written.keys()].some(isMissing));
+      if (round % 2 === 0)
+        await until(
+          `round ${round}: everything on the server`,
+          () => ![...written.keys()].some(isMissing),
+        );
       await work(1, 2);
       await tabs[1].page.close();
       await work(0, 3);
@@ -48,7 +57,11 @@ inBrowser('chromium', (kind) => {
       const { error } = await last.call('run', name, 'sync', couch.dbUrl(name));
       assert.equal(error, undefined);
       for (const [id, text] of written) {
-        assert.equal((await last.call('read', name, id)).text, text, `round ${round}: ${id} in the browser`);
+        assert.equal(
+          (await last.call('read', name, id)).text,
+          text,
+          `round ${round}: ${id} in the browser`,
+        );
         assert.ok(!isMissing(id), `round ${round}: ${id} on the server`);
       }
       await last.page.close();

@@ -11,7 +11,10 @@ const TIMEOUT_MS = 60_000;
 /** @typedef {{ name: string, adapters: string[], start: () => Promise<import('puppeteer-core').Browser> }} Kind */
 
 const CHROMIUM_FLAGS = [
-  '--disable-gpu', '--disable-quic', '--disable-component-update', '--no-startup-window',
+  '--disable-gpu',
+  '--disable-quic',
+  '--disable-component-update',
+  '--no-startup-window',
   // Each new context would otherwise start renderers for its address bar, and a spare one.
   '--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,SpareRendererForSitePerProcess',
   // A page that is left has to end, because its tab is reused.
@@ -28,9 +31,14 @@ const kinds = {
   firefox: {
     name: 'Firefox',
     adapters: ['indexeddb', 'idb'],
-    start: () => launch({ ...launchOptions, browser: 'firefox', executablePath: executableOf('firefox') }),
+    start: () =>
+      launch({ ...launchOptions, browser: 'firefox', executablePath: executableOf('firefox') }),
   },
-  webkit: { name: 'WebKit', adapters: ['indexeddb'], start: () => /** @type {any} */ (launchWebKit(executableOf('webkit'))) },
+  webkit: {
+    name: 'WebKit',
+    adapters: ['indexeddb'],
+    start: () => /** @type {any} */ (launchWebKit(executableOf('webkit'))),
+  },
 };
 
 /** The test files of a process share their browsers. @type {Map<string, Kind>} */
@@ -66,7 +74,8 @@ export function inEachBrowser(define) {
  */
 export function inBrowser(id, define) {
   const kind = kinds[id];
-  if (!kind) throw new Error(`Unknown browser "${id}". Choose from: ${Object.keys(kinds).join(', ')}`);
+  if (!kind)
+    throw new Error(`Unknown browser "${id}". Choose from: ${Object.keys(kinds).join(', ')}`);
   if (!sharedKinds.has(id)) sharedKinds.set(id, launchOnce(kind));
   define(sharedKinds.get(id));
 }
@@ -81,7 +90,11 @@ function launchOnce(kind) {
 
 /** Options for a test that uses the `idb` adapter. @param {Kind} kind */
 export function requiresIdb({ name, adapters }) {
-  return { skip: !adapters.includes('idb') && `PouchDB's idb adapter hangs in ${name} for Linux, also without the plugin` };
+  return {
+    skip:
+      !adapters.includes('idb') &&
+      `PouchDB's idb adapter hangs in ${name} for Linux, also without the plugin`,
+  };
 }
 
 /** @param {import('../../../scripts/lib/browsers.mjs').BrowserId} id */

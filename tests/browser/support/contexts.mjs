@@ -21,7 +21,7 @@ export async function openContext(kind) {
   const pages = [];
   return {
     async newPage() {
-      const page = idlePages.pop() ?? await sharedContext.newPage();
+      const page = idlePages.pop() ?? (await sharedContext.newPage());
       pages.push(page);
       await page.bringToFront();
       return page;
@@ -31,7 +31,7 @@ export async function openContext(kind) {
         if (!page.isClosed()) await recycle(page);
       }
       // Cookies are shared between the ports of a host.
-      await sharedContext.deleteCookie(...await sharedContext.cookies());
+      await sharedContext.deleteCookie(...(await sharedContext.cookies()));
     },
   };
 }

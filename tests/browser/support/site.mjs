@@ -11,7 +11,14 @@ const here = fileURLToPath(new URL('.', import.meta.url));
 const dist = fileURLToPath(new URL('../../../node_modules/pouchdb/dist/', import.meta.url));
 
 /** PouchDB once for stock, once more for the plugin, then the stage that uses both. */
-const scripts = ['/pouchdb.js', '/indexeddb.js', '/keep-stock.js', '/pouchdb.js', '/indexeddb.js', '/stage.js'];
+const scripts = [
+  '/pouchdb.js',
+  '/indexeddb.js',
+  '/keep-stock.js',
+  '/pouchdb.js',
+  '/indexeddb.js',
+  '/stage.js',
+];
 const page = `<!doctype html><meta charset="utf-8"><title>test</title><link rel="icon" href="data:,">
 ${scripts.map((src) => `<script src="${src}"></script>`).join('\n')}`;
 
@@ -21,8 +28,14 @@ let bundled;
 /** One classic script, with dist/ in it as a bundler would put it into a user's. */
 function bundle() {
   bundled ??= build({
-    entryPoints: [`${here}page/stage.js`], bundle: true, write: false, format: 'iife', platform: 'browser', target: 'es2022',
-    alias: { 'node:assert/strict': `${here}page/assert.js` }, define: { global: 'globalThis' },
+    entryPoints: [`${here}page/stage.js`],
+    bundle: true,
+    write: false,
+    format: 'iife',
+    platform: 'browser',
+    target: 'es2022',
+    alias: { 'node:assert/strict': `${here}page/assert.js` },
+    define: { global: 'globalThis' },
   }).then(({ outputFiles: [file] }) => file.text);
   return bundled;
 }
@@ -43,7 +56,10 @@ export async function startSite({ policy } = {}) {
   const server = createServer(async (request, response) => {
     const { pathname } = new URL(request.url ?? '/', 'http://site');
     const text = await files[pathname]?.();
-    response.setHeader('Content-Type', text ? 'text/javascript; charset=utf-8' : 'text/html; charset=utf-8');
+    response.setHeader(
+      'Content-Type',
+      text ? 'text/javascript; charset=utf-8' : 'text/html; charset=utf-8',
+    );
     if (policy) response.setHeader('Content-Security-Policy', policy);
     response.end(text ?? page);
   });

@@ -20,7 +20,7 @@ export const MODES = { fast: {}, plain: { policy: "script-src 'self'" } };
  */
 export async function until(what, holds) {
   const end = performance.now() + PATIENCE;
-  while (!await holds()) {
+  while (!(await holds())) {
     if (performance.now() > end) throw new Error(`waited in vain: ${what}`);
     await sleep(POLL_INTERVAL_MS);
   }
@@ -34,7 +34,8 @@ export class Tab {
     this.messages = [];
     page.on('console', (message) => {
       // A checkpoint that a first sync looks for is not there, which the browser and PouchDB say.
-      if (['error', 'warn'].includes(message.type()) && !/\b404\b/.test(message.text())) this.messages.push(message.text());
+      if (['error', 'warn'].includes(message.type()) && !/\b404\b/.test(message.text()))
+        this.messages.push(message.text());
     });
     page.on('pageerror', (error) => this.messages.push(String(error)));
   }
@@ -45,7 +46,11 @@ export class Tab {
    * @returns {Promise<any>}
    */
   async call(method, ...args) {
-    const answer = await this.page.evaluate((name, given) => /** @type {any} */ (globalThis).call(name, given), method, JSON.stringify(args));
+    const answer = await this.page.evaluate(
+      (name, given) => /** @type {any} */ (globalThis).call(name, given),
+      method,
+      JSON.stringify(args),
+    );
     return JSON.parse(answer);
   }
 

@@ -14,7 +14,9 @@ const LOOK = 20;
 /** @param {string} binary the browser */
 export async function launchWebKit(binary) {
   // Xvfb chooses the display itself. `xvfb-run -a` can give two test files the same one.
-  const xvfb = spawn('Xvfb', ['-displayfd', '1', '-nolisten', 'tcp', '-noreset'], { stdio: ['ignore', 'pipe', 'ignore'] });
+  const xvfb = spawn('Xvfb', ['-displayfd', '1', '-nolisten', 'tcp', '-noreset'], {
+    stdio: ['ignore', 'pipe', 'ignore'],
+  });
   process.once('exit', () => xvfb.kill());
   const [display] = await once(xvfb.stdout, 'data', { signal: AbortSignal.timeout(PATIENCE) });
   const port = await freePort();
@@ -37,12 +39,18 @@ export async function launchWebKit(binary) {
 /** @param {number} port of the driver @param {string} binary @param {() => void} end */
 async function connect(port, binary, end) {
   const base = `http://127.0.0.1:${port}`;
-  for (let left = PATIENCE / 100; !(await send(base, 'GET', '/status').catch(() => null)); left -= 1) {
+  for (
+    let left = PATIENCE / 100;
+    !(await send(base, 'GET', '/status').catch(() => null));
+    left -= 1
+  ) {
     if (left <= 0) throw new Error('WebKitWebDriver does not answer');
     await sleep(100);
   }
   const wanted = { 'webkitgtk:browserOptions': { binary, args: ['--automation'] } };
-  const { sessionId } = await send(base, 'POST', '/session', { capabilities: { alwaysMatch: wanted } });
+  const { sessionId } = await send(base, 'POST', '/session', {
+    capabilities: { alwaysMatch: wanted },
+  });
   const session = `${base}/session/${sessionId}`;
   return new Browser(session, await send(session, 'GET', '/window'), end);
 }
@@ -76,7 +84,9 @@ class Browser {
     const pages = [];
     return {
       newPage: async () => {
-        const { handle } = await this.command(this.first, 'POST', '/window/new', { type: 'window' });
+        const { handle } = await this.command(this.first, 'POST', '/window/new', {
+          type: 'window',
+        });
         pages.push(new Page(this, handle));
         return pages[pages.length - 1];
       },
@@ -123,10 +133,17 @@ class Page extends EventEmitter {
    */
   async evaluate(call, ...args) {
     const id = `answer${Math.random()}`;
-    await this.run(`const [id, ...args] = arguments;
-      Promise.resolve((${call})(...args)).then((value) => { window[id] = { value }; }, (error) => { window[id] = { error: String(error) }; });`, id, ...args);
+    await this.run(
+      `const [id, ...args] = arguments;
+      Promise.resolve((${call})(...args)).then((value) => { window[id] = { value }; }, (error) => { window[id] = { error: String(error) }; });`,
+      id,
+      ...args,
+    );
     for (;;) {
-      const answer = await this.run('const found = window[arguments[0]]; delete window[arguments[0]]; return found ?? null;', id);
+      const answer = await this.run(
+        'const found = window[arguments[0]]; delete window[arguments[0]]; return found ?? null;',
+        id,
+      );
       if (answer?.error) throw new Error(answer.error);
       if (answer) return answer.value;
       await sleep(LOOK);
@@ -142,7 +159,11 @@ class Page extends EventEmitter {
 
 /** @param {string} base @param {string} method @param {string} path @param {any} [body] */
 async function send(base, method, path, body) {
-  const answer = await fetch(base + path, { method, body: body && JSON.stringify(body), signal: AbortSignal.timeout(PATIENCE) });
+  const answer = await fetch(base + path, {
+    method,
+    body: body && JSON.stringify(body),
+    signal: AbortSignal.timeout(PATIENCE),
+  });
   const { value } = /** @type {any} */ (await answer.json());
   if (!answer.ok) throw new Error(`${value.error}: ${value.message}`);
   return value;

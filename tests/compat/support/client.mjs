@@ -30,7 +30,8 @@ export async function roundTrip(PouchDB, fastSync, { url, docs, useWasm }) {
   const livePull = sender.replicate.from(url, { live: true });
   const livePush = receiver.replicate.to(url, { live: true });
   const ended = Promise.all([livePull, livePush]);
-  const nextPullEvent = (name) => Promise.race([ended, new Promise((resolve) => livePull.once(name, resolve))]);
+  const nextPullEvent = (name) =>
+    Promise.race([ended, new Promise((resolve) => livePull.once(name, resolve))]);
   await nextPullEvent('paused');
   await Promise.all([nextPullEvent('change'), receiver.put({ _id: 'live-edit' })]);
   await sender.get('live-edit');

@@ -19,13 +19,20 @@ import { startServerProcess } from '../../../scripts/lib/server-process.mjs';
  * @param {string} [options.bodyLimit] as in `64k`
  * @param {boolean} [options.tls] with a self-signed certificate, and HTTP/2
  */
-export async function startNginx(t, { prefix, upstream, subPath = '', bodyLimit = '50m', tls = false }) {
+export async function startNginx(
+  t,
+  { prefix, upstream, subPath = '', bodyLimit = '50m', tls = false },
+) {
   const tempDir = mkdtempSync(join(tmpdir(), 'fast-sync-nginx-'));
   if (tls) createCertificate(prefix, tempDir);
   const { origin, username, password } = new URL(upstream);
   const port = await freePort();
-  const tempPaths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((kind) => `${kind}_temp_path ${kind};`);
-  writeFileSync(join(tempDir, 'nginx.conf'), `
+  const tempPaths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
+    (kind) => `${kind}_temp_path ${kind};`,
+  );
+  writeFileSync(
+    join(tempDir, 'nginx.conf'),
+    `
     ${process.getuid() === 0 ? 'user root;' : ''}
     daemon off;
     master_process off;
@@ -51,7 +58,8 @@ export async function startNginx(t, { prefix, upstream, subPath = '', bodyLimit 
           proxy_buffering off;
         }
       }
-    }`);
+    }`,
+  );
   const { stop } = await startServerProcess({
     command: join(prefix, 'sbin', 'nginx'),
     args: ['-e', 'stderr', '-p', tempDir, '-c', 'nginx.conf'],
@@ -64,17 +72,37 @@ export async function startNginx(t, { prefix, upstream, subPath = '', bodyLimit 
     url: `${tls ? 'https' : 'http'}://${username}:${password}@127.0.0.1:${port}${subPath}`,
     certificateFile: join(tempDir, 'cert.pem'),
     /** @returns {{ protocol: string, uri: string, status: string }[]} */
-    accessLog: () => readFileSync(join(tempDir, 'access.log'), 'utf8').split('\n').slice(0, -1).map((line) => JSON.parse(line)),
+    accessLog: () =>
+      readFileSync(join(tempDir, 'access.log'), 'utf8')
+        .split('\n')
+        .slice(0, -1)
+        .map((line) => JSON.parse(line)),
   };
 }
 
 /** @param {string} prefix @param {string} cwd */
 function createCertificate(prefix, cwd) {
-  execFileSync(join(prefix, 'bin', 'openssl'), [
-    'req', '-x509', '-newkey', 'rsa:2048', '-noenc', '-days', '1',
-    '-subj', '/CN=127.0.0.1', '-addext', 'subjectAltName=IP:127.0.0.1',
-    '-keyout', 'key.pem', '-out', 'cert.pem',
-  ], { cwd, stdio: 'pipe' });
+  execFileSync(
+    join(prefix, 'bin', 'openssl'),
+    [
+      'req',
+      '-x509',
+      '-newkey',
+      'rsa:2048',
+      '-noenc',
+      '-days',
+      '1',
+      '-subj',
+      '/CN=127.0.0.1',
+      '-addext',
+      'subjectAltName=IP:127.0.0.1',
+      '-keyout',
+      'key.pem',
+      '-out',
+      'cert.pem',
+    ],
+    { cwd, stdio: 'pipe' },
+  );
 }
 
 /** nginx does not accept port 0. */

@@ -19,13 +19,20 @@ const CLIENT_TIMEOUT_MS = 120_000;
 
 /** @typedef {(job: import('./client.mjs').Job) => ReturnType<typeof import('./client.mjs').roundTrip>} Client */
 
-export const WASM_MODES = Object.entries({ 'with WebAssembly': true, 'without WebAssembly': false });
+export const WASM_MODES = Object.entries({
+  'with WebAssembly': true,
+  'without WebAssembly': false,
+});
 
 /** 300 notes of 1 kB. */
-export const NOTES = notes(300).map(({ _id, text }) => replicated(_id, [rev(1, _id)], { text: text.padEnd(1000, '.') }));
+export const NOTES = notes(300).map(({ _id, text }) =>
+  replicated(_id, [rev(1, _id)], { text: text.padEnd(1000, '.') }),
+);
 
 /** PouchDB drops the attachments of a tombstone that is written locally. */
-const SPECIAL_DOCS = server.storable(every()).map((doc) => ('_deleted' in doc ? { ...doc, _attachments: undefined } : doc));
+const SPECIAL_DOCS = server
+  .storable(every())
+  .map((doc) => ('_deleted' in doc ? { ...doc, _attachments: undefined } : doc));
 
 /**
  * Asserts that the server and a second device get exactly the documents that were pushed.
@@ -36,20 +43,29 @@ const SPECIAL_DOCS = server.storable(every()).map((doc) => ('_deleted' in doc ? 
  * @param {string} [options.serverUrl] of a proxy
  * @param {any[]} [options.docs] by default notes, attachments, conflicts and ids with reserved characters
  */
-export async function assertRoundTrip(t, { client, useWasm, serverUrl = server.url, docs = [...NOTES, ...SPECIAL_DOCS] }) {
+export async function assertRoundTrip(
+  t,
+  { client, useWasm, serverUrl = server.url, docs = [...NOTES, ...SPECIAL_DOCS] },
+) {
   const database = await testDatabase(t, server);
   const url = serverUrl + new URL(database.url).pathname;
   const { leaves, withoutEngine } = await client({ url, docs, useWasm });
   assert.equal(withoutEngine === null, useWasm, `withoutEngine is ${withoutEngine}`);
   assertSameLeaves(leaves, docs);
   const stored = await database.leaves({ attachments: true });
-  assertSameLeaves(stored.filter(({ _id }) => _id !== 'live-edit'), docs);
+  assertSameLeaves(
+    stored.filter(({ _id }) => _id !== 'live-edit'),
+    docs,
+  );
 }
 
 /** @param {any[]} actual @param {any[]} expected */
 function assertSameLeaves(actual, expected) {
   const comparable = ({ _attachments = {}, ...doc }) => {
-    const attachments = Object.entries(_attachments).map(([name, { content_type, data }]) => [name, { content_type, data }]);
+    const attachments = Object.entries(_attachments).map(([name, { content_type, data }]) => [
+      name,
+      { content_type, data },
+    ]);
     return { ...doc, _attachments: Object.fromEntries(attachments) };
   };
   assert.equal(actual.length, expected.length);
@@ -71,7 +87,11 @@ export function processClient(executable, env) {
     const cwd = await mkdtemp(join(tmpdir(), 'fast-sync-client-'));
     try {
       await writeFile(join(cwd, 'job.json'), JSON.stringify(job));
-      await promisify(execFile)(executable, [CLIENT_SCRIPT], { cwd, env: { ...process.env, ...env }, timeout: CLIENT_TIMEOUT_MS });
+      await promisify(execFile)(executable, [CLIENT_SCRIPT], {
+        cwd,
+        env: { ...process.env, ...env },
+        timeout: CLIENT_TIMEOUT_MS,
+      });
       return JSON.parse(await readFile(join(cwd, 'result.json'), 'utf8'));
     } finally {
       await rm(cwd, { recursive: true, force: true });

@@ -14,7 +14,9 @@ import { replicated, rev } from './scene.mjs';
  */
 export function cluster(couch, apart) {
   couch.db('db').onRequest = async ({ method, path, query }) => {
-    const isQuorum = path.endsWith('/_bulk_get') ? query.r !== '1' || query.latest === 'true' : /\/_local\//.test(path);
+    const isQuorum = path.endsWith('/_bulk_get')
+      ? query.r !== '1' || query.latest === 'true'
+      : /\/_local\//.test(path);
     if (isQuorum || (method === 'PUT' && path !== '/db')) await sleep(apart);
   };
 }
@@ -22,7 +24,12 @@ export function cluster(couch, apart) {
 /** A filter function that takes its time for every document. @param {Couch} couch @param {number} each ms */
 export function slowFilter(couch, each) {
   const db = couch.db('db');
-  db.bulkDocs([{ _id: '_design/app', filters: { mine: 'function (doc) { return doc.mine; }', all: 'function () { return true; }' } }]);
+  db.bulkDocs([
+    {
+      _id: '_design/app',
+      filters: { mine: 'function (doc) { return doc.mine; }', all: 'function () { return true; }' },
+    },
+  ]);
   db.onRequest = async ({ path, query }) => {
     if (!path.endsWith('/_changes') || !query.filter) return;
     const since = decodeSeq(query.since ?? '0', db.uuid, db.seqs.length);
@@ -46,13 +53,21 @@ export function rateLimit(couch, perSecond) {
       served.push(now);
       return false;
     },
-    action: faults.status(429, { error: 'too_many_requests', reason: 'scripted' }, { 'Retry-After': '1' }),
+    action: faults.status(
+      429,
+      { error: 'too_many_requests', reason: 'scripted' },
+      { 'Retry-After': '1' },
+    ),
   });
 }
 
 /** Every answer is the last of its connection. @param {Couch} couch */
 export function noKeepAlive(couch) {
-  couch.faults.add({ times: Infinity, when: () => true, action: { name: 'close', after: (answer) => ({ ...answer, close: true }) } });
+  couch.faults.add({
+    times: Infinity,
+    when: () => true,
+    action: { name: 'close', after: (answer) => ({ ...answer, close: true }) },
+  });
 }
 
 /** A local database that takes its time. @param {any} db @param {number} each ms a document */
@@ -68,10 +83,17 @@ export function slowWrites(db, each) {
 /** Documents that were edited that often. @param {number} count @param {number} revisions */
 export function edited(count, revisions) {
   return Array.from({ length: count }, (_, at) =>
-    replicated(`edited-${at}`, Array.from({ length: revisions }, (_revision, back) => rev(revisions - back, `${at}`)), { text: 'much edited' }));
+    replicated(
+      `edited-${at}`,
+      Array.from({ length: revisions }, (_revision, back) => rev(revisions - back, `${at}`)),
+      { text: 'much edited' },
+    ),
+  );
 }
 
 /** @param {number} count */
 export function tombstones(count) {
-  return Array.from({ length: count }, (_, at) => replicated(`gone-${at}`, [rev(2, `${at}`), rev(1, `${at}`)], { _deleted: true }));
+  return Array.from({ length: count }, (_, at) =>
+    replicated(`gone-${at}`, [rev(2, `${at}`), rev(1, `${at}`)], { _deleted: true }),
+  );
 }

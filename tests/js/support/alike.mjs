@@ -27,13 +27,25 @@ export function pouchesOnce(version) {
  * @param {{ pouch?: 7 | 8 | 9, check?: (seen: any) => void, timeout?: number } & Parameters<typeof scene>[1]} [options]
  *   `check` looks at what was seen, so that two failures alike do not pass
  */
-export function alike(name, play, { pouch = 9, check = () => {}, timeout = 30_000, ...options } = {}) {
+export function alike(
+  name,
+  play,
+  { pouch = 9, check = () => {}, timeout = 30_000, ...options } = {},
+) {
   test(name, { timeout }, async (t) => {
     const { stock, fast } = pouchesOnce(pouch);
     const seen = [];
     for (const PouchDB of [stock, fast]) {
       const { couch, database, url } = await scene(t, options);
-      const stage = { t, PouchDB, couch, database, url, db: local(t, PouchDB), isFast: PouchDB === fast };
+      const stage = {
+        t,
+        PouchDB,
+        couch,
+        database,
+        url,
+        db: local(t, PouchDB),
+        isFast: PouchDB === fast,
+      };
       seen.push(await play(stage));
     }
     assert.deepEqual(seen[1], seen[0], 'the plugin as stock');
@@ -52,7 +64,16 @@ export function told(error) {
   if (!error) return error;
   const { name, status, message, reason, result } = error;
   return {
-    name, status, message, reason,
-    result: result && { ok: result.ok, status: result.status, docs_read: result.docs_read, docs_written: result.docs_written, last_seq: counter(result.last_seq) },
+    name,
+    status,
+    message,
+    reason,
+    result: result && {
+      ok: result.ok,
+      status: result.status,
+      docs_read: result.docs_read,
+      docs_written: result.docs_written,
+      last_seq: counter(result.last_seq),
+    },
   };
 }

@@ -7,15 +7,19 @@ import { local } from './pouches.mjs';
 /** @typedef {{ where: 'a' | 'b' | 'server', kind: 'put' | 'delete' | 'attach' | 'sync', id: string, value: number }} Deed */
 
 /** @type {fc.Arbitrary<Deed>} */
-const deed = /** @type {any} */ (fc.record({
-  where: fc.constantFrom('a', 'b', 'server'),
-  kind: fc.oneof(
-    { weight: 6, arbitrary: fc.constant('put') }, { weight: 3, arbitrary: fc.constant('sync') },
-    { weight: 2, arbitrary: fc.constant('delete') }, { weight: 1, arbitrary: fc.constant('attach') },
-  ),
-  id: fc.constantFrom('one', 'two', 'three/3', 'constructor', '_design/four', 'ü 5'),
-  value: fc.nat(5),
-}));
+const deed = /** @type {any} */ (
+  fc.record({
+    where: fc.constantFrom('a', 'b', 'server'),
+    kind: fc.oneof(
+      { weight: 6, arbitrary: fc.constant('put') },
+      { weight: 3, arbitrary: fc.constant('sync') },
+      { weight: 2, arbitrary: fc.constant('delete') },
+      { weight: 1, arbitrary: fc.constant('attach') },
+    ),
+    id: fc.constantFrom('one', 'two', 'three/3', 'constructor', '_design/four', 'ü 5'),
+    value: fc.nat(5),
+  })
+);
 
 /** @param {{ minLength: number, maxLength: number }} size */
 export const deeds = (size) => fc.array(deed, size);
@@ -29,8 +33,16 @@ export async function edit(db, { kind, id, value }) {
   const known = await db.get(id).catch(() => null);
   if (kind === 'delete') return known && db.put({ _id: id, _rev: known._rev, _deleted: true });
   // The same bytes in every revision: for a leaf that loses, stock asks for the winner's.
-  const attachment = { note: { content_type: 'text/plain', data: Buffer.from(`of ${id}`.repeat(50)).toString('base64') } };
-  const attachments = kind === 'attach' ? { _attachments: attachment } : known?._attachments && { _attachments: known._attachments };
+  const attachment = {
+    note: {
+      content_type: 'text/plain',
+      data: Buffer.from(`of ${id}`.repeat(50)).toString('base64'),
+    },
+  };
+  const attachments =
+    kind === 'attach'
+      ? { _attachments: attachment }
+      : known?._attachments && { _attachments: known._attachments };
   return db.put({ _id: id, ...(known && { _rev: known._rev }), value, ...attachments });
 }
 

@@ -13,10 +13,16 @@ const PouchDB = freshPouch().plugin(fastSync);
 const db = new PouchDB('child', { adapter: 'memory' });
 if (direction !== 'from') await db.put({ _id: 'local' });
 const options = mode === 'live' ? { live: true, retry: true } : {};
-const replication = direction === 'sync' ? db.sync(url, options) : db.replicate[direction](url, options);
+const replication =
+  direction === 'sync' ? db.sync(url, options) : db.replicate[direction](url, options);
 if (options.live) replication.once('paused', () => setImmediate(() => replication.cancel()));
 process.once('SIGINT', () => replication.cancel());
-console.log(await replication.then((/** @type {any} */ result) => (result.push ?? result).status, () => 'error'));
+console.log(
+  await replication.then(
+    (/** @type {any} */ result) => (result.push ?? result).status,
+    () => 'error',
+  ),
+);
 
 setTimeout(() => {
   throw new Error(`the process is kept alive by: ${process.getActiveResourcesInfo()}`);

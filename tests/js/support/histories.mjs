@@ -12,14 +12,49 @@ import { createHash } from 'node:crypto';
 
 /** Ids that have been trouble somewhere, and some that are none. */
 export const ids = [
-  'plain', 'a/b', 'p+q %41', '_design/x', '0', '12', '🍏', 'constructor', 'toString', 'hasOwnProperty', 'ü ñ', 'a?b=c&d#e',
-  'UPPER', 'quote"s', "it's", 'back\\slash', `long-${'l'.repeat(400)}`, 'comma,semi;', '%2F', '1-0', 'null',
+  'plain',
+  'a/b',
+  'p+q %41',
+  '_design/x',
+  '0',
+  '12',
+  '🍏',
+  'constructor',
+  'toString',
+  'hasOwnProperty',
+  'ü ñ',
+  'a?b=c&d#e',
+  'UPPER',
+  'quote"s',
+  "it's",
+  'back\\slash',
+  `long-${'l'.repeat(400)}`,
+  'comma,semi;',
+  '%2F',
+  '1-0',
+  'null',
 ];
 
 const value = fc.oneof(
   // PouchDB drops the key `__proto__` when it clones a document, with or without the plugin.
-  { weight: 4, arbitrary: fc.jsonValue({ maxDepth: 2 }).filter((json) => !JSON.stringify(json).includes('"__proto__":')) },
-  fc.constantFrom(12345678901234567000, 1e21, -0.1, '\ud800', '\u0000', '', [], {}, { constructor: 1, length: 2 }, [[['deep']]]),
+  {
+    weight: 4,
+    arbitrary: fc
+      .jsonValue({ maxDepth: 2 })
+      .filter((json) => !JSON.stringify(json).includes('"__proto__":')),
+  },
+  fc.constantFrom(
+    12345678901234567000,
+    1e21,
+    -0.1,
+    '\ud800',
+    '\u0000',
+    '',
+    [],
+    {},
+    { constructor: 1, length: 2 },
+    [[['deep']]],
+  ),
 );
 
 const attachment = fc.record({
@@ -27,22 +62,36 @@ const attachment = fc.record({
   type: fc.constantFrom('text/plain', 'application/octet-stream', 'image/png', 'application/json'),
   data: fc.oneof(
     fc.uint8Array({ maxLength: 40 }).map((bytes) => Buffer.from(bytes).toString('base64')),
-    fc.constantFrom('', Buffer.from('text '.repeat(300)).toString('base64'), Buffer.from('--boundary\r\n\r\n--').toString('base64')),
+    fc.constantFrom(
+      '',
+      Buffer.from('text '.repeat(300)).toString('base64'),
+      Buffer.from('--boundary\r\n\r\n--').toString('base64'),
+    ),
   ),
 });
 
 /** @returns {fc.Arbitrary<Step>} */
-const step = () => /** @type {any} */ (fc.record({
-  id: fc.constantFrom(...ids),
-  kind: fc.oneof(
-    { weight: 6, arbitrary: fc.constant('edit') }, { weight: 2, arbitrary: fc.constant('branch') }, fc.constant('root'),
-    { weight: 2, arbitrary: fc.constant('delete') }, fc.constant('long'),
-  ),
-  pick: fc.nat(99),
-  body: fc.dictionary(fc.constantFrom('text', 'n', 'a.b', 'zero', 'Ü', 'length'), value, { maxKeys: 3 }),
-  atts: fc.option(fc.uniqueArray(attachment, { maxLength: 2, selector: ({ name }) => name }), { freq: 2 }),
-  keep: fc.boolean(),
-}));
+const step = () =>
+  /** @type {any} */ (
+    fc.record({
+      id: fc.constantFrom(...ids),
+      kind: fc.oneof(
+        { weight: 6, arbitrary: fc.constant('edit') },
+        { weight: 2, arbitrary: fc.constant('branch') },
+        fc.constant('root'),
+        { weight: 2, arbitrary: fc.constant('delete') },
+        fc.constant('long'),
+      ),
+      pick: fc.nat(99),
+      body: fc.dictionary(fc.constantFrom('text', 'n', 'a.b', 'zero', 'Ü', 'length'), value, {
+        maxKeys: 3,
+      }),
+      atts: fc.option(fc.uniqueArray(attachment, { maxLength: 2, selector: ({ name }) => name }), {
+        freq: 2,
+      }),
+      keep: fc.boolean(),
+    })
+  );
 
 /** What happened to a database, in order. @param {{ minLength?: number, maxLength?: number }} [size] */
 export const steps = (size = { minLength: 1, maxLength: 40 }) => fc.array(step(), size);
@@ -73,7 +122,9 @@ export class Histories {
     const isDeleted = kind === 'delete';
     const generations = kind === 'long' ? 5 + pick : 1;
     for (let left = generations; left > 0; left -= 1) {
-      const hash = createHash('md5').update(JSON.stringify([id, path, left, body, pick, isDeleted, atts, keep])).digest('hex');
+      const hash = createHash('md5')
+        .update(JSON.stringify([id, path, left, body, pick, isDeleted, atts, keep]))
+        .digest('hex');
       path = [`${path.length + 1}-${hash}`, ...path];
     }
     const [rev] = path;
@@ -84,7 +135,10 @@ export class Histories {
       nodes.push({ rev, path, isLeaf: true, atts: attachments });
     }
     return {
-      _id: id, _rev: rev, ...body, ...(isDeleted ? { _deleted: true } : {}),
+      _id: id,
+      _rev: rev,
+      ...body,
+      ...(isDeleted ? { _deleted: true } : {}),
       _revisions: { start: path.length, ids: path.map((each) => each.replace(/^\d+-/, '')) },
       ...(Object.keys(attachments).length > 0 ? { _attachments: attachments } : {}),
     };
@@ -92,6 +146,8 @@ export class Histories {
 
   /** @param {Step['atts']} list @param {number} revpos */
   attachments(list, revpos) {
-    return Object.fromEntries((list ?? []).map(({ name, type, data }) => [name, { content_type: type, data, revpos }]));
+    return Object.fromEntries(
+      (list ?? []).map(({ name, type, data }) => [name, { content_type: type, data, revpos }]),
+    );
   }
 }

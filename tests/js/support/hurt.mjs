@@ -32,7 +32,11 @@ for (const name of /** @type {const} */ (['log', 'info', 'warn', 'error', 'debug
  * @param {any} PouchDB
  * @param {Hurt} given `prepare` breaks the server, `heal` mends what is no fault of its list
  */
-export async function hurt(t, PouchDB, { docs = 60, options = {}, prepare, heal, equalAfterwards = true }) {
+export async function hurt(
+  t,
+  PouchDB,
+  { docs = 60, options = {}, prepare, heal, equalAfterwards = true },
+) {
   const { couch, database } = await scene(t, { docs, users: { admin: PASSWORD } });
   const url = couch.dbUrl('db', { user: 'admin' });
   const db = local(t, PouchDB);
@@ -41,15 +45,23 @@ export async function hurt(t, PouchDB, { docs = 60, options = {}, prepare, heal,
   let reached = 0;
   let debugged = '';
   // Stock's own messages name databases by their whole URL.
-  const debug = (/** @type {any[]} */ args) => { if (args[0] === 'fast-sync') debugged += `${format(...args)}\n`; };
+  const debug = (/** @type {any[]} */ args) => {
+    if (args[0] === 'fast-sync') debugged += `${format(...args)}\n`;
+  };
   PouchDB.on('debug', debug);
   const replication = db.replicate.from(url, { ...options });
-  replication.on('checkpoint', (/** @type {any} */ { checkpoint }) => { reached = Math.max(reached, counter(checkpoint) || 0); });
+  replication.on('checkpoint', (/** @type {any} */ { checkpoint }) => {
+    reached = Math.max(reached, counter(checkpoint) || 0);
+  });
   const seen = await observe(replication).ended;
   const stats = replication.fastSync?.stats;
   const { rows } = await db.allDocs({ keys: order });
-  const written = new Set(rows.filter((/** @type {any} */ row) => row.value).map((/** @type {any} */ row) => row.id));
-  const atServer = [...database.locals.values()].map(({ body }) => counter(/** @type {any} */ (body).last_seq));
+  const written = new Set(
+    rows.filter((/** @type {any} */ row) => row.value).map((/** @type {any} */ row) => row.id),
+  );
+  const atServer = [...database.locals.values()].map(({ body }) =>
+    counter(/** @type {any} */ (body).last_seq),
+  );
   PouchDB.removeListener('debug', debug);
   const told = `${printed} ${debugged} ${inspect(seen.error)} ${seen.error?.stack} ${JSON.stringify(seen.error)} ${seen.error?.message} ${JSON.stringify(stats)}`;
   for (const secret of secrets) assert.ok(!told.includes(secret), 'no password gets out');
@@ -59,7 +71,8 @@ export async function hurt(t, PouchDB, { docs = 60, options = {}, prepare, heal,
   heal?.({ couch, database });
   const again = await observe(db.replicate.from(url, { ...options })).ended;
   assert.equal(again.error, undefined, 'a following sync completes');
-  if (equalAfterwards) compare(serverSnapshot(database), await snapshot(db), 'the server and the target');
+  if (equalAfterwards)
+    compare(serverSnapshot(database), await snapshot(db), 'the server and the target');
   return { ...seen, stats, reached, atServer, written, order, requests, couch, database, db, url };
 }
 

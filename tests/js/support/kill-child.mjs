@@ -10,5 +10,7 @@ db.sync(url, { live: true, retry: true, batch_size: 50 });
 for (let count = 0; ; count += 1) {
   const { id } = await db.put({ _id: `device-${number}-${count}` });
   process.stdout.write(`${id}\n`);
-  await new Promise((resolve) => { setTimeout(resolve, 5); });
+  await new Promise((resolve) => {
+    setTimeout(resolve, 5);
+  });
 }

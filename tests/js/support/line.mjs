@@ -69,7 +69,10 @@ export class Line {
     this.server.on('connection', (socket) => {
       this.broken = Math.min(this.broken, performance.now());
       // Its handshake is a round trip.
-      this.connections.set(socket, { silent: false, open: performance.now() + 2 * (this.conditions.latency ?? 0) });
+      this.connections.set(socket, {
+        silent: false,
+        open: performance.now() + 2 * (this.conditions.latency ?? 0),
+      });
       socket.on('close', () => this.connections.delete(socket));
       socket.on('error', () => {});
     });
@@ -117,9 +120,18 @@ export class Line {
     const fate = this.conditions.fate?.({ method, path }) ?? {};
     const { hostname, port } = this.target;
     const headers = withoutOwn(request.rawHeaders);
-    const asked = http.request({ host: hostname, port: port || 80, method, path, headers, agent: false });
+    const asked = http.request({
+      host: hostname,
+      port: port || 80,
+      method,
+      path,
+      headers,
+      agent: false,
+    });
     response.once('close', () => asked.destroy());
-    const answered = new Promise((resolve, reject) => asked.once('response', resolve).once('error', reject));
+    const answered = new Promise((resolve, reject) =>
+      asked.once('response', resolve).once('error', reject),
+    );
     answered.catch(() => {});
     await this.#turn('up', HEAD, socket, this.#arrival());
     await this.#pass('up', request, asked, socket);
@@ -138,7 +150,11 @@ export class Line {
       body = /** @type {any} */ (Readable.from([whole]));
     }
     await this.#turn('down', HEAD, socket, this.#arrival());
-    response.writeHead(answer.statusCode ?? 500, answer.statusMessage, withoutOwn(answer.rawHeaders));
+    response.writeHead(
+      answer.statusCode ?? 500,
+      answer.statusMessage,
+      withoutOwn(answer.rawHeaders),
+    );
     response.flushHeaders();
     const most = Math.min(cutAfter, silentAfter);
     const all = await this.#pass('down', body, response, socket, most);
@@ -156,7 +172,9 @@ export class Line {
   async #pass(way, from, to, socket, most = Infinity) {
     let sent = 0;
     // All is read at once, so that the distance costs no throughput.
-    from.on('data', (chunk) => { chunk.due = this.#arrival(); });
+    from.on('data', (chunk) => {
+      chunk.due = this.#arrival();
+    });
     for await (const [chunk] of on(from, 'data', { close: ['end'] })) {
       for (let at = 0; at < chunk.length; at += PIECE) {
         const piece = chunk.subarray(at, Math.min(at + PIECE, at + most - sent));
@@ -176,7 +194,8 @@ export class Line {
   async #turn(way, bytes, socket, due) {
     const { bytesPerSecond = Infinity } = this.conditions;
     const connection = this.connections.get(socket);
-    this.taken[way] = Math.max(performance.now(), this.taken[way]) + (1000 * bytes) / bytesPerSecond;
+    this.taken[way] =
+      Math.max(performance.now(), this.taken[way]) + (1000 * bytes) / bytesPerSecond;
     const wait = Math.max(this.taken[way], due, connection?.open ?? 0) - performance.now();
     if (wait > GRAIN) await sleep(wait);
     while (connection?.silent || [way, 'both'].includes(this.conditions.holds ?? '')) {

@@ -15,7 +15,15 @@ const EVENTS = ['active', 'paused', 'denied', 'complete', 'error', 'change'];
  */
 export function observe(replication) {
   /** @type {any} */
-  const seen = { events: [], changes: [], docs: [], result: undefined, error: undefined, replication, failures: [] };
+  const seen = {
+    events: [],
+    changes: [],
+    docs: [],
+    result: undefined,
+    error: undefined,
+    replication,
+    failures: [],
+  };
   for (const name of EVENTS) {
     replication.on(name, (/** @type {any} */ value) => {
       seen.events.push(name === 'paused' && value ? 'paused with error' : name);
@@ -62,8 +70,10 @@ export function counts(result) {
  * @param {() => unknown} condition may return a promise
  */
 export async function waitFor(t, condition) {
-  for (let intervalMs = 5; !await condition(); intervalMs *= 1.02) {
+  for (let intervalMs = 5; !(await condition()); intervalMs *= 1.02) {
     t.signal.throwIfAborted();
-    await new Promise((resolve) => { setTimeout(resolve, intervalMs); });
+    await new Promise((resolve) => {
+      setTimeout(resolve, intervalMs);
+    });
   }
 }

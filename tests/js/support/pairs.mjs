@@ -9,7 +9,13 @@ import { observe } from './observe.mjs';
 import { local } from './pouches.mjs';
 
 /** A batch of one, of a few, and what the plugin and stock choose themselves. */
-export const batchSizes = fc.constantFrom({}, { batch_size: 1 }, { batch_size: 2 }, { batch_size: 7 }, { batch_size: 1000 });
+export const batchSizes = fc.constantFrom(
+  {},
+  { batch_size: 1 },
+  { batch_size: 2 },
+  { batch_size: 7 },
+  { batch_size: 1000 },
+);
 
 /** Which of so many revisions the other side holds already. */
 const held = fc.oneof(
@@ -20,14 +26,20 @@ const held = fc.oneof(
 
 /** What the source holds, and what the target holds of it and of its own. */
 export const standing = fc.record({
-  before: steps({ minLength: 1, maxLength: 40 }), own: steps({ minLength: 0, maxLength: 4 }), options: batchSizes, held,
+  before: steps({ minLength: 1, maxLength: 40 }),
+  own: steps({ minLength: 0, maxLength: 4 }),
+  options: batchSizes,
+  held,
 });
 
 /** The documents of both sides, in the order of their writing. @param {any} given */
 export function sides({ before, own, held: isHeld }) {
   const histories = new Histories();
   const source = histories.write(before);
-  const target = [...source.filter((_doc, at) => isHeld(at)), ...new Histories(histories).write(own)];
+  const target = [
+    ...source.filter((_doc, at) => isHeld(at)),
+    ...new Histories(histories).write(own),
+  ];
   return { source, target, histories };
 }
 
@@ -39,7 +51,9 @@ export function sides({ before, own, held: isHeld }) {
 export async function withServers(contents, use) {
   const couches = await Promise.all(contents.map(() => startCouch()));
   try {
-    contents.forEach((docs, at) => docs.forEach((doc) => couches[at].db('db').bulkDocs([doc], { new_edits: false })));
+    contents.forEach((docs, at) =>
+      docs.forEach((doc) => couches[at].db('db').bulkDocs([doc], { new_edits: false })),
+    );
     return await use(couches);
   } finally {
     await Promise.all(couches.map((couch) => couch.stop()));
@@ -58,7 +72,10 @@ export async function withLocal(PouchDB, docs, use) {
   try {
     const db = local({ after: (fn) => after.push(fn) }, PouchDB);
     for (let at = 0; at < docs.length; at += 10) {
-      await db.bulkDocs(docs.slice(at, at + 10).map((doc) => structuredClone(doc)), { new_edits: false });
+      await db.bulkDocs(
+        docs.slice(at, at + 10).map((doc) => structuredClone(doc)),
+        { new_edits: false },
+      );
     }
     return await use(db);
   } finally {

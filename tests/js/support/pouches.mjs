@@ -22,7 +22,8 @@ export const versions = /** @type {const} */ ({ 9: 'pouchdb', 8: 'pouchdb8', 7: 
  */
 export function freshPouch(version = 9) {
   const name = versions[version];
-  const inside = (/** @type {string} */ path) => path.includes(`${sep}node_modules${sep}${name}${sep}lib${sep}`);
+  const inside = (/** @type {string} */ path) =>
+    path.includes(`${sep}node_modules${sep}${name}${sep}lib${sep}`);
   for (const path of Object.keys(require.cache)) if (inside(path)) delete require.cache[path];
   const PouchDB = require(name);
   for (const path of Object.keys(require.cache)) if (inside(path)) delete require.cache[path];
@@ -39,7 +40,11 @@ const withoutEngine = require('../../../dist/index.cjs').with({ wasm: new Uint8A
  * @returns {{ stock: any, fast: any, plain: any }}
  */
 export function pouches(version = 9) {
-  return { stock: freshPouch(version), fast: freshPouch(version).plugin(fastSync), plain: freshPouch(version).plugin(withoutEngine) };
+  return {
+    stock: freshPouch(version),
+    fast: freshPouch(version).plugin(fastSync),
+    plain: freshPouch(version).plugin(withoutEngine),
+  };
 }
 
 /**
@@ -66,7 +71,8 @@ export function local(t, PouchDB, options = {}) {
   const inMemory = PouchDB.version.startsWith('9');
   const folder = inMemory ? '' : mkdtempSync(join(tmpdir(), 'fast-sync-'));
   const db = new PouchDB(inMemory ? `local-${process.pid}-${opened}` : join(folder, 'db'), {
-    ...(inMemory ? { adapter: 'memory' } : {}), ...options,
+    ...(inMemory ? { adapter: 'memory' } : {}),
+    ...options,
   });
   t.after(async () => {
     if (!db._destroyed && !db._closed) await db.destroy();

@@ -12,5 +12,10 @@ const CASE_TIMEOUT_MS = 60_000;
  * @param {number} runs the number of cases in `npm test`
  */
 export function settings(runs) {
-  return { seed: SEED, numRuns: Math.ceil(runs * SCALE), timeout: CASE_TIMEOUT_MS, includeErrorInReport: true };
+  return {
+    seed: SEED,
+    numRuns: Math.ceil(runs * SCALE),
+    timeout: CASE_TIMEOUT_MS,
+    includeErrorInReport: true,
+  };
 }

@@ -10,8 +10,16 @@ const PouchDB = freshPouch();
 if (what === 'fast') PouchDB.plugin(fastSync);
 const db = new PouchDB(folder);
 if (what === 'fill') {
-  const binary = (/** @type {number} */ at) => ({ content_type: 'application/octet-stream', data: Buffer.alloc(Number(a), at + 1) });
-  await db.put({ _id: 'large', _attachments: Object.fromEntries(Array.from({ length: Number(b) }, (_, at) => [`${at}.bin`, binary(at)])) });
+  const binary = (/** @type {number} */ at) => ({
+    content_type: 'application/octet-stream',
+    data: Buffer.alloc(Number(a), at + 1),
+  });
+  await db.put({
+    _id: 'large',
+    _attachments: Object.fromEntries(
+      Array.from({ length: Number(b) }, (_, at) => [`${at}.bin`, binary(at)]),
+    ),
+  });
 } else {
   const before = process.resourceUsage().maxRSS * 1024;
   const { docs_written: written } = await db.replicate.to(a);

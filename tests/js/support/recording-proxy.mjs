@@ -32,15 +32,28 @@ export async function startRecordingProxy(t, targetUrl) {
     const { method, url: path, headers } = request;
     const body = await buffer(request);
     const query = Object.fromEntries(new URL(path, target).searchParams);
-    const record = { line: `${method} ${path}`, query, headers, body: body.toString(), status: null, responseBytes: 0 };
+    const record = {
+      line: `${method} ${path}`,
+      query,
+      headers,
+      body: body.toString(),
+      status: null,
+      responseBytes: 0,
+    };
     requests.push(record);
 
-    const upstream = client.request(target.origin, { method, path, headers: { ...headers, host: target.host } });
+    const upstream = client.request(target.origin, {
+      method,
+      path,
+      headers: { ...headers, host: target.host },
+    });
     upstream.on('error', () => response.destroy());
     upstream.end(body);
     const [upstreamResponse] = await once(upstream, 'response');
     record.status = upstreamResponse.statusCode;
-    upstreamResponse.on('data', (chunk) => { record.responseBytes += chunk.length; });
+    upstreamResponse.on('data', (chunk) => {
+      record.responseBytes += chunk.length;
+    });
     response.writeHead(upstreamResponse.statusCode, upstreamResponse.headers);
     await pipeline(upstreamResponse, response);
   }
@@ -61,6 +74,8 @@ export async function startRecordingProxy(t, targetUrl) {
     url: url.href,
     /** The requests whose `line` matches, or all of them. */
     requests: (pattern = /^/) => requests.filter(({ line }) => pattern.test(line)),
-    clear: () => { requests.length = 0; },
+    clear: () => {
+      requests.length = 0;
+    },
   };
 }

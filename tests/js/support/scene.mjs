@@ -22,7 +22,10 @@ export async function scene(t, { docs = 0, ...options } = {}) {
  * @param {number} [from]
  */
 export function notes(count, from = 0) {
-  return Array.from({ length: count }, (_, at) => ({ _id: `note-${String(from + at).padStart(5, '0')}`, text: `number ${from + at}` }));
+  return Array.from({ length: count }, (_, at) => ({
+    _id: `note-${String(from + at).padStart(5, '0')}`,
+    text: `number ${from + at}`,
+  }));
 }
 
 /** A revision with its history, as a replicator writes it. @param {string} id @param {string[]} revs newest first @param {any} [body] */
@@ -32,4 +35,5 @@ export function replicated(id, revs, body = {}) {
 }
 
 /** A revision id of that generation, never the same hash in two. @param {number} generation @param {string} seed */
-export const rev = (generation, seed) => `${generation}-${createHash('md5').update(`${generation} ${seed}`).digest('hex')}`;
+export const rev = (generation, seed) =>
+  `${generation}-${createHash('md5').update(`${generation} ${seed}`).digest('hex')}`;

@@ -23,10 +23,18 @@ export async function requestJson(method, href, body, headers = {}) {
   const response = await fetch(url.origin + url.pathname + url.search, {
     method,
     body: body instanceof Uint8Array ? /** @type {any} */ (body) : JSON.stringify(body),
-    headers: { accept: 'application/json', 'content-type': 'application/json', authorization: basicAuthorization(url), ...headers },
+    headers: {
+      accept: 'application/json',
+      'content-type': 'application/json',
+      authorization: basicAuthorization(url),
+      ...headers,
+    },
   });
   const text = await response.text();
-  if (!response.ok) throw Object.assign(new Error(`${method} ${url.pathname}: ${response.status} ${text}`), { status: response.status });
+  if (!response.ok)
+    throw Object.assign(new Error(`${method} ${url.pathname}: ${response.status} ${text}`), {
+      status: response.status,
+    });
   return JSON.parse(text);
 }
 
@@ -63,14 +71,20 @@ export class ServerDatabase {
    */
   async putCompressed(id, rev, name, { type, bytes }) {
     const path = `${documentPath(id)}/${name.split('/').map(encodeURIComponent).join('/')}?rev=${rev}`;
-    await this.request('PUT', path, gzipSync(bytes), { 'content-type': type, 'content-encoding': 'gzip' });
+    await this.request('PUT', path, gzipSync(bytes), {
+      'content-type': type,
+      'content-encoding': 'gzip',
+    });
   }
 
   /** @param {any[]} docs @param {{ new_edits?: boolean }} [options] */
   async bulkDocs(docs, options) {
     if (docs.length === 0) return;
     const rows = await this.request('POST', '/_bulk_docs', { docs, ...options });
-    assert.deepEqual(rows.filter((row) => row.error), []);
+    assert.deepEqual(
+      rows.filter((row) => row.error),
+      [],
+    );
   }
 
   /** Stores documents with their own revisions, as a replicator does. @param {any[]} docs */
@@ -87,7 +101,11 @@ export class ServerDatabase {
   /** Removes documents that have one leaf, without a tombstone. @param {string[]} ids */
   async purge(ids) {
     const { rows } = await this.request('POST', '/_all_docs', { keys: ids });
-    await this.request('POST', '/_purge', Object.fromEntries(rows.map(({ id, value }) => [id, [value.rev]])));
+    await this.request(
+      'POST',
+      '/_purge',
+      Object.fromEntries(rows.map(({ id, value }) => [id, [value.rev]])),
+    );
   }
 
   /** @returns {Promise<number>} */
@@ -108,9 +126,15 @@ export class ServerDatabase {
    */
   async leaves({ attachments }) {
     const changes = await this.request('GET', '/_changes?style=all_docs');
-    const docs = changes.results.flatMap((row) => row.changes.map(({ rev }) => ({ id: row.id, rev })));
+    const docs = changes.results.flatMap((row) =>
+      row.changes.map(({ rev }) => ({ id: row.id, rev })),
+    );
     if (docs.length === 0) return [];
-    const { results } = await this.request('POST', `/_bulk_get?revs=true&attachments=${attachments}`, { docs });
+    const { results } = await this.request(
+      'POST',
+      `/_bulk_get?revs=true&attachments=${attachments}`,
+      { docs },
+    );
     return results.map((result) => result.docs[0].ok);
   }
 
@@ -119,7 +143,8 @@ export class ServerDatabase {
     const leaves = await this.leaves({ attachments: true });
     return snapshot({
       info: () => this.request('GET', ''),
-      changes: () => this.request('GET', '/_changes?style=all_docs&include_docs=true&conflicts=true'),
+      changes: () =>
+        this.request('GET', '/_changes?style=all_docs&include_docs=true&conflicts=true'),
       get: (id) => leaves.filter((leaf) => leaf._id === id).map((leaf) => ({ ok: leaf })),
     });
   }
@@ -193,7 +218,10 @@ export async function realServer(url) {
       return database;
     },
     // CouchDB rejects JSON with a lone surrogate. Encoding as UTF-8 replaces it.
-    storable: (json) => JSON.parse(JSON.stringify(json), (_key, value) => (typeof value === 'string' ? Buffer.from(value).toString() : value)),
+    storable: (json) =>
+      JSON.parse(JSON.stringify(json), (_key, value) =>
+        typeof value === 'string' ? Buffer.from(value).toString() : value,
+      ),
   };
 }
 

@@ -15,7 +15,12 @@ import assert from 'node:assert/strict';
  * @returns {Promise<Snapshot>}
  */
 export async function snapshot(db) {
-  const { results } = await db.changes({ since: 0, style: 'all_docs', include_docs: true, conflicts: true });
+  const { results } = await db.changes({
+    since: 0,
+    style: 'all_docs',
+    include_docs: true,
+    conflicts: true,
+  });
   const docs = new Map();
   for (const row of results.sort(byId)) docs.set(row.id, await entry(db, row));
   const info = await db.info();
@@ -39,21 +44,30 @@ async function entry(db, row) {
     const { _id, _rev, _deleted, _revisions, _attachments, ...body } = ok;
     assert.equal(_id, row.id);
     leaves[_rev] = {
-      deleted: Boolean(_deleted), revisions: _revisions, body: canonical(body), attachments: attachmentsOf(_attachments),
+      deleted: Boolean(_deleted),
+      revisions: _revisions,
+      body: canonical(body),
+      attachments: attachmentsOf(_attachments),
     };
   }
-  assert.deepEqual(Object.keys(leaves).sort(), revs, `${row.id} has the leaves that its feed row names`);
+  assert.deepEqual(
+    Object.keys(leaves).sort(),
+    revs,
+    `${row.id} has the leaves that its feed row names`,
+  );
   return { winner: row.doc._rev, conflicts: row.doc._conflicts ?? [], leaves };
 }
 
 /** @param {any} [attachments] */
 function attachmentsOf(attachments = {}) {
   const names = Object.keys(attachments).sort();
-  return Object.fromEntries(names.map((name) => {
-    const { content_type, data } = attachments[name];
-    assert.equal(typeof data, 'string', `${name} has its bytes`);
-    return [name, { content_type, bytes: data }];
-  }));
+  return Object.fromEntries(
+    names.map((name) => {
+      const { content_type, data } = attachments[name];
+      assert.equal(typeof data, 'string', `${name} has its bytes`);
+      return [name, { content_type, bytes: data }];
+    }),
+  );
 }
 
 /**
@@ -64,15 +78,23 @@ function attachmentsOf(attachments = {}) {
 export function serverSnapshot(database) {
   const docs = new Map();
   let deletedCount = 0;
-  for (const [id, { winner, leaves }] of Object.entries(database.dump()).sort(([a], [b]) => (a < b ? -1 : 1))) {
-    const living = leaves.filter((leaf) => !leaf.deleted && leaf.rev !== winner).map((leaf) => leaf.rev);
+  for (const [id, { winner, leaves }] of Object.entries(database.dump()).sort(([a], [b]) =>
+    a < b ? -1 : 1,
+  )) {
+    const living = leaves
+      .filter((leaf) => !leaf.deleted && leaf.rev !== winner)
+      .map((leaf) => leaf.rev);
     const isDeleted = leaves.every((leaf) => leaf.deleted);
     if (isDeleted) deletedCount += 1;
     docs.set(id, {
       winner,
       conflicts: living,
-      leaves: Object.fromEntries(leaves.map(({ rev, deleted, revisions, body, attachments }) =>
-        [rev, { deleted, revisions, body: canonical(body), attachments }])),
+      leaves: Object.fromEntries(
+        leaves.map(({ rev, deleted, revisions, body, attachments }) => [
+          rev,
+          { deleted, revisions, body: canonical(body), attachments },
+        ]),
+      ),
     });
   }
   return { docCount: docs.size - deletedCount, deletedCount, docs };
@@ -85,9 +107,17 @@ export function serverSnapshot(database) {
  * @param {string} [what]
  */
 export function compare(expected, actual, what = 'the two databases') {
-  assert.deepEqual([...actual.docs.keys()], [...expected.docs.keys()], `${what} hold the same documents`);
+  assert.deepEqual(
+    [...actual.docs.keys()],
+    [...expected.docs.keys()],
+    `${what} hold the same documents`,
+  );
   for (const [id, entry] of expected.docs) {
-    assert.deepEqual(tidy(actual.docs.get(id)), tidy(entry), `${what} hold the same of ${JSON.stringify(id)}`);
+    assert.deepEqual(
+      tidy(actual.docs.get(id)),
+      tidy(entry),
+      `${what} hold the same of ${JSON.stringify(id)}`,
+    );
   }
   const counts = ({ docCount, deletedCount }) => ({ docCount, deletedCount });
   assert.deepEqual(counts(actual), counts(expected), `${what} count alike`);
@@ -100,11 +130,23 @@ export function compare(expected, actual, what = 'the two databases') {
  * @returns {Snapshot}
  */
 export function withAttachmentsOf(of, from) {
-  const docs = new Map([...of.docs].map(([id, { leaves, ...rest }]) => {
-    const known = from.docs.get(id)?.leaves ?? {};
-    return [id, { ...rest, leaves: Object.fromEntries(Object.entries(leaves).map(([rev, leaf]) =>
-      [rev, { ...leaf, attachments: known[rev]?.attachments ?? leaf.attachments }])) }];
-  }));
+  const docs = new Map(
+    [...of.docs].map(([id, { leaves, ...rest }]) => {
+      const known = from.docs.get(id)?.leaves ?? {};
+      return [
+        id,
+        {
+          ...rest,
+          leaves: Object.fromEntries(
+            Object.entries(leaves).map(([rev, leaf]) => [
+              rev,
+              { ...leaf, attachments: known[rev]?.attachments ?? leaf.attachments },
+            ]),
+          ),
+        },
+      ];
+    }),
+  );
   return { ...of, docs };
 }
 
@@ -115,7 +157,11 @@ const tidy = (entry) => entry && { ...entry, conflicts: [...entry.conflicts].sor
 function canonical(value) {
   return JSON.stringify(value, (_key, v) => {
     if (v === null || typeof v !== 'object' || Array.isArray(v)) return v;
-    return { entries: Object.keys(v).sort().map((key) => [key, v[key]]) };
+    return {
+      entries: Object.keys(v)
+        .sort()
+        .map((key) => [key, v[key]]),
+    };
   });
 }
 

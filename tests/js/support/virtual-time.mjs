@@ -24,7 +24,8 @@ syncBuiltinESMExports();
 
 // Node's minimum delay. Without it, a loop that waits for a fraction of a millisecond would never end.
 const { setTimeout: setFakeTimeout } = clock;
-clock.setTimeout = (callback, delay, ...args) => setFakeTimeout(callback, Math.max(1, delay || 0), ...args);
+clock.setTimeout = (callback, delay, ...args) =>
+  setFakeTimeout(callback, Math.max(1, delay || 0), ...args);
 
 let runningTests = 0;
 let isPolling = false;
@@ -32,7 +33,9 @@ let isPolling = false;
 // The clock only runs during tests, so that a leftover interval does not keep the process alive.
 beforeEach((t) => {
   runningTests += 1;
-  t.signal.addEventListener('abort', () => { runningTests -= 1; });
+  t.signal.addEventListener('abort', () => {
+    runningTests -= 1;
+  });
   if (isPolling) return;
   isPolling = true;
   setImmediate(poll, 0);

@@ -35,9 +35,11 @@ Object.assign(globalThis, {
   Headers,
   console: { log, info: log, warn: log, error: log, debug: log },
   performance: { now: () => Date.now() },
-  setTimeout: (/** @type {any} */ call, ms = 0, /** @type {any[]} */ ...given) => start({ call: () => call(...given), due: Date.now() + ms }),
+  setTimeout: (/** @type {any} */ call, ms = 0, /** @type {any[]} */ ...given) =>
+    start({ call: () => call(...given), due: Date.now() + ms }),
   clearTimeout: (/** @type {number} */ id) => void timers.delete(id),
-  setInterval: (/** @type {any} */ call, /** @type {number} */ ms) => start({ call, due: Date.now() + ms, every: ms }),
+  setInterval: (/** @type {any} */ call, /** @type {number} */ ms) =>
+    start({ call, due: Date.now() + ms, every: ms }),
   clearInterval: (/** @type {number} */ id) => void timers.delete(id),
   btoa: (/** @type {string} */ text) => Buffer.from(text, 'binary').toString('base64'),
   atob: (/** @type {string} */ text) => Buffer.from(text, 'base64').toString('binary'),
@@ -54,8 +56,15 @@ Object.assign(globalThis, {
   },
   // These PouchDB needs, and an app brings: buffer, process, react-native-get-random-values.
   Buffer,
-  process: { env: {}, nextTick: (/** @type {any} */ call, /** @type {any[]} */ ...given) => setImmediate(() => call(...given)) },
-  crypto: { getRandomValues: (/** @type {Uint8Array} */ bytes) => bytes.map((_, at) => (bytes[at] = Math.random() * 256)) },
+  process: {
+    env: {},
+    nextTick: (/** @type {any} */ call, /** @type {any[]} */ ...given) =>
+      setImmediate(() => call(...given)),
+  },
+  crypto: {
+    getRandomValues: (/** @type {Uint8Array} */ bytes) =>
+      bytes.map((_, at) => (bytes[at] = Math.random() * 256)),
+  },
 });
 // With it, the errors of PouchDB's adapter for memory never end in this version of Hermes.
 Error.captureStackTrace = undefined;

@@ -37,7 +37,9 @@ export async function output(command, args, cwd, timeout = 120_000) {
     const { stdout } = await run(command, args, { cwd, env, timeout, maxBuffer: 64e6 });
     return stdout;
   } catch (error) {
-    throw new Error(`${command} ${args.join(' ')}\n${error.stdout ?? ''}${error.stderr ?? ''}`, { cause: error });
+    throw new Error(`${command} ${args.join(' ')}\n${error.stdout ?? ''}${error.stderr ?? ''}`, {
+      cause: error,
+    });
   }
 }
 
@@ -63,7 +65,8 @@ export function neighbourhood() {
     if (existsSync(folder)) return folder;
     await mkdir(dirname(folder), { recursive: true });
     const draft = await mkdtemp(`${folder}-`);
-    for (const file of ['package.json', 'package-lock.json']) await cp(join(fixtures, file), join(draft, file));
+    for (const file of ['package.json', 'package-lock.json'])
+      await cp(join(fixtures, file), join(draft, file));
     const args = ['ci', '--ignore-scripts', '--no-audit', '--no-fund'];
     await output('npm', args, draft, installLimitMs);
     // Another run may have been quicker; its folder is as good.

@@ -35,9 +35,17 @@ export async function syncOnce(PouchDB, url, options) {
   const result = await replication;
   const { rows } = await db.allDocs({ include_docs: true });
   const attachment = await db.getAttachment('attached', 'a.txt');
-  const attached = typeof attachment.text === 'function' ? await attachment.text() : attachment.toString();
+  const attached =
+    typeof attachment.text === 'function' ? await attachment.text() : attachment.toString();
   await db.destroy();
-  return { ok: result.ok, written: result.docs_written, docs: rows.length, text: rows[1].doc.text, attached, withoutEngine: replication.fastSync?.stats.withoutEngine };
+  return {
+    ok: result.ok,
+    written: result.docs_written,
+    docs: rows.length,
+    text: rows[1].doc.text,
+    attached,
+    withoutEngine: replication.fastSync?.stats.withoutEngine,
+  };
 }
 
 /**
@@ -45,6 +53,13 @@ export async function syncOnce(PouchDB, url, options) {
  * @param {string | null} [withoutEngine] why the engine did not do it
  */
 export function assertSynced(outcome, withoutEngine = null) {
-  const expected = { ok: true, written: notes + 2, docs: notes + 1, text: 'edited 0', attached: 'attached', withoutEngine };
+  const expected = {
+    ok: true,
+    written: notes + 2,
+    docs: notes + 1,
+    text: 'edited 0',
+    attached: 'attached',
+    withoutEngine,
+  };
   assert.deepEqual(outcome, expected);
 }

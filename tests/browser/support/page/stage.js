@@ -17,7 +17,9 @@ const states = new Map();
 /** @type {string[]} */
 const lines = [];
 for (const constructor of [StockPouchDB, PouchDB]) {
-  constructor.on('debug', ([from, ...line]) => { if (from === 'fast-sync') lines.push(line.join(' ')); });
+  constructor.on('debug', ([from, ...line]) => {
+    if (from === 'fast-sync') lines.push(line.join(' '));
+  });
 }
 
 const stage = {
@@ -29,7 +31,8 @@ const stage = {
   async open(name, adapter, docs = []) {
     const db = new (name.startsWith('stock') ? StockPouchDB : PouchDB)(name, { adapter });
     dbs.set(name, db);
-    for (let at = 0; at < docs.length; at += 10) await db.bulkDocs(docs.slice(at, at + 10), { new_edits: false });
+    for (let at = 0; at < docs.length; at += 10)
+      await db.bulkDocs(docs.slice(at, at + 10), { new_edits: false });
     return (await db.info()).doc_count;
   },
 
@@ -49,9 +52,14 @@ const stage = {
     for (const doc of docs) {
       for (let left = 200; ; left -= 1) {
         const { _rev } = await db.get(doc._id).catch(() => ({}));
-        const error = await db.put({ ...doc, ...(_rev && { _rev }) }).then(() => null, (/** @type {any} */ thrown) => thrown);
+        const error = await db.put({ ...doc, ...(_rev && { _rev }) }).then(
+          () => null,
+          (/** @type {any} */ thrown) => thrown,
+        );
         if (!error) break;
-        await new Promise((resolve) => { setTimeout(resolve, 50); });
+        await new Promise((resolve) => {
+          setTimeout(resolve, 50);
+        });
         if (left === 0) throw error;
       }
     }
@@ -95,7 +103,11 @@ const stage = {
   seen(name) {
     const { events, docs, result, error, replication, failures } = runs.get(name);
     return {
-      events, docs, failures, error: error && told(error), result: result && { ...counts(result), last_seq: result.last_seq },
+      events,
+      docs,
+      failures,
+      error: error && told(error),
+      result: result && { ...counts(result), last_seq: result.last_seq },
       withoutEngine: replication.fastSync?.stats.withoutEngine,
     };
   },
@@ -120,20 +132,35 @@ const stage = {
     const db = dbs.get(name);
     // The idb adapter counts no documents with attachments.
     const info = async () => ({ doc_count: (await db.allDocs()).rows.length });
-    const { docs, ...rest } = await snapshot(db.adapter === 'idb' ? Object.create(db, { info: { value: info } }) : db);
+    const { docs, ...rest } = await snapshot(
+      db.adapter === 'idb' ? Object.create(db, { info: { value: info } }) : db,
+    );
     return { ...rest, docs: [...docs] };
   },
 
   /** Attachments as an application gets them. @param {string} name */
   async blobs(name) {
     const found = [];
-    const { rows } = await dbs.get(name).allDocs({ include_docs: true, attachments: true, binary: true });
+    const { rows } = await dbs
+      .get(name)
+      .allDocs({ include_docs: true, attachments: true, binary: true });
     for (const { id, doc } of rows) {
       for (const [file, { data, content_type, digest }] of Object.entries(doc._attachments ?? {})) {
-        const bytes = new Uint8Array(await crypto.subtle.digest('SHA-256', await data.arrayBuffer()));
+        const bytes = new Uint8Array(
+          await crypto.subtle.digest('SHA-256', await data.arrayBuffer()),
+        );
         // Firefox takes the blank out of the type of what stock fetched.
         const type = data.type.replace('; ', ';');
-        found.push({ id, file, isBlob: data instanceof Blob, type, content_type, digest, size: data.size, sha256: btoa(String.fromCharCode(...bytes)) });
+        found.push({
+          id,
+          file,
+          isBlob: data instanceof Blob,
+          type,
+          content_type,
+          digest,
+          size: data.size,
+          sha256: btoa(String.fromCharCode(...bytes)),
+        });
       }
     }
     return found;
@@ -143,7 +170,11 @@ const stage = {
   failWrite(name, after) {
     const db = dbs.get(name);
     const { _bulkDocs } = db;
-    db._bulkDocs = (/** @type {any} */ request, /** @type {any} */ options, /** @type {(error: any) => void} */ done) => {
+    db._bulkDocs = (
+      /** @type {any} */ request,
+      /** @type {any} */ options,
+      /** @type {(error: any) => void} */ done,
+    ) => {
       // `indexeddb` writes checkpoints this way, too.
       const isLocal = request.docs[0]._id.startsWith('_local/');
       if (isLocal || after-- > 0) return _bulkDocs.call(db, request, options, done);
@@ -155,7 +186,12 @@ const stage = {
   /** @param {string} url @param {string} name @param {string} password */
   async logIn(url, name, password) {
     const headers = { 'Content-Type': 'application/json' };
-    const answer = await fetch(`${url}/_session`, { method: 'POST', credentials: 'include', headers, body: JSON.stringify({ name, password }) });
+    const answer = await fetch(`${url}/_session`, {
+      method: 'POST',
+      credentials: 'include',
+      headers,
+      body: JSON.stringify({ name, password }),
+    });
     return answer.status;
   },
 
@@ -170,7 +206,8 @@ const stage = {
     worker ??= new Worker('/worker.js');
     worker.postMessage([method, args], [port2]);
     return new Promise((resolve, reject) => {
-      port1.onmessage = ({ data: [answer, error] }) => (error ? reject(new Error(error)) : resolve(answer));
+      port1.onmessage = ({ data: [answer, error] }) =>
+        error ? reject(new Error(error)) : resolve(answer);
       worker?.addEventListener('error', ({ message }) => reject(new Error(message)));
     });
   },

@@ -33,7 +33,10 @@ export class App {
   constructor(config, { databaseName, pluginPath, onStore }) {
     this.#config = config;
     const fetch = (url, init) => (this.#isKilled ? new Promise(() => {}) : nodeFetch(url, init));
-    this.#PouchDB = loadIsolated(POUCHDB_PATH, new Map([['node-fetch', { ...nodeFetch, default: fetch }]]));
+    this.#PouchDB = loadIsolated(
+      POUCHDB_PATH,
+      new Map([['node-fetch', { ...nodeFetch, default: fetch }]]),
+    );
     this.#PouchDB.plugin(memory);
     /** The plugin's exports; undefined for stock. @readonly */
     this.plugin = config.replicator === 'stock' ? undefined : loadIsolated(pluginPath);
@@ -85,15 +88,21 @@ export class App {
 
   /** @param {string} url @param {any} init */
   #fetch(url, init) {
-    if (Date.now() < this.#fetchFailsUntil) throw new Error('The access token could not be refreshed');
-    return this.#config.fetch === 'buffering' ? this.#fetchBuffered(url, init) : this.#fetchOrThrow(url, init);
+    if (Date.now() < this.#fetchFailsUntil)
+      throw new Error('The access token could not be refreshed');
+    return this.#config.fetch === 'buffering'
+      ? this.#fetchBuffered(url, init)
+      : this.#fetchOrThrow(url, init);
   }
 
   /** Like a native HTTP bridge: it cannot be aborted, and resolves with the whole body. @param {string} url @param {any} init */
   async #fetchBuffered(url, init) {
     const response = await this.#PouchDB.fetch(url, { ...init, signal: undefined });
     const body = await response.buffer();
-    return new nodeFetch.Response(Readable.from([body]), { status: response.status, headers: response.headers });
+    return new nodeFetch.Response(Readable.from([body]), {
+      status: response.status,
+      headers: response.headers,
+    });
   }
 
   /** Like a browser, which hides a proxy's page because it lacks CORS headers. @param {string} url @param {any} init */
@@ -108,19 +117,26 @@ export class App {
   #interceptWrites(onStore) {
     const { db } = this;
     const { _bulkDocs: bulkDocs, _putLocal: putLocal, _removeLocal: removeLocal } = db;
-    db._bulkDocs = (request, options, callback) => this.#delayWrite(() => {
-      const isReplicated = options.new_edits === false && !options.isUserEdit;
-      if (isReplicated && Date.now() < this.#writesFailUntil) {
-        callback(Object.assign(new Error('The quota has been exceeded'), { name: 'QuotaExceededError', status: 500 }));
-        return;
-      }
-      if (isReplicated) request.docs.forEach(onStore);
-      bulkDocs.call(db, request, options, callback);
-    });
-    db._putLocal = (doc, ...rest) => this.#delayWrite(() => {
-      onStore(doc);
-      putLocal.call(db, doc, ...rest);
-    });
+    db._bulkDocs = (request, options, callback) =>
+      this.#delayWrite(() => {
+        const isReplicated = options.new_edits === false && !options.isUserEdit;
+        if (isReplicated && Date.now() < this.#writesFailUntil) {
+          callback(
+            Object.assign(new Error('The quota has been exceeded'), {
+              name: 'QuotaExceededError',
+              status: 500,
+            }),
+          );
+          return;
+        }
+        if (isReplicated) request.docs.forEach(onStore);
+        bulkDocs.call(db, request, options, callback);
+      });
+    db._putLocal = (doc, ...rest) =>
+      this.#delayWrite(() => {
+        onStore(doc);
+        putLocal.call(db, doc, ...rest);
+      });
     db._removeLocal = (...args) => this.#delayWrite(() => removeLocal.apply(db, args));
   }
 
@@ -142,7 +158,12 @@ export class App {
 function loadIsolated(path, loaded = new Map()) {
   if (loaded.has(path)) return loaded.get(path);
   if (!compiledModules.has(path)) {
-    compiledModules.set(path, compileFunction(readFileSync(path, 'utf8'), ['module', 'exports', 'require'], { filename: path }));
+    compiledModules.set(
+      path,
+      compileFunction(readFileSync(path, 'utf8'), ['module', 'exports', 'require'], {
+        filename: path,
+      }),
+    );
   }
   const sharedRequire = createRequire(path);
   const require = (/** @type {string} */ name) => {

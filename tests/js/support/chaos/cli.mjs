@@ -42,10 +42,13 @@ function parseOptions() {
     },
   });
   for (const name of ['from', 'to', 'seed', 'parallel']) {
-    if (!/^[1-9]\d*$/.test(values[name] ?? '1')) throw new TypeError(`--${name} must be a positive integer`);
+    if (!/^[1-9]\d*$/.test(values[name] ?? '1'))
+      throw new TypeError(`--${name} must be a positive integer`);
   }
-  if (![undefined, 'wasm', 'no-wasm', 'stock'].includes(values.replicator)) throw new TypeError('--replicator must be wasm, no-wasm or stock');
-  if (values.dist && !existsSync(join(values.dist, 'index.cjs'))) throw new TypeError('--dist must be a folder with index.cjs');
+  if (![undefined, 'wasm', 'no-wasm', 'stock'].includes(values.replicator))
+    throw new TypeError('--replicator must be wasm, no-wasm or stock');
+  if (values.dist && !existsSync(join(values.dist, 'index.cjs')))
+    throw new TypeError('--dist must be a folder with index.cjs');
   const from = Number(values.seed ?? values.from ?? 1);
   const to = Number(values.seed ?? values.to ?? from + 99);
   if (to < from) throw new TypeError('--to must not be less than --from');
@@ -58,7 +61,8 @@ function* casesOf({ scenario, from, to }) {
     yield { args: ['--scenario', scenario], scenario: JSON.parse(readFileSync(scenario, 'utf8')) };
     return;
   }
-  for (let seed = from; seed <= to; seed++) yield { args: ['--seed', String(seed)], scenario: generateScenario(seed), seed };
+  for (let seed = from; seed <= to; seed++)
+    yield { args: ['--seed', String(seed)], scenario: generateScenario(seed), seed };
 }
 
 /** @param {Simulator} simulator @param {number} seed @param {string} kind of the violation to preserve */
@@ -74,7 +78,9 @@ async function shrink(simulator, seed, kind) {
 /** @param {ReturnType<typeof parseOptions>} options @returns {Promise<number>} the exit code */
 async function main(options) {
   const cases = casesOf(options);
-  const sharedArgs = ['replicator', 'dist'].flatMap((name) => (options[name] ? [`--${name}`, options[name]] : []));
+  const sharedArgs = ['replicator', 'dist'].flatMap((name) =>
+    options[name] ? [`--${name}`, options[name]] : [],
+  );
   const totals = { passed: 0, failed: 0, sharedWithStock: 0 };
   /** @type {Map<string, number>} */
   const failuresByKind = new Map();
@@ -82,16 +88,21 @@ async function main(options) {
   /** @param {Simulator} simulator @param {Case} testCase */
   async function runCase(simulator, { args, scenario, seed }) {
     const { violations, sharedWithStock, trace } = await simulator.run(scenario);
-    if (options.trace) console.log([JSON.stringify({ ...scenario, steps: undefined }), ...trace].join('\n'));
+    if (options.trace)
+      console.log([JSON.stringify({ ...scenario, steps: undefined }), ...trace].join('\n'));
     if (violations.length === 0) {
       totals.passed += 1;
       if (sharedWithStock.length > 0) totals.sharedWithStock += 1;
       return;
     }
     totals.failed += 1;
-    for (const kind of new Set(violations.map((violation) => violation.kind))) failuresByKind.set(kind, (failuresByKind.get(kind) ?? 0) + 1);
+    for (const kind of new Set(violations.map((violation) => violation.kind)))
+      failuresByKind.set(kind, (failuresByKind.get(kind) ?? 0) + 1);
     console.log(`Failed: ${args[1]}\n${describeFailure(violations, [...args, ...sharedArgs])}`);
-    if (options.shrink && seed) console.log(`Shrunk: ${seed}\n${JSON.stringify(await shrink(simulator, seed, violations[0].kind))}`);
+    if (options.shrink && seed)
+      console.log(
+        `Shrunk: ${seed}\n${JSON.stringify(await shrink(simulator, seed, violations[0].kind))}`,
+      );
   }
 
   async function runThread() {
@@ -99,14 +110,16 @@ async function main(options) {
     for (const testCase of cases) {
       await runCase(simulator, testCase);
       const count = totals.passed + totals.failed;
-      if (count % PROGRESS_INTERVAL === 0) console.log(`${count} of ${options.to - options.from + 1} done`);
+      if (count % PROGRESS_INTERVAL === 0)
+        console.log(`${count} of ${options.to - options.from + 1} done`);
     }
     await simulator.close();
   }
 
   await Promise.all(Array.from({ length: options.parallel }, runThread));
   for (const [kind, count] of failuresByKind) console.log(`${kind}: ${count}`);
-  if (totals.sharedWithStock > 0) console.log(`${totals.sharedWithStock} passed only because stock does no better`);
+  if (totals.sharedWithStock > 0)
+    console.log(`${totals.sharedWithStock} passed only because stock does no better`);
   console.log(`${totals.passed} passed, ${totals.failed} failed`);
   return totals.failed > 0 ? 1 : 0;
 }

@@ -42,7 +42,10 @@ export class Device {
     this.#context = context;
     const { server, onViolation } = context;
     for (const databaseName of DATABASE_NAMES) {
-      this.#oracles.set(databaseName, new Oracle({ server, user, databaseName, local: this.#local, onViolation }));
+      this.#oracles.set(
+        databaseName,
+        new Oracle({ server, user, databaseName, local: this.#local, onViolation }),
+      );
     }
   }
 
@@ -59,12 +62,17 @@ export class Device {
   async launch(config) {
     await this.kill();
     if (!this.#app?.plugin && config.replicator !== 'stock') {
-      for (const { database, scope } of this.#replicated) await this.oracle(database).recordSkipped(scope);
+      for (const { database, scope } of this.#replicated)
+        await this.oracle(database).recordSkipped(scope);
     }
     if (this.#app?.plugin || config.replicator !== 'stock') this.#replicated = [];
     const { pluginPath } = this.#context;
     await this.#local.leaves();
-    this.#app = new App(config, { databaseName: this.#databaseName, pluginPath, onStore: (doc) => this.#onStore(doc) });
+    this.#app = new App(config, {
+      databaseName: this.#databaseName,
+      pluginPath,
+      onStore: (doc) => this.#onStore(doc),
+    });
   }
 
   /** @param {any} doc */
@@ -86,7 +94,8 @@ export class Device {
   async replicate(step) {
     const { database } = step;
     await this.#sessions.get(database)?.stop();
-    const log = (/** @type {string} */ line) => this.#context.log(`${this.#user} ${step.direction} ${database}: ${line}`);
+    const log = (/** @type {string} */ line) =>
+      this.#context.log(`${this.#user} ${step.direction} ${database}: ${line}`);
     const session = new Session(this.#app, this.oracle(database), step, log);
     this.#sessions.set(database, session);
     this.#replicated.push({ database, scope: session.scope });
@@ -112,15 +121,20 @@ export class Device {
   checkIdle() {
     const { plugin, leakedListeners } = this.#app;
     if (!plugin || leakedListeners === 0) return;
-    this.#context.onViolation({ kind: 'listener-leak', detail: `${this.#user}: ${leakedListeners} after cancel()` });
+    this.#context.onViolation({
+      kind: 'listener-leak',
+      detail: `${this.#user}: ${leakedListeners} after cancel()`,
+    });
   }
 
   /** Runs a one-shot sync in the absence of faults and edits, and checks the result. @param {string} database */
   async converge(database) {
     const oracle = this.oracle(database);
-    const canSync = !await oracle.isUnauthorized({ directions: ['push'] }) && !await oracle.isBlocked({});
+    const canSync =
+      !(await oracle.isUnauthorized({ directions: ['push'] })) && !(await oracle.isBlocked({}));
     // An error in one direction of a sync cancels the other.
-    for (const direction of canSync ? ['sync'] : ['pull', 'push']) await this.#replicateOnce(database, direction);
+    for (const direction of canSync ? ['sync'] : ['pull', 'push'])
+      await this.#replicateOnce(database, direction);
     await oracle.checkConverged({}, 'not-converged');
     await this.checkPending(database);
   }
@@ -133,8 +147,9 @@ export class Device {
       const session = await this.replicate({ database, direction, mode: 'once' });
       await session.settle();
       const { error, scope } = session;
-      if (!error || await oracle.isUnauthorized(scope)) return;
-      if (!await oracle.isBlocked(scope)) oracle.report({ kind: 'one-shot-fails', detail: error.message, dependsOnStock: true });
+      if (!error || (await oracle.isUnauthorized(scope))) return;
+      if (!(await oracle.isBlocked(scope)))
+        oracle.report({ kind: 'one-shot-fails', detail: error.message, dependsOnStock: true });
       else if ((await oracle.outstanding(scope)).length === 0) return;
     }
   }
@@ -143,7 +158,9 @@ export class Device {
   async checkPending(database) {
     const { plugin, db } = this.#app;
     if (!plugin) return;
-    await this.oracle(database).checkPending(() => withTimeout(plugin.pendingUploads(db, this.#urlOf(database))));
+    await this.oracle(database).checkPending(() =>
+      withTimeout(plugin.pendingUploads(db, this.#urlOf(database))),
+    );
   }
 
   /** @param {string} database @param {{ isIdle: boolean, repair?: boolean }} conditions see `Oracle.checkVerify` */
@@ -155,12 +172,19 @@ export class Device {
     const { isIdle, repair } = conditions;
     const remote = this.#app.remote(this.#urlOf(database));
     try {
-      await oracle.checkVerify(() => withTimeout(plugin.verify(db, remote, { repair })), conditions);
+      await oracle.checkVerify(
+        () => withTimeout(plugin.verify(db, remote, { repair })),
+        conditions,
+      );
     } catch (error) {
       this.#context.log(`${this.#user} verify ${database}: ${error.message}`);
       const seesOutages = this.#context.server.isRateLimited && this.#app.hidesErrorPages;
-      const mayFail = !isIdle || seesOutages || await oracle.isUnauthorized({ directions: repair ? ['push'] : [] });
-      if (!mayFail || error instanceof TimeoutError) oracle.report({ kind: 'verify-fails', detail: error.message });
+      const mayFail =
+        !isIdle ||
+        seesOutages ||
+        (await oracle.isUnauthorized({ directions: repair ? ['push'] : [] }));
+      if (!mayFail || error instanceof TimeoutError)
+        oracle.report({ kind: 'verify-fails', detail: error.message });
     }
     await this.checkPending(database);
   }
@@ -179,6 +203,8 @@ class TimeoutError extends Error {}
 
 /** @template T @param {Promise<T>} promise @returns {Promise<T>} */
 function withTimeout(promise) {
-  const timeout = sleep(TIMEOUT_MS).then(() => Promise.reject(new TimeoutError('The call never returned')));
+  const timeout = sleep(TIMEOUT_MS).then(() =>
+    Promise.reject(new TimeoutError('The call never returned')),
+  );
   return Promise.race([promise, timeout]);
 }

@@ -6,10 +6,17 @@ import { faults } from '../couch/index.mjs';
 
 /** Transient failures of single requests, by name. */
 export const REQUEST_FAULTS = {
-  internalError: faults.status(500, { error: 'internal_server_error', reason: 'No DB shards could be opened.' }),
+  internalError: faults.status(500, {
+    error: 'internal_server_error',
+    reason: 'No DB shards could be opened.',
+  }),
   unavailable: faults.status(503, { error: 'service_unavailable', reason: 'maintenance' }),
   tooManyRequests: faults.status(429, { error: 'too_many_requests', reason: 'slow down' }),
-  retryAfter: faults.status(429, { error: 'too_many_requests', reason: 'slow down' }, { 'Retry-After': '1' }),
+  retryAfter: faults.status(
+    429,
+    { error: 'too_many_requests', reason: 'slow down' },
+    { 'Retry-After': '1' },
+  ),
   badGateway: faults.html(502),
   captivePortal: faults.html(200),
   resetBefore: faults.resetBefore(),
@@ -64,7 +71,13 @@ export class Gateway {
 
   /** @param {Request} request @returns {number | undefined} */
   #rejectionStatus(request) {
-    const { rateLimit, maxBodyBytes = Infinity, rootStatus, secondDatabaseStatus, readOnly } = this.#deployment;
+    const {
+      rateLimit,
+      maxBodyBytes = Infinity,
+      rootStatus,
+      secondDatabaseStatus,
+      readOnly,
+    } = this.#deployment;
     const { method, url, headers } = request;
     if (rateLimit && !this.#takeToken(rateLimit.perSecond)) return rateLimit.status;
     if (Number(headers['content-length']) > maxBodyBytes) return 413;
@@ -80,7 +93,7 @@ export class Gateway {
 
   /** A token bucket. @param {number} perSecond */
   #takeToken(perSecond) {
-    const refill = (Date.now() - this.#refilledAt) * perSecond / 1000;
+    const refill = ((Date.now() - this.#refilledAt) * perSecond) / 1000;
     this.#refilledAt = Date.now();
     this.#tokens = Math.min(BURST_REQUESTS, this.#tokens + refill);
     if (this.#tokens < 1) return false;
@@ -102,7 +115,9 @@ async function respond(request, response, status) {
   const error = ERROR_NAMES[status];
   response.statusCode = status;
   response.setHeader('Content-Type', error ? 'application/json' : 'text/html');
-  response.end(error ? JSON.stringify({ error, reason: 'Rejected by the gateway.' }) : `<h1>${status}</h1>`);
+  response.end(
+    error ? JSON.stringify({ error, reason: 'Rejected by the gateway.' }) : `<h1>${status}</h1>`,
+  );
 }
 
 /**

@@ -34,7 +34,8 @@ export class Simulator {
   async run(scenario) {
     const { violations, trace } = await this.#simulate(scenario, this.#options);
     const comparable = violations.filter(({ dependsOnStock }) => dependsOnStock);
-    if (comparable.length === 0 || this.#options.replicator === 'stock') return { violations, sharedWithStock: [], trace };
+    if (comparable.length === 0 || this.#options.replicator === 'stock')
+      return { violations, sharedWithStock: [], trace };
 
     const stock = await this.#simulate(scenario, { ...this.#options, replicator: 'stock' });
     const missedByStock = new Set(stock.violations.flatMap(({ ids = [] }) => ids));
@@ -42,7 +43,11 @@ export class Simulator {
       if (ids) return ids.every((id) => missedByStock.has(id));
       return stock.violations.some((violation) => violation.kind === kind);
     });
-    return { violations: violations.filter((violation) => !sharedWithStock.includes(violation)), sharedWithStock, trace };
+    return {
+      violations: violations.filter((violation) => !sharedWithStock.includes(violation)),
+      sharedWithStock,
+      trace,
+    };
   }
 
   /** @param {any} scenario @param {object} options @returns {Promise<Output>} */
@@ -73,7 +78,9 @@ export class Simulator {
  * @param {string[]} args of `npm run storm`
  */
 export function describeFailure(violations, args) {
-  const firstOfKind = violations.filter(({ kind }, index) => violations.findIndex((other) => other.kind === kind) === index);
+  const firstOfKind = violations.filter(
+    ({ kind }, index) => violations.findIndex((other) => other.kind === kind) === index,
+  );
   const lines = firstOfKind.map(({ kind, detail }) => `  ${kind}: ${detail}`);
   const quoted = args.map((arg) => (/^[\w./-]+$/.test(arg) ? arg : JSON.stringify(arg)));
   return [...lines, `  Replay: npm run storm -- ${quoted.join(' ')}`].join('\n');

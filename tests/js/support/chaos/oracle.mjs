@@ -61,8 +61,10 @@ export class Oracle {
   async missing({ directions = ['push', 'pull'], docIds } = {}) {
     const missing = [];
     for (const direction of directions) {
-      const [source, target] = direction === 'push' ? [this.#local, this.#remote] : [this.#remote, this.#local];
-      for (const leaf of await target.lacking(await source.leaves())) missing.push({ ...leaf, direction });
+      const [source, target] =
+        direction === 'push' ? [this.#local, this.#remote] : [this.#remote, this.#local];
+      for (const leaf of await target.lacking(await source.leaves()))
+        missing.push({ ...leaf, direction });
     }
     return missing.filter(({ id }) => !docIds || docIds.includes(id));
   }
@@ -80,7 +82,8 @@ export class Oracle {
   /** @param {MissingLeaf} leaf @returns {Promise<'denied' | 'error' | undefined>} why no client can transfer it */
   async #obstacle(leaf) {
     if (!this.#server.isAccessible(this.#databaseName)) return 'error';
-    if (leaf.direction === 'pull') return this.#server.isDamaged(this.#databaseName, leaf.id) ? 'error' : undefined;
+    if (leaf.direction === 'pull')
+      return this.#server.isDamaged(this.#databaseName, leaf.id) ? 'error' : undefined;
     const doc = await this.#local.get(leaf);
     if (this.#server.isTooLarge(doc)) return 'error';
     return this.#server.denies(this.#user, doc) ? 'denied' : undefined;
@@ -109,7 +112,7 @@ export class Oracle {
   /** Whether an oversized or damaged document keeps a replication from completing. @param {Scope} scope */
   async isBlocked(scope) {
     for (const leaf of await this.missing(scope)) {
-      if (await this.#obstacle(leaf) === 'error') return true;
+      if ((await this.#obstacle(leaf)) === 'error') return true;
     }
     return false;
   }
@@ -145,7 +148,8 @@ export class Oracle {
 
   /** A complete sync with checkpoints reveals the restores before its start. @param {number} startedAt */
   recordFullSync(startedAt) {
-    if (this.#canDetectRestore && !this.#server.hidesRestoreFrom(this.#user)) this.#expectRestoresKnown(startedAt);
+    if (this.#canDetectRestore && !this.#server.hidesRestoreFrom(this.#user))
+      this.#expectRestoresKnown(startedAt);
   }
 
   /** @param {number} time of restores up to which the device has to know */
@@ -164,13 +168,19 @@ export class Oracle {
    */
   async checkConverged(scope, kind, idleSince = Infinity) {
     const outstanding = await this.outstanding(scope);
-    this.#reportLeaves(kind, outstanding.filter((leaf) => !this.#mayBelieveUploaded(leaf, idleSince)), this.#wasRestored);
+    this.#reportLeaves(
+      kind,
+      outstanding.filter((leaf) => !this.#mayBelieveUploaded(leaf, idleSince)),
+      this.#wasRestored,
+    );
   }
 
   /** `complete` means that everything arrived or was reported. @param {MissingLeaf[]} missingAtStart */
   async checkComplete(missingAtStart) {
     const missing = await this.#stillMissing(missingAtStart);
-    const unreported = missing.filter((leaf) => !this.#deniedIds.has(leaf.id) && !this.#mayBeSkipped(leaf));
+    const unreported = missing.filter(
+      (leaf) => !this.#deniedIds.has(leaf.id) && !this.#mayBeSkipped(leaf),
+    );
     this.#reportLeaves('false-complete', unreported, this.#wasRestored);
   }
 
@@ -179,7 +189,10 @@ export class Oracle {
     const before = await this.missing({ directions: ['push'] });
     const listed = new Set(await pendingUploads());
     const missing = await this.#stillMissing(before);
-    this.#reportLeaves('pending-omits-leaf', missing.filter((leaf) => !listed.has(leaf.id) && !this.#mayBelieveUploaded(leaf)));
+    this.#reportLeaves(
+      'pending-omits-leaf',
+      missing.filter((leaf) => !listed.has(leaf.id) && !this.#mayBelieveUploaded(leaf)),
+    );
   }
 
   /**
@@ -190,7 +203,10 @@ export class Oracle {
     const missing = await this.#stillMissing(earlier);
     const uploads = missing.filter((leaf) => !this.#mayBelieveUploaded(leaf));
     if (pendingUploads === null || pendingUploads >= idsOf(uploads).length) return;
-    this.report({ kind: 'status-omits-leaf', detail: `${state} with ${pendingUploads} pending, but missing: ${describe(uploads)}` });
+    this.report({
+      kind: 'status-omits-leaf',
+      detail: `${state} with ${pendingUploads} pending, but missing: ${describe(uploads)}`,
+    });
   }
 
   /**
@@ -203,12 +219,22 @@ export class Oracle {
     const result = await verify();
     const missing = await this.#stillMissing(before);
     this.#expectRestoresKnown(startedAt);
-    for (const [direction, ids] of Object.entries({ pull: result.missingOnLocal, push: result.missingOnRemote })) {
+    for (const [direction, ids] of Object.entries({
+      pull: result.missingOnLocal,
+      push: result.missingOnRemote,
+    })) {
       const expected = missing.filter((leaf) => leaf.direction === direction);
       const listed = new Set(ids);
-      this.#reportLeaves('verify-omits-leaf', expected.filter(({ id }) => !listed.has(id)));
+      this.#reportLeaves(
+        'verify-omits-leaf',
+        expected.filter(({ id }) => !listed.has(id)),
+      );
       for (const { id } of expected) listed.delete(id);
-      if (isIdle && listed.size > 0) this.report({ kind: 'verify-lists-present', detail: `${direction}: ${[...listed].slice(0, 3)}` });
+      if (isIdle && listed.size > 0)
+        this.report({
+          kind: 'verify-lists-present',
+          detail: `${direction}: ${[...listed].slice(0, 3)}`,
+        });
     }
     if (isIdle && repair) this.#reportLeaves('not-repaired', await this.#transferable(missing));
   }
@@ -225,28 +251,40 @@ export class Oracle {
     const remoteKeys = new Set(remote.leaves().map(keyOf));
     const localLeaves = await this.#local.leaves();
     const localKeys = new Set(localLeaves.map(keyOf));
-    const isShared = (/** @type {Leaf} */ leaf) => localKeys.has(keyOf(leaf)) && remoteKeys.has(keyOf(leaf));
-    const unshared = [...localLeaves, ...remote.leaves()].filter((leaf) => !isShared(leaf) && !incomplete.has(leaf.id));
+    const isShared = (/** @type {Leaf} */ leaf) =>
+      localKeys.has(keyOf(leaf)) && remoteKeys.has(keyOf(leaf));
+    const unshared = [...localLeaves, ...remote.leaves()].filter(
+      (leaf) => !isShared(leaf) && !incomplete.has(leaf.id),
+    );
     if (!hasRevsLimit) this.#reportLeaves('false-conflict', unshared);
 
     for (const leaf of localLeaves.filter(isShared)) {
       const localContent = await this.#local.content(leaf);
       const remoteContent = remote.content(leaf);
-      const parts = { body: true, history: !hasRevsLimit, attachments: !idsPulledByStock.has(leaf.id) };
+      const parts = {
+        body: true,
+        history: !hasRevsLimit,
+        attachments: !idsPulledByStock.has(leaf.id),
+      };
       for (const [part, isCompared] of Object.entries(parts)) {
-        if (isCompared && !isDeepStrictEqual(localContent[part], remoteContent[part])) this.#reportLeaves(`different-${part}`, [leaf]);
+        if (isCompared && !isDeepStrictEqual(localContent[part], remoteContent[part]))
+          this.#reportLeaves(`different-${part}`, [leaf]);
       }
     }
   }
 
   /** @param {Violation} violation */
   report(violation) {
-    this.#onViolation({ ...violation, detail: `${this.#user} and ${this.#databaseName}: ${violation.detail}` });
+    this.#onViolation({
+      ...violation,
+      detail: `${this.#user} and ${this.#databaseName}: ${violation.detail}`,
+    });
   }
 
   /** @param {string} kind @param {Leaf[]} leaves @param {boolean} [dependsOnStock] */
   #reportLeaves(kind, leaves, dependsOnStock) {
-    if (leaves.length > 0) this.report({ kind, detail: describe(leaves), ids: idsOf(leaves), dependsOnStock });
+    if (leaves.length > 0)
+      this.report({ kind, detail: describe(leaves), ids: idsOf(leaves), dependsOnStock });
   }
 }
 
@@ -257,6 +295,8 @@ function idsOf(leaves) {
 
 /** @param {(Leaf & { direction?: Direction })[]} leaves */
 function describe(leaves) {
-  const examples = leaves.slice(0, 3).map(({ id, rev, direction = 'leaf' }) => `${direction} ${id}@${rev.slice(0, 8)}`);
+  const examples = leaves
+    .slice(0, 3)
+    .map(({ id, rev, direction = 'leaf' }) => `${direction} ${id}@${rev.slice(0, 8)}`);
   return `${examples.join(', ')} (${leaves.length} in all)`;
 }

@@ -31,10 +31,17 @@ export class LocalReplica {
 
   /** @returns {Promise<Leaf[]>} */
   async leaves() {
-    const { results, last_seq: seq } = await this.#db.changes({ since: this.#seq, style: 'all_docs' });
+    const { results, last_seq: seq } = await this.#db.changes({
+      since: this.#seq,
+      style: 'all_docs',
+    });
     if (seq > this.#seq) {
       this.#seq = seq;
-      for (const { id, changes } of results) this.#leavesById.set(id, changes.map(({ rev }) => ({ id, rev })));
+      for (const { id, changes } of results)
+        this.#leavesById.set(
+          id,
+          changes.map(({ rev }) => ({ id, rev })),
+        );
     }
     return [...this.#leavesById.values()].flat();
   }
@@ -44,7 +51,7 @@ export class LocalReplica {
     await this.leaves();
     const lacking = [];
     for (const leaf of leaves) {
-      if (!await this.#has(leaf)) lacking.push(leaf);
+      if (!(await this.#has(leaf))) lacking.push(leaf);
     }
     return lacking;
   }
@@ -55,7 +62,9 @@ export class LocalReplica {
     if (own.some((leaf) => leaf.rev === rev)) return true;
     // `revsDiff` would also list an ancestor whose body was never stored here.
     const docs = await Promise.all(own.map((leaf) => this.get(leaf)));
-    return docs.some(({ _revisions: { start, ids } }) => ids.some((hash, index) => `${start - index}-${hash}` === rev));
+    return docs.some(({ _revisions: { start, ids } }) =>
+      ids.some((hash, index) => `${start - index}-${hash}` === rev),
+    );
   }
 
   /** @param {Leaf} leaf @returns {Promise<any>} with its history and attachment stubs */
@@ -65,8 +74,15 @@ export class LocalReplica {
 
   /** @param {Leaf} leaf @returns {Promise<Content>} */
   async content({ id, rev }) {
-    const { _revisions: history, _attachments = {}, ...body } = await this.#db.get(id, { rev, revs: true, attachments: true, binary: true });
-    const attachments = Object.entries(_attachments).map(([name, { content_type, data }]) => [name, [content_type, data.subarray()]]);
+    const {
+      _revisions: history,
+      _attachments = {},
+      ...body
+    } = await this.#db.get(id, { rev, revs: true, attachments: true, binary: true });
+    const attachments = Object.entries(_attachments).map(([name, { content_type, data }]) => [
+      name,
+      [content_type, data.subarray()],
+    ]);
     return { body, history, attachments: Object.fromEntries(attachments) };
   }
 
@@ -85,7 +101,9 @@ export class RemoteReplica {
 
   /** @returns {Leaf[]} */
   leaves() {
-    return [...this.#database.docs.values()].flatMap(({ id, tree }) => tree.ranked().map(({ rev }) => ({ id, rev })));
+    return [...this.#database.docs.values()].flatMap(({ id, tree }) =>
+      tree.ranked().map(({ rev }) => ({ id, rev })),
+    );
   }
 
   /** Whether the revision is a leaf or an ancestor here. @param {Leaf} leaf */
@@ -100,9 +118,16 @@ export class RemoteReplica {
 
   /** @param {Leaf} leaf @returns {Content} */
   content({ id, rev }) {
-    const { _revisions: history, _attachments, ...body } = /** @type {any} */ (this.#database.get(id, rev));
+    const {
+      _revisions: history,
+      _attachments,
+      ...body
+    } = /** @type {any} */ (this.#database.get(id, rev));
     const { atts } = this.#database.docs.get(id).tree.get(rev).value;
-    const attachments = atts.map((attachment) => [attachment.name, [attachment.type, plainBytes(attachment)]]);
+    const attachments = atts.map((attachment) => [
+      attachment.name,
+      [attachment.type, plainBytes(attachment)],
+    ]);
     return { body, history, attachments: Object.fromEntries(attachments) };
   }
 }

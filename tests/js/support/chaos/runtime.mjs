@@ -14,7 +14,9 @@ const MAX_TIMERS = 200_000;
 
 /** @param {number} ms simulated */
 export function sleep(ms) {
-  return new Promise((resolve) => { setTimeout(resolve, ms); });
+  return new Promise((resolve) => {
+    setTimeout(resolve, ms);
+  });
 }
 
 /**
@@ -25,7 +27,7 @@ export function sleep(ms) {
  */
 export async function eventually(condition, timeoutMs) {
   const deadline = Date.now() + timeoutMs;
-  for (let delayMs = 250; !await condition(); delayMs *= 1.5) {
+  for (let delayMs = 250; !(await condition()); delayMs *= 1.5) {
     if (Date.now() >= deadline) return false;
     await sleep(Math.min(delayMs, deadline - Date.now()));
   }
@@ -66,11 +68,15 @@ export async function runDeterministically(task) {
 /** @param {any} clock @param {Promise<unknown>} promise */
 async function advanceUntilSettled(clock, promise) {
   let isSettled = false;
-  Promise.allSettled([promise]).then(() => { isSettled = true; });
+  Promise.allSettled([promise]).then(() => {
+    isSettled = true;
+  });
   await untilIdle();
   for (let timers = 0; !isSettled; timers++) {
-    if (timers === MAX_TIMERS) throw new Error(`The simulation has not ended after ${MAX_TIMERS} timers`);
-    if (clock.countTimers() === 0) throw new Error('Deadlock: the simulation is waiting, and no timer is pending');
+    if (timers === MAX_TIMERS)
+      throw new Error(`The simulation has not ended after ${MAX_TIMERS} timers`);
+    if (clock.countTimers() === 0)
+      throw new Error('Deadlock: the simulation is waiting, and no timer is pending');
     fireNextTimer(clock);
     await untilIdle();
   }

@@ -9,7 +9,17 @@ import { REQUEST_FAULTS } from './gateway.mjs';
 export const DATABASE_NAMES = ['notes', 'notes-1'];
 
 const IDS = [
-  'note', 'visit', 'visit/17', 'a+b', 'a b', '50%25', 'what?x=1#top', 'ü😀', 'quote"\\', 'a//b/../c', '_design/app',
+  'note',
+  'visit',
+  'visit/17',
+  'a+b',
+  'a b',
+  '50%25',
+  'what?x=1#top',
+  'ü😀',
+  'quote"\\',
+  'a//b/../c',
+  '_design/app',
 ];
 const ATTACHMENT_NAMES = ['photo.jpg', 'scans/1.png', 'a+b c%.txt', '2'];
 
@@ -33,7 +43,10 @@ const oneOf = fc.constantFrom;
 
 /** @param {...[weight: number, arbitrary: fc.Arbitrary<any>]} choices */
 function weighted(...choices) {
-  return fc.oneof({ withCrossShrink: true }, ...choices.map(([weight, arbitrary]) => ({ weight, arbitrary })));
+  return fc.oneof(
+    { withCrossShrink: true },
+    ...choices.map(([weight, arbitrary]) => ({ weight, arbitrary })),
+  );
 }
 
 /** Undefined, or one of the values with the given probability. @param {number} percent @param {...any} values */
@@ -43,7 +56,11 @@ function sometimes(percent, ...values) {
 
 /** @param {string} type @param {Record<string, fc.Arbitrary<any>>} [fields] */
 function step(type, fields) {
-  return fc.record({ type: fc.constant(type), delayMs: oneOf(5000, 1, 1, 10, 40, 150, 600, 2000, 20_000), ...fields });
+  return fc.record({
+    type: fc.constant(type),
+    delayMs: oneOf(5000, 1, 1, 10, 40, 150, 600, 2000, 20_000),
+    ...fields,
+  });
 }
 
 const deployment = fc.record({
@@ -57,19 +74,34 @@ const deployment = fc.record({
   secondDatabaseStatus: sometimes(10, 401, 403),
   readOnly: sometimes(15, 'validation', 'gateway', 'database'),
   validates: sometimes(40, true),
-  rateLimit: sometimes(15, { perSecond: 20, status: 429 }, { perSecond: 5, status: 429 }, { perSecond: 5, status: 503 }),
+  rateLimit: sometimes(
+    15,
+    { perSecond: 20, status: 429 },
+    { perSecond: 5, status: 429 },
+    { perSecond: 5, status: 503 },
+  ),
   redirectStatus: sometimes(15, 307, 308),
 });
 
 const app = fc.record({
-  replicator: weighted([5, fc.constant('wasm')], [3, fc.constant('no-wasm')], [2, fc.constant('stock')]),
+  replicator: weighted(
+    [5, fc.constant('wasm')],
+    [3, fc.constant('no-wasm')],
+    [2, fc.constant('stock')],
+  ),
   fetch: sometimes(30, 'buffering', 'throwing'),
   writeMs: oneOf(1, 5, 40),
   fastSync: fc.record({
     concurrency: sometimes(25, 1, 2, 6),
     maxBufferBytes: sometimes(25, 4_000_000, 500_000, 65_536),
     stallTimeout: sometimes(25, 5000, 2000),
-    first: sometimes(20, { limit: 3 }, { limit: 200 }, { doc_ids: IDS.slice(0, 4) }, { selector: { text: 'original' } }),
+    first: sometimes(
+      20,
+      { limit: 3 },
+      { limit: 200 },
+      { doc_ids: IDS.slice(0, 4) },
+      { selector: { text: 'original' } },
+    ),
     revsLimit: sometimes(15, 20),
   }),
 });
@@ -85,7 +117,18 @@ const threshold = weighted([40, oneOf(...SMALL_THRESHOLDS)], [1, oneOf(...LARGE_
 const edit = step('edit', {
   writer,
   id,
-  operation: oneOf('update', 'update', 'delete', 'recreate', 'conflict', 'deletedConflict', 'longHistory', 'detach', 'invalid', 'oversize'),
+  operation: oneOf(
+    'update',
+    'update',
+    'delete',
+    'recreate',
+    'conflict',
+    'deletedConflict',
+    'longHistory',
+    'detach',
+    'invalid',
+    'oversize',
+  ),
 });
 
 const attach = step('attach', {
@@ -121,12 +164,15 @@ const replicate = step('replicate', {
 });
 
 const fault = weighted(
-  [6, step('failRequests', {
-    fault: oneOf(...Object.keys(REQUEST_FAULTS)),
-    endpoint: sometimes(65, '_changes', '_bulk_get', '_bulk_docs', '_revs_diff', '_local'),
-    every: oneOf(1, 2, 3, 7),
-    durationMs,
-  })],
+  [
+    6,
+    step('failRequests', {
+      fault: oneOf(...Object.keys(REQUEST_FAULTS)),
+      endpoint: sometimes(65, '_changes', '_bulk_get', '_bulk_docs', '_revs_diff', '_local'),
+      every: oneOf(1, 2, 3, 7),
+      durationMs,
+    }),
+  ],
   [2, step('outage', { durationMs })],
   [1, step('busyShard', { durationMs })],
   [1, step('failWrites', { device, durationMs })],
@@ -150,15 +196,19 @@ const anyStep = weighted(
 );
 
 /** @type {fc.Arbitrary<any>} */
-export const scenarios = fc.record({
-  deployment,
-  apps: fc.tuple(app, app),
-  steps: fc.tuple(
-    fc.array(write, { maxLength: 8 }),
-    fc.array(anyStep, { maxLength: 20, size: 'max' }),
-    fc.array(anyStep, { maxLength: 20, size: 'max' }),
-  ).map((parts) => parts.flat()),
-}).map((scenario) => JSON.parse(JSON.stringify(scenario)));
+export const scenarios = fc
+  .record({
+    deployment,
+    apps: fc.tuple(app, app),
+    steps: fc
+      .tuple(
+        fc.array(write, { maxLength: 8 }),
+        fc.array(anyStep, { maxLength: 20, size: 'max' }),
+        fc.array(anyStep, { maxLength: 20, size: 'max' }),
+      )
+      .map((parts) => parts.flat()),
+  })
+  .map((scenario) => JSON.parse(JSON.stringify(scenario)));
 
 /** fast-check's parameters for the one scenario of a seed. @param {number} seed */
 export function parametersFor(seed) {

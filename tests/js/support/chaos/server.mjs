@@ -64,7 +64,8 @@ export class Server {
       return;
     }
     const readAt = this.#checkpointReadAt.get(url);
-    if (readAt <= this.#restoredAt && Date.now() - readAt < CHECKPOINT_RACE_MS) this.#usersWhoRacedRestore.add(userOf(request));
+    if (readAt <= this.#restoredAt && Date.now() - readAt < CHECKPOINT_RACE_MS)
+      this.#usersWhoRacedRestore.add(userOf(request));
   }
 
   /**
@@ -108,15 +109,24 @@ export class Server {
 
   /** Whether a write is rejected for lack of permission. @param {string} user @param {any} doc */
   denies(user, doc) {
-    return Boolean(this.readOnlyMode(user) || doc._id.startsWith('_design/') || (this.#deployment.validates && doc.invalid));
+    return Boolean(
+      this.readOnlyMode(user) ||
+      doc._id.startsWith('_design/') ||
+      (this.#deployment.validates && doc.invalid),
+    );
   }
 
   /** Whether a `_bulk_docs` request with only this document may exceed a limit. @param {any} doc with attachment stubs */
   isTooLarge(doc) {
     const jsonBytes = Buffer.byteLength(JSON.stringify(doc));
-    const base64Bytes = Object.values(doc._attachments ?? {}).reduce((sum, { length }) => sum + Math.ceil(length / 3) * 4, 0);
+    const base64Bytes = Object.values(doc._attachments ?? {}).reduce(
+      (sum, { length }) => sum + Math.ceil(length / 3) * 4,
+      0,
+    );
     const { maxBodyBytes = Infinity } = this.#deployment;
-    return jsonBytes > MAX_DOCUMENT_BYTES || jsonBytes + base64Bytes + ENVELOPE_BYTES > maxBodyBytes;
+    return (
+      jsonBytes > MAX_DOCUMENT_BYTES || jsonBytes + base64Bytes + ENVELOPE_BYTES > maxBodyBytes
+    );
   }
 
   /** @param {{ fault: string, endpoint?: string, every: number, durationMs: number }} step */
@@ -148,15 +158,20 @@ export class Server {
    */
   damage({ id, failsAllRows }) {
     this.#damagedIds.add(id);
-    const isInBulkGet = ({ path, bodyJSON }) => path === `/${MAIN_DATABASE}/_bulk_get` && bodyJSON.docs.some((doc) => doc.id === id);
-    const isRequestedAlone = ({ method, path }) => method === 'GET' && path === `/${MAIN_DATABASE}/${encodeURIComponent(id)}`;
+    const isInBulkGet = ({ path, bodyJSON }) =>
+      path === `/${MAIN_DATABASE}/_bulk_get` && bodyJSON.docs.some((doc) => doc.id === id);
+    const isRequestedAlone = ({ method, path }) =>
+      method === 'GET' && path === `/${MAIN_DATABASE}/${encodeURIComponent(id)}`;
     const failRows = faults.mapJson(({ results }, { bodyJSON }) => ({
-      results: bodyJSON.docs.map((doc, index) => (failsAllRows || doc.id === id ? errorRow(doc) : results[index])),
+      results: bodyJSON.docs.map((doc, index) =>
+        failsAllRows || doc.id === id ? errorRow(doc) : results[index],
+      ),
     }));
     // A restore may remove the document.
     const exists = () => this.database().docs.has(id);
     this.#couch.faults.add({
-      when: (request) => exists() && isInBulkGet(request) && !request.headers.accept?.includes('multipart'),
+      when: (request) =>
+        exists() && isInBulkGet(request) && !request.headers.accept?.includes('multipart'),
       times: Infinity,
       action: failRows,
     });
@@ -230,6 +245,8 @@ function logRequest(request, response, log) {
   const { url } = request;
   response.on('close', () => {
     const status = response.writableEnded ? response.statusCode : 'closed';
-    log(`${userOf(request)} ${request.method} ${url} (${request.headers['content-length'] ?? 0} bytes): ${status} after ${Date.now() - receivedAt} ms`);
+    log(
+      `${userOf(request)} ${request.method} ${url} (${request.headers['content-length'] ?? 0} bytes): ${status} after ${Date.now() - receivedAt} ms`,
+    );
   });
 }

@@ -60,24 +60,33 @@ export class Session {
     this.#uploads = this.#missingAtStart.filter(({ direction }) => direction === 'push');
     const replication = this.#replicate(url);
     this.#replication = replication;
-    const parts = this.#step.direction === 'sync' ? [replication.push, replication.pull] : [replication];
+    const parts =
+      this.#step.direction === 'sync' ? [replication.push, replication.pull] : [replication];
     for (const part of parts) {
       part.on('denied', (error) => this.#oracle.recordDenied(error.id));
       part.on('paused', (error) => this.#logEvent('paused', error));
     }
     if (this.#step.direction === 'push') {
-      replication.on('active', () => { this.#idleSince = Infinity; });
-      replication.on('paused', (error) => { this.#idleSince = error ? Infinity : Date.now(); });
+      replication.on('active', () => {
+        this.#idleSince = Infinity;
+      });
+      replication.on('paused', (error) => {
+        this.#idleSince = error ? Infinity : Date.now();
+      });
     }
     if (this.#step.observesStatus) replication.on('status', (status) => this.#onStatus(status));
-    replication.then(() => this.#onEnd(), (error) => this.#onEnd(error));
+    replication.then(
+      () => this.#onEnd(),
+      (error) => this.#onEnd(error),
+    );
   }
 
   /** @param {string} url */
   #replicate(url) {
     const { direction, mode, backoffMs, options } = this.#step;
     const allOptions = { ...options, live: mode === 'live', retry: mode !== 'once' };
-    if (backoffMs) allOptions.back_off_function = (/** @type {number} */ previousMs) => previousMs + backoffMs;
+    if (backoffMs)
+      allOptions.back_off_function = (/** @type {number} */ previousMs) => previousMs + backoffMs;
     const { db } = this.#app;
     const remote = this.#app.remote(url);
     if (direction === 'push') return db.replicate.to(remote, allOptions);
@@ -87,10 +96,17 @@ export class Session {
 
   /** Called after the app has written to the local database. */
   async onEdit() {
-    if (this.#hasEnded || !this.#step.observesStatus || !this.#app.plugin || this.#step.direction === 'pull') return;
+    if (
+      this.#hasEnded ||
+      !this.#step.observesStatus ||
+      !this.#app.plugin ||
+      this.#step.direction === 'pull'
+    )
+      return;
     const uploads = await this.#oracle.missing({ ...this.#scope, directions: ['push'] });
     this.#uploads = uploads;
-    for (const delayMs of [STATUS_DELAY_MS, DOWNLOAD_STATUS_DELAY_MS]) setTimeout(() => this.#checkStatus(uploads, delayMs), delayMs);
+    for (const delayMs of [STATUS_DELAY_MS, DOWNLOAD_STATUS_DELAY_MS])
+      setTimeout(() => this.#checkStatus(uploads, delayMs), delayMs);
   }
 
   /** @param {import('./oracle.mjs').MissingLeaf[]} uploads @param {number} ageMs since they were found missing */
@@ -98,7 +114,8 @@ export class Session {
     if (this.#hasEnded || this.#isCancelled) return;
     const { status } = this.#replication.fastSync;
     const mayBeDownloading = this.#step.direction === 'sync' && status.state !== 'up-to-date';
-    if (!mayBeDownloading || ageMs >= DOWNLOAD_STATUS_DELAY_MS) this.#oracle.checkStatus(status, uploads);
+    if (!mayBeDownloading || ageMs >= DOWNLOAD_STATUS_DELAY_MS)
+      this.#oracle.checkStatus(status, uploads);
   }
 
   /** @param {any} status */
@@ -128,16 +145,18 @@ export class Session {
 
   /** @param {any} error */
   async #checkError(error) {
-    if (this.#step.mode === 'once' || await this.#oracle.isUnauthorized(this.#scope)) return;
+    if (this.#step.mode === 'once' || (await this.#oracle.isUnauthorized(this.#scope))) return;
     this.#oracle.report({ kind: 'gave-up', detail: `ended despite \`retry\`: ${error.message}` });
   }
 
   async #checkComplete() {
     const { direction, mode, options } = this.#step;
-    if (mode === 'live') this.#oracle.report({ kind: 'gave-up', detail: 'a live replication completed' });
+    if (mode === 'live')
+      this.#oracle.report({ kind: 'gave-up', detail: 'a live replication completed' });
     if (options.since) return;
     await this.#oracle.checkComplete(this.#missingAtStart);
-    if (direction === 'sync' && !options.doc_ids && options.checkpoint !== false) this.#oracle.recordFullSync(this.#startedAt);
+    if (direction === 'sync' && !options.doc_ids && options.checkpoint !== false)
+      this.#oracle.recordFullSync(this.#startedAt);
   }
 
   /** Once faults and edits have stopped, a replication has to end or catch up without the app's help. */
@@ -145,8 +164,13 @@ export class Session {
     if (this.#step.mode === 'live' && this.#step.options.since) return;
     const isSettled = await eventually(() => this.#isSettled(), TIMEOUT_MS);
     if (isSettled) return;
-    if (this.#step.mode === 'live') await this.#oracle.checkConverged(this.#scope, 'live-not-converged', this.#idleSince);
-    else this.#oracle.report({ kind: 'never-ends', detail: `${this.#step.direction} (${this.#step.mode})` });
+    if (this.#step.mode === 'live')
+      await this.#oracle.checkConverged(this.#scope, 'live-not-converged', this.#idleSince);
+    else
+      this.#oracle.report({
+        kind: 'never-ends',
+        detail: `${this.#step.direction} (${this.#step.mode})`,
+      });
   }
 
   async #isSettled() {

@@ -97,24 +97,42 @@ class Simulation {
     const server = this.#server;
     const device = this.#devices[step.device];
     switch (step.type) {
-      case 'edit': return this.#write(step.writer, (db) => edit(db, step, tag));
-      case 'attach': return this.#write(step.writer, (db) => attach(db, step, tag));
-      case 'import': return this.#write(step.writer, (db) => importDocs(db, step, tag));
-      case 'replicate': return device.replicate(step);
-      case 'cancel': return device.cancel();
-      case 'restart': return this.#launch(device, step.app);
-      case 'checkPending': return device.checkPending(step.database);
-      case 'verify': return device.verify(step.database, { isIdle: false, repair: step.repair });
-      case 'failWrites': return device.app.failWrites(step.durationMs);
-      case 'failFetch': return device.app.failFetch(step.durationMs);
-      case 'failRequests': return server.failRequests(step);
-      case 'outage': return server.interrupt(step.durationMs);
-      case 'busyShard': return server.makeShardBusy(step.durationMs);
-      case 'damage': return server.damage(step);
-      case 'compact': return server.database().compact();
-      case 'backUp': return server.backUp();
-      case 'restore': return this.#restore(step);
-      default: throw new TypeError(`Unknown step: ${step.type}`);
+      case 'edit':
+        return this.#write(step.writer, (db) => edit(db, step, tag));
+      case 'attach':
+        return this.#write(step.writer, (db) => attach(db, step, tag));
+      case 'import':
+        return this.#write(step.writer, (db) => importDocs(db, step, tag));
+      case 'replicate':
+        return device.replicate(step);
+      case 'cancel':
+        return device.cancel();
+      case 'restart':
+        return this.#launch(device, step.app);
+      case 'checkPending':
+        return device.checkPending(step.database);
+      case 'verify':
+        return device.verify(step.database, { isIdle: false, repair: step.repair });
+      case 'failWrites':
+        return device.app.failWrites(step.durationMs);
+      case 'failFetch':
+        return device.app.failFetch(step.durationMs);
+      case 'failRequests':
+        return server.failRequests(step);
+      case 'outage':
+        return server.interrupt(step.durationMs);
+      case 'busyShard':
+        return server.makeShardBusy(step.durationMs);
+      case 'damage':
+        return server.damage(step);
+      case 'compact':
+        return server.database().compact();
+      case 'backUp':
+        return server.backUp();
+      case 'restore':
+        return this.#restore(step);
+      default:
+        throw new TypeError(`Unknown step: ${step.type}`);
     }
   }
 
@@ -151,7 +169,9 @@ class Simulation {
   }
 
   async #checkFinalState() {
-    const pairs = this.#devices.flatMap((device, index) => this.#databasesOf(index).map((database) => ({ device, database })));
+    const pairs = this.#devices.flatMap((device, index) =>
+      this.#databasesOf(index).map((database) => ({ device, database })),
+    );
     for (const { device, database } of pairs) await device.checkPending(database);
     // The first device syncs again to get what the second one has uploaded.
     for (const { device, database } of [...pairs, pairs[0]]) {
@@ -164,13 +184,18 @@ class Simulation {
       await device.verify(database, { isIdle: true });
       const missing = await oracle.missing();
       if (missing.length > 0) await device.verify(database, { isIdle: true, repair: true });
-      await oracle.checkContents({ hasRevsLimit: this.#hasRevsLimit, idsPulledByStock: this.#idsPulledByStock });
+      await oracle.checkContents({
+        hasRevsLimit: this.#hasRevsLimit,
+        idsPulledByStock: this.#idsPulledByStock,
+      });
     }
   }
 
   /** @param {number} deviceIndex @returns {string[]} the remote databases that the device uses */
   #databasesOf(deviceIndex) {
-    const steps = this.#scenario.steps.filter(({ type, device }) => type === 'replicate' && device === deviceIndex);
+    const steps = this.#scenario.steps.filter(
+      ({ type, device }) => type === 'replicate' && device === deviceIndex,
+    );
     return [...new Set([MAIN_DATABASE, ...steps.map(({ database }) => database)])];
   }
 
@@ -183,8 +208,10 @@ class Simulation {
 
   /** @param {any} error */
   #onUnhandled(error) {
-    const mayBeFromStock = this.#devices.some(({ app }) => !app.plugin) || Date.now() - this.#stockStoppedAt < DRAIN_MS;
-    if (!mayBeFromStock) this.#report({ kind: 'unhandled-error', detail: error?.stack ?? JSON.stringify(error) });
+    const mayBeFromStock =
+      this.#devices.some(({ app }) => !app.plugin) || Date.now() - this.#stockStoppedAt < DRAIN_MS;
+    if (!mayBeFromStock)
+      this.#report({ kind: 'unhandled-error', detail: error?.stack ?? JSON.stringify(error) });
   }
 
   /** @param {Violation} violation */
@@ -197,7 +224,9 @@ class Simulation {
   #log(line) {
     const seconds = (Date.now() - this.#startedAt) / 1000;
     // Sequences and checkpoint ids are long, and differ between runs.
-    const stable = line.replaceAll(/-g1AAA[^&\s]+/g, '').replaceAll(/_local\/\S+%3D%3D/g, '_local/…');
+    const stable = line
+      .replaceAll(/-g1AAA[^&\s]+/g, '')
+      .replaceAll(/_local\/\S+%3D%3D/g, '_local/…');
     this.#output.trace.push(`${seconds.toFixed(3).padStart(9)} ${stable}`);
   }
 }

@@ -15,8 +15,10 @@ const OPERATIONS = {
   invalid: (db, doc, tag) => put(db, { ...doc, text: tag, invalid: true }),
   oversize: (db, doc, tag) => put(db, { ...doc, text: tag.padEnd(MAX_DOCUMENT_BYTES * 1.2, '.') }),
   conflict: (db, doc, tag) => putBranch(db, doc._id, historyOf(doc).slice(1), 1, { text: tag }),
-  deletedConflict: (db, doc, tag) => putBranch(db, doc._id, historyOf(doc).slice(1), 2, { text: tag, _deleted: true }),
-  longHistory: (db, doc, tag) => putBranch(db, doc._id, historyOf(doc), LONG_HISTORY_REVISIONS, { text: tag }),
+  deletedConflict: (db, doc, tag) =>
+    putBranch(db, doc._id, historyOf(doc).slice(1), 2, { text: tag, _deleted: true }),
+  longHistory: (db, doc, tag) =>
+    putBranch(db, doc._id, historyOf(doc), LONG_HISTORY_REVISIONS, { text: tag }),
 
   /** PouchDB derives a revision from the content, so different devices can produce the same one. */
   async recreate(db, doc) {
@@ -37,12 +39,18 @@ export async function attach(db, { id, name, contentType, bytes }, tag) {
   const doc = await winnerOf(db, id);
   // The pattern resembles the start of a multipart boundary, and is not valid UTF-8.
   const data = Buffer.alloc(bytes, `${tag}\r\n--\xff`, 'latin1').toString('base64');
-  await put(db, { ...doc, _attachments: { ...doc._attachments, [name]: { content_type: contentType, data } } });
+  await put(db, {
+    ...doc,
+    _attachments: { ...doc._attachments, [name]: { content_type: contentType, data } },
+  });
 }
 
 /** @param {any} db @param {{ count: number, textBytes: number }} step @param {string} tag */
 export async function importDocs(db, { count, textBytes }, tag) {
-  const docs = Array.from({ length: count }, (_, index) => ({ _id: `${tag}-${index}`, text: String(index).padEnd(textBytes, '.') }));
+  const docs = Array.from({ length: count }, (_, index) => ({
+    _id: `${tag}-${index}`,
+    text: String(index).padEnd(textBytes, '.'),
+  }));
   await db.bulkDocs(docs);
 }
 
@@ -72,5 +80,8 @@ function putBranch(db, id, ancestors, length, body) {
   const generation = parseInt(ancestors[0] ?? '0', 10) + length;
   const revs = Array.from({ length }, (_, index) => rev(generation - index, body.text));
   // `isUserEdit` exempts the write from `App.failWrites()`.
-  return db.bulkDocs([replicated(id, [...revs, ...ancestors], body)], { new_edits: false, isUserEdit: true });
+  return db.bulkDocs([replicated(id, [...revs, ...ancestors], body)], {
+    new_edits: false,
+    isUserEdit: true,
+  });
 }

@@ -23,12 +23,24 @@ const COMPRESSIBLE = /^\s*(text\/.+|application\/(javascript|json|xml))\s*(;.*)?
  */
 export function storeAttachment({ name, type, bytes, revpos = 0, encoding = 'identity', length }) {
   if (encoding === 'gzip') {
-    return { name, type, revpos, encoding, stored: bytes, length: length ?? bytes.length, encodedLength: bytes.length, md5: md5(bytes, 'base64') };
+    return {
+      name,
+      type,
+      revpos,
+      encoding,
+      stored: bytes,
+      length: length ?? bytes.length,
+      encodedLength: bytes.length,
+      md5: md5(bytes, 'base64'),
+    };
   }
   const zipped = COMPRESSIBLE.test(type);
   const stored = zipped ? gzip(bytes, COMPRESSION_LEVEL) : bytes;
   return {
-    name, type, revpos, stored,
+    name,
+    type,
+    revpos,
+    stored,
     encoding: zipped ? 'gzip' : 'identity',
     length: bytes.length,
     encodedLength: stored.length,
@@ -41,7 +53,8 @@ export const plainBytes = (att) => (att.encoding === 'gzip' ? gunzip(att.stored)
 
 /** @param {string} name */
 export function validateAttachmentName(name) {
-  if (name.startsWith('_')) throw badRequest(`Attachment name '${name}' starts with prohibited character '_'`);
+  if (name.startsWith('_'))
+    throw badRequest(`Attachment name '${name}' starts with prohibited character '_'`);
 }
 
 /**
@@ -56,10 +69,23 @@ export function attachmentFromJson(name, json, follow) {
   if (json.stub) return { name, type, revpos: json.revpos, stub: true };
   if (json.follows) {
     const encoding = json.encoding === 'gzip' ? 'gzip' : 'identity';
-    return storeAttachment({ name, type, bytes: follow(name, json), revpos: json.revpos, encoding, length: json.length });
+    return storeAttachment({
+      name,
+      type,
+      bytes: follow(name, json),
+      revpos: json.revpos,
+      encoding,
+      length: json.length,
+    });
   }
-  if (!/^[A-Za-z0-9+/\s]*={0,2}\s*$/.test(json.data ?? '?')) throw badRequest(`Invalid attachment data for ${name}`);
-  return storeAttachment({ name, type, bytes: Buffer.from(json.data, 'base64'), revpos: json.revpos });
+  if (!/^[A-Za-z0-9+/\s]*={0,2}\s*$/.test(json.data ?? '?'))
+    throw badRequest(`Invalid attachment data for ${name}`);
+  return storeAttachment({
+    name,
+    type,
+    bytes: Buffer.from(json.data, 'base64'),
+    revpos: json.revpos,
+  });
 }
 
 /**
@@ -76,7 +102,11 @@ export function resolveStubs(docId, atts, before, generation) {
     if (!('stub' in att)) return generation === undefined ? att : { ...att, revpos: generation };
     const found = before.find((old) => old.name === att.name);
     if (found && (att.revpos === undefined || att.revpos === found.revpos)) return found;
-    throw new CouchError(412, 'missing_stub', `Invalid attachment stub in ${docId} for ${att.name}`);
+    throw new CouchError(
+      412,
+      'missing_stub',
+      `Invalid attachment stub in ${docId} for ${att.name}`,
+    );
   });
 }
 
@@ -98,15 +128,17 @@ export const isShownAsStub = (att, view) =>
  * @param {AttachmentView} view
  */
 export function attachmentsToJson(atts, view) {
-  return Object.fromEntries(atts.map((att) => {
-    /** @type {Record<string, unknown>} */
-    const json = { content_type: att.type, revpos: att.revpos, digest: `md5-${att.md5}` };
-    if (isShownAsStub(att, view)) Object.assign(json, { length: att.length, stub: true });
-    else if (view.follows) Object.assign(json, { length: att.length, follows: true });
-    else json.data = plainBytes(att).toString('base64');
-    if (view.encodingInfo && att.encoding === 'gzip') {
-      Object.assign(json, { encoding: 'gzip', encoded_length: att.encodedLength });
-    }
-    return [att.name, json];
-  }));
+  return Object.fromEntries(
+    atts.map((att) => {
+      /** @type {Record<string, unknown>} */
+      const json = { content_type: att.type, revpos: att.revpos, digest: `md5-${att.md5}` };
+      if (isShownAsStub(att, view)) Object.assign(json, { length: att.length, stub: true });
+      else if (view.follows) Object.assign(json, { length: att.length, follows: true });
+      else json.data = plainBytes(att).toString('base64');
+      if (view.encodingInfo && att.encoding === 'gzip') {
+        Object.assign(json, { encoding: 'gzip', encoded_length: att.encodedLength });
+      }
+      return [att.name, json];
+    }),
+  );
 }

@@ -25,7 +25,8 @@ import { updateInteractively } from './writes.mjs';
 export function attachment(db, request, id, name) {
   validateDocId(id);
   if (request.method === 'GET') return read(db, request, id, name);
-  if (request.method !== 'PUT' && request.method !== 'DELETE') throw methodNotAllowed('DELETE,GET,HEAD,PUT');
+  if (request.method !== 'PUT' && request.method !== 'DELETE')
+    throw methodNotAllowed('DELETE,GET,HEAD,PUT');
   return write(db, request, id, name);
 }
 
@@ -67,13 +68,22 @@ function write(db, request, id, name) {
     if (kept.length === base?.value.atts.length) throw notFound('Document is missing attachment');
     if (rev === undefined) throw conflict();
   }
-  const stubs = kept.map((att) => ({ name: att.name, type: att.type, stub: /** @type {const} */ (true) }));
-  const added = request.method === 'PUT' ? [storeAttachment({
-    name,
-    type: request.headers['content-type'] ?? 'application/octet-stream',
-    bytes: request.body,
-    encoding: request.headers['content-encoding'] === 'gzip' ? 'gzip' : 'identity',
-  })] : [];
+  const stubs = kept.map((att) => ({
+    name: att.name,
+    type: att.type,
+    stub: /** @type {const} */ (true),
+  }));
+  const added =
+    request.method === 'PUT'
+      ? [
+          storeAttachment({
+            name,
+            type: request.headers['content-type'] ?? 'application/octet-stream',
+            bytes: request.body,
+            encoding: request.headers['content-encoding'] === 'gzip' ? 'gzip' : 'identity',
+          }),
+        ]
+      : [];
   const doc = {
     id,
     revs: base ? { start: base.node.pos, ids: [base.node.id] } : { start: 0, ids: [] },

@@ -28,7 +28,8 @@ export class Auth {
   check(name, password) {
     const user = this.users?.[name];
     if (user === undefined) return null;
-    if (typeof user === 'string') return user === password ? { name, roles: name === 'admin' ? ['_admin'] : [] } : null;
+    if (typeof user === 'string')
+      return user === password ? { name, roles: name === 'admin' ? ['_admin'] : [] } : null;
     return user.password === password ? { name, roles: user.roles ?? [] } : null;
   }
 
@@ -49,7 +50,8 @@ export class Auth {
     if (!this.users) return ADMIN;
     const basic = /^Basic\s+(\S+)$/i.exec(authorization ?? '');
     if (basic) {
-      const [, name, password] = /^([^:]*):(.*)$/s.exec(Buffer.from(basic[1], 'base64').toString()) ?? [];
+      const [, name, password] =
+        /^([^:]*):(.*)$/s.exec(Buffer.from(basic[1], 'base64').toString()) ?? [];
       const user = this.check(name, password);
       if (!user) throw unauthorized(WRONG);
       return user;
@@ -67,7 +69,11 @@ export class Auth {
   session(request) {
     if (request.method === 'POST') return this.login(request);
     if (request.method === 'DELETE') {
-      return { status: 200, headers: { 'Set-Cookie': `${COOKIE}=; Version=1; Path=/; HttpOnly` }, body: { ok: true } };
+      return {
+        status: 200,
+        headers: { 'Set-Cookie': `${COOKIE}=; Version=1; Path=/; HttpOnly` },
+        body: { ok: true },
+      };
     }
     if (request.method !== 'GET') throw methodNotAllowed('GET,HEAD,POST,DELETE');
     const { name, roles } = request.user;
@@ -78,7 +84,10 @@ export class Auth {
       body: {
         ok: true,
         userCtx: { name, roles },
-        info: { authentication_handlers: handlers, ...(name ? { authenticated: request.headers.authorization ? 'default' : 'cookie' } : {}) },
+        info: {
+          authentication_handlers: handlers,
+          ...(name ? { authenticated: request.headers.authorization ? 'default' : 'cookie' } : {}),
+        },
       },
     };
   }
@@ -86,7 +95,9 @@ export class Auth {
   /** @param {import('./http.mjs').Request} request */
   login(request) {
     const isForm = request.headers['content-type']?.startsWith('application/x-www-form-urlencoded');
-    const form = isForm ? Object.fromEntries(new URLSearchParams(request.body.toString())) : request.json();
+    const form = isForm
+      ? Object.fromEntries(new URLSearchParams(request.body.toString()))
+      : request.json();
     const name = form.username ?? form.name;
     if (name === undefined) throw badRequest('request body must contain a username');
     const user = this.check(name, form.password ?? '');
@@ -96,7 +107,11 @@ export class Auth {
     this.sessions.set(token, { name, expires: expires.getTime() });
     const stamp = expires.toUTCString().replace(/ (\w{3}) (\d{4}) /, '-$1-$2 ');
     const cookie = `${COOKIE}=${token}; Version=1; Expires=${stamp}; Max-Age=${TIMEOUT}; Path=/; HttpOnly`;
-    return { status: 200, headers: { 'Set-Cookie': cookie }, body: { ok: true, name, roles: user.roles } };
+    return {
+      status: 200,
+      headers: { 'Set-Cookie': cookie },
+      body: { ok: true, name, roles: user.roles },
+    };
   }
 }
 

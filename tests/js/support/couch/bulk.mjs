@@ -30,11 +30,13 @@ export function bulkGet(db, request) {
   }
   const entries = docs.map((/** @type {any} */ wanted) => openEntry(db, query, wanted));
   const multipart = ['multipart/mixed', 'multipart/related'].find((type) => request.accepts(type));
-  if (multipart && !request.accepts('application/json')) return bulkGetMultipart(entries, multipart);
+  if (multipart && !request.accepts('application/json'))
+    return bulkGetMultipart(entries, multipart);
   const results = entries.map((/** @type {Entry} */ { id, docs: found }) => ({
     id,
     docs: found.map((item) => {
-      if ('error' in item) return { error: { rev: item.rev, reason: item.reason, id: item.id, error: item.error } };
+      if ('error' in item)
+        return { error: { rev: item.rev, reason: item.reason, id: item.id, error: item.error } };
       return { ok: documentToJson(/** @type {string} */ (id), item.node, item.view) };
     }),
   }));
@@ -50,11 +52,17 @@ export function bulkGet(db, request) {
 function openEntry(db, query, wanted) {
   /** @param {string | null} id @param {string | null} rev @param {import('./errors.mjs').CouchError} error @returns {Entry} */
   const failed = (id, rev, { error, reason }) => ({ id, docs: [{ id, rev, error, reason }] });
-  if (wanted === null || typeof wanted !== 'object' || Array.isArray(wanted) || Object.keys(wanted).length === 0) {
+  if (
+    wanted === null ||
+    typeof wanted !== 'object' ||
+    Array.isArray(wanted) ||
+    Object.keys(wanted).length === 0
+  ) {
     return failed(null, null, badRequest('document must be a JSON object'));
   }
   const { id, rev, atts_since: since = [] } = wanted;
-  if (!Array.isArray(since)) return failed(id, since, badRequest('att_since value must be array of revs.'));
+  if (!Array.isArray(since))
+    return failed(id, since, badRequest('att_since value must be array of revs.'));
   if (id === undefined) return failed(null, null, badRequest('document id missed'));
   let ancestors;
   try {
@@ -69,9 +77,17 @@ function openEntry(db, query, wanted) {
     return failed(id, rev ?? null, error);
   }
   if (db.busy?.(id)) return { id, docs: [{ id, rev: rev ?? null, ...BUSY }] };
-  const options = { latest: query.latest === 'true', r: query.r === undefined ? undefined : Number(query.r) };
+  const options = {
+    latest: query.latest === 'true',
+    r: query.r === undefined ? undefined : Number(query.r),
+  };
   const found = db.openRevs(id, rev === undefined ? 'all' : [parseRev(rev)], options);
-  const missing = (/** @type {string} */ name) => ({ id, rev: name, error: 'not_found', reason: 'missing' });
+  const missing = (/** @type {string} */ name) => ({
+    id,
+    rev: name,
+    error: 'not_found',
+    reason: 'missing',
+  });
   if (found.length === 0) return { id, docs: [missing('undefined')] };
   return {
     id,
@@ -106,11 +122,20 @@ export function bulkDocs(db, request) {
   if (!Array.isArray(docs)) throw badRequest('`docs` parameter must be an array.');
   if (typeof newEdits !== 'boolean') throw badRequest('`new_edits` parameter must be a boolean.');
   const incoming = docs.map((doc) => documentFromJson(doc, { maxSize: db.limits.maxDocumentSize }));
-  if (newEdits) return { status: 201, headers: {}, body: updateInteractively(db, incoming, request.user) };
+  if (newEdits)
+    return { status: 201, headers: {}, body: updateInteractively(db, incoming, request.user) };
   // Asked once: it may change while the others are written.
   const busy = new Set(incoming.filter(({ id }) => db.busy?.(id)));
-  const rows = updateReplicated(db, incoming.filter((doc) => !busy.has(doc)), request.user);
-  const failed = [...busy].map(({ id, revs }) => ({ id, rev: `${revs.start}-${revs.ids[0]}`, ...BUSY }));
+  const rows = updateReplicated(
+    db,
+    incoming.filter((doc) => !busy.has(doc)),
+    request.user,
+  );
+  const failed = [...busy].map(({ id, revs }) => ({
+    id,
+    rev: `${revs.start}-${revs.ids[0]}`,
+    ...BUSY,
+  }));
   return { status: 201, headers: {}, body: [...rows, ...failed] };
 }
 
@@ -127,11 +152,16 @@ export function revsDiff(db, request) {
     if (tree) missing.sort(compareRevs);
     if (missing.length === 0) continue;
     const newest = Math.max(...missing.map(({ pos }) => pos));
-    const ancestors = (tree?.ranked() ?? []).filter(({ pos }) => pos < newest).map(({ rev }) => rev);
-    answer.push([id, {
-      missing: missing.map(({ rev }) => rev),
-      ...(ancestors.length > 0 ? { possible_ancestors: ancestors } : {}),
-    }]);
+    const ancestors = (tree?.ranked() ?? [])
+      .filter(({ pos }) => pos < newest)
+      .map(({ rev }) => rev);
+    answer.push([
+      id,
+      {
+        missing: missing.map(({ rev }) => rev),
+        ...(ancestors.length > 0 ? { possible_ancestors: ancestors } : {}),
+      },
+    ]);
   }
   return { status: 200, headers: {}, body: Object.fromEntries(answer) };
 }
@@ -140,17 +170,25 @@ export function revsDiff(db, request) {
 export function allDocs(db, request) {
   const { query } = request;
   const body = request.method === 'POST' ? request.jsonObject() : {};
-  const parameter = (/** @type {string} */ name) => (query[name] === undefined ? undefined : JSON.parse(query[name]));
-  const keys = body.keys ?? parameter('keys') ?? (query.key === undefined ? undefined : [parameter('key')]);
+  const parameter = (/** @type {string} */ name) =>
+    query[name] === undefined ? undefined : JSON.parse(query[name]);
+  const keys =
+    body.keys ?? parameter('keys') ?? (query.key === undefined ? undefined : [parameter('key')]);
   const descending = query.descending === 'true' || body.descending === true;
-  const living = [...db.docs.values()].filter(({ tree }) => !tree.winner().value?.deleted).map(({ id }) => id).sort();
+  const living = [...db.docs.values()]
+    .filter(({ tree }) => !tree.winner().value?.deleted)
+    .map(({ id }) => id)
+    .sort();
   if (descending) living.reverse();
   let ids = keys ?? living;
   const start = parameter('startkey') ?? parameter('start_key');
   const end = parameter('endkey') ?? parameter('end_key');
   if (!keys) {
     const [low, high] = descending ? [end, start] : [start, end];
-    ids = ids.filter((/** @type {string} */ id) => (low === undefined || id >= low) && (high === undefined || id <= high));
+    ids = ids.filter(
+      (/** @type {string} */ id) =>
+        (low === undefined || id >= low) && (high === undefined || id <= high),
+    );
   }
   const skip = Number(query.skip ?? body.skip ?? 0);
   const limit = Number(query.limit ?? body.limit ?? Infinity);
@@ -165,7 +203,10 @@ export function allDocs(db, request) {
     const meta = metaFor(/** @type {any} */ (db.docs.get(id)).tree, query);
     return { ...json, doc: deleted ? null : documentToJson(id, winner, { ...view, meta }) };
   });
-  const head = JSON.stringify({ total_rows: living.length, offset: offset === -1 ? living.length : offset }).slice(0, -1);
+  const head = JSON.stringify({
+    total_rows: living.length,
+    offset: offset === -1 ? living.length : offset,
+  }).slice(0, -1);
   const lines = rows.map((/** @type {object} */ json) => JSON.stringify(json)).join(',\r\n');
   return { status: 200, headers: {}, chunked: true, body: `${head},"rows":[\r\n${lines}\r\n]}\n` };
 }

@@ -12,7 +12,10 @@ export const concat = (parts) => Buffer.concat(/** @type {any} */ (parts));
  * @param {Buffer | string} bytes
  * @param {'hex' | 'base64'} encoding
  */
-export const md5 = (bytes, encoding) => createHash('md5').update(/** @type {any} */ (bytes)).digest(encoding);
+export const md5 = (bytes, encoding) =>
+  createHash('md5')
+    .update(/** @type {any} */ (bytes))
+    .digest(encoding);
 
 /** @param {Buffer} bytes @param {number} level */
 export const gzip = (bytes, level) => gzipSync(/** @type {any} */ (bytes), { level });
@@ -24,4 +27,5 @@ export const gunzip = (bytes) => gunzipSync(/** @type {any} */ (bytes));
 export const crc32Of = (text) => crc32(/** @type {any} */ (Buffer.from(text)));
 
 /** The order of the UTF-8 bytes, which is not that of JS strings. @param {string} a @param {string} b */
-export const compareBytes = (a, b) => Buffer.compare(/** @type {any} */ (Buffer.from(a)), /** @type {any} */ (Buffer.from(b)));
+export const compareBytes = (a, b) =>
+  Buffer.compare(/** @type {any} */ (Buffer.from(a)), /** @type {any} */ (Buffer.from(b)));

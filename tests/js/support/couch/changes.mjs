@@ -36,8 +36,9 @@ function integer(text) {
 function parse(db, request) {
   const { query } = request;
   if (!['main_only', 'all_docs', undefined].includes(query.style)) throw badArgument();
-  const body = request.method === 'POST' && request.rawBody.length > 0 ? request.jsonObject() : null;
-  const feed = query.feed === 'live' ? 'continuous' : query.feed ?? 'normal';
+  const body =
+    request.method === 'POST' && request.rawBody.length > 0 ? request.jsonObject() : null;
+  const feed = query.feed === 'live' ? 'continuous' : (query.feed ?? 'normal');
   if (!FEEDS.includes(feed)) {
     throw badRequest('Supported `feed` types: normal, continuous, live, longpoll, eventsource');
   }
@@ -47,7 +48,10 @@ function parse(db, request) {
   const descending = query.descending === 'true';
   const fromEnd = descending || query.since === 'now';
   return {
-    feed, limit, interval, descending,
+    feed,
+    limit,
+    interval,
+    descending,
     since: fromEnd ? [...db.seqs] : decodeSeq(query.since ?? '0', db.uuid, db.seqs.length),
     style: query.style ?? 'main_only',
     includeDocs: query.include_docs === 'true',
@@ -55,7 +59,8 @@ function parse(db, request) {
     attachments: query.attachments === 'true',
     encodingInfo: query.att_encoding_info === 'true',
     heartbeat: parseHeartbeat(query.heartbeat),
-    timeout: query.timeout === undefined ? MAX_TIMEOUT : Math.min(MAX_TIMEOUT, integer(query.timeout)),
+    timeout:
+      query.timeout === undefined ? MAX_TIMEOUT : Math.min(MAX_TIMEOUT, integer(query.timeout)),
     filter: configureFilter(db, query.filter ?? '', request, body),
     // Looked up by id, not by walking the feed: the rest of the feed stays pending.
     isLookup: query.filter === '_doc_ids' || query.filter === '_design',
@@ -67,9 +72,12 @@ function parseHeartbeat(text) {
   if (text === undefined) return null;
   if (text === 'true') return MAX_TIMEOUT;
   if (!/^-?\d+$/.test(text)) {
-    throw badRequest('Invalid heartbeat value. Expecting a positive integer value (in milliseconds).');
+    throw badRequest(
+      'Invalid heartbeat value. Expecting a positive integer value (in milliseconds).',
+    );
   }
-  if (Number(text) <= 0) throw badRequest('The heartbeat value should be a positive integer (in milliseconds).');
+  if (Number(text) <= 0)
+    throw badRequest('The heartbeat value should be a positive integer (in milliseconds).');
   return Math.min(MAX_TIMEOUT, Number(text));
 }
 
@@ -130,8 +138,12 @@ function row(db, args, doc, revs, seq) {
   const json = { seq, id: doc.id, changes: revs.map(({ rev }) => ({ rev })) };
   if (winner.value?.deleted) Object.assign(json, { deleted: true });
   if (!args.includeDocs) return json;
-  const losers = doc.tree.ranked().slice(1).filter((node) => !node.value?.deleted);
-  const meta = args.conflicts && losers.length > 0 ? { _conflicts: losers.map(({ rev }) => rev) } : {};
+  const losers = doc.tree
+    .ranked()
+    .slice(1)
+    .filter((node) => !node.value?.deleted);
+  const meta =
+    args.conflicts && losers.length > 0 ? { _conflicts: losers.map(({ rev }) => rev) } : {};
   const view = { meta, data: args.attachments, encodingInfo: args.encodingInfo };
   return { ...json, doc: documentToJson(doc.id, winner, view) };
 }
@@ -193,7 +205,7 @@ const continuous = (db, args) => async (write, signal) => {
     limit -= found.rows.length;
     pending = found.pending;
     write(found.rows.map((json) => `${JSON.stringify(json)}\n`).join('') || '\n');
-  } while (limit > 0 && await nextUpdate(db, args, write, signal));
+  } while (limit > 0 && (await nextUpdate(db, args, write, signal)));
   write(`${JSON.stringify({ last_seq: encodeSeq(db.uuid, since), pending })}\n\n`);
 };
 
@@ -207,7 +219,10 @@ const continuous = (db, args) => async (write, signal) => {
  */
 function nextUpdate(db, { heartbeat, timeout }, write, signal) {
   return new Promise((resolve) => {
-    const timer = heartbeat !== null ? setInterval(() => write('\n'), heartbeat) : setTimeout(() => done(false), timeout);
+    const timer =
+      heartbeat !== null
+        ? setInterval(() => write('\n'), heartbeat)
+        : setTimeout(() => done(false), timeout);
     const onUpdate = () => done(!db.deleted);
     const onAbort = () => done(false);
     /** @param {boolean} updated */

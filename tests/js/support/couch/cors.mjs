@@ -1,12 +1,30 @@
 // Cross-origin rules as CouchDB applies them: the preflight's answer and the headers of the rest.
 // CouchDB refuses a preflight by not treating it as one: it then falls through to a 405.
 
-const SUPPORTED_HEADERS = ['accept', 'accept-language', 'authorization', 'content-length', 'content-range',
-  'content-type', 'destination', 'expires', 'if-match', 'last-modified', 'origin', 'pragma',
-  'x-couch-full-commit', 'x-couch-id', 'x-couch-persist', 'x-couchdb-www-authenticate',
-  'x-http-method-override', 'x-requested-with', 'x-couchdb-vhost-path'];
-const EXPOSED = 'content-type, cache-control, accept-ranges, etag, server, x-couch-request-id, '
-  + 'x-couch-update-newrev, x-couchdb-body-time';
+const SUPPORTED_HEADERS = [
+  'accept',
+  'accept-language',
+  'authorization',
+  'content-length',
+  'content-range',
+  'content-type',
+  'destination',
+  'expires',
+  'if-match',
+  'last-modified',
+  'origin',
+  'pragma',
+  'x-couch-full-commit',
+  'x-couch-id',
+  'x-couch-persist',
+  'x-couchdb-www-authenticate',
+  'x-http-method-override',
+  'x-requested-with',
+  'x-couchdb-vhost-path',
+];
+const EXPOSED =
+  'content-type, cache-control, accept-ranges, etag, server, x-couch-request-id, ' +
+  'x-couch-update-newrev, x-couchdb-body-time';
 
 /**
  * @typedef {{ origins?: string[], credentials?: boolean, methods?: string, headers?: string[],
@@ -49,7 +67,10 @@ export function preflight(cors, headers) {
   const method = headers['access-control-request-method'];
   if (!cors || !method || !isAllowed(cors, headers.origin)) return null;
   const asked = headers['access-control-request-headers'] ?? '';
-  const names = asked.split(',').map((name) => name.trim().toLowerCase()).filter(Boolean);
+  const names = asked
+    .split(',')
+    .map((name) => name.trim().toLowerCase())
+    .filter(Boolean);
   if (!cors.methods.split(/,\s*/).includes(method)) return null;
   if (names.some((name) => !cors.headers.includes(name))) return null;
   return {

@@ -77,9 +77,16 @@ export class Database {
     return {
       instance_start_time: String(this.created),
       db_name: this.name,
-      purge_seq: encodeSeq(this.uuid, this.seqs.map(() => 0)),
+      purge_seq: encodeSeq(
+        this.uuid,
+        this.seqs.map(() => 0),
+      ),
       update_seq: this.updateSeq,
-      sizes: { file: 16708 + 4096 * this.docs.size, external: 64 * this.docs.size, active: 512 * this.docs.size },
+      sizes: {
+        file: 16708 + 4096 * this.docs.size,
+        external: 64 * this.docs.size,
+        active: 512 * this.docs.size,
+      },
       props: {},
       doc_del_count: deletedCount,
       doc_count: this.docs.size - deletedCount,
@@ -134,7 +141,10 @@ export class Database {
    */
   lag(ids, { times = Infinity } = {}) {
     const set = typeof ids === 'function' ? null : new Set(ids);
-    this.lagging = { matches: typeof ids === 'function' ? ids : (id) => set?.has(id) ?? false, times };
+    this.lagging = {
+      matches: typeof ids === 'function' ? ids : (id) => set?.has(id) ?? false,
+      times,
+    };
   }
 
   /** @param {string} id */
@@ -152,7 +162,9 @@ export class Database {
    */
   bulkDocs(docs, { new_edits: newEdits = true, user = ADMIN } = {}) {
     const incoming = docs.map((doc) => documentFromJson(structuredClone(doc)));
-    return newEdits ? updateInteractively(this, incoming, user) : updateReplicated(this, incoming, user);
+    return newEdits
+      ? updateInteractively(this, incoming, user)
+      : updateReplicated(this, incoming, user);
   }
 
   /**
@@ -161,7 +173,8 @@ export class Database {
    * @returns {any} `{ ok, id, rev }`; throws the row of a refused write
    */
   put(doc, options = {}) {
-    if (doc._id?.startsWith('_local/')) return putLocal(this, documentFromJson(structuredClone(doc)));
+    if (doc._id?.startsWith('_local/'))
+      return putLocal(this, documentFromJson(structuredClone(doc)));
     const [row] = this.bulkDocs([doc], options);
     if (row?.error) throw Object.assign(new Error(`${row.error}: ${row.reason}`), row);
     return row ?? { ok: true, id: doc._id, rev: doc._rev };
@@ -200,22 +213,29 @@ export class Database {
    */
   dump() {
     const ids = [...this.docs.keys()].sort();
-    return Object.fromEntries(ids.map((id) => {
-      const tree = /** @type {StoredDoc} */ (this.docs.get(id)).tree;
-      const leaves = tree.ranked().map((node) => {
-        const value = /** @type {import('./tree.mjs').Value} */ (node.value);
-        return {
-          rev: node.rev,
-          deleted: value.deleted,
-          revisions: pathOf(node, this.revsLimit),
-          body: value.body,
-          attachments: Object.fromEntries(value.atts
-            .map((att) => [att.name, { content_type: att.type, bytes: plainBytes(att).toString('base64') }])
-            .sort()),
-        };
-      });
-      return [id, { winner: tree.winner().rev, leaves }];
-    }));
+    return Object.fromEntries(
+      ids.map((id) => {
+        const tree = /** @type {StoredDoc} */ (this.docs.get(id)).tree;
+        const leaves = tree.ranked().map((node) => {
+          const value = /** @type {import('./tree.mjs').Value} */ (node.value);
+          return {
+            rev: node.rev,
+            deleted: value.deleted,
+            revisions: pathOf(node, this.revsLimit),
+            body: value.body,
+            attachments: Object.fromEntries(
+              value.atts
+                .map((att) => [
+                  att.name,
+                  { content_type: att.type, bytes: plainBytes(att).toString('base64') },
+                ])
+                .sort(),
+            ),
+          };
+        });
+        return [id, { winner: tree.winner().rev, leaves }];
+      }),
+    );
   }
 
   /** Drops the bodies of all revisions but the leaves: they answer `missing` from now on. */

@@ -24,7 +24,11 @@ function settled(row) {
   const { error, reason } = /** @type {any} */ (row);
   if (!error) return /** @type {{ ok: true, id: string, rev: string }} */ (row);
   const statuses = { conflict: 409, forbidden: 403, unauthorized: 401 };
-  throw new CouchError(statuses[/** @type {keyof typeof statuses} */ (error)] ?? 500, error, reason);
+  throw new CouchError(
+    statuses[/** @type {keyof typeof statuses} */ (error)] ?? 500,
+    error,
+    reason,
+  );
 }
 
 /** @param {Database} db @param {Request} request @param {string} id @returns {Answer} */
@@ -36,7 +40,10 @@ export function document(db, request, id) {
   if (request.method !== 'DELETE') throw methodNotAllowed('DELETE,GET,HEAD,POST,PUT,COPY');
   livingWinner(db.docs.get(id));
   const rev = request.query.rev ?? ifMatch(request);
-  const doc = documentFromJson({ _deleted: true, ...(rev === undefined ? {} : { _rev: rev }) }, { id });
+  const doc = documentFromJson(
+    { _deleted: true, ...(rev === undefined ? {} : { _rev: rev }) },
+    { id },
+  );
   const [row] = updateInteractively(db, [doc], request.user);
   return { status: 200, headers: { ETag: `"${settled(row).rev}"` }, body: row };
 }
@@ -52,12 +59,19 @@ function readDocument(db, request, id) {
   if (query.open_revs !== undefined) return readRevisions(db, request, id, ancestors, r);
   const wanted = query.rev !== undefined && query.latest !== 'true' ? parseRev(query.rev) : null;
   const doc = r === 1 && db.isLagging(id) ? undefined : db.docs.get(id);
-  const node = wanted ? doc?.tree.get(wanted.rev) : query.deleted === 'true' ? doc?.tree.winner() : livingWinner(doc);
+  const node = wanted
+    ? doc?.tree.get(wanted.rev)
+    : query.deleted === 'true'
+      ? doc?.tree.winner()
+      : livingWinner(doc);
   if (!node?.value) throw notFound('missing');
   const meta = wanted || !doc ? {} : metaFor(doc.tree, query);
   const view = { ...viewFor(db, query, node, ancestors), meta };
-  const headers = /** @type {Record<string, string>} */ (Object.keys(meta).length === 0 ? { ETag: `"${node.rev}"` } : {});
-  if (headers.ETag && request.headers['if-none-match'] === headers.ETag) return { status: 304, headers };
+  const headers = /** @type {Record<string, string>} */ (
+    Object.keys(meta).length === 0 ? { ETag: `"${node.rev}"` } : {}
+  );
+  if (headers.ETag && request.headers['if-none-match'] === headers.ETag)
+    return { status: 304, headers };
   if (view.data && node.value.atts.length > 0 && request.accepts('multipart/related')) {
     const answer = documentMultipart(id, node, view);
     return { ...answer, headers: { ...answer.headers, ...headers } };
@@ -75,15 +89,26 @@ export function metaFor(tree, query) {
   const names = (/** @type {boolean} */ deleted) =>
     losers.filter((node) => node.value?.deleted === deleted).map(({ rev }) => rev);
   const info = [];
-  for (let at = /** @type {import('./tree.mjs').Node | null} */ (tree.winner()); at; at = at.parent) {
-    info.push({ rev: at.rev, status: !at.value ? 'missing' : at.value.deleted ? 'deleted' : 'available' });
+  for (
+    let at = /** @type {import('./tree.mjs').Node | null} */ (tree.winner());
+    at;
+    at = at.parent
+  ) {
+    info.push({
+      rev: at.rev,
+      status: !at.value ? 'missing' : at.value.deleted ? 'deleted' : 'available',
+    });
   }
   const conflicts = names(false);
   const deleted = names(true);
   return {
     ...(all || query.revs_info === 'true' ? { _revs_info: info } : {}),
-    ...((all || query.conflicts === 'true') && conflicts.length > 0 ? { _conflicts: conflicts } : {}),
-    ...((all || query.deleted_conflicts === 'true') && deleted.length > 0 ? { _deleted_conflicts: deleted } : {}),
+    ...((all || query.conflicts === 'true') && conflicts.length > 0
+      ? { _conflicts: conflicts }
+      : {}),
+    ...((all || query.deleted_conflicts === 'true') && deleted.length > 0
+      ? { _deleted_conflicts: deleted }
+      : {}),
   };
 }
 
@@ -103,11 +128,13 @@ function readRevisions(db, request, id, ancestors, r) {
   // Unlike `_bulk_get`, this one sorts: found revisions by history, then the missing ones.
   found.sort(compareFound);
   const shown = found.map((node) => ({
-    node, view: typeof node === 'string' ? {} : viewFor(db, query, node, ancestors),
+    node,
+    view: typeof node === 'string' ? {} : viewFor(db, query, node, ancestors),
   }));
   if (request.accepts('multipart/mixed')) return openRevsMultipart(id, shown);
   const body = shown.map(({ node, view }) =>
-    (typeof node === 'string' ? { missing: node } : { ok: documentToJson(id, node, view) }));
+    typeof node === 'string' ? { missing: node } : { ok: documentToJson(id, node, view) },
+  );
   return { status: 200, headers: {}, chunked: true, body };
 }
 
@@ -122,14 +149,16 @@ function compareFound(a, b) {
 /** @param {Request} request @param {string} id @param {number | undefined} maxSize */
 function incoming(request, id, maxSize) {
   const type = request.headers['content-type'] ?? '';
-  if (!type.startsWith('multipart/related')) return documentFromJson(request.json(), { id, maxSize });
+  if (!type.startsWith('multipart/related'))
+    return documentFromJson(request.json(), { id, maxSize });
   const [first, ...rest] = parseMultipart(type, request.body);
   // CouchDB goes by the order of the attachments in the JSON; names in the parts are for people.
   const follow = (/** @type {string} */ name, /** @type {any} */ json) => {
     const part = rest.shift();
     if (!part) throw badRequest(`attachment ${name} does not follow`);
-    const expected = json.encoding ? json.encoded_length ?? json.length : json.length;
-    if (expected !== undefined && expected < part.bytes.length) throw badRequest('attachment longer than expected');
+    const expected = json.encoding ? (json.encoded_length ?? json.length) : json.length;
+    if (expected !== undefined && expected < part.bytes.length)
+      throw badRequest('attachment longer than expected');
     if (expected > part.bytes.length) throw badRequest('attachment shorter than expected');
     const digest = json.digest && !json.encoding ? json.digest.replace(/^md5-/, '') : null;
     if (digest && digest !== md5(part.bytes, 'base64')) {
@@ -153,7 +182,9 @@ function writeDocument(db, request, id) {
   }
   const isReplicated = request.query.new_edits === 'false';
   const rev = `${doc.revs.start}-${doc.revs.ids[0]}`;
-  const [row] = isReplicated ? updateReplicated(db, [doc], request.user) : updateInteractively(db, [doc], request.user);
+  const [row] = isReplicated
+    ? updateReplicated(db, [doc], request.user)
+    : updateInteractively(db, [doc], request.user);
   const done = settled(row ?? { ok: true, id, rev });
   return {
     status: doc.deleted ? 200 : 201,
@@ -173,10 +204,17 @@ function local(db, request, id) {
   }
   if (request.method === 'DELETE') {
     if (!json) throw notFound('missing');
-    return { status: 200, headers: { ETag: etag(null) }, body: putLocal(db, documentFromJson({ _deleted: true }, { id })) };
+    return {
+      status: 200,
+      headers: { ETag: etag(null) },
+      body: putLocal(db, documentFromJson({ _deleted: true }, { id })),
+    };
   }
   if (request.method !== 'PUT') throw methodNotAllowed('DELETE,GET,HEAD,POST,PUT,COPY');
-  const row = putLocal(db, documentFromJson(request.json(), { id, maxSize: db.limits.maxDocumentSize }));
+  const row = putLocal(
+    db,
+    documentFromJson(request.json(), { id, maxSize: db.limits.maxDocumentSize }),
+  );
   const headers = { ETag: etag(db.get(id)), Location: `${request.origin}${urlOf(db, id)}` };
   return { status: 201, headers, body: row };
 }

@@ -14,8 +14,14 @@ import { pathOf } from './tree.mjs';
 
 const IGNORED = new Set(['_revs_info', '_local_seq', '_conflicts', '_deleted_conflicts']);
 // For the replicator's own documents; CouchDB keeps them in the body.
-const KEPT = new Set(['_access', '_replication_state', '_replication_state_time',
-  '_replication_state_reason', '_replication_id', '_replication_stats']);
+const KEPT = new Set([
+  '_access',
+  '_replication_state',
+  '_replication_state_time',
+  '_replication_state_reason',
+  '_replication_id',
+  '_replication_stats',
+]);
 
 /** @param {unknown} id */
 export function validateDocId(id) {
@@ -63,7 +69,8 @@ export function documentFromJson(json, { id, maxSize = Infinity, follow = noPart
     } else if (key === '_rev') {
       // `_local` revisions have no fixed form until they are written.
       const isLocal = (id ?? json._id ?? '').startsWith('_local/');
-      const { pos, id: revId } = isLocal && !/-/.test(value) ? { pos: 0, id: value } : parseRev(value);
+      const { pos, id: revId } =
+        isLocal && !/-/.test(value) ? { pos: 0, id: value } : parseRev(value);
       if (!history) doc.revs = { start: pos, ids: [revId] };
     } else if (key === '_revisions') {
       doc.revs = pathFromRevisions(value);
@@ -71,9 +78,12 @@ export function documentFromJson(json, { id, maxSize = Infinity, follow = noPart
     } else if (key === '_deleted' && typeof value === 'boolean') {
       doc.deleted = value;
     } else if (key === '_attachments') {
-      doc.atts = Object.entries(value ?? {}).map(([name, att]) => attachmentFromJson(name, att, follow));
+      doc.atts = Object.entries(value ?? {}).map(([name, att]) =>
+        attachmentFromJson(name, att, follow),
+      );
     } else if (key.startsWith('_') && !KEPT.has(key)) {
-      if (!IGNORED.has(key)) throw new CouchError(400, 'doc_validation', `Bad special document member: ${key}`);
+      if (!IGNORED.has(key))
+        throw new CouchError(400, 'doc_validation', `Bad special document member: ${key}`);
     } else {
       body.push([key, value]);
     }

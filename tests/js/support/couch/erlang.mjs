@@ -66,7 +66,9 @@ function json(value) {
   if (typeof value === 'number') return number(value);
   if (typeof value === 'string') return binary(Buffer.from(value));
   if (Array.isArray(value)) return list(value.map(json));
-  const members = Object.entries(value).map(([key, member]) => tuple([binary(Buffer.from(key)), json(member)]));
+  const members = Object.entries(value).map(([key, member]) =>
+    tuple([binary(Buffer.from(key)), json(member)]),
+  );
   return tuple([list(members)]);
 }
 
@@ -81,7 +83,11 @@ const revIdBytes = (id) => (id.length === 32 ? Buffer.from(id, 'hex') : Buffer.f
 export function newRevId(value, parent) {
   // CouchDB collects the attachments in reverse.
   const atts = value.atts
-    .map((att) => tuple([Buffer.from(att.name), Buffer.from(att.type), Buffer.from(att.md5, 'base64')].map(binary)))
+    .map((att) =>
+      tuple(
+        [Buffer.from(att.name), Buffer.from(att.type), Buffer.from(att.md5, 'base64')].map(binary),
+      ),
+    )
     .reverse();
   const term = list([
     atom(String(value.deleted)),

@@ -26,8 +26,12 @@ export class Faults {
     const fault = { when, times, after, action, seen: 0, hits: 0 };
     this.list.push(fault);
     return {
-      get hits() { return fault.hits; },
-      remove: () => { this.list = this.list.filter((other) => other !== fault); },
+      get hits() {
+        return fault.hits;
+      },
+      remove: () => {
+        this.list = this.list.filter((other) => other !== fault);
+      },
     };
   }
 
@@ -55,14 +59,21 @@ export class Faults {
 function matches(when, entry) {
   if (entry.preflight) return false;
   if (typeof when === 'function') return when(entry);
-  return (!when.method || when.method === entry.method) && (!when.path || when.path.test(entry.url));
+  return (
+    (!when.method || when.method === entry.method) && (!when.path || when.path.test(entry.url))
+  );
 }
 
 /** Requests that hold this text, in their URL or in their JSON. @param {string} text */
-export const holding = (text) => (/** @type {LogEntry} */ { url, bodyJSON }) =>
-  `${decodeURIComponent(url)} ${JSON.stringify(bodyJSON)}`.includes(JSON.stringify(text).slice(1, -1));
+export const holding =
+  (text) =>
+  (/** @type {LogEntry} */ { url, bodyJSON }) =>
+    `${decodeURIComponent(url)} ${JSON.stringify(bodyJSON)}`.includes(
+      JSON.stringify(text).slice(1, -1),
+    );
 
-const HTML = '<!doctype html><html><head><title>Bad gateway</title></head><body><h1>Bad gateway</h1></body></html>\n';
+const HTML =
+  '<!doctype html><html><head><title>Bad gateway</title></head><body><h1>Bad gateway</h1></body></html>\n';
 
 /**
  * @param {number} code
@@ -72,7 +83,11 @@ const HTML = '<!doctype html><html><head><title>Bad gateway</title></head><body>
  */
 export const status = (code, body = { error: 'fault', reason: 'scripted' }, headers = {}) => ({
   name: `status ${code}`,
-  before: () => ({ status: code, headers: { 'Content-Type': 'application/json', ...headers }, body }),
+  before: () => ({
+    status: code,
+    headers: { 'Content-Type': 'application/json', ...headers },
+    body,
+  }),
 });
 
 /**
@@ -82,14 +97,24 @@ export const status = (code, body = { error: 'fault', reason: 'scripted' }, head
  */
 export const html = (code = 502) => ({
   name: `html ${code}`,
-  before: () => ({ status: code, headers: { 'Content-Type': 'text/html; charset=utf-8' }, body: HTML }),
+  before: () => ({
+    status: code,
+    headers: { 'Content-Type': 'text/html; charset=utf-8' },
+    body: HTML,
+  }),
 });
 
 /** The connection ends and nothing was done. @returns {Action} */
-export const resetBefore = () => ({ name: 'reset before', before: () => ({ status: 0, headers: {}, body: '', reset: true }) });
+export const resetBefore = () => ({
+  name: 'reset before',
+  before: () => ({ status: 0, headers: {}, body: '', reset: true }),
+});
 
 /** The server did what it was asked, the answer never came. @returns {Action} */
-export const resetAfter = () => ({ name: 'reset after', after: (answer) => ({ ...answer, reset: true }) });
+export const resetAfter = () => ({
+  name: 'reset after',
+  after: (answer) => ({ ...answer, reset: true }),
+});
 
 /**
  * An answer cut after some bytes: well-formed HTTP around broken JSON, or a connection that ends.
@@ -105,18 +130,25 @@ export const truncate = (bytes, { reset = false } = {}) => ({
 /** No answer until the client gives up. @returns {Action} */
 export const hang = () => ({
   name: 'hang',
-  before: (_entry, signal) => new Promise((resolve) => {
-    signal.addEventListener('abort', () => resolve({ status: 0, headers: {}, body: '', reset: true }));
-  }),
+  before: (_entry, signal) =>
+    new Promise((resolve) => {
+      signal.addEventListener('abort', () =>
+        resolve({ status: 0, headers: {}, body: '', reset: true }),
+      );
+    }),
 });
 
 /** @param {number} ms @returns {Action} */
 export const delay = (ms) => ({
   name: `delay ${ms}`,
-  before: (_entry, signal) => new Promise((resolve) => {
-    const timer = setTimeout(resolve, ms);
-    signal.addEventListener('abort', () => { clearTimeout(timer); resolve(); });
-  }),
+  before: (_entry, signal) =>
+    new Promise((resolve) => {
+      const timer = setTimeout(resolve, ms);
+      signal.addEventListener('abort', () => {
+        clearTimeout(timer);
+        resolve();
+      });
+    }),
 });
 
 /**
@@ -127,7 +159,10 @@ export const delay = (ms) => ({
  */
 export const mapJson = (change, name = 'changed JSON') => ({
   name,
-  after: (answer, entry) => ({ ...answer, map: (text) => `${JSON.stringify(change(JSON.parse(text), entry))}\n` }),
+  after: (answer, entry) => ({
+    ...answer,
+    map: (text) => `${JSON.stringify(change(JSON.parse(text), entry))}\n`,
+  }),
 });
 
 /** `_bulk_get` answers only its first entries. @param {number} count */
@@ -137,30 +172,57 @@ export const shortResults = (count) =>
 /** `_bulk_get` does not find some documents, whatever its quorum. @param {Iterable<string>} ids */
 export const missingInResults = (ids) => {
   const gone = new Set(ids);
-  return mapJson((json, entry) => ({
-    ...json,
-    results: json.results.map((/** @type {any} */ result, /** @type {number} */ i) => (!gone.has(result.id) ? result : {
-      id: result.id,
-      docs: [{ error: { rev: entry.bodyJSON.docs[i].rev, reason: 'missing', id: result.id, error: 'not_found' } }],
-    })),
-  }), 'missing in results');
+  return mapJson(
+    (json, entry) => ({
+      ...json,
+      results: json.results.map((/** @type {any} */ result, /** @type {number} */ i) =>
+        !gone.has(result.id)
+          ? result
+          : {
+              id: result.id,
+              docs: [
+                {
+                  error: {
+                    rev: entry.bodyJSON.docs[i].rev,
+                    reason: 'missing',
+                    id: result.id,
+                    error: 'not_found',
+                  },
+                },
+              ],
+            },
+      ),
+    }),
+    'missing in results',
+  );
 };
 
 /** `_bulk_get` answers, besides, a document that nobody asked for. @param {{ id?: string, first?: boolean }} [options] */
 export const strangerInResults = ({ id = 'stranger', first = false } = {}) => {
   const rev = `1-${'f'.repeat(32)}`;
-  const stranger = { id, docs: [{ ok: { _id: id, _rev: rev, _revisions: { start: 1, ids: ['f'.repeat(32)] } } }] };
-  return mapJson((json) => ({
-    ...json, results: first ? [stranger, ...json.results] : [...json.results, stranger],
-  }), 'stranger in results');
+  const stranger = {
+    id,
+    docs: [{ ok: { _id: id, _rev: rev, _revisions: { start: 1, ids: ['f'.repeat(32)] } } }],
+  };
+  return mapJson(
+    (json) => ({
+      ...json,
+      results: first ? [stranger, ...json.results] : [...json.results, stranger],
+    }),
+    'stranger in results',
+  );
 };
 
 /** Feed rows that lack `changes`. @param {(row: any, index: number) => boolean} [which] */
-export const rowsWithoutChanges = (which = () => true) => mapJson((json) => ({
-  ...json,
-  results: json.results.map((/** @type {any} */ row, /** @type {number} */ index) => {
-    if (!which(row, index)) return row;
-    const { changes: _dropped, ...rest } = row;
-    return rest;
-  }),
-}), 'rows without changes');
+export const rowsWithoutChanges = (which = () => true) =>
+  mapJson(
+    (json) => ({
+      ...json,
+      results: json.results.map((/** @type {any} */ row, /** @type {number} */ index) => {
+        if (!which(row, index)) return row;
+        const { changes: _dropped, ...rest } = row;
+        return rest;
+      }),
+    }),
+    'rows without changes',
+  );

@@ -34,7 +34,8 @@ const OPERATORS = {
   $lte: (value, argument) => collate(value, argument) <= 0,
   $in: (value, argument) => argument.some((/** @type {any} */ item) => same(item, value)),
   $nin: (value, argument) => !argument.some((/** @type {any} */ item) => same(item, value)),
-  $type: (value, argument) => (value === null ? 'null' : Array.isArray(value) ? 'array' : typeof value) === argument,
+  $type: (value, argument) =>
+    (value === null ? 'null' : Array.isArray(value) ? 'array' : typeof value) === argument,
   $regex: (value, argument) => typeof value === 'string' && new RegExp(argument).test(value),
 };
 
@@ -45,7 +46,8 @@ const OPERATORS = {
  */
 export function matchesSelector(selector, value) {
   // An empty selector matches everything, but nothing where it is a part of another one.
-  const matchesPart = (/** @type {any} */ part) => Object.keys(part).length > 0 && matchesSelector(part, value);
+  const matchesPart = (/** @type {any} */ part) =>
+    Object.keys(part).length > 0 && matchesSelector(part, value);
   return Object.entries(selector).every(([key, argument]) => {
     if (key === '$and') return argument.every(matchesPart);
     if (key === '$or') return argument.some(matchesPart);
@@ -63,7 +65,8 @@ function matchesCondition(condition, value) {
   return Object.entries(condition).every(([operator, argument]) => {
     if (operator === '$exists') return (value !== undefined) === argument;
     if (operator === '$not') return !matchesCondition(argument, value);
-    if (!operator.startsWith('$')) return value != null && matchesSelector({ [operator]: argument }, value);
+    if (!operator.startsWith('$'))
+      return value != null && matchesSelector({ [operator]: argument }, value);
     if (!OPERATORS[operator]) throw badRequest(`Invalid operator: ${operator}`);
     return value !== undefined && OPERATORS[operator](value, argument);
   });
@@ -87,8 +90,10 @@ function designMember(db, name, path) {
 }
 
 /** @param {(json: any) => boolean} passes @returns {Filter} */
-const byDocument = (passes) => ({ id }, revs) =>
-  revs.filter((node) => passes(documentToJson(id, node, { revs: true })));
+const byDocument =
+  (passes) =>
+  ({ id }, revs) =>
+    revs.filter((node) => passes(documentToJson(id, node, { revs: true })));
 
 /**
  * @param {import('./database.mjs').Database} db
@@ -101,7 +106,8 @@ export function configureFilter(db, name, request, body) {
   if (name === '') return (_doc, revs) => revs;
   if (name === '_doc_ids') {
     const ids = body?.doc_ids ?? JSON.parse(request.query.doc_ids ?? 'null');
-    if (!Array.isArray(ids)) throw badRequest('`doc_ids` filter parameter is not a list of doc ids.');
+    if (!Array.isArray(ids))
+      throw badRequest('`doc_ids` filter parameter is not a list of doc ids.');
     const wanted = new Set(ids);
     return ({ id }, revs) => (wanted.has(id) ? revs : []);
   }
@@ -116,21 +122,30 @@ export function configureFilter(db, name, request, body) {
   if (name === '_view') {
     const [design, view, ...more] = (request.query.view ?? '').split('/').filter(Boolean);
     if (!design) throw badRequest('`view` filter parameter is not provided.');
-    if (!view || more.length > 0) throw badRequest('`view` must be of the form `designname/viewname`');
+    if (!view || more.length > 0)
+      throw badRequest('`view` must be of the form `designname/viewname`');
     return byView(designMember(db, design, ['views', view, 'map']));
   }
   if (name.startsWith('_')) throw badRequest('unknown builtin filter name');
   const [design, filter, ...more] = name.split('/').filter(Boolean);
-  if (!filter || more.length > 0) throw badRequest('`filter` must be of the form `designname/filtername`');
+  if (!filter || more.length > 0)
+    throw badRequest('`filter` must be of the form `designname/filtername`');
   const test = compileFunction(designMember(db, design, ['filters', filter]));
-  const req = { method: request.method, query: request.query, headers: request.headers, userCtx: request.user };
+  const req = {
+    method: request.method,
+    query: request.query,
+    headers: request.headers,
+    userCtx: request.user,
+  };
   return byDocument((json) => Boolean(test(json, req)));
 }
 
 /** @param {string} source of a map function: what it emits for passes @returns {Filter} */
 function byView(source) {
   let emitted = false;
-  const map = new Function('emit', `return (${source.trim().replace(/;$/, '')});`)(() => { emitted = true; });
+  const map = new Function('emit', `return (${source.trim().replace(/;$/, '')});`)(() => {
+    emitted = true;
+  });
   return byDocument((json) => {
     emitted = false;
     map(json);

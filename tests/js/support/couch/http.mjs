@@ -23,8 +23,14 @@ export class Request {
     this.url = req.url ?? '/';
     this.method = req.method === 'HEAD' ? 'GET' : /** @type {string} */ (req.method);
     this.path = path;
-    this.segments = path.split('/').slice(1).filter((part, i, all) => part !== '' || i < all.length - 1).map(unquote);
-    this.query = /** @type {Record<string, string>} */ (Object.fromEntries(new URLSearchParams(search)));
+    this.segments = path
+      .split('/')
+      .slice(1)
+      .filter((part, i, all) => part !== '' || i < all.length - 1)
+      .map(unquote);
+    this.query = /** @type {Record<string, string>} */ (
+      Object.fromEntries(new URLSearchParams(search))
+    );
     this.headers = req.headers;
     this.origin = origin;
     /** @type {import('./database.mjs').UserContext} */
@@ -125,8 +131,15 @@ export async function send(res, answer, { entry, signal, pause }) {
     await answer.stream((text) => {
       entry.bytesOut += Buffer.byteLength(text);
       // The first bytes have waited already; later ones each travel for themselves.
-      const arrival = entry.end === null && entry.bytesOut === Buffer.byteLength(text) ? Promise.resolve() : pause();
-      queue = queue.then(() => arrival).then(() => { if (!signal.aborted) res.write(text); });
+      const arrival =
+        entry.end === null && entry.bytesOut === Buffer.byteLength(text)
+          ? Promise.resolve()
+          : pause();
+      queue = queue
+        .then(() => arrival)
+        .then(() => {
+          if (!signal.aborted) res.write(text);
+        });
     }, signal);
     await queue;
     res.end();
@@ -153,6 +166,8 @@ export async function send(res, answer, { entry, signal, pause }) {
 /** @param {Stream} stream @param {AbortSignal} signal */
 async function collect(stream, signal) {
   let text = '';
-  await stream((part) => { text += part; }, signal);
+  await stream((part) => {
+    text += part;
+  }, signal);
   return Buffer.from(text);
 }

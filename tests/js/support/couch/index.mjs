@@ -39,7 +39,10 @@ export class Couch {
     this.idleTimeout = options.idleTimeout ?? 0;
     this.version = options.version ?? '3.5.2-ad30249';
     this.uuid = options.uuid ?? randomBytes(16).toString('hex');
-    this.cors = options.cors === false ? null : { ...DEFAULT_CORS, ...(options.cors === true ? {} : options.cors) };
+    this.cors =
+      options.cors === false
+        ? null
+        : { ...DEFAULT_CORS, ...(options.cors === true ? {} : options.cors) };
     this.auth = new Auth(options.users ?? null);
     this.q = options.q ?? 2;
     // [couchdb] max_document_size and [chttpd] max_http_request_size of CouchDB 3.5's default.ini
@@ -52,7 +55,9 @@ export class Couch {
     /** @type {Map<import('node:net').Socket, { id: number, opened: number, used: boolean, idle?: NodeJS.Timeout }>} */
     this.sockets = new Map();
     this.connections = 0;
-    this.server = createServer({ keepAliveTimeout: 0, requestTimeout: 0 }, (req, res) => this.serve(req, res));
+    this.server = createServer({ keepAliveTimeout: 0, requestTimeout: 0 }, (req, res) =>
+      this.serve(req, res),
+    );
     this.server.on('connection', (socket) => {
       this.connections += 1;
       this.sockets.set(socket, { id: this.connections, opened: performance.now(), used: false });
@@ -78,7 +83,7 @@ export class Couch {
   dbUrl(name, { user } = {}) {
     if (user === undefined) return `${this.url}/${encodeURIComponent(name)}`;
     const known = this.auth.users?.[user];
-    const password = typeof known === 'string' ? known : known?.password ?? '';
+    const password = typeof known === 'string' ? known : (known?.password ?? '');
     return `http://${encodeURIComponent(user)}:${encodeURIComponent(password)}@127.0.0.1:${this.port}/${encodeURIComponent(name)}`;
   }
 
@@ -159,9 +164,13 @@ export class Couch {
     res.on('close', () => abort.abort('closed'));
     const [path, search = ''] = (req.url ?? '/').split(/\?(.*)/s);
     const entry = this.requests.open({
-      method: /** @type {string} */ (req.method), path, url: /** @type {string} */ (req.url),
+      method: /** @type {string} */ (req.method),
+      path,
+      url: /** @type {string} */ (req.url),
       query: Object.fromEntries(new URLSearchParams(search)),
-      headers: req.headers, connection: connection.id, start: performance.now(),
+      headers: req.headers,
+      connection: connection.id,
+      start: performance.now(),
       preflight: req.method === 'OPTIONS' && 'access-control-request-method' in req.headers,
     });
     try {
@@ -173,7 +182,11 @@ export class Couch {
       entry.bytesIn = body?.length ?? 0;
       await this.pause();
       const answer = await this.answer(req, body, entry, abort.signal);
-      await send(res, this.decorate(req, answer), { entry, signal: abort.signal, pause: () => this.pause() });
+      await send(res, this.decorate(req, answer), {
+        entry,
+        signal: abort.signal,
+        pause: () => this.pause(),
+      });
     } catch (error) {
       // A client that went away is no failure of this server; anything else must not go unseen.
       if (!abort.signal.aborted && !(/** @type {any} */ (error)?.code === 'ECONNRESET')) {
@@ -184,7 +197,9 @@ export class Couch {
       this.requests.close(entry);
       if (this.idleTimeout > 0 && !socket.destroyed) {
         // A test that has set it back to 0 meanwhile wants no more of it.
-        connection.idle = setTimeout(() => { if (this.idleTimeout > 0) socket.destroy(); }, this.idleTimeout).unref();
+        connection.idle = setTimeout(() => {
+          if (this.idleTimeout > 0) socket.destroy();
+        }, this.idleTimeout).unref();
       }
     }
   }
@@ -212,7 +227,11 @@ export class Couch {
     if (fault) entry.fault = fault.name;
     const instead = await fault?.before?.(entry, signal);
     if (instead) return instead;
-    const answer = await this.handle(new Request(req, body ?? Buffer.alloc(0), this.url), body === null, entry);
+    const answer = await this.handle(
+      new Request(req, body ?? Buffer.alloc(0), this.url),
+      body === null,
+      entry,
+    );
     return fault?.after?.(answer, entry) ?? answer;
   }
 
@@ -232,7 +251,11 @@ export class Couch {
       if (!(error instanceof CouchError)) {
         // As CouchDB answers when something crashed; here it is most likely a mistake of this server.
         console.error('scripted CouchDB failed on', entry.method, entry.url, error);
-        return { status: 500, headers: {}, body: { error: 'unknown_error', reason: String(error), ref: 0 } };
+        return {
+          status: 500,
+          headers: {},
+          body: { error: 'unknown_error', reason: String(error), ref: 0 },
+        };
       }
       const close = error.status === 413 || (!request.bodyTaken && request.rawBody.length > 0);
       return { status: error.status, headers: error.headers, body: error.toJSON(), close };
@@ -250,7 +273,8 @@ export class Couch {
     const headers = {
       ...(hasBody ? { 'Content-Type': type, ...corsHeaders(this.cors, req.headers) } : {}),
       ...(hasBody && type === 'application/json'
-        ? { 'Cache-Control': 'must-revalidate', 'X-CouchDB-Body-Time': '0' } : {}),
+        ? { 'Cache-Control': 'must-revalidate', 'X-CouchDB-Body-Time': '0' }
+        : {}),
     };
     return {
       ...answer,

@@ -26,7 +26,14 @@ export class RequestLog {
   open(given) {
     /** @type {LogEntry} */
     const entry = {
-      id: this.nextId, ...given, status: null, bytesIn: 0, bytesOut: 0, bodyJSON: undefined, end: null, fault: null,
+      id: this.nextId,
+      ...given,
+      status: null,
+      bytesIn: 0,
+      bytesOut: 0,
+      bodyJSON: undefined,
+      end: null,
+      fault: null,
     };
     this.nextId += 1;
     this.entries.push(entry);
@@ -44,7 +51,9 @@ export class RequestLog {
    * @param {RegExp} [pattern]
    */
   matching(pattern = /^/) {
-    return this.entries.filter((entry) => !entry.preflight && pattern.test(`${entry.method} ${entry.url}`));
+    return this.entries.filter(
+      (entry) => !entry.preflight && pattern.test(`${entry.method} ${entry.url}`),
+    );
   }
 
   /**
@@ -52,7 +61,10 @@ export class RequestLog {
    * @param {RegExp} [pattern]
    */
   peak(pattern) {
-    const edges = this.matching(pattern).flatMap((entry) => [[entry.id, 1], [this.#successorIds.get(entry) ?? Infinity, -1]]);
+    const edges = this.matching(pattern).flatMap((entry) => [
+      [entry.id, 1],
+      [this.#successorIds.get(entry) ?? Infinity, -1],
+    ]);
     edges.sort((a, b) => a[0] - b[0] || a[1] - b[1]);
     let open = 0;
     return edges.reduce((most, [, step]) => Math.max(most, (open += step)), 0);

@@ -31,11 +31,19 @@ function prepare(id, node, view) {
  */
 function encode(json, atts, boundary) {
   if (atts.length === 0) return Buffer.from(json);
-  const parts = [Buffer.from(`--${boundary}\r\nContent-Type: application/json\r\n\r\n${json}\r\n--${boundary}`)];
+  const parts = [
+    Buffer.from(`--${boundary}\r\nContent-Type: application/json\r\n\r\n${json}\r\n--${boundary}`),
+  ];
   for (const { name, type, encoding, encodedLength, stored } of atts) {
     const zipped = encoding === 'gzip' ? '\r\nContent-Encoding: gzip' : '';
-    parts.push(Buffer.from(`\r\nContent-Disposition: attachment; filename="${name}"\r\nContent-Type: ${type}`
-      + `\r\nContent-Length: ${encodedLength}${zipped}\r\n\r\n`), stored, Buffer.from(`\r\n--${boundary}`));
+    parts.push(
+      Buffer.from(
+        `\r\nContent-Disposition: attachment; filename="${name}"\r\nContent-Type: ${type}` +
+          `\r\nContent-Length: ${encodedLength}${zipped}\r\n\r\n`,
+      ),
+      stored,
+      Buffer.from(`\r\n--${boundary}`),
+    );
   }
   return concat([...parts, Buffer.from('--')]);
 }
@@ -55,15 +63,22 @@ export function bulkGetMultipart(entries, type) {
         // A missing revision has the short form, an entry that could not be read the long one.
         const { rev, error, reason } = item;
         const isPlain = error === 'not_found' && rev !== 'undefined';
-        const json = JSON.stringify(isPlain ? { rev, error, reason } : { rev, reason, id: item.id, error });
-        parts.push(Buffer.from(`\r\n--${outer}\r\nContent-Type: application/json; error="true"\r\n\r\n${json}`));
+        const json = JSON.stringify(
+          isPlain ? { rev, error, reason } : { rev, reason, id: item.id, error },
+        );
+        parts.push(
+          Buffer.from(
+            `\r\n--${outer}\r\nContent-Type: application/json; error="true"\r\n\r\n${json}`,
+          ),
+        );
         continue;
       }
       const inner = `--${newBoundary()}`;
       const { json, atts } = prepare(/** @type {string} */ (id), item.node, item.view);
-      const head = atts.length === 0
-        ? 'Content-Type: application/json'
-        : `X-Doc-Id: ${id}\r\nX-Rev-Id: ${item.node.rev}\r\nContent-Type: multipart/related; boundary=${inner}`;
+      const head =
+        atts.length === 0
+          ? 'Content-Type: application/json'
+          : `X-Doc-Id: ${id}\r\nX-Rev-Id: ${item.node.rev}\r\nContent-Type: multipart/related; boundary=${inner}`;
       parts.push(Buffer.from(`\r\n--${outer}\r\n${head}\r\n\r\n`), encode(json, atts, inner));
     }
   }
@@ -87,7 +102,8 @@ export function openRevsMultipart(id, found) {
       parts.push(Buffer.from(`\r\nContent-Type: application/json; error="true"\r\n\r\n${json}`));
     } else {
       const { json, atts } = prepare(id, node, view);
-      const type = atts.length === 0 ? 'application/json' : `multipart/related; boundary="${inner}"`;
+      const type =
+        atts.length === 0 ? 'application/json' : `multipart/related; boundary="${inner}"`;
       parts.push(Buffer.from(`\r\nContent-Type: ${type}\r\n\r\n`), encode(json, atts, inner));
     }
     parts.push(Buffer.from(`\r\n--${outer}`));
@@ -134,10 +150,12 @@ export function parseMultipart(contentType, body) {
     const split = part.subarray(0, 2).toString() === '\r\n' ? -2 : part.indexOf('\r\n\r\n');
     const lines = split < 0 ? [] : part.subarray(0, split).toString().split('\r\n');
     parts.push({
-      headers: Object.fromEntries(lines.map((line) => {
-        const colon = line.indexOf(':');
-        return [line.slice(0, colon).trim().toLowerCase(), line.slice(colon + 1).trim()];
-      })),
+      headers: Object.fromEntries(
+        lines.map((line) => {
+          const colon = line.indexOf(':');
+          return [line.slice(0, colon).trim().toLowerCase(), line.slice(colon + 1).trim()];
+        }),
+      ),
       bytes: part.subarray(split + 4),
     });
     at = end;

@@ -17,7 +17,14 @@ import { updateInteractively } from './writes.mjs';
  * @typedef {import('./http.mjs').Answer} Answer
  */
 
-const FEATURES = ['quickjs', 'access-ready', 'partitioned', 'pluggable-storage-engines', 'reshard', 'scheduler'];
+const FEATURES = [
+  'quickjs',
+  'access-ready',
+  'partitioned',
+  'pluggable-storage-engines',
+  'reshard',
+  'scheduler',
+];
 const DATABASE_NAME = /^[a-z][a-z0-9_$()+/-]*$/;
 
 /** @param {object} body @returns {Answer} */
@@ -37,7 +44,8 @@ export function route(couch, request) {
     return ok([...couch.databases.keys()].sort());
   }
   if (first === '_uuids') return ok({ uuids: [couch.uuid] });
-  if (rest.length === 0 || (rest.length === 1 && rest[0] === '')) return database(couch, request, first);
+  if (rest.length === 0 || (rest.length === 1 && rest[0] === ''))
+    return database(couch, request, first);
   const db = couch.databases.get(first);
   if (!db) throw databaseMissing();
   requireMember(db, request.user);
@@ -49,7 +57,11 @@ function welcome({ version, uuid }, request) {
   if (request.method !== 'GET') throw methodNotAllowed('GET,HEAD');
   const sha = version.split('-')[1] ?? '';
   return ok({
-    couchdb: 'Welcome', version, git_sha: sha, uuid, features: FEATURES,
+    couchdb: 'Welcome',
+    version,
+    git_sha: sha,
+    uuid,
+    features: FEATURES,
     vendor: { name: 'The Apache Software Foundation' },
   });
 }
@@ -60,10 +72,19 @@ function database(couch, request, name) {
   if (request.method === 'PUT') {
     requireServerAdmin(request.user);
     if (!DATABASE_NAME.test(name) && !['_users', '_replicator', '_global_changes'].includes(name)) {
-      throw new CouchError(400, 'illegal_database_name', `Name: '${name}'. Only lowercase characters (a-z), `
-        + 'digits (0-9), and any of the characters _, $, (, ), +, -, and / are allowed. Must begin with a letter.');
+      throw new CouchError(
+        400,
+        'illegal_database_name',
+        `Name: '${name}'. Only lowercase characters (a-z), ` +
+          'digits (0-9), and any of the characters _, $, (, ), +, -, and / are allowed. Must begin with a letter.',
+      );
     }
-    if (db) throw new CouchError(412, 'file_exists', 'The database could not be created, the file already exists.');
+    if (db)
+      throw new CouchError(
+        412,
+        'file_exists',
+        'The database could not be created, the file already exists.',
+      );
     couch.db(name);
     const headers = { Location: `${request.origin}/${encodeURIComponent(name)}` };
     return { status: 201, headers, body: { ok: true } };
@@ -71,8 +92,10 @@ function database(couch, request, name) {
   if (request.method === 'DELETE') {
     requireServerAdmin(request.user);
     if ('rev' in request.query) {
-      throw badRequest('You tried to DELETE a database with a ?=rev parameter. '
-        + 'Did you mean to DELETE a document instead?');
+      throw badRequest(
+        'You tried to DELETE a database with a ?=rev parameter. ' +
+          'Did you mean to DELETE a document instead?',
+      );
     }
     if (!db) throw databaseMissing();
     couch.databases.delete(name);
@@ -87,7 +110,11 @@ function database(couch, request, name) {
   const doc = documentFromJson(request.jsonObject(), { maxSize: db.limits.maxDocumentSize });
   const [row] = /** @type {any[]} */ (updateInteractively(db, [doc], request.user));
   if (row.error) throw new CouchError(row.error === 'conflict' ? 409 : 403, row.error, row.reason);
-  return { status: 201, headers: { Location: `${request.origin}/${name}/${encodeURIComponent(row.id)}` }, body: row };
+  return {
+    status: 201,
+    headers: { Location: `${request.origin}/${name}/${encodeURIComponent(row.id)}` },
+    body: row,
+  };
 }
 
 /**
@@ -100,8 +127,19 @@ const ENDPOINTS = {
   _bulk_docs: { POST: writing(bulkDocs) },
   _revs_diff: { POST: revsDiff },
   _all_docs: { GET: allDocs, POST: allDocs },
-  _ensure_full_commit: { POST: (db) => ({ status: 201, headers: {}, body: { ok: true, instance_start_time: String(db.created) } }) },
-  _compact: { POST: (db) => { db.compact(); return { status: 202, headers: {}, body: { ok: true } }; } },
+  _ensure_full_commit: {
+    POST: (db) => ({
+      status: 201,
+      headers: {},
+      body: { ok: true, instance_start_time: String(db.created) },
+    }),
+  },
+  _compact: {
+    POST: (db) => {
+      db.compact();
+      return { status: 202, headers: {}, body: { ok: true } };
+    },
+  },
   _security: {
     GET: (db) => ok(db.security),
     PUT: (db, request) => {
@@ -139,7 +177,11 @@ function inDatabase(db, request, path) {
   }
   if (request.method === 'GET' && first.startsWith('_design/')) {
     const [, before, after] = /^(.*?)_design%2F(.*)$/i.exec(request.url) ?? [];
-    return { status: 301, headers: { Location: `${request.origin}${before}_design/${after}` }, body: '' };
+    return {
+      status: 301,
+      headers: { Location: `${request.origin}${before}_design/${after}` },
+      body: '',
+    };
   }
   if (request.method !== 'GET') requireWritable(db);
   // Design and local documents may be written with a bare slash.
@@ -149,6 +191,7 @@ function inDatabase(db, request, path) {
   if (first === '_local' && rest.length === 0) throw badRequest('Invalid _local document id.');
   if (name === '') return document(db, request, id);
   if (id.startsWith('_local/')) throw badRequest('_local documents do not accept attachments.');
-  if (first.startsWith('_') && !isPrefixed && !first.startsWith('_design/')) throw notFound('missing');
+  if (first.startsWith('_') && !isPrefixed && !first.startsWith('_design/'))
+    throw notFound('missing');
   return attachment(db, request, id, name);
 }

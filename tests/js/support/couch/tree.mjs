@@ -69,7 +69,9 @@ export class RevTree {
 
   /** All leaves in the order in which CouchDB walks its tree (that of `open_revs=all`). */
   leaves() {
-    return this.roots().reverse().flatMap((root) => leavesBelow(root));
+    return this.roots()
+      .reverse()
+      .flatMap((root) => leavesBelow(root));
   }
 
   /** All leaves, the winner first: the order of `style=all_docs`. */
@@ -146,7 +148,8 @@ function compareLeaves(a, b) {
  */
 export function pathOf(node, limit = Infinity) {
   const ids = [];
-  for (let at = /** @type {Node | null} */ (node); at && ids.length < limit; at = at.parent) ids.push(at.id);
+  for (let at = /** @type {Node | null} */ (node); at && ids.length < limit; at = at.parent)
+    ids.push(at.id);
   return { start: node.pos, ids };
 }
 

@@ -18,7 +18,9 @@ const compiled = new Map();
 export function compileFunction(source) {
   let found = compiled.get(source);
   if (!found) {
-    found = /** @type {Function} */ (new Function(`${HELPERS} return (${source.trim().replace(/;$/, '')});`)());
+    found = /** @type {Function} */ (
+      new Function(`${HELPERS} return (${source.trim().replace(/;$/, '')});`)()
+    );
     compiled.set(source, found);
   }
   return found;
@@ -44,9 +46,11 @@ export function validators(db) {
  */
 export function isDatabaseAdmin(db, user) {
   const admins = /** @type {{ names?: string[], roles?: string[] }} */ (db.security.admins ?? {});
-  return user.roles.includes('_admin')
-    || (user.name !== null && (admins.names ?? []).includes(user.name))
-    || user.roles.some((role) => (admins.roles ?? []).includes(role));
+  return (
+    user.roles.includes('_admin') ||
+    (user.name !== null && (admins.names ?? []).includes(user.name)) ||
+    user.roles.some((role) => (admins.roles ?? []).includes(role))
+  );
 }
 
 /**
@@ -66,7 +70,9 @@ export function refusal(db, functions, user, doc, before) {
   if (functions.length === 0) return null;
   const next = {
     _id: doc.id,
-    ...(doc.revs.ids.length > 0 ? { _rev: `${doc.revs.start}-${doc.revs.ids[0]}`, _revisions: doc.revs } : {}),
+    ...(doc.revs.ids.length > 0
+      ? { _rev: `${doc.revs.start}-${doc.revs.ids[0]}`, _revisions: doc.revs }
+      : {}),
     ...structuredClone(doc.body),
     ...(doc.deleted ? { _deleted: true } : {}),
   };
@@ -78,7 +84,11 @@ export function refusal(db, functions, user, doc, before) {
     } catch (/** @type {any} */ thrown) {
       if (thrown?.forbidden !== undefined) return forbidden(String(thrown.forbidden));
       if (thrown?.unauthorized !== undefined) return unauthorized(String(thrown.unauthorized));
-      return new CouchError(500, String(thrown?.name ?? 'unknown_error'), String(thrown?.message ?? thrown));
+      return new CouchError(
+        500,
+        String(thrown?.name ?? 'unknown_error'),
+        String(thrown?.message ?? thrown),
+      );
     }
   }
   return null;

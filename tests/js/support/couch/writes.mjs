@@ -71,9 +71,11 @@ export function updateInteractively(db, docs, user) {
  */
 function checkEdit(db, functions, user, doc) {
   const tree = db.docs.get(doc.id)?.tree;
-  const parent = doc.revs.ids.length > 0 ? tree?.get(`${doc.revs.start}-${doc.revs.ids[0]}`) : undefined;
+  const parent =
+    doc.revs.ids.length > 0 ? tree?.get(`${doc.revs.start}-${doc.revs.ids[0]}`) : undefined;
   const before = parent && !parent.children ? parent : null;
-  if (doc.revs.ids.length > 0 && !before) return tree || doc.atts.length === 0 ? conflict() : stubsOrConflict(doc);
+  if (doc.revs.ids.length > 0 && !before)
+    return tree || doc.atts.length === 0 ? conflict() : stubsOrConflict(doc);
   if (doc.revs.ids.length === 0 && tree && !tree.winner().value?.deleted) return conflict();
   doc.atts = resolveStubs(doc.id, doc.atts, before?.value?.atts ?? [], doc.revs.start + 1);
   return refusal(db, functions, user, doc, before);
@@ -125,7 +127,9 @@ function writeEdit(db, doc) {
  * @returns {import('./tree.mjs').Value}
  */
 const valueOf = ({ deleted, body, atts }) => ({
-  deleted, body, atts: /** @type {import('./attachments.mjs').Attachment[]} */ (atts),
+  deleted,
+  body,
+  atts: /** @type {import('./attachments.mjs').Attachment[]} */ (atts),
 });
 
 /**
@@ -137,7 +141,9 @@ const valueOf = ({ deleted, body, atts }) => ({
 export function updateReplicated(db, docs, user) {
   for (const doc of docs) {
     if (doc.revs.ids.length === 0) {
-      throw badRequest('When `new_edits: false`, the document needs `_rev` or `_revisions` specified');
+      throw badRequest(
+        'When `new_edits: false`, the document needs `_rev` or `_revisions` specified',
+      );
     }
   }
   const functions = validators(db);
@@ -150,7 +156,8 @@ export function updateReplicated(db, docs, user) {
       const before = nearestAncestor(db.docs.get(doc.id)?.tree, doc.revs);
       doc.atts = resolveStubs(doc.id, doc.atts, before?.value?.atts ?? []);
       const error = refusal(db, functions, user, doc, before);
-      if (error) rows.push({ id: doc.id, rev: revOf(doc), error: error.error, reason: error.reason });
+      if (error)
+        rows.push({ id: doc.id, rev: revOf(doc), error: error.error, reason: error.reason });
       return !error;
     });
   });
@@ -176,8 +183,11 @@ function mergeBucket(db, bucket) {
   if (!changes.includes(true)) return;
   stored.tree.stem(db.revsLimit);
   // What was stemmed off again is no change, and moves nothing in the feed.
-  const isSame = before.size === stored.tree.nodes.size
-    && [...stored.tree.nodes].every(([rev, { value }]) => before.has(rev) && before.get(rev) === value);
+  const isSame =
+    before.size === stored.tree.nodes.size &&
+    [...stored.tree.nodes].every(
+      ([rev, { value }]) => before.has(rev) && before.get(rev) === value,
+    );
   if (!isSame) db.touch(stored);
 }
 
@@ -193,14 +203,20 @@ const snapshot = (tree) => new Map([...tree.nodes].map(([rev, { value }]) => [re
  * @param {Incoming[]} docs
  */
 function shardsToCheck(db, functions, docs) {
-  const needs = docs.filter(({ id, atts }) =>
-    functions.length > 0 || atts.length > 0 || id.startsWith('_design/') || !db.settledShards.has(db.shardOf(id)));
+  const needs = docs.filter(
+    ({ id, atts }) =>
+      functions.length > 0 ||
+      atts.length > 0 ||
+      id.startsWith('_design/') ||
+      !db.settledShards.has(db.shardOf(id)),
+  );
   return new Set(needs.map(({ id }) => db.shardOf(id)));
 }
 
 /** @param {Database} db @param {Incoming[]} docs that were validated */
 function settle(db, docs) {
-  for (const { id } of docs) if (!/^_(design|local)\//.test(id)) db.settledShards.add(db.shardOf(id));
+  for (const { id } of docs)
+    if (!/^_(design|local)\//.test(id)) db.settledShards.add(db.shardOf(id));
   // A new design document makes every shard read them all again.
   if (docs.some(({ id }) => id.startsWith('_design/'))) db.settledShards.clear();
 }
@@ -226,7 +242,8 @@ function newLeaves(db, bucket) {
     let root = node;
     while (root.parent) root = root.parent;
     const beyond = olderThan(doc.revs).slice(node.pos - root.pos);
-    const others = bucket.filter((other) => other !== doc && comparePaths(other.revs, doc.revs) < 0)
+    const others = bucket
+      .filter((other) => other !== doc && comparePaths(other.revs, doc.revs) < 0)
       .map((other) => [revOf(other), ...olderThan(other.revs)])
       .filter((revs) => !revs.includes(root.rev));
     return beyond.some((older) => tree.get(older) || others.some((revs) => revs.includes(older)));
@@ -244,7 +261,8 @@ function nearestAncestor(tree, path) {
   for (let i = 1; tree && i < path.ids.length; i += 1) {
     const node = tree.get(`${path.start - i}-${path.ids[i]}`);
     if (!node) continue;
-    for (let at = /** @type {import('./tree.mjs').Node | null} */ (node); at; at = at.parent) if (at.value) return at;
+    for (let at = /** @type {import('./tree.mjs').Node | null} */ (node); at; at = at.parent)
+      if (at.value) return at;
     return null;
   }
   return null;
@@ -262,7 +280,8 @@ export function putLocal(db, doc) {
     return { ok: true, id: doc.id, rev: '0-0' };
   }
   const given = doc.revs.ids[0] ?? '0';
-  if (doc.revs.start !== 0 || !/^\d+$/.test(given)) throw new CouchError(500, 'error', 'Invalid rev format');
+  if (doc.revs.start !== 0 || !/^\d+$/.test(given))
+    throw new CouchError(500, 'error', 'Invalid rev format');
   const rev = Number(given) + 1;
   db.locals.set(doc.id, { rev, body: doc.body });
   return { ok: true, id: doc.id, rev: `0-${rev}` };
