@@ -1,6 +1,6 @@
 // What the engine's failures look like to the user: errors with a stable `code`,
 // the HTTP status and the URL, and never a password.
-import { remoteIdentity } from './databases/identity.js';
+import { remoteIdentity } from './util/url.js';
 
 /** @typedef {import('./index.d.ts').FastSyncError} PublicError */
 

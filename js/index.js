@@ -1,6 +1,6 @@
 // The public face: the plugin, and the functions that work without it.
-import { given } from './engine/load.js';
-import { load } from './load.js';
+import { given } from './fetcher/load-engine.js';
+import { load } from './load-runtime.js';
 import { check } from './options.js';
 import { install } from './plugin.js';
 

@@ -5,7 +5,7 @@
  * @property {number} [concurrency] most requests for documents at once, 1 to 6
  * @property {number} [maxBufferBytes] most bytes of documents read ahead, from 65536 on
  * @property {number} [stallTimeout] ms without a byte after which a request is repeated, 1000 to 2147483647
- * @property {import('./pipeline/first.js').First} [first] documents that come before all others, into an empty database
+ * @property {import('./pipeline/priority-docs.js').First} [first] documents that come before all others, into an empty database
  * @property {number} [revsLimit] revisions that the histories of fetched documents are cut to, from 20 on
  * @property {BufferSource | string | URL | WebAssembly.Module} [wasm] the engine,
  *   for the slim build; with `fastSync.with` only

@@ -1,10 +1,10 @@
 // Puts the plugin in stock's place: the statics, and what the prototype's `replicate` and
 // `sync` reach. No core module is touched; only `fastSync: false` runs PouchDB's own loop.
-import { engineCode } from './engine/load.js';
-import { explain } from './explain.js';
-import { load } from './load.js';
+import { engineCode } from './fetcher/load-engine.js';
+import { explain } from './status/explain.js';
+import { load } from './load-runtime.js';
 import { settings } from './options.js';
-import { classes, emitterOf } from './replication/replication.js';
+import { classes, emitterOf } from './replication/emitters.js';
 import { Stats } from './stats.js';
 
 /** ms until code that could not be loaded is requested again. */
@@ -77,7 +77,7 @@ function statics(PouchDB, stock, installed) {
    * @param {any[]} directions @param {any} returned what the caller gets
    */
   const start = (chosen, databaseArgs, directions, returned) => {
-    /** @type {import('./replication/status.js').Shown} */
+    /** @type {import('./status/status-tracker.js').Shown} */
     const shown = {
       now: { state: 'connecting', done: 0, lastSync: null, pendingUploads: null, error: null },
       isObserved: false,

@@ -1,11 +1,11 @@
 // `verify()`: the exact difference between a local and a remote database.
-import { remoteIdentity } from './databases/identity.js';
-import { open } from './databases/index.js';
-import { callListener } from './listeners.js';
+import { remoteIdentity } from './util/url.js';
+import { open } from './database/database.js';
+import { callListener } from './util/listeners.js';
 import { settings } from './options.js';
-import { recognize } from './platform.js';
-import { emitterOf } from './replication/replication.js';
-import { LeafComparison } from './uploads/compare.js';
+import { recognize } from './platform/environment.js';
+import { emitterOf } from './replication/emitters.js';
+import { LeafComparison } from './uploads/leaf-comparison.js';
 import { checkDatabases, scanPending } from './uploads/pending.js';
 import { RemoteState } from './uploads/remote-state.js';
 
@@ -64,7 +64,7 @@ export async function verify(db, remote, options = {}) {
 }
 
 /**
- * @param {import('./uploads/compare.js').Params} params
+ * @param {import('./uploads/leaf-comparison.js').Params} params
  * @param {((progress: object) => void) | undefined} onProgress
  * @returns {Promise<string[]>} sorted
  */

@@ -1,7 +1,7 @@
 // A database that a person names: is it there, may this page read it, and in which words is a mistake told?
 //
 // Decides the words. Only reads, by plain requests: a handle of PouchDB would create a database that is missing.
-import { whyUnreachable } from '../js/databases/unreachable.js';
+import { whyUnreachable } from '../js/http/why-unreachable.js';
 
 /** How long a server may take to say something, in ms. */
 const PATIENCE = 15_000;

@@ -1,5 +1,5 @@
 // Downloads attachments from a server without a multipart stream.
-import { answerOf } from '../databases/remote.js';
+import { answerOf } from '../database/http-database.js';
 import { isLoginFailure, tellsGone, toError } from '../errors.js';
 import {
   attachmentPath,
@@ -7,11 +7,11 @@ import {
   hasAttachmentPath,
   isSafeAttachment,
   isSafeId,
-} from '../paths.js';
-import { bodyOf, inNode } from '../platform.js';
-import { chunks, readText, textOf } from '../reading.js';
-import { isThrottled, MIN_BYTES_PER_MS } from '../retry.js';
-import { Bytes, fromBase64, sizeOf } from './bytes.js';
+} from '../protocol/paths.js';
+import { bodyOf, inNode } from '../platform/environment.js';
+import { chunks, readText, textOf } from '../http/body.js';
+import { isThrottled, MIN_BYTES_PER_MS } from '../http/retry.js';
+import { Bytes, fromBase64, sizeOf } from './buffer.js';
 
 const DOING = 'Fetching attachments';
 
@@ -28,8 +28,8 @@ export class AttachmentDownload {
   #inline;
 
   /**
-   * @param {import('../databases/remote.js').Remote} remote
-   * @param {import('./lanes.js').Lanes} lanes
+   * @param {import('../database/http-database.js').Remote} remote
+   * @param {import('./scheduler.js').Lanes} lanes
    * @param {any} doc with attachment stubs
    * @param {AbortSignal} [signal] given by a caller that detects stalls itself; otherwise the transport does
    */

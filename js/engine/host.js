@@ -1,13 +1,13 @@
 // What the engine calls: the user's handle, and the reading of bodies. The names are
 // those of src/wasm/host.rs.
-import { Bytes } from '../attachments/bytes.js';
-import { complete, fill, nameAncestors } from '../attachments/incoming.js';
-import { yieldToEventLoop } from '../platform.js';
-import { chunks, nextChunk, readText } from '../reading.js';
-import { leftOut, outcomes } from './answers.js';
-import { whenTrapped } from './trap.js';
+import { Bytes } from '../attachments/buffer.js';
+import { complete, fill, nameAncestors } from '../attachments/resolver.js';
+import { yieldToEventLoop } from '../platform/environment.js';
+import { chunks, nextChunk, readText } from '../http/body.js';
+import { leftOut, outcomes } from '../protocol/bulk-get.js';
+import { whenTrapped } from './trap-guard.js';
 
-/** @typedef {import('./answers.js').Question} Question */
+/** @typedef {import('../protocol/bulk-get.js').Question} Question */
 /** @typedef {(answers: Float64Array | undefined, bytes: number) => void} Tick */
 
 /** What came of an entry, where that is no document with attachments (src/wasm/ask.rs). */
@@ -16,7 +16,7 @@ const FOUND = -1,
   ERROR = -3,
   BROKEN = -4;
 
-/** @param {import('../documents/engine.js').EngineDocuments} documents */
+/** @param {import('../fetcher/wasm-fetcher.js').EngineDocuments} documents */
 export function host(documents) {
   const { source, stats, attachments } = documents;
   /** @param {Question} question @param {any} answer @param {boolean} whole */

@@ -1,6 +1,6 @@
 // Revisions that could not be read or written while others could. They are retried at the end of the
 // feed and by later attempts. The checkpoint does not advance while the queue has entries.
-import { leavesOf, revisionKey, rowOf } from '../revisions.js';
+import { leavesOf, revisionKey, rowOf } from '../protocol/revisions.js';
 
 /** How long a revision must be reported missing before it is skipped. A replica that is starting reports everything as missing. */
 const MISSING_GRACE_MS = 4_000;
@@ -8,7 +8,7 @@ const FIRST_BACKOFF_MS = 4_000;
 const MAX_BACKOFF_MS = 60_000;
 
 /**
- * @typedef {import('../revisions.js').Revision} Revision
+ * @typedef {import('../protocol/revisions.js').Revision} Revision
  *
  * @typedef {object} Entry times are on the clock of `performance`
  * @property {Revision} revision

@@ -1,7 +1,7 @@
 // The checkpoint document of one database, in the format of pouchdb-checkpointer.
-import { remoteIdentity } from '../databases/identity.js';
+import { remoteIdentity } from '../util/url.js';
 import { WentBack } from '../errors.js';
-import { withRetries } from '../retry.js';
+import { withRetries } from '../http/retry.js';
 
 /** Sessions in a document's history, as in PouchDB. */
 const MAX_HISTORY = 5;
@@ -11,7 +11,7 @@ export const FRESH_MS = 500;
 const MAX_CONFLICTS = 5;
 
 /**
- * @typedef {import('../databases/index.js').Database} Database
+ * @typedef {import('../database/database.js').Database} Database
  *
  * @typedef {object} Entry of a document's history
  * @property {string} session_id
@@ -82,7 +82,7 @@ export class CheckpointLog {
    * CouchDB accepts any `_rev` for a `_local` document, so each try reads the document first.
    * @param {Omit<Entry, 'session_id'>} position
    * @param {(found: any, isRetry: boolean) => Promise<void> | void} check throws to prevent the write
-   * @param {import('../retry.js').RetryOptions} [options]
+   * @param {import('../http/retry.js').RetryOptions} [options]
    * @returns {Promise<boolean>} false if nothing was written because every try ended in a conflict
    */
   async write(position, check, options) {
@@ -168,7 +168,7 @@ export class CheckpointLog {
   /**
    * The error of a method that the app replaced is passed on at once, as in PouchDB.
    * @template T @param {string} method @param {(isRetry: boolean) => Promise<T>} request
-   * @param {import('../retry.js').RetryOptions} [options]
+   * @param {import('../http/retry.js').RetryOptions} [options]
    */
   #retry(method, request, options) {
     return this.#db.isRemote && this.#db.isUnmodified(method)

@@ -1,8 +1,8 @@
 // An in-memory view of a ledger, for one scope.
-import { revisionKey } from '../revisions.js';
+import { revisionKey } from '../protocol/revisions.js';
 import { hashRevision, stateOf, UNFILTERED, watermarkOf } from './ledger.js';
 
-/** @typedef {import('../revisions.js').Revision} Revision */
+/** @typedef {import('../protocol/revisions.js').Revision} Revision */
 
 export class Evidence {
   #ledger;

@@ -8,10 +8,10 @@
 //
 // Watermarks and missing revisions share one document, so they change atomically. If new evidence cannot
 // be stored, documents stay pending. If a denial or a restore cannot be stored, the ledger is deleted.
-import { changesOptions } from '../databases/changes.js';
-import { readNote, removeNote, updateNote } from '../databases/notes.js';
-import { hash } from '../hash.js';
-import { readRevisionTree, revisionKey } from '../revisions.js';
+import { changesOptions } from '../protocol/changes.js';
+import { readNote, removeNote, updateNote } from '../database/local-docs.js';
+import { hash } from '../util/hash.js';
+import { readRevisionTree, revisionKey } from '../protocol/revisions.js';
 
 /** Hashes move to a document of their own at this count, because the main document is rewritten often. */
 const CHUNK_HASHES = 1_000;
@@ -30,7 +30,7 @@ export const UNFILTERED = 'all';
 const BY_ID = 'ids';
 
 /**
- * @typedef {import('../revisions.js').Revision} Revision
+ * @typedef {import('../protocol/revisions.js').Revision} Revision
  *
  * @typedef {object} State
  * @property {Record<string, number>} watermarks by scope, least recently advanced first

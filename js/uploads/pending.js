@@ -1,7 +1,7 @@
 // Finds the documents that are not known to be on the server, without a request.
-import { remoteIdentity } from '../databases/identity.js';
-import { Local } from '../databases/local.js';
-import { leavesOf } from '../revisions.js';
+import { remoteIdentity } from '../util/url.js';
+import { Local } from '../database/pouch-database.js';
+import { leavesOf } from '../protocol/revisions.js';
 import { Evidence } from './evidence.js';
 import { scopeOf } from './ledger.js';
 import { readChanges } from './read-changes.js';

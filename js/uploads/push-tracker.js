@@ -1,12 +1,12 @@
 // Records in the ledger what one pass over the local feed finds out about the server.
-import { asRows, revsOf } from '../databases/changes.js';
-import { leavesOf, revisionKey, revisionOf } from '../revisions.js';
+import { asRows, revsOf } from '../protocol/changes.js';
+import { leavesOf, revisionKey, revisionOf } from '../protocol/revisions.js';
 import { Evidence } from './evidence.js';
 import { scopeOf, watermarkOf } from './ledger.js';
 
 /**
- * @typedef {import('../revisions.js').Revision} Revision
- * @typedef {import('../pipeline/comparison.js').Compared} Compared
+ * @typedef {import('../protocol/revisions.js').Revision} Revision
+ * @typedef {import('../pipeline/diff-shortcuts.js').Compared} Compared
  */
 
 /**
@@ -101,7 +101,7 @@ export class PushTracker {
     await this.#remoteState.rewind();
   }
 
-  /** Takes the server's response to a part of the batch. @param {import('../pipeline/index.js').WriteResult} written */
+  /** Takes the server's response to a part of the batch. @param {import('../pipeline/pipeline.js').WriteResult} written */
   async written({ docs, results, present = [] }) {
     for (const revision of present) this.#unconfirmed.delete(revisionKey(revision));
     const errors = results.filter(({ error }) => error);

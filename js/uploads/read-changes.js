@@ -2,8 +2,8 @@
 //
 // An edit moves a document to the end of the feed. A reader that stops at a fixed sequence misses it,
 // and the LevelDB adapters also omit a document that is edited while a page is being read.
-import { changesOptions, filterOf } from '../databases/changes.js';
-import { rowOf } from '../revisions.js';
+import { changesOptions, filterOf } from '../protocol/changes.js';
+import { rowOf } from '../protocol/revisions.js';
 import { hashRevision } from './ledger.js';
 
 const PAGE_ROWS = 1_000;
@@ -11,7 +11,7 @@ const PAGE_ROWS = 1_000;
 const MAX_PASSES = 5;
 
 /**
- * @typedef {import('../databases/local.js').Local} Local
+ * @typedef {import('../database/pouch-database.js').Local} Local
  * @typedef {(rows: any[]) => unknown} Visitor may return a promise
  */
 

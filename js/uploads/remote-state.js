@@ -1,9 +1,9 @@
 // The ledger of the remote database in a running replication. Both directions of a `sync` share it.
-import { changesOptions, filterOf } from '../databases/changes.js';
-import { remoteIdentity } from '../databases/identity.js';
-import { lacksAny } from '../databases/index.js';
-import { remember, remembered } from '../databases/known.js';
-import { leavesOf, revisionKey } from '../revisions.js';
+import { changesOptions, filterOf } from '../protocol/changes.js';
+import { remoteIdentity } from '../util/url.js';
+import { lacksAny } from '../database/database.js';
+import { remember, remembered } from '../database/server-cache.js';
+import { leavesOf, revisionKey } from '../protocol/revisions.js';
 import { Evidence } from './evidence.js';
 import { Ledger, scopeOf } from './ledger.js';
 
@@ -12,7 +12,7 @@ const MAX_RECENT_REVISIONS = 20_000;
 /** Changes that a check for a restore looks up: one batch of PouchDB's. */
 const SAMPLE_ROWS = 100;
 
-/** @typedef {import('../databases/index.js').Database} Database */
+/** @typedef {import('../database/database.js').Database} Database */
 
 /**
  * The ledger of the database that was last reached under this name. Sends no request.
@@ -35,7 +35,7 @@ export class RemoteState {
   /** @param {Database} local @param {Database} remote */
   constructor(local, remote) {
     /** @readonly */
-    this.local = /** @type {import('../databases/local.js').Local} */ (local);
+    this.local = /** @type {import('../database/pouch-database.js').Local} */ (local);
     /** @readonly */
     this.remote = remote;
   }

@@ -153,7 +153,7 @@ async function asReactNative() {
 const withoutEngine = {
   name: 'without the engine',
   setup({ onLoad }) {
-    onLoad({ filter: /[\\/]documents[\\/]engine\.js$/ }, () => ({
+    onLoad({ filter: /[\\/]fetcher[\\/]wasm-fetcher\.js$/ }, () => ({
       contents: `export function ready() { throw new Error('there is no WebAssembly'); }`,
     }));
   },

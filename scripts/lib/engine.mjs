@@ -127,7 +127,7 @@ function trapsTold(glue) {
   const [before, after, ...more] = glue.split('wasm = instance.exports;');
   if (after === undefined || more.length > 0)
     throw new Told("wasm-bindgen's glue has a form that engine.mjs does not know");
-  return `import { guarded } from '../js/engine/trap.js';\n${before}wasm = guarded(instance.exports);${after}`;
+  return `import { guarded } from '../js/engine/trap-guard.js';\n${before}wasm = guarded(instance.exports);${after}`;
 }
 
 /**

@@ -6,7 +6,7 @@ import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { escapePassword } from '../../doctor/diagnose/url.js';
-import { remoteIdentity } from '../../js/databases/identity.js';
+import { remoteIdentity } from '../../js/util/url.js';
 import { faults } from './support/couch/index.mjs';
 import { local, pouches } from './support/pouches.mjs';
 import { scene } from './support/scene.mjs';

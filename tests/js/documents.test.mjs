@@ -5,10 +5,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { open } from '../../js/databases/index.js';
-import { Documents } from '../../js/documents/choose.js';
-import { EngineDocuments, ready } from '../../js/documents/engine.js';
-import { MethodsDocuments, readsOf } from '../../js/documents/methods.js';
+import { open } from '../../js/database/database.js';
+import { Documents } from '../../js/fetcher/document-fetcher.js';
+import { EngineDocuments, ready } from '../../js/fetcher/wasm-fetcher.js';
+import { MethodsDocuments, readsOf } from '../../js/fetcher/pouch-fetcher.js';
 import { Stats } from '../../js/stats.js';
 import { faults } from './support/couch/index.mjs';
 import { freshPouch, local } from './support/pouches.mjs';

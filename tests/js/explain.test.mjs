@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { explain } from '../../js/explain.js';
+import { explain } from '../../js/status/explain.js';
 
 /** @param {Partial<Parameters<typeof explain>[0]['ms']>} ms @param {number} [docsWritten] */
 const said = (ms, docsWritten = 100) =>

@@ -3,9 +3,9 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Lanes } from '../../js/attachments/lanes.js';
-import { LockoutGuard } from '../../js/databases/lockout.js';
-import { Remote } from '../../js/databases/remote.js';
+import { Lanes } from '../../js/attachments/scheduler.js';
+import { LockoutGuard } from '../../js/http/lockout-guard.js';
+import { Remote } from '../../js/database/http-database.js';
 import { Stats } from '../../js/stats.js';
 import { faults } from './support/couch/index.mjs';
 import { observe, until } from './support/observe.mjs';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { remember, remembered } from '../../js/databases/known.js';
+import { remember, remembered } from '../../js/database/server-cache.js';
 import { pouchesOnce } from './support/alike.mjs';
 import { local } from './support/pouches.mjs';
 

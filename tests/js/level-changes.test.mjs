@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { guardLevelChanges } from '../../js/databases/level-changes.js';
+import { guardLevelChanges } from '../../js/pouchdb/level-changes.js';
 import { pouchesOnce } from './support/alike.mjs';
 import { waitTurns } from './support/event-loop.mjs';
 import { until, waitFor } from './support/observe.mjs';

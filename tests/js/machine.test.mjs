@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { create, step } from '../../js/replication/machine.js';
+import { create, step } from '../../js/replication/state-machine.js';
 import { settings } from './support/properties.mjs';
 
 const ROWS = 12;

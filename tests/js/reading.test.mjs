@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { readPage, readText } from '../../js/reading.js';
+import { readPage, readText } from '../../js/http/body.js';
 
 /** @param {number} count @param {(at: number) => any} [seq] */
 const rowsOf = (count, seq = (at) => `${at}-abc`) =>
