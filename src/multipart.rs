@@ -11,12 +11,12 @@
 //! Hand in a chunk, then drain the events; say when the stream has ended.
 //!
 //! ```
-//! use pouchdb_fast_sync::multipart::{Event, Parser, Piece};
+//! use pouchdb_fast_sync::multipart::{Event, Parser, ByteSpan};
 //!
 //! let mut parser = Parser::new("multipart/mixed; boundary=\"-b\"")?;
 //! let chunk = b"\r\n---b\r\nContent-Type: application/json\r\n\r\n{}\r\n---b--\r\n";
 //! parser.handle_chunk(chunk)?;
-//! assert_eq!(parser.poll_event(), Some(Event::Document(Piece::InChunk(42..44))));
+//! assert_eq!(parser.poll_event(), Some(Event::Document(ByteSpan::InChunk(42..44))));
 //! assert_eq!(parser.poll_event(), Some(Event::DocumentEnd));
 //! assert_eq!(parser.poll_event(), Some(Event::End));
 //! parser.handle_end()?;
@@ -34,8 +34,8 @@ mod delimiter;
 mod error;
 mod event;
 mod header;
+mod match_attachments;
 mod nesting;
-mod pair;
 
 use std::collections::VecDeque;
 
@@ -44,8 +44,8 @@ use header::Kind;
 use nesting::Nesting;
 
 pub use error::MultipartError;
-pub use event::{AttachmentHeaders, Event, Piece};
-pub use pair::pair_attachments;
+pub use event::{AttachmentHeaders, ByteSpan, Event};
+pub use match_attachments::match_attachments;
 
 /// What one part may make the parser keep. Attachments are not kept at all, and
 /// how many parts there are does not matter.
@@ -53,17 +53,17 @@ pub use pair::pair_attachments;
 pub struct Limits {
     /// The headers of one part. They hold one attachment name or one document
     /// id, which CouchDB does not bound; the default is 64 KiB.
-    pub header_bytes: usize,
+    pub max_header_bytes: usize,
     /// The JSON of one part. The default is 512 MiB: no engine's `JSON.parse`
     /// takes more, since V8's strings end there.
-    pub json_bytes: usize,
+    pub max_json_bytes: usize,
 }
 
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            header_bytes: 64 << 10,
-            json_bytes: 512 << 20,
+            max_header_bytes: 64 << 10,
+            max_json_bytes: 512 << 20,
         }
     }
 }
@@ -218,7 +218,7 @@ impl Parser {
             let rest = &chunk[at..];
             let line = rest.iter().position(|&b| b == b'\n').map(|end| end + 1);
             let taken = line.unwrap_or(rest.len());
-            if head.len() + taken > self.limits.header_bytes {
+            if head.len() + taken > self.limits.max_header_bytes {
                 return Err(MultipartError::HeaderTooLarge);
             }
             head.extend_from_slice(&rest[..taken]);
@@ -246,7 +246,7 @@ impl Parser {
             }
         };
         self.nesting.delimiter().begin();
-        let body = Body::new(role, length, self.limits.json_bytes);
+        let body = Body::new(role, length, self.limits.max_json_bytes);
         Ok(State::Body(body))
     }
 

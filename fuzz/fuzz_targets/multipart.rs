@@ -13,12 +13,12 @@
 #![no_main]
 
 #[allow(dead_code)]
-#[path = "../../tests/multipart/reading.rs"]
-mod reading;
+#[path = "../../tests/multipart/harness.rs"]
+mod harness;
 
 use libfuzzer_sys::fuzz_target;
 
-use reading::{cut, read};
+use harness::{cut, read};
 
 const CONTENT_TYPE: &str = "multipart/mixed; boundary=\"-o\"";
 const LENGTHS: usize = 4;

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use super::{Event, MultipartError, Piece};
+use super::{ByteSpan, Event, MultipartError};
 
 /// What the part is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl Body {
             return self.gather(bytes);
         }
         if !bytes.is_empty() {
-            events.push_back(Event::AttachmentChunk(Piece::Carried(bytes.to_vec())));
+            events.push_back(Event::AttachmentChunk(ByteSpan::Buffered(bytes.to_vec())));
         }
         Ok(())
     }
@@ -61,7 +61,7 @@ impl Body {
             return self.gather(&chunk[range]);
         }
         if !range.is_empty() {
-            events.push_back(Event::AttachmentChunk(Piece::InChunk(range)));
+            events.push_back(Event::AttachmentChunk(ByteSpan::InChunk(range)));
         }
         Ok(())
     }
@@ -80,10 +80,10 @@ impl Body {
         }
         let json = if self.json.is_empty() {
             self.admit(range.len())?;
-            Piece::InChunk(range)
+            ByteSpan::InChunk(range)
         } else {
             self.gather(&chunk[range])?;
-            Piece::Carried(self.json)
+            ByteSpan::Buffered(self.json)
         };
         match self.role {
             Role::Error => events.push_back(Event::ErrorPart(json)),

@@ -12,9 +12,9 @@ pub enum MultipartError {
     ContentType,
     /// The stream ended before the closing delimiter of the outer body.
     Truncated,
-    /// The headers of one part are larger than [`Limits::header_bytes`](super::Limits).
+    /// The headers of one part are larger than [`Limits::max_header_bytes`](super::Limits).
     HeaderTooLarge,
-    /// The JSON of one part is larger than [`Limits::json_bytes`](super::Limits).
+    /// The JSON of one part is larger than [`Limits::max_json_bytes`](super::Limits).
     JsonTooLarge,
     /// A header line that cannot be read, or one that came twice.
     BadHeader,

@@ -12,29 +12,29 @@ use std::ops::Range;
 pub enum Event {
     /// A document begins: its JSON, whole. It may be kept from its
     /// `DocumentEnd` on, not before.
-    Document(Piece),
+    Document(ByteSpan),
     /// An attachment of that document begins.
     AttachmentStart(AttachmentHeaders),
     /// The attachment's next bytes, never empty; an empty attachment has none.
-    AttachmentChunk(Piece),
+    AttachmentChunk(ByteSpan),
     /// The attachment is complete.
     AttachmentEnd,
     /// The document is complete, with all attachments that came with it.
     DocumentEnd,
     /// In place of a document: JSON with `error` and `reason`, whole.
-    ErrorPart(Piece),
+    ErrorPart(ByteSpan),
     /// The outer body is closed; whatever may follow it means nothing.
     End,
 }
 
 /// Where bytes of the stream are.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Piece {
+pub enum ByteSpan {
     /// In the chunk that was handed in last, and only until the next one is.
     InChunk(Range<usize>),
     /// From earlier chunks, in part or whole. Of an attachment these are only
     /// bytes that were held back because they could have begun a delimiter.
-    Carried(Vec<u8>),
+    Buffered(Vec<u8>),
 }
 
 /// What the stream says of an attachment. Its document's JSON says the same,

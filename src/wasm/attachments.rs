@@ -9,7 +9,9 @@ use wasm_bindgen_futures::JsFuture;
 use super::host::{Host, get, set, words};
 use super::http::{Json, header, network, parse};
 use crate::error::{Failure, FailureKind};
-use crate::multipart::{AttachmentHeaders, Event, MultipartError, Parser, Piece, pair_attachments};
+use crate::multipart::{
+    AttachmentHeaders, ByteSpan, Event, MultipartError, Parser, match_attachments,
+};
 
 /// One attachment so far.
 struct Part {
@@ -120,7 +122,7 @@ impl Reader<'_> {
         self.results.push(&result);
     }
 
-    fn json(&self, piece: Piece, chunk: &Uint8Array) -> Result<JsValue, Failure> {
+    fn json(&self, piece: ByteSpan, chunk: &Uint8Array) -> Result<JsValue, Failure> {
         let text = self.host.text(&bytes_of(piece, chunk));
         parse(&text).map_err(|_| broken("a part that is not JSON"))
     }
@@ -148,7 +150,7 @@ impl Reader<'_> {
             .iter()
             .map(|part| part.headers.filename.as_deref())
             .collect();
-        let pairs = pair_attachments(&names, &files).map_err(malformed)?;
+        let pairs = match_attachments(&names, &files).map_err(malformed)?;
         for (part, at) in self.parts.iter().zip(pairs) {
             let encoding = part.headers.content_encoding.as_deref().unwrap_or_default();
             let filling = self.host.fill(&follows[at].1, &part.bytes, encoding);
@@ -159,10 +161,10 @@ impl Reader<'_> {
     }
 }
 
-fn bytes_of(piece: Piece, chunk: &Uint8Array) -> Uint8Array {
+fn bytes_of(piece: ByteSpan, chunk: &Uint8Array) -> Uint8Array {
     match piece {
-        Piece::InChunk(range) => chunk.subarray(range.start as u32, range.end as u32),
-        Piece::Carried(bytes) => Uint8Array::from(&bytes[..]),
+        ByteSpan::InChunk(range) => chunk.subarray(range.start as u32, range.end as u32),
+        ByteSpan::Buffered(bytes) => Uint8Array::from(&bytes[..]),
     }
 }
 

@@ -1,9 +1,9 @@
 //! The multipart parser against recordings of a real CouchDB, generated
 //! answers, and answers that are cut or damaged.
 
-mod behaviours;
+mod edge_cases;
+mod generators;
+mod harness;
 mod malformed;
-mod reading;
 mod recordings;
-mod roundtrip;
-mod writing;
+mod round_trip;

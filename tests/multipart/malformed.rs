@@ -7,8 +7,8 @@ use proptest::sample::Index;
 
 use pouchdb_fast_sync::multipart::{Limits, MultipartError, Parser};
 
-use crate::reading::{cut, read};
-use crate::writing::answers;
+use crate::generators::answers;
+use crate::harness::{cut, read};
 
 const MIXED: &str = "multipart/mixed; boundary=o";
 const JSON: &str = "Content-Type: application/json\r\n\r\n";
@@ -177,8 +177,8 @@ fn ids_and_names_that_break_their_header() {
 #[test]
 fn headers_and_json_are_bounded() {
     let limits = Limits {
-        header_bytes: 100,
-        json_bytes: 50,
+        max_header_bytes: 100,
+        max_json_bytes: 50,
     };
     let read = |stream: &str, length: usize| {
         let mut parser = Parser::with_limits(MIXED, limits).unwrap();

@@ -5,9 +5,9 @@ use base64::prelude::BASE64_STANDARD;
 use proptest::test_runner::{Config, TestRunner};
 use serde_json::Value;
 
-use pouchdb_fast_sync::multipart::{MultipartError, pair_attachments};
+use pouchdb_fast_sync::multipart::{MultipartError, match_attachments};
 
-use crate::reading::{Reading, Seen, cut, read};
+use crate::harness::{Reading, Seen, cut, read};
 
 struct Recording {
     name: String,
@@ -172,7 +172,7 @@ fn attachments_are_those_that_their_document_names() {
         let (headers, data): (Vec<_>, Vec<_>) = came.unzip();
         let names: Vec<&str> = follows.iter().map(|(name, _)| name.as_str()).collect();
         let files: Vec<Option<&str>> = headers.iter().map(|h| h.filename.as_deref()).collect();
-        for (place, entry) in pair_attachments(&names, &files)
+        for (place, entry) in match_attachments(&names, &files)
             .unwrap()
             .into_iter()
             .enumerate()

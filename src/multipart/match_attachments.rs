@@ -15,7 +15,7 @@ use super::MultipartError;
 /// which the host lists them; `files` the names that came, in stream order.
 /// Names decide where every one is there and unique. Order decides otherwise,
 /// unless the host may have changed it or a name speaks against it.
-pub fn pair_attachments(
+pub fn match_attachments(
     follows: &[&str],
     files: &[Option<&str>],
 ) -> Result<Vec<usize>, MultipartError> {
@@ -64,7 +64,7 @@ mod tests {
 
     fn pair(follows: &[&str], files: &[&str]) -> Result<Vec<usize>, MultipartError> {
         let files: Vec<Option<&str>> = files.iter().copied().map(Some).collect();
-        pair_attachments(follows, &files)
+        match_attachments(follows, &files)
     }
 
     #[test]
@@ -78,20 +78,26 @@ mod tests {
     fn order_decides_where_names_do_not() {
         assert_eq!(pair(&["a\r\nb: c", "d"], &["a", "d"]), Ok(vec![0, 1]));
         assert_eq!(pair(&["a\"\r\nb: c", "a"], &["a", "a"]), Ok(vec![0, 1]));
-        assert_eq!(pair_attachments(&["a", "b"], &[None, None]), Ok(vec![0, 1]));
-        assert_eq!(pair_attachments(&["7"], &[None]), Ok(vec![0]));
+        assert_eq!(
+            match_attachments(&["a", "b"], &[None, None]),
+            Ok(vec![0, 1])
+        );
+        assert_eq!(match_attachments(&["7"], &[None]), Ok(vec![0]));
         assert_eq!(pair(&["é", "b"], &["e\u{301}", "b"]), Ok(vec![0, 1]));
     }
 
     #[test]
     fn order_is_not_believed_where_the_host_may_have_changed_it() {
         let files = [None, None];
-        assert_eq!(pair_attachments(&["0", "b"], &files), Err(AttachmentOrder));
-        assert_eq!(pair_attachments(&["b", "42"], &files), Err(AttachmentOrder));
+        assert_eq!(match_attachments(&["0", "b"], &files), Err(AttachmentOrder));
+        assert_eq!(
+            match_attachments(&["b", "42"], &files),
+            Err(AttachmentOrder)
+        );
         // Not keys that JS takes for indices.
         for name in ["007", "-1", "1.5", "", "1e3"] {
             assert_eq!(
-                pair_attachments(&["b", name], &files),
+                match_attachments(&["b", name], &files),
                 Ok(vec![0, 1]),
                 "{name}"
             );
@@ -102,7 +108,7 @@ mod tests {
     fn order_is_not_believed_against_a_name() {
         assert_eq!(pair(&["a", "b"], &["b", "x"]), Err(AttachmentOrder));
         assert_eq!(
-            pair_attachments(&["a", "b"], &[None, Some("a")]),
+            match_attachments(&["a", "b"], &[None, Some("a")]),
             Err(AttachmentOrder)
         );
     }

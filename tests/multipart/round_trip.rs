@@ -6,8 +6,8 @@ use proptest::prelude::*;
 
 use pouchdb_fast_sync::multipart::MultipartError;
 
-use crate::reading::{Seen, cut, read};
-use crate::writing::answers;
+use crate::generators::answers;
+use crate::harness::{Seen, cut, read};
 
 proptest! {
     #[test]

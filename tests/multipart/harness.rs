@@ -3,7 +3,7 @@
 //! On the way it checks what must hold of any stream, however damaged. The fuzz
 //! target uses this file too.
 
-use pouchdb_fast_sync::multipart::{AttachmentHeaders, Event, MultipartError, Parser, Piece};
+use pouchdb_fast_sync::multipart::{AttachmentHeaders, ByteSpan, Event, MultipartError, Parser};
 
 /// More than a delimiter is never held back: CR LF, two dashes, 70 of boundary.
 const MAX_HELD_BACK: usize = 74;
@@ -68,7 +68,7 @@ fn note(seen: &mut Vec<Seen>, event: Event, chunk: &[u8]) {
         Event::ErrorPart(json) => seen.push(Seen::Error(bytes(json, chunk))),
         Event::AttachmentStart(headers) => seen.push(Seen::Attachment(headers, Vec::new())),
         Event::AttachmentChunk(piece) => {
-            if let Piece::Carried(held) = &piece {
+            if let ByteSpan::Buffered(held) = &piece {
                 assert!(held.len() <= MAX_HELD_BACK, "held back {}", held.len());
             }
             let more = bytes(piece, chunk);
@@ -104,10 +104,10 @@ fn check_order(before: Option<&Seen>, event: &Event) {
     assert!(right, "{event:?} after {before:?}");
 }
 
-fn bytes(piece: Piece, chunk: &[u8]) -> Vec<u8> {
+fn bytes(piece: ByteSpan, chunk: &[u8]) -> Vec<u8> {
     match piece {
-        Piece::InChunk(range) => chunk[range].to_vec(),
-        Piece::Carried(bytes) => bytes,
+        ByteSpan::InChunk(range) => chunk[range].to_vec(),
+        ByteSpan::Buffered(bytes) => bytes,
     }
 }
 

@@ -1,8 +1,8 @@
 //! What the recordings do not show, one small stream each.
 
-use pouchdb_fast_sync::multipart::{AttachmentHeaders, Event, Parser, Piece};
+use pouchdb_fast_sync::multipart::{AttachmentHeaders, ByteSpan, Event, Parser};
 
-use crate::reading::{Seen, cut, read};
+use crate::harness::{Seen, cut, read};
 
 const MIXED: &str = "multipart/mixed; boundary=o";
 const DOCUMENT: &str = "\r\n--o\r\nContent-Type: multipart/related; boundary=\"i\"\r\n\r\n\
@@ -79,9 +79,9 @@ fn bytes_are_named_by_their_place_in_the_chunk() {
     assert_eq!(parser.poll_event(), None, "JSON is handed out whole");
     parser.handle_chunk(b"\r\n--i\r\n\r\nab\r\n-").unwrap();
     let events = [
-        Event::Document(Piece::Carried(b"{}".to_vec())),
+        Event::Document(ByteSpan::Buffered(b"{}".to_vec())),
         Event::AttachmentStart(AttachmentHeaders::default()),
-        Event::AttachmentChunk(Piece::InChunk(9..11)),
+        Event::AttachmentChunk(ByteSpan::InChunk(9..11)),
     ];
     for event in events {
         assert_eq!(parser.poll_event(), Some(event));
@@ -89,8 +89,8 @@ fn bytes_are_named_by_their_place_in_the_chunk() {
     assert_eq!(parser.poll_event(), None);
     parser.handle_chunk(b"x\r\n--i--\r\n--o--").unwrap();
     let events = [
-        Event::AttachmentChunk(Piece::Carried(b"\r\n-".to_vec())),
-        Event::AttachmentChunk(Piece::InChunk(0..1)),
+        Event::AttachmentChunk(ByteSpan::Buffered(b"\r\n-".to_vec())),
+        Event::AttachmentChunk(ByteSpan::InChunk(0..1)),
         Event::AttachmentEnd,
         Event::DocumentEnd,
         Event::End,

@@ -7,7 +7,7 @@ use proptest::sample::select;
 
 use pouchdb_fast_sync::multipart::AttachmentHeaders;
 
-use crate::reading::Seen;
+use crate::harness::Seen;
 
 /// One attachment, and whether its part says how long it is. CouchDB's always
 /// do; without that, the delimiter alone ends it.
