@@ -1,17 +1,11 @@
-//! Decides what CouchDB's answer to `_bulk_get` in `multipart/mixed` holds:
-//! bytes in, documents and attachments out, wherever the chunks are cut.
+//! A streaming parser for CouchDB's `multipart/mixed` responses to `POST /{db}/_bulk_get`.
 //!
-//! Each part of the outer body is a document (`application/json`), an error in
-//! place of one (`application/json; error="true"`), or a document with its
-//! attachments (`multipart/related`, JSON first). Parts come in the order of
-//! the request, but nothing in them says how many there should be: that, and
-//! whether ids and digests are the right ones, is the caller's to check. It
-//! does not know JSON, gzip or the network.
-//!
-//! Hand in a chunk, then drain the events; say when the stream has ended.
+//! The parser does no I/O. Pass each chunk of the response body to [`Parser::handle_chunk`], call
+//! [`Parser::poll_event`] until it returns `None`, and call [`Parser::handle_end`] after the last
+//! chunk. The parsed content does not depend on how the body is split into chunks.
 //!
 //! ```
-//! use pouchdb_fast_sync::multipart::{Event, Parser, ByteSpan};
+//! use pouchdb_fast_sync::multipart::{ByteSpan, Event, Parser};
 //!
 //! let mut parser = Parser::new("multipart/mixed; boundary=\"-b\"")?;
 //! let chunk = b"\r\n---b\r\nContent-Type: application/json\r\n\r\n{}\r\n---b--\r\n";
@@ -23,11 +17,34 @@
 //! # Ok::<(), pouchdb_fast_sync::multipart::MultipartError>(())
 //! ```
 //!
-//! A `Content-Length` is believed only together with the delimiter that has to
-//! stand right after that many bytes. With one, those bytes are not looked at, so
-//! they may hold the delimiter; without one, the first delimiter ends the part.
-//! Anything doubtful is an error: the documents before it are good, the caller
-//! asks for the others in another way.
+//! # Response format
+//!
+//! The syntax, and the terms *boundary*, *delimiter*, *preamble* and *epilogue*, are defined in
+//! [RFC 2046, section 5.1.1][rfc]. CouchDB writes three kinds of top-level part:
+//!
+//! | `Content-Type`                   | Content                                         |
+//! |----------------------------------|-------------------------------------------------|
+//! | `application/json`               | A document without attachment data              |
+//! | `application/json; error="true"` | An error for one requested revision             |
+//! | `multipart/related`              | A document's JSON, then one part per attachment |
+//!
+//! The last kind is written by `couch_doc:doc_to_multi_part_stream`, which calls
+//! `couch_httpd_multipart:encode_multipart_stream`.
+//!
+//! Parts arrive in request order, but the response does not say how many to expect. The caller
+//! must check their number, the document IDs and the attachment digests. The caller also parses
+//! the JSON and decompresses gzip-encoded attachments.
+//!
+//! # Where a part ends
+//!
+//! If a part has a `Content-Length`, the parser reads that many bytes without scanning them, so
+//! they may contain the delimiter. A delimiter must follow immediately. A part without a
+//! `Content-Length` ends at the first delimiter.
+//!
+//! Ambiguous input is always an error. Documents that were complete before the error are valid,
+//! and the caller can fetch the rest without multipart.
+//!
+//! [rfc]: https://www.rfc-editor.org/rfc/rfc2046#section-5.1.1
 
 mod body;
 mod delimiter;
@@ -40,35 +57,45 @@ mod nesting;
 use std::collections::VecDeque;
 
 use body::{Body, Role};
-use header::Kind;
+use header::MediaType;
 use nesting::Nesting;
 
 pub use error::MultipartError;
 pub use event::{AttachmentHeaders, ByteSpan, Event};
 pub use match_attachments::match_attachments;
 
-/// What one part may make the parser keep. Attachments are not kept at all, and
-/// how many parts there are does not matter.
+/// The line ending of delimiters and headers.
+const CRLF: &[u8] = b"\r\n";
+
+/// Limits on how much the parser buffers for a single part.
+///
+/// Attachments are streamed and completed parts are not retained, so there is no limit on the size
+/// of an attachment or on the number of parts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// The headers of one part. They hold one attachment name or one document
-    /// id, which CouchDB does not bound; the default is 64 KiB.
+    /// Maximum size of a part's headers in bytes, including the line break before the first header
+    /// and the empty line after the last.
+    ///
+    /// Defaults to 64 KiB, which leaves ample room for the one document ID or attachment name that
+    /// the headers contain. CouchDB does not limit the length of either by default.
     pub max_header_bytes: usize,
-    /// The JSON of one part. The default is 512 MiB: no engine's `JSON.parse`
-    /// takes more, since V8's strings end there.
+    /// Maximum size of the JSON of a document or an error, in bytes.
+    ///
+    /// Defaults to 512 MiB. That is about V8's maximum string length, so larger input could not be
+    /// passed to `JSON.parse`.
     pub max_json_bytes: usize,
 }
 
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            max_header_bytes: 64 << 10,
-            max_json_bytes: 512 << 20,
+            max_header_bytes: 64 * 1024,
+            max_json_bytes: 512 * 1024 * 1024,
         }
     }
 }
 
-/// Reads one response.
+/// Parses the body of one response. See the [module documentation](self) for an example.
 #[derive(Debug)]
 pub struct Parser {
     limits: Limits,
@@ -79,55 +106,83 @@ pub struct Parser {
 
 #[derive(Debug)]
 enum State {
-    /// Before the first delimiter of a multipart, or after a document's last.
-    /// The outer body may begin with a text, which is passed over; elsewhere
-    /// one would be a sign that the server and this parser disagree.
-    Between {
-        blank: bool,
-    },
-    /// After a delimiter, where its line ends or the multipart does.
+    /// Skipping a preamble, or the epilogue of a nested multipart, up to the next delimiter.
+    ///
+    /// Only the preamble of the response may contain text. Anywhere else, text suggests that the
+    /// parser has lost track of the structure, so only whitespace is allowed.
+    SeekingDelimiter { whitespace_only: bool },
+    /// Reading the CRLF or `--` that follows a delimiter.
     Suffix(Suffix),
-    /// Headers so far, from the line break before the first.
+    /// Reading a part's headers. Holds the bytes so far, starting with the preceding CRLF.
     Headers(Vec<u8>),
+    /// Reading a part's body.
     Body(Body),
+    /// The closing delimiter of the response has been read. Further input is ignored.
     Done,
+    /// Parsing has failed. Further calls return the same error.
     Failed(MultipartError),
 }
 
+/// Progress through the bytes that follow a delimiter.
 #[derive(Debug)]
 enum Suffix {
+    /// No byte has been read yet.
     Start,
-    Padding,
-    LineFeed,
-    Dash,
+    /// After a space or tab, which RFC 2046 allows as "transport padding".
+    AfterPadding,
+    /// After the CR of the line ending.
+    AfterCarriageReturn,
+    /// After the first dash of a closing delimiter's `--`.
+    AfterDash,
 }
 
-type Step = Result<(State, usize), MultipartError>;
+/// The next state, and the offset of the first unread byte in the chunk.
+type StepResult = Result<(State, usize), MultipartError>;
 
 impl Parser {
-    /// A parser for a response with this `Content-Type`.
+    /// Creates a parser with the default [`Limits`]. `content_type` is the value of the response's
+    /// `Content-Type` header, such as `multipart/mixed; boundary="abc"`.
+    ///
+    /// # Errors
+    ///
+    /// - [`MultipartError::ContentType`] if the type is not `multipart/*`, or if the boundary is
+    ///   missing or invalid.
+    /// - [`MultipartError::BadHeader`] if a quoted parameter has no closing quote.
     pub fn new(content_type: &str) -> Result<Self, MultipartError> {
         Self::with_limits(content_type, Limits::default())
     }
 
-    /// The same, with other limits.
+    /// Creates a parser with custom limits.
+    ///
+    /// # Errors
+    ///
+    /// See [`Parser::new`].
     pub fn with_limits(content_type: &str, limits: Limits) -> Result<Self, MultipartError> {
-        let Kind::Multipart { boundary } = header::kind(content_type)? else {
+        let MediaType::Multipart { boundary } = header::parse_content_type(content_type)? else {
             return Err(MultipartError::ContentType);
         };
         Ok(Self {
             limits,
             nesting: Nesting::new(&boundary)?,
-            state: State::Between { blank: false },
+            state: State::SeekingDelimiter {
+                whitespace_only: false,
+            },
             events: VecDeque::new(),
         })
     }
 
-    /// Takes the next bytes of the response. Drain the events before the next
-    /// chunk, and after an error too: they are what came before it. An error is
-    /// final, every later call answers it again.
-    // Not a part of its caller: that one waits, and its code is never optimised by a
-    // browser while it runs.
+    /// Parses the next chunk of the response body and queues the resulting events.
+    ///
+    /// Drain the queue with [`Parser::poll_event`] after every call. Do so even after an error,
+    /// because the events that preceded the error are valid.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`MultipartError::Undrained`] if events from the previous chunk are still queued,
+    /// and another [`MultipartError`] if the input is malformed or exceeds the [`Limits`]. Errors
+    /// are permanent: every later call returns the same error.
+    // Browsers do not switch a WebAssembly function to optimized code while it is running. Keep
+    // this hot loop out of its async caller so that it is optimized separately.
     #[inline(never)]
     pub fn handle_chunk(&mut self, chunk: &[u8]) -> Result<(), MultipartError> {
         if let State::Failed(error) = self.state {
@@ -136,19 +191,26 @@ impl Parser {
         if !self.events.is_empty() {
             return self.fail(MultipartError::Undrained);
         }
-        let mut at = 0;
-        while at < chunk.len() {
-            let state = std::mem::replace(&mut self.state, State::Done);
-            match self.step(state, chunk, at) {
-                Ok((state, next)) => (self.state, at) = (state, next),
+        let mut offset = 0;
+        while offset < chunk.len() {
+            match self.step(chunk, offset) {
+                Ok((next_state, next_offset)) => {
+                    self.state = next_state;
+                    offset = next_offset;
+                }
                 Err(error) => return self.fail(error),
             }
         }
         Ok(())
     }
 
-    /// The response has ended. An empty one is an error too: it is what
-    /// CouchDB answers to an empty request, but also what a cut one leaves.
+    /// Signals the end of the response body and checks that it was complete. Queues no events.
+    ///
+    /// # Errors
+    ///
+    /// Returns the earlier error if parsing has already failed, and otherwise
+    /// [`MultipartError::Truncated`] if the closing delimiter is missing. That includes an empty
+    /// body: CouchDB sends one for an empty request, but it looks the same as a truncated response.
     pub fn handle_end(&mut self) -> Result<(), MultipartError> {
         match self.state {
             State::Done => Ok(()),
@@ -157,7 +219,7 @@ impl Parser {
         }
     }
 
-    /// The next event of the chunk that was handed in last.
+    /// Returns the next event from the most recent chunk, or `None` if the queue is empty.
     pub fn poll_event(&mut self) -> Option<Event> {
         self.events.pop_front()
     }
@@ -167,114 +229,130 @@ impl Parser {
         Err(error)
     }
 
-    /// Reads on at `chunk[at]`, and by one byte at least.
-    fn step(&mut self, state: State, chunk: &[u8], at: usize) -> Step {
-        match state {
-            State::Between { blank } => self.between(blank, chunk, at),
-            State::Suffix(suffix) => Ok((self.suffix(suffix, chunk[at])?, at + 1)),
-            State::Headers(head) => self.headers(head, chunk, at),
-            State::Body(body) => self.body(body, chunk, at),
+    /// Consumes at least one byte of `chunk[offset..]`, which must not be empty. Moves the current
+    /// state out of `self`, so the caller must store the next one.
+    fn step(&mut self, chunk: &[u8], offset: usize) -> StepResult {
+        match std::mem::replace(&mut self.state, State::Done) {
+            State::SeekingDelimiter { whitespace_only } => {
+                self.seek_delimiter(whitespace_only, chunk, offset)
+            }
+            State::Suffix(suffix) => Ok((self.read_suffix(suffix, chunk[offset])?, offset + 1)),
+            State::Headers(buffer) => self.read_headers(buffer, chunk, offset),
+            State::Body(body) => self.read_body(body, chunk, offset),
             State::Done => Ok((State::Done, chunk.len())),
             State::Failed(error) => Err(error),
         }
     }
 
-    fn between(&mut self, blank: bool, chunk: &[u8], at: usize) -> Step {
-        let delimiter = self.nesting.delimiter();
-        let scan = delimiter.scan(chunk, at);
-        let held = delimiter.prefix(scan.released);
-        if blank && !(held.trim_ascii().is_empty() && chunk[scan.data].trim_ascii().is_empty()) {
+    fn seek_delimiter(&mut self, whitespace_only: bool, chunk: &[u8], offset: usize) -> StepResult {
+        let delimiter = self.nesting.delimiter_mut();
+        let scan = delimiter.scan(chunk, offset);
+        let mut skipped = delimiter
+            .prefix(scan.released_len)
+            .iter()
+            .chain(&chunk[scan.data]);
+        if whitespace_only && !skipped.all(u8::is_ascii_whitespace) {
             return Err(MultipartError::StrayBytes);
         }
-        Ok(match scan.found {
-            Some(next) => (State::Suffix(Suffix::Start), next),
-            None => (State::Between { blank }, chunk.len()),
+        Ok(match scan.delimiter_end {
+            Some(end) => (State::Suffix(Suffix::Start), end),
+            None => (State::SeekingDelimiter { whitespace_only }, chunk.len()),
         })
     }
 
-    /// Spaces before the line's end are what RFC 2046 lets a transport add.
-    fn suffix(&mut self, suffix: Suffix, byte: u8) -> Result<State, MultipartError> {
+    fn read_suffix(&mut self, suffix: Suffix, byte: u8) -> Result<State, MultipartError> {
+        use Suffix::{AfterCarriageReturn, AfterDash, AfterPadding, Start};
+
         match (suffix, byte) {
-            (Suffix::Start, b'-') => Ok(State::Suffix(Suffix::Dash)),
-            (Suffix::Dash, b'-') => self.close(),
-            (Suffix::Start | Suffix::Padding, b' ' | b'\t') => Ok(State::Suffix(Suffix::Padding)),
-            (Suffix::Start | Suffix::Padding, b'\r') => Ok(State::Suffix(Suffix::LineFeed)),
-            (Suffix::LineFeed, b'\n') => Ok(State::Headers(b"\r\n".to_vec())),
+            (Start, b'-') => Ok(State::Suffix(AfterDash)),
+            (AfterDash, b'-') => self.close_multipart(),
+            (Start | AfterPadding, b' ' | b'\t') => Ok(State::Suffix(AfterPadding)),
+            (Start | AfterPadding, b'\r') => Ok(State::Suffix(AfterCarriageReturn)),
+            (AfterCarriageReturn, b'\n') => Ok(State::Headers(CRLF.to_vec())),
             _ => Err(MultipartError::BadDelimiter),
         }
     }
 
-    fn close(&mut self) -> Result<State, MultipartError> {
-        if self.nesting.close()? {
+    /// Handles a closing delimiter, which ends either a document or the whole response.
+    fn close_multipart(&mut self) -> Result<State, MultipartError> {
+        if self.nesting.close_innermost()? {
             self.events.push_back(Event::DocumentEnd);
-            return Ok(State::Between { blank: true });
+            return Ok(State::SeekingDelimiter {
+                whitespace_only: true,
+            });
         }
         self.events.push_back(Event::End);
         Ok(State::Done)
     }
 
-    fn headers(&mut self, mut head: Vec<u8>, chunk: &[u8], mut at: usize) -> Step {
+    fn read_headers(&mut self, mut buffer: Vec<u8>, chunk: &[u8], mut offset: usize) -> StepResult {
         loop {
-            let rest = &chunk[at..];
-            let line = rest.iter().position(|&b| b == b'\n').map(|end| end + 1);
-            let taken = line.unwrap_or(rest.len());
-            if head.len() + taken > self.limits.max_header_bytes {
+            let unread = &chunk[offset..];
+            let line_feed = unread.iter().position(|&byte| byte == b'\n');
+            let line_len = line_feed.map_or(unread.len(), |index| index + 1);
+            if buffer.len() + line_len > self.limits.max_header_bytes {
                 return Err(MultipartError::HeaderTooLarge);
             }
-            head.extend_from_slice(&rest[..taken]);
-            at += taken;
-            if head.ends_with(header::END_OF_HEADERS) {
-                return Ok((self.begin_part(&head)?, at));
+            buffer.extend_from_slice(&unread[..line_len]);
+            offset += line_len;
+            if buffer.ends_with(header::END_OF_HEADERS) {
+                return Ok((self.begin_part(&buffer)?, offset));
             }
-            if line.is_none() {
-                return Ok((State::Headers(head), at));
+            if line_feed.is_none() {
+                return Ok((State::Headers(buffer), offset));
             }
         }
     }
 
-    fn begin_part(&mut self, head: &[u8]) -> Result<State, MultipartError> {
-        let headers = header::parse(head)?;
-        let length = headers.content_length;
-        let role = if self.nesting.in_attachments() {
+    /// Parses a part's complete headers and returns the state in which to read its content.
+    fn begin_part(&mut self, raw_headers: &[u8]) -> Result<State, MultipartError> {
+        let headers = header::parse_headers(raw_headers)?;
+        let content_length = headers.content_length;
+        let role = if self.nesting.expects_attachment() {
             self.events.push_back(Event::AttachmentStart(headers));
             Role::Attachment
         } else {
             let content_type = headers.content_type.unwrap_or_default();
-            match self.nesting.part(header::kind(&content_type)?)? {
-                Some(role) => role,
-                None => return Ok(State::Between { blank: true }),
-            }
+            let media_type = header::parse_content_type(&content_type)?;
+            let Some(role) = self.nesting.enter_part(media_type)? else {
+                return Ok(State::SeekingDelimiter {
+                    whitespace_only: true,
+                });
+            };
+            role
         };
-        self.nesting.delimiter().begin();
-        let body = Body::new(role, length, self.limits.max_json_bytes);
+        self.nesting.delimiter_mut().reset();
+        let body = Body::new(role, content_length, self.limits.max_json_bytes);
         Ok(State::Body(body))
     }
 
-    fn body(&mut self, mut body: Body, chunk: &[u8], at: usize) -> Step {
-        let delimiter = self.nesting.delimiter();
-        let (data, next, ended) = match body.left {
-            Some(0) => {
-                let found = delimiter.expect(chunk, at)?;
-                (at..at, found.unwrap_or(chunk.len()), found.is_some())
+    fn read_body(&mut self, mut body: Body, chunk: &[u8], offset: usize) -> StepResult {
+        let delimiter = self.nesting.delimiter_mut();
+        let (data, delimiter_end) = match body.remaining_bytes() {
+            // The declared length has been read, so the delimiter must come next.
+            Some(0) => (offset..offset, delimiter.match_exact(chunk, offset)?),
+            // Read up to the declared length without scanning.
+            Some(_) => {
+                let end = offset + body.consume_declared_length(chunk.len() - offset);
+                body.push_range(chunk, offset..end, &mut self.events)?;
+                return Ok((State::Body(body), end));
             }
-            Some(left) => {
-                let here = chunk.len() - at;
-                let taken = usize::try_from(left).map_or(here, |left| left.min(here));
-                body.left = Some(left - taken as u64);
-                (at..at + taken, at + taken, false)
-            }
+            // There is no `Content-Length`, so the first delimiter ends the part.
             None => {
-                let scan = delimiter.scan(chunk, at);
-                body.carried(delimiter.prefix(scan.released), &mut self.events)?;
-                let next = scan.found.unwrap_or(chunk.len());
-                (scan.data, next, scan.found.is_some())
+                let scan = delimiter.scan(chunk, offset);
+                body.push_released(delimiter.prefix(scan.released_len), &mut self.events)?;
+                (scan.data, scan.delimiter_end)
             }
         };
-        if ended {
-            body.end(chunk, data, &mut self.events)?;
-            return Ok((State::Suffix(Suffix::Start), next));
+        match delimiter_end {
+            Some(end) => {
+                body.finish(chunk, data, &mut self.events)?;
+                Ok((State::Suffix(Suffix::Start), end))
+            }
+            None => {
+                body.push_range(chunk, data, &mut self.events)?;
+                Ok((State::Body(body), chunk.len()))
+            }
         }
-        body.data(chunk, data, &mut self.events)?;
-        Ok((State::Body(body), next))
     }
 }

@@ -1,10 +1,9 @@
-//! No stream makes the multipart parser panic, and none is read differently when
-//! it is cut differently. What holds of every single reading (the order of the
-//! events, attachments as long as they say, little held back) is checked on the
-//! way, by the reader that the tests use.
+//! Checks that the multipart parser never panics, and that its output does not depend on how the
+//! input is split into chunks. The shared test harness also asserts the order of events, the
+//! lengths of attachments, and the limit on buffered attachment data.
 //!
-//! The input's first bytes choose where the stream is cut, the rest is the
-//! stream. The outer boundary is fixed, so that damage goes into the stream:
+//! The first bytes of the input are chunk sizes, and the rest is the response body. The outer
+//! boundary is fixed, so that the fuzzer spends its mutations on the body.
 //!
 //! ```text
 //! cargo +nightly fuzz run multipart fuzz/corpus/multipart fuzz/seeds/multipart -- \
@@ -12,23 +11,27 @@
 //! ```
 #![no_main]
 
-#[allow(dead_code)]
 #[path = "../../tests/multipart/harness.rs"]
 mod harness;
 
 use libfuzzer_sys::fuzz_target;
 
-use harness::{cut, read};
+use harness::{parse, split_into_chunks};
 
+/// The content type of every input. The seeds and the dictionary use the same boundary.
 const CONTENT_TYPE: &str = "multipart/mixed; boundary=\"-o\"";
-const LENGTHS: usize = 4;
+
+/// How many leading bytes of the input are chunk sizes. Each seed starts with this many.
+const CHUNK_SIZE_COUNT: usize = 4;
 
 fuzz_target!(|input: &[u8]| {
-    let Some((lengths, stream)) = input.split_at_checked(LENGTHS) else {
+    let Some((size_bytes, stream)) = input.split_at_checked(CHUNK_SIZE_COUNT) else {
         return;
     };
-    let whole = read(CONTENT_TYPE, [stream]);
-    let lengths: Vec<usize> = lengths.iter().map(|&length| usize::from(length)).collect();
-    assert_eq!(read(CONTENT_TYPE, cut(stream, &lengths)), whole);
-    assert_eq!(read(CONTENT_TYPE, cut(stream, &[1])), whole);
+    let fuzzed_sizes: Vec<usize> = size_bytes.iter().copied().map(usize::from).collect();
+    let expected = parse(CONTENT_TYPE, [stream]);
+    for chunk_sizes in [&fuzzed_sizes[..], &[1]] {
+        let output = parse(CONTENT_TYPE, split_into_chunks(stream, chunk_sizes));
+        assert_eq!(output, expected);
+    }
 });

@@ -1,48 +1,68 @@
-//! Decides how the body of one part is handed out: attachments as they come,
-//! JSON whole. It does not know where the body ends.
+//! Turns the body of one part into events. Attachment data is emitted as it arrives, while JSON is
+//! buffered and emitted once it is complete.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
 use super::{ByteSpan, Event, MultipartError};
 
-/// What the part is.
+/// What the body of a part contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
+    /// The JSON of a document in a top-level part. No attachments follow.
     Document,
+    /// The JSON of a document in the first part of a nested multipart. Attachments may follow.
     DocumentWithAttachments,
+    /// The JSON of an error for one requested revision.
     Error,
+    /// The data of one attachment.
     Attachment,
 }
 
-/// The part that is being read.
+/// The body of the part that is currently being read.
 #[derive(Debug)]
 pub(super) struct Body {
     role: Role,
+    /// The JSON received so far. Always empty for an attachment.
     json: Vec<u8>,
-    json_limit: usize,
-    /// What the `Content-Length` leaves, where there is one.
-    pub(super) left: Option<u64>,
+    max_json_bytes: usize,
+    remaining_bytes: Option<u64>,
 }
 
 impl Body {
-    pub(super) fn new(role: Role, length: Option<u64>, json_limit: usize) -> Self {
+    pub(super) fn new(role: Role, content_length: Option<u64>, max_json_bytes: usize) -> Self {
         Self {
             role,
             json: Vec::new(),
-            json_limit,
-            left: length,
+            max_json_bytes,
+            remaining_bytes: content_length,
         }
     }
 
-    /// Bytes that had been held back, and were data.
-    pub(super) fn carried(
+    /// Returns how much of the `Content-Length` is still unread, or `None` if the part has none.
+    pub(super) fn remaining_bytes(&self) -> Option<u64> {
+        self.remaining_bytes
+    }
+
+    /// Counts up to `available_bytes` toward the `Content-Length`, and returns how many of them
+    /// belong to this body. Returns 0 if the part has no `Content-Length`.
+    pub(super) fn consume_declared_length(&mut self, available_bytes: usize) -> usize {
+        let Some(remaining_bytes) = &mut self.remaining_bytes else {
+            return 0;
+        };
+        let consumed_bytes = (*remaining_bytes).min(available_bytes as u64);
+        *remaining_bytes -= consumed_bytes;
+        consumed_bytes as usize
+    }
+
+    /// Appends bytes from earlier chunks that looked like the start of a delimiter but were data.
+    pub(super) fn push_released(
         &mut self,
         bytes: &[u8],
         events: &mut VecDeque<Event>,
     ) -> Result<(), MultipartError> {
         if self.role != Role::Attachment {
-            return self.gather(bytes);
+            return self.buffer_json(bytes);
         }
         if !bytes.is_empty() {
             events.push_back(Event::AttachmentChunk(ByteSpan::Buffered(bytes.to_vec())));
@@ -50,15 +70,15 @@ impl Body {
         Ok(())
     }
 
-    /// The next bytes, and more will come.
-    pub(super) fn data(
+    /// Appends `chunk[range]`. Attachment data is emitted as a range, without being copied.
+    pub(super) fn push_range(
         &mut self,
         chunk: &[u8],
         range: Range<usize>,
         events: &mut VecDeque<Event>,
     ) -> Result<(), MultipartError> {
         if self.role != Role::Attachment {
-            return self.gather(&chunk[range]);
+            return self.buffer_json(&chunk[range]);
         }
         if !range.is_empty() {
             events.push_back(Event::AttachmentChunk(ByteSpan::InChunk(range)));
@@ -66,45 +86,49 @@ impl Body {
         Ok(())
     }
 
-    /// The last bytes.
-    pub(super) fn end(
+    /// Appends the final bytes, `chunk[range]`, and emits the events that complete the part.
+    pub(super) fn finish(
         mut self,
         chunk: &[u8],
         range: Range<usize>,
         events: &mut VecDeque<Event>,
     ) -> Result<(), MultipartError> {
-        if self.role == Role::Attachment {
-            self.data(chunk, range, events)?;
-            events.push_back(Event::AttachmentEnd);
-            return Ok(());
-        }
-        let json = if self.json.is_empty() {
-            self.admit(range.len())?;
-            ByteSpan::InChunk(range)
-        } else {
-            self.gather(&chunk[range])?;
-            ByteSpan::Buffered(self.json)
-        };
         match self.role {
-            Role::Error => events.push_back(Event::ErrorPart(json)),
-            role => {
-                events.push_back(Event::Document(json));
-                if role == Role::Document {
-                    events.push_back(Event::DocumentEnd);
-                }
+            Role::Attachment => {
+                self.push_range(chunk, range, events)?;
+                events.push_back(Event::AttachmentEnd);
             }
+            Role::Document => {
+                events.push_back(Event::Document(self.into_json(chunk, range)?));
+                events.push_back(Event::DocumentEnd);
+            }
+            Role::DocumentWithAttachments => {
+                events.push_back(Event::Document(self.into_json(chunk, range)?));
+            }
+            Role::Error => events.push_back(Event::ErrorPart(self.into_json(chunk, range)?)),
         }
         Ok(())
     }
 
-    fn gather(&mut self, bytes: &[u8]) -> Result<(), MultipartError> {
-        self.admit(bytes.len())?;
+    /// Returns the complete JSON, which ends with `chunk[range]`. Avoids a copy if that range is
+    /// all of it.
+    fn into_json(mut self, chunk: &[u8], range: Range<usize>) -> Result<ByteSpan, MultipartError> {
+        if self.json.is_empty() {
+            self.check_json_limit(range.len())?;
+            return Ok(ByteSpan::InChunk(range));
+        }
+        self.buffer_json(&chunk[range])?;
+        Ok(ByteSpan::Buffered(self.json))
+    }
+
+    fn buffer_json(&mut self, bytes: &[u8]) -> Result<(), MultipartError> {
+        self.check_json_limit(bytes.len())?;
         self.json.extend_from_slice(bytes);
         Ok(())
     }
 
-    fn admit(&self, more: usize) -> Result<(), MultipartError> {
-        if more > self.json_limit - self.json.len() {
+    fn check_json_limit(&self, additional_bytes: usize) -> Result<(), MultipartError> {
+        if additional_bytes > self.max_json_bytes - self.json.len() {
             return Err(MultipartError::JsonTooLarge);
         }
         Ok(())

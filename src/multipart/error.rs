@@ -1,43 +1,47 @@
-//! Decides what can go wrong with a multipart answer, and the code that names
-//! it in both languages. It does not know what the driver does about it
-//! (usually: drop what came after the last `DocumentEnd` and ask again).
+//! The error type of the multipart parser.
 
 use std::fmt;
 
-/// Why a multipart answer, or one of its documents, cannot be used.
+/// The reason why a multipart response, or one of its documents, cannot be used.
+///
+/// The usual way to recover is to discard everything after the last
+/// [`Event::DocumentEnd`](super::Event::DocumentEnd) and request the remaining documents again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum MultipartError {
-    /// The response is no multipart, or a boundary is missing or impossible.
+    /// The response is not `multipart/*`, or a boundary is missing or invalid. A valid boundary
+    /// has 1 to 70 printable ASCII characters.
     ContentType,
-    /// The stream ended before the closing delimiter of the outer body.
+    /// The response ended before its closing delimiter.
     Truncated,
-    /// The headers of one part are larger than [`Limits::max_header_bytes`](super::Limits).
+    /// A part's headers exceed [`Limits::max_header_bytes`](super::Limits::max_header_bytes).
     HeaderTooLarge,
-    /// The JSON of one part is larger than [`Limits::max_json_bytes`](super::Limits).
+    /// A part's JSON exceeds [`Limits::max_json_bytes`](super::Limits::max_json_bytes).
     JsonTooLarge,
-    /// A header line that cannot be read, or one that came twice.
+    /// A header is malformed or duplicated, or a nested multipart reuses the outer boundary.
     BadHeader,
-    /// A delimiter that is followed neither by a line break nor by `--`.
+    /// A delimiter is followed by neither a line break nor `--`.
     BadDelimiter,
-    /// No delimiter at the place that the part's `Content-Length` names.
+    /// No delimiter follows the number of bytes given in a part's `Content-Length`.
     LengthMismatch,
-    /// A part of a kind that has no meaning in its place.
+    /// A part's content type is not allowed at its position, or a nested multipart is empty.
     UnexpectedPart,
-    /// A multipart inside the multipart of a document.
+    /// A nested multipart starts with another multipart instead of the document's JSON.
     TooDeep,
-    /// Text between a document's own multipart and the delimiters around it.
+    /// The preamble or epilogue of a nested multipart contains something other than whitespace.
     StrayBytes,
-    /// A chunk came before the events of the one before it were drained.
+    /// The caller passed a new chunk before it had polled all events from the previous one.
     Undrained,
-    /// The document names more or fewer attachments than came with it.
+    /// The number of attachment parts differs from the number of entries with `follows: true` in
+    /// the document's `_attachments`.
     AttachmentCount,
-    /// Neither names nor order tell which attachment is which.
+    /// Attachment parts cannot be matched to the document's `_attachments` by name or by position.
     AttachmentOrder,
 }
 
 impl MultipartError {
-    /// The stable code, the same in Rust and in JS.
+    /// Returns a stable identifier such as `multipart_truncated`, which is also passed to
+    /// JavaScript.
     pub fn code(self) -> &'static str {
         match self {
             Self::ContentType => "multipart_content_type",
@@ -84,7 +88,7 @@ mod tests {
     use super::MultipartError::*;
 
     #[test]
-    fn messages_say_more_than_codes() {
+    fn has_a_code_and_a_readable_message() {
         assert_eq!(Truncated.code(), "multipart_truncated");
         assert_eq!(Truncated.to_string(), "the multipart stream ended early");
     }

@@ -1,55 +1,69 @@
-//! Decides what a driver is told about a multipart answer. It does not know
-//! where the bytes live: they are named by their place in the host's own
-//! buffer, so that the host can slice that and nothing is copied on the way.
+//! The events that the multipart parser emits.
 
 use std::ops::Range;
 
-/// What the parser found, in the order of the stream.
+/// An item found in the response.
 ///
-/// `(Document (AttachmentStart AttachmentChunk* AttachmentEnd)* DocumentEnd
-/// | ErrorPart)* End`
+/// Events are emitted in stream order and follow this grammar:
+///
+/// ```text
+/// response   = (document | ErrorPart)* End
+/// document   = Document attachment* DocumentEnd
+/// attachment = AttachmentStart AttachmentChunk* AttachmentEnd
+/// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// A document begins: its JSON, whole. It may be kept from its
-    /// `DocumentEnd` on, not before.
+    /// The complete JSON of a document. Do not use the document before [`Event::DocumentEnd`],
+    /// because its attachments may still turn out to be truncated or malformed.
     Document(ByteSpan),
-    /// An attachment of that document begins.
+    /// The start of an attachment of the current document.
     AttachmentStart(AttachmentHeaders),
-    /// The attachment's next bytes, never empty; an empty attachment has none.
+    /// The next bytes of the current attachment. The span is never empty, so an empty attachment
+    /// produces no such event.
     AttachmentChunk(ByteSpan),
-    /// The attachment is complete.
+    /// The end of the current attachment.
     AttachmentEnd,
-    /// The document is complete, with all attachments that came with it.
+    /// The end of the current document and all its attachments.
     DocumentEnd,
-    /// In place of a document: JSON with `error` and `reason`, whole.
+    /// The complete JSON of an error that CouchDB sent instead of a document, such as
+    /// `{"rev":"1-a","error":"not_found","reason":"missing"}`.
     ErrorPart(ByteSpan),
-    /// The outer body is closed; whatever may follow it means nothing.
+    /// The closing delimiter of the response. Any bytes after it are ignored, as RFC 2046,
+    /// section 5.1.1 requires.
     End,
 }
 
-/// Where bytes of the stream are.
+/// A sequence of bytes from the response.
+///
+/// The parser returns ranges whenever it can, so that JavaScript can slice its own copy of the
+/// chunk instead of copying the bytes back out of WebAssembly memory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ByteSpan {
-    /// In the chunk that was handed in last, and only until the next one is.
+    /// A range of byte offsets in the chunk that was most recently passed to
+    /// [`Parser::handle_chunk`](super::Parser::handle_chunk).
     InChunk(Range<usize>),
-    /// From earlier chunks, in part or whole. Of an attachment these are only
-    /// bytes that were held back because they could have begun a delimiter.
+    /// Bytes that the parser had to buffer, usually because they began in an earlier chunk. For
+    /// attachments, this only happens to bytes that looked like the start of a delimiter.
     Buffered(Vec<u8>),
 }
 
-/// What the stream says of an attachment. Its document's JSON says the same,
-/// and is the one to believe about the content type.
+/// The headers of an attachment part. A field is `None` if its header is absent.
+///
+/// CouchDB writes these headers in `couch_httpd_multipart:atts_to_mp`. The document's
+/// `_attachments` entry has the same information, and is authoritative for the content type.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AttachmentHeaders {
-    /// Just as the server wrote it between the quotes, where it named one.
+    /// The `filename` parameter of `Content-Disposition`, without its quotes. It is not unescaped,
+    /// because CouchDB does not escape it.
     pub filename: Option<String>,
-    /// The type under which the attachment was stored.
+    /// The `Content-Type` with which the attachment was stored.
     pub content_type: Option<String>,
-    /// `gzip` where the server hands out what it stored compressed.
+    /// The `Content-Encoding`. It is `gzip` if CouchDB stores and sends the attachment compressed.
     pub content_encoding: Option<String>,
-    /// The bytes on the wire, so after compression. An attachment that has it
-    /// and reaches its `AttachmentEnd` had exactly as many. CouchDB always gives
-    /// it; where it is missing, only the document's entry can tell whether the
-    /// bytes are all.
+    /// The `Content-Length`: the size in bytes as transferred, that is, after compression.
+    ///
+    /// If it is present, exactly this many bytes are emitted before [`Event::AttachmentEnd`].
+    /// CouchDB always sends it. Without it, only the `_attachments` entry can show whether the
+    /// data is complete.
     pub content_length: Option<u64>,
 }

@@ -1,183 +1,212 @@
-//! Decides what the headers of a part, and the content type of a response,
-//! say. It does not know whether a part may stand where it stands.
+//! Parses the headers of a part, and `Content-Type` values.
 //!
-//! CouchDB copies attachment names between the quotes as they are: with quotes,
-//! backslashes, `%`, `;` or a lone line feed in them, and in UTF-8. A header
-//! library that keeps to the RFCs would refuse or change them, so the lines are
-//! read here: they end at CR LF, and a name ends at the last quote of its line.
+//! CouchDB writes attachment names into `filename="..."` as raw UTF-8, without any escaping (see
+//! `couch_httpd_multipart:atts_to_mp`). A name can therefore contain quotes, backslashes, `%`, `;`
+//! or a bare line feed, which a standards-compliant header library would reject or alter. In this
+//! module, only CRLF ends a line, and a filename extends to the last quote on its line.
 
-use super::{AttachmentHeaders, MultipartError};
+use super::{AttachmentHeaders, CRLF, MultipartError};
 
-/// The end of a part's headers, together with the line break of the last one.
+/// The bytes that end a part's headers: the last header's line break and an empty line.
 pub(super) const END_OF_HEADERS: &[u8] = b"\r\n\r\n";
 
-/// What the response, or an outer part, is.
+/// The media types that the parser distinguishes.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    Json { error: bool },
+pub(super) enum MediaType {
+    /// `application/json`. CouchDB marks errors with the parameter `error="true"`.
+    Json { is_error: bool },
+    /// Any `multipart/*` type.
     Multipart { boundary: String },
+    /// Any other type.
     Other,
 }
 
-/// Reads a `Content-Type`. As bytes, as everything here: where text may be cut
-/// is a question that the bytes looked for, all ASCII, do not raise.
-pub(super) fn kind(content_type: &str) -> Result<Kind, MultipartError> {
-    let (media, parameters) = cut(content_type.as_bytes(), b";");
-    let media = media.trim_ascii();
-    if media.eq_ignore_ascii_case(b"application/json") {
-        let error = parameter(parameters, b"error")?;
-        return Ok(Kind::Json {
-            error: error.is_some_and(|value| value == "true"),
+/// Parses a `Content-Type` value (RFC 2045, section 5.1).
+///
+/// Fails with [`MultipartError::ContentType`] if a multipart type has no boundary, and with
+/// [`MultipartError::BadHeader`] if a quoted parameter has no closing quote.
+pub(super) fn parse_content_type(content_type: &str) -> Result<MediaType, MultipartError> {
+    let (media_type, parameters) = split_before(content_type.as_bytes(), b";");
+    let media_type = media_type.trim_ascii();
+    if media_type.eq_ignore_ascii_case(b"application/json") {
+        let error = find_parameter(parameters, b"error")?;
+        return Ok(MediaType::Json {
+            is_error: error.is_some_and(|value| value == "true"),
         });
     }
-    let (family, _) = cut(media, b"/");
-    if !family.eq_ignore_ascii_case(b"multipart") {
-        return Ok(Kind::Other);
+    let (top_level_type, _) = split_before(media_type, b"/");
+    if !top_level_type.eq_ignore_ascii_case(b"multipart") {
+        return Ok(MediaType::Other);
     }
-    match parameter(parameters, b"boundary")? {
-        Some(boundary) => Ok(Kind::Multipart { boundary }),
+    match find_parameter(parameters, b"boundary")? {
+        Some(boundary) => Ok(MediaType::Multipart { boundary }),
         None => Err(MultipartError::ContentType),
     }
 }
 
-/// Reads the headers of a part, given from the line break before the first to
-/// the empty line after the last.
-pub(super) fn parse(head: &[u8]) -> Result<AttachmentHeaders, MultipartError> {
+/// Parses a part's headers, from the CRLF before the first one through [`END_OF_HEADERS`].
+///
+/// The values of unknown headers are ignored, and need not be UTF-8. Fails with
+/// [`MultipartError::BadHeader`] if a line is malformed or a known header occurs twice.
+pub(super) fn parse_headers(raw_headers: &[u8]) -> Result<AttachmentHeaders, MultipartError> {
     let mut headers = AttachmentHeaders::default();
-    let mut disposed = false;
-    for line in Lines(head).filter(|line| !line.is_empty()) {
-        let colon = line.iter().position(|&b| b == b':');
-        let (name, value) = line.split_at(colon.ok_or(MultipartError::BadHeader)?);
-        if name.is_empty() || !name.iter().all(u8::is_ascii_graphic) {
-            return Err(MultipartError::BadHeader);
-        }
-        let value = value[1..].trim_ascii();
-        let is = |known: &[u8]| name.eq_ignore_ascii_case(known);
-        if is(b"content-type") {
-            set(&mut headers.content_type, text(value)?)?;
-        } else if is(b"content-encoding") {
-            set(&mut headers.content_encoding, text(value)?)?;
-        } else if is(b"content-length") {
-            set(&mut headers.content_length, length(value)?)?;
-        } else if is(b"content-disposition") {
-            if disposed {
+    let mut has_disposition = false;
+    for line in HeaderLines(raw_headers).filter(|line| !line.is_empty()) {
+        let (name, value) = split_header_line(line)?;
+        let name_is = |expected: &[u8]| name.eq_ignore_ascii_case(expected);
+        if name_is(b"content-type") {
+            set_once(&mut headers.content_type, decode_utf8(value)?)?;
+        } else if name_is(b"content-encoding") {
+            set_once(&mut headers.content_encoding, decode_utf8(value)?)?;
+        } else if name_is(b"content-length") {
+            set_once(&mut headers.content_length, parse_content_length(value)?)?;
+        } else if name_is(b"content-disposition") {
+            if has_disposition {
                 return Err(MultipartError::BadHeader);
             }
-            disposed = true;
-            headers.filename = filename(value)?;
+            has_disposition = true;
+            headers.filename = parse_filename(value)?;
         }
     }
     Ok(headers)
 }
 
-struct Lines<'a>(&'a [u8]);
+/// An iterator over CRLF-terminated lines. A bare CR or LF does not end a line.
+struct HeaderLines<'a>(&'a [u8]);
 
-impl<'a> Iterator for Lines<'a> {
+impl<'a> Iterator for HeaderLines<'a> {
     type Item = &'a [u8];
 
     fn next(&mut self) -> Option<&'a [u8]> {
-        let end = self.0.windows(2).position(|pair| pair == b"\r\n")?;
-        let (line, rest) = self.0.split_at(end);
-        self.0 = &rest[2..];
+        let line_len = self.0.windows(CRLF.len()).position(|bytes| bytes == CRLF)?;
+        let (line, rest) = self.0.split_at(line_len);
+        self.0 = &rest[CRLF.len()..];
         Some(line)
     }
 }
 
-/// One that comes twice may be a name or type with a line break in it, which
-/// pretends to be a header: which of the two is real cannot be told.
-fn set<T>(place: &mut Option<T>, value: T) -> Result<(), MultipartError> {
-    match place.replace(value) {
+/// Splits a header line into its name and its trimmed value.
+fn split_header_line(line: &[u8]) -> Result<(&[u8], &[u8]), MultipartError> {
+    let colon = line
+        .iter()
+        .position(|&byte| byte == b':')
+        .ok_or(MultipartError::BadHeader)?;
+    let name = &line[..colon];
+    if name.is_empty() || !name.iter().all(u8::is_ascii_graphic) {
+        return Err(MultipartError::BadHeader);
+    }
+    Ok((name, line[colon + 1..].trim_ascii()))
+}
+
+/// Stores a header value, or fails if the header has already occurred. An attachment name or
+/// content type that contains CRLF can inject a header, and there is no way to tell which of the
+/// two values is genuine.
+fn set_once<T>(field: &mut Option<T>, value: T) -> Result<(), MultipartError> {
+    match field.replace(value) {
         None => Ok(()),
         Some(_) => Err(MultipartError::BadHeader),
     }
 }
 
-fn text(value: &[u8]) -> Result<String, MultipartError> {
+fn decode_utf8(value: &[u8]) -> Result<String, MultipartError> {
     String::from_utf8(value.to_vec()).map_err(|_| MultipartError::BadHeader)
 }
 
-fn length(value: &[u8]) -> Result<u64, MultipartError> {
-    let digits = !value.is_empty() && value.iter().all(u8::is_ascii_digit);
-    let number = text(value)?.parse().ok().filter(|_| digits);
-    number.ok_or(MultipartError::BadHeader)
+fn parse_content_length(value: &[u8]) -> Result<u64, MultipartError> {
+    // `str::parse` would also accept a leading `+`.
+    if !value.iter().all(u8::is_ascii_digit) {
+        return Err(MultipartError::BadHeader);
+    }
+    decode_utf8(value)?
+        .parse()
+        .map_err(|_| MultipartError::BadHeader)
 }
 
-fn filename(disposition: &[u8]) -> Result<Option<String>, MultipartError> {
-    const KEY: &[u8] = b"filename=";
-    let is_key = |at: &usize| {
-        let here = &disposition[*at..];
-        let apart = matches!(disposition[*at - 1], b';' | b' ' | b'\t');
-        apart && here.len() >= KEY.len() && here[..KEY.len()].eq_ignore_ascii_case(KEY)
-    };
-    let Some(at) = (1..disposition.len()).find(is_key) else {
+/// Returns the `filename` parameter of a `Content-Disposition` value, if it has one. A quoted name
+/// extends to the last quote and is not unescaped.
+fn parse_filename(disposition: &[u8]) -> Result<Option<String>, MultipartError> {
+    const PREFIX: &[u8] = b"filename=";
+
+    // Each window holds one separator byte and a candidate for the prefix.
+    let window_len = 1 + PREFIX.len();
+    let Some(separator_index) = disposition.windows(window_len).position(|window| {
+        matches!(window[0], b';' | b' ' | b'\t') && window[1..].eq_ignore_ascii_case(PREFIX)
+    }) else {
         return Ok(None);
     };
-    let value = &disposition[at + KEY.len()..];
-    let Some(quoted) = value.strip_prefix(b"\"") else {
-        let (token, _) = cut(value, b";");
-        return text(token.trim_ascii()).map(Some);
+    let value = &disposition[separator_index + window_len..];
+    let filename = match value.strip_prefix(b"\"") {
+        Some(quoted) => {
+            let closing_quote = quoted.iter().rposition(|&byte| byte == b'"');
+            &quoted[..closing_quote.ok_or(MultipartError::BadHeader)?]
+        }
+        None => split_before(value, b";").0.trim_ascii(),
     };
-    let last = quoted.iter().rposition(|&b| b == b'"');
-    text(&quoted[..last.ok_or(MultipartError::BadHeader)?]).map(Some)
+    decode_utf8(filename).map(Some)
 }
 
-/// The value of a parameter, quoted or not; of the first, should it come twice.
-/// Each stands behind a semicolon.
-fn parameter(mut rest: &[u8], wanted: &[u8]) -> Result<Option<String>, MultipartError> {
-    while let [b';', pair @ ..] = rest {
-        let (name, after) = cut(pair, b";=");
-        let [b'=', value @ ..] = after else {
-            rest = after;
+/// Returns the unquoted value of the first parameter called `target_name`, ignoring case.
+/// `parameters` has the form `; name=value; name="value"`.
+fn find_parameter(
+    mut parameters: &[u8],
+    target_name: &[u8],
+) -> Result<Option<String>, MultipartError> {
+    while let [b';', parameter @ ..] = parameters {
+        let (name, after_name) = split_before(parameter, b";=");
+        let [b'=', raw_value @ ..] = after_name else {
+            parameters = after_name;
             continue;
         };
-        let (value, after) = match value.trim_ascii_start() {
-            [b'"', quoted @ ..] => unquote(quoted)?,
+        let (value, after_value) = match raw_value.trim_ascii_start() {
+            [b'"', quoted @ ..] => parse_quoted_string(quoted)?,
             _ => {
-                let (value, after) = cut(value, b";");
-                (value.trim_ascii().to_vec(), after)
+                let (token, after_token) = split_before(raw_value, b";");
+                (token.trim_ascii().to_vec(), after_token)
             }
         };
-        if name.trim_ascii().eq_ignore_ascii_case(wanted) {
-            return text(&value).map(Some);
+        if name.trim_ascii().eq_ignore_ascii_case(target_name) {
+            return decode_utf8(&value).map(Some);
         }
-        (_, rest) = cut(after, b";");
+        (_, parameters) = split_before(after_value, b";");
     }
     Ok(None)
 }
 
-fn unquote(mut rest: &[u8]) -> Result<(Vec<u8>, &[u8]), MultipartError> {
+/// Parses a quoted string, starting just after its opening quote. Returns the unescaped value and
+/// the input after the closing quote.
+fn parse_quoted_string(mut input: &[u8]) -> Result<(Vec<u8>, &[u8]), MultipartError> {
     let mut value = Vec::new();
-    while let [byte, after @ ..] = rest {
-        rest = after;
-        match (byte, after) {
-            (b'"', _) => return Ok((value, after)),
-            (b'\\', [escaped, after @ ..]) => {
-                value.push(*escaped);
-                rest = after;
+    loop {
+        match input {
+            [] => return Err(MultipartError::BadHeader),
+            [b'"', rest @ ..] => return Ok((value, rest)),
+            [b'\\', byte, rest @ ..] | [byte, rest @ ..] => {
+                value.push(*byte);
+                input = rest;
             }
-            _ => value.push(*byte),
         }
     }
-    Err(MultipartError::BadHeader)
 }
 
-/// Before and from the first of the `marks`.
-fn cut<'a>(bytes: &'a [u8], marks: &[u8]) -> (&'a [u8], &'a [u8]) {
-    let mark = bytes.iter().position(|byte| marks.contains(byte));
-    bytes.split_at(mark.unwrap_or(bytes.len()))
+/// Splits `bytes` before the first of the `separators`. The second half is empty if none occurs.
+fn split_before<'a>(bytes: &'a [u8], separators: &[u8]) -> (&'a [u8], &'a [u8]) {
+    let index = bytes.iter().position(|byte| separators.contains(byte));
+    bytes.split_at(index.unwrap_or(bytes.len()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn named(name: &str) -> Option<String> {
-        let head = format!("\r\nContent-Disposition: attachment; filename=\"{name}\"\r\n\r\n");
-        parse(head.as_bytes()).unwrap().filename
+    /// Writes `name` into a header without escaping it, as CouchDB does, and parses it back.
+    fn round_trip_filename(name: &str) -> Option<String> {
+        let raw_headers =
+            format!("\r\nContent-Disposition: attachment; filename=\"{name}\"\r\n\r\n");
+        parse_headers(raw_headers.as_bytes()).unwrap().filename
     }
 
     #[test]
-    fn names_are_taken_as_they_stand_between_the_quotes() {
+    fn returns_quoted_filenames_verbatim() {
         for name in [
             "note.txt",
             "",
@@ -193,33 +222,36 @@ mod tests {
             "carriage\rreturn",
             "日本語 🎉",
         ] {
-            assert_eq!(named(name).as_deref(), Some(name));
+            assert_eq!(round_trip_filename(name).as_deref(), Some(name));
         }
     }
 
     #[test]
-    fn other_ways_to_name_a_file() {
-        let name = |value: &str| {
-            let head = format!("\r\ncontent-disposition:{value}\r\n\r\n");
-            parse(head.as_bytes()).map(|headers| headers.filename)
+    fn parses_content_disposition_variants() {
+        let filename_of = |value: &str| {
+            let raw_headers = format!("\r\ncontent-disposition:{value}\r\n\r\n");
+            parse_headers(raw_headers.as_bytes()).map(|headers| headers.filename)
         };
-        assert_eq!(name("attachment;FILENAME=\"a\""), Ok(Some("a".into())));
         assert_eq!(
-            name("attachment; size=1; filename=a.txt ; x=y"),
+            filename_of("attachment;FILENAME=\"a\""),
+            Ok(Some("a".into()))
+        );
+        assert_eq!(
+            filename_of("attachment; size=1; filename=a.txt ; x=y"),
             Ok(Some("a.txt".into()))
         );
-        assert_eq!(name("attachment"), Ok(None));
-        assert_eq!(name("attachment; filename*=utf-8''a"), Ok(None));
-        assert_eq!(name(""), Ok(None));
+        assert_eq!(filename_of("attachment"), Ok(None));
+        assert_eq!(filename_of("attachment; filename*=utf-8''a"), Ok(None));
+        assert_eq!(filename_of(""), Ok(None));
         assert_eq!(
-            name("attachment; filename=\"a"),
+            filename_of("attachment; filename=\"a"),
             Err(MultipartError::BadHeader)
         );
     }
 
     #[test]
-    fn headers_that_cannot_be_meant_are_refused() {
-        for bad in [
+    fn rejects_malformed_and_duplicate_headers() {
+        for lines in [
             "no colon",
             ": no name",
             " folded: line",
@@ -233,65 +265,81 @@ mod tests {
             "Content-Type: a/b\r\ncontent-type: a/b",
             "Content-Disposition: x\r\nContent-Disposition: x",
         ] {
-            let head = format!("\r\n{bad}\r\n\r\n");
+            let raw_headers = format!("\r\n{lines}\r\n\r\n");
             assert_eq!(
-                parse(head.as_bytes()),
+                parse_headers(raw_headers.as_bytes()),
                 Err(MultipartError::BadHeader),
-                "{bad}"
+                "{lines}"
             );
         }
-        let bytes = b"\r\nContent-Type: \xff\r\n\r\n";
-        assert_eq!(parse(bytes), Err(MultipartError::BadHeader));
+        let invalid_utf8 = b"\r\nContent-Type: \xff\r\n\r\n";
+        assert_eq!(parse_headers(invalid_utf8), Err(MultipartError::BadHeader));
     }
 
     #[test]
-    fn headers_without_meaning_here_are_passed_over() {
-        let head = b"\r\nX-Doc-Id: \xff: \"\r\nContent-Length:  7 \r\n\r\n";
-        let headers = parse(head).unwrap();
+    fn ignores_unknown_headers() {
+        let raw_headers = b"\r\nX-Doc-Id: \xff: \"\r\nContent-Length:  7 \r\n\r\n";
+        let headers = parse_headers(raw_headers).unwrap();
         assert_eq!(headers.content_length, Some(7));
-        assert_eq!(parse(END_OF_HEADERS), Ok(AttachmentHeaders::default()));
+        assert_eq!(
+            parse_headers(END_OF_HEADERS),
+            Ok(AttachmentHeaders::default())
+        );
     }
 
     #[test]
-    fn boundaries_come_quoted_and_unquoted() {
-        let boundary = |content_type: &str| match kind(content_type) {
-            Ok(Kind::Multipart { boundary }) => boundary,
+    fn parses_quoted_and_unquoted_boundaries() {
+        let boundary_of = |content_type: &str| match parse_content_type(content_type) {
+            Ok(MediaType::Multipart { boundary }) => boundary,
             other => panic!("{content_type}: {other:?}"),
         };
-        assert_eq!(boundary("multipart/mixed; boundary=\"--a b\""), "--a b");
-        assert_eq!(boundary("Multipart/Related;Boundary=--a ;x=y"), "--a");
+        assert_eq!(boundary_of("multipart/mixed; boundary=\"--a b\""), "--a b");
+        assert_eq!(boundary_of("Multipart/Related;Boundary=--a ;x=y"), "--a");
         assert_eq!(
-            boundary("multipart/mixed; x; y=\"boundary=no;\"; boundary=a"),
+            boundary_of("multipart/mixed; x; y=\"boundary=no;\"; boundary=a"),
             "a"
         );
         assert_eq!(
-            boundary("multipart/mixed; boundary=\"a\\\"\\\\b\""),
+            boundary_of("multipart/mixed; boundary=\"a\\\"\\\\b\""),
             "a\"\\b"
         );
-        for bad in [
+        for content_type in [
             "multipart/mixed",
             "multipart/mixed; boundary",
             "multipart/x;;;",
         ] {
-            assert_eq!(kind(bad), Err(MultipartError::ContentType), "{bad}");
+            assert_eq!(
+                parse_content_type(content_type),
+                Err(MultipartError::ContentType),
+                "{content_type}"
+            );
         }
         assert_eq!(
-            kind("multipart/mixed; boundary=\"a"),
+            parse_content_type("multipart/mixed; boundary=\"a"),
             Err(MultipartError::BadHeader)
         );
     }
 
     #[test]
-    fn error_parts_are_told_from_documents() {
-        let json = |error| Ok(Kind::Json { error });
-        assert_eq!(kind("application/json"), json(false));
-        assert_eq!(kind("application/json; error=\"true\""), json(true));
+    fn distinguishes_error_parts_from_documents() {
+        let json = |is_error| Ok(MediaType::Json { is_error });
+        assert_eq!(parse_content_type("application/json"), json(false));
         assert_eq!(
-            kind("Application/JSON ; charset=utf-8; Error=true"),
+            parse_content_type("application/json; error=\"true\""),
             json(true)
         );
-        assert_eq!(kind("application/json; error=\"false\""), json(false));
-        assert_eq!(kind("text/plain; error=\"true\""), Ok(Kind::Other));
-        assert_eq!(kind(""), Ok(Kind::Other));
+        assert_eq!(
+            parse_content_type("Application/JSON ; charset=utf-8; Error=true"),
+            json(true)
+        );
+        assert_eq!(
+            parse_content_type("application/json; error=\"false\""),
+            json(false)
+        );
+        assert_eq!(
+            parse_content_type("text/plain; error=\"true\""),
+            Ok(MediaType::Other)
+        );
+        assert_eq!(parse_content_type(""), Ok(MediaType::Other));
     }
 }

@@ -1,60 +1,73 @@
-//! Decides which of a document's `follows` entries an attachment of the stream
-//! is. It knows names and their order, nothing else; that lengths and digests
-//! agree is for the caller to check.
-//!
-//! CouchDB writes the attachments in the order of the JSON's entries. But the
-//! host reads that JSON with `JSON.parse`, and a JS object lists keys that look
-//! like array indices before all others, so the order can be lost there. Names
-//! cannot, but a server need not write them in a way that survives a header.
+//! Matches the attachment parts of a document to the entries in its `_attachments` object.
 
 use super::MultipartError;
 
-/// For each attachment of the stream, in its order, the index of its entry.
+/// Returns, for each attachment part, the index of its entry in `entry_names`.
 ///
-/// `follows` are the names of the entries with `follows: true`, in the order in
-/// which the host lists them; `files` the names that came, in stream order.
-/// Names decide where every one is there and unique. Order decides otherwise,
-/// unless the host may have changed it or a name speaks against it.
+/// `entry_names` holds the keys of the `_attachments` entries that have `follows: true`, in the
+/// order in which JavaScript enumerates them. `filenames` holds the
+/// [`filename`](super::AttachmentHeaders::filename) of each part, in stream order.
+///
+/// Parts are matched by name if every filename is unique and identifies exactly one entry.
+/// Otherwise they are matched by position. Neither method works in all cases:
+///
+/// - A server may omit filenames, and CouchDB does not escape them, so a name that contains a line
+///   break does not arrive intact.
+/// - CouchDB writes the parts in the order of the entries (`couch_doc:doc_to_multi_part_stream`),
+///   but `JSON.parse` can lose that order, because JavaScript objects list integer keys first.
+///
+/// The caller is responsible for checking lengths and digests.
+///
+/// # Errors
+///
+/// - [`MultipartError::AttachmentCount`] if the two slices differ in length.
+/// - [`MultipartError::AttachmentOrder`] if matching by name fails and positions are unreliable,
+///   because a filename contradicts them or JavaScript may have reordered the entries.
 pub fn match_attachments(
-    follows: &[&str],
-    files: &[Option<&str>],
+    entry_names: &[&str],
+    filenames: &[Option<&str>],
 ) -> Result<Vec<usize>, MultipartError> {
-    if follows.len() != files.len() {
+    if entry_names.len() != filenames.len() {
         return Err(MultipartError::AttachmentCount);
     }
-    let entry_of = |file: &Option<&str>| {
-        let name = (*file)?;
-        only_place(files.iter().copied(), name)?;
-        only_place(follows.iter().copied().map(Some), name)
+
+    let find_entry = |filename: &Option<&str>| {
+        let name = (*filename)?;
+        unique_index(filenames.iter().copied(), name)?;
+        unique_index(entry_names.iter().copied().map(Some), name)
     };
-    let by_name: Vec<Option<usize>> = files.iter().map(entry_of).collect();
-    if let Some(pairs) = by_name.iter().copied().collect() {
-        return Ok(pairs);
+    let matches_by_name: Vec<Option<usize>> = filenames.iter().map(find_entry).collect();
+    if let Some(entry_indices) = matches_by_name.iter().copied().collect() {
+        return Ok(entry_indices);
     }
-    let contradicted = by_name
+
+    let name_contradicts_order = matches_by_name
         .iter()
         .enumerate()
-        .any(|(place, entry)| entry.is_some_and(|entry| entry != place));
-    let reordered = follows.len() > 1 && follows.iter().any(|name| is_index(name));
-    if contradicted || reordered {
+        .any(|(part_index, entry_index)| entry_index.is_some_and(|index| index != part_index));
+    let may_be_reordered =
+        entry_names.len() > 1 && entry_names.iter().any(|name| is_integer_key(name));
+    if name_contradicts_order || may_be_reordered {
         return Err(MultipartError::AttachmentOrder);
     }
-    Ok((0..files.len()).collect())
+    Ok((0..filenames.len()).collect())
 }
 
-/// Where a name stands that is there exactly once. Every name is looked for in
-/// the whole list: a document has few attachments, and sorting or hashing them
-/// would be a tenth of the engine's size.
-fn only_place<'a>(mut names: impl Iterator<Item = Option<&'a str>>, wanted: &str) -> Option<usize> {
-    let place = names.position(|name| name == Some(wanted))?;
-    (!names.any(|name| name == Some(wanted))).then_some(place)
+/// Returns the index of `target` if it occurs exactly once in `names`. A linear search is enough
+/// for the few attachments of a document, and keeps map code out of the WebAssembly binary.
+fn unique_index<'a>(
+    mut names: impl Iterator<Item = Option<&'a str>>,
+    target: &str,
+) -> Option<usize> {
+    let index = names.position(|name| name == Some(target))?;
+    (!names.any(|name| name == Some(target))).then_some(index)
 }
 
-/// Whether JS may list the key out of order. Engines differ in how large such
-/// an index may be, so its size does not matter here.
-fn is_index(name: &str) -> bool {
-    let digits = !name.is_empty() && name.bytes().all(|b| b.is_ascii_digit());
-    digits && (name == "0" || !name.starts_with('0'))
+/// Returns `true` if JavaScript may treat `name` as an integer key and list it before other keys.
+/// Engines differ in the largest such integer, so no upper bound is applied.
+fn is_integer_key(name: &str) -> bool {
+    let is_all_digits = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_digit());
+    is_all_digits && (name == "0" || !name.starts_with('0'))
 }
 
 #[cfg(test)]
@@ -62,42 +75,55 @@ mod tests {
     use super::*;
     use MultipartError::{AttachmentCount, AttachmentOrder};
 
-    fn pair(follows: &[&str], files: &[&str]) -> Result<Vec<usize>, MultipartError> {
-        let files: Vec<Option<&str>> = files.iter().copied().map(Some).collect();
-        match_attachments(follows, &files)
+    /// Calls `match_attachments` for parts that all have a filename.
+    fn match_named(entry_names: &[&str], filenames: &[&str]) -> Result<Vec<usize>, MultipartError> {
+        let filenames: Vec<Option<&str>> = filenames.iter().copied().map(Some).collect();
+        match_attachments(entry_names, &filenames)
     }
 
     #[test]
-    fn names_decide_whatever_the_order() {
-        assert_eq!(pair(&["0", "b"], &["b", "0"]), Ok(vec![1, 0]));
-        assert_eq!(pair(&["a", "b", "c"], &["c", "a", "b"]), Ok(vec![2, 0, 1]));
-        assert_eq!(pair(&[], &[]), Ok(vec![]));
+    fn matches_by_name_regardless_of_order() {
+        assert_eq!(match_named(&["0", "b"], &["b", "0"]), Ok(vec![1, 0]));
+        assert_eq!(
+            match_named(&["a", "b", "c"], &["c", "a", "b"]),
+            Ok(vec![2, 0, 1])
+        );
+        assert_eq!(match_named(&[], &[]), Ok(vec![]));
     }
 
     #[test]
-    fn order_decides_where_names_do_not() {
-        assert_eq!(pair(&["a\r\nb: c", "d"], &["a", "d"]), Ok(vec![0, 1]));
-        assert_eq!(pair(&["a\"\r\nb: c", "a"], &["a", "a"]), Ok(vec![0, 1]));
+    fn matches_by_position_if_filenames_are_altered_or_missing() {
+        assert_eq!(
+            match_named(&["a\r\nb: c", "d"], &["a", "d"]),
+            Ok(vec![0, 1])
+        );
+        assert_eq!(
+            match_named(&["a\"\r\nb: c", "a"], &["a", "a"]),
+            Ok(vec![0, 1])
+        );
         assert_eq!(
             match_attachments(&["a", "b"], &[None, None]),
             Ok(vec![0, 1])
         );
         assert_eq!(match_attachments(&["7"], &[None]), Ok(vec![0]));
-        assert_eq!(pair(&["é", "b"], &["e\u{301}", "b"]), Ok(vec![0, 1]));
+        assert_eq!(match_named(&["é", "b"], &["e\u{301}", "b"]), Ok(vec![0, 1]));
     }
 
     #[test]
-    fn order_is_not_believed_where_the_host_may_have_changed_it() {
-        let files = [None, None];
-        assert_eq!(match_attachments(&["0", "b"], &files), Err(AttachmentOrder));
+    fn does_not_match_by_position_if_javascript_may_have_reordered_the_keys() {
+        let filenames = [None, None];
         assert_eq!(
-            match_attachments(&["b", "42"], &files),
+            match_attachments(&["0", "b"], &filenames),
             Err(AttachmentOrder)
         );
-        // Not keys that JS takes for indices.
+        assert_eq!(
+            match_attachments(&["b", "42"], &filenames),
+            Err(AttachmentOrder)
+        );
+        // JavaScript does not treat these as integer keys, so their order is preserved.
         for name in ["007", "-1", "1.5", "", "1e3"] {
             assert_eq!(
-                match_attachments(&["b", name], &files),
+                match_attachments(&["b", name], &filenames),
                 Ok(vec![0, 1]),
                 "{name}"
             );
@@ -105,8 +131,8 @@ mod tests {
     }
 
     #[test]
-    fn order_is_not_believed_against_a_name() {
-        assert_eq!(pair(&["a", "b"], &["b", "x"]), Err(AttachmentOrder));
+    fn does_not_match_by_position_if_a_filename_contradicts_it() {
+        assert_eq!(match_named(&["a", "b"], &["b", "x"]), Err(AttachmentOrder));
         assert_eq!(
             match_attachments(&["a", "b"], &[None, Some("a")]),
             Err(AttachmentOrder)
@@ -114,9 +140,9 @@ mod tests {
     }
 
     #[test]
-    fn none_may_be_missing_or_too_many() {
-        assert_eq!(pair(&["a", "b"], &["a"]), Err(AttachmentCount));
-        assert_eq!(pair(&["a"], &["a", "b"]), Err(AttachmentCount));
-        assert_eq!(pair(&[], &["a"]), Err(AttachmentCount));
+    fn rejects_missing_and_extra_parts() {
+        assert_eq!(match_named(&["a", "b"], &["a"]), Err(AttachmentCount));
+        assert_eq!(match_named(&["a"], &["a", "b"]), Err(AttachmentCount));
+        assert_eq!(match_named(&[], &["a"]), Err(AttachmentCount));
     }
 }

@@ -1,75 +1,84 @@
-//! Decides which multipart is open, and so which delimiter ends a part and what
-//! a part may be. It does not know the bytes.
+//! Tracks which multipart body is open. That determines the delimiter that ends the current part,
+//! and the content types that the next part may have.
 //!
-//! There are two levels: the outer body, and the multipart of one document.
-//! There is no third: a part after a document's JSON is an attachment, under
-//! whatever content type it was stored, be it `multipart/mixed`.
+//! There are at most two levels: the outer `multipart/mixed` response, and the nested
+//! `multipart/related` body (RFC 2387) of one document. Every nested part after the document's
+//! JSON is an attachment and is not parsed further, even if its content type is `multipart/mixed`.
 
 use super::MultipartError;
 use super::body::Role;
 use super::delimiter::Delimiter;
-use super::header::Kind;
+use super::header::MediaType;
 
+/// The multipart bodies that are currently open.
 #[derive(Debug)]
 pub(super) struct Nesting {
-    outer: Delimiter,
+    outer_delimiter: Delimiter,
     related: Option<Related>,
 }
 
+/// The nested `multipart/related` body of one document.
 #[derive(Debug)]
 struct Related {
     delimiter: Delimiter,
+    /// Whether the first part, which holds the document's JSON, has started.
     has_json: bool,
 }
 
 impl Nesting {
-    pub(super) fn new(boundary: &str) -> Result<Self, MultipartError> {
-        let mut outer = Delimiter::new(boundary)?;
-        outer.begin_at_line();
+    pub(super) fn new(outer_boundary: &str) -> Result<Self, MultipartError> {
+        let mut outer_delimiter = Delimiter::new(outer_boundary)?;
+        outer_delimiter.reset_to_line_start();
         Ok(Self {
-            outer,
+            outer_delimiter,
             related: None,
         })
     }
 
-    /// The delimiter of the innermost multipart that is open.
-    pub(super) fn delimiter(&mut self) -> &mut Delimiter {
+    /// Returns the delimiter of the innermost open multipart.
+    pub(super) fn delimiter_mut(&mut self) -> &mut Delimiter {
         match &mut self.related {
             Some(related) => &mut related.delimiter,
-            None => &mut self.outer,
+            None => &mut self.outer_delimiter,
         }
     }
 
-    /// Whether a part that begins here is an attachment, unseen.
-    pub(super) fn in_attachments(&self) -> bool {
+    /// Returns `true` if the next part is an attachment, regardless of its content type.
+    pub(super) fn expects_attachment(&self) -> bool {
         self.related
             .as_ref()
             .is_some_and(|related| related.has_json)
     }
 
-    /// What the part that begins is, unless it opened a multipart.
-    pub(super) fn part(&mut self, kind: Kind) -> Result<Option<Role>, MultipartError> {
-        match (&mut self.related, kind) {
-            (None, Kind::Json { error: false }) => Ok(Some(Role::Document)),
-            (None, Kind::Json { error: true }) => Ok(Some(Role::Error)),
-            (None, Kind::Multipart { boundary }) => self.open(&boundary).map(|()| None),
-            (Some(related), Kind::Json { error: false }) => {
+    /// Enters a part that is not an attachment. Returns its role, or `None` if the part opens a
+    /// nested multipart. Fails if `media_type` is not allowed at this position.
+    pub(super) fn enter_part(
+        &mut self,
+        media_type: MediaType,
+    ) -> Result<Option<Role>, MultipartError> {
+        match (&mut self.related, media_type) {
+            (None, MediaType::Json { is_error: false }) => Ok(Some(Role::Document)),
+            (None, MediaType::Json { is_error: true }) => Ok(Some(Role::Error)),
+            (None, MediaType::Multipart { boundary }) => {
+                self.open_related(&boundary)?;
+                Ok(None)
+            }
+            (Some(related), MediaType::Json { is_error: false }) => {
                 related.has_json = true;
                 Ok(Some(Role::DocumentWithAttachments))
             }
-            (Some(_), Kind::Multipart { .. }) => Err(MultipartError::TooDeep),
+            (Some(_), MediaType::Multipart { .. }) => Err(MultipartError::TooDeep),
             _ => Err(MultipartError::UnexpectedPart),
         }
     }
 
-    /// Were the two delimiters the same, the next document could not be told
-    /// from the next attachment.
-    fn open(&mut self, boundary: &str) -> Result<(), MultipartError> {
+    fn open_related(&mut self, boundary: &str) -> Result<(), MultipartError> {
         let mut delimiter = Delimiter::new(boundary)?;
-        if delimiter.is_same(&self.outer) {
+        // With identical boundaries, the next document would look like another attachment.
+        if delimiter.has_same_boundary(&self.outer_delimiter) {
             return Err(MultipartError::BadHeader);
         }
-        delimiter.begin_at_line();
+        delimiter.reset_to_line_start();
         self.related = Some(Related {
             delimiter,
             has_json: false,
@@ -77,13 +86,14 @@ impl Nesting {
         Ok(())
     }
 
-    /// Leaves the innermost multipart; whether that was a document's.
-    pub(super) fn close(&mut self) -> Result<bool, MultipartError> {
+    /// Closes the innermost multipart and returns `true` if it was a nested one. Fails if a nested
+    /// multipart did not contain a document.
+    pub(super) fn close_innermost(&mut self) -> Result<bool, MultipartError> {
         match self.related.take() {
             None => Ok(false),
             Some(related) if !related.has_json => Err(MultipartError::UnexpectedPart),
             Some(_) => {
-                self.outer.begin();
+                self.outer_delimiter.reset();
                 Ok(true)
             }
         }

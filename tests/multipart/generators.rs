@@ -1,5 +1,5 @@
-//! Writes answers byte for byte as CouchDB does, and strategies that make up
-//! their contents.
+//! Proptest strategies that generate `_bulk_get` responses, and an encoder that writes them in
+//! CouchDB's exact byte layout.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -7,161 +7,11 @@ use proptest::sample::select;
 
 use pouchdb_fast_sync::multipart::AttachmentHeaders;
 
-use crate::harness::Seen;
+use crate::harness::Item;
 
-/// One attachment, and whether its part says how long it is. CouchDB's always
-/// do; without that, the delimiter alone ends it.
-#[derive(Debug, Clone)]
-pub(crate) struct Attachment {
-    pub(crate) headers: AttachmentHeaders,
-    pub(crate) data: Vec<u8>,
-}
-
-#[derive(Debug, Clone)]
-pub(crate) enum Part {
-    Document(String, Vec<Attachment>),
-    Error(String),
-}
-
-/// A whole answer.
-#[derive(Debug, Clone)]
-pub(crate) struct Answer {
-    pub(crate) outer: String,
-    pub(crate) inner: String,
-    pub(crate) parts: Vec<Part>,
-}
-
-impl Answer {
-    pub(crate) fn content_type(&self) -> String {
-        let quoted = self.outer.replace('\\', "\\\\").replace('"', "\\\"");
-        format!("multipart/mixed; boundary=\"{quoted}\"")
-    }
-
-    pub(crate) fn write(&self) -> Vec<u8> {
-        let Self {
-            outer,
-            inner,
-            parts,
-        } = self;
-        let mut out = Vec::new();
-        for part in parts {
-            let (kind, json, attachments) = match part {
-                Part::Error(json) => ("application/json; error=\"true\"".to_owned(), json, &[][..]),
-                Part::Document(json, attachments) if attachments.is_empty() => {
-                    ("application/json".to_owned(), json, &[][..])
-                }
-                Part::Document(json, attachments) => (
-                    format!("multipart/related; boundary={inner}"),
-                    json,
-                    attachments.as_slice(),
-                ),
-            };
-            out.extend(format!("\r\n--{outer}").bytes());
-            if !attachments.is_empty() {
-                out.extend(b"\r\nX-Doc-Id: a\r\nX-Rev-Id: 1-a");
-            }
-            out.extend(format!("\r\nContent-Type: {kind}\r\n\r\n").bytes());
-            if attachments.is_empty() {
-                out.extend(json.bytes());
-                continue;
-            }
-            let head = format!("--{inner}\r\nContent-Type: application/json\r\n\r\n{json}");
-            out.extend(head.bytes());
-            for attachment in attachments {
-                out.extend(format!("\r\n--{inner}").bytes());
-                write_attachment(attachment, &mut out);
-            }
-            out.extend(format!("\r\n--{inner}--").bytes());
-        }
-        out.extend(format!("\r\n--{outer}--\r\n").bytes());
-        out
-    }
-
-    /// What a reading of it has to show.
-    pub(crate) fn seen(&self) -> Vec<Seen> {
-        let mut seen = Vec::new();
-        for part in &self.parts {
-            match part {
-                Part::Error(json) => seen.push(Seen::Error(json.clone().into_bytes())),
-                Part::Document(json, attachments) => {
-                    seen.push(Seen::Document(json.clone().into_bytes()));
-                    for Attachment { headers, data } in attachments {
-                        seen.push(Seen::Attachment(headers.clone(), data.clone()));
-                        seen.push(Seen::AttachmentEnd);
-                    }
-                    seen.push(Seen::DocumentEnd);
-                }
-            }
-        }
-        seen.push(Seen::End);
-        seen
-    }
-}
-
-fn write_attachment(attachment: &Attachment, out: &mut Vec<u8>) {
-    let headers = &attachment.headers;
-    if let Some(name) = &headers.filename {
-        let line = format!("\r\nContent-Disposition: attachment; filename=\"{name}\"");
-        out.extend(line.bytes());
-    }
-    if let Some(content_type) = &headers.content_type {
-        out.extend(format!("\r\nContent-Type: {content_type}").bytes());
-    }
-    if let Some(length) = headers.content_length {
-        out.extend(format!("\r\nContent-Length: {length}").bytes());
-    }
-    if let Some(encoding) = &headers.content_encoding {
-        out.extend(format!("\r\nContent-Encoding: {encoding}").bytes());
-    }
-    out.extend(b"\r\n\r\n");
-    out.extend(&attachment.data);
-}
-
-/// Answers with boundaries of their own and contents that look like delimiters.
-pub(crate) fn answers() -> impl Strategy<Value = Answer> {
-    let boundaries = ("[ -~]{0,69}[!-~]", "[0-9A-Za-z'()+_,./:=?-]{1,70}");
-    let differ = boundaries.prop_filter("boundaries differ", |(outer, inner)| outer != inner);
-    differ.prop_flat_map(|(outer, inner)| {
-        let parts = vec(part(&outer, &inner), 0..5);
-        parts.prop_map(move |parts| Answer {
-            outer: outer.clone(),
-            inner: inner.clone(),
-            parts,
-        })
-    })
-}
-
-fn part(outer: &str, inner: &str) -> impl Strategy<Value = Part> + use<> {
-    let json = "\\{\"[ -~é\n-]{0,40}\"\\}";
-    prop_oneof![
-        1 => json.prop_map(Part::Error),
-        4 => (json, vec(attachment(outer, inner), 0..4))
-            .prop_map(|(json, attachments)| Part::Document(json, attachments)),
-    ]
-}
-
-fn attachment(outer: &str, inner: &str) -> impl Strategy<Value = Attachment> + use<> {
-    let delimiter = format!("\r\n--{inner}").into_bytes();
-    let headers = (
-        proptest::option::weighted(0.9, name()),
-        proptest::option::weighted(0.9, select(CONTENT_TYPES)),
-        any::<bool>(),
-        proptest::bool::weighted(0.7),
-    );
-    (headers, data(outer, inner)).prop_map(move |((filename, kind, gzip, measured), data)| {
-        // Nothing but a length tells a delimiter in the data from the real one.
-        let measured = measured || data.windows(delimiter.len()).any(|w| w == delimiter);
-        let headers = AttachmentHeaders {
-            filename,
-            content_type: kind.map(str::to_owned),
-            content_encoding: gzip.then(|| "gzip".to_owned()),
-            content_length: measured.then_some(data.len() as u64),
-        };
-        Attachment { headers, data }
-    })
-}
-
-const CONTENT_TYPES: &[&str] = &[
+/// Content types for attachments, including malformed ones and those that have a special meaning
+/// on other parts.
+const ATTACHMENT_CONTENT_TYPES: &[&str] = &[
     "text/plain",
     "application/octet-stream",
     "application/json; error=\"true\"",
@@ -170,29 +20,210 @@ const CONTENT_TYPES: &[&str] = &[
     "",
 ];
 
-/// A line break as CouchDB's headers have it would end the header; anything
-/// else may be in a name.
-fn name() -> impl Strategy<Value = String> {
-    let char = prop_oneof![
+/// A generated attachment. CouchDB always sends a `Content-Length`, but some generated attachments
+/// omit it so that the parser has to scan for the delimiter.
+#[derive(Debug, Clone)]
+struct Attachment {
+    headers: AttachmentHeaders,
+    data: Vec<u8>,
+}
+
+/// A top-level part of a response.
+#[derive(Debug, Clone)]
+enum Part {
+    Document {
+        json: String,
+        attachments: Vec<Attachment>,
+    },
+    Error {
+        json: String,
+    },
+}
+
+/// A generated `multipart/mixed` response.
+#[derive(Debug, Clone)]
+pub(crate) struct Response {
+    outer_boundary: String,
+    inner_boundary: String,
+    parts: Vec<Part>,
+}
+
+impl Response {
+    /// Returns the boundary that separates the top-level parts.
+    pub(crate) fn outer_boundary(&self) -> &str {
+        &self.outer_boundary
+    }
+
+    /// Returns the value of the `Content-Type` header.
+    pub(crate) fn content_type(&self) -> String {
+        let escaped = self
+            .outer_boundary
+            .replace('\\', "\\\\")
+            .replace('"', "\\\"");
+        format!("multipart/mixed; boundary=\"{escaped}\"")
+    }
+
+    /// Returns the response body.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut body = Vec::new();
+        for part in &self.parts {
+            body.extend(format!("\r\n--{}", self.outer_boundary).bytes());
+            match part {
+                Part::Error { json } => {
+                    write_json_part(&mut body, "application/json; error=\"true\"", json);
+                }
+                Part::Document { json, attachments } if attachments.is_empty() => {
+                    write_json_part(&mut body, "application/json", json);
+                }
+                Part::Document { json, attachments } => {
+                    write_related_part(&mut body, &self.inner_boundary, json, attachments);
+                }
+            }
+        }
+        body.extend(format!("\r\n--{}--\r\n", self.outer_boundary).bytes());
+        body
+    }
+
+    /// Returns the items that parsing this response must produce.
+    pub(crate) fn expected_items(&self) -> Vec<Item> {
+        let mut items = Vec::new();
+        for part in &self.parts {
+            match part {
+                Part::Error { json } => items.push(Item::Error(json.clone().into_bytes())),
+                Part::Document { json, attachments } => {
+                    items.push(Item::Document(json.clone().into_bytes()));
+                    for Attachment { headers, data } in attachments {
+                        items.push(Item::Attachment(headers.clone(), data.clone()));
+                        items.push(Item::AttachmentEnd);
+                    }
+                    items.push(Item::DocumentEnd);
+                }
+            }
+        }
+        items.push(Item::End);
+        items
+    }
+}
+
+fn write_json_part(body: &mut Vec<u8>, content_type: &str, json: &str) {
+    body.extend(format!("\r\nContent-Type: {content_type}\r\n\r\n{json}").bytes());
+}
+
+fn write_related_part(body: &mut Vec<u8>, boundary: &str, json: &str, attachments: &[Attachment]) {
+    body.extend(b"\r\nX-Doc-Id: a\r\nX-Rev-Id: 1-a");
+    body.extend(format!("\r\nContent-Type: multipart/related; boundary={boundary}").bytes());
+    body.extend(format!("\r\n\r\n--{boundary}").bytes());
+    write_json_part(body, "application/json", json);
+    for attachment in attachments {
+        body.extend(format!("\r\n--{boundary}").bytes());
+        write_attachment_part(body, attachment);
+    }
+    body.extend(format!("\r\n--{boundary}--").bytes());
+}
+
+fn write_attachment_part(body: &mut Vec<u8>, attachment: &Attachment) {
+    let headers = &attachment.headers;
+    if let Some(filename) = &headers.filename {
+        let line = format!("\r\nContent-Disposition: attachment; filename=\"{filename}\"");
+        body.extend(line.bytes());
+    }
+    if let Some(content_type) = &headers.content_type {
+        body.extend(format!("\r\nContent-Type: {content_type}").bytes());
+    }
+    if let Some(length) = headers.content_length {
+        body.extend(format!("\r\nContent-Length: {length}").bytes());
+    }
+    if let Some(encoding) = &headers.content_encoding {
+        body.extend(format!("\r\nContent-Encoding: {encoding}").bytes());
+    }
+    body.extend(b"\r\n\r\n");
+    body.extend(&attachment.data);
+}
+
+/// Generates responses with random boundaries, and with attachment data that resembles delimiters.
+pub(crate) fn arb_response() -> impl Strategy<Value = Response> {
+    // The outer boundary is quoted, so it may use more characters than the unquoted inner one.
+    let boundaries = ("[ -~]{0,69}[!-~]", "[0-9A-Za-z'()+_,./:=?-]{1,70}");
+    boundaries
+        .prop_filter("boundaries must differ", |(outer, inner)| outer != inner)
+        .prop_flat_map(|(outer_boundary, inner_boundary)| {
+            let parts = vec(arb_part(&outer_boundary, &inner_boundary), 0..5);
+            parts.prop_map(move |parts| Response {
+                outer_boundary: outer_boundary.clone(),
+                inner_boundary: inner_boundary.clone(),
+                parts,
+            })
+        })
+}
+
+fn arb_part(outer_boundary: &str, inner_boundary: &str) -> impl Strategy<Value = Part> + use<> {
+    // The parser does not validate JSON, so any text in braces will do.
+    let json_pattern = "\\{\"[ -~é\n-]{0,40}\"\\}";
+    let attachments = vec(arb_attachment(outer_boundary, inner_boundary), 0..4);
+    prop_oneof![
+        1 => json_pattern.prop_map(|json| Part::Error { json }),
+        4 => (json_pattern, attachments)
+            .prop_map(|(json, attachments)| Part::Document { json, attachments }),
+    ]
+}
+
+fn arb_attachment(
+    outer_boundary: &str,
+    inner_boundary: &str,
+) -> impl Strategy<Value = Attachment> + use<> {
+    let delimiter = format!("\r\n--{inner_boundary}").into_bytes();
+    let fields = (
+        proptest::option::weighted(0.9, arb_filename()),
+        proptest::option::weighted(0.9, select(ATTACHMENT_CONTENT_TYPES)),
+        any::<bool>(),
+        proptest::bool::weighted(0.7),
+        arb_attachment_data(outer_boundary, inner_boundary),
+    );
+    fields.prop_map(
+        move |(filename, content_type, is_gzip, send_length, data)| {
+            // Data that contains the delimiter can only be parsed with a `Content-Length`.
+            let needs_length = data
+                .windows(delimiter.len())
+                .any(|bytes| bytes == delimiter);
+            let headers = AttachmentHeaders {
+                filename,
+                content_type: content_type.map(str::to_owned),
+                content_encoding: is_gzip.then(|| "gzip".to_owned()),
+                content_length: (send_length || needs_length).then_some(data.len() as u64),
+            };
+            Attachment { headers, data }
+        },
+    )
+}
+
+/// Generates filenames that may contain anything except CRLF, which would end the header.
+fn arb_filename() -> impl Strategy<Value = String> {
+    let character = prop_oneof![
         4 => any::<char>(),
         1 => select(&['"', '\\', '%', '+', '/', ';', '=', '\r', '\n', ' '][..]),
     ];
-    let chars = vec(char, 0..12).prop_map(|chars| chars.into_iter().collect());
-    chars.prop_filter("no line break", |name: &String| !name.contains("\r\n"))
+    vec(character, 0..12)
+        .prop_map(String::from_iter)
+        .prop_filter("must not contain CRLF", |name| !name.contains("\r\n"))
 }
 
-/// Bytes made of what delimiters are made of.
-fn data(outer: &str, inner: &str) -> impl Strategy<Value = Vec<u8>> + use<> {
-    let outer = format!("\r\n--{outer}--\r\n").into_bytes();
-    let inner = format!("\r\n--{inner}--\r\n").into_bytes();
-    let begun =
-        |delimiter: Vec<u8>| (0..=delimiter.len()).prop_map(move |end| delimiter[..end].to_vec());
-    let bits = prop_oneof![
+/// Generates a mix of random bytes, line breaks, dashes, and partial or complete delimiters.
+fn arb_attachment_data(
+    outer_boundary: &str,
+    inner_boundary: &str,
+) -> impl Strategy<Value = Vec<u8>> + use<> {
+    let fragment = prop_oneof![
         2 => select(&["\r", "\n", "\r\n", "-", "--", "\r\n--", "\r\n\r\n"][..])
-            .prop_map(|bit| bit.as_bytes().to_vec()),
-        2 => begun(inner),
-        1 => begun(outer),
+            .prop_map(|text| text.as_bytes().to_vec()),
+        2 => arb_delimiter_prefix(inner_boundary),
+        1 => arb_delimiter_prefix(outer_boundary),
         2 => vec(any::<u8>(), 0..20),
     ];
-    vec(bits, 0..12).prop_map(|bits| bits.concat())
+    vec(fragment, 0..12).prop_map(|fragments| fragments.concat())
+}
+
+/// Generates any prefix of the closing delimiter line for `boundary`, up to the complete line.
+fn arb_delimiter_prefix(boundary: &str) -> impl Strategy<Value = Vec<u8>> + use<> {
+    let line = format!("\r\n--{boundary}--\r\n").into_bytes();
+    (0..=line.len()).prop_map(move |len| line[..len].to_vec())
 }

@@ -1,16 +1,18 @@
-//! Reads a stream through the parser and notes what came, in a form that no
-//! longer shows where the chunks were cut, so that two readings can be compared.
-//! On the way it checks what must hold of any stream, however damaged. The fuzz
-//! target uses this file too.
+//! Runs the parser over a list of chunks and collects its output in a form that does not depend on
+//! the chunk boundaries, so that two runs can be compared.
+//!
+//! The harness also asserts the invariants that must hold for any input, valid or not. The fuzz
+//! target includes this file for that reason.
 
 use pouchdb_fast_sync::multipart::{AttachmentHeaders, ByteSpan, Event, MultipartError, Parser};
 
-/// More than a delimiter is never held back: CR LF, two dashes, 70 of boundary.
-const MAX_HELD_BACK: usize = 74;
+/// The most attachment data, in bytes, that the parser may buffer. This is the length of the
+/// longest delimiter: CRLF, two dashes and a boundary of 70 characters.
+const MAX_BUFFERED_ATTACHMENT_BYTES: usize = 74;
 
-/// What came, the bytes of an attachment joined.
+/// A parser event with its bytes copied out. The chunks of an attachment are joined into one item.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Seen {
+pub(crate) enum Item {
     Document(Vec<u8>),
     Attachment(AttachmentHeaders, Vec<u8>),
     AttachmentEnd,
@@ -19,105 +21,110 @@ pub(crate) enum Seen {
     End,
 }
 
-/// Everything that came, and how it ended.
+/// The items that the parser produced for a stream, and its final result.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Reading {
-    pub(crate) seen: Vec<Seen>,
+pub(crate) struct ParseOutput {
+    pub(crate) items: Vec<Item>,
     pub(crate) result: Result<(), MultipartError>,
 }
 
-/// Reads the chunks to their end or to the first error.
-pub(crate) fn read<'a>(content_type: &str, chunks: impl IntoIterator<Item = &'a [u8]>) -> Reading {
-    let mut seen = Vec::new();
+/// Parses `chunks` up to their end or the first error. Panics if the parser violates an invariant.
+pub(crate) fn parse<'a>(
+    content_type: &str,
+    chunks: impl IntoIterator<Item = &'a [u8]>,
+) -> ParseOutput {
+    let mut items = Vec::new();
     let result = Parser::new(content_type).and_then(|mut parser| {
         for chunk in chunks {
             let result = parser.handle_chunk(chunk);
             while let Some(event) = parser.poll_event() {
-                note(&mut seen, event, chunk);
+                record_event(&mut items, event, chunk);
             }
             if result.is_err() {
-                assert_eq!(parser.handle_chunk(b""), result, "an error is final");
-                assert_eq!(parser.handle_end(), result, "an error is final");
+                assert_eq!(parser.handle_chunk(b""), result, "errors must be permanent");
+                assert_eq!(parser.handle_end(), result, "errors must be permanent");
             }
             result?;
         }
         let result = parser.handle_end();
-        assert_eq!(
-            parser.poll_event(),
-            None,
-            "the end of a stream tells nothing new"
-        );
+        assert_eq!(parser.poll_event(), None, "handle_end must not emit events");
         result
     });
-    let ended = seen.last() == Some(&Seen::End);
-    assert!(
-        !ended || result.is_ok(),
-        "what follows the end means nothing"
-    );
-    assert!(
-        ended || result.is_err(),
-        "no stream is complete without its end"
-    );
-    Reading { seen, result }
+    if items.last() == Some(&Item::End) {
+        assert!(result.is_ok(), "input after the End event must be ignored");
+    } else {
+        assert!(result.is_err(), "a stream without an End event must fail");
+    }
+    ParseOutput { items, result }
 }
 
-fn note(seen: &mut Vec<Seen>, event: Event, chunk: &[u8]) {
-    check_order(seen.last(), &event);
+fn record_event(items: &mut Vec<Item>, event: Event, chunk: &[u8]) {
+    assert_valid_order(items.last(), &event);
     match event {
-        Event::Document(json) => seen.push(Seen::Document(bytes(json, chunk))),
-        Event::ErrorPart(json) => seen.push(Seen::Error(bytes(json, chunk))),
-        Event::AttachmentStart(headers) => seen.push(Seen::Attachment(headers, Vec::new())),
-        Event::AttachmentChunk(piece) => {
-            if let ByteSpan::Buffered(held) = &piece {
-                assert!(held.len() <= MAX_HELD_BACK, "held back {}", held.len());
+        Event::Document(json) => items.push(Item::Document(copy_span(json, chunk))),
+        Event::ErrorPart(json) => items.push(Item::Error(copy_span(json, chunk))),
+        Event::AttachmentStart(headers) => items.push(Item::Attachment(headers, Vec::new())),
+        Event::AttachmentChunk(span) => {
+            if let ByteSpan::Buffered(buffered) = &span {
+                assert!(
+                    buffered.len() <= MAX_BUFFERED_ATTACHMENT_BYTES,
+                    "the parser buffered {} bytes of attachment data",
+                    buffered.len()
+                );
             }
-            let more = bytes(piece, chunk);
-            assert!(!more.is_empty(), "no event for nothing");
-            if let Some(Seen::Attachment(_, data)) = seen.last_mut() {
-                data.extend(more);
+            let bytes = copy_span(span, chunk);
+            assert!(!bytes.is_empty(), "attachment chunks must not be empty");
+            if let Some(Item::Attachment(_, data)) = items.last_mut() {
+                data.extend(bytes);
             }
         }
         Event::AttachmentEnd => {
-            if let Some(Seen::Attachment(headers, data)) = seen.last() {
-                let length = headers.content_length.unwrap_or(data.len() as u64);
-                assert_eq!(data.len() as u64, length, "a short attachment, in silence");
+            if let Some(Item::Attachment(headers, data)) = items.last() {
+                let actual_length = data.len() as u64;
+                assert_eq!(
+                    actual_length,
+                    headers.content_length.unwrap_or(actual_length),
+                    "a complete attachment must match its Content-Length"
+                );
             }
-            seen.push(Seen::AttachmentEnd);
+            items.push(Item::AttachmentEnd);
         }
-        Event::DocumentEnd => seen.push(Seen::DocumentEnd),
-        Event::End => seen.push(Seen::End),
+        Event::DocumentEnd => items.push(Item::DocumentEnd),
+        Event::End => items.push(Item::End),
     }
 }
 
-fn check_order(before: Option<&Seen>, event: &Event) {
-    let right = match event {
+/// Asserts that `event` may follow `previous` in the grammar that is documented on [`Event`].
+fn assert_valid_order(previous: Option<&Item>, event: &Event) {
+    let is_valid = match event {
         Event::Document(_) | Event::ErrorPart(_) | Event::End => {
-            matches!(before, None | Some(Seen::DocumentEnd | Seen::Error(_)))
+            matches!(previous, None | Some(Item::DocumentEnd | Item::Error(_)))
         }
         Event::AttachmentStart(_) | Event::DocumentEnd => {
-            matches!(before, Some(Seen::Document(_) | Seen::AttachmentEnd))
+            matches!(previous, Some(Item::Document(_) | Item::AttachmentEnd))
         }
         Event::AttachmentChunk(_) | Event::AttachmentEnd => {
-            matches!(before, Some(Seen::Attachment(..)))
+            matches!(previous, Some(Item::Attachment(..)))
         }
     };
-    assert!(right, "{event:?} after {before:?}");
+    assert!(is_valid, "{event:?} must not follow {previous:?}");
 }
 
-fn bytes(piece: ByteSpan, chunk: &[u8]) -> Vec<u8> {
-    match piece {
+fn copy_span(span: ByteSpan, chunk: &[u8]) -> Vec<u8> {
+    match span {
         ByteSpan::InChunk(range) => chunk[range].to_vec(),
         ByteSpan::Buffered(bytes) => bytes,
     }
 }
 
-/// Cuts the stream after each of the lengths in turn, over and over.
-pub(crate) fn cut<'a>(mut stream: &'a [u8], lengths: &[usize]) -> Vec<&'a [u8]> {
+/// Splits `stream` into chunks, cycling through `chunk_sizes` (in bytes). A size of 0 counts as 1.
+/// If `chunk_sizes` is empty, the stream is returned as a single chunk.
+pub(crate) fn split_into_chunks<'a>(mut stream: &'a [u8], chunk_sizes: &[usize]) -> Vec<&'a [u8]> {
     let mut chunks = Vec::new();
-    let mut lengths = lengths.iter().cycle();
+    let mut sizes = chunk_sizes.iter().cycle();
     while !stream.is_empty() {
-        let length = lengths.next().map_or(stream.len(), |&length| length.max(1));
-        let (chunk, rest) = stream.split_at(length.min(stream.len()));
+        let size = sizes.next().map_or(stream.len(), |&size| size.max(1));
+        let (chunk, rest) = stream.split_at(size.min(stream.len()));
         chunks.push(chunk);
         stream = rest;
     }

@@ -1,5 +1,5 @@
-//! The multipart parser against recordings of a real CouchDB, generated
-//! answers, and answers that are cut or damaged.
+//! Tests the multipart parser with responses recorded from a real CouchDB, generated responses,
+//! and truncated or corrupted input.
 
 mod edge_cases;
 mod generators;

@@ -1,5 +1,7 @@
-//! Streams that no server should send: each has its code, none a panic, and
-//! none is read differently when it is cut differently.
+//! Malformed input. The parser must report the right error code, must not panic, and must produce
+//! the same output for any chunk sizes.
+//!
+//! The handwritten streams use `o` as the outer boundary and `i` as the inner boundary.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -7,282 +9,371 @@ use proptest::sample::Index;
 
 use pouchdb_fast_sync::multipart::{Limits, MultipartError, Parser};
 
-use crate::generators::answers;
-use crate::harness::{cut, read};
+use crate::generators::arb_response;
+use crate::harness::{parse, split_into_chunks};
 
-const MIXED: &str = "multipart/mixed; boundary=o";
-const JSON: &str = "Content-Type: application/json\r\n\r\n";
-const RELATED: &str = "Content-Type: multipart/related; boundary=i\r\n\r\n";
+const CONTENT_TYPE: &str = "multipart/mixed; boundary=o";
+const JSON_HEADERS: &str = "Content-Type: application/json\r\n\r\n";
+const RELATED_HEADERS: &str = "Content-Type: multipart/related; boundary=i\r\n\r\n";
 
-/// Reads it whole and byte by byte.
-fn code(stream: &str) -> &'static str {
-    let whole = read(MIXED, [stream.as_bytes()]);
-    assert_eq!(read(MIXED, cut(stream.as_bytes(), &[1])), whole, "{stream}");
-    whole.result.map_or_else(MultipartError::code, |()| "none")
+/// Parses `stream` and returns its error code, or `None` if it is valid. Asserts that parsing byte
+/// by byte gives the same output.
+fn error_code(stream: &str) -> Option<&'static str> {
+    let output = parse(CONTENT_TYPE, [stream.as_bytes()]);
+    assert_eq!(
+        parse(CONTENT_TYPE, stream.as_bytes().chunks(1)),
+        output,
+        "{stream}"
+    );
+    output.result.err().map(MultipartError::code)
 }
 
 #[test]
-fn responses_that_are_no_multipart() {
+fn rejects_a_response_without_a_multipart_type_and_boundary() {
     for content_type in [
         "",
         "application/json",
         "multipart/mixed",
         "multipart/mixed; boundary=\"\"",
     ] {
-        let refused = Parser::new(content_type).err();
+        let error = Parser::new(content_type).err();
         assert_eq!(
-            refused.map(MultipartError::code),
+            error.map(MultipartError::code),
             Some("multipart_content_type")
         );
     }
 }
 
 #[test]
-fn streams_that_end_early() {
+fn reports_a_stream_that_ends_early_as_truncated() {
     for stream in [
         "".to_owned(),
         "{\"error\":\"unknown_error\"}".to_owned(),
         "\r\n--o".to_owned(),
         "\r\n--o-".to_owned(),
-        format!("\r\n--o\r\n{JSON}{{}}"),
-        format!("\r\n--o\r\n{JSON}{{}}\r\n--o\r\n"),
-        format!("\r\n--o\r\n{RELATED}--i\r\n{JSON}{{}}\r\n--i--"),
-        // The server gave up in the middle of a document and closed neatly.
-        format!("\r\n--o\r\n{RELATED}--i\r\n{JSON}{{}}\r\n--o--\r\n"),
-        format!("\r\n--o\r\n{RELATED}--i\r\n{JSON}{{}}\r\n--i\r\n\r\nab\r\n--o--\r\n"),
+        format!("\r\n--o\r\n{JSON_HEADERS}{{}}"),
+        format!("\r\n--o\r\n{JSON_HEADERS}{{}}\r\n--o\r\n"),
+        format!("\r\n--o\r\n{RELATED_HEADERS}--i\r\n{JSON_HEADERS}{{}}\r\n--i--"),
+        // The server aborted in the middle of a document, but still closed the outer multipart.
+        format!("\r\n--o\r\n{RELATED_HEADERS}--i\r\n{JSON_HEADERS}{{}}\r\n--o--\r\n"),
+        format!(
+            "\r\n--o\r\n{RELATED_HEADERS}--i\r\n{JSON_HEADERS}{{}}\r\n--i\r\n\r\nab\r\n--o--\r\n"
+        ),
     ] {
-        assert_eq!(code(&stream), "multipart_truncated", "{stream}");
+        assert_eq!(error_code(&stream), Some("multipart_truncated"), "{stream}");
     }
 }
 
 #[test]
-fn lengths_that_are_not_the_delimiters() {
-    let attachment = |length: &str| {
+fn rejects_an_incorrect_content_length() {
+    let with_attachment_length = |length: &str| {
         format!(
-            "\r\n--o\r\n{RELATED}--i\r\n{JSON}{{}}\r\n--i\r\n\
+            "\r\n--o\r\n{RELATED_HEADERS}--i\r\n{JSON_HEADERS}{{}}\r\n--i\r\n\
              Content-Length: {length}\r\n\r\nabc\r\n--i--\r\n--o--\r\n"
         )
     };
-    assert_eq!(code(&attachment("3")), "none");
-    for wrong in ["0", "1", "2", "4", "9"] {
+    assert_eq!(error_code(&with_attachment_length("3")), None);
+    for length in ["0", "1", "2", "4", "9"] {
         assert_eq!(
-            code(&attachment(wrong)),
-            "multipart_length_mismatch",
-            "{wrong}"
+            error_code(&with_attachment_length(length)),
+            Some("multipart_length_mismatch"),
+            "{length}"
         );
     }
-    // A length beyond the stream leaves it incomplete.
-    assert_eq!(code(&attachment("99")), "multipart_truncated");
+    // A length that extends past the end of the stream looks like truncation.
     assert_eq!(
-        code(&attachment("18446744073709551615")),
-        "multipart_truncated"
+        error_code(&with_attachment_length("99")),
+        Some("multipart_truncated")
     );
     assert_eq!(
-        code(&attachment("18446744073709551616")),
-        "multipart_bad_header"
+        error_code(&with_attachment_length("18446744073709551615")),
+        Some("multipart_truncated")
     );
-    // JSON is held to its length in the same way.
-    let json = |length| format!("\r\n--o\r\nContent-Length: {length}\r\n{JSON}{{}}\r\n--o--");
-    assert_eq!(code(&json(2)), "none");
-    assert_eq!(code(&json(1)), "multipart_length_mismatch");
-    assert_eq!(code(&json(4)), "multipart_length_mismatch");
+    assert_eq!(
+        error_code(&with_attachment_length("18446744073709551616")),
+        Some("multipart_bad_header")
+    );
+    // The same check applies to JSON parts.
+    let with_json_length =
+        |length| format!("\r\n--o\r\nContent-Length: {length}\r\n{JSON_HEADERS}{{}}\r\n--o--");
+    assert_eq!(error_code(&with_json_length(2)), None);
+    assert_eq!(
+        error_code(&with_json_length(1)),
+        Some("multipart_length_mismatch")
+    );
+    assert_eq!(
+        error_code(&with_json_length(4)),
+        Some("multipart_length_mismatch")
+    );
 }
 
 #[test]
-fn parts_that_have_no_meaning_where_they_are() {
+fn rejects_parts_that_are_not_allowed_at_their_position() {
     for part in [
         "\r\nno type".to_owned(),
         "Content-Type: text/plain\r\n\r\n{}".to_owned(),
-        format!("{RELATED}--i--"),
-        format!("{RELATED}--i\r\nContent-Type: text/plain\r\n\r\n{{}}"),
-        format!("{RELATED}--i\r\nContent-Type: application/json; error=true\r\n\r\n{{}}"),
+        format!("{RELATED_HEADERS}--i--"),
+        format!("{RELATED_HEADERS}--i\r\nContent-Type: text/plain\r\n\r\n{{}}"),
+        format!("{RELATED_HEADERS}--i\r\nContent-Type: application/json; error=true\r\n\r\n{{}}"),
     ] {
         assert_eq!(
-            code(&format!("--o\r\n{part}\r\n--o--")),
-            "multipart_unexpected_part",
+            error_code(&format!("--o\r\n{part}\r\n--o--")),
+            Some("multipart_unexpected_part"),
             "{part}"
         );
     }
     assert_eq!(
-        code(&format!("--o\r\n{RELATED}--i\r\n{RELATED}--i")),
-        "multipart_too_deep"
+        error_code(&format!(
+            "--o\r\n{RELATED_HEADERS}--i\r\n{RELATED_HEADERS}--i"
+        )),
+        Some("multipart_too_deep")
     );
 }
 
 #[test]
-fn text_around_a_documents_own_multipart() {
+fn rejects_text_before_or_after_a_nested_multipart() {
     for part in [
-        format!("{RELATED}text\r\n--i\r\n{JSON}{{}}\r\n--i--\r\n--o--"),
-        format!("{RELATED}--i\r\n{JSON}{{}}\r\n--i--text\r\n--o--"),
-        format!("{RELATED}--i\r\n{JSON}{{}}\r\n--i--\r\n--x\r\n--o--"),
-        format!("{RELATED}--x\r\n{JSON}{{}}\r\n--i--\r\n--o--"),
+        format!("{RELATED_HEADERS}text\r\n--i\r\n{JSON_HEADERS}{{}}\r\n--i--\r\n--o--"),
+        format!("{RELATED_HEADERS}--i\r\n{JSON_HEADERS}{{}}\r\n--i--text\r\n--o--"),
+        format!("{RELATED_HEADERS}--i\r\n{JSON_HEADERS}{{}}\r\n--i--\r\n--x\r\n--o--"),
+        format!("{RELATED_HEADERS}--x\r\n{JSON_HEADERS}{{}}\r\n--i--\r\n--o--"),
     ] {
         assert_eq!(
-            code(&format!("--o\r\n{part}")),
-            "multipart_stray_bytes",
+            error_code(&format!("--o\r\n{part}")),
+            Some("multipart_stray_bytes"),
             "{part}"
         );
     }
 }
 
 #[test]
-fn delimiters_that_do_not_end_their_line() {
-    for end in ["x", "-x", "\n", "\rx", " x", "o\r\n"] {
-        let stream = format!("\r\n--o\r\n{JSON}{{}}\r\n--o{end}");
-        assert_eq!(code(&stream), "multipart_bad_delimiter", "{end:?}");
+fn rejects_unexpected_bytes_after_a_delimiter() {
+    for suffix in ["x", "-x", "\n", "\rx", " x", "o\r\n"] {
+        let stream = format!("\r\n--o\r\n{JSON_HEADERS}{{}}\r\n--o{suffix}");
+        assert_eq!(
+            error_code(&stream),
+            Some("multipart_bad_delimiter"),
+            "{suffix:?}"
+        );
     }
 }
 
 #[test]
-fn boundaries_of_a_document_that_cannot_be() {
-    let part = |header: &str| format!("--o\r\nContent-Type: multipart/related{header}\r\n\r\n");
-    assert_eq!(code(&part("")), "multipart_content_type");
-    assert_eq!(code(&part("; boundary=é")), "multipart_content_type");
-    assert_eq!(code(&part("; boundary=\"i")), "multipart_bad_header");
-    assert_eq!(code(&part("; boundary=o")), "multipart_bad_header");
+fn rejects_a_missing_invalid_or_reused_inner_boundary() {
+    let with_parameters =
+        |parameters: &str| format!("--o\r\nContent-Type: multipart/related{parameters}\r\n\r\n");
+    assert_eq!(
+        error_code(&with_parameters("")),
+        Some("multipart_content_type")
+    );
+    assert_eq!(
+        error_code(&with_parameters("; boundary=é")),
+        Some("multipart_content_type")
+    );
+    assert_eq!(
+        error_code(&with_parameters("; boundary=\"i")),
+        Some("multipart_bad_header")
+    );
+    assert_eq!(
+        error_code(&with_parameters("; boundary=o")),
+        Some("multipart_bad_header")
+    );
 }
 
-/// CouchDB copies ids and names into headers, also those with line breaks.
+/// CouchDB writes document IDs and attachment names into headers without escaping line breaks.
 #[test]
-fn ids_and_names_that_break_their_header() {
-    let id =
-        |id: &str| format!("--o\r\nX-Doc-Id: {id}\r\n{RELATED}--i\r\n{JSON}{{}}\r\n--i--\r\n--o--");
-    assert_eq!(code(&id("a\nb")), "none");
-    assert_eq!(code(&id("a\r\nb")), "multipart_bad_header");
-    assert_eq!(code(&id("a\r\n\r\nb")), "multipart_unexpected_part");
-    assert_eq!(
-        code(&id("a\r\nContent-Type: application/json")),
-        "multipart_bad_header"
-    );
-    let name = |name: &str| {
+fn handles_line_breaks_in_document_ids_and_filenames() {
+    let with_doc_id = |id: &str| {
         format!(
-            "--o\r\n{RELATED}--i\r\n{JSON}{{}}\r\n--i\r\n\
+            "--o\r\nX-Doc-Id: {id}\r\n{RELATED_HEADERS}--i\r\n{JSON_HEADERS}{{}}\r\n--i--\r\n--o--"
+        )
+    };
+    assert_eq!(error_code(&with_doc_id("a\nb")), None);
+    assert_eq!(
+        error_code(&with_doc_id("a\r\nb")),
+        Some("multipart_bad_header")
+    );
+    assert_eq!(
+        error_code(&with_doc_id("a\r\n\r\nb")),
+        Some("multipart_unexpected_part")
+    );
+    assert_eq!(
+        error_code(&with_doc_id("a\r\nContent-Type: application/json")),
+        Some("multipart_bad_header")
+    );
+    let with_filename = |name: &str| {
+        format!(
+            "--o\r\n{RELATED_HEADERS}--i\r\n{JSON_HEADERS}{{}}\r\n--i\r\n\
              Content-Disposition: attachment; filename=\"{name}\"\r\n\
              Content-Length: 1\r\n\r\na\r\n--i--\r\n--o--"
         )
     };
-    assert_eq!(code(&name("a\rb\nc\n\r")), "none");
-    assert_eq!(code(&name("a\r\nb")), "multipart_bad_header");
+    assert_eq!(error_code(&with_filename("a\rb\nc\n\r")), None);
     assert_eq!(
-        code(&name("a\"\r\n\r\n")),
-        "none",
-        "no length: read to the delimiter"
+        error_code(&with_filename("a\r\nb")),
+        Some("multipart_bad_header")
     );
     assert_eq!(
-        code(&name("a\"\r\nContent-Length: 9\r\nx: ")),
-        "multipart_bad_header"
+        error_code(&with_filename("a\"\r\n\r\n")),
+        None,
+        "the empty line ends the headers early, so the part extends to the next delimiter"
+    );
+    assert_eq!(
+        error_code(&with_filename("a\"\r\nContent-Length: 9\r\nx: ")),
+        Some("multipart_bad_header")
     );
 }
 
 #[test]
-fn headers_and_json_are_bounded() {
+fn enforces_the_header_and_json_size_limits() {
     let limits = Limits {
         max_header_bytes: 100,
         max_json_bytes: 50,
     };
-    let read = |stream: &str, length: usize| {
-        let mut parser = Parser::with_limits(MIXED, limits).unwrap();
-        for chunk in cut(stream.as_bytes(), &[length]) {
-            while parser.poll_event().is_some() {}
-            parser.handle_chunk(chunk)?;
-        }
-        parser.handle_end()
+    let with_header_bytes = |total_bytes: usize| {
+        // The limit includes the line break before the first header and the final empty line.
+        let fixed_bytes = "\r\n: \r\n".len() + JSON_HEADERS.len();
+        let name = "x".repeat(total_bytes - fixed_bytes);
+        format!("--o\r\n{name}: \r\n{JSON_HEADERS}{{}}\r\n--o--")
     };
-    for length in [1, 7, 1000] {
-        // The limit counts the line break before the headers and all after them.
-        let headers = |name: usize| {
-            format!(
-                "--o\r\n{}: \r\n{JSON}{{}}\r\n--o--",
-                "x".repeat(name - JSON.len() - 6)
-            )
+    let with_json_bytes = |json_bytes: usize, extra_header: &str| {
+        let json = "1".repeat(json_bytes);
+        format!("--o\r\n{extra_header}{JSON_HEADERS}{json}\r\n--o--")
+    };
+    for chunk_size in [1, 7, 1000] {
+        let parse_with_limits = |stream: &str| {
+            let mut parser = Parser::with_limits(CONTENT_TYPE, limits).unwrap();
+            for chunk in stream.as_bytes().chunks(chunk_size) {
+                while parser.poll_event().is_some() {}
+                parser.handle_chunk(chunk)?;
+            }
+            parser.handle_end()
         };
-        assert_eq!(read(&headers(100), length), Ok(()));
+
+        assert_eq!(parse_with_limits(&with_header_bytes(100)), Ok(()));
         assert_eq!(
-            read(&headers(101), length),
+            parse_with_limits(&with_header_bytes(101)),
             Err(MultipartError::HeaderTooLarge)
         );
-        let endless = format!("--o\r\n{}", "x".repeat(1000));
-        assert_eq!(read(&endless, length), Err(MultipartError::HeaderTooLarge));
-        let json = |size: usize, header: &str| {
-            format!("--o\r\n{header}{JSON}{}\r\n--o--", "1".repeat(size))
-        };
-        assert_eq!(read(&json(50, ""), length), Ok(()));
+        let unterminated_header = format!("--o\r\n{}", "x".repeat(1000));
         assert_eq!(
-            read(&json(51, ""), length),
+            parse_with_limits(&unterminated_header),
+            Err(MultipartError::HeaderTooLarge)
+        );
+
+        assert_eq!(parse_with_limits(&with_json_bytes(50, "")), Ok(()));
+        assert_eq!(
+            parse_with_limits(&with_json_bytes(51, "")),
             Err(MultipartError::JsonTooLarge)
         );
-        let measured = json(51, "Content-Length: 51\r\n");
-        assert_eq!(read(&measured, length), Err(MultipartError::JsonTooLarge));
+        assert_eq!(
+            parse_with_limits(&with_json_bytes(51, "Content-Length: 51\r\n")),
+            Err(MultipartError::JsonTooLarge)
+        );
     }
 }
 
 #[test]
-fn events_have_to_be_drained() {
-    let mut parser = Parser::new(MIXED).unwrap();
+fn rejects_a_new_chunk_while_events_are_queued() {
+    let mut parser = Parser::new(CONTENT_TYPE).unwrap();
     parser.handle_chunk(b"--o--").unwrap();
     assert_eq!(parser.handle_chunk(b"x"), Err(MultipartError::Undrained));
     assert_eq!(MultipartError::Undrained.code(), "multipart_undrained");
 }
 
+/// A random edit that corrupts a valid stream. Lengths are in bytes.
 #[derive(Debug, Clone)]
-enum Damage {
-    Replace(Index, u8),
-    Insert(Index, Vec<u8>),
-    Remove(Index, usize),
-    Repeat(Index, usize),
-    Move(Index, Index, usize),
+enum Mutation {
+    Replace {
+        start: Index,
+        byte: u8,
+    },
+    Insert {
+        start: Index,
+        bytes: Vec<u8>,
+    },
+    Remove {
+        start: Index,
+        len: usize,
+    },
+    Duplicate {
+        start: Index,
+        len: usize,
+    },
+    Move {
+        start: Index,
+        len: usize,
+        destination: Index,
+    },
 }
 
-fn damage() -> impl Strategy<Value = Damage> {
-    let bit = prop_oneof![
+fn arb_mutation() -> impl Strategy<Value = Mutation> {
+    let fragment = prop_oneof![
         "\r\n|\r\n--|--|\r\n\r\n|\"|: ".prop_map(String::into_bytes),
         vec(any::<u8>(), 1..5),
     ];
-    let at = any::<Index>;
+    let index = any::<Index>;
     prop_oneof![
-        (at(), any::<u8>()).prop_map(|(at, byte)| Damage::Replace(at, byte)),
-        (at(), bit).prop_map(|(at, bit)| Damage::Insert(at, bit)),
-        (at(), 1usize..40).prop_map(|(at, length)| Damage::Remove(at, length)),
-        (at(), 1usize..200).prop_map(|(at, length)| Damage::Repeat(at, length)),
-        (at(), at(), 1usize..100).prop_map(|(from, to, length)| Damage::Move(from, to, length)),
+        (index(), any::<u8>()).prop_map(|(start, byte)| Mutation::Replace { start, byte }),
+        (index(), fragment).prop_map(|(start, bytes)| Mutation::Insert { start, bytes }),
+        (index(), 1usize..40).prop_map(|(start, len)| Mutation::Remove { start, len }),
+        (index(), 1usize..200).prop_map(|(start, len)| Mutation::Duplicate { start, len }),
+        (index(), 1usize..100, index()).prop_map(|(start, len, destination)| Mutation::Move {
+            start,
+            len,
+            destination
+        }),
     ]
 }
 
-fn apply(stream: &mut Vec<u8>, damage: Damage) {
+fn apply_mutation(stream: &mut Vec<u8>, mutation: Mutation) {
     if stream.is_empty() {
         return;
     }
-    let range = |at: usize, length: usize, len: usize| at..(at + length).min(len);
-    let len = stream.len();
-    match damage {
-        Damage::Replace(at, byte) => stream[at.index(len)] = byte,
-        Damage::Insert(at, bytes) => drop(stream.splice(at.index(len)..at.index(len), bytes)),
-        Damage::Remove(at, length) => drop(stream.drain(range(at.index(len), length, len))),
-        Damage::Repeat(at, length) => {
-            let copy = stream[range(at.index(len), length, len)].to_vec();
-            stream.splice(at.index(len)..at.index(len), copy);
+    let stream_len = stream.len();
+    let clamped_range = |start: Index, len: usize| {
+        let offset = start.index(stream_len);
+        offset..(offset + len).min(stream_len)
+    };
+    match mutation {
+        Mutation::Replace { start, byte } => stream[start.index(stream_len)] = byte,
+        Mutation::Insert { start, bytes } => {
+            stream.splice(clamped_range(start, 0), bytes);
         }
-        Damage::Move(from, to, length) => {
-            let moved: Vec<u8> = stream.drain(range(from.index(len), length, len)).collect();
-            let to = to.index(stream.len() + 1);
-            stream.splice(to..to, moved);
+        Mutation::Remove { start, len } => {
+            stream.drain(clamped_range(start, len));
+        }
+        Mutation::Duplicate { start, len } => {
+            let copy = stream[clamped_range(start, len)].to_vec();
+            stream.splice(clamped_range(start, 0), copy);
+        }
+        Mutation::Move {
+            start,
+            len,
+            destination,
+        } => {
+            let moved: Vec<u8> = stream.drain(clamped_range(start, len)).collect();
+            let offset = destination.index(stream.len() + 1);
+            stream.splice(offset..offset, moved);
         }
     }
 }
 
 proptest! {
     #[test]
-    fn damaged_streams_are_read_alike_however_they_are_cut(
-        answer in answers(),
-        damages in vec(damage(), 1..6),
-        lengths in vec(1usize..60, 1..6),
+    fn parses_a_corrupted_stream_identically_for_any_chunk_sizes(
+        response in arb_response(),
+        mutations in vec(arb_mutation(), 1..6),
+        random_sizes in vec(1usize..60, 1..6),
     ) {
-        let mut stream = answer.write();
-        damages.into_iter().for_each(|damage| apply(&mut stream, damage));
-        let whole = read(&answer.content_type(), [&stream[..]]);
-        for lengths in [&[1][..], &lengths] {
-            let reading = read(&answer.content_type(), cut(&stream, lengths));
-            prop_assert_eq!(&reading, &whole);
+        let mut stream = response.encode();
+        for mutation in mutations {
+            apply_mutation(&mut stream, mutation);
+        }
+        let expected = parse(&response.content_type(), [&stream[..]]);
+        for chunk_sizes in [&[1][..], &random_sizes] {
+            let output = parse(&response.content_type(), split_into_chunks(&stream, chunk_sizes));
+            prop_assert_eq!(&output, &expected);
         }
     }
 }

@@ -1,196 +1,226 @@
-//! Every multipart answer among the recordings of a real CouchDB.
+//! Parses every multipart response in the fixtures that were recorded from CouchDB 3.5.2.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use proptest::test_runner::{Config, TestRunner};
 use serde_json::Value;
 
-use pouchdb_fast_sync::multipart::{MultipartError, match_attachments};
+use pouchdb_fast_sync::multipart::{AttachmentHeaders, MultipartError, match_attachments};
 
-use crate::harness::{Reading, Seen, cut, read};
+use crate::harness::{Item, ParseOutput, parse, split_into_chunks};
 
+/// A recorded multipart response.
 struct Recording {
     name: String,
     content_type: String,
     body: Vec<u8>,
 }
 
-/// The empty one is among them: CouchDB's answer to a request for nothing.
-fn recordings() -> Vec<Recording> {
-    let file = include_str!("../fixtures/couchdb-3.5.2.json");
-    let exchanges: Vec<Value> = serde_json::from_str(file).unwrap();
-    let multipart = exchanges.iter().filter_map(|exchange| {
-        let response = &exchange["response"];
-        let content_type = response["headers"]["content-type"].as_str()?;
-        let body = match response["bodyBase64"].as_str() {
-            Some(body) => BASE64_STANDARD.decode(body).unwrap(),
-            None => response["body"].as_str()?.as_bytes().to_vec(),
-        };
-        content_type.starts_with("multipart/").then(|| Recording {
-            name: exchange["name"].as_str().unwrap_or_default().to_owned(),
-            content_type: content_type.to_owned(),
-            body,
-        })
-    });
-    let recordings: Vec<Recording> = multipart.collect();
-    assert_eq!(recordings.len(), 5, "recordings were lost");
+/// Loads all multipart responses, including the empty one that CouchDB sends for an empty request.
+fn load_recordings() -> Vec<Recording> {
+    let fixtures = include_str!("../fixtures/couchdb-3.5.2.json");
+    let exchanges: Vec<Value> = serde_json::from_str(fixtures).unwrap();
+    let recordings: Vec<Recording> = exchanges.iter().filter_map(extract_recording).collect();
+    assert_eq!(recordings.len(), 5, "wrong number of multipart recordings");
     recordings
 }
 
-fn full(recording: &Recording) -> Option<Reading> {
-    let reading = read(&recording.content_type, [&recording.body[..]]);
-    let empty = recording.body.is_empty();
-    assert_eq!(reading.result.is_err(), empty, "{}", recording.name);
-    (!empty).then_some(reading)
+/// Returns the response of a recorded HTTP exchange, or `None` if it is not multipart.
+fn extract_recording(exchange: &Value) -> Option<Recording> {
+    let response = &exchange["response"];
+    let content_type = response["headers"]["content-type"].as_str()?;
+    let body = match response["bodyBase64"].as_str() {
+        Some(encoded) => BASE64_STANDARD.decode(encoded).unwrap(),
+        None => response["body"].as_str()?.as_bytes().to_vec(),
+    };
+    content_type.starts_with("multipart/").then(|| Recording {
+        name: exchange["name"].as_str().unwrap_or_default().to_owned(),
+        content_type: content_type.to_owned(),
+        body,
+    })
+}
+
+/// Parses a recording as a single chunk. Asserts that parsing fails only for an empty body, and
+/// returns `None` in that case.
+fn parse_recording(recording: &Recording) -> Option<ParseOutput> {
+    let output = parse(&recording.content_type, [&recording.body[..]]);
+    let is_empty = recording.body.is_empty();
+    assert_eq!(output.result.is_err(), is_empty, "{}", recording.name);
+    (!is_empty).then_some(output)
 }
 
 #[test]
-fn every_cut_in_two_reads_alike() {
-    for recording in recordings() {
-        let Some(whole) = full(&recording) else {
+fn parses_identically_when_split_in_two_at_any_offset() {
+    for recording in load_recordings() {
+        let Some(expected) = parse_recording(&recording) else {
             continue;
         };
-        for at in 0..=recording.body.len() {
-            let (a, b) = recording.body.split_at(at);
-            let reading = read(&recording.content_type, [a, b]);
-            assert_eq!(reading, whole, "{} cut at {at}", recording.name);
+        for offset in 0..=recording.body.len() {
+            let (first, second) = recording.body.split_at(offset);
+            let output = parse(&recording.content_type, [first, second]);
+            assert_eq!(output, expected, "{} split at {offset}", recording.name);
         }
     }
 }
 
 #[test]
-fn bytes_one_by_one_and_random_chunks_read_alike() {
+fn parses_identically_with_fixed_and_random_chunk_sizes() {
     let mut runner = TestRunner::new(Config::with_cases(100));
-    for recording in recordings() {
-        let Some(whole) = full(&recording) else {
+    for recording in load_recordings() {
+        let Some(expected) = parse_recording(&recording) else {
             continue;
         };
-        let lengths = proptest::collection::vec(1usize..400, 1..12);
-        let check = |lengths: &[usize]| {
-            let reading = read(&recording.content_type, cut(&recording.body, lengths));
-            assert_eq!(reading, whole, "{} in {lengths:?}", recording.name);
+        let assert_same_output = |chunk_sizes: &[usize]| {
+            let chunks = split_into_chunks(&recording.body, chunk_sizes);
+            let output = parse(&recording.content_type, chunks);
+            assert_eq!(
+                output, expected,
+                "{} with chunk sizes {chunk_sizes:?}",
+                recording.name
+            );
         };
-        (1..100).for_each(|length| check(&[length]));
-        let run = runner.run(&lengths, |lengths| {
-            check(&lengths);
-            Ok(())
-        });
-        run.unwrap();
+        for chunk_size in 1..100 {
+            assert_same_output(&[chunk_size]);
+        }
+        let random_sizes = proptest::collection::vec(1usize..400, 1..12);
+        runner
+            .run(&random_sizes, |chunk_sizes| {
+                assert_same_output(&chunk_sizes);
+                Ok(())
+            })
+            .unwrap();
     }
 }
 
 #[test]
-fn every_cut_off_is_truncated() {
-    for recording in recordings() {
-        for end in 0..recording.body.len().saturating_sub(2) {
-            let reading = read(&recording.content_type, [&recording.body[..end]]);
-            assert_eq!(reading.result, Err(MultipartError::Truncated), "at {end}");
+fn reports_truncation_at_any_offset() {
+    for recording in load_recordings() {
+        // The final CRLF is optional, so the body is complete without it.
+        for len in 0..recording.body.len().saturating_sub("\r\n".len()) {
+            let output = parse(&recording.content_type, [&recording.body[..len]]);
+            assert_eq!(
+                output.result,
+                Err(MultipartError::Truncated),
+                "first {len} bytes"
+            );
         }
     }
 }
 
-/// The recording's request asked for these, the last of which does not exist.
+/// The recorded request lists five existing revisions, followed by one that does not exist.
 #[test]
-fn documents_attachments_and_errors_come_in_the_order_of_the_request() {
-    let recordings = recordings();
-    let mixed = recordings
-        .iter()
-        .find(|r| r.name == "bulk-get-multipart-mixed");
-    let reading = full(mixed.unwrap()).unwrap();
-    let story: Vec<String> = reading.seen.iter().map(tell).collect();
-    let attachment = |name, length, encoding| format!("{name} {length} {encoding:?}");
+fn emits_documents_attachments_and_errors_in_request_order() {
+    let recording = load_recordings()
+        .into_iter()
+        .find(|recording| recording.name == "bulk-get-multipart-mixed")
+        .unwrap();
+    let output = parse_recording(&recording).unwrap();
+    let descriptions: Vec<String> = output.items.iter().filter_map(describe_item).collect();
     let expected = [
-        "attached".to_owned(),
-        attachment("note.txt", 38, Some("gzip")),
-        attachment("pixel.bin", 10, None),
-        attachment("empty.txt", 20, Some("gzip")),
-        "end".into(),
-        "plain".into(),
-        "end".into(),
-        "attached-one".into(),
-        attachment("dir/a+b %é.txt", 28, Some("gzip")),
-        "end".into(),
-        "conflicted".into(),
-        "end".into(),
-        "gone".into(),
-        "end".into(),
-        "not_found".into(),
-        "End".into(),
+        "document attached",
+        "attachment note.txt, 38 bytes, encoding gzip",
+        "attachment pixel.bin, 10 bytes",
+        "attachment empty.txt, 20 bytes, encoding gzip",
+        "end of document",
+        "document plain",
+        "end of document",
+        "document attached-one",
+        "attachment dir/a+b %é.txt, 28 bytes, encoding gzip",
+        "end of document",
+        "document conflicted",
+        "end of document",
+        "document gone",
+        "end of document",
+        "error not_found",
+        "end of response",
     ];
-    let told: Vec<String> = story.into_iter().filter(|line| !line.is_empty()).collect();
-    assert_eq!(told, expected);
-    let pixel = reading.seen.iter().find_map(|seen| match seen {
-        Seen::Attachment(headers, data) if headers.content_encoding.is_none() => Some(data),
+    assert_eq!(descriptions, expected);
+
+    // `pixel.bin` is the only attachment that is not compressed.
+    let pixel_data = output.items.iter().find_map(|item| match item {
+        Item::Attachment(headers, data) if headers.content_encoding.is_none() => Some(data),
         _ => None,
     });
-    assert_eq!(pixel.unwrap(), b"\x00\x01\x02\xfa\xfb\r\n--\xff");
+    assert_eq!(pixel_data.unwrap(), b"\x00\x01\x02\xfa\xfb\r\n--\xff");
 }
 
-fn tell(seen: &Seen) -> String {
-    let field = |json: &[u8], name: &str| {
-        let json: Value = serde_json::from_slice(json).unwrap();
-        json[name].as_str().unwrap_or_default().to_owned()
+/// Returns a one-line description of `item`, or `None` for `AttachmentEnd`.
+fn describe_item(item: &Item) -> Option<String> {
+    let read_field = |json: &[u8], name: &str| {
+        let object: Value = serde_json::from_slice(json).unwrap();
+        object[name].as_str().unwrap_or_default().to_owned()
     };
-    match seen {
-        Seen::Document(json) => field(json, "_id"),
-        Seen::Error(json) => field(json, "error"),
-        Seen::Attachment(headers, data) => {
-            let name = headers.filename.as_deref().unwrap_or_default();
-            let encoding = headers.content_encoding.as_deref();
-            format!("{name} {} {encoding:?}", data.len())
+    let description = match item {
+        Item::Document(json) => format!("document {}", read_field(json, "_id")),
+        Item::Error(json) => format!("error {}", read_field(json, "error")),
+        Item::Attachment(headers, data) => {
+            let filename = headers.filename.as_deref().unwrap_or_default();
+            let summary = format!("attachment {filename}, {} bytes", data.len());
+            match &headers.content_encoding {
+                Some(encoding) => format!("{summary}, encoding {encoding}"),
+                None => summary,
+            }
         }
-        Seen::AttachmentEnd => String::new(),
-        Seen::DocumentEnd => "end".into(),
-        Seen::End => "End".into(),
-    }
+        Item::AttachmentEnd => return None,
+        Item::DocumentEnd => "end of document".to_owned(),
+        Item::End => "end of response".to_owned(),
+    };
+    Some(description)
 }
 
-/// The stream says the same of an attachment as the JSON entry it belongs to.
 #[test]
-fn attachments_are_those_that_their_document_names() {
-    let readings: Vec<Reading> = recordings().iter().filter_map(full).collect();
-    let mut compared = 0;
-    for seen in readings
-        .iter()
-        .flat_map(|reading| reading.seen.split(|seen| *seen == Seen::DocumentEnd))
-    {
-        let Some(Seen::Document(json)) = seen.first() else {
-            continue;
-        };
-        let json: Value = serde_json::from_slice(json).unwrap();
-        let follows: Vec<(&String, &Value)> = match json["_attachments"].as_object() {
-            Some(entries) => entries
-                .iter()
-                .filter(|(_, entry)| entry["follows"] == true)
-                .collect(),
-            None => Vec::new(),
-        };
-        let came = seen.iter().filter_map(|seen| match seen {
-            Seen::Attachment(headers, data) => Some((headers, data)),
-            _ => None,
-        });
-        let (headers, data): (Vec<_>, Vec<_>) = came.unzip();
-        let names: Vec<&str> = follows.iter().map(|(name, _)| name.as_str()).collect();
-        let files: Vec<Option<&str>> = headers.iter().map(|h| h.filename.as_deref()).collect();
-        for (place, entry) in match_attachments(&names, &files)
-            .unwrap()
-            .into_iter()
-            .enumerate()
-        {
-            let (name, entry) = follows[entry];
-            let stored = entry.get("encoded_length").unwrap_or(&entry["length"]);
-            assert_eq!(headers[place].filename.as_ref(), Some(name));
-            assert_eq!(
-                headers[place].content_type.as_deref(),
-                entry["content_type"].as_str()
-            );
-            assert_eq!(
-                headers[place].content_encoding.as_deref(),
-                entry["encoding"].as_str()
-            );
-            assert_eq!(Some(data[place].len() as u64), stored.as_u64());
-            compared += 1;
+fn attachment_parts_agree_with_their_entries_in_the_document() {
+    let mut attachment_count = 0;
+    for output in load_recordings().iter().filter_map(parse_recording) {
+        for document_items in output.items.split(|item| *item == Item::DocumentEnd) {
+            if let [Item::Document(json), attachment_items @ ..] = document_items {
+                attachment_count += assert_parts_match_entries(json, attachment_items);
+            }
         }
     }
-    assert_eq!(compared, 4 + 4 + 3);
+    // Three of the recordings contain attachments.
+    assert_eq!(attachment_count, 4 + 4 + 3);
+}
+
+/// Asserts that each attachment in `items` has the name, content type, encoding and length of its
+/// `_attachments` entry in `document_json`. Returns the number of attachments.
+fn assert_parts_match_entries(document_json: &[u8], items: &[Item]) -> usize {
+    let document: Value = serde_json::from_slice(document_json).unwrap();
+    let entries: Vec<(&String, &Value)> = document["_attachments"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(_, entry)| entry["follows"] == true)
+        .collect();
+    let parts: Vec<(&AttachmentHeaders, &Vec<u8>)> = items
+        .iter()
+        .filter_map(|item| match item {
+            Item::Attachment(headers, data) => Some((headers, data)),
+            _ => None,
+        })
+        .collect();
+
+    let entry_names: Vec<&str> = entries.iter().map(|(name, _)| name.as_str()).collect();
+    let filenames: Vec<Option<&str>> = parts
+        .iter()
+        .map(|(headers, _)| headers.filename.as_deref())
+        .collect();
+    let entry_indices = match_attachments(&entry_names, &filenames).unwrap();
+
+    for (part_index, &entry_index) in entry_indices.iter().enumerate() {
+        let (headers, data) = parts[part_index];
+        let (name, entry) = entries[entry_index];
+        let stored_length = entry.get("encoded_length").unwrap_or(&entry["length"]);
+        assert_eq!(headers.filename.as_ref(), Some(name));
+        assert_eq!(
+            headers.content_type.as_deref(),
+            entry["content_type"].as_str()
+        );
+        assert_eq!(
+            headers.content_encoding.as_deref(),
+            entry["encoding"].as_str()
+        );
+        assert_eq!(Some(data.len() as u64), stored_length.as_u64());
+    }
+    entry_indices.len()
 }
