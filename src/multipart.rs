@@ -58,7 +58,7 @@ use std::collections::VecDeque;
 
 use body::{Body, Role};
 use header::MediaType;
-use nesting::Nesting;
+use nesting::{Level, Nesting, PartContent};
 
 pub use error::MultipartError;
 pub use event::{AttachmentHeaders, ByteSpan, Event};
@@ -107,10 +107,7 @@ pub struct Parser {
 #[derive(Debug)]
 enum State {
     /// Skipping a preamble, or the epilogue of a nested multipart, up to the next delimiter.
-    ///
-    /// Only the preamble of the response may contain text. Anywhere else, text suggests that the
-    /// parser has lost track of the structure, so only whitespace is allowed.
-    SeekingDelimiter { whitespace_only: bool },
+    SeekingDelimiter(Skip),
     /// Reading the CRLF or `--` that follows a delimiter.
     Suffix(Suffix),
     /// Reading a part's headers. Holds the bytes so far, starting with the preceding CRLF.
@@ -121,6 +118,16 @@ enum State {
     Done,
     /// Parsing has failed. Further calls return the same error.
     Failed(MultipartError),
+}
+
+/// What may be skipped on the way to a delimiter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Skip {
+    /// Any bytes. This applies only to the preamble of the response.
+    Anything,
+    /// Whitespace only. This applies to the preamble and epilogue of a nested multipart, where
+    /// text would suggest that the parser has lost track of the structure.
+    Whitespace,
 }
 
 /// Progress through the bytes that follow a delimiter.
@@ -164,9 +171,7 @@ impl Parser {
         Ok(Self {
             limits,
             nesting: Nesting::new(&boundary)?,
-            state: State::SeekingDelimiter {
-                whitespace_only: false,
-            },
+            state: State::SeekingDelimiter(Skip::Anything),
             events: VecDeque::new(),
         })
     }
@@ -233,9 +238,7 @@ impl Parser {
     /// state out of `self`, so the caller must store the next one.
     fn step(&mut self, chunk: &[u8], offset: usize) -> StepResult {
         match std::mem::replace(&mut self.state, State::Done) {
-            State::SeekingDelimiter { whitespace_only } => {
-                self.seek_delimiter(whitespace_only, chunk, offset)
-            }
+            State::SeekingDelimiter(skip) => self.seek_delimiter(skip, chunk, offset),
             State::Suffix(suffix) => Ok((self.read_suffix(suffix, chunk[offset])?, offset + 1)),
             State::Headers(buffer) => self.read_headers(buffer, chunk, offset),
             State::Body(body) => self.read_body(body, chunk, offset),
@@ -244,19 +247,19 @@ impl Parser {
         }
     }
 
-    fn seek_delimiter(&mut self, whitespace_only: bool, chunk: &[u8], offset: usize) -> StepResult {
+    fn seek_delimiter(&mut self, skip: Skip, chunk: &[u8], offset: usize) -> StepResult {
         let delimiter = self.nesting.delimiter_mut();
         let scan = delimiter.scan(chunk, offset);
         let mut skipped = delimiter
             .prefix(scan.released_len)
             .iter()
             .chain(&chunk[scan.data]);
-        if whitespace_only && !skipped.all(u8::is_ascii_whitespace) {
+        if skip == Skip::Whitespace && !skipped.all(u8::is_ascii_whitespace) {
             return Err(MultipartError::StrayBytes);
         }
         Ok(match scan.delimiter_end {
             Some(end) => (State::Suffix(Suffix::Start), end),
-            None => (State::SeekingDelimiter { whitespace_only }, chunk.len()),
+            None => (State::SeekingDelimiter(skip), chunk.len()),
         })
     }
 
@@ -275,14 +278,16 @@ impl Parser {
 
     /// Handles a closing delimiter, which ends either a document or the whole response.
     fn close_multipart(&mut self) -> Result<State, MultipartError> {
-        if self.nesting.close_innermost()? {
-            self.events.push_back(Event::DocumentEnd);
-            return Ok(State::SeekingDelimiter {
-                whitespace_only: true,
-            });
+        match self.nesting.close_innermost()? {
+            Level::Nested => {
+                self.events.push_back(Event::DocumentEnd);
+                Ok(State::SeekingDelimiter(Skip::Whitespace))
+            }
+            Level::Outer => {
+                self.events.push_back(Event::End);
+                Ok(State::Done)
+            }
         }
-        self.events.push_back(Event::End);
-        Ok(State::Done)
     }
 
     fn read_headers(&mut self, mut buffer: Vec<u8>, chunk: &[u8], mut offset: usize) -> StepResult {
@@ -312,14 +317,12 @@ impl Parser {
             self.events.push_back(Event::AttachmentStart(headers));
             Role::Attachment
         } else {
-            let content_type = headers.content_type.unwrap_or_default();
+            let content_type = headers.content_type.ok_or(MultipartError::UnexpectedPart)?;
             let media_type = header::parse_content_type(&content_type)?;
-            let Some(role) = self.nesting.enter_part(media_type)? else {
-                return Ok(State::SeekingDelimiter {
-                    whitespace_only: true,
-                });
-            };
-            role
+            match self.nesting.enter_part(media_type)? {
+                PartContent::Body(role) => role,
+                PartContent::Multipart => return Ok(State::SeekingDelimiter(Skip::Whitespace)),
+            }
         };
         self.nesting.delimiter_mut().reset();
         let body = Body::new(role, content_length, self.limits.max_json_bytes);
@@ -332,8 +335,9 @@ impl Parser {
             // The declared length has been read, so the delimiter must come next.
             Some(0) => (offset..offset, delimiter.match_exact(chunk, offset)?),
             // Read up to the declared length without scanning.
-            Some(_) => {
-                let end = offset + body.consume_declared_length(chunk.len() - offset);
+            Some(remaining_bytes) => {
+                let available_bytes = (chunk.len() - offset) as u64;
+                let end = offset + remaining_bytes.min(available_bytes) as usize;
                 body.push_range(chunk, offset..end, &mut self.events)?;
                 return Ok((State::Body(body), end));
             }

@@ -44,17 +44,6 @@ impl Body {
         self.remaining_bytes
     }
 
-    /// Counts up to `available_bytes` toward the `Content-Length`, and returns how many of them
-    /// belong to this body. Returns 0 if the part has no `Content-Length`.
-    pub(super) fn consume_declared_length(&mut self, available_bytes: usize) -> usize {
-        let Some(remaining_bytes) = &mut self.remaining_bytes else {
-            return 0;
-        };
-        let consumed_bytes = (*remaining_bytes).min(available_bytes as u64);
-        *remaining_bytes -= consumed_bytes;
-        consumed_bytes as usize
-    }
-
     /// Appends bytes from earlier chunks that looked like the start of a delimiter but were data.
     pub(super) fn push_released(
         &mut self,
@@ -70,13 +59,17 @@ impl Body {
         Ok(())
     }
 
-    /// Appends `chunk[range]`. Attachment data is emitted as a range, without being copied.
+    /// Appends `chunk[range]`, which must not exceed [`Body::remaining_bytes`]. Attachment data is
+    /// emitted as a range, without being copied.
     pub(super) fn push_range(
         &mut self,
         chunk: &[u8],
         range: Range<usize>,
         events: &mut VecDeque<Event>,
     ) -> Result<(), MultipartError> {
+        if let Some(remaining_bytes) = &mut self.remaining_bytes {
+            *remaining_bytes -= range.len() as u64;
+        }
         if self.role != Role::Attachment {
             return self.buffer_json(&chunk[range]);
         }
@@ -99,8 +92,8 @@ impl Body {
                 events.push_back(Event::AttachmentEnd);
             }
             Role::Document => {
-                events.push_back(Event::Document(self.into_json(chunk, range)?));
-                events.push_back(Event::DocumentEnd);
+                let json = self.into_json(chunk, range)?;
+                events.extend([Event::Document(json), Event::DocumentEnd]);
             }
             Role::DocumentWithAttachments => {
                 events.push_back(Event::Document(self.into_json(chunk, range)?));

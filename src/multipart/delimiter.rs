@@ -43,10 +43,8 @@ impl Delimiter {
         if !is_printable || boundary.is_empty() || boundary.len() > MAX_BOUNDARY_BYTES {
             return Err(MultipartError::ContentType);
         }
-        let mut pattern = b"\r\n--".to_vec();
-        pattern.extend_from_slice(boundary.as_bytes());
         Ok(Self {
-            pattern,
+            pattern: format!("\r\n--{boundary}").into_bytes(),
             matched_len: 0,
         })
     }

@@ -26,22 +26,17 @@ pub(super) enum MediaType {
 /// Fails with [`MultipartError::ContentType`] if a multipart type has no boundary, and with
 /// [`MultipartError::BadHeader`] if a quoted parameter has no closing quote.
 pub(super) fn parse_content_type(content_type: &str) -> Result<MediaType, MultipartError> {
-    let (media_type, parameters) = split_before(content_type.as_bytes(), b";");
-    let media_type = media_type.trim_ascii();
-    if media_type.eq_ignore_ascii_case(b"application/json") {
-        let error = find_parameter(parameters, b"error")?;
-        return Ok(MediaType::Json {
-            is_error: error.is_some_and(|value| value == "true"),
-        });
+    let (media_type, parameters) = content_type.split_once(';').unwrap_or((content_type, ""));
+    let media_type = media_type.trim_ascii().to_ascii_lowercase();
+    if media_type == "application/json" {
+        let is_error = find_parameter(parameters, "error")?.as_deref() == Some("true");
+        return Ok(MediaType::Json { is_error });
     }
-    let (top_level_type, _) = split_before(media_type, b"/");
-    if !top_level_type.eq_ignore_ascii_case(b"multipart") {
+    if media_type.split('/').next() != Some("multipart") {
         return Ok(MediaType::Other);
     }
-    match find_parameter(parameters, b"boundary")? {
-        Some(boundary) => Ok(MediaType::Multipart { boundary }),
-        None => Err(MultipartError::ContentType),
-    }
+    let boundary = find_parameter(parameters, "boundary")?.ok_or(MultipartError::ContentType)?;
+    Ok(MediaType::Multipart { boundary })
 }
 
 /// Parses a part's headers, from the CRLF before the first one through [`END_OF_HEADERS`].
@@ -50,23 +45,21 @@ pub(super) fn parse_content_type(content_type: &str) -> Result<MediaType, Multip
 /// [`MultipartError::BadHeader`] if a line is malformed or a known header occurs twice.
 pub(super) fn parse_headers(raw_headers: &[u8]) -> Result<AttachmentHeaders, MultipartError> {
     let mut headers = AttachmentHeaders::default();
-    let mut has_disposition = false;
+    let mut disposition = None;
     for line in HeaderLines(raw_headers).filter(|line| !line.is_empty()) {
         let (name, value) = split_header_line(line)?;
-        let name_is = |expected: &[u8]| name.eq_ignore_ascii_case(expected);
-        if name_is(b"content-type") {
-            set_once(&mut headers.content_type, decode_utf8(value)?)?;
-        } else if name_is(b"content-encoding") {
-            set_once(&mut headers.content_encoding, decode_utf8(value)?)?;
-        } else if name_is(b"content-length") {
-            set_once(&mut headers.content_length, parse_content_length(value)?)?;
-        } else if name_is(b"content-disposition") {
-            if has_disposition {
-                return Err(MultipartError::BadHeader);
+        match name.to_ascii_lowercase().as_slice() {
+            b"content-type" => set_once(&mut headers.content_type, decode_utf8(value)?)?,
+            b"content-encoding" => set_once(&mut headers.content_encoding, decode_utf8(value)?)?,
+            b"content-length" => {
+                set_once(&mut headers.content_length, parse_content_length(value)?)?
             }
-            has_disposition = true;
-            headers.filename = parse_filename(value)?;
+            b"content-disposition" => set_once(&mut disposition, value)?,
+            _ => {}
         }
+    }
+    if let Some(disposition) = disposition {
+        headers.filename = parse_filename(disposition)?;
     }
     Ok(headers)
 }
@@ -140,58 +133,56 @@ fn parse_filename(disposition: &[u8]) -> Result<Option<String>, MultipartError> 
             let closing_quote = quoted.iter().rposition(|&byte| byte == b'"');
             &quoted[..closing_quote.ok_or(MultipartError::BadHeader)?]
         }
-        None => split_before(value, b";").0.trim_ascii(),
+        None => {
+            let end = value.iter().position(|&byte| byte == b';');
+            value[..end.unwrap_or(value.len())].trim_ascii()
+        }
     };
     decode_utf8(filename).map(Some)
 }
 
 /// Returns the unquoted value of the first parameter called `target_name`, ignoring case.
-/// `parameters` has the form `; name=value; name="value"`.
+/// `parameters` has the form `name=value; name="value"`.
 fn find_parameter(
-    mut parameters: &[u8],
-    target_name: &[u8],
+    mut parameters: &str,
+    target_name: &str,
 ) -> Result<Option<String>, MultipartError> {
-    while let [b';', parameter @ ..] = parameters {
-        let (name, after_name) = split_before(parameter, b";=");
-        let [b'=', raw_value @ ..] = after_name else {
-            parameters = after_name;
-            continue;
-        };
-        let (value, after_value) = match raw_value.trim_ascii_start() {
-            [b'"', quoted @ ..] => parse_quoted_string(quoted)?,
-            _ => {
-                let (token, after_token) = split_before(raw_value, b";");
-                (token.trim_ascii().to_vec(), after_token)
+    while let Some((before_equals, raw_value)) = parameters.split_once('=') {
+        // Skip any preceding parameters that have no value.
+        let name = before_equals
+            .rsplit_once(';')
+            .map_or(before_equals, |(_, name)| name);
+        let (value, after_value) = match raw_value.trim_ascii_start().strip_prefix('"') {
+            Some(quoted) => parse_quoted_string(quoted)?,
+            None => {
+                let end = raw_value.find(';').unwrap_or(raw_value.len());
+                (raw_value[..end].trim_ascii().to_owned(), &raw_value[end..])
             }
         };
         if name.trim_ascii().eq_ignore_ascii_case(target_name) {
-            return decode_utf8(&value).map(Some);
+            return Ok(Some(value));
         }
-        (_, parameters) = split_before(after_value, b";");
+        let Some((_, next_parameters)) = after_value.split_once(';') else {
+            break;
+        };
+        parameters = next_parameters;
     }
     Ok(None)
 }
 
 /// Parses a quoted string, starting just after its opening quote. Returns the unescaped value and
 /// the input after the closing quote.
-fn parse_quoted_string(mut input: &[u8]) -> Result<(Vec<u8>, &[u8]), MultipartError> {
-    let mut value = Vec::new();
-    loop {
-        match input {
-            [] => return Err(MultipartError::BadHeader),
-            [b'"', rest @ ..] => return Ok((value, rest)),
-            [b'\\', byte, rest @ ..] | [byte, rest @ ..] => {
-                value.push(*byte);
-                input = rest;
-            }
+fn parse_quoted_string(input: &str) -> Result<(String, &str), MultipartError> {
+    let mut value = String::new();
+    let mut characters = input.chars();
+    while let Some(character) = characters.next() {
+        match character {
+            '"' => return Ok((value, characters.as_str())),
+            '\\' => value.extend(characters.next()),
+            _ => value.push(character),
         }
     }
-}
-
-/// Splits `bytes` before the first of the `separators`. The second half is empty if none occurs.
-fn split_before<'a>(bytes: &'a [u8], separators: &[u8]) -> (&'a [u8], &'a [u8]) {
-    let index = bytes.iter().position(|byte| separators.contains(byte));
-    bytes.split_at(index.unwrap_or(bytes.len()))
+    Err(MultipartError::BadHeader)
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Matches the attachment parts of a document to the entries in its `_attachments` object.
 
+use std::collections::HashMap;
+
 use super::MultipartError;
 
 /// Returns, for each attachment part, the index of its entry in `entry_names`.
@@ -31,12 +33,12 @@ pub fn match_attachments(
         return Err(MultipartError::AttachmentCount);
     }
 
-    let find_entry = |filename: &Option<&str>| {
-        let name = (*filename)?;
-        unique_index(filenames.iter().copied(), name)?;
-        unique_index(entry_names.iter().copied().map(Some), name)
-    };
-    let matches_by_name: Vec<Option<usize>> = filenames.iter().map(find_entry).collect();
+    let unique_entries = index_unique_names(entry_names.iter().copied().map(Some));
+    let unique_parts = index_unique_names(filenames.iter().copied());
+    let mut matches_by_name = vec![None; filenames.len()];
+    for (filename, part_index) in unique_parts {
+        matches_by_name[part_index] = unique_entries.get(filename).copied();
+    }
     if let Some(entry_indices) = matches_by_name.iter().copied().collect() {
         return Ok(entry_indices);
     }
@@ -53,14 +55,22 @@ pub fn match_attachments(
     Ok((0..filenames.len()).collect())
 }
 
-/// Returns the index of `target` if it occurs exactly once in `names`. A linear search is enough
-/// for the few attachments of a document, and keeps map code out of the WebAssembly binary.
-fn unique_index<'a>(
-    mut names: impl Iterator<Item = Option<&'a str>>,
-    target: &str,
-) -> Option<usize> {
-    let index = names.position(|name| name == Some(target))?;
-    (!names.any(|name| name == Some(target))).then_some(index)
+/// Maps each name that occurs exactly once in `names` to its index.
+fn index_unique_names<'a>(names: impl Iterator<Item = Option<&'a str>>) -> HashMap<&'a str, usize> {
+    let mut indices = HashMap::new();
+    let mut duplicates = Vec::new();
+    for (index, name) in names.enumerate() {
+        let Some(name) = name else {
+            continue;
+        };
+        if indices.insert(name, index).is_some() {
+            duplicates.push(name);
+        }
+    }
+    for name in duplicates {
+        indices.remove(name);
+    }
+    indices
 }
 
 /// Returns `true` if JavaScript may treat `name` as an integer key and list it before other keys.

@@ -25,6 +25,24 @@ struct Related {
     has_json: bool,
 }
 
+/// The nesting level of a multipart body.
+#[derive(Debug)]
+pub(super) enum Level {
+    /// The response itself.
+    Outer,
+    /// The multipart that holds one document and its attachments.
+    Nested,
+}
+
+/// What follows the headers of a part.
+#[derive(Debug)]
+pub(super) enum PartContent {
+    /// A body that extends to the next delimiter.
+    Body(Role),
+    /// A nested multipart with its own boundary.
+    Multipart,
+}
+
 impl Nesting {
     pub(super) fn new(outer_boundary: &str) -> Result<Self, MultipartError> {
         let mut outer_delimiter = Delimiter::new(outer_boundary)?;
@@ -50,22 +68,22 @@ impl Nesting {
             .is_some_and(|related| related.has_json)
     }
 
-    /// Enters a part that is not an attachment. Returns its role, or `None` if the part opens a
-    /// nested multipart. Fails if `media_type` is not allowed at this position.
+    /// Enters a part that is not an attachment, and opens its nested multipart if it has one.
+    /// Fails if `media_type` is not allowed at this position.
     pub(super) fn enter_part(
         &mut self,
         media_type: MediaType,
-    ) -> Result<Option<Role>, MultipartError> {
+    ) -> Result<PartContent, MultipartError> {
         match (&mut self.related, media_type) {
-            (None, MediaType::Json { is_error: false }) => Ok(Some(Role::Document)),
-            (None, MediaType::Json { is_error: true }) => Ok(Some(Role::Error)),
+            (None, MediaType::Json { is_error: false }) => Ok(PartContent::Body(Role::Document)),
+            (None, MediaType::Json { is_error: true }) => Ok(PartContent::Body(Role::Error)),
             (None, MediaType::Multipart { boundary }) => {
                 self.open_related(&boundary)?;
-                Ok(None)
+                Ok(PartContent::Multipart)
             }
             (Some(related), MediaType::Json { is_error: false }) => {
                 related.has_json = true;
-                Ok(Some(Role::DocumentWithAttachments))
+                Ok(PartContent::Body(Role::DocumentWithAttachments))
             }
             (Some(_), MediaType::Multipart { .. }) => Err(MultipartError::TooDeep),
             _ => Err(MultipartError::UnexpectedPart),
@@ -86,15 +104,15 @@ impl Nesting {
         Ok(())
     }
 
-    /// Closes the innermost multipart and returns `true` if it was a nested one. Fails if a nested
-    /// multipart did not contain a document.
-    pub(super) fn close_innermost(&mut self) -> Result<bool, MultipartError> {
+    /// Closes the innermost multipart and returns its level. Fails if a nested multipart did not
+    /// contain a document.
+    pub(super) fn close_innermost(&mut self) -> Result<Level, MultipartError> {
         match self.related.take() {
-            None => Ok(false),
+            None => Ok(Level::Outer),
             Some(related) if !related.has_json => Err(MultipartError::UnexpectedPart),
             Some(_) => {
                 self.outer_delimiter.reset();
-                Ok(true)
+                Ok(Level::Nested)
             }
         }
     }
