@@ -15,9 +15,9 @@ pub struct Config {
     pub abort_grace_ms: u64,
     /// Until then (ms, on the clock of `now`) the server is known to have no
     /// `_bulk_get`, so all entries are left to the host; 0 where nothing is known.
-    pub single_until: u64,
+    pub bulk_get_disabled_until: u64,
     /// Until then it is known not to stream attachments.
-    pub piecewise_until: u64,
+    pub multipart_disabled_until: u64,
     /// Seed of the jitter between retries.
     pub seed: u64,
 }
@@ -29,8 +29,8 @@ impl Default for Config {
             max_buffer_bytes: 16 << 20,
             stall_ms: 20_000,
             abort_grace_ms: 0,
-            single_until: 0,
-            piecewise_until: 0,
+            bulk_get_disabled_until: 0,
+            multipart_disabled_until: 0,
             seed: 1,
         }
     }

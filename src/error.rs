@@ -3,9 +3,9 @@
 
 /// Why a request brought nothing usable.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub struct FetchError {
     /// What kind of failure it was.
-    pub kind: FailureKind,
+    pub kind: FetchErrorKind,
     /// HTTP status, 0 where there was no answer.
     pub status: u16,
     /// `Retry-After`, in ms, where the server sent one.
@@ -16,7 +16,7 @@ pub struct Failure {
 
 /// The kinds of failure that are treated differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FailureKind {
+pub enum FetchErrorKind {
     /// No answer: refused, reset, aborted by the network.
     Network,
     /// No byte in time.
@@ -31,9 +31,9 @@ pub enum FailureKind {
     Attachment,
 }
 
-impl Failure {
+impl FetchError {
     /// A failure without status or advice.
-    pub fn new(kind: FailureKind, reason: impl Into<String>) -> Self {
+    pub fn new(kind: FetchErrorKind, reason: impl Into<String>) -> Self {
         Self {
             kind,
             status: 0,
@@ -45,34 +45,34 @@ impl Failure {
     /// The stable code under which the host reports it: `fast_sync_` and the kind.
     pub fn code(&self) -> &'static str {
         match self.kind {
-            FailureKind::Network => "fast_sync_network",
-            FailureKind::Stalled => "fast_sync_stalled",
-            FailureKind::Status => "fast_sync_status",
-            FailureKind::BadJson => "fast_sync_bad_json",
-            FailureKind::BadShape => "fast_sync_bad_shape",
-            FailureKind::Attachment => "fast_sync_attachment",
+            FetchErrorKind::Network => "fast_sync_network",
+            FetchErrorKind::Stalled => "fast_sync_stalled",
+            FetchErrorKind::Status => "fast_sync_status",
+            FetchErrorKind::BadJson => "fast_sync_bad_json",
+            FetchErrorKind::BadShape => "fast_sync_bad_shape",
+            FetchErrorKind::Attachment => "fast_sync_attachment",
         }
     }
 
     /// The server asks for fewer requests.
     pub fn is_overload(&self) -> bool {
-        self.kind == FailureKind::Status && matches!(self.status, 429 | 503)
+        self.kind == FetchErrorKind::Status && matches!(self.status, 429 | 503)
             || self.retry_after.is_some()
     }
 
     /// The request was too much at once, or its answer for a proxy: a smaller one may
     /// pass.
-    pub fn wants_smaller(&self) -> bool {
-        self.kind == FailureKind::Stalled || matches!(self.status, 413 | 502 | 504)
+    pub fn should_split_batch(&self) -> bool {
+        self.kind == FetchErrorKind::Stalled || matches!(self.status, 413 | 502 | 504)
     }
 
     /// Whether the same request is worth sending again. After a timeout it is not: each
     /// try would take as long.
     pub fn is_retryable(&self) -> bool {
         match self.kind {
-            FailureKind::Stalled | FailureKind::Attachment => false,
-            FailureKind::Status => matches!(self.status, 408 | 413 | 425 | 429 | 500 | 502..),
-            FailureKind::Network | FailureKind::BadJson | FailureKind::BadShape => true,
+            FetchErrorKind::Stalled | FetchErrorKind::Attachment => false,
+            FetchErrorKind::Status => matches!(self.status, 408 | 413 | 425 | 429 | 500 | 502..),
+            FetchErrorKind::Network | FetchErrorKind::BadJson | FetchErrorKind::BadShape => true,
         }
     }
 }

@@ -10,7 +10,6 @@
 pub mod config;
 pub mod error;
 pub mod multipart;
-mod pace;
 pub mod planner;
 pub mod request;
 pub mod stats;

@@ -6,25 +6,26 @@
 //! want -> request -> answer, or failure -> taken, in the order wanted
 //! ```
 
-mod answers;
-mod failures;
-mod line;
-mod polls;
-mod sizes;
-mod slices;
-mod streams;
-mod takes;
-mod wants;
+mod bandwidth;
+mod batch_size;
+mod batching;
+mod capabilities;
+mod congestion;
+mod delivery;
+mod queue;
+mod responses;
+mod retry;
+mod scheduler;
 
-use self::line::Line;
-use self::polls::Flight;
-use self::sizes::Sizes;
-use self::streams::Streams;
-pub use self::takes::{Taken, Takes};
-use self::wants::Wants;
+use self::bandwidth::BandwidthEstimator;
+use self::batch_size::BatchSizer;
+use self::capabilities::MultipartSupport;
+use self::congestion::CongestionController;
+pub use self::delivery::{CompletedBatch, Taken};
+use self::queue::RevisionQueue;
+use self::scheduler::InFlightRequest;
 use crate::config::Config;
-use crate::error::Failure;
-use crate::pace::Pace;
+use crate::error::FetchError;
 use crate::request::RequestId;
 use crate::stats::Stats;
 
@@ -37,15 +38,15 @@ const IDLE: u32 = 3;
 #[derive(Debug)]
 pub struct Planner {
     config: Config,
-    wants: Wants,
-    sizes: Sizes,
-    streams: Streams,
-    line: Line,
-    pace: Pace,
+    queue: RevisionQueue,
+    batch_sizer: BatchSizer,
+    multipart: MultipartSupport,
+    bandwidth: BandwidthEstimator,
+    congestion: CongestionController,
     /// The source rejected the credentials.
-    refusal: Option<Failure>,
+    auth_error: Option<FetchError>,
     /// A handful, in the order in which they left.
-    flights: Vec<Flight>,
+    in_flight: Vec<InFlightRequest>,
     next_request: u32,
     /// The server is CouchDB; not known before it said so.
     couch: Option<bool>,
@@ -66,22 +67,22 @@ impl Planner {
     /// Nothing is wanted yet.
     pub fn new(config: Config) -> Self {
         Self {
-            wants: Wants::default(),
-            sizes: Sizes::new(),
-            streams: Streams::new(config.piecewise_until),
-            line: Line::default(),
-            pace: Pace::new(config.max_concurrency, IDLE),
-            refusal: None,
-            flights: Vec::new(),
+            queue: RevisionQueue::default(),
+            batch_sizer: BatchSizer::new(),
+            multipart: MultipartSupport::new(config.multipart_disabled_until),
+            bandwidth: BandwidthEstimator::default(),
+            congestion: CongestionController::new(config.max_concurrency, IDLE),
+            auth_error: None,
+            in_flight: Vec::new(),
             next_request: 0,
             couch: None,
-            suspended_until: config.single_until,
+            suspended_until: config.bulk_get_disabled_until,
             answered_at: 0,
             consecutive_failures: 0,
             polled_at: 0,
             seed: config.seed | 1,
             stats: Stats {
-                piecewise_until: config.piecewise_until,
+                multipart_disabled_until: config.multipart_disabled_until,
                 ..Stats::default()
             },
             config,
@@ -90,41 +91,41 @@ impl Planner {
 
     /// The server said whether it is CouchDB: parameters that others may not know
     /// can be used from now on, or cannot. Until then, nothing is asked for.
-    pub fn handle_identity(&mut self, couch: bool) {
+    pub fn handle_server_type(&mut self, couch: bool) {
         self.couch = Some(couch);
         if !couch {
             // Stock never asks a server for attachments with their documents.
-            self.streams.until = u64::MAX;
+            self.multipart.until = u64::MAX;
         }
     }
 
     /// The source told its size: an expectation of bytes per document.
-    pub fn handle_expectation(&mut self, bytes_per_doc: f64) {
-        self.sizes.expect(bytes_per_doc);
+    pub fn handle_average_doc_size(&mut self, bytes_per_doc: f64) {
+        self.batch_sizer.expect(bytes_per_doc);
     }
 
     /// So many more revisions are wanted.
-    pub fn want(&mut self, count: u32) {
-        (0..count).for_each(|_| self.wants.push());
+    pub fn enqueue(&mut self, count: u32) {
+        (0..count).for_each(|_| self.queue.push());
     }
 
     /// Bytes of an answer arrived: it has not stalled. None where they came on
     /// connections that are not the planner's.
     pub fn handle_progress(&mut self, id: RequestId, bytes: u64, now: u64) {
-        let Some(flight) = self.flight(id) else {
+        let Some(request) = self.request(id) else {
             return;
         };
-        flight.seen_at = now;
-        flight.received += bytes;
+        request.seen_at = now;
+        request.received += bytes;
         if bytes > 0 {
-            flight.begun = true;
-            self.line.received(bytes, now);
+            request.begun = true;
+            self.bandwidth.received(bytes, now);
         }
     }
 
     /// It left, and nobody gave it up.
     pub fn is_under_way(&self, id: RequestId) -> bool {
-        self.flights.iter().any(|flight| flight.id == id)
+        self.in_flight.iter().any(|request| request.id == id)
     }
 
     /// Figures of the run so far.

@@ -12,19 +12,19 @@ pub struct Request {
     /// Its name, to be handed back with the answer.
     pub id: RequestId,
     /// In the order in which the results are expected. Never empty.
-    pub entries: Vec<u32>,
+    pub revisions: Vec<u32>,
     /// How.
-    pub params: Params,
+    pub params: BulkGetParams,
 }
 
 /// The parameters of one request. `_bulk_get` takes them for the whole request, so
 /// they are chosen by what its entries need at most.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Params {
+pub struct BulkGetParams {
     /// Leaves below the revision may answer for it.
     pub latest: bool,
     /// One replica's answer is enough (`r=1`).
-    pub one_replica: bool,
+    pub single_replica: bool,
     /// With the attachments' bytes: in one stream with the documents.
     pub attachments: bool,
     /// With the attachments' bytes, but those one by one: the server does not
@@ -32,16 +32,16 @@ pub struct Params {
     pub piecewise: bool,
 }
 
-impl Params {
+impl BulkGetParams {
     /// Documents and their attachments in one answer.
-    pub fn is_stream(&self) -> bool {
+    pub fn is_multipart(&self) -> bool {
         self.attachments && !self.piecewise
     }
 }
 
 /// What came of one entry of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum RevisionResult {
     /// Its document, or with `latest` several.
     Found {
         /// It has attachments; so many of their bytes this answer did not carry.

@@ -15,10 +15,10 @@ pub struct Stats {
     /// Most bytes that were buffered at once, as measured and expected.
     pub peak_buffer_bytes: u64,
     /// Revisions that the source no longer had.
-    pub gone: u64,
+    pub missing: u64,
     /// Until then (ms, on the planner's clock) the server is assumed not to stream
     /// attachments; 0 if it does.
-    pub piecewise_until: u64,
+    pub multipart_disabled_until: u64,
 }
 
 impl Stats {
@@ -30,8 +30,8 @@ impl Stats {
             ("retries", self.retries),
             ("docsMs", self.docs_ms),
             ("peakBufferBytes", self.peak_buffer_bytes),
-            ("gone", self.gone),
-            ("piecewiseUntil", self.piecewise_until),
+            ("gone", self.missing),
+            ("piecewiseUntil", self.multipart_disabled_until),
         ]
     }
 }

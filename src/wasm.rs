@@ -1,12 +1,12 @@
 //! The only export: [`Engine`], the documents of one source.
 
-mod ask;
-mod attachments;
+mod convert;
 mod driver;
 mod host;
 mod http;
-mod pending;
-mod settings;
+mod multipart_reader;
+mod request_task;
+mod runtime;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -41,7 +41,7 @@ impl Engine {
     /// With `config` (see `settings`). Nothing is asked before [`identity`](Self::identity).
     #[wasm_bindgen(constructor)]
     pub fn new(config: &JsValue, host: Host) -> Engine {
-        let driver = Driver::new(settings::config(config), settings::remote(config), host);
+        let driver = Driver::new(convert::config(config), convert::remote(config), host);
         Engine {
             driver: Rc::new(RefCell::new(driver)),
         }
@@ -49,19 +49,19 @@ impl Engine {
 
     /// The source said whether it is CouchDB.
     pub fn identity(&self, couch: bool) {
-        self.driver.borrow_mut().planner.handle_identity(couch);
+        self.driver.borrow_mut().planner.handle_server_type(couch);
         driver::pump(&self.driver);
     }
 
     /// The source's own figure of bytes per document.
     pub fn expect(&self, bytes_per_doc: f64) {
         let planner = &mut self.driver.borrow_mut().planner;
-        planner.handle_expectation(bytes_per_doc);
+        planner.handle_average_doc_size(bytes_per_doc);
     }
 
     /// So many more revisions are wanted.
     pub fn want(&self, count: u32) {
-        self.driver.borrow_mut().planner.want(count);
+        self.driver.borrow_mut().planner.enqueue(count);
         driver::pump(&self.driver);
     }
 

@@ -8,13 +8,13 @@ use js_sys::{Array, Promise, Uint32Array};
 use wasm_bindgen::prelude::*;
 use web_sys::AbortSignal;
 
-use super::ask::{Asking, News};
 use super::host::{Host, now};
-use super::http::Remote;
-use super::pending::{Aborts, Deferred, Timer, spawn};
+use super::http::Endpoint;
+use super::request_task::{RequestTask, ResponseEvent};
+use super::runtime::{AbortRegistry, Deferred, Timer, spawn};
 use crate::config::Config;
-use crate::error::{Failure, FailureKind};
-use crate::planner::{Planner, Taken, Takes};
+use crate::error::{FetchError, FetchErrorKind};
+use crate::planner::{CompletedBatch, Planner, Taken};
 use crate::request::Request;
 
 /// CouchDB's reason for a failed login (`couch_httpd_auth`).
@@ -22,9 +22,9 @@ const WRONG_PASSWORD: &str = "Name or password is incorrect.";
 
 pub(super) struct Driver {
     pub(super) planner: Planner,
-    remote: Rc<Remote>,
+    remote: Rc<Endpoint>,
     host: Host,
-    aborts: Aborts,
+    aborts: AbortRegistry,
     /// Nothing is asked any more.
     cancelled: bool,
     /// How many are waited for, and whether for all of them.
@@ -33,12 +33,12 @@ pub(super) struct Driver {
 }
 
 impl Driver {
-    pub(super) fn new(config: Config, remote: Remote, host: Host) -> Self {
+    pub(super) fn new(config: Config, remote: Endpoint, host: Host) -> Self {
         Self {
             planner: Planner::new(config),
             remote: Rc::new(remote),
             host,
-            aborts: Aborts::default(),
+            aborts: AbortRegistry::default(),
             cancelled: false,
             taking: None,
             timer: Timer::default(),
@@ -50,7 +50,7 @@ impl Driver {
         self.timer.clear();
         self.aborts.abort_all();
         if let Some((_, _, deferred)) = self.taking.take() {
-            deferred.reject(&Failure::new(FailureKind::Network, "cancelled"));
+            deferred.reject(&FetchError::new(FetchErrorKind::Network, "cancelled"));
         }
     }
 
@@ -59,7 +59,7 @@ impl Driver {
         let Some((count, all, deferred)) = self.taking.take() else {
             return false;
         };
-        match self.planner.take(count, all) {
+        match self.planner.poll_batch(count, all) {
             Taken::Pending => {
                 self.taking = Some((count, all, deferred));
                 return false;
@@ -71,11 +71,11 @@ impl Driver {
     }
 }
 
-fn flat(takes: &Takes) -> Array {
+fn flat(takes: &CompletedBatch) -> Array {
     let numbers = |numbers: &[u32]| JsValue::from(Uint32Array::from(numbers));
     Array::of3(
         &takes.count.into(),
-        &numbers(&takes.gone),
+        &numbers(&takes.missing),
         &numbers(&takes.failed),
     )
 }
@@ -120,24 +120,27 @@ async fn carry_out(driver: Rc<RefCell<Driver>>, request: Request, signal: AbortS
         let inner = driver.borrow();
         let again = driver.clone();
         let tell = move |news| match news {
-            News::Queued(queued) => {
+            ResponseEvent::Queued(queued) => {
                 again.borrow_mut().planner.handle_queued(id, queued, now());
                 pump(&again);
             }
-            News::Bytes(bytes) => {
+            ResponseEvent::Bytes(bytes) => {
                 // The planner may be the one that is reading this very answer.
                 if let Ok(mut inner) = again.try_borrow_mut() {
                     inner.planner.handle_progress(id, bytes, now());
                 }
             }
-            News::Answers(answers) => {
-                again.borrow_mut().planner.handle_docs(id, &answers, now());
+            ResponseEvent::Answers(answers) => {
+                again
+                    .borrow_mut()
+                    .planner
+                    .handle_results(id, &answers, now());
                 pump(&again);
             }
         };
         // Cloned, so that nothing is borrowed while the host runs.
         let host: Host = JsValue::from(&inner.host).unchecked_into();
-        Asking::new(host, inner.remote.clone(), request, signal, Box::new(tell))
+        RequestTask::new(host, inner.remote.clone(), request, signal, Box::new(tell))
     };
     let answered = asking.answered().await;
     {
@@ -145,13 +148,13 @@ async fn carry_out(driver: Rc<RefCell<Driver>>, request: Request, signal: AbortS
         match answered {
             Ok(()) => {
                 inner.aborts.remove(id);
-                inner.planner.handle_docs_end(id, now());
+                inner.planner.handle_response_end(id, now());
             }
             // A wrong password is not sent again, because CouchDB locks accounts. Any other 401
             // may come from a gateway that accepts the fallback's requests.
             Err(failure) if failure.status == 401 && failure.reason.ends_with(WRONG_PASSWORD) => {
                 inner.aborts.abort_all();
-                inner.planner.handle_refusal(failure);
+                inner.planner.handle_auth_failure(failure);
             }
             Err(failure) => {
                 // What is left of a broken answer keeps no connection.

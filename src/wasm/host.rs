@@ -5,7 +5,7 @@ use js_sys::{Float64Array, Function, Object, Promise, Reflect, Uint8Array};
 use wasm_bindgen::prelude::*;
 use web_sys::AbortSignal;
 
-use crate::error::Failure;
+use crate::error::FetchError;
 
 #[wasm_bindgen]
 extern "C" {
@@ -143,7 +143,7 @@ pub(super) fn set(object: &JsValue, name: &str, value: &JsValue) {
 }
 
 /// What a promise of the engine rejects with.
-pub(super) fn rejection(failure: &Failure) -> JsValue {
+pub(super) fn rejection(failure: &FetchError) -> JsValue {
     let code = failure.code();
     let kind = code.strip_prefix("fast_sync_").unwrap_or(code);
     let retry_after = failure.retry_after.map(|wait| wait as f64);
@@ -157,7 +157,7 @@ pub(super) fn rejection(failure: &Failure) -> JsValue {
 }
 
 /// The words of something that was thrown.
-pub(super) fn words(thrown: &JsValue) -> String {
+pub(super) fn error_message(thrown: &JsValue) -> String {
     let reason = [get(thrown, "reason"), get(thrown, "message")];
     reason
         .iter()

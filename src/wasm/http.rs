@@ -6,8 +6,8 @@ use js_sys::{Function, Promise};
 use wasm_bindgen::prelude::*;
 use web_sys::{AbortSignal, RequestCredentials, RequestInit};
 
-use super::host::{Host, get, number, number_of, string, words};
-use crate::error::{Failure, FailureKind};
+use super::host::{Host, error_message, get, number, number_of, string};
+use crate::error::{FetchError, FetchErrorKind};
 
 #[wasm_bindgen]
 extern "C" {
@@ -23,7 +23,7 @@ extern "C" {
 
 /// Where a database is, and how it is reached.
 #[derive(Clone, Debug)]
-pub(super) struct Remote {
+pub(super) struct Endpoint {
     /// The database's URL with its final slash, without credentials.
     pub(super) base: String,
     /// What stock would send, `Authorization` among them.
@@ -33,7 +33,7 @@ pub(super) struct Remote {
 }
 
 /// One request.
-pub(super) struct Call<'a> {
+pub(super) struct HttpRequest<'a> {
     pub(super) path: &'a str,
     /// JSON text.
     pub(super) body: JsValue,
@@ -45,21 +45,21 @@ pub(super) struct Call<'a> {
 }
 
 /// JSON that came.
-pub(super) struct Json {
+pub(super) struct ParsedResponse {
     pub(super) value: JsValue,
     /// A stream broke off: what `value` holds came before.
-    pub(super) cut: Option<Failure>,
+    pub(super) cut: Option<FetchError>,
 }
 
-impl Json {
+impl ParsedResponse {
     pub(super) fn of(value: JsValue) -> Self {
         Self { value, cut: None }
     }
 }
 
-impl Remote {
+impl Endpoint {
     /// A promise of the response.
-    pub(super) fn send(&self, host: &Host, call: &Call<'_>) -> Result<Promise, JsValue> {
+    pub(super) fn send(&self, host: &Host, call: &HttpRequest<'_>) -> Result<Promise, JsValue> {
         let accept = if call.stream {
             "multipart/mixed"
         } else {
@@ -94,15 +94,15 @@ pub(super) fn is_multipart(response: &JsValue) -> bool {
 }
 
 /// What the text of a response says.
-pub(super) fn json(response: &JsValue, text: &JsValue) -> Result<Json, Failure> {
+pub(super) fn json(response: &JsValue, text: &JsValue) -> Result<ParsedResponse, FetchError> {
     let status = number_of(response, "status") as u16;
     let parsed = parse(text).ok();
     match parsed {
-        Some(value) if (200..300).contains(&status) => Ok(Json::of(value)),
-        None if (200..300).contains(&status) => Err(Failure {
+        Some(value) if (200..300).contains(&status) => Ok(ParsedResponse::of(value)),
+        None if (200..300).contains(&status) => Err(FetchError {
             status,
-            ..Failure::new(
-                FailureKind::BadJson,
+            ..FetchError::new(
+                FetchErrorKind::BadJson,
                 "the answer is not JSON, or was cut short",
             )
         }),
@@ -111,34 +111,34 @@ pub(super) fn json(response: &JsValue, text: &JsValue) -> Result<Json, Failure> 
 }
 
 /// `fetch` rejected, or the body broke off.
-pub(super) fn network(thrown: &JsValue) -> Failure {
-    Failure::new(FailureKind::Network, words(thrown))
+pub(super) fn network(thrown: &JsValue) -> FetchError {
+    FetchError::new(FetchErrorKind::Network, error_message(thrown))
 }
 
 /// What PouchDB threw that had an answer.
-pub(super) fn failure_of(status: u16, thrown: &JsValue) -> Failure {
-    Failure {
+pub(super) fn failure_of(status: u16, thrown: &JsValue) -> FetchError {
+    FetchError {
         status,
-        ..Failure::new(FailureKind::Status, words(thrown))
+        ..FetchError::new(FetchErrorKind::Status, error_message(thrown))
     }
 }
 
 /// A status that is no success. A 4xx without JSON is a proxy's word, not
 /// CouchDB's: it may be another one next time.
-fn refusal(status: u16, body: Option<JsValue>, retry_after: Option<u64>) -> Failure {
+fn refusal(status: u16, body: Option<JsValue>, retry_after: Option<u64>) -> FetchError {
     let word = |name| body.as_ref().and_then(|body| get(body, name).as_string());
     let error = word("error");
     let may_pass = error.is_none() && !matches!(status, 401 | 403 | 408 | 413 | 429 | 500..);
     let kind = if may_pass {
-        FailureKind::BadJson
+        FetchErrorKind::BadJson
     } else {
-        FailureKind::Status
+        FetchErrorKind::Status
     };
     let reason = match error {
         Some(error) => String::from_iter([&*error, ": ", &word("reason").unwrap_or_default()]),
         None => String::from_iter(["status ", &string(&status.into())]),
     };
-    Failure {
+    FetchError {
         kind,
         status,
         retry_after,

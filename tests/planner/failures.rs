@@ -1,127 +1,140 @@
-//! What is retried, and what is left to the host's fallback.
+//! Tests of which failures the planner retries, and which it leaves to the host's fallback.
 
 use pouchdb_fast_sync::config::Config;
-use pouchdb_fast_sync::error::Failure;
+use pouchdb_fast_sync::error::FetchError;
 use pouchdb_fast_sync::planner::Taken;
-use pouchdb_fast_sync::request::Answer;
+use pouchdb_fast_sync::request::RevisionResult;
 
-use crate::support::{Desk, FOUND, reset, status};
+use crate::support::{FOUND, Harness, network_error, status_error};
 
 #[test]
-fn persistent_failures_leave_all_entries_to_the_host_after_few_requests() {
-    for failure in [
-        status(403),
-        status(404),
-        status(429),
-        status(500),
-        status(502),
-        reset(),
+fn fails_all_revisions_after_a_few_requests_if_errors_persist() {
+    for error in [
+        status_error(403),
+        status_error(404),
+        status_error(429),
+        status_error(500),
+        status_error(502),
+        network_error(),
     ] {
-        let mut desk = Desk::new(Config::default(), 500);
-        let requests = desk.serve(|_| Some(failure.clone()));
-        assert!(requests < 20, "{failure:?}: {requests}");
-        assert_eq!(desk.take(500, true).unwrap().failed.len(), 500);
+        let mut harness = Harness::new(Config::default(), 500);
+        let request_count = harness.serve(|_| Some(error.clone()));
+        assert!(request_count < 20, "{error:?}: {request_count} requests");
+        assert_eq!(harness.poll_batch(500, true).unwrap().failed.len(), 500);
     }
 }
 
 #[test]
-fn documents_that_arrived_before_the_failures_are_kept() {
-    let mut desk = Desk::new(Config::default(), 500);
-    let first = desk.next().unwrap();
-    desk.answer(&first, 100);
-    desk.serve(|_| Some(status(500)));
-    let failed = desk.take(500, true).unwrap().failed;
-    assert!(failed.into_iter().eq(first.entries.len() as u32..500));
+fn keeps_documents_that_arrived_before_the_failures() {
+    let mut harness = Harness::new(Config::default(), 500);
+    let first_request = harness.wait_for_request().unwrap();
+    harness.respond(&first_request, 100);
+    harness.serve(|_| Some(status_error(500)));
+    let failed = harness.poll_batch(500, true).unwrap().failed;
+    assert!(
+        failed
+            .into_iter()
+            .eq(first_request.revisions.len() as u32..500)
+    );
 }
 
 #[test]
-fn requests_resume_after_a_suspension() {
-    let mut desk = Desk::new(Config::default(), 10);
-    desk.serve(|_| Some(reset()));
-    desk.want(1);
-    assert_eq!(desk.next(), None);
-    desk.now += 60_000;
-    desk.want(1);
-    assert_eq!(desk.ask_one().entries, [11]);
+fn resumes_requests_after_the_circuit_breaker_closes() {
+    let mut harness = Harness::new(Config::default(), 10);
+    harness.serve(|_| Some(network_error()));
+    harness.planner.enqueue(1);
+    assert_eq!(harness.wait_for_request(), None);
+    harness.now += 60_000;
+    harness.planner.enqueue(1);
+    assert_eq!(harness.expect_one_request().revisions, [11]);
 }
 
 #[test]
-fn a_single_bad_entry_does_not_suspend_requests() {
-    let mut desk = Desk::new(Config::default(), 1);
-    desk.serve(|_| Some(status(403)));
-    desk.want(1);
-    assert_eq!(desk.ask_one().entries, [1]);
+fn keeps_the_circuit_breaker_closed_if_a_single_revision_fails() {
+    let mut harness = Harness::new(Config::default(), 1);
+    harness.serve(|_| Some(status_error(403)));
+    harness.planner.enqueue(1);
+    assert_eq!(harness.expect_one_request().revisions, [1]);
 }
 
 #[test]
-fn what_came_of_an_answer_that_broke_off_is_not_asked_for_again() {
-    let mut desk = Desk::new(Config::default(), 10);
-    let first = desk.ask_one();
-    desk.come(&first, 100, 4, |_| FOUND);
-    desk.fail(&first, reset());
-    assert_eq!(desk.next().unwrap().entries, [4, 5, 6, 7, 8, 9]);
+fn retries_only_the_remaining_revisions_of_a_truncated_response() {
+    let mut harness = Harness::new(Config::default(), 10);
+    let first_request = harness.expect_one_request();
+    harness.respond_partially(&first_request, 100, 4, |_| FOUND);
+    harness.fail(&first_request, network_error());
+    assert_eq!(
+        harness.wait_for_request().unwrap().revisions,
+        [4, 5, 6, 7, 8, 9]
+    );
 }
 
 #[test]
-fn a_request_that_is_too_large_is_halved() {
-    let mut desk = Desk::new(Config::default(), 100);
-    desk.serve(|request| (request.entries.len() > 30).then(|| status(413)));
-    assert_eq!(desk.take(100, true).unwrap().failed, []);
+fn halves_a_request_that_is_too_large() {
+    let mut harness = Harness::new(Config::default(), 100);
+    harness.serve(|request| (request.revisions.len() > 30).then(|| status_error(413)));
+    assert_eq!(harness.poll_batch(100, true).unwrap().failed, []);
 }
 
 #[test]
-fn a_request_that_ignores_the_abort_gets_one_grace_period() {
+fn gives_a_timed_out_request_one_grace_period() {
     let config = Config {
         abort_grace_ms: 5_000,
         ..Config::default()
     };
-    for responds in [true, false] {
-        let mut desk = Desk::new(config.clone(), 1);
-        let request = desk.ask_one();
-        desk.now = desk.planner.poll_timeout().unwrap();
-        assert_eq!(desk.planner.handle_timeout(desk.now), [request.id]);
-        if responds {
-            desk.answer(&request, 100);
+    for responds_late in [true, false] {
+        let mut harness = Harness::new(config.clone(), 1);
+        let request = harness.expect_one_request();
+        harness.now = harness.planner.poll_timeout().unwrap();
+        assert_eq!(harness.planner.handle_timeout(harness.now), [request.id]);
+        if responds_late {
+            harness.respond(&request, 100);
         }
-        assert_eq!(desk.next(), None);
-        assert_eq!(desk.take(1, true).unwrap().failed.is_empty(), responds);
+        assert_eq!(harness.wait_for_request(), None);
+        assert_eq!(
+            harness.poll_batch(1, true).unwrap().failed.is_empty(),
+            responds_late
+        );
     }
 }
 
 #[test]
-fn an_overloaded_server_is_asked_nothing_until_the_time_it_named() {
-    let mut desk = Desk::new(Config::default(), 10);
-    let first = desk.ask_one();
-    let failure = Failure {
+fn sends_no_request_until_retry_after_has_elapsed() {
+    let mut harness = Harness::new(Config::default(), 10);
+    let first_request = harness.expect_one_request();
+    let error = FetchError {
         retry_after: Some(7_000),
-        ..status(429)
+        ..status_error(429)
     };
-    desk.fail(&first, failure);
-    let failed_at = desk.now;
-    assert_eq!(desk.next().unwrap().entries.len(), 10);
-    assert_eq!(desk.now, failed_at + 7_000);
+    harness.fail(&first_request, error);
+    let failed_at = harness.now;
+    assert_eq!(harness.wait_for_request().unwrap().revisions.len(), 10);
+    assert_eq!(harness.now, failed_at + 7_000);
 }
 
 #[test]
-fn entries_with_errors_of_their_own_are_repeated_without_the_others() {
-    let mut desk = Desk::new(Config::default(), 10);
-    for entries in [10, 1, 1] {
-        let request = desk.next().unwrap();
-        assert_eq!(request.entries.len(), entries);
-        desk.answer_with(&request, 100, |entry| match entry {
-            5 => Answer::Error,
+fn retries_only_the_revisions_that_returned_an_error() {
+    let mut harness = Harness::new(Config::default(), 10);
+    for expected_count in [10, 1, 1] {
+        let request = harness.wait_for_request().unwrap();
+        assert_eq!(request.revisions.len(), expected_count);
+        harness.respond_with(&request, 100, |revision| match revision {
+            5 => RevisionResult::Error,
             _ => FOUND,
         });
     }
-    assert_eq!(desk.next(), None);
-    assert_eq!(desk.take(10, true).unwrap().failed, [5]);
+    assert_eq!(harness.wait_for_request(), None);
+    assert_eq!(harness.poll_batch(10, true).unwrap().failed, [5]);
 }
 
 #[test]
-fn refused_credentials_are_not_sent_again() {
-    let mut desk = Desk::new(Config::default(), 500);
-    desk.ask();
-    desk.planner.handle_refusal(status(401));
-    assert_eq!(desk.next(), None);
-    assert_eq!(desk.planner.take(500, false), Taken::Failed(status(401)));
+fn sends_no_request_after_an_authentication_failure() {
+    let mut harness = Harness::new(Config::default(), 500);
+    harness.poll_requests();
+    harness.planner.handle_auth_failure(status_error(401));
+    assert_eq!(harness.wait_for_request(), None);
+    assert_eq!(
+        harness.planner.poll_batch(500, false),
+        Taken::Failed(status_error(401))
+    );
 }

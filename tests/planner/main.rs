@@ -1,7 +1,7 @@
-//! What the planner does, one behaviour a test: the tests' names tell the story.
-//! What has to be true of every run is in `tests/oracle`.
+//! Example-based tests of the planner, one behavior per test. Invariants that must hold for every
+//! run are tested in `tests/simulation`.
 
-mod asking;
+mod delivery;
 mod failures;
+mod scheduling;
 mod support;
-mod taking;

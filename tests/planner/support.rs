@@ -1,45 +1,40 @@
-//! A planner, and a hand that feeds it: what the driver does, step by step.
+//! A test harness that drives the planner step by step on a fake clock.
 
 use pouchdb_fast_sync::config::Config;
-use pouchdb_fast_sync::error::{Failure, FailureKind};
-use pouchdb_fast_sync::planner::{Planner, Taken, Takes};
-use pouchdb_fast_sync::request::{Answer, Request};
+use pouchdb_fast_sync::error::{FetchError, FetchErrorKind};
+use pouchdb_fast_sync::planner::{CompletedBatch, Planner, Taken};
+use pouchdb_fast_sync::request::{Request, RevisionResult};
 
-pub(crate) const FOUND: Answer = Answer::Found { attached: None };
+pub(crate) const FOUND: RevisionResult = RevisionResult::Found { attached: None };
 
-pub(crate) struct Desk {
+pub(crate) struct Harness {
     pub(crate) planner: Planner,
     pub(crate) now: u64,
 }
 
-impl Desk {
-    /// So many revisions are wanted of a CouchDB.
-    pub(crate) fn new(config: Config, wants: usize) -> Self {
+impl Harness {
+    /// Creates a planner for a CouchDB source and enqueues `revision_count` revisions.
+    pub(crate) fn new(config: Config, revision_count: u32) -> Self {
         let mut planner = Planner::new(config);
-        planner.handle_identity(true);
-        let mut desk = Self { planner, now: 1 };
-        desk.want(wants);
-        desk
+        planner.handle_server_type(true);
+        planner.enqueue(revision_count);
+        Self { planner, now: 1 }
     }
 
-    pub(crate) fn want(&mut self, count: usize) {
-        self.planner.want(count as u32);
-    }
-
-    /// All requests that may leave now.
-    pub(crate) fn ask(&mut self) -> Vec<Request> {
+    /// Returns all requests that can be sent now.
+    pub(crate) fn poll_requests(&mut self) -> Vec<Request> {
         std::iter::from_fn(|| self.planner.poll_request(self.now)).collect()
     }
 
-    /// The one request that may leave now.
-    pub(crate) fn ask_one(&mut self) -> Request {
-        let mut asked = self.ask();
-        assert_eq!(asked.len(), 1, "{asked:?}");
-        asked.remove(0)
+    /// Asserts that exactly one request can be sent now, and returns it.
+    pub(crate) fn expect_one_request(&mut self) -> Request {
+        let mut requests = self.poll_requests();
+        assert_eq!(requests.len(), 1, "{requests:?}");
+        requests.remove(0)
     }
 
-    /// The clock goes on until a request leaves.
-    pub(crate) fn next(&mut self) -> Option<Request> {
+    /// Advances the clock until a request can be sent. Returns `None` if no timeout is left.
+    pub(crate) fn wait_for_request(&mut self) -> Option<Request> {
         loop {
             if let Some(request) = self.planner.poll_request(self.now) {
                 return Some(request);
@@ -49,77 +44,90 @@ impl Desk {
         }
     }
 
-    /// A document of so many bytes for every entry.
-    pub(crate) fn answer(&mut self, request: &Request, each: u64) {
-        self.answer_with(request, each, |_| FOUND);
+    /// Completes `request` with a document of `doc_bytes` bytes for every revision.
+    pub(crate) fn respond(&mut self, request: &Request, doc_bytes: u64) {
+        self.respond_with(request, doc_bytes, |_| FOUND);
     }
 
-    pub(crate) fn answer_with(
+    /// Completes `request` with the result that `result_for` returns for each revision.
+    pub(crate) fn respond_with(
         &mut self,
         request: &Request,
-        each: u64,
-        answer: impl Fn(u32) -> Answer,
+        doc_bytes: u64,
+        result_for: impl Fn(u32) -> RevisionResult,
     ) {
-        self.come(request, each, request.entries.len(), answer);
-        self.planner.handle_docs_end(request.id, self.now);
+        self.respond_partially(request, doc_bytes, request.revisions.len(), result_for);
+        self.planner.handle_response_end(request.id, self.now);
     }
 
-    /// The first of them come.
-    pub(crate) fn come(
+    /// Reports results for the first `result_count` revisions and leaves the response open.
+    pub(crate) fn respond_partially(
         &mut self,
         request: &Request,
-        each: u64,
-        count: usize,
-        answer: impl Fn(u32) -> Answer,
+        doc_bytes: u64,
+        result_count: usize,
+        result_for: impl Fn(u32) -> RevisionResult,
     ) {
         self.now += 1;
-        let answers: Vec<_> = request.entries[..count]
+        let results: Vec<_> = request.revisions[..result_count]
             .iter()
-            .map(|&entry| answer(entry))
+            .map(|&revision| result_for(revision))
             .collect();
-        let bytes = each * count as u64;
+        let bytes = doc_bytes * result_count as u64;
         self.planner.handle_progress(request.id, bytes, self.now);
-        self.planner.handle_docs(request.id, &answers, self.now);
+        self.planner.handle_results(request.id, &results, self.now);
     }
 
-    pub(crate) fn fail(&mut self, request: &Request, failure: Failure) {
+    pub(crate) fn fail(&mut self, request: &Request, error: FetchError) {
         self.now += 1;
-        self.planner.handle_failure(request.id, failure, self.now);
+        self.planner.handle_failure(request.id, error, self.now);
     }
 
-    /// Answers everything, and fails what `refuses` says; how many requests that took.
-    pub(crate) fn serve(&mut self, refuses: impl Fn(&Request) -> Option<Failure>) -> usize {
-        let mut count = 0;
-        while let Some(request) = self.next() {
-            count += 1;
-            match refuses(&request) {
-                Some(failure) => self.fail(&request, failure),
-                None => self.answer(&request, 100),
+    /// Responds to requests until the planner sends no more, and returns how many it sent. A
+    /// request fails if `error_for` returns an error for it.
+    pub(crate) fn serve(&mut self, error_for: impl Fn(&Request) -> Option<FetchError>) -> usize {
+        let mut request_count = 0;
+        while let Some(request) = self.wait_for_request() {
+            request_count += 1;
+            match error_for(&request) {
+                Some(error) => self.fail(&request, error),
+                None => self.respond(&request, 100),
             }
         }
-        count
+        request_count
     }
 
-    pub(crate) fn take(&mut self, most: usize, all: bool) -> Option<Takes> {
-        match self.planner.take(most, all) {
-            Taken::Some(takes) => Some(takes),
+    /// Returns the next batch if one is ready. Panics if the planner reports an error.
+    pub(crate) fn poll_batch(
+        &mut self,
+        max_revisions: usize,
+        wait_for_all: bool,
+    ) -> Option<CompletedBatch> {
+        match self.planner.poll_batch(max_revisions, wait_for_all) {
+            Taken::Some(batch) => Some(batch),
             Taken::Pending => None,
-            Taken::Failed(failure) => panic!("{failure:?}"),
+            Taken::Failed(error) => panic!("{error:?}"),
         }
     }
 
-    pub(crate) fn count(&mut self, most: usize, all: bool) -> Option<u32> {
-        self.take(most, all).map(|takes| takes.count)
+    /// Like [`Self::poll_batch`], but returns only the number of revisions in the batch.
+    pub(crate) fn poll_batch_size(
+        &mut self,
+        max_revisions: usize,
+        wait_for_all: bool,
+    ) -> Option<u32> {
+        self.poll_batch(max_revisions, wait_for_all)
+            .map(|batch| batch.count)
     }
 }
 
-pub(crate) fn status(status: u16) -> Failure {
-    Failure {
+pub(crate) fn status_error(status: u16) -> FetchError {
+    FetchError {
         status,
-        ..Failure::new(FailureKind::Status, "no")
+        ..FetchError::new(FetchErrorKind::Status, "request failed")
     }
 }
 
-pub(crate) fn reset() -> Failure {
-    Failure::new(FailureKind::Network, "reset")
+pub(crate) fn network_error() -> FetchError {
+    FetchError::new(FetchErrorKind::Network, "connection reset")
 }

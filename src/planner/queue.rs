@@ -6,7 +6,7 @@ use std::ops::{Index, IndexMut};
 
 /// What an entry is asked for next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Depth {
+pub(super) enum FetchMode {
     /// The revision itself, from any replica.
     Plain,
     /// It answered "missing": its leaves, from a quorum. CouchDB's replicas may
@@ -14,25 +14,25 @@ pub(super) enum Depth {
     /// on in its leaves only.
     Latest,
     /// The document came without the bytes of its attachments: now with them.
-    Attached,
+    WithAttachments,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum State {
+pub(super) enum RevisionState {
     /// For a request.
     Waiting,
-    Asked,
+    InFlight,
     Ready,
     /// The server has it no more, and no leaf below it.
-    Gone,
+    Missing,
     /// Left to the host's fallback.
     Failed,
 }
 
 #[derive(Debug)]
-pub(super) struct Want {
-    pub(super) state: State,
-    pub(super) depth: Depth,
+pub(super) struct QueuedRevision {
+    pub(super) state: RevisionState,
+    pub(super) depth: FetchMode,
     /// Its leaves answered for it, and are to answer again.
     pub(super) by_leaves: bool,
     /// Of what came, or is expected with its attachments; 0 where nothing is known.
@@ -44,13 +44,13 @@ pub(super) struct Want {
     pub(super) not_before: u64,
 }
 
-impl Want {
+impl QueuedRevision {
     pub(super) fn is_settled(&self) -> bool {
-        !matches!(self.state, State::Waiting | State::Asked)
+        !matches!(self.state, RevisionState::Waiting | RevisionState::InFlight)
     }
 
     pub(super) fn is_due(&self, now: u64) -> bool {
-        self.state == State::Waiting && self.not_before <= now
+        self.state == RevisionState::Waiting && self.not_before <= now
     }
 
     /// One request can ask for both.
@@ -61,19 +61,19 @@ impl Want {
 
 /// Those that were not taken, under their numbers.
 #[derive(Debug, Default)]
-pub(super) struct Wants {
+pub(super) struct RevisionQueue {
     /// The number of the first.
     first: u32,
-    all: VecDeque<Want>,
+    all: VecDeque<QueuedRevision>,
     /// Of documents that are here.
     pub(super) ready_bytes: u64,
 }
 
-impl Wants {
+impl RevisionQueue {
     pub(super) fn push(&mut self) {
-        self.all.push_back(Want {
-            state: State::Waiting,
-            depth: Depth::Plain,
+        self.all.push_back(QueuedRevision {
+            state: RevisionState::Waiting,
+            depth: FetchMode::Plain,
             by_leaves: false,
             bytes: 0,
             tries: 0,
@@ -83,44 +83,44 @@ impl Wants {
     }
 
     /// In order, each with its number.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &Want)> + Clone {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &QueuedRevision)> + Clone {
         (self.first..).zip(&self.all)
     }
 
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Want> {
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut QueuedRevision> {
         self.all.iter_mut()
     }
 
     /// Takes the first one.
-    pub(super) fn pop(&mut self) -> Option<(u32, Want)> {
-        let want = self.all.pop_front()?;
-        if want.state == State::Ready {
-            self.ready_bytes -= want.bytes;
+    pub(super) fn pop(&mut self) -> Option<(u32, QueuedRevision)> {
+        let revision = self.all.pop_front()?;
+        if revision.state == RevisionState::Ready {
+            self.ready_bytes -= revision.bytes;
         }
         self.first += 1;
-        Some((self.first - 1, want))
+        Some((self.first - 1, revision))
     }
 
     /// Its documents are here.
     pub(super) fn ready(&mut self, entry: u32, bytes: u64) {
         self.ready_bytes += bytes;
-        let want = &mut self[entry];
-        want.bytes = bytes;
-        want.state = State::Ready;
+        let revision = &mut self[entry];
+        revision.bytes = bytes;
+        revision.state = RevisionState::Ready;
     }
 }
 
 /// An entry that is in a request cannot be taken, so its number is there.
-impl Index<u32> for Wants {
-    type Output = Want;
+impl Index<u32> for RevisionQueue {
+    type Output = QueuedRevision;
 
-    fn index(&self, entry: u32) -> &Want {
+    fn index(&self, entry: u32) -> &QueuedRevision {
         &self.all[(entry - self.first) as usize]
     }
 }
 
-impl IndexMut<u32> for Wants {
-    fn index_mut(&mut self, entry: u32) -> &mut Want {
+impl IndexMut<u32> for RevisionQueue {
+    fn index_mut(&mut self, entry: u32) -> &mut QueuedRevision {
         &mut self.all[(entry - self.first) as usize]
     }
 }

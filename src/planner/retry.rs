@@ -3,9 +3,9 @@
 //! itself sends, and isolates bad documents (`js/documents/methods.js`).
 
 use super::Planner;
-use super::polls::Flight;
-use super::wants::State;
-use crate::error::{Failure, FailureKind};
+use super::queue::RevisionState;
+use super::scheduler::InFlightRequest;
+use crate::error::{FetchError, FetchErrorKind};
 use crate::request::RequestId;
 
 /// Failed tries after which an entry is given up.
@@ -21,71 +21,76 @@ const RETRY_MS: u64 = 200;
 
 impl Planner {
     /// The source refuses whoever asks: nothing is asked for any more.
-    pub fn handle_refusal(&mut self, failure: Failure) {
-        self.refusal = Some(failure);
+    pub fn handle_auth_failure(&mut self, error: FetchError) {
+        self.auth_error = Some(error);
     }
 
     /// A request failed, perhaps after some of its documents.
-    pub fn handle_failure(&mut self, id: RequestId, mut failure: Failure, now: u64) {
-        let Some(flight) = self.land(id, now) else {
+    pub fn handle_failure(&mut self, id: RequestId, mut error: FetchError, now: u64) {
+        let Some(request) = self.land(id, now) else {
             return;
         };
         self.stats.failures += 1;
         self.reseed();
-        if flight.entries.is_empty() {
+        if request.revisions.is_empty() {
             return;
         }
-        if flight.timed_out {
-            failure.kind = FailureKind::Stalled;
+        if request.timed_out {
+            error.kind = FetchErrorKind::Stalled;
         }
-        let made_progress = flight.came.0 > 0;
-        if made_progress || failure.wants_smaller() {
-            let requested = flight.came.0 + flight.entries.len();
-            self.sizes.too_much(requested, !failure.wants_smaller());
+        let made_progress = request.came.0 > 0;
+        if made_progress || error.should_split_batch() {
+            let requested = request.came.0 + request.revisions.len();
+            self.batch_sizer
+                .shrink(requested, !error.should_split_batch());
         }
-        for &entry in &flight.entries {
-            self.wants[entry].state = State::Waiting;
+        for &entry in &request.revisions {
+            self.queue[entry].state = RevisionState::Waiting;
         }
         self.stats.retries += 1;
-        if flight.params.is_stream() {
+        if request.params.is_multipart() {
             if made_progress {
-                self.streams.worked();
+                self.multipart.worked();
             }
-            self.streams.failed(&failure, now);
-            if self.streams.are_refused(now) {
-                self.stats.piecewise_until = self.streams.until;
+            self.multipart.failed(&error, now);
+            if self.multipart.are_refused(now) {
+                self.stats.multipart_disabled_until = self.multipart.until;
                 return;
             }
         }
-        self.schedule_retry(&flight, &failure, now);
+        self.schedule_retry(&request, &error, now);
     }
 
-    fn schedule_retry(&mut self, flight: &Flight, failure: &Failure, now: u64) {
+    fn schedule_retry(&mut self, request: &InFlightRequest, error: &FetchError, now: u64) {
         // A response that broke off says nothing about the entries after the break.
-        let broke_off = flight.came.0 > 0 || failure.kind == FailureKind::Attachment;
-        let tried = if broke_off { 1 } else { flight.entries.len() };
-        let entries = &flight.entries[..tried];
-        let not_before = if failure.is_overload() {
-            self.pace
-                .overloaded(failure.status, failure.retry_after, now)
+        let broke_off = request.came.0 > 0 || error.kind == FetchErrorKind::Attachment;
+        let tried = if broke_off {
+            1
         } else {
-            self.pace.stumbled(now);
-            now + self.wait(self.wants[entries[0]].tries + 1)
+            request.revisions.len()
         };
-        for &entry in entries {
-            let want = &mut self.wants[entry];
-            if failure.is_overload() {
-                want.throttled += 1;
+        let revisions = &request.revisions[..tried];
+        let not_before = if error.is_overload() {
+            self.congestion
+                .on_throttled(error.status, error.retry_after, now)
+        } else {
+            self.congestion.on_failure(now);
+            now + self.wait(self.queue[revisions[0]].tries + 1)
+        };
+        for &entry in revisions {
+            let revision = &mut self.queue[entry];
+            if error.is_overload() {
+                revision.throttled += 1;
             } else {
-                want.tries += 1;
+                revision.tries += 1;
             }
-            if !failure.is_retryable() || want.throttled >= MAX_THROTTLED_TRIES {
-                want.tries = MAX_TRIES;
+            if !error.is_retryable() || revision.throttled >= MAX_THROTTLED_TRIES {
+                revision.tries = MAX_TRIES;
             }
-            want.not_before = not_before;
+            revision.not_before = not_before;
         }
-        let is_exhausted = self.wants[entries[0]].tries >= MAX_TRIES;
-        let others_succeed = self.answered_at > flight.sent_at;
+        let is_exhausted = self.queue[revisions[0]].tries >= MAX_TRIES;
+        let others_succeed = self.answered_at > request.sent_at;
         let batches_fail = is_exhausted && tried > 1 && !others_succeed;
         self.consecutive_failures += 1;
         if batches_fail || self.consecutive_failures >= MAX_CONSECUTIVE_FAILURES {
@@ -97,13 +102,13 @@ impl Planner {
     /// Gives up the entries that will not be requested again. This waits for their backoff
     /// and for `Retry-After`, because the host requests them immediately.
     pub(super) fn give_up_exhausted(&mut self, now: u64) {
-        if self.pace.hold_until(now).is_some() {
+        if self.congestion.hold_until(now).is_some() {
             return;
         }
         let is_suspended = now < self.suspended_until;
-        for want in self.wants.iter_mut() {
-            if want.is_due(now) && (is_suspended || want.tries >= MAX_TRIES) {
-                want.state = State::Failed;
+        for revision in self.queue.iter_mut() {
+            if revision.is_due(now) && (is_suspended || revision.tries >= MAX_TRIES) {
+                revision.state = RevisionState::Failed;
             }
         }
     }

@@ -2,8 +2,8 @@
 //! requests that brought it.
 
 use super::Planner;
-use super::wants::State;
-use crate::error::Failure;
+use super::queue::RevisionState;
+use crate::error::FetchError;
 
 /// Entries that are worth a write, though more are to come: it goes on while the rest
 /// arrives.
@@ -15,11 +15,11 @@ const WORTH_MS: f64 = 500.0;
 
 /// Entries that were taken.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Takes {
+pub struct CompletedBatch {
     /// How many, from the first that was not taken before.
     pub count: u32,
     /// Of them, those that the source has no more.
-    pub gone: Vec<u32>,
+    pub missing: Vec<u32>,
     /// Of them, those that are left to the host's fallback.
     pub failed: Vec<u32>,
 }
@@ -28,57 +28,57 @@ pub struct Takes {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Taken {
     /// Here they are.
-    Some(Takes),
+    Some(CompletedBatch),
     /// Not yet.
     Pending,
     /// The source rejected the credentials.
-    Failed(Failure),
+    Failed(FetchError),
 }
 
 impl Planner {
     /// The next entries, `most` at most; `all`: when they are all there, or as many as the
     /// memory holds. To be asked after [`poll_request`](Self::poll_request) had none.
-    pub fn take(&mut self, most: usize, all: bool) -> Taken {
+    pub fn poll_batch(&mut self, most: usize, all: bool) -> Taken {
         let half = self.config.max_buffer_bytes / 2;
         let (mut count, mut bytes, mut full) = (0, 0, false);
-        for (_, want) in self.wants.iter().take(most) {
-            let own = if want.state == State::Ready {
-                want.bytes
+        for (_, revision) in self.queue.iter().take(most) {
+            let own = if revision.state == RevisionState::Ready {
+                revision.bytes
             } else {
                 0
             };
             full = count > 0 && bytes + own > half;
-            if full || !want.is_settled() {
+            if full || !revision.is_settled() {
                 break;
             }
             count += 1;
             bytes += own;
         }
-        let refusal = self.refusal.as_ref();
+        let auth_error = self.auth_error.as_ref();
         if count == 0 {
-            return refusal.cloned().map_or(Taken::Pending, Taken::Failed);
+            return auth_error.cloned().map_or(Taken::Pending, Taken::Failed);
         }
         // Nothing more comes before some of it is taken, or not soon.
-        let rests = self.flights.is_empty() && (!all || self.poll_timeout().is_none());
+        let rests = self.in_flight.is_empty() && (!all || self.poll_timeout().is_none());
         let worth = !all && count >= self.worth();
-        let whole = count == most.min(self.wants.iter().count());
-        if !(full || rests || worth || whole || refusal.is_some()) {
+        let whole = count == most.min(self.queue.iter().count());
+        if !(full || rests || worth || whole || auth_error.is_some()) {
             return Taken::Pending;
         }
         Taken::Some(self.pop(count))
     }
 
-    fn pop(&mut self, count: usize) -> Takes {
-        let mut takes = Takes::default();
-        for (entry, want) in std::iter::from_fn(|| self.wants.pop()).take(count) {
-            match want.state {
-                State::Gone => takes.gone.push(entry),
-                State::Failed => takes.failed.push(entry),
+    fn pop(&mut self, count: usize) -> CompletedBatch {
+        let mut takes = CompletedBatch::default();
+        for (entry, revision) in std::iter::from_fn(|| self.queue.pop()).take(count) {
+            match revision.state {
+                RevisionState::Missing => takes.missing.push(entry),
+                RevisionState::Failed => takes.failed.push(entry),
                 _ => {}
             }
             takes.count += 1;
         }
-        self.stats.gone += takes.gone.len() as u64;
+        self.stats.missing += takes.missing.len() as u64;
         self.stats.taken += u64::from(takes.count);
         takes
     }
@@ -90,8 +90,12 @@ impl Planner {
         } else {
             WORTH
         };
-        match self.line.is_slow() {
-            true => worth.min(self.sizes.fitting(self.line.carries(WORTH_MS)).max(1)),
+        match self.bandwidth.is_slow() {
+            true => worth.min(
+                self.batch_sizer
+                    .fitting(self.bandwidth.bytes_within(WORTH_MS))
+                    .max(1),
+            ),
             false => worth,
         }
     }

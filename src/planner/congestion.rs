@@ -21,21 +21,21 @@ const GAP_LEFT_AFTER_503: f64 = 0.9;
 
 /// The window of requests in flight.
 #[derive(Clone, Debug)]
-pub(crate) struct Pace {
+pub(crate) struct CongestionController {
     window: f64,
     most: f64,
     hold_until: Option<u64>,
     overloads: u32,
     /// When there was trouble last.
-    troubled: Option<u64>,
+    last_failure_at: Option<u64>,
     /// Least time (ms) between two requests, and what a success leaves of it.
-    gap: f64,
+    min_request_interval: f64,
     gap_left: f64,
     /// When the last one left.
     sent_at: u64,
 }
 
-impl Pace {
+impl CongestionController {
     /// A window of `most` requests at most. It begins with as many as there are
     /// idle connections: a new one costs a round trip.
     pub(crate) fn new(most: u32, idle: u32) -> Self {
@@ -45,8 +45,8 @@ impl Pace {
             most,
             hold_until: None,
             overloads: 0,
-            troubled: None,
-            gap: 0.0,
+            last_failure_at: None,
+            min_request_interval: 0.0,
             gap_left: GAP_LEFT,
             sent_at: 0,
         }
@@ -58,7 +58,11 @@ impl Pace {
             return 0;
         }
         let room = (self.window as usize).saturating_sub(in_flight);
-        if self.gap > 0.0 { room.min(1) } else { room }
+        if self.min_request_interval > 0.0 {
+            room.min(1)
+        } else {
+            room
+        }
     }
 
     /// A request leaves.
@@ -68,17 +72,17 @@ impl Pace {
 
     /// When a hold ends, if there is one.
     pub(crate) fn hold_until(&self, now: u64) -> Option<u64> {
-        let next = self.sent_at + self.gap as u64;
+        let next = self.sent_at + self.min_request_interval as u64;
         let until = self.hold_until.map_or(next, |held| held.max(next));
         (now < until).then_some(until)
     }
 
     /// A request was answered.
-    pub(crate) fn succeeded(&mut self) {
+    pub(crate) fn on_success(&mut self) {
         self.overloads = 0;
-        self.gap *= self.gap_left;
+        self.min_request_interval *= self.gap_left;
         // Until there was trouble, each success is worth a request more.
-        let step = if self.troubled.is_some() {
+        let step = if self.last_failure_at.is_some() {
             1.0 / self.window
         } else {
             1.0
@@ -87,12 +91,13 @@ impl Pace {
     }
 
     /// The server asked for less, by a 429 or a 503. Returns when the request may be repeated.
-    pub(crate) fn overloaded(&mut self, status: u16, retry_after: Option<u64>, now: u64) -> u64 {
+    pub(crate) fn on_throttled(&mut self, status: u16, retry_after: Option<u64>, now: u64) -> u64 {
         // Answers to requests that left together are one sign, not several.
         if self.hold_until.is_none_or(|until| now >= until) {
-            self.stumbled(now);
+            self.on_failure(now);
             self.overloads += 1;
-            self.gap = (self.gap * 2.0).clamp(FIRST_GAP_MS, LONGEST_GAP_MS);
+            self.min_request_interval =
+                (self.min_request_interval * 2.0).clamp(FIRST_GAP_MS, LONGEST_GAP_MS);
             self.gap_left = if status == 429 {
                 GAP_LEFT
             } else {
@@ -110,9 +115,9 @@ impl Pace {
     }
 
     /// A request stalled or failed: go on more carefully, without a pause.
-    pub(crate) fn stumbled(&mut self, now: u64) {
+    pub(crate) fn on_failure(&mut self, now: u64) {
         let same = |last| now < last + ONE_CAUSE_MS;
-        if self.troubled.replace(now).is_some_and(same) {
+        if self.last_failure_at.replace(now).is_some_and(same) {
             return;
         }
         self.window = (self.window / 2.0).max(1.0);
@@ -125,35 +130,35 @@ mod tests {
 
     #[test]
     fn an_overloaded_server_gets_one_request_at_a_time_after_the_time_it_named() {
-        let mut pace = Pace::new(6, 3);
-        pace.succeeded();
-        assert_eq!(pace.room(0, 0), 4);
-        assert_eq!(pace.overloaded(429, Some(2_000), 100), 2_100);
-        assert_eq!(pace.room(0, 2_099), 0);
-        assert_eq!(pace.room(0, 2_100), 1);
-        pace.sent(2_100);
-        assert_eq!(pace.room(1, 2_200), 0);
-        assert_eq!(pace.hold_until(2_200), Some(2_225));
-        assert_eq!(pace.room(1, 2_225), 1);
+        let mut congestion = CongestionController::new(6, 3);
+        congestion.on_success();
+        assert_eq!(congestion.room(0, 0), 4);
+        assert_eq!(congestion.on_throttled(429, Some(2_000), 100), 2_100);
+        assert_eq!(congestion.room(0, 2_099), 0);
+        assert_eq!(congestion.room(0, 2_100), 1);
+        congestion.sent(2_100);
+        assert_eq!(congestion.room(1, 2_200), 0);
+        assert_eq!(congestion.hold_until(2_200), Some(2_225));
+        assert_eq!(congestion.room(1, 2_225), 1);
     }
 
     #[test]
     fn answers_of_one_burst_halve_once() {
-        let mut pace = Pace::new(6, 3);
+        let mut congestion = CongestionController::new(6, 3);
         for _ in 0..4 {
-            pace.overloaded(429, None, 0);
+            congestion.on_throttled(429, None, 0);
         }
-        assert_eq!(pace.room(0, 500), 1);
+        assert_eq!(congestion.room(0, 500), 1);
     }
 
     #[test]
     fn a_server_that_was_gone_for_a_moment_is_soon_asked_at_full_pace() {
         for (status, successes) in [(503, 30), (429, 600)] {
-            let mut pace = Pace::new(6, 3);
-            pace.overloaded(status, None, 0);
+            let mut congestion = CongestionController::new(6, 3);
+            congestion.on_throttled(status, None, 0);
             let mut count = 0;
-            while pace.gap > 10.0 {
-                pace.succeeded();
+            while congestion.min_request_interval > 10.0 {
+                congestion.on_success();
                 count += 1;
             }
             assert!(
@@ -165,15 +170,18 @@ mod tests {
 
     #[test]
     fn success_never_grows_beyond_the_bound() {
-        let mut pace = Pace::new(3, 3);
+        let mut congestion = CongestionController::new(3, 3);
         for _ in 0..100 {
-            pace.succeeded();
+            congestion.on_success();
         }
-        assert_eq!(pace.room(0, 0), 3);
+        assert_eq!(congestion.room(0, 0), 3);
     }
 
     #[test]
     fn a_hold_is_never_longer_than_a_minute() {
-        assert_eq!(Pace::new(1, 3).overloaded(429, Some(3_600_000), 0), 60_000);
+        assert_eq!(
+            CongestionController::new(1, 3).on_throttled(429, Some(3_600_000), 0),
+            60_000
+        );
     }
 }

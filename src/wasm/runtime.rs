@@ -10,14 +10,14 @@ use wasm_bindgen_futures::spawn_local;
 use web_sys::{AbortController, AbortSignal};
 
 use super::host::{Host, now, rejection};
-use crate::error::Failure;
+use crate::error::FetchError;
 use crate::request::RequestId;
 
 /// Requests in flight.
 #[derive(Default)]
-pub(super) struct Aborts(Vec<(RequestId, AbortController)>);
+pub(super) struct AbortRegistry(Vec<(RequestId, AbortController)>);
 
-impl Aborts {
+impl AbortRegistry {
     /// A request leaves, with the signal that ends it.
     pub(super) fn add(&mut self, id: RequestId) -> Option<AbortSignal> {
         let abort = AbortController::new().ok()?;
@@ -52,9 +52,9 @@ fn end(aborts: Vec<AbortController>) {
 
 /// At most one timer.
 #[derive(Default)]
-pub(super) struct Timer(Option<Running>);
+pub(super) struct Timer(Option<ActiveTimer>);
 
-struct Running {
+struct ActiveTimer {
     end: Function,
     at: u64,
     /// Kept for as long as it may be called.
@@ -79,7 +79,7 @@ impl Timer {
         let wait = at.saturating_sub(now()) as f64;
         let end = host.later(call.as_ref().unchecked_ref(), wait);
         let _call = call;
-        self.0 = Some(Running { end, at, _call });
+        self.0 = Some(ActiveTimer { end, at, _call });
     }
 
     /// It is being called, and over.
@@ -111,7 +111,7 @@ impl Deferred {
         }
     }
 
-    pub(super) fn reject(&self, failure: &Failure) {
+    pub(super) fn reject(&self, failure: &FetchError) {
         if let Some((_, reject)) = &self.0 {
             let _ = reject.call1(&JsValue::UNDEFINED, &rejection(failure));
         }

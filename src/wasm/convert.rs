@@ -5,7 +5,7 @@ use js_sys::Array;
 use wasm_bindgen::JsValue;
 
 use super::host::get;
-use super::http::Remote;
+use super::http::Endpoint;
 use crate::config::Config;
 
 /// A number that JS left out keeps its default.
@@ -18,20 +18,20 @@ pub(super) fn config(value: &JsValue) -> Config {
         max_buffer_bytes: number("maxBufferBytes", default.max_buffer_bytes),
         stall_ms: number("stallMs", default.stall_ms),
         abort_grace_ms: number("abortGraceMs", default.abort_grace_ms),
-        single_until: number("singleUntil", default.single_until),
-        piecewise_until: number("piecewiseUntil", default.piecewise_until),
+        bulk_get_disabled_until: number("singleUntil", default.bulk_get_disabled_until),
+        multipart_disabled_until: number("piecewiseUntil", default.multipart_disabled_until),
         seed: number("seed", default.seed),
     }
 }
 
 /// Of `{ base, headers, through }`.
-pub(super) fn remote(value: &JsValue) -> Remote {
+pub(super) fn remote(value: &JsValue) -> Endpoint {
     let header = |pair: JsValue| {
         let pair = Array::from(&pair);
         Some((pair.get(0).as_string()?, pair.get(1).as_string()?))
     };
     let headers = Array::from(&get(value, "headers"));
-    Remote {
+    Endpoint {
         base: get(value, "base").as_string().unwrap_or_default(),
         headers: headers.iter().filter_map(header).collect(),
         through: get(value, "through").as_bool().unwrap_or(false),

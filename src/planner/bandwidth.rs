@@ -13,7 +13,7 @@ const SLOW: f64 = 500_000.0;
 
 /// The line, as far as it was seen.
 #[derive(Debug, Default)]
-pub(super) struct Line {
+pub(super) struct BandwidthEstimator {
     /// Bytes a ms; 0 where nothing is known.
     rate: f64,
     bytes: u64,
@@ -22,7 +22,7 @@ pub(super) struct Line {
     last: Option<u64>,
 }
 
-impl Line {
+impl BandwidthEstimator {
     /// Bytes of an answer came. The first ones took a time that is the server's.
     pub(super) fn received(&mut self, bytes: u64, now: u64) {
         if let Some(last) = self.last {
@@ -48,7 +48,7 @@ impl Line {
     }
 
     /// Bytes that it carries in this many ms; infinite where nothing is known.
-    pub(super) fn carries(&self, ms: f64) -> f64 {
+    pub(super) fn bytes_within(&self, ms: f64) -> f64 {
         match self.rate > 0.0 {
             true => self.rate * ms,
             false => f64::INFINITY,
@@ -56,7 +56,7 @@ impl Line {
     }
 
     pub(super) fn is_slow(&self) -> bool {
-        self.carries(1_000.0) < SLOW
+        self.bytes_within(1_000.0) < SLOW
     }
 }
 
@@ -65,45 +65,45 @@ mod tests {
     use super::*;
 
     /// So many bytes every 50 ms.
-    fn receive(line: &mut Line, bytes: u64, from: u64, times: u64) {
-        (0..times).for_each(|at| line.received(bytes, from + at * 50));
+    fn receive(bandwidth: &mut BandwidthEstimator, bytes: u64, from: u64, times: u64) {
+        (0..times).for_each(|at| bandwidth.received(bytes, from + at * 50));
     }
 
     #[test]
     fn a_line_of_which_nothing_is_known_is_not_slow() {
-        let mut line = Line::default();
-        assert!(!line.is_slow() && line.carries(1.0).is_infinite());
+        let mut bandwidth = BandwidthEstimator::default();
+        assert!(!bandwidth.is_slow() && bandwidth.bytes_within(1.0).is_infinite());
         // The first bytes came when the server had them.
-        line.received(10, 5_000);
-        assert!(!line.is_slow());
+        bandwidth.received(10, 5_000);
+        assert!(!bandwidth.is_slow());
     }
 
     #[test]
     fn it_carries_what_came() {
-        let mut line = Line::default();
-        receive(&mut line, 5_000, 0, 20);
-        assert!((95_000.0..105_000.0).contains(&line.carries(1_000.0)));
-        assert!(line.is_slow());
+        let mut bandwidth = BandwidthEstimator::default();
+        receive(&mut bandwidth, 5_000, 0, 20);
+        assert!((95_000.0..105_000.0).contains(&bandwidth.bytes_within(1_000.0)));
+        assert!(bandwidth.is_slow());
     }
 
     #[test]
     fn a_pause_between_answers_is_not_the_lines() {
-        let mut line = Line::default();
-        receive(&mut line, 50_000, 0, 10);
-        line.rests();
-        receive(&mut line, 50_000, 60_000, 10);
-        assert!(!line.is_slow());
+        let mut bandwidth = BandwidthEstimator::default();
+        receive(&mut bandwidth, 50_000, 0, 10);
+        bandwidth.rests();
+        receive(&mut bandwidth, 50_000, 60_000, 10);
+        assert!(!bandwidth.is_slow());
     }
 
     #[test]
     fn one_slow_look_is_not_a_slow_line_and_one_fast_look_ends_it() {
-        let mut line = Line::default();
-        receive(&mut line, 100_000, 0, 10);
-        line.received(1_000, 1_000);
-        assert!(!line.is_slow());
-        receive(&mut line, 1_000, 1_000, 200);
-        assert!(line.is_slow());
-        line.received(300_000, 11_000);
-        assert!(!line.is_slow());
+        let mut bandwidth = BandwidthEstimator::default();
+        receive(&mut bandwidth, 100_000, 0, 10);
+        bandwidth.received(1_000, 1_000);
+        assert!(!bandwidth.is_slow());
+        receive(&mut bandwidth, 1_000, 1_000, 200);
+        assert!(bandwidth.is_slow());
+        bandwidth.received(300_000, 11_000);
+        assert!(!bandwidth.is_slow());
     }
 }

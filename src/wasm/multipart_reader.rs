@@ -6,28 +6,28 @@ use js_sys::{Array, Function, Object, Promise, Uint8Array};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
 
-use super::host::{Host, get, set, words};
-use super::http::{Json, header, network, parse};
-use crate::error::{Failure, FailureKind};
+use super::host::{Host, error_message, get, set};
+use super::http::{ParsedResponse, header, network, parse};
+use crate::error::{FetchError, FetchErrorKind};
 use crate::multipart::{
     AttachmentHeaders, ByteSpan, Event, MultipartError, Parser, match_attachments,
 };
 
 /// One attachment so far.
-struct Part {
+struct AttachmentPart {
     headers: AttachmentHeaders,
     /// What the host makes of its bytes.
     bytes: JsValue,
 }
 
 /// What was read so far.
-struct Reader<'a> {
+struct MultipartReader<'a> {
     host: &'a Host,
     results: Array,
     /// Promises of attachments that the host still puts together.
     filling: Array,
     doc: JsValue,
-    parts: Vec<Part>,
+    parts: Vec<AttachmentPart>,
 }
 
 /// Reads the whole response, or as many of its documents as can be read.
@@ -35,10 +35,10 @@ pub(super) async fn read(
     host: &Host,
     response: &JsValue,
     tick: &Function,
-) -> Result<Json, Failure> {
+) -> Result<ParsedResponse, FetchError> {
     let content_type = header(response, "content-type").unwrap_or_default();
     let parser = Parser::new(&content_type).map_err(malformed)?;
-    let mut reader = Reader {
+    let mut reader = MultipartReader {
         host,
         results: Array::new(),
         filling: Array::new(),
@@ -49,22 +49,22 @@ pub(super) async fn read(
     let filled = Promise::all(&reader.filling);
     JsFuture::from(filled)
         .await
-        .map_err(|thrown| broken(words(&thrown)))?;
+        .map_err(|thrown| broken(error_message(&thrown)))?;
     let value = Object::new();
     set(&value, "results", &reader.results);
-    Ok(Json {
+    Ok(ParsedResponse {
         value: value.into(),
         cut: read.err(),
     })
 }
 
-impl Reader<'_> {
+impl MultipartReader<'_> {
     async fn read(
         &mut self,
         response: &JsValue,
         mut parser: Parser,
         tick: &Function,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), FetchError> {
         let chunks = self
             .host
             .chunks(response)
@@ -85,7 +85,7 @@ impl Reader<'_> {
         }
     }
 
-    fn take(&mut self, event: Event, chunk: &Uint8Array) -> Result<(), Failure> {
+    fn take(&mut self, event: Event, chunk: &Uint8Array) -> Result<(), FetchError> {
         match event {
             Event::Document(piece) => {
                 self.doc = self.json(piece, chunk)?;
@@ -94,7 +94,7 @@ impl Reader<'_> {
             Event::AttachmentStart(headers) => {
                 let length = headers.content_length.map_or(-1.0, |length| length as f64);
                 let bytes = self.host.part(length);
-                self.parts.push(Part { headers, bytes });
+                self.parts.push(AttachmentPart { headers, bytes });
             }
             Event::AttachmentChunk(piece) => {
                 if let Some(part) = self.parts.last() {
@@ -122,13 +122,13 @@ impl Reader<'_> {
         self.results.push(&result);
     }
 
-    fn json(&self, piece: ByteSpan, chunk: &Uint8Array) -> Result<JsValue, Failure> {
+    fn json(&self, piece: ByteSpan, chunk: &Uint8Array) -> Result<JsValue, FetchError> {
         let text = self.host.text(&bytes_of(piece, chunk));
         parse(&text).map_err(|_| broken("a part that is not JSON"))
     }
 
     /// Gives each attachment of the document its bytes.
-    fn fill(&mut self) -> Result<(), Failure> {
+    fn fill(&mut self) -> Result<(), FetchError> {
         let attachments = get(&self.doc, "_attachments");
         if !attachments.is_object() {
             return if self.parts.is_empty() {
@@ -154,7 +154,7 @@ impl Reader<'_> {
         for (part, at) in self.parts.iter().zip(pairs) {
             let encoding = part.headers.content_encoding.as_deref().unwrap_or_default();
             let filling = self.host.fill(&follows[at].1, &part.bytes, encoding);
-            let filling = filling.map_err(|thrown| broken(words(&thrown)))?;
+            let filling = filling.map_err(|thrown| broken(error_message(&thrown)))?;
             self.filling.push(&filling);
         }
         Ok(())
@@ -168,10 +168,10 @@ fn bytes_of(piece: ByteSpan, chunk: &Uint8Array) -> Uint8Array {
     }
 }
 
-fn malformed(error: MultipartError) -> Failure {
+fn malformed(error: MultipartError) -> FetchError {
     broken(error.code())
 }
 
-fn broken(reason: impl Into<String>) -> Failure {
-    Failure::new(FailureKind::Attachment, reason)
+fn broken(reason: impl Into<String>) -> FetchError {
+    FetchError::new(FetchErrorKind::Attachment, reason)
 }

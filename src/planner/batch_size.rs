@@ -27,26 +27,26 @@ const GROWTH: usize = 16;
 
 /// The moving averages.
 #[derive(Debug)]
-pub(super) struct Sizes {
+pub(super) struct BatchSizer {
     bytes: f64,
     ms: f64,
     measured: bool,
     /// The server told how large they are.
     told: bool,
     /// Bytes that the line carries in the time that a request aims at.
-    pub(super) line: f64,
+    pub(super) bandwidth: f64,
     /// Most documents of a request since one was too much.
     pub(super) bound: usize,
 }
 
-impl Sizes {
+impl BatchSizer {
     pub(super) fn new() -> Self {
         Self {
             bytes: UNKNOWN_BYTES,
             ms: 0.0,
             measured: false,
             told: false,
-            line: f64::INFINITY,
+            bandwidth: f64::INFINITY,
             bound: MOST,
         }
     }
@@ -81,7 +81,7 @@ impl Sizes {
     /// A request for so many documents was more than server or proxy let through; or its
     /// answer was `cut`. What came of that counts, so that half of it is small enough, and
     /// others of the same moment say no more than the first.
-    pub(super) fn too_much(&mut self, docs: usize, cut: bool) {
+    pub(super) fn shrink(&mut self, docs: usize, cut: bool) {
         let half = match cut {
             true => docs.max(self.bound) / 2,
             false => docs / 2,
@@ -107,14 +107,16 @@ impl Sizes {
             (false, true) if in_flight == 0 => FIRST,
             (false, true) => MOST,
         };
-        most.min(self.bound).min(self.fitting(self.line)).max(1)
+        most.min(self.bound)
+            .min(self.fitting(self.bandwidth))
+            .max(1)
     }
 
     /// Documents for the next request, with `queued` ones waiting and `room` for that many
     /// requests: the queue is shared out among them, so that none idles.
     pub(super) fn slice(&self, queued: usize, room: usize) -> usize {
         let aim = if self.measured { AIM_BYTES } else { TOLD_BYTES };
-        let by_bytes = self.fitting(aim.min(self.line));
+        let by_bytes = self.fitting(aim.min(self.bandwidth));
         let by_time = if self.ms > 0.0 {
             (AIM_MS / self.ms) as usize
         } else {
@@ -131,36 +133,39 @@ mod tests {
 
     #[test]
     fn the_queue_is_shared_out() {
-        let mut sizes = Sizes::new();
-        sizes.measured(10, 10_000, 10);
-        assert_eq!(sizes.slice(1000, 4), 250);
-        assert_eq!(sizes.slice(300, 4), 100);
-        assert_eq!(sizes.slice(10, 4), 10);
+        let mut batch_sizer = BatchSizer::new();
+        batch_sizer.measured(10, 10_000, 10);
+        assert_eq!(batch_sizer.slice(1000, 4), 250);
+        assert_eq!(batch_sizer.slice(300, 4), 100);
+        assert_eq!(batch_sizer.slice(10, 4), 10);
     }
 
     #[test]
     fn requests_are_small_until_something_is_known() {
-        let mut sizes = Sizes::new();
-        assert_eq!((sizes.most(0), sizes.most(1)), (UNSIZED, UNSIZED));
-        sizes.expect(1_000.0);
-        assert_eq!((sizes.most(0), sizes.most(1)), (FIRST, MOST));
-        sizes.measured(10, 10_000, 10);
-        assert_eq!(sizes.most(0), MOST);
+        let mut batch_sizer = BatchSizer::new();
+        assert_eq!(
+            (batch_sizer.most(0), batch_sizer.most(1)),
+            (UNSIZED, UNSIZED)
+        );
+        batch_sizer.expect(1_000.0);
+        assert_eq!((batch_sizer.most(0), batch_sizer.most(1)), (FIRST, MOST));
+        batch_sizer.measured(10, 10_000, 10);
+        assert_eq!(batch_sizer.most(0), MOST);
     }
 
     #[test]
     fn large_documents_travel_in_small_requests() {
-        let mut sizes = Sizes::new();
-        sizes.expect(400_000.0);
-        assert_eq!(sizes.slice(1000, 1), 10);
-        sizes.measured(1, 40_000_000, 100);
-        assert_eq!(sizes.slice(1000, 1), 1);
+        let mut batch_sizer = BatchSizer::new();
+        batch_sizer.expect(400_000.0);
+        assert_eq!(batch_sizer.slice(1000, 1), 10);
+        batch_sizer.measured(1, 40_000_000, 100);
+        assert_eq!(batch_sizer.slice(1000, 1), 1);
     }
 
     #[test]
     fn slow_servers_get_small_requests() {
-        let mut sizes = Sizes::new();
-        sizes.measured(100, 10_000, 2_000);
-        assert_eq!(sizes.slice(1000, 1), 50);
+        let mut batch_sizer = BatchSizer::new();
+        batch_sizer.measured(100, 10_000, 2_000);
+        assert_eq!(batch_sizer.slice(1000, 1), 50);
     }
 }
