@@ -1,37 +1,58 @@
-//! What the caller and the host decide before a run begins. The planner reads
-//! it and never changes it.
+//! The planner's settings, and what is known about the source server in advance.
 
-/// Settings of one run of the planner.
+use std::time::Duration;
+
+use crate::time::Timestamp;
+
+/// Settings of a [`Planner`](crate::planner::Planner). They are fixed for its lifetime.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Most requests in flight.
+    /// Maximum number of requests in flight. Default: 3.
     pub max_concurrency: u32,
-    /// Most bytes of documents read ahead and not yet taken, in flight included.
+    /// Maximum size of the documents that are prefetched but not yet delivered, including the
+    /// expected size of the responses in flight. Default: 16 MiB.
+    ///
+    /// The planner exceeds this limit only to fetch the next revisions to deliver.
     pub max_buffer_bytes: u64,
-    /// How long (ms) a request may bring nothing before it is given up and repeated.
-    pub stall_ms: u64,
-    /// How long (ms) an aborted request may still deliver its response. An app's `fetch` may
-    /// ignore the signal, and a retry would then compete with the original for bandwidth.
-    pub abort_grace_ms: u64,
-    /// Until then (ms, on the clock of `now`) the server is known to have no
-    /// `_bulk_get`, so all entries are left to the host; 0 where nothing is known.
-    pub bulk_get_disabled_until: u64,
-    /// Until then it is known not to stream attachments.
-    pub multipart_disabled_until: u64,
-    /// Seed of the jitter between retries.
-    pub seed: u64,
+    /// How long a request may go without receiving data before it is aborted. Default: 20 s.
+    pub stall_timeout: Duration,
+    /// How long to keep waiting for a request that timed out before its response began. An app's
+    /// `fetch` may ignore the abort signal, and a retry would then compete with the original
+    /// request for bandwidth. Default: `None`, which fails the request immediately.
+    pub abort_grace_period: Option<Duration>,
+    /// Set if `_bulk_get` recently failed on this server. Until this time, the planner sends no
+    /// requests and leaves all revisions to the host's fallback.
+    pub bulk_get_disabled_until: Option<Timestamp>,
+    /// Whether the host can read multipart responses. If not, it downloads each attachment with a
+    /// separate request. Default: `true`.
+    pub allow_multipart: bool,
+    /// Set if multipart responses recently failed on this server. Until this time, the planner
+    /// does not request them.
+    pub multipart_disabled_until: Option<Timestamp>,
+    /// Seed for the random jitter of retry delays.
+    pub jitter_seed: u64,
 }
 
 impl Default for Config {
     fn default() -> Self {
         Self {
             max_concurrency: 3,
-            max_buffer_bytes: 16 << 20,
-            stall_ms: 20_000,
-            abort_grace_ms: 0,
-            bulk_get_disabled_until: 0,
-            multipart_disabled_until: 0,
-            seed: 1,
+            max_buffer_bytes: 16 * 1024 * 1024,
+            stall_timeout: Duration::from_secs(20),
+            abort_grace_period: None,
+            bulk_get_disabled_until: None,
+            allow_multipart: true,
+            multipart_disabled_until: None,
+            jitter_seed: 1,
         }
     }
+}
+
+/// The software that serves the source database, as reported by `GET /`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServerType {
+    /// Apache CouchDB. Requests may use `r=1` and multipart responses.
+    CouchDb,
+    /// Any other or an unidentified server. Requests use neither of those features.
+    Other,
 }

@@ -1,77 +1,91 @@
-//! Failures in the planner's own words: what went wrong with a request, and
-//! whether asking again can help. URLs and bodies stay with the host.
+//! The error type for failed requests.
 
-/// Why a request brought nothing usable.
-#[derive(Clone, Debug, PartialEq, Eq)]
+use std::time::Duration;
+
+/// The reason why a request failed. It holds no URL; the host adds that when it reports the error.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}")]
 pub struct FetchError {
-    /// What kind of failure it was.
+    /// The category of the error.
     pub kind: FetchErrorKind,
-    /// HTTP status, 0 where there was no answer.
-    pub status: u16,
-    /// `Retry-After`, in ms, where the server sent one.
-    pub retry_after: Option<u64>,
-    /// The server's or the platform's words.
+    /// The HTTP status, if it is known.
+    pub status: Option<u16>,
+    /// The delay that the response's `Retry-After` header asks for.
+    pub retry_after: Option<Duration>,
+    /// A human-readable description. For a CouchDB error response, this is `"{error}: {reason}"`.
     pub reason: String,
 }
 
-/// The kinds of failure that are treated differently.
+/// The category of a [`FetchError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchErrorKind {
-    /// No answer: refused, reset, aborted by the network.
+    /// The connection was refused, reset or aborted.
     Network,
-    /// No byte in time.
+    /// No data arrived within the [stall timeout](crate::config::Config::stall_timeout).
     Stalled,
-    /// An HTTP status that is not a success.
+    /// The response has an error status.
     Status,
-    /// A success whose body was not JSON, or was cut short.
+    /// The response body is truncated or is not JSON.
     BadJson,
-    /// JSON of another shape than asked for.
+    /// The response body is JSON, but its results do not match the request.
     BadShape,
-    /// A part of an attachment stream was wrong or did not match its digest.
+    /// A multipart response is malformed.
     Attachment,
 }
 
+impl FetchErrorKind {
+    /// Returns the `code` of the error that the app receives. These codes are public API.
+    pub fn code(self) -> &'static str {
+        match self {
+            Self::Network => "fast_sync_network",
+            Self::Stalled => "fast_sync_stalled",
+            Self::Status => "fast_sync_status",
+            Self::BadJson => "fast_sync_bad_json",
+            Self::BadShape => "fast_sync_bad_shape",
+            Self::Attachment => "fast_sync_attachment",
+        }
+    }
+}
+
 impl FetchError {
-    /// A failure without status or advice.
+    /// Creates an error without a status or a `Retry-After` delay.
     pub fn new(kind: FetchErrorKind, reason: impl Into<String>) -> Self {
         Self {
             kind,
-            status: 0,
+            status: None,
             retry_after: None,
             reason: reason.into(),
         }
     }
 
-    /// The stable code under which the host reports it: `fast_sync_` and the kind.
-    pub fn code(&self) -> &'static str {
-        match self.kind {
-            FetchErrorKind::Network => "fast_sync_network",
-            FetchErrorKind::Stalled => "fast_sync_stalled",
-            FetchErrorKind::Status => "fast_sync_status",
-            FetchErrorKind::BadJson => "fast_sync_bad_json",
-            FetchErrorKind::BadShape => "fast_sync_bad_shape",
-            FetchErrorKind::Attachment => "fast_sync_attachment",
+    /// Returns this error with its HTTP status set to `status`.
+    #[must_use]
+    pub fn with_status(self, status: u16) -> Self {
+        Self {
+            status: Some(status),
+            ..self
         }
     }
 
-    /// The server asks for fewer requests.
+    /// Returns `true` if the server asks the client to send fewer requests.
     pub fn is_overload(&self) -> bool {
-        self.kind == FetchErrorKind::Status && matches!(self.status, 429 | 503)
+        self.kind == FetchErrorKind::Status && matches!(self.status, Some(429 | 503))
             || self.retry_after.is_some()
     }
 
-    /// The request was too much at once, or its answer for a proxy: a smaller one may
-    /// pass.
+    /// Returns `true` if the batch's size may have caused the error.
     pub fn should_split_batch(&self) -> bool {
-        self.kind == FetchErrorKind::Stalled || matches!(self.status, 413 | 502 | 504)
+        self.kind == FetchErrorKind::Stalled || matches!(self.status, Some(413 | 502 | 504))
     }
 
-    /// Whether the same request is worth sending again. After a timeout it is not: each
-    /// try would take as long.
+    /// Returns `true` if the revisions should be requested again. Timeouts are not retried,
+    /// because each attempt would take as long.
     pub fn is_retryable(&self) -> bool {
         match self.kind {
             FetchErrorKind::Stalled | FetchErrorKind::Attachment => false,
-            FetchErrorKind::Status => matches!(self.status, 408 | 413 | 425 | 429 | 500 | 502..),
+            FetchErrorKind::Status => {
+                matches!(self.status, Some(408 | 413 | 425 | 429 | 500 | 502..))
+            }
             FetchErrorKind::Network | FetchErrorKind::BadJson | FetchErrorKind::BadShape => true,
         }
     }

@@ -1,18 +1,27 @@
-//! The planner: which documents are asked for next, how many together, and what
-//! becomes of the answers. It takes wants, answers and failures, each with the time,
-//! and is drained for requests. It never waits, fetches or reads a clock.
+//! The planner decides which revisions to request, in which batches and when.
 //!
-//! ```text
-//! want -> request -> answer, or failure -> taken, in the order wanted
-//! ```
+//! It is a sans-I/O state machine. The caller passes events to the `handle_*` methods, and after
+//! each event collects the output from the `poll_*` methods:
+//!
+//! 1. [`Planner::poll_request`] until it returns `None`, sending each request.
+//! 2. [`Planner::poll_batch`]. A delivered batch frees buffer space, so go back to step 1.
+//! 3. [`Planner::poll_timeout`], setting a timer for [`Planner::handle_timeout`].
+//!
+//! See the [crate documentation](crate) for an example.
 
+// Components, each with its own private state.
 mod bandwidth;
 mod batch_size;
-mod batching;
 mod capabilities;
+mod circuit_breaker;
 mod congestion;
-mod delivery;
+mod in_flight;
+mod jitter;
 mod queue;
+
+// Methods of `Planner`, grouped by topic.
+mod batching;
+mod delivery;
 mod responses;
 mod retry;
 mod scheduler;
@@ -20,115 +29,108 @@ mod scheduler;
 use self::bandwidth::BandwidthEstimator;
 use self::batch_size::BatchSizer;
 use self::capabilities::MultipartSupport;
+use self::circuit_breaker::CircuitBreaker;
 use self::congestion::CongestionController;
-pub use self::delivery::{CompletedBatch, Taken};
+pub use self::delivery::CompletedBatch;
+use self::in_flight::InFlightRequests;
+use self::jitter::Jitter;
 use self::queue::RevisionQueue;
-use self::scheduler::InFlightRequest;
-use crate::config::Config;
+use crate::config::{Config, ServerType};
 use crate::error::FetchError;
-use crate::request::RequestId;
 use crate::stats::Stats;
+use crate::time::Timestamp;
 
-/// Connections that are idle by the time that the first documents are asked for: the
-/// host opened four, for the database, the server's name, the feed and documents, and
-/// the checkpoint is asked for on one.
-const IDLE: u32 = 3;
+/// Number of requests that may be in flight at the start. A new connection costs a round trip, so
+/// this is the number of idle connections: the host has opened four while starting the
+/// replication, and uses one of them to read the checkpoint.
+const INITIAL_CONCURRENCY: u32 = 3;
 
-/// One run.
+/// Schedules the `_bulk_get` requests for one source database.
+///
+/// Every enqueued revision is delivered exactly once and in order: as fetched, as missing, or as
+/// failed. The `now` arguments must come from one monotonic clock.
 #[derive(Debug)]
 pub struct Planner {
     config: Config,
     queue: RevisionQueue,
+    in_flight: InFlightRequests,
     batch_sizer: BatchSizer,
-    multipart: MultipartSupport,
     bandwidth: BandwidthEstimator,
     congestion: CongestionController,
-    /// The source rejected the credentials.
+    circuit_breaker: CircuitBreaker,
+    multipart: MultipartSupport,
+    jitter: Jitter,
+    /// `None` until [`Self::handle_server_type`] is called.
+    server_type: Option<ServerType>,
+    /// Set once the source has rejected the credentials.
     auth_error: Option<FetchError>,
-    /// A handful, in the order in which they left.
-    in_flight: Vec<InFlightRequest>,
-    next_request: u32,
-    /// The server is CouchDB; not known before it said so.
-    couch: Option<bool>,
-    /// Until then (ms), entries are given up without a request.
-    suspended_until: u64,
-    /// When (ms) the latest document arrived.
-    answered_at: u64,
-    /// Requests that failed since then.
-    consecutive_failures: u8,
-    /// When it was last asked for requests. What was due then and did not leave
-    /// waits for something else than the time.
-    polled_at: u64,
-    seed: u64,
+    /// Time of the latest call to [`Self::poll_request`].
+    last_polled_at: Option<Timestamp>,
     stats: Stats,
 }
 
 impl Planner {
-    /// Nothing is wanted yet.
+    /// Creates a planner with an empty queue.
     pub fn new(config: Config) -> Self {
         Self {
             queue: RevisionQueue::default(),
+            in_flight: InFlightRequests::default(),
             batch_sizer: BatchSizer::new(),
-            multipart: MultipartSupport::new(config.multipart_disabled_until),
             bandwidth: BandwidthEstimator::default(),
-            congestion: CongestionController::new(config.max_concurrency, IDLE),
+            congestion: CongestionController::new(INITIAL_CONCURRENCY, config.max_concurrency),
+            circuit_breaker: CircuitBreaker::new(config.bulk_get_disabled_until),
+            multipart: MultipartSupport::new(
+                config.allow_multipart,
+                config.multipart_disabled_until,
+            ),
+            jitter: Jitter::new(config.jitter_seed),
+            server_type: None,
             auth_error: None,
-            in_flight: Vec::new(),
-            next_request: 0,
-            couch: None,
-            suspended_until: config.bulk_get_disabled_until,
-            answered_at: 0,
-            consecutive_failures: 0,
-            polled_at: 0,
-            seed: config.seed | 1,
-            stats: Stats {
-                multipart_disabled_until: config.multipart_disabled_until,
-                ..Stats::default()
-            },
+            last_polled_at: None,
+            stats: Stats::default(),
             config,
         }
     }
 
-    /// The server said whether it is CouchDB: parameters that others may not know
-    /// can be used from now on, or cannot. Until then, nothing is asked for.
-    pub fn handle_server_type(&mut self, couch: bool) {
-        self.couch = Some(couch);
-        if !couch {
-            // Stock never asks a server for attachments with their documents.
-            self.multipart.until = u64::MAX;
+    /// Sets the type of the source server. Request parameters depend on it, so the planner sends
+    /// no requests before this call.
+    pub fn handle_server_type(&mut self, server_type: ServerType) {
+        self.server_type = Some(server_type);
+        if server_type != ServerType::CouchDb {
+            // PouchDB's built-in replicator never requests documents together with their
+            // attachments, so a server that works with PouchDB may not support it.
+            self.multipart.disallow();
         }
     }
 
-    /// The source told its size: an expectation of bytes per document.
+    /// Sets the average document size according to the source's database information, which is
+    /// `sizes.external` divided by the number of documents.
+    ///
+    /// The planner sizes its requests by this value until it has measured a response. Values that
+    /// are not positive and finite are ignored.
     pub fn handle_average_doc_size(&mut self, bytes_per_doc: f64) {
-        self.batch_sizer.expect(bytes_per_doc);
+        self.batch_sizer.set_reported_doc_size(bytes_per_doc);
     }
 
-    /// So many more revisions are wanted.
+    /// Appends `count` revisions to the queue. They get the next `count`
+    /// [indices](crate::request::RevisionIndex).
     pub fn enqueue(&mut self, count: u32) {
-        (0..count).for_each(|_| self.queue.push());
+        self.queue.enqueue(count);
     }
 
-    /// Bytes of an answer arrived: it has not stalled. None where they came on
-    /// connections that are not the planner's.
-    pub fn handle_progress(&mut self, id: RequestId, bytes: u64, now: u64) {
-        let Some(request) = self.request(id) else {
-            return;
-        };
-        request.seen_at = now;
-        request.received += bytes;
-        if bytes > 0 {
-            request.begun = true;
-            self.bandwidth.received(bytes, now);
-        }
+    /// Returns the size of the documents that await delivery, plus the expected size of those in
+    /// flight.
+    pub fn buffered_bytes(&self) -> u64 {
+        self.queue.ready_bytes() + self.in_flight.expected_bytes()
     }
 
-    /// It left, and nobody gave it up.
-    pub fn is_under_way(&self, id: RequestId) -> bool {
-        self.in_flight.iter().any(|request| request.id == id)
+    /// Returns the time until which multipart responses were last disabled, if they ever were.
+    /// Pass it to the next planner for this source as [`Config::multipart_disabled_until`].
+    pub fn multipart_disabled_until(&self) -> Option<Timestamp> {
+        self.multipart.disabled_until()
     }
 
-    /// Figures of the run so far.
+    /// Returns the statistics collected so far.
     pub fn stats(&self) -> &Stats {
         &self.stats
     }

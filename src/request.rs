@@ -1,57 +1,83 @@
-//! The vocabulary between planner and driver: what is asked, and what came back.
-//! An entry is a revision that is wanted, under its number in the order wanted; its
-//! names and its documents are the host's.
+//! The requests that the planner produces, and the per-revision results that it consumes.
+//!
+//! See `POST /{db}/_bulk_get` in <https://docs.couchdb.org/en/stable/api/database/bulk-api.html>.
 
-/// Names a request from its making to its answer.
+/// Identifies a revision by its zero-based position among all revisions ever enqueued. Only the
+/// host knows which document ID and revision ID it stands for.
+pub type RevisionIndex = u32;
+
+/// Identifies a request among those of one planner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RequestId(pub u32);
+pub struct RequestId(pub(crate) u32);
 
-/// A request for documents.
+/// A `_bulk_get` request that the caller must send.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// Its name, to be handed back with the answer.
+    /// The ID to pass to the planner with this request's progress, results and errors.
     pub id: RequestId,
-    /// In the order in which the results are expected. Never empty.
-    pub revisions: Vec<u32>,
-    /// How.
+    /// Between 1 and 500 revisions, in the order in which their results must be reported.
+    pub revisions: Vec<RevisionIndex>,
+    /// The parameters, which apply to all of the revisions.
     pub params: BulkGetParams,
 }
 
-/// The parameters of one request. `_bulk_get` takes them for the whole request, so
-/// they are chosen by what its entries need at most.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// The parameters of a `_bulk_get` request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BulkGetParams {
-    /// Leaves below the revision may answer for it.
+    /// `latest=true`: if a revision has been superseded, return the leaves that descend from it.
     pub latest: bool,
-    /// One replica's answer is enough (`r=1`).
+    /// `r=1`: read from one replica of a cluster instead of waiting for a quorum.
     pub single_replica: bool,
-    /// With the attachments' bytes: in one stream with the documents.
-    pub attachments: bool,
-    /// With the attachments' bytes, but those one by one: the server does not
-    /// stream them.
-    pub piecewise: bool,
+    /// How attachment data is transferred.
+    pub attachments: AttachmentMode,
+}
+
+/// How a request transfers attachment data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AttachmentMode {
+    /// The response is JSON with attachment stubs, and no attachment data is fetched.
+    Stubs,
+    /// `attachments=true`: the response is `multipart/mixed` and includes the attachment data.
+    Multipart,
+    /// The response is JSON with attachment stubs. The host then downloads each attachment with a
+    /// separate request, before it reports the results.
+    Separate,
 }
 
 impl BulkGetParams {
-    /// Documents and their attachments in one answer.
+    /// Returns `true` if the request fetches attachment data in any way.
+    pub fn includes_attachments(&self) -> bool {
+        self.attachments != AttachmentMode::Stubs
+    }
+
+    /// Returns `true` if the request asks for a multipart response.
     pub fn is_multipart(&self) -> bool {
-        self.attachments && !self.piecewise
+        self.attachments == AttachmentMode::Multipart
     }
 }
 
-/// What came of one entry of a request.
+/// The result for one revision of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RevisionResult {
-    /// Its document, or with `latest` several.
-    Found {
-        /// It has attachments; so many of their bytes this answer did not carry.
-        attached: Option<u64>,
+    /// The document arrived and has no attachments. With `latest`, there may be several leaves.
+    Found,
+    /// The document arrived and has attachments.
+    FoundWithAttachments {
+        /// Total size of the attachments for which the response holds only stubs.
+        omitted_bytes: u64,
     },
-    /// The source does not have the revision (any more, or on that replica).
+    /// The source, or the replica that responded, does not have the revision.
     Missing,
-    /// Another error.
+    /// The source returned an error other than "not found" for the revision.
     Error,
-    /// The document came, and an attachment of it did not, or was not what the
-    /// document says of it.
-    Attachment,
+    /// The document arrived, but one of its attachments is unavailable or does not match its
+    /// declared length or digest.
+    AttachmentError,
+}
+
+impl RevisionResult {
+    /// Returns `true` if the result holds a document.
+    pub fn is_found(self) -> bool {
+        matches!(self, Self::Found | Self::FoundWithAttachments { .. })
+    }
 }

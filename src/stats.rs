@@ -1,37 +1,18 @@
-//! Figures of a run, for `sync.fastSync.stats`. Times are sums over requests,
-//! which overlap: they tell where the waiting was, not how long the run took.
+//! The planner's statistics, which the host includes in `replication.fastSync.stats`.
 
-/// What the planner counted.
+use std::time::Duration;
+
+/// Totals since the planner was created.
 #[derive(Clone, Debug, Default)]
 pub struct Stats {
-    /// Entries that were taken.
-    pub taken: u64,
-    /// Requests that failed.
+    /// Number of requests that failed.
     pub failures: u64,
-    /// Requests that were repeated.
+    /// Number of failed requests whose revisions were put back into the queue.
     pub retries: u64,
-    /// ms spent waiting for documents.
-    pub docs_ms: u64,
-    /// Most bytes that were buffered at once, as measured and expected.
+    /// Sum of the durations of all finished requests. Requests overlap, so this may exceed the
+    /// elapsed time.
+    pub request_time: Duration,
+    /// Highest value of [`Planner::buffered_bytes`](crate::planner::Planner::buffered_bytes) after
+    /// results arrived.
     pub peak_buffer_bytes: u64,
-    /// Revisions that the source no longer had.
-    pub missing: u64,
-    /// Until then (ms, on the planner's clock) the server is assumed not to stream
-    /// attachments; 0 if it does.
-    pub multipart_disabled_until: u64,
-}
-
-impl Stats {
-    /// All numbers, by the names that the host knows them by.
-    #[cfg(target_arch = "wasm32")]
-    pub(crate) fn figures(&self) -> [(&'static str, u64); 6] {
-        [
-            ("failures", self.failures),
-            ("retries", self.retries),
-            ("docsMs", self.docs_ms),
-            ("peakBufferBytes", self.peak_buffer_bytes),
-            ("gone", self.missing),
-            ("piecewiseUntil", self.multipart_disabled_until),
-        ]
-    }
 }

@@ -16,6 +16,7 @@ use wasm_bindgen::prelude::*;
 
 use self::driver::Driver;
 use self::host::{Host, set};
+use crate::config::ServerType;
 
 /// Rust's own allocator for wasm is 3 kB of the engine, gzipped. Chunks of streams
 /// cross, so memory that is returned has to become one piece again.
@@ -49,7 +50,14 @@ impl Engine {
 
     /// The source said whether it is CouchDB.
     pub fn identity(&self, couch: bool) {
-        self.driver.borrow_mut().planner.handle_server_type(couch);
+        self.driver
+            .borrow_mut()
+            .planner
+            .handle_server_type(if couch {
+                ServerType::CouchDb
+            } else {
+                ServerType::Other
+            });
         driver::pump(&self.driver);
     }
 
@@ -73,7 +81,7 @@ impl Engine {
     /// Figures so far.
     pub fn stats(&self) -> JsValue {
         let out = Object::new();
-        for (name, figure) in self.driver.borrow().planner.stats().figures() {
+        for (name, figure) in convert::stats(&self.driver.borrow().planner) {
             set(&out, name, &JsValue::from(figure as f64));
         }
         out.into()

@@ -1,62 +1,74 @@
-//! What the line to the source carries, from the bytes that came on all connections
-//! together. Knows no requests.
+//! Estimates the download bandwidth from the bytes that arrive on all connections together.
 
-/// After this many ms of receiving, the rate is looked at.
-const LOOK_MS: u64 = 250;
-/// After this many bytes too, however soon they came.
-const LOOK_BYTES: u64 = 256_000;
-/// Weight of the newest look where it was slower. A thread that was busy reads late, so
-/// a faster one counts at once.
-const WEIGHT: f64 = 0.3;
-/// Bytes a second below which a line is slow: what is there is then written at once.
-const SLOW: f64 = 500_000.0;
+use std::time::Duration;
 
-/// The line, as far as it was seen.
+use crate::time::Timestamp;
+
+/// Receiving time after which a sample is complete. It averages out the timing of single chunks.
+const SAMPLE_DURATION: Duration = Duration::from_millis(250);
+
+/// Number of bytes after which a sample is complete early, so that a fast link is detected quickly.
+const SAMPLE_BYTES: u64 = 256_000;
+
+/// Weight of a sample that is below the current estimate. Such a sample may only mean that the
+/// thread was busy and read late. A higher sample replaces the estimate outright.
+const SLOWER_SAMPLE_WEIGHT: f64 = 0.3;
+
+/// Bandwidth, in bytes per second, below which a link counts as slow. On a slow link, the planner
+/// delivers smaller batches so that the app sees progress.
+const SLOW_LINK_BYTES_PER_SECOND: f64 = 500_000.0;
+
+/// A moving estimate of the download bandwidth.
 #[derive(Debug, Default)]
 pub(super) struct BandwidthEstimator {
-    /// Bytes a ms; 0 where nothing is known.
-    rate: f64,
-    bytes: u64,
-    ms: u64,
-    /// When bytes came last, while an answer is being received.
-    last: Option<u64>,
+    /// `None` until the first sample is complete.
+    bytes_per_ms: Option<f64>,
+    sample_bytes: u64,
+    sample_duration: Duration,
+    /// Arrival time of the latest chunk, or `None` while no response is being received.
+    last_chunk_at: Option<Timestamp>,
 }
 
 impl BandwidthEstimator {
-    /// Bytes of an answer came. The first ones took a time that is the server's.
-    pub(super) fn received(&mut self, bytes: u64, now: u64) {
-        if let Some(last) = self.last {
-            self.bytes += bytes;
-            self.ms += now.saturating_sub(last);
+    /// Records a chunk of a response. The first chunk after an idle period is not measured,
+    /// because the wait for it includes the server's processing time.
+    pub(super) fn on_chunk(&mut self, bytes: u64, now: Timestamp) {
+        if let Some(last_chunk_at) = self.last_chunk_at {
+            self.sample_bytes += bytes;
+            self.sample_duration += now.saturating_duration_since(last_chunk_at);
         }
-        self.last = Some(now);
-        if self.ms < LOOK_MS && self.bytes < LOOK_BYTES {
-            return;
-        }
-        let seen = self.bytes as f64 / self.ms.max(1) as f64;
-        self.rate = if seen < self.rate {
-            self.rate + WEIGHT * (seen - self.rate)
-        } else {
-            seen
-        };
-        (self.bytes, self.ms) = (0, 0);
-    }
-
-    /// No answer is being received any more.
-    pub(super) fn rests(&mut self) {
-        self.last = None;
-    }
-
-    /// Bytes that it carries in this many ms; infinite where nothing is known.
-    pub(super) fn bytes_within(&self, ms: f64) -> f64 {
-        match self.rate > 0.0 {
-            true => self.rate * ms,
-            false => f64::INFINITY,
+        self.last_chunk_at = Some(now);
+        if self.sample_duration >= SAMPLE_DURATION || self.sample_bytes >= SAMPLE_BYTES {
+            self.finish_sample();
         }
     }
 
+    /// Records that no response is being received any more.
+    pub(super) fn on_idle(&mut self) {
+        self.last_chunk_at = None;
+    }
+
+    /// Returns how many bytes the link can transfer in `duration`, or `None` without an estimate.
+    pub(super) fn bytes_within(&self, duration: Duration) -> Option<f64> {
+        Some(self.bytes_per_ms? * duration.as_millis() as f64)
+    }
+
+    /// Returns `true` if the link is known to be slow.
     pub(super) fn is_slow(&self) -> bool {
-        self.bytes_within(1_000.0) < SLOW
+        self.bytes_within(Duration::from_secs(1))
+            .is_some_and(|bytes| bytes < SLOW_LINK_BYTES_PER_SECOND)
+    }
+
+    fn finish_sample(&mut self) {
+        let sample = self.sample_bytes as f64 / self.sample_duration.as_millis().max(1) as f64;
+        self.bytes_per_ms = Some(match self.bytes_per_ms {
+            Some(estimate) if sample < estimate => {
+                estimate + SLOWER_SAMPLE_WEIGHT * (sample - estimate)
+            }
+            _ => sample,
+        });
+        self.sample_bytes = 0;
+        self.sample_duration = Duration::ZERO;
     }
 }
 
@@ -64,46 +76,50 @@ impl BandwidthEstimator {
 mod tests {
     use super::*;
 
-    /// So many bytes every 50 ms.
-    fn receive(bandwidth: &mut BandwidthEstimator, bytes: u64, from: u64, times: u64) {
-        (0..times).for_each(|at| bandwidth.received(bytes, from + at * 50));
+    /// Reports `count` chunks of `bytes` bytes each, 50 ms apart.
+    fn receive_chunks(estimator: &mut BandwidthEstimator, bytes: u64, start_ms: u64, count: u64) {
+        for index in 0..count {
+            estimator.on_chunk(bytes, Timestamp::from_millis(start_ms + index * 50));
+        }
     }
 
     #[test]
-    fn a_line_of_which_nothing_is_known_is_not_slow() {
-        let mut bandwidth = BandwidthEstimator::default();
-        assert!(!bandwidth.is_slow() && bandwidth.bytes_within(1.0).is_infinite());
-        // The first bytes came when the server had them.
-        bandwidth.received(10, 5_000);
-        assert!(!bandwidth.is_slow());
+    fn does_not_consider_an_unmeasured_link_slow() {
+        let mut estimator = BandwidthEstimator::default();
+        assert!(!estimator.is_slow());
+        assert_eq!(estimator.bytes_within(Duration::from_millis(1)), None);
+        // A late first chunk indicates a slow server, not a slow link.
+        estimator.on_chunk(10, Timestamp::from_millis(5_000));
+        assert!(!estimator.is_slow());
     }
 
     #[test]
-    fn it_carries_what_came() {
-        let mut bandwidth = BandwidthEstimator::default();
-        receive(&mut bandwidth, 5_000, 0, 20);
-        assert!((95_000.0..105_000.0).contains(&bandwidth.bytes_within(1_000.0)));
-        assert!(bandwidth.is_slow());
+    fn estimates_the_rate_at_which_chunks_arrive() {
+        let mut estimator = BandwidthEstimator::default();
+        receive_chunks(&mut estimator, 5_000, 0, 20);
+        let bytes_per_second = estimator.bytes_within(Duration::from_secs(1)).unwrap();
+        assert!((95_000.0..105_000.0).contains(&bytes_per_second));
+        assert!(estimator.is_slow());
     }
 
     #[test]
-    fn a_pause_between_answers_is_not_the_lines() {
-        let mut bandwidth = BandwidthEstimator::default();
-        receive(&mut bandwidth, 50_000, 0, 10);
-        bandwidth.rests();
-        receive(&mut bandwidth, 50_000, 60_000, 10);
-        assert!(!bandwidth.is_slow());
+    fn ignores_idle_time_between_responses() {
+        let mut estimator = BandwidthEstimator::default();
+        receive_chunks(&mut estimator, 50_000, 0, 10);
+        estimator.on_idle();
+        receive_chunks(&mut estimator, 50_000, 60_000, 10);
+        assert!(!estimator.is_slow());
     }
 
     #[test]
-    fn one_slow_look_is_not_a_slow_line_and_one_fast_look_ends_it() {
-        let mut bandwidth = BandwidthEstimator::default();
-        receive(&mut bandwidth, 100_000, 0, 10);
-        bandwidth.received(1_000, 1_000);
-        assert!(!bandwidth.is_slow());
-        receive(&mut bandwidth, 1_000, 1_000, 200);
-        assert!(bandwidth.is_slow());
-        bandwidth.received(300_000, 11_000);
-        assert!(!bandwidth.is_slow());
+    fn lowers_the_estimate_gradually_and_raises_it_immediately() {
+        let mut estimator = BandwidthEstimator::default();
+        receive_chunks(&mut estimator, 100_000, 0, 10);
+        estimator.on_chunk(1_000, Timestamp::from_millis(1_000));
+        assert!(!estimator.is_slow());
+        receive_chunks(&mut estimator, 1_000, 1_000, 200);
+        assert!(estimator.is_slow());
+        estimator.on_chunk(300_000, Timestamp::from_millis(11_000));
+        assert!(!estimator.is_slow());
     }
 }

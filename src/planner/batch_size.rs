@@ -1,129 +1,181 @@
-//! How many documents go into one request: by count, by bytes and by time, from
-//! moving averages of what came so far, and fewer after a request that was too much.
-//! Knows sizes, not documents.
+//! Chooses the number of documents per request, from moving averages of their size and response
+//! time. The number shrinks after a request that may have been too large.
 
-/// How many bytes a request aims at: large enough to hide a round trip, small
-/// enough to lose little when it fails.
-const AIM_BYTES: f64 = 1_000_000.0;
-/// The same while only the server's own figure is known, which counts attachments
-/// that are no part of such an answer.
-const TOLD_BYTES: f64 = 4_000_000.0;
-/// How many ms of the server's and the link's time a request aims at.
-const AIM_MS: f64 = 1_000.0;
-/// Most documents in one request; CouchDB builds a whole answer before it sends it.
-const MOST: usize = 500;
-/// Most in the very first request: what it brings is written while the others are answered.
-const FIRST: usize = 200;
-/// Most while nothing is known of their size, as stock: they may be large.
-const UNSIZED: usize = 100;
-/// Fewer are not worth a request of their own while others wait for room.
-const LEAST: usize = 100;
-/// A document's bytes until one has been seen and when the server tells nothing.
-const UNKNOWN_BYTES: f64 = 2_000.0;
-/// Weight of the newest answer in the averages.
-const WEIGHT: f64 = 0.3;
-/// By this part a request may be larger after each that went well.
-const GROWTH: usize = 16;
+use std::time::Duration;
 
-/// The moving averages.
+/// Target size of a response, in bytes. It is large enough to hide a round trip, and small enough
+/// that little is lost if the request fails.
+const TARGET_RESPONSE_BYTES: f64 = 1_000_000.0;
+
+/// Target size of a response, in bytes, before one has been measured. It is larger because the
+/// document size that the server reports includes attachments, which these responses omit.
+const UNMEASURED_TARGET_RESPONSE_BYTES: f64 = 4_000_000.0;
+
+/// Target duration of a request, including the server's processing time. It keeps requests to a
+/// slow server, or over a slow link, far below the stall timeout.
+pub(super) const TARGET_REQUEST_DURATION: Duration = Duration::from_secs(1);
+
+/// Maximum number of documents per request. CouchDB builds the entire response before sending it.
+const MAX_DOCS_PER_REQUEST: usize = 500;
+
+/// Maximum number of documents in the first request. It is small so that the host can write them
+/// while the other requests are still in flight.
+const MAX_DOCS_IN_FIRST_REQUEST: usize = 200;
+
+/// Maximum number of documents per request while their size is unknown, since they may be large.
+/// This is the default `batch_size` of PouchDB's built-in replicator.
+const MAX_DOCS_OF_UNKNOWN_SIZE: usize = 100;
+
+/// Smallest share, in documents, when the queue is divided among parallel requests. Fewer
+/// documents are not worth the overhead of another request.
+const MIN_DOCS_PER_PARALLEL_REQUEST: usize = 100;
+
+/// Assumed size of a document, in bytes, until the server reports one or a response is measured.
+const DEFAULT_DOC_BYTES: f64 = 2_000.0;
+
+/// Lower bound for the reported document size, in bytes. A response also holds each document's ID,
+/// revision and history, even if its body is empty.
+const MIN_REPORTED_DOC_BYTES: f64 = 100.0;
+
+/// Weight of the latest response in the moving averages, so that one outlier does not dominate.
+const SMOOTHING_WEIGHT: f64 = 0.3;
+
+/// Each success raises a lowered size limit by the limit divided by this number, plus one. Growth
+/// is slow because the limit is likely to be hit again.
+const LIMIT_GROWTH_DIVISOR: usize = 16;
+
+/// The best available information about the cost of one document.
+#[derive(Clone, Copy, Debug)]
+enum DocEstimate {
+    Unknown,
+    /// The average size according to the source's database information.
+    Reported {
+        bytes: f64,
+    },
+    /// Moving averages over the responses so far.
+    Measured {
+        bytes: f64,
+        duration_ms: f64,
+    },
+}
+
+/// Decides how many documents a request should hold.
 #[derive(Debug)]
 pub(super) struct BatchSizer {
-    bytes: f64,
-    ms: f64,
-    measured: bool,
-    /// The server told how large they are.
-    told: bool,
-    /// Bytes that the line carries in the time that a request aims at.
-    pub(super) bandwidth: f64,
-    /// Most documents of a request since one was too much.
-    pub(super) bound: usize,
+    estimate: DocEstimate,
+    /// Maximum number of documents per request. Failures lower it, and successes raise it again.
+    size_limit: usize,
 }
 
 impl BatchSizer {
     pub(super) fn new() -> Self {
         Self {
-            bytes: UNKNOWN_BYTES,
-            ms: 0.0,
-            measured: false,
-            told: false,
-            bandwidth: f64::INFINITY,
-            bound: MOST,
+            estimate: DocEstimate::Unknown,
+            size_limit: MAX_DOCS_PER_REQUEST,
         }
     }
 
-    /// The database's own statement (`sizes.external` over its documents), used
-    /// until an answer has been measured.
-    pub(super) fn expect(&mut self, bytes_per_doc: f64) {
-        if !self.measured && bytes_per_doc.is_finite() && bytes_per_doc > 0.0 {
-            self.bytes = bytes_per_doc.max(100.0);
-            self.told = true;
+    /// Uses the average document size that the server reports, unless one has been measured.
+    pub(super) fn set_reported_doc_size(&mut self, bytes: f64) {
+        let is_measured = matches!(self.estimate, DocEstimate::Measured { .. });
+        if !is_measured && bytes.is_finite() && bytes > 0.0 {
+            let bytes = bytes.max(MIN_REPORTED_DOC_BYTES);
+            self.estimate = DocEstimate::Reported { bytes };
         }
     }
 
-    pub(super) fn measured(&mut self, docs: usize, bytes: u64, ms: u64) {
-        if docs == 0 {
+    /// Updates the moving averages with a complete response.
+    pub(super) fn record_response(
+        &mut self,
+        doc_count: usize,
+        response_bytes: u64,
+        duration: Duration,
+    ) {
+        if doc_count == 0 {
             return;
         }
-        let (bytes, ms) = (bytes as f64 / docs as f64, ms as f64 / docs as f64);
-        if self.measured {
-            self.bytes += WEIGHT * (bytes - self.bytes);
-            self.ms += WEIGHT * (ms - self.ms);
-        } else {
-            (self.bytes, self.ms, self.measured) = (bytes, ms, true);
+        let sample_bytes = response_bytes as f64 / doc_count as f64;
+        let sample_ms = duration.as_millis() as f64 / doc_count as f64;
+        self.estimate = match self.estimate {
+            DocEstimate::Measured { bytes, duration_ms } => DocEstimate::Measured {
+                bytes: bytes + SMOOTHING_WEIGHT * (sample_bytes - bytes),
+                duration_ms: duration_ms + SMOOTHING_WEIGHT * (sample_ms - duration_ms),
+            },
+            DocEstimate::Unknown | DocEstimate::Reported { .. } => DocEstimate::Measured {
+                bytes: sample_bytes,
+                duration_ms: sample_ms,
+            },
+        };
+    }
+
+    /// Raises the size limit after a successful request.
+    pub(super) fn grow(&mut self) {
+        let increase = self.size_limit / LIMIT_GROWTH_DIVISOR + 1;
+        self.size_limit = (self.size_limit + increase).min(MAX_DOCS_PER_REQUEST);
+    }
+
+    /// Lowers the size limit to half of a request that was too large for the server or a proxy.
+    pub(super) fn shrink_after_oversized_request(&mut self, doc_count: usize) {
+        self.size_limit = self.size_limit.min(doc_count / 2).max(1);
+    }
+
+    /// Lowers the size limit after a truncated response to a request for `doc_count` documents.
+    ///
+    /// The documents that did arrive are kept, so a small request is no reason to drop below half
+    /// of the current limit. Large requests that are truncated together halve the limit only once.
+    pub(super) fn shrink_after_truncated_response(&mut self, doc_count: usize) {
+        self.shrink_after_oversized_request(doc_count.max(self.size_limit));
+    }
+
+    /// Returns the expected size of one document without attachments.
+    pub(super) fn bytes_per_doc(&self) -> f64 {
+        match self.estimate {
+            DocEstimate::Unknown => DEFAULT_DOC_BYTES,
+            DocEstimate::Reported { bytes } | DocEstimate::Measured { bytes, .. } => bytes,
         }
     }
 
-    /// A request went well.
-    pub(super) fn grow(&mut self) {
-        self.bound = (self.bound + self.bound / GROWTH + 1).min(MOST);
+    /// Returns how many documents are expected to fit into `bytes`.
+    pub(super) fn docs_within(&self, bytes: f64) -> usize {
+        (bytes / self.bytes_per_doc().max(1.0)) as usize
     }
 
-    /// A request for so many documents was more than server or proxy let through; or its
-    /// answer was `cut`. What came of that counts, so that half of it is small enough, and
-    /// others of the same moment say no more than the first.
-    pub(super) fn shrink(&mut self, docs: usize, cut: bool) {
-        let half = match cut {
-            true => docs.max(self.bound) / 2,
-            false => docs / 2,
+    /// Returns the upper bound for the number of documents in any request, which is at least 1.
+    ///
+    /// `link_bytes` is how much the link transfers in [`TARGET_REQUEST_DURATION`], if known.
+    pub(super) fn max_docs(&self, in_flight_count: usize, link_bytes: Option<f64>) -> usize {
+        let mut max_docs = match self.estimate {
+            DocEstimate::Unknown => MAX_DOCS_OF_UNKNOWN_SIZE,
+            DocEstimate::Reported { .. } if in_flight_count == 0 => MAX_DOCS_IN_FIRST_REQUEST,
+            DocEstimate::Reported { .. } | DocEstimate::Measured { .. } => MAX_DOCS_PER_REQUEST,
         };
-        self.bound = self.bound.min(half).max(1);
+        if let Some(link_bytes) = link_bytes {
+            max_docs = max_docs.min(self.docs_within(link_bytes));
+        }
+        max_docs.min(self.size_limit).max(1)
     }
 
-    /// Expected bytes of this many documents.
-    pub(super) fn estimate(&self, docs: usize) -> u64 {
-        (self.bytes * docs as f64) as u64
-    }
-
-    /// How many documents are expected to fit into so many bytes.
-    pub(super) fn fitting(&self, bytes: f64) -> usize {
-        (bytes / self.bytes.max(1.0)) as usize
-    }
-
-    /// Most documents of a request, with this many in flight.
-    pub(super) fn most(&self, in_flight: usize) -> usize {
-        let most = match (self.measured, self.told) {
-            (true, _) => MOST,
-            (false, false) => UNSIZED,
-            (false, true) if in_flight == 0 => FIRST,
-            (false, true) => MOST,
+    /// Returns the preferred number of documents for a request without attachments. The
+    /// `due_count` revisions are divided among the available slots, so that all slots are used.
+    pub(super) fn target_docs(&self, due_count: usize, available_slots: usize) -> usize {
+        let share = due_count
+            .div_ceil(available_slots.max(1))
+            .max(MIN_DOCS_PER_PARALLEL_REQUEST);
+        let within_targets = match self.estimate {
+            DocEstimate::Measured { duration_ms, .. } => {
+                // If `duration_ms` is zero, the cast saturates and only the size target applies.
+                let within_duration =
+                    (TARGET_REQUEST_DURATION.as_millis() as f64 / duration_ms) as usize;
+                self.docs_within(TARGET_RESPONSE_BYTES).min(within_duration)
+            }
+            DocEstimate::Unknown | DocEstimate::Reported { .. } => {
+                self.docs_within(UNMEASURED_TARGET_RESPONSE_BYTES)
+            }
         };
-        most.min(self.bound)
-            .min(self.fitting(self.bandwidth))
-            .max(1)
-    }
-
-    /// Documents for the next request, with `queued` ones waiting and `room` for that many
-    /// requests: the queue is shared out among them, so that none idles.
-    pub(super) fn slice(&self, queued: usize, room: usize) -> usize {
-        let aim = if self.measured { AIM_BYTES } else { TOLD_BYTES };
-        let by_bytes = self.fitting(aim.min(self.bandwidth));
-        let by_time = if self.ms > 0.0 {
-            (AIM_MS / self.ms) as usize
-        } else {
-            MOST
-        };
-        let share = queued.div_ceil(room.max(1)).max(LEAST);
-        share.min(by_bytes).min(by_time).clamp(1, MOST).min(queued)
+        share
+            .min(within_targets)
+            .clamp(1, MAX_DOCS_PER_REQUEST)
+            .min(due_count)
     }
 }
 
@@ -132,40 +184,39 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_queue_is_shared_out() {
-        let mut batch_sizer = BatchSizer::new();
-        batch_sizer.measured(10, 10_000, 10);
-        assert_eq!(batch_sizer.slice(1000, 4), 250);
-        assert_eq!(batch_sizer.slice(300, 4), 100);
-        assert_eq!(batch_sizer.slice(10, 4), 10);
+    fn divides_the_queue_among_the_available_slots() {
+        let mut sizer = BatchSizer::new();
+        sizer.record_response(10, 10_000, Duration::from_millis(10));
+        assert_eq!(sizer.target_docs(1000, 4), 250);
+        assert_eq!(sizer.target_docs(300, 4), 100);
+        assert_eq!(sizer.target_docs(10, 4), 10);
     }
 
     #[test]
-    fn requests_are_small_until_something_is_known() {
-        let mut batch_sizer = BatchSizer::new();
-        assert_eq!(
-            (batch_sizer.most(0), batch_sizer.most(1)),
-            (UNSIZED, UNSIZED)
-        );
-        batch_sizer.expect(1_000.0);
-        assert_eq!((batch_sizer.most(0), batch_sizer.most(1)), (FIRST, MOST));
-        batch_sizer.measured(10, 10_000, 10);
-        assert_eq!(batch_sizer.most(0), MOST);
+    fn keeps_requests_small_until_the_document_size_is_known() {
+        let mut sizer = BatchSizer::new();
+        assert_eq!(sizer.max_docs(0, None), MAX_DOCS_OF_UNKNOWN_SIZE);
+        assert_eq!(sizer.max_docs(1, None), MAX_DOCS_OF_UNKNOWN_SIZE);
+        sizer.set_reported_doc_size(1_000.0);
+        assert_eq!(sizer.max_docs(0, None), MAX_DOCS_IN_FIRST_REQUEST);
+        assert_eq!(sizer.max_docs(1, None), MAX_DOCS_PER_REQUEST);
+        sizer.record_response(10, 10_000, Duration::from_millis(10));
+        assert_eq!(sizer.max_docs(0, None), MAX_DOCS_PER_REQUEST);
     }
 
     #[test]
-    fn large_documents_travel_in_small_requests() {
-        let mut batch_sizer = BatchSizer::new();
-        batch_sizer.expect(400_000.0);
-        assert_eq!(batch_sizer.slice(1000, 1), 10);
-        batch_sizer.measured(1, 40_000_000, 100);
-        assert_eq!(batch_sizer.slice(1000, 1), 1);
+    fn requests_fewer_documents_if_they_are_large() {
+        let mut sizer = BatchSizer::new();
+        sizer.set_reported_doc_size(400_000.0);
+        assert_eq!(sizer.target_docs(1000, 1), 10);
+        sizer.record_response(1, 40_000_000, Duration::from_millis(100));
+        assert_eq!(sizer.target_docs(1000, 1), 1);
     }
 
     #[test]
-    fn slow_servers_get_small_requests() {
-        let mut batch_sizer = BatchSizer::new();
-        batch_sizer.measured(100, 10_000, 2_000);
-        assert_eq!(batch_sizer.slice(1000, 1), 50);
+    fn requests_fewer_documents_from_a_slow_server() {
+        let mut sizer = BatchSizer::new();
+        sizer.record_response(100, 10_000, Duration::from_secs(2));
+        assert_eq!(sizer.target_docs(1000, 1), 50);
     }
 }

@@ -1,68 +1,100 @@
-//! Which entries go into the next request, together: the first that waits, and those
-//! behind it that can be asked for in the same way, as many as are worth it and fit
-//! into the memory.
+//! Selects the revisions for the next request: the first one that is due, and as many later ones
+//! with the same request parameters as the size limits and the buffer allow.
 
 use super::Planner;
+use super::batch_size::TARGET_REQUEST_DURATION;
 use super::queue::FetchMode;
+use crate::request::RevisionIndex;
+use crate::time::Timestamp;
 
-/// How many bytes a stream of attachments aims at; a document is never divided.
-const STREAM_BYTES: u64 = 4_000_000;
-/// Most documents of a stream.
-const STREAM_DOCS: usize = 200;
+/// Maximum expected size of a request with attachments, in bytes, unless a single document is
+/// larger. The host receives none of its documents before the response ends.
+const MAX_ATTACHMENT_BATCH_BYTES: u64 = 4_000_000;
+
+/// Maximum number of documents in a request with attachments. It bounds requests for documents
+/// whose attachments are too small to reach [`MAX_ATTACHMENT_BATCH_BYTES`].
+const MAX_ATTACHMENT_BATCH_DOCS: usize = 200;
+
+/// The revisions for one request.
+#[derive(Default)]
+pub(super) struct RequestBatch {
+    pub(super) revisions: Vec<RevisionIndex>,
+    /// Expected size of the response.
+    pub(super) expected_bytes: u64,
+}
 
 impl Planner {
-    /// The entries, and the bytes that they are expected to have.
-    pub(super) fn next_batch(&self, room: usize, now: u64) -> Option<(Vec<u32>, u64)> {
+    /// Returns a non-empty batch, or `None` if no revision is due or the buffer is full.
+    pub(super) fn next_batch(
+        &self,
+        available_slots: usize,
+        now: Timestamp,
+    ) -> Option<RequestBatch> {
         let due = self
             .queue
             .iter()
             .filter(|(_, revision)| revision.is_due(now));
-        let (start, first) = due.clone().next()?;
-        let alike = due.filter(|(_, revision)| revision.is_like(first));
-        let (worth, aim) = match first.depth {
-            FetchMode::WithAttachments => (
-                STREAM_DOCS,
-                STREAM_BYTES.min(self.batch_sizer.bandwidth as u64),
-            ),
-            _ => (
-                self.batch_sizer.slice(alike.clone().count(), room),
-                u64::MAX,
-            ),
+        let (first_index, first) = due.clone().next()?;
+        let candidates = due.filter(|(_, revision)| revision.can_share_request_with(first));
+        let has_attachments = first.mode() == FetchMode::WithAttachments;
+        let link_bytes = self.bandwidth.bytes_within(TARGET_REQUEST_DURATION);
+
+        let target_docs = if first.is_superseded() {
+            // A multipart response does not say which requested revision a leaf descends from, so
+            // each superseded revision needs a request of its own.
+            1
+        } else if has_attachments {
+            MAX_ATTACHMENT_BATCH_DOCS
+        } else {
+            self.batch_sizer
+                .target_docs(candidates.clone().count(), available_slots)
         };
-        let mut most = worth.min(self.batch_sizer.most(self.in_flight.len()));
-        // Leaves that answer for another revision can only be told apart alone.
-        if first.by_leaves {
-            most = 1;
+        let max_docs = target_docs.min(self.batch_sizer.max_docs(self.in_flight.len(), link_bytes));
+
+        let blocks_delivery = first_index == self.queue.front_index();
+        let buffer_bytes = self.available_buffer_bytes(blocks_delivery);
+        let mut max_bytes = buffer_bytes;
+        if has_attachments {
+            max_bytes = max_bytes.min(MAX_ATTACHMENT_BATCH_BYTES);
+            if let Some(link_bytes) = link_bytes {
+                max_bytes = max_bytes.min(link_bytes as u64);
+            }
         }
-        // Nothing can be taken before it came.
-        let is_next = self.queue.iter().next().map(|(entry, _)| entry) == Some(start);
-        let spare = self.spare(is_next);
-        let (mut revisions, mut bytes) = (Vec::new(), 0);
-        for (entry, revision) in alike {
-            let known = (revision.bytes > 0).then_some(revision.bytes);
-            let sum = bytes + known.unwrap_or_else(|| self.batch_sizer.estimate(1));
-            let fits = match revisions.is_empty() {
-                true => sum <= spare || is_next && spare > 0,
-                false => sum <= spare.min(aim),
+
+        let average_doc_bytes = self.batch_sizer.bytes_per_doc() as u64;
+        let mut batch = RequestBatch::default();
+        for (index, revision) in candidates.take(max_docs) {
+            let total_bytes =
+                batch.expected_bytes + revision.expected_bytes().unwrap_or(average_doc_bytes);
+            let fits = if batch.revisions.is_empty() {
+                // A document that is larger than the buffer must still be fetched eventually.
+                total_bytes <= buffer_bytes || (blocks_delivery && buffer_bytes > 0)
+            } else {
+                total_bytes <= max_bytes
             };
-            if !fits || revisions.len() >= most {
+            if !fits {
                 break;
             }
-            revisions.push(entry);
-            bytes = sum;
+            batch.revisions.push(index);
+            batch.expected_bytes = total_bytes;
         }
-        (!revisions.is_empty()).then_some((revisions, bytes))
+        (!batch.revisions.is_empty()).then_some(batch)
     }
 
-    /// Room in the memory. Where documents behind it have filled that, what is next in line
-    /// comes all the same, with those that follow: not one at a time.
-    fn spare(&self, is_next: bool) -> u64 {
-        let bound = self.config.max_buffer_bytes;
-        let spare = bound.saturating_sub(self.buffered_bytes());
-        match spare < bound / 4 {
-            true if self.in_flight.is_empty() && is_next => bound / 2,
-            true => 0,
-            false => spare,
+    /// Returns how many bytes the next request may add to the buffer. `blocks_delivery` says
+    /// whether that request includes the next revision to deliver.
+    fn available_buffer_bytes(&self, blocks_delivery: bool) -> u64 {
+        let capacity = self.config.max_buffer_bytes;
+        let free_bytes = capacity.saturating_sub(self.buffered_bytes());
+        if free_bytes >= capacity / 4 {
+            free_bytes
+        } else if blocks_delivery && self.in_flight.is_empty() {
+            // Later revisions have filled the buffer, and cannot be delivered before this one.
+            // Exceed the limit by enough for a real batch, not for one revision at a time.
+            capacity / 2
+        } else {
+            // Wait for more space instead of sending a tiny request.
+            0
         }
     }
 }

@@ -1,48 +1,64 @@
-//! Detects servers that do not stream attachments.
+//! Detects servers that cannot return documents and attachments in one multipart response.
+
+use std::time::Duration;
 
 use crate::error::{FetchError, FetchErrorKind};
+use crate::time::Timestamp;
 
-/// A server that does not stream attachments is asked
-/// again whether it does (ms): it may be updated, or the answer may have been a
-/// proxy's.
-const PROBE_AGAIN_MS: u64 = 600_000;
-/// This many streams in a row that cannot be read, and bring no document, are no
-/// accident.
-const MOST_UNREADABLE: u8 = 3;
+/// How long multipart responses stay disabled. They are tried again eventually because the server
+/// may be upgraded, or the error may have come from a proxy.
+const DISABLE_DURATION: Duration = Duration::from_secs(10 * 60);
 
-/// What is known of one database.
+/// Number of unreadable responses, without a document in between, that disables multipart
+/// responses. One or two may be caused by a single document or a network fault.
+const MAX_UNREADABLE_RESPONSES: u8 = 3;
+
+/// Tracks whether multipart responses can be requested from the source.
 #[derive(Debug)]
 pub(super) struct MultipartSupport {
-    /// None before.
-    pub(super) until: u64,
-    unreadable: u8,
+    is_allowed: bool,
+    disabled_until: Option<Timestamp>,
+    unreadable_responses: u8,
 }
 
 impl MultipartSupport {
-    pub(super) fn new(until: u64) -> Self {
+    pub(super) fn new(is_allowed: bool, disabled_until: Option<Timestamp>) -> Self {
         Self {
-            until,
-            unreadable: 0,
+            is_allowed,
+            disabled_until,
+            unreadable_responses: 0,
         }
     }
 
-    pub(super) fn are_refused(&self, now: u64) -> bool {
-        now < self.until
+    pub(super) fn is_available(&self, now: Timestamp) -> bool {
+        self.is_allowed && self.disabled_until.is_none_or(|until| now >= until)
     }
 
-    /// A stream brought a document.
-    pub(super) fn worked(&mut self) {
-        self.unreadable = 0;
+    pub(super) fn disabled_until(&self) -> Option<Timestamp> {
+        self.disabled_until
     }
 
-    pub(super) fn failed(&mut self, error: &FetchError, now: u64) {
+    /// Turns multipart responses off permanently.
+    pub(super) fn disallow(&mut self) {
+        self.is_allowed = false;
+    }
+
+    /// Records that a multipart request has returned a document.
+    pub(super) fn on_success(&mut self) {
+        self.unreadable_responses = 0;
+    }
+
+    /// Records a failed multipart request. Disables multipart responses if the server has rejected
+    /// the format, or if too many responses were unreadable.
+    pub(super) fn on_failure(&mut self, error: &FetchError, now: Timestamp) {
         use FetchErrorKind::{Attachment, BadJson, BadShape};
-        // A 400 may be about one document.
-        let refused = matches!(error.status, 400 | 404 | 405 | 406 | 415 | 501);
-        self.unreadable += u8::from(matches!(error.kind, Attachment | BadJson | BadShape));
-        if refused || self.unreadable >= MOST_UNREADABLE {
-            self.unreadable = 0;
-            self.until = now + PROBE_AGAIN_MS;
+        if matches!(error.kind, Attachment | BadJson | BadShape) {
+            self.unreadable_responses += 1;
+        }
+        let is_rejected = matches!(error.status, Some(400 | 404 | 405 | 406 | 415 | 501));
+        if is_rejected || self.unreadable_responses >= MAX_UNREADABLE_RESPONSES {
+            self.unreadable_responses = 0;
+            self.disabled_until = Some(now + DISABLE_DURATION);
         }
     }
 }
@@ -51,42 +67,40 @@ impl MultipartSupport {
 mod tests {
     use super::*;
 
-    fn failed(multipart: &mut MultipartSupport, kind: FetchErrorKind, status: u16) {
-        let error = FetchError {
-            status,
-            ..FetchError::new(kind, "")
-        };
-        multipart.failed(&error, 1_000);
+    const NOW: Timestamp = Timestamp::from_millis(1_000);
+
+    fn report_failure(multipart: &mut MultipartSupport, kind: FetchErrorKind, status: u16) {
+        multipart.on_failure(&FetchError::new(kind, "").with_status(status), NOW);
     }
 
     #[test]
-    fn a_server_that_refuses_streams_is_probed_again_later() {
-        let mut multipart = MultipartSupport::new(0);
-        multipart.worked();
-        failed(&mut multipart, FetchErrorKind::BadJson, 406);
-        assert!(multipart.are_refused(1_000 + PROBE_AGAIN_MS - 1));
-        assert!(!multipart.are_refused(1_000 + PROBE_AGAIN_MS));
+    fn disables_multipart_temporarily_if_the_server_rejects_it() {
+        let mut multipart = MultipartSupport::new(true, None);
+        multipart.on_success();
+        report_failure(&mut multipart, FetchErrorKind::BadJson, 406);
+        assert!(!multipart.is_available(NOW + (DISABLE_DURATION - Duration::from_millis(1))));
+        assert!(multipart.is_available(NOW + DISABLE_DURATION));
     }
 
     #[test]
-    fn streams_that_cannot_be_read_are_the_servers_fault_when_none_can() {
-        let mut multipart = MultipartSupport::new(0);
-        failed(&mut multipart, FetchErrorKind::BadJson, 200);
-        failed(&mut multipart, FetchErrorKind::Attachment, 200);
-        multipart.worked();
-        for _ in 0..MOST_UNREADABLE {
-            assert!(!multipart.are_refused(1_000));
-            failed(&mut multipart, FetchErrorKind::Attachment, 200);
+    fn disables_multipart_after_consecutive_unreadable_responses() {
+        let mut multipart = MultipartSupport::new(true, None);
+        report_failure(&mut multipart, FetchErrorKind::BadJson, 200);
+        report_failure(&mut multipart, FetchErrorKind::Attachment, 200);
+        multipart.on_success();
+        for _ in 0..MAX_UNREADABLE_RESPONSES {
+            assert!(multipart.is_available(NOW));
+            report_failure(&mut multipart, FetchErrorKind::Attachment, 200);
         }
-        assert!(multipart.are_refused(1_000));
+        assert!(!multipart.is_available(NOW));
     }
 
     #[test]
-    fn what_may_pass_and_what_a_login_says_is_no_word_about_streams() {
-        let mut multipart = MultipartSupport::new(0);
-        failed(&mut multipart, FetchErrorKind::Network, 0);
-        failed(&mut multipart, FetchErrorKind::Status, 503);
-        failed(&mut multipart, FetchErrorKind::Status, 401);
-        assert!(!multipart.are_refused(1_000));
+    fn keeps_multipart_enabled_after_transient_and_authentication_errors() {
+        let mut multipart = MultipartSupport::new(true, None);
+        multipart.on_failure(&FetchError::new(FetchErrorKind::Network, ""), NOW);
+        report_failure(&mut multipart, FetchErrorKind::Status, 503);
+        report_failure(&mut multipart, FetchErrorKind::Status, 401);
+        assert!(multipart.is_available(NOW));
     }
 }

@@ -1,187 +1,260 @@
-//! How many document requests may be in flight, and when the next one may leave:
-//! additive increase, multiplicative decrease. Knows nothing of what is asked.
+//! Congestion control. Limits the number of requests in flight by additive increase and
+//! multiplicative decrease (AIMD), and pauses and paces requests if the server throttles them.
 
-/// First wait (ms) after an overloaded answer that names none; doubles each time.
-const OVERLOAD_WAIT_MS: u64 = 500;
-/// Longest wait (ms) that a `Retry-After` is followed; beyond it the replication's
-/// own back-off is the better place to wait.
-const LONGEST_WAIT_MS: u64 = 60_000;
+use std::time::Duration;
 
-/// Failures within this many ms have one cause: a connection that broke broke others too.
-const ONE_CAUSE_MS: u64 = 100;
+use crate::time::Timestamp;
 
-/// Time (ms) between two requests after the first refusal, doubled by each further
-/// one, and the longest.
-const FIRST_GAP_MS: f64 = 125.0;
-const LONGEST_GAP_MS: f64 = 2_000.0;
-/// What each success leaves of it. A server that counts requests by the second (429) goes
-/// on counting; one that was not there for a moment (503) is back.
-const GAP_LEFT: f64 = 0.995;
-const GAP_LEFT_AFTER_503: f64 = 0.9;
+/// Pause after the first throttled response without `Retry-After`. It doubles with each further
+/// one, so that an overloaded server gets increasingly more time to recover.
+const INITIAL_THROTTLE_BACKOFF: Duration = Duration::from_millis(500);
 
-/// The window of requests in flight.
-#[derive(Clone, Debug)]
-pub(crate) struct CongestionController {
+/// Longest pause, even if `Retry-After` asks for more. Longer waits are left to the backoff of the
+/// replication as a whole.
+const MAX_PAUSE: Duration = Duration::from_secs(60);
+
+/// Failures that are less than this far apart shrink the window only once, because whatever breaks
+/// one connection usually breaks the others too.
+const FAILURE_GROUPING_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Minimum time between requests after the first throttled response, in milliseconds. It limits
+/// the rate to eight requests per second, and doubles with each further throttled response.
+const INITIAL_REQUEST_INTERVAL_MS: f64 = 125.0;
+
+/// Upper bound for the enforced time between requests, in milliseconds.
+const MAX_REQUEST_INTERVAL_MS: f64 = 2_000.0;
+
+/// Factor by which each success shortens the time between requests after a rate limit. It is close
+/// to 1 because the limit stays in force.
+const INTERVAL_DECAY_AFTER_RATE_LIMIT: f64 = 0.995;
+
+/// Factor by which each success shortens the time between requests after the server was
+/// unavailable. It is lower because a success suggests that the server has recovered.
+const INTERVAL_DECAY_AFTER_OUTAGE: f64 = 0.9;
+
+/// The reason why a server asks for fewer requests.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum ThrottleCause {
+    /// The client has exceeded a rate limit (status 429).
+    RateLimit,
+    /// The server is temporarily unavailable (for example, status 503).
+    Outage,
+}
+
+/// The enforced spacing of requests.
+#[derive(Debug)]
+struct Pacing {
+    /// Minimum time between two requests.
+    interval_ms: f64,
+    /// Factor that each success applies to `interval_ms`.
+    decay: f64,
+}
+
+/// Decides how many requests may be sent at a given time.
+#[derive(Debug)]
+pub(super) struct CongestionController {
+    /// Number of requests that may be in flight. It is fractional so that it can grow gradually.
     window: f64,
-    most: f64,
-    hold_until: Option<u64>,
-    overloads: u32,
-    /// When there was trouble last.
-    last_failure_at: Option<u64>,
-    /// Least time (ms) between two requests, and what a success leaves of it.
-    min_request_interval: f64,
-    gap_left: f64,
-    /// When the last one left.
-    sent_at: u64,
+    max_window: f64,
+    /// End of the pause after the latest throttled response.
+    paused_until: Option<Timestamp>,
+    /// `None` until the server has throttled a request.
+    pacing: Option<Pacing>,
+    /// Number of pauses since the last success.
+    consecutive_throttles: u32,
+    last_failure_at: Option<Timestamp>,
+    last_sent_at: Option<Timestamp>,
 }
 
 impl CongestionController {
-    /// A window of `most` requests at most. It begins with as many as there are
-    /// idle connections: a new one costs a round trip.
-    pub(crate) fn new(most: u32, idle: u32) -> Self {
-        let most = f64::from(most.max(1));
+    /// Creates a controller that allows `initial_window` requests in flight at first, and never
+    /// more than `max_window`.
+    pub(super) fn new(initial_window: u32, max_window: u32) -> Self {
+        let max_window = f64::from(max_window.max(1));
         Self {
-            window: f64::from(idle).min(most),
-            most,
-            hold_until: None,
-            overloads: 0,
+            window: f64::from(initial_window).min(max_window),
+            max_window,
+            paused_until: None,
+            pacing: None,
+            consecutive_throttles: 0,
             last_failure_at: None,
-            min_request_interval: 0.0,
-            gap_left: GAP_LEFT,
-            sent_at: 0,
+            last_sent_at: None,
         }
     }
 
-    /// Requests that may leave now, with this many in flight.
-    pub(crate) fn room(&self, in_flight: usize, now: u64) -> usize {
-        if self.hold_until(now).is_some() {
+    /// Returns the number of requests that may be sent at `now`, in addition to those in flight.
+    pub(super) fn available_slots(&self, in_flight_count: usize, now: Timestamp) -> usize {
+        if self.blocked_until(now).is_some() {
             return 0;
         }
-        let room = (self.window as usize).saturating_sub(in_flight);
-        if self.min_request_interval > 0.0 {
-            room.min(1)
+        let slots = (self.window as usize).saturating_sub(in_flight_count);
+        if self.pacing.is_some() {
+            slots.min(1)
         } else {
-            room
+            slots
         }
     }
 
-    /// A request leaves.
-    pub(crate) fn sent(&mut self, now: u64) {
-        self.sent_at = now;
+    /// Returns the time at which the next request may be sent, if a pause or pacing forbids
+    /// sending one at `now`.
+    pub(super) fn blocked_until(&self, now: Timestamp) -> Option<Timestamp> {
+        let paced_until = match (&self.pacing, self.last_sent_at) {
+            (Some(pacing), Some(sent_at)) => {
+                Some(sent_at + Duration::from_millis(pacing.interval_ms as u64))
+            }
+            _ => None,
+        };
+        self.paused_until
+            .max(paced_until)
+            .filter(|&until| now < until)
     }
 
-    /// When a hold ends, if there is one.
-    pub(crate) fn hold_until(&self, now: u64) -> Option<u64> {
-        let next = self.sent_at + self.min_request_interval as u64;
-        let until = self.hold_until.map_or(next, |held| held.max(next));
-        (now < until).then_some(until)
+    /// Records that a request was sent.
+    pub(super) fn on_sent(&mut self, now: Timestamp) {
+        self.last_sent_at = Some(now);
     }
 
-    /// A request was answered.
-    pub(crate) fn on_success(&mut self) {
-        self.overloads = 0;
-        self.min_request_interval *= self.gap_left;
-        // Until there was trouble, each success is worth a request more.
-        let step = if self.last_failure_at.is_some() {
+    /// Records a successful request, which grows the window and relaxes the pacing.
+    pub(super) fn on_success(&mut self) {
+        self.consecutive_throttles = 0;
+        if let Some(pacing) = &mut self.pacing {
+            pacing.interval_ms *= pacing.decay;
+        }
+        // As in TCP, grow by one per success until the first failure (slow start), and by one per
+        // window of successes afterwards.
+        let increase = if self.last_failure_at.is_some() {
             1.0 / self.window
         } else {
             1.0
         };
-        self.window = (self.window + step).min(self.most);
+        self.window = (self.window + increase).min(self.max_window);
     }
 
-    /// The server asked for less, by a 429 or a 503. Returns when the request may be repeated.
-    pub(crate) fn on_throttled(&mut self, status: u16, retry_after: Option<u64>, now: u64) -> u64 {
-        // Answers to requests that left together are one sign, not several.
-        if self.hold_until.is_none_or(|until| now >= until) {
+    /// Records a failed request, which halves the window but does not pause requests.
+    pub(super) fn on_failure(&mut self, now: Timestamp) {
+        let follows_recent_failure = self
+            .last_failure_at
+            .is_some_and(|failure_at| now < failure_at + FAILURE_GROUPING_INTERVAL);
+        self.last_failure_at = Some(now);
+        if !follows_recent_failure {
+            self.window = (self.window / 2.0).max(1.0);
+        }
+    }
+
+    /// Records a throttled request, which halves the window, pauses all requests and paces later
+    /// ones. Returns the time at which the request may be retried.
+    pub(super) fn on_throttled(
+        &mut self,
+        cause: ThrottleCause,
+        retry_after: Option<Duration>,
+        now: Timestamp,
+    ) -> Timestamp {
+        // A response that arrives during a pause belongs to a request that was sent before it, so
+        // it is no reason to slow down further.
+        if self.paused_until.is_none_or(|until| now >= until) {
             self.on_failure(now);
-            self.overloads += 1;
-            self.min_request_interval =
-                (self.min_request_interval * 2.0).clamp(FIRST_GAP_MS, LONGEST_GAP_MS);
-            self.gap_left = if status == 429 {
-                GAP_LEFT
-            } else {
-                GAP_LEFT_AFTER_503
-            };
+            self.consecutive_throttles += 1;
+            self.tighten_pacing(cause);
         }
-        let own = OVERLOAD_WAIT_MS << self.overloads.saturating_sub(1).min(6);
-        // A server that says "at once" again and again does not mean it.
-        let least = if self.overloads > 1 { own / 4 } else { 0 };
-        let wait = retry_after.map_or(own, |named| named.max(least));
-        let wait = wait.min(LONGEST_WAIT_MS);
-        let until = now + wait;
-        self.hold_until = Some(self.hold_until.map_or(until, |held| held.max(until)));
-        until
+        let retry_at = now + self.pause_duration(retry_after);
+        self.paused_until = self.paused_until.max(Some(retry_at));
+        retry_at
     }
 
-    /// A request stalled or failed: go on more carefully, without a pause.
-    pub(crate) fn on_failure(&mut self, now: u64) {
-        let same = |last| now < last + ONE_CAUSE_MS;
-        if self.last_failure_at.replace(now).is_some_and(same) {
-            return;
-        }
-        self.window = (self.window / 2.0).max(1.0);
+    fn tighten_pacing(&mut self, cause: ThrottleCause) {
+        let interval_ms = self
+            .pacing
+            .as_ref()
+            .map_or(INITIAL_REQUEST_INTERVAL_MS, |pacing| {
+                (pacing.interval_ms * 2.0)
+                    .clamp(INITIAL_REQUEST_INTERVAL_MS, MAX_REQUEST_INTERVAL_MS)
+            });
+        let decay = match cause {
+            ThrottleCause::RateLimit => INTERVAL_DECAY_AFTER_RATE_LIMIT,
+            ThrottleCause::Outage => INTERVAL_DECAY_AFTER_OUTAGE,
+        };
+        self.pacing = Some(Pacing { interval_ms, decay });
+    }
+
+    fn pause_duration(&self, retry_after: Option<Duration>) -> Duration {
+        let backoff =
+            INITIAL_THROTTLE_BACKOFF * (1 << self.consecutive_throttles.saturating_sub(1).min(6));
+        let pause = match retry_after {
+            None => backoff,
+            // If the server keeps throttling, its `Retry-After` is evidently too short.
+            Some(delay) if self.consecutive_throttles > 1 => delay.max(backoff / 4),
+            Some(delay) => delay,
+        };
+        pause.min(MAX_PAUSE)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::ThrottleCause::{Outage, RateLimit};
     use super::*;
 
-    #[test]
-    fn an_overloaded_server_gets_one_request_at_a_time_after_the_time_it_named() {
-        let mut congestion = CongestionController::new(6, 3);
-        congestion.on_success();
-        assert_eq!(congestion.room(0, 0), 4);
-        assert_eq!(congestion.on_throttled(429, Some(2_000), 100), 2_100);
-        assert_eq!(congestion.room(0, 2_099), 0);
-        assert_eq!(congestion.room(0, 2_100), 1);
-        congestion.sent(2_100);
-        assert_eq!(congestion.room(1, 2_200), 0);
-        assert_eq!(congestion.hold_until(2_200), Some(2_225));
-        assert_eq!(congestion.room(1, 2_225), 1);
+    fn at_ms(millis: u64) -> Timestamp {
+        Timestamp::from_millis(millis)
     }
 
     #[test]
-    fn answers_of_one_burst_halve_once() {
-        let mut congestion = CongestionController::new(6, 3);
+    fn sends_one_request_at_a_time_after_retry_after_has_elapsed() {
+        let mut controller = CongestionController::new(3, 6);
+        controller.on_success();
+        assert_eq!(controller.available_slots(0, at_ms(0)), 4);
+
+        let retry_at = controller.on_throttled(RateLimit, Some(Duration::from_secs(2)), at_ms(100));
+        assert_eq!(retry_at, at_ms(2_100));
+        assert_eq!(controller.available_slots(0, at_ms(2_099)), 0);
+        assert_eq!(controller.available_slots(0, at_ms(2_100)), 1);
+
+        controller.on_sent(at_ms(2_100));
+        assert_eq!(controller.available_slots(1, at_ms(2_200)), 0);
+        assert_eq!(controller.blocked_until(at_ms(2_200)), Some(at_ms(2_225)));
+        assert_eq!(controller.available_slots(1, at_ms(2_225)), 1);
+    }
+
+    #[test]
+    fn counts_simultaneous_throttled_responses_once() {
+        let mut controller = CongestionController::new(3, 6);
         for _ in 0..4 {
-            congestion.on_throttled(429, None, 0);
+            controller.on_throttled(RateLimit, None, at_ms(0));
         }
-        assert_eq!(congestion.room(0, 500), 1);
+        assert_eq!(controller.available_slots(0, at_ms(500)), 1);
     }
 
     #[test]
-    fn a_server_that_was_gone_for_a_moment_is_soon_asked_at_full_pace() {
-        for (status, successes) in [(503, 30), (429, 600)] {
-            let mut congestion = CongestionController::new(6, 3);
-            congestion.on_throttled(status, None, 0);
-            let mut count = 0;
-            while congestion.min_request_interval > 10.0 {
-                congestion.on_success();
-                count += 1;
+    fn relaxes_pacing_sooner_after_an_outage_than_after_a_rate_limit() {
+        for (cause, max_successes) in [(Outage, 30), (RateLimit, 600)] {
+            let mut controller = CongestionController::new(3, 6);
+            controller.on_throttled(cause, None, at_ms(0));
+            let mut successes = 0;
+            while controller.pacing.as_ref().unwrap().interval_ms > 10.0 {
+                controller.on_success();
+                successes += 1;
             }
             assert!(
-                count <= successes && count > successes / 2,
-                "{status}: {count}"
+                successes <= max_successes && successes > max_successes / 2,
+                "{cause:?}: {successes} successes"
             );
         }
     }
 
     #[test]
-    fn success_never_grows_beyond_the_bound() {
-        let mut congestion = CongestionController::new(3, 3);
+    fn never_grows_the_window_beyond_its_maximum() {
+        let mut controller = CongestionController::new(3, 3);
         for _ in 0..100 {
-            congestion.on_success();
+            controller.on_success();
         }
-        assert_eq!(congestion.room(0, 0), 3);
+        assert_eq!(controller.available_slots(0, at_ms(0)), 3);
     }
 
     #[test]
-    fn a_hold_is_never_longer_than_a_minute() {
-        assert_eq!(
-            CongestionController::new(1, 3).on_throttled(429, Some(3_600_000), 0),
-            60_000
-        );
+    fn pauses_for_at_most_one_minute() {
+        let mut controller = CongestionController::new(3, 1);
+        let one_hour = Duration::from_secs(3_600);
+        let retry_at = controller.on_throttled(RateLimit, Some(one_hour), at_ms(0));
+        assert_eq!(retry_at, at_ms(60_000));
     }
 }

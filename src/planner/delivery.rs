@@ -1,102 +1,129 @@
-//! What is taken, in the order wanted, and when it is worth that. Knows nothing of the
-//! requests that brought it.
+//! Delivers finished revisions in enqueue order, in batches that are large enough to be worth a
+//! write to the target.
+
+use std::task::Poll;
+use std::time::Duration;
 
 use super::Planner;
 use super::queue::RevisionState;
 use crate::error::FetchError;
+use crate::request::RevisionIndex;
 
-/// Entries that are worth a write, though more are to come: it goes on while the rest
-/// arrives.
-const WORTH: usize = 200;
-/// The same of the very first: somebody waits to see anything.
-const FIRST_WORTH: usize = 50;
-/// On a slow line, what comes in this many ms is worth one.
-const WORTH_MS: f64 = 500.0;
+/// Number of revisions that are delivered without waiting for the remaining ones, so that the host
+/// can write them while the download continues.
+const MIN_BATCH_SIZE: usize = 200;
 
-/// Entries that were taken.
+/// Replaces [`MIN_BATCH_SIZE`] for the first batch, so that the app can show documents early.
+const MIN_FIRST_BATCH_SIZE: usize = 50;
+
+/// On a slow link, the documents that arrive within this time are enough for a batch. Otherwise
+/// the app would see no progress for a long time.
+const SLOW_LINK_BATCH_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Consecutive revisions that the planner has finished, starting after the previous batch.
+///
+/// The host holds the documents of all revisions that are neither `missing` nor `failed`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CompletedBatch {
-    /// How many, from the first that was not taken before.
+    /// Number of revisions, including the missing and failed ones. At least 1.
     pub count: u32,
-    /// Of them, those that the source has no more.
-    pub missing: Vec<u32>,
-    /// Of them, those that are left to the host's fallback.
-    pub failed: Vec<u32>,
-}
-
-/// What came of asking for some.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Taken {
-    /// Here they are.
-    Some(CompletedBatch),
-    /// Not yet.
-    Pending,
-    /// The source rejected the credentials.
-    Failed(FetchError),
+    /// Revisions that the source no longer has, and from which no leaf descends.
+    pub missing: Vec<RevisionIndex>,
+    /// Revisions that the planner has given up on. The host's fallback must fetch them.
+    pub failed: Vec<RevisionIndex>,
 }
 
 impl Planner {
-    /// The next entries, `most` at most; `all`: when they are all there, or as many as the
-    /// memory holds. To be asked after [`poll_request`](Self::poll_request) had none.
-    pub fn poll_batch(&mut self, most: usize, all: bool) -> Taken {
-        let half = self.config.max_buffer_bytes / 2;
-        let (mut count, mut bytes, mut full) = (0, 0, false);
-        for (_, revision) in self.queue.iter().take(most) {
-            let own = if revision.state == RevisionState::Ready {
-                revision.bytes
-            } else {
-                0
+    /// Removes up to `max_revisions` finished revisions from the front of the queue. Call this
+    /// after [`Self::poll_request`] has returned `None`.
+    ///
+    /// If `wait_for_all` is `true`, the result is pending until `max_revisions` revisions, or all
+    /// that are queued, have finished. Otherwise, a batch is ready as soon as it is worth a write.
+    /// In both cases, a batch ends early if it would take more than half of the buffer, or if
+    /// nothing more can be fetched before it is delivered.
+    ///
+    /// # Errors
+    ///
+    /// Returns the error that was passed to [`Self::handle_auth_failure`], once the finished
+    /// revisions at the front of the queue have been delivered.
+    pub fn poll_batch(
+        &mut self,
+        max_revisions: usize,
+        wait_for_all: bool,
+    ) -> Poll<Result<CompletedBatch, FetchError>> {
+        let (count, is_at_byte_limit) = self.count_deliverable(max_revisions);
+        if count == 0 {
+            return match &self.auth_error {
+                Some(error) => Poll::Ready(Err(error.clone())),
+                None => Poll::Pending,
             };
-            full = count > 0 && bytes + own > half;
-            if full || !revision.is_settled() {
+        }
+        let is_complete = count == max_revisions.min(self.queue.len());
+        let should_deliver_partial_batch = if wait_for_all {
+            self.in_flight.is_empty() && self.poll_timeout().is_none()
+        } else {
+            self.in_flight.is_empty() || count >= self.min_batch_size()
+        };
+        if is_complete
+            || is_at_byte_limit
+            || should_deliver_partial_batch
+            || self.auth_error.is_some()
+        {
+            Poll::Ready(Ok(self.dequeue_batch(count)))
+        } else {
+            Poll::Pending
+        }
+    }
+
+    /// Returns how many revisions at the front of the queue could be delivered now, and whether
+    /// the size limit of a batch has capped that number.
+    fn count_deliverable(&self, max_revisions: usize) -> (usize, bool) {
+        // The other half of the buffer holds what is prefetched while the host writes this batch.
+        let max_bytes = self.config.max_buffer_bytes / 2;
+        let mut count = 0;
+        let mut total_bytes = 0;
+        for (_, revision) in self.queue.iter().take(max_revisions) {
+            let state = revision.state();
+            if let RevisionState::Ready { bytes } = state {
+                total_bytes += bytes;
+            }
+            if count > 0 && total_bytes > max_bytes {
+                return (count, true);
+            }
+            if matches!(state, RevisionState::Waiting | RevisionState::InFlight) {
                 break;
             }
             count += 1;
-            bytes += own;
         }
-        let auth_error = self.auth_error.as_ref();
-        if count == 0 {
-            return auth_error.cloned().map_or(Taken::Pending, Taken::Failed);
-        }
-        // Nothing more comes before some of it is taken, or not soon.
-        let rests = self.in_flight.is_empty() && (!all || self.poll_timeout().is_none());
-        let worth = !all && count >= self.worth();
-        let whole = count == most.min(self.queue.iter().count());
-        if !(full || rests || worth || whole || auth_error.is_some()) {
-            return Taken::Pending;
-        }
-        Taken::Some(self.pop(count))
+        (count, false)
     }
 
-    fn pop(&mut self, count: usize) -> CompletedBatch {
-        let mut takes = CompletedBatch::default();
-        for (entry, revision) in std::iter::from_fn(|| self.queue.pop()).take(count) {
-            match revision.state {
-                RevisionState::Missing => takes.missing.push(entry),
-                RevisionState::Failed => takes.failed.push(entry),
+    /// Returns the number of revisions that is worth a write while more are in flight.
+    fn min_batch_size(&self) -> usize {
+        let is_first_batch = self.queue.front_index() == 0;
+        let min_size = if is_first_batch {
+            MIN_FIRST_BATCH_SIZE
+        } else {
+            MIN_BATCH_SIZE
+        };
+        match self.bandwidth.bytes_within(SLOW_LINK_BATCH_INTERVAL) {
+            Some(bytes) if self.bandwidth.is_slow() => {
+                self.batch_sizer.docs_within(bytes).clamp(1, min_size)
+            }
+            _ => min_size,
+        }
+    }
+
+    fn dequeue_batch(&mut self, count: usize) -> CompletedBatch {
+        let mut batch = CompletedBatch::default();
+        for (index, state) in std::iter::from_fn(|| self.queue.dequeue()).take(count) {
+            match state {
+                RevisionState::Missing => batch.missing.push(index),
+                RevisionState::Failed => batch.failed.push(index),
                 _ => {}
             }
-            takes.count += 1;
+            batch.count += 1;
         }
-        self.stats.missing += takes.missing.len() as u64;
-        self.stats.taken += u64::from(takes.count);
-        takes
-    }
-
-    /// How many are worth a write.
-    fn worth(&self) -> usize {
-        let worth = if self.stats.taken == 0 {
-            FIRST_WORTH
-        } else {
-            WORTH
-        };
-        match self.bandwidth.is_slow() {
-            true => worth.min(
-                self.batch_sizer
-                    .fitting(self.bandwidth.bytes_within(WORTH_MS))
-                    .max(1),
-            ),
-            false => worth,
-        }
+        batch
     }
 }

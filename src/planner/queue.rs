@@ -1,126 +1,273 @@
-//! The revisions that are wanted, in order, from the moment they were named until
-//! they are taken. Knows sizes and times, and no requests.
+//! The queue of revisions, which tracks each one from enqueueing to delivery.
 
 use std::collections::VecDeque;
-use std::ops::{Index, IndexMut};
+use std::num::NonZeroU64;
+use std::ops::Index;
 
-/// What an entry is asked for next.
+use crate::request::RevisionIndex;
+use crate::time::Timestamp;
+
+/// Number of failed attempts after which a revision is left to the host's fallback. It is low
+/// because the fallback has retries of its own.
+const MAX_FAILED_ATTEMPTS: u8 = 3;
+
+/// Number of throttled attempts after which a revision is left to the host's fallback. It is
+/// higher than [`MAX_FAILED_ATTEMPTS`] because the server would throttle the fallback too.
+const MAX_THROTTLED_ATTEMPTS: u8 = 5;
+
+/// How a revision is requested next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FetchMode {
-    /// The revision itself, from any replica.
-    Plain,
-    /// It answered "missing": its leaves, from a quorum. CouchDB's replicas may
-    /// lag, and a revision updated and compacted since the feed was read lives
-    /// on in its leaves only.
+    /// Request exactly this revision, from any replica. Every revision starts in this mode.
+    Exact,
+    /// The revision was missing, so request its leaves from a quorum. A CouchDB replica may lag
+    /// behind, and a revision may have been updated and compacted since `_changes` listed it.
     Latest,
-    /// The document came without the bytes of its attachments: now with them.
+    /// The document has attachments, so request it again with their data.
     WithAttachments,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The progress of a revision through the planner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RevisionState {
-    /// For a request.
+    /// Waiting to be included in a request.
     Waiting,
+    /// Included in a request that has not returned a result for it yet.
     InFlight,
-    Ready,
-    /// The server has it no more, and no leaf below it.
+    /// The host holds the complete document, which takes about `bytes` of memory.
+    Ready { bytes: u64 },
+    /// The source has neither the revision nor a leaf that descends from it.
     Missing,
-    /// Left to the host's fallback.
+    /// The planner has given up, and the host's fallback must fetch the revision.
     Failed,
 }
 
+/// How a failed attempt counts toward a revision's retry limits.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum AttemptFailure {
+    /// Counts toward [`MAX_FAILED_ATTEMPTS`].
+    Transient,
+    /// Counts toward [`MAX_THROTTLED_ATTEMPTS`].
+    Throttled,
+    /// Rules out any further attempt.
+    Permanent,
+}
+
+/// A revision that has not been delivered yet.
 #[derive(Debug)]
 pub(super) struct QueuedRevision {
-    pub(super) state: RevisionState,
-    pub(super) depth: FetchMode,
-    /// Its leaves answered for it, and are to answer again.
-    pub(super) by_leaves: bool,
-    /// Of what came, or is expected with its attachments; 0 where nothing is known.
-    pub(super) bytes: u64,
-    pub(super) tries: u8,
-    /// Tries that the server throttled. They do not count as `tries`.
-    pub(super) throttled: u8,
-    /// When it may be asked for again.
-    pub(super) not_before: u64,
+    state: RevisionState,
+    mode: FetchMode,
+    /// Whether the document with attachments was found only with `latest=true`.
+    is_superseded: bool,
+    /// Size of the document including its attachments, once a response with stubs has revealed it.
+    expected_bytes: Option<NonZeroU64>,
+    failed_attempts: u8,
+    throttled_attempts: u8,
+    has_permanent_error: bool,
+    /// End of the backoff after the latest failed attempt.
+    retry_at: Option<Timestamp>,
 }
 
 impl QueuedRevision {
-    pub(super) fn is_settled(&self) -> bool {
-        !matches!(self.state, RevisionState::Waiting | RevisionState::InFlight)
+    fn new() -> Self {
+        Self {
+            state: RevisionState::Waiting,
+            mode: FetchMode::Exact,
+            is_superseded: false,
+            expected_bytes: None,
+            failed_attempts: 0,
+            throttled_attempts: 0,
+            has_permanent_error: false,
+            retry_at: None,
+        }
     }
 
-    pub(super) fn is_due(&self, now: u64) -> bool {
-        self.state == RevisionState::Waiting && self.not_before <= now
+    pub(super) fn state(&self) -> RevisionState {
+        self.state
     }
 
-    /// One request can ask for both.
-    pub(super) fn is_like(&self, other: &Self) -> bool {
-        self.depth == other.depth && self.by_leaves == other.by_leaves
+    pub(super) fn mode(&self) -> FetchMode {
+        self.mode
+    }
+
+    pub(super) fn is_superseded(&self) -> bool {
+        self.is_superseded
+    }
+
+    pub(super) fn expected_bytes(&self) -> Option<u64> {
+        self.expected_bytes.map(NonZeroU64::get)
+    }
+
+    pub(super) fn failed_attempts(&self) -> u8 {
+        self.failed_attempts
+    }
+
+    /// Returns `true` if the revision is waiting for a request and is not backing off.
+    pub(super) fn is_due(&self, now: Timestamp) -> bool {
+        self.state == RevisionState::Waiting && self.retry_at.is_none_or(|retry_at| retry_at <= now)
+    }
+
+    /// Returns `true` if the revision must not be requested again.
+    pub(super) fn has_exhausted_retries(&self) -> bool {
+        self.has_permanent_error
+            || self.failed_attempts >= MAX_FAILED_ATTEMPTS
+            || self.throttled_attempts >= MAX_THROTTLED_ATTEMPTS
+    }
+
+    /// Returns `true` if both revisions need the same request parameters.
+    pub(super) fn can_share_request_with(&self, other: &Self) -> bool {
+        self.mode == other.mode && self.is_superseded == other.is_superseded
     }
 }
 
-/// Those that were not taken, under their numbers.
+/// The revisions that have not been delivered yet, in enqueue order.
+///
+/// Methods that take a [`RevisionIndex`] panic if that revision is not in the queue. The revisions
+/// of a request in flight always are, because they cannot be delivered without a result.
 #[derive(Debug, Default)]
 pub(super) struct RevisionQueue {
-    /// The number of the first.
-    first: u32,
-    all: VecDeque<QueuedRevision>,
-    /// Of documents that are here.
-    pub(super) ready_bytes: u64,
+    revisions: VecDeque<QueuedRevision>,
+    /// Index of the first element of `revisions`.
+    front_index: RevisionIndex,
+    /// Total size of the revisions in the state [`RevisionState::Ready`].
+    ready_bytes: u64,
 }
 
 impl RevisionQueue {
-    pub(super) fn push(&mut self) {
-        self.all.push_back(QueuedRevision {
-            state: RevisionState::Waiting,
-            depth: FetchMode::Plain,
-            by_leaves: false,
-            bytes: 0,
-            tries: 0,
-            throttled: 0,
-            not_before: 0,
-        });
+    pub(super) fn enqueue(&mut self, count: u32) {
+        self.revisions
+            .extend((0..count).map(|_| QueuedRevision::new()));
     }
 
-    /// In order, each with its number.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &QueuedRevision)> + Clone {
-        (self.first..).zip(&self.all)
-    }
-
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut QueuedRevision> {
-        self.all.iter_mut()
-    }
-
-    /// Takes the first one.
-    pub(super) fn pop(&mut self) -> Option<(u32, QueuedRevision)> {
-        let revision = self.all.pop_front()?;
-        if revision.state == RevisionState::Ready {
-            self.ready_bytes -= revision.bytes;
+    /// Removes the first revision, and returns its index and final state.
+    pub(super) fn dequeue(&mut self) -> Option<(RevisionIndex, RevisionState)> {
+        let state = self.revisions.pop_front()?.state;
+        if let RevisionState::Ready { bytes } = state {
+            self.ready_bytes -= bytes;
         }
-        self.first += 1;
-        Some((self.first - 1, revision))
+        let index = self.front_index;
+        self.front_index += 1;
+        Some((index, state))
     }
 
-    /// Its documents are here.
-    pub(super) fn ready(&mut self, entry: u32, bytes: u64) {
+    pub(super) fn len(&self) -> usize {
+        self.revisions.len()
+    }
+
+    /// Returns the index of the next revision to deliver, which is also the number of revisions
+    /// delivered so far.
+    pub(super) fn front_index(&self) -> RevisionIndex {
+        self.front_index
+    }
+
+    /// Returns the total size of the documents that await delivery.
+    pub(super) fn ready_bytes(&self) -> u64 {
+        self.ready_bytes
+    }
+
+    /// Iterates over the revisions and their indices, from the front.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (RevisionIndex, &QueuedRevision)> + Clone {
+        (self.front_index..).zip(&self.revisions)
+    }
+
+    /// Returns the earliest time after `time` at which the backoff of a waiting revision ends.
+    pub(super) fn next_retry_after(&self, time: Timestamp) -> Option<Timestamp> {
+        self.revisions
+            .iter()
+            .filter(|revision| revision.state == RevisionState::Waiting)
+            .filter_map(|revision| revision.retry_at)
+            .filter(|&retry_at| retry_at > time)
+            .min()
+    }
+
+    pub(super) fn mark_in_flight(&mut self, index: RevisionIndex) {
+        self.revision_mut(index).state = RevisionState::InFlight;
+    }
+
+    /// Marks a revision as fetched. `received_bytes` is its average share of the response, so the
+    /// size that its attachment stubs declared is used instead if that is larger.
+    pub(super) fn mark_ready(&mut self, index: RevisionIndex, received_bytes: u64) {
+        let revision = self.revision_mut(index);
+        let bytes = received_bytes.max(revision.expected_bytes().unwrap_or(0));
+        revision.state = RevisionState::Ready { bytes };
         self.ready_bytes += bytes;
-        let revision = &mut self[entry];
-        revision.bytes = bytes;
-        revision.state = RevisionState::Ready;
+    }
+
+    pub(super) fn mark_missing(&mut self, index: RevisionIndex) {
+        self.revision_mut(index).state = RevisionState::Missing;
+    }
+
+    pub(super) fn mark_failed(&mut self, index: RevisionIndex) {
+        self.revision_mut(index).state = RevisionState::Failed;
+    }
+
+    /// Marks the revisions that are due at `now` and match `predicate` as failed.
+    pub(super) fn fail_due_revisions(
+        &mut self,
+        now: Timestamp,
+        predicate: impl Fn(&QueuedRevision) -> bool,
+    ) {
+        for revision in &mut self.revisions {
+            if revision.is_due(now) && predicate(revision) {
+                revision.state = RevisionState::Failed;
+            }
+        }
+    }
+
+    /// Makes a revision wait for another request, without counting a failed attempt.
+    pub(super) fn requeue(&mut self, index: RevisionIndex) {
+        self.revision_mut(index).state = RevisionState::Waiting;
+    }
+
+    /// Requeues a revision in [`FetchMode::Latest`].
+    pub(super) fn requeue_as_latest(&mut self, index: RevisionIndex) {
+        let revision = self.revision_mut(index);
+        // A revision that is found with stubs, but missing with attachments, would alternate
+        // between the two modes forever unless this counted as a failure.
+        if revision.mode == FetchMode::WithAttachments {
+            revision.failed_attempts += 1;
+        }
+        revision.state = RevisionState::Waiting;
+        revision.mode = FetchMode::Latest;
+    }
+
+    /// Requeues a revision in [`FetchMode::WithAttachments`]. `expected_bytes` is the size of the
+    /// document and its attachments.
+    pub(super) fn requeue_with_attachments(&mut self, index: RevisionIndex, expected_bytes: u64) {
+        let revision = self.revision_mut(index);
+        revision.state = RevisionState::Waiting;
+        revision.is_superseded = revision.mode == FetchMode::Latest;
+        revision.mode = FetchMode::WithAttachments;
+        revision.expected_bytes = NonZeroU64::new(expected_bytes);
+    }
+
+    /// Counts a failed attempt, and requeues the revision so that it is due at `retry_at`.
+    pub(super) fn requeue_after_failure(
+        &mut self,
+        index: RevisionIndex,
+        failure: AttemptFailure,
+        retry_at: Timestamp,
+    ) {
+        let revision = self.revision_mut(index);
+        match failure {
+            AttemptFailure::Transient => revision.failed_attempts += 1,
+            AttemptFailure::Throttled => revision.throttled_attempts += 1,
+            AttemptFailure::Permanent => revision.has_permanent_error = true,
+        }
+        revision.state = RevisionState::Waiting;
+        revision.retry_at = Some(retry_at);
+    }
+
+    fn revision_mut(&mut self, index: RevisionIndex) -> &mut QueuedRevision {
+        &mut self.revisions[(index - self.front_index) as usize]
     }
 }
 
-/// An entry that is in a request cannot be taken, so its number is there.
-impl Index<u32> for RevisionQueue {
+impl Index<RevisionIndex> for RevisionQueue {
     type Output = QueuedRevision;
 
-    fn index(&self, entry: u32) -> &QueuedRevision {
-        &self.all[(entry - self.first) as usize]
-    }
-}
-
-impl IndexMut<u32> for RevisionQueue {
-    fn index_mut(&mut self, entry: u32) -> &mut QueuedRevision {
-        &mut self.all[(entry - self.first) as usize]
+    fn index(&self, index: RevisionIndex) -> &QueuedRevision {
+        &self.revisions[(index - self.front_index) as usize]
     }
 }

@@ -1,95 +1,105 @@
-//! Documents that came: what is measured, ready, or asked for another way.
+//! Processes responses: records their progress and applies each revision's result to the queue.
 
 use super::Planner;
-use super::queue::{FetchMode, RevisionState};
+use super::queue::{AttemptFailure, FetchMode};
 use crate::error::{FetchError, FetchErrorKind};
-use crate::request::{RequestId, RevisionResult};
+use crate::request::{RequestId, RevisionIndex, RevisionResult};
+use crate::time::Timestamp;
 
 impl Planner {
-    /// Answers came for as many entries, in the order asked. Others may follow.
-    pub fn handle_results(&mut self, id: RequestId, answers: &[RevisionResult], now: u64) {
-        let Some(request) = self.request(id) else {
+    /// Reports that `bytes` more bytes of a response body have arrived, which restarts the
+    /// request's stall timeout. Does nothing if the request is no longer in flight.
+    ///
+    /// Pass 0 to restart the timeout only, for example while the host downloads attachments with
+    /// separate requests.
+    pub fn handle_progress(&mut self, id: RequestId, bytes: u64, now: Timestamp) {
+        let Some(request) = self.in_flight.get_mut(id) else {
             return;
         };
-        let all = request.revisions.len();
-        let rest = request.revisions.split_off(answers.len().min(all));
-        request.bytes = request.bytes * rest.len() as u64 / all.max(1) as u64;
-        let revisions = std::mem::replace(&mut request.revisions, rest);
-        let bytes = std::mem::take(&mut request.received);
-        let is_found = |answer: &&RevisionResult| matches!(answer, RevisionResult::Found { .. });
-        let found = answers.iter().filter(is_found).count();
-        request.came.0 += found;
-        request.came.1 += bytes;
-        if revisions.is_empty() {
+        request.record_progress(bytes, now);
+        if bytes > 0 {
+            self.bandwidth.on_chunk(bytes, now);
+        }
+    }
+
+    /// Reports the results for the next revisions of a request, in request order. Does nothing if
+    /// the request is no longer in flight.
+    ///
+    /// Call this any number of times as the response arrives, and then
+    /// [`Self::handle_response_end`] or [`Self::handle_failure`].
+    pub fn handle_results(&mut self, id: RequestId, results: &[RevisionResult], now: Timestamp) {
+        let Some(request) = self.in_flight.get_mut(id) else {
+            return;
+        };
+        let recorded = request.record_results(results);
+        if recorded.revisions.is_empty() {
             return;
         }
-        if found > 0 {
-            self.answered_at = now;
-            self.consecutive_failures = 0;
+        if recorded.doc_count > 0 {
+            self.circuit_breaker.on_success(now);
         }
-        self.reseed();
-        let each = bytes / found.max(1) as u64;
-        for (entry, &answer) in revisions.into_iter().zip(answers) {
-            self.answer(entry, answer, each, now);
+        self.jitter.advance();
+        for (&index, &result) in recorded.revisions.iter().zip(results) {
+            self.apply_result(index, result, recorded.bytes_per_doc, now);
         }
         self.stats.peak_buffer_bytes = self.stats.peak_buffer_bytes.max(self.buffered_bytes());
     }
 
-    /// An answer ended.
-    pub fn handle_response_end(&mut self, id: RequestId, now: u64) {
-        if self
-            .request(id)
-            .is_some_and(|request| !request.revisions.is_empty())
-        {
-            let error = FetchError::new(FetchErrorKind::BadShape, "fewer results than asked for");
-            return self.handle_failure(id, error, now);
-        }
-        let Some(request) = self.land(id, now) else {
+    /// Reports that a response has ended without an error. If any revision of the request still
+    /// lacks a result, the request fails with [`FetchErrorKind::BadShape`].
+    pub fn handle_response_end(&mut self, id: RequestId, now: Timestamp) {
+        let Some(request) = self.finish_request(id, now) else {
             return;
         };
+        if !request.pending_revisions().is_empty() {
+            let error = FetchError::new(
+                FetchErrorKind::BadShape,
+                "fewer results than requested revisions",
+            );
+            self.process_failure(&request, error, now);
+            return;
+        }
         self.congestion.on_success();
         self.batch_sizer.grow();
-        let (docs, bytes) = request.came;
-        if request.params.is_multipart() && docs > 0 {
-            self.multipart.worked();
+        if request.params().is_multipart() && request.docs_received() > 0 {
+            self.multipart.on_success();
         }
-        // A stream's documents were sized before it was asked for.
-        if !request.params.attachments {
-            let took = now.saturating_sub(request.sent_at);
-            self.batch_sizer.measured(docs, bytes, took);
+        // Attachments would distort the averages, and their stubs already state their size.
+        if !request.params().includes_attachments() {
+            let duration = now.saturating_duration_since(request.sent_at());
+            self.batch_sizer.record_response(
+                request.docs_received(),
+                request.bytes_received(),
+                duration,
+            );
         }
     }
 
-    fn answer(&mut self, entry: u32, answer: RevisionResult, bytes: u64, now: u64) {
-        let revision = &mut self.queue[entry];
-        revision.state = RevisionState::Waiting;
-        match answer {
-            RevisionResult::Found {
-                attached: Some(left_out),
-            } if revision.depth != FetchMode::WithAttachments => {
-                revision.by_leaves = revision.depth == FetchMode::Latest;
-                revision.depth = FetchMode::WithAttachments;
-                revision.bytes = bytes + left_out;
+    fn apply_result(
+        &mut self,
+        index: RevisionIndex,
+        result: RevisionResult,
+        doc_bytes: u64,
+        now: Timestamp,
+    ) {
+        let mode = self.queue[index].mode();
+        match result {
+            RevisionResult::FoundWithAttachments { omitted_bytes }
+                if mode != FetchMode::WithAttachments =>
+            {
+                self.queue
+                    .requeue_with_attachments(index, doc_bytes.saturating_add(omitted_bytes));
             }
-            RevisionResult::Found { .. } => {
-                let bytes = bytes.max(revision.bytes);
-                self.queue.ready(entry, bytes);
+            RevisionResult::Found | RevisionResult::FoundWithAttachments { .. } => {
+                self.queue.mark_ready(index, doc_bytes);
             }
-            RevisionResult::Missing if revision.depth == FetchMode::Latest => {
-                revision.state = RevisionState::Missing
-            }
-            RevisionResult::Missing => {
-                // The document came, its stream does not: do not ask for both in turns forever.
-                if revision.depth == FetchMode::WithAttachments {
-                    revision.tries += 1;
-                }
-                revision.depth = FetchMode::Latest;
-            }
-            RevisionResult::Attachment => revision.state = RevisionState::Failed,
+            RevisionResult::Missing if mode == FetchMode::Latest => self.queue.mark_missing(index),
+            RevisionResult::Missing => self.queue.requeue_as_latest(index),
+            RevisionResult::AttachmentError => self.queue.mark_failed(index),
             RevisionResult::Error => {
-                revision.tries += 1;
-                let tries = revision.tries;
-                self.queue[entry].not_before = now + self.wait(tries);
+                let retry_at = now + self.retry_delay(index);
+                self.queue
+                    .requeue_after_failure(index, AttemptFailure::Transient, retry_at);
             }
         }
     }

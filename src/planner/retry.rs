@@ -1,131 +1,141 @@
-//! Failed requests. The planner retries a few times and then gives the entries up. It
-//! does not look for the cause: the host fetches them with the requests that PouchDB
-//! itself sends, and isolates bad documents (`js/documents/methods.js`).
+//! Processes failed requests.
+//!
+//! The planner retries a revision a few times, and then delivers it as failed. It does not try to
+//! find out which document caused a failure. The host's fallback does that, using the same
+//! requests as PouchDB's built-in replicator.
+
+use std::time::Duration;
 
 use super::Planner;
-use super::queue::RevisionState;
-use super::scheduler::InFlightRequest;
+use super::congestion::ThrottleCause;
+use super::in_flight::InFlightRequest;
+use super::queue::AttemptFailure;
 use crate::error::{FetchError, FetchErrorKind};
-use crate::request::RequestId;
+use crate::request::{RequestId, RevisionIndex};
+use crate::time::Timestamp;
 
-/// Failed tries after which an entry is given up.
-const MAX_TRIES: u8 = 3;
-/// Throttled tries after which an entry is given up.
-const MAX_THROTTLED_TRIES: u8 = 5;
-/// Failed requests in a row after which none is expected to succeed.
-const MAX_CONSECUTIVE_FAILURES: u8 = 8;
-/// How long (ms) all entries are left to the host once no request succeeds any more.
-const SUSPENSION_MS: u64 = 30_000;
-/// Wait (ms) before the second repeat; doubles. The first repeat is at once.
-const RETRY_MS: u64 = 200;
+/// Delay before a revision's second retry, which doubles after that. The first retry is immediate,
+/// because a single failure is often just a closed connection.
+const INITIAL_RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 impl Planner {
-    /// The source refuses whoever asks: nothing is asked for any more.
+    /// Reports that the source has rejected the credentials. The planner sends no further
+    /// requests, and [`Self::poll_batch`] returns `error`.
     pub fn handle_auth_failure(&mut self, error: FetchError) {
         self.auth_error = Some(error);
     }
 
-    /// A request failed, perhaps after some of its documents.
-    pub fn handle_failure(&mut self, id: RequestId, mut error: FetchError, now: u64) {
-        let Some(request) = self.land(id, now) else {
-            return;
-        };
+    /// Reports that a request has failed. Does nothing if the request is no longer in flight.
+    ///
+    /// Results that were reported before the failure remain valid. The other revisions are retried
+    /// or delivered as [failed](super::CompletedBatch::failed).
+    pub fn handle_failure(&mut self, id: RequestId, error: FetchError, now: Timestamp) {
+        if let Some(request) = self.finish_request(id, now) {
+            self.process_failure(&request, error, now);
+        }
+    }
+
+    /// Updates all components after `request`, which is no longer in flight, has failed.
+    pub(super) fn process_failure(
+        &mut self,
+        request: &InFlightRequest,
+        mut error: FetchError,
+        now: Timestamp,
+    ) {
         self.stats.failures += 1;
-        self.reseed();
-        if request.revisions.is_empty() {
+        self.jitter.advance();
+        let pending = request.pending_revisions();
+        if pending.is_empty() {
             return;
         }
-        if request.timed_out {
+        if request.is_in_grace_period() {
+            // The request was aborted because it timed out, so the timeout is the real cause.
             error.kind = FetchErrorKind::Stalled;
         }
-        let made_progress = request.came.0 > 0;
-        if made_progress || error.should_split_batch() {
-            let requested = request.came.0 + request.revisions.len();
-            self.batch_sizer
-                .shrink(requested, !error.should_split_batch());
+
+        let has_received_docs = request.docs_received() > 0;
+        let doc_count = request.docs_received() + pending.len();
+        if error.should_split_batch() {
+            self.batch_sizer.shrink_after_oversized_request(doc_count);
+        } else if has_received_docs {
+            self.batch_sizer.shrink_after_truncated_response(doc_count);
         }
-        for &entry in &request.revisions {
-            self.queue[entry].state = RevisionState::Waiting;
+
+        for &index in pending {
+            self.queue.requeue(index);
         }
         self.stats.retries += 1;
-        if request.params.is_multipart() {
-            if made_progress {
-                self.multipart.worked();
+
+        if request.params().is_multipart() {
+            if has_received_docs {
+                self.multipart.on_success();
             }
-            self.multipart.failed(&error, now);
-            if self.multipart.are_refused(now) {
-                self.stats.multipart_disabled_until = self.multipart.until;
+            self.multipart.on_failure(&error, now);
+            if !self.multipart.is_available(now) {
+                // The next request does not use multipart, so it needs no backoff.
                 return;
             }
         }
-        self.schedule_retry(&request, &error, now);
+        self.schedule_retry(request, &error, now);
     }
 
-    fn schedule_retry(&mut self, request: &InFlightRequest, error: &FetchError, now: u64) {
-        // A response that broke off says nothing about the entries after the break.
-        let broke_off = request.came.0 > 0 || error.kind == FetchErrorKind::Attachment;
-        let tried = if broke_off {
-            1
-        } else {
-            request.revisions.len()
-        };
-        let revisions = &request.revisions[..tried];
-        let not_before = if error.is_overload() {
-            self.congestion
-                .on_throttled(error.status, error.retry_after, now)
+    /// Counts a failed attempt for the revisions of `request`, and starts their backoff.
+    fn schedule_retry(&mut self, request: &InFlightRequest, error: &FetchError, now: Timestamp) {
+        // If the response ended midway, the revisions after that point were never attempted.
+        let ended_midway = request.docs_received() > 0 || error.kind == FetchErrorKind::Attachment;
+        let pending = request.pending_revisions();
+        let attempted = if ended_midway { &pending[..1] } else { pending };
+        let first_index = attempted[0];
+
+        let retry_at = if error.is_overload() {
+            let cause = if error.status == Some(429) {
+                ThrottleCause::RateLimit
+            } else {
+                ThrottleCause::Outage
+            };
+            self.congestion.on_throttled(cause, error.retry_after, now)
         } else {
             self.congestion.on_failure(now);
-            now + self.wait(self.queue[revisions[0]].tries + 1)
+            now + self.retry_delay(first_index)
         };
-        for &entry in revisions {
-            let revision = &mut self.queue[entry];
-            if error.is_overload() {
-                revision.throttled += 1;
-            } else {
-                revision.tries += 1;
-            }
-            if !error.is_retryable() || revision.throttled >= MAX_THROTTLED_TRIES {
-                revision.tries = MAX_TRIES;
-            }
-            revision.not_before = not_before;
+        let failure = if !error.is_retryable() {
+            AttemptFailure::Permanent
+        } else if error.is_overload() {
+            AttemptFailure::Throttled
+        } else {
+            AttemptFailure::Transient
+        };
+        for &index in attempted {
+            self.queue.requeue_after_failure(index, failure, retry_at);
         }
-        let is_exhausted = self.queue[revisions[0]].tries >= MAX_TRIES;
-        let others_succeed = self.answered_at > request.sent_at;
-        let batches_fail = is_exhausted && tried > 1 && !others_succeed;
-        self.consecutive_failures += 1;
-        if batches_fail || self.consecutive_failures >= MAX_CONSECUTIVE_FAILURES {
-            self.consecutive_failures = 0;
-            self.suspended_until = now + SUSPENSION_MS;
+
+        self.circuit_breaker.on_failure(now);
+        // A single revision that keeps failing does not suggest that other requests will fail.
+        if attempted.len() > 1 && self.queue[first_index].has_exhausted_retries() {
+            self.circuit_breaker
+                .on_batch_exhausted(request.sent_at(), now);
         }
     }
 
-    /// Gives up the entries that will not be requested again. This waits for their backoff
-    /// and for `Retry-After`, because the host requests them immediately.
-    pub(super) fn give_up_exhausted(&mut self, now: u64) {
-        if self.congestion.hold_until(now).is_some() {
+    /// Returns the backoff for a revision whose latest failure has not been counted yet.
+    pub(super) fn retry_delay(&self, index: RevisionIndex) -> Duration {
+        let earlier_failures = self.queue[index].failed_attempts();
+        if earlier_failures == 0 {
+            return Duration::ZERO;
+        }
+        let base_ms = (INITIAL_RETRY_BACKOFF.as_millis() as u64) << (earlier_failures - 1).min(6);
+        Duration::from_millis(base_ms + self.jitter.value() % (base_ms / 2))
+    }
+
+    /// Marks the revisions that will not be requested again as failed. The host's fallback
+    /// requests them immediately, so this waits for their backoff and for `Retry-After`.
+    pub(super) fn fail_exhausted_revisions(&mut self, now: Timestamp) {
+        if self.congestion.blocked_until(now).is_some() {
             return;
         }
-        let is_suspended = now < self.suspended_until;
-        for revision in self.queue.iter_mut() {
-            if revision.is_due(now) && (is_suspended || revision.tries >= MAX_TRIES) {
-                revision.state = RevisionState::Failed;
-            }
-        }
-    }
-
-    /// 0, then 200 ms doubling, each with up to half of itself as jitter, so that
-    /// many clients of one server do not come back together.
-    pub(super) fn wait(&self, tries: u8) -> u64 {
-        if tries <= 1 {
-            return 0;
-        }
-        let base = RETRY_MS << (tries - 2).min(6);
-        base + self.seed % (base / 2)
-    }
-
-    pub(super) fn reseed(&mut self) {
-        self.seed ^= self.seed << 13;
-        self.seed ^= self.seed >> 7;
-        self.seed ^= self.seed << 17;
+        let is_circuit_open = self.circuit_breaker.is_open(now);
+        self.queue.fail_due_revisions(now, |revision| {
+            is_circuit_open || revision.has_exhausted_retries()
+        });
     }
 }

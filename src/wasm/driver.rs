@@ -3,6 +3,7 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::task::Poll;
 
 use js_sys::{Array, Promise, Uint32Array};
 use wasm_bindgen::prelude::*;
@@ -14,7 +15,7 @@ use super::request_task::{RequestTask, ResponseEvent};
 use super::runtime::{AbortRegistry, Deferred, Timer, spawn};
 use crate::config::Config;
 use crate::error::{FetchError, FetchErrorKind};
-use crate::planner::{CompletedBatch, Planner, Taken};
+use crate::planner::{CompletedBatch, Planner};
 use crate::request::Request;
 
 /// CouchDB's reason for a failed login (`couch_httpd_auth`).
@@ -60,12 +61,12 @@ impl Driver {
             return false;
         };
         match self.planner.poll_batch(count, all) {
-            Taken::Pending => {
+            Poll::Pending => {
                 self.taking = Some((count, all, deferred));
                 return false;
             }
-            Taken::Some(takes) => deferred.resolve(&flat(&takes)),
-            Taken::Failed(failure) => deferred.reject(&failure),
+            Poll::Ready(Ok(takes)) => deferred.resolve(&flat(&takes)),
+            Poll::Ready(Err(failure)) => deferred.reject(&failure),
         }
         true
     }
@@ -152,7 +153,9 @@ async fn carry_out(driver: Rc<RefCell<Driver>>, request: Request, signal: AbortS
             }
             // A wrong password is not sent again, because CouchDB locks accounts. Any other 401
             // may come from a gateway that accepts the fallback's requests.
-            Err(failure) if failure.status == 401 && failure.reason.ends_with(WRONG_PASSWORD) => {
+            Err(failure)
+                if failure.status == Some(401) && failure.reason.ends_with(WRONG_PASSWORD) =>
+            {
                 inner.aborts.abort_all();
                 inner.planner.handle_auth_failure(failure);
             }

@@ -6,6 +6,7 @@ use wasm_bindgen::prelude::*;
 use web_sys::AbortSignal;
 
 use crate::error::FetchError;
+use crate::time::Timestamp;
 
 #[wasm_bindgen]
 extern "C" {
@@ -124,8 +125,8 @@ extern "C" {
 }
 
 /// ms on a clock that never goes back.
-pub(super) fn now() -> u64 {
-    performance_now() as u64
+pub(super) fn now() -> Timestamp {
+    Timestamp::from_millis(performance_now() as u64)
 }
 
 pub(super) fn get(value: &JsValue, name: &str) -> JsValue {
@@ -144,12 +145,12 @@ pub(super) fn set(object: &JsValue, name: &str, value: &JsValue) {
 
 /// What a promise of the engine rejects with.
 pub(super) fn rejection(failure: &FetchError) -> JsValue {
-    let code = failure.code();
+    let code = failure.kind.code();
     let kind = code.strip_prefix("fast_sync_").unwrap_or(code);
-    let retry_after = failure.retry_after.map(|wait| wait as f64);
+    let retry_after = failure.retry_after.map(|wait| wait.as_millis() as f64);
     let value = Object::new();
     set(&value, "kind", &kind.into());
-    set(&value, "status", &failure.status.into());
+    set(&value, "status", &failure.status.unwrap_or(0).into());
     set(&value, "retryAfter", &retry_after.into());
     set(&value, "reason", &failure.reason.as_str().into());
     set(&value, "code", &code.into());

@@ -1,6 +1,8 @@
 //! Requests to a CouchDB: through the platform's `fetch`, or through the user's
 //! handle where only that carries the right cookies or the user's own `fetch`.
 
+use std::time::Duration;
+
 use gloo_net::http::Headers;
 use js_sys::{Function, Promise};
 use wasm_bindgen::prelude::*;
@@ -100,7 +102,7 @@ pub(super) fn json(response: &JsValue, text: &JsValue) -> Result<ParsedResponse,
     match parsed {
         Some(value) if (200..300).contains(&status) => Ok(ParsedResponse::of(value)),
         None if (200..300).contains(&status) => Err(FetchError {
-            status,
+            status: Some(status),
             ..FetchError::new(
                 FetchErrorKind::BadJson,
                 "the answer is not JSON, or was cut short",
@@ -118,7 +120,7 @@ pub(super) fn network(thrown: &JsValue) -> FetchError {
 /// What PouchDB threw that had an answer.
 pub(super) fn failure_of(status: u16, thrown: &JsValue) -> FetchError {
     FetchError {
-        status,
+        status: Some(status),
         ..FetchError::new(FetchErrorKind::Status, error_message(thrown))
     }
 }
@@ -140,8 +142,8 @@ fn refusal(status: u16, body: Option<JsValue>, retry_after: Option<u64>) -> Fetc
     };
     FetchError {
         kind,
-        status,
-        retry_after,
+        status: Some(status),
+        retry_after: retry_after.map(Duration::from_millis),
         reason,
     }
 }

@@ -51,7 +51,7 @@ impl RequestTask {
         let question = host.question(
             request.revisions,
             params.latest,
-            params.attachments,
+            params.includes_attachments(),
             params.is_multipart(),
         );
         Rc::new(Self {
@@ -91,7 +91,7 @@ impl RequestTask {
             let text = wait(host.read_text(&response, &self.question, tick)).await?;
             json(&response, &text)?
         };
-        let ready = match params.attachments {
+        let ready = match params.includes_attachments() {
             true => host.complete(&self.question, &answer.value, &self.signal, tick),
             false => host.yield_to_event_loop(),
         };
@@ -134,8 +134,10 @@ async fn wait(promise: Result<Promise, JsValue>) -> Result<JsValue, FetchError> 
         let coded = kinds.map(|kind| FetchError::new(kind, error_message(&thrown)));
         match number_of(&thrown, "status") as u16 {
             0 => network(&thrown),
-            status => (coded.into_iter().find(|failure| failure.code() == code))
-                .unwrap_or_else(|| failure_of(status, &thrown)),
+            status => (coded
+                .into_iter()
+                .find(|failure| failure.kind.code() == code))
+            .unwrap_or_else(|| failure_of(status, &thrown)),
         }
     })
 }
@@ -159,12 +161,12 @@ fn bulk_get(params: BulkGetParams) -> String {
 /// As `js/engine/host.js` writes them.
 fn answers_of(codes: &Float64Array) -> Vec<RevisionResult> {
     let answer = |code: f64| match code as i64 {
-        -1 => RevisionResult::Found { attached: None },
+        -1 => RevisionResult::Found,
         -2 => RevisionResult::Missing,
         -3 => RevisionResult::Error,
-        -4 => RevisionResult::Attachment,
-        left_out => RevisionResult::Found {
-            attached: Some(left_out as u64),
+        -4 => RevisionResult::AttachmentError,
+        left_out => RevisionResult::FoundWithAttachments {
+            omitted_bytes: left_out as u64,
         },
     };
     codes.to_vec().into_iter().map(answer).collect()

@@ -12,6 +12,7 @@ use web_sys::{AbortController, AbortSignal};
 use super::host::{Host, now, rejection};
 use crate::error::FetchError;
 use crate::request::RequestId;
+use crate::time::Timestamp;
 
 /// Requests in flight.
 #[derive(Default)]
@@ -56,7 +57,7 @@ pub(super) struct Timer(Option<ActiveTimer>);
 
 struct ActiveTimer {
     end: Function,
-    at: u64,
+    at: Timestamp,
     /// Kept for as long as it may be called.
     _call: Closure<dyn FnMut()>,
 }
@@ -67,7 +68,7 @@ impl Timer {
     pub(super) fn set(
         &mut self,
         host: &Host,
-        due: Option<u64>,
+        due: Option<Timestamp>,
         make: &dyn Fn() -> Closure<dyn FnMut()>,
     ) {
         if self.0.as_ref().map(|running| running.at) == due {
@@ -76,7 +77,7 @@ impl Timer {
         self.clear();
         let Some(at) = due else { return };
         let call = make();
-        let wait = at.saturating_sub(now()) as f64;
+        let wait = at.saturating_duration_since(now()).as_millis() as f64;
         let end = host.later(call.as_ref().unchecked_ref(), wait);
         let _call = call;
         self.0 = Some(ActiveTimer { end, at, _call });

@@ -1,11 +1,13 @@
 //! Tests of which failures the planner retries, and which it leaves to the host's fallback.
 
+use std::task::Poll;
+use std::time::Duration;
+
 use pouchdb_fast_sync::config::Config;
 use pouchdb_fast_sync::error::FetchError;
-use pouchdb_fast_sync::planner::Taken;
 use pouchdb_fast_sync::request::RevisionResult;
 
-use crate::support::{FOUND, Harness, network_error, status_error};
+use crate::support::{Harness, network_error, status_error};
 
 #[test]
 fn fails_all_revisions_after_a_few_requests_if_errors_persist() {
@@ -44,7 +46,7 @@ fn resumes_requests_after_the_circuit_breaker_closes() {
     harness.serve(|_| Some(network_error()));
     harness.planner.enqueue(1);
     assert_eq!(harness.wait_for_request(), None);
-    harness.now += 60_000;
+    harness.now += Duration::from_secs(60);
     harness.planner.enqueue(1);
     assert_eq!(harness.expect_one_request().revisions, [11]);
 }
@@ -61,7 +63,7 @@ fn keeps_the_circuit_breaker_closed_if_a_single_revision_fails() {
 fn retries_only_the_remaining_revisions_of_a_truncated_response() {
     let mut harness = Harness::new(Config::default(), 10);
     let first_request = harness.expect_one_request();
-    harness.respond_partially(&first_request, 100, 4, |_| FOUND);
+    harness.respond_partially(&first_request, 100, 4, |_| RevisionResult::Found);
     harness.fail(&first_request, network_error());
     assert_eq!(
         harness.wait_for_request().unwrap().revisions,
@@ -79,7 +81,7 @@ fn halves_a_request_that_is_too_large() {
 #[test]
 fn gives_a_timed_out_request_one_grace_period() {
     let config = Config {
-        abort_grace_ms: 5_000,
+        abort_grace_period: Some(Duration::from_secs(5)),
         ..Config::default()
     };
     for responds_late in [true, false] {
@@ -103,13 +105,13 @@ fn sends_no_request_until_retry_after_has_elapsed() {
     let mut harness = Harness::new(Config::default(), 10);
     let first_request = harness.expect_one_request();
     let error = FetchError {
-        retry_after: Some(7_000),
+        retry_after: Some(Duration::from_secs(7)),
         ..status_error(429)
     };
     harness.fail(&first_request, error);
     let failed_at = harness.now;
     assert_eq!(harness.wait_for_request().unwrap().revisions.len(), 10);
-    assert_eq!(harness.now, failed_at + 7_000);
+    assert_eq!(harness.now, failed_at + Duration::from_secs(7));
 }
 
 #[test]
@@ -120,7 +122,7 @@ fn retries_only_the_revisions_that_returned_an_error() {
         assert_eq!(request.revisions.len(), expected_count);
         harness.respond_with(&request, 100, |revision| match revision {
             5 => RevisionResult::Error,
-            _ => FOUND,
+            _ => RevisionResult::Found,
         });
     }
     assert_eq!(harness.wait_for_request(), None);
@@ -135,6 +137,6 @@ fn sends_no_request_after_an_authentication_failure() {
     assert_eq!(harness.wait_for_request(), None);
     assert_eq!(
         harness.planner.poll_batch(500, false),
-        Taken::Failed(status_error(401))
+        Poll::Ready(Err(status_error(401)))
     );
 }

@@ -1,22 +1,26 @@
 //! Tests of which revisions the planner requests together, and with which parameters.
 
-use pouchdb_fast_sync::config::Config;
+use std::time::Duration;
+
+use pouchdb_fast_sync::config::{Config, ServerType};
 use pouchdb_fast_sync::planner::Planner;
-use pouchdb_fast_sync::request::RevisionResult;
+use pouchdb_fast_sync::request::{AttachmentMode, RevisionResult};
+use pouchdb_fast_sync::time::Timestamp;
 
-use crate::support::{FOUND, Harness, status_error};
+use crate::support::{Harness, status_error};
 
-const FOUND_WITH_STUBS: RevisionResult = RevisionResult::Found {
-    attached: Some(5_000),
+const FOUND_WITH_STUBS: RevisionResult = RevisionResult::FoundWithAttachments {
+    omitted_bytes: 5_000,
 };
 
 #[test]
 fn sends_no_request_before_the_server_type_is_known() {
+    let now = Timestamp::from_millis(0);
     let mut planner = Planner::new(Config::default());
     planner.enqueue(1);
-    assert_eq!(planner.poll_request(0), None);
-    planner.handle_server_type(false);
-    let params = planner.poll_request(0).unwrap().params;
+    assert_eq!(planner.poll_request(now), None);
+    planner.handle_server_type(ServerType::Other);
+    let params = planner.poll_request(now).unwrap().params;
     assert!(!params.single_replica && !params.latest);
 }
 
@@ -26,14 +30,14 @@ fn requests_missing_revisions_again_with_latest_and_a_quorum() {
     let first_request = harness.expect_one_request();
     harness.respond_with(&first_request, 100, |revision| match revision {
         3 | 4 => RevisionResult::Missing,
-        _ => FOUND,
+        _ => RevisionResult::Found,
     });
     let second_request = harness.expect_one_request();
     assert_eq!(second_request.revisions, [3, 4]);
     assert!(second_request.params.latest && !second_request.params.single_replica);
     harness.respond_with(&second_request, 100, |revision| match revision {
         3 => RevisionResult::Missing,
-        _ => FOUND,
+        _ => RevisionResult::Found,
     });
     let batch = harness.poll_batch(10, true).unwrap();
     assert_eq!(
@@ -50,7 +54,7 @@ fn requests_documents_with_attachments_again_as_multipart() {
         if revision < 3 {
             FOUND_WITH_STUBS
         } else {
-            FOUND
+            RevisionResult::Found
         }
     });
     let multipart_request = harness.expect_one_request();
@@ -84,8 +88,8 @@ fn downloads_attachments_separately_if_the_server_rejects_multipart() {
     let multipart_request = harness.expect_one_request();
     harness.fail(&multipart_request, status_error(406));
     let params = harness.expect_one_request().params;
-    assert!(params.attachments && params.piecewise);
-    assert!(harness.planner.stats().multipart_disabled_until > 0);
+    assert_eq!(params.attachments, AttachmentMode::Separate);
+    assert!(harness.planner.multipart_disabled_until().is_some());
 }
 
 #[test]
@@ -95,7 +99,7 @@ fn reports_a_revision_with_a_corrupt_attachment_as_failed() {
     harness.respond_with(&first_request, 100, |_| FOUND_WITH_STUBS);
     let multipart_request = harness.wait_for_request().unwrap();
     assert!(multipart_request.params.is_multipart());
-    harness.respond_with(&multipart_request, 100, |_| RevisionResult::Attachment);
+    harness.respond_with(&multipart_request, 100, |_| RevisionResult::AttachmentError);
     assert_eq!(harness.poll_batch(1, true).unwrap().failed.len(), 1);
 }
 
@@ -104,14 +108,14 @@ fn sends_few_small_requests_on_a_slow_link() {
     let mut harness = Harness::new(Config::default(), 2_000);
     let first_request = harness.poll_requests().remove(0);
     for _ in 0..40 {
-        harness.now += 50;
+        harness.now += Duration::from_millis(50);
         harness
             .planner
             .handle_progress(first_request.id, 1_000, harness.now);
     }
     harness.planner.handle_results(
         first_request.id,
-        &vec![FOUND; first_request.revisions.len()],
+        &vec![RevisionResult::Found; first_request.revisions.len()],
         harness.now,
     );
     harness

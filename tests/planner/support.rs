@@ -1,24 +1,29 @@
 //! A test harness that drives the planner step by step on a fake clock.
 
-use pouchdb_fast_sync::config::Config;
-use pouchdb_fast_sync::error::{FetchError, FetchErrorKind};
-use pouchdb_fast_sync::planner::{CompletedBatch, Planner, Taken};
-use pouchdb_fast_sync::request::{Request, RevisionResult};
+use std::task::Poll;
+use std::time::Duration;
 
-pub(crate) const FOUND: RevisionResult = RevisionResult::Found { attached: None };
+use pouchdb_fast_sync::config::{Config, ServerType};
+use pouchdb_fast_sync::error::{FetchError, FetchErrorKind};
+use pouchdb_fast_sync::planner::{CompletedBatch, Planner};
+use pouchdb_fast_sync::request::{Request, RevisionIndex, RevisionResult};
+use pouchdb_fast_sync::time::Timestamp;
 
 pub(crate) struct Harness {
     pub(crate) planner: Planner,
-    pub(crate) now: u64,
+    pub(crate) now: Timestamp,
 }
 
 impl Harness {
     /// Creates a planner for a CouchDB source and enqueues `revision_count` revisions.
     pub(crate) fn new(config: Config, revision_count: u32) -> Self {
         let mut planner = Planner::new(config);
-        planner.handle_server_type(true);
+        planner.handle_server_type(ServerType::CouchDb);
         planner.enqueue(revision_count);
-        Self { planner, now: 1 }
+        Self {
+            planner,
+            now: Timestamp::from_millis(1),
+        }
     }
 
     /// Returns all requests that can be sent now.
@@ -46,7 +51,7 @@ impl Harness {
 
     /// Completes `request` with a document of `doc_bytes` bytes for every revision.
     pub(crate) fn respond(&mut self, request: &Request, doc_bytes: u64) {
-        self.respond_with(request, doc_bytes, |_| FOUND);
+        self.respond_with(request, doc_bytes, |_| RevisionResult::Found);
     }
 
     /// Completes `request` with the result that `result_for` returns for each revision.
@@ -54,7 +59,7 @@ impl Harness {
         &mut self,
         request: &Request,
         doc_bytes: u64,
-        result_for: impl Fn(u32) -> RevisionResult,
+        result_for: impl Fn(RevisionIndex) -> RevisionResult,
     ) {
         self.respond_partially(request, doc_bytes, request.revisions.len(), result_for);
         self.planner.handle_response_end(request.id, self.now);
@@ -66,9 +71,9 @@ impl Harness {
         request: &Request,
         doc_bytes: u64,
         result_count: usize,
-        result_for: impl Fn(u32) -> RevisionResult,
+        result_for: impl Fn(RevisionIndex) -> RevisionResult,
     ) {
-        self.now += 1;
+        self.now += Duration::from_millis(1);
         let results: Vec<_> = request.revisions[..result_count]
             .iter()
             .map(|&revision| result_for(revision))
@@ -79,7 +84,7 @@ impl Harness {
     }
 
     pub(crate) fn fail(&mut self, request: &Request, error: FetchError) {
-        self.now += 1;
+        self.now += Duration::from_millis(1);
         self.planner.handle_failure(request.id, error, self.now);
     }
 
@@ -104,9 +109,8 @@ impl Harness {
         wait_for_all: bool,
     ) -> Option<CompletedBatch> {
         match self.planner.poll_batch(max_revisions, wait_for_all) {
-            Taken::Some(batch) => Some(batch),
-            Taken::Pending => None,
-            Taken::Failed(error) => panic!("{error:?}"),
+            Poll::Ready(result) => Some(result.unwrap()),
+            Poll::Pending => None,
         }
     }
 
@@ -122,10 +126,7 @@ impl Harness {
 }
 
 pub(crate) fn status_error(status: u16) -> FetchError {
-    FetchError {
-        status,
-        ..FetchError::new(FetchErrorKind::Status, "request failed")
-    }
+    FetchError::new(FetchErrorKind::Status, "request failed").with_status(status)
 }
 
 pub(crate) fn network_error() -> FetchError {

@@ -8,9 +8,12 @@ mod rng;
 mod server;
 mod simulation;
 
+use std::time::Duration;
+
 use proptest::prelude::*;
 
 use pouchdb_fast_sync::config::Config;
+use pouchdb_fast_sync::time::Timestamp;
 use server::Server;
 use simulation::{Scenario, Simulation};
 
@@ -65,10 +68,10 @@ prop_compose! {
         Config {
             max_concurrency,
             max_buffer_bytes,
-            stall_ms,
-            seed,
-            bulk_get_disabled_until: if has_disabled_features { 700 } else { 0 },
-            multipart_disabled_until: if has_disabled_features { 1_500 } else { 0 },
+            stall_timeout: Duration::from_millis(stall_ms),
+            jitter_seed: seed,
+            bulk_get_disabled_until: has_disabled_features.then_some(Timestamp::from_millis(700)),
+            multipart_disabled_until: has_disabled_features.then_some(Timestamp::from_millis(1_500)),
             ..Config::default()
         }
     }

@@ -1,7 +1,7 @@
 //! A simulated CouchDB and network, reduced to what the planner can observe.
 
 use pouchdb_fast_sync::error::{FetchError, FetchErrorKind};
-use pouchdb_fast_sync::request::{Request, RevisionResult};
+use pouchdb_fast_sync::request::{Request, RevisionIndex, RevisionResult};
 
 use crate::rng::Rng;
 
@@ -54,7 +54,7 @@ pub(crate) enum RevisionKind {
 
 impl Server {
     /// Returns the kind of a revision, which is always the same for the same `seed`.
-    pub(crate) fn revision_kind(&self, revision: u32, seed: u64) -> RevisionKind {
+    pub(crate) fn revision_kind(&self, revision: RevisionIndex, seed: u64) -> RevisionKind {
         // Multiplying modulo a prime spreads the rejected revisions over the queue.
         if u64::from(revision) * 7 % 97 < self.rejected_percent {
             return RevisionKind::Rejected;
@@ -97,13 +97,15 @@ impl Server {
             .map(|kind| match kind {
                 RevisionKind::Missing => RevisionResult::Missing,
                 RevisionKind::Superseded if !params.latest => RevisionResult::Missing,
-                RevisionKind::WithAttachments => RevisionResult::Found {
-                    attached: Some(if params.attachments { 0 } else { 5_000 }),
+                RevisionKind::WithAttachments => RevisionResult::FoundWithAttachments {
+                    omitted_bytes: if params.includes_attachments() {
+                        0
+                    } else {
+                        5_000
+                    },
                 },
                 RevisionKind::Unreadable | RevisionKind::Rejected => RevisionResult::Error,
-                RevisionKind::Plain | RevisionKind::Superseded => {
-                    RevisionResult::Found { attached: None }
-                }
+                RevisionKind::Plain | RevisionKind::Superseded => RevisionResult::Found,
             })
             .collect();
         if self.remaining_faults == 0 || !rng.next_bool(self.fault_percent) {
@@ -131,9 +133,9 @@ fn inject_fault(
             FetchErrorKind::BadJson,
             "received an HTML page",
         )),
-        5 if request.params.attachments && !results.is_empty() => {
+        5 if request.params.includes_attachments() && !results.is_empty() => {
             let corrupt_index = rng.next_below(results.len() as u64) as usize;
-            results[corrupt_index] = RevisionResult::Attachment;
+            results[corrupt_index] = RevisionResult::AttachmentError;
             RequestOutcome::Response {
                 results,
                 error: None,
@@ -156,8 +158,5 @@ fn fail_with(error: FetchError) -> RequestOutcome {
 }
 
 fn fail_with_status(status: u16) -> RequestOutcome {
-    fail_with(FetchError {
-        status,
-        ..FetchError::new(FetchErrorKind::Status, "request failed")
-    })
+    fail_with(FetchError::new(FetchErrorKind::Status, "request failed").with_status(status))
 }

@@ -1,8 +1,12 @@
 //! The event loop of `src/wasm/driver.rs` on a virtual clock, with assertions after every step.
 
-use pouchdb_fast_sync::config::Config;
-use pouchdb_fast_sync::planner::{CompletedBatch, Planner, Taken};
-use pouchdb_fast_sync::request::{Request, RequestId, RevisionResult};
+use std::task::Poll;
+use std::time::Duration;
+
+use pouchdb_fast_sync::config::{Config, ServerType};
+use pouchdb_fast_sync::planner::{CompletedBatch, Planner};
+use pouchdb_fast_sync::request::{Request, RequestId, RevisionIndex, RevisionResult};
+use pouchdb_fast_sync::time::Timestamp;
 
 use crate::rng::Rng;
 use crate::server::{RequestOutcome, RevisionKind, Server};
@@ -28,7 +32,7 @@ pub(crate) struct Scenario {
 struct InFlightRequest {
     request: Request,
     outcome: RequestOutcome,
-    responds_at: u64,
+    responds_at: Timestamp,
 }
 
 /// One run of a [`Scenario`].
@@ -36,24 +40,28 @@ pub(crate) struct Simulation {
     scenario: Scenario,
     planner: Planner,
     rng: Rng,
-    now: u64,
+    now: Timestamp,
     in_flight: Vec<InFlightRequest>,
     /// For each revision, whether its document has arrived with all of its attachments.
     has_document: Vec<bool>,
     enqueued_count: u32,
     delivered_count: u32,
     /// Revisions that the planner delivered as failed.
-    failed: Vec<u32>,
+    failed: Vec<RevisionIndex>,
 }
 
 impl Simulation {
     pub(crate) fn new(scenario: Scenario) -> Self {
         let mut planner = Planner::new(scenario.config.clone());
-        planner.handle_server_type(scenario.server.is_couchdb);
+        planner.handle_server_type(if scenario.server.is_couchdb {
+            ServerType::CouchDb
+        } else {
+            ServerType::Other
+        });
         Self {
             planner,
             rng: Rng::new(scenario.seed),
-            now: 0,
+            now: Timestamp::from_millis(0),
             in_flight: Vec::new(),
             has_document: vec![false; scenario.revision_count as usize],
             enqueued_count: 0,
@@ -71,7 +79,7 @@ impl Simulation {
             && server.rejected_percent == 0
             && server.max_revisions_per_request.is_none()
             && server.remaining_faults == 0
-            && config.bulk_get_disabled_until == 0;
+            && config.bulk_get_disabled_until.is_none();
         self.run_event_loop();
         for revision in 0..self.scenario.revision_count {
             let kind = self.revision_kind(revision);
@@ -84,7 +92,7 @@ impl Simulation {
         }
     }
 
-    fn revision_kind(&self, revision: u32) -> RevisionKind {
+    fn revision_kind(&self, revision: RevisionIndex) -> RevisionKind {
         self.scenario
             .server
             .revision_kind(revision, self.scenario.seed)
@@ -128,9 +136,9 @@ impl Simulation {
                 self.assert_buffer_limit();
             }
             match self.planner.poll_batch(max_batch_size, wait_for_all) {
-                Taken::Pending => return,
-                Taken::Failed(error) => panic!("{error:?}"),
-                Taken::Some(batch) => {
+                Poll::Pending => return,
+                Poll::Ready(Err(error)) => panic!("{error:?}"),
+                Poll::Ready(Ok(batch)) => {
                     self.assert_valid_batch(&batch);
                     self.delivered_count += batch.count;
                     self.failed.extend(batch.failed);
@@ -162,11 +170,11 @@ impl Simulation {
         self.in_flight.push(InFlightRequest {
             request,
             outcome,
-            responds_at: self.now + delay_ms,
+            responds_at: self.now + Duration::from_millis(delay_ms),
         });
     }
 
-    fn is_in_flight(&self, revision: u32) -> bool {
+    fn is_in_flight(&self, revision: RevisionIndex) -> bool {
         self.in_flight
             .iter()
             .any(|in_flight| in_flight.request.revisions.contains(&revision))
@@ -219,7 +227,7 @@ impl Simulation {
         }
     }
 
-    fn fire_timeout(&mut self, deadline: u64) {
+    fn fire_timeout(&mut self, deadline: Timestamp) {
         self.now = self.now.max(deadline);
         for id in self.planner.handle_timeout(self.now) {
             self.in_flight
@@ -236,9 +244,7 @@ impl Simulation {
         for (&revision, result) in revisions.iter().zip(&results) {
             let is_complete = matches!(
                 result,
-                RevisionResult::Found {
-                    attached: None | Some(0)
-                }
+                RevisionResult::Found | RevisionResult::FoundWithAttachments { omitted_bytes: 0 }
             );
             self.has_document[revision as usize] =
                 is_complete && self.revision_kind(revision) != RevisionKind::Missing;
