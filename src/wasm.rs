@@ -1,4 +1,6 @@
-//! The only export: [`Engine`], the documents of one source.
+//! The WebAssembly interface. It exports one class, [`Engine`].
+//!
+//! Everything that crosses the boundary is declared for TypeScript in `wasm/types.d.ts`.
 
 mod convert;
 mod driver;
@@ -8,87 +10,90 @@ mod multipart_reader;
 mod request_task;
 mod runtime;
 
-use std::cell::RefCell;
-use std::rc::Rc;
-
-use js_sys::{Object, Promise};
+use js_sys::Promise;
 use wasm_bindgen::prelude::*;
 
 use self::driver::Driver;
-use self::host::{Host, set};
-use crate::config::ServerType;
+use self::host::Host;
 
-/// Rust's own allocator for wasm is 3 kB of the engine, gzipped. Chunks of streams
-/// cross, so memory that is returned has to become one piece again.
-struct SmallAllocator;
+#[wasm_bindgen(typescript_custom_section)]
+const TYPESCRIPT_DECLARATIONS: &str = include_str!("wasm/types.d.ts");
 
-impl rlsf::GlobalTlsfOptions for SmallAllocator {
-    const COALESCE_POOLS: bool = true;
-    const ENABLE_REALLOCATION: bool = false;
-}
-
-#[global_allocator]
-static ALLOCATOR: rlsf::GlobalTlsf<SmallAllocator> = rlsf::GlobalTlsf::new();
-
-/// Fetches documents. The host is an object with the methods of `js/engine/host.js`.
-/// Promises reject with plain objects `{ code, kind, status, reason }`.
+/// Prefetches documents from one source database and delivers them in order.
+///
+/// The engine keeps its host alive, and the garbage collector cannot break a reference cycle that
+/// passes through WebAssembly. Call `cancel()` and then `free()` when the engine is no longer needed.
 #[wasm_bindgen]
 pub struct Engine {
-    driver: Rc<RefCell<Driver>>,
+    driver: Driver,
 }
 
 #[wasm_bindgen]
 impl Engine {
-    /// With `config` (see `settings`). Nothing is asked before [`identity`](Self::identity).
+    /// Creates an engine. It sends no requests until `setServerType()` is called.
+    ///
+    /// Throws an `Error` if `config` has an unknown, missing or mistyped field.
     #[wasm_bindgen(constructor)]
-    pub fn new(config: &JsValue, host: Host) -> Engine {
-        let driver = Driver::new(convert::config(config), convert::remote(config), host);
-        Engine {
-            driver: Rc::new(RefCell::new(driver)),
-        }
+    pub fn new(
+        #[wasm_bindgen(unchecked_param_type = "EngineConfig")] config: &JsValue,
+        host: Host,
+    ) -> Result<Engine, JsValue> {
+        let (config, endpoint) = convert::config_from_js(config)?;
+        let driver = Driver::new(config, endpoint, host);
+        Ok(Engine { driver })
     }
 
-    /// The source said whether it is CouchDB.
-    pub fn identity(&self, couch: bool) {
+    /// Sets the type of the source server, which determines the request parameters.
+    #[wasm_bindgen(js_name = setServerType)]
+    pub fn set_server_type(
+        &self,
+        #[wasm_bindgen(js_name = serverType, unchecked_param_type = "ServerType")]
+        server_type: JsValue,
+    ) -> Result<(), JsValue> {
+        let server_type = convert::server_type_from_js(server_type)?;
         self.driver
-            .borrow_mut()
-            .planner
-            .handle_server_type(if couch {
-                ServerType::CouchDb
-            } else {
-                ServerType::Other
-            });
-        driver::pump(&self.driver);
+            .update(|planner| planner.handle_server_type(server_type));
+        Ok(())
     }
 
-    /// The source's own figure of bytes per document.
-    pub fn expect(&self, bytes_per_doc: f64) {
-        let planner = &mut self.driver.borrow_mut().planner;
-        planner.handle_average_doc_size(bytes_per_doc);
+    /// Sets the average document size in bytes that the source reports. Call this before
+    /// `setServerType()`, so that it applies to the first requests.
+    #[wasm_bindgen(js_name = setAverageDocSize)]
+    pub fn set_average_doc_size(&self, bytes: f64) {
+        self.driver
+            .update(|planner| planner.handle_average_doc_size(bytes));
     }
 
-    /// So many more revisions are wanted.
-    pub fn want(&self, count: u32) {
-        self.driver.borrow_mut().planner.enqueue(count);
-        driver::pump(&self.driver);
+    /// Appends `count` revisions to the queue and starts fetching them. Revisions are identified
+    /// by consecutive indices, starting at 0 for the first revision ever enqueued.
+    pub fn enqueue(&self, count: u32) {
+        self.driver.update(|planner| planner.enqueue(count));
     }
 
-    /// The next entries, `count` at most: `[how many, those gone, those given up]`.
-    pub fn take(&self, count: u32, all: bool) -> Promise {
-        driver::take(&self.driver, count as usize, all)
+    /// Waits for the next batch of at most `maxRevisions` revisions, which must be below 2^32.
+    /// Only one call may be pending at a time.
+    ///
+    /// If `waitForAll` is `true`, the batch holds as many revisions as are queued and fit into the
+    /// buffer. Otherwise, it is delivered as soon as it is large enough to be worth a write.
+    ///
+    /// Rejects with an `EngineError` if the source rejects the password or if `cancel()` is called.
+    #[wasm_bindgen(js_name = nextBatch, unchecked_return_type = "Promise<CompletedBatch>")]
+    pub fn next_batch(
+        &self,
+        #[wasm_bindgen(js_name = maxRevisions)] max_revisions: usize,
+        #[wasm_bindgen(js_name = waitForAll)] wait_for_all: bool,
+    ) -> Promise {
+        self.driver.next_batch(max_revisions, wait_for_all)
     }
 
-    /// Figures so far.
+    /// Returns the statistics collected so far.
+    #[wasm_bindgen(unchecked_return_type = "EngineStats")]
     pub fn stats(&self) -> JsValue {
-        let out = Object::new();
-        for (name, figure) in convert::stats(&self.driver.borrow().planner) {
-            set(&out, name, &JsValue::from(figure as f64));
-        }
-        out.into()
+        self.driver.inspect(convert::stats_to_js)
     }
 
-    /// Ends every request; what waits is rejected.
+    /// Aborts all requests, sends no further ones, and rejects a pending `nextBatch()` call.
     pub fn cancel(&self) {
-        self.driver.borrow_mut().cancel();
+        self.driver.cancel();
     }
 }

@@ -63,23 +63,36 @@ export class EngineDocuments {
     /** Documents by the number of their entry. @type {Map<number, any[]>} */
     this.docs = new Map();
     this.isStopped = false;
+    this.allowMultipart = canInflate && source.transport.allowsMultipart;
+    const { base, headers, through } = source.endpoint();
+    const { singleUntil, piecewiseUntil } = source.missingFeatures;
     this.engine = new Engine(
       {
+        baseUrl: base,
+        headers,
+        useHostFetch: through,
         maxConcurrency: concurrency,
         maxBufferBytes,
-        stallMs: stallTimeout,
-        abortGraceMs: source.transport.abortGraceMs,
-        ...source.missingFeatures,
-        ...(!(canInflate && source.transport.allowsMultipart) && {
-          piecewiseUntil: Number.MAX_SAFE_INTEGER,
-        }),
-        seed: Math.ceil(Math.random() * 2 ** 31),
-        ...source.endpoint(),
+        stallTimeoutMs: stallTimeout,
+        abortGracePeriodMs: source.transport.abortGraceMs || undefined,
+        bulkGetDisabledUntil: singleUntil || undefined,
+        allowMultipart: this.allowMultipart,
+        multipartDisabledUntil: piecewiseUntil || undefined,
+        jitterSeed: Math.ceil(Math.random() * 2 ** 31),
       },
-      /** @type {any} */ (host(this)),
+      host(this),
     );
-    stats.running = () => this.engine.stats();
-    this.inform().catch(() => !this.isStopped && this.engine.identity(false));
+    stats.running = () => this.engineStats();
+    this.inform().catch(() => !this.isStopped && this.engine.setServerType('other'));
+  }
+
+  /** Returns the engine's statistics in the form that `Stats` expects, or `undefined` after a trap. */
+  engineStats() {
+    const stats = this.engine.stats();
+    if (!stats) return undefined;
+    const { requestTimeMs, multipartDisabledUntil = 0, ...counters } = stats;
+    const piecewiseUntil = this.allowMultipart ? multipartDisabledUntil : Number.MAX_SAFE_INTEGER;
+    return { ...counters, docsMs: requestTimeMs, piecewiseUntil };
   }
 
   /** Nothing is asked before it is known what kind of server it is: its parameters depend on that. */
@@ -90,8 +103,9 @@ export class EngineDocuments {
     const isCouch = await source.isCouch();
     const { doc_count = 0, doc_del_count = 0, sizes } = (await info) ?? {};
     if (this.isStopped) return;
-    if (sizes?.external > 0) this.engine.expect(sizes.external / (doc_count + doc_del_count));
-    this.engine.identity(isCouch);
+    if (sizes?.external > 0)
+      this.engine.setAverageDocSize(sizes.external / (doc_count + doc_del_count));
+    this.engine.setServerType(isCouch ? 'couchdb' : 'other');
   }
 
   /** @param {number} number */
@@ -114,7 +128,7 @@ export class EngineDocuments {
   want(entries) {
     if (this.isStopped) return;
     for (const entry of entries) this.entries.push(entry);
-    this.engine.want(entries.length);
+    this.engine.enqueue(entries.length);
   }
 
   /**
@@ -127,12 +141,15 @@ export class EngineDocuments {
    */
   async take(count, all = false) {
     if (this.isStopped) throw new Error('cancelled');
-    /** @type {[number, Uint32Array, Uint32Array]} */
-    const [settled, gone, unfetched] = await untilTrapped(() =>
-      this.engine.take(Math.min(count, MOST), all),
-    ).catch((error) => {
-      throw this.error(error);
-    });
+    const {
+      count: settled,
+      missing: gone,
+      failed: unfetched,
+    } = await untilTrapped(() => this.engine.nextBatch(Math.min(count, MOST), all)).catch(
+      (error) => {
+        throw this.error(error);
+      },
+    );
     const first = this.taken;
     const entries = this.entries.splice(0, settled);
     this.taken += settled;
@@ -142,7 +159,7 @@ export class EngineDocuments {
     for (let number = first; number < this.taken; number++) {
       this.docs.delete(number);
     }
-    const toEntries = (/** @type {Uint32Array} */ numbers) =>
+    const toEntries = (/** @type {number[]} */ numbers) =>
       Array.from(numbers, (number) => entries[number - first]);
     return {
       count: settled - unfetched.length,
@@ -166,7 +183,7 @@ export class EngineDocuments {
   stop() {
     if (this.isStopped) return;
     this.isStopped = true;
-    const figures = this.engine.stats();
+    const figures = this.engineStats();
     // After a trap there are none.
     if (figures) this.source.learn({ piecewiseUntil: figures.piecewiseUntil });
     this.stats.add(figures);

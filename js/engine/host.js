@@ -1,5 +1,5 @@
 // What the engine calls: the user's handle, and the reading of bodies. The names are
-// those of src/wasm/host.rs.
+// those of the `Host` interface in src/wasm/types.d.ts.
 import { Bytes } from '../attachments/bytes.js';
 import { complete, fill, nameAncestors } from '../attachments/incoming.js';
 import { yieldToEventLoop } from '../platform.js';
@@ -8,84 +8,75 @@ import { leftOut, outcomes } from './answers.js';
 import { whenTrapped } from './trap.js';
 
 /** @typedef {import('./answers.js').Question} Question */
-/** @typedef {(answers: Float64Array | undefined, bytes: number) => void} Tick */
+/** @typedef {import('../../pkg/engine.js').RevisionResult} RevisionResult */
 
-/** What came of an entry, where that is no document with attachments (src/wasm/ask.rs). */
-const FOUND = -1,
-  MISSING = -2,
-  ERROR = -3,
-  BROKEN = -4;
-
-/** @param {import('../documents/engine.js').EngineDocuments} documents */
+/**
+ * @param {import('../documents/engine.js').EngineDocuments} documents
+ * @returns {import('../../pkg/engine.js').Host<Question, AsyncIterator<any>, Bytes>}
+ */
 export function host(documents) {
   const { source, stats, attachments } = documents;
   /** @param {Question} question @param {any} answer @param {boolean} whole */
-  const results = (question, answer, whole) => {
+  const storeResults = (question, answer, whole) => {
     const found = outcomes(answer, question, whole);
-    const codes = found.map(({ docs, isError, isBroken }, at) => {
+    /** @type {RevisionResult[]} */
+    const results = found.map(({ docs, isError, isBroken }, at) => {
       const number = question.numbers[question.came + at];
-      if (isBroken) return BROKEN;
-      if (isError) return ERROR;
-      if (docs.length === 0) return MISSING;
+      if (isBroken) return 'attachmentError';
+      if (isError) return 'error';
+      if (docs.length === 0) return 'missing';
       const bytes = leftOut(docs);
       // Without its attachments it is going to come again.
       if (bytes < 0 || question.attachments) documents.keep(number, docs);
-      return bytes < 0 ? FOUND : bytes;
+      // The lengths come from the server, and the engine accepts only a number.
+      return bytes < 0 ? 'found' : { foundWithAttachments: { omittedBytes: Number(bytes) } };
     });
     question.came += found.length;
-    return Float64Array.from(codes);
+    return results;
   };
   return {
-    /** @param {Uint32Array} entries @param {boolean} latest @param {boolean} withBytes @param {boolean} stream @returns {Question} */
-    question: (entries, latest, withBytes, stream) => {
-      const numbers = Array.from(entries);
+    createRequest: (revisions, params) => {
+      const numbers = Array.from(revisions);
       return {
         numbers,
         docs: numbers.map((number) => ({ ...documents.entry(number) })),
-        latest,
-        attachments: withBytes,
-        stream,
+        latest: params.latest,
+        attachments: params.attachments !== 'stubs',
+        stream: params.attachments === 'multipart',
         came: 0,
       };
     },
-    /** @param {Question} question */
-    body: ({ docs }) => JSON.stringify({ docs }),
-    results,
-    /** @param {string} path @param {any} init @param {string} accept @param {(isQueued: boolean) => void} onQueued */
-    through: (path, init, accept, onQueued) =>
+    serializeRequest: ({ docs }) => JSON.stringify({ docs }),
+    storeResults,
+    fetch: (path, init, accept, onQueued) =>
       source.twin.fetch(path, {
         ...init,
         raw: { accept, 'content-type': 'application/json' },
         resetTimeout: (extraMs = 0) => onQueued(extraMs === Infinity),
       }),
-    /** @param {any} response @param {Question} question @param {Tick} tick */
-    readText: (response, question, tick) =>
+    readText: (response, question, onProgress, onResults) =>
       readText(
         response,
         (some, bytes = 0) => {
-          tick(some && results(question, { results: some }, false), some ? 0 : bytes);
+          if (some) onResults(storeResults(question, { results: some }, false));
+          else onProgress(bytes);
         },
         response.status === 200 && !question.attachments,
       ),
-    chunks,
-    nextChunk,
-    /** @param {Uint8Array} bytes */
-    text: (bytes) => new TextDecoder().decode(bytes),
-    /** @param {number} length as announced, or below 0 */
-    part: (length) => new Bytes(length),
-    /** @param {Bytes} part @param {Uint8Array<ArrayBuffer>} piece */
-    piece: (part, piece) => part.push(piece),
-    fill,
-    /** @param {Question} question @param {any} answer @param {AbortSignal} signal @param {Tick} tick */
-    complete: ({ docs }, answer, signal, tick) =>
-      complete(attachments, answer, docs, signal, () => tick(undefined, 0)),
+    openBody: chunks,
+    readChunk: nextChunk,
+    decodeUtf8: (bytes) => new TextDecoder().decode(bytes),
+    createAttachmentBuffer: (length = -1) => new Bytes(length),
+    /** @param {Bytes} buffer @param {Uint8Array<ArrayBuffer>} chunk */
+    appendAttachmentChunk: (buffer, chunk) => buffer.push(chunk),
+    finishAttachment: (attachment, buffer, encoding = '') => fill(attachment, buffer, encoding),
+    resolveAttachments: ({ docs }, body, signal, onProgress) =>
+      complete(attachments, body, docs, signal, () => onProgress(0)),
     yieldToEventLoop,
-    /** @param {Question} question */
-    nameAncestors: ({ docs }) => nameAncestors(attachments, docs),
-    /** @param {boolean} stream @param {number} bytes */
-    count: (stream, bytes) => stats.count(stream ? 'attachments' : 'docs', bytes),
-    /** @param {() => void} call @param {number} ms */
-    later: (call, ms) => {
+    addAttsSince: ({ docs }) => nameAncestors(attachments, docs),
+    recordResponse: (isMultipart, bytes) =>
+      stats.count(isMultipart ? 'attachments' : 'docs', bytes),
+    setTimer: (call, ms) => {
       const timer = setTimeout(() => {
         forget();
         call();

@@ -1,22 +1,23 @@
-//! Writes the JavaScript that loads the engine: `bindgen ENGINE.wasm FOLDER`.
+//! Generates the engine's JavaScript bindings: `bindgen <engine.wasm> <output directory>`.
 //!
-//! The `wasm-bindgen` program does the same, but brings a test runner with an
-//! HTTP and a TLS stack, which take minutes to compile.
+//! This replaces the `wasm-bindgen` command-line tool, which takes minutes to compile because it
+//! includes a test runner with an HTTP and TLS stack.
 
 use std::error::Error;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let [_, wasm, folder] = &std::env::args().collect::<Vec<_>>()[..] else {
-        return Err("usage: bindgen ENGINE.wasm FOLDER".into());
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let [wasm_path, output_dir] = args.as_slice() else {
+        return Err("usage: bindgen <engine.wasm> <output directory>".into());
     };
-    // One file of glue without `import.meta`, which CommonJS, classic workers
-    // and several bundlers cannot have; the bytes are handed in.
     wasm_bindgen_cli_support::Bindgen::new()
         .web(true)?
         .typescript(true)
+        // The default path uses `import.meta`, which CommonJS, classic workers and several bundlers
+        // do not support. The plugin passes the module's bytes instead.
         .omit_default_module_path(true)
-        .input_path(wasm)
+        .input_path(wasm_path)
         .out_name("engine")
-        .generate(folder)?;
+        .generate(output_dir)?;
     Ok(())
 }

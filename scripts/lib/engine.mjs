@@ -1,17 +1,34 @@
-// From src/ to pkg/: the wasm, its JavaScript glue, and the bytes as a module.
-// It does not know who imports them (js/) or how they are bundled (bundle.mjs).
+// Compiles the Rust crate into pkg/: the WebAssembly module, its JavaScript bindings and type
+// declarations, and a JavaScript module that embeds the WebAssembly bytes.
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { digest, filesOf, put } from './files.mjs';
 import { withoutPaths } from './paths.mjs';
 import { output, root, run, say, Told } from './run.mjs';
 
-const pkg = join(root, 'pkg');
-const wasm = join(root, 'target', 'wasm32-unknown-unknown', 'release', 'pouchdb_fast_sync.wasm');
+const PKG_DIR = join(root, 'pkg');
+const TARGET_DIR = join(root, 'target');
+const BINARYEN_DIR = join(root, 'node_modules', 'binaryen');
+const WASM_TARGET = 'wasm32-unknown-unknown';
+const COMPILED_WASM_FILE = join(TARGET_DIR, WASM_TARGET, 'release', 'pouchdb_fast_sync.wasm');
 
-/** The program that writes the glue, apart from the engine: it is compiled for this machine, once. */
-const bindgen = [
-  '-q',
+/** Holds the hash of the inputs from which pkg/ was last built. */
+const INPUT_HASH_FILE = join(PKG_DIR, 'stamp');
+
+/** The files and directories that affect the contents of pkg/, relative to the repository root. */
+const INPUT_PATHS = [
+  'src',
+  'Cargo.toml',
+  'Cargo.lock',
+  'rust-toolchain.toml',
+  'scripts/bindgen',
+  'scripts/lib/engine.mjs',
+  'scripts/lib/paths.mjs',
+];
+
+/** Cargo arguments that select the bindings generator, a native program in its own workspace. */
+const BINDGEN_CARGO_ARGS = [
+  '--quiet',
   '--locked',
   '--manifest-path',
   'scripts/bindgen/Cargo.toml',
@@ -19,140 +36,132 @@ const bindgen = [
   'target/bindgen',
 ];
 
-/**
- * The second time gains another 0.2 kB. Functions with one caller stay apart: all in one is
- * smaller, but compresses worse by 4 kB.
- */
-const optimise = [
+const WASM_OPT_ARGS = [
   '-Oz',
-  '-Oz',
+  // By default, every function with a single caller is inlined, which adds 3 kB after gzip.
   '--one-caller-inline-max-function-size=18',
   '--strip-debug',
   '--strip-producers',
 ];
-/** Names that cross, with hashes in them, are 3 kB of what is loaded, gzipped. Prints the short ones. */
-const shorten = '--minify-imports-and-exports-and-modules';
 
 /**
- * Builds the engine unless pkg/ was made from the very same input.
- * @param {{ dev?: boolean }} options `dev` leaves out the optimiser: larger,
- *   but seconds faster to come by
+ * Builds pkg/, unless it was already built from the same inputs.
+ *
+ * @param {object} options
+ * @param {boolean} [options.dev] Skip wasm-opt, which saves some seconds but gives a larger module.
+ * @throws {Told} If a build tool fails.
  */
 export async function buildEngine({ dev = false }) {
-  const stampFile = join(pkg, 'stamp');
-  const stamp = stampOf(dev);
-  if (existsSync(stampFile) && readFileSync(stampFile, 'utf8') === stamp) return;
-  const isFirst = !existsSync(join(root, 'target', 'bindgen'));
-  say(
-    `Compiling the engine from Rust to WebAssembly${isFirst ? ' (this takes a minute or two the first time)' : ''}`,
-  );
-  // Two cargos that create it at the same time fail.
-  mkdirSync(join(root, 'target'), { recursive: true });
-  await Promise.all([
-    run(
-      'cargo',
-      ['build', '-q', '--release', '--lib', '--target', 'wasm32-unknown-unknown'],
-      withoutPaths(),
-    ),
-    run('cargo', ['build', ...bindgen]),
-  ]);
-  const draft = mkdtempSync(join(root, 'target', 'pkg-'));
+  const inputHash = hashInputs(dev);
+  if (existsSync(INPUT_HASH_FILE) && readFileSync(INPUT_HASH_FILE, 'utf8') === inputHash) return;
+
+  await compileCrates();
+  const tempDir = mkdtempSync(join(TARGET_DIR, 'pkg-'));
   try {
-    await run('cargo', ['run', ...bindgen, '--', wasm, draft]);
-    const bytes = join(draft, 'engine_bg.wasm');
-    const glue = trapsTold(withoutEval(readFileSync(join(draft, 'engine.js'), 'utf8')));
-    put(join(pkg, 'engine.js'), dev ? glue : optimised(bytes, glue));
-    put(join(pkg, 'engine.wasm'), readFileSync(bytes));
-    put(join(pkg, 'engine.d.ts'), readFileSync(join(draft, 'engine.d.ts')));
-    put(join(pkg, 'engine-bytes.js'), bytesModule(readFileSync(bytes)));
-    put(join(pkg, 'engine-bytes.d.ts'), 'export function bytes(): Uint8Array<ArrayBuffer>;\n');
-    put(stampFile, stamp);
+    await run('cargo', ['run', ...BINDGEN_CARGO_ARGS, '--', COMPILED_WASM_FILE, tempDir]);
+    const wasmFile = join(tempDir, 'engine_bg.wasm');
+    if (!dev) await optimizeWasm(wasmFile);
+
+    const wasmBytes = readFileSync(wasmFile);
+    const bindings = readFileSync(join(tempDir, 'engine.js'), 'utf8');
+    put(join(PKG_DIR, 'engine.js'), addTrapGuard(removeFunctionConstructor(bindings)));
+    put(join(PKG_DIR, 'engine.d.ts'), readFileSync(join(tempDir, 'engine.d.ts')));
+    put(join(PKG_DIR, 'engine.wasm'), wasmBytes);
+    put(join(PKG_DIR, 'engine-bytes.js'), generateBytesModule(wasmBytes));
+    put(join(PKG_DIR, 'engine-bytes.d.ts'), 'export function bytes(): Uint8Array<ArrayBuffer>;\n');
+    put(INPUT_HASH_FILE, inputHash);
   } finally {
-    rmSync(draft, { recursive: true });
+    rmSync(tempDir, { recursive: true });
   }
 }
 
-/** @param {boolean} dev */
-function stampOf(dev) {
-  const inputs = [
-    'src',
-    'Cargo.toml',
-    'Cargo.lock',
-    'rust-toolchain.toml',
-    'scripts/bindgen',
-    'scripts/lib/engine.mjs',
-    'scripts/lib/paths.mjs',
-  ];
-  const { version } = JSON.parse(
-    readFileSync(join(root, 'node_modules', 'binaryen', 'package.json'), 'utf8'),
-  );
-  const tools = [output('rustc', ['--version']) ?? '', version, dev ? 'dev' : 'release'];
-  return digest(filesOf(inputs.map((path) => join(root, path))), tools);
-}
-
 /**
- * @param {string} file the wasm, changed in place
- * @param {string} glue
- * @returns {string} the glue with the same names
+ * Returns a hash of the sources, the tool versions and the build mode.
+ *
+ * @param {boolean} dev
  */
-function optimised(file, glue) {
-  const wasmOpt = join(root, 'node_modules', 'binaryen', 'bin', 'wasm-opt');
-  // The features that rustc used are read from the file's own section.
-  const printed = output(process.execPath, [wasmOpt, ...optimise, shorten, file, '-o', file]);
-  if (printed === null) throw new Told('failed: wasm-opt');
-  /** @type {{ imports: [string, string, string][], exports: [string, string][] }} */
-  const renamed = JSON.parse(printed);
-  const imports = new Map(renamed.imports.map(([, name, short]) => [name, short]));
-  const exports = new Map(renamed.exports);
-  let found = 0;
-  const shortened = glue
-    .replace(/^( +)(\w+)(?=: function)/gm, (whole, indent, name) => {
-      found += Number(imports.has(name));
-      return indent + (imports.get(name) ?? name);
-    })
-    // All modules that are imported become one of this name.
-    .replace(/^( +)"\.\/engine_bg\.js"(?=: )/gm, '$1"a"')
-    .replace(/\bwasm\.(\w+)/g, (whole, name) => `wasm.${exports.get(name) ?? name}`);
-  if (found !== imports.size)
-    throw new Told("wasm-bindgen's glue has a form that engine.mjs does not know");
-  return shortened;
+function hashInputs(dev) {
+  const files = filesOf(INPUT_PATHS.map((path) => join(root, path)));
+  const rustVersion = output('rustc', ['--version']) ?? '';
+  const binaryenVersion = JSON.parse(
+    readFileSync(join(BINARYEN_DIR, 'package.json'), 'utf8'),
+  ).version;
+  return digest(files, [rustVersion, binaryenVersion, dev ? 'dev' : 'release']);
+}
+
+/** Compiles the engine and the bindings generator in parallel. */
+async function compileCrates() {
+  const isFirstBuild = !existsSync(join(TARGET_DIR, 'bindgen'));
+  const durationHint = isFirstBuild ? ' (this takes a minute or two the first time)' : '';
+  say(`Compiling the engine from Rust to WebAssembly${durationHint}`);
+  // Cargo fails if two of its processes create the target directory at the same time.
+  mkdirSync(TARGET_DIR, { recursive: true });
+  await Promise.all([
+    run(
+      'cargo',
+      ['build', '--quiet', '--release', '--lib', '--target', WASM_TARGET],
+      withoutPaths(),
+    ),
+    run('cargo', ['build', ...BINDGEN_CARGO_ARGS]),
+  ]);
 }
 
 /**
- * Every call into the engine goes through js/engine/trap.js: wasm-bindgen's glue makes some for
- * promises, timers and the collector of garbage, where nobody of ours is there to catch.
- * @param {string} glue
+ * Shrinks a WebAssembly file in place. wasm-opt reads the enabled WebAssembly features from the
+ * file's `target_features` section, so they need no flags.
+ *
+ * @param {string} wasmFile
  */
-function trapsTold(glue) {
-  const [before, after, ...more] = glue.split('wasm = instance.exports;');
-  if (after === undefined || more.length > 0)
-    throw new Told("wasm-bindgen's glue has a form that engine.mjs does not know");
-  return `import { guarded } from '../js/engine/trap.js';\n${before}wasm = guarded(instance.exports);${after}`;
+async function optimizeWasm(wasmFile) {
+  const wasmOpt = join(BINARYEN_DIR, 'bin', 'wasm-opt');
+  await run(process.execPath, [wasmOpt, ...WASM_OPT_ARGS, wasmFile, '-o', wasmFile]);
 }
 
 /**
- * js-sys knows a last resort for the global object, `new Function('return this')`,
- * where there is no globalThis. It is never reached, but a strict policy's tools
- * and a store's reviewers find it.
- * @param {string} glue
+ * Wraps all WebAssembly exports in the trap guard. This has to happen inside the bindings, because
+ * they also call exports from promise callbacks, timers and finalizers, where the plugin could not
+ * catch a trap.
+ *
+ * @param {string} bindings The JavaScript that wasm-bindgen generated.
+ * @throws {Told} If the bindings do not assign the exports exactly once.
  */
-function withoutEval(glue) {
-  return glue.replaceAll(/new Function\(getStringFromWasm0\(\w+, \w+\)\)/g, '() => globalThis');
+function addTrapGuard(bindings) {
+  const assignment = 'wasm = instance.exports;';
+  const occurrences = bindings.split(assignment).length - 1;
+  if (occurrences !== 1) {
+    throw new Told(
+      `Expected "${assignment}" once in wasm-bindgen's output, found it ${occurrences} times.`,
+    );
+  }
+  const guardImport = "import { guarded } from '../js/engine/trap.js';\n";
+  return guardImport + bindings.replace(assignment, 'wasm = guarded(instance.exports);');
 }
 
 /**
- * Base64 in a string is what every bundler, <script> and file:// can carry;
- * a URL of a .wasm beside the script is not.
+ * Removes `new Function('return this')`, which js-sys uses to find the global object if there is no
+ * `globalThis`. The call never runs, but Content Security Policy linters and app store reviews flag
+ * it.
+ *
+ * @param {string} bindings The JavaScript that wasm-bindgen generated.
+ */
+function removeFunctionConstructor(bindings) {
+  return bindings.replaceAll(/new Function\(getStringFromWasm0\(\w+, \w+\)\)/g, '() => globalThis');
+}
+
+/**
+ * Returns the source of a module that embeds the bytes as base64. Unlike a separate .wasm file,
+ * this works with every bundler, with `<script>` tags and with `file://` URLs.
+ *
  * @param {Buffer} wasmBytes
  */
-function bytesModule(wasmBytes) {
-  return `// Written by scripts/build.mjs.
+function generateBytesModule(wasmBytes) {
+  return `// Generated by scripts/build.mjs.
 const base64 = '${wasmBytes.toString('base64')}';
 export function bytes() {
-  const text = atob(base64);
-  const bytes = new Uint8Array(text.length);
-  for (let at = 0; at < text.length; at++) bytes[at] = text.charCodeAt(at);
-  return bytes;
+  const binary = atob(base64);
+  const decoded = new Uint8Array(binary.length);
+  for (let index = 0; index < binary.length; index++) decoded[index] = binary.charCodeAt(index);
+  return decoded;
 }
 `;
 }

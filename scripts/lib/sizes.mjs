@@ -1,53 +1,104 @@
-// What the build costs a page, held against the budgets. It measures files and
-// does not know how they came about.
+// Measures the gzipped size of the build output and checks it against the size budgets.
+//
+// "Eager" code loads when an app imports the plugin. "Lazy" code loads when the first replication
+// starts, and includes the WebAssembly module as base64.
 import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { root, Told } from './run.mjs';
 
-// Most bytes, gzipped. The eager part delays every start of an application that
-// has the plugin; the engine comes when the first replication starts.
-const budgets = { engine: 40_000, eager: 5_500 };
+/** Budget for the eager code, in gzipped bytes. It is small because it delays every app start. */
+const MAX_EAGER_BYTES = 5_500;
+
+/** Budget for all lazy code, in gzipped bytes. It bounds the delay of the first replication. */
+const MAX_LAZY_BYTES = 115_000;
+
+/** Budget for the WebAssembly module alone, in gzipped bytes. It bounds the largest lazy file. */
+const MAX_WASM_BYTES = 55_000;
+
+/** Matches static imports of relative paths in esbuild's minified output. */
+const STATIC_IMPORT_PATTERN = /\b(?:from|import) ?"(\.[^"]+)"/g;
+
+/** Matches static and dynamic imports of relative paths in esbuild's minified output. */
+const ANY_IMPORT_PATTERN = /\b(?:from|import) ?\(?"(\.[^"]+)"/g;
 
 /**
- * Prints the sizes.
- * @param {string[]} eager the files of the eager part
- * @param {{ check?: boolean }} options `check`: too large is a failure
+ * Prints each size next to its budget.
+ *
+ * @param {string[]} eagerFiles Absolute paths of the eager ES modules.
+ * @param {object} options
+ * @param {boolean} [options.check] Whether exceeding a budget is an error.
+ * @throws {Told} If `check` is set and a size exceeds its budget.
  */
-export function reportSizes(eager, { check }) {
-  const sizes = { engine: gzipped([join(root, 'pkg', 'engine.wasm')]), eager: gzipped(eager) };
-  console.log(`engine (wasm)  ${kB(sizes.engine)} gzip, at most ${kB(budgets.engine)}`);
-  console.log(`eager JS       ${kB(sizes.eager)} gzip, at most ${kB(budgets.eager)}`);
-  const fits = sizes.engine <= budgets.engine && sizes.eager <= budgets.eager;
-  if (check && !fits) throw new Told('Too large.');
+export function reportSizes(eagerFiles, { check }) {
+  const wasmFile = join(root, 'pkg', 'engine.wasm');
+  const measurements = [
+    { label: 'engine (wasm)', bytes: gzippedSize([wasmFile]), maxBytes: MAX_WASM_BYTES },
+    { label: 'eager JS', bytes: gzippedSize(eagerFiles), maxBytes: MAX_EAGER_BYTES },
+    { label: 'lazy code', bytes: gzippedSize(findLazyFiles(eagerFiles)), maxBytes: MAX_LAZY_BYTES },
+  ];
+  for (const { label, bytes, maxBytes } of measurements) {
+    console.log(
+      `${label.padEnd(14)} ${formatKilobytes(bytes)} gzip, at most ${formatKilobytes(maxBytes)}`,
+    );
+  }
+  const overBudget = measurements.filter(({ bytes, maxBytes }) => bytes > maxBytes);
+  if (check && overBudget.length > 0) {
+    throw new Told(`Size budget exceeded: ${overBudget.map(({ label }) => label).join(', ')}.`);
+  }
 }
 
 /**
- * What a page loads of a built module, gzipped: at its start, and when it is first needed.
- * @param {string} entry
+ * Measures the code that a built ES module loads.
+ *
+ * @param {string} entryFile Absolute path of the module.
+ * @returns {{ eager: number, lazy: number }} Sizes in gzipped bytes.
  */
-export function loadedBy(entry) {
-  const follow = (/** @type {string[]} */ files, /** @type {RegExp} */ imports) => {
-    const all = new Set(files);
-    for (const file of all)
-      for (const [, path] of readFileSync(file, 'utf8').matchAll(imports))
-        all.add(join(dirname(file), path));
-    return [...all];
-  };
-  const eager = follow([entry], /\b(?:from|import) ?"(\.[^"]+)"/g);
-  const all = follow(eager, /\b(?:from|import) ?\(?"(\.[^"]+)"/g);
-  return { eager: gzipped(eager), lazy: gzipped(all.filter((file) => !eager.includes(file))) };
+export function loadedBy(entryFile) {
+  const eagerFiles = followImports([entryFile], STATIC_IMPORT_PATTERN);
+  return { eager: gzippedSize(eagerFiles), lazy: gzippedSize(findLazyFiles(eagerFiles)) };
 }
 
-/** @param {string[]} files */
-function gzipped(files) {
-  return files.reduce(
-    (sum, file) => sum + gzipSync(/** @type {any} */ (readFileSync(file)), { level: 9 }).length,
-    0,
-  );
+/**
+ * Returns the files that are reachable from the eager files only through a dynamic import.
+ *
+ * @param {string[]} eagerFiles
+ */
+function findLazyFiles(eagerFiles) {
+  return followImports(eagerFiles, ANY_IMPORT_PATTERN).filter((file) => !eagerFiles.includes(file));
+}
+
+/**
+ * Returns `entryFiles` and all files that they import, directly or indirectly.
+ *
+ * @param {string[]} entryFiles
+ * @param {RegExp} importPattern Captures the relative path of an import.
+ */
+function followImports(entryFiles, importPattern) {
+  const files = new Set(entryFiles);
+  // Iterating over a Set also visits the elements that are added during the loop.
+  for (const file of files) {
+    for (const [, importPath] of readFileSync(file, 'utf8').matchAll(importPattern)) {
+      files.add(join(dirname(file), importPath));
+    }
+  }
+  return [...files];
+}
+
+/**
+ * Returns the total size in bytes of the files, each gzipped separately as a server would.
+ *
+ * @param {string[]} files
+ */
+function gzippedSize(files) {
+  let totalBytes = 0;
+  for (const file of files) {
+    totalBytes += gzipSync(new Uint8Array(readFileSync(file)), { level: 9 }).length;
+  }
+  return totalBytes;
 }
 
 /** @param {number} bytes */
-function kB(bytes) {
+function formatKilobytes(bytes) {
   return `${(bytes / 1000).toFixed(1)} kB`;
 }

@@ -1,65 +1,252 @@
-//! Reads what JS sets a run up with. By hand: serde's way of saying what it did
-//! not expect brings the formatting of floats along, a fifth of the engine's size.
+//! Converts between the planner's types and JavaScript values. Each `Js*` type has a TypeScript
+//! declaration in `types.d.ts`, and the two must be changed together.
+//!
+//! Document bodies are never converted. Another JSON implementation could change large integers,
+//! lone surrogates or the order of keys.
 
 use std::time::Duration;
 
-use js_sys::Array;
-use wasm_bindgen::JsValue;
+use js_sys::{Array, Object};
+use serde::de::value::MapDeserializer;
+use serde::{Deserialize, Serialize};
+use serde_wasm_bindgen::{Deserializer, Error};
+use wasm_bindgen::prelude::*;
 
-use super::host::get;
 use super::http::Endpoint;
-use crate::config::Config;
-use crate::planner::Planner;
+use crate::config::{Config, ServerType};
+use crate::error::FetchError;
+use crate::planner::{CompletedBatch, Planner};
+use crate::request::{AttachmentMode, BulkGetParams, RevisionIndex, RevisionResult};
 use crate::time::Timestamp;
 
-/// A number that JS left out keeps its default.
-pub(super) fn config(value: &JsValue) -> Config {
-    let default = Config::default();
-    let number =
-        |name: &str, otherwise: u64| get(value, name).as_f64().map_or(otherwise, |n| n as u64);
-    let positive = |name| Some(number(name, 0)).filter(|&value| value > 0);
-    Config {
-        max_concurrency: number("maxConcurrency", default.max_concurrency.into()) as u32,
-        max_buffer_bytes: number("maxBufferBytes", default.max_buffer_bytes),
-        stall_timeout: Duration::from_millis(number(
-            "stallMs",
-            default.stall_timeout.as_millis() as u64,
-        )),
-        abort_grace_period: positive("abortGraceMs").map(Duration::from_millis),
-        bulk_get_disabled_until: positive("singleUntil").map(Timestamp::from_millis),
-        allow_multipart: true,
-        multipart_disabled_until: positive("piecewiseUntil").map(Timestamp::from_millis),
-        jitter_seed: number("seed", default.jitter_seed),
-    }
+/// `EngineConfig` in TypeScript. Sizes and times are `f64` because they may have fractions.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct JsConfig {
+    base_url: String,
+    headers: Vec<(String, String)>,
+    use_host_fetch: bool,
+    max_concurrency: Option<u32>,
+    max_buffer_bytes: Option<f64>,
+    stall_timeout_ms: Option<f64>,
+    abort_grace_period_ms: Option<f64>,
+    bulk_get_disabled_until: Option<f64>,
+    allow_multipart: Option<bool>,
+    multipart_disabled_until: Option<f64>,
+    jitter_seed: Option<u32>,
 }
 
-/// Returns the statistics under the names that the host uses.
-pub(super) fn stats(planner: &Planner) -> [(&'static str, u64); 5] {
-    let stats = planner.stats();
-    [
-        ("failures", stats.failures),
-        ("retries", stats.retries),
-        ("docsMs", stats.request_time.as_millis() as u64),
-        ("peakBufferBytes", stats.peak_buffer_bytes),
+/// Reads an `EngineConfig`. Optional fields that are absent or `undefined` get their defaults.
+pub(super) fn config_from_js(value: &JsValue) -> Result<(Config, Endpoint), Error> {
+    // `serde_wasm_bindgen::from_value` looks up only the fields that a struct declares, so it would
+    // never notice an unknown one. Deserializing from the object's entries does.
+    let entries = Object::entries(value.unchecked_ref::<Object>());
+    let fields = entries.iter().map(|entry| {
+        let entry: Array = entry.unchecked_into();
         (
-            "piecewiseUntil",
-            planner
-                .multipart_disabled_until()
-                .map_or(0, Timestamp::as_millis),
-        ),
-    ]
+            Deserializer::from(entry.get(0)),
+            Deserializer::from(entry.get(1)),
+        )
+    });
+    let settings = JsConfig::deserialize(MapDeserializer::new(fields))?;
+
+    let to_duration = |millis: f64| Duration::from_millis(millis as u64);
+    let to_timestamp = |millis: f64| Timestamp::from_millis(millis as u64);
+    let defaults = Config::default();
+    let config = Config {
+        max_concurrency: settings.max_concurrency.unwrap_or(defaults.max_concurrency),
+        max_buffer_bytes: settings
+            .max_buffer_bytes
+            .map_or(defaults.max_buffer_bytes, |bytes| bytes as u64),
+        stall_timeout: settings
+            .stall_timeout_ms
+            .map_or(defaults.stall_timeout, to_duration),
+        abort_grace_period: settings.abort_grace_period_ms.map(to_duration),
+        bulk_get_disabled_until: settings.bulk_get_disabled_until.map(to_timestamp),
+        allow_multipart: settings.allow_multipart.unwrap_or(defaults.allow_multipart),
+        multipart_disabled_until: settings.multipart_disabled_until.map(to_timestamp),
+        jitter_seed: settings.jitter_seed.map_or(defaults.jitter_seed, u64::from),
+    };
+    let endpoint = if settings.use_host_fetch {
+        Endpoint::HostFetch
+    } else {
+        Endpoint::GlobalFetch {
+            base_url: settings.base_url,
+            headers: settings.headers,
+        }
+    };
+    Ok((config, endpoint))
 }
 
-/// Of `{ base, headers, through }`.
-pub(super) fn remote(value: &JsValue) -> Endpoint {
-    let header = |pair: JsValue| {
-        let pair = Array::from(&pair);
-        Some((pair.get(0).as_string()?, pair.get(1).as_string()?))
-    };
-    let headers = Array::from(&get(value, "headers"));
-    Endpoint {
-        base: get(value, "base").as_string().unwrap_or_default(),
-        headers: headers.iter().filter_map(header).collect(),
-        through: get(value, "through").as_bool().unwrap_or(false),
-    }
+/// `ServerType` in TypeScript.
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum JsServerType {
+    CouchDb,
+    Other,
+}
+
+/// Reads a `ServerType`.
+pub(super) fn server_type_from_js(value: JsValue) -> Result<ServerType, Error> {
+    Ok(match serde_wasm_bindgen::from_value(value)? {
+        JsServerType::CouchDb => ServerType::CouchDb,
+        JsServerType::Other => ServerType::Other,
+    })
+}
+
+/// `RevisionResult` in TypeScript.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+enum JsRevisionResult {
+    Found,
+    FoundWithAttachments { omitted_bytes: f64 },
+    Missing,
+    Error,
+    AttachmentError,
+}
+
+/// Reads a `RevisionResult[]`.
+///
+/// Any other value is a bug in the host, and traps. Continuing could assign later results to the
+/// wrong revisions.
+pub(super) fn results_from_js(value: JsValue) -> Vec<RevisionResult> {
+    let results: Vec<JsRevisionResult> = serde_wasm_bindgen::from_value(value).unwrap_throw();
+    results
+        .into_iter()
+        .map(|result| match result {
+            JsRevisionResult::Found => RevisionResult::Found,
+            JsRevisionResult::FoundWithAttachments { omitted_bytes } => {
+                RevisionResult::FoundWithAttachments {
+                    omitted_bytes: omitted_bytes as u64,
+                }
+            }
+            JsRevisionResult::Missing => RevisionResult::Missing,
+            JsRevisionResult::Error => RevisionResult::Error,
+            JsRevisionResult::AttachmentError => RevisionResult::AttachmentError,
+        })
+        .collect()
+}
+
+/// `BulkGetParams` in TypeScript.
+#[derive(Serialize)]
+struct JsBulkGetParams {
+    latest: bool,
+    attachments: JsAttachmentMode,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+enum JsAttachmentMode {
+    Stubs,
+    Multipart,
+    Separate,
+}
+
+/// Creates a `BulkGetParams` object.
+pub(super) fn params_to_js(params: BulkGetParams) -> JsValue {
+    to_js(&JsBulkGetParams {
+        latest: params.latest,
+        attachments: match params.attachments {
+            AttachmentMode::Stubs => JsAttachmentMode::Stubs,
+            AttachmentMode::Multipart => JsAttachmentMode::Multipart,
+            AttachmentMode::Separate => JsAttachmentMode::Separate,
+        },
+    })
+}
+
+/// `CompletedBatch` in TypeScript.
+#[derive(Serialize)]
+struct JsCompletedBatch<'a> {
+    count: u32,
+    missing: &'a [RevisionIndex],
+    failed: &'a [RevisionIndex],
+}
+
+/// Creates a `CompletedBatch` object.
+pub(super) fn batch_to_js(batch: &CompletedBatch) -> JsValue {
+    to_js(&JsCompletedBatch {
+        count: batch.count,
+        missing: &batch.missing,
+        failed: &batch.failed,
+    })
+}
+
+/// `EngineStats` in TypeScript.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct JsStats {
+    failures: f64,
+    retries: f64,
+    request_time_ms: f64,
+    peak_buffer_bytes: f64,
+    multipart_disabled_until: Option<f64>,
+}
+
+/// Creates an `EngineStats` object.
+pub(super) fn stats_to_js(planner: &Planner) -> JsValue {
+    let stats = planner.stats();
+    to_js(&JsStats {
+        failures: stats.failures as f64,
+        retries: stats.retries as f64,
+        request_time_ms: stats.request_time.as_millis() as f64,
+        peak_buffer_bytes: stats.peak_buffer_bytes as f64,
+        multipart_disabled_until: planner
+            .multipart_disabled_until()
+            .map(|until| until.as_millis() as f64),
+    })
+}
+
+/// `EngineError` in TypeScript.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct JsEngineError<'a> {
+    kind: &'static str,
+    code: &'static str,
+    status: Option<u16>,
+    retry_after_ms: Option<f64>,
+    reason: &'a str,
+}
+
+/// Creates an `EngineError` object.
+pub(super) fn error_to_js(error: &FetchError) -> JsValue {
+    let code = error.kind.code();
+    to_js(&JsEngineError {
+        kind: code.strip_prefix("fast_sync_").unwrap_or(code),
+        code,
+        status: error.status,
+        retry_after_ms: error.retry_after.map(|delay| delay.as_millis() as f64),
+        reason: &error.reason,
+    })
+}
+
+/// The JSON form of a `_bulk_get` response, which the host receives as an `unknown` body.
+#[derive(Serialize)]
+struct BulkGetBody<'a> {
+    results: &'a [BulkGetResult],
+}
+
+/// One element of `results` in a `_bulk_get` response.
+#[derive(Serialize)]
+pub(super) struct BulkGetResult {
+    #[serde(with = "serde_wasm_bindgen::preserve")]
+    pub(super) id: JsValue,
+    pub(super) docs: [BulkGetItem; 1],
+}
+
+/// `{ ok: document }` or `{ error: details }`. The inner object is passed by reference, unchanged.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) enum BulkGetItem {
+    Ok(#[serde(with = "serde_wasm_bindgen::preserve")] JsValue),
+    Error(#[serde(with = "serde_wasm_bindgen::preserve")] JsValue),
+}
+
+/// Creates the object that `_bulk_get` would have returned for `results` in JSON form.
+pub(super) fn bulk_get_body_to_js(results: &[BulkGetResult]) -> JsValue {
+    to_js(&BulkGetBody { results })
+}
+
+fn to_js(value: &impl Serialize) -> JsValue {
+    // Only 64-bit integers and maps can fail to serialize, and these types contain neither.
+    serde_wasm_bindgen::to_value(value).unwrap_throw()
 }

@@ -1,192 +1,221 @@
-//! The loop around the planner: polls it for requests, carries them out, hands
-//! the answers in, and settles what is being taken. Decides nothing.
+//! The event loop around the planner. It executes the planner's requests, reports their outcome,
+//! runs the planner's timer, and resolves the promise for the next batch.
 
-use std::cell::RefCell;
+use std::cell::{RefCell, RefMut};
 use std::rc::Rc;
 use std::task::Poll;
 
-use js_sys::{Array, Promise, Uint32Array};
-use wasm_bindgen::prelude::*;
+use js_sys::Promise;
+use wasm_bindgen_futures::spawn_local;
 use web_sys::AbortSignal;
 
-use super::host::{Host, now};
+use super::convert;
+use super::host::Host;
 use super::http::Endpoint;
 use super::request_task::{RequestTask, ResponseEvent};
-use super::runtime::{AbortRegistry, Deferred, Timer, spawn};
+use super::runtime::{AbortRegistry, Deferred, Timer, now};
 use crate::config::Config;
 use crate::error::{FetchError, FetchErrorKind};
-use crate::planner::{CompletedBatch, Planner};
-use crate::request::Request;
+use crate::planner::Planner;
+use crate::request::{Request, RequestId};
 
-/// CouchDB's reason for a failed login (`couch_httpd_auth`).
-const WRONG_PASSWORD: &str = "Name or password is incorrect.";
+/// CouchDB's reason for a failed login (see `couch_httpd_auth.erl`).
+const WRONG_PASSWORD_REASON: &str = "Name or password is incorrect.";
 
+/// A shared reference to the event loop. Each request task holds a clone.
+#[derive(Clone)]
 pub(super) struct Driver {
-    pub(super) planner: Planner,
-    remote: Rc<Endpoint>,
+    shared: Rc<Shared>,
+}
+
+struct Shared {
     host: Host,
+    endpoint: Endpoint,
+    /// Must not be borrowed across an `await`, or during a host call that may call the engine.
+    state: RefCell<State>,
+}
+
+struct State {
+    planner: Planner,
     aborts: AbortRegistry,
-    /// Nothing is asked any more.
-    cancelled: bool,
-    /// How many are waited for, and whether for all of them.
-    taking: Option<(usize, bool, Deferred)>,
     timer: Timer,
+    batch_waiter: Option<BatchWaiter>,
+    is_cancelled: bool,
+}
+
+/// A pending call of [`Driver::next_batch`].
+struct BatchWaiter {
+    max_revisions: usize,
+    wait_for_all: bool,
+    deferred: Deferred,
 }
 
 impl Driver {
-    pub(super) fn new(config: Config, remote: Endpoint, host: Host) -> Self {
-        Self {
+    pub(super) fn new(config: Config, endpoint: Endpoint, host: Host) -> Self {
+        let state = RefCell::new(State {
             planner: Planner::new(config),
-            remote: Rc::new(remote),
-            host,
             aborts: AbortRegistry::default(),
-            cancelled: false,
-            taking: None,
             timer: Timer::default(),
+            batch_waiter: None,
+            is_cancelled: false,
+        });
+        Self {
+            shared: Rc::new(Shared {
+                host,
+                endpoint,
+                state,
+            }),
         }
     }
 
-    pub(super) fn cancel(&mut self) {
-        self.cancelled = true;
-        self.timer.clear();
-        self.aborts.abort_all();
-        if let Some((_, _, deferred)) = self.taking.take() {
-            deferred.reject(&FetchError::new(FetchErrorKind::Network, "cancelled"));
+    /// Calls `reader` with the planner and returns its result.
+    pub(super) fn inspect<T>(&self, reader: impl FnOnce(&Planner) -> T) -> T {
+        reader(&self.shared.state.borrow().planner)
+    }
+
+    /// Applies `change` to the planner, and then acts on the planner's output.
+    pub(super) fn update(&self, change: impl FnOnce(&mut Planner)) {
+        change(&mut self.state().planner);
+        self.poll_planner();
+    }
+
+    /// Returns a promise for the result of [`Planner::poll_batch`].
+    pub(super) fn next_batch(&self, max_revisions: usize, wait_for_all: bool) -> Promise {
+        let (promise, deferred) = Deferred::new();
+        self.state().batch_waiter = Some(BatchWaiter {
+            max_revisions,
+            wait_for_all,
+            deferred,
+        });
+        self.poll_planner();
+        promise
+    }
+
+    /// Stops the event loop, aborts all requests, and rejects the pending batch promise.
+    pub(super) fn cancel(&self) {
+        let mut state = self.state();
+        state.is_cancelled = true;
+        state.timer.clear();
+        state.aborts.abort_all();
+        if let Some(waiter) = state.batch_waiter.take() {
+            let error = FetchError::new(FetchErrorKind::Network, "cancelled");
+            waiter.deferred.reject(&convert::error_to_js(&error));
         }
     }
 
-    /// Hands over what is being taken, if it is there. Returns whether it was.
-    fn settle(&mut self) -> bool {
-        let Some((count, all, deferred)) = self.taking.take() else {
+    fn state(&self) -> RefMut<'_, State> {
+        self.shared.state.borrow_mut()
+    }
+
+    /// Starts all requests that the planner allows, delivers a batch if one is ready, and updates
+    /// the timer.
+    fn poll_planner(&self) {
+        if self.state().is_cancelled {
+            return;
+        }
+        self.start_requests();
+        if self.try_deliver_batch() {
+            // The delivery has freed buffer space.
+            self.start_requests();
+        }
+        self.update_timer();
+    }
+
+    fn start_requests(&self) {
+        let mut state = self.state();
+        while let Some(request) = state.planner.poll_request(now()) {
+            let signal = state.aborts.register(request.id);
+            spawn_local(self.clone().run_request(request, signal));
+        }
+    }
+
+    /// Settles the pending batch promise if possible, and returns whether it did.
+    fn try_deliver_batch(&self) -> bool {
+        let mut state = self.state();
+        let Some(waiter) = state.batch_waiter.take() else {
             return false;
         };
-        match self.planner.poll_batch(count, all) {
-            Poll::Pending => {
-                self.taking = Some((count, all, deferred));
-                return false;
-            }
-            Poll::Ready(Ok(takes)) => deferred.resolve(&flat(&takes)),
-            Poll::Ready(Err(failure)) => deferred.reject(&failure),
+        match state
+            .planner
+            .poll_batch(waiter.max_revisions, waiter.wait_for_all)
+        {
+            Poll::Ready(Ok(batch)) => waiter.deferred.resolve(&convert::batch_to_js(&batch)),
+            Poll::Ready(Err(error)) => waiter.deferred.reject(&convert::error_to_js(&error)),
+            Poll::Pending => state.batch_waiter = Some(waiter),
         }
-        true
+        state.batch_waiter.is_none()
     }
-}
 
-fn flat(takes: &CompletedBatch) -> Array {
-    let numbers = |numbers: &[u32]| JsValue::from(Uint32Array::from(numbers));
-    Array::of3(
-        &takes.count.into(),
-        &numbers(&takes.missing),
-        &numbers(&takes.failed),
-    )
-}
-
-pub(super) fn take(driver: &Rc<RefCell<Driver>>, count: usize, all: bool) -> Promise {
-    let (promise, deferred) = Deferred::new();
-    driver.borrow_mut().taking = Some((count, all, deferred));
-    pump(driver);
-    promise
-}
-
-/// Lets the planner go as far as it can.
-pub(super) fn pump(driver: &Rc<RefCell<Driver>>) {
-    if driver.borrow().cancelled {
-        return;
-    }
-    loop {
-        while launch(driver) {}
-        if !driver.borrow_mut().settle() {
-            break;
-        }
-    }
-    set_timer(driver);
-}
-
-/// Sends a request, if one may leave now.
-fn launch(driver: &Rc<RefCell<Driver>>) -> bool {
-    let inner = &mut *driver.borrow_mut();
-    let Some(request) = inner.planner.poll_request(now()) else {
-        return false;
-    };
-    let Some(signal) = inner.aborts.add(request.id) else {
-        return false;
-    };
-    spawn(Box::pin(carry_out(driver.clone(), request, signal)));
-    true
-}
-
-async fn carry_out(driver: Rc<RefCell<Driver>>, request: Request, signal: AbortSignal) {
-    let id = request.id;
-    let asking = {
-        let inner = driver.borrow();
-        let again = driver.clone();
-        let tell = move |news| match news {
-            ResponseEvent::Queued(queued) => {
-                again.borrow_mut().planner.handle_queued(id, queued, now());
-                pump(&again);
-            }
-            ResponseEvent::Bytes(bytes) => {
-                // The planner may be the one that is reading this very answer.
-                if let Ok(mut inner) = again.try_borrow_mut() {
-                    inner.planner.handle_progress(id, bytes, now());
-                }
-            }
-            ResponseEvent::Answers(answers) => {
-                again
-                    .borrow_mut()
-                    .planner
-                    .handle_results(id, &answers, now());
-                pump(&again);
-            }
+    fn update_timer(&self) {
+        let mut state = self.state();
+        let Some(deadline) = state.planner.poll_timeout() else {
+            state.timer.clear();
+            return;
         };
-        // Cloned, so that nothing is borrowed while the host runs.
-        let host: Host = JsValue::from(&inner.host).unchecked_into();
-        RequestTask::new(host, inner.remote.clone(), request, signal, Box::new(tell))
-    };
-    let answered = asking.answered().await;
-    {
-        let inner = &mut *driver.borrow_mut();
-        match answered {
-            Ok(()) => {
-                inner.aborts.remove(id);
-                inner.planner.handle_response_end(id, now());
+        // The driver owns the timer's callback, so a strong reference would be a cycle.
+        let weak_shared = Rc::downgrade(&self.shared);
+        state.timer.set(&self.shared.host, deadline, move || {
+            if let Some(shared) = weak_shared.upgrade() {
+                Self { shared }.handle_timer();
             }
-            // A wrong password is not sent again, because CouchDB locks accounts. Any other 401
-            // may come from a gateway that accepts the fallback's requests.
-            Err(failure)
-                if failure.status == Some(401) && failure.reason.ends_with(WRONG_PASSWORD) =>
-            {
-                inner.aborts.abort_all();
-                inner.planner.handle_auth_failure(failure);
+        });
+    }
+
+    fn handle_timer(&self) {
+        let mut state = self.state();
+        state.timer.mark_fired();
+        for id in state.planner.handle_timeout(now()) {
+            state.aborts.abort(id);
+        }
+        drop(state);
+        self.poll_planner();
+    }
+
+    async fn run_request(self, request: Request, signal: AbortSignal) {
+        let id = request.id;
+        let driver = self.clone();
+        let on_event = move |event| driver.handle_response_event(id, event);
+        let task = RequestTask::new(self.shared.host.clone(), request, signal, on_event);
+        let outcome = task.run(&self.shared.endpoint).await;
+        self.handle_request_outcome(id, outcome);
+        self.poll_planner();
+    }
+
+    fn handle_response_event(&self, id: RequestId, event: ResponseEvent) {
+        match event {
+            ResponseEvent::Queued(is_queued) => {
+                self.update(|planner| planner.handle_queued(id, is_queued, now()));
             }
-            Err(failure) => {
-                // What is left of a broken answer keeps no connection.
-                inner.aborts.abort(id);
-                inner.planner.handle_failure(id, failure, now());
+            ResponseEvent::Progress(bytes) => {
+                // Polling scans the whole queue, which is too costly to do for every chunk.
+                self.state().planner.handle_progress(id, bytes, now());
+            }
+            ResponseEvent::Results(results) => {
+                self.update(|planner| planner.handle_results(id, &results, now()));
             }
         }
     }
-    pump(&driver);
-}
 
-fn set_timer(driver: &Rc<RefCell<Driver>>) {
-    let again = Rc::downgrade(driver);
-    let inner = &mut *driver.borrow_mut();
-    let due = inner.planner.poll_timeout();
-    inner.timer.set(&inner.host, due, &|| {
-        let again = again.clone();
-        Closure::once(move || {
-            let Some(driver) = again.upgrade() else {
-                return;
-            };
-            {
-                let inner = &mut *driver.borrow_mut();
-                inner.timer.fired();
-                for id in inner.planner.handle_timeout(now()) {
-                    inner.aborts.abort(id);
-                }
+    fn handle_request_outcome(&self, id: RequestId, outcome: Result<(), FetchError>) {
+        let mut state = self.state();
+        match outcome {
+            Ok(()) => {
+                state.aborts.unregister(id);
+                state.planner.handle_response_end(id, now());
             }
-            pump(&driver);
-        })
-    });
+            // Never send a wrong password again, because CouchDB locks the account. Any other 401
+            // may come from a gateway that accepts the fallback's requests.
+            Err(error)
+                if error.status == Some(401) && error.reason.ends_with(WRONG_PASSWORD_REASON) =>
+            {
+                state.aborts.abort_all();
+                state.planner.handle_auth_failure(error);
+            }
+            Err(error) => {
+                // Abort so that the unread rest of the response does not occupy a connection.
+                state.aborts.abort(id);
+                state.planner.handle_failure(id, error, now());
+            }
+        }
+    }
 }

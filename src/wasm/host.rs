@@ -1,167 +1,184 @@
-//! What the engine needs of its JS side, and the small conversions between the
-//! two. Which database a call reaches is the host's business.
+//! Bindings to the JavaScript host, and the conversion of its exceptions to [`FetchError`].
 
-use js_sys::{Float64Array, Function, Object, Promise, Reflect, Uint8Array};
+use js_sys::{Function, Promise, Uint8Array};
 use wasm_bindgen::prelude::*;
-use web_sys::AbortSignal;
+use wasm_bindgen_futures::JsFuture;
+use web_sys::{AbortSignal, RequestInit};
 
-use crate::error::FetchError;
-use crate::time::Timestamp;
+use crate::error::{FetchError, FetchErrorKind};
+use crate::request::RevisionIndex;
 
 #[wasm_bindgen]
 extern "C" {
-    /// See `js/engine/host.js`.
+    /// The JavaScript side of the engine. The `Host` interface in `types.d.ts` documents each method.
+    #[wasm_bindgen(typescript_type = "Host")]
+    #[derive(Clone)]
     pub type Host;
 
-    /// The question about these entries, as the other methods know it.
-    #[wasm_bindgen(method)]
-    pub(super) fn question(
+    /// The host's state for one `_bulk_get` request (`TRequest` in TypeScript).
+    pub(super) type HostRequest;
+
+    /// The host's reader for one response body (`TBodyReader` in TypeScript).
+    pub(super) type BodyReader;
+
+    /// The host's buffer for one attachment (`TAttachmentBuffer` in TypeScript).
+    pub(super) type AttachmentBuffer;
+
+    #[wasm_bindgen(method, js_name = createRequest)]
+    pub(super) fn create_request(
         this: &Host,
-        entries: Vec<u32>,
-        latest: bool,
-        attachments: bool,
-        stream: bool,
-    ) -> JsValue;
+        revisions: Vec<RevisionIndex>,
+        params: &JsValue,
+    ) -> HostRequest;
 
-    /// The body of a `_bulk_get`: JSON text.
-    #[wasm_bindgen(method)]
-    pub(super) fn body(this: &Host, question: &JsValue) -> JsValue;
+    #[wasm_bindgen(method, catch, js_name = addAttsSince)]
+    pub(super) fn add_atts_since(this: &Host, request: &HostRequest) -> Result<Promise, JsValue>;
 
-    /// A request through the user's own handle. `on_queued` is called with `true` when it
-    /// enters the host's queue, and with `false` once it has left.
+    #[wasm_bindgen(method, js_name = serializeRequest)]
+    pub(super) fn serialize_request(this: &Host, request: &HostRequest) -> JsValue;
+
     #[wasm_bindgen(method, catch)]
-    pub(super) fn through(
+    pub(super) fn fetch(
         this: &Host,
         path: &str,
-        init: &JsValue,
+        init: &RequestInit,
         accept: &str,
-        on_queued: &Function,
+        on_queued: &Closure<dyn Fn(bool)>,
     ) -> Result<Promise, JsValue>;
 
-    /// The text of a response; `tick` is called as bytes arrive, and with answers that
-    /// came before the rest, which the text is without.
     #[wasm_bindgen(method, catch, js_name = readText)]
     pub(super) fn read_text(
         this: &Host,
         response: &JsValue,
-        question: &JsValue,
-        tick: &Function,
+        request: &HostRequest,
+        on_progress: &Closure<dyn Fn(f64)>,
+        on_results: &Closure<dyn Fn(JsValue)>,
     ) -> Result<Promise, JsValue>;
 
-    /// Gives the documents of an answer the attachments that it left out, from the
-    /// target or one by one; `tick` is called as bytes arrive.
-    #[wasm_bindgen(method, catch)]
-    pub(super) fn complete(
+    #[wasm_bindgen(method, catch, js_name = resolveAttachments)]
+    pub(super) fn resolve_attachments(
         this: &Host,
-        question: &JsValue,
-        answer: &JsValue,
+        request: &HostRequest,
+        body: &JsValue,
         signal: &AbortSignal,
-        tick: &Function,
+        on_progress: &Closure<dyn Fn(f64)>,
     ) -> Result<Promise, JsValue>;
 
-    /// Until a browser's page has got to what waits.
     #[wasm_bindgen(method, catch, js_name = yieldToEventLoop)]
     pub(super) fn yield_to_event_loop(this: &Host) -> Result<Promise, JsValue>;
 
-    /// Keeps the documents of an answer, and says of each entry what came; `whole`: of
-    /// all that are left.
-    #[wasm_bindgen(method, catch)]
-    pub(super) fn results(
+    #[wasm_bindgen(method, catch, js_name = storeResults)]
+    pub(super) fn store_results(
         this: &Host,
-        question: &JsValue,
-        answer: &JsValue,
-        whole: bool,
-    ) -> Result<Float64Array, JsValue>;
+        request: &HostRequest,
+        body: &JsValue,
+        is_complete: bool,
+    ) -> Result<JsValue, JsValue>;
 
-    /// The chunks of a response's body, to be asked for one after the other.
-    #[wasm_bindgen(method, catch)]
-    pub(super) fn chunks(this: &Host, response: &JsValue) -> Result<JsValue, JsValue>;
+    #[wasm_bindgen(method, js_name = recordResponse)]
+    pub(super) fn record_response(this: &Host, is_multipart: bool, bytes: f64);
 
-    /// The next chunk; anything else than a `Uint8Array` is the end.
-    #[wasm_bindgen(method, js_name = nextChunk)]
-    pub(super) fn next_chunk(this: &Host, chunks: &JsValue) -> Promise;
+    #[wasm_bindgen(method, catch, js_name = openBody)]
+    pub(super) fn open_body(this: &Host, response: &JsValue) -> Result<BodyReader, JsValue>;
 
-    /// UTF-8 as a string.
-    #[wasm_bindgen(method)]
-    pub(super) fn text(this: &Host, bytes: &Uint8Array) -> JsValue;
+    #[wasm_bindgen(method, js_name = readChunk)]
+    pub(super) fn read_chunk(this: &Host, reader: &BodyReader) -> Promise;
 
-    /// An attachment begins, with its length; below 0 where the stream gives none.
-    #[wasm_bindgen(method)]
-    pub(super) fn part(this: &Host, length: f64) -> JsValue;
+    #[wasm_bindgen(method, js_name = decodeUtf8)]
+    pub(super) fn decode_utf8(this: &Host, bytes: &Uint8Array) -> JsValue;
 
-    /// The next bytes of what [`part`](Self::part) answered.
-    #[wasm_bindgen(method)]
-    pub(super) fn piece(this: &Host, part: &JsValue, piece: &Uint8Array);
+    #[wasm_bindgen(method, js_name = createAttachmentBuffer)]
+    pub(super) fn create_attachment_buffer(this: &Host, length: Option<f64>) -> AttachmentBuffer;
 
-    /// Makes an entry of `_attachments` whole: its bytes, of that encoding.
-    #[wasm_bindgen(method, catch)]
-    pub(super) fn fill(
+    #[wasm_bindgen(method, js_name = appendAttachmentChunk)]
+    pub(super) fn append_attachment_chunk(
         this: &Host,
-        entry: &JsValue,
-        part: &JsValue,
-        encoding: &str,
+        buffer: &AttachmentBuffer,
+        chunk: &Uint8Array,
+    );
+
+    #[wasm_bindgen(method, catch, js_name = finishAttachment)]
+    pub(super) fn finish_attachment(
+        this: &Host,
+        attachment: &JsValue,
+        buffer: &AttachmentBuffer,
+        encoding: Option<&str>,
     ) -> Result<Promise, JsValue>;
 
-    /// Of each document that the target holds, names a leaf as `atts_since`.
-    #[wasm_bindgen(method, catch, js_name = nameAncestors)]
-    pub(super) fn name_ancestors(this: &Host, question: &JsValue) -> Result<Promise, JsValue>;
+    #[wasm_bindgen(method, js_name = setTimer)]
+    pub(super) fn set_timer(
+        this: &Host,
+        callback: &Closure<dyn FnMut()>,
+        delay_ms: f64,
+    ) -> Function;
+}
 
-    /// Counts an answer and its bytes; `stream`: with attachments.
-    #[wasm_bindgen(method)]
-    pub(super) fn count(this: &Host, stream: bool, bytes: f64);
+#[wasm_bindgen]
+extern "C" {
+    /// A thrown value, or the body of an error response. It may be anything, including `null`, so
+    /// each getter may throw or return a value of any type.
+    pub(super) type ErrorLike;
 
-    /// Calls after that many ms, unless the function that it returns is called before.
-    #[wasm_bindgen(method)]
-    pub(super) fn later(this: &Host, call: &Function, ms: f64) -> Function;
+    #[wasm_bindgen(method, catch, getter)]
+    fn code(this: &ErrorLike) -> Result<JsValue, JsValue>;
 
+    #[wasm_bindgen(method, catch, getter)]
+    fn status(this: &ErrorLike) -> Result<JsValue, JsValue>;
+
+    #[wasm_bindgen(method, catch, getter)]
+    fn message(this: &ErrorLike) -> Result<JsValue, JsValue>;
+
+    #[wasm_bindgen(method, catch, getter)]
+    pub(super) fn error(this: &ErrorLike) -> Result<JsValue, JsValue>;
+
+    #[wasm_bindgen(method, catch, getter)]
+    pub(super) fn reason(this: &ErrorLike) -> Result<JsValue, JsValue>;
+
+    /// JavaScript's `String(value)`.
     #[wasm_bindgen(js_name = String)]
-    pub(super) fn string(value: &JsValue) -> String;
-
-    #[wasm_bindgen(js_name = Number)]
-    pub(super) fn number(value: &JsValue) -> f64;
-
-    #[wasm_bindgen(js_namespace = performance, js_name = now)]
-    fn performance_now() -> f64;
+    fn coerce_to_string(value: &JsValue) -> String;
 }
 
-/// ms on a clock that never goes back.
-pub(super) fn now() -> Timestamp {
-    Timestamp::from_millis(performance_now() as u64)
+/// Returns the result of a JavaScript call if the call succeeded and returned a string.
+pub(super) fn optional_string(result: Result<JsValue, JsValue>) -> Option<String> {
+    result.ok()?.as_string()
 }
 
-pub(super) fn get(value: &JsValue, name: &str) -> JsValue {
-    Reflect::get(value, &name.into()).unwrap_or(JsValue::UNDEFINED)
+/// Waits for the promise that a host method returned. An exception or a rejection becomes a
+/// [`FetchError`].
+pub(super) async fn await_host(result: Result<Promise, JsValue>) -> Result<JsValue, FetchError> {
+    let promise = result.map_err(|thrown| error_from_thrown(&thrown))?;
+    JsFuture::from(promise)
+        .await
+        .map_err(|thrown| error_from_thrown(&thrown))
 }
 
-/// A property that is a number, otherwise 0.
-pub(super) fn number_of(value: &JsValue, name: &str) -> f64 {
-    get(value, name).as_f64().unwrap_or(0.0)
+/// Creates an error of the given kind with the message of a thrown value.
+pub(super) fn error_with_kind(kind: FetchErrorKind, thrown: &JsValue) -> FetchError {
+    let error: &ErrorLike = thrown.unchecked_ref();
+    let reason = optional_string(error.reason())
+        .or_else(|| optional_string(error.message()))
+        .unwrap_or_else(|| coerce_to_string(thrown));
+    FetchError::new(kind, reason)
 }
 
-pub(super) fn set(object: &JsValue, name: &str, value: &JsValue) {
-    // Fails on frozen objects only; the engine made these itself.
-    let _ = Reflect::set(object, &name.into(), value);
-}
+/// Creates an error whose kind follows from the `status` and `code` of a thrown value.
+fn error_from_thrown(thrown: &JsValue) -> FetchError {
+    use FetchErrorKind::{BadJson, Network, Stalled, Status};
 
-/// What a promise of the engine rejects with.
-pub(super) fn rejection(failure: &FetchError) -> JsValue {
-    let code = failure.kind.code();
-    let kind = code.strip_prefix("fast_sync_").unwrap_or(code);
-    let retry_after = failure.retry_after.map(|wait| wait.as_millis() as f64);
-    let value = Object::new();
-    set(&value, "kind", &kind.into());
-    set(&value, "status", &failure.status.unwrap_or(0).into());
-    set(&value, "retryAfter", &retry_after.into());
-    set(&value, "reason", &failure.reason.as_str().into());
-    set(&value, "code", &code.into());
-    value.into()
-}
-
-/// The words of something that was thrown.
-pub(super) fn error_message(thrown: &JsValue) -> String {
-    let reason = [get(thrown, "reason"), get(thrown, "message")];
-    reason
-        .iter()
-        .find_map(JsValue::as_string)
-        .unwrap_or_else(|| string(thrown))
+    let error: &ErrorLike = thrown.unchecked_ref();
+    let status = error.status().ok().and_then(|status| status.as_f64());
+    let Some(status) = status.filter(|&status| status >= 1.0) else {
+        return error_with_kind(Network, thrown);
+    };
+    // Like PouchDB's errors, the plugin's errors have a status even if no response did. For the
+    // following codes, that status is only a placeholder.
+    let code = optional_string(error.code());
+    let kind_without_status = [Stalled, Network, BadJson]
+        .into_iter()
+        .find(|kind| code.as_deref() == Some(kind.code()));
+    match kind_without_status {
+        Some(kind) => error_with_kind(kind, thrown),
+        None => error_with_kind(Status, thrown).with_status(status as u16),
+    }
 }

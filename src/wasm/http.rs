@@ -1,167 +1,252 @@
-//! Requests to a CouchDB: through the platform's `fetch`, or through the user's
-//! handle where only that carries the right cookies or the user's own `fetch`.
+//! Sends `_bulk_get` requests and interprets their responses.
+//!
+//! Requests for the global `fetch` are built with `gloo-net`, but not sent with it. Its `send`
+//! panics if `fetch` rejects with something other than an `Error`, or resolves to something other
+//! than a `Response`. An app that replaces the global `fetch` may cause either.
+//!
+//! Requests for [`Host::fetch`] do not use `gloo-net` at all. PouchDB's `fetch`, and any that the
+//! app passes to PouchDB, take a URL and options rather than a `Request`.
 
 use std::time::Duration;
 
 use gloo_net::http::Headers;
-use js_sys::{Function, Promise};
+use js_sys::Promise;
 use wasm_bindgen::prelude::*;
 use web_sys::{AbortSignal, RequestCredentials, RequestInit};
 
-use super::host::{Host, error_message, get, number, number_of, string};
+use super::host::{ErrorLike, Host, await_host, optional_string};
 use crate::error::{FetchError, FetchErrorKind};
+use crate::request::BulkGetParams;
 
 #[wasm_bindgen]
 extern "C" {
-    /// The global one. gloo-net's own `send` calls the same, but panics on
-    /// rejections that are no `Error`.
-    #[wasm_bindgen(js_name = fetch)]
-    fn fetch(url: &str, init: &RequestInit) -> Promise;
+    #[wasm_bindgen(catch, js_name = fetch)]
+    fn global_fetch(request: &web_sys::Request) -> Result<Promise, JsValue>;
 
-    /// The host's own parser: bodies never pass through another one.
-    #[wasm_bindgen(js_namespace = JSON, catch)]
-    pub(super) fn parse(text: &JsValue) -> Result<JsValue, JsValue>;
+    /// `JSON.parse`. Unlike `js_sys::JSON::parse`, this takes a JavaScript string, so the text is
+    /// not copied into WebAssembly memory.
+    #[wasm_bindgen(catch, js_namespace = JSON, js_name = parse)]
+    pub(super) fn parse_json(text: &JsValue) -> Result<JsValue, JsValue>;
+
+    #[wasm_bindgen(js_name = Number)]
+    fn coerce_to_number(text: &str) -> f64;
+
+    /// A response from any implementation of `fetch`. It may lack `headers`.
+    pub(super) type ResponseLike;
+
+    #[wasm_bindgen(method, catch, getter, js_name = status)]
+    fn raw_status(this: &ResponseLike) -> Result<JsValue, JsValue>;
+
+    #[wasm_bindgen(method, catch, getter)]
+    fn headers(this: &ResponseLike) -> Result<HeadersLike, JsValue>;
+
+    type HeadersLike;
+
+    #[wasm_bindgen(method, catch)]
+    fn get(this: &HeadersLike, name: &str) -> Result<JsValue, JsValue>;
 }
 
-/// Where a database is, and how it is reached.
-#[derive(Clone, Debug)]
-pub(super) struct Endpoint {
-    /// The database's URL with its final slash, without credentials.
-    pub(super) base: String,
-    /// What stock would send, `Authorization` among them.
-    pub(super) headers: Vec<(String, String)>,
-    /// Through the handle.
-    pub(super) through: bool,
+/// The way in which requests reach the source database.
+pub(super) enum Endpoint {
+    /// Through [`Host::fetch`]. This is necessary if the app has given PouchDB its own `fetch`, and
+    /// in Node, where PouchDB's `fetch` holds the cookies.
+    HostFetch,
+    /// Through the global `fetch`.
+    GlobalFetch {
+        /// The database URL, with a trailing slash and without credentials.
+        base_url: String,
+        /// The headers that PouchDB would send, including `Authorization`.
+        headers: Vec<(String, String)>,
+    },
 }
 
-/// One request.
+/// The inputs for one `POST /{db}/_bulk_get`.
 pub(super) struct HttpRequest<'a> {
-    pub(super) path: &'a str,
-    /// JSON text.
+    pub(super) params: BulkGetParams,
+    /// A JavaScript string that holds JSON.
     pub(super) body: JsValue,
     pub(super) signal: &'a AbortSignal,
-    /// Documents with their attachments: as a stream, where the server can.
-    pub(super) stream: bool,
-    /// See [`Host::through`].
-    pub(super) on_queued: &'a Function,
+    /// The callback for [`Host::fetch`].
+    pub(super) on_queued: &'a Closure<dyn Fn(bool)>,
 }
 
-/// JSON that came.
+/// A response whose body has not been read yet.
+pub(super) struct HttpResponse {
+    response: ResponseLike,
+    /// Node's `fetch` stops following the abort signal once the `Request` is garbage collected, so
+    /// the request must live as long as the response.
+    _request: Option<web_sys::Request>,
+}
+
+/// The body of a successful `_bulk_get` response, in its JSON form.
 pub(super) struct ParsedResponse {
-    pub(super) value: JsValue,
-    /// A stream broke off: what `value` holds came before.
-    pub(super) cut: Option<FetchError>,
-}
-
-impl ParsedResponse {
-    pub(super) fn of(value: JsValue) -> Self {
-        Self { value, cut: None }
-    }
+    pub(super) body: JsValue,
+    /// Set if a multipart response failed midway. `body` then holds the results before the error.
+    pub(super) trailing_error: Option<FetchError>,
 }
 
 impl Endpoint {
-    /// A promise of the response.
-    pub(super) fn send(&self, host: &Host, call: &HttpRequest<'_>) -> Result<Promise, JsValue> {
-        let accept = if call.stream {
+    /// Sends `request` and waits for the response headers. An error status is not an error here.
+    pub(super) async fn send(
+        &self,
+        host: &Host,
+        request: HttpRequest<'_>,
+    ) -> Result<HttpResponse, FetchError> {
+        let (promise, web_request) = match self {
+            Self::HostFetch => (request.send_through(host), None),
+            Self::GlobalFetch { base_url, headers } => {
+                let web_request = request
+                    .build(base_url, headers)
+                    .map_err(|_| FetchError::new(FetchErrorKind::Network, "invalid request URL"))?;
+                (global_fetch(&web_request), Some(web_request))
+            }
+        };
+        Ok(HttpResponse {
+            response: await_host(promise).await?.unchecked_into(),
+            _request: web_request,
+        })
+    }
+}
+
+impl HttpRequest<'_> {
+    fn send_through(&self, host: &Host) -> Result<Promise, JsValue> {
+        let init = RequestInit::new();
+        init.set_method("POST");
+        init.set_signal(Some(self.signal));
+        init.set_body(&self.body);
+        host.fetch(&self.path(), &init, self.accepted_type(), self.on_queued)
+    }
+
+    fn build(
+        &self,
+        base_url: &str,
+        extra_headers: &[(String, String)],
+    ) -> Result<web_sys::Request, gloo_net::Error> {
+        let headers = Headers::new();
+        headers.set("Accept", self.accepted_type());
+        headers.set("Content-Type", "application/json");
+        for (name, value) in extra_headers {
+            headers.append(name, value);
+        }
+        let request = gloo_net::http::Request::post(&format!("{base_url}{}", self.path()))
+            .headers(headers)
+            .credentials(RequestCredentials::Include)
+            .abort_signal(Some(self.signal))
+            .body(&self.body)?;
+        Ok(request.into())
+    }
+
+    /// Returns the path and query, relative to the database URL.
+    fn path(&self) -> String {
+        // A revision that is written without its history creates a false conflict if the target
+        // holds one of its ancestors. First revisions have none, but `revs=true` costs nothing for
+        // them, and keeping one URL lets browsers reuse the CORS preflight that the host has sent.
+        let mut path = String::from("_bulk_get?revs=true");
+        if self.params.latest {
+            path.push_str("&latest=true");
+        }
+        if self.params.is_multipart() {
+            path.push_str("&attachments=true");
+        }
+        if self.params.single_replica {
+            path.push_str("&r=1");
+        }
+        path
+    }
+
+    fn accepted_type(&self) -> &'static str {
+        if self.params.is_multipart() {
             "multipart/mixed"
         } else {
             "application/json"
-        };
-        let init = RequestInit::new();
-        init.set_method("POST");
-        init.set_signal(Some(call.signal));
-        init.set_body(&call.body);
-        if self.through {
-            // The handle makes the headers, and puts its own credentials in.
-            return host.through(call.path, &init, accept, call.on_queued);
         }
-        let headers = Headers::new();
-        headers.set("Accept", accept);
-        headers.set("Content-Type", "application/json");
-        for (name, value) in &self.headers {
-            headers.append(name, value);
-        }
-        init.set_credentials(RequestCredentials::Include);
-        init.set_headers(&headers.into_raw());
-        let mut url = self.base.clone();
-        url.push_str(call.path);
-        Ok(fetch(&url, &init))
     }
 }
 
-/// Documents and their attachments, one after the other.
-pub(super) fn is_multipart(response: &JsValue) -> bool {
-    let kind = header(response, "content-type").unwrap_or_default();
-    number_of(response, "status") == 200.0 && kind.starts_with("multipart/")
-}
+impl HttpResponse {
+    /// Returns the JavaScript response object, from which the host reads the body.
+    pub(super) fn as_js(&self) -> &JsValue {
+        &self.response
+    }
 
-/// What the text of a response says.
-pub(super) fn json(response: &JsValue, text: &JsValue) -> Result<ParsedResponse, FetchError> {
-    let status = number_of(response, "status") as u16;
-    let parsed = parse(text).ok();
-    match parsed {
-        Some(value) if (200..300).contains(&status) => Ok(ParsedResponse::of(value)),
-        None if (200..300).contains(&status) => Err(FetchError {
-            status: Some(status),
-            ..FetchError::new(
+    /// Returns the `Content-Type` if this is a successful multipart response.
+    pub(super) fn multipart_content_type(&self) -> Option<String> {
+        self.header("content-type").filter(|content_type| {
+            self.status() == Some(200) && content_type.starts_with("multipart/")
+        })
+    }
+
+    /// Parses `text`, a JavaScript string that holds this response's body.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the status is not 2xx or if `text` is not JSON.
+    pub(super) fn parse(&self, text: &JsValue) -> Result<ParsedResponse, FetchError> {
+        let Some(status) = self.status() else {
+            return Err(FetchError::new(
                 FetchErrorKind::BadJson,
-                "the answer is not JSON, or was cut short",
-            )
-        }),
-        parsed => Err(refusal(status, parsed, retry_after(response))),
+                "the response has no status",
+            ));
+        };
+        let body = parse_json(text);
+        if !(200..300).contains(&status) {
+            return Err(self.status_error(status, body.ok()));
+        }
+        match body {
+            Ok(body) => Ok(ParsedResponse {
+                body,
+                trailing_error: None,
+            }),
+            Err(_) => {
+                let reason = "the response is truncated or is not JSON";
+                Err(FetchError::new(FetchErrorKind::BadJson, reason).with_status(status))
+            }
+        }
+    }
+
+    fn status_error(&self, status: u16, body: Option<JsValue>) -> FetchError {
+        let couchdb_reason = body.and_then(|body| describe_couchdb_error(body.unchecked_ref()));
+        // An error without CouchDB's JSON body comes from a proxy, and may not recur.
+        let is_reliable =
+            couchdb_reason.is_some() || matches!(status, 401 | 403 | 408 | 413 | 429 | 500..);
+        FetchError {
+            kind: if is_reliable {
+                FetchErrorKind::Status
+            } else {
+                FetchErrorKind::BadJson
+            },
+            status: Some(status),
+            retry_after: self.retry_after(),
+            reason: couchdb_reason.unwrap_or_else(|| format!("status {status}")),
+        }
+    }
+
+    /// Parses `Retry-After`, which holds a number of seconds or a date.
+    fn retry_after(&self) -> Option<Duration> {
+        let value = self.header("retry-after")?;
+        let seconds = coerce_to_number(&value);
+        let delay_ms = if seconds.is_finite() {
+            seconds * 1000.0
+        } else {
+            js_sys::Date::parse(&value) - js_sys::Date::now()
+        };
+        delay_ms
+            .is_finite()
+            .then(|| Duration::from_millis(delay_ms as u64))
+    }
+
+    fn status(&self) -> Option<u16> {
+        Some(self.response.raw_status().ok()?.as_f64()? as u16)
+    }
+
+    fn header(&self, name: &str) -> Option<String> {
+        optional_string(self.response.headers().ok()?.get(name))
     }
 }
 
-/// `fetch` rejected, or the body broke off.
-pub(super) fn network(thrown: &JsValue) -> FetchError {
-    FetchError::new(FetchErrorKind::Network, error_message(thrown))
-}
-
-/// What PouchDB threw that had an answer.
-pub(super) fn failure_of(status: u16, thrown: &JsValue) -> FetchError {
-    FetchError {
-        status: Some(status),
-        ..FetchError::new(FetchErrorKind::Status, error_message(thrown))
-    }
-}
-
-/// A status that is no success. A 4xx without JSON is a proxy's word, not
-/// CouchDB's: it may be another one next time.
-fn refusal(status: u16, body: Option<JsValue>, retry_after: Option<u64>) -> FetchError {
-    let word = |name| body.as_ref().and_then(|body| get(body, name).as_string());
-    let error = word("error");
-    let may_pass = error.is_none() && !matches!(status, 401 | 403 | 408 | 413 | 429 | 500..);
-    let kind = if may_pass {
-        FetchErrorKind::BadJson
-    } else {
-        FetchErrorKind::Status
-    };
-    let reason = match error {
-        Some(error) => String::from_iter([&*error, ": ", &word("reason").unwrap_or_default()]),
-        None => String::from_iter(["status ", &string(&status.into())]),
-    };
-    FetchError {
-        kind,
-        status: Some(status),
-        retry_after: retry_after.map(Duration::from_millis),
-        reason,
-    }
-}
-
-/// By structure: the response may be another library's.
-pub(super) fn header(response: &JsValue, name: &str) -> Option<String> {
-    let headers = get(response, "headers");
-    let read: Function = get(&headers, "get").dyn_into().ok()?;
-    read.call1(&headers, &name.into()).ok()?.as_string()
-}
-
-/// `Retry-After` in ms: seconds, or a date.
-fn retry_after(response: &JsValue) -> Option<u64> {
-    let text = header(response, "retry-after")?;
-    let seconds = number(&JsValue::from(&*text));
-    if seconds.is_finite() {
-        return Some((seconds.max(0.0) * 1000.0) as u64);
-    }
-    let wait = js_sys::Date::parse(&text) - js_sys::Date::now();
-    wait.is_finite().then_some(wait.max(0.0) as u64)
+/// Returns `"{error}: {reason}"` if `body` is an error response in CouchDB's format.
+fn describe_couchdb_error(body: &ErrorLike) -> Option<String> {
+    let error = optional_string(body.error())?;
+    let reason = optional_string(body.reason()).unwrap_or_default();
+    Some(format!("{error}: {reason}"))
 }

@@ -1,177 +1,221 @@
-//! Reads a stream of documents and attachments into `_bulk_get`'s JSON shape.
-//! The parser names ranges of the chunk that it was handed; the host's own array
-//! is sliced there, so that attachments are not copied back out of the engine.
+//! Reads a multipart `_bulk_get` response into the shape of a JSON one.
+//!
+//! The parser returns byte ranges of the chunk that it was given. The reader passes views of the
+//! host's original chunk to the host, so attachment data is not copied back out of WebAssembly.
 
-use js_sys::{Array, Function, Object, Promise, Uint8Array};
+use js_sys::{Array, Object, Promise, Uint8Array};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
 
-use super::host::{Host, error_message, get, set};
-use super::http::{ParsedResponse, header, network, parse};
+use super::convert::{self, BulkGetItem, BulkGetResult};
+use super::host::{AttachmentBuffer, Host, error_with_kind};
+use super::http::{HttpResponse, ParsedResponse, parse_json};
 use crate::error::{FetchError, FetchErrorKind};
 use crate::multipart::{
     AttachmentHeaders, ByteSpan, Event, MultipartError, Parser, match_attachments,
 };
 
-/// One attachment so far.
+#[wasm_bindgen]
+extern "C" {
+    /// A parsed JSON part, or a value inside one. The getters throw if it is `null`.
+    type JsonValue;
+
+    /// The ID of a document.
+    #[wasm_bindgen(method, catch, getter, js_name = _id)]
+    fn doc_id(this: &JsonValue) -> Result<JsValue, JsValue>;
+
+    /// The ID of the document that an error part refers to.
+    #[wasm_bindgen(method, catch, getter, js_name = id)]
+    fn error_doc_id(this: &JsonValue) -> Result<JsValue, JsValue>;
+
+    /// The attachments of a document, by name.
+    #[wasm_bindgen(method, catch, getter, js_name = _attachments)]
+    fn attachments(this: &JsonValue) -> Result<JsValue, JsValue>;
+
+    /// Whether the data of an entry of `_attachments` follows in a MIME part.
+    #[wasm_bindgen(method, catch, getter)]
+    fn follows(this: &JsonValue) -> Result<JsValue, JsValue>;
+}
+
+/// The MIME part of an attachment, with the data received so far.
 struct AttachmentPart {
     headers: AttachmentHeaders,
-    /// What the host makes of its bytes.
-    bytes: JsValue,
+    buffer: AttachmentBuffer,
 }
 
-/// What was read so far.
 struct MultipartReader<'a> {
     host: &'a Host,
-    results: Array,
-    /// Promises of attachments that the host still puts together.
-    filling: Array,
-    doc: JsValue,
-    parts: Vec<AttachmentPart>,
+    results: Vec<BulkGetResult>,
+    /// The promises that [`Host::finish_attachment`] has returned.
+    attachment_promises: Array,
+    /// The document whose attachments are being read.
+    current_doc: Option<JsonValue>,
+    /// The attachments of `current_doc` so far.
+    current_parts: Vec<AttachmentPart>,
 }
 
-/// Reads the whole response, or as many of its documents as can be read.
-pub(super) async fn read(
+/// Reads `response` to its end or to the first error, and calls `on_progress` with the size in
+/// bytes of each chunk. An error in the body is returned as [`ParsedResponse::trailing_error`].
+///
+/// # Errors
+///
+/// Fails if `content_type` is invalid, or if the host fails to store an attachment.
+pub(super) async fn read_multipart(
     host: &Host,
-    response: &JsValue,
-    tick: &Function,
+    response: &HttpResponse,
+    content_type: &str,
+    on_progress: impl Fn(u64),
 ) -> Result<ParsedResponse, FetchError> {
-    let content_type = header(response, "content-type").unwrap_or_default();
-    let parser = Parser::new(&content_type).map_err(malformed)?;
+    let parser = Parser::new(content_type)?;
     let mut reader = MultipartReader {
         host,
-        results: Array::new(),
-        filling: Array::new(),
-        doc: JsValue::UNDEFINED,
-        parts: Vec::new(),
+        results: Vec::new(),
+        attachment_promises: Array::new(),
+        current_doc: None,
+        current_parts: Vec::new(),
     };
-    let read = reader.read(response, parser, tick).await;
-    let filled = Promise::all(&reader.filling);
-    JsFuture::from(filled)
+    let outcome = reader.read_body(response, parser, on_progress).await;
+    JsFuture::from(Promise::all(&reader.attachment_promises))
         .await
-        .map_err(|thrown| broken(error_message(&thrown)))?;
-    let value = Object::new();
-    set(&value, "results", &reader.results);
+        .map_err(attachment_error)?;
     Ok(ParsedResponse {
-        value: value.into(),
-        cut: read.err(),
+        body: convert::bulk_get_body_to_js(&reader.results),
+        trailing_error: outcome.err(),
     })
 }
 
 impl MultipartReader<'_> {
-    async fn read(
+    async fn read_body(
         &mut self,
-        response: &JsValue,
+        response: &HttpResponse,
         mut parser: Parser,
-        tick: &Function,
+        on_progress: impl Fn(u64),
     ) -> Result<(), FetchError> {
-        let chunks = self
+        let body = self
             .host
-            .chunks(response)
-            .map_err(|thrown| network(&thrown))?;
+            .open_body(response.as_js())
+            .map_err(network_error)?;
         loop {
-            let next = JsFuture::from(self.host.next_chunk(&chunks));
-            let chunk = next.await.map_err(|thrown| network(&thrown))?;
+            let chunk = JsFuture::from(self.host.read_chunk(&body))
+                .await
+                .map_err(network_error)?;
             let Ok(chunk) = chunk.dyn_into::<Uint8Array>() else {
-                return parser.handle_end().map_err(malformed);
+                return Ok(parser.handle_end()?);
             };
-            let (nothing, length) = (JsValue::UNDEFINED, chunk.length());
-            let _ = tick.call2(&nothing, &nothing, &length.into());
-            let parsed = parser.handle_chunk(&chunk.to_vec());
+            on_progress(chunk.length().into());
+            // The events before a parse error are valid, so process them before returning it.
+            let parse_result = parser.handle_chunk(&chunk.to_vec());
             while let Some(event) = parser.poll_event() {
-                self.take(event, &chunk)?;
+                self.handle_event(event, &chunk)?;
             }
-            parsed.map_err(malformed)?;
+            parse_result?;
         }
     }
 
-    fn take(&mut self, event: Event, chunk: &Uint8Array) -> Result<(), FetchError> {
+    fn handle_event(&mut self, event: Event, chunk: &Uint8Array) -> Result<(), FetchError> {
         match event {
-            Event::Document(piece) => {
-                self.doc = self.json(piece, chunk)?;
-                self.parts.clear();
+            Event::Document(span) => {
+                self.current_doc = Some(self.parse_json_part(span, chunk)?);
+                self.current_parts.clear();
             }
             Event::AttachmentStart(headers) => {
-                let length = headers.content_length.map_or(-1.0, |length| length as f64);
-                let bytes = self.host.part(length);
-                self.parts.push(AttachmentPart { headers, bytes });
+                let length = headers.content_length.map(|length| length as f64);
+                let buffer = self.host.create_attachment_buffer(length);
+                self.current_parts.push(AttachmentPart { headers, buffer });
             }
-            Event::AttachmentChunk(piece) => {
-                if let Some(part) = self.parts.last() {
-                    self.host.piece(&part.bytes, &bytes_of(piece, chunk));
+            Event::AttachmentChunk(span) => {
+                if let Some(part) = self.current_parts.last() {
+                    self.host
+                        .append_attachment_chunk(&part.buffer, &resolve_span(span, chunk));
                 }
             }
-            Event::AttachmentEnd | Event::End => {}
             Event::DocumentEnd => {
-                self.fill()?;
-                self.push("ok", "_id", &self.doc);
+                if let Some(doc) = self.current_doc.take() {
+                    self.finish_attachments(&doc)?;
+                    self.results.push(BulkGetResult {
+                        id: doc.doc_id().unwrap_or_default(),
+                        docs: [BulkGetItem::Ok(doc.into())],
+                    });
+                }
             }
-            Event::ErrorPart(piece) => {
-                let error = self.json(piece, chunk)?;
-                self.push("error", "id", &error);
+            Event::ErrorPart(span) => {
+                let error = self.parse_json_part(span, chunk)?;
+                self.results.push(BulkGetResult {
+                    id: error.error_doc_id().unwrap_or_default(),
+                    docs: [BulkGetItem::Error(error.into())],
+                });
             }
+            Event::AttachmentEnd | Event::End => {}
         }
         Ok(())
     }
 
-    fn push(&self, kind: &str, id: &str, value: &JsValue) {
-        let (result, item) = (Object::new(), Object::new());
-        set(&item, kind, value);
-        set(&result, "id", &get(value, id));
-        set(&result, "docs", &Array::of1(&item));
-        self.results.push(&result);
+    fn parse_json_part(&self, span: ByteSpan, chunk: &Uint8Array) -> Result<JsonValue, FetchError> {
+        let text = self.host.decode_utf8(&resolve_span(span, chunk));
+        parse_json(&text)
+            .map(JsCast::unchecked_into)
+            .map_err(|_| FetchError::new(FetchErrorKind::Attachment, "a document part is not JSON"))
     }
 
-    fn json(&self, piece: ByteSpan, chunk: &Uint8Array) -> Result<JsValue, FetchError> {
-        let text = self.host.text(&bytes_of(piece, chunk));
-        parse(&text).map_err(|_| broken("a part that is not JSON"))
-    }
-
-    /// Gives each attachment of the document its bytes.
-    fn fill(&mut self) -> Result<(), FetchError> {
-        let attachments = get(&self.doc, "_attachments");
-        if !attachments.is_object() {
-            return if self.parts.is_empty() {
-                Ok(())
-            } else {
-                Err(malformed(MultipartError::AttachmentCount))
-            };
-        }
-        let follows: Vec<(String, JsValue)> =
-            Object::entries(attachments.unchecked_ref::<Object>())
-                .iter()
-                .map(|pair| Array::from(&pair))
-                .filter(|pair| get(&pair.get(1), "follows").is_truthy())
-                .map(|pair| (pair.get(0).as_string().unwrap_or_default(), pair.get(1)))
-                .collect();
-        let names: Vec<&str> = follows.iter().map(|(name, _)| name.as_str()).collect();
-        let files: Vec<Option<&str>> = self
-            .parts
+    /// Matches the received parts to the attachments of `doc`, and has the host store their data.
+    fn finish_attachments(&self, doc: &JsonValue) -> Result<(), FetchError> {
+        let declared = attachments_that_follow(doc);
+        let declared_names: Vec<_> = declared.iter().map(|(name, _)| name.as_str()).collect();
+        let part_filenames: Vec<_> = self
+            .current_parts
             .iter()
             .map(|part| part.headers.filename.as_deref())
             .collect();
-        let pairs = match_attachments(&names, &files).map_err(malformed)?;
-        for (part, at) in self.parts.iter().zip(pairs) {
-            let encoding = part.headers.content_encoding.as_deref().unwrap_or_default();
-            let filling = self.host.fill(&follows[at].1, &part.bytes, encoding);
-            let filling = filling.map_err(|thrown| broken(error_message(&thrown)))?;
-            self.filling.push(&filling);
+        let declared_indices = match_attachments(&declared_names, &part_filenames)?;
+        for (part, index) in self.current_parts.iter().zip(declared_indices) {
+            let (_, attachment) = &declared[index];
+            let encoding = part.headers.content_encoding.as_deref();
+            let promise = self
+                .host
+                .finish_attachment(attachment, &part.buffer, encoding)
+                .map_err(attachment_error)?;
+            self.attachment_promises.push(&promise);
         }
         Ok(())
     }
 }
 
-fn bytes_of(piece: ByteSpan, chunk: &Uint8Array) -> Uint8Array {
-    match piece {
+/// Returns the name and the entry of each attachment of `doc` that has `follows: true`.
+fn attachments_that_follow(doc: &JsonValue) -> Vec<(String, JsonValue)> {
+    let attachments = doc.attachments().unwrap_or_default();
+    if !attachments.is_object() {
+        return Vec::new();
+    }
+    Object::entries(attachments.unchecked_ref::<Object>())
+        .iter()
+        .filter_map(|entry| {
+            let entry: Array = entry.unchecked_into();
+            let name = entry.get(0).as_string()?;
+            let attachment: JsonValue = entry.get(1).unchecked_into();
+            let follows = attachment.follows().ok()?.is_truthy();
+            follows.then_some((name, attachment))
+        })
+        .collect()
+}
+
+/// Returns the bytes of `span`, without copying them if they lie within `chunk`.
+fn resolve_span(span: ByteSpan, chunk: &Uint8Array) -> Uint8Array {
+    match span {
         ByteSpan::InChunk(range) => chunk.subarray(range.start as u32, range.end as u32),
         ByteSpan::Buffered(bytes) => Uint8Array::from(&bytes[..]),
     }
 }
 
-fn malformed(error: MultipartError) -> FetchError {
-    broken(error.code())
+fn network_error(thrown: JsValue) -> FetchError {
+    error_with_kind(FetchErrorKind::Network, &thrown)
 }
 
-fn broken(reason: impl Into<String>) -> FetchError {
-    FetchError::new(FetchErrorKind::Attachment, reason)
+fn attachment_error(thrown: JsValue) -> FetchError {
+    error_with_kind(FetchErrorKind::Attachment, &thrown)
+}
+
+impl From<MultipartError> for FetchError {
+    fn from(error: MultipartError) -> Self {
+        Self::new(FetchErrorKind::Attachment, error.code())
+    }
 }

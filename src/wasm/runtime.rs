@@ -1,126 +1,145 @@
-//! What a loop around the planner or a write keeps of the platform: the requests
-//! that it can abort, the one timer, and promises that somebody holds. Lists of a
-//! handful, so nothing is hashed.
-
-use std::pin::Pin;
+//! Small wrappers around the JavaScript runtime: the clock, abort signals, a timer and promises.
 
 use js_sys::{Function, Promise};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::spawn_local;
 use web_sys::{AbortController, AbortSignal};
 
-use super::host::{Host, now, rejection};
-use crate::error::FetchError;
+use super::host::Host;
 use crate::request::RequestId;
 use crate::time::Timestamp;
 
-/// Requests in flight.
+#[wasm_bindgen]
+extern "C" {
+    #[wasm_bindgen(js_namespace = performance, js_name = now)]
+    fn performance_now() -> f64;
+}
+
+/// Returns the current time on the monotonic clock of `performance.now()`.
+pub(super) fn now() -> Timestamp {
+    Timestamp::from_millis(performance_now() as u64)
+}
+
+/// The abort controllers of the requests in flight. There are only a few, so lookups are linear.
 #[derive(Default)]
-pub(super) struct AbortRegistry(Vec<(RequestId, AbortController)>);
+pub(super) struct AbortRegistry {
+    controllers: Vec<(RequestId, AbortController)>,
+}
 
 impl AbortRegistry {
-    /// A request leaves, with the signal that ends it.
-    pub(super) fn add(&mut self, id: RequestId) -> Option<AbortSignal> {
-        let abort = AbortController::new().ok()?;
-        let signal = abort.signal();
-        self.0.push((id, abort));
-        Some(signal)
+    /// Registers a request and returns the signal that aborts it.
+    pub(super) fn register(&mut self, id: RequestId) -> AbortSignal {
+        let controller = AbortController::new().unwrap_throw();
+        let signal = controller.signal();
+        self.controllers.push((id, controller));
+        signal
     }
 
-    /// It is over.
-    pub(super) fn remove(&mut self, id: RequestId) -> Option<AbortController> {
-        let at = self.0.iter().position(|(name, _)| *name == id)?;
-        Some(self.0.swap_remove(at).1)
+    /// Removes a request without aborting it, and returns its controller if it was registered.
+    pub(super) fn unregister(&mut self, id: RequestId) -> Option<AbortController> {
+        let position = self
+            .controllers
+            .iter()
+            .position(|(request_id, _)| *request_id == id)?;
+        let (_, controller) = self.controllers.swap_remove(position);
+        Some(controller)
     }
 
-    /// It is ended, if it is still in flight.
+    /// Aborts a request if it is still registered.
     pub(super) fn abort(&mut self, id: RequestId) {
-        end(self.remove(id).into_iter().collect());
+        if let Some(controller) = self.unregister(id) {
+            abort_in_microtask(controller);
+        }
     }
 
+    /// Aborts all registered requests.
     pub(super) fn abort_all(&mut self) {
-        end(self.0.drain(..).map(|(_, abort)| abort).collect());
+        for (_, controller) in self.controllers.drain(..) {
+            abort_in_microtask(controller);
+        }
     }
 }
 
-/// Not at once: a `fetch` of the user's may listen, and call the replication that is
-/// just being worked on.
-fn end(aborts: Vec<AbortController>) {
-    spawn(Box::pin(async move {
-        aborts.iter().for_each(AbortController::abort);
-    }));
+/// Aborting runs the signal's listeners synchronously. A listener in the app's `fetch` may call
+/// back into the engine, so it must not run while the engine's state is borrowed.
+fn abort_in_microtask(controller: AbortController) {
+    spawn_local(async move { controller.abort() });
 }
 
-/// At most one timer.
+/// A one-shot timer that can be rescheduled. It uses [`Host::set_timer`] rather than `setTimeout`,
+/// so that the host can clear it if the WebAssembly instance traps.
 #[derive(Default)]
-pub(super) struct Timer(Option<ActiveTimer>);
+pub(super) struct Timer {
+    active: Option<ActiveTimer>,
+}
 
 struct ActiveTimer {
-    end: Function,
-    at: Timestamp,
-    /// Kept for as long as it may be called.
-    _call: Closure<dyn FnMut()>,
+    deadline: Timestamp,
+    cancel: Function,
+    /// JavaScript can call the closure only while it is alive.
+    _callback: Closure<dyn FnMut()>,
 }
 
 impl Timer {
-    /// Has `make`'s closure called at `due`; at the same time as before, nothing
-    /// changes.
+    /// Schedules `callback` for `deadline`, replacing the previous callback. Does nothing if the
+    /// timer is already set to that deadline. The callback must call [`Self::mark_fired`].
     pub(super) fn set(
         &mut self,
         host: &Host,
-        due: Option<Timestamp>,
-        make: &dyn Fn() -> Closure<dyn FnMut()>,
+        deadline: Timestamp,
+        callback: impl FnOnce() + 'static,
     ) {
-        if self.0.as_ref().map(|running| running.at) == due {
+        if self
+            .active
+            .as_ref()
+            .is_some_and(|active| active.deadline == deadline)
+        {
             return;
         }
         self.clear();
-        let Some(at) = due else { return };
-        let call = make();
-        let wait = at.saturating_duration_since(now()).as_millis() as f64;
-        let end = host.later(call.as_ref().unchecked_ref(), wait);
-        let _call = call;
-        self.0 = Some(ActiveTimer { end, at, _call });
+        let callback = Closure::once(callback);
+        let delay = deadline.saturating_duration_since(now());
+        self.active = Some(ActiveTimer {
+            deadline,
+            cancel: host.set_timer(&callback, delay.as_millis() as f64),
+            _callback: callback,
+        });
     }
 
-    /// It is being called, and over.
-    pub(super) fn fired(&mut self) {
-        self.0 = None;
+    /// Records that the timer has fired, so that it can be set to the same deadline again.
+    pub(super) fn mark_fired(&mut self) {
+        self.active = None;
     }
 
+    /// Cancels the timer if it is set.
     pub(super) fn clear(&mut self) {
-        if let Some(running) = self.0.take() {
-            let _ = running.end.call0(&JsValue::UNDEFINED);
+        if let Some(active) = self.active.take() {
+            let _ = active.cancel.call0(&JsValue::UNDEFINED);
         }
     }
 }
 
-/// A promise that somebody holds: what resolves and what rejects it.
-#[derive(Default)]
-pub(super) struct Deferred(Option<(Function, Function)>);
+/// The functions that settle a promise, as returned by `Promise.withResolvers()`.
+pub(super) struct Deferred {
+    resolve: Function,
+    reject: Function,
+}
 
 impl Deferred {
+    /// Returns a pending promise and the means to settle it.
     pub(super) fn new() -> (Promise, Self) {
-        let mut deferred = Self::default();
-        let promise = Promise::new(&mut |resolve, reject| deferred.0 = Some((resolve, reject)));
-        (promise, deferred)
+        let mut deferred = None;
+        let promise =
+            Promise::new(&mut |resolve, reject| deferred = Some(Self { resolve, reject }));
+        // The `Promise` constructor calls its argument synchronously.
+        (promise, deferred.unwrap_throw())
     }
 
-    pub(super) fn resolve(&self, value: &JsValue) {
-        if let Some((resolve, _)) = &self.0 {
-            let _ = resolve.call1(&JsValue::UNDEFINED, value);
-        }
+    pub(super) fn resolve(self, value: &JsValue) {
+        let _ = self.resolve.call1(&JsValue::UNDEFINED, value);
     }
 
-    pub(super) fn reject(&self, failure: &FetchError) {
-        if let Some((_, reject)) = &self.0 {
-            let _ = reject.call1(&JsValue::UNDEFINED, &rejection(failure));
-        }
+    pub(super) fn reject(self, reason: &JsValue) {
+        let _ = self.reject.call1(&JsValue::UNDEFINED, reason);
     }
-}
-
-/// Carries on by itself. Boxed, because the machinery around a future is there
-/// once for each kind of it.
-pub(super) fn spawn(future: Pin<Box<dyn Future<Output = ()>>>) {
-    spawn_local(future);
 }
