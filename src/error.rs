@@ -66,27 +66,4 @@ impl FetchError {
             ..self
         }
     }
-
-    /// Returns `true` if the server asks the client to send fewer requests.
-    pub fn is_overload(&self) -> bool {
-        self.kind == FetchErrorKind::Status && matches!(self.status, Some(429 | 503))
-            || self.retry_after.is_some()
-    }
-
-    /// Returns `true` if the batch's size may have caused the error.
-    pub fn should_split_batch(&self) -> bool {
-        self.kind == FetchErrorKind::Stalled || matches!(self.status, Some(413 | 502 | 504))
-    }
-
-    /// Returns `true` if the revisions should be requested again. Timeouts are not retried,
-    /// because each attempt would take as long.
-    pub fn is_retryable(&self) -> bool {
-        match self.kind {
-            FetchErrorKind::Stalled | FetchErrorKind::Attachment => false,
-            FetchErrorKind::Status => {
-                matches!(self.status, Some(408 | 413 | 425 | 429 | 500 | 502..))
-            }
-            FetchErrorKind::Network | FetchErrorKind::BadJson | FetchErrorKind::BadShape => true,
-        }
-    }
 }

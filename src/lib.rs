@@ -63,6 +63,7 @@ pub mod error;
 pub mod multipart;
 pub mod planner;
 pub mod request;
+pub mod retry_policy;
 pub mod stats;
 pub mod time;
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::error::{FetchError, FetchErrorKind};
+use crate::error::FetchError;
+use crate::retry_policy::{ErrorClass, classify, is_multipart_unsupported};
 use crate::time::Timestamp;
 
 /// How long multipart responses stay disabled. They are tried again eventually because the server
@@ -51,12 +52,11 @@ impl MultipartSupport {
     /// Records a failed multipart request. Disables multipart responses if the server has rejected
     /// the format, or if too many responses were unreadable.
     pub(super) fn on_failure(&mut self, error: &FetchError, now: Timestamp) {
-        use FetchErrorKind::{Attachment, BadJson, BadShape};
-        if matches!(error.kind, Attachment | BadJson | BadShape) {
+        if classify(error) == ErrorClass::InvalidResponse {
             self.unreadable_responses += 1;
         }
-        let is_rejected = matches!(error.status, Some(400 | 404 | 405 | 406 | 415 | 501));
-        if is_rejected || self.unreadable_responses >= MAX_UNREADABLE_RESPONSES {
+        if is_multipart_unsupported(error) || self.unreadable_responses >= MAX_UNREADABLE_RESPONSES
+        {
             self.unreadable_responses = 0;
             self.disabled_until = Some(now + DISABLE_DURATION);
         }
@@ -66,6 +66,7 @@ impl MultipartSupport {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::FetchErrorKind;
 
     const NOW: Timestamp = Timestamp::from_millis(1_000);
 

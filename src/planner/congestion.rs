@@ -3,11 +3,15 @@
 
 use std::time::Duration;
 
+use crate::retry_policy::{ThrottleCause, backoff_delay};
 use crate::time::Timestamp;
 
 /// Pause after the first throttled response without `Retry-After`. It doubles with each further
 /// one, so that an overloaded server gets increasingly more time to recover.
 const INITIAL_THROTTLE_BACKOFF: Duration = Duration::from_millis(500);
+
+/// Longest pause without `Retry-After`. It bounds how long a recovered server is left idle.
+const MAX_THROTTLE_BACKOFF: Duration = Duration::from_secs(32);
 
 /// Longest pause, even if `Retry-After` asks for more. Longer waits are left to the backoff of the
 /// replication as a whole.
@@ -31,15 +35,6 @@ const INTERVAL_DECAY_AFTER_RATE_LIMIT: f64 = 0.995;
 /// Factor by which each success shortens the time between requests after the server was
 /// unavailable. It is lower because a success suggests that the server has recovered.
 const INTERVAL_DECAY_AFTER_OUTAGE: f64 = 0.9;
-
-/// The reason why a server asks for fewer requests.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum ThrottleCause {
-    /// The client has exceeded a rate limit (status 429).
-    RateLimit,
-    /// The server is temporarily unavailable (for example, status 503).
-    Outage,
-}
 
 /// The enforced spacing of requests.
 #[derive(Debug)]
@@ -177,8 +172,14 @@ impl CongestionController {
     }
 
     fn pause_duration(&self, retry_after: Option<Duration>) -> Duration {
-        let backoff =
-            INITIAL_THROTTLE_BACKOFF * (1 << self.consecutive_throttles.saturating_sub(1).min(6));
+        // A success during the pause resets the count, but this response still needs a backoff.
+        let throttles = self.consecutive_throttles.max(1);
+        let backoff = backoff_delay(
+            INITIAL_THROTTLE_BACKOFF,
+            MAX_THROTTLE_BACKOFF,
+            throttles,
+            0.0,
+        );
         let pause = match retry_after {
             None => backoff,
             // If the server keeps throttling, its `Retry-After` is evidently too short.

@@ -21,8 +21,8 @@ impl Jitter {
         self.state ^= self.state << 17;
     }
 
-    /// Returns the current random value.
-    pub(super) fn value(&self) -> u64 {
-        self.state
+    /// Returns the current random value, which is at least 0 and less than 1.
+    pub(super) fn value(&self) -> f64 {
+        (self.state % 1_000) as f64 / 1_000.0
     }
 }

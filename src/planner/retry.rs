@@ -7,16 +7,20 @@
 use std::time::Duration;
 
 use super::Planner;
-use super::congestion::ThrottleCause;
 use super::in_flight::InFlightRequest;
 use super::queue::AttemptFailure;
 use crate::error::{FetchError, FetchErrorKind};
 use crate::request::{RequestId, RevisionIndex};
+use crate::retry_policy::{backoff_delay, is_retryable, should_split_batch, throttle_cause};
 use crate::time::Timestamp;
 
 /// Delay before a revision's second retry, which doubles after that. The first retry is immediate,
 /// because a single failure is often just a closed connection.
 const INITIAL_RETRY_BACKOFF: Duration = Duration::from_millis(200);
+
+/// Upper bound for the delay before a retry. The waiting revision blocks the delivery of all later
+/// ones.
+const MAX_RETRY_BACKOFF: Duration = Duration::from_secs(10);
 
 impl Planner {
     /// Reports that the source has rejected the credentials. The planner sends no further
@@ -55,7 +59,7 @@ impl Planner {
 
         let has_received_docs = request.docs_received() > 0;
         let doc_count = request.docs_received() + pending.len();
-        if error.should_split_batch() {
+        if should_split_batch(&error) {
             self.batch_sizer.shrink_after_oversized_request(doc_count);
         } else if has_received_docs {
             self.batch_sizer.shrink_after_truncated_response(doc_count);
@@ -87,24 +91,22 @@ impl Planner {
         let attempted = if ended_midway { &pending[..1] } else { pending };
         let first_index = attempted[0];
 
-        let retry_at = if error.is_overload() {
-            let cause = if error.status == Some(429) {
-                ThrottleCause::RateLimit
-            } else {
-                ThrottleCause::Outage
-            };
-            self.congestion.on_throttled(cause, error.retry_after, now)
-        } else {
-            self.congestion.on_failure(now);
-            now + self.retry_delay(first_index)
+        let (retry_at, mut failure) = match throttle_cause(error) {
+            Some(cause) => {
+                let retry_at = self.congestion.on_throttled(cause, error.retry_after, now);
+                (retry_at, AttemptFailure::Throttled)
+            }
+            None => {
+                self.congestion.on_failure(now);
+                (
+                    now + self.retry_delay(first_index),
+                    AttemptFailure::Transient,
+                )
+            }
         };
-        let failure = if !error.is_retryable() {
-            AttemptFailure::Permanent
-        } else if error.is_overload() {
-            AttemptFailure::Throttled
-        } else {
-            AttemptFailure::Transient
-        };
+        if !is_retryable(error) {
+            failure = AttemptFailure::Permanent;
+        }
         for &index in attempted {
             self.queue.requeue_after_failure(index, failure, retry_at);
         }
@@ -119,12 +121,13 @@ impl Planner {
 
     /// Returns the backoff for a revision whose latest failure has not been counted yet.
     pub(super) fn retry_delay(&self, index: RevisionIndex) -> Duration {
-        let earlier_failures = self.queue[index].failed_attempts();
-        if earlier_failures == 0 {
-            return Duration::ZERO;
-        }
-        let base_ms = (INITIAL_RETRY_BACKOFF.as_millis() as u64) << (earlier_failures - 1).min(6);
-        Duration::from_millis(base_ms + self.jitter.value() % (base_ms / 2))
+        let earlier_failures = self.queue[index].failed_attempts().into();
+        backoff_delay(
+            INITIAL_RETRY_BACKOFF,
+            MAX_RETRY_BACKOFF,
+            earlier_failures,
+            self.jitter.value(),
+        )
     }
 
     /// Marks the revisions that will not be requested again as failed. The host's fallback

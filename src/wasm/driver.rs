@@ -18,9 +18,7 @@ use crate::config::Config;
 use crate::error::{FetchError, FetchErrorKind};
 use crate::planner::Planner;
 use crate::request::{Request, RequestId};
-
-/// CouchDB's reason for a failed login (see `couch_httpd_auth.erl`).
-const WRONG_PASSWORD_REASON: &str = "Name or password is incorrect.";
+use crate::retry_policy::is_wrong_password;
 
 /// A shared reference to the event loop. Each request task holds a clone.
 #[derive(Clone)]
@@ -203,11 +201,7 @@ impl Driver {
                 state.aborts.unregister(id);
                 state.planner.handle_response_end(id, now());
             }
-            // Never send a wrong password again, because CouchDB locks the account. Any other 401
-            // may come from a gateway that accepts the fallback's requests.
-            Err(error)
-                if error.status == Some(401) && error.reason.ends_with(WRONG_PASSWORD_REASON) =>
-            {
+            Err(error) if is_wrong_password(&error) => {
                 state.aborts.abort_all();
                 state.planner.handle_auth_failure(error);
             }

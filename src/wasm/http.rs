@@ -7,16 +7,16 @@
 //! Requests for [`Host::fetch`] do not use `gloo-net` at all. PouchDB's `fetch`, and any that the
 //! app passes to PouchDB, take a URL and options rather than a `Request`.
 
-use std::time::Duration;
-
 use gloo_net::http::Headers;
 use js_sys::Promise;
 use wasm_bindgen::prelude::*;
 use web_sys::{AbortSignal, RequestCredentials, RequestInit};
 
 use super::host::{ErrorLike, Host, await_host, optional_string};
+use super::runtime::system_time;
 use crate::error::{FetchError, FetchErrorKind};
 use crate::request::BulkGetParams;
+use crate::retry_policy::{error_kind_for_proxy_status, parse_retry_after};
 
 #[wasm_bindgen]
 extern "C" {
@@ -27,9 +27,6 @@ extern "C" {
     /// not copied into WebAssembly memory.
     #[wasm_bindgen(catch, js_namespace = JSON, js_name = parse)]
     pub(super) fn parse_json(text: &JsValue) -> Result<JsValue, JsValue>;
-
-    #[wasm_bindgen(js_name = Number)]
-    fn coerce_to_number(text: &str) -> f64;
 
     /// A response from any implementation of `fetch`. It may lack `headers`.
     pub(super) type ResponseLike;
@@ -205,34 +202,23 @@ impl HttpResponse {
     }
 
     fn status_error(&self, status: u16, body: Option<JsValue>) -> FetchError {
-        let couchdb_reason = body.and_then(|body| describe_couchdb_error(body.unchecked_ref()));
-        // An error without CouchDB's JSON body comes from a proxy, and may not recur.
-        let is_reliable =
-            couchdb_reason.is_some() || matches!(status, 401 | 403 | 408 | 413 | 429 | 500..);
+        let (kind, reason) =
+            match body.and_then(|body| describe_couchdb_error(body.unchecked_ref())) {
+                Some(reason) => (FetchErrorKind::Status, reason),
+                None => (
+                    error_kind_for_proxy_status(status),
+                    format!("status {status}"),
+                ),
+            };
+        let retry_after = self
+            .header("retry-after")
+            .and_then(|value| parse_retry_after(&value, system_time()));
         FetchError {
-            kind: if is_reliable {
-                FetchErrorKind::Status
-            } else {
-                FetchErrorKind::BadJson
-            },
+            kind,
             status: Some(status),
-            retry_after: self.retry_after(),
-            reason: couchdb_reason.unwrap_or_else(|| format!("status {status}")),
+            retry_after,
+            reason,
         }
-    }
-
-    /// Parses `Retry-After`, which holds a number of seconds or a date.
-    fn retry_after(&self) -> Option<Duration> {
-        let value = self.header("retry-after")?;
-        let seconds = coerce_to_number(&value);
-        let delay_ms = if seconds.is_finite() {
-            seconds * 1000.0
-        } else {
-            js_sys::Date::parse(&value) - js_sys::Date::now()
-        };
-        delay_ms
-            .is_finite()
-            .then(|| Duration::from_millis(delay_ms as u64))
     }
 
     fn status(&self) -> Option<u16> {

@@ -1,6 +1,8 @@
 //! Small wrappers around the JavaScript runtime: the clock, abort signals, a timer and promises.
 
-use js_sys::{Function, Promise};
+use std::time::{Duration, SystemTime};
+
+use js_sys::{Date, Function, Promise};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::spawn_local;
 use web_sys::{AbortController, AbortSignal};
@@ -18,6 +20,11 @@ extern "C" {
 /// Returns the current time on the monotonic clock of `performance.now()`.
 pub(super) fn now() -> Timestamp {
     Timestamp::from_millis(performance_now() as u64)
+}
+
+/// Returns the wall-clock time. `SystemTime::now` would panic on this target.
+pub(super) fn system_time() -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_millis(Date::now() as u64)
 }
 
 /// The abort controllers of the requests in flight. There are only a few, so lookups are linear.
