@@ -92,13 +92,16 @@ pub fn backoff_delay(initial: Duration, max: Duration, failures: u32, jitter: f6
 /// section 10.2.3). The number may have a decimal fraction, although the RFC does not allow one.
 ///
 /// Returns the delay from `now`, or `None` unless `value` names a time in the future.
-pub fn parse_retry_after(value: &str, now: SystemTime) -> Option<Duration> {
-    let delay = parse_seconds(value.trim_ascii()).or_else(|| {
-        httpdate::parse_http_date(value)
-            .ok()?
-            .duration_since(now)
-            .ok()
-    })?;
+///
+/// `parse_date` converts an HTTP date. The WebAssembly build passes JavaScript's `Date.parse`,
+/// because a date parser in Rust would add about 4 kB to the gzipped module.
+pub fn parse_retry_after(
+    value: &str,
+    now: SystemTime,
+    parse_date: impl FnOnce(&str) -> Option<SystemTime>,
+) -> Option<Duration> {
+    let delay = parse_seconds(value.trim_ascii())
+        .or_else(|| parse_date(value)?.duration_since(now).ok())?;
     (!delay.is_zero()).then_some(delay)
 }
 
@@ -201,7 +204,8 @@ pub(crate) fn throttle_cause(error: &FetchError) -> Option<ThrottleCause> {
 /// that format.
 ///
 /// The status counts whatever the error's kind is, because a proxy that blocks the format does not
-/// respond with JSON. A 400 may be about a single document, but disabling multipart costs only time.
+/// respond with JSON. A 400 may be about a single document, but disabling multipart costs only
+/// time.
 pub(crate) fn is_multipart_unsupported(error: &FetchError) -> bool {
     error.status.is_some_and(|status| {
         classify_status(status) == ErrorClass::Unsupported || status == status::BAD_REQUEST

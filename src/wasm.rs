@@ -19,10 +19,22 @@ use self::host::Host;
 #[wasm_bindgen(typescript_custom_section)]
 const TYPESCRIPT_DECLARATIONS: &str = include_str!("wasm/types.d.ts");
 
+/// Options for the TLSF allocator, which is 3 kB smaller after gzip than Rust's default one.
+struct SmallAllocator;
+
+impl rlsf::GlobalTlsfOptions for SmallAllocator {
+    // Chunks of multipart responses vary in size, so freed blocks must merge across memory pools.
+    const COALESCE_POOLS: bool = true;
+    const ENABLE_REALLOCATION: bool = false;
+}
+
+#[global_allocator]
+static ALLOCATOR: rlsf::GlobalTlsf<SmallAllocator> = rlsf::GlobalTlsf::new();
+
 /// Prefetches documents from one source database and delivers them in order.
 ///
 /// The engine keeps its host alive, and the garbage collector cannot break a reference cycle that
-/// passes through WebAssembly. Call `cancel()` and then `free()` when the engine is no longer needed.
+/// passes through WebAssembly. Call `cancel()` and then `free()` to release it.
 #[wasm_bindgen]
 pub struct Engine {
     driver: Driver,

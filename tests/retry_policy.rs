@@ -1,4 +1,4 @@
-//! Checks the retry policy against `fixtures/retry-policy.json`, which the JavaScript tests use too.
+//! Checks the retry policy against `fixtures/retry-policy.json`, as the JavaScript tests do.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -62,9 +62,10 @@ fn doubles_the_backoff_up_to_its_maximum() {
 #[test]
 fn parses_retry_after_as_seconds_or_a_date() {
     let fixture = &load_fixture()["retryAfter"];
+    let parse_date = |text: &str| httpdate::parse_http_date(text).ok();
     let now = UNIX_EPOCH + to_duration(&fixture["nowEpochMs"]).unwrap();
     for case in test_cases(&fixture["cases"]) {
-        let delay = parse_retry_after(case["value"].as_str().unwrap(), now);
+        let delay = parse_retry_after(case["value"].as_str().unwrap(), now, parse_date);
         assert_eq!(delay, to_duration(&case["delayMs"]), "{case}");
     }
 }

@@ -10,7 +10,7 @@ use crate::request::RevisionIndex;
 
 #[wasm_bindgen]
 extern "C" {
-    /// The JavaScript side of the engine. The `Host` interface in `types.d.ts` documents each method.
+    /// The JavaScript side of the engine. Its methods are documented in `types.d.ts`.
     #[wasm_bindgen(typescript_type = "Host")]
     #[derive(Clone)]
     pub type Host;

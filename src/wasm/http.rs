@@ -13,7 +13,7 @@ use wasm_bindgen::prelude::*;
 use web_sys::{AbortSignal, RequestCredentials, RequestInit};
 
 use super::host::{ErrorLike, Host, await_host, optional_string};
-use super::runtime::system_time;
+use super::runtime::{parse_date, system_time};
 use crate::error::{FetchError, FetchErrorKind};
 use crate::request::BulkGetParams;
 use crate::retry_policy::{error_kind_for_proxy_status, parse_retry_after};
@@ -212,7 +212,7 @@ impl HttpResponse {
             };
         let retry_after = self
             .header("retry-after")
-            .and_then(|value| parse_retry_after(&value, system_time()));
+            .and_then(|value| parse_retry_after(&value, system_time(), parse_date));
         FetchError {
             kind,
             status: Some(status),

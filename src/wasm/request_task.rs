@@ -62,7 +62,7 @@ impl RequestTask {
             signal,
             ..
         } = &**self;
-        // JavaScript can call a closure only while it is alive, so these last for the whole request.
+        // JavaScript can call a closure only while it is alive, so keep these until the end.
         let on_queued =
             self.callback(|task, is_queued| task.emit(ResponseEvent::Queued(is_queued)));
         let on_progress = self.callback(|task, bytes: f64| task.emit_progress(bytes as u64));

@@ -27,6 +27,12 @@ pub(super) fn system_time() -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_millis(Date::now() as u64)
 }
 
+/// Parses a date with `Date.parse`. Returns `None` if it is invalid or before 1970.
+pub(super) fn parse_date(text: &str) -> Option<SystemTime> {
+    let epoch_ms = Date::parse(text);
+    (epoch_ms >= 0.0).then(|| SystemTime::UNIX_EPOCH + Duration::from_millis(epoch_ms as u64))
+}
+
 /// The abort controllers of the requests in flight. There are only a few, so lookups are linear.
 #[derive(Default)]
 pub(super) struct AbortRegistry {

@@ -154,7 +154,7 @@ export interface Host<TRequest = unknown, TBodyReader = unknown, TAttachmentBuff
   ): Promise<string>;
 
   /**
-   * Replaces the attachment stubs in a parsed response body with data from the target or the source.
+   * Replaces the attachment stubs in a parsed response body with data from the target or source.
    *
    * @param onProgress - Call with 0 during downloads, so that the request does not time out.
    */

@@ -71,7 +71,8 @@ prop_compose! {
             stall_timeout: Duration::from_millis(stall_ms),
             jitter_seed: seed,
             bulk_get_disabled_until: has_disabled_features.then_some(Timestamp::from_millis(700)),
-            multipart_disabled_until: has_disabled_features.then_some(Timestamp::from_millis(1_500)),
+            multipart_disabled_until: has_disabled_features
+                .then_some(Timestamp::from_millis(1_500)),
             ..Config::default()
         }
     }

@@ -180,7 +180,7 @@ impl Simulation {
             .any(|in_flight| in_flight.request.revisions.contains(&revision))
     }
 
-    /// Asserts that the planner exceeds the buffer limit only to fetch the next revision to deliver.
+    /// Asserts that the buffer limit is exceeded only to fetch the next revision to deliver.
     fn assert_buffer_limit(&self) {
         let buffered_bytes = self.planner.buffered_bytes();
         assert!(
