@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::time::Timestamp;
 
-/// Settings of a [`Planner`](crate::planner::Planner). They are fixed for its lifetime.
+/// Settings of a planner. They are fixed for its lifetime.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Maximum number of requests in flight. Default: 3.

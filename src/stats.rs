@@ -12,7 +12,6 @@ pub struct Stats {
     /// Sum of the durations of all finished requests. Requests overlap, so this may exceed the
     /// elapsed time.
     pub request_time: Duration,
-    /// Highest value of [`Planner::buffered_bytes`](crate::planner::Planner::buffered_bytes) after
-    /// results arrived.
+    /// Highest total size of the documents that were buffered or in flight at the same time.
     pub peak_buffer_bytes: u64,
 }
