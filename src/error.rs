@@ -1,78 +1,69 @@
-//! Failures in the planner's own words: what went wrong with a request, and
-//! whether asking again can help. URLs and bodies stay with the host.
+//! The error type for failed requests.
 
-/// Why a request brought nothing usable.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
-    /// What kind of failure it was.
-    pub kind: FailureKind,
-    /// HTTP status, 0 where there was no answer.
-    pub status: u16,
-    /// `Retry-After`, in ms, where the server sent one.
-    pub retry_after: Option<u64>,
-    /// The server's or the platform's words.
+use std::time::Duration;
+
+/// The reason why a request failed. It holds no URL; the host adds that when it reports the error.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}")]
+pub struct FetchError {
+    /// The category of the error.
+    pub kind: FetchErrorKind,
+    /// The HTTP status, if it is known.
+    pub status: Option<u16>,
+    /// The delay that the response's `Retry-After` header asks for.
+    pub retry_after: Option<Duration>,
+    /// A human-readable description. For a CouchDB error response, this is `"{error}: {reason}"`.
     pub reason: String,
 }
 
-/// The kinds of failure that are treated differently.
+/// The category of a [`FetchError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FailureKind {
-    /// No answer: refused, reset, aborted by the network.
+pub enum FetchErrorKind {
+    /// The connection was refused, reset or aborted.
     Network,
-    /// No byte in time.
+    /// No data arrived within the [stall timeout](crate::config::Config::stall_timeout).
     Stalled,
-    /// An HTTP status that is not a success.
+    /// The response has an error status.
     Status,
-    /// A success whose body was not JSON, or was cut short.
+    /// The response body is truncated or is not JSON.
     BadJson,
-    /// JSON of another shape than asked for.
+    /// The response body is JSON, but its results do not match the request.
     BadShape,
-    /// A part of an attachment stream was wrong or did not match its digest.
+    /// A multipart response is malformed.
     Attachment,
 }
 
-impl Failure {
-    /// A failure without status or advice.
-    pub fn new(kind: FailureKind, reason: impl Into<String>) -> Self {
+impl FetchErrorKind {
+    /// Returns the `code` of the error that the app receives. These codes are public API.
+    pub fn code(self) -> &'static str {
+        match self {
+            Self::Network => "fast_sync_network",
+            Self::Stalled => "fast_sync_stalled",
+            Self::Status => "fast_sync_status",
+            Self::BadJson => "fast_sync_bad_json",
+            Self::BadShape => "fast_sync_bad_shape",
+            Self::Attachment => "fast_sync_attachment",
+        }
+    }
+}
+
+impl FetchError {
+    /// Creates an error without a status or a `Retry-After` delay.
+    pub fn new(kind: FetchErrorKind, reason: impl Into<String>) -> Self {
         Self {
             kind,
-            status: 0,
+            status: None,
             retry_after: None,
             reason: reason.into(),
         }
     }
 
-    /// The stable code under which the host reports it: `fast_sync_` and the kind.
-    pub fn code(&self) -> &'static str {
-        match self.kind {
-            FailureKind::Network => "fast_sync_network",
-            FailureKind::Stalled => "fast_sync_stalled",
-            FailureKind::Status => "fast_sync_status",
-            FailureKind::BadJson => "fast_sync_bad_json",
-            FailureKind::BadShape => "fast_sync_bad_shape",
-            FailureKind::Attachment => "fast_sync_attachment",
-        }
-    }
-
-    /// The server asks for fewer requests.
-    pub fn is_overload(&self) -> bool {
-        self.kind == FailureKind::Status && matches!(self.status, 429 | 503)
-            || self.retry_after.is_some()
-    }
-
-    /// The request was too much at once, or its answer for a proxy: a smaller one may
-    /// pass.
-    pub fn wants_smaller(&self) -> bool {
-        self.kind == FailureKind::Stalled || matches!(self.status, 413 | 502 | 504)
-    }
-
-    /// Whether the same request is worth sending again. After a timeout it is not: each
-    /// try would take as long.
-    pub fn is_retryable(&self) -> bool {
-        match self.kind {
-            FailureKind::Stalled | FailureKind::Attachment => false,
-            FailureKind::Status => matches!(self.status, 408 | 413 | 425 | 429 | 500 | 502..),
-            FailureKind::Network | FailureKind::BadJson | FailureKind::BadShape => true,
+    /// Returns this error with its HTTP status set to `status`.
+    #[must_use]
+    pub fn with_status(self, status: u16) -> Self {
+        Self {
+            status: Some(status),
+            ..self
         }
     }
 }

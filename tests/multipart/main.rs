@@ -1,9 +1,9 @@
-//! The multipart parser against recordings of a real CouchDB, generated
-//! answers, and answers that are cut or damaged.
+//! Tests the multipart parser with responses recorded from a real CouchDB, generated responses,
+//! and truncated or corrupted input.
 
-mod behaviours;
+mod edge_cases;
+mod generators;
+mod harness;
 mod malformed;
-mod reading;
 mod recordings;
-mod roundtrip;
-mod writing;
+mod round_trip;

@@ -1,0 +1,106 @@
+//! Processes responses: records their progress and applies each revision's result to the queue.
+
+use super::Planner;
+use super::queue::{AttemptFailure, FetchMode};
+use crate::error::{FetchError, FetchErrorKind};
+use crate::request::{RequestId, RevisionIndex, RevisionResult};
+use crate::time::Timestamp;
+
+impl Planner {
+    /// Reports that `bytes` more bytes of a response body have arrived, which restarts the
+    /// request's stall timeout. Does nothing if the request is no longer in flight.
+    ///
+    /// Pass 0 to restart the timeout only, for example while the host downloads attachments with
+    /// separate requests.
+    pub fn handle_progress(&mut self, id: RequestId, bytes: u64, now: Timestamp) {
+        let Some(request) = self.in_flight.get_mut(id) else {
+            return;
+        };
+        request.record_progress(bytes, now);
+        if bytes > 0 {
+            self.bandwidth.on_chunk(bytes, now);
+        }
+    }
+
+    /// Reports the results for the next revisions of a request, in request order. Does nothing if
+    /// the request is no longer in flight.
+    ///
+    /// Call this any number of times as the response arrives, and then
+    /// [`Self::handle_response_end`] or [`Self::handle_failure`].
+    pub fn handle_results(&mut self, id: RequestId, results: &[RevisionResult], now: Timestamp) {
+        let Some(request) = self.in_flight.get_mut(id) else {
+            return;
+        };
+        let recorded = request.record_results(results);
+        if recorded.revisions.is_empty() {
+            return;
+        }
+        if recorded.doc_count > 0 {
+            self.circuit_breaker.on_success(now);
+        }
+        self.jitter.advance();
+        for (&index, &result) in recorded.revisions.iter().zip(results) {
+            self.apply_result(index, result, recorded.bytes_per_doc, now);
+        }
+        self.stats.peak_buffer_bytes = self.stats.peak_buffer_bytes.max(self.buffered_bytes());
+    }
+
+    /// Reports that a response has ended without an error. If any revision of the request still
+    /// lacks a result, the request fails with [`FetchErrorKind::BadShape`].
+    pub fn handle_response_end(&mut self, id: RequestId, now: Timestamp) {
+        let Some(request) = self.finish_request(id, now) else {
+            return;
+        };
+        if !request.pending_revisions().is_empty() {
+            let error = FetchError::new(
+                FetchErrorKind::BadShape,
+                "fewer results than requested revisions",
+            );
+            self.process_failure(&request, error, now);
+            return;
+        }
+        self.congestion.on_success();
+        self.batch_sizer.grow();
+        if request.params().is_multipart() && request.docs_received() > 0 {
+            self.multipart.on_success();
+        }
+        // Attachments would distort the averages, and their stubs already state their size.
+        if !request.params().includes_attachments() {
+            let duration = now.saturating_duration_since(request.sent_at());
+            self.batch_sizer.record_response(
+                request.docs_received(),
+                request.bytes_received(),
+                duration,
+            );
+        }
+    }
+
+    fn apply_result(
+        &mut self,
+        index: RevisionIndex,
+        result: RevisionResult,
+        doc_bytes: u64,
+        now: Timestamp,
+    ) {
+        let mode = self.queue[index].mode();
+        match result {
+            RevisionResult::FoundWithAttachments { omitted_bytes }
+                if mode != FetchMode::WithAttachments =>
+            {
+                self.queue
+                    .requeue_with_attachments(index, doc_bytes.saturating_add(omitted_bytes));
+            }
+            RevisionResult::Found | RevisionResult::FoundWithAttachments { .. } => {
+                self.queue.mark_ready(index, doc_bytes);
+            }
+            RevisionResult::Missing if mode == FetchMode::Latest => self.queue.mark_missing(index),
+            RevisionResult::Missing => self.queue.requeue_as_latest(index),
+            RevisionResult::AttachmentError => self.queue.mark_failed(index),
+            RevisionResult::Error => {
+                let retry_at = now + self.retry_delay(index);
+                self.queue
+                    .requeue_after_failure(index, AttemptFailure::Transient, retry_at);
+            }
+        }
+    }
+}
