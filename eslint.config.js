@@ -24,7 +24,7 @@ export default [
     languageOptions: { globals: globals['shared-node-browser'] },
   },
   {
-    files: ['scripts/**', 'doctor/**', 'tests/**', 'demo/**', 'bench/**'],
+    files: ['scripts/**', 'tests/**', 'tools/**'],
     languageOptions: { globals: globals.node },
   },
   {
@@ -33,7 +33,7 @@ export default [
       'tests/browser/**',
       'tests/packaging/**',
       'tests/tools/www.test.mjs',
-      'bench/**',
+      'tools/bench/**',
       'www/**',
     ],
     languageOptions: { globals: { ...globals.browser, PouchDB: 'readonly', fastSync: 'readonly' } },

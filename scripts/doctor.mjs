@@ -4,5 +4,5 @@ import { exitCode, script } from './lib/run.mjs';
 
 await script(async () => {
   await build();
-  return exitCode(process.execPath, ['doctor/bin.js', ...process.argv.slice(2)]);
+  return exitCode(process.execPath, ['tools/doctor/bin.js', ...process.argv.slice(2)]);
 });

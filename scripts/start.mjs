@@ -4,5 +4,5 @@ import { exitCode, script } from './lib/run.mjs';
 
 await script(async () => {
   await build();
-  return exitCode(process.execPath, ['demo/start.mjs', ...process.argv.slice(2)]);
+  return exitCode(process.execPath, ['tools/demo/start.mjs', ...process.argv.slice(2)]);
 });

@@ -3,8 +3,8 @@
 // Decides what the clock includes: from the first use of the URL to the end of the replication. Loading PouchDB and opening
 // the empty local database come before, describing the result after; what the plugin does to get started (its engine is
 // compiled on first use) is inside. The worker that runs stock never loads the plugin, since PouchDB.plugin() is for good.
-import { describe } from '../demo/compare.mjs';
-import { failingOnce, untilQuiet } from '../demo/failing.mjs';
+import { describe } from '../tools/demo/compare.mjs';
+import { failingOnce, untilQuiet } from '../tools/demo/failing.mjs';
 import { Meter } from './meter.js';
 import { RECENT, Recent } from './recent.js';
 
@@ -93,7 +93,7 @@ const duties = {
     };
   },
 
-  /** @returns {Promise<import('../demo/compare.mjs').Description>} */
+  /** @returns {Promise<import('../tools/demo/compare.mjs').Description>} */
   async describe() {
     let read = 0,
       told = performance.now();

@@ -2,7 +2,7 @@
 //
 // Everything of it is here, its elements too. PouchDB is loaded when the button is pressed: the race keeps it in its
 // workers.
-import { diagnose } from '../doctor/index.js';
+import { diagnose } from '../tools/doctor/index.js';
 import { Mistake } from './look.js';
 import { showMistake, task } from './settings.js';
 import { seconds } from './words.js';
@@ -58,7 +58,7 @@ async function run() {
   }
 }
 
-/** @param {import('../doctor/index.js').Diagnosis} diagnosis */
+/** @param {import('../tools/doctor/index.js').Diagnosis} diagnosis */
 function show({ summary, findings, prediction }) {
   const list = element('ol');
   list.append(

@@ -3,7 +3,7 @@
 //
 // Decides that no two run at once, since they would share the network, and that nothing stays behind: a worker's
 // database is deleted at its start, at its end, and when it is stopped half-way. Knows nothing of the page.
-import { differences } from '../demo/compare.mjs';
+import { differences } from '../tools/demo/compare.mjs';
 import { WHO } from './words.js';
 
 /** One tab at a time: the databases of two would have the same names. */
@@ -23,7 +23,7 @@ const PREFIX = '_pouch_';
  * @property {(who: Who, failure: import('./contestant.js').Failure) => void} failed
  * @property {(who: Who, read: number) => void} comparing documents read so far
  */
-/** @typedef {{documents: number, leaves: number, differences: import('../demo/compare.mjs').Difference[]}} Comparison */
+/** @typedef {{documents: number, leaves: number, differences: import('../tools/demo/compare.mjs').Difference[]}} Comparison */
 
 export class BusyError extends Error {}
 export class Cancelled extends Error {}

@@ -10,9 +10,9 @@ import path from 'node:path';
 import process from 'node:process';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { corpus } from '../demo/corpus.mjs';
-import { startDelay } from '../demo/delay.mjs';
-import { startServer } from '../demo/server.mjs';
+import { corpus } from '../tools/demo/corpus.mjs';
+import { startDelay } from '../tools/demo/delay.mjs';
+import { startServer } from '../tools/demo/server.mjs';
 import { WHO } from './words.js';
 
 const BUILT = fileURLToPath(new URL('dist/', import.meta.url));
@@ -132,7 +132,7 @@ export async function serveFolder({
 /**
  * What the page asks: `PUT distance` with `{"rtt": ms}`, and `GET preflights`, which a browser keeps from its pages.
  * @param {import('node:http').IncomingMessage} request
- * @param {import('../demo/delay.mjs').Distance[]} proxies @param {(ms: number) => void} setRtt
+ * @param {import('../tools/demo/delay.mjs').Distance[]} proxies @param {(ms: number) => void} setRtt
  */
 async function answer(request, proxies, setRtt) {
   if (request.method === 'PUT' && request.url === '/distance') {

@@ -2,7 +2,7 @@
 //
 // Decides when things are drawn anew (at most four times a second), what a screen reader hears while the bars move (quarters,
 // not every batch), and that nothing empty or old is shown: drawings appear with the first figures and go when there are none.
-import { inWords } from '../demo/compare.mjs';
+import { inWords } from '../tools/demo/compare.mjs';
 import { drawChart } from './chart.js';
 import { count, failure, many, NAMES, seconds, weight, WHO } from './words.js';
 import { drawWaterfall, KINDS } from './waterfall.js';
@@ -297,7 +297,7 @@ function aside(why) {
     : `The plugin ran without its engine, which is slower: ${why}`;
 }
 
-/** @param {import('../demo/compare.mjs').Difference[]} differences @param {boolean} [changed] */
+/** @param {import('../tools/demo/compare.mjs').Difference[]} differences @param {boolean} [changed] */
 function list(differences, changed) {
   if (!differences.length) return [];
   const lines = differences.slice(0, SHOWN_DIFFERENCES).map(inWords);

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { startServer } from '../../demo/server.mjs';
+import { startServer } from '../../tools/demo/server.mjs';
 import { getDocs } from '../../dist/index.js';
 import { alike, pouchesOnce } from './support/alike.mjs';
 import { faults } from './support/couch/index.mjs';
@@ -220,13 +220,11 @@ test('documents without attachments cost the same beside those with', async (t) 
     const db = local(t, fast);
     await db.replicate.from(url);
     seen.push(
-      couch
-        .matching(/_bulk_get/)
-        .map(({ url: path, bytesOut, bodyJSON }) => ({
-          path,
-          bytesOut,
-          asked: bodyJSON.docs.length,
-        })),
+      couch.matching(/_bulk_get/).map(({ url: path, bytesOut, bodyJSON }) => ({
+        path,
+        bytesOut,
+        asked: bodyJSON.docs.length,
+      })),
     );
   }
   const [plain, mixed] = seen;

@@ -5,7 +5,7 @@ import { createHash } from 'node:crypto';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
-import { escapePassword } from '../../doctor/diagnose/url.js';
+import { escapePassword } from '../../tools/doctor/diagnose/url.js';
 import { remoteIdentity } from '../../js/databases/identity.js';
 import { faults } from './support/couch/index.mjs';
 import { local, pouches } from './support/pouches.mjs';

@@ -221,8 +221,8 @@ test('recent notes first, in Node', async (t) => {
 test('pouchdb-doctor in a program', async (t) => {
   const couch = await startNotes(t);
   const project = new URL('../../', import.meta.url);
-  const index = String(new URL('doctor/index.js', project));
-  for (const page of ['docs/doctor.md', 'doctor/README.md']) {
+  const index = String(new URL('tools/doctor/index.js', project));
+  for (const page of ['docs/doctor.md', 'tools/doctor/README.md']) {
     const example = (await Examples.of(page))
       .take('diagnose', couch)
       .replace("'pouchdb-doctor'", `'${index}'`);

@@ -3,14 +3,14 @@ import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { after, before, test } from 'node:test';
 import fc from 'fast-check';
-import { describe, differences, leaves } from '../../demo/compare.mjs';
-import { corpus } from '../../demo/corpus.mjs';
-import { startDelay } from '../../demo/delay.mjs';
-import { RequestCounter } from '../../demo/http-count.mjs';
-import { lookAt, withoutPassword } from '../../demo/remote.mjs';
-import { startServer } from '../../demo/server.mjs';
-import { countWire } from '../../demo/wire.mjs';
-import { plan } from '../../bench/options.mjs';
+import { describe, differences, leaves } from '../../tools/demo/compare.mjs';
+import { corpus } from '../../tools/demo/corpus.mjs';
+import { startDelay } from '../../tools/demo/delay.mjs';
+import { RequestCounter } from '../../tools/demo/http-count.mjs';
+import { lookAt, withoutPassword } from '../../tools/demo/remote.mjs';
+import { startServer } from '../../tools/demo/server.mjs';
+import { countWire } from '../../tools/demo/wire.mjs';
+import { plan } from '../../tools/bench/options.mjs';
 import { settings } from '../js/support/properties.mjs';
 
 const require = createRequire(import.meta.url);
@@ -19,9 +19,9 @@ const PouchDB = require('pouchdb').plugin(require('pouchdb-adapter-memory'));
 let names = 0;
 const memory = () => new PouchDB(`demo-tools-${++names}`, { adapter: 'memory' });
 
-/** @type {import('../../demo/server.mjs').RunningServer} */
+/** @type {import('../../tools/demo/server.mjs').RunningServer} */
 let server;
-/** @type {import('../../demo/delay.mjs').Distance} */
+/** @type {import('../../tools/demo/delay.mjs').Distance} */
 let delay;
 before(async () => {
   server = await startServer({ user: 'me', password: 'p@ss/w%rd' });

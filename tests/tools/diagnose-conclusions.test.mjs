@@ -3,8 +3,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { findings } from '../../doctor/diagnose/findings.js';
-import { conclude } from '../../doctor/diagnose/index.js';
+import { findings } from '../../tools/doctor/diagnose/findings.js';
+import { conclude } from '../../tools/doctor/diagnose/index.js';
 
 const all = (/** @type {number} */ ms) => ({ median: ms, low: ms, high: ms });
 

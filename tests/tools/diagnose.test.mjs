@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { diagnose } from '../../doctor/index.js';
+import { diagnose } from '../../tools/doctor/index.js';
 import {
   cluster,
   edited,

@@ -12,7 +12,7 @@ import { slowFilter, tombstones } from '../js/support/ailments.mjs';
 import { faults } from '../js/support/couch/index.mjs';
 import { notes, scene } from '../js/support/scene.mjs';
 
-const bin = fileURLToPath(new URL('../../doctor/bin.js', import.meta.url));
+const bin = fileURLToPath(new URL('../../tools/doctor/bin.js', import.meta.url));
 
 /**
  * @param {string[]} args

@@ -6,7 +6,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { startServer } from '../../demo/server.mjs';
+import { startServer } from '../../tools/demo/server.mjs';
 import { buildPage } from '../../scripts/lib/page.mjs';
 import { serve, serveFolder } from '../../www/serve.mjs';
 import { waitFor } from '../js/support/observe.mjs';
@@ -21,7 +21,7 @@ const NOTES = 150;
 let chromium;
 /** @type {import('../../www/serve.mjs').Served} */
 let site;
-/** A server that asks who one is, with a small database. @type {import('../../demo/server.mjs').RunningServer} */
+/** A server that asks who one is, with a small database. @type {import('../../tools/demo/server.mjs').RunningServer} */
 let couch;
 
 before(async () => {
@@ -324,7 +324,7 @@ async function open(t, url) {
  * @param {number} lastSeq
  */
 function delayStockRetry(t, server, lastSeq) {
-  // The last one that succeeds (demo/failing.mjs). The other contestants have larger pages.
+  // The last one that succeeds (tools/demo/failing.mjs). The other contestants have larger pages.
   const seventhPage = () =>
     server
       .matching(/_changes/)

@@ -9,7 +9,7 @@ import { readdir, readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-const MODULES = fileURLToPath(new URL('../node_modules', import.meta.url));
+const MODULES = fileURLToPath(new URL('../../node_modules', import.meta.url));
 /** A section shorter than this (characters) says nothing worth a note; a longer one than the other is cut. */
 const SHORTEST = 80,
   LONGEST = 4000;

@@ -9,7 +9,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 const require = createRequire(import.meta.url);
 
 /** The plugin as a user's `import` finds it. */
-export const PLUGIN = fileURLToPath(new URL('../dist/index.js', import.meta.url));
+export const PLUGIN = fileURLToPath(new URL('../../dist/index.js', import.meta.url));
 
 /** The best-known way to tune PouchDB. */
 const TUNED = { batch_size: 1000 };

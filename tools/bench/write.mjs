@@ -3,16 +3,16 @@
 // Decides what is told to users, and how; every figure comes from report.mjs.
 import { readFile, writeFile } from 'node:fs/promises';
 import os from 'node:os';
-import { findChromium } from '../scripts/lib/setup.mjs';
-import { output } from '../scripts/lib/run.mjs';
-import { loadedBy } from '../scripts/lib/sizes.mjs';
+import { findChromium } from '../../scripts/lib/setup.mjs';
+import { output } from '../../scripts/lib/run.mjs';
+import { loadedBy } from '../../scripts/lib/sizes.mjs';
 import { PLUGIN } from '../demo/pouch.mjs';
 import { chart } from './chart.mjs';
 import { inWords } from './options.mjs';
 import { BOUND_FROM } from './report.mjs';
 import { RECENT_FIRST, waitsTable } from './waits.mjs';
 
-const ROOT = new URL('../', import.meta.url);
+const ROOT = new URL('../../', import.meta.url);
 /** So many round trips are what a sync needs at least; with fewer than this, they are most of its time. */
 const FEW_TRIPS = 12;
 const IN_README = 3;
@@ -120,7 +120,7 @@ async function page(summaries, { server, rounds, warm, args }, spoken) {
   const others = summaries.filter((summary) => !isPull(summary));
   const before = await readFile(BENCHMARKS, 'utf8');
   const [[lines], [waits]] = [LINES, WAITS].map((marks) => marks.exec(before) ?? ['']);
-  return `<!-- Written by npm run bench -- --write: change bench/write.mjs, not this. -->
+  return `<!-- Written by npm run bench -- --write: change tools/bench/write.mjs, not this. -->
 # Benchmarks
 
 How long a sync takes with plain PouchDB, with \`batch_size: 1000\` (the best-known way to tune it), and with pouchdb-fast-sync.

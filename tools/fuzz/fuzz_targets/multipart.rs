@@ -7,13 +7,13 @@
 //! stream. The outer boundary is fixed, so that damage goes into the stream:
 //!
 //! ```text
-//! cargo +nightly fuzz run multipart fuzz/corpus/multipart fuzz/seeds/multipart -- \
-//!     -dict=fuzz/multipart.dict -max_total_time=600
+//! cargo +nightly fuzz run --fuzz-dir tools/fuzz multipart tools/fuzz/corpus/multipart tools/fuzz/seeds/multipart -- \
+//!     -dict=tools/fuzz/multipart.dict -max_total_time=600
 //! ```
 #![no_main]
 
 #[allow(dead_code)]
-#[path = "../../tests/multipart/reading.rs"]
+#[path = "../../../tests/multipart/reading.rs"]
 mod reading;
 
 use libfuzzer_sys::fuzz_target;

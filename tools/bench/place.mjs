@@ -9,7 +9,7 @@ import {
   basicAuthorization,
   CouchDBUnavailableError,
   startCouchDB,
-} from '../scripts/lib/couchdb.mjs';
+} from '../../scripts/lib/couchdb.mjs';
 
 /** Bytes of one `_bulk_docs` request; CouchDB's limits on a request are far above. */
 const FILL_BYTES = 8e6;
@@ -24,7 +24,7 @@ export class Place {
   #count = 0;
   #couchdb;
 
-  /** @param {{couchdb?: import('../scripts/lib/couchdb.mjs').CouchDB, server?: import('../demo/server.mjs').RunningServer, delay: import('../demo/delay.mjs').Distance, url: URL, name: string}} parts */
+  /** @param {{couchdb?: import('../../scripts/lib/couchdb.mjs').CouchDB, server?: import('../demo/server.mjs').RunningServer, delay: import('../demo/delay.mjs').Distance, url: URL, name: string}} parts */
   constructor({ couchdb, server, delay, url, name }) {
     this.#couchdb = couchdb;
     this.server = server;

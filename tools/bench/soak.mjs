@@ -1,4 +1,4 @@
-// `node bench/soak.mjs`: one attachment that is larger than anything else, with small documents around it.
+// `node tools/bench/soak.mjs`: one attachment that is larger than anything else, with small documents around it.
 //
 // Decides nothing about speed: it shows that such a document arrives whole, what memory that takes beside stock, and when
 // the small documents behind it had come. Not in the everyday suite: it moves hundreds of MB. Each contestant runs in a

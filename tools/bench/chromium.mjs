@@ -11,9 +11,9 @@ import path from 'node:path';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import { PLUGIN } from '../demo/pouch.mjs';
-import { findChromium } from '../scripts/lib/setup.mjs';
+import { findChromium } from '../../scripts/lib/setup.mjs';
 
-const ROOT = fileURLToPath(new URL('..', import.meta.url));
+const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 /** A browser that was just started is busy with itself for so many ms: with a process for its own pages, among others. */
 const SETTLED_MS = 4_000;
 const FLAGS = [
@@ -29,7 +29,7 @@ const FLAGS = [
 const PAGE = `<!doctype html><meta charset="utf-8"><title>bench</title><link rel="icon" href="data:,">
 <script src="/node_modules/pouchdb/dist/pouchdb.min.js"></script>
 <script src="/node_modules/pouchdb/dist/pouchdb.indexeddb.min.js"></script>
-<script type="module" src="/bench/page.mjs"></script>`;
+<script type="module" src="/tools/bench/page.mjs"></script>`;
 
 /** @param {{on: string, documents: string, plugin?: string, patience: number}} options @returns {Promise<import('./node.mjs').Runner>} */
 export async function chromiumRunner({ on, documents, plugin = PLUGIN, patience }) {
@@ -95,7 +95,7 @@ function serve(request, response, { documents, folder }) {
       ? documents
       : pathname.startsWith('/plugin/')
         ? path.join(folder, pathname.slice('/plugin/'.length))
-        : /^\/(bench|demo|node_modules)\//.test(pathname)
+        : /^\/(tools|node_modules)\//.test(pathname)
           ? path.join(ROOT, pathname)
           : '';
   if (!file || !existsSync(file)) {

@@ -139,12 +139,10 @@ export function bulkGet(Pouch, json) {
     if (!db) return next();
     const failed = await new Promise((done) => json(req, res, done));
     if (failed || !Array.isArray(req.body?.docs)) {
-      return res
-        .status(400)
-        .json({
-          error: 'bad_request',
-          reason: failed ? 'invalid_json' : "Missing JSON list of 'docs'.",
-        });
+      return res.status(400).json({
+        error: 'bad_request',
+        reason: failed ? 'invalid_json' : "Missing JSON list of 'docs'.",
+      });
     }
     const asked = {
       ...req.query,

@@ -29,7 +29,7 @@ export function chart(title, bars) {
   <rect class="${colour}" x="${LEFT}" y="${y}" width="${width.toFixed(1)}" height="${BAR}" rx="4"/>
   <text class="ink b" x="${(LEFT + width + 10).toFixed(1)}" y="${y + 17}">${(ms / 1000).toFixed(1)} s</text>`;
   });
-  return `<!-- Written by bench/write.mjs -->
+  return `<!-- Written by tools/bench/write.mjs -->
 <svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" font-family="system-ui, -apple-system, 'Segoe UI', Roboto, 'Liberation Sans', sans-serif" font-size="15" role="img" aria-labelledby="title">
   <title id="title">${escaped(title)}: ${escaped(bars.map(({ name, ms }) => `${name} ${(ms / 1000).toFixed(1)} s`).join(', '))}</title>
   <style>${STYLE}

@@ -1,4 +1,4 @@
-// node bench/doctor.mjs [SCENE | URL]: how good are the predictions of pouchdb-doctor? It predicts and then measures, by
+// node tools/bench/doctor.mjs [SCENE | URL]: how good are the predictions of pouchdb-doctor? It predicts and then measures, by
 // `compare`, three times in turn; medians are shown. Without a URL, on scripted servers with one thing wrong each. Needs a
 // build, and a machine that does nothing else.
 import { execFile } from 'node:child_process';
@@ -11,9 +11,9 @@ import {
   noKeepAlive,
   slowFilter,
   tombstones,
-} from '../tests/js/support/ailments.mjs';
-import { startCouch } from '../tests/js/support/couch/index.mjs';
-import { notes } from '../tests/js/support/scene.mjs';
+} from '../../tests/js/support/ailments.mjs';
+import { startCouch } from '../../tests/js/support/couch/index.mjs';
+import { notes } from '../../tests/js/support/scene.mjs';
 
 const ROUNDS = 3;
 const bin = fileURLToPath(new URL('../doctor/bin.js', import.meta.url));
