@@ -12,6 +12,8 @@ import { nodeJob, runJob } from './lib/suite.mjs';
 
 /** Two jobs per core, because tests also wait for timers and sockets. The limit bounds the memory that browsers use. */
 const CONCURRENCY = Math.min(2 * availableParallelism(), 8);
+/** The folders of the `js` suite, relative to tests/. */
+const JS_FOLDERS = ['js/faults', 'js/parity', 'js/replication', 'js/support', 'js/unit'];
 /** The `js` suite runs seeds 1 to 6. */
 const CHAOS_SEED_RANGES = [
   [7, 100],
@@ -152,7 +154,7 @@ async function runQueue(jobs, signal) {
 
 /** Files that use virtual time cannot share a process with those that do not. */
 function jsJobs() {
-  const jobs = nodeJobs(['js']);
+  const jobs = nodeJobs(JS_FOLDERS);
   const isolated = jobs.filter(({ name }) => sourceOf(name).includes('// @isolated'));
   const shared = jobs.filter((job) => !isolated.includes(job));
   const virtualTime = shared.filter(({ name }) => sourceOf(name).includes('/virtual-time.mjs'));
@@ -193,8 +195,8 @@ function sourceOf(file) {
 
 function chaosJobs() {
   return CHAOS_SEED_RANGES.map(([from, to]) => ({
-    ...nodeJob(join('tests', 'js', 'chaos.test.mjs')),
-    name: `tests/js/chaos.test.mjs, seeds ${from} to ${to}`,
+    ...nodeJob(join('tests', 'js', 'faults', 'chaos.test.mjs')),
+    name: `tests/js/faults/chaos.test.mjs, seeds ${from} to ${to}`,
     env: { CHAOS_FROM: String(from), CHAOS_TO: String(to) },
   }));
 }
@@ -203,11 +205,11 @@ function chaosJobs() {
 async function propertyJobs() {
   const env = { FC_SEED: process.env.FC_SEED ?? '2', FC_SCALE: process.env.FC_SCALE ?? '6' };
   const jobs = [
-    ...nodeJobs(['js'], { env }),
+    ...nodeJobs(JS_FOLDERS, { env }),
     ...nodeJobs(['couchdb'], { env: { ...env, ...(await couchDBEnv()) } }),
   ];
   return jobs.filter(({ name }) =>
-    /\/(properties|attachments-differential)\.mjs/.test(sourceOf(name)),
+    /\/(property-settings|attachments-differential)\.mjs/.test(sourceOf(name)),
   );
 }
 

@@ -2,11 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { startLine } from '../js/support/line.mjs';
-import { notes, scene } from '../js/support/scene.mjs';
-import { compare, serverSnapshot } from '../js/support/snapshot.mjs';
+import { startLine } from '../support/fault-proxy.mjs';
+import { notes, scene } from '../support/fixtures.mjs';
+import { compare, serverSnapshot } from '../support/snapshot.mjs';
 import { inEachBrowser, requiresIdb } from './support/browsers.mjs';
-import { openSite, openTab, until } from './support/stage.mjs';
+import { openSite, openTab, until } from './support/harness.mjs';
 
 /** More of them with CLOSED_TABS=30. */
 const CLOSED = Number(process.env.CLOSED_TABS ?? 3);

@@ -4,17 +4,17 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { Histories, steps } from '../js/support/histories.mjs';
-import { notes, scene } from '../js/support/scene.mjs';
-import { SEED, settings } from '../js/support/properties.mjs';
-import { compare, serverSnapshot, withAttachmentsOf } from '../js/support/snapshot.mjs';
+import { Histories, steps } from '../support/revision-arbitraries.mjs';
+import { notes, scene } from '../support/fixtures.mjs';
+import { SEED, settings } from '../support/property-settings.mjs';
+import { compare, serverSnapshot, withAttachmentsOf } from '../support/snapshot.mjs';
 import { inEachBrowser } from './support/browsers.mjs';
-import { openTab } from './support/stage.mjs';
+import { openTab } from './support/harness.mjs';
 
 /**
  * The indexeddb adapter cannot read the attachments of a leaf that is not the winner, whoever wrote
  * it: what is drawn for it has none where there may be several leaves.
- * @param {import('../js/support/histories.mjs').Step[]} drawn @param {Iterable<string>} forked ids
+ * @param {import('../support/revision-arbitraries.mjs').Step[]} drawn @param {Iterable<string>} forked ids
  */
 function withoutForkedAttachments(drawn, forked) {
   const ids = new Set([
@@ -24,7 +24,7 @@ function withoutForkedAttachments(drawn, forked) {
   return drawn.map((step) => (ids.has(step.id) ? { ...step, atts: null, keep: false } : step));
 }
 
-/** Both start from the same documents. @param {import('./support/stage.mjs').Tab} tab @param {string} adapter @param {any[]} own @param {[string, string, any?, any?]} replication */
+/** Both start from the same documents. @param {import('./support/harness.mjs').Tab} tab @param {string} adapter @param {any[]} own @param {[string, string, any?, any?]} replication */
 async function both(tab, adapter, own, ...replication) {
   const seen = {};
   for (const who of ['stock', 'fast']) {

@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict';
 import { createServer, request } from 'node:http';
 import { test } from 'node:test';
-import { notes, scene } from '../js/support/scene.mjs';
+import { notes, scene } from '../support/fixtures.mjs';
 import { inEachBrowser } from './support/browsers.mjs';
-import { startSite } from './support/site.mjs';
-import { openDevTools, openTab, until } from './support/stage.mjs';
+import { startSite } from './support/page-server.mjs';
+import { openDevTools, openTab, until } from './support/harness.mjs';
 
 /**
  * How often the browser would have asked the person for a password.
@@ -36,7 +36,7 @@ async function passwordDialogs(t, page) {
 /**
  * A site and its database behind one address, where the database wants to know who asks.
  * @param {import('node:test').TestContext} t
- * @param {import('../js/support/couch/index.mjs').Couch} couch
+ * @param {import('../support/fake-couchdb/index.mjs').Couch} couch
  * @param {(headers: import('node:http').IncomingHttpHeaders) => boolean} isKnown
  */
 async function sameSite(t, couch, isKnown) {

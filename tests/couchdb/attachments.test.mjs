@@ -1,7 +1,7 @@
 import { describe } from 'node:test';
-import { attachmentDifferentialTests } from '../shared/attachments-differential.mjs';
-import { attachmentPullTests } from '../shared/attachments.mjs';
-import { attachmentPushTests } from '../shared/push-attachments.mjs';
+import { attachmentDifferentialTests } from '../support/suites/attachments-differential.mjs';
+import { attachmentPullTests } from '../support/suites/pull-attachments.mjs';
+import { attachmentPushTests } from '../support/suites/push-attachments.mjs';
 import { MODES, server } from './support/server.mjs';
 
 for (const mode of MODES) describe(mode, () => attachmentPullTests(server, mode));

@@ -5,19 +5,19 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { before, describe, test } from 'node:test';
 import { pendingUploads } from '../../dist/index.js';
-import { pouchesOnce, told } from '../js/support/alike.mjs';
-import { observe, until, waitFor } from '../js/support/observe.mjs';
-import { local } from '../js/support/pouches.mjs';
-import { startRecordingProxy } from '../js/support/recording-proxy.mjs';
-import { notes } from '../js/support/scene.mjs';
+import { pouchesOnce, told } from '../support/parity.mjs';
+import { observe, until, waitFor } from '../support/record-events.mjs';
+import { local } from '../support/pouchdb.mjs';
+import { startRecordingProxy } from '../support/recording-proxy.mjs';
+import { notes } from '../support/fixtures.mjs';
 import {
   requestJson,
   ServerDatabase,
   testDatabase,
   uniqueName,
-} from '../js/support/server-database.mjs';
-import { compare, snapshot } from '../js/support/snapshot.mjs';
-import { file } from '../shared/push-attachments.mjs';
+} from '../support/server-database.mjs';
+import { compare, snapshot } from '../support/snapshot.mjs';
+import { file } from '../support/suites/push-attachments.mjs';
 import { MODES, server } from './support/server.mjs';
 
 const LIVE = { live: true, retry: true };

@@ -2,10 +2,10 @@
 
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { sides, standing } from '../js/support/pairs.mjs';
-import { settings } from '../js/support/properties.mjs';
-import { withDatabase } from '../js/support/server-database.mjs';
-import { comparePulls, comparePushes } from '../shared/differential.mjs';
+import { sides, standing } from '../support/database-pairs.mjs';
+import { settings } from '../support/property-settings.mjs';
+import { withDatabase } from '../support/server-database.mjs';
+import { comparePulls, comparePushes } from '../support/suites/differential.mjs';
 import { MODES, server } from './support/server.mjs';
 
 for (const [version, runs] of /** @type {const} */ ([

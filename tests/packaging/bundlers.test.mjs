@@ -6,7 +6,7 @@ import { after, before, test } from 'node:test';
 import { startChromium } from '../browser/support/browsers.mjs';
 import { createRequire } from 'node:module';
 import { pathToFileURL } from 'node:url';
-import { folderWithPackage, neighbourhood, write } from './support/folders.mjs';
+import { folderWithPackage, neighbourhood, write } from './support/temp-projects.mjs';
 import { openPage, servePages } from './support/pages.mjs';
 import { assertSynced, startNotes, syncOnce } from './support/sync.mjs';
 

@@ -9,7 +9,7 @@ import { startChromium } from '../browser/support/browsers.mjs';
 import { fileURLToPath } from 'node:url';
 import { filesOf } from '../../scripts/lib/files.mjs';
 import { Examples } from './support/examples.mjs';
-import { folderWithPackage, neighbour, neighbourhood, output } from './support/folders.mjs';
+import { folderWithPackage, neighbour, neighbourhood, output } from './support/temp-projects.mjs';
 import { openPage, servePages } from './support/pages.mjs';
 import { startNotes } from './support/sync.mjs';
 import { built, developed } from './support/vite.mjs';

@@ -4,7 +4,7 @@ import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { folderWithPackage, output, tarball, write } from './support/folders.mjs';
+import { folderWithPackage, output, tarball, write } from './support/temp-projects.mjs';
 import { assertSynced, startNotes, syncOnce } from './support/sync.mjs';
 
 const memory = `{ adapter: 'memory' }`;

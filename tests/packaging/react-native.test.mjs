@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
-import { folderWithPackage, neighbourhood, output } from './support/folders.mjs';
+import { folderWithPackage, neighbourhood, output } from './support/temp-projects.mjs';
 
 const files = ['environment.js', 'server.js', 'app.js'];
 

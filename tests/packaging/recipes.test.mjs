@@ -5,9 +5,15 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { startChromium } from '../browser/support/browsers.mjs';
-import { startCouch } from '../js/support/couch/index.mjs';
+import { startCouch } from '../support/fake-couchdb/index.mjs';
 import { Examples } from './support/examples.mjs';
-import { folderWithPackage, neighbour, neighbourhood, output, write } from './support/folders.mjs';
+import {
+  folderWithPackage,
+  neighbour,
+  neighbourhood,
+  output,
+  write,
+} from './support/temp-projects.mjs';
 import { openPage, servePages } from './support/pages.mjs';
 import { startNotes } from './support/sync.mjs';
 import { built } from './support/vite.mjs';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { folderWithPackage, neighbourhood, output } from './support/folders.mjs';
+import { folderWithPackage, neighbourhood, output } from './support/temp-projects.mjs';
 
 const compilers = { 'TypeScript 7': 'typescript/bin/tsc', 'TypeScript 5': 'typescript5/bin/tsc' };
 const resolutions = {

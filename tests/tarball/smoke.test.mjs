@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { root } from '../../scripts/lib/run.mjs';
-import { output, unpackInto, write } from '../packaging/support/folders.mjs';
+import { output, unpackInto, write } from '../packaging/support/temp-projects.mjs';
 import { assertSynced, startNotes, syncOnce } from '../packaging/support/sync.mjs';
 
 const app = await mkdtemp(join(tmpdir(), 'pouchdb-fast-sync-smoke-'));

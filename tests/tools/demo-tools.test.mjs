@@ -11,7 +11,7 @@ import { lookAt, withoutPassword } from '../../tools/demo/remote.mjs';
 import { startServer } from '../../tools/demo/server.mjs';
 import { countWire } from '../../tools/demo/wire.mjs';
 import { plan } from '../../tools/bench/options.mjs';
-import { settings } from '../js/support/properties.mjs';
+import { settings } from '../support/property-settings.mjs';
 
 const require = createRequire(import.meta.url);
 const PouchDB = require('pouchdb').plugin(require('pouchdb-adapter-memory'));

@@ -13,11 +13,11 @@ import {
   slowFilter,
   slowWrites,
   tombstones,
-} from '../js/support/ailments.mjs';
-import { faults } from '../js/support/couch/index.mjs';
-import { freshPouch, local } from '../js/support/pouches.mjs';
-import { notes, replicated, rev, scene } from '../js/support/scene.mjs';
-import '../js/support/virtual-time.mjs';
+} from '../support/degraded-servers.mjs';
+import { faults } from '../support/fake-couchdb/index.mjs';
+import { freshPouch, local } from '../support/pouchdb.mjs';
+import { notes, replicated, rev, scene } from '../support/fixtures.mjs';
+import '../support/virtual-time.mjs';
 
 const PouchDB = freshPouch();
 

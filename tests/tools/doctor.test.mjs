@@ -8,9 +8,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { slowFilter, tombstones } from '../js/support/ailments.mjs';
-import { faults } from '../js/support/couch/index.mjs';
-import { notes, scene } from '../js/support/scene.mjs';
+import { slowFilter, tombstones } from '../support/degraded-servers.mjs';
+import { faults } from '../support/fake-couchdb/index.mjs';
+import { notes, scene } from '../support/fixtures.mjs';
 
 const bin = fileURLToPath(new URL('../../tools/doctor/bin.js', import.meta.url));
 

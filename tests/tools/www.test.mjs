@@ -9,8 +9,8 @@ import { fileURLToPath } from 'node:url';
 import { startServer } from '../../tools/demo/server.mjs';
 import { buildPage } from '../../scripts/lib/page.mjs';
 import { serve, serveFolder } from '../../www/serve.mjs';
-import { waitFor } from '../js/support/observe.mjs';
-import { scene } from '../js/support/scene.mjs';
+import { waitFor } from '../support/record-events.mjs';
+import { scene } from '../support/fixtures.mjs';
 import { startChromium } from '../browser/support/browsers.mjs';
 
 const screenshots = fileURLToPath(new URL('../../target/screenshots/', import.meta.url));
@@ -320,7 +320,7 @@ async function open(t, url) {
  * Stock loses documents only if its failed attempt, which keeps running, writes a checkpoint before the
  * retry reads one. Its backoff is random, so the server holds the retry's first request until then.
  * @param {import('node:test').TestContext} t
- * @param {import('../js/support/couch/index.mjs').Couch} server
+ * @param {import('../support/fake-couchdb/index.mjs').Couch} server
  * @param {number} lastSeq
  */
 function delayStockRetry(t, server, lastSeq) {

@@ -11,9 +11,9 @@ import {
   noKeepAlive,
   slowFilter,
   tombstones,
-} from '../../tests/js/support/ailments.mjs';
-import { startCouch } from '../../tests/js/support/couch/index.mjs';
-import { notes } from '../../tests/js/support/scene.mjs';
+} from '../../tests/support/degraded-servers.mjs';
+import { startCouch } from '../../tests/support/fake-couchdb/index.mjs';
+import { notes } from '../../tests/support/fixtures.mjs';
 
 const ROUNDS = 3;
 const bin = fileURLToPath(new URL('../doctor/bin.js', import.meta.url));

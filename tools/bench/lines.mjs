@@ -7,13 +7,13 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import { CONTESTANTS, loadPouchDB } from '../demo/pouch.mjs';
-import { startLine } from '../../tests/js/support/line.mjs';
+import { startLine } from '../../tests/support/fault-proxy.mjs';
 import { SETS } from './sets.mjs';
 
 const HERE = fileURLToPath(import.meta.url);
 const DOCS = 10_000;
 
-/** @type {{name: string, seconds: number, conditions: import('../../tests/js/support/line.mjs').Conditions}[]} */
+/** @type {{name: string, seconds: number, conditions: import('../../tests/support/fault-proxy.mjs').Conditions}[]} */
 const LINES = [
   {
     name: '250 kB/s, a break every 6 s',

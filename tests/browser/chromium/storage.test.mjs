@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { test } from 'node:test';
-import { notes, scene } from '../../js/support/scene.mjs';
-import { compare, serverSnapshot } from '../../js/support/snapshot.mjs';
+import { notes, scene } from '../../support/fixtures.mjs';
+import { compare, serverSnapshot } from '../../support/snapshot.mjs';
 import { inBrowser } from '../support/browsers.mjs';
-import { openDevTools, openTab, until } from '../support/stage.mjs';
+import { openDevTools, openTab, until } from '../support/harness.mjs';
 
 const COUNT = 400;
 const large = Array.from({ length: COUNT }, (_, at) => ({
@@ -14,7 +14,7 @@ const large = Array.from({ length: COUNT }, (_, at) => ({
   text: randomBytes(4_000).toString('base64'),
 }));
 
-/** @param {import('node:test').TestContext} t @param {import('../support/stage.mjs').Tab} tab */
+/** @param {import('node:test').TestContext} t @param {import('../support/harness.mjs').Tab} tab */
 async function storage(t, tab) {
   const origin = await tab.page.evaluate(() => globalThis.location.origin);
   const session = await openDevTools(t, tab.page);

@@ -4,9 +4,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { scene } from '../../js/support/scene.mjs';
+import { scene } from '../../support/fixtures.mjs';
 import { inBrowser } from '../support/browsers.mjs';
-import { openSite, until } from '../support/stage.mjs';
+import { openSite, until } from '../support/harness.mjs';
 
 /** More of them with TWO_TABS=50. */
 const ROUNDS = Number(process.env.TWO_TABS ?? 2);

@@ -10,9 +10,9 @@ import { promisify } from 'node:util';
 import { root } from '../../../scripts/lib/run.mjs';
 import { startChromium } from '../../browser/support/browsers.mjs';
 import { server } from '../../couchdb/support/server.mjs';
-import { notes, replicated, rev } from '../../js/support/scene.mjs';
-import { testDatabase } from '../../js/support/server-database.mjs';
-import { every } from '../../shared/push-attachments.mjs';
+import { notes, replicated, rev } from '../../support/fixtures.mjs';
+import { testDatabase } from '../../support/server-database.mjs';
+import { every } from '../../support/suites/push-attachments.mjs';
 
 const CLIENT_SCRIPT = fileURLToPath(new URL('client-process.mjs', import.meta.url));
 const CLIENT_TIMEOUT_MS = 120_000;

@@ -2,7 +2,7 @@
 
 import { after } from 'node:test';
 import { startCouchDB } from '../../../scripts/lib/couchdb.mjs';
-import { realServer } from '../../js/support/server-database.mjs';
+import { realServer } from '../../support/server-database.mjs';
 
 const couchdb = await startCouchDB();
 after(() => couchdb.stop());

@@ -1,7 +1,7 @@
 // The one small sync that every environment does, and the server for it. `syncOnce` is
 // handed over as source text: it must not use anything outside itself.
 import assert from 'node:assert/strict';
-import { startCouch } from '../../js/support/couch/index.mjs';
+import { startCouch } from '../../support/fake-couchdb/index.mjs';
 
 const notes = 40;
 

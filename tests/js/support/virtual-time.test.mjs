@@ -1,0 +1,40 @@
+// The virtual clock does not overtake real work.
+
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { readFile } from 'node:fs/promises';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import { gunzip, gzipSync } from 'node:zlib';
+import { pouchesOnce } from '../../support/parity.mjs';
+import { local } from '../../support/pouchdb.mjs';
+import { notes, scene } from '../../support/fixtures.mjs';
+import '../../support/virtual-time.mjs';
+
+const HOUR_MS = 3_600_000;
+const LARGE_TEXT = 'x'.repeat(5_000_000);
+
+/** @type {Record<string, (t: import('node:test').TestContext) => Promise<unknown>>} */
+const operations = {
+  'a file': () => readFile(new URL(import.meta.url)),
+  'a child process': () => promisify(execFile)(process.execPath, ['--version']),
+  decompression: () => promisify(gunzip)(new Uint8Array(gzipSync(LARGE_TEXT))),
+  LevelDB: (t) => local(t, pouchesOnce(8).stock).bulkDocs(notes(20)),
+  async 'a response that exceeds the socket buffers'(t) {
+    const { url } = await scene(t, { docs: [{ _id: 'large', text: LARGE_TEXT }] });
+    const response = await fetch(`${url}/large`);
+    await response.text();
+  },
+};
+
+for (const [name, operation] of Object.entries(operations)) {
+  test(`virtual time waits for ${name}, and then advances`, { timeout: 60_000 }, async (t) => {
+    const startedAt = Date.now();
+    const timer = sleep(HOUR_MS);
+    await operation(t);
+    assert.equal(Date.now(), startedAt);
+    await timer;
+    assert.equal(Date.now(), startedAt + HOUR_MS);
+  });
+}

@@ -1,0 +1,45 @@
+// The ids of remote databases that a device remembers.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { remember, remembered } from '../../../js/databases/known.js';
+import { pouchesOnce } from '../../support/parity.mjs';
+import { local } from '../../support/pouchdb.mjs';
+
+test('by URL, whoever is logged in, also after a restart', async (t) => {
+  const { fast } = pouchesOnce(9);
+  const db = local(t, fast);
+  assert.equal((await remembered(db, 'https://couch.example.com/notes')).id, undefined);
+  await remember(db, 'https://ann:secret@couch.example.com/notes', 'uuid-notes');
+  await remember(db, 'https://couch.example.com/constructor', 'uuid-constructor');
+  const again = new fast(db.name, { adapter: 'memory' });
+  assert.equal(
+    (await remembered(again, 'https://bob:other@couch.example.com/notes/')).id,
+    'uuid-notes',
+  );
+  assert.equal(
+    (await remembered(again, 'https://couch.example.com/constructor')).id,
+    'uuid-constructor',
+  );
+  assert.equal((await remembered(again, 'https://couch.example.com/note')).id, undefined);
+  assert.ok(!JSON.stringify(await db.get('_local/fast-sync-servers')).includes('secret'));
+});
+
+test('several at once, and a server that was installed anew', async (t) => {
+  const db = local(t, pouchesOnce(9).fast);
+  await Promise.all(
+    ['a', 'b', 'c'].map((name) => remember(db, `http://host/${name}`, `old-${name}`)),
+  );
+  assert.equal(await remember(db, 'http://host/b', 'new-b'), 'new-b');
+  assert.equal(
+    await remember(db, 'http://host/b', 'http://host/b/'),
+    'new-b',
+    'the server did not answer',
+  );
+  assert.deepEqual(
+    await Promise.all(['a', 'b', 'c'].map((name) => remembered(db, `http://host/${name}`))).then(
+      (all) => all.map(({ id }) => id),
+    ),
+    ['old-a', 'new-b', 'old-c'],
+  );
+});

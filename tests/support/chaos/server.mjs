@@ -1,0 +1,252 @@
+// The server side of a simulation: a fake CouchDB behind a gateway, and its faults.
+
+import { createServer } from 'node:http';
+import { Couch, faults } from '../fake-couchdb/index.mjs';
+import { pathOf, RevTree } from '../fake-couchdb/rev-tree.mjs';
+import { Gateway, READER, REDIRECTED_PREFIX, REQUEST_FAULTS, userOf } from './gateway.mjs';
+import { Network } from './network.mjs';
+import { DATABASE_NAMES } from './scenario.mjs';
+
+/** The part of the password that no encoding changes. */
+export const SECRET = 'T0pSecret';
+export const MAX_DOCUMENT_BYTES = 100_000;
+
+const PASSWORD = `q8Zr/${SECRET}`;
+const USERS = ['device0', READER];
+const [MAIN_DATABASE] = DATABASE_NAMES;
+/** An upper bound for what `_bulk_docs` adds around one document. */
+const ENVELOPE_BYTES = 100;
+/** The longest time between the read of a checkpoint and its write that excuses an unnoticed restore. */
+const CHECKPOINT_RACE_MS = 1000;
+
+/** @typedef {import('../fake-couchdb/database.mjs').Database} Database */
+
+export class Server {
+  #deployment;
+  #couch;
+  #network;
+  #backup;
+  /** @type {Set<string>} */
+  #damagedIds = new Set();
+  #restoredAt = -Infinity;
+  /** By path. @type {Map<string, number>} */
+  #checkpointReadAt = new Map();
+  /** @type {Set<string>} */
+  #usersWhoRacedRestore = new Set();
+
+  /** @param {any} deployment @param {(line: string) => void} log */
+  constructor(deployment, log) {
+    this.#deployment = deployment;
+    this.#couch = new Couch({
+      version: deployment.version,
+      q: deployment.shards,
+      users: Object.fromEntries(USERS.map((name) => [name, PASSWORD])),
+      limits: { maxDocumentSize: MAX_DOCUMENT_BYTES },
+    });
+    for (const name of DATABASE_NAMES) this.#createDatabase(name);
+    this.backUp();
+
+    const gateway = new Gateway(deployment, this.#couch);
+    const server = createServer({ keepAliveTimeout: 0 }, (request, response) => {
+      logRequest(request, response, log);
+      this.#trackCheckpoint(request);
+      gateway.handle(request, response);
+    });
+    this.#network = new Network(server, deployment);
+  }
+
+  /** @param {import('node:http').IncomingMessage} request */
+  #trackCheckpoint(request) {
+    const { method, url } = request;
+    if (!url.startsWith(`/${MAIN_DATABASE}/_local/`)) return;
+    if (method === 'GET') {
+      this.#checkpointReadAt.set(url, Date.now());
+      return;
+    }
+    const readAt = this.#checkpointReadAt.get(url);
+    if (readAt <= this.#restoredAt && Date.now() - readAt < CHECKPOINT_RACE_MS)
+      this.#usersWhoRacedRestore.add(userOf(request));
+  }
+
+  /**
+   * Whether the user's checkpoints cannot reveal a restore, to stock or to the plugin: they cannot be
+   * stored on the server, or one was read just before a restore and written just after it.
+   * @param {string} user
+   */
+  hidesRestoreFrom(user) {
+    return this.readOnlyMode(user) === 'database' || this.#usersWhoRacedRestore.has(user);
+  }
+
+  /** A restore replaces the main database, so do not keep the result. @param {string} [name] */
+  database(name = MAIN_DATABASE) {
+    return this.#couch.db(name);
+  }
+
+  /** @param {string} name of a database @param {string} user */
+  urlOf(name, user) {
+    const prefix = this.#deployment.redirectStatus ? REDIRECTED_PREFIX : '';
+    return `http://${user}:${PASSWORD}@couch.test${prefix}/${name}`;
+  }
+
+  get isRateLimited() {
+    return Boolean(this.#deployment.rateLimit);
+  }
+
+  /** @param {string} name of a database */
+  isAccessible(name) {
+    return name === MAIN_DATABASE || !this.#deployment.secondDatabaseStatus;
+  }
+
+  /** @param {string} user @returns {'validation' | 'gateway' | 'database' | undefined} what rejects the user's writes */
+  readOnlyMode(user) {
+    return user === READER ? this.#deployment.readOnly : undefined;
+  }
+
+  /** @param {string} name of a database @param {string} id */
+  isDamaged(name, id) {
+    return name === MAIN_DATABASE && this.#damagedIds.has(id);
+  }
+
+  /** Whether a write is rejected for lack of permission. @param {string} user @param {any} doc */
+  denies(user, doc) {
+    return Boolean(
+      this.readOnlyMode(user) ||
+      doc._id.startsWith('_design/') ||
+      (this.#deployment.validates && doc.invalid),
+    );
+  }
+
+  /** Whether a `_bulk_docs` request with only this document may exceed a limit. @param {any} doc with attachment stubs */
+  isTooLarge(doc) {
+    const jsonBytes = Buffer.byteLength(JSON.stringify(doc));
+    const base64Bytes = Object.values(doc._attachments ?? {}).reduce(
+      (sum, { length }) => sum + Math.ceil(length / 3) * 4,
+      0,
+    );
+    const { maxBodyBytes = Infinity } = this.#deployment;
+    return (
+      jsonBytes > MAX_DOCUMENT_BYTES || jsonBytes + base64Bytes + ENVELOPE_BYTES > maxBodyBytes
+    );
+  }
+
+  /** @param {{ fault: string, endpoint?: string, every: number, durationMs: number }} step */
+  failRequests({ fault, endpoint = '', every, durationMs }) {
+    let count = 0;
+    const { remove } = this.#couch.faults.add({
+      when: ({ path }) => path.includes(endpoint) && ++count % every === 0,
+      times: Infinity,
+      action: REQUEST_FAULTS[fault],
+    });
+    setTimeout(remove, durationMs);
+  }
+
+  /** @param {number} durationMs */
+  interrupt(durationMs) {
+    this.#network.interrupt(durationMs);
+  }
+
+  /** Bulk requests report an error for each document of the first shard. @param {number} durationMs */
+  makeShardBusy(durationMs) {
+    const database = this.database();
+    const until = Date.now() + durationMs;
+    database.busy = (id) => Date.now() < until && database.shardOf(id) === 0;
+  }
+
+  /**
+   * Makes a document unreadable for good.
+   * @param {{ id: string, failsAllRows?: boolean }} step `failsAllRows`: of a `_bulk_get` that includes it
+   */
+  damage({ id, failsAllRows }) {
+    this.#damagedIds.add(id);
+    const isInBulkGet = ({ path, bodyJSON }) =>
+      path === `/${MAIN_DATABASE}/_bulk_get` && bodyJSON.docs.some((doc) => doc.id === id);
+    const isRequestedAlone = ({ method, path }) =>
+      method === 'GET' && path === `/${MAIN_DATABASE}/${encodeURIComponent(id)}`;
+    const failRows = faults.mapJson(({ results }, { bodyJSON }) => ({
+      results: bodyJSON.docs.map((doc, index) =>
+        failsAllRows || doc.id === id ? errorRow(doc) : results[index],
+      ),
+    }));
+    // A restore may remove the document.
+    const exists = () => this.database().docs.has(id);
+    this.#couch.faults.add({
+      when: (request) =>
+        exists() && isInBulkGet(request) && !request.headers.accept?.includes('multipart'),
+      times: Infinity,
+      action: failRows,
+    });
+    this.#couch.faults.add({
+      when: (request) => exists() && (isInBulkGet(request) || isRequestedAlone(request)),
+      times: Infinity,
+      action: faults.status(500, { error: 'error', reason: 'badarg' }),
+    });
+  }
+
+  backUp() {
+    this.#backup = copyState(this.database());
+  }
+
+  /**
+   * Restarts the server with the files of the last backup, or with a new database.
+   * @param {{ isEmpty?: boolean }} step
+   * @returns {Database} the database that was replaced
+   */
+  restore({ isEmpty }) {
+    const replaced = this.database();
+    this.#restoredAt = Date.now();
+    this.#network.interrupt(0);
+    this.#couch.databases.delete(MAIN_DATABASE);
+    const database = this.#createDatabase(MAIN_DATABASE);
+    if (!isEmpty) Object.assign(database, copyState(this.#backup));
+    return replaced;
+  }
+
+  close() {
+    this.#network.close();
+  }
+
+  /** @param {string} name */
+  #createDatabase(name) {
+    const database = this.#couch.db(name);
+    database.setSecurity({ members: { names: USERS } });
+    const conditions = [];
+    if (this.#deployment.validates) conditions.push('doc.invalid');
+    if (this.#deployment.readOnly === 'validation') conditions.push(`user.name === '${READER}'`);
+    if (conditions.length > 0) {
+      const validate = `function (doc, old, user) { if (${conditions.join(' || ')}) throw { forbidden: 'not allowed' }; }`;
+      database.put({ _id: '_design/rules', validate_doc_update: validate });
+    }
+    return database;
+  }
+}
+
+/** @param {{ id: string, rev: string }} revision */
+function errorRow({ id, rev }) {
+  return { id, docs: [{ error: { id, rev, error: 'internal_fabric_error', reason: 'badarg' } }] };
+}
+
+/** What a compacted copy of a database's files contains. @param {any} database or an earlier copy */
+function copyState({ uuid, created, seqs, designIds, locals, docs }) {
+  const copies = new Map();
+  for (const [id, doc] of docs) {
+    const tree = new RevTree();
+    for (const leaf of doc.tree.leaves()) tree.add(pathOf(leaf), leaf.value);
+    copies.set(id, { ...doc, tree });
+  }
+  return { ...structuredClone({ uuid, created, seqs, designIds, locals }), docs: copies };
+}
+
+/**
+ * @param {import('node:http').IncomingMessage} request @param {import('node:http').ServerResponse} response
+ * @param {(line: string) => void} log
+ */
+function logRequest(request, response, log) {
+  const receivedAt = Date.now();
+  const { url } = request;
+  response.on('close', () => {
+    const status = response.writableEnded ? response.statusCode : 'closed';
+    log(
+      `${userOf(request)} ${request.method} ${url} (${request.headers['content-length'] ?? 0} bytes): ${status} after ${Date.now() - receivedAt} ms`,
+    );
+  });
+}

@@ -1,0 +1,87 @@
+// The writes of a scenario. They work on a PouchDB and on a database of the fake server alike. A write
+// may lose against a concurrent replication or be denied, as it may in an app.
+
+import { replicated, rev } from '../fixtures.mjs';
+import { MAX_DOCUMENT_BYTES } from './server.mjs';
+
+/** More than the smallest `revsLimit`. */
+const LONG_HISTORY_REVISIONS = 30;
+
+/** Each takes a database, the winner or `{ _id }`, and a string that is unique in the scenario. */
+const OPERATIONS = {
+  update: (db, doc, tag) => put(db, { ...doc, text: tag, invalid: false }),
+  delete: (db, { _id, _rev }) => put(db, { _id, ...(_rev && { _rev }), _deleted: true }),
+  detach: (db, { _attachments, ...doc }) => put(db, doc),
+  invalid: (db, doc, tag) => put(db, { ...doc, text: tag, invalid: true }),
+  oversize: (db, doc, tag) => put(db, { ...doc, text: tag.padEnd(MAX_DOCUMENT_BYTES * 1.2, '.') }),
+  conflict: (db, doc, tag) => putBranch(db, doc._id, historyOf(doc).slice(1), 1, { text: tag }),
+  deletedConflict: (db, doc, tag) =>
+    putBranch(db, doc._id, historyOf(doc).slice(1), 2, { text: tag, _deleted: true }),
+  longHistory: (db, doc, tag) =>
+    putBranch(db, doc._id, historyOf(doc), LONG_HISTORY_REVISIONS, { text: tag }),
+
+  /** PouchDB derives a revision from the content, so different devices can produce the same one. */
+  async recreate(db, doc) {
+    const original = { _id: doc._id, text: 'original' };
+    if (!doc._rev) await put(db, original);
+    await OPERATIONS.delete(db, await winnerOf(db, doc._id));
+    await put(db, original);
+  },
+};
+
+/** @param {any} db @param {{ id: string, operation: string }} step @param {string} tag */
+export async function edit(db, { id, operation }, tag) {
+  await OPERATIONS[operation](db, await winnerOf(db, id), tag);
+}
+
+/** @param {any} db @param {{ id: string, name: string, contentType: string, bytes: number }} step @param {string} tag */
+export async function attach(db, { id, name, contentType, bytes }, tag) {
+  const doc = await winnerOf(db, id);
+  // The pattern resembles the start of a multipart boundary, and is not valid UTF-8.
+  const data = Buffer.alloc(bytes, `${tag}\r\n--\xff`, 'latin1').toString('base64');
+  await put(db, {
+    ...doc,
+    _attachments: { ...doc._attachments, [name]: { content_type: contentType, data } },
+  });
+}
+
+/** @param {any} db @param {{ count: number, textBytes: number }} step @param {string} tag */
+export async function importDocs(db, { count, textBytes }, tag) {
+  const docs = Array.from({ length: count }, (_, index) => ({
+    _id: `${tag}-${index}`,
+    text: String(index).padEnd(textBytes, '.'),
+  }));
+  await db.bulkDocs(docs);
+}
+
+/** @param {any} db @param {string} id */
+async function winnerOf(db, id) {
+  const doc = db.adapter ? await db.get(id, { revs: true }).catch(ignoreNotFound) : db.get(id);
+  return doc && !doc._deleted ? doc : { _id: id };
+}
+
+/** @param {any} error */
+function ignoreNotFound(error) {
+  if (error.status !== 404) throw error;
+}
+
+/** @param {any} doc @returns {string[]} newest first */
+function historyOf({ _revisions }) {
+  return _revisions?.ids.map((hash, index) => `${_revisions.start - index}-${hash}`) ?? [];
+}
+
+/** @param {any} db @param {any} doc */
+function put(db, { _revisions, ...doc }) {
+  return db.bulkDocs([doc]);
+}
+
+/** @param {any} db @param {string} id @param {string[]} ancestors newest first @param {number} length @param {any} body */
+function putBranch(db, id, ancestors, length, body) {
+  const generation = parseInt(ancestors[0] ?? '0', 10) + length;
+  const revs = Array.from({ length }, (_, index) => rev(generation - index, body.text));
+  // `isUserEdit` exempts the write from `App.failWrites()`.
+  return db.bulkDocs([replicated(id, [...revs, ...ancestors], body)], {
+    new_edits: false,
+    isUserEdit: true,
+  });
+}
