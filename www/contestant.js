@@ -2,9 +2,11 @@
 //
 // Decides what the clock includes: from the first use of the URL to the end of the replication. Loading PouchDB and opening
 // the empty local database come before, describing the result after; what the plugin does to get started (its engine is
-// compiled on first use) is inside. The worker that runs stock never loads the plugin, since PouchDB.plugin() is for good.
-import { describe } from '../tools/demo/compare.mjs';
-import { failingOnce, untilQuiet } from '../tools/demo/failing.mjs';
+// compiled on first use) is inside. The worker that runs builtin never loads the plugin, since PouchDB.plugin() is for good.
+import { createFailingFetch, measurePullWithRetry } from '../tools/demo/failing.mjs';
+import { measurePull } from '../tools/doctor/runner/measure.js';
+import { handleRequest } from '../tools/doctor/runner/rpc.js';
+import { takeSnapshot } from '../tools/doctor/runner/snapshot.js';
 import { Meter } from './meter.js';
 import { RECENT, Recent } from './recent.js';
 
@@ -15,14 +17,14 @@ const LISTED_WITHIN = 150;
 
 /**
  * @typedef {{name: string, plugin: boolean}} Place
- * @typedef {{url: string, auth?: {username: string, password: string}, batchSize?: number, fails?: import('./words.js').Who}} Sync
+ * @typedef {{url: string, auth?: {username: string, password: string}, variant: import('./words.js').Who, fails?: boolean}} Sync
  * @typedef {{ms: number, docs: number, failures: number, requests: number, received: number, recent: number | null, withoutEngine: string | null}} Outcome
  * @typedef {{name?: string, status?: number, message: string}} Failure
  */
 
 /** @type {any} */
 const scope = globalThis;
-const meter = new Meter((requests) => scope.postMessage({ requests }));
+const meter = new Meter((requests) => scope.postMessage({ event: { requests } }));
 /** @type {any} */
 let PouchDB;
 /** @type {any} */
@@ -44,13 +46,13 @@ const duties = {
   },
 
   /** @param {Sync} sync @returns {Promise<Outcome>} */
-  async sync({ url, auth, batchSize, fails }) {
+  async sync({ url, auth, variant, fails }) {
     let told = 0;
     const progress = (/** @type {{docs_written: number}} */ { docs_written: docs }) => {
       const ms = meter.ms();
       if (ms - told < TELL_EVERY) return;
       told = ms;
-      scope.postMessage({ progress: { docs, ms, received: meter.received } });
+      scope.postMessage({ event: { progress: { docs, ms, received: meter.received } } });
     };
     const recent = new Recent(() => meter.ms());
     meter.start(url);
@@ -58,34 +60,29 @@ const duties = {
     const source = new PouchDB(url, {
       skip_setup: true,
       auth,
-      ...(fails && { fetch: failingOnce(PouchDB.fetch, fails) }),
+      ...(fails && { fetch: createFailingFetch(PouchDB.fetch, variant) }),
     });
     const options = {
-      ...(batchSize && { batch_size: batchSize }),
       ...(!fails && { fastSync: { first: { limit: RECENT } } }),
     };
-    /** @type {any} */
-    let replication;
-    const watch = (/** @type {any} */ begun) => {
-      replication = begun.on('change', progress).on('progress', progress);
-      recent.watch(begun);
-      return begun;
-    };
-    const result = await (fails
-      ? untilQuiet(local, source, options, watch)
-      : watch(local.replicate.from(source, options)));
-    const ms = meter.ms();
+    const measure = fails ? measurePullWithRetry : measurePull;
+    const { ms, docsWritten, writeFailures, stats } = await measure(variant, local, source, {
+      options,
+      observe(replication) {
+        replication.on('change', progress).on('progress', progress);
+        recent.watch(replication);
+      },
+    });
     await new Promise((resolve) => setTimeout(resolve, LISTED_WITHIN));
     meter.stop();
-    const stats = replication.fastSync?.stats;
     // PouchDB's count leaves out what came first.
-    const docs = fails ? result.docs_written : (stats?.docsWritten ?? result.docs_written);
-    scope.postMessage({ progress: { docs, ms, received: meter.received } });
+    const docs = fails ? docsWritten : (stats?.docsWritten ?? docsWritten);
+    scope.postMessage({ event: { progress: { docs, ms, received: meter.received } } });
     const reason = stats?.withoutEngine;
     return {
       ms,
       docs,
-      failures: result.doc_write_failures,
+      failures: writeFailures,
       requests: meter.requests,
       received: meter.received,
       recent: await recent.time(source),
@@ -93,22 +90,8 @@ const duties = {
     };
   },
 
-  /** @returns {Promise<import('../tools/demo/compare.mjs').Description>} */
-  async describe() {
-    let read = 0,
-      told = performance.now();
-    return describe({
-      changes: (/** @type {any} */ options) => local.changes(options),
-      get: (/** @type {string} */ id, /** @type {any} */ options) => {
-        read++;
-        if (performance.now() - told > TELL_EVERY) {
-          told = performance.now();
-          scope.postMessage({ described: read });
-        }
-        return local.get(id, options);
-      },
-    });
-  },
+  /** @returns {Promise<import('../tools/doctor/runner/snapshot.js').Snapshot>} */
+  describe: () => takeSnapshot(local, (described) => scope.postMessage({ event: { described } })),
 
   close: () => local.destroy(),
 };
@@ -123,13 +106,4 @@ function why(said) {
   }
 }
 
-scope.onmessage = async (
-  /** @type {MessageEvent<{duty: string, arg: any}>} */ { data: { duty, arg } },
-) => {
-  try {
-    scope.postMessage({ done: duty, result: await duties[duty](arg) });
-  } catch (error) {
-    const { name, status, message, reason } = /** @type {any} */ (error);
-    scope.postMessage({ failed: { name, status, message: reason || message || String(error) } });
-  }
-};
+scope.onmessage = ({ data }) => handleRequest(duties, data, (reply) => scope.postMessage(reply));

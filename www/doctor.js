@@ -35,7 +35,7 @@ async function run() {
   try {
     const {
       sync: {
-        fast: { url, auth },
+        plugin: { url, auth },
       },
     } = await task(new AbortController().signal);
     for (const name of ['pouchdb', 'pouchdb.indexeddb']) await load(`${name}.min.js`);
@@ -69,14 +69,14 @@ function show({ summary, findings, prediction }) {
       return item;
     }),
   );
-  const { stock, tuned, plugin } = prediction ?? {};
+  const { builtin, tuned, plugin } = prediction ?? {};
   answer.replaceChildren(
     findings.length ? list : element('p', summary),
     ...(prediction
       ? [
           element(
             'p',
-            `In this browser, a first sync takes about ${seconds(stock * 1000)} with PouchDB alone, ${seconds(tuned * 1000)} with batch_size: 1000, and ${seconds(plugin * 1000)} with pouchdb-fast-sync.`,
+            `In this browser, a first sync takes about ${seconds(builtin * 1000)} with PouchDB alone, ${seconds(tuned * 1000)} with batch_size: 1000, and ${seconds(plugin * 1000)} with pouchdb-fast-sync.`,
           ),
         ]
       : []),

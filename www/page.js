@@ -62,7 +62,7 @@ async function show(asked, signal) {
     /** @param {import('./race.js').Who} who @param {import('./race.js').Outcome} outcome */
     synced(who, outcome) {
       stage.synced(who, outcome);
-      if (who === 'stock') stage.say('Comparing the copies.');
+      if (who === 'builtin') stage.say('Comparing the copies.');
     },
   };
   /** @type {unknown} */
@@ -71,14 +71,14 @@ async function show(asked, signal) {
     ended = error;
     return undefined;
   });
-  const { stock, fast } = stage.seen;
-  const complete = stock.outcome && fast.outcome;
+  const { builtin, plugin } = stage.seen;
+  const complete = builtin.outcome && plugin.outcome;
   // What was measured is shown, even when the comparison was cancelled.
   if (ended && !(complete && ended instanceof Cancelled)) throw ended;
   if (!complete) return;
   const differ = Boolean(comparison?.differences.length);
   const changed = differ && (await asked.changed().catch(() => false));
-  const fails = Boolean(asked.sync.stock.fails);
+  const fails = Boolean(asked.sync.builtin.fails);
   stage.result(comparison, { preflights: await asked.preflights?.(), changed, fails });
   stage.say(
     fails

@@ -3,7 +3,9 @@
 //
 // Decides that no two run at once, since they would share the network, and that nothing stays behind: a worker's
 // database is deleted at its start, at its end, and when it is stopped half-way. Knows nothing of the page.
-import { differences } from '../tools/demo/compare.mjs';
+import { RpcClient } from '../tools/doctor/runner/rpc.js';
+import { runVariants } from '../tools/doctor/runner/variants.js';
+import { diffSnapshots } from '../tools/doctor/runner/snapshot.js';
 import { WHO } from './words.js';
 
 /** One tab at a time: the databases of two would have the same names. */
@@ -23,7 +25,7 @@ const PREFIX = '_pouch_';
  * @property {(who: Who, failure: import('./contestant.js').Failure) => void} failed
  * @property {(who: Who, read: number) => void} comparing documents read so far
  */
-/** @typedef {{documents: number, leaves: number, differences: import('../tools/demo/compare.mjs').Difference[]}} Comparison */
+/** @typedef {{documents: number, leaves: number, differences: import('../tools/doctor/runner/snapshot.js').Difference[]}} Comparison */
 
 export class BusyError extends Error {}
 export class Cancelled extends Error {}
@@ -52,28 +54,31 @@ async function run(job, listener, signal) {
     /** @type {Set<Who>} */
     const done = new Set();
     // The quickest first: nobody wants to look at an empty page.
-    for (const contestant of [...contestants].reverse()) {
-      const { who } = contestant;
-      try {
-        await contestant.do('open', { name: contestant.name, plugin: who === 'fast' });
-        listener.started(who);
-        listener.synced(who, await contestant.do('sync', job.sync[who]));
-        done.add(who);
-      } catch (error) {
-        if (error instanceof Cancelled) throw error;
-        listener.failed(who, /** @type {any} */ (error));
-      }
-    }
-    if (!done.has('stock') || !done.has('fast')) return undefined;
-    const [stock, fast] = [
+    await runVariants(
+      async (who) => {
+        const contestant = contestants[WHO.indexOf(who)];
+        try {
+          await contestant.do('open', { name: contestant.name, plugin: who === 'plugin' });
+          listener.started(who);
+          listener.synced(who, await contestant.do('sync', job.sync[who]));
+          done.add(who);
+        } catch (error) {
+          if (error instanceof Cancelled) throw error;
+          listener.failed(who, /** @type {any} */ (error));
+        }
+      },
+      { names: [...WHO].reverse() },
+    );
+    if (!done.has('builtin') || !done.has('plugin')) return undefined;
+    const [builtin, plugin] = [
       await contestants[0].do('describe'),
       await contestants[2].do('describe'),
     ];
-    const documents = Object.values(fast);
+    const documents = Object.values(plugin);
     return {
       documents: documents.length,
       leaves: documents.reduce((sum, { leaves }) => sum + Object.keys(leaves).length, 0),
-      differences: differences(stock, fast),
+      differences: diffSnapshots(builtin, plugin),
     };
   } finally {
     signal.removeEventListener('abort', cancel);
@@ -84,42 +89,36 @@ async function run(job, listener, signal) {
 /** A worker, as something that can be asked for one thing after the other. */
 class Contestant {
   #worker = new Worker('contestant.js');
-  /** @type {{resolve: (result: any) => void, reject: (error: unknown) => void} | undefined} */
-  #asked;
-  /** @type {unknown} */
-  #stopped;
+  #client;
 
   /** @param {Who} who @param {Listener} listener */
   constructor(who, listener) {
     this.who = who;
     this.name = `pouchdb-fast-sync-page-${who}`;
-    this.#worker.onmessage = ({ data }) => {
-      if (data.progress) listener.progress(who, data.progress);
-      else if (data.requests) listener.requests(who, data.requests);
-      else if (data.described) listener.comparing(who, data.described);
-      else if (data.failed) this.#asked?.reject(data.failed);
-      else this.#asked?.resolve(data.result);
-    };
+    this.#client = new RpcClient(
+      (request) => this.#worker.postMessage(request),
+      (event) => {
+        if (event.progress) listener.progress(who, event.progress);
+        else if (event.requests) listener.requests(who, event.requests);
+        else listener.comparing(who, event.described);
+      },
+    );
+    this.#worker.onmessage = ({ data }) => this.#client.receive(data);
     this.#worker.onerror = (event) => {
       event.preventDefault();
-      this.stop({ message: event.message || 'its script could not be loaded' });
+      this.stop(new Error(event.message || 'its script could not be loaded'));
     };
   }
 
   /** @param {string} duty @param {any} [arg] @returns {Promise<any>} */
   do(duty, arg) {
-    if (this.#stopped) return Promise.reject(this.#stopped);
-    return new Promise((resolve, reject) => {
-      this.#asked = { resolve, reject };
-      this.#worker.postMessage({ duty, arg });
-    });
+    return this.#client.call(duty, arg);
   }
 
-  /** @param {unknown} reason */
+  /** @param {Error} reason */
   stop(reason) {
-    this.#stopped ??= reason;
     this.#worker.terminate();
-    this.#asked?.reject(reason);
+    this.#client.close(reason);
   }
 
   /** Without a trace. */

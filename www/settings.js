@@ -3,7 +3,7 @@
 // Decides which of its fields are shown: those of the embedded server exist only where one stands behind the page, of which
 // a block of JSON in the page tells (serve.mjs). Nothing that is typed is kept anywhere but in the fields.
 import { lookAt, Mistake, parse } from './look.js';
-import { count, distance, TUNED } from './words.js';
+import { count, distance } from './words.js';
 
 /** @typedef {{total: number, sync: import('./race.js').Job['sync'], changed: () => Promise<boolean>, preflights?: () => Promise<Record<import('./race.js').Who, number>>}} Task */
 
@@ -94,13 +94,14 @@ async function taskOfOwn(signal) {
   };
 }
 
-/** @param {(who: import('./words.js').Who) => import('./contestant.js').Sync} sync @returns {import('./race.js').Job['sync']} */
+/** @param {(who: import('./words.js').Who) => Omit<import('./contestant.js').Sync, 'variant'>} sync @returns {import('./race.js').Job['sync']} */
 function forEach(sync) {
   const one = (/** @type {import('./words.js').Who} */ who) => ({
     ...sync(who),
-    ...(byId('fails').checked && { fails: who }),
+    variant: who,
+    ...(byId('fails').checked && { fails: true }),
   });
-  return { stock: one('stock'), tuned: { ...one('tuned'), batchSize: TUNED }, fast: one('fast') };
+  return { builtin: one('builtin'), tuned: one('tuned'), plugin: one('plugin') };
 }
 
 /** A password does not stay where it can be read. */

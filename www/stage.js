@@ -2,7 +2,7 @@
 //
 // Decides when things are drawn anew (at most four times a second), what a screen reader hears while the bars move (quarters,
 // not every batch), and that nothing empty or old is shown: drawings appear with the first figures and go when there are none.
-import { inWords } from '../tools/demo/compare.mjs';
+import { formatDifference } from '../tools/doctor/runner/snapshot.js';
 import { drawChart } from './chart.js';
 import { count, failure, many, NAMES, seconds, weight, WHO } from './words.js';
 import { drawWaterfall, KINDS } from './waterfall.js';
@@ -116,21 +116,21 @@ export class Stage {
    */
   result(comparison, { preflights, changed, fails }) {
     const {
-      stock: { outcome: stock },
+      builtin: { outcome: builtin },
       tuned: { outcome: tuned },
-      fast: { outcome: fast },
+      plugin: { outcome: plugin },
     } = this.seen;
-    if (!stock || !fast) return;
+    if (!builtin || !plugin) return;
     for (const who of WHO) if (this.seen[who].outcome) this.#finished(who);
     byId('result').hidden = false;
     byId('verdict').replaceChildren(
       ...(fails
-        ? missing(fast.docs - stock.docs)
-        : verdict({ stock: stock.ms, tuned: tuned?.ms, fast: fast.ms }, comparison)),
+        ? missing(plugin.docs - builtin.docs)
+        : verdict({ builtin: builtin.ms, tuned: tuned?.ms, plugin: plugin.ms }, comparison)),
     );
     byId('verdict').classList.toggle('bad', !fails && Boolean(comparison?.differences.length));
-    byId('aside').hidden = !fast.withoutEngine;
-    byId('aside').textContent = fast.withoutEngine === null ? '' : aside(fast.withoutEngine);
+    byId('aside').hidden = !plugin.withoutEngine;
+    byId('aside').textContent = plugin.withoutEngine === null ? '' : aside(plugin.withoutEngine);
     const each = (/** @type {(outcome: import('./race.js').Outcome, who: Who) => string} */ cell) =>
       WHO.map((who) => {
         const { outcome } = this.seen[who];
@@ -147,7 +147,7 @@ export class Stage {
       ['Requests', ...each(({ requests }) => count(requests))],
       ...(preflights ? [['Preflights', ...each((_, who) => count(preflights[who]))]] : []),
       ['Received', ...each(({ received }) => weight(received))],
-      ...(stock.failures || fast.failures
+      ...(builtin.failures || plugin.failures
         ? [['Refused by this browser', ...each(({ failures }) => count(failures))]]
         : []),
       ['Same database', same(comparison)],
@@ -183,7 +183,7 @@ export class Stage {
     );
     drawChart(
       byId('chart'),
-      { stock: seen.stock.line, tuned: seen.tuned.line, fast: seen.fast.line },
+      { builtin: seen.builtin.line, tuned: seen.tuned.line, plugin: seen.plugin.line },
       { ms, docs },
       done,
       (who) => seen[who].outcome?.recent,
@@ -257,15 +257,15 @@ const figures = (docs, requests, received) =>
 /** @returns {Record<Who, Seen>} */
 function nothing() {
   const one = () => ({ line: [], requests: [], ms: 0, quarter: 0 });
-  return { stock: one(), tuned: one(), fast: one() };
+  return { builtin: one(), tuned: one(), plugin: one() };
 }
 
-/** @param {{stock: number, tuned?: number, fast: number}} ms @param {import('./race.js').Comparison} [comparison] @returns {(Node | string)[]} */
-function verdict({ stock, tuned, fast }, comparison) {
+/** @param {{builtin: number, tuned?: number, plugin: number}} ms @param {import('./race.js').Comparison} [comparison] @returns {(Node | string)[]} */
+function verdict({ builtin, tuned, plugin }, comparison) {
   if (comparison?.differences.length) return ['The databases are not the same.'];
   const times = (/** @type {number} */ factor) => `${factor.toFixed(factor < 9.95 ? 1 : 0)}×`;
-  const big = Object.assign(document.createElement('b'), { textContent: times(stock / fast) });
-  const also = tuned ? `, and ${times(tuned / fast)} as fast as with a batch_size of 1000` : '';
+  const big = Object.assign(document.createElement('b'), { textContent: times(builtin / plugin) });
+  const also = tuned ? `, and ${times(tuned / plugin)} as fast as with a batch_size of 1000` : '';
   return [
     big,
     `as fast as PouchDB${also}. ${comparison ? 'The databases are equal.' : 'They were not compared.'}`,
@@ -297,13 +297,13 @@ function aside(why) {
     : `The plugin ran without its engine, which is slower: ${why}`;
 }
 
-/** @param {import('../tools/demo/compare.mjs').Difference[]} differences @param {boolean} [changed] */
+/** @param {import('../tools/doctor/runner/snapshot.js').Difference[]} differences @param {boolean} [changed] */
 function list(differences, changed) {
   if (!differences.length) return [];
-  const lines = differences.slice(0, SHOWN_DIFFERENCES).map(inWords);
+  const lines = differences.slice(0, SHOWN_DIFFERENCES).map(formatDifference);
   if (differences.length > lines.length)
     lines.push(`and ${count(differences.length - lines.length)} more`);
-  if (differences.every(({ kind, losing }) => kind === 'attachments' && losing))
+  if (differences.every(({ kind, isLosingLeaf }) => kind === 'attachments' && isLosingLeaf))
     lines.push('PouchDB is known to store the winner’s attachments with a losing revision.');
   if (changed) lines.push('The database changed in the meantime, which may explain differences.');
   const made = document.createElement('ul');

@@ -1,22 +1,17 @@
 // Who takes part, and how numbers and distances are put into words on the page.
 
-/** In the order of the tables. */
-export const WHO = /** @type {const} */ (['stock', 'tuned', 'fast']);
-/** @typedef {typeof WHO[number]} Who */
-/** @type {Record<Who, string>} */
-export const NAMES = { stock: 'PouchDB', tuned: 'batch_size 1000', fast: 'fast-sync' };
-/** What an informed user of PouchDB sets. */
-export const TUNED = 1000;
+import { formatKilobytes, formatMegabytes, formatSeconds } from '../tools/doctor/runner/format.js';
 
-/** @param {number} n */
-export const count = (n) => n.toLocaleString('en');
+export { formatCount as count, pluralize as many } from '../tools/doctor/runner/format.js';
+export { VARIANT_NAMES as WHO } from '../tools/doctor/runner/variants.js';
+/** @typedef {import('../tools/doctor/runner/variants.js').Variant} Who */
+/** @type {Record<Who, string>} */
+export const NAMES = { builtin: 'PouchDB', tuned: 'batch_size 1000', plugin: 'fast-sync' };
+
 /** @param {number} ms */
-export const seconds = (ms) => `${(ms / 1000).toFixed(ms < 10_000 ? 2 : 1)}\u00a0s`;
+export const seconds = (ms) => formatSeconds(ms).replace(' ', '\u00a0');
 /** @param {number} bytes */
-export const weight = (bytes) =>
-  bytes < 1e6 ? `${count(Math.round(bytes / 1000))} kB` : `${(bytes / 1e6).toFixed(1)} MB`;
-/** @param {number} n @param {string} what in the singular */
-export const many = (n, what) => `${count(n)} ${what}${n === 1 ? '' : 's'}`;
+export const weight = (bytes) => (bytes < 1e6 ? formatKilobytes(bytes) : formatMegabytes(bytes));
 
 /** Round trips from here, roughly, up to so many ms. @type {[number, string][]} */
 const DISTANCES = [

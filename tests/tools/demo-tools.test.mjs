@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { after, before, test } from 'node:test';
 import fc from 'fast-check';
-import { describe, differences, leaves } from '../../tools/demo/compare.mjs';
+import { leavesOf } from '../../tools/bench/work.mjs';
+import { diffSnapshots, takeSnapshot } from '../../tools/doctor/runner/snapshot.js';
 import { corpus } from '../../tools/demo/corpus.mjs';
 import { startDelay } from '../../tools/demo/delay.mjs';
 import { RequestCounter } from '../../tools/demo/http-count.mjs';
@@ -11,7 +12,7 @@ import { lookAt, withoutPassword } from '../../tools/demo/remote.mjs';
 import { startServer } from '../../tools/demo/server.mjs';
 import { countWire } from '../../tools/demo/wire.mjs';
 import { plan } from '../../tools/bench/options.mjs';
-import { settings } from '../support/property-settings.mjs';
+import { propertySettings } from '../support/property-settings.mjs';
 
 const require = createRequire(import.meta.url);
 const PouchDB = require('pouchdb').plugin(require('pouchdb-adapter-memory'));
@@ -69,7 +70,7 @@ test('requests are counted however the stream is cut, and bodies that look like 
         );
       },
     ),
-    settings(100),
+    propertySettings(100),
   );
 });
 
@@ -102,10 +103,11 @@ test('the corpus is the same each time, and the server keeps it as it is', async
   assert.ok(conflicts && deleted && attachments);
   const [written, remote] = [memory(), new PouchDB(`${server.url}corpus`)];
   for (const db of [written, remote]) await db.bulkDocs(docs, { new_edits: false });
-  assert.deepEqual(differences(await describe(written), await describe(remote)), []);
+  assert.deepEqual(diffSnapshots(await takeSnapshot(written), await takeSnapshot(remote)), []);
   const replicated = memory();
   await replicated.replicate.from(remote);
-  assert.deepEqual(differences(await describe(written), await describe(replicated)), []);
+  assert.deepEqual(diffSnapshots(await takeSnapshot(written), await takeSnapshot(replicated)), []);
+  const leaves = async (db) => leavesOf((await db.changes({ style: 'all_docs' })).results);
   assert.deepEqual(await leaves(written), await leaves(replicated));
 });
 
@@ -147,8 +149,10 @@ test('every kind of difference is seen', async () => {
     ],
     { new_edits: false },
   );
-  const sent = JSON.parse(JSON.stringify(await describe(found))); // as from another process: with a prototype
-  const kinds = differences(await describe(expected), sent).map(({ id, kind }) => `${id} ${kind}`);
+  const sent = JSON.parse(JSON.stringify(await takeSnapshot(found))); // as from another process: with a prototype
+  const kinds = diffSnapshots(await takeSnapshot(expected), sent).map(
+    ({ id, kind }) => `${id} ${kind}`,
+  );
   assert.deepEqual(kinds.sort(), [
     'body body',
     'constructor missing',

@@ -150,7 +150,7 @@ test('the figure is in the sentence, and the weightiest comes first', () => {
 });
 
 test('the time of a first sync is within a factor of 1.5 of what was measured', () => {
-  /** @type {[trip: number, docs: number, stock: number, tuned: number, plugin: number][]} seconds, from the README */
+  /** @type {[trip: number, docs: number, builtin: number, tuned: number, plugin: number][]} seconds, from the README */
   const measured = [
     [0, 10_000, 2.84, 1.77, 1.41],
     [45, 10_000, 30.42, 4.86, 1.75],
@@ -180,7 +180,7 @@ test('the plugin reads the feed with `seq_interval`, as no filtered one can be r
     seconds({}),
     seconds({ filter: { ms: 20_000, looked: 10_000, passed: 10_000 } }),
   ];
-  assert.ok(plain && plain.stock > 10 && plain.plugin < 3);
+  assert.ok(plain && plain.builtin > 10 && plain.plugin < 3);
   assert.ok(filtered && filtered.plugin > 10);
 });
 

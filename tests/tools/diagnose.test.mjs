@@ -6,33 +6,33 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { diagnose } from '../../tools/doctor/index.js';
 import {
-  cluster,
-  edited,
-  noKeepAlive,
-  rateLimit,
-  slowFilter,
-  slowWrites,
-  tombstones,
+  simulateCluster,
+  makeEditedDocs,
+  disableKeepAlive,
+  addRateLimit,
+  addSlowFilter,
+  delayWrites,
+  makeTombstones,
 } from '../support/degraded-servers.mjs';
 import { faults } from '../support/fake-couchdb/index.mjs';
-import { freshPouch, local } from '../support/pouchdb.mjs';
-import { notes, replicated, rev, scene } from '../support/fixtures.mjs';
+import { loadFreshPouchDB, createLocalDb } from '../support/pouchdb.mjs';
+import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../support/fixtures.mjs';
 import '../support/virtual-time.mjs';
 
-const PouchDB = freshPouch();
+const PouchDB = loadFreshPouchDB();
 
 /**
  * @param {import('node:test').TestContext} t
- * @param {Parameters<typeof scene>[1] & { ail?: (couch: any) => void, slow?: number, options?: any }} [options]
+ * @param {Parameters<typeof setupServer>[1] & { ail?: (couch: any) => void, slow?: number, options?: any }} [options]
  */
 async function diagnosed(t, { ail, slow = 0, options = {}, docs = 400, ...server } = {}) {
-  const { couch, database, url } = await scene(t, server);
-  database.bulkDocs(typeof docs === 'number' ? notes(docs) : docs, {
+  const { couch, database, url } = await setupServer(t, server);
+  database.bulkDocs(typeof docs === 'number' ? makeDocs(docs) : docs, {
     new_edits: typeof docs === 'number',
   });
   ail?.(couch);
   const diagnosis = await diagnose(remote(url), {
-    scratch: slowWrites(local(t, PouchDB), slow),
+    scratch: delayWrites(createLocalDb(t, PouchDB), slow),
     ...options,
   });
   return { diagnosis, couch, found: diagnosis.findings.map(({ id }) => id) };
@@ -43,16 +43,16 @@ const remote = (url) => new PouchDB(url, { skip_setup: true });
 
 /** @type {Record<string, Parameters<typeof diagnosed>[1]>} */
 const ailments = {
-  nodes: { ail: (couch) => cluster(couch, 60) },
-  tombstones: { docs: [...tombstones(400), ...edited(20, 1)] },
+  nodes: { ail: (couch) => simulateCluster(couch, 60) },
+  tombstones: { docs: [...makeTombstones(400), ...makeEditedDocs(20, 1)] },
   histories: {
-    docs: edited(90, 120),
+    docs: makeEditedDocs(90, 120),
     ail: (couch) =>
       couch.faults.add({ when: { path: /revs=true/ }, times: Infinity, action: faults.delay(50) }),
   },
-  filter: { ail: (couch) => slowFilter(couch, 2), options: { filter: 'app/mine' } },
-  limit: { ail: (couch) => rateLimit(couch, 4) },
-  connections: { ail: noKeepAlive, latency: 15, connectionLatency: true },
+  filter: { ail: (couch) => addSlowFilter(couch, 2), options: { filter: 'app/mine' } },
+  limit: { ail: (couch) => addRateLimit(couch, 4) },
+  connections: { ail: disableKeepAlive, latency: 15, connectionLatency: true },
   distance: { latency: 70, connectionLatency: true },
   local: { slow: 6, docs: 100 },
 };
@@ -70,10 +70,12 @@ test('a healthy one: nothing stands out, and nothing was written', async (t) => 
   assert.deepEqual(found, [], JSON.stringify(diagnosis, null, 1));
   assert.match(diagnosis.summary, /^Nothing stands out/);
   assert.deepEqual(diagnosis.skipped, []);
-  assert.equal(couch.count(), diagnosis.requests);
-  assert.ok(couch.count() <= 60, String(couch.count()));
+  assert.equal(couch.countRequests(), diagnosis.requests);
+  assert.ok(couch.countRequests() <= 60, String(couch.countRequests()));
   assert.equal(
-    couch.matching().every(({ method, url }) => method === 'GET' || /_bulk_get|_changes/.test(url)),
+    couch
+      .findRequests()
+      .every(({ method, url }) => method === 'GET' || /_bulk_get|_changes/.test(url)),
     true,
   );
 });
@@ -116,20 +118,20 @@ test('a proxy that answers in place of the server is no healthy one, and one tha
 test('large documents are not fetched again and again', async (t) => {
   const { couch } = await diagnosed(t, {
     docs: [{ _id: 'large', text: 'x'.repeat(5e6) }].map((doc) =>
-      replicated(doc._id, [rev(1, 'a')], doc),
+      makeReplicatedDoc(doc._id, [makeRev(1, 'a')], doc),
     ),
   });
-  assert.equal(couch.peak(/_bulk_get/), 1);
+  assert.equal(couch.peakConcurrency(/_bulk_get/), 1);
 });
 
 test('an empty database', async (t) => {
   const { diagnosis, couch } = await diagnosed(t, { docs: 0 });
   assert.equal(diagnosis.summary, 'The database is empty: there is nothing to sync.');
-  assert.equal(couch.count(), 1);
+  assert.equal(couch.countRequests(), 1);
 });
 
 test('what cannot be diagnosed is told in one sentence, after one request', async (t) => {
-  const { couch, url } = await scene(t, { docs: 1, users: { admin: 'secret' } });
+  const { couch, url } = await setupServer(t, { docs: 1, users: { admin: 'secret' } });
   const wrong = url.replace('//', '//admin:wrong@');
   /** @type {[string, RegExp, string][]} */
   const cases = [
@@ -148,18 +150,18 @@ test('what cannot be diagnosed is told in one sentence, after one request', asyn
   for (const [at, message, code] of cases) {
     couch.clearLog();
     await assert.rejects(diagnose(remote(at)), { message, code });
-    assert.ok(couch.count() <= 1);
+    assert.ok(couch.countRequests() <= 1);
   }
   couch.clearLog();
   // A handle that sets its database up by itself asks once, too.
   await assert.rejects(diagnose(new PouchDB(wrong)), { code: 'unauthorized' });
-  assert.equal(couch.count(), 1);
+  assert.equal(couch.countRequests(), 1);
   couch.faults.add({ when: () => true, action: faults.html(200) });
   await assert.rejects(diagnose(remote(url)), {
     message: /does not respond like a CouchDB database/,
     code: 'not_couchdb',
   });
-  await assert.rejects(diagnose(local(t, PouchDB)), TypeError);
+  await assert.rejects(diagnose(createLocalDb(t, PouchDB)), TypeError);
   const admin = remote(couch.dbUrl('db', { user: 'admin' }));
   await assert.rejects(diagnose(admin, { filter: 'app/none' }), {
     message: /^The server rejected the filter \(404\): /,
@@ -176,12 +178,12 @@ test('stopped: it concludes from what it has', async (t) => {
     if (doing === 'documents') stop.abort();
   };
   const { diagnosis, couch } = await diagnosed(t, {
-    docs: tombstones(300),
+    docs: makeTombstones(300),
     options: { signal: stop.signal, progress },
   });
   assert.deepEqual(steps, ['the network', 'the changes feed', 'documents']);
   assert.equal(diagnosis.findings[0].id, 'tombstones');
   assert.equal(diagnosis.prediction, null);
   assert.equal(diagnosis.skipped.length, 1);
-  assert.equal(couch.count(/_bulk_get/), 0);
+  assert.equal(couch.countRequests(/_bulk_get/), 0);
 });

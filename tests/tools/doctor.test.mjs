@@ -8,9 +8,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { slowFilter, tombstones } from '../support/degraded-servers.mjs';
+import { addSlowFilter, makeTombstones } from '../support/degraded-servers.mjs';
 import { faults } from '../support/fake-couchdb/index.mjs';
-import { notes, scene } from '../support/fixtures.mjs';
+import { makeDocs, setupServer } from '../support/fixtures.mjs';
 
 const bin = fileURLToPath(new URL('../../tools/doctor/bin.js', import.meta.url));
 
@@ -75,9 +75,9 @@ test('without arguments it explains itself; wrong ones are named', async () => {
 });
 
 test('diagnose: findings, prediction and figures in 80 columns, and as JSON', async (t) => {
-  const { couch, database, url } = await scene(t, { docs: 20, users: { admin: 'se%cret' } });
+  const { couch, database, url } = await setupServer(t, { docs: 20, users: { admin: 'se%cret' } });
   // A finding that does not depend on measured times. A busy machine may add others.
-  database.bulkDocs(tombstones(600), { new_edits: false });
+  database.bulkDocs(makeTombstones(600), { new_edits: false });
   const asked = url.replace('//', '//admin@');
   const { code, said, complained } = await doctor([asked], { env: { COUCH_PASSWORD: 'se%cret' } });
   assert.deepEqual([code, complained], [0, '']);
@@ -89,11 +89,11 @@ test('diagnose: findings, prediction and figures in 80 columns, and as JSON', as
   );
   assert.ok(findings.some(({ id }) => id === 'tombstones'));
   assert.equal(shown, url);
-  assert.equal(couch.matching(/^(PUT|DELETE)/).length, 0);
+  assert.equal(couch.findRequests(/^(PUT|DELETE)/).length, 0);
 });
 
 test('a wrong password is sent once, and one that is missing is asked for', async (t) => {
-  const { couch, url } = await scene(t, { docs: 1, users: { admin: 'secret' } });
+  const { couch, url } = await setupServer(t, { docs: 1, users: { admin: 'secret' } });
   for (const command of [[], ['compare'], ['sync']]) {
     couch.clearLog();
     const args = [
@@ -104,7 +104,7 @@ test('a wrong password is sent once, and one that is missing is asked for', asyn
     const { code, complained } = await doctor(args, { env: { COUCH_PASSWORD: 'wrong' } });
     assert.equal(code, 1);
     assert.match(complained, /^http:\S+ does not accept this user and password \(401\)\.\n$/);
-    assert.equal(couch.count(), 1);
+    assert.equal(couch.countRequests(), 1);
   }
   const anonymous = await doctor([url]);
   assert.match(anonymous.complained, /requires a user and password \(401\)\. .*COUCH_PASSWORD/);
@@ -115,8 +115,8 @@ test('a wrong password is sent once, and one that is missing is asked for', asyn
 });
 
 test('Ctrl-C: it concludes from what it has', async (t) => {
-  const { couch, url } = await scene(t, { docs: 200 });
-  slowFilter(couch, 20);
+  const { couch, url } = await setupServer(t, { docs: 200 });
+  addSlowFilter(couch, 20);
   const { code, said } = await doctor([url, '--filter', 'app/mine'], {
     onStart(child) {
       couch.db('db').onRequest = async ({ query }) => {
@@ -132,7 +132,7 @@ test('Ctrl-C: it concludes from what it has', async (t) => {
 });
 
 test('the address that the browser shows at a database is understood; a server that answers nothing useful is a failure', async (t) => {
-  const { couch, url } = await scene(t, { docs: 3 });
+  const { couch, url } = await setupServer(t, { docs: 3 });
   const { said } = await doctor([url.replace(/db$/, '_utils/#database/db/_all_docs'), '--json']);
   assert.equal(JSON.parse(said).url, url);
   couch.faults.add({ when: { path: /_changes/ }, times: Infinity, action: faults.html(502) });
@@ -140,12 +140,12 @@ test('the address that the browser shows at a database is understood; a server t
 });
 
 test('sync: into a folder, and on from there', async (t) => {
-  const { database, url } = await scene(t, { docs: 50 });
+  const { database, url } = await setupServer(t, { docs: 50 });
   const path = join(folder(t), 'mine', 'notes');
   const first = await doctor(['sync', url, path]);
   assert.deepEqual([first.code, first.complained], [0, '']);
   assert.match(first.said, /^50 revisions written in .* holds 50 documents\.$/m);
-  database.bulkDocs(notes(7, 100));
+  database.bulkDocs(makeDocs(7, 100));
   const { written, documents, complete } = JSON.parse(
     (await doctor(['sync', url, path, '--json'])).said,
   );
@@ -162,7 +162,7 @@ test('sync: into a folder, and on from there', async (t) => {
 });
 
 test('compare: three times, and equal', async (t) => {
-  const { url, database } = await scene(t, { docs: 60 });
+  const { url, database } = await setupServer(t, { docs: 60 });
   const { rev } = database.put({
     _id: 'gone',
     _attachments: { a: { content_type: 'text/plain', data: 'YWJj' } },

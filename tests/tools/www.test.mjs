@@ -10,7 +10,7 @@ import { startServer } from '../../tools/demo/server.mjs';
 import { buildPage } from '../../scripts/lib/page.mjs';
 import { serve, serveFolder } from '../../www/serve.mjs';
 import { waitFor } from '../support/record-events.mjs';
-import { scene } from '../support/fixtures.mjs';
+import { setupServer } from '../support/fixtures.mjs';
 import { startChromium } from '../browser/support/browsers.mjs';
 
 const screenshots = fileURLToPath(new URL('../../target/screenshots/', import.meta.url));
@@ -75,7 +75,7 @@ test('settings are used; cancelling leaves nothing; a second tab waits', async (
   await page.waitForFunction(
     `document.querySelector('#status').textContent === 'fast-sync is syncing.'`,
   );
-  await page.waitForSelector('#waterfall-fast .kind.feed');
+  await page.waitForSelector('#waterfall-plugin .kind.feed');
   await checkLayout(page, 'running');
 
   const other = await context.newPage();
@@ -89,13 +89,13 @@ test('settings are used; cancelling leaves nothing; a second tab waits', async (
   await finish(page, /^Cancelled/);
   await checkLayout(page, 'cancelled');
   assert.deepEqual(
-    await page.$$eval('#stock .figures, #tuned .figures, #fast .figures', (all) =>
+    await page.$$eval('#builtin .figures, #tuned .figures, #plugin .figures', (all) =>
       all.map((one) => one.textContent),
     ),
     ['cancelled', 'cancelled', 'cancelled'],
   );
   assert.deepEqual(
-    await page.$$eval('#result, #waterfall-stock', (all) =>
+    await page.$$eval('#result, #waterfall-builtin', (all) =>
       all.map((one) => /** @type {any} */ (one).hidden),
     ),
     [true, true],
@@ -207,7 +207,7 @@ test('a sync that fails is told, without a drawing, and gone when the next one b
 });
 
 test('one request fails: PouchDB alone loses documents, and the page says how many', async (t) => {
-  const { couch: server, url } = await scene(t, {
+  const { couch: server, url } = await setupServer(t, {
     docs: Array.from({ length: 1_000 }, (_, n) => ({ _id: `note-${n}` })),
   });
   delayStockRetry(t, server, 1_000);
@@ -218,10 +218,10 @@ test('one request fails: PouchDB alone loses documents, and the page says how ma
   await page.click('#fails');
   await page.click('#run');
   await finish(page, /^Done/);
-  const [stock, , fast] = (await figures(page)).Documents;
-  assert.equal(fast, '1,000');
+  const [builtin, , plugin] = (await figures(page)).Documents;
+  assert.equal(plugin, '1,000');
   // How many, depends on what was under way.
-  const missing = 1_000 - Number(stock);
+  const missing = 1_000 - Number(builtin);
   assert.ok(missing > 0);
   assert.match(
     await page.$eval('#verdict', text),
@@ -270,7 +270,7 @@ test('where a policy refuses WebAssembly, the page says that the plugin ran with
 });
 
 test('the doctor asks the server of the form, answers in words, and leaves nothing', async (t) => {
-  const { couch: server, url } = await scene(t, {
+  const { couch: server, url } = await setupServer(t, {
     docs: 200,
     users: { admin: 'secret' },
     latency: 90,
@@ -286,7 +286,7 @@ test('the doctor asks the server of the form, answers in words, and leaves nothi
   const report = await page.$eval('#doctor', text);
   assert.match(report, /The server is \d+ ms away/);
   assert.match(report, /In this browser, a first sync takes about/);
-  assert.equal(server.matching(/^(PUT|DELETE)/).length, 0);
+  assert.equal(server.findRequests(/^(PUT|DELETE)/).length, 0);
   await page.waitForSelector('#doctor button:enabled');
   const left = await page.evaluate(async () =>
     (await indexedDB.databases()).map(({ name }) => name),
@@ -320,18 +320,18 @@ async function open(t, url) {
  * Stock loses documents only if its failed attempt, which keeps running, writes a checkpoint before the
  * retry reads one. Its backoff is random, so the server holds the retry's first request until then.
  * @param {import('node:test').TestContext} t
- * @param {import('../support/fake-couchdb/index.mjs').Couch} server
+ * @param {import('../support/fake-couchdb/index.mjs').FakeCouchDB} server
  * @param {number} lastSeq
  */
 function delayStockRetry(t, server, lastSeq) {
   // The last one that succeeds (tools/demo/failing.mjs). The other contestants have larger pages.
   const seventhPage = () =>
     server
-      .matching(/_changes/)
+      .findRequests(/_changes/)
       .find(({ query }) => query.limit === '100' && parseInt(query.since) === 600);
   const hasLastCheckpoint = () =>
     server
-      .matching(/^PUT .*_local/)
+      .findRequests(/^PUT .*_local/)
       .some(
         ({ id, status, bodyJSON }) =>
           id > seventhPage().id && status === 201 && parseInt(bodyJSON.last_seq) === lastSeq,

@@ -9,14 +9,14 @@ const WIDTH = 760,
 
 const STYLE = `
     .ground { fill: #fbfaf7; } .ink { fill: #1c1b19; } .soft { fill: #5d594f; } .b { font-weight: 600; }
-    .stock { fill: #d98e2b; } .tuned { fill: #8474c4; } .fast { fill: #0d8a80; }
+    .builtin { fill: #d98e2b; } .tuned { fill: #8474c4; } .plugin { fill: #0d8a80; }
     @media (prefers-color-scheme: dark) {
       .ground { fill: #14171a; } .ink { fill: #eceae4; } .soft { fill: #aaa69b; }
-      .stock { fill: #d08a2e; } .tuned { fill: #8f80d6; } .fast { fill: #2ba89b; }
+      .builtin { fill: #d08a2e; } .tuned { fill: #8f80d6; } .plugin { fill: #2ba89b; }
     }`;
 
 /**
- * @param {string} title @param {{name: string, colour: 'stock' | 'tuned' | 'fast', ms: number}[]} bars
+ * @param {string} title @param {{name: string, colour: 'builtin' | 'tuned' | 'plugin', ms: number}[]} bars
  * @returns {string} SVG, for light and dark
  */
 export function chart(title, bars) {

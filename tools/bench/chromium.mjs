@@ -60,7 +60,7 @@ export async function chromiumRunner({ on, documents, plugin = PLUGIN, patience 
         await page.evaluate(
           (j, p) => /** @type {any} */ (globalThis).bench.prepare(j, p),
           { ...job, local },
-          job.runner === 'fast' ? `/plugin/${path.basename(plugin)}` : undefined,
+          job.runner === 'plugin' ? `/plugin/${path.basename(plugin)}` : undefined,
         );
         await new Promise((settled) => setTimeout(settled, SETTLED_MS));
         await start();

@@ -6,29 +6,29 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { table } from '../demo/terminal.mjs';
 import {
-  cluster,
-  edited,
-  noKeepAlive,
-  slowFilter,
-  tombstones,
+  simulateCluster,
+  makeEditedDocs,
+  disableKeepAlive,
+  addSlowFilter,
+  makeTombstones,
 } from '../../tests/support/degraded-servers.mjs';
-import { startCouch } from '../../tests/support/fake-couchdb/index.mjs';
-import { notes } from '../../tests/support/fixtures.mjs';
+import { startFakeCouchDB } from '../../tests/support/fake-couchdb/index.mjs';
+import { makeDocs } from '../../tests/support/fixtures.mjs';
 
 const ROUNDS = 3;
 const bin = fileURLToPath(new URL('../doctor/bin.js', import.meta.url));
 
 /** @type {Record<string, { docs: any[], latency?: number, ail?: (couch: any) => void, args?: string[] }>} */
 const scenes = {
-  healthy: { docs: notes(5000) },
-  distance: { docs: notes(3000), latency: 60 },
-  nodes: { docs: notes(2000), latency: 20, ail: (couch) => cluster(couch, 80) },
-  tombstones: { docs: [...tombstones(3000), ...edited(100, 1)], latency: 20 },
-  histories: { docs: edited(400, 700), latency: 20 },
-  connections: { docs: notes(3000), latency: 15, ail: noKeepAlive },
+  healthy: { docs: makeDocs(5000) },
+  distance: { docs: makeDocs(3000), latency: 60 },
+  nodes: { docs: makeDocs(2000), latency: 20, ail: (couch) => simulateCluster(couch, 80) },
+  tombstones: { docs: [...makeTombstones(3000), ...makeEditedDocs(100, 1)], latency: 20 },
+  histories: { docs: makeEditedDocs(400, 700), latency: 20 },
+  connections: { docs: makeDocs(3000), latency: 15, ail: disableKeepAlive },
   filter: {
-    docs: notes(2000),
-    ail: (couch) => slowFilter(couch, 2),
+    docs: makeDocs(2000),
+    ail: (couch) => addSlowFilter(couch, 2),
     args: ['--filter', 'app/all'],
   },
 };
@@ -76,7 +76,7 @@ if (only?.includes('://')) all.push(...(await rows('yours', only, args)));
 else {
   for (const [name, { docs, latency, ail, args: filter }] of Object.entries(scenes)) {
     if (only && name !== only) continue;
-    const couch = await startCouch({ latency, connectionLatency: true });
+    const couch = await startFakeCouchDB({ latency, connectionLatency: true });
     couch.db('db').bulkDocs(docs, { new_edits: !docs[0]._rev });
     ail?.(couch);
     all.push(...(await rows(name, couch.dbUrl('db'), filter)));

@@ -1,4 +1,4 @@
-// `npm run bench`: stock, tuned stock and the plugin, measured side by side.
+// `npm run bench`: builtin, tuned builtin and the plugin, measured side by side.
 //
 // Decides nothing but the order of things: options.mjs says what is measured, place.mjs against what, measure.mjs how, and
 // report.mjs what is made of it.
@@ -33,14 +33,14 @@ export async function main(argv) {
       console.log(USAGE);
       return 0;
     }
-    if (plan.runners.includes('fast') && !existsSync(plan.plugin ?? PLUGIN)) {
+    if (plan.runners.includes('plugin') && !existsSync(plan.plugin ?? PLUGIN)) {
       throw new UsageError(
         plan.plugin
           ? `--plugin: ${plan.plugin} does not exist`
-          : 'the plugin is not built: run `npm run build`, or measure without it: --only stock,tuned',
+          : 'the plugin is not built: run `npm run build`, or measure without it: --only builtin,tuned',
       );
     }
-    if (plan.runners.includes('fast')) plan.plugin ??= await copyOfBuild(folder);
+    if (plan.runners.includes('plugin')) plan.plugin ??= await copyOfBuild(folder);
     place = await Place.open();
     if (plan.lines || plan.waits) {
       const waits = plan.waits ? await measureWaits(place, plan) : undefined;

@@ -6,40 +6,41 @@
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
-import { CONTESTANTS, loadPouchDB } from '../demo/pouch.mjs';
-import { startLine } from '../../tests/support/fault-proxy.mjs';
+import { VARIANTS } from '../doctor/runner/variants.js';
+import { loadPouchDB } from '../demo/pouch.mjs';
+import { startFaultProxy } from '../../tests/support/fault-proxy.mjs';
 import { SETS } from './sets.mjs';
 
 const HERE = fileURLToPath(import.meta.url);
 const DOCS = 10_000;
 
-/** @type {{name: string, seconds: number, conditions: import('../../tests/support/fault-proxy.mjs').Conditions}[]} */
+/** @type {{name: string, seconds: number, conditions: import('../../tests/support/fault-proxy.mjs').NetworkConditions}[]} */
 const LINES = [
   {
     name: '250 kB/s, a break every 6 s',
     seconds: 60,
-    conditions: { bytesPerSecond: 250_000, breakEvery: 6_000 },
+    conditions: { bytesPerSecond: 250_000, resetEveryMs: 6_000 },
   },
   {
     name: '100 kB/s, a break every 8 s',
     seconds: 80,
-    conditions: { bytesPerSecond: 100_000, breakEvery: 8_000 },
+    conditions: { bytesPerSecond: 100_000, resetEveryMs: 8_000 },
   },
   {
     name: '30 kB/s, a break every 30 s',
     seconds: 90,
-    conditions: { bytesPerSecond: 30_000, breakEvery: 30_000 },
+    conditions: { bytesPerSecond: 30_000, resetEveryMs: 30_000 },
   },
   { name: '250 kB/s', seconds: 30, conditions: { bytesPerSecond: 250_000 } },
   {
     name: 'answers are cut at 60 kB',
     seconds: 30,
-    conditions: { fate: () => ({ cutAfter: 60_000 }) },
+    conditions: { responseFault: () => ({ truncateAfterBytes: 60_000 }) },
   },
   {
     name: '502 for answers above 200 kB',
     seconds: 30,
-    conditions: { fate: () => ({ refuseAbove: 200_000 }) },
+    conditions: { responseFault: () => ({ rejectAboveBytes: 200_000 }) },
   },
 ];
 /** At these parts of the time it is looked how many there are. */
@@ -54,7 +55,7 @@ export async function measureLines(place, plan) {
     `notes ${DOCS}`,
     () => /** @type {any} */ (SETS.notes.make(DOCS)),
   );
-  const runners = plan.runners.filter((name) => name in CONTESTANTS);
+  const runners = plan.runners.filter((name) => name in VARIANTS);
   const lines = [
     `| Connection | ${runners.join(' | ')} |`,
     `|---|${'---:|'.repeat(runners.length)}`,
@@ -64,7 +65,7 @@ export async function measureLines(place, plan) {
   )) {
     const cells = [];
     for (const runner of runners) {
-      const line = await startLine(place.urlOf(source, true), { latency: 20, ...conditions });
+      const line = await startFaultProxy(place.urlOf(source, true), { latency: 20, ...conditions });
       const counts = await run(runner, line.url, seconds, plan.plugin).finally(() => line.stop());
       cells.push(counts.map((count) => count.toLocaleString('en-US')).join(', '));
       console.error(`  ${name}, ${runner}: ${cells.at(-1)}`);
@@ -106,7 +107,7 @@ if (process.argv[1] === HERE) {
   process.on('message', async () => process.send?.((await db.info()).doc_count));
   process.send?.('ready');
   const replication = db.replicate.from(url, {
-    ...CONTESTANTS[/** @type {'stock'} */ (runner)].options,
+    ...VARIANTS[/** @type {'builtin'} */ (runner)].options,
     live: true,
     retry: true,
   });

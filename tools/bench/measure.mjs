@@ -5,7 +5,7 @@
 // has stopped.
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
-import { CONTESTANTS } from '../demo/pouch.mjs';
+import { runVariants, VARIANTS } from '../doctor/runner/variants.js';
 import { chromiumRunner } from './chromium.mjs';
 import { nodeRunner } from './node.mjs';
 import { SETS } from './sets.mjs';
@@ -70,10 +70,12 @@ export class Bench {
       place.delay.setRtt(row.rtt);
       place.delay.setCluster(row.cluster);
       for (let round = 1; round <= plan.rounds; round++) {
-        for (const at of runners.keys())
-          await once(runners[(at + round - 1) % runners.length], round, near);
+        await runVariants((name) => once(name, round, near), {
+          names: runners,
+          rotateBy: round - 1,
+        });
       }
-      if (near) for (const name of runners) if (name in CONTESTANTS) await once(name, 0, false);
+      if (near) for (const name of runners) if (name in VARIANTS) await once(name, 0, false);
     } finally {
       await runner.stop();
     }
@@ -103,8 +105,7 @@ export class Bench {
           target: target ? place.urlOf(target, near) : '',
           warm: warm.map((name) => (name ? place.urlOf(name, near) : '')),
           options: {
-            ...CONTESTANTS[/** @type {import('../demo/pouch.mjs').Contestant} */ (name)]?.options,
-            ...(name === 'fast' && plan.fastOptions ? { fastSync: plan.fastOptions } : {}),
+            ...(name === 'plugin' && plan.fastOptions ? { fastSync: plan.fastOptions } : {}),
           },
         },
         {

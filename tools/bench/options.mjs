@@ -13,7 +13,7 @@ export const DIRECTIONS = {
 };
 export const PLATFORMS = ['node-memory', 'node-leveldb', 'chromium-indexeddb', 'chromium-idb'];
 /** The floors write the same documents with nothing but bulkDocs: all at once, and by 1,000. */
-export const RUNNERS = ['stock', 'tuned', 'fast', 'floor', 'floor1000'];
+export const RUNNERS = ['builtin', 'tuned', 'plugin', 'floor', 'floor1000'];
 
 /**
  * @typedef {{dir: keyof typeof DIRECTIONS, set: string, docs: number, rtt: number, cluster: number, on: string}} Row

@@ -3,13 +3,14 @@
 // Decides which figure of several runs stands in the table: the median of those that ended well and equal. A runner with a
 // failed or unequal run is marked, whatever its other runs took.
 
+import { formatCount, formatSeconds } from '../doctor/runner/format.js';
+import { VARIANT_NAMES } from '../doctor/runner/variants.js';
 import { inALine as rowInALine } from './options.mjs';
 
 /** @typedef {import('./measure.mjs').Result} Result */
 /** @typedef {ReturnType<typeof summary>} Summary */
 /** @typedef {import('./measure.mjs').Measured} Measured */
 
-const CONTESTANTS = ['stock', 'tuned', 'fast'];
 /** The share of the time for which a server computes, from which on it is what bounds the run. */
 export const BOUND_FROM = 0.5;
 
@@ -43,21 +44,21 @@ export function summary({ row, runs }) {
       : undefined;
   };
   const by = Object.fromEntries(
-    ['stock', 'tuned', 'fast', 'floor', 'floor1000'].map((runner) => [runner, of(runner)]),
+    ['builtin', 'tuned', 'plugin', 'floor', 'floor1000'].map((runner) => [runner, of(runner)]),
   );
   const ratio = (/** @type {string} */ other) =>
-    by[other]?.ms && by.fast?.ms ? by[other].ms / by.fast.ms : undefined;
-  return { row, by, vsStock: ratio('stock'), vsTuned: ratio('tuned') };
+    by[other]?.ms && by.plugin?.ms ? by[other].ms / by.plugin.ms : undefined;
+  return { row, by, vsStock: ratio('builtin'), vsTuned: ratio('tuned') };
 }
 
 /** @param {Result[]} results @returns {string} */
 export function markdown(results) {
   const head = [
     '',
-    'stock',
+    'builtin',
     'tuned',
-    'fast',
-    'fast vs stock',
+    'plugin',
+    'plugin vs builtin',
     'vs tuned',
     'floor, by 1,000',
     'first 100 documents',
@@ -71,14 +72,13 @@ export function markdown(results) {
   const summaries = results.map(summary);
   const lines = summaries.map(({ row, by, vsStock, vsTuned }) => {
     const each = (/** @type {(entry: any) => string} */ cell) => {
-      const cells = CONTESTANTS.filter((name) => by[name]).map((name) => cell(by[name]));
+      const cells = VARIANT_NAMES.filter((name) => by[name]).map((name) => cell(by[name]));
       return cells.some((text) => text !== '–') ? cells.join(' / ') : '';
     };
-    const whole = (/** @type {number | undefined} */ n) =>
-      n === undefined ? '–' : Math.round(n).toLocaleString('en-US');
+    const whole = (/** @type {number | undefined} */ n) => (n === undefined ? '–' : formatCount(n));
     return [
       rowInALine(row),
-      ...CONTESTANTS.map((name) => (by[name]?.error ? `failed` : seconds(by[name]?.ms))),
+      ...VARIANT_NAMES.map((name) => (by[name]?.error ? `failed` : seconds(by[name]?.ms))),
       times(vsStock),
       times(vsTuned),
       [by.floor, by.floor1000]
@@ -100,15 +100,15 @@ export function markdown(results) {
   const kept = head.map((_, i) => i).filter((i) => i === 0 || lines.some((line) => line[i]));
   const format = (/** @type {string[]} */ cells) => `| ${kept.map((i) => cells[i]).join(' | ')} |`;
   const notes = summaries.flatMap(({ row, by }) =>
-    CONTESTANTS.filter((name) => by[name]?.error).map(
+    VARIANT_NAMES.filter((name) => by[name]?.error).map(
       (name) => `- ${rowInALine(row)}: ${name} failed: ${by[name]?.error}`,
     ),
   );
   const bound = summaries
-    .filter(({ by }) => by.fast?.serverBusy && by.fast.serverBusy > by.fast.ms * BOUND_FROM)
+    .filter(({ by }) => by.plugin?.serverBusy && by.plugin.serverBusy > by.plugin.ms * BOUND_FROM)
     .map(
       ({ row, by }) =>
-        `- ${rowInALine(row)}: bounded by the embedded server, which computed for ${seconds(by.fast?.serverBusy)} of fast's ${seconds(by.fast?.ms)}`,
+        `- ${rowInALine(row)}: bounded by the embedded server, which computed for ${seconds(by.plugin?.serverBusy)} of plugin's ${seconds(by.plugin?.ms)}`,
     );
   return [
     format(head),
@@ -156,6 +156,6 @@ export function median(values) {
 }
 
 /** @param {number | undefined} ms */
-const seconds = (ms) => (ms === undefined ? '' : `${(ms / 1000).toFixed(2)} s`);
+const seconds = (ms) => (ms === undefined ? '' : formatSeconds(ms, 2));
 /** @param {number | undefined} ratio */
 const times = (ratio) => (ratio === undefined ? '' : `${ratio.toFixed(1)}x`);

@@ -1,6 +1,6 @@
 // `node tools/bench/soak.mjs`: one attachment that is larger than anything else, with small documents around it.
 //
-// Decides nothing about speed: it shows that such a document arrives whole, what memory that takes beside stock, and when
+// Decides nothing about speed: it shows that such a document arrives whole, what memory that takes beside builtin, and when
 // the small documents behind it had come. Not in the everyday suite: it moves hundreds of MB. Each contestant runs in a
 // process of its own, as in the benchmark. It needs a real CouchDB; what is created there is deleted again.
 import { createHash } from 'node:crypto';
@@ -12,7 +12,8 @@ import os from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { CONTESTANTS, loadPouchDB } from '../demo/pouch.mjs';
+import { VARIANTS } from '../doctor/runner/variants.js';
+import { loadPouchDB } from '../demo/pouch.mjs';
 import { Place } from './place.mjs';
 
 const HERE = fileURLToPath(import.meta.url);
@@ -70,7 +71,7 @@ async function run({ contestant, url, folder, fastOptions }) {
   }
   const start = performance.now();
   const replication = db.replicate.from(url, {
-    ...CONTESTANTS[/** @type {'fast'} */ (contestant)].options,
+    ...VARIANTS[/** @type {'plugin'} */ (contestant)].options,
     ...(fastOptions ? { fastSync: fastOptions } : {}),
   });
   const { docs_written: docs } = await replication;
@@ -87,7 +88,7 @@ async function main() {
   const { values } = parseArgs({
     options: {
       mb: { type: 'string', default: '200' },
-      only: { type: 'string', default: 'stock,fast' },
+      only: { type: 'string', default: 'builtin,plugin' },
       'fast-options': { type: 'string' },
     },
   });

@@ -8,7 +8,8 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { CONTESTANTS, loadPouchDB } from '../demo/pouch.mjs';
+import { VARIANTS } from '../doctor/runner/variants.js';
+import { loadPouchDB } from '../demo/pouch.mjs';
 import { median } from './report.mjs';
 import { SETS } from './sets.mjs';
 
@@ -17,10 +18,10 @@ const RECENT = 200;
 /** The column with the option for a new device. */
 export const RECENT_FIRST = 'with `first`';
 const COLUMNS = {
-  stock: { runner: 'stock' },
+  builtin: { runner: 'builtin' },
   tuned: { runner: 'tuned' },
-  fast: { runner: 'fast' },
-  [RECENT_FIRST]: { runner: 'fast', fastSync: { first: { limit: RECENT } } },
+  plugin: { runner: 'plugin' },
+  [RECENT_FIRST]: { runner: 'plugin', fastSync: { first: { limit: RECENT } } },
 };
 
 /**
@@ -30,7 +31,7 @@ const COLUMNS = {
  */
 
 const ids = (/** @type {any[]} */ leaves) => leaves.map(({ _id }) => _id);
-const OPENING = { docs: 1000, columns: ['stock', 'tuned', 'fast'], opens: true, ids: () => [] };
+const OPENING = { docs: 1000, columns: ['builtin', 'tuned', 'plugin'], opens: true, ids: () => [] };
 /** @type {Scene[]} */
 const SCENES = [
   {
@@ -55,7 +56,7 @@ const SCENES = [
     rtt: 45,
     docs: 10_000,
     deleted: 9_900,
-    columns: ['stock', 'tuned', 'fast'],
+    columns: ['builtin', 'tuned', 'plugin'],
     ids: (leaves) => ids(leaves.filter(({ _deleted }) => !_deleted)),
   },
 ];
@@ -81,7 +82,7 @@ export async function measureWaits(place, plan) {
         const column = scene.columns[(at + round) % scene.columns.length];
         times[column].push(
           await run(place, scene, leaves, {
-            ...COLUMNS[/** @type {'fast'} */ (column)],
+            ...COLUMNS[/** @type {'plugin'} */ (column)],
             plugin: plan.plugin,
           }),
         );
@@ -170,14 +171,14 @@ if (process.argv[1] === HERE) {
   /** @type {[Job]} */
   const [{ runner, url, name, plugin, fastSync, ids: keys, enough = keys.length, all, edits }] =
     /** @type {any} */ (await once(process, 'message'));
-  const PouchDB = await loadPouchDB(/** @type {'fast'} */ (runner), plugin);
+  const PouchDB = await loadPouchDB(/** @type {'plugin'} */ (runner), plugin);
   const db = new PouchDB(name);
   await db.info();
   const start = performance.now();
   /** @type {{readable?: number, all?: number}} */
   const times = {};
   const options = {
-    ...CONTESTANTS[/** @type {'fast'} */ (runner)].options,
+    ...VARIANTS[/** @type {'plugin'} */ (runner)].options,
     ...(fastSync && { fastSync }),
   };
   const sync = db.sync(url, options);

@@ -2,11 +2,11 @@
 //
 // Decides what belongs to a run's time: everything from the first use of a URL to the end of the replication. Opening the
 // local database and filling it for a push come before, looking at the result comes after.
-import { leaves } from '../demo/compare.mjs';
+import { measureReplication } from '../doctor/runner/measure.js';
 
 /**
  * @typedef {object} Job
- * @property {string} runner  stock, tuned, fast, floor or floor1000
+ * @property {string} runner  builtin, tuned, plugin, floor or floor1000
  * @property {import('./options.mjs').Row['dir']} dir
  * @property {string} source  URL; '' for a push
  * @property {string} target  URL; '' for a pull
@@ -74,30 +74,43 @@ export class Work {
 
   /** The leaves of the local database, where there is one to look at. */
   async result() {
-    return this.local ? leaves(this.local) : undefined;
+    if (!this.local) return undefined;
+    return leavesOf((await this.local.changes({ since: 0, style: 'all_docs' })).results);
   }
 
   async replicate() {
     const { dir, source, target, options } = this.job;
-    const start = performance.now();
     /** @type {number | undefined} */
     let first;
-    const replication =
-      dir === 'remote'
-        ? this.PouchDB.replicate(source, target, options)
-        : dir === 'push'
-          ? this.local.replicate.to(target, options)
-          : dir === 'sync'
-            ? this.local.sync(source, options)
-            : this.local.replicate.from(source, options);
-    (replication.pull ?? replication).on(
-      'change',
-      (/** @type {any} */ { docs_written: written }) => {
-        if (written >= FIRST) first ??= performance.now() - start;
+    const start = (/** @type {object} */ options) => {
+      if (dir === 'remote') return this.PouchDB.replicate(source, target, options);
+      if (dir === 'push') return this.local.replicate.to(target, options);
+      return dir === 'sync'
+        ? this.local.sync(source, options)
+        : this.local.replicate.from(source, options);
+    };
+    const variant = /** @type {import('../doctor/runner/variants.js').Variant} */ (this.job.runner);
+    const { docsWritten, writeFailures, stats } = await measureReplication(variant, start, {
+      options,
+      observe(replication, elapsedMs) {
+        (replication.pull ?? replication).on('change', ({ docs_written }) => {
+          if (docs_written >= FIRST) first ??= elapsedMs();
+        });
       },
-    );
-    const result = await replication;
-    const { docs_written: docs, doc_write_failures: failures } = result.pull ?? result;
-    return { docs, failures, first, stats: replication.fastSync?.stats };
+    });
+    return { docs: docsWritten, failures: writeFailures, first, stats };
   }
+}
+
+/** The leaf revisions in a changes feed, by document ID. @param {any[]} results */
+export function leavesOf(results) {
+  return Object.fromEntries(
+    results.map(({ id, changes }) => [
+      id,
+      changes
+        .map(({ rev }) => rev)
+        .sort()
+        .join(' '),
+    ]),
+  );
 }

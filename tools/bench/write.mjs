@@ -3,6 +3,8 @@
 // Decides what is told to users, and how; every figure comes from report.mjs.
 import { readFile, writeFile } from 'node:fs/promises';
 import os from 'node:os';
+import { formatCount, formatRatio, formatSeconds } from '../doctor/runner/format.js';
+import { VARIANT_NAMES } from '../doctor/runner/variants.js';
 import { findChromium } from '../../scripts/lib/setup.mjs';
 import { output } from '../../scripts/lib/run.mjs';
 import { loadedBy } from '../../scripts/lib/sizes.mjs';
@@ -22,21 +24,20 @@ const LINES = /(<!-- lines:begin -->\n)[^]*(<!-- lines:end -->)/;
 const WAITS = /(<!-- waits:begin -->\n)[^]*(<!-- waits:end -->)/;
 const BENCHMARKS = new URL('docs/benchmarks.md', ROOT);
 const HEADS = ['PouchDB', '`batch_size: 1000`', 'with the plugin'];
-const WHO = ['stock', 'tuned', 'fast'];
 
 /** @typedef {import('./report.mjs').Summary} Summary */
 /** @typedef {{server: string, rounds: number, warm: number, args: string[]}} About */
 
 /** @param {Summary[]} summaries without a failed run @param {About} about */
 export async function writePages(summaries, about) {
-  if (!summaries.every(({ by }) => WHO.every((who) => by[who]?.ms))) {
-    console.log('Nothing was written: --write needs stock, tuned and fast.');
+  if (!summaries.every(({ by }) => VARIANT_NAMES.every((who) => by[who]?.ms))) {
+    console.log('Nothing was written: --write needs builtin, tuned and plugin.');
     return;
   }
   const [race] = summaries;
   const title = `First sync of ${inWords(race.row).what}, ${where(race)}`;
   const names = ['PouchDB', 'with batch_size 1000', 'with pouchdb-fast-sync'];
-  const colours = /** @type {const} */ (['stock', 'tuned', 'fast']);
+  const colours = /** @type {const} */ (['builtin', 'tuned', 'plugin']);
   const bars = colours.map((colour, i) => ({
     name: names[i],
     colour,
@@ -81,10 +82,10 @@ export async function writeWaits(waits) {
   const rows = waits
     .filter(({ scene }) => scene.short)
     .map(({ scene, by }) => {
-      const best = by[RECENT_FIRST] ?? by.fast;
+      const best = by[RECENT_FIRST] ?? by.plugin;
       return [
         `${scene.short}, ${scene.rtt} ms away`,
-        seconds(by.stock.readable),
+        seconds(by.builtin.readable),
         seconds(by.tuned.readable),
         seconds(best.readable),
       ];
@@ -101,7 +102,10 @@ export async function writeWaits(waits) {
 
 /** @param {RegExp} marks @param {string} told @param {string} table */
 async function writePart(marks, told, table) {
-  const named = WHO.reduce((text, who, i) => text.replace(`| ${who} |`, `| ${HEADS[i]} |`), table);
+  const named = VARIANT_NAMES.reduce(
+    (text, who, i) => text.replace(`| ${who} |`, `| ${HEADS[i]} |`),
+    table,
+  );
   await writeFile(
     BENCHMARKS,
     (await readFile(BENCHMARKS, 'utf8')).replace(
@@ -178,7 +182,7 @@ function readmeTable(summaries) {
     ['First sync of', ...HEADS],
     summaries.map((summary) => [
       `${inWords(summary.row).what}, ${where(summary)}`,
-      ...WHO.map((who) => seconds(summary.by[who]?.ms)),
+      ...VARIANT_NAMES.map((who) => seconds(summary.by[who]?.ms)),
     ]),
   );
 }
@@ -193,7 +197,7 @@ function times(summaries) {
         what,
         distance,
         local,
-        ...WHO.map((who) => seconds(summary.by[who]?.ms)),
+        ...VARIANT_NAMES.map((who) => seconds(summary.by[who]?.ms)),
         `${factor(summary.vsStock)} / ${factor(summary.vsTuned)}`,
         bound(summary),
       ];
@@ -218,11 +222,11 @@ function costs(summaries) {
     summaries.map(({ row, by }) => {
       const { what, distance, local } = inWords(row);
       const each = (/** @type {(entry: any) => string | undefined} */ cell) => {
-        const cells = WHO.map((who) => cell(by[who]));
+        const cells = VARIANT_NAMES.map((who) => cell(by[who]));
         return cells.every((text) => text === undefined) ? '' : cells.join(' / ');
       };
       const whole = (/** @type {number | undefined} */ n) =>
-        n === undefined ? undefined : Math.round(n).toLocaleString('en-US');
+        n === undefined ? undefined : formatCount(n);
       return [
         what,
         distance,
@@ -245,7 +249,7 @@ function costs(summaries) {
 
 /** What most of the plugin's time goes into. @param {Summary} summary */
 function bound({ row, by }) {
-  const ms = /** @type {number} */ (by.fast?.ms);
+  const ms = /** @type {number} */ (by.plugin?.ms);
   const writes = by.floor1000?.ms ?? by.floor?.ms;
   if (writes && writes > ms * BOUND_FROM) return `local writes (${seconds(writes)})`;
   const trip = row.rtt + row.cluster;
@@ -286,8 +290,8 @@ function table(head, rows) {
 }
 
 /** @param {number | undefined} ms */
-const seconds = (ms) => (ms === undefined ? '–' : `${(ms / 1000).toFixed(ms < 10_000 ? 2 : 1)} s`);
+const seconds = (ms) => (ms === undefined ? '–' : formatSeconds(ms));
 /** @param {number} bytes */
 const kB = (bytes) => `${(bytes / 1000).toFixed(bytes < 10_000 ? 1 : 0)} kB`;
 /** @param {number | undefined} ratio */
-const factor = (ratio) => (ratio === undefined ? '–' : ratio.toFixed(ratio < 9.95 ? 1 : 0));
+const factor = (ratio) => (ratio === undefined ? '–' : formatRatio(ratio));

@@ -1,67 +1,62 @@
-// One contestant of the demo, in a process of its own: syncs a database into a fresh one in memory, times and counts it,
-// and tells its parent how it goes and what it was left with.
-//
-// Decides what the clock includes: from the first use of the URL to the end of the replication. Loading PouchDB and opening
-// the empty local database come before, describing the result comes after. What the plugin does to get started (its
-// engine is compiled on first use) is inside.
-import { once } from 'node:events';
-import { CONTESTANTS, loadPouchDB } from './pouch.mjs';
-import { describe } from './compare.mjs';
-import { failingOnce, untilQuiet } from './failing.mjs';
+// Child process of the terminal demo. Replicates into an empty in-memory database with one variant.
+import { serveParent } from '../doctor/runner/child-process.js';
+import { measurePull } from '../doctor/runner/measure.js';
+import { takeSnapshot } from '../doctor/runner/snapshot.js';
+import { createFailingFetch, measurePullWithRetry } from './failing.mjs';
+import { loadPouchDB } from './pouch.mjs';
 import { countWire } from './wire.mjs';
 
-/** How often the parent hears of progress, in ms. */
-const TELL_EVERY = 100;
+/** Interval between progress events, in ms. */
+const PROGRESS_INTERVAL_MS = 100;
 
-/** @typedef {{contestant: import('./pouch.mjs').Contestant, url: string, skipSetup: boolean, fails: boolean}} Job */
-/** @typedef {{ms: number, docs: number, failures: number, requests: number, bytes: number, description: import('./compare.mjs').Description}} Outcome */
+/**
+ * @typedef {object} PullParams
+ * @property {import('../doctor/runner/variants.js').Variant} variant
+ * @property {string} url
+ * @property {boolean} skipSetup - Never create the remote database, even if it has been deleted
+ *   since the parent checked it.
+ * @property {boolean} injectFailure - Make one request fail.
+ */
 
-/** @param {Job} job @param {(docs: number, ms: number) => void} tell @returns {Promise<Outcome>} */
-async function run({ contestant, url, skipSetup, fails }, tell) {
-  const PouchDB = await loadPouchDB(contestant);
-  const local = new PouchDB('local', { adapter: 'memory' });
-  await local.info();
-  const counted = countWire();
-  let docs = 0;
-  const start = performance.now();
-  const clock = setInterval(() => tell(docs, performance.now() - start), TELL_EVERY);
-  const progress = (/** @type {{docs_written: number}} */ info) => {
-    docs = info.docs_written;
-  };
-  // A handle that is not set up never creates the database, should it vanish after the parent has looked.
-  const { options } = CONTESTANTS[contestant];
-  const source = new PouchDB(url, {
-    ...(skipSetup && { skip_setup: true }),
-    ...(fails && { fetch: failingOnce(PouchDB.fetch, contestant) }),
-  });
-  const watch = (/** @type {any} */ replication) =>
-    replication.on('change', progress).on('progress', progress);
-  const result = await (fails
-    ? untilQuiet(local, source, options, watch)
-    : watch(local.replicate.from(source, options)));
-  const ms = performance.now() - start;
-  clearInterval(clock);
-  const { requests, bytes } = counted();
-  tell(result.docs_written, ms);
-  process.send?.({ synced: true });
-  return {
-    ms,
-    docs: result.docs_written,
-    failures: result.doc_write_failures,
-    requests,
-    bytes,
-    description: await describe(local),
-  };
-}
+/** @typedef {{ ms: number, docs: number, requests: number, bytes: number }} PullResult */
 
-process.once('disconnect', () => process.exit(0));
-const [job] = await once(process, 'message');
-try {
-  const outcome = await run(job, (docs, ms) => void process.send?.({ docs, ms }));
-  process.send?.({ outcome }, () => process.exit(0));
-} catch (error) {
-  const { name, message, reason, status } = /** @type {any} */ (error);
-  process.send?.({ failed: [name, status, message || reason].filter(Boolean).join(': ') }, () =>
-    process.exit(1),
-  );
-}
+/** @type {PouchDB.Database} */
+let local;
+
+serveParent({
+  /**
+   * @param {PullParams} params
+   * @param {(progress: { docs: number, ms: number }) => void} emit
+   * @returns {Promise<PullResult>}
+   */
+  async pull({ variant, url, skipSetup, injectFailure }, emit) {
+    const PouchDB = await loadPouchDB(variant);
+    local = new PouchDB('local', { adapter: 'memory' });
+    await local.info();
+    const getTraffic = countWire();
+    const source = new PouchDB(url, {
+      ...(skipSetup && { skip_setup: true }),
+      ...(injectFailure && { fetch: createFailingFetch(PouchDB.fetch, variant) }),
+    });
+
+    let docs = 0;
+    const onProgress = (/** @type {{ docs_written: number }} */ info) => {
+      docs = info.docs_written;
+    };
+    /** @type {NodeJS.Timeout | undefined} */
+    let progressTimer;
+    const measure = injectFailure ? measurePullWithRetry : measurePull;
+    const { ms, docsWritten } = await measure(variant, local, source, {
+      observe(replication, elapsedMs) {
+        replication.on('change', onProgress).on('progress', onProgress);
+        progressTimer = setInterval(() => emit({ docs, ms: elapsedMs() }), PROGRESS_INTERVAL_MS);
+      },
+    }).finally(() => clearInterval(progressTimer));
+
+    emit({ docs: docsWritten, ms });
+    const { requests, bytes } = getTraffic();
+    return { ms, docs: docsWritten, requests, bytes };
+  },
+
+  snapshot: () => takeSnapshot(local),
+});

@@ -2,7 +2,7 @@
 //
 // Decides which notes there are, which of them were edited, deleted or are in conflict, and which carry an attachment; the
 // same files give the same documents, revisions included. Knows nothing of servers: it yields what `_bulk_docs` with
-// `new_edits: false` takes. Two leaves of one document never both carry attachments: stock PouchDB is known to fetch the
+// `new_edits: false` takes. Two leaves of one document never both carry attachments: builtin PouchDB is known to fetch the
 // wrong bytes for a losing one, which would show as a difference that is not ours.
 import { createHash } from 'node:crypto';
 import { readdir, readFile } from 'node:fs/promises';

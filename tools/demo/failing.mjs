@@ -1,18 +1,29 @@
-// One server error in the middle of a live sync, of the kind that every server has now and then.
-//
-// Decides which request fails, and when such a sync has done what it can.
+// Injects one server error into a live replication, to show which documents each variant loses.
+// Runs in Node and in browsers.
+import { measurePull } from '../doctor/runner/measure.js';
 
-/** Which request for changes fails: one while documents are on their way. Larger batches need fewer requests. */
-const AT = { stock: 8, tuned: 3, fast: 2 };
+/** @typedef {import('../doctor/runner/variants.js').Variant} Variant */
 
 /**
- * A `fetch` for a remote database that answers one request for changes with 500, as CouchDB does while a shard is starting.
- * @param {(url: string, init: any) => Promise<any>} fetch @param {import('./pouch.mjs').Contestant} who asks
+ * Which `_changes` request fails, counting from 1. It must be sent while documents are in flight,
+ * so the number is lower for variants that read larger pages.
  */
-export function failingOnce(fetch, who) {
-  let asked = 0;
-  return async (/** @type {string} */ url, /** @type {any} */ init) => {
-    if (!/_changes\?/.test(String(url)) || ++asked !== AT[who]) return fetch(url, init);
+const FAILING_REQUEST_NUMBER = { builtin: 8, tuned: 3, plugin: 2 };
+
+/**
+ * Wraps `fetch` so that one `_changes` request gets the 500 response that CouchDB sends while a
+ * shard is starting.
+ *
+ * @param {typeof globalThis.fetch} fetch
+ * @param {Variant} variant
+ * @returns {typeof globalThis.fetch}
+ */
+export function createFailingFetch(fetch, variant) {
+  let changesRequests = 0;
+  return async (url, init) => {
+    if (!String(url).includes('_changes?')) return fetch(url, init);
+    changesRequests++;
+    if (changesRequests !== FAILING_REQUEST_NUMBER[variant]) return fetch(url, init);
     const body = JSON.stringify({
       error: 'internal_server_error',
       reason: 'No DB shards could be opened.',
@@ -22,24 +33,27 @@ export function failingOnce(fetch, who) {
 }
 
 /**
- * Syncs until nothing more comes, then once more: a later sync would fetch what is missing, if it knew.
- * @param {any} local @param {any} source @param {object} options @param {(replication: any) => void} watch
- * @returns {Promise<any>} the result, with all leaves that are there as `docs_written`
+ * Like `measurePull`, but pulls with `live` and `retry` until caught up, and then pulls once more.
+ * The second pull shows whether a later sync recovers the documents that the first one skipped.
+ * In the result, `docsWritten` is the number of leaf revisions in `local`.
+ *
+ * @type {typeof measurePull}
  */
-export async function untilQuiet(local, source, options, watch) {
-  const replication = local.replicate.from(source, { ...options, live: true, retry: true });
-  watch(replication);
-  replication.on('paused', (/** @type {any} */ error) => {
-    if (!error) replication.cancel();
+export async function measurePullWithRetry(variant, local, source, { options, observe } = {}) {
+  const livePull = await measurePull(variant, local, source, {
+    options: { ...options, live: true, retry: true },
+    observe(replication, elapsedMs) {
+      observe?.(replication, elapsedMs);
+      replication.on('paused', (/** @type {Error | undefined} */ error) => {
+        if (!error) replication.cancel();
+      });
+    },
   });
-  const result = await replication;
-  await local.replicate.from(source, options);
+  const secondPull = await measurePull(variant, local, source, { options });
   const { results } = await local.changes({ style: 'all_docs' });
   return {
-    ...result,
-    docs_written: results.reduce(
-      (/** @type {number} */ sum, /** @type {any} */ { changes }) => sum + changes.length,
-      0,
-    ),
+    ...livePull,
+    ms: livePull.ms + secondPull.ms,
+    docsWritten: results.reduce((sum, { changes }) => sum + changes.length, 0),
   };
 }

@@ -2,16 +2,23 @@
 //
 // Decides what is shown. Without arguments it brings a server full of notes and puts it at a distance; with a URL it takes
 // the database there, of which it writes nothing but what every replication writes: its checkpoints under _local/.
-import { fork } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { differences, inWords } from './compare.mjs';
+import { withChild } from '../doctor/runner/child-process.js';
+import {
+  formatCount,
+  formatError,
+  formatMegabytes,
+  formatSeconds,
+} from '../doctor/runner/format.js';
+import { runVariants, VARIANT_NAMES } from '../doctor/runner/variants.js';
+import { diffSnapshots, formatDifference } from '../doctor/runner/snapshot.js';
 import { corpus } from './corpus.mjs';
 import { startDelay } from './delay.mjs';
-import { CONTESTANTS, PLUGIN } from './pouch.mjs';
+import { PLUGIN } from './pouch.mjs';
 import { lookAt, RemoteError, withoutPassword } from './remote.mjs';
 import { startServer } from './server.mjs';
-import { count, faster, Lines, megabytes, paint, passing, seconds, table } from './terminal.mjs';
+import { faster, Lines, paint, passing, table } from './terminal.mjs';
 
 /** A round trip between neighbouring countries, in ms. */
 const RTT = 45;
@@ -23,14 +30,17 @@ const LARGE = 500e6;
 const BOUND_FROM = 0.5;
 const SHOWN_DIFFERENCES = 10;
 
-const CONTESTANT = fileURLToPath(new URL('./contestant.mjs', import.meta.url));
+const CONTESTANT = new URL('./contestant.mjs', import.meta.url);
+const LABELS = {
+  builtin: 'PouchDB',
+  tuned: 'PouchDB (batch_size 1000)',
+  plugin: 'pouchdb-fast-sync',
+};
 
 /** @typedef {{url: string, total: number, skipSetup: boolean, serverBusy?: () => Promise<number>, changed?: () => Promise<boolean>, stop: () => Promise<void>}} Source */
-/** @typedef {(import('./contestant.mjs').Outcome & {busy?: number}) | {failed: string}} Outcome */
-/** @typedef {import('./pouch.mjs').Contestant} Contestant */
+/** @typedef {(import('./contestant.mjs').PullResult & {description: import('../doctor/runner/snapshot.js').Snapshot} & {busy?: number}) | {failed: string}} Outcome */
+/** @typedef {import('../doctor/runner/variants.js').Variant} Contestant */
 /** @typedef {Partial<Record<Contestant, Outcome>>} Outcomes */
-
-const NAMES = /** @type {Contestant[]} */ (Object.keys(CONTESTANTS));
 
 /** @param {string[]} argv @returns {Promise<number>} the exit code */
 export async function main(argv) {
@@ -51,16 +61,15 @@ npm start -- --fail     one request fails: which documents are missing afterward
   try {
     source = argv[0] ? await theirs(argv[0]) : await ours();
     const lines = new Lines(
-      NAMES.map((name) => CONTESTANTS[name].title),
+      VARIANT_NAMES.map((name) => LABELS[name]),
       source.total,
     );
-    /** @type {Outcomes} */
-    const outcomes = {};
-    for (const [at, name] of NAMES.entries())
-      outcomes[name] = await sync(name, source, fails, (change) => lines.update(at, change));
+    const outcomes = await runVariants((name) =>
+      sync(name, source, fails, (change) => lines.update(VARIANT_NAMES.indexOf(name), change)),
+    );
     if (fails) return tellMissing(outcomes);
     const winner = fastest(outcomes);
-    if (winner) lines.update(NAMES.indexOf(winner), { isWinner: true });
+    if (winner) lines.update(VARIANT_NAMES.indexOf(winner), { isWinner: true });
     return await report(outcomes, source);
   } catch (error) {
     if (!(error instanceof RemoteError)) throw error;
@@ -91,14 +100,16 @@ async function ours() {
         `the embedded server refused the notes: ${answer.status} ${await answer.text()}`,
       );
     await answer.arrayBuffer();
-    passing(`Preparing sample notes: ${count(at + docs.length)} of ${count(notes.leaves.length)}`);
+    passing(
+      `Preparing sample notes: ${formatCount(at + docs.length)} of ${formatCount(notes.leaves.length)}`,
+    );
   }
   passing('');
   delay.setRtt(RTT);
   console.log(`
-Syncing ${count(notes.notes)} notes from a small server, ${RTT} ms away, three times. Each
-time, they go into an empty database in memory. ${count(notes.edited)} of them were edited,
-${count(notes.deleted)} deleted, ${count(notes.conflicts)} are in conflict, and ${count(notes.attachments)} have an attachment.
+Syncing ${formatCount(notes.notes)} notes from a small server, ${RTT} ms away, three times. Each
+time, they go into an empty database in memory. ${formatCount(notes.edited)} of them were edited,
+${formatCount(notes.deleted)} deleted, ${formatCount(notes.conflicts)} are in conflict, and ${formatCount(notes.attachments)} have an attachment.
 `);
   return {
     url: `http://127.0.0.1:${delay.port}/notes`,
@@ -117,7 +128,7 @@ async function theirs(url) {
   const remote = await lookAt(url);
   console.log(`
 Syncing ${remote.shown}
-${count(remote.docs)} documents${remote.bytes ? `, ${megabytes(remote.bytes)}` : ''}, three times, each time into an empty database in memory.
+${formatCount(remote.docs)} documents${remote.bytes ? `, ${formatMegabytes(remote.bytes)}` : ''}, three times, each time into an empty database in memory.
 Nothing is written to your server except checkpoints (_local/ documents).
 `);
   if (remote.bytes > LARGE)
@@ -140,34 +151,33 @@ Nothing is written to your server except checkpoints (_local/ documents).
  */
 async function sync(contestant, { url, skipSetup, serverBusy }, fails, show) {
   show({ state: 'running' });
-  const busyBefore = await serverBusy?.();
-  let busyAfter;
-  const child = fork(CONTESTANT, [], { stdio: ['ignore', 'inherit', 'inherit', 'ipc'] });
-  child.send({ contestant, url, skipSetup, fails }); // not as an argument: those are public, and the URL may hold a password
-  const answer = await new Promise((resolve) => {
-    child.on('message', async (/** @type {any} */ message) => {
-      if ('docs' in message) show(message);
-      else if ('outcome' in message || 'failed' in message) resolve(message);
-      if (message.synced) busyAfter = await serverBusy?.();
-    });
-    child.once('exit', (code, signal) =>
-      resolve({ failed: `the process ended (${signal ?? code})` }),
+  try {
+    return await withChild(
+      CONTESTANT,
+      async (child) => {
+        const busyBefore = await serverBusy?.();
+        const result = await child.call('pull', {
+          variant: contestant,
+          url,
+          skipSetup,
+          injectFailure: fails,
+        });
+        const busy = serverBusy && (await serverBusy()) - busyBefore;
+        const description = await child.call('snapshot');
+        show({ state: 'done', ms: result.ms });
+        return { ...result, busy, description };
+      },
+      { onEvent: show },
     );
-  });
-  if (!answer.outcome) {
+  } catch (error) {
     show({ state: 'failed' });
-    return { failed: withoutPassword(answer.failed, url) };
+    return { failed: withoutPassword(formatError(error), url) };
   }
-  show({ state: 'done', ms: answer.outcome.ms });
-  return {
-    ...answer.outcome,
-    busy: busyAfter === undefined || busyBefore === undefined ? undefined : busyAfter - busyBefore,
-  };
 }
 
 /** @param {Outcomes} outcomes @returns {Contestant | undefined} nothing unless there is one to be faster than */
 function fastest(outcomes) {
-  const done = NAMES.flatMap((name) => {
+  const done = VARIANT_NAMES.flatMap((name) => {
     const outcome = outcomes[name];
     return outcome && 'ms' in outcome ? [{ name, ms: outcome.ms }] : [];
   });
@@ -176,12 +186,12 @@ function fastest(outcomes) {
 
 /** After a failed request. @param {Outcomes} outcomes */
 function tellMissing(outcomes) {
-  const arrived = NAMES.map((name) => /** @type {any} */ (outcomes[name]).docs ?? 0);
+  const arrived = VARIANT_NAMES.map((name) => /** @type {any} */ (outcomes[name]).docs ?? 0);
   const all = Math.max(...arrived);
-  const rows = NAMES.map((name, at) => [
-    CONTESTANTS[name].title,
-    count(arrived[at]),
-    count(all - arrived[at]),
+  const rows = VARIANT_NAMES.map((name, at) => [
+    LABELS[name],
+    formatCount(arrived[at]),
+    formatCount(all - arrived[at]),
   ]);
   console.log(`\nEach synced with live and retry. One request for changes was answered with 500.
 Afterwards, each synced once more, without a failure.\n\n${table(['', 'documents', 'missing'], rows)}`);
@@ -189,79 +199,81 @@ Afterwards, each synced once more, without a failure.\n\n${table(['', 'documents
     console.log(
       '\nNothing is missing this time: it depends on the moment of the failure. Try again.',
     );
-  return arrived[NAMES.indexOf('fast')] === all ? 0 : 1;
+  return arrived[VARIANT_NAMES.indexOf('plugin')] === all ? 0 : 1;
 }
 
 /** @param {Outcomes} outcomes @param {Source} source */
 async function report(outcomes, source) {
   const done =
-    /** @type {Partial<Record<Contestant, import('./contestant.mjs').Outcome & {busy?: number}>>} */ (
+    /** @type {Partial<Record<Contestant, import('./contestant.mjs').PullResult & {description: import('../doctor/runner/snapshot.js').Snapshot} & {busy?: number}>>} */ (
       Object.fromEntries(Object.entries(outcomes).filter(([, outcome]) => 'ms' in outcome))
     );
-  const { stock, fast } = done;
-  const found = NAMES.map((name) => {
+  const { builtin, plugin } = done;
+  const found = VARIANT_NAMES.map((name) => {
     const outcome = done[name];
     return {
       name,
-      title: CONTESTANTS[name].title,
-      list: stock && outcome && differences(stock.description, outcome.description),
+      title: LABELS[name],
+      list: builtin && outcome && diffSnapshots(builtin.description, outcome.description),
     };
   });
   const rows = found.map(({ name, title, list }) => {
     const outcome = done[name];
     if (!outcome) return [title, 'failed', '', '', ''];
     const same =
-      name === 'stock'
+      name === 'builtin'
         ? ''
         : !list
           ? 'unknown'
           : list.length
-            ? `NO, ${count(list.length)} differ`
+            ? `NO, ${formatCount(list.length)} differ`
             : 'yes';
-    return [title, seconds(outcome.ms), count(outcome.requests), megabytes(outcome.bytes), same];
+    return [
+      title,
+      formatSeconds(outcome.ms),
+      formatCount(outcome.requests),
+      formatMegabytes(outcome.bytes),
+      same,
+    ];
   });
   if (process.stdout.isTTY) console.log('');
   console.log(`${table(['', 'time', 'requests', 'traffic', 'same database'], rows)}\n`);
   for (const [name, outcome] of Object.entries(outcomes)) {
     if ('failed' in outcome)
-      console.log(
-        `${CONTESTANTS[/** @type {Contestant} */ (name)].title} failed: ${outcome.failed}`,
-      );
+      console.log(`${LABELS[/** @type {Contestant} */ (name)]} failed: ${outcome.failed}`);
   }
   const winner = fastest(outcomes);
   if (winner) {
     const ms = /** @type {any} */ (done[winner]).ms;
-    const others = NAMES.filter((name) => name !== winner && done[name]).map(
-      (name) =>
-        `${faster(/** @type {any} */ (done[name]).ms / ms)} as fast as ${CONTESTANTS[name].title}`,
+    const others = VARIANT_NAMES.filter((name) => name !== winner && done[name]).map(
+      (name) => `${faster(/** @type {any} */ (done[name]).ms / ms)} as fast as ${LABELS[name]}`,
     );
-    console.log(
-      `${paint('green', `${CONTESTANTS[winner].title} won`)}: ${others.join(',\nand ')}.`,
-    );
+    console.log(`${paint('green', `${LABELS[winner]} won`)}: ${others.join(',\nand ')}.`);
   }
   for (const { title, list } of found) if (list?.length) tellDifferences(title, list);
   if (await source.changed?.())
     console.log('The database changed in the meantime, which may explain differences.');
   if (source.serverBusy) {
-    const isBound = fast?.busy !== undefined && fast.busy > fast.ms * BOUND_FROM;
+    const isBound = plugin?.busy !== undefined && plugin.busy > plugin.ms * BOUND_FROM;
     if (isBound) console.log('The small server was the bottleneck here; a real CouchDB is faster.');
     console.log(
       '\nTry it with your own database: npm start -- URL\nSee what happens if one request fails: npm start -- --fail',
     );
   }
-  return NAMES.every((name) => done[name]) && found.every(({ list }) => list && !list.length)
+  return VARIANT_NAMES.every((name) => done[name]) &&
+    found.every(({ list }) => list && !list.length)
     ? 0
     : 1;
 }
 
-/** @param {string} title @param {import('./compare.mjs').Difference[]} list */
+/** @param {string} title @param {import('../doctor/runner/snapshot.js').Difference[]} list */
 function tellDifferences(title, list) {
   console.log(`\nDifferences between ${title} and PouchDB alone:`);
   for (const difference of list.slice(0, SHOWN_DIFFERENCES))
-    console.log(`  ${inWords(difference)}`);
+    console.log(`  ${formatDifference(difference)}`);
   if (list.length > SHOWN_DIFFERENCES)
-    console.log(`  and ${count(list.length - SHOWN_DIFFERENCES)} more`);
-  if (list.every(({ kind, losing }) => kind === 'attachments' && losing)) {
+    console.log(`  and ${formatCount(list.length - SHOWN_DIFFERENCES)} more`);
+  if (list.every(({ kind, isLosingLeaf }) => kind === 'attachments' && isLosingLeaf)) {
     console.log("  PouchDB is known to store the winner's attachments with a losing revision.");
   }
 }

@@ -2,6 +2,7 @@
 //
 // Decides widths, colours and the wording of numbers; knows nothing of what is measured. Where the output is no terminal,
 // nothing moves, and only what stays is written.
+import { formatCount, formatRatio, formatSeconds } from '../doctor/runner/format.js';
 
 /** What stands on a line beside its bar: title, documents, time, and the gaps between them. */
 const TITLE = 25,
@@ -49,7 +50,7 @@ export class Lines {
     const share = longest > 0 ? ms / Math.max(ms, longest) : docs / Math.max(1, docs, this.total);
     const full = Math.max(1, Math.round(share * width));
     const bar = '█'.repeat(full) + ' '.repeat(width - full);
-    const text = `${start} ${bar} ${count(docs).padStart(7)} docs ${seconds(ms).padStart(7)}`;
+    const text = `${start} ${bar} ${formatCount(docs).padStart(7)} docs ${formatSeconds(ms).padStart(7)}`;
     return isWinner ? paint('green', text, this.out) : text;
   }
 }
@@ -83,12 +84,5 @@ export function table(head, rows) {
   );
 }
 
-/** @param {number} n */
-export const count = (n) => n.toLocaleString('en-US');
-/** @param {number} ms */
-export const seconds = (ms) => `${(ms / 1000).toFixed(ms < 10_000 ? 2 : 1)} s`;
-/** @param {number} bytes */
-export const megabytes = (bytes) => `${(bytes / 1e6).toFixed(1)} MB`;
 /** "2.4 times", to stand before "as fast as". @param {number} ratio */
-export const faster = (ratio) =>
-  ratio < 1.05 ? 'about' : `${ratio.toFixed(ratio < 9.95 ? 1 : 0)} times`;
+export const faster = (ratio) => (ratio < 1.05 ? 'about' : `${formatRatio(ratio)} times`);

@@ -1,4 +1,4 @@
-// Counts what this process sends over HTTP and gets back, whoever sends it: node:http (stock PouchDB's client) and the
+// Counts what this process sends over HTTP and gets back, whoever sends it: node:http (builtin PouchDB's client) and the
 // global fetch (the plugin's). Decides nothing; listens on Node's diagnostics channels, which cost the run nothing to speak
 // of and work for https and for servers far away, where no proxy can stand in between.
 import { subscribe } from 'node:diagnostics_channel';

@@ -42,10 +42,10 @@ export interface Diagnosis {
   /** The most important first; empty if nothing stands out. */
   findings: Finding[];
   /**
-   * How many seconds a first sync takes with PouchDB alone (`stock`), with `batch_size: 1000` (`tuned`) and with
+   * How many seconds a first sync takes with PouchDB alone (`builtin`), with `batch_size: 1000` (`tuned`) and with
    * pouchdb-fast-sync (`plugin`). `null` if the diagnosis was stopped before it had fetched documents.
    */
-  prediction: { stock: number; tuned: number; plugin: number } | null;
+  prediction: { builtin: number; tuned: number; plugin: number } | null;
   /** All measurements, for people to read. The fields may change in any version. */
   figures: Record<string, any>;
   /** The number of requests sent. */

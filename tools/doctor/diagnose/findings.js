@@ -1,6 +1,11 @@
 // What slows a first sync down, in words. Pure: figures in, sentences out.
+import {
+  formatApproximateBytes,
+  formatCount,
+  formatMilliseconds,
+  formatPercent,
+} from '../runner/format.js';
 import { costsOf, time } from './model.js';
-import { count, ms, percent, size } from './words.js';
 
 /**
  * @typedef {import('./index.js').Figures} Figures
@@ -13,7 +18,7 @@ import { count, ms, percent, size } from './words.js';
  */
 
 // The thresholds, all of them. A cause is told from its own one on, and only if a
-// first sync would be shorter by `share` without it, for stock or for the plugin.
+// first sync would be shorter by `share` without it, for builtin or for the plugin.
 const FROM = {
   share: 0.2,
   nodes: 10, // ms that a read waits for other nodes
@@ -50,7 +55,7 @@ const causes = {
     is: (_, { nodes }) => nodes >= FROM.nodes,
     without: () => ({ nodes: 0, checkpoint: 0 }),
     say: ({ documents }, { nodes, checkpoint }) => [
-      `Reads wait for other nodes: ${count(nodes)} of ${ms(documents.ms.oneReplica.median + nodes)} per request. The nodes are about ${ms(Math.max(nodes, checkpoint))} apart.`,
+      `Reads wait for other nodes: ${formatCount(nodes)} of ${formatMilliseconds(documents.ms.oneReplica.median + nodes)} per request. The nodes are about ${formatMilliseconds(Math.max(nodes, checkpoint))} apart.`,
       'Move them into one region. Until then, `r=1` helps; pouchdb-fast-sync already uses it.',
     ],
   },
@@ -61,7 +66,7 @@ const causes = {
       return { rows: rows * living, docs: docs * living };
     },
     say: ({ database }) => [
-      `${count(database.deleted)} of ${count(database.living + database.deleted)} documents are deleted, and every new device fetches them all.`,
+      `${formatCount(database.deleted)} of ${formatCount(database.living + database.deleted)} documents are deleted, and every new device fetches them all.`,
       database.living
         ? 'Replicate the remaining ones into a new database, or purge the deleted ones.'
         : 'Start with a new database, or purge them.',
@@ -75,7 +80,7 @@ const causes = {
       write: shortWrite,
     }),
     say: ({ documents }, { write, shortWrite }) => [
-      `On average, a document has a history of ${count(documents.sample.revisions)} revisions. Writing it takes ${ms(write)} instead of ${ms(shortWrite)}.`,
+      `On average, a document has a history of ${formatCount(documents.sample.revisions)} revisions. Writing it takes ${formatMilliseconds(write)} instead of ${formatMilliseconds(shortWrite)}.`,
       'Save less often, and lower `_revs_limit` on the server. Keep it above the number of edits that a device can miss while it is offline.',
     ],
   },
@@ -83,7 +88,7 @@ const causes = {
     is: ({ feed }) => (feed?.conflicts ?? 0) >= FROM.conflicts,
     without: ({ docs }, { feed }) => ({ docs: docs / (feed?.leaves ?? 1) }),
     say: ({ feed }) => [
-      `${percent(feed.conflicts)} of the documents have conflicts, and every branch is fetched: ${feed.leaves.toFixed(1)} revisions per document.`,
+      `${formatPercent(feed.conflicts)} of the documents have conflicts, and every branch is fetched: ${feed.leaves.toFixed(1)} revisions per document.`,
       'Resolve the conflicts: delete the losing revisions.',
     ],
   },
@@ -94,8 +99,8 @@ const causes = {
     }),
     say: ({ feed }, { row }) => [
       feed.filter.isLate
-        ? `The filter is slow: after ${count(feed.filter.ms / 1000)} s, the first page of changes had still not arrived.`
-        : `The filter is slow: the server checks ${count(1000 / row)} documents per second, and ${count(feed.filter.passed)} of ${count(feed.filter.looked)} passed.`,
+        ? `The filter is slow: after ${formatCount(feed.filter.ms / 1000)} s, the first page of changes had still not arrived.`
+        : `The filter is slow: the server checks ${formatCount(1000 / row)} documents per second, and ${formatCount(feed.filter.passed)} of ${formatCount(feed.filter.looked)} passed.`,
       feed.filter.isSelector
         ? 'With one database per user, you need none.'
         : 'A `selector` is about ten times as fast as a filter function. With one database per user, you need neither.',
@@ -105,7 +110,7 @@ const causes = {
     is: ({ feed }, { row }) => feed && !feed.filter && row >= FROM.feed,
     without: () => ({ row: 0 }),
     say: ({ feed }) => [
-      `The changes feed is slow: ${ms(feed.page.low)} for ${count(feed.rows)} rows${feed.withInterval ? `, ${ms(feed.withInterval.low)} with \`seq_interval\`` : ''}.`,
+      `The changes feed is slow: ${formatMilliseconds(feed.page.low)} for ${formatCount(feed.rows)} rows${feed.withInterval ? `, ${formatMilliseconds(feed.withInterval.low)} with \`seq_interval\`` : ''}.`,
       'Fewer shards help. So does `seq_interval`, which pouchdb-fast-sync already uses.',
     ],
   },
@@ -113,7 +118,7 @@ const causes = {
     is: ({ refused }) => Boolean(refused),
     without: () => ({ allowed: Infinity }),
     say: ({ refused }) => [
-      `The server limits requests: it refused some (429) at about ${count(refused.perSecond)} per second.`,
+      `The server limits requests: it refused some (429) at about ${formatCount(refused.perSecond)} per second.`,
       'Choose a larger plan, or send fewer requests: `batch_size: 1000` with plain PouchDB, `concurrency: 1` with pouchdb-fast-sync.',
     ],
   },
@@ -129,7 +134,7 @@ const causes = {
     is: (_, { keepAlive, opening }) => !keepAlive && opening >= FROM.newConnection,
     without: () => ({ opening: 0 }),
     say: (_, { trip, opening }) => [
-      `The server closes the connection after each response. Opening a new one takes ${ms(opening)}, on top of ${ms(trip)} for the request itself.`,
+      `The server closes the connection after each response. Opening a new one takes ${formatMilliseconds(opening)}, on top of ${formatMilliseconds(trip)} for the request itself.`,
       'Turn on keep-alive, most likely in the proxy in front of CouchDB.',
     ],
   },
@@ -137,7 +142,7 @@ const causes = {
     is: (_, { trip }) => trip >= FROM.distance,
     without: () => ({ trip: 0, opening: 0 }),
     say: (_, { trip, opening, stockOpens }) => [
-      `The server is ${ms(trip)} away${stockOpens && opening > trip / 4 ? `, ${ms(trip + opening)} with a new connection` : ''}, and plain PouchDB sends one request after the other.`,
+      `The server is ${formatMilliseconds(trip)} away${stockOpens && opening > trip / 4 ? `, ${formatMilliseconds(trip + opening)} with a new connection` : ''}, and plain PouchDB sends one request after the other.`,
       'Use pouchdb-fast-sync, or at least `batch_size: 1000`.',
     ],
   },
@@ -150,7 +155,7 @@ const causes = {
       attachmentTransfer: 0,
     }),
     say: ({ documents, compressed }) => [
-      `The connection is slow: ${size(documents.bytesPerSecond)} per second, for documents of ${size(documents.sample.bytes + documents.sample.attachmentBytes)}.`,
+      `The connection is slow: ${formatApproximateBytes(documents.bytesPerSecond)} per second, for documents of ${formatApproximateBytes(documents.sample.bytes + documents.sample.attachmentBytes)}.`,
       compressed
         ? 'Sync less data: use a filter, smaller documents or fewer attachments.'
         : 'Have a proxy in front of CouchDB compress the responses (gzip). CouchDB itself cannot do it up to version 3.5.',
@@ -161,7 +166,7 @@ const causes = {
       doc - transfer - history >= FROM.server * weight(figures),
     without: ({ transfer }) => ({ doc: transfer, docAtOnce: 0 }),
     say: ({ documents, network }, { doc }) => [
-      `The server is slow: it takes ${ms(doc * documents.asked)} for ${count(documents.asked)} documents, not counting the network.`,
+      `The server is slow: it takes ${formatMilliseconds(doc * documents.asked)} for ${formatCount(documents.asked)} documents, not counting the network.`,
       parseFloat(network.version) < FETCHES_TOGETHER
         ? `CouchDB ${network.version} reads them one by one. Versions from 3.3 on are up to eight times as fast.`
         : 'Check its processor, memory and disk, and compact the database.',
@@ -172,7 +177,7 @@ const causes = {
       figures.writes && figures.writes.withoutHistory.low >= FROM.write * weight(figures),
     without: ({ write, shortWrite }) => ({ write: write - shortWrite }),
     say: (_, { shortWrite }) => [
-      `The local database is the bottleneck: it writes ${count(1000 / shortWrite)} documents per second. A faster network will not help.`,
+      `The local database is the bottleneck: it writes ${formatCount(1000 / shortWrite)} documents per second. A faster network will not help.`,
       'Check what else the device is doing, whether a `changes()` listener does a lot for each document, and the disk.',
     ],
   },
@@ -183,7 +188,7 @@ const causes = {
         FROM.attachments * (documents.sample.bytes + documents.sample.attachmentBytes),
     without: () => ({ attachments: 0, attachmentTransfer: 0 }),
     say: ({ documents: { sample } }) => [
-      `${percent(sample.attachmentBytes / (sample.bytes + sample.attachmentBytes))} of the data is attachments: ${size(sample.attachmentBytes)} per document.`,
+      `${formatPercent(sample.attachmentBytes / (sample.bytes + sample.attachmentBytes))} of the data is attachments: ${formatApproximateBytes(sample.attachmentBytes)} per document.`,
       'Store large files elsewhere, and keep only their URL in the document.',
     ],
   },
@@ -196,7 +201,7 @@ export function findings(figures) {
     .filter(([, { is }]) => is(figures, costs))
     .map(([id, { without, say }]) => {
       const remedied = { ...costs, ...without(costs, figures) };
-      const gains = [time.stock, time.plugin].map((take) => 1 - take(remedied) / take(costs));
+      const gains = [time.builtin, time.plugin].map((take) => 1 - take(remedied) / take(costs));
       const [text, advice] = say(figures, costs);
       return { id, share: Math.max(...gains), text, advice };
     });

@@ -158,7 +158,7 @@ export function conclude(url, figures, { skipped, requests }) {
           : 'Not enough was measured to draw a conclusion.')),
     findings: found,
     prediction: figures.documents
-      ? { stock: seconds('stock'), tuned: seconds('tuned'), plugin: seconds('plugin') }
+      ? { builtin: seconds('builtin'), tuned: seconds('tuned'), plugin: seconds('plugin') }
       : null,
     figures,
     requests,

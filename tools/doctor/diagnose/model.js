@@ -5,7 +5,7 @@ import { beyond } from './spread.js';
 
 /**
  * @typedef {import('./index.js').Figures} Figures
- * @typedef {'stock' | 'tuned' | 'plugin'} Who
+ * @typedef {'builtin' | 'tuned' | 'plugin'} Who
  * @typedef {object} Costs milliseconds, where nothing else is said
  * @property {number} rows of the feed
  * @property {number} docs leaves that are fetched and written
@@ -45,7 +45,7 @@ const AT_ONCE = 3,
   SINGLES_AT_ONCE = 6;
 /** What a request of the plugin aims at. The first ones are smaller. */
 const REQUEST = { docs: 400, bytes: 1e6 };
-/** What stock does around a batch, its checkpoint in the target included. */
+/** What builtin does around a batch, its checkpoint in the target included. */
 const BATCH = 6;
 /** Stock asks for each attachment by itself. */
 const ATTACHMENT = 1.7;
@@ -104,8 +104,8 @@ export function costsOf({ database, network, feed, documents, noBulkGet, writes,
 
 /** @type {Record<Who, (costs: Costs) => number>} ms of a first sync */
 export const time = {
-  stock: (costs) => stock(costs, 100),
-  tuned: (costs) => stock(costs, 1000),
+  builtin: (costs) => builtin(costs, 100),
+  tuned: (costs) => builtin(costs, 1000),
   plugin,
 };
 
@@ -114,7 +114,7 @@ export const time = {
  * Only the feed is read meanwhile.
  * @param {Costs} costs @param {number} size of a batch
  */
-function stock(costs, size) {
+function builtin(costs, size) {
   const { rows, docs, trip, opening, stockOpens, keepAlive, nodes, checkpoint } = costs;
   const request = trip + (stockOpens || !keepAlive ? opening : 0);
   const batches = Math.ceil(docs / size);

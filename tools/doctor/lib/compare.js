@@ -1,28 +1,29 @@
 // `pouchdb-doctor compare URL`: the same first sync three times, each in a process
 // of its own, since a plugin changes PouchDB for good; then the three databases.
-import { fork } from 'node:child_process';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import PouchDB from 'pouchdb';
-import { digests } from './digests.js';
+import { formatApproximateDuration, pluralize } from '../runner/format.js';
+import { withChild } from '../runner/child-process.js';
+import { diffSnapshots, takeSnapshot } from '../runner/snapshot.js';
+import { runVariants } from '../runner/variants.js';
 import { inTemporaryFolder } from './folder.js';
 import { replicationOptions } from './options.js';
 import { reach } from './remote.js';
-import { bar, counted, duration, onInterrupt, status, table } from './terminal.js';
+import { bar, onInterrupt, status, table } from './terminal.js';
 import { Told } from './told.js';
 
 /**
- * @typedef {'stock' | 'tuned' | 'plugin'} Who
- * @typedef {{ who: Who, seconds: number, differ: number }} Result `differ`: documents that stock has otherwise
+ * @typedef {'builtin' | 'tuned' | 'plugin'} Who
+ * @typedef {{ who: Who, seconds: number, differ: number }} Result `differ`: documents that builtin has otherwise
  */
 
 /** @type {Record<Who, string>} */
 const titles = {
-  stock: 'plain PouchDB',
+  builtin: 'plain PouchDB',
   tuned: 'with batch_size: 1000',
   plugin: 'with pouchdb-fast-sync',
 };
-const contestant = fileURLToPath(new URL('./contestant.js', import.meta.url));
+const contestant = new URL('./contestant.js', import.meta.url);
 
 /** @param {string[]} positionals @param {import('./options.js').Options} options */
 export async function compare([url], { json, ...rest }) {
@@ -33,9 +34,9 @@ export async function compare([url], { json, ...rest }) {
   /** @type {Result[]} */
   const results = [];
   await inTemporaryFolder(async (folder) => {
-    /** @type {Map<string, string> | undefined} */
+    /** @type {import('../runner/snapshot.js').Snapshot | undefined} */
     let expected;
-    for (const who of /** @type {Who[]} */ (Object.keys(titles))) {
+    await runVariants(async (who) => {
       const seconds = await run(
         { who, address, options, folder: join(folder, who) },
         documents,
@@ -47,9 +48,11 @@ export async function compare([url], { json, ...rest }) {
       results.push({ who, seconds, differ: differences(expected, found) });
       status();
       if (!json)
-        console.log(table([[titles[who].padEnd(titles.plugin.length), duration(seconds)]]));
-    }
-    if (!json) console.log(`\n${verdict(results, expected?.size ?? 0)}`);
+        console.log(
+          table([[titles[who].padEnd(titles.plugin.length), formatApproximateDuration(seconds)]]),
+        );
+    });
+    if (!json) console.log(`\n${verdict(results, Object.keys(expected).length)}`);
   }).catch((error) => {
     status();
     if (!json || !stop.signal.aborted) throw error;
@@ -66,10 +69,10 @@ function verdict(results, documents) {
     .filter(({ differ }) => differ > 0)
     .map(
       ({ who, differ }) =>
-        `${counted(differ, 'document')} differ between ${titles.stock} and the sync ${titles[who]}.`,
+        `${pluralize(differ, 'document')} differ between ${titles.builtin} and the sync ${titles[who]}.`,
     );
   if (lines.length === 0)
-    return `The three databases are equal: ${counted(documents, 'document')}.`;
+    return `The three databases are equal: ${pluralize(documents, 'document')}.`;
   return `${lines.join('\n')}\nDid the database change in the meantime?`;
 }
 
@@ -79,34 +82,30 @@ function verdict(results, documents) {
  * @returns {Promise<number>} seconds
  */
 async function run(job, total, signal) {
-  signal.throwIfAborted();
-  const child = fork(contestant);
-  signal.addEventListener('abort', () => child.kill());
-  child.send(job); // not as an argument: those are public
-  const answer = await new Promise((resolve) => {
-    child.on('message', (/** @type {any} */ message) => {
-      if ('written' in message) status(`${titles[job.who]}: ${bar(message.written, total)}`);
-      else resolve(message);
-    });
-    child.once('exit', () => resolve({ failed: 'its process ended' }));
-  });
-  signal.throwIfAborted();
-  if (answer.failed) throw new Told(`${titles[job.who]} failed: ${answer.failed}`);
-  return answer.seconds;
+  const { who, address, options, folder } = job;
+  const onEvent = ({ docsWritten }) => status(`${titles[who]}: ${bar(docsWritten, total)}`);
+  try {
+    const params = { variant: who, address, options, directory: folder };
+    return (
+      (await withChild(contestant, (child) => child.call('pull', params), { onEvent, signal })) /
+      1000
+    );
+  } catch (error) {
+    signal.throwIfAborted();
+    throw new Told(`${titles[who]} failed: ${error.message}`);
+  }
 }
 
 /** @param {string} folder @param {AbortSignal} signal */
 async function digestsIn(folder, signal) {
   const db = new PouchDB(folder);
   try {
-    return await digests(db, signal);
+    return await takeSnapshot(db, () => signal.throwIfAborted());
   } finally {
     await db.close();
   }
 }
 
-/** @param {Map<string, string>} expected @param {Map<string, string>} found */
 function differences(expected, found) {
-  const ids = new Set([...expected.keys(), ...found.keys()]);
-  return [...ids].filter((id) => expected.get(id) !== found.get(id)).length;
+  return new Set(diffSnapshots(expected, found).map(({ id }) => id)).size;
 }

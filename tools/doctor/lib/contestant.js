@@ -1,25 +1,35 @@
-// One of the three syncs of `compare`, in a process of its own. The clock begins
-// with the first use of the URL; loading and opening come before.
-import { once } from 'node:events';
+// Child process of `pouchdb-doctor compare`. Replicates into a LevelDB directory with one variant.
 import PouchDB from 'pouchdb';
+import { serveParent } from '../runner/child-process.js';
+import { measurePull } from '../runner/measure.js';
+import { VARIANTS } from '../runner/variants.js';
 import { open } from './remote.js';
 
-process.once('disconnect', () => process.exit());
-const [{ who, address, options, folder }] = await once(process, 'message');
-if (who === 'plugin') PouchDB.plugin((await import('pouchdb-fast-sync')).default);
-const target = new PouchDB(folder);
-await target.info();
-const began = performance.now();
-try {
-  const replication = target.replicate.from(open(address), {
-    ...options,
-    ...(who === 'tuned' && { batch_size: 1000 }),
-  });
-  replication.on('change', ({ docs_written: written }) => void process.send?.({ written }));
-  await replication;
-  const seconds = (performance.now() - began) / 1000;
-  await target.close();
-  process.send?.({ seconds }, () => process.exit());
-} catch (/** @type {any} */ error) {
-  process.send?.({ failed: error.reason ?? error.message ?? String(error) }, () => process.exit(1));
-}
+/**
+ * @typedef {object} PullParams
+ * @property {import('../runner/variants.js').Variant} variant
+ * @property {import('./remote.js').Address} address
+ * @property {object} options - Replication options.
+ * @property {string} directory - Where to create the local database.
+ */
+
+serveParent({
+  /**
+   * @param {PullParams} params
+   * @param {(progress: { docsWritten: number }) => void} emit
+   * @returns {Promise<number>} The duration in ms.
+   */
+  async pull({ variant, address, options, directory }, emit) {
+    if (VARIANTS[variant].usesPlugin) PouchDB.plugin((await import('pouchdb-fast-sync')).default);
+    const local = new PouchDB(directory);
+    await local.info();
+    const { ms } = await measurePull(variant, local, open(address), {
+      options,
+      observe(replication) {
+        replication.on('change', ({ docs_written }) => emit({ docsWritten: docs_written }));
+      },
+    });
+    await local.close();
+    return ms;
+  },
+});

@@ -1,12 +1,12 @@
 // `pouchdb-doctor URL`: the findings, how long a first sync takes, and the figures.
 import { join } from 'node:path';
 import PouchDB from 'pouchdb';
+import { formatApproximateDuration, formatCount, pluralize } from '../runner/format.js';
 import { diagnose as ask } from '../diagnose/index.js';
-import { count } from '../diagnose/words.js';
 import { inTemporaryFolder } from './folder.js';
 import { replicationOptions } from './options.js';
 import { reach } from './remote.js';
-import { bold, counted, duration, onInterrupt, status, table, wrapped } from './terminal.js';
+import { bold, onInterrupt, status, table, wrapped } from './terminal.js';
 
 /** @param {string[]} positionals @param {import('./options.js').Options} options */
 export async function diagnose([url], { json, ...rest }) {
@@ -41,12 +41,12 @@ function inWords({ url, summary, findings, prediction, figures, requests, skippe
     blocks.push(`${bold(wrapped(text, '   ', `${at + 1}. `))}\n${wrapped(advice, '   ')}`);
   }
   if (prediction) {
-    const { stock, tuned, plugin } = prediction;
+    const { builtin, tuned, plugin } = prediction;
     blocks.push(
       `With Node on this machine, a first sync takes about\n${table([
-        ['plain PouchDB', duration(stock)],
-        ['with batch_size: 1000', duration(tuned)],
-        ['with pouchdb-fast-sync', duration(plugin)],
+        ['plain PouchDB', formatApproximateDuration(builtin)],
+        ['with batch_size: 1000', formatApproximateDuration(tuned)],
+        ['with pouchdb-fast-sync', formatApproximateDuration(plugin)],
       ])}`,
     );
   }
@@ -64,12 +64,12 @@ function about({ database: { living, deleted }, network }, requests) {
       ? `CouchDB ${network.version}, `
       : 'does not identify itself as CouchDB, '
     : '';
-  return `${server}${counted(living, 'document')}, ${count(deleted)} deleted. Checked with ${counted(requests, 'request')}.`;
+  return `${server}${pluralize(living, 'document')}, ${formatCount(deleted)} deleted. Checked with ${pluralize(requests, 'request')}.`;
 }
 
 /** @param {any} figures @returns {[string, string][]} */
 function measured({ network, feed, documents, writes, compressed }) {
-  const ms = (/** @type {number} */ value) => (value < 10 ? value.toFixed(1) : count(value));
+  const ms = (/** @type {number} */ value) => (value < 10 ? value.toFixed(1) : formatCount(value));
   const range = (/** @type {any} */ spread) =>
     `${ms(spread.median)} ms (${ms(spread.low)} to ${ms(spread.high)})`;
   const yes = (/** @type {boolean | null} */ value) =>
@@ -85,7 +85,7 @@ function measured({ network, feed, documents, writes, compressed }) {
       ({ keepAlive, tls, http2 }) =>
         `keep-alive: ${yes(keepAlive)}; ${tls ? `${tls.version}, ${ms(tls.ms)} ms` : 'no TLS'}; HTTP/2: ${yes(http2)}; compression: ${yes(compressed)}`,
     ],
-    [`feed, ${counted(feed?.rows ?? 0, 'row')}`, feed?.page],
+    [`feed, ${pluralize(feed?.rows ?? 0, 'row')}`, feed?.page],
     ['  with seq_interval', feed?.withInterval],
     [`_bulk_get of ${documents?.asked}`, documents?.ms.plain],
     ['  with r=1', documents?.ms.oneReplica],
@@ -98,7 +98,7 @@ function measured({ network, feed, documents, writes, compressed }) {
         waves
           .map(
             (/** @type {any} */ wave) =>
-              `${count((wave.documents / wave.ms) * 1000)} (${wave.requests} requests)`,
+              `${formatCount((wave.documents / wave.ms) * 1000)} (${wave.requests} requests)`,
           )
           .join(', '),
     ],
@@ -106,7 +106,7 @@ function measured({ network, feed, documents, writes, compressed }) {
       'average document',
       documents?.sample,
       ({ bytes, revisions, attachments }) =>
-        `${count(bytes)} bytes; revisions: ${count(revisions)}; attachments: ${Number(attachments.toFixed(1))}; in conflict: ${Math.round(feed.conflicts * 100)}%`,
+        `${formatCount(bytes)} bytes; revisions: ${formatCount(revisions)}; attachments: ${Number(attachments.toFixed(1))}; in conflict: ${Math.round(feed.conflicts * 100)}%`,
     ],
     [
       'bandwidth',
@@ -116,7 +116,7 @@ function measured({ network, feed, documents, writes, compressed }) {
     [
       'local writes',
       writes,
-      ({ whole }) => `${count(1000 / whole.median)} documents per second (LevelDB)`,
+      ({ whole }) => `${formatCount(1000 / whole.median)} documents per second (LevelDB)`,
     ],
   ];
   return rows.flatMap(([name, value, say = range]) => (value ? [[name, say(value)]] : []));

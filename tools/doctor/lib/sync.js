@@ -3,9 +3,10 @@
 import { mkdir, readdir } from 'node:fs/promises';
 import PouchDB from 'pouchdb';
 import fastSync from 'pouchdb-fast-sync';
+import { formatApproximateDuration, pluralize } from '../runner/format.js';
 import { replicationOptions } from './options.js';
 import { reach } from './remote.js';
-import { bar, counted, duration, onInterrupt, status, wrapped } from './terminal.js';
+import { bar, onInterrupt, status, wrapped } from './terminal.js';
 import { Told } from './told.js';
 
 /** @param {string[]} positionals @param {import('./options.js').Options} options */
@@ -26,7 +27,9 @@ export async function sync([url, folder], { json, ...rest }) {
     });
     replication.on('progress', (/** @type {any} */ { total, pending, remaining }) => {
       if (total)
-        status(`${bar(total - pending, total)}${remaining ? `, ${duration(remaining)} left` : ''}`);
+        status(
+          `${bar(total - pending, total)}${remaining ? `, ${formatApproximateDuration(remaining)} left` : ''}`,
+        );
     });
     const result = await replication;
     off();
@@ -44,7 +47,7 @@ export async function sync([url, folder], { json, ...rest }) {
       );
     else {
       console.log(
-        `${counted(result.docs_written, 'revision')} written in ${duration(seconds)}; ${folder} holds ${counted(documents, 'document')}.`,
+        `${pluralize(result.docs_written, 'revision')} written in ${formatApproximateDuration(seconds)}; ${folder} holds ${pluralize(documents, 'document')}.`,
       );
       if (explained && result.docs_written > 0) console.log(wrapped(explained));
       if (stopped) console.log('Stopped. Run the same command again to continue.');

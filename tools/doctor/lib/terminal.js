@@ -1,7 +1,7 @@
 // How it speaks: 80 columns, bold on a terminal only, and what goes on in a line
 // that is written over, on stderr, so that a pipe gets the answer alone.
+import { formatCount } from '../runner/format.js';
 import { styleText } from 'node:util';
-import { count } from '../diagnose/words.js';
 
 const COLUMNS = 80;
 const BAR = 24;
@@ -30,7 +30,7 @@ export function status(text = '') {
 /** @param {number} done @param {number} total */
 export function bar(done, total) {
   const full = total ? Math.round(Math.min(1, done / total) * BAR) : 0;
-  return `${'█'.repeat(full)}${'░'.repeat(BAR - full)} ${count(done)} of ${count(total)}`;
+  return `${'█'.repeat(full)}${'░'.repeat(BAR - full)} ${formatCount(done)} of ${formatCount(total)}`;
 }
 
 /** @param {[string, string][]} rows */
@@ -39,17 +39,6 @@ export function table(rows) {
   return rows
     .map(([name, value]) => wrapped(value, ' '.repeat(width + 4), `  ${name.padEnd(width)}  `))
     .join('\n');
-}
-
-/** @param {number} value @param {string} noun */
-export const counted = (value, noun) => `${count(value)} ${noun}${value === 1 ? '' : 's'}`;
-
-/** @param {number} seconds */
-export function duration(seconds) {
-  if (seconds < 10) return `${seconds.toFixed(1)} s`;
-  if (seconds < 100) return `${Math.round(seconds)} s`;
-  const minutes = Math.round(seconds / 60);
-  return minutes < 100 ? `${minutes} min` : `${Number((minutes / 60).toFixed(1))} h`;
 }
 
 /**
