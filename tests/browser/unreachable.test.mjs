@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict';
 import { createServer, request } from 'node:http';
 import { test } from 'node:test';
-import { notes, scene } from '../support/fixtures.mjs';
+import { makeDocs, setupServer } from '../support/fixtures.mjs';
 import { inEachBrowser } from './support/browsers.mjs';
-import { startSite } from './support/page-server.mjs';
-import { openDevTools, openTab, until } from './support/harness.mjs';
+import { startPageServer } from './support/page-server.mjs';
+import { openDevTools, openTab, waitUntil } from './support/harness.mjs';
 
 /**
  * How often the browser would have asked the person for a password.
@@ -36,11 +36,11 @@ async function passwordDialogs(t, page) {
 /**
  * A site and its database behind one address, where the database wants to know who asks.
  * @param {import('node:test').TestContext} t
- * @param {import('../support/fake-couchdb/index.mjs').Couch} couch
+ * @param {import('../support/fake-couchdb/index.mjs').FakeCouchDB} couch
  * @param {(headers: import('node:http').IncomingHttpHeaders) => boolean} isKnown
  */
 async function sameSite(t, couch, isKnown) {
-  const site = await startSite();
+  const site = await startPageServer();
   /** @type {string[]} */
   const refused = [];
   const server = createServer((incoming, response) => {
@@ -83,14 +83,14 @@ inEachBrowser((kind) => {
       [true, undefined],
     ];
     for (const [cors, code] of settings) {
-      const { couch, url } = await scene(t, { docs: 1, cors, users: { anna: 'secret' } });
+      const { couch, url } = await setupServer(t, { docs: 1, cors, users: { anna: 'secret' } });
       const options = { headers: { authorization: `Basic ${btoa('anna:secret')}` } };
       const reason = await tab.call('whyUnreachable', url, options);
       assert.equal(reason?.code, code, JSON.stringify(cors));
       if (reason)
         assert.match(reason.message, new RegExp(`origins = ${origin}, credentials = true`));
-      assert.ok(couch.matching(/^GET/).length <= 3);
-      assert.deepEqual(await tab.call('inWorker', 'whyUnreachable', [url, options]), reason);
+      assert.ok(couch.findRequests(/^GET/).length <= 3);
+      assert.deepEqual(await tab.call('callInWorker', 'whyUnreachable', [url, options]), reason);
     }
     // Not the port of a stopped server, which another test file may get next.
     assert.equal(
@@ -100,21 +100,21 @@ inEachBrowser((kind) => {
   });
 
   test(`${kind.name}: a sync says so too, on a device that was in step before`, async (t) => {
-    const { couch, url } = await scene(t, { docs: 5 });
+    const { couch, url } = await setupServer(t, { docs: 5 });
     const tab = await openTab(t, kind);
-    await tab.call('open', 'fast', kind.adapters[0]);
-    assert.equal((await tab.call('run', 'fast', 'sync', url)).error, undefined);
+    await tab.call('open', 'plugin', kind.adapters[0]);
+    assert.equal((await tab.call('replicate', 'plugin', 'sync', url)).error, undefined);
     await tab.page.goto(await tab.page.evaluate(() => globalThis.location.href));
     couch.cors = null;
-    await tab.call('open', 'fast', kind.adapters[0]);
+    await tab.call('open', 'plugin', kind.adapters[0]);
     for (const how of ['pull', 'push'])
-      assert.equal((await tab.call('run', 'fast', how, url)).error.code, 'fast_sync_cors');
+      assert.equal((await tab.call('replicate', 'plugin', how, url)).error.code, 'fast_sync_cors');
   });
 
   test(`${kind.name}: names the page's own policy`, async (t) => {
-    const { url } = await scene(t, { docs: 1 });
+    const { url } = await setupServer(t, { docs: 1 });
     const { code, message } = await (
-      await openTab(t, kind, { policy: "connect-src 'self'" })
+      await openTab(t, kind, { contentSecurityPolicy: "connect-src 'self'" })
     ).call('whyUnreachable', url);
     assert.equal(code, 'fast_sync_blocked');
     assert.match(message, /connect-src/);
@@ -152,7 +152,7 @@ inEachBrowser((kind) => {
   });
 
   test(`${kind.name}: nor when the network is back, on the page's own site, where every request needs a password`, async (t) => {
-    const { couch, database } = await scene(t, {
+    const { couch, database } = await setupServer(t, {
       docs: 5,
       users: { anna: { password: 'secret', roles: ['_admin'] } },
     });
@@ -162,23 +162,26 @@ inEachBrowser((kind) => {
     const tab = await openTab(t, kind);
     await tab.page.goto(url);
     const dialogs = await passwordDialogs(t, tab.page);
-    await tab.call('open', 'fast', 'idb');
+    await tab.call('open', 'plugin', 'idb');
     await tab.call(
-      'begin',
-      'fast',
+      'startReplication',
+      'plugin',
       'sync',
       `${url}/db`,
       { live: true, retry: true },
       { auth: { username: 'anna', password: 'secret' } },
     );
     for (const count of [5, 6, 7]) {
-      await until(`${count} documents`, async () => (await tab.call('count', 'fast')) === count);
+      await waitUntil(
+        `${count} documents`,
+        async () => (await tab.call('docCount', 'plugin')) === count,
+      );
       await tab.page.evaluate(() => {
         globalThis.dispatchEvent(new Event('online'));
       });
-      database.bulkDocs(notes(1, 100 + count));
+      database.bulkDocs(makeDocs(1, 100 + count));
     }
-    await until('the last document', async () => (await tab.call('count', 'fast')) === 8);
+    await waitUntil('the last document', async () => (await tab.call('docCount', 'plugin')) === 8);
     assert.equal(dialogs.count, 0);
     await tab.page.evaluate((at) => fetch(at).catch(() => {}), `${url}/db`);
     assert.equal(dialogs.count, 1);
@@ -186,7 +189,7 @@ inEachBrowser((kind) => {
   });
 
   test(`${kind.name}: after the session has expired, only what a sync asks anyway makes the browser ask`, async (t) => {
-    const { couch } = await scene(t, {
+    const { couch } = await setupServer(t, {
       docs: 5,
       users: { anna: { password: 'secret', roles: ['_admin'] } },
     });
@@ -197,24 +200,26 @@ inEachBrowser((kind) => {
     await tab.page.goto(url);
     const dialogs = await passwordDialogs(t, tab.page);
     await tab.call('logIn', url, 'anna', 'secret');
-    await tab.call('open', 'fast', 'idb');
+    await tab.call('open', 'plugin', 'idb');
     // The second sync passes the pulled documents, so that the live one has no checkpoint to write.
     for (const written of [5, 0])
       assert.equal(
-        (await tab.call('run', 'fast', 'sync', `${url}/db`)).result?.docs_written,
+        (await tab.call('replicate', 'plugin', 'sync', `${url}/db`)).result?.docs_written,
         written,
       );
-    await tab.call('begin', 'fast', 'sync', `${url}/db`, { live: true, retry: true });
-    await until(
+    await tab.call('startReplication', 'plugin', 'sync', `${url}/db`, { live: true, retry: true });
+    await waitUntil(
       'both directions to be idle',
-      async () => (await tab.call('state', 'fast')) === 'up-to-date' && couch.count(/longpoll/) > 0,
+      async () =>
+        (await tab.call('syncState', 'plugin')) === 'up-to-date' &&
+        couch.countRequests(/longpoll/) > 0,
     );
     assert.equal(dialogs.count, 0);
     couch.auth.expireSessions();
     await tab.page.evaluate(() => {
       globalThis.dispatchEvent(new Event('online'));
     });
-    assert.equal((await tab.call('end', 'fast')).error?.status, 401);
+    assert.equal((await tab.call('awaitReplication', 'plugin')).error?.status, 401);
     assert.ok(dialogs.count > 0);
     assert.equal(dialogs.count, refused.filter((asked) => asked.startsWith('GET')).length);
     assert.ok(dialogs.count <= 3, refused.join('\n'));

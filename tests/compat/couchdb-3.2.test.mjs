@@ -9,11 +9,11 @@ import { installCondaPackage } from '../../scripts/lib/conda.mjs';
 import { startCouchDB } from '../../scripts/lib/couchdb.mjs';
 import { filesOf } from '../../scripts/lib/files.mjs';
 import { root } from '../../scripts/lib/run.mjs';
-import { optional } from './support/tools.mjs';
+import { optionalTool } from './support/tools.mjs';
 
 const VERSION = '3.2.2';
 
-const { skip } = await optional(installCondaPackage('couchdb', VERSION));
+const { skip } = await optionalTool(installCondaPackage('couchdb', VERSION));
 const couchdb = skip ? undefined : await startCouchDB({ version: VERSION });
 after(() => couchdb?.stop());
 

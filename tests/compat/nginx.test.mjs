@@ -9,13 +9,13 @@ import { startNginx } from './support/nginx.mjs';
 import {
   assertRoundTrip,
   chromiumClient,
-  NOTES,
+  SMALL_DOCS,
   processClient,
   WASM_MODES,
 } from './support/round-trip.mjs';
-import { optional, skipUnlessCI } from './support/tools.mjs';
+import { optionalTool, skipUnlessCI } from './support/tools.mjs';
 
-const { tool: prefix, skip } = await optional(installCondaPackage('nginx', '1.30'));
+const { tool: prefix, skip } = await optionalTool(installCondaPackage('nginx', '1.30'));
 const skipChromium = !findBrowser('chromium') && skipUnlessCI(missingBrowserMessage('chromium'));
 const base = { prefix, upstream: server.url };
 const nodeClient = processClient(process.execPath);
@@ -47,7 +47,12 @@ for (const [mode, useWasm] of WASM_MODES) {
 
   test(`a body limit, ${mode}`, { skip }, async (t) => {
     const nginx = await startNginx(t, { ...base, bodyLimit: '32k' });
-    await assertRoundTrip(t, { client: nodeClient, useWasm, serverUrl: nginx.url, docs: NOTES });
+    await assertRoundTrip(t, {
+      client: nodeClient,
+      useWasm,
+      serverUrl: nginx.url,
+      docs: SMALL_DOCS,
+    });
     assertLimitReached(nginx);
   });
 
@@ -73,7 +78,7 @@ for (const [mode, useWasm] of WASM_MODES) {
         client: chromiumClient,
         useWasm,
         serverUrl: nginx.url,
-        docs: NOTES,
+        docs: SMALL_DOCS,
       });
       assertHttp2(nginx);
       assertLimitReached(nginx);

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { installCondaPackage } from '../../scripts/lib/conda.mjs';
 import { assertRoundTrip, processClient, WASM_MODES } from './support/round-trip.mjs';
-import { optional } from './support/tools.mjs';
+import { optionalTool } from './support/tools.mjs';
 
 /** The two newest LTS lines of Node, and Bun. */
 const RUNTIMES = [
@@ -18,7 +18,7 @@ const installed = [];
 for (const runtime of RUNTIMES) {
   installed.push({
     ...runtime,
-    ...(await optional(installCondaPackage(runtime.name, runtime.version))),
+    ...(await optionalTool(installCondaPackage(runtime.name, runtime.version))),
   });
 }
 

@@ -11,7 +11,7 @@ import { inspect } from 'node:util';
 import { CouchDBUnavailableError, startCouchDB } from '../../scripts/lib/couchdb.mjs';
 import { startServerProcess } from '../../scripts/lib/server-process.mjs';
 import { waitFor } from '../support/record-events.mjs';
-import { scene } from '../support/fixtures.mjs';
+import { setupServer } from '../support/fixtures.mjs';
 
 const createTempDir = () => mkdtempSync(join(tmpdir(), 'fast-sync-'));
 
@@ -48,7 +48,7 @@ test('a server that exits is reported with its output', async () => {
 });
 
 test('a bad COUCH_URL is explained without its password, and is no reason to skip', async (t) => {
-  const { couch } = await scene(t, { users: { admin: 'secret', anna: 'hunter2' } });
+  const { couch } = await setupServer(t, { users: { admin: 'secret', anna: 'hunter2' } });
   const { host } = new URL(couch.url);
   const messages = {
     [`admin:hunter2@${host}`]: /must look like/,

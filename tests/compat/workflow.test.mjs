@@ -5,9 +5,9 @@ import { test } from 'node:test';
 import { installCondaPackage } from '../../scripts/lib/conda.mjs';
 import { filesOf } from '../../scripts/lib/files.mjs';
 import { root } from '../../scripts/lib/run.mjs';
-import { optional } from './support/tools.mjs';
+import { optionalTool } from './support/tools.mjs';
 
-const { tool: prefix, skip } = await optional(installCondaPackage('actionlint', '1.7'));
+const { tool: prefix, skip } = await optionalTool(installCondaPackage('actionlint', '1.7'));
 
 test('the GitHub workflows pass actionlint', { skip }, () => {
   const workflows = filesOf([join(root, '.github', 'workflows')]);

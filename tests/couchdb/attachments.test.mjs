@@ -1,9 +1,9 @@
 import { describe } from 'node:test';
-import { attachmentDifferentialTests } from '../support/suites/attachments-differential.mjs';
-import { attachmentPullTests } from '../support/suites/pull-attachments.mjs';
-import { attachmentPushTests } from '../support/suites/push-attachments.mjs';
-import { MODES, server } from './support/server.mjs';
+import { defineAttachmentDifferentialTests } from '../support/suites/attachments-differential.mjs';
+import { defineAttachmentPullTests } from '../support/suites/pull-attachments.mjs';
+import { defineAttachmentPushTests } from '../support/suites/push-attachments.mjs';
+import { PLUGIN_MODES, server } from './support/server.mjs';
 
-for (const mode of MODES) describe(mode, () => attachmentPullTests(server, mode));
-attachmentDifferentialTests(server, MODES, { memory: 3, leveldb: 1 });
-attachmentPushTests(server, MODES, [9]);
+for (const mode of PLUGIN_MODES) describe(mode, () => defineAttachmentPullTests(server, mode));
+defineAttachmentDifferentialTests(server, PLUGIN_MODES, { memory: 3, leveldb: 1 });
+defineAttachmentPushTests(server, PLUGIN_MODES, [9]);

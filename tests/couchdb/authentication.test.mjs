@@ -5,23 +5,23 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { before, describe, test } from 'node:test';
 import { pendingUploads } from '../../dist/index.js';
-import { pouchesOnce, told } from '../support/parity.mjs';
-import { observe, until, waitFor } from '../support/record-events.mjs';
-import { local } from '../support/pouchdb.mjs';
+import { getPouchVariants, summarizeError } from '../support/parity.mjs';
+import { recordEvents, waitForEvent, waitFor } from '../support/record-events.mjs';
+import { createLocalDb } from '../support/pouchdb.mjs';
 import { startRecordingProxy } from '../support/recording-proxy.mjs';
-import { notes } from '../support/fixtures.mjs';
+import { makeDocs } from '../support/fixtures.mjs';
 import {
   requestJson,
   ServerDatabase,
-  testDatabase,
+  createTestDatabase,
   uniqueName,
 } from '../support/server-database.mjs';
-import { compare, snapshot } from '../support/snapshot.mjs';
-import { file } from '../support/suites/push-attachments.mjs';
-import { MODES, server } from './support/server.mjs';
+import { assertSameDatabase, takeSnapshot } from '../support/snapshot.mjs';
+import { makeSizedAttachment } from '../support/suites/push-attachments.mjs';
+import { PLUGIN_MODES, server } from './support/server.mjs';
 
 const LIVE = { live: true, retry: true };
-const { stock } = pouchesOnce(9);
+const { builtin } = getPouchVariants(9);
 const users = new ServerDatabase(`${server.url}/_users`);
 
 /** @typedef {{ username: string, password: string }} Credentials */
@@ -60,8 +60,8 @@ function withCredentials(href, { username, password }) {
 
 /** Notes, and an attachment that is large enough for a request of its own. @param {number} from */
 const documents = (from) => [
-  ...notes(3, from),
-  { _id: `photo-${from}`, _attachments: { photo: file(270_000) } },
+  ...makeDocs(3, from),
+  { _id: `photo-${from}`, _attachments: { photo: makeSizedAttachment(270_000) } },
 ];
 
 /**
@@ -71,9 +71,9 @@ const documents = (from) => [
  */
 async function setUp(t, PouchDB) {
   const user = await createUser(t);
-  const database = await testDatabase(t, server, documents(0));
+  const database = await createTestDatabase(t, server, documents(0));
   await database.request('PUT', '/_security', { members: { names: [user.username] } });
-  const db = local(t, PouchDB);
+  const db = createLocalDb(t, PouchDB);
   await db.bulkDocs(documents(100));
   return { user, database, db };
 }
@@ -82,19 +82,19 @@ async function setUp(t, PouchDB) {
 const countRejected = (proxy) =>
   proxy.requests().filter(({ status }) => status === 401 || status === 403).length;
 
-for (const mode of MODES)
+for (const mode of PLUGIN_MODES)
   describe(mode, { timeout: 120_000 }, () => {
-    const PouchDB = pouchesOnce(9)[mode];
+    const PouchDB = getPouchVariants(9)[mode];
     before(ensureUsersDatabase);
 
     test('a member syncs with credentials in the URL, and with the option auth', async (t) => {
       const { user, database, db } = await setUp(t, PouchDB);
       await db.sync(withCredentials(database.url, user));
-      const other = local(t, PouchDB);
+      const other = createLocalDb(t, PouchDB);
       await other.bulkDocs(documents(200));
       await other.sync(new PouchDB(withCredentials(database.url, ANONYMOUS), { auth: user }));
       assert.equal(await database.docCount(), 12);
-      compare(await database.snapshot(), await snapshot(other));
+      assertSameDatabase(await database.snapshot(), await takeSnapshot(other));
     });
 
     test('a session cookie works until the user logs out', async (t) => {
@@ -106,7 +106,7 @@ for (const mode of MODES)
       });
       assert.equal((await login.json()).name, user.username);
       await db.sync(remote);
-      compare(await database.snapshot(), await snapshot(db));
+      assertSameDatabase(await database.snapshot(), await takeSnapshot(db));
 
       const logout = await remote.fetch('/_session', { method: 'DELETE' });
       assert.equal((await logout.json()).ok, true);
@@ -117,7 +117,7 @@ for (const mode of MODES)
 
     test('anonymous users and non-members get the same errors as with stock', async (t) => {
       const { database, db } = await setUp(t, PouchDB);
-      const stockDb = local(t, stock);
+      const stockDb = createLocalDb(t, builtin);
       await stockDb.bulkDocs(documents(100));
       const cases = [
         { credentials: ANONYMOUS, status: 401 },
@@ -126,10 +126,10 @@ for (const mode of MODES)
       for (const { credentials, status } of cases) {
         const url = withCredentials(database.url, credentials);
         for (const direction of ['from', 'to']) {
-          const expected = await observe(stockDb.replicate[direction](url)).ended;
-          const actual = await observe(db.replicate[direction](url)).ended;
+          const expected = await recordEvents(stockDb.replicate[direction](url)).ended;
+          const actual = await recordEvents(db.replicate[direction](url)).ended;
           assert.equal(actual.error.status, status);
-          assert.deepEqual(told(actual.error), told(expected.error));
+          assert.deepEqual(summarizeError(actual.error), summarizeError(expected.error));
         }
       }
     });
@@ -159,8 +159,8 @@ for (const mode of MODES)
             ? db.sync(proxy.url, LIVE)
             : db.replicate[direction](proxy.url, LIVE);
         const [error] = await Promise.all([
-          until(replication, 'error'),
-          observe(replication).ended,
+          waitForEvent(replication, 'error'),
+          recordEvents(replication).ended,
         ]);
         assert.equal(error.name, 'unauthorized');
         await requestJson('GET', withCredentials(database.url, user));
@@ -184,7 +184,7 @@ for (const mode of MODES)
       );
 
       const sync = db.sync(proxy.url, LIVE);
-      const [error] = await Promise.all([until(sync, 'error'), observe(sync).ended]);
+      const [error] = await Promise.all([waitForEvent(sync, 'error'), recordEvents(sync).ended]);
       assert.equal(error.name, 'unauthorized');
       assert.ok(countRejected(proxy) <= 4, `${countRejected(proxy)} rejected requests`);
     });

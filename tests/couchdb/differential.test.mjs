@@ -2,11 +2,11 @@
 
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { sides, standing } from '../support/database-pairs.mjs';
-import { settings } from '../support/property-settings.mjs';
+import { buildInitialDocs, initialStateArbitrary } from '../support/database-pairs.mjs';
+import { propertySettings } from '../support/property-settings.mjs';
 import { withDatabase } from '../support/server-database.mjs';
 import { comparePulls, comparePushes } from '../support/suites/differential.mjs';
-import { MODES, server } from './support/server.mjs';
+import { PLUGIN_MODES, server } from './support/server.mjs';
 
 for (const [version, runs] of /** @type {const} */ ([
   [9, 4],
@@ -15,33 +15,35 @@ for (const [version, runs] of /** @type {const} */ ([
 ])) {
   /** @param {any} given drawn from `standing` */
   const comparisonOf = (given) => {
-    const { source, target } = sides(given);
+    const { source, target } = buildInitialDocs(given);
     return {
       version,
-      modes: MODES,
-      source: server.storable(source),
-      target: server.storable(target),
+      modes: PLUGIN_MODES,
+      source: server.toStorable(source),
+      target: server.toStorable(target),
       options: given.options,
     };
   };
 
   test(`a pull, PouchDB ${version}`, async () => {
     await fc.assert(
-      fc.asyncProperty(standing, (given) =>
+      fc.asyncProperty(initialStateArbitrary, (given) =>
         withDatabase(server, async (database) => {
           const comparison = comparisonOf(given);
           await database.putRevisions(comparison.source);
           await comparePulls(database, comparison);
         }),
       ),
-      settings(runs),
+      propertySettings(runs),
     );
   });
 
   test(`a push, PouchDB ${version}`, async () => {
     await fc.assert(
-      fc.asyncProperty(standing, (given) => comparePushes(server, comparisonOf(given))),
-      settings(runs),
+      fc.asyncProperty(initialStateArbitrary, (given) =>
+        comparePushes(server, comparisonOf(given)),
+      ),
+      propertySettings(runs),
     );
   });
 }

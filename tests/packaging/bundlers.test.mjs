@@ -6,9 +6,9 @@ import { after, before, test } from 'node:test';
 import { startChromium } from '../browser/support/browsers.mjs';
 import { createRequire } from 'node:module';
 import { pathToFileURL } from 'node:url';
-import { folderWithPackage, neighbourhood, write } from './support/temp-projects.mjs';
+import { createTempProject, sharedInstallDir, writeFiles } from './support/temp-projects.mjs';
 import { openPage, servePages } from './support/pages.mjs';
-import { assertSynced, startNotes, syncOnce } from './support/sync.mjs';
+import { assertSynced, startSeededServer, syncOnce } from './support/sync.mjs';
 
 /** @type {import('puppeteer-core').Browser} */
 let chromium;
@@ -16,7 +16,7 @@ let chromium;
 let load;
 before(async () => {
   chromium = await startChromium();
-  const require = createRequire(join(await neighbourhood(), 'package.json'));
+  const require = createRequire(join(await sharedInstallDir(), 'package.json'));
   load = async (name) => import(String(pathToFileURL(require.resolve(name))));
 });
 after(() => chromium.close());
@@ -47,14 +47,14 @@ async function application(
   plugin = 'fastSync',
   entry = 'pouchdb-fast-sync',
 ) {
-  const couch = await startNotes(t);
+  const couch = await startSeededServer(t);
   const main = `${imports}
     import fastSync, { getDocs } from '${entry}';
     ${plugins}
     PouchDB.plugin(${plugin});
     if (typeof getDocs !== 'function') throw new Error('no getDocs');
     window.outcome = (${syncOnce})(PouchDB, '${couch.url}/notes');`;
-  return folderWithPackage(t, { 'main.js': main, 'index.html': page(html) });
+  return createTempProject(t, { 'main.js': main, 'index.html': page(html) });
 }
 
 /**
@@ -103,7 +103,7 @@ test('Vite, in a module worker', async (t) => {
     browserOnly,
     '<script type="module" src="/page.js"></script>',
   );
-  await write(folder, {
+  await writeFiles(folder, {
     'worker.js': `import './globals.js'; import './main.js'; self.outcome.then(postMessage, (error) => { throw error; });`,
     // The shared application speaks to a page.
     'globals.js': 'self.window = self;',

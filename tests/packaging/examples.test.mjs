@@ -9,14 +9,19 @@ import { startChromium } from '../browser/support/browsers.mjs';
 import { fileURLToPath } from 'node:url';
 import { filesOf } from '../../scripts/lib/files.mjs';
 import { Examples } from './support/examples.mjs';
-import { folderWithPackage, neighbour, neighbourhood, output } from './support/temp-projects.mjs';
+import {
+  createTempProject,
+  readDependencyFile,
+  sharedInstallDir,
+  runCommand,
+} from './support/temp-projects.mjs';
 import { openPage, servePages } from './support/pages.mjs';
-import { startNotes } from './support/sync.mjs';
-import { built, developed } from './support/vite.mjs';
+import { startSeededServer } from './support/sync.mjs';
+import { buildWithVite, startViteDevServer } from './support/vite.mjs';
 
 const DOCS = 41;
 const [readme, usage] = await Promise.all(
-  ['README.md', 'docs/usage.md'].map((path) => Examples.of(path)),
+  ['README.md', 'docs/usage.md'].map((path) => Examples.load(path)),
 );
 
 /** @type {import('puppeteer-core').Browser} */
@@ -43,16 +48,16 @@ const done = `
 
 for (const how of ['built', 'in development']) {
   test(`the README in a new Vite project, ${how}`, async (t) => {
-    const couch = await startNotes(t);
-    const folder = await folderWithPackage(t, {
-      'main.js': readme.take('// main.js', couch) + readme.take('const bar') + done,
-      'vite.config.js': readme.take('// vite.config.js'),
+    const couch = await startSeededServer(t);
+    const folder = await createTempProject(t, {
+      'main.js': readme.extract('// main.js', couch) + readme.extract('const bar') + done,
+      'vite.config.js': readme.extract('// vite.config.js'),
       'index.html': html('<script type="module" src="/main.js"></script>'),
     });
     const url =
       how === 'built'
-        ? `${await servePages(t, await built(folder))}/index.html`
-        : await developed(t, folder);
+        ? `${await servePages(t, await buildWithVite(folder))}/index.html`
+        : await startViteDevServer(t, folder);
     const { outcome } = await openPage(t, chromium, url);
     assert.equal(outcome.bar, 1);
     assert.ok(
@@ -63,9 +68,9 @@ for (const how of ['built', 'in development']) {
 }
 
 test('the README in Node', async (t) => {
-  const couch = await startNotes(t);
-  const folder = await folderWithPackage(t, {
-    'main.js': `${readme.take('// main.js', couch)}
+  const couch = await startSeededServer(t);
+  const folder = await createTempProject(t, {
+    'main.js': `${readme.extract('// main.js', couch)}
       sync.on('paused', async () => {
         const { rows } = await db.allDocs();
         if (rows.length >= ${DOCS}) sync.cancel();
@@ -73,59 +78,67 @@ test('the README in Node', async (t) => {
       await sync;
       console.log((await db.allDocs()).rows.length);`,
   });
-  assert.equal(await output(process.execPath, ['main.js'], folder), `${DOCS}\n`);
+  assert.equal(await runCommand(process.execPath, ['main.js'], folder), `${DOCS}\n`);
 });
 
 test('the README and the API reference under strict TypeScript', async (t) => {
-  const reference = await Examples.of('docs/api.md');
-  const folder = await folderWithPackage(t, {
-    'main.ts': readme.take('// main.js') + readme.take('const bar'),
-    'reference.ts': reference.take('await db.replicate.from'),
+  const reference = await Examples.load('docs/api.md');
+  const folder = await createTempProject(t, {
+    'main.ts': readme.extract('// main.js') + readme.extract('const bar'),
+    'reference.ts': reference.extract('await db.replicate.from'),
   });
-  const tsc = join(await neighbourhood(), 'node_modules/typescript/bin/tsc');
+  const tsc = join(await sharedInstallDir(), 'node_modules/typescript/bin/tsc');
   const options =
     '--strict --noEmit --skipLibCheck --target es2022 --module esnext --moduleResolution bundler --types pouchdb --pretty false';
-  await output(process.execPath, [tsc, ...options.split(' '), 'main.ts', 'reference.ts'], folder);
+  await runCommand(
+    process.execPath,
+    [tsc, ...options.split(' '), 'main.ts', 'reference.ts'],
+    folder,
+  );
 });
 
 test('script tags', async (t) => {
-  const couch = await startNotes(t);
-  const folder = await folderWithPackage(t, {
-    'pouchdb.min.js': await neighbour('pouchdb/dist/pouchdb.min.js'),
-    'index.html': html(`${usage.take('<script src=', couch)}<script>
+  const couch = await startSeededServer(t);
+  const folder = await createTempProject(t, {
+    'pouchdb.min.js': await readDependencyFile('pouchdb/dist/pouchdb.min.js'),
+    'index.html': html(`${usage.extract('<script src=', couch)}<script>
       sync.on('complete', async () => { window.outcome = [(await db.allDocs()).rows.length, Boolean(sync.fastSync), typeof fastSync]; });</script>`),
   });
-  await output('cp', ['node_modules/pouchdb-fast-sync/dist/pouchdb-fast-sync.min.js', '.'], folder);
+  await runCommand(
+    'cp',
+    ['node_modules/pouchdb-fast-sync/dist/pouchdb-fast-sync.min.js', '.'],
+    folder,
+  );
   const { outcome } = await openPage(t, chromium, `${await servePages(t, folder)}/index.html`);
   assert.deepEqual(outcome, [DOCS, true, 'function']);
 });
 
 test('a logout with verify uploads the last edit first', async (t) => {
-  const couch = await startNotes(t);
-  const folder = await folderWithPackage(t, {
+  const couch = await startSeededServer(t);
+  const folder = await createTempProject(t, {
     'main.mjs': `import PouchDB from 'pouchdb';
       const db = new PouchDB('notes').on('destroyed', () => console.log('destroyed'));
       await db.put({ _id: 'mine' });
-      ${usage.take('import { verify', couch)}`,
+      ${usage.extract('import { verify', couch)}`,
   });
-  assert.match(await output(process.execPath, ['main.mjs'], folder), /^destroyed\n/);
+  assert.match(await runCommand(process.execPath, ['main.mjs'], folder), /^destroyed\n/);
   assert.ok(couch.db('notes').get('mine'));
 });
 
 test('the line that an app shows, and what is not uploaded yet when somebody logs out', async (t) => {
-  const couch = await startNotes(t);
-  const folder = await folderWithPackage(t, {
+  const couch = await startSeededServer(t);
+  const folder = await createTempProject(t, {
     // There, the app's own variables are around them.
     'main.js': `import PouchDB from 'pouchdb';
       import fastSync from 'pouchdb-fast-sync';
-      ${usage.take('import { pendingUploads', couch).replace(
+      ${usage.extract('import { pendingUploads', couch).replace(
         /^const ids/m,
         `PouchDB.plugin(fastSync);
         const [db, url] = [new PouchDB('notes'), '${couch.url}/notes'];
         const line = document.body;
         const shown = new Set();
         {
-          ${usage.take("sync.on('status'")}
+          ${usage.extract("sync.on('status'")}
           await new Promise((resolve) => sync.on('status', ({ state }) => {
             shown.add(line.textContent);
             if (state === 'up-to-date') resolve();
@@ -138,13 +151,13 @@ test('the line that an app shows, and what is not uploaded yet when somebody log
         const ids`,
       )}
       window.outcome = { ids, asked, isShown: shown.has('Up to date') };`,
-    'vite.config.js': readme.take('// vite.config.js'),
+    'vite.config.js': readme.extract('// vite.config.js'),
     'index.html': html('<script type="module" src="/main.js"></script>'),
   });
   const { outcome } = await openPage(
     t,
     chromium,
-    `${await servePages(t, await built(folder))}/index.html`,
+    `${await servePages(t, await buildWithVite(folder))}/index.html`,
   );
   assert.deepEqual(outcome, {
     ids: ['mine'],
@@ -154,31 +167,35 @@ test('the line that an app shows, and what is not uploaded yet when somebody log
 });
 
 test('/slim', async (t) => {
-  const couch = await startNotes(t);
-  const folder = await folderWithPackage(t, {
-    'main.js': `import PouchDB from 'pouchdb';\n${usage.take('/slim')}
+  const couch = await startSeededServer(t);
+  const folder = await createTempProject(t, {
+    'main.js': `import PouchDB from 'pouchdb';\n${usage.extract('/slim')}
       const pull = new PouchDB('notes').replicate.from('${couch.url}/notes');
       window.outcome = pull.then(({ ok }) => ({ ok, withoutEngine: pull.fastSync.stats.withoutEngine }));`,
-    'vite.config.js': readme.take('// vite.config.js'),
+    'vite.config.js': readme.extract('// vite.config.js'),
     'index.html': html('<script type="module" src="/main.js"></script>'),
   });
-  await output('mkdir', ['-p', 'public/assets'], folder);
-  await output('cp', ['node_modules/pouchdb-fast-sync/dist/engine.wasm', 'public/assets'], folder);
+  await runCommand('mkdir', ['-p', 'public/assets'], folder);
+  await runCommand(
+    'cp',
+    ['node_modules/pouchdb-fast-sync/dist/engine.wasm', 'public/assets'],
+    folder,
+  );
   const { outcome } = await openPage(
     t,
     chromium,
-    `${await servePages(t, await built(folder))}/index.html`,
+    `${await servePages(t, await buildWithVite(folder))}/index.html`,
   );
   assert.deepEqual(outcome, { ok: true, withoutEngine: null });
 });
 
 test('options, progress, and documents without a replication, in Node', async (t) => {
-  const couch = await startNotes(t);
-  const folder = await folderWithPackage(t, {
+  const couch = await startSeededServer(t);
+  const folder = await createTempProject(t, {
     'main.mjs': `
       import PouchDB from 'pouchdb';
       import fastSync from 'pouchdb-fast-sync';
-      ${usage.take('import { getDocs').replace(
+      ${usage.extract('import { getDocs').replace(
         /^import .*\n/,
         (line) => `${line}
         const [db, url] = [new PouchDB('here'), '${couch.url}/notes'];
@@ -187,21 +204,21 @@ test('options, progress, and documents without a replication, in Node', async (t
         const revs = Object.fromEntries(rows.map(({ id, changes }) => [id, changes.map(({ rev }) => rev)]));
         const [{ id, changes: [{ rev }] }] = rows;`,
       )}
-      ${usage.take('fastSync.with({ concurrency')}
+      ${usage.extract('fastSync.with({ concurrency')}
       const seen = [];
       await new PouchDB('third').replicate.from(url).on('progress', (progress) => seen.push(progress));
       console.log(JSON.stringify({ ok, docs: docs.length, one: results[0].docs[0].ok._revisions.start > 0, last: seen.at(-1) }));
       process.exit();`,
   });
-  const { last, ...found } = JSON.parse(await output(process.execPath, ['main.mjs'], folder));
+  const { last, ...found } = JSON.parse(await runCommand(process.execPath, ['main.mjs'], folder));
   assert.deepEqual(found, { ok: true, docs: DOCS + 1, one: true });
-  const shown = new Function(`return (${usage.take("{ phase: 'writing'")}\n)`)();
+  const shown = new Function(`return (${usage.extract("{ phase: 'writing'")}\n)`)();
   assert.deepEqual(Object.keys(last), Object.keys(shown));
 });
 
 test('recent notes first, in Node', async (t) => {
-  const couch = await startNotes(t);
-  const folder = await folderWithPackage(t, {
+  const couch = await startSeededServer(t);
+  const folder = await createTempProject(t, {
     'main.mjs': `
       import PouchDB from 'pouchdb';
       import fastSync from 'pouchdb-fast-sync';
@@ -212,24 +229,24 @@ test('recent notes first, in Node', async (t) => {
         console.log(ids.length, rows.every(({ error }) => !error));
         process.exit();
       };
-      ${usage.take('first: {')}`,
+      ${usage.extract('first: {')}`,
   });
   // The deleted one comes with all others.
-  assert.equal(await output(process.execPath, ['main.mjs'], folder), `${DOCS} true\n`);
+  assert.equal(await runCommand(process.execPath, ['main.mjs'], folder), `${DOCS} true\n`);
 });
 
 test('pouchdb-doctor in a program', async (t) => {
-  const couch = await startNotes(t);
+  const couch = await startSeededServer(t);
   const project = new URL('../../', import.meta.url);
   const index = String(new URL('tools/doctor/index.js', project));
   for (const page of ['docs/doctor.md', 'tools/doctor/README.md']) {
-    const example = (await Examples.of(page))
-      .take('diagnose', couch)
+    const example = (await Examples.load(page))
+      .extract('diagnose', couch)
       .replace("'pouchdb-doctor'", `'${index}'`);
-    const folder = await folderWithPackage(t, {
+    const folder = await createTempProject(t, {
       'main.mjs': `import PouchDB from 'pouchdb';\nconst [url, auth] = ['${couch.url}/notes'];\n${example}\nconsole.log(typeof summary, Array.isArray(findings));\nprocess.exit();`,
     });
-    assert.equal(await output(process.execPath, ['main.mjs'], folder), 'string true\n');
+    assert.equal(await runCommand(process.execPath, ['main.mjs'], folder), 'string true\n');
   }
 });
 
@@ -258,7 +275,7 @@ test('every code of an error is explained, and no other', async () => {
 });
 
 test('no example of these pages was forgotten', async () => {
-  assert.deepEqual([...readme.left, ...usage.left], []);
+  assert.deepEqual([...readme.unused, ...usage.unused], []);
   const pages = [
     'docs/how-it-works.md',
     'docs/differences.md',

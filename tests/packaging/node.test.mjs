@@ -4,8 +4,13 @@ import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { folderWithPackage, output, tarball, write } from './support/temp-projects.mjs';
-import { assertSynced, startNotes, syncOnce } from './support/sync.mjs';
+import {
+  createTempProject,
+  runCommand,
+  packTarball,
+  writeFiles,
+} from './support/temp-projects.mjs';
+import { assertSynced, startSeededServer, syncOnce } from './support/sync.mjs';
 
 const memory = `{ adapter: 'memory' }`;
 const pouches = {
@@ -41,15 +46,15 @@ for (const [pouch, { adapter, imports, plugins }] of Object.entries(pouches)) {
     for (const [entry, plugin] of Object.entries(entries)) {
       if (entry.endsWith('slim') && pouch !== 'pouchdb') continue;
       test(`${entry} as ${loader}, ${pouch}`, async (t) => {
-        const couch = await startNotes(t);
+        const couch = await startSeededServer(t);
         const body = `
           for (const one of [${[...plugins, plugin]}]) PouchDB.plugin(one);
           const outcome = await (${syncOnce})(PouchDB, '${couch.url}/notes', ${adapter});
           console.log(JSON.stringify({ outcome, named: [typeof getDocs, typeof bulkGet] }));`;
-        const folder = await folderWithPackage(t, {
+        const folder = await createTempProject(t, {
           [file]: source({ ...imports, fastSync: entry }, entry, body),
         });
-        const { outcome, named } = JSON.parse(await output(process.execPath, [file], folder));
+        const { outcome, named } = JSON.parse(await runCommand(process.execPath, [file], folder));
         assertSynced(outcome);
         assert.deepEqual(named, ['function', 'function']);
       });
@@ -60,16 +65,16 @@ for (const [pouch, { adapter, imports, plugins }] of Object.entries(pouches)) {
 test('npm installs it beside PouchDB without a complaint, and nothing more', async (t) => {
   const folder = await mkdtemp(join(tmpdir(), 'pouchdb-fast-sync-install-'));
   t.after(() => rm(folder, { recursive: true, force: true }));
-  await write(folder, { 'package.json': '{ "dependencies": { "pouchdb-core": "9.0.0" } }' });
+  await writeFiles(folder, { 'package.json': '{ "dependencies": { "pouchdb-core": "9.0.0" } }' });
   const args = [
     'install',
     '--ignore-scripts',
     '--no-audit',
     '--no-fund',
     '--strict-peer-deps',
-    await tarball(),
+    await packTarball(),
   ];
-  await output('npm', args, folder);
+  await runCommand('npm', args, folder);
   const installed = await readdir(join(folder, 'node_modules'));
   assert.ok(installed.includes('pouchdb-fast-sync'));
   assert.ok(!installed.includes('pouchdb') && !installed.includes('@types'), String(installed));

@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
-import { folderWithPackage, neighbourhood, output } from './support/temp-projects.mjs';
+import { createTempProject, sharedInstallDir, runCommand } from './support/temp-projects.mjs';
 
 const files = ['environment.js', 'server.js', 'app.js'];
 
@@ -12,11 +12,11 @@ test('Metro bundles the entry for React Native, and Hermes replicates', async (t
   const sources = await Promise.all(
     files.map((name) => readFile(new URL(`react-native/${name}`, import.meta.url), 'utf8')),
   );
-  const folder = await folderWithPackage(t, {
+  const folder = await createTempProject(t, {
     ...Object.fromEntries(files.map((name, at) => [name, sources[at]])),
     'babel.config.json': JSON.stringify({ presets: ['module:@react-native/babel-preset'] }),
   });
-  const home = await neighbourhood();
+  const home = await sharedInstallDir();
   const fromHome = createRequire(join(home, 'package.json'));
   const { runBuild, loadConfig } = fromHome('metro');
   const config = await loadConfig(
@@ -43,7 +43,7 @@ test('Metro bundles the entry for React Native, and Hermes replicates', async (t
   assert.ok(!text.includes('AGFzbQ'), 'the bytes of the engine are not in it');
 
   const hermes = join(home, 'node_modules/hermes-engine-cli/linux64-bin/hermes');
-  const lines = await output(hermes, ['-w', '-Xes6-promise', '-Xmicrotask-queue', out], folder);
+  const lines = await runCommand(hermes, ['-w', '-Xes6-promise', '-Xmicrotask-queue', out], folder);
   assert.deepEqual(JSON.parse(lines.trim().split('\n').at(-1) ?? ''), {
     written: [1, 1500],
     docs: 1500,

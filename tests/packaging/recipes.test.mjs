@@ -5,23 +5,23 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { startChromium } from '../browser/support/browsers.mjs';
-import { startCouch } from '../support/fake-couchdb/index.mjs';
+import { startFakeCouchDB } from '../support/fake-couchdb/index.mjs';
 import { Examples } from './support/examples.mjs';
 import {
-  folderWithPackage,
-  neighbour,
-  neighbourhood,
-  output,
-  write,
+  createTempProject,
+  readDependencyFile,
+  sharedInstallDir,
+  runCommand,
+  writeFiles,
 } from './support/temp-projects.mjs';
 import { openPage, servePages } from './support/pages.mjs';
-import { startNotes } from './support/sync.mjs';
-import { built } from './support/vite.mjs';
+import { startSeededServer } from './support/sync.mjs';
+import { buildWithVite } from './support/vite.mjs';
 
 const COUNT = 42;
 /** Of them, those that are not deleted. */
 const LIVING = 41;
-const recipes = await Examples.of('docs/recipes.md');
+const recipes = await Examples.load('docs/recipes.md');
 
 /** @type {import('puppeteer-core').Browser} */
 let chromium;
@@ -36,10 +36,10 @@ after(() => chromium.close());
  * @param {string[]} names as their first lines have them
  * @param {Record<string, string>} others
  */
-async function recipe(t, names, others, couch = startNotes(t)) {
+async function recipe(t, names, others, couch = startSeededServer(t)) {
   const server = await couch;
-  const own = names.map((name) => [name, recipes.take(` ${name}`, server)]);
-  return folderWithPackage(t, { ...Object.fromEntries(own), ...others });
+  const own = names.map((name) => [name, recipes.extract(` ${name}`, server)]);
+  return createTempProject(t, { ...Object.fromEntries(own), ...others });
 }
 
 /** @param {string} script */
@@ -52,8 +52,9 @@ const until = (value) =>
 
 /** @param {import('node:test').TestContext} t @param {string} folder */
 async function outcomeOf(t, folder) {
-  return (await openPage(t, chromium, `${await servePages(t, await built(folder))}/index.html`))
-    .outcome;
+  return (
+    await openPage(t, chromium, `${await servePages(t, await buildWithVite(folder))}/index.html`)
+  ).outcome;
 }
 
 test('Vite', async (t) => {
@@ -66,7 +67,7 @@ test('Vite', async (t) => {
 });
 
 test('a web worker: the page shows what it brings, and it sends what the page writes', async (t) => {
-  const couch = await startNotes(t);
+  const couch = await startSeededServer(t);
   const folder = await recipe(
     t,
     ['notes.js', 'vite.config.js', 'worker.js', 'page.js'],
@@ -90,10 +91,10 @@ test('a list that stays up to date', async (t) => {
 });
 
 test('logging in, a session that ends, and CORS', async (t) => {
-  const app = await folderWithPackage(t);
+  const app = await createTempProject(t);
   const origin = await servePages(t, join(app, 'dist'));
   const settings = Object.fromEntries(
-    [...recipes.take('[cors]').matchAll(/^(\w+) = (.*)$/gm)].map(([, name, value]) => [
+    [...recipes.extract('[cors]').matchAll(/^(\w+) = (.*)$/gm)].map(([, name, value]) => [
       name,
       value,
     ]),
@@ -102,7 +103,7 @@ test('logging in, a session that ends, and CORS', async (t) => {
     [settings.enable_cors, settings.origins, settings.credentials],
     ['true', 'https://app.example.com', 'true'],
   );
-  const couch = await startCouch({
+  const couch = await startFakeCouchDB({
     users: { admin: 'secret', anna: 'her password' },
     cors: { origins: [origin], methods: settings.methods, headers: settings.headers.split(', ') },
   });
@@ -111,8 +112,8 @@ test('logging in, a session that ends, and CORS', async (t) => {
   db.put({ _id: 'note' });
   db.setSecurity({ members: { names: ['anna'] } });
   const names = ['account.js', 'vite.config.js'];
-  await write(app, {
-    ...Object.fromEntries(names.map((name) => [name, recipes.take(` ${name}`, couch)])),
+  await writeFiles(app, {
+    ...Object.fromEntries(names.map((name) => [name, recipes.extract(` ${name}`, couch)])),
     'index.html': page(`import { logIn, start } from './account.js';
       const wrong = await logIn('anna', 'wrong').catch(({ message }) => message);
       await logIn('anna', 'her password');
@@ -127,7 +128,7 @@ test('logging in, a session that ends, and CORS', async (t) => {
       });
       window.outcome = ended.then((expired) => ({ wrong, expired }));`),
   });
-  await built(app);
+  await buildWithVite(app);
   const { outcome } = await openPage(t, chromium, `${origin}/index.html`);
   assert.deepEqual(outcome, { wrong: 'Name or password is incorrect.', expired: true });
 });
@@ -153,19 +154,23 @@ test('a database that the browser closed is opened again when somebody returns',
 
 test('a service worker', async (t) => {
   const folder = await recipe(t, ['service-worker.js'], {
-    'pouchdb.min.js': await neighbour('pouchdb/dist/pouchdb.min.js'),
+    'pouchdb.min.js': await readDependencyFile('pouchdb/dist/pouchdb.min.js'),
     'index.html': page(`const { serviceWorker } = navigator;
       serviceWorker.register('service-worker.js');
       serviceWorker.onmessage = ({ data }) => { window.outcome = data; };
       (await serviceWorker.ready).active.postMessage('sync');`),
   });
-  await output('cp', ['node_modules/pouchdb-fast-sync/dist/pouchdb-fast-sync.min.js', '.'], folder);
+  await runCommand(
+    'cp',
+    ['node_modules/pouchdb-fast-sync/dist/pouchdb-fast-sync.min.js', '.'],
+    folder,
+  );
   const { outcome } = await openPage(t, chromium, `${await servePages(t, folder)}/index.html`);
   assert.equal(outcome, COUNT);
 });
 
 test('encrypted on the server', async (t) => {
-  const couch = await startNotes(t);
+  const couch = await startSeededServer(t);
   const folder = await recipe(t, ['notes.js', 'vite.config.js', 'sealed.js'], {
     'index.html': page(`import { notes } from './notes.js'; import { sealed } from './sealed.js';
       window.outcome = (async () => {
@@ -188,8 +193,8 @@ test('SvelteKit renders the page on the server, and loads nothing of PouchDB the
       '<!doctype html><html><head>%sveltekit.head%</head><body>%sveltekit.body%</body></html>',
     'vite.config.js': `import { sveltekit } from '@sveltejs/kit/vite';\nexport default { define: { global: 'globalThis' }, plugins: [sveltekit()] };`,
   });
-  const vite = join(await neighbourhood(), 'node_modules/vite/bin/vite.js');
-  await output(process.execPath, [vite, 'build'], folder);
+  const vite = join(await sharedInstallDir(), 'node_modules/vite/bin/vite.js');
+  await runCommand(process.execPath, [vite, 'build'], folder);
   const rendered = await readFile(
     join(folder, '.svelte-kit/output/server/entries/pages/_page.svelte.js'),
     'utf8',
@@ -200,18 +205,18 @@ test('SvelteKit renders the page on the server, and loads nothing of PouchDB the
 
 test('Node', async (t) => {
   const folder = await recipe(t, ['sync.mjs'], {});
-  assert.equal(await output(process.execPath, ['sync.mjs'], folder), `${COUNT} notes\n`);
+  assert.equal(await runCommand(process.execPath, ['sync.mjs'], folder), `${COUNT} notes\n`);
 });
 
 test('documents that the server refused are sent again', async (t) => {
-  const couch = await startNotes(t);
+  const couch = await startSeededServer(t);
   const database = couch.db('notes');
   const check = database.put({
     _id: '_design/check',
     validate_doc_update: "function () { throw { forbidden: 'read only' }; }",
   });
-  const [push, again] = recipes.take('const refused').split('// Later.');
-  const folder = await folderWithPackage(t, {
+  const [push, again] = recipes.extract('const refused').split('// Later.');
+  const folder = await createTempProject(t, {
     'main.mjs': `
       import PouchDB from 'pouchdb';
       import fastSync from 'pouchdb-fast-sync';
@@ -224,11 +229,11 @@ test('documents that the server refused are sent again', async (t) => {
       console.log([...refused].join());
       process.exit();`,
   });
-  assert.equal(await output(process.execPath, ['main.mjs'], folder), 'mine\n');
+  assert.equal(await runCommand(process.execPath, ['main.mjs'], folder), 'mine\n');
   assert.ok(database.get('mine'));
 });
 
 test('no recipe was forgotten', () => {
   // These two say themselves how they were tried.
-  assert.deepEqual(recipes.left, ['"define": { "global": "globalThis" },', '// notes.native.js']);
+  assert.deepEqual(recipes.unused, ['"define": { "global": "globalThis" },', '// notes.native.js']);
 });

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { folderWithPackage, neighbourhood, output } from './support/temp-projects.mjs';
+import { createTempProject, sharedInstallDir, runCommand } from './support/temp-projects.mjs';
 
 const compilers = { 'TypeScript 7': 'typescript/bin/tsc', 'TypeScript 5': 'typescript5/bin/tsc' };
 const resolutions = {
@@ -67,13 +67,13 @@ for (const [compiler, bin] of Object.entries(compilers)) {
         types: [],
       };
       const config = { compilerOptions, files: Object.keys(files) };
-      const folder = await folderWithPackage(t, {
+      const folder = await createTempProject(t, {
         ...files,
         'tsconfig.json': JSON.stringify(config),
       });
-      await output(
+      await runCommand(
         process.execPath,
-        [join(await neighbourhood(), 'node_modules', bin), '-p', '.'],
+        [join(await sharedInstallDir(), 'node_modules', bin), '-p', '.'],
         folder,
       );
     });
@@ -81,11 +81,11 @@ for (const [compiler, bin] of Object.entries(compilers)) {
 }
 
 test('the definitions themselves hold no mistake', async (t) => {
-  const folder = await folderWithPackage(t, {
+  const folder = await createTempProject(t, {
     'all.mts': `import 'pouchdb-fast-sync'; import 'pouchdb-fast-sync/slim';`,
     'all.cts': `import a = require('pouchdb-fast-sync'); import b = require('pouchdb-fast-sync/slim'); a; b;`,
   });
-  const tsc = join(await neighbourhood(), 'node_modules', compilers['TypeScript 7']);
+  const tsc = join(await sharedInstallDir(), 'node_modules', compilers['TypeScript 7']);
   const args = [
     '--noEmit',
     '--strict',
@@ -96,7 +96,7 @@ test('the definitions themselves hold no mistake', async (t) => {
     'all.mts',
     'all.cts',
   ];
-  const said = await output(process.execPath, [tsc, ...args], folder).catch((error) =>
+  const said = await runCommand(process.execPath, [tsc, ...args], folder).catch((error) =>
     String(error),
   );
   assert.deepEqual(

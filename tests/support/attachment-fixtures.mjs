@@ -7,7 +7,7 @@ import { randomBytes } from 'node:crypto';
  * @param {any} db a local PouchDB
  * @returns {Promise<Record<string, Record<string, Record<string, any>>>>} by id, revision and name
  */
-export async function filesOf(db) {
+export async function readAllAttachments(db) {
   const { results } = await db.changes({ since: 0, style: 'all_docs' });
   const found = Object.create(null);
   for (const { id, changes } of results) {
@@ -31,7 +31,7 @@ export async function filesOf(db) {
 }
 
 /** Content that has been trouble somewhere, and some that has not. */
-export const contents = [
+export const ATTACHMENT_CONTENTS = [
   { type: 'image/png', bytes: Buffer.alloc(0) },
   { type: 'text/plain', bytes: Buffer.alloc(0) },
   {
@@ -49,7 +49,7 @@ export const contents = [
 ];
 
 /** Names that need care in a URL, in a header, or as a key. */
-export const names = [
+export const ATTACHMENT_NAMES = [
   'plain.txt',
   'a+b.bin',
   'dir/x',

@@ -5,11 +5,11 @@
  * @param {import('./fake-couchdb/database.mjs').Database} database
  * @returns {() => void} restores it
  */
-export function backUp(database) {
+export function backUpDatabase(database) {
   const docs = new Map(database.docs);
-  const locals = structuredClone(database.locals);
+  const locals = structuredClone(database.localDocs);
   return () => {
     database.docs = new Map(docs);
-    database.locals = structuredClone(locals);
+    database.localDocs = structuredClone(locals);
   };
 }

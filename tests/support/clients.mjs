@@ -2,14 +2,14 @@
 // alike whichever of the devices has the plugin.
 
 import fc from 'fast-check';
-import { local } from './pouchdb.mjs';
+import { createLocalDb } from './pouchdb.mjs';
 
-/** @typedef {{ where: 'a' | 'b' | 'server', kind: 'put' | 'delete' | 'attach' | 'sync', id: string, value: number }} Deed */
+/** @typedef {{ location: 'a' | 'b' | 'server', kind: 'put' | 'delete' | 'attach' | 'sync', id: string, value: number }} Operation */
 
-/** @type {fc.Arbitrary<Deed>} */
+/** @type {fc.Arbitrary<Operation>} */
 const deed = /** @type {any} */ (
   fc.record({
-    where: fc.constantFrom('a', 'b', 'server'),
+    location: fc.constantFrom('a', 'b', 'server'),
     kind: fc.oneof(
       { weight: 6, arbitrary: fc.constant('put') },
       { weight: 3, arbitrary: fc.constant('sync') },
@@ -22,14 +22,14 @@ const deed = /** @type {any} */ (
 );
 
 /** @param {{ minLength: number, maxLength: number }} size */
-export const deeds = (size) => fc.array(deed, size);
+export const operationsArbitrary = (size) => fc.array(deed, size);
 
 /**
  * An edit as somebody makes it who sees the winner.
- * @param {any} db a PouchDB, or the server's database as {@link onServer} shows it
- * @param {Deed} deed
+ * @param {any} db a PouchDB, or the server's database as {@link wrapServerDatabase} shows it
+ * @param {Operation} deed
  */
-export async function edit(db, { kind, id, value }) {
+export async function applyEdit(db, { kind, id, value }) {
   const known = await db.get(id).catch(() => null);
   if (kind === 'delete') return known && db.put({ _id: id, _rev: known._rev, _deleted: true });
   // The same bytes in every revision: for a leaf that loses, stock asks for the winner's.
@@ -47,7 +47,7 @@ export async function edit(db, { kind, id, value }) {
 }
 
 /** @param {import('./fake-couchdb/database.mjs').Database} database */
-export const onServer = (database) => ({
+export const wrapServerDatabase = (database) => ({
   async get(/** @type {string} */ id) {
     const doc = database.get(id);
     if (!doc || doc._deleted) throw new Error('missing');
@@ -60,11 +60,13 @@ export const onServer = (database) => ({
  * @param {any[]} PouchDBs of the two devices
  * @param {(devices: any[]) => Promise<any>} use
  */
-export async function withDevices(PouchDBs, use) {
+export async function withClients(PouchDBs, use) {
   /** @type {(() => unknown)[]} */
   const after = [];
   try {
-    return await use(PouchDBs.map((PouchDB) => local({ after: (fn) => after.push(fn) }, PouchDB)));
+    return await use(
+      PouchDBs.map((PouchDB) => createLocalDb({ after: (fn) => after.push(fn) }, PouchDB)),
+    );
   } finally {
     for (const fn of after) await fn();
   }

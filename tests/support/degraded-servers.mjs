@@ -4,15 +4,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { faults } from './fake-couchdb/index.mjs';
 import { decodeSeq } from './fake-couchdb/seq.mjs';
-import { replicated, rev } from './fixtures.mjs';
+import { makeReplicatedDoc, makeRev } from './fixtures.mjs';
 
-/** @typedef {import('./fake-couchdb/index.mjs').Couch} Couch */
+/** @typedef {import('./fake-couchdb/index.mjs').FakeCouchDB} FakeCouchDB */
 
 /**
  * Nodes that are apart: a read of a quorum waits for another one, and `latest=true` for all.
- * @param {Couch} couch @param {number} apart ms between two nodes
+ * @param {FakeCouchDB} couch @param {number} apart ms between two nodes
  */
-export function cluster(couch, apart) {
+export function simulateCluster(couch, apart) {
   couch.db('db').onRequest = async ({ method, path, query }) => {
     const isQuorum = path.endsWith('/_bulk_get')
       ? query.r !== '1' || query.latest === 'true'
@@ -21,8 +21,8 @@ export function cluster(couch, apart) {
   };
 }
 
-/** A filter function that takes its time for every document. @param {Couch} couch @param {number} each ms */
-export function slowFilter(couch, each) {
+/** A filter function that takes its time for every document. @param {FakeCouchDB} couch @param {number} each ms */
+export function addSlowFilter(couch, each) {
   const db = couch.db('db');
   db.bulkDocs([
     {
@@ -39,8 +39,8 @@ export function slowFilter(couch, each) {
   };
 }
 
-/** At most so many `_bulk_get` in a second; the others are answered 429. @param {Couch} couch @param {number} perSecond */
-export function rateLimit(couch, perSecond) {
+/** At most so many `_bulk_get` in a second; the others are answered 429. @param {FakeCouchDB} couch @param {number} perSecond */
+export function addRateLimit(couch, perSecond) {
   /** @type {number[]} */
   let served = [];
   couch.faults.add({
@@ -55,14 +55,14 @@ export function rateLimit(couch, perSecond) {
     },
     action: faults.status(
       429,
-      { error: 'too_many_requests', reason: 'scripted' },
+      { error: 'too_many_requests', reason: 'injected' },
       { 'Retry-After': '1' },
     ),
   });
 }
 
-/** Every answer is the last of its connection. @param {Couch} couch */
-export function noKeepAlive(couch) {
+/** Every answer is the last of its connection. @param {FakeCouchDB} couch */
+export function disableKeepAlive(couch) {
   couch.faults.add({
     times: Infinity,
     when: () => true,
@@ -71,7 +71,7 @@ export function noKeepAlive(couch) {
 }
 
 /** A local database that takes its time. @param {any} db @param {number} each ms a document */
-export function slowWrites(db, each) {
+export function delayWrites(db, each) {
   const { bulkDocs } = db;
   db.bulkDocs = async (/** @type {any} */ docs, /** @type {any[]} */ ...rest) => {
     await sleep(each * (docs.docs ?? docs).length);
@@ -81,19 +81,19 @@ export function slowWrites(db, each) {
 }
 
 /** Documents that were edited that often. @param {number} count @param {number} revisions */
-export function edited(count, revisions) {
+export function makeEditedDocs(count, revisions) {
   return Array.from({ length: count }, (_, at) =>
-    replicated(
+    makeReplicatedDoc(
       `edited-${at}`,
-      Array.from({ length: revisions }, (_revision, back) => rev(revisions - back, `${at}`)),
+      Array.from({ length: revisions }, (_revision, back) => makeRev(revisions - back, `${at}`)),
       { text: 'much edited' },
     ),
   );
 }
 
 /** @param {number} count */
-export function tombstones(count) {
+export function makeTombstones(count) {
   return Array.from({ length: count }, (_, at) =>
-    replicated(`gone-${at}`, [rev(2, `${at}`), rev(1, `${at}`)], { _deleted: true }),
+    makeReplicatedDoc(`gone-${at}`, [makeRev(2, `${at}`), makeRev(1, `${at}`)], { _deleted: true }),
   );
 }

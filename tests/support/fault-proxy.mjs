@@ -1,11 +1,11 @@
 // A bad line: an HTTP proxy on loopback in front of any server. It is as slow, as far away and as
 // unreliable as its conditions say, which may change at any time.
 //
-//   const line = await startLine(couch.dbUrl('db'), { bytesPerSecond: 100_000, breakEvery: 8_000 });
+//   const line = await startFaultProxy(couch.dbUrl('db'), { bytesPerSecond: 100_000, resetEveryMs: 8_000 });
 //   await db.replicate.from(line.url);
-//   line.silence();                   // connections that are open bring nothing any more; new ones work
-//   line.conditions.holds = 'down';   // requests arrive, no answer comes back, on any connection
-//   line.conditions.holds = null;     // and what was held goes on
+//   line.stallConnections();                   // connections that are open bring nothing any more; new ones work
+//   line.conditions.blockedDirection = 'down';   // requests arrive, no answer comes back, on any connection
+//   line.conditions.blockedDirection = null;     // and what was held goes on
 //   await line.stop();
 
 import { on } from 'node:events';
@@ -23,26 +23,26 @@ const GRAIN = 2;
 const OWN = /^(connection|keep-alive|transfer-encoding)$/i;
 
 /**
- * @typedef {object} Fate what becomes of one answer
- * @property {number} [refuseAbove] a 502 instead of an answer with a larger body
- * @property {number} [cutAfter] the connection breaks after so many bytes of the body
- * @property {number} [silentAfter] nothing comes after so many bytes of the body, and the connection
+ * @typedef {object} ResponseFault what becomes of one answer
+ * @property {number} [rejectAboveBytes] a 502 instead of an answer with a larger body
+ * @property {number} [truncateAfterBytes] the connection breaks after so many bytes of the body
+ * @property {number} [stallAfterBytes] nothing comes after so many bytes of the body, and the connection
  *   stays open; below 0 not even the headers
  *
- * @typedef {object} Conditions
+ * @typedef {object} NetworkConditions
  * @property {number} [bytesPerSecond] of all connections together, in each direction
  * @property {number} [latency] ms, one way
- * @property {number} [breakEvery] all connections break after so many ms, again and again
- * @property {'up' | 'down' | 'both' | null} [holds] what goes in this direction waits, on all connections
- * @property {(request: { method: string, path: string }) => Fate | undefined} [fate]
+ * @property {number} [resetEveryMs] all connections break after so many ms, again and again
+ * @property {'up' | 'down' | 'both' | null} [blockedDirection] what goes in this direction waits, on all connections
+ * @property {(request: { method: string, path: string }) => ResponseFault | undefined} [responseFault]
  */
 
 /**
  * @param {string} url of the server, or of anything on it
- * @param {Conditions} [conditions]
+ * @param {NetworkConditions} [conditions]
  */
-export async function startLine(url, conditions = {}) {
-  const line = new Line(url, conditions);
+export async function startFaultProxy(url, conditions = {}) {
+  const line = new FaultProxy(url, conditions);
   await new Promise((resolve, reject) => {
     line.server.once('error', reject);
     line.server.listen(0, '127.0.0.1', () => resolve(undefined));
@@ -50,8 +50,8 @@ export async function startLine(url, conditions = {}) {
   return line;
 }
 
-export class Line {
-  /** @param {string} url @param {Conditions} conditions */
+export class FaultProxy {
+  /** @param {string} url @param {NetworkConditions} conditions */
   constructor(url, conditions) {
     this.target = new URL(url);
     this.conditions = conditions;
@@ -86,26 +86,26 @@ export class Line {
   }
 
   /** Every connection breaks; new ones work. */
-  break() {
+  resetConnections() {
     this.broken = performance.now();
     for (const socket of this.connections.keys()) socket.resetAndDestroy();
   }
 
   /** Every connection stays open and brings nothing any more, as behind a router that forgot it; new ones work. */
-  silence() {
+  stallConnections() {
     for (const connection of this.connections.values()) connection.silent = true;
   }
 
   async stop() {
     clearInterval(this.timer);
     this.conditions = {};
-    this.break();
+    this.resetConnections();
     await new Promise((resolve) => this.server.close(resolve));
   }
 
   #keepTime() {
-    const { breakEvery = Infinity } = this.conditions;
-    if (performance.now() - this.broken >= breakEvery) this.break();
+    const { resetEveryMs = Infinity } = this.conditions;
+    if (performance.now() - this.broken >= resetEveryMs) this.resetConnections();
   }
 
   /** When that arrives which leaves now. */
@@ -117,7 +117,7 @@ export class Line {
   async #carry(request, response) {
     const { socket } = request;
     const { method = 'GET', url: path = '/' } = request;
-    const fate = this.conditions.fate?.({ method, path }) ?? {};
+    const fate = this.conditions.responseFault?.({ method, path }) ?? {};
     const { hostname, port } = this.target;
     const headers = withoutOwn(request.rawHeaders);
     const asked = http.request({
@@ -138,12 +138,16 @@ export class Line {
     asked.end();
     /** @type {http.IncomingMessage} */
     const answer = await answered;
-    const { refuseAbove = Infinity, cutAfter = Infinity, silentAfter = Infinity } = fate;
-    if (silentAfter < 0) return;
+    const {
+      rejectAboveBytes = Infinity,
+      truncateAfterBytes = Infinity,
+      stallAfterBytes = Infinity,
+    } = fate;
+    if (stallAfterBytes < 0) return;
     let body = answer;
-    if (refuseAbove < Infinity) {
+    if (rejectAboveBytes < Infinity) {
       const whole = Buffer.concat(await answer.toArray());
-      if (whole.length > refuseAbove) {
+      if (whole.length > rejectAboveBytes) {
         response.writeHead(502, { 'content-type': 'text/html' }).end('<html>too large</html>');
         return;
       }
@@ -156,10 +160,10 @@ export class Line {
       withoutOwn(answer.rawHeaders),
     );
     response.flushHeaders();
-    const most = Math.min(cutAfter, silentAfter);
+    const most = Math.min(truncateAfterBytes, stallAfterBytes);
     const all = await this.#pass('down', body, response, socket, most);
     if (all) response.end();
-    else if (cutAfter <= silentAfter) socket.destroySoon();
+    else if (truncateAfterBytes <= stallAfterBytes) socket.destroySoon();
   }
 
   /**
@@ -198,7 +202,7 @@ export class Line {
       Math.max(performance.now(), this.taken[way]) + (1000 * bytes) / bytesPerSecond;
     const wait = Math.max(this.taken[way], due, connection?.open ?? 0) - performance.now();
     if (wait > GRAIN) await sleep(wait);
-    while (connection?.silent || [way, 'both'].includes(this.conditions.holds ?? '')) {
+    while (connection?.silent || [way, 'both'].includes(this.conditions.blockedDirection ?? '')) {
       if (socket.destroyed) break;
       await sleep(GRAIN * 10);
     }

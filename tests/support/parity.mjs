@@ -3,48 +3,48 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { local, pouches } from './pouchdb.mjs';
-import { scene } from './fixtures.mjs';
+import { createLocalDb, createPouchVariants } from './pouchdb.mjs';
+import { setupServer } from './fixtures.mjs';
 
 /**
- * @typedef {{ t: import('node:test').TestContext, PouchDB: any, couch: import('./fake-couchdb/index.mjs').Couch,
- *   database: import('./fake-couchdb/database.mjs').Database, url: string, db: any, isFast: boolean }} Stage
+ * @typedef {{ t: import('node:test').TestContext, PouchDB: any, couch: import('./fake-couchdb/index.mjs').FakeCouchDB,
+ *   database: import('./fake-couchdb/database.mjs').Database, url: string, db: any, usesPlugin: boolean }} ParityContext
  */
 
-/** @type {Map<number, ReturnType<typeof pouches>>} */
+/** @type {Map<number, ReturnType<typeof createPouchVariants>>} */
 const made = new Map();
 
 /** @param {7 | 8 | 9} version */
-export function pouchesOnce(version) {
-  if (!made.has(version)) made.set(version, pouches(version));
-  return /** @type {ReturnType<typeof pouches>} */ (made.get(version));
+export function getPouchVariants(version) {
+  if (!made.has(version)) made.set(version, createPouchVariants(version));
+  return /** @type {ReturnType<typeof createPouchVariants>} */ (made.get(version));
 }
 
 /**
  * A test of both.
  * @param {string} name
- * @param {(stage: Stage) => Promise<any>} play what it answers must be the same
- * @param {{ pouch?: 7 | 8 | 9, check?: (seen: any) => void, timeout?: number } & Parameters<typeof scene>[1]} [options]
+ * @param {(stage: ParityContext) => Promise<any>} play what it answers must be the same
+ * @param {{ pouchVersion?: 7 | 8 | 9, check?: (seen: any) => void, timeout?: number } & Parameters<typeof setupServer>[1]} [options]
  *   `check` looks at what was seen, so that two failures alike do not pass
  */
-export function alike(
+export function testParity(
   name,
   play,
-  { pouch = 9, check = () => {}, timeout = 30_000, ...options } = {},
+  { pouchVersion = 9, check = () => {}, timeout = 30_000, ...options } = {},
 ) {
   test(name, { timeout }, async (t) => {
-    const { stock, fast } = pouchesOnce(pouch);
+    const { builtin, withWasm } = getPouchVariants(pouchVersion);
     const seen = [];
-    for (const PouchDB of [stock, fast]) {
-      const { couch, database, url } = await scene(t, options);
+    for (const PouchDB of [builtin, withWasm]) {
+      const { couch, database, url } = await setupServer(t, options);
       const stage = {
         t,
         PouchDB,
         couch,
         database,
         url,
-        db: local(t, PouchDB),
-        isFast: PouchDB === fast,
+        db: createLocalDb(t, PouchDB),
+        usesPlugin: PouchDB === withWasm,
       };
       seen.push(await play(stage));
     }
@@ -54,13 +54,13 @@ export function alike(
 }
 
 /** The counter that an opaque seq begins with, so that two servers can be compared. @param {any} seq */
-export const counter = (seq) => (typeof seq === 'string' ? parseInt(seq, 10) : seq);
+export const seqNumber = (seq) => (typeof seq === 'string' ? parseInt(seq, 10) : seq);
 
 /**
  * What an error tells its receiver.
  * @param {any} error
  */
-export function told(error) {
+export function summarizeError(error) {
   if (!error) return error;
   const { name, status, message, reason, result } = error;
   return {
@@ -73,7 +73,7 @@ export function told(error) {
       status: result.status,
       docs_read: result.docs_read,
       docs_written: result.docs_written,
-      last_seq: counter(result.last_seq),
+      last_seq: seqNumber(result.last_seq),
     },
   };
 }

@@ -12,7 +12,11 @@ import fastSync from '../../dist/index.js';
 const require = createRequire(import.meta.url);
 
 /** Supported versions, newest first. */
-export const versions = /** @type {const} */ ({ 9: 'pouchdb', 8: 'pouchdb8', 7: 'pouchdb7' });
+export const POUCHDB_PACKAGES = /** @type {const} */ ({
+  9: 'pouchdb',
+  8: 'pouchdb8',
+  7: 'pouchdb7',
+});
 
 /**
  * A PouchDB of its own: statics, prototype, cookies and what it found out about hosts are not
@@ -20,8 +24,8 @@ export const versions = /** @type {const} */ ({ 9: 'pouchdb', 8: 'pouchdb8', 7: 
  * @param {7 | 8 | 9} [version]
  * @returns {any}
  */
-export function freshPouch(version = 9) {
-  const name = versions[version];
+export function loadFreshPouchDB(version = 9) {
+  const name = POUCHDB_PACKAGES[version];
   const inside = (/** @type {string} */ path) =>
     path.includes(`${sep}node_modules${sep}${name}${sep}lib${sep}`);
   for (const path of Object.keys(require.cache)) if (inside(path)) delete require.cache[path];
@@ -35,15 +39,15 @@ export function freshPouch(version = 9) {
 const withoutEngine = require('../../dist/index.cjs').with({ wasm: new Uint8Array(8) });
 
 /**
- * `plain` has the plugin without its engine, as where there is no WebAssembly.
+ * `withoutWasm` has the plugin without its engine, as where there is no WebAssembly.
  * @param {7 | 8 | 9} [version]
- * @returns {{ stock: any, fast: any, plain: any }}
+ * @returns {{ builtin: any, withWasm: any, withoutWasm: any }}
  */
-export function pouches(version = 9) {
+export function createPouchVariants(version = 9) {
   return {
-    stock: freshPouch(version),
-    fast: freshPouch(version).plugin(fastSync),
-    plain: freshPouch(version).plugin(withoutEngine),
+    builtin: loadFreshPouchDB(version),
+    withWasm: loadFreshPouchDB(version).plugin(fastSync),
+    withoutWasm: loadFreshPouchDB(version).plugin(withoutEngine),
   };
 }
 
@@ -53,7 +57,7 @@ export function pouches(version = 9) {
  * target holds the winner. Without an answer it asks for the revision, as later versions do.
  * @param {any} db
  */
-export function wholly(db) {
+export function disableAllDocsShortcut(db) {
   return Object.assign(db, { allDocs: async () => ({ rows: [] }) });
 }
 
@@ -66,7 +70,7 @@ let opened = 0;
  * @param {any} [options]
  * @returns {any}
  */
-export function local(t, PouchDB, options = {}) {
+export function createLocalDb(t, PouchDB, options = {}) {
   opened += 1;
   const inMemory = PouchDB.version.startsWith('9');
   const folder = inMemory ? '' : mkdtempSync(join(tmpdir(), 'fast-sync-'));

@@ -11,7 +11,7 @@ const CASE_TIMEOUT_MS = 60_000;
  * Parameters for `fc.assert` and `fc.sample`.
  * @param {number} runs the number of cases in `npm test`
  */
-export function settings(runs) {
+export function propertySettings(runs) {
   return {
     seed: SEED,
     numRuns: Math.ceil(runs * SCALE),

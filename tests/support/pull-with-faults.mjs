@@ -3,11 +3,11 @@
 
 import assert from 'node:assert/strict';
 import { format, inspect } from 'node:util';
-import { counter } from './parity.mjs';
-import { observe } from './record-events.mjs';
-import { local } from './pouchdb.mjs';
-import { scene } from './fixtures.mjs';
-import { compare, serverSnapshot, snapshot } from './snapshot.mjs';
+import { seqNumber } from './parity.mjs';
+import { recordEvents } from './record-events.mjs';
+import { createLocalDb } from './pouchdb.mjs';
+import { setupServer } from './fixtures.mjs';
+import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from './snapshot.mjs';
 
 const PASSWORD = 'hunter2-geheim';
 const secrets = [PASSWORD, Buffer.from(`admin:${PASSWORD}`).toString('base64')];
@@ -24,25 +24,25 @@ for (const name of /** @type {const} */ (['log', 'info', 'warn', 'error', 'debug
 
 /**
  * @typedef {{ docs?: number | any[], options?: any, prepare: (stage: { couch: any, database: any, db: any }) => any,
- *   heal?: (stage: { couch: any, database: any }) => void, equalAfterwards?: boolean }} Hurt
+ *   clearFaults?: (stage: { couch: any, database: any }) => void, expectConvergence?: boolean }} FaultScenario
  */
 
 /**
  * @param {import('node:test').TestContext} t
  * @param {any} PouchDB
- * @param {Hurt} given `prepare` breaks the server, `heal` mends what is no fault of its list
+ * @param {FaultScenario} given `prepare` breaks the server, `heal` mends what is no fault of its list
  */
-export async function hurt(
+export async function pullWithFaults(
   t,
   PouchDB,
-  { docs = 60, options = {}, prepare, heal, equalAfterwards = true },
+  { docs = 60, options = {}, prepare, clearFaults, expectConvergence = true },
 ) {
-  const { couch, database } = await scene(t, { docs, users: { admin: PASSWORD } });
+  const { couch, database } = await setupServer(t, { docs, users: { admin: PASSWORD } });
   const url = couch.dbUrl('db', { user: 'admin' });
-  const db = local(t, PouchDB);
+  const db = createLocalDb(t, PouchDB);
   await prepare({ couch, database, db });
-  const order = [...database.docs.keys()];
-  let reached = 0;
+  const sourceIds = [...database.docs.keys()];
+  let maxCheckpointSeq = 0;
   let debugged = '';
   // Stock's own messages name databases by their whole URL.
   const debug = (/** @type {any[]} */ args) => {
@@ -51,39 +51,60 @@ export async function hurt(
   PouchDB.on('debug', debug);
   const replication = db.replicate.from(url, { ...options });
   replication.on('checkpoint', (/** @type {any} */ { checkpoint }) => {
-    reached = Math.max(reached, counter(checkpoint) || 0);
+    maxCheckpointSeq = Math.max(maxCheckpointSeq, seqNumber(checkpoint) || 0);
   });
-  const seen = await observe(replication).ended;
+  const seen = await recordEvents(replication).ended;
   const stats = replication.fastSync?.stats;
-  const { rows } = await db.allDocs({ keys: order });
-  const written = new Set(
+  const { rows } = await db.allDocs({ keys: sourceIds });
+  const writtenIds = new Set(
     rows.filter((/** @type {any} */ row) => row.value).map((/** @type {any} */ row) => row.id),
   );
-  const atServer = [...database.locals.values()].map(({ body }) =>
-    counter(/** @type {any} */ (body).last_seq),
+  const serverCheckpointSeqs = [...database.localDocs.values()].map(({ body }) =>
+    seqNumber(/** @type {any} */ (body).last_seq),
   );
   PouchDB.removeListener('debug', debug);
   const told = `${printed} ${debugged} ${inspect(seen.error)} ${seen.error?.stack} ${JSON.stringify(seen.error)} ${seen.error?.message} ${JSON.stringify(stats)}`;
   for (const secret of secrets) assert.ok(!told.includes(secret), 'no password gets out');
-  const requests = couch.log.length;
+  const requestCount = couch.log.length;
 
   couch.faults.clear();
-  heal?.({ couch, database });
-  const again = await observe(db.replicate.from(url, { ...options })).ended;
+  clearFaults?.({ couch, database });
+  const again = await recordEvents(db.replicate.from(url, { ...options })).ended;
   assert.equal(again.error, undefined, 'a following sync completes');
-  if (equalAfterwards)
-    compare(serverSnapshot(database), await snapshot(db), 'the server and the target');
-  return { ...seen, stats, reached, atServer, written, order, requests, couch, database, db, url };
+  if (expectConvergence)
+    assertSameDatabase(
+      takeServerSnapshot(database),
+      await takeSnapshot(db),
+      'the server and the target',
+    );
+  return {
+    ...seen,
+    stats,
+    maxCheckpointSeq,
+    serverCheckpointSeqs,
+    writtenIds,
+    sourceIds,
+    requestCount,
+    couch,
+    database,
+    db,
+    url,
+  };
 }
 
 /**
  * Everything up to the checkpoint is there. The feed of a scripted server is in the order of its
  * documents, so that a seq's counter is a position.
- * @param {{ reached: number, atServer: number[], written: Set<string>, order: string[] }} seen
+ * @param {{ maxCheckpointSeq: number, serverCheckpointSeqs: number[], writtenIds: Set<string>, sourceIds: string[] }} seen
  */
-export function checkpointLags({ reached, atServer, written, order }) {
-  for (const seq of [reached, ...atServer]) {
-    const lost = order.slice(0, seq).filter((id) => !written.has(id));
+export function assertCheckpointNotAhead({
+  maxCheckpointSeq,
+  serverCheckpointSeqs,
+  writtenIds,
+  sourceIds,
+}) {
+  for (const seq of [maxCheckpointSeq, ...serverCheckpointSeqs]) {
+    const lost = sourceIds.slice(0, seq).filter((id) => !writtenIds.has(id));
     assert.deepEqual(lost, [], `written up to the checkpoint at ${seq}`);
   }
 }

@@ -3,7 +3,7 @@
 
 /**
  * @typedef {{ events: string[], changes: any[], docs: string[], result: any, error: any, replication: any,
- *   failures: string[] }} Seen `failures`: codes, one for each attempt that was to be repeated
+ *   failures: string[] }} EventRecord `failures`: codes, one for each attempt that was to be repeated
  */
 
 const EVENTS = ['active', 'paused', 'denied', 'complete', 'error', 'change'];
@@ -11,9 +11,9 @@ const EVENTS = ['active', 'paused', 'denied', 'complete', 'error', 'change'];
 /**
  * Notes events from now on.
  * @param {any} replication one direction's
- * @returns {Seen & { ended: Promise<Seen> }}
+ * @returns {EventRecord & { ended: Promise<EventRecord> }}
  */
-export function observe(replication) {
+export function recordEvents(replication) {
   /** @type {any} */
   const seen = {
     events: [],
@@ -48,7 +48,7 @@ export function observe(replication) {
  * @param {string} name
  * @param {(value: any) => boolean} [fits]
  */
-export function until(emitter, name, fits = () => true) {
+export function waitForEvent(emitter, name, fits = () => true) {
   return new Promise((resolve) => {
     emitter.on(name, function listener(/** @type {any} */ value) {
       if (!fits(value)) return;
@@ -59,7 +59,7 @@ export function until(emitter, name, fits = () => true) {
 }
 
 /** What a result tells, without times and seqs. @param {any} result */
-export function counts(result) {
+export function summarizeResult(result) {
   const { ok, docs_read, docs_written, doc_write_failures, errors, status } = result;
   return { ok, docs_read, docs_written, doc_write_failures, errors, status };
 }

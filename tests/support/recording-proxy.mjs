@@ -8,7 +8,7 @@ import { pipeline } from 'node:stream/promises';
 
 /**
  * @typedef {object} RecordedRequest
- * @property {string} line as in `GET /path?query`
+ * @property {string} requestLine as in `GET /path?query`
  * @property {Record<string, string>} query
  * @property {http.IncomingHttpHeaders} headers
  * @property {string} body
@@ -33,7 +33,7 @@ export async function startRecordingProxy(t, targetUrl) {
     const body = await buffer(request);
     const query = Object.fromEntries(new URL(path, target).searchParams);
     const record = {
-      line: `${method} ${path}`,
+      requestLine: `${method} ${path}`,
       query,
       headers,
       body: body.toString(),
@@ -73,7 +73,7 @@ export async function startRecordingProxy(t, targetUrl) {
   return {
     url: url.href,
     /** The requests whose `line` matches, or all of them. */
-    requests: (pattern = /^/) => requests.filter(({ line }) => pattern.test(line)),
+    requests: (pattern = /^/) => requests.filter(({ requestLine }) => pattern.test(requestLine)),
     clear: () => {
       requests.length = 0;
     },

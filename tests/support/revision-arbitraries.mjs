@@ -7,11 +7,11 @@ import { createHash } from 'node:crypto';
 
 /**
  * @typedef {{ id: string, kind: 'edit' | 'branch' | 'root' | 'delete' | 'long', pick: number,
- *   body: any, atts: { name: string, type: string, data: string }[] | null, keep: boolean }} Step
+ *   body: any, newAttachments: { name: string, type: string, data: string }[] | null, keepAttachments: boolean }} EditStep
  */
 
 /** Ids that have been trouble somewhere, and some that are none. */
-export const ids = [
+export const DOC_IDS = [
   'plain',
   'a/b',
   'p+q %41',
@@ -70,11 +70,11 @@ const attachment = fc.record({
   ),
 });
 
-/** @returns {fc.Arbitrary<Step>} */
+/** @returns {fc.Arbitrary<EditStep>} */
 const step = () =>
   /** @type {any} */ (
     fc.record({
-      id: fc.constantFrom(...ids),
+      id: fc.constantFrom(...DOC_IDS),
       kind: fc.oneof(
         { weight: 6, arbitrary: fc.constant('edit') },
         { weight: 2, arbitrary: fc.constant('branch') },
@@ -86,34 +86,38 @@ const step = () =>
       body: fc.dictionary(fc.constantFrom('text', 'n', 'a.b', 'zero', 'Ü', 'length'), value, {
         maxKeys: 3,
       }),
-      atts: fc.option(fc.uniqueArray(attachment, { maxLength: 2, selector: ({ name }) => name }), {
-        freq: 2,
-      }),
-      keep: fc.boolean(),
+      newAttachments: fc.option(
+        fc.uniqueArray(attachment, { maxLength: 2, selector: ({ name }) => name }),
+        {
+          freq: 2,
+        },
+      ),
+      keepAttachments: fc.boolean(),
     })
   );
 
 /** What happened to a database, in order. @param {{ minLength?: number, maxLength?: number }} [size] */
-export const steps = (size = { minLength: 1, maxLength: 40 }) => fc.array(step(), size);
+export const editStepsArbitrary = (size = { minLength: 1, maxLength: 40 }) =>
+  fc.array(step(), size);
 
 /** The revisions that steps lead to. One history carries on over several calls of `write`. */
-export class Histories {
-  /** @param {Histories} [other] where it branches off */
+export class RevisionTreeBuilder {
+  /** @param {RevisionTreeBuilder} [other] where it branches off */
   constructor(other) {
-    /** @type {Map<string, { rev: string, path: string[], isLeaf: boolean, atts: Record<string, any> }[]>} */
+    /** @type {Map<string, { rev: string, path: string[], isLeaf: boolean, attachments: Record<string, any> }[]>} */
     this.nodes = structuredClone(other?.nodes ?? new Map());
   }
 
   /**
-   * @param {Step[]} list
+   * @param {EditStep[]} list
    * @returns {any[]} documents for `new_edits: false`, in order
    */
-  write(list) {
-    return list.map((each) => this.one(each));
+  applySteps(list) {
+    return list.map((each) => this.applyStep(each));
   }
 
-  /** @param {Step} given */
-  one({ id, kind, pick, body, atts, keep }) {
+  /** @param {EditStep} given */
+  applyStep({ id, kind, pick, body, newAttachments, keepAttachments }) {
     const nodes = this.nodes.get(id) ?? [];
     this.nodes.set(id, nodes);
     const candidates = kind === 'branch' ? nodes : nodes.filter((node) => node.isLeaf);
@@ -123,16 +127,21 @@ export class Histories {
     const generations = kind === 'long' ? 5 + pick : 1;
     for (let left = generations; left > 0; left -= 1) {
       const hash = createHash('md5')
-        .update(JSON.stringify([id, path, left, body, pick, isDeleted, atts, keep]))
+        .update(
+          JSON.stringify([id, path, left, body, pick, isDeleted, newAttachments, keepAttachments]),
+        )
         .digest('hex');
       path = [`${path.length + 1}-${hash}`, ...path];
     }
     const [rev] = path;
-    const kept = keep && !isDeleted ? parent?.atts : {};
-    const attachments = { ...kept, ...this.attachments(isDeleted ? null : atts, path.length) };
+    const kept = keepAttachments && !isDeleted ? parent?.attachments : {};
+    const attachments = {
+      ...kept,
+      ...this.attachments(isDeleted ? null : newAttachments, path.length),
+    };
     if (!nodes.some((node) => node.rev === rev)) {
       if (parent) parent.isLeaf = false;
-      nodes.push({ rev, path, isLeaf: true, atts: attachments });
+      nodes.push({ rev, path, isLeaf: true, attachments });
     }
     return {
       _id: id,
@@ -144,7 +153,7 @@ export class Histories {
     };
   }
 
-  /** @param {Step['atts']} list @param {number} revpos */
+  /** @param {EditStep['newAttachments']} list @param {number} revpos */
   attachments(list, revpos) {
     return Object.fromEntries(
       (list ?? []).map(({ name, type, data }) => [name, { content_type: type, data, revpos }]),

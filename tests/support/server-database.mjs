@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { gzipSync } from 'node:zlib';
 import { basicAuthorization } from '../../scripts/lib/couchdb.mjs';
-import { startCouch } from './fake-couchdb/index.mjs';
-import { serverSnapshot, snapshot } from './snapshot.mjs';
+import { startFakeCouchDB } from './fake-couchdb/index.mjs';
+import { takeServerSnapshot, takeSnapshot } from './snapshot.mjs';
 
 /** A name for a database or user. Never reused: CouchDB can return 500 for a database that was just recreated. */
 export const uniqueName = () => `fast-sync-test-${randomBytes(8).toString('hex')}`;
@@ -141,7 +141,7 @@ export class ServerDatabase {
   /** Read without PouchDB, so that it is independent of the code under test. */
   async snapshot() {
     const leaves = await this.leaves({ attachments: true });
-    return snapshot({
+    return takeSnapshot({
       info: () => this.request('GET', ''),
       changes: () =>
         this.request('GET', '/_changes?style=all_docs&include_docs=true&conflicts=true'),
@@ -158,7 +158,7 @@ export class ServerDatabase {
 export class FakeDatabase extends ServerDatabase {
   #couch;
 
-  /** @param {import('./fake-couchdb/index.mjs').Couch} couch */
+  /** @param {import('./fake-couchdb/index.mjs').FakeCouchDB} couch */
   constructor(couch) {
     super(couch.dbUrl('db'));
     this.#couch = couch;
@@ -176,11 +176,11 @@ export class FakeDatabase extends ServerDatabase {
   }
 
   async checkpoints() {
-    return [...this.state.locals.keys()].map((id) => this.state.get(id));
+    return [...this.state.localDocs.keys()].map((id) => this.state.get(id));
   }
 
   async snapshot() {
-    return serverSnapshot(this.state);
+    return takeServerSnapshot(this.state);
   }
 
   async destroy() {
@@ -193,21 +193,21 @@ export class FakeDatabase extends ServerDatabase {
  * @typedef {object} TestServer
  * @property {string} version of CouchDB
  * @property {() => Promise<ServerDatabase>} createDatabase the caller destroys it
- * @property {<T>(json: T) => T} storable replaces values that the server cannot store
+ * @property {<T>(json: T) => T} toStorable replaces values that the server cannot store
  */
 
 /** @type {TestServer} */
 export const fakeServer = {
   version: '3.5.2',
-  createDatabase: async () => new FakeDatabase(await startCouch()),
-  storable: (json) => json,
+  createDatabase: async () => new FakeDatabase(await startFakeCouchDB()),
+  toStorable: (json) => json,
 };
 
 /**
  * @param {string} url of a real CouchDB, with an admin's credentials
  * @returns {Promise<TestServer & { url: string }>}
  */
-export async function realServer(url) {
+export async function connectToRealServer(url) {
   const { version } = await requestJson('GET', url);
   return {
     url,
@@ -218,7 +218,7 @@ export async function realServer(url) {
       return database;
     },
     // CouchDB rejects JSON with a lone surrogate. Encoding as UTF-8 replaces it.
-    storable: (json) =>
+    toStorable: (json) =>
       JSON.parse(JSON.stringify(json), (_key, value) =>
         typeof value === 'string' ? Buffer.from(value).toString() : value,
       ),
@@ -236,7 +236,7 @@ export function hasVersion({ version }, minimum) {
  * @param {TestServer} server
  * @param {any[]} [docs]
  */
-export async function testDatabase(t, server, docs = []) {
+export async function createTestDatabase(t, server, docs = []) {
   const database = await server.createDatabase();
   t.after(() => database.destroy());
   await database.bulkDocs(docs);

@@ -6,15 +6,15 @@ import assert from 'node:assert/strict';
 /**
  * @typedef {{ deleted: boolean, revisions: { start: number, ids: string[] }, body: string,
  *   attachments: Record<string, { content_type: string, bytes: string }> }} Leaf
- * @typedef {{ winner: string, conflicts: string[], leaves: Record<string, Leaf> }} Entry
- * @typedef {{ docCount: number, deletedCount: number, docs: Map<string, Entry> }} Snapshot
+ * @typedef {{ winner: string, conflicts: string[], leaves: Record<string, Leaf> }} DocSnapshot
+ * @typedef {{ docCount: number, deletedCount: number, docs: Map<string, DocSnapshot> }} Snapshot
  */
 
 /**
  * @param {any} db a local PouchDB
  * @returns {Promise<Snapshot>}
  */
-export async function snapshot(db) {
+export async function takeSnapshot(db) {
   const { results } = await db.changes({
     since: 0,
     style: 'all_docs',
@@ -32,7 +32,7 @@ export async function snapshot(db) {
 /**
  * @param {any} db
  * @param {any} row
- * @returns {Promise<Entry>}
+ * @returns {Promise<DocSnapshot>}
  */
 async function entry(db, row) {
   const revs = row.changes.map((/** @type {any} */ change) => change.rev).sort();
@@ -75,7 +75,7 @@ function attachmentsOf(attachments = {}) {
  * @param {import('./fake-couchdb/database.mjs').Database} database
  * @returns {Snapshot}
  */
-export function serverSnapshot(database) {
+export function takeServerSnapshot(database) {
   const docs = new Map();
   let deletedCount = 0;
   for (const [id, { winner, leaves }] of Object.entries(database.dump()).sort(([a], [b]) =>
@@ -106,7 +106,7 @@ export function serverSnapshot(database) {
  * @param {Snapshot} actual
  * @param {string} [what]
  */
-export function compare(expected, actual, what = 'the two databases') {
+export function assertSameDatabase(expected, actual, what = 'the two databases') {
   assert.deepEqual(
     [...actual.docs.keys()],
     [...expected.docs.keys()],
@@ -150,7 +150,7 @@ export function withAttachmentsOf(of, from) {
   return { ...of, docs };
 }
 
-/** Nothing depends on the order of conflicts. @param {Entry | undefined} entry */
+/** Nothing depends on the order of conflicts. @param {DocSnapshot | undefined} entry */
 const tidy = (entry) => entry && { ...entry, conflicts: [...entry.conflicts].sort() };
 
 /** JSON with sorted keys: not every adapter keeps their order. @param {any} value @returns {string} */

@@ -6,8 +6,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { root } from '../../scripts/lib/run.mjs';
-import { output, unpackInto, write } from '../packaging/support/temp-projects.mjs';
-import { assertSynced, startNotes, syncOnce } from '../packaging/support/sync.mjs';
+import { runCommand, unpackInto, writeFiles } from '../packaging/support/temp-projects.mjs';
+import { assertSynced, startSeededServer, syncOnce } from '../packaging/support/sync.mjs';
 
 const app = await mkdtemp(join(tmpdir(), 'pouchdb-fast-sync-smoke-'));
 const installed = await unpackInto(app);
@@ -41,12 +41,12 @@ for (const [format, file, imports] of [
   ],
 ]) {
   test(`replicates with the engine as ${format}`, async (t) => {
-    const couch = await startNotes(t);
-    await write(app, {
+    const couch = await startSeededServer(t);
+    await writeFiles(app, {
       [file]: `${imports}
         PouchDB.plugin(fastSync);
         (${syncOnce})(PouchDB, '${couch.url}/notes').then((outcome) => console.log(JSON.stringify(outcome)));`,
     });
-    assertSynced(JSON.parse(await output(process.execPath, [file], app)));
+    assertSynced(JSON.parse(await runCommand(process.execPath, [file], app)));
   });
 }

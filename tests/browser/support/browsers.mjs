@@ -8,7 +8,7 @@ import { launchWebKit } from './webkit.mjs';
 /** For the launch, and for each call into the browser. */
 const TIMEOUT_MS = 60_000;
 
-/** @typedef {{ name: string, adapters: string[], start: () => Promise<import('puppeteer-core').Browser> }} Kind */
+/** @typedef {{ name: string, adapters: string[], start: () => Promise<import('puppeteer-core').Browser> }} BrowserSpec */
 
 const CHROMIUM_FLAGS = [
   '--disable-gpu',
@@ -25,7 +25,7 @@ const CHROMIUM_FLAGS = [
 
 const launchOptions = { timeout: TIMEOUT_MS, protocolTimeout: TIMEOUT_MS };
 
-/** @type {Record<string, Kind>} */
+/** @type {Record<string, BrowserSpec>} */
 const kinds = {
   chromium: { name: 'Chromium', adapters: ['indexeddb', 'idb'], start: startChromium },
   firefox: {
@@ -41,7 +41,7 @@ const kinds = {
   },
 };
 
-/** The test files of a process share their browsers. @type {Map<string, Kind>} */
+/** The test files of a process share their browsers. @type {Map<string, BrowserSpec>} */
 const sharedKinds = new Map();
 
 /** Launches Chromium with a new profile. The caller closes it. */
@@ -61,7 +61,7 @@ export function startChromium() {
 
 /**
  * Defines tests for each selected browser.
- * @param {(kind: Kind) => void} define
+ * @param {(kind: BrowserSpec) => void} define
  */
 export function inEachBrowser(define) {
   for (const id of (process.env.BROWSERS ?? 'chromium').split(',')) inBrowser(id, define);
@@ -70,7 +70,7 @@ export function inEachBrowser(define) {
 /**
  * Defines tests for one browser. It is launched on first use, and closed after the last test.
  * @param {string} id
- * @param {(kind: Kind) => void} define
+ * @param {(kind: BrowserSpec) => void} define
  */
 export function inBrowser(id, define) {
   const kind = kinds[id];
@@ -80,15 +80,15 @@ export function inBrowser(id, define) {
   define(sharedKinds.get(id));
 }
 
-/** @param {Kind} kind @returns {Kind} */
+/** @param {BrowserSpec} kind @returns {BrowserSpec} */
 function launchOnce(kind) {
-  /** @type {ReturnType<Kind['start']> | undefined} */
+  /** @type {ReturnType<BrowserSpec['start']> | undefined} */
   let started;
   after(async () => (await started)?.close());
   return { ...kind, start: () => (started ??= kind.start()) };
 }
 
-/** Options for a test that uses the `idb` adapter. @param {Kind} kind */
+/** Options for a test that uses the `idb` adapter. @param {BrowserSpec} kind */
 export function requiresIdb({ name, adapters }) {
   return {
     skip:

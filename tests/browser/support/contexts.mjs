@@ -9,7 +9,7 @@ let sharedContext;
 const idlePages = [];
 
 /**
- * @param {import('./browsers.mjs').Kind} kind
+ * @param {import('./browsers.mjs').BrowserSpec} kind
  * @returns {Promise<{ newPage(): Promise<Page>, close(): Promise<void> }>}
  */
 export async function openContext(kind) {

@@ -10,9 +10,9 @@ import { promisify } from 'node:util';
 import { root } from '../../../scripts/lib/run.mjs';
 import { startChromium } from '../../browser/support/browsers.mjs';
 import { server } from '../../couchdb/support/server.mjs';
-import { notes, replicated, rev } from '../../support/fixtures.mjs';
-import { testDatabase } from '../../support/server-database.mjs';
-import { every } from '../../support/suites/push-attachments.mjs';
+import { makeDocs, makeReplicatedDoc, makeRev } from '../../support/fixtures.mjs';
+import { createTestDatabase } from '../../support/server-database.mjs';
+import { makeAttachmentDocs } from '../../support/suites/push-attachments.mjs';
 
 const CLIENT_SCRIPT = fileURLToPath(new URL('client-process.mjs', import.meta.url));
 const CLIENT_TIMEOUT_MS = 120_000;
@@ -25,13 +25,13 @@ export const WASM_MODES = Object.entries({
 });
 
 /** 300 notes of 1 kB. */
-export const NOTES = notes(300).map(({ _id, text }) =>
-  replicated(_id, [rev(1, _id)], { text: text.padEnd(1000, '.') }),
+export const SMALL_DOCS = makeDocs(300).map(({ _id, text }) =>
+  makeReplicatedDoc(_id, [makeRev(1, _id)], { text: text.padEnd(1000, '.') }),
 );
 
 /** PouchDB drops the attachments of a tombstone that is written locally. */
 const SPECIAL_DOCS = server
-  .storable(every())
+  .toStorable(makeAttachmentDocs())
   .map((doc) => ('_deleted' in doc ? { ...doc, _attachments: undefined } : doc));
 
 /**
@@ -45,9 +45,9 @@ const SPECIAL_DOCS = server
  */
 export async function assertRoundTrip(
   t,
-  { client, useWasm, serverUrl = server.url, docs = [...NOTES, ...SPECIAL_DOCS] },
+  { client, useWasm, serverUrl = server.url, docs = [...SMALL_DOCS, ...SPECIAL_DOCS] },
 ) {
-  const database = await testDatabase(t, server);
+  const database = await createTestDatabase(t, server);
   const url = serverUrl + new URL(database.url).pathname;
   const { leaves, withoutEngine } = await client({ url, docs, useWasm });
   assert.equal(withoutEngine === null, useWasm, `withoutEngine is ${withoutEngine}`);

@@ -15,7 +15,7 @@ export function skipUnlessCI(reason) {
  * @param {Promise<T>} installation
  * @returns {Promise<{ tool?: T, skip: string | false }>}
  */
-export async function optional(installation) {
+export async function optionalTool(installation) {
   try {
     return { tool: await installation, skip: false };
   } catch (error) {

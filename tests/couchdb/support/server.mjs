@@ -2,12 +2,12 @@
 
 import { after } from 'node:test';
 import { startCouchDB } from '../../../scripts/lib/couchdb.mjs';
-import { realServer } from '../../support/server-database.mjs';
+import { connectToRealServer } from '../../support/server-database.mjs';
 
 const couchdb = await startCouchDB();
 after(() => couchdb.stop());
 
-export const server = await realServer(couchdb.url);
+export const server = await connectToRealServer(couchdb.url);
 
-/** The plugin with and without WebAssembly, by their names in `pouches()`. */
-export const MODES = ['fast', 'plain'];
+/** The plugin with and without WebAssembly, by their names in `createPouchVariants()`. */
+export const PLUGIN_MODES = ['withWasm', 'withoutWasm'];

@@ -4,22 +4,22 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { pouchesOnce } from '../../support/parity.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
 import { bytesOf } from '../../support/fake-couchdb/http.mjs';
-import { observe } from '../../support/record-events.mjs';
-import { local } from '../../support/pouchdb.mjs';
-import { notes, replicated, rev, scene } from '../../support/fixtures.mjs';
-import { compare, serverSnapshot, snapshot } from '../../support/snapshot.mjs';
+import { recordEvents } from '../../support/record-events.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
+import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-const { fast } = pouchesOnce(9);
+const { withWasm } = getPouchVariants(9);
 const STREAM = { path: /attachments=true/ };
 const PIECE = { method: 'GET', path: /\/db\/note-\d+\/a\?rev=/ };
 
 /** @param {number} count @param {number} [size] */
 const filed = (count, size = 500) =>
-  notes(count).map((doc, at) => ({
+  makeDocs(count).map((doc, at) => ({
     ...doc,
     _attachments: {
       a: {
@@ -131,15 +131,15 @@ const broken = [
 
 for (const [what, action, pieces] of broken) {
   test(`a stream ${what}`, async (t) => {
-    const { couch, database, url } = await scene(t, { docs: filed(20) });
-    const db = local(t, fast);
+    const { couch, database, url } = await setupServer(t, { docs: filed(20) });
+    const db = createLocalDb(t, withWasm);
     const fault = couch.faults.add({ when: STREAM, action });
-    const seen = await observe(db.replicate.from(url)).ended;
+    const seen = await recordEvents(db.replicate.from(url)).ended;
     assert.equal(seen.error, undefined);
     assert.equal(fault.hits, 1);
-    compare(serverSnapshot(database), await snapshot(db));
+    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
     assert.equal(
-      couch.count(/GET \/db\/note-\d+\/a\?rev=/),
+      couch.countRequests(/GET \/db\/note-\d+\/a\?rev=/),
       pieces,
       'requests for single attachments',
     );
@@ -147,8 +147,8 @@ for (const [what, action, pieces] of broken) {
 }
 
 test('what is left of a broken stream is not waited for', async (t) => {
-  const { couch, database, url } = await scene(t, { docs: filed(20) });
-  const db = local(t, fast);
+  const { couch, database, url } = await setupServer(t, { docs: filed(20) });
+  const db = createLocalDb(t, withWasm);
   let ended = false;
   couch.faults.add({
     when: STREAM,
@@ -166,17 +166,17 @@ test('what is left of a broken stream is not waited for', async (t) => {
     },
   });
   await db.replicate.from(url);
-  compare(serverSnapshot(database), await snapshot(db));
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
   while (!ended) await sleep(5);
 });
 
 test('what a broken stream brought is not asked for again', async (t) => {
-  const { couch, database, url } = await scene(t, { docs: filed(40) });
-  const db = local(t, fast);
+  const { couch, database, url } = await setupServer(t, { docs: filed(40) });
+  const db = createLocalDb(t, withWasm);
   couch.faults.add({ when: STREAM, times: 3, action: faults.truncate(12_000, { reset: true }) });
   await db.replicate.from(url);
-  compare(serverSnapshot(database), await snapshot(db));
-  const asked = couch.matching(/attachments=true/).map(({ bodyJSON }) => bodyJSON.docs.length);
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+  const asked = couch.findRequests(/attachments=true/).map(({ bodyJSON }) => bodyJSON.docs.length);
   assert.equal(asked[0], 40);
   const [, ...again] = asked;
   assert.ok(again.reduce((sum, count) => sum + count, 0) < 75, `asked again: ${again}`);
@@ -233,10 +233,10 @@ const lasting = [
 
 for (const [what, prepare] of lasting) {
   test(`an attachment that ${what}, for good: all others are written, it is reported, and a later sync goes on`, async (t) => {
-    const { couch, database, url } = await scene(t, { docs: filed(12) });
-    const db = local(t, fast);
+    const { couch, database, url } = await setupServer(t, { docs: filed(12) });
+    const db = createLocalDb(t, withWasm);
     prepare(couch);
-    const seen = await observe(db.replicate.from(url)).ended;
+    const seen = await recordEvents(db.replicate.from(url)).ended;
     assert.equal(seen.error?.code, 'fast_sync_attachment', String(seen.error?.message));
     assert.match(seen.error.message, /note-00005 at 1-\w+: .*/);
     const { rows } = await db.allDocs();
@@ -249,12 +249,12 @@ for (const [what, prepare] of lasting) {
     );
     couch.faults.clear();
     await db.replicate.from(url);
-    compare(serverSnapshot(database), await snapshot(db));
+    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
   });
 }
 
 test('a stream that trickles is let be, one that stalls is not', async (t) => {
-  const { couch, database, url } = await scene(t, { docs: filed(10) });
+  const { couch, database, url } = await setupServer(t, { docs: filed(10) });
   const trickle = {
     name: 'trickle',
     after: (/** @type {any} */ answer) => ({
@@ -270,22 +270,22 @@ test('a stream that trickles is let be, one that stalls is not', async (t) => {
     }),
   };
   const slow = couch.faults.add({ when: STREAM, action: trickle });
-  const db = local(t, fast);
+  const db = createLocalDb(t, withWasm);
   await db.replicate.from(url, { fastSync: { stallTimeout: 1000 } });
-  compare(serverSnapshot(database), await snapshot(db));
-  assert.deepEqual([slow.hits, couch.count(/attachments=true/)], [1, 1], 'not given up');
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+  assert.deepEqual([slow.hits, couch.countRequests(/attachments=true/)], [1, 1], 'not given up');
 
   couch.clearLog();
   couch.faults.add({ when: STREAM, action: faults.hang() });
-  const other = local(t, fast);
+  const other = createLocalDb(t, withWasm);
   const replication = other.replicate.from(url, { fastSync: { stallTimeout: 1000 } });
   await replication;
-  compare(serverSnapshot(database), await snapshot(other));
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(other));
   assert.ok(replication.fastSync.stats.retries >= 1);
 });
 
 test('the target loses what was left to it before the write', async (t) => {
-  const { couch, database, url } = await scene(t);
+  const { couch, database, url } = await setupServer(t);
   const big = {
     a: {
       content_type: 'image/png',
@@ -293,15 +293,15 @@ test('the target loses what was left to it before the write', async (t) => {
       revpos: 1,
     },
   };
-  const [one, two] = [rev(1, 'one'), rev(2, 'two')];
+  const [one, two] = [makeRev(1, 'one'), makeRev(2, 'two')];
   const around = filed(4).map((doc, at) =>
-    replicated(doc._id, [rev(1, String(at))], { _attachments: doc._attachments }),
+    makeReplicatedDoc(doc._id, [makeRev(1, String(at))], { _attachments: doc._attachments }),
   );
-  database.bulkDocs([replicated('doc', [one], { _attachments: big })], { new_edits: false });
-  const db = local(t, fast, { auto_compaction: true });
+  database.bulkDocs([makeReplicatedDoc('doc', [one], { _attachments: big })], { new_edits: false });
+  const db = createLocalDb(t, withWasm, { auto_compaction: true });
   await db.replicate.from(url);
   database.bulkDocs(
-    [...around, replicated('doc', [two, one], { edited: true, _attachments: big })],
+    [...around, makeReplicatedDoc('doc', [two, one], { edited: true, _attachments: big })],
     { new_edits: false },
   );
   couch.clearLog();
@@ -315,29 +315,34 @@ test('the target loses what was left to it before the write', async (t) => {
     }
     return bulkDocs.call(db, req, ...rest);
   };
-  const { result, error } = await observe(db.replicate.from(url)).ended;
+  const { result, error } = await recordEvents(db.replicate.from(url)).ended;
   assert.equal(error, undefined);
   assert.deepEqual([result.docs_written, result.doc_write_failures], [5, 0]);
-  assert.equal(couch.count(/GET \/db\/doc\/a\?rev=2-/), 1, 'fetched in full');
+  assert.equal(couch.countRequests(/GET \/db\/doc\/a\?rev=2-/), 1, 'fetched in full');
   const stored = await db.get('doc', { rev: two, attachments: true });
   assert.equal(stored._attachments.a.data, big.a.data);
 });
 
 test('two local edits, each with its own file of the name, are not mixed up', async (t) => {
-  const { couch, database, url } = await scene(t);
+  const { couch, database, url } = await setupServer(t);
   const text = (/** @type {string} */ letter) => ({
     content_type: 'text/plain',
     data: Buffer.from(letter.repeat(3000)).toString('base64'),
   });
-  const [one, two, three] = [rev(1, 'one'), rev(2, 'two'), rev(3, 'three')];
+  const [one, two, three] = [makeRev(1, 'one'), makeRev(2, 'two'), makeRev(3, 'three')];
   database.bulkDocs(
-    [replicated('doc', [one], { _attachments: { a: { ...text('a'), revpos: 1 } } })],
+    [makeReplicatedDoc('doc', [one], { _attachments: { a: { ...text('a'), revpos: 1 } } })],
     { new_edits: false },
   );
-  const db = local(t, fast);
+  const db = createLocalDb(t, withWasm);
   await db.replicate.from(url);
   database.bulkDocs(
-    [replicated('doc', [two, one], { n: 2, _attachments: { a: { ...text('a'), revpos: 1 } } })],
+    [
+      makeReplicatedDoc('doc', [two, one], {
+        n: 2,
+        _attachments: { a: { ...text('a'), revpos: 1 } },
+      }),
+    ],
     { new_edits: false },
   );
   // While the stream is on its way, the target's leaf gets another file of the same name and length.
@@ -353,7 +358,7 @@ test('two local edits, each with its own file of the name, are not mixed up', as
   await db.replicate.from(url);
   database.bulkDocs(
     [
-      replicated('doc', [three, two, one], {
+      makeReplicatedDoc('doc', [three, two, one], {
         n: 3,
         _attachments: { a: { ...text('a'), revpos: 1 } },
       }),
@@ -369,11 +374,11 @@ test('two local edits, each with its own file of the name, are not mixed up', as
 
 test('cancelled in the middle of a stream, and in the middle of pieces', async (t) => {
   for (const when of [STREAM, PIECE]) {
-    const { couch, url } = await scene(t, { docs: filed(30) });
+    const { couch, url } = await setupServer(t, { docs: filed(30) });
     if (when === PIECE)
       couch.faults.add({ when: STREAM, times: Infinity, action: faults.status(406) });
     const hung = couch.faults.add({ when, times: Infinity, action: faults.hang() });
-    const db = local(t, fast);
+    const db = createLocalDb(t, withWasm);
     const replication = db.replicate.from(url);
     while (hung.hits === 0) await sleep(5);
     replication.cancel();
@@ -381,10 +386,10 @@ test('cancelled in the middle of a stream, and in the middle of pieces', async (
     assert.equal(result.status, 'cancelled');
     // What was on its way may still arrive.
     await sleep(200);
-    const asked = couch.count();
+    const asked = couch.countRequests();
     await sleep(100);
     assert.equal(
-      couch.count(),
+      couch.countRequests(),
       asked,
       `nothing is asked any more: ${couch.log.slice(asked).map(({ method, url: path }) => `${method} ${path}`)}`,
     );

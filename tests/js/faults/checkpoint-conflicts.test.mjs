@@ -2,22 +2,22 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { pouchesOnce } from '../../support/parity.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
-import { local } from '../../support/pouchdb.mjs';
-import { notes, scene } from '../../support/fixtures.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import '../../support/virtual-time.mjs';
 
-const { fast, plain } = pouchesOnce(9);
+const { withWasm, withoutWasm } = getPouchVariants(9);
 const conflict = { error: 'conflict', reason: 'Document update conflict.' };
 
-for (const [mode, PouchDB] of Object.entries({ fast, plain }))
+for (const [mode, PouchDB] of Object.entries({ withWasm, withoutWasm }))
   describe(mode, { timeout: 60_000 }, () => {
     test('the source checkpoint advances only if the target checkpoint was written', async (t) => {
-      const { database, url } = await scene(t, { docs: notes(3) });
+      const { database, url } = await setupServer(t, { docs: makeDocs(3) });
       const sourceSeqs = () =>
-        [...database.locals.values()].map(({ body }) => /** @type {any} */ (body).last_seq);
-      const db = local(t, PouchDB);
+        [...database.localDocs.values()].map(({ body }) => /** @type {any} */ (body).last_seq);
+      const db = createLocalDb(t, PouchDB);
       const first = await db.replicate.from(url);
       database.put({ _id: 'later' });
 
@@ -32,9 +32,9 @@ for (const [mode, PouchDB] of Object.entries({ fast, plain }))
     });
 
     test('`since` overrides the stored checkpoint despite repeated conflicts', async (t) => {
-      const { couch, database, url } = await scene(t);
-      const db = local(t, PouchDB);
-      await db.bulkDocs(notes(3));
+      const { couch, database, url } = await setupServer(t);
+      const db = createLocalDb(t, PouchDB);
+      await db.bulkDocs(makeDocs(3));
       await db.replicate.to(url, { since: 2 });
       assert.equal(database.docs.size, 1);
 
@@ -49,8 +49,8 @@ for (const [mode, PouchDB] of Object.entries({ fast, plain }))
 
     for (const checkpoint of [undefined, 'source']) {
       test(`\`since\` is applied despite repeated conflicts on the source, checkpoint: ${checkpoint}`, async (t) => {
-        const { couch, database, url } = await scene(t, { docs: notes(3) });
-        const db = local(t, PouchDB);
+        const { couch, database, url } = await setupServer(t, { docs: makeDocs(3) });
+        const db = createLocalDb(t, PouchDB);
         const { update_seq: since } = await new PouchDB(url).info();
         database.put({ _id: 'later' });
         await db.replicate.from(url, { since: 'now', checkpoint });
@@ -66,9 +66,9 @@ for (const [mode, PouchDB] of Object.entries({ fast, plain }))
     }
 
     test('`since: "now"` keeps its position across a restart', async (t) => {
-      const { database, url } = await scene(t);
-      const db = local(t, PouchDB);
-      await db.bulkDocs(notes(3));
+      const { database, url } = await setupServer(t);
+      const db = createLocalDb(t, PouchDB);
+      await db.bulkDocs(makeDocs(3));
       const remote = new PouchDB(url);
       const { put } = remote;
       let conflicts = 0;
@@ -83,8 +83,8 @@ for (const [mode, PouchDB] of Object.entries({ fast, plain }))
     });
 
     test('`since` is not stored after cancel()', async (t) => {
-      const { database, url } = await scene(t, { docs: notes(3) });
-      const db = local(t, PouchDB);
+      const { database, url } = await setupServer(t, { docs: makeDocs(3) });
+      const db = createLocalDb(t, PouchDB);
       const pull = db.replicate.from(url, { since: 'now' });
       database.onRequest = ({ path }) => {
         if (path.includes('_local')) pull.cancel();

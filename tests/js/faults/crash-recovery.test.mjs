@@ -9,9 +9,9 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { pouchesOnce } from '../../support/parity.mjs';
-import { notes, scene } from '../../support/fixtures.mjs';
-import { compare, serverSnapshot, snapshot } from '../../support/snapshot.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 
 const KILLS = Number(process.env.KILLS ?? 5);
 const child = fileURLToPath(
@@ -19,7 +19,7 @@ const child = fileURLToPath(
 );
 
 test(`killed ${KILLS} times`, { timeout: 20_000 + KILLS * 5_000 }, async (t) => {
-  const { database, url } = await scene(t, { docs: 2_000 });
+  const { database, url } = await setupServer(t, { docs: 2_000 });
   const folder = mkdtempSync(join(tmpdir(), 'fast-sync-'));
   t.after(() => rmSync(folder, { recursive: true, force: true }));
   let written = '';
@@ -37,15 +37,15 @@ test(`killed ${KILLS} times`, { timeout: 20_000 + KILLS * 5_000 }, async (t) => 
       written += text;
     });
     await Promise.race([began, ended]);
-    database.bulkDocs(notes(20, 10_000 + number * 20));
+    database.bulkDocs(makeDocs(20, 10_000 + number * 20));
     await sleep(Math.random() * 400);
     device.kill('SIGKILL');
     await ended;
   }
-  const { fast } = pouchesOnce(9);
-  const db = new fast(join(folder, 'db'));
+  const { withWasm } = getPouchVariants(9);
+  const db = new withWasm(join(folder, 'db'));
   await db.sync(url);
-  compare(serverSnapshot(database), await snapshot(db));
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
   await db.close();
   const ids = written.split('\n').slice(0, -1);
   assert.ok(ids.length >= KILLS);

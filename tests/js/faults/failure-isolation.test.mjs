@@ -5,28 +5,28 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
-import { pouchesOnce } from '../../support/parity.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
 import { badRequest } from '../../support/fake-couchdb/errors.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
-import { until, waitFor } from '../../support/record-events.mjs';
-import { local } from '../../support/pouchdb.mjs';
-import { notes, replicated, rev, scene } from '../../support/fixtures.mjs';
-import { compare, serverSnapshot, snapshot } from '../../support/snapshot.mjs';
+import { waitForEvent, waitFor } from '../../support/record-events.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
+import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-const { fast, plain } = pouchesOnce(9);
+const { withWasm, withoutWasm } = getPouchVariants(9);
 const live = { live: true, retry: true, back_off_function: () => 50 };
 const limit = { timeout: 30_000 };
 
 test('a document that the server cannot read: those behind it arrive', limit, async (t) => {
-  const { database, url } = await scene(t, { docs: 30 });
-  database.busy = (id) => id === 'note-00010';
-  const db = local(t, fast);
+  const { database, url } = await setupServer(t, { docs: 30 });
+  database.isShardBusy = (id) => id === 'note-00010';
+  const db = createLocalDb(t, withWasm);
   const replication = db.replicate.from(url, live);
   await waitFor(t, async () => (await db.info()).doc_count === 29);
-  database.bulkDocs(notes(5, 100));
+  database.bulkDocs(makeDocs(5, 100));
   await waitFor(t, async () => (await db.info()).doc_count === 34);
-  database.busy = null;
+  database.isShardBusy = null;
   await waitFor(t, async () => (await db.info()).doc_count === 35);
   replication.cancel();
   await replication;
@@ -36,14 +36,14 @@ test(
   'a document that the server cannot read, where they come one by one: the others arrive',
   limit,
   async (t) => {
-    const { couch, url } = await scene(t, { docs: 30 });
+    const { couch, url } = await setupServer(t, { docs: 30 });
     couch.faults.add({
       when: { path: /_bulk_get/ },
       times: Infinity,
       action: faults.status(404, { error: 'not_found', reason: 'missing' }),
     });
     couch.faults.add({ when: { path: /note-00010/ }, times: Infinity, action: faults.status(500) });
-    const db = local(t, fast);
+    const db = createLocalDb(t, withWasm);
     await assert.rejects(db.replicate.from(url), /note-00010/);
     assert.equal((await db.info()).doc_count, 29);
   },
@@ -53,9 +53,9 @@ test(
   'a document that the local database fails to read is not taken for missing',
   limit,
   async (t) => {
-    const { database, url } = await scene(t);
-    const db = local(t, fast);
-    await db.bulkDocs(notes(20));
+    const { database, url } = await setupServer(t);
+    const db = createLocalDb(t, withWasm);
+    await db.bulkDocs(makeDocs(20));
     const { _get: get } = db;
     let failing = 2;
     db._get = function (
@@ -73,12 +73,12 @@ test(
 );
 
 test('an attachment that cannot be read: the other documents arrive', limit, async (t) => {
-  const { database, url } = await scene(t);
-  const db = local(t, fast);
+  const { database, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
   await db.bulkDocs([
-    ...notes(5),
+    ...makeDocs(5),
     { _id: 'broken', _attachments: { a: { content_type: 'text/plain', data: 'aGk=' } } },
-    ...notes(5, 100),
+    ...makeDocs(5, 100),
   ]);
   const { _getAttachment: read } = db;
   db._getAttachment = function (/** @type {any[]} */ ...args) {
@@ -93,10 +93,10 @@ test('an attachment that cannot be read: the other documents arrive', limit, asy
 });
 
 test('a document that the server refuses with a 400 for all of its request', limit, async (t) => {
-  const { database, url } = await scene(t);
-  const db = local(t, fast);
-  await db.bulkDocs([{ _id: 'half', text: 'an emoji cut in two' }, ...notes(140)]);
-  database.busy = (id) => {
+  const { database, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
+  await db.bulkDocs([{ _id: 'half', text: 'an emoji cut in two' }, ...makeDocs(140)]);
+  database.isShardBusy = (id) => {
     if (id === 'half') throw badRequest('invalid UTF-8 JSON');
     return false;
   };
@@ -108,13 +108,13 @@ test(
   'many documents that the server refuses so, and one of them with a photo',
   limit,
   async (t) => {
-    const { couch, database, url } = await scene(t);
-    const db = local(t, fast);
+    const { couch, database, url } = await setupServer(t);
+    const db = createLocalDb(t, withWasm);
     const photo = { content_type: 'image/jpeg', data: Buffer.alloc(300_000, 1) };
-    await db.bulkDocs([...notes(30), { _id: 'half', _attachments: { photo } }]);
-    await db.bulkDocs(notes(70, 100));
+    await db.bulkDocs([...makeDocs(30), { _id: 'half', _attachments: { photo } }]);
+    await db.bulkDocs(makeDocs(70, 100));
     const refusal = badRequest('invalid UTF-8 JSON');
-    database.busy = (id) => {
+    database.isShardBusy = (id) => {
       if (id === 'half' || /^note-001[1-2]/.test(id)) throw refusal;
       return false;
     };
@@ -129,8 +129,8 @@ test(
 );
 
 test('a refusal that names no document of the batch is one all the same', limit, async (t) => {
-  const { url } = await scene(t, { docs: 10 });
-  const db = local(t, fast);
+  const { url } = await setupServer(t, { docs: 10 });
+  const db = createLocalDb(t, withWasm);
   const { bulkDocs } = db;
   db.bulkDocs = async (/** @type {{ docs: any[] }} */ { docs }) => {
     await bulkDocs.call(db, { docs: docs.slice(1), new_edits: false });
@@ -143,9 +143,9 @@ test('a refusal that names no document of the batch is one all the same', limit,
 });
 
 test('a row that a lagging replica repeats with fewer leaves', limit, async (t) => {
-  const { couch, database, url } = await scene(t, { docs: 5 });
+  const { couch, database, url } = await setupServer(t, { docs: 5 });
   database.bulkDocs(
-    ['a', 'b'].map((leaf) => replicated('forked', [rev(2, leaf), rev(1, 'root')])),
+    ['a', 'b'].map((leaf) => makeReplicatedDoc('forked', [makeRev(2, leaf), makeRev(1, 'root')])),
     { new_edits: false },
   );
   const repeat = faults.mapJson(({ results, ...rest }) => ({
@@ -156,9 +156,9 @@ test('a row that a lagging replica repeats with fewer leaves', limit, async (t) 
     ]),
   }));
   couch.faults.add({ when: { path: /_changes/ }, times: Infinity, action: repeat });
-  const db = local(t, fast);
+  const db = createLocalDb(t, withWasm);
   await db.replicate.from(url);
-  compare(serverSnapshot(database), await snapshot(db));
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
 });
 
 test(
@@ -166,15 +166,15 @@ test(
   limit,
   async (t) => {
     const _attachments = { a: { content_type: 'text/plain', data: 'aGk=' } };
-    const { couch, url } = await scene(t, {
-      docs: notes(10).map((note) => ({ ...note, _attachments })),
+    const { couch, url } = await setupServer(t, {
+      docs: makeDocs(10).map((note) => ({ ...note, _attachments })),
     });
     const away = couch.faults.add({
       when: { path: /note-00003/ },
       times: Infinity,
       action: faults.status(404, { message: 'no route' }),
     });
-    const db = local(t, plain);
+    const db = createLocalDb(t, withoutWasm);
     await assert.rejects(db.replicate.from(url));
     away.remove();
     await db.replicate.from(url);
@@ -183,9 +183,9 @@ test(
 );
 
 test('a full disk does not keep from the server what the device holds', limit, async (t) => {
-  const { database, url } = await scene(t);
-  const db = local(t, fast);
-  await db.bulkDocs(notes(300));
+  const { database, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
+  await db.bulkDocs(makeDocs(300));
   db._putLocal = (/** @type {any[]} */ ...args) =>
     args.at(-1)(Object.assign(new Error('the quota is exceeded'), { status: 500 }));
   await assert.rejects(db.replicate.to(url, { batch_size: 50 }), /quota/);
@@ -196,11 +196,11 @@ test(
   'a database deleted and made anew right after a checkpoint gets everything',
   limit,
   async (t) => {
-    const { couch, url } = await scene(t);
-    const db = local(t, fast);
-    await db.bulkDocs(notes(10));
+    const { couch, url } = await setupServer(t);
+    const db = createLocalDb(t, withWasm);
+    await db.bulkDocs(makeDocs(10));
     const replication = db.replicate.to(url, live);
-    await waitFor(t, () => couch.db('db').locals.size > 0);
+    await waitFor(t, () => couch.db('db').localDocs.size > 0);
     await sleep(50);
     couch.db('db').destroy();
     couch.databases.delete('db');
@@ -213,14 +213,14 @@ test(
 );
 
 test('a database deleted and made anew right after a cancel gets everything', limit, async (t) => {
-  const { couch, url } = await scene(t, { latency: 30 });
-  const db = local(t, fast);
+  const { couch, url } = await setupServer(t, { latency: 30 });
+  const db = createLocalDb(t, withWasm);
   await db.put({ _id: 'first' });
   await db.sync(url);
   const sync = db.sync(url, { live: true, retry: true });
-  await until(sync, 'paused');
+  await waitForEvent(sync, 'paused');
   await db.put({ _id: 'second' });
-  await until(sync, 'change');
+  await waitForEvent(sync, 'change');
   sync.cancel();
   await sync;
   couch.databases.delete('db');
@@ -232,23 +232,23 @@ test('a database deleted and made anew right after a cancel gets everything', li
 });
 
 test('a live sync that is cancelled at once', limit, async (t) => {
-  const { url } = await scene(t, { docs: 3 });
-  const sync = local(t, fast).sync(url, { live: true });
+  const { url } = await setupServer(t, { docs: 3 });
+  const sync = createLocalDb(t, withWasm).sync(url, { live: true });
   sync.cancel();
   const { pull, push } = await sync;
   assert.deepEqual([pull.status, push.status], ['cancelled', 'cancelled']);
 });
 
 for (const [how, PouchDB] of /** @type {[string, any][]} */ ([
-  ['engine', fast],
-  ['without the engine', plain],
+  ['engine', withWasm],
+  ['without the engine', withoutWasm],
 ])) {
   for (const cuts of [0, 1]) {
     test(
       `an attachment that a client had compressed arrives, ${how}${cuts ? ', though a proxy cuts it' : ''}`,
       limit,
       async (t) => {
-        const { couch, database, url } = await scene(t);
+        const { couch, database, url } = await setupServer(t);
         const [{ rev: first }] = database.bulkDocs([{ _id: 'letter' }]);
         const text = Array.from({ length: 5_000 }, (_, at) => `${Math.sin(at)}`).join();
         await fetch(`${url}/letter/file?rev=${first}`, {
@@ -267,7 +267,7 @@ for (const [how, PouchDB] of /** @type {[string, any][]} */ ([
           times: cuts,
           action: faults.truncate(10_000),
         });
-        const db = local(t, PouchDB);
+        const db = createLocalDb(t, PouchDB);
         await db.replicate.from(url, { retry: true, back_off_function: () => 10 });
         assert.equal(cut.hits, cuts);
         assert.equal(String(await db.getAttachment('letter', 'file')), text);
@@ -277,32 +277,32 @@ for (const [how, PouchDB] of /** @type {[string, any][]} */ ([
 }
 
 test('an answer with fewer documents than were asked for, without the engine', limit, async (t) => {
-  const { couch, database, url } = await scene(t, { docs: 40 });
-  couch.faults.add({ when: { path: /_bulk_get/ }, times: 1, action: faults.shortResults(5) });
-  const db = local(t, plain);
+  const { couch, database, url } = await setupServer(t, { docs: 40 });
+  couch.faults.add({ when: { path: /_bulk_get/ }, times: 1, action: faults.truncateResults(5) });
+  const db = createLocalDb(t, withoutWasm);
   await db.replicate.from(url, { retry: true, back_off_function: () => 10 });
-  compare(serverSnapshot(database), await snapshot(db));
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
 });
 
 test(
   'an attachment that a proxy cut short is read another way, without the engine',
   limit,
   async (t) => {
-    const { couch, database, url } = await scene(t, { docs: 20 });
+    const { couch, database, url } = await setupServer(t, { docs: 20 });
     const data = Buffer.from('a photo '.repeat(1_000)).toString('base64');
     database.bulkDocs([
       { _id: 'photo', _attachments: { file: { content_type: 'image/png', data } } },
-      ...notes(5, 100),
+      ...makeDocs(5, 100),
     ]);
     const cut = couch.faults.add({
       when: { path: /photo\/file/ },
       times: 1,
       action: faults.truncate(1_000),
     });
-    const db = local(t, plain);
+    const db = createLocalDb(t, withoutWasm);
     await db.replicate.from(url);
     assert.equal(cut.hits, 1);
-    compare(serverSnapshot(database), await snapshot(db));
+    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
   },
 );
 
@@ -310,31 +310,31 @@ test(
   'an attachment that a proxy always cuts, without the engine: the other documents arrive',
   limit,
   async (t) => {
-    const { couch, database, url } = await scene(t, { docs: 20 });
+    const { couch, database, url } = await setupServer(t, { docs: 20 });
     const data = Buffer.from('a photo '.repeat(1_000)).toString('base64');
     database.bulkDocs([
       { _id: 'photo', _attachments: { file: { content_type: 'image/png', data } } },
-      ...notes(5, 100),
+      ...makeDocs(5, 100),
     ]);
     couch.faults.add({
       when: { method: 'GET', path: /photo/ },
       times: Infinity,
       action: faults.truncate(1_000),
     });
-    const db = local(t, plain);
+    const db = createLocalDb(t, withoutWasm);
     await assert.rejects(db.replicate.from(url), /photo at 1-.*cut short/);
     assert.equal((await db.info()).doc_count, 25);
   },
 );
 
 test('attachments that no path can name, without the engine', limit, async (t) => {
-  const { database, url } = await scene(t);
+  const { database, url } = await setupServer(t);
   const names = ['/photo.png', 'photos/', 'a//b.png', 'a/./b.png', '.', '..', 'a/b.png'];
   const attachments = Object.fromEntries(
     names.map((name) => [name, { content_type: 'image/png', data: btoa(name) }]),
   );
   database.bulkDocs([{ _id: 'photos', _attachments: attachments }]);
-  const db = local(t, plain);
+  const db = createLocalDb(t, withoutWasm);
   await db.replicate.from(url);
-  compare(serverSnapshot(database), await snapshot(db));
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
 });

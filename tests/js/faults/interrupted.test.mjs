@@ -4,33 +4,37 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { pouchesOnce } from '../../support/parity.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
 import { decodeSeq } from '../../support/fake-couchdb/seq.mjs';
 import { countTurns, waitTurns } from '../../support/event-loop.mjs';
-import { observe } from '../../support/record-events.mjs';
-import { local } from '../../support/pouchdb.mjs';
-import { notes, replicated, rev, scene } from '../../support/fixtures.mjs';
-import { compare, serverSnapshot, snapshot } from '../../support/snapshot.mjs';
+import { recordEvents } from '../../support/record-events.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
+import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-const { fast } = pouchesOnce(9);
+const { withWasm } = getPouchVariants(9);
 const OPTIONS = { batch_size: 8 };
 
 /** @param {import('node:test').TestContext} t */
 async function filled(t) {
-  const docs = /** @type {any[]} */ (notes(36));
+  const docs = /** @type {any[]} */ (makeDocs(36));
   docs[5]._attachments = docs[30]._attachments = {
     a: { content_type: 'text/plain', data: 'aGVsbG8=' },
   };
-  const stage = await scene(t, { docs });
+  const stage = await setupServer(t, { docs });
   stage.database.bulkDocs(
     [
-      replicated('forked', [rev(2, 'a'), rev(1, 'f')], { which: 'a' }),
-      replicated('forked', [rev(2, 'b'), rev(1, 'f')], { which: 'b' }),
-      replicated('note-00002', [rev(2, 'd'), stage.database.leaves('note-00002')[0].rev], {
-        _deleted: true,
-      }),
+      makeReplicatedDoc('forked', [makeRev(2, 'a'), makeRev(1, 'f')], { which: 'a' }),
+      makeReplicatedDoc('forked', [makeRev(2, 'b'), makeRev(1, 'f')], { which: 'b' }),
+      makeReplicatedDoc(
+        'note-00002',
+        [makeRev(2, 'd'), stage.database.leaves('note-00002')[0].rev],
+        {
+          _deleted: true,
+        },
+      ),
     ],
     { new_edits: false },
   );
@@ -43,7 +47,7 @@ async function filled(t) {
  * @param {any} database
  */
 async function claimed(db, database) {
-  const [id, stored] = [...database.locals][0] ?? [];
+  const [id, stored] = [...database.localDocs][0] ?? [];
   const local = id ? await db.get(id).catch(() => ({})) : {};
   for (const { last_seq: seq } of [stored?.body ?? {}, local]) {
     if (typeof seq !== 'string') continue;
@@ -61,7 +65,7 @@ async function claimed(db, database) {
 
 test('after any request', { timeout: 120_000 }, async (t) => {
   const { couch, url } = await filled(t);
-  await local(t, fast).replicate.from(url, { ...OPTIONS });
+  await createLocalDb(t, withWasm).replicate.from(url, { ...OPTIONS });
   const total = couch.log.length;
   const turns = Array.from({ length: total }, (_, at) => at);
   // Some at once: a dead server is tried again for some seconds.
@@ -70,20 +74,25 @@ test('after any request', { timeout: 120_000 }, async (t) => {
       const after = at;
       await t.test(`after ${after} requests`, async (t) => {
         const { couch, database, url } = await filled(t);
-        const db = local(t, fast);
+        const db = createLocalDb(t, withWasm);
         // Refused for good, so that nothing waits: the last ones are lost after they were handled.
-        couch.faults.add({ when: { path: /./ }, after, times: 2, action: faults.resetAfter() });
+        couch.faults.add({
+          when: { path: /./ },
+          after,
+          times: 2,
+          action: faults.resetAfterHandling(),
+        });
         couch.faults.add({
           when: { path: /./ },
           times: Infinity,
           after,
           action: faults.status(400),
         });
-        await observe(db.replicate.from(url, { ...OPTIONS })).ended;
+        await recordEvents(db.replicate.from(url, { ...OPTIONS })).ended;
         couch.faults.clear();
         await claimed(db, database);
         await db.replicate.from(url, { ...OPTIONS, fastSync: after % 2 === 0 ? false : undefined });
-        compare(serverSnapshot(database), await snapshot(db));
+        assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
       });
     }
   };
@@ -95,7 +104,7 @@ test('at any write of the target', { timeout: 120_000 }, async (t) => {
     for (let failing = 1; failing <= 5; failing += 1) {
       await t.test(`${name} number ${failing}`, async (t) => {
         const { database, url } = await filled(t);
-        const db = local(t, fast);
+        const db = createLocalDb(t, withWasm);
         const original = db[name];
         let calls = 0;
         db[name] = (/** @type {any[]} */ ...args) => {
@@ -104,7 +113,7 @@ test('at any write of the target', { timeout: 120_000 }, async (t) => {
             ? Promise.reject(new Error('disk full'))
             : original.apply(db, args);
         };
-        const { error } = await observe(db.replicate.from(url, { ...OPTIONS })).ended;
+        const { error } = await recordEvents(db.replicate.from(url, { ...OPTIONS })).ended;
         // Checkpoints are written a second apart, and at the end.
         assert.equal(error?.message, calls >= failing ? 'disk full' : undefined);
         await claimed(db, database);
@@ -113,7 +122,7 @@ test('at any write of the target', { timeout: 120_000 }, async (t) => {
           ...OPTIONS,
           fastSync: failing % 2 === 0 ? false : undefined,
         });
-        compare(serverSnapshot(database), await snapshot(db));
+        assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
       });
     }
   }
@@ -121,31 +130,37 @@ test('at any write of the target', { timeout: 120_000 }, async (t) => {
 
 test('cancelled at any moment', { timeout: 120_000 }, async (t) => {
   const { database, url } = await filled(t);
-  const totalTurns = await countTurns(local(t, fast).replicate.from(url, { ...OPTIONS }));
+  const totalTurns = await countTurns(
+    createLocalDb(t, withWasm).replicate.from(url, { ...OPTIONS }),
+  );
   for (let turns = 0; turns < totalTurns; turns += Math.ceil(totalTurns / 20)) {
-    database.locals.clear(); // those of the targets before
-    const db = local(t, fast);
+    database.localDocs.clear(); // those of the targets before
+    const db = createLocalDb(t, withWasm);
     const replication = db.replicate.from(url, { ...OPTIONS });
     await waitTurns(turns);
     replication.cancel();
     await replication;
     await claimed(db, database);
     await db.replicate.from(url, { ...OPTIONS });
-    compare(serverSnapshot(database), await snapshot(db), `cancelled after ${turns} turns`);
+    assertSameDatabase(
+      takeServerSnapshot(database),
+      await takeSnapshot(db),
+      `cancelled after ${turns} turns`,
+    );
   }
 });
 
 test('the database is closed in mid-flight', async (t) => {
   for (const which of ['target', 'source']) {
     const { couch, database, url } = await filled(t);
-    const db = new fast(`closed-${which}`, { adapter: 'memory' });
-    const remote = new fast(url);
+    const db = new withWasm(`closed-${which}`, { adapter: 'memory' });
+    const remote = new withWasm(url);
     const replication = db.replicate.from(remote, { ...OPTIONS });
     let closing;
     replication.once('change', () => {
       closing = (which === 'target' ? db : remote).close();
     });
-    await observe(replication).ended;
+    await recordEvents(replication).ended;
     await closing;
     await sleep(200);
     assert.deepEqual(
@@ -153,10 +168,10 @@ test('the database is closed in mid-flight', async (t) => {
       [],
       'no request is open',
     );
-    const again = new fast(`closed-${which}`, { adapter: 'memory' });
+    const again = new withWasm(`closed-${which}`, { adapter: 'memory' });
     t.after(() => again.destroy());
     await claimed(again, database);
     await again.replicate.from(url, { ...OPTIONS });
-    compare(serverSnapshot(database), await snapshot(again));
+    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(again));
   }
 });

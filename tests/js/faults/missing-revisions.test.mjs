@@ -3,15 +3,15 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { pouchesOnce } from '../../support/parity.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
-import { checkpointLags, hurt } from '../../support/pull-with-faults.mjs';
-import { local } from '../../support/pouchdb.mjs';
-import { notes, replicated, rev, scene } from '../../support/fixtures.mjs';
-import { compare, serverSnapshot, snapshot } from '../../support/snapshot.mjs';
+import { assertCheckpointNotAhead, pullWithFaults } from '../../support/pull-with-faults.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
+import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-const { stock, fast } = pouchesOnce(9);
+const { builtin, withWasm } = getPouchVariants(9);
 const DOCS = /_bulk_get/;
 
 /** Answers other rows for some documents. @param {Record<string, (rev: string) => any[]>} instead */
@@ -25,14 +25,14 @@ const rows = (instead) =>
   }));
 
 test('a replica that lags behind: asked again with the full quorum, and only for what it missed', async (t) => {
-  const { couch, database, url } = await scene(t, { docs: 120 });
-  database.lag(['note-00003', 'note-00070', 'note-00119']);
-  const db = local(t, fast);
+  const { couch, database, url } = await setupServer(t, { docs: 120 });
+  database.simulateReplicaLag(['note-00003', 'note-00070', 'note-00119']);
+  const db = createLocalDb(t, withWasm);
   const replication = db.replicate.from(url);
   const { docs_written } = await replication;
   assert.equal(docs_written, 120);
-  compare(serverSnapshot(database), await snapshot(db));
-  const again = couch.matching(DOCS).filter(({ query }) => query.latest === 'true');
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+  const again = couch.findRequests(DOCS).filter(({ query }) => query.latest === 'true');
   assert.deepEqual(
     again.flatMap(({ bodyJSON }) => bodyJSON.docs.map((/** @type {any} */ doc) => doc.id)).sort(),
     ['note-00003', 'note-00070', 'note-00119'],
@@ -42,25 +42,27 @@ test('a replica that lags behind: asked again with the full quorum, and only for
 });
 
 test('a replica that lags behind in every read of one', async (t) => {
-  const { database, url } = await scene(t, { docs: 300 });
-  database.lag(() => true);
-  const db = local(t, fast);
+  const { database, url } = await setupServer(t, { docs: 300 });
+  database.simulateReplicaLag(() => true);
+  const db = createLocalDb(t, withWasm);
   await db.replicate.from(url, { batch_size: 50 });
-  compare(serverSnapshot(database), await snapshot(db));
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
 });
 
 test('a revision that was edited and compacted meanwhile: its newest leaves come instead', async (t) => {
-  const { couch, database, url } = await scene(t, { docs: 20 });
-  database.bulkDocs([replicated('forks', [rev(1, 'f')], { n: 1 })], { new_edits: false });
+  const { couch, database, url } = await setupServer(t, { docs: 20 });
+  database.bulkDocs([makeReplicatedDoc('forks', [makeRev(1, 'f')], { n: 1 })], {
+    new_edits: false,
+  });
   let done = false;
   database.onRequest = ({ url: path }) => {
     if (!DOCS.test(path) || done) return;
     done = true;
     database.bulkDocs(
       [
-        replicated('forks', [rev(2, 'g'), rev(1, 'f')], { n: 2 }),
-        replicated('forks', [rev(3, 'h'), rev(2, 'h'), rev(1, 'f')], { n: 3 }),
-        replicated('note-00004', [rev(2, 'i'), database.leaves('note-00004')[0].rev], {
+        makeReplicatedDoc('forks', [makeRev(2, 'g'), makeRev(1, 'f')], { n: 2 }),
+        makeReplicatedDoc('forks', [makeRev(3, 'h'), makeRev(2, 'h'), makeRev(1, 'f')], { n: 3 }),
+        makeReplicatedDoc('note-00004', [makeRev(2, 'i'), database.leaves('note-00004')[0].rev], {
           edited: true,
         }),
       ],
@@ -68,19 +70,19 @@ test('a revision that was edited and compacted meanwhile: its newest leaves come
     );
     database.compact();
   };
-  const db = local(t, fast);
+  const db = createLocalDb(t, withWasm);
   await db.replicate.from(url, { batch_size: 5 });
   assert.equal(done, true);
-  const entry = (await snapshot(db)).docs.get('forks');
+  const entry = (await takeSnapshot(db)).docs.get('forks');
   assert.deepEqual(
     Object.keys(entry?.leaves ?? {}).sort(),
-    [rev(2, 'g'), rev(3, 'h')].sort(),
+    [makeRev(2, 'g'), makeRev(3, 'h')].sort(),
     'both leaves, from one entry asked for',
   );
   assert.equal((await db.get('note-00004')).edited, true);
   await db.replicate.from(url);
-  compare(serverSnapshot(database), await snapshot(db));
-  assert.ok(couch.count(DOCS) > 0);
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+  assert.ok(couch.countRequests(DOCS) > 0);
 });
 
 for (const [what, row] of /** @type {[string, (rev: string) => any[]][]} */ ([
@@ -93,9 +95,9 @@ for (const [what, row] of /** @type {[string, (rev: string) => any[]][]} */ ([
   ['as no document at all', () => []],
 ])) {
   test(`a revision that is gone for good, ${what}: passed over, counted and named`, async (t) => {
-    const seen = await hurt(t, fast, {
+    const seen = await pullWithFaults(t, withWasm, {
       options: { batch_size: 10 },
-      equalAfterwards: false,
+      expectConvergence: false,
       prepare({ couch }) {
         couch.faults.add({
           when: { path: DOCS },
@@ -133,7 +135,7 @@ for (const [what, row, reason] of /** @type {[string, any, RegExp][]} */ ([
     `a row with ${what}, for good: it fails after everything before it was written`,
     { timeout: 60_000 },
     async (t) => {
-      const seen = await hurt(t, fast, {
+      const seen = await pullWithFaults(t, withWasm, {
         options: { batch_size: 10 },
         prepare({ couch }) {
           couch.faults.add({
@@ -147,14 +149,14 @@ for (const [what, row, reason] of /** @type {[string, any, RegExp][]} */ ([
       });
       assert.equal(seen.error.code, 'fast_sync_row');
       assert.match(seen.error.message, reason);
-      for (const id of seen.order.slice(0, 20))
-        assert.ok(seen.written.has(id), `${id} was written`);
-      checkpointLags(seen);
+      for (const id of seen.sourceIds.slice(0, 20))
+        assert.ok(seen.writtenIds.has(id), `${id} was written`);
+      assertCheckpointNotAhead(seen);
     },
   );
 
   test(`a row with ${what}, once`, async (t) => {
-    const seen = await hurt(t, fast, {
+    const seen = await pullWithFaults(t, withWasm, {
       options: { batch_size: 10 },
       prepare({ couch }) {
         couch.faults.add({
@@ -178,13 +180,13 @@ test('an answer in another order, and one that gathers what belongs to one docum
       results: [...json.results].sort((a, b) => (a.id < b.id ? -1 : 1)),
     }),
   ]) {
-    const seen = await hurt(t, fast, {
-      docs: [...notes(30)].toReversed(),
+    const seen = await pullWithFaults(t, withWasm, {
+      docs: [...makeDocs(30)].toReversed(),
       prepare({ couch, database }) {
         const parent = database.leaves('note-00004')[0].rev;
         database.bulkDocs(
           ['a', 'b', 'c'].map((which) =>
-            replicated('note-00004', [rev(2, which), parent], { which }),
+            makeReplicatedDoc('note-00004', [makeRev(2, which), parent], { which }),
           ),
           { new_edits: false },
         );
@@ -198,42 +200,42 @@ test('an answer in another order, and one that gathers what belongs to one docum
 
 test('an answer with more results than asked for', { timeout: 60_000 }, async (t) => {
   for (const first of [false, true]) {
-    const seen = await hurt(t, fast, {
+    const seen = await pullWithFaults(t, withWasm, {
       prepare({ couch }) {
         couch.faults.add({
           when: { path: DOCS },
           times: Infinity,
-          action: faults.strangerInResults({ first }),
+          action: faults.unexpectedResult({ first }),
         });
       },
     });
-    assert.ok(!seen.written.has('stranger'), 'a stranger is never written');
+    assert.ok(!seen.writtenIds.has('unexpected'), 'a stranger is never written');
     if (seen.error) assert.equal(seen.error.code, 'fast_sync_bad_shape');
-    assert.equal((await seen.db.allDocs({ keys: ['stranger'] })).rows[0].error, 'not_found');
+    assert.equal((await seen.db.allDocs({ keys: ['unexpected'] })).rows[0].error, 'not_found');
   }
 });
 
 test('a revision of generation 1 whose history was not asked for makes no conflict', async (t) => {
-  const { database, url } = await scene(t, { docs: 30 });
-  const [early, late] = [local(t, fast), local(t, stock)];
+  const { database, url } = await setupServer(t, { docs: 30 });
+  const [early, late] = [createLocalDb(t, withWasm), createLocalDb(t, builtin)];
   for (const db of [early, late]) await db.replicate.from(url);
   for (let edit = 0; edit < 3; edit += 1) database.put({ ...database.get('note-00009'), edit });
   for (const db of [early, late]) await db.replicate.from(url);
-  const [a, b] = [await snapshot(early), await snapshot(late)];
-  compare(b, a);
+  const [a, b] = [await takeSnapshot(early), await takeSnapshot(late)];
+  assertSameDatabase(b, a);
   assert.deepEqual(a.docs.get('note-00009')?.conflicts, []);
-  compare(serverSnapshot(database), a);
+  assertSameDatabase(takeServerSnapshot(database), a);
 });
 
 // Stock of PouchDB 7 writes the winner a second time instead, in every direction.
 test('PouchDB 7: a tombstone of generation 1, where the target holds the winner beside it', async (t) => {
-  const { fast: PouchDB } = pouchesOnce(7);
+  const { withWasm: PouchDB } = getPouchVariants(7);
   const [tombstone, winner] = [
-    replicated('both', [rev(1, 'a')], { _deleted: true }),
-    replicated('both', [rev(1, 'b')], { text: 'kept' }),
+    makeReplicatedDoc('both', [makeRev(1, 'a')], { _deleted: true }),
+    makeReplicatedDoc('both', [makeRev(1, 'b')], { text: 'kept' }),
   ];
-  const { couch, database, url } = await scene(t);
-  const db = local(t, PouchDB);
+  const { couch, database, url } = await setupServer(t);
+  const db = createLocalDb(t, PouchDB);
   const [pushed, copied] = [couch.db('pushed'), couch.db('copied')];
   database.bulkDocs([tombstone, winner], { new_edits: false });
   for (const target of [pushed, copied]) target.bulkDocs([winner], { new_edits: false });
@@ -244,6 +246,10 @@ test('PouchDB 7: a tombstone of generation 1, where the target holds the winner 
     await PouchDB.replicate(url, couch.dbUrl('copied')),
   ].map((result) => result.docs_written);
   assert.deepEqual(written, [1, 1, 1]);
-  for (const found of [await snapshot(db), serverSnapshot(pushed), serverSnapshot(copied)])
-    compare(serverSnapshot(database), found);
+  for (const found of [
+    await takeSnapshot(db),
+    takeServerSnapshot(pushed),
+    takeServerSnapshot(copied),
+  ])
+    assertSameDatabase(takeServerSnapshot(database), found);
 });

@@ -2,14 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { pouchesOnce } from '../../support/parity.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
-import { local } from '../../support/pouchdb.mjs';
-import { notes, replicated, rev, scene } from '../../support/fixtures.mjs';
-import { compare, serverSnapshot, snapshot } from '../../support/snapshot.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
+import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-const { fast, plain } = pouchesOnce(9);
+const { withWasm, withoutWasm } = getPouchVariants(9);
 const limit = { timeout: 60_000 };
 /** Decoded, most of these name another document of the list. */
 const IDS = ['visit', 'visit/17', 'a b', 'a+b', 'a%20b', 'visit?17', 'visit#17', '_design/a/b'];
@@ -23,7 +23,7 @@ const file = (content, size) => ({
 /** Revisions and lengths are all equal, so that neither reveals a mix-up. @param {number} size of each attachment */
 const documents = (size) =>
   IDS.map((id) =>
-    replicated(id, [rev(1, 'same')], {
+    makeReplicatedDoc(id, [makeRev(1, 'same')], {
       _attachments: { 'x y': file(`${id} space`, size), 'x+y': file(`${id} plus`, size) },
     }),
   );
@@ -37,26 +37,26 @@ function behindDecodingProxy(PouchDB, url) {
   });
 }
 
-for (const [mode, PouchDB] of Object.entries({ fast, plain })) {
+for (const [mode, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   test(`${mode}: large attachments are pushed to the right documents`, limit, async (t) => {
-    const { database, url } = await scene(t);
-    const db = local(t, PouchDB);
+    const { database, url } = await setupServer(t);
+    const db = createLocalDb(t, PouchDB);
     await db.bulkDocs(documents(140_000), { new_edits: false });
     await db.replicate.to(behindDecodingProxy(PouchDB, url));
-    compare(await snapshot(db), serverSnapshot(database));
+    assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
   });
 
   test(`${mode}: attachments are pulled from the right documents`, limit, async (t) => {
-    const { couch, database, url } = await scene(t);
+    const { couch, database, url } = await setupServer(t);
     database.bulkDocs(documents(100), { new_edits: false });
     couch.faults.add({
       when: { path: /revs=true.*attachments=true/ },
       times: Infinity,
       action: faults.status(406),
     });
-    const db = local(t, PouchDB);
+    const db = createLocalDb(t, PouchDB);
     await db.replicate.from(behindDecodingProxy(PouchDB, url));
-    compare(serverSnapshot(database), await snapshot(db));
+    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
   });
 
   for (const [what, path] of Object.entries({
@@ -67,35 +67,37 @@ for (const [mode, PouchDB] of Object.entries({ fast, plain })) {
       `${mode}: ${what} that only a decoded path could fetch are reported, not skipped or mixed up`,
       limit,
       async (t) => {
-        const { couch, database, url } = await scene(t);
+        const { couch, database, url } = await setupServer(t);
         const docs = ['a b', 'a+b', 'visit/17'].map((id) =>
-          replicated(id, [rev(1, 'same')], { _attachments: { photo: file(id, 100) } }),
+          makeReplicatedDoc(id, [makeRev(1, 'same')], { _attachments: { photo: file(id, 100) } }),
         );
         database.bulkDocs(docs, { new_edits: false });
         couch.faults.add({ when: { path }, times: Infinity, action: faults.status(405) });
-        const db = local(t, PouchDB);
+        const db = createLocalDb(t, PouchDB);
         const pull = db.replicate.from(behindDecodingProxy(PouchDB, url));
         await assert.rejects(pull, /a\+b|visit\/17/);
         assert.deepEqual(pull.fastSync.stats.goneRevisions, []);
         assert.equal((await db.info()).doc_count, 1);
 
         await db.replicate.from(url);
-        compare(serverSnapshot(database), await snapshot(db));
+        assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
       },
     );
   }
 
   for (const wrong of [{ id: 'other' }, { rev: '1-other' }]) {
     const doc = () =>
-      replicated('photo', [rev(1, 'a')], { _attachments: { photo: file('a', 300_000) } });
-    const row = { ok: true, id: 'photo', rev: rev(1, 'a'), ...wrong };
+      makeReplicatedDoc('photo', [makeRev(1, 'a')], {
+        _attachments: { photo: file('a', 300_000) },
+      });
+    const row = { ok: true, id: 'photo', rev: makeRev(1, 'a'), ...wrong };
 
     test(
       `${mode}: a response with ${JSON.stringify(wrong)} confirms no write`,
       limit,
       async (t) => {
-        const { couch, database, url } = await scene(t);
-        const db = local(t, PouchDB);
+        const { couch, database, url } = await setupServer(t);
+        const db = createLocalDb(t, PouchDB);
         await db.bulkDocs([doc()], { new_edits: false });
         couch.faults.add({
           when: { path: /new_edits=false/ },
@@ -111,15 +113,15 @@ for (const [mode, PouchDB] of Object.entries({ fast, plain })) {
 
         bulkDocs.remove();
         await db.replicate.to(url);
-        compare(await snapshot(db), serverSnapshot(database));
+        assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
       },
     );
   }
 
   test(`${mode}: a denial names its revision even if the server does not`, limit, async (t) => {
-    const { couch, url } = await scene(t);
-    const db = local(t, PouchDB);
-    const [note] = await db.bulkDocs(notes(1));
+    const { couch, url } = await setupServer(t);
+    const db = createLocalDb(t, PouchDB);
+    const [note] = await db.bulkDocs(makeDocs(1));
     couch.faults.add({
       when: { path: /_bulk_docs/ },
       action: faults.status(201, [{ id: note.id, error: 'forbidden', reason: 'no' }]),

@@ -4,15 +4,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { pouchesOnce } from '../../support/parity.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
-import { checkpointLags, hurt } from '../../support/pull-with-faults.mjs';
-import { local } from '../../support/pouchdb.mjs';
-import { notes, replicated, rev, scene } from '../../support/fixtures.mjs';
-import { compare, serverSnapshot, snapshot } from '../../support/snapshot.mjs';
+import { assertCheckpointNotAhead, pullWithFaults } from '../../support/pull-with-faults.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
+import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-const { fast } = pouchesOnce(9);
+const { withWasm } = getPouchVariants(9);
 const shapes = { timeout: 60_000, concurrency: 6 };
 
 const FEED = /_changes/;
@@ -26,9 +26,9 @@ const passing = [
   ['JSON that is cut', DOCS, faults.truncate(700)],
   ['a connection that ends in the middle', FEED, faults.truncate(700, { reset: true })],
   ['a connection that ends in the middle', DOCS, faults.truncate(700, { reset: true })],
-  ['a connection reset before the answer', FEED, faults.resetBefore()],
-  ['a connection reset before the answer', DOCS, faults.resetBefore(), 2],
-  ['a connection reset after the work', DOCS, faults.resetAfter()],
+  ['a connection reset before the answer', FEED, faults.resetBeforeHandling()],
+  ['a connection reset before the answer', DOCS, faults.resetBeforeHandling(), 2],
+  ['a connection reset after the work', DOCS, faults.resetAfterHandling()],
   [
     '429',
     FEED,
@@ -49,7 +49,7 @@ const passing = [
     faults.status(413, { error: 'too_large', reason: 'the request entity is too large' }),
   ],
   ['408', DOCS, faults.status(408)],
-  ['fewer results than asked', DOCS, faults.shortResults(3)],
+  ['fewer results than asked', DOCS, faults.truncateResults(3)],
 ];
 
 test('failures that pass', shapes, async (t) => {
@@ -58,7 +58,7 @@ test('failures that pass', shapes, async (t) => {
       t.test(`${name}, at ${path.source}`, async (t) => {
         /** @type {any} */
         let fault;
-        const seen = await hurt(t, fast, {
+        const seen = await pullWithFaults(t, withWasm, {
           options: { batch_size: 20 },
           prepare({ couch }) {
             fault = couch.faults.add({ when: { path }, times, action });
@@ -67,7 +67,7 @@ test('failures that pass', shapes, async (t) => {
         assert.equal(fault.hits, times, 'it did fail');
         assert.equal(seen.error, undefined);
         assert.equal(seen.result.docs_written, 60);
-        checkpointLags(seen);
+        assertCheckpointNotAhead(seen);
         // A feed that fails is stock's to ask again.
         if (path === DOCS) assert.ok(seen.stats.retries >= 1, 'and says so');
       }),
@@ -82,7 +82,7 @@ const lasting = [
   ["a proxy's page with status 200", DOCS, faults.html(200), 'fast_sync_bad_json', /status 200/],
   ['JSON that is cut', FEED, faults.truncate(50), 'fast_sync_bad_json', /200/],
   ['JSON that is cut', DOCS, faults.truncate(50), 'fast_sync_bad_json', /200/],
-  ['a connection reset', DOCS, faults.resetBefore(), 'fast_sync_network', /./],
+  ['a connection reset', DOCS, faults.resetBeforeHandling(), 'fast_sync_network', /./],
   // Without advice it would be tried for two minutes.
   ['429', DOCS, faults.status(429, undefined, { 'Retry-After': '0.1' }), 'fast_sync_status', /429/],
   [
@@ -138,7 +138,7 @@ test('failures that last', shapes, async (t) => {
       t.test(`${name}, at ${path.source}`, async (t) => {
         // The first request for documents is answered. The GETs of the fallback fail too.
         const isPartial = path === DOCS;
-        const seen = await hurt(t, fast, {
+        const seen = await pullWithFaults(t, withWasm, {
           docs: isPartial ? 300 : 60,
           options: { batch_size: isPartial ? 100 : 20 },
           prepare({ couch }) {
@@ -156,8 +156,8 @@ test('failures that last', shapes, async (t) => {
         assert.match(seen.error.message, reason);
         assert.match(seen.error.url, /^http:\/\/127\.0\.0\.1:\d+\/db/);
         assert.ok(seen.error.message.includes(seen.error.url));
-        assert.ok(seen.requests < 200, `${seen.requests} requests`);
-        checkpointLags(seen);
+        assert.ok(seen.requestCount < 200, `${seen.requestCount} requests`);
+        assertCheckpointNotAhead(seen);
       }),
     ),
   );
@@ -171,8 +171,8 @@ test("failures that pass with the replication's own retry", shapes, async (t) =>
     ['documents for good, or so it seems', DOCS, faults.html(200), 8],
   ])) {
     await t.test(name, async (t) => {
-      const { couch, database, url } = await scene(t, { docs: 60 });
-      const db = local(t, fast);
+      const { couch, database, url } = await setupServer(t, { docs: 60 });
+      const db = createLocalDb(t, withWasm);
       couch.faults.add({ when: { path }, times, action });
       const replication = db.replicate.from(url, {
         live: true,
@@ -183,7 +183,7 @@ test("failures that pass with the replication's own retry", shapes, async (t) =>
       while ((await db.info()).doc_count < 60) await sleep(20);
       replication.cancel();
       await replication;
-      compare(serverSnapshot(database), await snapshot(db));
+      assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
     });
   }
 });
@@ -197,19 +197,21 @@ for (const [name, action] of /** @type {[string, any][]} */ ([
   ['500', faults.status(500)],
   ['a page with status 502', faults.html(502)],
   ['a page with status 200', faults.html(200)],
-  ['a connection reset', faults.resetBefore()],
+  ['a connection reset', faults.resetBeforeHandling()],
   ['an answer that breaks off', faults.truncate(50, { reset: true })],
 ])) {
   test(`a server without _bulk_get for this user (${name}) is asked for one document at a time`, async (t) => {
-    const docs = /** @type {any[]} */ (notes(30));
+    const docs = /** @type {any[]} */ (makeDocs(30));
     docs[3]._attachments = { a: { content_type: 'image/png', data: 'AAAA' } };
-    const seen = await hurt(t, fast, {
+    const seen = await pullWithFaults(t, withWasm, {
       docs,
       prepare({ couch, database }) {
         database.bulkDocs(
           [
-            replicated('note-00001', [rev(1, 'x')]),
-            replicated('note-00002', [rev(3, 'y'), rev(2, 'y'), rev(1, 'y')], { _deleted: true }),
+            makeReplicatedDoc('note-00001', [makeRev(1, 'x')]),
+            makeReplicatedDoc('note-00002', [makeRev(3, 'y'), makeRev(2, 'y'), makeRev(1, 'y')], {
+              _deleted: true,
+            }),
           ],
           { new_edits: false },
         );
@@ -219,21 +221,21 @@ for (const [name, action] of /** @type {[string, any][]} */ ([
     assert.equal(seen.error, undefined);
     assert.equal(seen.result.docs_written, 32);
     assert.equal(seen.stats.singleGets, true);
-    checkpointLags(seen);
+    assertCheckpointNotAhead(seen);
   });
 }
 
 test('a server whose connections are closed while idle', async (t) => {
-  const { couch, database, url } = await scene(t, { docs: 30, idleTimeout: 20 });
-  const db = local(t, fast);
+  const { couch, database, url } = await setupServer(t, { docs: 30, idleTimeout: 20 });
+  const db = createLocalDb(t, withWasm);
   for (let round = 1; round <= 4; round += 1) {
     await db.replicate.from(url);
-    database.bulkDocs(notes(10, round * 100));
+    database.bulkDocs(makeDocs(10, round * 100));
     await sleep(15 * round);
     if (round === 3) couch.closeIdleConnections();
   }
   await db.replicate.from(url);
-  compare(serverSnapshot(database), await snapshot(db));
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
 });
 
 test("failures in stock's own words, where stock meets them too", shapes, async (t) => {
@@ -243,13 +245,13 @@ test("failures in stock's own words, where stock meets them too", shapes, async 
     ['401', faults.status(401, { error: 'unauthorized', reason: 'no' }), 401],
   ])) {
     await t.test(name, async (t) => {
-      const seen = await hurt(t, fast, {
+      const seen = await pullWithFaults(t, withWasm, {
         prepare({ couch }) {
           couch.faults.add({ when: { path: FEED }, times: Infinity, action });
         },
       });
       assert.equal(seen.error.status, status);
-      checkpointLags(seen);
+      assertCheckpointNotAhead(seen);
     });
   }
 });
@@ -259,8 +261,8 @@ test('a failing checkpoint', shapes, async (t) => {
   const GET = { method: 'GET', path: /_local/ };
   /** @type {[string, any, any, boolean][]} */
   const cases = [
-    ['reset after it was written', PUT, faults.resetAfter(), false],
-    ['reset before it was written', PUT, faults.resetBefore(), false],
+    ['reset after it was written', PUT, faults.resetAfterHandling(), false],
+    ['reset before it was written', PUT, faults.resetBeforeHandling(), false],
     ['500', PUT, faults.status(500), false],
     [
       '409',
@@ -273,21 +275,21 @@ test('a failing checkpoint', shapes, async (t) => {
   ];
   for (const [name, when, action, completes] of cases) {
     await t.test(name, async (t) => {
-      const seen = await hurt(t, fast, {
+      const seen = await pullWithFaults(t, withWasm, {
         options: { batch_size: 20 },
         prepare({ couch }) {
           couch.faults.add({ when, action });
         },
       });
       if (completes) assert.equal(seen.error, undefined);
-      checkpointLags(seen);
+      assertCheckpointNotAhead(seen);
     });
   }
 });
 
 test('a request that hangs is given up and repeated', { timeout: 60_000 }, async (t) => {
   for (const path of [FEED, DOCS]) {
-    const seen = await hurt(t, fast, {
+    const seen = await pullWithFaults(t, withWasm, {
       options: { fastSync: { stallTimeout: 1000 }, batch_size: 20 },
       prepare({ couch }) {
         couch.faults.add({ when: { path }, action: faults.hang() });
@@ -307,7 +309,7 @@ for (const [path, docs, doing] of /** @type {const} */ ([
     `a request that always hangs ends with an error: ${path}, ${docs} documents`,
     { timeout: 120_000 },
     async (t) => {
-      const seen = await hurt(t, fast, {
+      const seen = await pullWithFaults(t, withWasm, {
         options: { fastSync: { stallTimeout: 1000 } },
         docs,
         prepare({ couch }) {
@@ -321,8 +323,8 @@ for (const [path, docs, doing] of /** @type {const} */ ([
 }
 
 test('a 413 for many documents at once: smaller requests pass', async (t) => {
-  const seen = await hurt(t, fast, {
-    docs: notes(200),
+  const seen = await pullWithFaults(t, withWasm, {
+    docs: makeDocs(200),
     prepare({ couch }) {
       couch.faults.add({
         when: (/** @type {any} */ { url, bytesIn }) => DOCS.test(url) && bytesIn > 2000,
@@ -336,8 +338,8 @@ test('a 413 for many documents at once: smaller requests pass', async (t) => {
 });
 
 test('a server that is overloaded is asked less', async (t) => {
-  const seen = await hurt(t, fast, {
-    docs: notes(1500),
+  const seen = await pullWithFaults(t, withWasm, {
+    docs: makeDocs(1500),
     prepare({ couch }) {
       couch.faults.add({
         when: { path: DOCS },

@@ -3,55 +3,55 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { alike, pouchesOnce, told } from '../../support/parity.mjs';
+import { testParity, getPouchVariants, summarizeError } from '../../support/parity.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
-import { counts, observe } from '../../support/record-events.mjs';
-import { local } from '../../support/pouchdb.mjs';
-import { notes, scene } from '../../support/fixtures.mjs';
-import { compare, serverSnapshot, snapshot } from '../../support/snapshot.mjs';
+import { summarizeResult, recordEvents } from '../../support/record-events.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
 const WRITE = { path: /_bulk_docs/ };
-const { fast } = pouchesOnce(9);
+const { withWasm } = getPouchVariants(9);
 
 /**
  * A push of 600 documents, some with several leaves, after which the server holds just these.
  * @param {string} name
- * @param {(couch: import('../../support/fake-couchdb/index.mjs').Couch) => void} spoil
+ * @param {(couch: import('../../support/fake-couchdb/index.mjs').FakeCouchDB) => void} spoil
  * @param {any} [options] of the replication
  */
 function survives(name, spoil, options = {}) {
   test(`every document arrives, once: ${name}`, { timeout: 60_000 }, async (t) => {
-    const { couch, database, url } = await scene(t);
-    const db = local(t, fast);
-    await db.bulkDocs(notes(600));
+    const { couch, database, url } = await setupServer(t);
+    const db = createLocalDb(t, withWasm);
+    await db.bulkDocs(makeDocs(600));
     const first = await db.get('note-00000');
     await db.bulkDocs([{ ...first, _rev: '1-b0b', _revisions: { start: 1, ids: ['b0b'] } }], {
       new_edits: false,
     });
     spoil(couch);
-    const { result, error } = await observe(db.replicate.to(url, options)).ended;
+    const { result, error } = await recordEvents(db.replicate.to(url, options)).ended;
     assert.equal(error, undefined);
     assert.deepEqual([result.docs_written, result.doc_write_failures], [601, 0]);
-    compare(await snapshot(db), serverSnapshot(database));
+    assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
     // Each leaf moved its document in the feed once.
     assert.ok(parseInt(database.updateSeq, 10) <= 601, `${database.updateSeq} updates`);
   });
 }
 
 test('no request is larger than proxies accept by default', async (t) => {
-  const { couch, url } = await scene(t);
-  const db = local(t, fast);
+  const { couch, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
   const text = 'x'.repeat(100_000);
-  await db.bulkDocs(notes(25).map((doc) => ({ ...doc, text })));
+  await db.bulkDocs(makeDocs(25).map((doc) => ({ ...doc, text })));
   await db.replicate.to(url);
-  const sizes = couch.matching(/_bulk_docs/).map(({ bytesIn }) => bytesIn);
+  const sizes = couch.findRequests(/_bulk_docs/).map(({ bytesIn }) => bytesIn);
   assert.ok(sizes.length >= 3 && Math.max(...sizes) < 2 ** 20, sizes.join(', '));
 });
 
 for (const [name, action] of /** @type {const} */ ([
-  ['a reset before the server did anything', faults.resetBefore()],
-  ['a reset after the server wrote', faults.resetAfter()],
+  ['a reset before the server did anything', faults.resetBeforeHandling()],
+  ['a reset after the server wrote', faults.resetAfterHandling()],
   ['an answer cut short', faults.truncate(1)],
   ["a proxy's page", faults.html(502)],
   ["a proxy's page with status 200", faults.html(200)],
@@ -82,9 +82,18 @@ survives(
   { fastSync: { stallTimeout: 1000 } },
 );
 survives('all of them at once', (couch) => {
-  const kinds = [faults.resetAfter(), faults.status(503), faults.resetBefore(), faults.html(502)];
+  const kinds = [
+    faults.resetAfterHandling(),
+    faults.status(503),
+    faults.resetBeforeHandling(),
+    faults.html(502),
+  ];
   kinds.forEach((action, at) => couch.faults.add({ when: WRITE, after: at, times: 1, action }));
-  couch.faults.add({ when: { path: /_revs_diff/ }, times: 2, action: faults.resetBefore() });
+  couch.faults.add({
+    when: { path: /_revs_diff/ },
+    times: 2,
+    action: faults.resetBeforeHandling(),
+  });
   couch.faults.add({
     when: { method: 'PUT', path: /_local/ },
     times: 0,
@@ -95,14 +104,14 @@ survives('a proxy that takes 5 kB', (couch) => {
   couch.limits.maxRequestSize = 5_000;
 });
 
-alike(
+testParity(
   'a document is too large',
-  async ({ db, url, couch, database, isFast }) => {
-    await db.bulkDocs([...notes(60), { _id: 'note-large', text: 'x'.repeat(5_000) }]);
+  async ({ db, url, couch, database, usesPlugin }) => {
+    await db.bulkDocs([...makeDocs(60), { _id: 'note-large', text: 'x'.repeat(5_000) }]);
     couch.limits.maxDocumentSize = 4_000;
     database.limits = couch.limits;
-    const { events, error } = await observe(db.replicate.to(url)).ended;
-    if (isFast) {
+    const { events, error } = await recordEvents(db.replicate.to(url)).ended;
+    if (usesPlugin) {
       // Stock writes none of the batch, and cannot tell which it was.
       assert.equal(database.docs.size, 60);
       assert.equal(error.result.errors[0].id, 'note-large');
@@ -118,7 +127,7 @@ alike(
   },
 );
 
-alike(
+testParity(
   'documents that the server refuses',
   async ({ db, url, database }) => {
     database.put({
@@ -128,17 +137,17 @@ alike(
     if (/4$/.test(doc._id)) throw { unauthorized: 'no fours' };
   }`,
     });
-    await db.bulkDocs(notes(120));
+    await db.bulkDocs(makeDocs(120));
     /** @type {any[]} */
     const denied = [];
     const replication = db.replicate.to(url);
     replication.on('denied', (/** @type {any} */ error) => denied.push(shown(error)));
-    const { events, result } = await observe(replication).ended;
+    const { events, result } = await recordEvents(replication).ended;
     const order = (/** @type {any} */ a, /** @type {any} */ b) => (a.id < b.id ? -1 : 1);
     return {
       events: events.filter((name) => name !== 'change'),
       denied: denied.sort(order),
-      counts: { ...counts(result), errors: result.errors.map(shown).sort(order) },
+      counts: { ...summarizeResult(result), errors: result.errors.map(shown).sort(order) },
       held: [...database.docs.keys()].sort(),
     };
   },
@@ -150,15 +159,15 @@ alike(
 );
 
 test('refused documents can be sent again, once their user may write them', async (t) => {
-  const { database, url } = await scene(t);
+  const { database, url } = await setupServer(t);
   const design = {
     _id: '_design/check',
     validate_doc_update:
       "function (doc) { if (/3$/.test(doc._id)) throw { forbidden: 'no threes' }; }",
   };
   const [{ rev }] = /** @type {any[]} */ (database.bulkDocs([design]));
-  const db = local(t, fast);
-  await db.bulkDocs(notes(20));
+  const db = createLocalDb(t, withWasm);
+  await db.bulkDocs(makeDocs(20));
   /** @type {{ id: string, rev: string }[]} */
   const refused = [];
   const push = (/** @type {any} */ options) =>
@@ -182,19 +191,19 @@ test('refused documents can be sent again, once their user may write them', asyn
 /** @param {any} error */
 const shown = ({ stack, ...rest }) => ({ ...rest, stack: typeof stack });
 
-alike(
+testParity(
   'a design document that refuses what comes in its own batch',
   async ({ db, url, database }) => {
     const check = {
       _id: '_design/check',
       validate_doc_update: "function () { throw { forbidden: 'nothing more' }; }",
     };
-    await db.bulkDocs([check, ...notes(120)]);
-    const first = await observe(db.replicate.to(url, { batch_size: 200 })).ended;
-    await db.bulkDocs(notes(5, 500));
-    const second = await observe(db.replicate.to(url, { batch_size: 200 })).ended;
+    await db.bulkDocs([check, ...makeDocs(120)]);
+    const first = await recordEvents(db.replicate.to(url, { batch_size: 200 })).ended;
+    await db.bulkDocs(makeDocs(5, 500));
+    const second = await recordEvents(db.replicate.to(url, { batch_size: 200 })).ended;
     return {
-      first: counts(first.result),
+      first: summarizeResult(first.result),
       second: second.result.doc_write_failures,
       held: database.docs.size,
     };
@@ -219,13 +228,13 @@ for (const [name, status, body] of /** @type {const} */ ([
     { error: 'internal_server_error', reason: 'No DB shards could be opened.' },
   ],
 ])) {
-  alike(
+  testParity(
     `${name} in mid-push`,
     async ({ db, url, couch }) => {
-      await db.bulkDocs(notes(60));
+      await db.bulkDocs(makeDocs(60));
       couch.faults.add({ when: WRITE, times: Infinity, action: faults.status(status, body) });
-      const { events, error } = await observe(db.replicate.to(url)).ended;
-      return { events, error: told(error), failures: error.result.doc_write_failures };
+      const { events, error } = await recordEvents(db.replicate.to(url)).ended;
+      return { events, error: summarizeError(error), failures: error.result.doc_write_failures };
     },
     {
       check({ error }) {
@@ -236,9 +245,9 @@ for (const [name, status, body] of /** @type {const} */ ([
 }
 
 test('the session ends while documents are written and the next ones compared', async (t) => {
-  const { couch, url } = await scene(t, { docs: 5 });
-  const db = local(t, fast);
-  await db.bulkDocs(notes(3_000));
+  const { couch, url } = await setupServer(t, { docs: 5 });
+  const db = createLocalDb(t, withWasm);
+  await db.bulkDocs(makeDocs(3_000));
   couch.faults.add({ when: WRITE, times: Infinity, action: faults.delay(300) });
   const refusal = faults.status(401, {
     error: 'unauthorized',
@@ -252,24 +261,24 @@ test('the session ends while documents are written and the next ones compared', 
 });
 
 test('a failed push goes on where it was', async (t) => {
-  const { couch, database, url } = await scene(t);
-  const db = local(t, fast);
-  await db.bulkDocs(notes(300));
+  const { couch, database, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
+  await db.bulkDocs(makeDocs(300));
   const broken = couch.faults.add({
     when: WRITE,
     after: 3,
     times: Infinity,
     action: faults.status(500),
   });
-  const failed = await observe(db.replicate.to(url, { batch_size: 50 })).ended;
+  const failed = await recordEvents(db.replicate.to(url, { batch_size: 50 })).ended;
   assert.equal(failed.error.status, 500);
   const held = database.docs.size;
   assert.ok(held > 0 && held < 300, `${held}`);
   broken.remove();
   couch.clearLog();
   await db.replicate.to(url, { batch_size: 50 });
-  compare(await snapshot(db), serverSnapshot(database));
-  const again = couch.matching(/_bulk_docs/).flatMap(({ bodyJSON }) => bodyJSON.docs);
+  assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
+  const again = couch.findRequests(/_bulk_docs/).flatMap(({ bodyJSON }) => bodyJSON.docs);
   assert.equal(again.length, 300 - held, 'what was there was not sent again');
 });
 
@@ -277,14 +286,14 @@ test(
   'writes that failed are counted, and one that always hangs ends with an error',
   { timeout: 60_000 },
   async (t) => {
-    const { couch, url } = await scene(t, { docs: 0 });
-    const db = local(t, fast);
-    await db.bulkDocs(notes(20));
+    const { couch, url } = await setupServer(t, { docs: 0 });
+    const db = createLocalDb(t, withWasm);
+    await db.bulkDocs(makeDocs(20));
     couch.faults.add({ when: WRITE, times: 2, action: faults.status(503) });
     const passes = db.replicate.to(url);
     await passes;
     assert.equal(passes.fastSync.stats.failures, 2);
-    await db.bulkDocs(notes(20, 100));
+    await db.bulkDocs(makeDocs(20, 100));
     couch.faults.add({ when: WRITE, times: Infinity, action: faults.hang() });
     await assert.rejects(db.replicate.to(url, { fastSync: { stallTimeout: 1000 } }), {
       code: 'fast_sync_stalled',
@@ -304,10 +313,10 @@ const SLOW = /** @type {[string, (entry: any, at: number) => number][]} */ ([
 
 for (const [name, wait] of SLOW) {
   test(`${name}`, { timeout: 30_000 }, async (t) => {
-    const { couch, database, url } = await scene(t);
-    const db = local(t, fast);
+    const { couch, database, url } = await setupServer(t);
+    const db = createLocalDb(t, withWasm);
     const text = 'x'.repeat(5_000);
-    await db.bulkDocs(notes(1_000).map((doc) => ({ ...doc, text })));
+    await db.bulkDocs(makeDocs(1_000).map((doc) => ({ ...doc, text })));
     let count = 0;
     /** @type {import('../../support/fake-couchdb/faults.mjs').Action['before']} */
     const before = async (entry, signal) => {

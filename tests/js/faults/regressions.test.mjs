@@ -3,17 +3,17 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { pouchesOnce } from '../../support/parity.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
-import { observe, until, waitFor } from '../../support/record-events.mjs';
-import { local } from '../../support/pouchdb.mjs';
-import { notes, scene } from '../../support/fixtures.mjs';
+import { recordEvents, waitForEvent, waitFor } from '../../support/record-events.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import '../../support/virtual-time.mjs';
 
-const { fast, plain } = pouchesOnce(9);
+const { withWasm, withoutWasm } = getPouchVariants(9);
 const ways = /** @type {[string, any][]} */ ([
-  ['the engine', fast],
-  ['without the engine', plain],
+  ['the engine', withWasm],
+  ['without the engine', withoutWasm],
 ]);
 const limit = { timeout: 60_000 };
 const again = { retry: true, back_off_function: () => 50 };
@@ -30,9 +30,9 @@ const slow = (ms) => ({
 // Uploads
 
 test('a server that needs 30 ms for each revision it compares', limit, async (t) => {
-  const { couch, database, url } = await scene(t, { docs: [{ _id: 'there' }] });
-  const db = local(t, fast);
-  await db.bulkDocs(notes(3_000));
+  const { couch, database, url } = await setupServer(t, { docs: [{ _id: 'there' }] });
+  const db = createLocalDb(t, withWasm);
+  await db.bulkDocs(makeDocs(3_000));
   couch.faults.add({
     when: { path: /_revs_diff/ },
     times: Infinity,
@@ -46,14 +46,16 @@ test('a server that needs 30 ms for each revision it compares', limit, async (t)
 });
 
 test('long ids, and a gateway that takes 128 kB', limit, async (t) => {
-  const { couch, database, url } = await scene(t, { docs: [{ _id: 'there' }] });
+  const { couch, database, url } = await setupServer(t, { docs: [{ _id: 'there' }] });
   couch.faults.add({
     when: ({ bytesIn }) => bytesIn > 131_072,
     times: Infinity,
     action: faults.html(413),
   });
-  const db = local(t, fast);
-  await db.bulkDocs(notes(2_000).map(({ _id }) => ({ _id: `${'a-long-name-'.repeat(9)}${_id}` })));
+  const db = createLocalDb(t, withWasm);
+  await db.bulkDocs(
+    makeDocs(2_000).map(({ _id }) => ({ _id: `${'a-long-name-'.repeat(9)}${_id}` })),
+  );
   await db.replicate.to(url);
   assert.equal(database.docs.size, 2_001);
 });
@@ -73,10 +75,10 @@ for (const [what, document, text, action] of /** @type {[string, any, string, an
   ],
 ])) {
   test(`${what}: the others arrive, and it is named`, limit, async (t) => {
-    const { couch, database, url } = await scene(t, { docs: [{ _id: 'there' }] });
-    const db = local(t, fast);
-    await db.bulkDocs([...notes(50), document]);
-    couch.faults.add({ when: faults.holding(text), times: Infinity, action });
+    const { couch, database, url } = await setupServer(t, { docs: [{ _id: 'there' }] });
+    const db = createLocalDb(t, withWasm);
+    await db.bulkDocs([...makeDocs(50), document]);
+    couch.faults.add({ when: faults.containing(text), times: Infinity, action });
     await assert.rejects(db.replicate.to(url), /note-00025/);
     assert.equal(database.docs.size, 51);
   });
@@ -86,25 +88,25 @@ test(
   'three bytes a character, and a proxy that takes 1 MB: hardly anything is sent twice',
   limit,
   async (t) => {
-    const { couch, database, url } = await scene(t);
+    const { couch, database, url } = await setupServer(t);
     couch.faults.add({
       when: ({ bytesIn }) => bytesIn > 2 ** 20,
       times: Infinity,
       action: faults.html(413),
     });
-    const docs = notes(600).map((note) => ({ ...note, text: '東京都の天気'.repeat(500) }));
-    const db = local(t, fast);
+    const docs = makeDocs(600).map((note) => ({ ...note, text: '東京都の天気'.repeat(500) }));
+    const db = createLocalDb(t, withWasm);
     await db.bulkDocs(docs);
     await db.replicate.to(url);
     assert.equal(database.docs.size, 600);
-    const sent = couch.matching(/_bulk_docs/).reduce((sum, { bytesIn }) => sum + bytesIn, 0);
+    const sent = couch.findRequests(/_bulk_docs/).reduce((sum, { bytesIn }) => sum + bytesIn, 0);
     assert.ok(sent < 1.1 * Buffer.byteLength(JSON.stringify(docs)), `${sent} bytes`);
   },
 );
 
 test('one document of 600 kB on a line that carries 10 kB a second', limit, async (t) => {
-  const { couch, database, url } = await scene(t);
-  const db = local(t, fast);
+  const { couch, database, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
   await db.put({ _id: 'long', text: 'x'.repeat(600_000) });
   couch.faults.add({
     when: { path: /_bulk_docs/ },
@@ -119,8 +121,8 @@ test('one document of 600 kB on a line that carries 10 kB a second', limit, asyn
 });
 
 test('edits that are stemmed away before they are sent', limit, async (t) => {
-  const { database, couch, url } = await scene(t, { docs: [{ _id: 'there' }] });
-  const db = local(t, fast, { revs_limit: 3, auto_compaction: true });
+  const { database, couch, url } = await setupServer(t, { docs: [{ _id: 'there' }] });
+  const db = createLocalDb(t, withWasm, { revs_limit: 3, auto_compaction: true });
   const edit = async () =>
     db.put({ ...(await db.get('edited').catch(() => ({ _id: 'edited' }))), at: Math.random() });
   await edit();
@@ -142,14 +144,14 @@ for (const [what, action] of /** @type {[string, any][]} */ ([
   ['a redirect', faults.status(302, '', { Location: '/' })],
 ])) {
   test(`${what}, once, where changes are waited for`, limit, async (t) => {
-    const { couch, database, url } = await scene(t, { docs: 1 });
-    const db = local(t, fast);
+    const { couch, database, url } = await setupServer(t, { docs: 1 });
+    const db = createLocalDb(t, withWasm);
     const pull = db.replicate.from(url, { live: true });
-    await until(pull, 'paused');
+    await waitForEvent(pull, 'paused');
     const odd = couch.faults.add({ when: { path: /_changes/ }, action });
-    database.bulkDocs(notes(1, 1));
+    database.bulkDocs(makeDocs(1, 1));
     await waitFor(t, () => odd.hits > 0);
-    database.bulkDocs(notes(1, 2));
+    database.bulkDocs(makeDocs(1, 2));
     await waitFor(t, async () => (await db.info()).doc_count === 3);
     pull.cancel();
     assert.equal((await pull).status, 'cancelled');
@@ -157,7 +159,7 @@ for (const [what, action] of /** @type {[string, any][]} */ ([
 }
 
 for (const [what, action, code] of /** @type {[string, any, string][]} */ ([
-  ['loses its server', faults.resetBefore(), 'fast_sync_network'],
+  ['loses its server', faults.resetBeforeHandling(), 'fast_sync_network'],
   [
     'outlives its session',
     faults.status(401, {
@@ -172,12 +174,12 @@ for (const [what, action, code] of /** @type {[string, any, string][]} */ ([
       `a live replication ${direction} a server that ${what}: the error has a code`,
       limit,
       async (t) => {
-        const { couch, database, url } = await scene(t, { docs: 1 });
-        const db = local(t, fast);
+        const { couch, database, url } = await setupServer(t, { docs: 1 });
+        const db = createLocalDb(t, withWasm);
         const replication = db.replicate[direction](url, { live: true });
-        await until(replication, 'paused');
+        await waitForEvent(replication, 'paused');
         couch.faults.add({ when: { path: /./ }, times: Infinity, action });
-        if (direction === 'from') database.bulkDocs(notes(1, 1));
+        if (direction === 'from') database.bulkDocs(makeDocs(1, 1));
         else await db.put({ _id: 'new' });
         await assert.rejects(replication, { code });
       },
@@ -192,8 +194,8 @@ for (const [how, PouchDB] of ways) {
     `checkpoints fail while a slow disk writes: every document is told, ${how}`,
     limit,
     async (t) => {
-      const { couch, url } = await scene(t, { docs: 1_000 });
-      const db = local(t, PouchDB);
+      const { couch, url } = await setupServer(t, { docs: 1_000 });
+      const db = createLocalDb(t, PouchDB);
       await db.info();
       const { _bulkDocs: write } = db;
       db._bulkDocs = function (/** @type {any[]} */ ...args) {
@@ -204,19 +206,20 @@ for (const [how, PouchDB] of ways) {
         times: 3,
         action: faults.status(503),
       });
-      const { docs, result } = await observe(db.replicate.from(url, { ...again, batch_size: 50 }))
-        .ended;
+      const { docs, result } = await recordEvents(
+        db.replicate.from(url, { ...again, batch_size: 50 }),
+      ).ended;
       assert.deepEqual([result?.status, new Set(docs).size], ['complete', 1_000]);
     },
   );
 
   test(`a replica that restarts says "missing" for three seconds, ${how}`, limit, async (t) => {
-    const { couch, url } = await scene(t, { docs: 20 });
-    const db = local(t, PouchDB);
+    const { couch, url } = await setupServer(t, { docs: 20 });
+    const db = createLocalDb(t, PouchDB);
     const restarting = couch.faults.add({
       when: { path: /_bulk_get/ },
       times: Infinity,
-      action: faults.missingInResults(['note-00005']),
+      action: faults.reportMissing(['note-00005']),
     });
     setTimeout(restarting.remove, 3_000);
     const { docs_written: written } = await db.replicate.from(url);
@@ -227,8 +230,8 @@ for (const [how, PouchDB] of ways) {
     `a full disk on which a write has no answer: it ends, and so does the next one, ${how}`,
     limit,
     async (t) => {
-      const { url } = await scene(t, { docs: 3_000 });
-      const db = local(t, PouchDB);
+      const { url } = await setupServer(t, { docs: 3_000 });
+      const db = createLocalDb(t, PouchDB);
       await db.info();
       const { _bulkDocs: write, _putLocal: save } = db;
       let writes = 0;
@@ -259,9 +262,9 @@ for (const [how, PouchDB] of ways) {
   );
 
   test(`a document that can never be read costs little, ${how}`, limit, async (t) => {
-    const { couch, database, url } = await scene(t, { docs: 2_000 });
-    database.busy = (id) => id === 'note-00000';
-    const db = local(t, PouchDB);
+    const { couch, database, url } = await setupServer(t, { docs: 2_000 });
+    database.isShardBusy = (id) => id === 'note-00000';
+    const db = createLocalDb(t, PouchDB);
     const pull = db.replicate.from(url, { live: true, retry: true });
     let attempts = 0;
     pull.on('requestError', () => {
@@ -286,12 +289,12 @@ for (const batch of [1, 100]) {
         limit,
         async (t) => {
           const pulls = direction === 'from';
-          const { couch, database, url } = await scene(t, { docs: pulls ? 30 : 0 });
-          const db = local(t, PouchDB);
-          if (!pulls) await db.bulkDocs(notes(30));
+          const { couch, database, url } = await setupServer(t, { docs: pulls ? 30 : 0 });
+          const db = createLocalDb(t, PouchDB);
+          if (!pulls) await db.bulkDocs(makeDocs(30));
           const when = (/** @type {any} */ entry) =>
             /_bulk|note/.test(entry.url) &&
-            ['note-00005', 'note-00006'].some((id) => faults.holding(id)(entry));
+            ['note-00005', 'note-00006'].some((id) => faults.containing(id)(entry));
           couch.faults.add({ when, times: Infinity, action: faults.hang() });
           const startedAt = performance.now();
           const replication = db.replicate[direction](url, {

@@ -4,21 +4,21 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { pouchesOnce } from '../../support/parity.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
-import { until } from '../../support/record-events.mjs';
-import { local } from '../../support/pouchdb.mjs';
-import { notes, scene } from '../../support/fixtures.mjs';
-import { compare, serverSnapshot, snapshot } from '../../support/snapshot.mjs';
+import { waitForEvent } from '../../support/record-events.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-const { fast, plain } = pouchesOnce(9);
+const { withWasm, withoutWasm } = getPouchVariants(9);
 const limit = { timeout: 60_000 };
 const ID = 'note-00007';
 
 /**
  * `_bulk_get` answers an error for one document.
- * @param {import('../../support/fake-couchdb/index.mjs').Couch} couch
+ * @param {import('../../support/fake-couchdb/index.mjs').FakeCouchDB} couch
  * @param {(rev: string) => boolean} isBad
  * @param {() => any} [error]
  */
@@ -39,29 +39,29 @@ function failing(couch, isBad, error = () => ({ error: 'internal_server_error', 
 const missing = () => ({ error: 'not_found', reason: 'missing' });
 
 test('the server goes away while it is tried again', limit, async (t) => {
-  const { couch, database, url } = await scene(t, { docs: 20 });
+  const { couch, database, url } = await setupServer(t, { docs: 20 });
   let isBad = true;
   failing(couch, () => isBad);
-  const db = local(t, fast);
+  const db = createLocalDb(t, withWasm);
   const replication = db.replicate.from(url, { retry: true, back_off_function: () => 100 });
-  await until(replication, 'requestError');
+  await waitForEvent(replication, 'requestError');
   let isGone = false;
   database.onRequest = ({ url: asked }) => {
     if (isGone || !/_bulk_get/.test(asked)) return;
     isGone = true;
-    couch.goAway();
+    couch.goOffline();
     isBad = false;
-    database.bulkDocs(notes(1, 100));
-    setTimeout(() => couch.comeBack(), 300);
+    database.bulkDocs(makeDocs(1, 100));
+    setTimeout(() => couch.goOnline(), 300);
   };
   await replication;
   assert.ok(isGone);
   await db.replicate.from(url);
-  compare(serverSnapshot(database), await snapshot(db));
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
 });
 
 test('errors are no word that a revision is gone', limit, async (t) => {
-  const { couch, database, url } = await scene(t, { docs: 20 });
+  const { couch, database, url } = await setupServer(t, { docs: 20 });
   let attempt = 1;
   let end = Infinity;
   failing(
@@ -72,28 +72,28 @@ test('errors are no word that a revision is gone', limit, async (t) => {
     },
     () => (attempt < 3 ? { error: 'internal_server_error', reason: 'busy' } : missing()),
   );
-  const db = local(t, fast);
+  const db = createLocalDb(t, withWasm);
   await db.replicate
     .from(url, { retry: true, back_off_function: () => 50 })
     .on('requestError', () => {
       attempt += 1;
     });
-  compare(serverSnapshot(database), await snapshot(db));
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
 });
 
 test('it is edited again and again while a replica does not have it', limit, async (t) => {
-  const { couch, database, url } = await scene(t, { docs: 20 });
-  const db = local(t, fast);
+  const { couch, database, url } = await setupServer(t, { docs: 20 });
+  const db = createLocalDb(t, withWasm);
   const replication = db.replicate.from(url, { live: true, retry: true });
-  await until(replication, 'paused');
+  await waitForEvent(replication, 'paused');
   const end = performance.now() + 1000;
   failing(couch, () => performance.now() < end, missing);
   for (let n = 0; n < 4; n += 1) {
-    const arrived = couch.count(/_bulk_get/);
+    const arrived = couch.countRequests(/_bulk_get/);
     database.bulkDocs([{ _id: ID, _rev: database.leaves(ID)[0].rev, n }]);
-    while (couch.count(/_bulk_get/) === arrived) await sleep(10);
+    while (couch.countRequests(/_bulk_get/) === arrived) await sleep(10);
   }
-  await until(replication, 'change', ({ docs }) =>
+  await waitForEvent(replication, 'change', ({ docs }) =>
     docs.some((/** @type {any} */ doc) => doc.n === 3),
   );
   replication.cancel();
@@ -101,7 +101,7 @@ test('it is edited again and again while a replica does not have it', limit, asy
 });
 
 test('both of its rows are in one batch', limit, async (t) => {
-  const { couch, database, url } = await scene(t, { docs: 1050 });
+  const { couch, database, url } = await setupServer(t, { docs: 1050 });
   let pages = 0;
   database.onRequest = ({ url: asked }) => {
     if (/_changes/.test(asked) && (pages += 1) === 2)
@@ -109,16 +109,16 @@ test('both of its rows are in one batch', limit, async (t) => {
   };
   const end = performance.now() + 1500;
   failing(couch, (rev) => rev.startsWith('2-') && performance.now() < end, missing);
-  const db = local(t, fast);
+  const db = createLocalDb(t, withWasm);
   await db.replicate.from(url, { batch_size: 1200, selector: { _id: { $gt: null } } });
-  compare(serverSnapshot(database), await snapshot(db));
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
 });
 
 test('it is deleted before the next attempt', limit, async (t) => {
-  const { couch, database, url } = await scene(t, { docs: 20 });
+  const { couch, database, url } = await setupServer(t, { docs: 20 });
   let isBad = true;
   failing(couch, () => isBad);
-  const db = local(t, fast);
+  const db = createLocalDb(t, withWasm);
   await db.replicate
     .from(url, { retry: true, back_off_function: () => 50 })
     .on('requestError', () => {
@@ -129,7 +129,7 @@ test('it is deleted before the next attempt', limit, async (t) => {
 });
 
 test('its attachment is missing for a moment, without the engine', limit, async (t) => {
-  const { couch, database, url } = await scene(t, { docs: 20 });
+  const { couch, database, url } = await setupServer(t, { docs: 20 });
   const photo = { content_type: 'image/png', data: Buffer.alloc(3_000, 7).toString('base64') };
   database.bulkDocs([{ _id: 'photo', _attachments: { photo } }]);
   couch.faults.add({
@@ -137,37 +137,37 @@ test('its attachment is missing for a moment, without the engine', limit, async 
     times: 2,
     action: faults.status(404, missing()),
   });
-  const db = local(t, plain);
+  const db = createLocalDb(t, withoutWasm);
   await db.replicate.from(url);
-  compare(serverSnapshot(database), await snapshot(db));
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
 });
 
 test('others do not wait for it', limit, async (t) => {
-  const { database, url } = await scene(t, { docs: 20 });
-  database.busy = (id) => id === ID;
-  const db = local(t, fast);
+  const { database, url } = await setupServer(t, { docs: 20 });
+  database.isShardBusy = (id) => id === ID;
+  const db = createLocalDb(t, withWasm);
   const replication = db.replicate.from(url, { live: true, retry: true });
-  const error = await until(replication, 'paused', Boolean);
+  const error = await waitForEvent(replication, 'paused', Boolean);
   assert.match(error.message, new RegExp(ID));
   assert.equal((await db.info()).doc_count, 19);
   // The feed stays open beside it.
-  const failed = until(replication, 'requestError').then(() => 'failed');
+  const failed = waitForEvent(replication, 'requestError').then(() => 'failed');
   database.bulkDocs([{ _id: 'new' }]);
-  assert.notEqual(await Promise.race([until(replication, 'change'), failed]), 'failed');
-  database.busy = null;
-  await until(replication, 'change', ({ docs }) =>
+  assert.notEqual(await Promise.race([waitForEvent(replication, 'change'), failed]), 'failed');
+  database.isShardBusy = null;
+  await waitForEvent(replication, 'change', ({ docs }) =>
     docs.some((/** @type {any} */ { _id }) => _id === ID),
   );
   replication.cancel();
   await replication;
 });
 
-for (const [name, PouchDB] of Object.entries({ fast, plain })) {
+for (const [name, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   test(
     `a row with an older revision does not end the retries of a newer one, ${name}`,
     limit,
     async (t) => {
-      const { couch, database, url } = await scene(t, { docs: 10 });
+      const { couch, database, url } = await setupServer(t, { docs: 10 });
       const { rev: older } = database.leaves(ID)[0];
       database.put({ _id: ID, _rev: older, edited: true });
       database.put({ _id: 'last' });
@@ -181,11 +181,11 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
       });
       let isBad = true;
       failing(couch, (rev) => isBad && rev !== older);
-      const db = local(t, PouchDB);
+      const db = createLocalDb(t, PouchDB);
       await db.replicate.from(url, { batch_size: 1 }).catch(() => {});
       isBad = false;
       await db.replicate.from(url);
-      compare(serverSnapshot(database), await snapshot(db));
+      assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
     },
   );
 }
@@ -194,15 +194,15 @@ test(
   'a failed upload is not retried once the document no longer matches the filter',
   limit,
   async (t) => {
-    const { database, url } = await scene(t);
-    database.busy = () => true;
-    const db = local(t, fast);
+    const { database, url } = await setupServer(t);
+    database.isShardBusy = () => true;
+    const db = createLocalDb(t, withWasm);
     const { rev } = await db.put({ _id: ID, shared: true });
     const push = db.replicate.to(url, { live: true, retry: true, selector: { shared: true } });
-    await until(push, 'paused', Boolean);
+    await waitForEvent(push, 'paused', Boolean);
     await db.put({ _id: ID, _rev: rev });
-    database.busy = null;
-    await until(push, 'paused', (error) => !error);
+    database.isShardBusy = null;
+    await waitForEvent(push, 'paused', (error) => !error);
     assert.equal(database.docs.size, 0);
   },
 );

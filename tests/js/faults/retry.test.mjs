@@ -4,19 +4,19 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { pouchesOnce } from '../../support/parity.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
-import { until } from '../../support/record-events.mjs';
-import { local } from '../../support/pouchdb.mjs';
-import { notes, scene } from '../../support/fixtures.mjs';
-import { compare, serverSnapshot, snapshot } from '../../support/snapshot.mjs';
+import { waitForEvent } from '../../support/record-events.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-const { fast } = pouchesOnce(9);
+const { withWasm } = getPouchVariants(9);
 const live = { live: true, retry: true, back_off_function: () => 300 };
 
 /** It has brought everything, or says so. @param {any} replication */
-const rests = (replication) => until(replication, 'paused', (error) => !error);
+const rests = (replication) => waitForEvent(replication, 'paused', (error) => !error);
 
 for (const version of /** @type {const} */ ([9, 8, 7])) {
   // PouchDB's own loop leaves 40 of 60 here, and reports `complete`.
@@ -24,9 +24,9 @@ for (const version of /** @type {const} */ ([9, 8, 7])) {
     `one 503 on the feed while a batch is written and another waits, PouchDB ${version}`,
     { timeout: 60_000 },
     async (t) => {
-      const PouchDB = pouchesOnce(version).fast;
-      const { couch, url } = await scene(t, { docs: 60 });
-      const db = local(t, PouchDB);
+      const PouchDB = getPouchVariants(version).withWasm;
+      const { couch, url } = await setupServer(t, { docs: 60 });
+      const db = createLocalDb(t, PouchDB);
       const { bulkDocs } = db;
       db.bulkDocs = async (/** @type {any[]} */ ...args) => {
         await sleep(60);
@@ -47,29 +47,29 @@ for (const version of /** @type {const} */ ([9, 8, 7])) {
 test('errors for a few documents, for a while', { timeout: 60_000 }, async (t) => {
   // It takes some luck to be at the wrong place when the new attempt begins.
   for (const from of [1300, 1900]) {
-    const { database, url } = await scene(t, { docs: 2200 });
-    const db = local(t, fast);
-    const busy = new Set(notes(12, from).map(({ _id }) => _id));
-    database.busy = (id) => busy.has(id);
+    const { database, url } = await setupServer(t, { docs: 2200 });
+    const db = createLocalDb(t, withWasm);
+    const busy = new Set(makeDocs(12, from).map(({ _id }) => _id));
+    database.isShardBusy = (id) => busy.has(id);
     const replication = db.replicate.from(url, live);
     const resting = rests(replication);
-    await until(replication, 'requestError');
+    await waitForEvent(replication, 'requestError');
     setTimeout(() => {
-      database.busy = null;
+      database.isShardBusy = null;
     }, 500);
     await resting;
     replication.cancel();
     await replication;
-    compare(serverSnapshot(database), await snapshot(db));
+    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
   }
 });
 
 test('a write of the local database that fails once', { timeout: 30_000 }, async (t) => {
   const text = 'a'.repeat(1000);
-  const { database, url } = await scene(t, {
-    docs: notes(3000).map((note) => ({ ...note, text })),
+  const { database, url } = await setupServer(t, {
+    docs: makeDocs(3000).map((note) => ({ ...note, text })),
   });
-  const db = local(t, fast);
+  const db = createLocalDb(t, withWasm);
   const { _bulkDocs: write } = db;
   let writes = 0;
   db._bulkDocs = function (
@@ -92,7 +92,7 @@ test('a write of the local database that fails once', { timeout: 30_000 }, async
   replication.cancel();
   await replication;
   assert.ok(writes > 14);
-  compare(serverSnapshot(database), await snapshot(db));
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
 });
 
 for (const [what, action] of /** @type {const} */ ([
@@ -100,11 +100,11 @@ for (const [what, action] of /** @type {const} */ ([
   ["a proxy answered in the server's place", faults.html(502)],
 ])) {
   test(`\`since: "now"\` counts though ${what} first`, { timeout: 30_000 }, async (t) => {
-    const { couch, url } = await scene(t, { docs: 10 });
-    const db = local(t, fast);
+    const { couch, url } = await setupServer(t, { docs: 10 });
+    const db = createLocalDb(t, withWasm);
     const away = couch.faults.add({ when: { path: /./ }, times: Infinity, action });
     const replication = db.replicate.from(url, { ...live, since: 'now' });
-    await until(replication, 'requestError');
+    await waitForEvent(replication, 'requestError');
     away.remove();
     await rests(replication);
     replication.cancel();
@@ -117,8 +117,8 @@ test(
   'a rest is not cut short by what the failed attempt still hears',
   { timeout: 30_000 },
   async (t) => {
-    const { couch, url } = await scene(t, { docs: 3000 });
-    const db = local(t, fast);
+    const { couch, url } = await setupServer(t, { docs: 3000 });
+    const db = createLocalDb(t, withWasm);
     const slow = couch.faults.add({
       when: { path: /_bulk_get/ },
       times: Infinity,
@@ -138,11 +138,11 @@ test(
     replication.then(() => {
       ended = true;
     });
-    await until(replication, 'requestError');
+    await waitForEvent(replication, 'requestError');
     slow.remove();
-    const { length } = couch.matching(/_changes/);
+    const { length } = couch.findRequests(/_changes/);
     await sleep(500);
-    assert.deepEqual([ended, couch.matching(/_changes/).length - length], [false, 0]);
+    assert.deepEqual([ended, couch.findRequests(/_changes/).length - length], [false, 0]);
     replication.cancel();
     await replication;
   },
@@ -154,14 +154,14 @@ for (const [whose, action] of /** @type {const} */ ([
   ["a gateway's JSON with a 401", faults.status(401, { message: 'The token has expired' })],
 ])) {
   test(`${whose} does not end what tries again`, { timeout: 30_000 }, async (t) => {
-    const { couch, database, url } = await scene(t);
-    const db = local(t, fast);
+    const { couch, database, url } = await setupServer(t);
+    const db = createLocalDb(t, withWasm);
     const away = couch.faults.add({ when: { path: /./ }, times: Infinity, action });
-    await db.bulkDocs(notes(10));
+    await db.bulkDocs(makeDocs(10));
     const sync = db.sync(url, { ...live, back_off_function: () => 50 });
-    await until(sync.push, 'requestError');
+    await waitForEvent(sync.push, 'requestError');
     away.remove();
-    database.bulkDocs(notes(10, 100));
+    database.bulkDocs(makeDocs(10, 100));
     while (database.docs.size < 20 || (await db.info()).doc_count < 20) await sleep(10);
     sync.cancel();
     await sync;

@@ -4,42 +4,42 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pendingUploads } from '../../../dist/index.js';
-import { pouchesOnce } from '../../support/parity.mjs';
-import { backUp } from '../../support/backup.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
+import { backUpDatabase } from '../../support/backup.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
-import { until, waitFor } from '../../support/record-events.mjs';
-import { local } from '../../support/pouchdb.mjs';
-import { notes, scene } from '../../support/fixtures.mjs';
+import { waitForEvent, waitFor } from '../../support/record-events.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import '../../support/virtual-time.mjs';
 
-const { fast, plain } = pouchesOnce(9);
+const { withWasm, withoutWasm } = getPouchVariants(9);
 const limit = { timeout: 30_000 };
 const live = { live: true, retry: true, back_off_function: () => 50 };
 
 /** @param {import('../../support/fake-couchdb/database.mjs').Database} database @returns {any[]} */
-const checkpointsOf = (database) => [...database.locals.values()].map(({ body }) => body);
+const checkpointsOf = (database) => [...database.localDocs.values()].map(({ body }) => body);
 
-for (const [name, PouchDB] of Object.entries({ fast, plain })) {
+for (const [name, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   test(
     `a restore is detected while a failing document blocks the checkpoint, ${name}`,
     limit,
     async (t) => {
-      const { database, url } = await scene(t);
-      const db = local(t, PouchDB);
-      database.busy = (id) => id === 'blocked';
+      const { database, url } = await setupServer(t);
+      const db = createLocalDb(t, PouchDB);
+      database.isShardBusy = (id) => id === 'blocked';
       const { rev } = await db.put({ _id: 'blocked' });
       const push = db.replicate.to(url, live);
-      await until(push, 'paused', Boolean);
-      const restore = backUp(database);
+      await waitForEvent(push, 'paused', Boolean);
+      const restore = backUpDatabase(database);
       const before = JSON.stringify(checkpointsOf(database));
-      await db.bulkDocs(notes(20));
+      await db.bulkDocs(makeDocs(20));
       await waitFor(
         t,
         () => database.docs.size === 20 && JSON.stringify(checkpointsOf(database)) !== before,
       );
       assert.equal(checkpointsOf(database)[0].last_seq, 0);
       restore();
-      database.busy = null;
+      database.isShardBusy = null;
       await db.put({ _id: 'blocked', _rev: rev });
       await waitFor(t, () => database.docs.size === 21);
       await waitFor(t, async () => (await pendingUploads(db, url)).length === 0);
@@ -55,15 +55,15 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
       `a bulk push survives a backup before write ${backupAt} and a restore before write ${restoreAt}, ${name}`,
       limit,
       async (t) => {
-        const { database, url } = await scene(t);
-        const db = local(t, PouchDB);
-        await db.bulkDocs(notes(60));
+        const { database, url } = await setupServer(t);
+        const db = createLocalDb(t, PouchDB);
+        await db.bulkDocs(makeDocs(60));
         let writes = 0;
         let restore = () => {};
         database.onRequest = ({ path }) => {
           if (!path.endsWith('_bulk_docs')) return;
           writes += 1;
-          if (writes === backupAt) restore = backUp(database);
+          if (writes === backupAt) restore = backUpDatabase(database);
           if (writes === restoreAt) restore();
         };
         await db.replicate.to(url, { batch_size: 10 });
@@ -77,16 +77,16 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
     `an idle sync detects a restore that only breaks the feed's connection, ${name}`,
     limit,
     async (t) => {
-      const { couch, database, url } = await scene(t, { docs: 5 });
-      const restore = backUp(database);
-      const db = local(t, PouchDB);
+      const { couch, database, url } = await setupServer(t, { docs: 5 });
+      const restore = backUpDatabase(database);
+      const db = createLocalDb(t, PouchDB);
       await db.put({ _id: 'edit' });
       const sync = db.sync(url, live);
       await sleep(5000);
       assert.ok(database.get('edit'));
       restore();
-      couch.goAway();
-      await couch.comeBack();
+      couch.goOffline();
+      await couch.goOnline();
       await sleep(5000);
       assert.ok(database.get('edit'));
       sync.cancel();
@@ -98,16 +98,16 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
     `lost uploads are pending if only the pull's checkpoint reveals a restore, ${name}`,
     limit,
     async (t) => {
-      const { database, url } = await scene(t, { docs: 5 });
-      const restore = backUp(database);
-      const db = local(t, PouchDB);
+      const { database, url } = await setupServer(t, { docs: 5 });
+      const restore = backUpDatabase(database);
+      const db = createLocalDb(t, PouchDB);
       await db.put({ _id: 'edit' });
       await db.replicate.to(url);
-      const pushCheckpoints = structuredClone(database.locals);
+      const pushCheckpoints = structuredClone(database.localDocs);
       await db.replicate.from(url);
       restore();
       // As if the push had written its checkpoint just after the restore.
-      database.locals = pushCheckpoints;
+      database.localDocs = pushCheckpoints;
       await db.sync(url);
       assert.deepEqual(await pendingUploads(db, url), ['edit']);
     },
@@ -117,9 +117,9 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
     `a checkpoint whose connection is reset by a restore does not hide it, ${name}`,
     limit,
     async (t) => {
-      const { couch, database, url } = await scene(t);
-      const restore = backUp(database);
-      const db = local(t, PouchDB);
+      const { couch, database, url } = await setupServer(t);
+      const restore = backUpDatabase(database);
+      const db = createLocalDb(t, PouchDB);
       await db.put({ _id: 'earlier' });
       await db.replicate.to(url);
       await db.put({ _id: 'later' });
@@ -128,7 +128,7 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
         restore();
         return true;
       };
-      const fault = couch.faults.add({ when, action: faults.resetBefore() });
+      const fault = couch.faults.add({ when, action: faults.resetBeforeHandling() });
       await db.replicate.to(url);
       assert.deepEqual([...database.docs.keys()].sort(), ['earlier', 'later']);
     },
@@ -139,18 +139,20 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
       `a live pull with ${Object.keys(options)} gets changes whose sequences a restore reuses, ${name}`,
       limit,
       async (t) => {
-        const { couch, database, url } = await scene(t, { docs: [{ _id: 'first', isMine: true }] });
+        const { couch, database, url } = await setupServer(t, {
+          docs: [{ _id: 'first', isMine: true }],
+        });
         const reconnect = async () => {
-          couch.goAway();
-          await couch.comeBack();
+          couch.goOffline();
+          await couch.goOnline();
           await sleep(5000);
         };
-        const db = local(t, PouchDB);
+        const db = createLocalDb(t, PouchDB);
         const pull = db.replicate.from(url, { ...live, ...options });
-        await until(pull, 'paused');
-        const restore = backUp(database);
+        await waitForEvent(pull, 'paused');
+        const restore = backUpDatabase(database);
         const seqs = structuredClone(database.seqs);
-        database.bulkDocs(notes(20));
+        database.bulkDocs(makeDocs(20));
         await reconnect();
         restore();
         database.seqs = seqs;
@@ -168,10 +170,10 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
     `a checkpoint that is retried across a restore does not hide it, ${name}`,
     limit,
     async (t) => {
-      const { couch, database, url } = await scene(t);
-      const db = local(t, PouchDB);
+      const { couch, database, url } = await setupServer(t);
+      const db = createLocalDb(t, PouchDB);
       await db.put({ _id: 'note' });
-      const restore = backUp(database);
+      const restore = backUpDatabase(database);
       const before = () => {
         restore();
         return { status: 503, headers: {}, body: '' };
@@ -189,10 +191,10 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
     `a pulled document that the server purges is not uploaded again, ${name}`,
     limit,
     async (t) => {
-      const { database, url } = await scene(t);
-      const db = local(t, PouchDB);
+      const { database, url } = await setupServer(t);
+      const db = createLocalDb(t, PouchDB);
       const sync = db.sync(url, live);
-      await until(sync, 'paused');
+      await waitForEvent(sync, 'paused');
       database.put({ _id: 'private' });
       await waitFor(t, () => checkpointsOf(database).some(({ last_seq }) => last_seq === 1));
       sync.cancel();
@@ -206,17 +208,17 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
     `an upload to an emptied server is not up to date until the rest has followed, ${name}`,
     limit,
     async (t) => {
-      const { database, url } = await scene(t);
-      const restore = backUp(database);
-      const db = local(t, PouchDB);
-      await db.bulkDocs(notes(20));
+      const { database, url } = await setupServer(t);
+      const restore = backUpDatabase(database);
+      const db = createLocalDb(t, PouchDB);
+      await db.bulkDocs(makeDocs(20));
       const sync = db.sync(url, live);
-      await until(sync, 'status', ({ state }) => state === 'up-to-date');
+      await waitForEvent(sync, 'status', ({ state }) => state === 'up-to-date');
       restore();
-      const uploaded = until(sync, 'change');
+      const uploaded = waitForEvent(sync, 'change');
       await db.put({ _id: 'note' });
       await uploaded;
-      await until(sync, 'status', ({ state }) => state === 'up-to-date');
+      await waitForEvent(sync, 'status', ({ state }) => state === 'up-to-date');
       assert.equal(database.docs.size, 21);
     },
   );
@@ -225,10 +227,10 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
     `a pull that notices a restore makes the lost documents pending, ${name}`,
     limit,
     async (t) => {
-      const { database, url } = await scene(t);
-      const restore = backUp(database);
+      const { database, url } = await setupServer(t);
+      const restore = backUpDatabase(database);
       database.put({ _id: 'lost' });
-      const db = local(t, PouchDB);
+      const db = createLocalDb(t, PouchDB);
       await db.replicate.from(url);
       restore();
       await db.replicate.from(url);
@@ -241,8 +243,8 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
       `a push completes although a cache always returns ${cached}, ${name}`,
       limit,
       async (t) => {
-        const { couch, database, url } = await scene(t);
-        const db = local(t, PouchDB);
+        const { couch, database, url } = await setupServer(t);
+        const db = createLocalDb(t, PouchDB);
         await db.put({ _id: 'first' });
         await db.replicate.to(url);
         const action =
@@ -253,7 +255,7 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
         // With a replaced `put`, every batch gets a checkpoint.
         const { put } = db;
         db.put = (/** @type {any[]} */ ...args) => put.apply(db, args);
-        await db.bulkDocs(notes(50));
+        await db.bulkDocs(makeDocs(50));
         await db.replicate.to(url, { batch_size: 10 });
         assert.equal(database.docs.size, 51);
       },
@@ -261,19 +263,19 @@ for (const [name, PouchDB] of Object.entries({ fast, plain })) {
   }
 
   test(`throttled checkpoint requests are retried, ${name}`, limit, async (t) => {
-    const { couch, database, url } = await scene(t, { docs: 5 });
+    const { couch, database, url } = await setupServer(t, { docs: 5 });
     for (const method of ['GET', 'PUT'])
       couch.faults.add({ when: { method, path: /_local/ }, times: 2, action: faults.html(503) });
-    await local(t, PouchDB).sync(url);
-    assert.equal(database.locals.size, 2);
+    await createLocalDb(t, PouchDB).sync(url);
+    assert.equal(database.localDocs.size, 2);
   });
 }
 
 test('restarts are bounded', limit, async (t) => {
-  const { url } = await scene(t);
-  const db = local(t, fast);
+  const { url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
   await db.put({ _id: 'note' });
-  const remote = new fast(url);
+  const remote = new withWasm(url);
   // An error of this name restarts the attempt.
   remote.revsDiff = async () => {
     throw Object.assign(new Error('again'), { name: 'Trap' });
@@ -282,13 +284,13 @@ test('restarts are bounded', limit, async (t) => {
 });
 
 test('repeated restores are not mistaken for a cache', limit, async (t) => {
-  const { database, url } = await scene(t);
-  const restore = backUp(database);
-  const db = local(t, fast);
-  await db.bulkDocs(notes(5));
+  const { database, url } = await setupServer(t);
+  const restore = backUpDatabase(database);
+  const db = createLocalDb(t, withWasm);
+  await db.bulkDocs(makeDocs(5));
   const push = db.replicate.to(url, live);
   for (let round = 0; round < 4; round++) {
-    await until(
+    await waitForEvent(
       push,
       'status',
       ({ state }) => state === 'up-to-date' && database.docs.size === 5 + round,
@@ -303,16 +305,16 @@ test(
   'a restore that undoes the resend of a denied document makes it pending again',
   limit,
   async (t) => {
-    const { database, url } = await scene(t);
+    const { database, url } = await setupServer(t);
     const rule = database.put({
       _id: '_design/check',
       validate_doc_update: 'function (doc) { if (doc.bad) throw { forbidden: "no" }; }',
     });
-    const db = local(t, fast);
+    const db = createLocalDb(t, withWasm);
     await db.bulkDocs([{ _id: 'denied', bad: true }, { _id: 'accepted' }]);
     await db.replicate.to(url, { fastSync: false });
     database.put({ _id: rule.id, _rev: rule.rev, _deleted: true });
-    const restore = backUp(database);
+    const restore = backUpDatabase(database);
     await db.replicate.to(url, { doc_ids: ['denied'] });
     await db.put({ _id: 'later' });
     await db.replicate.to(url).on('status', () => {});
@@ -324,9 +326,9 @@ test(
 
 for (const options of [{ checkpoint: 'source' }, { since: 'now' }]) {
   test(`a push with ${JSON.stringify(options)} notices an emptied server`, limit, async (t) => {
-    const { database, url } = await scene(t);
-    const restore = backUp(database);
-    const db = local(t, fast);
+    const { database, url } = await setupServer(t);
+    const restore = backUpDatabase(database);
+    const db = createLocalDb(t, withWasm);
     await db.put({ _id: 'note' });
     await db.replicate.to(url);
     restore();
@@ -336,10 +338,10 @@ for (const options of [{ checkpoint: 'source' }, { since: 'now' }]) {
 }
 
 test('a restore after the diff does not lose what the diff found present', limit, async (t) => {
-  const { database, url } = await scene(t);
-  const restore = backUp(database);
-  database.bulkDocs(notes(30));
-  const db = local(t, fast);
+  const { database, url } = await setupServer(t);
+  const restore = backUpDatabase(database);
+  database.bulkDocs(makeDocs(30));
+  const db = createLocalDb(t, withWasm);
   await db.replicate.from(url);
   await db.put({ _id: 'new' });
   database.onRequest = ({ path }) => {
@@ -352,10 +354,10 @@ test('a restore after the diff does not lose what the diff found present', limit
 });
 
 test('a restore right after a live pull gets the pulled documents back', limit, async (t) => {
-  const { couch, database, url } = await scene(t);
-  const sync = local(t, fast).sync(url, live);
-  await until(sync, 'paused');
-  const restore = backUp(database);
+  const { couch, database, url } = await setupServer(t);
+  const sync = createLocalDb(t, withWasm).sync(url, live);
+  await waitForEvent(sync, 'paused');
+  const restore = backUpDatabase(database);
   couch.faults.add({
     when: { path: /_bulk_get/ },
     action: faults.mapJson((json) => {
@@ -363,8 +365,8 @@ test('a restore right after a live pull gets the pulled documents back', limit, 
       return json;
     }),
   });
-  database.bulkDocs(notes(30));
-  await until(sync, 'change');
+  database.bulkDocs(makeDocs(30));
+  await waitForEvent(sync, 'change');
   await waitFor(t, () => database.docs.size === 30);
 });
 
@@ -372,10 +374,10 @@ test(
   "a background checkpoint that a proxy's connection limit rejects is retried",
   limit,
   async (t) => {
-    const { couch, database, url } = await scene(t);
-    const db = local(t, fast);
+    const { couch, database, url } = await setupServer(t);
+    const db = createLocalDb(t, withWasm);
     const push = db.replicate.to(url, { live: true });
-    await until(push, 'paused');
+    await waitForEvent(push, 'paused');
     couch.faults.add({ when: { method: 'PUT', path: /_local/ }, action: faults.html(403) });
     await db.put({ _id: 'note' });
     await waitFor(t, () => checkpointsOf(database)[0]?.last_seq === 1);
@@ -386,11 +388,11 @@ test(
   'an upload that is confirmed while a restore is being handled is not recorded',
   limit,
   async (t) => {
-    const { couch, database, url } = await scene(t);
-    const db = local(t, fast);
-    const restore = backUp(database);
+    const { couch, database, url } = await setupServer(t);
+    const db = createLocalDb(t, withWasm);
+    const restore = backUpDatabase(database);
     const push = db.replicate.to(url, live);
-    await until(push, 'paused');
+    await waitForEvent(push, 'paused');
     const { tracker } = push.run;
     const { id, rev } = await db.put({ _id: 'note' });
     await waitFor(t, () => checkpointsOf(database)[0]?.last_seq === 1);
@@ -405,11 +407,11 @@ test(
 );
 
 test('a handle that has pushed to a known database does not create it again', limit, async (t) => {
-  const { url } = await scene(t);
-  const db = local(t, fast);
+  const { url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
   await db.put({ _id: 'note' });
   await db.replicate.to(url);
-  const remote = new fast(url);
+  const remote = new withWasm(url);
   await db.replicate.to(remote);
   await fetch(url, { method: 'DELETE' });
   await assert.rejects(db.replicate.to(remote).then(), { status: 404 });

@@ -5,24 +5,24 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { pouchesOnce } from '../../support/parity.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
-import { startLine } from '../../support/fault-proxy.mjs';
+import { startFaultProxy } from '../../support/fault-proxy.mjs';
 import { waitFor } from '../../support/record-events.mjs';
-import { local } from '../../support/pouchdb.mjs';
-import { notes, scene } from '../../support/fixtures.mjs';
-import { compare, serverSnapshot, snapshot } from '../../support/snapshot.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-const { fast } = pouchesOnce(9);
+const { withWasm } = getPouchVariants(9);
 
 /** @param {import('node:test').TestContext} t @param {any} [remoteOptions] */
 async function begin(t, remoteOptions) {
-  const stage = await scene(t, { docs: 10 });
-  const line = await startLine(stage.url);
+  const stage = await setupServer(t, { docs: 10 });
+  const line = await startFaultProxy(stage.url);
   t.after(() => line.stop());
-  const db = local(t, fast);
-  const sync = db.sync(new fast(line.url, remoteOptions), { live: true, retry: true });
+  const db = createLocalDb(t, withWasm);
+  const sync = db.sync(new withWasm(line.url, remoteOptions), { live: true, retry: true });
   t.after(() => sync.cancel());
   return { ...stage, line, db, t };
 }
@@ -47,9 +47,9 @@ test('connections fall silent while nothing happens', { timeout: 30_000 }, async
   const stage = await begin(t);
   await arrives(stage, 'first');
   await sleep(60_000);
-  stage.line.silence();
+  stage.line.stallConnections();
   await arrives(stage, 'second');
-  compare(serverSnapshot(stage.database), await snapshot(stage.db));
+  assertSameDatabase(takeServerSnapshot(stage.database), await takeSnapshot(stage.db));
 });
 
 // Whatever the request, up to it everything works.
@@ -71,17 +71,17 @@ for (const [what, phase] of /** @type {[string, RegExp][]} */ ([
         const stage = await begin(t);
         const { line } = stage;
         let hits = 0;
-        line.conditions.fate = ({ method, path }) => {
+        line.conditions.responseFault = ({ method, path }) => {
           if (hits > 0 || !phase.test(`${method} ${path}`)) return undefined;
           hits += 1;
-          if (way === 'down') return { silentAfter: -1 };
-          line.silence();
+          if (way === 'down') return { stallAfterBytes: -1 };
+          line.stallConnections();
           return undefined;
         };
         await arrives(stage, 'first');
         await waitFor(t, () => hits > 0);
         await arrives(stage, 'second');
-        compare(serverSnapshot(stage.database), await snapshot(stage.db));
+        assertSameDatabase(takeServerSnapshot(stage.database), await takeSnapshot(stage.db));
       },
     );
   }
@@ -89,7 +89,7 @@ for (const [what, phase] of /** @type {[string, RegExp][]} */ ([
 
 /** @param {string} url @param {any} init */
 async function whole(url, init) {
-  const { ok, status, headers, ...answer } = await fast
+  const { ok, status, headers, ...answer } = await withWasm
     .fetch(url, init)
     .then(async (/** @type {any} */ given) => ({
       ok: given.ok,
@@ -119,15 +119,15 @@ test(
     // Found out once, and remembered.
     couch.clearLog();
     await sleep(600_000);
-    const asked = couch.matching(/_changes/);
+    const asked = couch.findRequests(/_changes/);
     assert.deepEqual(
       asked.filter(({ query }) => query.heartbeat),
       [],
     );
     assert.ok(asked.length <= 31, `${asked.length} requests`);
-    line.silence();
+    line.stallConnections();
     await arrives(stage, 'second');
-    compare(serverSnapshot(stage.database), await snapshot(stage.db));
+    assertSameDatabase(takeServerSnapshot(stage.database), await takeSnapshot(stage.db));
   },
 );
 
@@ -135,16 +135,16 @@ test(
   'the first page of a feed never comes, with a filter function',
   { timeout: 30_000 },
   async (t) => {
-    const { couch, database, url } = await scene(t, { docs: 10 });
+    const { couch, database, url } = await setupServer(t, { docs: 10 });
     couch.faults.add({ when: { path: /_changes/ }, times: 1, action: faults.hang() });
-    const db = local(t, fast);
+    const db = createLocalDb(t, withWasm);
     await db.replicate.from(url, {
       retry: true,
       back_off_function: () => 10,
       filter: () => true,
       fastSync: { stallTimeout: 1_000 },
     });
-    compare(serverSnapshot(database), await snapshot(db));
+    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
   },
 );
 
@@ -152,12 +152,15 @@ test(
   'requests that are never answered, through a `fetch` that cannot be ended',
   { timeout: 30_000 },
   async (t) => {
-    const { couch, url } = await scene(t, { docs: 10 });
-    const db = local(t, fast);
+    const { couch, url } = await setupServer(t, { docs: 10 });
+    const db = createLocalDb(t, withWasm);
     couch.faults.add({ when: { path: /_changes/ }, times: 5, action: faults.hang() });
     const fetch = (/** @type {string} */ to, /** @type {any} */ { signal: _, ...init }) =>
-      fast.fetch(to, init);
-    const replication = db.replicate.from(new fast(url, { fetch }), { live: true, retry: true });
+      withWasm.fetch(to, init);
+    const replication = db.replicate.from(new withWasm(url, { fetch }), {
+      live: true,
+      retry: true,
+    });
     t.after(() => replication.cancel());
     await waitFor(t, async () => (await db.info()).doc_count === 10);
   },
@@ -168,18 +171,18 @@ test(
   { timeout: 30_000 },
   async (t) => {
     const text = 'x'.repeat(100_000);
-    const { couch, database, url } = await scene(t, {
-      docs: notes(8).map((doc) => ({ ...doc, text })),
+    const { couch, database, url } = await setupServer(t, {
+      docs: makeDocs(8).map((doc) => ({ ...doc, text })),
     });
     couch.faults.add({
       when: { path: /_bulk_get/ },
       times: Infinity,
       action: faults.status(404, { error: 'not_found', reason: 'missing' }),
     });
-    const line = await startLine(url, { bytesPerSecond: 150_000 });
+    const line = await startFaultProxy(url, { bytesPerSecond: 150_000 });
     t.after(() => line.stop());
-    const db = local(t, fast);
+    const db = createLocalDb(t, withWasm);
     await db.replicate.from(line.url, { fastSync: { stallTimeout: 1_000 } });
-    compare(serverSnapshot(database), await snapshot(db));
+    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
   },
 );

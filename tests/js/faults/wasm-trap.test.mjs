@@ -4,22 +4,24 @@ import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { dirname } from 'node:path';
 import { test } from 'node:test';
-import { freshPouch, local } from '../../support/pouchdb.mjs';
-import { notes, replicated, rev, scene } from '../../support/fixtures.mjs';
-import { compare, serverSnapshot, snapshot } from '../../support/snapshot.mjs';
+import { loadFreshPouchDB, createLocalDb } from '../../support/pouchdb.mjs';
+import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
+import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 
 const require = createRequire(import.meta.url);
 const { Instance } = WebAssembly;
 
 const attachments = { 'a.txt': { content_type: 'text/plain', data: 'aGVsbG8=' } };
 const docs = [
-  ...notes(120).map(({ _id, text }, index) =>
-    replicated(_id, [rev(1, _id)], {
+  ...makeDocs(120).map(({ _id, text }, index) =>
+    makeReplicatedDoc(_id, [makeRev(1, _id)], {
       text,
       ...(index % 16 === 0 && { _attachments: attachments }),
     }),
   ),
-  ...['a', 'b'].map((leaf) => replicated('forked', [rev(2, leaf), rev(1, 'f')], { leaf })),
+  ...['a', 'b'].map((leaf) =>
+    makeReplicatedDoc('forked', [makeRev(2, leaf), makeRev(1, 'f')], { leaf }),
+  ),
 ];
 
 /** A trap is permanent, so each one needs a new instance of the plugin. */
@@ -102,13 +104,13 @@ const operations = {
 async function runWithTrap(t, operation, trapAt) {
   const engine = interceptEngine(trapAt);
   const plugin = loadPlugin();
-  const PouchDB = freshPouch().plugin(plugin);
-  const { database, url } = await scene(t);
-  const db = local(t, PouchDB);
+  const PouchDB = loadFreshPouchDB().plugin(plugin);
+  const { database, url } = await setupServer(t);
+  const db = createLocalDb(t, PouchDB);
   const stats = await operation({ db, database, url, plugin, PouchDB });
-  compare(
-    serverSnapshot(database),
-    await snapshot(db),
+  assertSameDatabase(
+    takeServerSnapshot(database),
+    await takeSnapshot(db),
     `after a trap at call ${trapAt}, the databases`,
   );
 

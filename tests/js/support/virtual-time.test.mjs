@@ -7,9 +7,9 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { gunzip, gzipSync } from 'node:zlib';
-import { pouchesOnce } from '../../support/parity.mjs';
-import { local } from '../../support/pouchdb.mjs';
-import { notes, scene } from '../../support/fixtures.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import '../../support/virtual-time.mjs';
 
 const HOUR_MS = 3_600_000;
@@ -20,9 +20,9 @@ const operations = {
   'a file': () => readFile(new URL(import.meta.url)),
   'a child process': () => promisify(execFile)(process.execPath, ['--version']),
   decompression: () => promisify(gunzip)(new Uint8Array(gzipSync(LARGE_TEXT))),
-  LevelDB: (t) => local(t, pouchesOnce(8).stock).bulkDocs(notes(20)),
+  LevelDB: (t) => createLocalDb(t, getPouchVariants(8).builtin).bulkDocs(makeDocs(20)),
   async 'a response that exceeds the socket buffers'(t) {
-    const { url } = await scene(t, { docs: [{ _id: 'large', text: LARGE_TEXT }] });
+    const { url } = await setupServer(t, { docs: [{ _id: 'large', text: LARGE_TEXT }] });
     const response = await fetch(`${url}/large`);
     await response.text();
   },

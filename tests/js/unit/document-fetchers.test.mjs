@@ -11,9 +11,9 @@ import { EngineDocuments, ready } from '../../../js/documents/engine.js';
 import { MethodsDocuments, readsOf } from '../../../js/documents/methods.js';
 import { Stats } from '../../../js/stats.js';
 import { faults } from '../../support/fake-couchdb/index.mjs';
-import { freshPouch, local } from '../../support/pouchdb.mjs';
-import { notes, replicated, rev, scene } from '../../support/fixtures.mjs';
-import { compare, serverSnapshot, snapshot } from '../../support/snapshot.mjs';
+import { loadFreshPouchDB, createLocalDb } from '../../support/pouchdb.mjs';
+import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
+import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
 await ready();
@@ -44,12 +44,12 @@ const implementations = [
 ];
 
 const limit = { timeout: 60_000 };
-const PouchDB = freshPouch();
+const PouchDB = loadFreshPouchDB();
 
 /** @param {import('node:test').TestContext} t @param {(place: any) => any} make @param {any} [options] */
 async function stage(t, make, { chosen = {}, url: own, ...options } = {}) {
-  const { couch, database, url } = await scene(t, options);
-  const db = local(t, PouchDB);
+  const { couch, database, url } = await setupServer(t, options);
+  const db = createLocalDb(t, PouchDB);
   const stats = new Stats();
   const count = (/** @type {string} */ what, /** @type {number} */ bytes) =>
     stats.count(what, bytes);
@@ -99,7 +99,7 @@ const names = (docs) => docs.map(({ _id, _rev }) => ({ id: _id, rev: _rev }));
 
 /** Requests that name this document fail so. @param {any} couch @param {string} id @param {any} action */
 const refused = (couch, id, action) =>
-  couch.faults.add({ when: faults.holding(id), times: Infinity, action });
+  couch.faults.add({ when: faults.containing(id), times: Infinity, action });
 
 for (const [name, make] of implementations) {
   /** @param {string} what @param {(t: import('node:test').TestContext) => Promise<void>} play */
@@ -109,9 +109,9 @@ for (const [name, make] of implementations) {
     const { couch, database, db, documents } = await stage(t, make, { docs: 1500 });
     database.bulkDocs(
       [
-        replicated('forked', [rev(2, 'a'), rev(1, 'f')], { which: 'a' }),
-        replicated('forked', [rev(2, 'b'), rev(1, 'f')], { which: 'b' }),
-        replicated('gone', [rev(2, 'g'), rev(1, 'g')], { _deleted: true }),
+        makeReplicatedDoc('forked', [makeRev(2, 'a'), makeRev(1, 'f')], { which: 'a' }),
+        makeReplicatedDoc('forked', [makeRev(2, 'b'), makeRev(1, 'f')], { which: 'b' }),
+        makeReplicatedDoc('gone', [makeRev(2, 'g'), makeRev(1, 'g')], { _deleted: true }),
       ],
       { new_edits: false },
     );
@@ -120,11 +120,11 @@ for (const [name, make] of implementations) {
     assert.deepEqual(names(docs), entries);
     assert.ok(counts[0] < 1000, 'the first ones can be written while the others come');
     const asked = couch
-      .matching(/_bulk_get/)
+      .findRequests(/_bulk_get/)
       .flatMap((/** @type {any} */ entry) => entry.bodyJSON.docs);
     assert.equal(asked.length, entries.length);
     await db.bulkDocs({ docs, new_edits: false });
-    compare(serverSnapshot(database), await snapshot(db));
+    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
   });
 
   play('all at once, and as wanted bit by bit', async (t) => {
@@ -144,15 +144,15 @@ for (const [name, make] of implementations) {
       chosen: { stallTimeout: 1000 },
     });
     const weather = [
-      faults.resetBefore(),
+      faults.resetBeforeHandling(),
       faults.truncate(9_000, { reset: true }),
       faults.status(503, {}, { 'Retry-After': '0.1' }),
       faults.html(502),
       faults.truncate(4_000),
       faults.hang(),
-      faults.resetAfter(),
+      faults.resetAfterHandling(),
       faults.html(200),
-      faults.shortResults(3),
+      faults.truncateResults(3),
     ];
     for (const [at, action] of weather.entries())
       couch.faults.add({ when: { path: /_bulk_get/ }, after: at % 2, action });
@@ -180,8 +180,8 @@ for (const [name, make] of implementations) {
         );
         assert.match(failed[0].error.message, new RegExp(position));
         assert.ok(
-          couch.matching(/_bulk_get|note/).length < 60,
-          String(couch.matching(/_bulk_get|note/).length),
+          couch.findRequests(/_bulk_get|note/).length < 60,
+          String(couch.findRequests(/_bulk_get|note/).length),
         );
       });
     }
@@ -196,14 +196,14 @@ for (const [name, make] of implementations) {
   for (const [how, action] of /** @type {[string, any][]} */ ([
     ['403 to everything', faults.html(403)],
     ['500 to everything', faults.status(500)],
-    ['no connection', faults.resetBefore()],
+    ['no connection', faults.resetBeforeHandling()],
   ])) {
     play(`${how}: rejects, without a request for each document`, async (t) => {
       const { couch, database, documents } = await stage(t, make, { docs: 500 });
       couch.faults.add({ when: { path: /./ }, times: Infinity, action });
       documents.want(leaves(database));
       await assert.rejects(documents.take(1000, false));
-      assert.ok(couch.count() < 60, String(couch.count()));
+      assert.ok(couch.countRequests() < 60, String(couch.countRequests()));
     });
   }
 
@@ -225,7 +225,7 @@ for (const [name, make] of implementations) {
     });
     documents.want(leaves(database));
     await assert.rejects(documents.take(1000, false), { name: 'unauthorized', status: 401 });
-    assert.ok(couch.count() <= 3, String(couch.count()));
+    assert.ok(couch.countRequests() <= 3, String(couch.countRequests()));
   });
 
   play('a server without _bulk_get, which is remembered', async (t) => {
@@ -243,7 +243,7 @@ for (const [name, make] of implementations) {
     const again = begin();
     t.after(() => again.stop());
     assert.equal((await collect(again, leaves(database).slice(0, 5))).docs.length, 5);
-    assert.equal(couch.matching(/_bulk_get/).length, 0);
+    assert.equal(couch.findRequests(/_bulk_get/).length, 0);
   });
 
   play('attachments, with their documents or where a server streams none', async (t) => {
@@ -251,8 +251,8 @@ for (const [name, make] of implementations) {
       'a b/c.txt': { content_type: 'text/plain', data: Buffer.from(data).toString('base64') },
     });
     const docs = [
-      ...notes(60),
-      ...notes(40, 100).map((doc, at) => ({
+      ...makeDocs(60),
+      ...makeDocs(40, 100).map((doc, at) => ({
         ...doc,
         _attachments: text(`hello ${'x'.repeat(at * 999)}`),
       })),
@@ -267,12 +267,12 @@ for (const [name, make] of implementations) {
         });
       const found = await collect(documents, leaves(database));
       await db.bulkDocs({ docs: found.docs, new_edits: false });
-      compare(serverSnapshot(database), await snapshot(db));
+      assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
     }
   });
 
   play('less memory than one document has', async (t) => {
-    const large = notes(12).map((doc, at) => ({
+    const large = makeDocs(12).map((doc, at) => ({
       ...doc,
       text: 'x'.repeat(at % 3 === 0 ? 200_000 : 20),
     }));
@@ -292,14 +292,14 @@ for (const [name, make] of implementations) {
     const { database, documents } = await stage(t, make);
     const put = (/** @type {any[]} */ docs) => database.bulkDocs(docs, { new_edits: false });
     put([
-      replicated('edited', [rev(1, 'e')]),
-      replicated('forked', [rev(1, 'f')]),
-      replicated('still', [rev(1, 's')]),
+      makeReplicatedDoc('edited', [makeRev(1, 'e')]),
+      makeReplicatedDoc('forked', [makeRev(1, 'f')]),
+      makeReplicatedDoc('still', [makeRev(1, 's')]),
     ]);
     put([
-      replicated('edited', [rev(2, 'e'), rev(1, 'e')], { n: 2 }),
-      replicated('forked', [rev(2, 'a'), rev(1, 'f')]),
-      replicated('forked', [rev(2, 'b'), rev(1, 'f')]),
+      makeReplicatedDoc('edited', [makeRev(2, 'e'), makeRev(1, 'e')], { n: 2 }),
+      makeReplicatedDoc('forked', [makeRev(2, 'a'), makeRev(1, 'f')]),
+      makeReplicatedDoc('forked', [makeRev(2, 'b'), makeRev(1, 'f')]),
     ]);
     database.compact?.();
     const entries = [
@@ -307,7 +307,7 @@ for (const [name, make] of implementations) {
       ['nobody', 'n'],
       ['forked', 'f'],
       ['still', 's'],
-    ].map(([id, seed]) => ({ id, rev: rev(1, seed) }));
+    ].map(([id, seed]) => ({ id, rev: makeRev(1, seed) }));
     const { docs, gone } = await collect(documents, entries);
     assert.deepEqual(gone, [entries[1]]);
     assert.deepEqual(new Set(docs.map(({ _id }) => _id)), new Set(['edited', 'forked', 'still']));
@@ -335,9 +335,9 @@ for (const [name, make] of implementations) {
     await assert.rejects(documents.take(1, false), /cancelled/);
     // What had left may still arrive.
     await sleep(100);
-    const before = couch.count();
+    const before = couch.countRequests();
     await sleep(100);
-    assert.equal(couch.count(), before);
+    assert.equal(couch.countRequests(), before);
   });
 }
 

@@ -3,29 +3,29 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { guardLevelChanges } from '../../../js/databases/level-changes.js';
-import { pouchesOnce } from '../../support/parity.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
 import { waitTurns } from '../../support/event-loop.mjs';
-import { until, waitFor } from '../../support/record-events.mjs';
-import { local } from '../../support/pouchdb.mjs';
-import { scene } from '../../support/fixtures.mjs';
+import { waitForEvent, waitFor } from '../../support/record-events.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { setupServer } from '../../support/fixtures.mjs';
 import '../../support/virtual-time.mjs';
 
 const CONFLICTS = 30;
 
 for (const version of /** @type {const} */ ([7, 8, 9]))
   describe(`PouchDB ${version}`, { timeout: 60_000 }, () => {
-    const { fast, stock } = pouchesOnce(version);
+    const { withWasm, builtin } = getPouchVariants(version);
 
     for (const [name, options] of Object.entries({
       unfiltered: {},
       filtered: { selector: { shared: true } },
     })) {
       test(`a live push uploads edits that closely follow conflicts, ${name}`, async (t) => {
-        const { url } = await scene(t);
-        const db = local(t, fast, { auto_compaction: true });
+        const { url } = await setupServer(t);
+        const db = createLocalDb(t, withWasm, { auto_compaction: true });
         const note = { _id: 'note', shared: true };
         let { rev } = await db.put(note);
-        await until(db.replicate.to(url, { ...options, live: true }), 'paused');
+        await waitForEvent(db.replicate.to(url, { ...options, live: true }), 'paused');
         for (let count = 0; count < CONFLICTS; count++) {
           await db.bulkDocs([{ ...note, _rev: `1-${String(count).padStart(32, '0')}` }], {
             new_edits: false,
@@ -34,7 +34,7 @@ for (const version of /** @type {const} */ ([7, 8, 9]))
           await waitTurns(count % 10);
           ({ rev } = await db.put({ ...note, _rev: rev }));
         }
-        const remote = new stock(url);
+        const remote = new builtin(url);
         await waitFor(t, async () => {
           const uploaded = await remote.get('note', { conflicts: true });
           return uploaded._rev === rev && uploaded._conflicts?.length === CONFLICTS;
@@ -44,7 +44,7 @@ for (const version of /** @type {const} */ ([7, 8, 9]))
 
     /** Opens a database of a to e whose feed finds no body for c. @param {import('node:test').TestContext} t @param {number} times */
     async function withMissingBody(t, times) {
-      const db = local(t, stock, { auto_compaction: true });
+      const db = createLocalDb(t, builtin, { auto_compaction: true });
       for (const _id of 'abcde') await db.put({ _id });
       const read = db._changes;
       let failures = 0;

@@ -3,16 +3,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { remember, remembered } from '../../../js/databases/known.js';
-import { pouchesOnce } from '../../support/parity.mjs';
-import { local } from '../../support/pouchdb.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
 
 test('by URL, whoever is logged in, also after a restart', async (t) => {
-  const { fast } = pouchesOnce(9);
-  const db = local(t, fast);
+  const { withWasm } = getPouchVariants(9);
+  const db = createLocalDb(t, withWasm);
   assert.equal((await remembered(db, 'https://couch.example.com/notes')).id, undefined);
   await remember(db, 'https://ann:secret@couch.example.com/notes', 'uuid-notes');
   await remember(db, 'https://couch.example.com/constructor', 'uuid-constructor');
-  const again = new fast(db.name, { adapter: 'memory' });
+  const again = new withWasm(db.name, { adapter: 'memory' });
   assert.equal(
     (await remembered(again, 'https://bob:other@couch.example.com/notes/')).id,
     'uuid-notes',
@@ -26,7 +26,7 @@ test('by URL, whoever is logged in, also after a restart', async (t) => {
 });
 
 test('several at once, and a server that was installed anew', async (t) => {
-  const db = local(t, pouchesOnce(9).fast);
+  const db = createLocalDb(t, getPouchVariants(9).withWasm);
   await Promise.all(
     ['a', 'b', 'c'].map((name) => remember(db, `http://host/${name}`, `old-${name}`)),
   );

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { create, step } from '../../../js/replication/machine.js';
-import { settings } from '../../support/property-settings.mjs';
+import { propertySettings } from '../../support/property-settings.mjs';
 
 const ROWS = 12;
 
@@ -210,7 +210,7 @@ test('no life loses a row, stands still, or goes on after its end', () => {
           assert.deepEqual(new Set(told), life.present, 'every document is told');
       },
     ),
-    settings(2_000),
+    propertySettings(2_000),
   );
 });
 

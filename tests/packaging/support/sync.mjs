@@ -1,7 +1,7 @@
 // The one small sync that every environment does, and the server for it. `syncOnce` is
 // handed over as source text: it must not use anything outside itself.
 import assert from 'node:assert/strict';
-import { startCouch } from '../../support/fake-couchdb/index.mjs';
+import { startFakeCouchDB } from '../../support/fake-couchdb/index.mjs';
 
 const notes = 40;
 
@@ -9,8 +9,8 @@ const notes = 40;
  * A server with a small database, edits, a tombstone and an attachment in it.
  * @param {import('node:test').TestContext} t
  */
-export async function startNotes(t) {
-  const couch = await startCouch();
+export async function startSeededServer(t) {
+  const couch = await startFakeCouchDB();
   t.after(() => couch.stop());
   const db = couch.db('notes');
   for (let n = 0; n < notes; n++) {

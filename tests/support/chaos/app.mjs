@@ -39,7 +39,7 @@ export class App {
     );
     this.#PouchDB.plugin(memory);
     /** The plugin's exports; undefined for stock. @readonly */
-    this.plugin = config.replicator === 'stock' ? undefined : loadIsolated(pluginPath);
+    this.plugin = config.replicator === 'builtin' ? undefined : loadIsolated(pluginPath);
     if (this.plugin) {
       const engine = config.replicator === 'no-wasm' ? { wasm: new Uint8Array(8) } : {};
       this.#PouchDB.plugin(this.plugin.with({ ...config.fastSync, ...engine }));

@@ -18,7 +18,7 @@ that the plugin is never worse than PouchDB alone. A seed always runs the same w
   --scenario FILE    a scenario in JSON instead of a seed
   --shrink           reduce each failing seed to a minimal scenario, and print it
   --trace            print every step, request and event
-  --replicator NAME  wasm, no-wasm or stock for every app (default: generated)
+  --replicator NAME  wasm, no-wasm or builtin for every app (default: generated)
   --dist FOLDER      the build to test (default: dist)
   --parallel K       the number of threads (default: one per core)`;
 
@@ -45,8 +45,8 @@ function parseOptions() {
     if (!/^[1-9]\d*$/.test(values[name] ?? '1'))
       throw new TypeError(`--${name} must be a positive integer`);
   }
-  if (![undefined, 'wasm', 'no-wasm', 'stock'].includes(values.replicator))
-    throw new TypeError('--replicator must be wasm, no-wasm or stock');
+  if (![undefined, 'wasm', 'no-wasm', 'builtin'].includes(values.replicator))
+    throw new TypeError('--replicator must be wasm, no-wasm or builtin');
   if (values.dist && !existsSync(join(values.dist, 'index.cjs')))
     throw new TypeError('--dist must be a folder with index.cjs');
   const from = Number(values.seed ?? values.from ?? 1);
@@ -81,18 +81,18 @@ async function main(options) {
   const sharedArgs = ['replicator', 'dist'].flatMap((name) =>
     options[name] ? [`--${name}`, options[name]] : [],
   );
-  const totals = { passed: 0, failed: 0, sharedWithStock: 0 };
+  const totals = { passed: 0, failed: 0, sharedWithBuiltin: 0 };
   /** @type {Map<string, number>} */
   const failuresByKind = new Map();
 
   /** @param {Simulator} simulator @param {Case} testCase */
   async function runCase(simulator, { args, scenario, seed }) {
-    const { violations, sharedWithStock, trace } = await simulator.run(scenario);
+    const { violations, sharedWithBuiltin, trace } = await simulator.run(scenario);
     if (options.trace)
       console.log([JSON.stringify({ ...scenario, steps: undefined }), ...trace].join('\n'));
     if (violations.length === 0) {
       totals.passed += 1;
-      if (sharedWithStock.length > 0) totals.sharedWithStock += 1;
+      if (sharedWithBuiltin.length > 0) totals.sharedWithBuiltin += 1;
       return;
     }
     totals.failed += 1;
@@ -118,8 +118,8 @@ async function main(options) {
 
   await Promise.all(Array.from({ length: options.parallel }, runThread));
   for (const [kind, count] of failuresByKind) console.log(`${kind}: ${count}`);
-  if (totals.sharedWithStock > 0)
-    console.log(`${totals.sharedWithStock} passed only because stock does no better`);
+  if (totals.sharedWithBuiltin > 0)
+    console.log(`${totals.sharedWithBuiltin} passed only because stock does no better`);
   console.log(`${totals.passed} passed, ${totals.failed} failed`);
   return totals.failed > 0 ? 1 : 0;
 }

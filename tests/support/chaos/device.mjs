@@ -17,7 +17,7 @@ const ATTEMPT_DELAY_MS = 5000;
  * @typedef {object} Context shared by the devices of a simulation
  * @property {import('./server.mjs').Server} server
  * @property {string} pluginPath
- * @property {Set<string>} idsPulledByStock
+ * @property {Set<string>} idsPulledByBuiltin
  * @property {(violation: import('./oracle.mjs').Violation) => void} onViolation
  * @property {(line: string) => void} log
  */
@@ -61,11 +61,11 @@ export class Device {
   /** Kills the running app, if there is one, and launches another. @param {any} config an app of a scenario */
   async launch(config) {
     await this.kill();
-    if (!this.#app?.plugin && config.replicator !== 'stock') {
+    if (!this.#app?.plugin && config.replicator !== 'builtin') {
       for (const { database, scope } of this.#replicated)
         await this.oracle(database).recordSkipped(scope);
     }
-    if (this.#app?.plugin || config.replicator !== 'stock') this.#replicated = [];
+    if (this.#app?.plugin || config.replicator !== 'builtin') this.#replicated = [];
     const { pluginPath } = this.#context;
     await this.#local.leaves();
     this.#app = new App(config, {
@@ -78,7 +78,7 @@ export class Device {
   /** @param {any} doc */
   #onStore(doc) {
     if (!this.#app.plugin) {
-      this.#context.idsPulledByStock.add(doc._id);
+      this.#context.idsPulledByBuiltin.add(doc._id);
     } else if (doc._id.startsWith('_local/') && JSON.stringify(doc).includes(SECRET)) {
       this.#context.onViolation({ kind: 'password-leak', detail: `stored in ${doc._id}` });
     }
@@ -149,7 +149,7 @@ export class Device {
       const { error, scope } = session;
       if (!error || (await oracle.isUnauthorized(scope))) return;
       if (!(await oracle.isBlocked(scope)))
-        oracle.report({ kind: 'one-shot-fails', detail: error.message, dependsOnStock: true });
+        oracle.report({ kind: 'one-shot-fails', detail: error.message, dependsOnBuiltin: true });
       else if ((await oracle.outstanding(scope)).length === 0) return;
     }
   }

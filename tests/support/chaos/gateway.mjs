@@ -19,8 +19,8 @@ export const REQUEST_FAULTS = {
   ),
   badGateway: faults.html(502),
   captivePortal: faults.html(200),
-  resetBefore: faults.resetBefore(),
-  resetAfter: faults.resetAfter(),
+  resetBefore: faults.resetBeforeHandling(),
+  resetAfter: faults.resetAfterHandling(),
   truncateEarly: faults.truncate(20),
   truncateLate: faults.truncate(5000),
   resetEarly: faults.truncate(20, { reset: true }),
@@ -45,7 +45,7 @@ export class Gateway {
   #tokens = BURST_REQUESTS;
   #refilledAt = Date.now();
 
-  /** @param {any} deployment @param {import('../fake-couchdb/index.mjs').Couch} couch */
+  /** @param {any} deployment @param {import('../fake-couchdb/index.mjs').FakeCouchDB} couch */
   constructor(deployment, couch) {
     this.#deployment = deployment;
     this.#couch = couch;

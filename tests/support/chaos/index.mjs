@@ -28,24 +28,24 @@ export class Simulator {
   /**
    * Most violations fail a scenario whatever stock does. For the others, it is run again with stock alone.
    * @param {any} scenario
-   * @returns {Promise<Output & { sharedWithStock: Output['violations'] }>} `sharedWithStock`: not failures,
+   * @returns {Promise<Output & { sharedWithBuiltin: Output['violations'] }>} `sharedWithBuiltin`: not failures,
    *   because stock misses the same documents or fails in the same way
    */
   async run(scenario) {
     const { violations, trace } = await this.#simulate(scenario, this.#options);
-    const comparable = violations.filter(({ dependsOnStock }) => dependsOnStock);
-    if (comparable.length === 0 || this.#options.replicator === 'stock')
-      return { violations, sharedWithStock: [], trace };
+    const comparable = violations.filter(({ dependsOnBuiltin }) => dependsOnBuiltin);
+    if (comparable.length === 0 || this.#options.replicator === 'builtin')
+      return { violations, sharedWithBuiltin: [], trace };
 
-    const stock = await this.#simulate(scenario, { ...this.#options, replicator: 'stock' });
-    const missedByStock = new Set(stock.violations.flatMap(({ ids = [] }) => ids));
-    const sharedWithStock = comparable.filter(({ kind, ids }) => {
-      if (ids) return ids.every((id) => missedByStock.has(id));
-      return stock.violations.some((violation) => violation.kind === kind);
+    const builtin = await this.#simulate(scenario, { ...this.#options, replicator: 'builtin' });
+    const missedByBuiltin = new Set(builtin.violations.flatMap(({ ids = [] }) => ids));
+    const sharedWithBuiltin = comparable.filter(({ kind, ids }) => {
+      if (ids) return ids.every((id) => missedByBuiltin.has(id));
+      return builtin.violations.some((violation) => violation.kind === kind);
     });
     return {
-      violations: violations.filter((violation) => !sharedWithStock.includes(violation)),
-      sharedWithStock,
+      violations: violations.filter((violation) => !sharedWithBuiltin.includes(violation)),
+      sharedWithBuiltin,
       trace,
     };
   }

@@ -13,7 +13,7 @@ import { keyOf, RemoteReplica } from './replicas.mjs';
  * @property {string} kind
  * @property {string} detail
  * @property {string[]} [ids] of the affected documents
- * @property {boolean} [dependsOnStock] it only counts if stock does better in the same scenario
+ * @property {boolean} [dependsOnBuiltin] it only counts if stock does better in the same scenario
  */
 
 export class Oracle {
@@ -243,9 +243,9 @@ export class Oracle {
    * Documents of which nothing is missing have the same leaves, bodies, histories and attachments.
    * @param {object} exemptions
    * @param {boolean} exemptions.hasRevsLimit histories may be shorter
-   * @param {Set<string>} exemptions.idsPulledByStock stock can store the wrong bytes of an attachment (docs/differences.md)
+   * @param {Set<string>} exemptions.idsPulledByBuiltin stock can store the wrong bytes of an attachment (docs/differences.md)
    */
-  async checkContents({ hasRevsLimit, idsPulledByStock }) {
+  async checkContents({ hasRevsLimit, idsPulledByBuiltin }) {
     const remote = this.#remote;
     const incomplete = new Set(idsOf(await this.missing()));
     const remoteKeys = new Set(remote.leaves().map(keyOf));
@@ -264,7 +264,7 @@ export class Oracle {
       const parts = {
         body: true,
         history: !hasRevsLimit,
-        attachments: !idsPulledByStock.has(leaf.id),
+        attachments: !idsPulledByBuiltin.has(leaf.id),
       };
       for (const [part, isCompared] of Object.entries(parts)) {
         if (isCompared && !isDeepStrictEqual(localContent[part], remoteContent[part]))
@@ -281,10 +281,10 @@ export class Oracle {
     });
   }
 
-  /** @param {string} kind @param {Leaf[]} leaves @param {boolean} [dependsOnStock] */
-  #reportLeaves(kind, leaves, dependsOnStock) {
+  /** @param {string} kind @param {Leaf[]} leaves @param {boolean} [dependsOnBuiltin] */
+  #reportLeaves(kind, leaves, dependsOnBuiltin) {
     if (leaves.length > 0)
-      this.report({ kind, detail: describe(leaves), ids: idsOf(leaves), dependsOnStock });
+      this.report({ kind, detail: describe(leaves), ids: idsOf(leaves), dependsOnBuiltin });
   }
 }
 

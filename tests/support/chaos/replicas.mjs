@@ -102,7 +102,7 @@ export class RemoteReplica {
   /** @returns {Leaf[]} */
   leaves() {
     return [...this.#database.docs.values()].flatMap(({ id, tree }) =>
-      tree.ranked().map(({ rev }) => ({ id, rev })),
+      tree.rankedLeaves().map(({ rev }) => ({ id, rev })),
     );
   }
 

@@ -87,7 +87,7 @@ const app = fc.record({
   replicator: weighted(
     [5, fc.constant('wasm')],
     [3, fc.constant('no-wasm')],
-    [2, fc.constant('stock')],
+    [2, fc.constant('builtin')],
   ),
   fetch: sometimes(30, 'buffering', 'throwing'),
   writeMs: oneOf(1, 5, 40),

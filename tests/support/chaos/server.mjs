@@ -1,7 +1,7 @@
 // The server side of a simulation: a fake CouchDB behind a gateway, and its faults.
 
 import { createServer } from 'node:http';
-import { Couch, faults } from '../fake-couchdb/index.mjs';
+import { FakeCouchDB, faults } from '../fake-couchdb/index.mjs';
 import { pathOf, RevTree } from '../fake-couchdb/rev-tree.mjs';
 import { Gateway, READER, REDIRECTED_PREFIX, REQUEST_FAULTS, userOf } from './gateway.mjs';
 import { Network } from './network.mjs';
@@ -37,7 +37,7 @@ export class Server {
   /** @param {any} deployment @param {(line: string) => void} log */
   constructor(deployment, log) {
     this.#deployment = deployment;
-    this.#couch = new Couch({
+    this.#couch = new FakeCouchDB({
       version: deployment.version,
       q: deployment.shards,
       users: Object.fromEntries(USERS.map((name) => [name, PASSWORD])),
@@ -149,7 +149,7 @@ export class Server {
   makeShardBusy(durationMs) {
     const database = this.database();
     const until = Date.now() + durationMs;
-    database.busy = (id) => Date.now() < until && database.shardOf(id) === 0;
+    database.isShardBusy = (id) => Date.now() < until && database.shardOf(id) === 0;
   }
 
   /**

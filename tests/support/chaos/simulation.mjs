@@ -15,7 +15,7 @@ const DRAIN_MS = 60_000;
  *
  * @typedef {object} Options
  * @property {string} pluginPath of the CommonJS build under test
- * @property {'wasm' | 'no-wasm' | 'stock'} [replicator] overrides the choice of every app
+ * @property {'wasm' | 'no-wasm' | 'builtin'} [replicator] overrides the choice of every app
  *
  * @typedef {object} Output
  * @property {Violation[]} violations
@@ -43,9 +43,9 @@ class Simulation {
   #faultsEndAt = 0;
   #hasRevsLimit = false;
   /** Stock leaves rejections unhandled, also shortly after it was stopped. */
-  #stockStoppedAt = -Infinity;
+  #builtinStoppedAt = -Infinity;
   /** @type {Set<string>} */
-  #idsPulledByStock = new Set();
+  #idsPulledByBuiltin = new Set();
   #output;
 
   /** @param {any} scenario @param {Options} options @param {Output} output */
@@ -58,7 +58,7 @@ class Simulation {
     const context = {
       server: this.#server,
       pluginPath,
-      idsPulledByStock: this.#idsPulledByStock,
+      idsPulledByBuiltin: this.#idsPulledByBuiltin,
       onViolation: (/** @type {Violation} */ violation) => this.#report(violation),
       log,
     };
@@ -143,7 +143,7 @@ class Simulation {
 
   /** @param {Device} device @param {any} config */
   async #launch(device, config) {
-    if (device.app && !device.app.plugin) this.#stockStoppedAt = Date.now();
+    if (device.app && !device.app.plugin) this.#builtinStoppedAt = Date.now();
     this.#hasRevsLimit ||= config.fastSync?.revsLimit !== undefined;
     await device.launch({ ...config, replicator: this.#replicator ?? config.replicator });
   }
@@ -159,7 +159,7 @@ class Simulation {
     await sleep(Math.max(1, this.#faultsEndAt - Date.now()));
     this.#log('All steps and transient faults have ended');
     for (const device of this.#devices) {
-      const isUnderTest = device.app.plugin || this.#replicator === 'stock';
+      const isUnderTest = device.app.plugin || this.#replicator === 'builtin';
       if (isUnderTest) await device.settle();
       else await this.#launch(device, { replicator: 'wasm', writeMs: 1 });
     }
@@ -186,7 +186,7 @@ class Simulation {
       if (missing.length > 0) await device.verify(database, { isIdle: true, repair: true });
       await oracle.checkContents({
         hasRevsLimit: this.#hasRevsLimit,
-        idsPulledByStock: this.#idsPulledByStock,
+        idsPulledByBuiltin: this.#idsPulledByBuiltin,
       });
     }
   }
@@ -208,9 +208,10 @@ class Simulation {
 
   /** @param {any} error */
   #onUnhandled(error) {
-    const mayBeFromStock =
-      this.#devices.some(({ app }) => !app.plugin) || Date.now() - this.#stockStoppedAt < DRAIN_MS;
-    if (!mayBeFromStock)
+    const mayBeFromBuiltin =
+      this.#devices.some(({ app }) => !app.plugin) ||
+      Date.now() - this.#builtinStoppedAt < DRAIN_MS;
+    if (!mayBeFromBuiltin)
       this.#report({ kind: 'unhandled-error', detail: error?.stack ?? JSON.stringify(error) });
   }
 

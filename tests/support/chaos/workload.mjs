@@ -1,7 +1,7 @@
 // The writes of a scenario. They work on a PouchDB and on a database of the fake server alike. A write
 // may lose against a concurrent replication or be denied, as it may in an app.
 
-import { replicated, rev } from '../fixtures.mjs';
+import { makeReplicatedDoc, makeRev } from '../fixtures.mjs';
 import { MAX_DOCUMENT_BYTES } from './server.mjs';
 
 /** More than the smallest `revsLimit`. */
@@ -78,9 +78,9 @@ function put(db, { _revisions, ...doc }) {
 /** @param {any} db @param {string} id @param {string[]} ancestors newest first @param {number} length @param {any} body */
 function putBranch(db, id, ancestors, length, body) {
   const generation = parseInt(ancestors[0] ?? '0', 10) + length;
-  const revs = Array.from({ length }, (_, index) => rev(generation - index, body.text));
+  const revs = Array.from({ length }, (_, index) => makeRev(generation - index, body.text));
   // `isUserEdit` exempts the write from `App.failWrites()`.
-  return db.bulkDocs([replicated(id, [...revs, ...ancestors], body)], {
+  return db.bulkDocs([makeReplicatedDoc(id, [...revs, ...ancestors], body)], {
     new_edits: false,
     isUserEdit: true,
   });

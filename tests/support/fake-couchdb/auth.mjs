@@ -64,7 +64,7 @@ export class Auth {
 
   /**
    * @param {import('./http.mjs').Request} request
-   * @returns {import('./http.mjs').Answer}
+   * @returns {import('./http.mjs').FakeResponse}
    */
   session(request) {
     if (request.method === 'POST') return this.login(request);

@@ -61,7 +61,7 @@ export function corsHeaders(cors, { origin }) {
 /**
  * @param {Required<Cors> | null} cors
  * @param {import('node:http').IncomingHttpHeaders} headers
- * @returns {import('./http.mjs').Answer | null} null: this is no preflight that CouchDB would grant
+ * @returns {import('./http.mjs').FakeResponse | null} null: this is no preflight that CouchDB would grant
  */
 export function preflight(cors, headers) {
   const method = headers['access-control-request-method'];

@@ -41,7 +41,7 @@ export class Database {
     /** @type {Set<string>} */
     this.designIds = new Set();
     /** @type {Map<string, { rev: number, body: object }>} */
-    this.locals = new Map();
+    this.localDocs = new Map();
     this.security = CLOSED;
     /** Writes of every kind answer 403, as for a user who may only read. */
     this.readOnly = false;
@@ -55,7 +55,7 @@ export class Database {
     /** @type {{ matches: (id: string) => boolean, times: number } | null} */
     this.lagging = null;
     /** Documents for which `_bulk_get` and `_bulk_docs` answer an error, as for a shard that is busy. @type {((id: string) => boolean) | null} */
-    this.busy = null;
+    this.isShardBusy = null;
     /** Shards that have read the validation functions; see writes.mjs. @type {Set<number>} */
     this.settledShards = new Set();
     this.events = new EventEmitter().setMaxListeners(0);
@@ -139,7 +139,7 @@ export class Database {
    * @param {Iterable<string> | ((id: string) => boolean)} ids
    * @param {{ times?: number }} [options] how many reads miss
    */
-  lag(ids, { times = Infinity } = {}) {
+  simulateReplicaLag(ids, { times = Infinity } = {}) {
     const set = typeof ids === 'function' ? null : new Set(ids);
     this.lagging = {
       matches: typeof ids === 'function' ? ids : (id) => set?.has(id) ?? false,
@@ -186,7 +186,7 @@ export class Database {
    */
   get(id, rev) {
     if (id.startsWith('_local/')) {
-      const local = this.locals.get(id);
+      const local = this.localDocs.get(id);
       return local && { _id: id, _rev: `0-${local.rev}`, ...local.body };
     }
     const tree = this.docs.get(id)?.tree;
@@ -199,7 +199,7 @@ export class Database {
    * @returns {{ rev: string, deleted: boolean, doc: any }[]} the winner first
    */
   leaves(id) {
-    const ranked = this.docs.get(id)?.tree.ranked() ?? [];
+    const ranked = this.docs.get(id)?.tree.rankedLeaves() ?? [];
     return ranked.map((node) => ({
       rev: node.rev,
       deleted: node.value?.deleted ?? false,
@@ -216,7 +216,7 @@ export class Database {
     return Object.fromEntries(
       ids.map((id) => {
         const tree = /** @type {StoredDoc} */ (this.docs.get(id)).tree;
-        const leaves = tree.ranked().map((node) => {
+        const leaves = tree.rankedLeaves().map((node) => {
           const value = /** @type {import('./rev-tree.mjs').Value} */ (node.value);
           return {
             rev: node.rev,
@@ -266,7 +266,7 @@ export class Database {
  * @param {StoredDoc | undefined} doc
  * @returns {import('./rev-tree.mjs').Node} the winner; throws 404 where there is none to show
  */
-export function livingWinner(doc) {
+export function requireLiveWinner(doc) {
   const node = doc?.tree.winner();
   if (!node) throw notFound('missing');
   if (node.value?.deleted) throw notFound('deleted');

@@ -3,17 +3,17 @@
 // answer. Knows nothing of what CouchDB would have answered.
 
 /**
- * @typedef {import('./http.mjs').Answer} Answer
+ * @typedef {import('./http.mjs').FakeResponse} FakeResponse
  * @typedef {import('./request-log.mjs').LogEntry} LogEntry
  * @typedef {{ name: string,
- *   before?: (entry: LogEntry, signal: AbortSignal) => Answer | void | Promise<Answer | void>,
- *   after?: (answer: Answer, entry: LogEntry) => Answer }} Action
+ *   before?: (entry: LogEntry, signal: AbortSignal) => FakeResponse | void | Promise<FakeResponse | void>,
+ *   after?: (answer: FakeResponse, entry: LogEntry) => FakeResponse }} Action
  * @typedef {((entry: LogEntry) => boolean) | { method?: string, path?: RegExp }} Condition
  *   `path` is tested against the path with its query
  * @typedef {{ when: Condition, times?: number, after?: number, action: Action }} Fault
  */
 
-export class Faults {
+export class FaultInjector {
   constructor() {
     /** @type {(Required<Fault> & { seen: number, hits: number })[]} */
     this.list = [];
@@ -65,7 +65,7 @@ function matches(when, entry) {
 }
 
 /** Requests that hold this text, in their URL or in their JSON. @param {string} text */
-export const holding =
+export const containing =
   (text) =>
   (/** @type {LogEntry} */ { url, bodyJSON }) =>
     `${decodeURIComponent(url)} ${JSON.stringify(bodyJSON)}`.includes(
@@ -81,7 +81,7 @@ const HTML =
  * @param {Record<string, string>} [headers] e.g. `{ 'Retry-After': '1' }`
  * @returns {Action}
  */
-export const status = (code, body = { error: 'fault', reason: 'scripted' }, headers = {}) => ({
+export const status = (code, body = { error: 'fault', reason: 'injected' }, headers = {}) => ({
   name: `status ${code}`,
   before: () => ({
     status: code,
@@ -105,13 +105,13 @@ export const html = (code = 502) => ({
 });
 
 /** The connection ends and nothing was done. @returns {Action} */
-export const resetBefore = () => ({
+export const resetBeforeHandling = () => ({
   name: 'reset before',
   before: () => ({ status: 0, headers: {}, body: '', reset: true }),
 });
 
 /** The server did what it was asked, the answer never came. @returns {Action} */
-export const resetAfter = () => ({
+export const resetAfterHandling = () => ({
   name: 'reset after',
   after: (answer) => ({ ...answer, reset: true }),
 });
@@ -166,11 +166,11 @@ export const mapJson = (change, name = 'changed JSON') => ({
 });
 
 /** `_bulk_get` answers only its first entries. @param {number} count */
-export const shortResults = (count) =>
+export const truncateResults = (count) =>
   mapJson((json) => ({ ...json, results: json.results.slice(0, count) }), 'short results');
 
 /** `_bulk_get` does not find some documents, whatever its quorum. @param {Iterable<string>} ids */
-export const missingInResults = (ids) => {
+export const reportMissing = (ids) => {
   const gone = new Set(ids);
   return mapJson(
     (json, entry) => ({
@@ -198,7 +198,7 @@ export const missingInResults = (ids) => {
 };
 
 /** `_bulk_get` answers, besides, a document that nobody asked for. @param {{ id?: string, first?: boolean }} [options] */
-export const strangerInResults = ({ id = 'stranger', first = false } = {}) => {
+export const unexpectedResult = ({ id = 'unexpected', first = false } = {}) => {
   const rev = `1-${'f'.repeat(32)}`;
   const stranger = {
     id,
@@ -209,7 +209,7 @@ export const strangerInResults = ({ id = 'stranger', first = false } = {}) => {
       ...json,
       results: first ? [stranger, ...json.results] : [...json.results, stranger],
     }),
-    'stranger in results',
+    'unexpected result',
   );
 };
 

@@ -8,7 +8,7 @@ import { badRequest, CouchError } from './errors.mjs';
  * @typedef {(write: (text: string) => void, signal: AbortSignal) => Promise<void>} Stream
  * @typedef {{ status: number, headers: Record<string, string>, body?: object | string | Buffer,
  *   chunked?: boolean, stream?: Stream, close?: boolean, reset?: boolean, cut?: number,
- *   cutResets?: boolean, map?: (text: string) => string }} Answer
+ *   cutResets?: boolean, map?: (text: string) => string }} FakeResponse
  * An object body is sent as JSON; `close` ends the connection after the answer; the rest is for faults.
  */
 
@@ -107,7 +107,7 @@ export async function readBody(req, limit) {
   return concat(chunks);
 }
 
-/** @param {Answer['body']} body */
+/** @param {FakeResponse['body']} body */
 export function bytesOf(body) {
   if (Buffer.isBuffer(body)) return body;
   return Buffer.from(typeof body === 'string' ? body : `${JSON.stringify(body)}\n`);
@@ -115,7 +115,7 @@ export function bytesOf(body) {
 
 /**
  * @param {import('node:http').ServerResponse} res
- * @param {Answer} answer
+ * @param {FakeResponse} answer
  * @param {{ entry: import('./request-log.mjs').LogEntry, signal: AbortSignal, pause: () => Promise<void> }} context
  *   `pause` takes as long as bytes travel to the client
  */

@@ -1,7 +1,7 @@
 // A server for tests that answers as CouchDB 3.5.2 does, on loopback, with everything inside
 // open to the test: databases, the log of requests, latency, and failures on demand. What it
 // answers is held to recordings of the real one in fake-couchdb.test.mjs.
-// `startCouch()` is the only door; faults' actions are exported beside it.
+// `startFakeCouchDB()` is the only door; faults' actions are exported beside it.
 
 import { once } from 'node:events';
 import { createServer } from 'node:http';
@@ -11,7 +11,7 @@ import { Auth } from './auth.mjs';
 import { corsHeaders, DEFAULT_CORS, preflight } from './cors.mjs';
 import { Database } from './database.mjs';
 import { CouchError, tooLarge } from './errors.mjs';
-import { Faults } from './faults.mjs';
+import { FaultInjector } from './faults.mjs';
 import { readBody, Request, send } from './http.mjs';
 import { RequestLog } from './request-log.mjs';
 import { route } from './router.mjs';
@@ -19,7 +19,7 @@ import { route } from './router.mjs';
 export * as faults from './faults.mjs';
 
 /**
- * @typedef {object} CouchOptions
+ * @typedef {object} FakeCouchDBOptions
  * @property {number} [latency] ms of a full round trip, added to every request
  * @property {boolean} [connectionLatency] a new connection costs one round trip more
  * @property {number} [idleTimeout] ms after which an idle connection is closed, 0: never
@@ -31,8 +31,8 @@ export * as faults from './faults.mjs';
  * @property {{ maxDocumentSize?: number, maxRequestSize?: number }} [limits] bytes
  */
 
-export class Couch {
-  /** @param {CouchOptions} options */
+export class FakeCouchDB {
+  /** @param {FakeCouchDBOptions} options */
   constructor(options) {
     this.latency = options.latency ?? 0;
     this.connectionLatency = options.connectionLatency ?? false;
@@ -50,17 +50,21 @@ export class Couch {
     /** @type {Map<string, Database>} */
     this.databases = new Map();
     this.requests = new RequestLog();
-    this.faults = new Faults();
+    this.faults = new FaultInjector();
     this.port = 0;
     /** @type {Map<import('node:net').Socket, { id: number, opened: number, used: boolean, idle?: NodeJS.Timeout }>} */
     this.sockets = new Map();
-    this.connections = 0;
+    this.connectionCount = 0;
     this.server = createServer({ keepAliveTimeout: 0, requestTimeout: 0 }, (req, res) =>
       this.serve(req, res),
     );
     this.server.on('connection', (socket) => {
-      this.connections += 1;
-      this.sockets.set(socket, { id: this.connections, opened: performance.now(), used: false });
+      this.connectionCount += 1;
+      this.sockets.set(socket, {
+        id: this.connectionCount,
+        opened: performance.now(),
+        used: false,
+      });
       socket.setNoDelay(true);
       socket.on('close', () => {
         clearTimeout(this.sockets.get(socket)?.idle);
@@ -98,21 +102,21 @@ export class Couch {
   }
 
   /** How many requests "METHOD /path?query" match, preflights not counted. @param {RegExp} [pattern] */
-  count(pattern) {
-    return this.requests.matching(pattern).length;
+  countRequests(pattern) {
+    return this.requests.findRequests(pattern).length;
   }
 
   /** The requests that match. @param {RegExp} [pattern] */
-  matching(pattern) {
-    return this.requests.matching(pattern);
+  findRequests(pattern) {
+    return this.requests.findRequests(pattern);
   }
 
   /** The most matching requests at one time. @param {RegExp} [pattern] */
-  peak(pattern) {
-    return this.requests.peak(pattern);
+  peakConcurrency(pattern) {
+    return this.requests.peakConcurrency(pattern);
   }
 
-  get preflights() {
+  get preflightCount() {
     return this.log.filter((entry) => entry.preflight).length;
   }
 
@@ -126,13 +130,13 @@ export class Couch {
   }
 
   /** The machine is gone: open connections break, new ones are refused. */
-  goAway() {
+  goOffline() {
     this.server.close();
     this.server.closeAllConnections();
   }
 
   /** It is there again, at the same address. */
-  async comeBack() {
+  async goOnline() {
     while (!this.server.listening) {
       this.server.listen(this.port, '127.0.0.1');
       // The port may have been lent to somebody's outgoing connection for a moment.
@@ -190,7 +194,7 @@ export class Couch {
     } catch (error) {
       // A client that went away is no failure of this server; anything else must not go unseen.
       if (!abort.signal.aborted && !(/** @type {any} */ (error)?.code === 'ECONNRESET')) {
-        console.error('scripted CouchDB failed on', entry.method, entry.url, error);
+        console.error('fake CouchDB failed on', entry.method, entry.url, error);
       }
       res.destroy();
     } finally {
@@ -209,7 +213,7 @@ export class Couch {
    * @param {Buffer | null} body
    * @param {import('./request-log.mjs').LogEntry} entry
    * @param {AbortSignal} signal
-   * @returns {Promise<import('./http.mjs').Answer>}
+   * @returns {Promise<import('./http.mjs').FakeResponse>}
    */
   async answer(req, body, entry, signal) {
     if (req.method === 'OPTIONS') {
@@ -250,7 +254,7 @@ export class Couch {
     } catch (error) {
       if (!(error instanceof CouchError)) {
         // As CouchDB answers when something crashed; here it is most likely a mistake of this server.
-        console.error('scripted CouchDB failed on', entry.method, entry.url, error);
+        console.error('fake CouchDB failed on', entry.method, entry.url, error);
         return {
           status: 500,
           headers: {},
@@ -264,8 +268,8 @@ export class Couch {
 
   /**
    * @param {import('node:http').IncomingMessage} req
-   * @param {import('./http.mjs').Answer} answer
-   * @returns {import('./http.mjs').Answer}
+   * @param {import('./http.mjs').FakeResponse} answer
+   * @returns {import('./http.mjs').FakeResponse}
    */
   decorate(req, answer) {
     const type = answer.headers['Content-Type'] ?? 'application/json';
@@ -296,14 +300,14 @@ const recentPorts = new Set();
 /** Far fewer than any system's ephemeral ports. */
 const MAX_RECENT_PORTS = 4_000;
 
-/** @param {CouchOptions} [options] @returns {Promise<Couch>} */
-export async function startCouch(options = {}) {
-  const couch = new Couch(options);
+/** @param {FakeCouchDBOptions} [options] @returns {Promise<FakeCouchDB>} */
+export async function startFakeCouchDB(options = {}) {
+  const couch = new FakeCouchDB(options);
   await once(couch.server.listen(0, '127.0.0.1'), 'listening');
   couch.port = /** @type {import('node:net').AddressInfo} */ (couch.server.address()).port;
   if (recentPorts.has(couch.port)) {
     await couch.stop();
-    return startCouch(options);
+    return startFakeCouchDB(options);
   }
   if (recentPorts.size === MAX_RECENT_PORTS) recentPorts.clear();
   recentPorts.add(couch.port);

@@ -51,7 +51,7 @@ function encode(json, atts, boundary) {
 /**
  * @param {import('./routes/bulk.mjs').Entry[]} entries
  * @param {string} type
- * @returns {import('./http.mjs').Answer}
+ * @returns {import('./http.mjs').FakeResponse}
  */
 export function bulkGetMultipart(entries, type) {
   const outer = `--${newBoundary()}`;
@@ -90,7 +90,7 @@ export function bulkGetMultipart(entries, type) {
 /**
  * @param {string} id
  * @param {{ node: import('./rev-tree.mjs').Node | string, view: import('./document.mjs').DocumentView }[]} found
- * @returns {import('./http.mjs').Answer}
+ * @returns {import('./http.mjs').FakeResponse}
  */
 export function openRevsMultipart(id, found) {
   const outer = newBoundary();
@@ -117,7 +117,7 @@ export function openRevsMultipart(id, found) {
  * @param {string} id
  * @param {import('./rev-tree.mjs').Node} node
  * @param {import('./document.mjs').DocumentView} view
- * @returns {import('./http.mjs').Answer}
+ * @returns {import('./http.mjs').FakeResponse}
  */
 export function documentMultipart(id, node, view) {
   const boundary = newBoundary();

@@ -9,7 +9,7 @@ import { concat } from './bytes.mjs';
  * @param {any} request
  * @returns {Promise<{ status: number, headers: Record<string, any>, body: Buffer }>}
  */
-export function exchange(base, { method, path, headers, body, bodyBase64 }) {
+export function sendRawRequest(base, { method, path, headers, body, bodyBase64 }) {
   const bytes = bodyBase64 ? Buffer.from(bodyBase64, 'base64') : Buffer.from(body ?? '');
   // Kept alive for the server's eyes, so that it does not announce that it closes; then dropped.
   const agent = new Agent({ keepAlive: true });

@@ -50,7 +50,7 @@ export class RequestLog {
    * Requests whose "METHOD /path?query" matches, preflights left out.
    * @param {RegExp} [pattern]
    */
-  matching(pattern = /^/) {
+  findRequests(pattern = /^/) {
     return this.entries.filter(
       (entry) => !entry.preflight && pattern.test(`${entry.method} ${entry.url}`),
     );
@@ -60,8 +60,8 @@ export class RequestLog {
    * The most requests of a kind that were open at one time.
    * @param {RegExp} [pattern]
    */
-  peak(pattern) {
-    const edges = this.matching(pattern).flatMap((entry) => [
+  peakConcurrency(pattern) {
+    const edges = this.findRequests(pattern).flatMap((entry) => [
       [entry.id, 1],
       [this.#successorIds.get(entry) ?? Infinity, -1],
     ]);

@@ -75,13 +75,13 @@ export class RevTree {
   }
 
   /** All leaves, the winner first: the order of `style=all_docs`. */
-  ranked() {
+  rankedLeaves() {
     this.sortedLeaves ??= this.leaves().sort(compareLeaves);
     return this.sortedLeaves;
   }
 
   winner() {
-    return this.ranked()[0];
+    return this.rankedLeaves()[0];
   }
 
   /** @param {string} rev */

@@ -11,10 +11,10 @@ import { documentFromJson } from './document.mjs';
 import { updateInteractively } from './writes.mjs';
 
 /**
- * @typedef {import('./index.mjs').Couch} Couch
+ * @typedef {import('./index.mjs').FakeCouchDB} FakeCouchDB
  * @typedef {import('./database.mjs').Database} Database
  * @typedef {import('./http.mjs').Request} Request
- * @typedef {import('./http.mjs').Answer} Answer
+ * @typedef {import('./http.mjs').FakeResponse} FakeResponse
  */
 
 const FEATURES = [
@@ -27,10 +27,10 @@ const FEATURES = [
 ];
 const DATABASE_NAME = /^[a-z][a-z0-9_$()+/-]*$/;
 
-/** @param {object} body @returns {Answer} */
+/** @param {object} body @returns {FakeResponse} */
 const ok = (body) => ({ status: 200, headers: {}, body });
 
-/** @param {Couch} couch @param {Request} request @returns {Answer} */
+/** @param {FakeCouchDB} couch @param {Request} request @returns {FakeResponse} */
 export function route(couch, request) {
   const [first, ...rest] = request.segments;
   if (first === '' || first === undefined) return welcome(couch, request);
@@ -52,7 +52,7 @@ export function route(couch, request) {
   return inDatabase(db, request, rest);
 }
 
-/** @param {Couch} couch @param {Request} request */
+/** @param {FakeCouchDB} couch @param {Request} request */
 function welcome({ version, uuid }, request) {
   if (request.method !== 'GET') throw methodNotAllowed('GET,HEAD');
   const sha = version.split('-')[1] ?? '';
@@ -66,7 +66,7 @@ function welcome({ version, uuid }, request) {
   });
 }
 
-/** @param {Couch} couch @param {Request} request @param {string} name @returns {Answer} */
+/** @param {FakeCouchDB} couch @param {Request} request @param {string} name @returns {FakeResponse} */
 function database(couch, request, name) {
   const db = couch.databases.get(name);
   if (request.method === 'PUT') {
@@ -118,7 +118,7 @@ function database(couch, request, name) {
 }
 
 /**
- * @typedef {(db: Database, request: Request) => Answer} Handler
+ * @typedef {(db: Database, request: Request) => FakeResponse} Handler
  * @type {Record<string, Partial<Record<'GET' | 'POST' | 'PUT', Handler>>>}
  */
 const ENDPOINTS = {
@@ -165,7 +165,7 @@ function writing(handler) {
   };
 }
 
-/** @param {Database} db @param {Request} request @param {string[]} path below the database @returns {Answer} */
+/** @param {Database} db @param {Request} request @param {string[]} path below the database @returns {FakeResponse} */
 function inDatabase(db, request, path) {
   const [first, ...rest] = path;
   const endpoint = Object.hasOwn(ENDPOINTS, first) ? ENDPOINTS[first] : null;

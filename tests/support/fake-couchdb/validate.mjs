@@ -30,7 +30,7 @@ export function compileFunction(source) {
  * @param {import('./database.mjs').Database} db
  * @returns {Function[]}
  */
-export function validators(db) {
+export function getValidators(db) {
   const found = [];
   for (const id of db.designIds) {
     const value = db.docs.get(id)?.tree.winner().value;
@@ -61,7 +61,7 @@ export function isDatabaseAdmin(db, user) {
  * @param {import('./rev-tree.mjs').Node | null} before nearest ancestor with a body
  * @returns {CouchError | null}
  */
-export function refusal(db, functions, user, doc, before) {
+export function findValidationError(db, functions, user, doc, before) {
   if (doc.id.startsWith('_design/')) {
     if (isDatabaseAdmin(db, user)) return null;
     const reason = 'You are not a db or server admin.';

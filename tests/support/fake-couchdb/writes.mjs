@@ -9,7 +9,7 @@ import { compareBytes } from './bytes.mjs';
 import { badRequest, conflict, CouchError, notFound } from './errors.mjs';
 import { newRevId } from './rev-hash.mjs';
 import { comparePaths } from './rev-tree.mjs';
-import { refusal, validators } from './validate.mjs';
+import { findValidationError, getValidators } from './validate.mjs';
 
 /**
  * @typedef {import('./document.mjs').Incoming} Incoming
@@ -42,7 +42,7 @@ const refused = (doc, { error, reason }) => ({ id: doc.id, error, reason });
  */
 export function updateInteractively(db, docs, user) {
   for (const doc of docs) if (doc.id === '') doc.id = randomBytes(16).toString('hex');
-  const functions = validators(db);
+  const functions = getValidators(db);
   /** @type {Map<Incoming, Row>} */
   const rows = new Map();
   const checked = shardsToCheck(db, functions, docs);
@@ -78,7 +78,7 @@ function checkEdit(db, functions, user, doc) {
     return tree || doc.atts.length === 0 ? conflict() : stubsOrConflict(doc);
   if (doc.revs.ids.length === 0 && tree && !tree.winner().value?.deleted) return conflict();
   doc.atts = resolveStubs(doc.id, doc.atts, before?.value?.atts ?? [], doc.revs.start + 1);
-  return refusal(db, functions, user, doc, before);
+  return findValidationError(db, functions, user, doc, before);
 }
 
 /** @param {Incoming} doc */
@@ -146,7 +146,7 @@ export function updateReplicated(db, docs, user) {
       );
     }
   }
-  const functions = validators(db);
+  const functions = getValidators(db);
   /** @type {Row[]} */
   const rows = [];
   const checked = shardsToCheck(db, functions, docs);
@@ -155,7 +155,7 @@ export function updateReplicated(db, docs, user) {
     return newLeaves(db, bucket).filter((doc) => {
       const before = nearestAncestor(db.docs.get(doc.id)?.tree, doc.revs);
       doc.atts = resolveStubs(doc.id, doc.atts, before?.value?.atts ?? []);
-      const error = refusal(db, functions, user, doc, before);
+      const error = findValidationError(db, functions, user, doc, before);
       if (error)
         rows.push({ id: doc.id, rev: revOf(doc), error: error.error, reason: error.reason });
       return !error;
@@ -276,13 +276,13 @@ function nearestAncestor(tree, path) {
  */
 export function putLocal(db, doc) {
   if (doc.deleted) {
-    if (!db.locals.delete(doc.id)) throw notFound('missing');
+    if (!db.localDocs.delete(doc.id)) throw notFound('missing');
     return { ok: true, id: doc.id, rev: '0-0' };
   }
   const given = doc.revs.ids[0] ?? '0';
   if (doc.revs.start !== 0 || !/^\d+$/.test(given))
     throw new CouchError(500, 'error', 'Invalid rev format');
   const rev = Number(given) + 1;
-  db.locals.set(doc.id, { rev, body: doc.body });
+  db.localDocs.set(doc.id, { rev, body: doc.body });
   return { ok: true, id: doc.id, rev: `0-${rev}` };
 }

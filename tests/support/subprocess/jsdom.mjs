@@ -1,7 +1,7 @@
 // A program of its own, with the globals of Jest's jsdom: a document, a Blob that is not Node's, and
 // no `fetch`. PouchDB is its Node build all the same. Called with a database's URL; says what came.
 
-import { freshPouch } from '../pouchdb.mjs';
+import { loadFreshPouchDB } from '../pouchdb.mjs';
 
 const [, , url] = process.argv;
 class Blob {}
@@ -30,10 +30,10 @@ for (const name of [
   delete (/** @type {any} */ (globalThis)[name]);
 }
 const { default: fastSync } = await import(`../../../dist/index.js?${Math.random()}`);
-const PouchDB = freshPouch().plugin(fastSync);
+const PouchDB = loadFreshPouchDB().plugin(fastSync);
 const db = new PouchDB('child', { adapter: 'memory' });
 await db.put({
-  _id: 'own',
+  _id: 'local-doc',
   _attachments: {
     'large.bin': { content_type: 'application/octet-stream', data: Buffer.alloc(400_000, 7) },
   },

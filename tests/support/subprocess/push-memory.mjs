@@ -1,13 +1,13 @@
 // A program of its own, for the memory that it takes. Called with a database's folder and `fill`
-// and the bytes of each attachment and their count, or `stock` or `fast` and the URL to push to;
+// and the bytes of each attachment and their count, or `builtin` or `withWasm` and the URL to push to;
 // tells the most memory that it had.
 
 import fastSync from '../../../dist/index.js';
-import { freshPouch } from '../pouchdb.mjs';
+import { loadFreshPouchDB } from '../pouchdb.mjs';
 
 const [, , folder, what, a, b] = process.argv;
-const PouchDB = freshPouch();
-if (what === 'fast') PouchDB.plugin(fastSync);
+const PouchDB = loadFreshPouchDB();
+if (what === 'withWasm') PouchDB.plugin(fastSync);
 const db = new PouchDB(folder);
 if (what === 'fill') {
   const binary = (/** @type {number} */ at) => ({

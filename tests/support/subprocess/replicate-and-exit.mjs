@@ -3,13 +3,13 @@
 // has caught up; SIGINT cancels any.
 
 import fastSync from '../../../dist/index.js';
-import { freshPouch } from '../pouchdb.mjs';
+import { loadFreshPouchDB } from '../pouchdb.mjs';
 
 /** An idle connection may be kept for some seconds, but not a request or its timeout. */
 const EXIT_TIMEOUT_MS = 20_000;
 
 const [direction, url, mode] = process.argv.slice(2);
-const PouchDB = freshPouch().plugin(fastSync);
+const PouchDB = loadFreshPouchDB().plugin(fastSync);
 const db = new PouchDB('child', { adapter: 'memory' });
 if (direction !== 'from') await db.put({ _id: 'local' });
 const options = mode === 'live' ? { live: true, retry: true } : {};

@@ -2,7 +2,7 @@
 // that add or remove one.
 
 import { plainBytes, storeAttachment, validateAttachmentName } from '../attachments.mjs';
-import { livingWinner } from '../database.mjs';
+import { requireLiveWinner } from '../database.mjs';
 import { validateDocId } from '../document.mjs';
 import { conflict, CouchError, methodNotAllowed, notFound } from '../errors.mjs';
 import { ifMatch } from './documents.mjs';
@@ -12,7 +12,7 @@ import { updateInteractively } from '../writes.mjs';
 /**
  * @typedef {import('../database.mjs').Database} Database
  * @typedef {import('../http.mjs').Request} Request
- * @typedef {import('../http.mjs').Answer} Answer
+ * @typedef {import('../http.mjs').FakeResponse} FakeResponse
  */
 
 /**
@@ -20,7 +20,7 @@ import { updateInteractively } from '../writes.mjs';
  * @param {Request} request
  * @param {string} id
  * @param {string} name
- * @returns {Answer}
+ * @returns {FakeResponse}
  */
 export function attachment(db, request, id, name) {
   validateDocId(id);
@@ -33,12 +33,12 @@ export function attachment(db, request, id, name) {
 /** @param {Database} db @param {string} id @param {string | undefined} rev */
 function revision(db, id, rev) {
   const doc = db.docs.get(id);
-  const node = rev === undefined ? livingWinner(doc) : doc?.tree.get(parseRev(rev).rev);
+  const node = rev === undefined ? requireLiveWinner(doc) : doc?.tree.get(parseRev(rev).rev);
   if (!node?.value) throw notFound('missing');
   return { node, value: node.value };
 }
 
-/** @param {Database} db @param {Request} request @param {string} id @param {string} name @returns {Answer} */
+/** @param {Database} db @param {Request} request @param {string} id @param {string} name @returns {FakeResponse} */
 function read(db, request, id, name) {
   const { value } = revision(db, id, request.query.rev);
   const att = value.atts.find((other) => other.name === name);
@@ -57,7 +57,7 @@ function read(db, request, id, name) {
   return { status: 200, headers, body: asStored ? att.stored : plainBytes(att) };
 }
 
-/** @param {Database} db @param {Request} request @param {string} id @param {string} name @returns {Answer} */
+/** @param {Database} db @param {Request} request @param {string} id @param {string} name @returns {FakeResponse} */
 function write(db, request, id, name) {
   const rev = request.query.rev ?? ifMatch(request);
   const isNew = rev === undefined && request.method === 'PUT';

@@ -11,7 +11,7 @@ import { updateInteractively, updateReplicated } from '../writes.mjs';
 /**
  * @typedef {import('../database.mjs').Database} Database
  * @typedef {import('../http.mjs').Request} Request
- * @typedef {import('../http.mjs').Answer} Answer
+ * @typedef {import('../http.mjs').FakeResponse} FakeResponse
  * @typedef {{ id: string | null, rev: string | null, error: string, reason: string }} EntryError
  * @typedef {{ id: string | null, docs: ({ node: import('../rev-tree.mjs').Node,
  *   view: import('../document.mjs').DocumentView } | EntryError)[] }} Entry
@@ -20,7 +20,7 @@ import { updateInteractively, updateReplicated } from '../writes.mjs';
 const BUSY = { error: 'internal_server_error', reason: 'timeout' };
 const REFUSED_PARAMETERS = ['open_revs', 'new_edits', 'w', 'rev', 'atts_since'];
 
-/** @param {Database} db @param {Request} request @returns {Answer} */
+/** @param {Database} db @param {Request} request @returns {FakeResponse} */
 export function bulkGet(db, request) {
   const { docs } = request.jsonObject();
   if (!Array.isArray(docs)) throw badRequest("Missing JSON list of 'docs'.");
@@ -76,7 +76,7 @@ function openEntry(db, query, wanted) {
   } catch (/** @type {any} */ error) {
     return failed(id, rev ?? null, error);
   }
-  if (db.busy?.(id)) return { id, docs: [{ id, rev: rev ?? null, ...BUSY }] };
+  if (db.isShardBusy?.(id)) return { id, docs: [{ id, rev: rev ?? null, ...BUSY }] };
   const options = {
     latest: query.latest === 'true',
     r: query.r === undefined ? undefined : Number(query.r),
@@ -115,7 +115,7 @@ export function viewFor(db, query, node, ancestors) {
   };
 }
 
-/** @param {Database} db @param {Request} request @returns {Answer} */
+/** @param {Database} db @param {Request} request @returns {FakeResponse} */
 export function bulkDocs(db, request) {
   const { docs, new_edits: newEdits = true } = request.jsonObject();
   if (docs === undefined) throw badRequest('POST body must include `docs` parameter.');
@@ -125,7 +125,7 @@ export function bulkDocs(db, request) {
   if (newEdits)
     return { status: 201, headers: {}, body: updateInteractively(db, incoming, request.user) };
   // Asked once: it may change while the others are written.
-  const busy = new Set(incoming.filter(({ id }) => db.busy?.(id)));
+  const busy = new Set(incoming.filter(({ id }) => db.isShardBusy?.(id)));
   const rows = updateReplicated(
     db,
     incoming.filter((doc) => !busy.has(doc)),
@@ -139,7 +139,7 @@ export function bulkDocs(db, request) {
   return { status: 201, headers: {}, body: [...rows, ...failed] };
 }
 
-/** @param {Database} db @param {Request} request @returns {Answer} */
+/** @param {Database} db @param {Request} request @returns {FakeResponse} */
 export function revsDiff(db, request) {
   const answer = [];
   for (const [id, list] of Object.entries(request.jsonObject())) {
@@ -152,7 +152,7 @@ export function revsDiff(db, request) {
     if (tree) missing.sort(compareRevs);
     if (missing.length === 0) continue;
     const newest = Math.max(...missing.map(({ pos }) => pos));
-    const ancestors = (tree?.ranked() ?? [])
+    const ancestors = (tree?.rankedLeaves() ?? [])
       .filter(({ pos }) => pos < newest)
       .map(({ rev }) => rev);
     answer.push([
@@ -166,7 +166,7 @@ export function revsDiff(db, request) {
   return { status: 200, headers: {}, body: Object.fromEntries(answer) };
 }
 
-/** @param {Database} db @param {Request} request @returns {Answer} */
+/** @param {Database} db @param {Request} request @returns {FakeResponse} */
 export function allDocs(db, request) {
   const { query } = request;
   const body = request.method === 'POST' ? request.jsonObject() : {};

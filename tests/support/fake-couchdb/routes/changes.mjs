@@ -111,7 +111,7 @@ function collect(db, args) {
     if (rows.length >= args.limit) break;
     since[doc.shard] = doc.seq;
     left[doc.shard] -= 1;
-    const revs = args.style === 'all_docs' ? doc.tree.ranked() : [doc.tree.winner()];
+    const revs = args.style === 'all_docs' ? doc.tree.rankedLeaves() : [doc.tree.winner()];
     const passed = args.filter(doc, revs);
     if (passed.length === 0) continue;
     const hasSeq = (args.limit - rows.length) % args.interval === 0;
@@ -139,7 +139,7 @@ function row(db, args, doc, revs, seq) {
   if (winner.value?.deleted) Object.assign(json, { deleted: true });
   if (!args.includeDocs) return json;
   const losers = doc.tree
-    .ranked()
+    .rankedLeaves()
     .slice(1)
     .filter((node) => !node.value?.deleted);
   const meta =
@@ -162,7 +162,7 @@ const ending = (db, since, pending) =>
 /**
  * @param {Database} db
  * @param {import('../http.mjs').Request} request
- * @returns {import('../http.mjs').Answer}
+ * @returns {import('../http.mjs').FakeResponse}
  */
 export function changes(db, request) {
   const args = parse(db, request);

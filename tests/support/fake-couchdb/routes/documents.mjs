@@ -2,7 +2,7 @@
 // it (also with its attachments behind it), deleting it, and `_local` documents.
 
 import { md5 } from '../bytes.mjs';
-import { livingWinner } from '../database.mjs';
+import { requireLiveWinner } from '../database.mjs';
 import { documentFromJson, documentToJson, validateDocId } from '../document.mjs';
 import { badRequest, CouchError, methodNotAllowed, notFound } from '../errors.mjs';
 import { documentMultipart, openRevsMultipart, parseMultipart } from '../multipart.mjs';
@@ -13,7 +13,7 @@ import { viewFor } from './bulk.mjs';
 /**
  * @typedef {import('../database.mjs').Database} Database
  * @typedef {import('../http.mjs').Request} Request
- * @typedef {import('../http.mjs').Answer} Answer
+ * @typedef {import('../http.mjs').FakeResponse} FakeResponse
  */
 
 /** @param {Database} db @param {string} id */
@@ -31,14 +31,14 @@ function settled(row) {
   );
 }
 
-/** @param {Database} db @param {Request} request @param {string} id @returns {Answer} */
+/** @param {Database} db @param {Request} request @param {string} id @returns {FakeResponse} */
 export function document(db, request, id) {
   if (id.startsWith('_local/')) return local(db, request, id);
   if (request.method === 'GET') return readDocument(db, request, id);
   validateDocId(id);
   if (request.method === 'PUT') return writeDocument(db, request, id);
   if (request.method !== 'DELETE') throw methodNotAllowed('DELETE,GET,HEAD,POST,PUT,COPY');
-  livingWinner(db.docs.get(id));
+  requireLiveWinner(db.docs.get(id));
   const rev = request.query.rev ?? ifMatch(request);
   const doc = documentFromJson(
     { _deleted: true, ...(rev === undefined ? {} : { _rev: rev }) },
@@ -51,7 +51,7 @@ export function document(db, request, id) {
 /** @param {Request} request */
 export const ifMatch = (request) => request.headers['if-match']?.replaceAll('"', '').trim();
 
-/** @param {Database} db @param {Request} request @param {string} id @returns {Answer} */
+/** @param {Database} db @param {Request} request @param {string} id @returns {FakeResponse} */
 function readDocument(db, request, id) {
   const { query } = request;
   const ancestors = parseRevs(JSON.parse(query.atts_since ?? '[]'));
@@ -63,7 +63,7 @@ function readDocument(db, request, id) {
     ? doc?.tree.get(wanted.rev)
     : query.deleted === 'true'
       ? doc?.tree.winner()
-      : livingWinner(doc);
+      : requireLiveWinner(doc);
   if (!node?.value) throw notFound('missing');
   const meta = wanted || !doc ? {} : metaFor(doc.tree, query);
   const view = { ...viewFor(db, query, node, ancestors), meta };
@@ -85,7 +85,7 @@ function readDocument(db, request, id) {
  */
 export function metaFor(tree, query) {
   const all = query.meta === 'true';
-  const losers = tree.ranked().slice(1);
+  const losers = tree.rankedLeaves().slice(1);
   const names = (/** @type {boolean} */ deleted) =>
     losers.filter((node) => node.value?.deleted === deleted).map(({ rev }) => rev);
   const info = [];
@@ -118,7 +118,7 @@ export function metaFor(tree, query) {
  * @param {string} id
  * @param {import('../revs.mjs').Rev[]} ancestors
  * @param {number | undefined} r
- * @returns {Answer}
+ * @returns {FakeResponse}
  */
 function readRevisions(db, request, id, ancestors, r) {
   const { query } = request;
@@ -169,7 +169,7 @@ function incoming(request, id, maxSize) {
   return documentFromJson(JSON.parse(first.bytes.toString()), { id, maxSize, follow });
 }
 
-/** @param {Database} db @param {Request} request @param {string} id @returns {Answer} */
+/** @param {Database} db @param {Request} request @param {string} id @returns {FakeResponse} */
 function writeDocument(db, request, id) {
   const doc = incoming(request, id, db.limits.maxDocumentSize);
   const given = request.query.rev ?? ifMatch(request);
@@ -193,7 +193,7 @@ function writeDocument(db, request, id) {
   };
 }
 
-/** @param {Database} db @param {Request} request @param {string} id @returns {Answer} */
+/** @param {Database} db @param {Request} request @param {string} id @returns {FakeResponse} */
 function local(db, request, id) {
   const json = db.get(id);
   const etag = (/** @type {any} */ value) =>
