@@ -1,8 +1,10 @@
-// npm run bench: sets up, builds, and runs the benchmark, whose arguments these are.
+// Builds the package and runs the benchmark, passing on all arguments.
+//
+// Usage: npm run bench [-- OPTIONS]
 import { build } from './lib/build.mjs';
-import { exitCode, script } from './lib/run.mjs';
+import { runInForeground, runScript } from './lib/run.mjs';
 
-await script(async () => {
+await runScript(async () => {
   await build();
-  return exitCode(process.execPath, ['tools/bench/index.mjs', ...process.argv.slice(2)]);
+  return runInForeground(process.execPath, ['tools/bench/index.mjs', ...process.argv.slice(2)]);
 });

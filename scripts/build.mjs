@@ -1,15 +1,17 @@
-// The one build door: node scripts/build.mjs [--dev] [--check]
-//   --dev    leaves out the optimiser of the wasm
-//   --check  fails when a size is over its budget
+// Builds the package into dist/ and prints the bundle sizes.
+//
+// Usage: npm run build [-- --dev --check]
+//   --dev    Skip wasm-opt, for a faster build.
+//   --check  Fail if a size exceeds its budget.
 import { parseArgs } from 'node:util';
 import { build } from './lib/build.mjs';
-import { script } from './lib/run.mjs';
+import { runScript } from './lib/run.mjs';
 import { reportSizes } from './lib/sizes.mjs';
 
-await script(async () => {
-  const { values } = parseArgs({
+await runScript(async () => {
+  const { values: options } = parseArgs({
     options: { dev: { type: 'boolean' }, check: { type: 'boolean' } },
   });
-  const eager = await build(values);
-  reportSizes(eager, values);
+  const eagerFiles = await build(options);
+  reportSizes(eagerFiles, options);
 });

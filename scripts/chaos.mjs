@@ -1,8 +1,13 @@
-// npm run chaos -- --from N --to M: builds, and runs the chaos test with these seeds.
+// Builds the package and runs the chaos test, passing on all arguments.
+//
+// Usage: npm run chaos [-- --from FIRST_SEED --to LAST_SEED]
 import { build } from './lib/build.mjs';
-import { exitCode, script } from './lib/run.mjs';
+import { runInForeground, runScript } from './lib/run.mjs';
 
-await script(async () => {
+await runScript(async () => {
   await build();
-  return exitCode(process.execPath, ['tests/support/chaos/cli.mjs', ...process.argv.slice(2)]);
+  return runInForeground(process.execPath, [
+    'tests/support/chaos/cli.mjs',
+    ...process.argv.slice(2),
+  ]);
 });

@@ -4,19 +4,19 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { declarations } from './lib/declarations.mjs';
-import { put } from './lib/files.mjs';
-import { root, script, Told } from './lib/run.mjs';
+import { writeFileIfChanged } from './lib/files.mjs';
+import { root, runScript, CliError } from './lib/run.mjs';
 
 /** @typedef {import('./lib/declarations.mjs').Declaration} Declaration */
 
 const page = join(root, 'docs', 'api.md');
 
-await script(async () => {
+await runScript(async () => {
   const { values } = parseArgs({ options: { check: { type: 'boolean' } } });
   const text = reference(readFileSync(join(root, 'js', 'index.d.ts'), 'utf8'));
-  if (!values.check) put(page, text);
+  if (!values.check) writeFileIfChanged(page, text);
   else if (!existsSync(page) || readFileSync(page, 'utf8') !== text) {
-    throw new Told('docs/api.md is out of date. Run: node scripts/docs.mjs');
+    throw new CliError('docs/api.md is out of date. Run: node scripts/docs.mjs');
   }
 });
 

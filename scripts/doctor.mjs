@@ -1,8 +1,10 @@
-// npm run doctor -- URL: sets up, builds, and runs pouchdb-doctor, whose arguments these are.
+// Builds the package and runs pouchdb-doctor, passing on all arguments.
+//
+// Usage: npm run doctor -- URL
 import { build } from './lib/build.mjs';
-import { exitCode, script } from './lib/run.mjs';
+import { runInForeground, runScript } from './lib/run.mjs';
 
-await script(async () => {
+await runScript(async () => {
   await build();
-  return exitCode(process.execPath, ['tools/doctor/bin.js', ...process.argv.slice(2)]);
+  return runInForeground(process.execPath, ['tools/doctor/bin.js', ...process.argv.slice(2)]);
 });

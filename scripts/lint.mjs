@@ -2,8 +2,8 @@
 // All of it is run, so that one pass shows all there is to do.
 import { join } from 'node:path';
 import { build } from './lib/build.mjs';
-import { exitCode, say, script, Told } from './lib/run.mjs';
-import { needRustLints } from './lib/setup.mjs';
+import { runInForeground, printBold, runScript, CliError } from './lib/run.mjs';
+import { ensureRustLinters } from './lib/setup.mjs';
 
 const wasm = ['--target', 'wasm32-unknown-unknown'];
 const strict = ['--', '-D', 'warnings'];
@@ -29,21 +29,21 @@ const checks = [
   ['node', ['scripts/docs.mjs', '--check']],
 ];
 
-await script(async () => {
+await runScript(async () => {
   // What the tests import, and the types of the engine's glue, are built.
   await build();
-  await needRustLints();
+  await ensureRustLinters();
   const failed = [];
   for (const [command, args, env] of checks) {
     const line = `${command} ${args.join(' ')}`.replace(/^node_modules\/.bin\//, '');
-    say(`\n== ${line}`);
-    if ((await exitCode(command, args, env)) !== 0) failed.push(line);
+    printBold(`\n== ${line}`);
+    if ((await runInForeground(command, args, env)) !== 0) failed.push(line);
   }
-  say('\n== circles between modules');
+  printBold('\n== circles between modules');
   // Not before: it imports esbuild, which a fresh clone has only now.
   const found = await (await import('./lib/circles.mjs')).circles();
   for (const circle of found) console.log(circle);
   if (found.length > 0) failed.push('circles between modules');
-  if (failed.length > 0) throw new Told(`Lint found problems in:\n  ${failed.join('\n  ')}`);
-  say('\nLint found no problems.');
+  if (failed.length > 0) throw new CliError(`Lint found problems in:\n  ${failed.join('\n  ')}`);
+  printBold('\nLint found no problems.');
 });

@@ -1,8 +1,10 @@
-// npm start [-- URL]: sets up, builds, and runs the demo, whose arguments these are.
+// Builds the package and runs the terminal demo, passing on all arguments.
+//
+// Usage: npm start [-- URL]
 import { build } from './lib/build.mjs';
-import { exitCode, script } from './lib/run.mjs';
+import { runInForeground, runScript } from './lib/run.mjs';
 
-await script(async () => {
+await runScript(async () => {
   await build();
-  return exitCode(process.execPath, ['tools/demo/start.mjs', ...process.argv.slice(2)]);
+  return runInForeground(process.execPath, ['tools/demo/start.mjs', ...process.argv.slice(2)]);
 });

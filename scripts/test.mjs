@@ -1,223 +1,266 @@
-// npm test [-- SUITE_OR_GROUP ...]: sets up, builds, and runs the test files of all selected suites from one queue.
+// Builds the package and runs the selected test suites. Each suite consists of jobs (child
+// processes), and the jobs of all suites run in parallel from one queue.
+//
+// Usage: npm test [-- SUITE_OR_GROUP...]
 import { existsSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { findBrowser, missingBrowserMessage } from './lib/browsers.mjs';
 import { build } from './lib/build.mjs';
 import { CouchDBUnavailableError, startCouchDB } from './lib/couchdb.mjs';
-import { Report } from './lib/report.mjs';
-import { root, run, say, script, Told } from './lib/run.mjs';
-import { findChromium, needNode, needRust } from './lib/setup.mjs';
-import { nodeJob, runJob } from './lib/suite.mjs';
+import { CliError, printBold, root, runLogged, runScript } from './lib/run.mjs';
+import { checkNodeVersion, ensureRust, findOrInstallChromium } from './lib/setup.mjs';
+import { createNodeTestJob, runJob } from './lib/test-job.mjs';
+import { TestReport } from './lib/test-report.mjs';
 
-/** Two jobs per core, because tests also wait for timers and sockets. The limit bounds the memory that browsers use. */
-const CONCURRENCY = Math.min(2 * availableParallelism(), 8);
-/** The folders of the `js` suite, relative to tests/. */
-const JS_FOLDERS = ['js/faults', 'js/parity', 'js/replication', 'js/support', 'js/unit'];
-/** The `js` suite runs seeds 1 to 6. */
+/**
+ * Maximum number of jobs that run at the same time. Two run per core, because tests often wait for
+ * timers and sockets. The upper limit bounds the memory that the browsers use.
+ */
+const MAX_CONCURRENT_JOBS = Math.min(2 * availableParallelism(), 8);
+
+/** The directories of the `js` suite, relative to tests/. */
+const JS_TEST_DIRS = ['js/faults', 'js/parity', 'js/replication', 'js/support', 'js/unit'];
+
+/** The first and last seed of each job in the `chaos` suite. The `js` suite covers seeds 1 to 6. */
 const CHAOS_SEED_RANGES = [
   [7, 100],
   [101, 200],
 ];
-/** For tests that download packages. */
-const INSTALL_TIMEOUT_MS = 600_000;
-const EXIT_INTERRUPTED = 130;
 
-/** @typedef {import('./lib/suite.mjs').Job} Job */
+/** Matches the imports that identify a test file as containing property tests. */
+const PROPERTY_TEST_IMPORT_PATTERN = /\/(property-settings|attachments-differential)\.mjs/;
+
+/** Job timeout in milliseconds for the suites that need extra time to download packages. */
+const INSTALL_TIMEOUT_MS = 600_000;
+
+/** The conventional exit code of an interrupted process: 128 plus the number of SIGINT. */
+const EXIT_CODE_INTERRUPTED = 130;
+
+/** @typedef {import('./lib/test-job.mjs').Job} Job */
 /** @typedef {Job & { suite: string }} SuiteJob */
 
+/** Thrown if a suite needs a browser that is not installed. */
 class BrowserUnavailableError extends Error {}
 
-/** @type {ReturnType<typeof startCouchDB> | undefined} */
-let couchDB;
+/**
+ * The CouchDB server that all suites share. It is started when the first suite needs it.
+ *
+ * @type {ReturnType<typeof startCouchDB> | undefined}
+ */
+let couchDBPromise;
 
 /**
- * Each function sets up a suite and returns its jobs. Jobs start in this order: those that often wait
- * come first, so that no core idles at the end.
+ * Maps each suite's name to a function that sets up the suite and returns its jobs. Jobs start in
+ * this order. Suites that spend much of their time waiting come first, so that the cores stay busy
+ * until the end of the run.
+ *
  * @type {Record<string, () => Promise<Job[]>>}
  */
 const SUITES = {
-  chromium: async () =>
-    shard(
-      'tests/browser',
-      nodeJobs(['browser', 'browser/chromium'], { env: await browserEnv('chromium') }),
-      2,
-    ),
-  couchdb: async () =>
-    shard('tests/couchdb', nodeJobs(['couchdb'], { env: await couchDBEnv() }), 1),
-  js: async () => jsJobs(),
-  rust: rustJobs,
-  tarball: async () => nodeJobs(['tarball']),
-  chaos: async () => chaosJobs(),
-  property: propertyJobs,
-  tools: async () => nodeJobs(['tools'], { env: await browserEnv('chromium') }),
-  firefox: async () => nodeJobs(['browser'], { env: await browserEnv('firefox') }),
-  webkit: async () => nodeJobs(['browser'], { env: await browserEnv('webkit') }),
-  packaging: async () =>
-    nodeJobs(['packaging'], { env: await browserEnv('chromium'), timeoutMs: INSTALL_TIMEOUT_MS }),
-  compat: async () =>
-    nodeJobs(['compat'], { env: await couchDBEnv(), timeoutMs: INSTALL_TIMEOUT_MS }),
+  async chromium() {
+    const env = await setUpBrowser('chromium');
+    return shardJobs('tests/browser', createFileJobs(['browser', 'browser/chromium'], { env }), 2);
+  },
+  async couchdb() {
+    const env = await setUpCouchDB();
+    return shardJobs('tests/couchdb', createFileJobs(['couchdb'], { env }), 1);
+  },
+  js: async () => createJsJobs(),
+  rust: createRustJobs,
+  tarball: async () => createFileJobs(['tarball']),
+  chaos: async () => createChaosJobs(),
+  property: createPropertyJobs,
+  tools: async () => createFileJobs(['tools'], { env: await setUpBrowser('chromium') }),
+  firefox: async () => createFileJobs(['browser'], { env: await setUpBrowser('firefox') }),
+  webkit: async () => createFileJobs(['browser'], { env: await setUpBrowser('webkit') }),
+  async packaging() {
+    const env = await setUpBrowser('chromium');
+    return createFileJobs(['packaging'], { env, timeoutMs: INSTALL_TIMEOUT_MS });
+  },
+  async compat() {
+    const env = await setUpCouchDB();
+    return createFileJobs(['compat'], { env, timeoutMs: INSTALL_TIMEOUT_MS });
+  },
 };
 
-const ALL = Object.keys(SUITES);
-const DEFAULT = ['chromium', 'couchdb', 'js', 'rust', 'tarball'];
-const EXTENDED = ALL.filter((suite) => !DEFAULT.includes(suite));
-const GROUPS = new Map([
-  ['all', ALL],
-  ['extended', EXTENDED],
+const ALL_SUITES = Object.keys(SUITES);
+const DEFAULT_SUITES = ['chromium', 'couchdb', 'js', 'rust', 'tarball'];
+const EXTENDED_SUITES = ALL_SUITES.filter((suite) => !DEFAULT_SUITES.includes(suite));
+const SUITE_GROUPS = new Map([
+  ['all', ALL_SUITES],
+  ['extended', EXTENDED_SUITES],
 ]);
 
-await script(async () => {
-  needNode();
+await runScript(async () => {
+  checkNodeVersion();
   const suites = selectSuites(process.argv.slice(2));
   mkdirSync(join(root, 'target'), { recursive: true });
-  if (suites.some((suite) => suite !== 'rust')) await build();
+  const needsBuild = suites.some((suite) => suite !== 'rust');
+  if (needsBuild) await build();
 
   const controller = new AbortController();
-  for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(name, () => controller.abort());
+  for (const signalName of ['SIGINT', 'SIGTERM', 'SIGHUP']) {
+    process.on(signalName, () => controller.abort());
+  }
   try {
     return await runSuites(suites, controller.signal);
   } catch (error) {
-    if (controller.signal.aborted) return EXIT_INTERRUPTED;
+    if (controller.signal.aborted) return EXIT_CODE_INTERRUPTED;
     controller.abort();
     throw error;
   } finally {
-    const server = await couchDB?.catch(() => undefined);
-    await server?.stop();
+    const couchDB = await couchDBPromise?.catch(() => undefined);
+    await couchDB?.stop();
   }
 });
 
-/** @param {string[]} names of suites and groups */
+/**
+ * @param {string[]} names Names of suites and groups, from the command line.
+ * @returns {string[]} The selected suites in the order of `SUITES`, or `DEFAULT_SUITES` if `names`
+ *   is empty.
+ * @throws {CliError} If a name is unknown.
+ */
 function selectSuites(names) {
-  if (names.length === 0) return DEFAULT;
-  const suites = names.flatMap((name) => GROUPS.get(name) ?? [name]);
-  const unknown = suites.find((suite) => !ALL.includes(suite));
-  if (unknown !== undefined)
-    throw new Told(
-      `Unknown suite "${unknown}". Choose from: ${[...ALL, ...GROUPS.keys()].join(', ')}`,
-    );
-  return ALL.filter((suite) => suites.includes(suite));
+  if (names.length === 0) return DEFAULT_SUITES;
+  const suites = names.flatMap((name) => SUITE_GROUPS.get(name) ?? [name]);
+  const unknownSuite = suites.find((suite) => !ALL_SUITES.includes(suite));
+  if (unknownSuite !== undefined) {
+    const validNames = [...ALL_SUITES, ...SUITE_GROUPS.keys()];
+    throw new CliError(`Unknown suite "${unknownSuite}". Choose from: ${validNames.join(', ')}`);
+  }
+  return ALL_SUITES.filter((suite) => suites.includes(suite));
 }
 
 /**
+ * Runs the suites and prints a summary.
+ *
  * @param {string[]} suites
  * @param {AbortSignal} signal
- * @returns {Promise<number>} the exit code
+ * @returns {Promise<number>} The exit code.
  */
 async function runSuites(suites, signal) {
+  const { jobs, skipReasons } = await setUpSuites(suites, signal);
+  const report = await runJobs(jobs, signal);
+
+  console.log();
+  for (const suite of suites) {
+    const skipReason = skipReasons.get(suite);
+    if (skipReason === undefined) report.printSummary(suite);
+    else report.printSkippedSuite(suite, skipReason);
+  }
+  if (suites === DEFAULT_SUITES) {
+    console.log(`\n\`npm run test:all\` also runs these suites: ${EXTENDED_SUITES.join(', ')}`);
+  }
+  printBold(`\n${report.hasFailures ? 'Failed' : 'Passed'} in ${Math.round(process.uptime())} s`);
+  return report.hasFailures ? 1 : 0;
+}
+
+/**
+ * Sets up the suites and collects their jobs. A suite is skipped if it needs a browser or a CouchDB
+ * server that is unavailable.
+ *
+ * @param {string[]} suites
+ * @param {AbortSignal} signal
+ * @throws {CliError} If a suite would be skipped and the `CI` environment variable is set.
+ */
+async function setUpSuites(suites, signal) {
   /** @type {SuiteJob[]} */
   const jobs = [];
   /** @type {Map<string, string>} */
   const skipReasons = new Map();
   for (const suite of suites) {
     try {
-      for (const job of await SUITES[suite]()) jobs.push({ ...job, suite });
+      const suiteJobs = await SUITES[suite]();
+      jobs.push(...suiteJobs.map((job) => ({ ...job, suite })));
     } catch (error) {
-      if (!(error instanceof BrowserUnavailableError || error instanceof CouchDBUnavailableError))
-        throw error;
-      if (process.env.CI) throw new Told(`The ${suite} suite is required in CI: ${error.message}`);
+      const isSkippable =
+        error instanceof BrowserUnavailableError || error instanceof CouchDBUnavailableError;
+      if (!isSkippable) throw error;
+      if (process.env.CI) {
+        throw new CliError(`The ${suite} suite is required in CI: ${error.message}`);
+      }
       skipReasons.set(suite, error.message);
     }
     signal.throwIfAborted();
   }
-
-  const report = await runQueue(jobs, signal);
-  console.log();
-  for (const suite of suites) {
-    if (skipReasons.has(suite)) say(`${suite.padEnd(10)} SKIPPED: ${skipReasons.get(suite)}`);
-    else report.printSummary(suite);
-  }
-  if (suites === DEFAULT) console.log(`\nOnly in \`npm run test:all\`: ${EXTENDED.join(', ')}`);
-  say(`\n${report.hasFailures ? 'Failed' : 'Passed'} in ${Math.round(process.uptime())} s`);
-  return report.hasFailures ? 1 : 0;
+  return { jobs, skipReasons };
 }
 
 /**
+ * Runs the jobs in order, at most `MAX_CONCURRENT_JOBS` at a time.
+ *
  * @param {SuiteJob[]} jobs
  * @param {AbortSignal} signal
  */
-async function runQueue(jobs, signal) {
+async function runJobs(jobs, signal) {
+  const report = new TestReport(jobs.length);
+  // The workers share one iterator, so each job runs exactly once.
   const queue = jobs.values();
-  const report = new Report(jobs.length);
-
-  const worker = async () => {
+  const runWorker = async () => {
     for (const job of queue) {
-      const result = await runJob(job, signal, () => report.countTest());
+      const result = await runJob(job, signal, () => report.countFinishedTest());
       if (signal.aborted) return;
-      report.add({ ...result, suite: job.suite, name: job.name });
+      report.addResult({ ...result, suite: job.suite, name: job.name });
     }
   };
-  await Promise.all(Array.from({ length: CONCURRENCY }, worker));
+  await Promise.all(Array.from({ length: MAX_CONCURRENT_JOBS }, runWorker));
   signal.throwIfAborted();
   return report;
 }
 
-/** Files that use virtual time cannot share a process with those that do not. */
-function jsJobs() {
-  const jobs = nodeJobs(JS_FOLDERS);
-  const isolated = jobs.filter(({ name }) => sourceOf(name).includes('// @isolated'));
-  const shared = jobs.filter((job) => !isolated.includes(job));
-  const virtualTime = shared.filter(({ name }) => sourceOf(name).includes('/virtual-time.mjs'));
-  const realTime = shared.filter((job) => !virtualTime.includes(job));
+/**
+ * Creates the jobs of the `js` suite. Files that use virtual time (fake timers) cannot share a
+ * process with files that use real time. Each file with an `@isolated` comment runs in a process of
+ * its own.
+ */
+function createJsJobs() {
+  const isolatedJobs = [];
+  const virtualTimeJobs = [];
+  const realTimeJobs = [];
+  for (const job of createFileJobs(JS_TEST_DIRS)) {
+    const source = readTestFile(job.name);
+    if (source.includes('// @isolated')) isolatedJobs.push(job);
+    else if (source.includes('/virtual-time.mjs')) virtualTimeJobs.push(job);
+    else realTimeJobs.push(job);
+  }
   return [
-    ...shard('tests/js in real time', realTime, 1),
-    ...shard('tests/js in virtual time', virtualTime, 3),
-    ...isolated,
+    ...shardJobs('tests/js in real time', realTimeJobs, 1),
+    ...shardJobs('tests/js in virtual time', virtualTimeJobs, 3),
+    ...isolatedJobs,
   ];
 }
 
-/**
- * Distributes test files over a few processes. Each process costs seconds of loading and JIT compilation.
- * @param {string} name
- * @param {Job[]} jobs one for each file, all with the same environment
- * @param {number} count of processes
- * @returns {Job[]}
- */
-function shard(name, jobs, count) {
-  const { command, args } = nodeJob(join('scripts', 'lib', 'import-files.mjs'));
-  return Array.from({ length: count }, (_, index) => {
-    const files = jobs
-      .filter((_job, position) => position % count === index)
-      .map((job) => job.name);
-    return {
-      name: count > 1 ? `${name}, part ${index + 1} of ${count}` : name,
-      command,
-      args: [...args, ...files],
-      env: jobs[0].env,
-    };
-  });
-}
-
-/** @param {string} file */
-function sourceOf(file) {
-  return readFileSync(join(root, file), 'utf8');
-}
-
-function chaosJobs() {
-  return CHAOS_SEED_RANGES.map(([from, to]) => ({
-    ...nodeJob(join('tests', 'js', 'faults', 'chaos.test.mjs')),
-    name: `tests/js/faults/chaos.test.mjs, seeds ${from} to ${to}`,
-    env: { CHAOS_FROM: String(from), CHAOS_TO: String(to) },
+/** Creates one job of the `chaos` suite for each range of seeds. */
+function createChaosJobs() {
+  const file = join('tests', 'js', 'faults', 'chaos.test.mjs');
+  return CHAOS_SEED_RANGES.map(([firstSeed, lastSeed]) => ({
+    ...createNodeTestJob(file),
+    name: `${file}, seeds ${firstSeed} to ${lastSeed}`,
+    env: { CHAOS_FROM: String(firstSeed), CHAOS_TO: String(lastSeed) },
   }));
 }
 
-/** The files with property tests, with another seed and more cases than in the default suites. */
-async function propertyJobs() {
+/**
+ * Creates the jobs of the `property` suite, which reruns the files that contain property tests with
+ * a different seed and more generated cases.
+ */
+async function createPropertyJobs() {
   const env = { FC_SEED: process.env.FC_SEED ?? '2', FC_SCALE: process.env.FC_SCALE ?? '6' };
+  const couchDBEnv = await setUpCouchDB();
   const jobs = [
-    ...nodeJobs(JS_FOLDERS, { env }),
-    ...nodeJobs(['couchdb'], { env: { ...env, ...(await couchDBEnv()) } }),
+    ...createFileJobs(JS_TEST_DIRS, { env }),
+    ...createFileJobs(['couchdb'], { env: { ...env, ...couchDBEnv } }),
   ];
-  return jobs.filter(({ name }) =>
-    /\/(property-settings|attachments-differential)\.mjs/.test(sourceOf(name)),
-  );
+  return jobs.filter((job) => PROPERTY_TEST_IMPORT_PATTERN.test(readTestFile(job.name)));
 }
 
-async function rustJobs() {
-  await needRust();
-  // Compiled first, so that the timeout applies only to the tests.
-  say('Compiling the Rust tests');
-  await run('cargo', ['test', '--locked', '--no-run']);
+/** Compiles the Rust tests and creates the job that runs them. */
+async function createRustJobs() {
+  await ensureRust();
+  // Compile in advance, so that compilation does not count toward the job's timeout.
+  printBold('Compiling the Rust tests');
+  await runLogged('cargo', ['test', '--locked', '--no-run']);
   const env = {
     PROPTEST_CASES: process.env.PROPTEST_CASES ?? '256',
     PROPTEST_RNG_SEED: process.env.PROPTEST_RNG_SEED ?? '1',
@@ -228,28 +271,72 @@ async function rustJobs() {
 }
 
 /**
- * @param {string[]} folders in tests/; subfolders are not searched
+ * Creates one job for each `.test.mjs` file. Each job's name is the path of its file.
+ *
+ * @param {string[]} directories Relative to tests/. Subdirectories are not searched.
  * @param {Pick<Job, 'env' | 'timeoutMs'>} [options]
+ * @returns {Job[]}
  */
-function nodeJobs(folders, options) {
-  return folders
-    .filter((folder) => existsSync(join(root, 'tests', folder)))
-    .flatMap((folder) =>
-      readdirSync(join(root, 'tests', folder)).map((name) => join('tests', folder, name)),
-    )
+function createFileJobs(directories, options) {
+  return directories
+    .map((directory) => join('tests', directory))
+    .filter((directory) => existsSync(join(root, directory)))
+    .flatMap((directory) => readdirSync(join(root, directory)).map((name) => join(directory, name)))
     .filter((file) => file.endsWith('.test.mjs'))
-    .map((file) => ({ ...nodeJob(file), ...options }));
+    .map((file) => ({ ...createNodeTestJob(file), ...options }));
 }
 
-/** @param {import('./lib/browsers.mjs').BrowserId} id */
-async function browserEnv(id) {
-  const path = id === 'chromium' ? await findChromium() : findBrowser(id);
-  if (!path) throw new BrowserUnavailableError(missingBrowserMessage(id));
-  return { BROWSERS: id };
+/**
+ * Combines single-file jobs into a few jobs that each run many files. This saves time, because
+ * every new process spends seconds on module loading and JIT compilation.
+ *
+ * @param {string} name The base name of the combined jobs.
+ * @param {Job[]} fileJobs Jobs from `createFileJobs`. They must all have the same environment.
+ * @param {number} shardCount The number of jobs to return.
+ * @returns {Job[]}
+ */
+function shardJobs(name, fileJobs, shardCount) {
+  const { command, args } = createNodeTestJob(join('scripts', 'lib', 'import-test-files.mjs'));
+  return Array.from({ length: shardCount }, (_, shardIndex) => {
+    const files = fileJobs
+      .filter((_job, jobIndex) => jobIndex % shardCount === shardIndex)
+      .map((job) => job.name);
+    return {
+      name: shardCount > 1 ? `${name}, shard ${shardIndex + 1} of ${shardCount}` : name,
+      command,
+      args: [...args, ...files],
+      env: fileJobs[0].env,
+    };
+  });
 }
 
-async function couchDBEnv() {
-  couchDB ??= startCouchDB();
-  const { url } = await couchDB;
+/** @param {string} file A path relative to the repository root. */
+function readTestFile(file) {
+  return readFileSync(join(root, file), 'utf8');
+}
+
+/**
+ * Checks that a browser is available. Chromium is installed if it is missing.
+ *
+ * @param {import('./lib/browsers.mjs').BrowserId} browserId
+ * @returns {Promise<Record<string, string>>} Environment variables that select the browser.
+ * @throws {BrowserUnavailableError} If the browser is unavailable.
+ */
+async function setUpBrowser(browserId) {
+  const executablePath =
+    browserId === 'chromium' ? await findOrInstallChromium() : findBrowser(browserId);
+  if (!executablePath) throw new BrowserUnavailableError(missingBrowserMessage(browserId));
+  return { BROWSERS: browserId };
+}
+
+/**
+ * Starts the shared CouchDB server, unless it is already running.
+ *
+ * @returns {Promise<Record<string, string>>} Environment variables that point to the server.
+ * @throws {CouchDBUnavailableError} If CouchDB cannot be installed.
+ */
+async function setUpCouchDB() {
+  couchDBPromise ??= startCouchDB();
+  const { url } = await couchDBPromise;
   return { COUCH_URL: url };
 }

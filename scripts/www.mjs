@@ -1,12 +1,14 @@
-// npm run www [-- --port N --notes N]: sets up, builds the page into www/dist, and serves it with an embedded server behind
-// it, until Ctrl-C. What serves it (www/serve.mjs) takes these arguments.
+// Builds the package and the web demo, then serves the demo together with an embedded database
+// server until Ctrl-C. All arguments are passed on to www/serve.mjs.
+//
+// Usage: npm run www [-- --port N --notes N]
 import { build } from './lib/build.mjs';
-import { exitCode, script } from './lib/run.mjs';
+import { runInForeground, runScript } from './lib/run.mjs';
 
-await script(async () => {
+await runScript(async () => {
   await build();
-  // Not before: it imports esbuild, which a fresh clone has only now.
-  const { buildPage } = await import('./lib/page.mjs');
-  await buildPage();
-  return exitCode(process.execPath, ['www/serve.mjs', ...process.argv.slice(2)]);
+  // Imported dynamically because it needs esbuild, which `build` may have just installed.
+  const { buildWebDemo } = await import('./lib/web-demo.mjs');
+  await buildWebDemo();
+  return runInForeground(process.execPath, ['www/serve.mjs', ...process.argv.slice(2)]);
 });

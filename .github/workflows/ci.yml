@@ -1,3 +1,4 @@
+# Runs .ci/run for every pull request and every push to main.
 name: CI
 
 on:
@@ -12,7 +13,7 @@ jobs:
   run:
     runs-on: ubuntu-latest
     timeout-minutes: 90
-    # .ci/run installs the browsers as root, from Debian's packages.
+    # The job runs as root in a Debian container, so that .ci/run can install the browsers.
     container:
       image: node:20-bookworm
       options: --shm-size=1g
@@ -28,10 +29,11 @@ jobs:
           --health-retries 30
     env:
       COUCH_URL: http://admin:secret@couchdb:5984
-      HOME: /root # Firefox refuses to run in the home of somebody else
+      # Firefox does not start if the home directory belongs to another user.
+      HOME: /root
     steps:
       - uses: actions/checkout@v4
-      # tests/compat installs its programs from conda-forge.
+      # The tests in tests/compat use micromamba to install programs from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -1,55 +1,70 @@
-// Finds the installed browsers.
+// Locates the installed browsers for the tests and the benchmark.
 import { existsSync } from 'node:fs';
 import { machine } from 'node:os';
 import { delimiter, join } from 'node:path';
 
 /** @typedef {'chromium' | 'firefox' | 'webkit'} BrowserId */
 
+/** For each browser: the Debian packages that provide it, and the paths to try, in order. */
 const BROWSERS = {
   chromium: {
     debianPackages: 'chromium',
-    candidates: () => [
-      ...onPath(['chromium', 'chromium-browser', 'google-chrome', 'google-chrome-stable']),
+    listCandidates: () => [
+      ...findOnPath(['chromium', 'chromium-browser', 'google-chrome', 'google-chrome-stable']),
       '/Applications/Google Chrome.app/Contents/MacOS/Google Chrome',
     ],
   },
   firefox: {
     debianPackages: 'firefox-esr',
-    candidates: () => onPath(['firefox', 'firefox-esr']),
+    listCandidates: () => findOnPath(['firefox', 'firefox-esr']),
   },
   webkit: {
     debianPackages: 'webkit2gtk-driver xvfb',
-    candidates() {
-      const hasDriver = ['WebKitWebDriver', 'Xvfb'].every((name) => onPath([name]).length > 0);
-      return hasDriver
-        ? ['4.1', '6.0'].map(
-            (version) => `/usr/lib/${machine()}-linux-gnu/webkit2gtk-${version}/MiniBrowser`,
-          )
-        : [];
+    listCandidates() {
+      // The tests control WebKitGTK through WebDriver, on a virtual display.
+      const requiredCommands = ['WebKitWebDriver', 'Xvfb'];
+      if (requiredCommands.some((command) => findOnPath([command]).length === 0)) return [];
+      return ['4.1', '6.0'].map(
+        (version) => `/usr/lib/${machine()}-linux-gnu/webkit2gtk-${version}/MiniBrowser`,
+      );
     },
   },
 };
 
 /**
- * The variables `CHROMIUM`, `FIREFOX` and `WEBKIT` override the search.
- * @param {BrowserId} id
- * @returns {string | undefined} the path of the executable
+ * Finds a browser's executable. The environment variables `CHROMIUM`, `FIREFOX` and `WEBKIT`
+ * override the search.
+ *
+ * @param {BrowserId} browserId
+ * @returns {string | undefined} The path, or `undefined` if the browser is not installed.
  */
-export function findBrowser(id) {
+export function findBrowser(browserId) {
+  const configuredPath = process.env[browserId.toUpperCase()];
+  if (configuredPath) return configuredPath;
+  return BROWSERS[browserId].listCandidates().find((path) => existsSync(path));
+}
+
+/**
+ * Returns a message that explains how to install or configure a browser that was not found.
+ *
+ * @param {BrowserId} browserId
+ */
+export function missingBrowserMessage(browserId) {
   return (
-    process.env[id.toUpperCase()] || BROWSERS[id].candidates().find((path) => existsSync(path))
+    `${browserId} was not found. Set ${browserId.toUpperCase()} to its path or, on Debian, run: ` +
+    `sudo apt-get install ${BROWSERS[browserId].debianPackages}`
   );
 }
 
-/** @param {BrowserId} id */
-export function missingBrowserMessage(id) {
-  return `${id} was not found. Set ${id.toUpperCase()} to its path, or on Debian: sudo apt-get install ${BROWSERS[id].debianPackages}`;
-}
-
-/** @param {string[]} names */
-function onPath(names) {
-  const folders = (process.env.PATH ?? '').split(delimiter);
-  return names
-    .flatMap((name) => folders.map((folder) => join(folder, name)))
+/**
+ * Searches the directories in `PATH` for commands.
+ *
+ * @param {string[]} commands
+ * @returns {string[]} The paths of all matches, in the order of `commands`.
+ */
+function findOnPath(commands) {
+  const directories = (process.env.PATH ?? '').split(delimiter);
+  return commands
+    .flatMap((command) => directories.map((directory) => join(directory, command)))
     .filter((path) => existsSync(path));
 }

@@ -1,24 +1,29 @@
-// The build as one step, for the scripts that need its outcome. What is up to
-// date is not built again, so this costs little before every test.
+// Runs all steps of the build. The Rust crate is compiled only if its inputs have changed, so the
+// other scripts can afford to build every time they start.
 import { join } from 'node:path';
-import { linkPackage } from './doctor.mjs';
 import { buildEngine } from './engine.mjs';
-import { filesOf } from './files.mjs';
-import { refusePaths } from './paths.mjs';
+import { listFiles } from './files.mjs';
+import { linkPackageIntoDoctor } from './link-doctor.mjs';
+import { assertNoLocalPaths } from './local-paths.mjs';
 import { root } from './run.mjs';
-import { needBuildTools } from './setup.mjs';
+import { ensureBuildTools } from './setup.mjs';
 
 /**
- * @param {{ dev?: boolean }} options `dev` leaves out the optimiser of the wasm
- * @returns {Promise<string[]>} the files of the eager part
+ * Installs missing build tools, compiles the Rust crate into pkg/, and bundles the package into
+ * dist/.
+ *
+ * @param {object} [options]
+ * @param {boolean} [options.dev] Skip wasm-opt, which saves time but gives a larger module.
+ * @returns {Promise<string[]>} The absolute paths of the ES modules that load as soon as an app
+ *   imports the package.
  */
 export async function build({ dev = false } = {}) {
-  await needBuildTools();
+  await ensureBuildTools();
   await buildEngine({ dev });
-  // Not before: it imports esbuild, which a fresh clone has only now.
+  // Imported dynamically because it needs esbuild, which may have just been installed.
   const { bundle } = await import('./bundle.mjs');
   const { eager } = await bundle();
-  linkPackage();
-  refusePaths(filesOf([join(root, 'dist')]));
+  linkPackageIntoDoctor();
+  assertNoLocalPaths(listFiles([join(root, 'dist')]));
   return eager;
 }

@@ -3,7 +3,7 @@
 import { readFileSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { build } from 'esbuild';
-import { filesOf, put } from './files.mjs';
+import { listFiles, writeFileIfChanged } from './files.mjs';
 import { root } from './run.mjs';
 import { types } from './types.mjs';
 
@@ -47,7 +47,7 @@ const commonJs = {
  */
 export async function bundle() {
   const { modules, eager } = await asModules();
-  for (const { path, contents } of modules) put(path, contents);
+  for (const { path, contents } of modules) writeFileIfChanged(path, contents);
   const others = [
     ...(await asCommonJs(modules)),
     ...(await asSlim()),
@@ -56,9 +56,9 @@ export async function bundle() {
     ...types(),
     engineFile(),
   ];
-  for (const { path, contents } of others) put(path, contents);
+  for (const { path, contents } of others) writeFileIfChanged(path, contents);
   const built = new Set([...modules, ...others].map(({ path }) => path));
-  for (const path of filesOf([dist])) if (!built.has(path)) rmSync(path, { force: true });
+  for (const path of listFiles([dist])) if (!built.has(path)) rmSync(path, { force: true });
   return { eager };
 }
 

@@ -3,7 +3,7 @@
 import { readFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { build } from 'esbuild';
-import { filesOf } from './files.mjs';
+import { listFiles } from './files.mjs';
 import { root } from './run.mjs';
 
 /** @typedef {Map<string, string[]>} Imports what each module imports */
@@ -37,7 +37,7 @@ export function circlesOf(imports) {
 
 /** @returns {Promise<Imports>} */
 async function ofJavaScript() {
-  const entryPoints = filesOf([join(root, 'js')], '.js');
+  const entryPoints = listFiles([join(root, 'js')], '.js');
   const { metafile } = await build({
     absWorkingDir: root,
     entryPoints,
@@ -64,7 +64,7 @@ async function ofJavaScript() {
 function ofRust() {
   const src = join(root, 'src');
   const files = new Map(
-    filesOf([src], '.rs').map((file) => [
+    listFiles([src], '.rs').map((file) => [
       relative(src, file).replace(/\.rs$/, '').replaceAll('\\', '/'),
       file,
     ]),

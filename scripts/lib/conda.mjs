@@ -1,58 +1,63 @@
-// Installs programs from conda-forge into .tools, with the micromamba on PATH.
+// Installs programs from conda-forge into .tools/. Requires micromamba on the PATH.
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import { output, root, run, Told } from './run.mjs';
+import { captureOutput, CliError, root, runLogged } from './run.mjs';
 
 const TOOLS_DIR = join(root, '.tools');
 
-/** A program cannot be installed on this machine. The message gives the reason. */
-export class ToolUnavailableError extends Told {}
+/** Thrown if a program cannot be installed on this machine. The message gives the reason. */
+export class ToolUnavailableError extends CliError {}
 
 /**
- * Installs a package, unless an earlier call has done so.
+ * Installs a package into a separate conda environment, unless it is already installed.
  *
- * Each attempt gets its own directory, which is linked into place once it is complete. So neither
- * an interrupted nor a concurrent installation is ever used. (Conda environments cannot be moved.)
+ * Each attempt installs into a new directory, which is symlinked into place when it is complete, so
+ * callers never see a partial installation. A symlink is needed because conda environments cannot
+ * be moved.
+ *
  * @param {string} name
- * @param {string} version a full version, or a prefix such as `1.3`
- * @returns {Promise<string>} the environment's directory, with programs in `bin`
- * @throws {ToolUnavailableError}
+ * @param {string} version A full version, or a prefix such as `1.3`.
+ * @returns {Promise<string>} The environment's directory. Executables are in its `bin` directory.
+ * @throws {ToolUnavailableError} If micromamba is missing or the installation fails.
  */
 export async function installCondaPackage(name, version) {
-  const installed = join(TOOLS_DIR, `${name}-${version}`);
-  if (existsSync(installed)) return installed;
-  if (output('micromamba', ['--version']) === null) {
+  const installPath = join(TOOLS_DIR, `${name}-${version}`);
+  if (existsSync(installPath)) return installPath;
+  if (captureOutput('micromamba', ['--version']) === null) {
     throw new ToolUnavailableError(
-      `micromamba is needed to install ${name} ${version}, and is not on PATH (https://mamba.readthedocs.io)`,
+      `Installing ${name} ${version} requires micromamba on the PATH (https://mamba.readthedocs.io)`,
     );
   }
 
   mkdirSync(TOOLS_DIR, { recursive: true });
-  const attempt = mkdtempSync(`${installed}-`);
-  const prefix = join(attempt, 'env');
+  const attemptDir = mkdtempSync(`${installPath}-`);
+  const environmentDir = join(attemptDir, 'env');
   console.log(`Installing ${name} ${version} from conda-forge into .tools`);
   try {
-    await run('micromamba', [
+    await runLogged('micromamba', [
       'create',
       '--yes',
       '--root-prefix',
       join(TOOLS_DIR, 'cache'),
       '--prefix',
-      prefix,
+      environmentDir,
       '--override-channels',
       '--channel',
       'conda-forge',
       `${name}=${version}`,
     ]);
   } catch (error) {
-    rmSync(attempt, { recursive: true, force: true });
+    rmSync(attemptDir, { recursive: true, force: true });
+    const platform = `${process.platform}-${process.arch}`;
+    const { message } = /** @type {Error} */ (error);
     throw new ToolUnavailableError(
-      `micromamba could not install ${name} ${version} on ${process.platform}-${process.arch}: ${/** @type {Error} */ (error).message}`,
+      `micromamba could not install ${name} ${version} on ${platform}: ${message}`,
     );
   }
 
-  const link = join(attempt, 'link');
-  symlinkSync(prefix, link);
-  renameSync(link, installed);
-  return installed;
+  // Unlike creating the link directly, renaming it succeeds even if a concurrent call came first.
+  const tempLinkPath = join(attemptDir, 'link');
+  symlinkSync(environmentDir, tempLinkPath);
+  renameSync(tempLinkPath, installPath);
+  return installPath;
 }

@@ -1,23 +1,29 @@
-// Provides a real CouchDB for tests and benchmarks.
+// Provides a real CouchDB server for the tests and the benchmark.
 import { randomBytes } from 'node:crypto';
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { installCondaPackage, ToolUnavailableError } from './conda.mjs';
-import { Told } from './run.mjs';
+import { CliError } from './run.mjs';
 import { startServerProcess } from './server-process.mjs';
 
-/** The newest version on conda-forge. */
+/** The newest CouchDB version that conda-forge provides. */
 const DEFAULT_VERSION = '3.3.1';
-const CHECK_TIMEOUT_MS = 30_000;
+
+/** Maximum time to wait for a response from the server at `COUCH_URL`, in milliseconds. */
+const SESSION_REQUEST_TIMEOUT_MS = 30_000;
+
+/** Matches an HTTP or HTTPS URL that has valid percent-encoding and no path, query or fragment. */
+const SERVER_URL_PATTERN = /^https?:\/\/([^/?#%]|%[\da-f]{2})+\/?$/i;
+
 const EXAMPLE_URL = 'http://admin:secret@127.0.0.1:5984';
 
-/** CouchDB cannot be installed on this machine. The message explains how to run it in a container. */
+/** Thrown if CouchDB cannot be installed. The message explains how to run it in a container. */
 export class CouchDBUnavailableError extends ToolUnavailableError {
   /** @param {ToolUnavailableError} cause */
   constructor(cause) {
     super(
-      `No CouchDB: ${cause.message}.
+      `CouchDB is not available: ${cause.message}.
 Start the official container, and set COUCH_URL=${EXAMPLE_URL}
   docker run --rm -d -p 127.0.0.1:5984:5984 -e COUCHDB_USER=admin -e COUCHDB_PASSWORD=secret couchdb:3.5`,
       { cause },
@@ -27,30 +33,36 @@ Start the official container, and set COUCH_URL=${EXAMPLE_URL}
 
 /**
  * @typedef {object} CouchDB
- * @property {string} url with an admin's credentials, without a trailing slash
- * @property {() => Promise<void>} stop ends the server and deletes its data; does nothing for `COUCH_URL`
+ * @property {string} url The server's URL, with admin credentials and without a trailing slash.
+ * @property {() => Promise<void>} stop Stops the server and deletes its data. Has no effect on the
+ *   server at `COUCH_URL`.
  */
 
 /**
- * Returns the server at `COUCH_URL`, if that is set and no version is requested. Otherwise starts an
- * empty one on a free loopback port. It ends with this process at the latest.
- * @param {{ version?: string }} [options]
+ * Starts an empty CouchDB on a free loopback port, installing it first if necessary. The server
+ * stops automatically when this process exits.
+ *
+ * If the `COUCH_URL` environment variable is set and no version is requested, returns the server at
+ * that URL instead.
+ *
+ * @param {object} [options]
+ * @param {string} [options.version] The CouchDB version to install from conda-forge.
  * @returns {Promise<CouchDB>}
- * @throws {CouchDBUnavailableError} if CouchDB cannot be installed
- * @throws {Told} if `COUCH_URL` is unusable, or the installed server does not start
+ * @throws {CouchDBUnavailableError} If CouchDB cannot be installed.
+ * @throws {CliError} If `COUCH_URL` is unusable, or if the installed server does not start.
  */
 export async function startCouchDB({ version } = {}) {
   if (process.env.COUCH_URL && version === undefined) {
-    return { url: await checkCouchUrl(process.env.COUCH_URL), stop: async () => {} };
+    return { url: await validateCouchUrl(process.env.COUCH_URL), stop: async () => {} };
   }
-  const prefix = await installCondaPackage('couchdb', version ?? DEFAULT_VERSION).catch((error) => {
-    throw error instanceof ToolUnavailableError ? new CouchDBUnavailableError(error) : error;
-  });
-  return startRelease(join(prefix, 'lib', 'couchdb'));
+  const environmentDir = await installCouchDB(version ?? DEFAULT_VERSION);
+  return startLocalServer(join(environmentDir, 'lib', 'couchdb'));
 }
 
 /**
- * The `Authorization` header for the credentials in a URL, which `fetch` does not accept there.
+ * Returns the `Authorization` header value for the credentials in a URL. This is needed because
+ * `fetch` rejects URLs that contain credentials.
+ *
  * @param {URL} url
  */
 export function basicAuthorization({ username, password }) {
@@ -59,68 +71,88 @@ export function basicAuthorization({ username, password }) {
 }
 
 /**
- * Errors quote no part of the URL: if it is malformed, any part may be the password.
- * @param {string} text
- * @returns {Promise<string>} the normalized URL
+ * Checks that a URL points to a CouchDB server and has admin credentials. The error messages never
+ * quote the URL, because any part of a malformed URL could be the password.
+ *
+ * @param {string} couchUrl The value of `COUCH_URL`.
+ * @returns {Promise<string>} The normalized URL, without a trailing slash.
  */
-async function checkCouchUrl(text) {
-  const isServerUrl = URL.canParse(text) && /^https?:\/\/([^/?#%]|%[\da-f]{2})+\/?$/i.test(text);
-  if (!isServerUrl) {
-    throw new Told(
+async function validateCouchUrl(couchUrl) {
+  if (!URL.canParse(couchUrl) || !SERVER_URL_PATTERN.test(couchUrl)) {
+    throw new CliError(
       `COUCH_URL must look like ${EXAMPLE_URL}, without a path. Percent-encode special characters in the password.`,
     );
   }
-  const url = new URL(text);
+
+  const url = new URL(couchUrl);
   const response = await fetch(`${url.origin}/_session`, {
     headers: url.username ? { authorization: basicAuthorization(url) } : {},
-    signal: AbortSignal.timeout(CHECK_TIMEOUT_MS),
+    signal: AbortSignal.timeout(SESSION_REQUEST_TIMEOUT_MS),
   }).catch((error) => {
-    throw new Told(
-      `The server at COUCH_URL cannot be reached (${error.cause?.code ?? error.name}).`,
-    );
+    const reason = error.cause?.code ?? error.name;
+    throw new CliError(`The server at COUCH_URL cannot be reached (${reason}).`);
   });
-  /** @type {any} */
-  const session = await response.json().catch(() => null);
-  if (response.status === 401 || response.status === 403) {
-    throw new Told(`The server at COUCH_URL rejected the credentials (${response.status}).`);
+  const { status } = response;
+  const session = /** @type {{ userCtx?: { roles: string[] } } | null} */ (
+    await response.json().catch(() => null)
+  );
+
+  if (status === 401 || status === 403) {
+    throw new CliError(`The server at COUCH_URL rejected the credentials (${status}).`);
   }
-  if (!session?.userCtx)
-    throw new Told(`The server at COUCH_URL does not respond like CouchDB (${response.status}).`);
-  if (!session.userCtx.roles.includes('_admin'))
-    throw new Told(`COUCH_URL needs the credentials of a server admin, as in ${EXAMPLE_URL}`);
+  if (!session?.userCtx) {
+    throw new CliError(`The server at COUCH_URL does not respond like CouchDB (${status}).`);
+  }
+  if (!session.userCtx.roles.includes('_admin')) {
+    throw new CliError(`COUCH_URL needs the credentials of a server admin, as in ${EXAMPLE_URL}`);
+  }
   return url.href.replace(/\/$/, '');
 }
 
 /**
- * @param {string} release the directory with CouchDB's `bin` and `etc`
+ * @param {string} version
+ * @returns {Promise<string>} The directory of the conda environment.
+ */
+async function installCouchDB(version) {
+  try {
+    return await installCondaPackage('couchdb', version);
+  } catch (error) {
+    throw error instanceof ToolUnavailableError ? new CouchDBUnavailableError(error) : error;
+  }
+}
+
+/**
+ * Starts an installed CouchDB, with its configuration and data in a temporary directory.
+ *
+ * @param {string} installDir The directory that contains CouchDB's `bin` and `etc`.
  * @returns {Promise<CouchDB>}
  */
-async function startRelease(release) {
+async function startLocalServer(installDir) {
   const tempDir = mkdtempSync(join(tmpdir(), 'fast-sync-couchdb-'));
-  // Random, because CORS lets any web page send requests to this server.
+  // The password is random because the CORS settings let any web page send requests to the server.
   const password = randomBytes(16).toString('hex');
   const configFile = join(tempDir, 'local.ini');
-  writeFileSync(configFile, configuration(tempDir, password));
+  writeFileSync(configFile, generateConfig(tempDir, password));
 
-  // Without a node name, Erlang starts no epmd daemon and opens no port of its own.
-  const vmArgs = readFileSync(join(release, 'etc', 'vm.args'), 'utf8').replace(/^-name .*/m, '');
+  // Remove the node name, so that Erlang neither starts epmd nor opens a distribution port.
+  const defaultVmArgs = readFileSync(join(installDir, 'etc', 'vm.args'), 'utf8');
   const vmArgsFile = join(tempDir, 'vm.args');
-  writeFileSync(vmArgsFile, vmArgs);
+  writeFileSync(vmArgsFile, defaultVmArgs.replace(/^-name .*/m, ''));
 
   const { readyMatch, stop } = await startServerProcess({
-    command: join(release, 'bin', 'couchdb'),
+    command: join(installDir, 'bin', 'couchdb'),
     args: [
       '-couch_ini',
-      join(release, 'etc', 'default.ini'),
+      join(installDir, 'etc', 'default.ini'),
       configFile,
-      // Idle schedulers must not busy-wait: the client runs on the same cores.
+      // Turn off busy-waiting in Erlang's schedulers, because the client runs on the same cores.
       '+sbwt',
       'none',
       '+sbwtdcpu',
       'none',
       '+sbwtdio',
       'none',
-      // Runs once all applications have started.
+      // Print the assigned port. Erlang evaluates this after all applications have started.
       '-eval',
       'io:format("Listening on port ~b.~n", [mochiweb_socket_server:get(chttpd, port)])',
     ],
@@ -128,14 +160,17 @@ async function startRelease(release) {
     tempDir,
     readyPattern: /Listening on port (\d+)\./,
   });
-  return { url: `http://admin:${password}@127.0.0.1:${readyMatch[1]}`, stop };
+  const port = readyMatch[1];
+  return { url: `http://admin:${password}@127.0.0.1:${port}`, stop };
 }
 
 /**
+ * Returns the contents of `local.ini` for a single-node server with CORS enabled.
+ *
  * @param {string} dataDir
- * @param {string} password
+ * @param {string} password The password of the `admin` user.
  */
-function configuration(dataDir, password) {
+function generateConfig(dataDir, password) {
   return `[couchdb]
 single_node = true
 ; The snappy library in conda-forge's build corrupts documents that repeat a short pattern.

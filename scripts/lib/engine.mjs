@@ -2,9 +2,9 @@
 // It does not know who imports them (js/) or how they are bundled (bundle.mjs).
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { digest, filesOf, put } from './files.mjs';
-import { withoutPaths } from './paths.mjs';
-import { output, root, run, say, Told } from './run.mjs';
+import { hashFiles, listFiles, writeFileIfChanged } from './files.mjs';
+import { createPathRemapEnv } from './local-paths.mjs';
+import { captureOutput, root, runLogged, printBold, CliError } from './run.mjs';
 
 const pkg = join(root, 'pkg');
 const wasm = join(root, 'target', 'wasm32-unknown-unknown', 'release', 'pouchdb_fast_sync.wasm');
@@ -43,30 +43,33 @@ export async function buildEngine({ dev = false }) {
   const stamp = stampOf(dev);
   if (existsSync(stampFile) && readFileSync(stampFile, 'utf8') === stamp) return;
   const isFirst = !existsSync(join(root, 'target', 'bindgen'));
-  say(
+  printBold(
     `Compiling the engine from Rust to WebAssembly${isFirst ? ' (this takes a minute or two the first time)' : ''}`,
   );
   // Two cargos that create it at the same time fail.
   mkdirSync(join(root, 'target'), { recursive: true });
   await Promise.all([
-    run(
+    runLogged(
       'cargo',
       ['build', '-q', '--release', '--lib', '--target', 'wasm32-unknown-unknown'],
-      withoutPaths(),
+      createPathRemapEnv(),
     ),
-    run('cargo', ['build', ...bindgen]),
+    runLogged('cargo', ['build', ...bindgen]),
   ]);
   const draft = mkdtempSync(join(root, 'target', 'pkg-'));
   try {
-    await run('cargo', ['run', ...bindgen, '--', wasm, draft]);
+    await runLogged('cargo', ['run', ...bindgen, '--', wasm, draft]);
     const bytes = join(draft, 'engine_bg.wasm');
     const glue = trapsTold(withoutEval(readFileSync(join(draft, 'engine.js'), 'utf8')));
-    put(join(pkg, 'engine.js'), dev ? glue : optimised(bytes, glue));
-    put(join(pkg, 'engine.wasm'), readFileSync(bytes));
-    put(join(pkg, 'engine.d.ts'), readFileSync(join(draft, 'engine.d.ts')));
-    put(join(pkg, 'engine-bytes.js'), bytesModule(readFileSync(bytes)));
-    put(join(pkg, 'engine-bytes.d.ts'), 'export function bytes(): Uint8Array<ArrayBuffer>;\n');
-    put(stampFile, stamp);
+    writeFileIfChanged(join(pkg, 'engine.js'), dev ? glue : optimised(bytes, glue));
+    writeFileIfChanged(join(pkg, 'engine.wasm'), readFileSync(bytes));
+    writeFileIfChanged(join(pkg, 'engine.d.ts'), readFileSync(join(draft, 'engine.d.ts')));
+    writeFileIfChanged(join(pkg, 'engine-bytes.js'), bytesModule(readFileSync(bytes)));
+    writeFileIfChanged(
+      join(pkg, 'engine-bytes.d.ts'),
+      'export function bytes(): Uint8Array<ArrayBuffer>;\n',
+    );
+    writeFileIfChanged(stampFile, stamp);
   } finally {
     rmSync(draft, { recursive: true });
   }
@@ -81,13 +84,13 @@ function stampOf(dev) {
     'rust-toolchain.toml',
     'scripts/bindgen',
     'scripts/lib/engine.mjs',
-    'scripts/lib/paths.mjs',
+    'scripts/lib/local-paths.mjs',
   ];
   const { version } = JSON.parse(
     readFileSync(join(root, 'node_modules', 'binaryen', 'package.json'), 'utf8'),
   );
-  const tools = [output('rustc', ['--version']) ?? '', version, dev ? 'dev' : 'release'];
-  return digest(filesOf(inputs.map((path) => join(root, path))), tools);
+  const tools = [captureOutput('rustc', ['--version']) ?? '', version, dev ? 'dev' : 'release'];
+  return hashFiles(listFiles(inputs.map((path) => join(root, path))), tools);
 }
 
 /**
@@ -98,8 +101,15 @@ function stampOf(dev) {
 function optimised(file, glue) {
   const wasmOpt = join(root, 'node_modules', 'binaryen', 'bin', 'wasm-opt');
   // The features that rustc used are read from the file's own section.
-  const printed = output(process.execPath, [wasmOpt, ...optimise, shorten, file, '-o', file]);
-  if (printed === null) throw new Told('failed: wasm-opt');
+  const printed = captureOutput(process.execPath, [
+    wasmOpt,
+    ...optimise,
+    shorten,
+    file,
+    '-o',
+    file,
+  ]);
+  if (printed === null) throw new CliError('failed: wasm-opt');
   /** @type {{ imports: [string, string, string][], exports: [string, string][] }} */
   const renamed = JSON.parse(printed);
   const imports = new Map(renamed.imports.map(([, name, short]) => [name, short]));
@@ -114,7 +124,7 @@ function optimised(file, glue) {
     .replace(/^( +)"\.\/engine_bg\.js"(?=: )/gm, '$1"a"')
     .replace(/\bwasm\.(\w+)/g, (whole, name) => `wasm.${exports.get(name) ?? name}`);
   if (found !== imports.size)
-    throw new Told("wasm-bindgen's glue has a form that engine.mjs does not know");
+    throw new CliError("wasm-bindgen's glue has a form that engine.mjs does not know");
   return shortened;
 }
 
@@ -126,7 +136,7 @@ function optimised(file, glue) {
 function trapsTold(glue) {
   const [before, after, ...more] = glue.split('wasm = instance.exports;');
   if (after === undefined || more.length > 0)
-    throw new Told("wasm-bindgen's glue has a form that engine.mjs does not know");
+    throw new CliError("wasm-bindgen's glue has a form that engine.mjs does not know");
   return `import { guarded } from '../js/engine/trap.js';\n${before}wasm = guarded(instance.exports);${after}`;
 }
 

@@ -1,111 +1,139 @@
-// How the scripts start other programs and speak to the person who ran them.
-// Only Node's own modules: this runs before anything is installed.
+// Helpers for all scripts: the repository root, child processes, and console output.
+//
+// This module is loaded before the npm packages are installed, so it may import only Node's
+// built-in modules.
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { appendFileSync, mkdirSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
+/** The absolute path of the repository root. The helpers below run their commands there. */
 export const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
 
-const SETUP_LOG = join(root, 'target', 'setup.log');
+const SETUP_LOG_FILE = join(root, 'target', 'setup.log');
+
+/** Maximum number of output lines that an error message quotes from a failed command. */
 const MAX_FAILURE_LINES = 40;
 
-/** A failure whose message is all that a person needs: printed without a stack. */
-export class Told extends Error {}
+/** An expected failure. {@link runScript} prints its message without a stack trace. */
+export class CliError extends Error {}
 
 /**
- * A line that stands out.
+ * Prints text to stdout, in bold if stdout is a terminal.
+ *
  * @param {string} text
  */
-export function say(text) {
+export function printBold(text) {
   console.log(process.stdout.isTTY ? `\u001b[1m${text}\u001b[0m` : text);
 }
 
 /**
- * What a program prints on stdout, or null when it is missing or fails.
+ * Runs a command synchronously and captures its stdout.
+ *
  * @param {string} command
  * @param {string[]} args
+ * @returns {string | null} The trimmed output, or `null` if the command is not found or fails.
  */
-export function output(command, args) {
-  const run = spawnSync(command, args, {
+export function captureOutput(command, args) {
+  const { status, stdout } = spawnSync(command, args, {
     cwd: root,
     encoding: 'utf8',
     stdio: ['ignore', 'pipe', 'ignore'],
   });
-  return run.status === 0 ? run.stdout.trim() : null;
+  return status === 0 ? stdout.trim() : null;
 }
 
 /**
- * Runs a program with its output shown; resolves to its exit code.
+ * Runs a command with the stdin, stdout and stderr of this process.
+ *
  * @param {string} command
  * @param {string[]} args
- * @param {Record<string, string>} [env] added to the environment
- * @returns {Promise<number>}
+ * @param {Record<string, string>} [env] Additional environment variables.
+ * @returns {Promise<number>} The exit code, or 1 if a signal terminated the command. Rejects only
+ *   if the command cannot be started.
  */
-export function exitCode(command, args, env = {}) {
-  return new Promise((resolve, reject) => {
-    const child = spawn(command, args, {
-      cwd: root,
-      stdio: 'inherit',
-      env: { ...process.env, ...env },
-    });
-    child.on('error', reject);
-    // A program ended by a signal has no code; it failed all the same.
-    child.on('close', (code) => resolve(code ?? 1));
+export async function runInForeground(command, args, env) {
+  const child = spawn(command, args, {
+    cwd: root,
+    stdio: 'inherit',
+    env: { ...process.env, ...env },
   });
+  const [exitCode] = await once(child, 'close');
+  return exitCode ?? 1;
 }
 
 /**
- * Runs an installer or compiler, and appends its output to target/setup.log.
+ * Runs a command, such as an installer or a compiler, and appends its output to target/setup.log
+ * instead of printing it.
+ *
  * @param {string} command
  * @param {string[]} args
- * @param {Record<string, string>} [env]
- * @throws {Told} with the end of the output, if the program fails
+ * @param {Record<string, string>} [env] Additional environment variables.
+ * @throws {CliError} If the command fails. The message includes the last lines of its output.
  */
-export async function run(command, args, env) {
+export async function runLogged(command, args, env) {
   const commandLine = [command, ...args].join(' ');
-  mkdirSync(dirname(SETUP_LOG), { recursive: true });
-  appendFileSync(SETUP_LOG, `== ${commandLine}\n`);
+  mkdirSync(dirname(SETUP_LOG_FILE), { recursive: true });
+  appendFileSync(SETUP_LOG_FILE, `== ${commandLine}\n`);
+
   const child = spawn(command, args, {
     cwd: root,
     stdio: ['ignore', 'pipe', 'pipe'],
     env: { ...process.env, ...env },
   });
-  let text = '';
+  let output = '';
   for (const stream of [child.stdout, child.stderr]) {
     stream.setEncoding('utf8').on('data', (chunk) => {
-      text += chunk;
-      appendFileSync(SETUP_LOG, chunk);
+      output += chunk;
+      appendFileSync(SETUP_LOG_FILE, chunk);
     });
   }
-  const [code, signal] = await once(child, 'close');
-  if (code === 0) return;
-  const log = relative(process.cwd(), SETUP_LOG);
-  throw new Told(
-    `\`${commandLine}\` exited with ${code ?? signal}. Its full output is in ${log}\n${tail(text, MAX_FAILURE_LINES)}`,
+
+  const [exitCode, exitSignal] = await once(child, 'close');
+  if (exitCode === 0) return;
+  const logPath = relative(process.cwd(), SETUP_LOG_FILE);
+  throw new CliError(
+    `\`${commandLine}\` exited with ${exitCode ?? exitSignal}. Its full output is in ${logPath}\n` +
+      lastLines(output, MAX_FAILURE_LINES),
   );
 }
 
 /**
+ * Returns the last `lineCount` lines of a text, ignoring trailing whitespace.
+ *
  * @param {string} text
  * @param {number} lineCount
  */
-export function tail(text, lineCount) {
+export function lastLines(text, lineCount) {
   return text.trimEnd().split('\n').slice(-lineCount).join('\n');
 }
 
 /**
- * The frame of every script: failures that were explained end without a stack.
- * @param {() => Promise<number | void>} main resolves to the exit code
+ * Runs a script's main function and sets the exit code of the process. If `main` throws, the error
+ * is printed and the exit code is 1.
+ *
+ * @param {() => Promise<number | void>} main Resolves to the exit code, or to `undefined` for 0.
  */
-export async function script(main) {
+export async function runScript(main) {
   try {
-    process.exitCode = Number((await main()) ?? 0);
+    const exitCode = await main();
+    process.exitCode = exitCode ?? 0;
   } catch (error) {
-    // An unknown argument is explained by its message.
-    const isTold = error instanceof Told || /^ERR_PARSE_ARGS/.test(/** @type {any} */ (error).code);
-    console.error(isTold ? `\n${/** @type {Error} */ (error).message}` : error);
+    console.error(isExpectedError(error) ? `\n${error.message}` : error);
     process.exitCode = 1;
   }
+}
+
+/**
+ * Checks for errors that need no stack trace: a `CliError`, or a usage error from `parseArgs`.
+ *
+ * @param {unknown} error
+ * @returns {error is Error}
+ */
+function isExpectedError(error) {
+  if (error instanceof CliError) return true;
+  return (
+    error instanceof Error && 'code' in error && String(error.code).startsWith('ERR_PARSE_ARGS')
+  );
 }

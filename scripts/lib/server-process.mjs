@@ -1,62 +1,71 @@
-// Runs a server that cannot outlive this process.
+// Runs a server as a child process that is always stopped and cleaned up when this process exits.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { Told } from './run.mjs';
+import { CliError } from './run.mjs';
 
+/** Maximum time to wait for the server to become ready, in milliseconds. */
 const START_TIMEOUT_MS = 120_000;
+
+/** Number of characters of earlier output to keep for `readyPattern` and for error messages. */
 const MAX_OUTPUT_LENGTH = 8_000;
 
-// Kills the server when stdin closes, and then deletes its directory. The kernel closes the pipe
-// however this process ends, so this also covers crashes and SIGKILL, which signal handlers do not.
-const SUPERVISOR = `
-  directory=$1
+/**
+ * A shell script that takes a temporary directory and a command. It runs the command, kills it when
+ * stdin closes, and then deletes the directory. The kernel closes stdin whenever the parent process
+ * exits, so unlike a signal handler, this also works after a crash or SIGKILL.
+ */
+const SUPERVISOR_SCRIPT = `
+  temp_dir=$1
   shift
   exec 3<&0 2>/dev/null
   "$@" 2>&1 &
-  server=$!
-  { read -r _ <&3; kill -KILL $server; } &
-  watcher=$!
-  wait $server
-  kill $watcher
-  rm -rf "$directory"
+  server_pid=$!
+  { read -r _ <&3; kill -KILL $server_pid; } &
+  watcher_pid=$!
+  wait $server_pid
+  kill $watcher_pid
+  rm -rf "$temp_dir"
 `;
 
 /**
- * Starts a server and waits until its output matches `readyPattern`.
+ * Starts a server and waits until it is ready.
+ *
  * @param {object} options
- * @param {string} options.command must stay in the foreground
+ * @param {string} options.command The server's executable. It must not daemonize.
  * @param {string[]} options.args
- * @param {Record<string, string>} [options.env] added to the environment
- * @param {string} options.tempDir deleted when the server has ended
- * @param {RegExp} options.readyPattern
- * @returns {Promise<{ readyMatch: RegExpExecArray, stop(): Promise<void> }>}
- * @throws {Told} with the server's output, if it exits or times out first
+ * @param {Record<string, string>} [options.env] Additional environment variables.
+ * @param {string} options.tempDir A directory to delete after the server exits.
+ * @param {RegExp} options.readyPattern Matches the output that the server prints when it is ready.
+ * @returns {Promise<{ readyMatch: RegExpExecArray, stop(): Promise<void> }>} The match of
+ *   `readyPattern`, and a function that kills the server and waits for the cleanup.
+ * @throws {CliError} If the server exits or times out before it is ready. The message includes the
+ *   server's output.
  */
 export async function startServerProcess({ command, args, env, tempDir, readyPattern }) {
-  // Detached, so that Ctrl-C does not end the supervisor before it has cleaned up.
-  const child = spawn('sh', ['-c', SUPERVISOR, 'sh', tempDir, command, ...args], {
+  // The supervisor is detached so that Ctrl-C does not kill it before it has cleaned up.
+  const supervisor = spawn('sh', ['-c', SUPERVISOR_SCRIPT, 'sh', tempDir, command, ...args], {
     detached: true,
     stdio: ['pipe', 'pipe', 'ignore'],
     env: { ...process.env, ...env },
   });
-  const closed = once(child, 'close');
+  const closed = once(supervisor, 'close');
   const stop = async () => {
-    child.stdin.destroy();
+    supervisor.stdin.destroy();
     await closed;
   };
 
   let output = '';
   /** @type {Promise<RegExpExecArray>} */
   const ready = new Promise((resolve) => {
-    child.stdout.setEncoding('utf8').on('data', (chunk) => {
+    supervisor.stdout.setEncoding('utf8').on('data', (chunk) => {
       output = output.slice(-MAX_OUTPUT_LENGTH) + chunk;
       const match = readyPattern.exec(output);
       if (match) resolve(match);
     });
   });
-  const timeout = setTimeout(stop, START_TIMEOUT_MS).unref();
+  const startTimer = setTimeout(stop, START_TIMEOUT_MS).unref();
   const readyMatch = await Promise.race([ready, closed.then(() => null)]);
-  clearTimeout(timeout);
-  if (!readyMatch) throw new Told(`${command} did not start:\n${output}`);
+  clearTimeout(startTimer);
+  if (!readyMatch) throw new CliError(`${command} did not start:\n${output}`);
   return { readyMatch, stop };
 }

@@ -1,153 +1,199 @@
-// Brings a fresh clone to where it can build: tells what it installs and why,
-// or what is missing and how to get it. It installs nothing that is there, and
-// does not know what is built with the tools. Only Node's own modules are used.
+// Checks for the tools that the build and the tests need. A missing tool is installed if possible.
+// Otherwise, the error message explains how to install it.
+//
+// This module installs the npm packages, so it must not import any.
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { findBrowser } from './browsers.mjs';
-import { output, root, run, say, Told } from './run.mjs';
+import { captureOutput, CliError, printBold, root, runLogged } from './run.mjs';
 
-const wasmTarget = 'wasm32-unknown-unknown';
+const MIN_NODE_VERSION = '20.11';
+const WASM_TARGET = 'wasm32-unknown-unknown';
+const RUST_LINTERS = [
+  { command: 'cargo-fmt', component: 'rustfmt' },
+  { command: 'cargo-clippy', component: 'clippy' },
+];
 
-export function needNode() {
-  if (olderThan(process.versions.node, '20.11')) {
-    throw new Told(
-      `Node 20.11 or later is needed; this is ${process.versions.node}. See https://nodejs.org`,
+/**
+ * Checks the Node version, and installs Rust and the npm packages if they are missing.
+ *
+ * @throws {CliError} If a tool is too old or cannot be installed.
+ */
+export async function ensureBuildTools() {
+  checkNodeVersion();
+  await ensureRust();
+  await ensureNpmPackages();
+}
+
+/**
+ * Checks that the scripts support the running version of Node.
+ *
+ * @throws {CliError} If Node is too old.
+ */
+export function checkNodeVersion() {
+  const version = process.versions.node;
+  if (isOlderVersion(version, MIN_NODE_VERSION)) {
+    throw new CliError(
+      `Node ${MIN_NODE_VERSION} or later is required (found ${version}). See https://nodejs.org`,
     );
   }
 }
 
-/** The npm packages that package-lock.json names, at its versions. */
-export async function needPackages() {
-  if (packagesAreCurrent()) return;
-  say('Installing npm packages into node_modules (needed to build, test and run the demo)');
-  // Install scripts would fetch or compile things that nothing here needs.
-  await run('npm', ['ci', '--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error']);
+/** Runs `npm ci`, unless node_modules already matches package-lock.json. */
+async function ensureNpmPackages() {
+  if (areNpmPackagesUpToDate()) return;
+  printBold('Installing npm packages into node_modules');
+  // The packages' install scripts would download or compile binaries that are not needed.
+  await runLogged('npm', ['ci', '--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error']);
 }
 
 /**
- * Compared by content, because a checkout gives every file a new time.
+ * Compares the installed package versions with package-lock.json. Modification times would be
+ * unreliable, because a Git checkout resets them.
  */
-function packagesAreCurrent() {
-  const installedFile = join(root, 'node_modules', '.package-lock.json');
-  if (!existsSync(installedFile)) return false;
-  const wanted = packagesOf(join(root, 'package-lock.json'));
-  const installed = packagesOf(installedFile);
-  // Optional ones are for other platforms.
-  return Object.entries(wanted).every(
-    ([path, entry]) => path === '' || entry.optional || installed[path]?.version === entry.version,
-  );
+function areNpmPackagesUpToDate() {
+  const installedLockfile = join(root, 'node_modules', '.package-lock.json');
+  if (!existsSync(installedLockfile)) return false;
+  const expectedPackages = readLockfilePackages(join(root, 'package-lock.json'));
+  const installedPackages = readLockfilePackages(installedLockfile);
+  // The empty path is this package itself. Optional packages may be meant for other platforms.
+  return Object.entries(expectedPackages)
+    .filter(([path, { optional }]) => path !== '' && !optional)
+    .every(([path, { version }]) => installedPackages[path]?.version === version);
 }
 
 /**
- * @param {string} file
- * @returns {Record<string, { version?: string, optional?: boolean }>}
+ * @param {string} lockfile
+ * @returns {Record<string, { version?: string, optional?: boolean }>} Packages by install path.
  */
-function packagesOf(file) {
-  return JSON.parse(readFileSync(file, 'utf8')).packages;
+function readLockfilePackages(lockfile) {
+  return JSON.parse(readFileSync(lockfile, 'utf8')).packages;
 }
 
-/** cargo, a linker and the wasm target. */
-export async function needRust() {
-  if (output('cargo', ['--version']) === null) {
-    if (output('rustup', ['--version']) === null) {
-      throw new Told(
-        "Rust is missing. Install rustup from https://rustup.rs (or your system's packages), then run this again.",
-      );
-    }
-    // Whoever switched off rustup's own installing of toolchains wants to be asked.
-    if (process.env.RUSTUP_AUTO_INSTALL === '0') {
-      throw new Told('rustup has no stable toolchain. Run `rustup toolchain install stable`.');
-    }
-    say('Installing Rust with rustup (the engine is written in Rust)');
-    await run('rustup', ['toolchain', 'install', 'stable', '--profile', 'minimal']);
+/**
+ * Installs the Rust toolchain, a C linker and the WebAssembly target if they are missing.
+ *
+ * @throws {CliError} If Rust is too old, or if something cannot be installed.
+ */
+export async function ensureRust() {
+  if (!isInstalled('cargo')) await installRustToolchain();
+  checkRustVersion();
+  if (!isInstalled('cc')) {
+    await installDebianPackages('a C linker (cc) for Cargo build scripts', ['gcc', 'libc6-dev']);
   }
-  const minimum = /^rust-version = "(.+)"/m.exec(read('Cargo.toml'))?.[1] ?? '0';
-  const version = /\d+\.\d+\.\d+/.exec(output('rustc', ['--version']) ?? '')?.[0] ?? '0';
-  if (olderThan(version, minimum)) {
-    throw new Told(
-      `Rust ${minimum} or later is needed; this is ${version}. Run \`rustup update stable\`.`,
+  await ensureWasmTarget();
+}
+
+async function installRustToolchain() {
+  if (!isInstalled('rustup')) {
+    throw new CliError(
+      'Rust is not installed. Install rustup from https://rustup.rs or with your package manager, then try again.',
     );
   }
-  if (output('cc', ['--version']) === null) {
-    await needDebian('a C linker (cc), which cargo needs for build scripts', ['gcc', 'libc6-dev']);
+  // Respect the user's choice to turn off automatic toolchain installation in rustup.
+  if (process.env.RUSTUP_AUTO_INSTALL === '0') {
+    throw new CliError(
+      'The stable Rust toolchain is not installed. Run `rustup toolchain install stable`.',
+    );
   }
-  const libdir = output('rustc', ['--print', 'target-libdir', '--target', wasmTarget]);
-  if (!libdir || !existsSync(libdir)) {
-    if (output('rustup', ['--version']) === null) {
-      throw new Told(
-        `Rust's standard library for ${wasmTarget} is missing, and so is rustup, which would add it. Install it from your system's packages or install rustup from https://rustup.rs.`,
-      );
-    }
-    say(`Adding Rust's ${wasmTarget} target (the engine runs as WebAssembly)`);
-    await run('rustup', ['target', 'add', wasmTarget]);
+  printBold('Installing the stable Rust toolchain with rustup');
+  await runLogged('rustup', ['toolchain', 'install', 'stable', '--profile', 'minimal']);
+}
+
+/** Checks the installed Rust version against `rust-version` in Cargo.toml. */
+function checkRustVersion() {
+  const manifest = readFileSync(join(root, 'Cargo.toml'), 'utf8');
+  const minVersion = /^rust-version = "(.+)"/m.exec(manifest)?.[1] ?? '0';
+  const versionOutput = captureOutput('rustc', ['--version']) ?? '';
+  const version = /\d+\.\d+\.\d+/.exec(versionOutput)?.[0] ?? '0';
+  if (isOlderVersion(version, minVersion)) {
+    throw new CliError(
+      `Rust ${minVersion} or later is required (found ${version}). Run \`rustup update stable\`.`,
+    );
   }
 }
 
-/** rustfmt and clippy, which a minimal toolchain lacks. */
-export async function needRustLints() {
-  for (const [program, component] of [
-    ['cargo-fmt', 'rustfmt'],
-    ['cargo-clippy', 'clippy'],
-  ]) {
-    if (output(program, ['--version']) !== null) continue;
-    if (output('rustup', ['--version']) === null) {
-      throw new Told(
-        `Rust's ${component} is missing, and so is rustup, which would add it. Install it from your system's packages or install rustup from https://rustup.rs.`,
-      );
-    }
-    say(`Adding Rust's ${component} (lint)`);
-    await run('rustup', ['component', 'add', component]);
-  }
-}
-
-export async function needBuildTools() {
-  needNode();
-  await needRust();
-  await needPackages();
+async function ensureWasmTarget() {
+  const libDir = captureOutput('rustc', ['--print', 'target-libdir', '--target', WASM_TARGET]);
+  if (libDir && existsSync(libDir)) return;
+  await addWithRustup('target', WASM_TARGET);
 }
 
 /**
- * A Chromium for the tests, or null and a word on how to get one.
- * `CHROMIUM` names another than those on PATH.
+ * Installs rustfmt and clippy if they are missing, as they are in rustup's minimal profile.
+ *
+ * @throws {CliError} If they cannot be installed.
  */
-export async function findChromium() {
-  const installed = findBrowser('chromium');
-  if (installed) return installed;
+export async function ensureRustLinters() {
+  for (const { command, component } of RUST_LINTERS) {
+    if (!isInstalled(command)) await addWithRustup('component', component);
+  }
+}
+
+/**
+ * @param {'target' | 'component'} kind
+ * @param {string} name
+ */
+async function addWithRustup(kind, name) {
+  if (!isInstalled('rustup')) {
+    throw new CliError(
+      `The Rust ${kind} ${name} is not installed. Install it with your package manager, or install rustup from https://rustup.rs and try again.`,
+    );
+  }
+  printBold(`Installing the Rust ${kind} ${name} with rustup`);
+  await runLogged('rustup', [kind, 'add', name]);
+}
+
+/**
+ * Finds Chromium, and tries to install it if it is missing. If that fails, prints how to install it
+ * manually. The `CHROMIUM` environment variable overrides the search.
+ *
+ * @returns {Promise<string | null>} The path of the executable, or `null` if there is none.
+ */
+export async function findOrInstallChromium() {
+  const executablePath = findBrowser('chromium');
+  if (executablePath) return executablePath;
   try {
-    await needDebian('Chromium, for the browser tests', ['chromium']);
+    await installDebianPackages('Chromium for the browser tests', ['chromium']);
   } catch (error) {
-    if (!(error instanceof Told)) throw error;
-    say(`${error.message}\nOr use one that you have: CHROMIUM=/path/to/chromium npm test`);
+    if (!(error instanceof CliError)) throw error;
+    printBold(`${error.message}\nTo use an existing browser: CHROMIUM=/path/to/chromium npm test`);
   }
   return findBrowser('chromium') ?? null;
 }
 
 /**
- * @param {string} what for the person who reads along
- * @param {string[]} packages Debian's names
+ * @param {string} description What the packages provide. Used in messages.
+ * @param {string[]} packages
+ * @throws {CliError} If the user is not root, or if apt-get is unavailable or fails.
  */
-export async function needDebian(what, packages) {
-  const isRoot = process.getuid?.() === 0;
-  const command = `apt-get install ${packages.join(' ')}`;
-  if (!isRoot || output('apt-get', ['--version']) === null) {
-    throw new Told(`Missing: ${what}. On Debian or Ubuntu: sudo ${command}`);
+async function installDebianPackages(description, packages) {
+  const isRootUser = process.getuid?.() === 0;
+  const commandLine = `apt-get install ${packages.join(' ')}`;
+  if (!isRootUser || !isInstalled('apt-get')) {
+    throw new CliError(
+      `Could not find ${description}. On Debian or Ubuntu, run: sudo ${commandLine}`,
+    );
   }
-  say(`Installing ${what}: ${command}`);
-  const quiet = { DEBIAN_FRONTEND: 'noninteractive' };
-  await run('apt-get', ['update', '-qq'], quiet);
-  await run('apt-get', ['install', '-qq', '-y', '--no-install-recommends', ...packages], quiet);
+  printBold(`Installing ${description}: ${commandLine}`);
+  const env = { DEBIAN_FRONTEND: 'noninteractive' };
+  await runLogged('apt-get', ['update', '-qq'], env);
+  await runLogged('apt-get', ['install', '-qq', '-y', '--no-install-recommends', ...packages], env);
 }
 
-/** @param {string} file */
-function read(file) {
-  return readFileSync(join(root, file), 'utf8');
+/** @param {string} command */
+function isInstalled(command) {
+  return captureOutput(command, ['--version']) !== null;
 }
 
 /**
+ * Compares two versions by their major and minor numbers. Patch numbers are ignored.
+ *
  * @param {string} version
- * @param {string} minimum
+ * @param {string} minVersion
  */
-function olderThan(version, minimum) {
-  const [a, b] = [version, minimum].map((text) => text.split('.').map(Number));
-  return a[0] !== b[0] ? a[0] < b[0] : (a[1] ?? 0) < (b[1] ?? 0);
+function isOlderVersion(version, minVersion) {
+  const [major, minor = 0] = version.split('.').map(Number);
+  const [minMajor, minMinor = 0] = minVersion.split('.').map(Number);
+  return major === minMajor ? minor < minMinor : major < minMajor;
 }

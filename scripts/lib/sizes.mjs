@@ -3,7 +3,7 @@
 import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import { root, Told } from './run.mjs';
+import { root, CliError } from './run.mjs';
 
 // Most bytes, gzipped. The eager part delays every start of an application that
 // has the plugin; the engine comes when the first replication starts.
@@ -19,7 +19,7 @@ export function reportSizes(eager, { check }) {
   console.log(`engine (wasm)  ${kB(sizes.engine)} gzip, at most ${kB(budgets.engine)}`);
   console.log(`eager JS       ${kB(sizes.eager)} gzip, at most ${kB(budgets.eager)}`);
   const fits = sizes.engine <= budgets.engine && sizes.eager <= budgets.eager;
-  if (check && !fits) throw new Told('Too large.');
+  if (check && !fits) throw new CliError('Too large.');
 }
 
 /**

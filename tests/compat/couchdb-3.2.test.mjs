@@ -7,7 +7,7 @@ import { after, test } from 'node:test';
 import { promisify } from 'node:util';
 import { installCondaPackage } from '../../scripts/lib/conda.mjs';
 import { startCouchDB } from '../../scripts/lib/couchdb.mjs';
-import { filesOf } from '../../scripts/lib/files.mjs';
+import { listFiles } from '../../scripts/lib/files.mjs';
 import { root } from '../../scripts/lib/run.mjs';
 import { optionalTool } from './support/tools.mjs';
 
@@ -17,7 +17,7 @@ const { skip } = await optionalTool(installCondaPackage('couchdb', VERSION));
 const couchdb = skip ? undefined : await startCouchDB({ version: VERSION });
 after(() => couchdb?.stop());
 
-for (const file of filesOf([join(root, 'tests', 'couchdb')], '.test.mjs')) {
+for (const file of listFiles([join(root, 'tests', 'couchdb')], '.test.mjs')) {
   test(`${basename(file)} on CouchDB ${VERSION}`, { skip }, async () => {
     // With NODE_TEST_CONTEXT, the child would report in a binary format.
     const env = { ...process.env, COUCH_URL: couchdb.url, NODE_TEST_CONTEXT: undefined };

@@ -3,14 +3,14 @@ import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { installCondaPackage } from '../../scripts/lib/conda.mjs';
-import { filesOf } from '../../scripts/lib/files.mjs';
+import { listFiles } from '../../scripts/lib/files.mjs';
 import { root } from '../../scripts/lib/run.mjs';
 import { optionalTool } from './support/tools.mjs';
 
 const { tool: prefix, skip } = await optionalTool(installCondaPackage('actionlint', '1.7'));
 
 test('the GitHub workflows pass actionlint', { skip }, () => {
-  const workflows = filesOf([join(root, '.github', 'workflows')]);
+  const workflows = listFiles([join(root, '.github', 'workflows')]);
   const { status, stdout, stderr } = spawnSync(join(prefix, 'bin', 'actionlint'), workflows, {
     encoding: 'utf8',
   });

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { startChromium } from '../browser/support/browsers.mjs';
 import { fileURLToPath } from 'node:url';
-import { filesOf } from '../../scripts/lib/files.mjs';
+import { listFiles } from '../../scripts/lib/files.mjs';
 import { Examples } from './support/examples.mjs';
 import {
   createTempProject,
@@ -254,7 +254,7 @@ test('every code of an error is explained, and no other', async () => {
   const project = fileURLToPath(new URL('../../', import.meta.url));
   const codes = (/** @type {string} */ text) =>
     new Set((text.match(/\bfast_sync_[a-z_]+/g) ?? []).sort());
-  const sources = filesOf([join(project, 'js'), join(project, 'src')]).filter((file) =>
+  const sources = listFiles([join(project, 'js'), join(project, 'src')]).filter((file) =>
     /\.(js|rs)$/.test(file),
   );
   const used = codes((await Promise.all(sources.map((file) => readFile(file, 'utf8')))).join('\n'));

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { startServer } from '../../tools/demo/server.mjs';
-import { buildPage } from '../../scripts/lib/page.mjs';
+import { buildWebDemo } from '../../scripts/lib/web-demo.mjs';
 import { serve, serveFolder } from '../../www/serve.mjs';
 import { waitFor } from '../support/record-events.mjs';
 import { setupServer } from '../support/fixtures.mjs';
@@ -25,7 +25,7 @@ let site;
 let couch;
 
 before(async () => {
-  await buildPage();
+  await buildWebDemo();
   [chromium, site, couch] = await Promise.all([
     startChromium(),
     serve({ notes: NOTES, rtt: 20 }),

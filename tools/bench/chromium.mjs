@@ -11,7 +11,7 @@ import path from 'node:path';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import { PLUGIN } from '../demo/pouch.mjs';
-import { findChromium } from '../../scripts/lib/setup.mjs';
+import { findOrInstallChromium } from '../../scripts/lib/setup.mjs';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 /** A browser that was just started is busy with itself for so many ms: with a process for its own pages, among others. */
@@ -33,7 +33,7 @@ const PAGE = `<!doctype html><meta charset="utf-8"><title>bench</title><link rel
 
 /** @param {{on: string, documents: string, plugin?: string, patience: number}} options @returns {Promise<import('./node.mjs').Runner>} */
 export async function chromiumRunner({ on, documents, plugin = PLUGIN, patience }) {
-  const executablePath = await findChromium();
+  const executablePath = await findOrInstallChromium();
   if (!executablePath) throw new Error('no Chromium was found');
   const puppeteer = await import('puppeteer-core');
   const folder = path.dirname(path.resolve(plugin));

@@ -5,8 +5,8 @@ import { readFile, writeFile } from 'node:fs/promises';
 import os from 'node:os';
 import { formatCount, formatRatio, formatSeconds } from '../doctor/runner/format.js';
 import { VARIANT_NAMES } from '../doctor/runner/variants.js';
-import { findChromium } from '../../scripts/lib/setup.mjs';
-import { output } from '../../scripts/lib/run.mjs';
+import { findOrInstallChromium } from '../../scripts/lib/setup.mjs';
+import { captureOutput } from '../../scripts/lib/run.mjs';
 import { loadedBy } from '../../scripts/lib/sizes.mjs';
 import { PLUGIN } from '../demo/pouch.mjs';
 import { chart } from './chart.mjs';
@@ -268,7 +268,9 @@ async function versions(summaries, server) {
   const version = async (/** @type {string} */ file) =>
     JSON.parse(await readFile(new URL(file, ROOT), 'utf8')).version;
   const hasBrowser = summaries.some(({ row }) => row.on.startsWith('chromium'));
-  const chromium = hasBrowser ? output((await findChromium()) ?? '', ['--version']) : null;
+  const chromium = hasBrowser
+    ? captureOutput((await findOrInstallChromium()) ?? '', ['--version'])
+    : null;
   return [
     `pouchdb-fast-sync ${await version('package.json')}`,
     `PouchDB ${await version('node_modules/pouchdb/package.json')}`,
