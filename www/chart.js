@@ -1,89 +1,104 @@
-// Documents over time, one line each, drawn anew as they grow.
-//
-// Decides that all begin at zero and share their axes; what a screen reader is told is the end of each line.
-import { AXIS, element, ticks, timeAxis } from './svg.js';
-import { count, NAMES, seconds, WHO } from './words.js';
+// Draws the line chart of documents written over time, with one line per variant on shared axes.
+// All lengths are in pixels.
+import { formatCount } from '../tools/doctor/runner/format.js';
+import { VARIANT_NAMES } from '../tools/doctor/runner/variants.js';
+import { formatTime, VARIANT_LABELS } from './format.js';
+import { AXIS_HEIGHT, createSvgElement, createTimeAxis, getTicks } from './svg.js';
 
-/** Room above for the words at the end of a line, and height, in px. */
-const TOP = 58,
-  HEIGHT = 260;
-/** What the words at a line's end need, in px. */
-const WORDS = 170,
-  ROW = 18;
+const HEIGHT = 260;
 
-/** @typedef {[ms: number, docs: number][]} Line */
+/** The top of the plot. The space above it holds the labels of the finished lines. */
+const PLOT_TOP = 58;
+const PLOT_BOTTOM = HEIGHT - AXIS_HEIGHT;
+
+// The approximate size of a line's label.
+const LABEL_WIDTH = 170;
+const LABEL_HEIGHT = 18;
+
+/** The approximate width of one character of an axis label. */
+const CHARACTER_WIDTH = 7;
+
+/** @typedef {{ ms: number, docs: number }} Point */
+/** @typedef {{ points: Point[], result?: import('./worker.js').PullResult }} Series */
+/** @typedef {{ toX: (ms: number) => number, toY: (docs: number) => number }} Scales */
 
 /**
- * @param {HTMLElement} place
- * @param {Record<import('./words.js').Who, Line>} lines
- * @param {{ms: number, docs: number}} extent of the axes
- * @param {Set<string>} done whose line has come to its end
- * @param {(who: import('./words.js').Who) => number | null | undefined} recent when the recent documents could be read
+ * Replaces the container's content with the chart. Does nothing if the container is hidden.
+ *
+ * @param {HTMLElement} container
+ * @param {Record<import('../tools/doctor/runner/variants.js').Variant, Series>} seriesByVariant
+ * @param {{ maxMs: number, maxDocs: number }} axes
  */
-export function drawChart(place, lines, extent, done, recent) {
-  const width = place.clientWidth;
+export function drawChart(container, seriesByVariant, axes) {
+  const width = container.clientWidth;
   if (!width) return;
-  const max = Math.max(1, extent.docs),
-    bottom = HEIGHT - AXIS;
-  const marks = ticks(max, 5).slice(1);
-  const left = 10 + 7 * Math.max(...marks.map((n) => count(n).length), 1);
-  const x = (/** @type {number} */ ms) => left + (ms / Math.max(1, extent.ms)) * (width - left - 8);
-  const y = (/** @type {number} */ docs) => bottom - (docs / max) * (bottom - TOP);
-  const told = [];
-  const svg = element('svg', { viewBox: `0 0 ${width} ${HEIGHT}`, height: HEIGHT, role: 'img' });
-  svg.append(...timeAxis({ ms: extent.ms, x, width: width - left, top: TOP, bottom }));
-  for (const docs of marks) {
+  const maxMs = Math.max(1, axes.maxMs);
+  const maxDocs = Math.max(1, axes.maxDocs);
+  const docTicks = getTicks(maxDocs, 5).slice(1);
+  const tickLabelLength = Math.max(1, ...docTicks.map((docs) => formatCount(docs).length));
+  const left = 10 + CHARACTER_WIDTH * tickLabelLength;
+  const toX = (/** @type {number} */ ms) => left + (ms / maxMs) * (width - left - 8);
+  const toY = (/** @type {number} */ docs) =>
+    PLOT_BOTTOM - (docs / maxDocs) * (PLOT_BOTTOM - PLOT_TOP);
+
+  const svg = createSvgElement(
+    'svg',
+    { viewBox: `0 0 ${width} ${HEIGHT}`, height: HEIGHT, role: 'img' },
+    ...createTimeAxis({ maxMs, toX, width: width - left, top: PLOT_TOP, bottom: PLOT_BOTTOM }),
+    createSvgElement('path', { class: 'grid', d: `M${left} ${PLOT_BOTTOM}H${width}` }),
+  );
+  for (const docs of docTicks) {
+    const y = toY(docs);
     svg.append(
-      element('path', { class: 'grid', d: `M${left} ${y(docs)}H${width}` }),
-      element('text', { x: left - 6, y: y(docs) + 4, 'text-anchor': 'end' }, count(docs)),
+      createSvgElement('path', { class: 'grid', d: `M${left} ${y}H${width}` }),
+      createSvgElement('text', { x: left - 6, y: y + 4, 'text-anchor': 'end' }, formatCount(docs)),
     );
   }
-  svg.append(element('path', { class: 'grid', d: `M${left} ${bottom}H${width}` }));
-  for (const [row, who] of WHO.entries()) {
-    const points = lines[who];
-    if (!points.length) continue;
-    const [ms, docs] = points[points.length - 1];
-    svg.append(
-      element('path', { class: `line ${who}`, d: path(points, x, y) }),
-      element('circle', { class: who, cx: x(ms), cy: y(docs), r: 4 }),
-    );
-    const at = recent(who);
-    if (at)
-      svg.append(
-        element('circle', {
-          class: `recent ${who}`,
-          cx: x(at),
-          cy: y(points.findLast(([when]) => when <= at)?.[1] ?? 0),
-          r: 6,
-        }),
-      );
-    if (done.has(who)) {
-      const atLeft = x(ms) + WORDS / 2 > width;
-      // One above the other, so that ends that are close do not hide each other.
-      svg.append(
-        element(
-          'text',
-          {
-            class: who,
-            x: atLeft ? width : Math.max(left, x(ms) - WORDS / 2),
-            y: TOP - 10 - ROW * row,
-            'text-anchor': atLeft ? 'end' : 'start',
-          },
-          `${NAMES[who]} ${seconds(ms)}`,
-        ),
-      );
+
+  const descriptions = [];
+  for (const [index, variant] of VARIANT_NAMES.entries()) {
+    const series = seriesByVariant[variant];
+    if (series.points.length === 0) continue;
+    const { ms, docs } = series.points.at(-1);
+    const label = VARIANT_LABELS[variant];
+    svg.append(...createLine(variant, series, { toX, toY }));
+    if (series.result) {
+      const overflowsRight = toX(ms) + LABEL_WIDTH / 2 > width;
+      const attributes = {
+        class: variant,
+        x: overflowsRight ? width : Math.max(left, toX(ms) - LABEL_WIDTH / 2),
+        // Each label has its own row, so that labels cannot overlap.
+        y: PLOT_TOP - 10 - LABEL_HEIGHT * index,
+        'text-anchor': overflowsRight ? 'end' : 'start',
+      };
+      svg.append(createSvgElement('text', attributes, `${label} ${formatTime(ms)}`));
     }
-    told.push(`${NAMES[who]}: ${count(docs)} documents after ${seconds(ms)}`);
+    descriptions.push(`${label}: ${formatCount(docs)} documents after ${formatTime(ms)}`);
   }
-  svg.setAttribute('aria-label', told.join('; ') || 'no documents yet');
-  place.replaceChildren(svg);
+  svg.setAttribute('aria-label', descriptions.join('; ') || 'no documents yet');
+  container.replaceChildren(svg);
 }
 
 /**
- * Documents come in batches: what is there stays the same until the next one.
- * @param {Line} points @param {(ms: number) => number} x @param {(docs: number) => number} y
+ * Creates a line with a dot at its end, and a ring where the recent documents became readable.
+ *
+ * @param {string} variant - Used as the CSS class.
+ * @param {Series} series
+ * @param {Scales} scales
  */
-function path(points, x, y) {
-  const steps = points.map(([ms, docs]) => `L${x(ms).toFixed(1)} ${y(docs).toFixed(1)}`);
-  return `M${x(0).toFixed(1)} ${y(0)}${steps.join('')}`;
+function createLine(variant, { points, result }, { toX, toY }) {
+  const segments = points.map(({ ms, docs }) => `L${toX(ms).toFixed(1)} ${toY(docs).toFixed(1)}`);
+  const pathData = `M${toX(0).toFixed(1)} ${toY(0)}${segments.join('')}`;
+  const end = points.at(-1);
+  const elements = [
+    createSvgElement('path', { class: `line ${variant}`, d: pathData }),
+    createSvgElement('circle', { class: variant, cx: toX(end.ms), cy: toY(end.docs), r: 4 }),
+  ];
+  const recentDocsMs = result?.recentDocsMs;
+  if (recentDocsMs) {
+    const docs = points.findLast(({ ms }) => ms <= recentDocsMs)?.docs ?? 0;
+    const ring = { class: `recent ${variant}`, cx: toX(recentDocsMs), cy: toY(docs), r: 6 };
+    elements.push(createSvgElement('circle', ring));
+  }
+  return elements;
 }

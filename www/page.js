@@ -1,103 +1,106 @@
-// The page: what the buttons do.
-import { addDoctor } from './doctor.js';
-import { BusyError, Cancelled, race } from './race.js';
-import { Mistake } from './look.js';
-import { setUpForm, showMistake, task } from './settings.js';
-import { Stage } from './stage.js';
+// Entry point of the web demo. Connects the form, the comparison and the views.
+import { BusyError, runComparison } from './comparison.js';
+import { FormError } from './database-check.js';
+import { addDoctorPanel } from './doctor-panel.js';
+import { byId } from './dom.js';
+import { clearFormError, initForm, prepareSource, showFormError } from './form.js';
+import { ProgressView, setStatus } from './progress-view.js';
+import { hideResult, showResult } from './result-view.js';
 
-/** @type {any} */
-const byId = (/** @type {string} */ id) => document.getElementById(id);
-const stage = new Stage();
-/** @type {AbortController | undefined} */
-let running;
+const progressView = new ProgressView();
 
-setUpForm();
-addDoctor();
-stage.say('Press “Start” to begin.');
+/**
+ * Set while a comparison is running.
+ *
+ * @type {AbortController | undefined}
+ */
+let controller;
+
+initForm();
+addDoctorPanel();
+setStatus('Press “Start” to begin.');
 byId('form').addEventListener('submit', (/** @type {SubmitEvent} */ event) => {
   event.preventDefault();
-  if (!running) run();
+  if (!controller) start();
 });
-byId('cancel').addEventListener('click', () => running?.abort());
+byId('cancel').addEventListener('click', () => controller?.abort());
 
-async function run() {
-  const { signal } = (running = new AbortController());
-  showMistake(undefined);
-  busy(true);
-  /** @type {Mistake | undefined} */
-  let mistake;
+async function start() {
+  controller = new AbortController();
+  const { signal } = controller;
+  clearFormError();
+  hideResult();
+  progressView.reset();
+  setRunning(true);
+  /** @type {FormError | undefined} */
+  let formError;
   try {
-    stage.clear();
-    stage.say('Checking the database.');
-    const asked = await task(signal);
-    await show(asked, signal);
+    setStatus('Checking the database.');
+    await compareAndShowResult(await prepareSource(signal), signal);
   } catch (error) {
-    if (signal.aborted || error instanceof Cancelled) {
-      stage.cancelled();
-      stage.say('Cancelled. The copies in your browser were deleted.');
+    if (signal.aborted) {
+      progressView.showCancelled();
+      setStatus('Cancelled. The copies in your browser were deleted.');
     } else if (error instanceof BusyError) {
-      stage.say('A sync is already running in another tab. Wait until it has finished.');
-    } else if (error instanceof Mistake) {
-      stage.say('Nothing was synced.');
-      mistake = error;
+      setStatus('A sync is already running in another tab. Wait until it has finished.');
+    } else if (error instanceof FormError) {
+      setStatus('Nothing was synced.');
+      formError = error;
     } else {
       throw error;
     }
   } finally {
-    running = undefined;
-    busy(false);
-    showMistake(mistake);
+    controller = undefined;
+    setRunning(false);
   }
+  // The error focuses an input, which works only after the form has been enabled again.
+  if (formError) showFormError(formError);
 }
 
-/** @param {import('./settings.js').Task} asked @param {AbortSignal} signal */
-async function show(asked, signal) {
-  stage.expect(asked.total);
-  const listener = {
-    started: stage.started.bind(stage),
-    progress: stage.progress.bind(stage),
-    requests: stage.requests.bind(stage),
-    failed: stage.failed.bind(stage),
-    comparing: stage.comparing.bind(stage),
-    /** @param {import('./race.js').Who} who @param {import('./race.js').Outcome} outcome */
-    synced(who, outcome) {
-      stage.synced(who, outcome);
-      if (who === 'builtin') stage.say('Comparing the copies.');
-    },
+/**
+ * @param {import('./form.js').Source} source
+ * @param {AbortSignal} signal
+ */
+async function compareAndShowResult(source, signal) {
+  const injectFailure = byId('inject-failure').checked;
+  const params = { urls: source.urls, auth: source.auth, injectFailure };
+  const hasResults = () => {
+    const { builtin, plugin } = progressView.getResults();
+    return Boolean(builtin && plugin);
   };
-  /** @type {unknown} */
-  let ended;
-  const comparison = await race(asked, listener, signal).catch((error) => {
-    ended = error;
-    return undefined;
+
+  progressView.showWaiting(source.totalDocs);
+  const verification = await runComparison(params, progressView, signal).catch((error) => {
+    // If the user cancels after the syncs, during verification, still show their results.
+    if (signal.aborted && hasResults()) return undefined;
+    throw error;
   });
-  const { builtin, plugin } = stage.seen;
-  const complete = builtin.outcome && plugin.outcome;
-  // What was measured is shown, even when the comparison was cancelled.
-  if (ended && !(complete && ended instanceof Cancelled)) throw ended;
-  if (!complete) return;
-  const differ = Boolean(comparison?.differences.length);
-  const changed = differ && (await asked.changed().catch(() => false));
-  const fails = Boolean(asked.sync.builtin.fails);
-  stage.result(comparison, { preflights: await asked.preflights?.(), changed, fails });
-  stage.say(
-    fails
-      ? 'Done.'
-      : !comparison
-        ? 'The comparison was cancelled.'
-        : differ
-          ? 'Done: the databases differ.'
-          : 'Done: the databases are equal.',
-  );
+  if (!hasResults()) return;
+
+  const databasesDiffer = verification?.differences.length > 0;
+  const sourceChanged = databasesDiffer && (await source.hasChanged().catch(() => false));
+  const preflightCounts = await source.fetchPreflightCounts?.();
+  progressView.showFinalCounters();
+  const results = progressView.getResults();
+  showResult({ results, verification, preflightCounts, sourceChanged, injectFailure });
+
+  if (injectFailure) setStatus('Done.');
+  else if (!verification) setStatus('The comparison was cancelled.');
+  else if (databasesDiffer) setStatus('Done: the databases differ.');
+  else setStatus('Done: the databases are equal.');
 }
 
-/** @param {boolean} is */
-function busy(is) {
-  const hadFocus =
-    document.activeElement === byId(is ? 'run' : 'cancel') ||
-    document.activeElement === document.body;
-  byId('settings').disabled = is;
-  byId('run').disabled = is;
-  byId('cancel').disabled = !is;
-  if (hadFocus) byId(is ? 'cancel' : 'run').focus({ preventScroll: true });
+/**
+ * Enables either the form or the Cancel button, and moves the focus off the disabled button.
+ *
+ * @param {boolean} isRunning
+ */
+function setRunning(isRunning) {
+  const enabledButton = byId(isRunning ? 'cancel' : 'run');
+  const disabledButton = byId(isRunning ? 'run' : 'cancel');
+  const shouldMoveFocus = [disabledButton, document.body].includes(document.activeElement);
+  byId('settings').disabled = isRunning;
+  disabledButton.disabled = true;
+  enabledButton.disabled = false;
+  if (shouldMoveFocus) enabledButton.focus({ preventScroll: true });
 }

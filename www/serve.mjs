@@ -1,127 +1,144 @@
-// Serves the page, and an embedded server full of notes behind it, at a distance that the page may change.
+// The server of `npm run www`. It serves the built page, and sample notes from the embedded server
+// with a latency that the page can change.
 //
-// Decides what the page is told about the embedded server: a block of JSON in place of a comment in its index.html. A page
-// from any other static host has no such block, and hides what belongs to it. The contestants reach the server through
-// a proxy each: nobody finds connections open, or preflights remembered, because another was there before.
-import { readFile } from 'node:fs/promises';
+// It tells the page about the sample database by inserting JSON into index.html. On any other
+// static host that JSON is absent, so the page offers only the user's own database.
 import { once } from 'node:events';
+import { readFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import path from 'node:path';
 import process from 'node:process';
+import { json } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { corpus } from '../tools/demo/corpus.mjs';
-import { startDelay } from '../tools/demo/delay.mjs';
+import { startLatencyProxy } from '../tools/demo/latency-proxy.mjs';
+import { createSampleNotes } from '../tools/demo/sample-notes.mjs';
+import { requestJson, seedDatabase } from '../tools/demo/seed.mjs';
 import { startServer } from '../tools/demo/server.mjs';
-import { WHO } from './words.js';
+import { formatCount } from '../tools/doctor/runner/format.js';
+import { runVariants } from '../tools/doctor/runner/variants.js';
 
-const BUILT = fileURLToPath(new URL('dist/', import.meta.url));
-/** Documents written to the server at once. */
-const FILL_BATCH = 500;
-/** A round trip between neighbouring countries, in ms. */
-const RTT = 45;
-/** The longest that the page may ask for, in ms. */
-const RTT_MAX = 400;
+const DIST_DIR = fileURLToPath(new URL('dist/', import.meta.url));
+
+/** The initial round-trip time in ms, typical between neighboring countries. */
+const DEFAULT_RTT_MS = 45;
+
+/** The highest round-trip time that the page may set, in ms. */
+const MAX_RTT_MS = 400;
+
+/** Documents to fetch when warming up the embedded server. */
+const WARMUP_DOCS = 500;
 
 /** @type {Record<string, string>} */
-const TYPES = {
+const CONTENT_TYPES = {
   '.html': 'text/html; charset=utf-8',
   '.js': 'text/javascript; charset=utf-8',
   '.css': 'text/css; charset=utf-8',
 };
 
-/** @typedef {{notes: number, leaves: number, attachments: number, rtt: number, rttMax: number, origins: Record<import('./words.js').Who, string>, plain: string, withAttachments: string}} Embedded */
-/** @typedef {{url: string, stop: () => Promise<void>}} Served */
+/**
+ * @typedef {import('../tools/doctor/runner/variants.js').Variant} Variant
+ * @typedef {Record<Variant, import('../tools/demo/latency-proxy.mjs').LatencyProxy>} Proxies
+ * @typedef {{ url: string, stop: () => Promise<void> }} Site
+ * @typedef {{ status: number, body: object }} ApiResponse
+ */
 
 /**
- * The built page and the embedded server.
- * @param {{notes?: number, rtt?: number, port?: number, tell?: (line: string) => void}} [options]
- * @returns {Promise<Served>}
+ * What the page needs to know about the sample database.
+ *
+ * @typedef {object} EmbeddedConfig
+ * @property {number} noteCount
+ * @property {number} leafCount
+ * @property {number} attachmentCount
+ * @property {number} rttMs
+ * @property {number} maxRttMs
+ * @property {Record<Variant, string>} urls - The database without attachments.
+ * @property {Record<Variant, string>} urlsWithAttachments
  */
-export async function serve({ notes, rtt = RTT, port = 0, tell = () => {} } = {}) {
-  const couch = await startServer();
-  const proxies = await Promise.all(WHO.map(() => startDelay({ port: couch.port })));
-  const setRtt = (/** @type {number} */ ms) => proxies.forEach((proxy) => proxy.setRtt(ms));
+
+/**
+ * Serves the built page together with the sample database.
+ *
+ * @param {{ maxNotes?: number, rttMs?: number, port?: number, log?: (line: string) => void }} [options]
+ * @returns {Promise<Site>}
+ */
+export async function serveDemo({ maxNotes, rttMs = DEFAULT_RTT_MS, port, log } = {}) {
+  const server = await startServer();
+  // With its own origin, no variant benefits from another's open connections or cached preflights.
+  const proxies = await runVariants(() => startLatencyProxy({ port: server.port }));
+  const stopBackend = () =>
+    Promise.all([...Object.values(proxies), server].map((child) => child.stop()));
+  const getUrls = (/** @type {string} */ dbName) =>
+    runVariants(async (variant) => `http://127.0.0.1:${proxies[variant].port}/${dbName}`);
+
   try {
-    const { leaves, ...counts } = await corpus({ notes });
-    tell(`Preparing a small server with ${counts.notes.toLocaleString('en-US')} notes`);
-    await fill(
-      `${couch.origin}/notes`,
-      leaves.map(({ _attachments, ...doc }) => doc),
-    );
-    await fill(`${couch.origin}/notes-with-files`, leaves);
-    setRtt(rtt);
-    /** @type {Embedded} */
-    const embedded = {
-      notes: counts.notes,
-      leaves: leaves.length,
-      attachments: counts.attachments,
-      rtt,
-      rttMax: RTT_MAX,
-      origins: byWho(proxies.map(({ port: own }) => `http://127.0.0.1:${own}`)),
-      plain: 'notes',
-      withAttachments: 'notes-with-files',
+    const { leaves, counts } = await createSampleNotes(maxNotes);
+    log?.(`Preparing an embedded server with ${formatCount(counts.notes)} notes`);
+    const leavesWithoutAttachments = leaves.map(({ _attachments, ...doc }) => doc);
+    await seedAndWarmUp(`${server.origin}/notes`, leavesWithoutAttachments);
+    await seedAndWarmUp(`${server.origin}/notes-with-files`, leaves);
+    await resetProxies(proxies, rttMs);
+
+    /** @type {EmbeddedConfig} */
+    const config = {
+      noteCount: counts.notes,
+      leafCount: leaves.length,
+      attachmentCount: counts.attachments,
+      rttMs,
+      maxRttMs: MAX_RTT_MS,
+      urls: await getUrls('notes'),
+      urlsWithAttachments: await getUrls('notes-with-files'),
     };
-    const site = await serveFolder({
+    const site = await serveStatic({
       port,
-      index: (html) =>
-        html.replace(
-          '<!-- embedded server -->',
-          `<script type="application/json" id="embedded">${JSON.stringify(embedded)}</script>`,
-        ),
-      answer: (request) => answer(request, proxies, setRtt),
+      config,
+      handleApi: (request) => handleApiRequest(request, proxies),
     });
     return {
       url: site.url,
       async stop() {
         await site.stop();
-        await Promise.all([...proxies, couch].map((child) => child.stop()));
+        await stopBackend();
       },
     };
   } catch (error) {
-    await Promise.all([...proxies, couch].map((child) => child.stop()));
+    await stopBackend();
     throw error;
   }
 }
 
 /**
- * The built page as any static host would serve it.
- * @param {{port?: number, headers?: Record<string, string>, index?: (html: string) => string, answer?: (request: import('node:http').IncomingMessage) => Promise<any>}} [options]
- * @returns {Promise<Served>}
+ * Serves the built page. By default, it behaves like any static host.
+ *
+ * @param {object} [options]
+ * @param {number} [options.port] - Default: a free port.
+ * @param {Record<string, string>} [options.headers] - Added to every response.
+ * @param {EmbeddedConfig} [options.config] - Inserted into index.html.
+ * @param {(request: import('node:http').IncomingMessage) => Promise<ApiResponse | undefined>} [options.handleApi]
+ *   Handles a request, or returns `undefined` to serve a file.
+ * @returns {Promise<Site>}
  */
-export async function serveFolder({
-  port = 0,
-  headers = {},
-  index = (html) => html,
-  answer = async () => {},
-} = {}) {
+export async function serveStatic({ port = 0, headers = {}, config, handleApi } = {}) {
   const server = createServer(async (request, response) => {
-    // Not as a URL: `//` is none, and anybody may ask for it.
-    const [pathname] = (request.url ?? '/').split('?');
-    const name = pathname === '/' ? 'index.html' : pathname.slice(1);
-    for (const [header, value] of Object.entries(headers)) response.setHeader(header, value);
+    for (const [name, value] of Object.entries(headers)) response.setHeader(name, value);
     try {
-      const said = await answer(request);
-      if (said) {
-        response
-          .writeHead(said.status, { 'content-type': 'application/json' })
-          .end(JSON.stringify(said.body));
+      const apiResponse = await handleApi?.(request);
+      if (apiResponse) {
+        response.writeHead(apiResponse.status, { 'content-type': 'application/json' });
+        response.end(JSON.stringify(apiResponse.body));
         return;
       }
-      // The built folder is flat: a name with a slash in it is none of its files.
-      const body = /^[\w.-]+$/.test(name) ? await readFile(path.join(BUILT, name)) : undefined;
-      if (!body) throw new Error('no such file');
-      response.setHeader('content-type', TYPES[path.extname(name)] ?? 'application/octet-stream');
-      response.setHeader('cache-control', 'no-cache');
-      response.end(name === 'index.html' ? index(body.toString()) : body);
+      const { contentType, body } = await readStaticFile(request.url, config);
+      response.writeHead(200, { 'content-type': contentType, 'cache-control': 'no-cache' });
+      response.end(body);
     } catch {
       response.writeHead(404).end();
     }
   });
-  server.listen(port, '127.0.0.1');
-  await once(server, 'listening');
+  await once(server.listen(port, '127.0.0.1'), 'listening');
+  const address = /** @type {import('node:net').AddressInfo} */ (server.address());
   return {
-    url: `http://127.0.0.1:${/** @type {import('node:net').AddressInfo} */ (server.address()).port}/`,
+    url: `http://127.0.0.1:${address.port}/`,
     async stop() {
       server.close();
       server.closeAllConnections();
@@ -130,92 +147,101 @@ export async function serveFolder({
 }
 
 /**
- * What the page asks: `PUT distance` with `{"rtt": ms}`, and `GET preflights`, which a browser keeps from its pages.
- * @param {import('node:http').IncomingMessage} request
- * @param {import('../tools/demo/delay.mjs').Distance[]} proxies @param {(ms: number) => void} setRtt
+ * @param {string} url - The request's path and query.
+ * @param {EmbeddedConfig | undefined} config
+ * @throws If the URL does not name a file of the built page.
  */
-async function answer(request, proxies, setRtt) {
-  if (request.method === 'PUT' && request.url === '/distance') {
-    let body = '';
-    for await (const chunk of request) body += chunk;
-    const { rtt } = JSON.parse(body);
-    if (!(rtt >= 0 && rtt <= RTT_MAX))
-      return { status: 400, body: { reason: `rtt is from 0 to ${RTT_MAX}` } };
-    setRtt(rtt);
-    for (const proxy of proxies) proxy.reset();
-    return { status: 200, body: { rtt } };
+async function readStaticFile(url, config) {
+  // Avoid `new URL()`, which throws for the valid request path `//`.
+  const [pathname] = url.split('?');
+  const fileName = pathname === '/' ? 'index.html' : pathname.slice(1);
+  // The build has no subdirectories. Rejecting slashes also prevents path traversal.
+  if (!/^[\w.-]+$/.test(fileName)) throw new Error(`invalid file name: ${fileName}`);
+  const contentType = CONTENT_TYPES[path.extname(fileName)] ?? 'application/octet-stream';
+  const content = await readFile(path.join(DIST_DIR, fileName));
+  if (fileName !== 'index.html' || !config) return { contentType, body: content };
+  const script = `<script type="application/json" id="embedded-config">${JSON.stringify(config)}</script>`;
+  return { contentType, body: content.toString().replace('<!-- embedded config -->', script) };
+}
+
+/**
+ * Handles the two requests that the page sends before and after a comparison:
+ *
+ * - `PUT /latency` with `{ "rttMs": 45 }` sets the latency and resets the counters.
+ * - `GET /preflights` returns each variant's CORS preflights, which browsers hide from pages.
+ *
+ * @param {import('node:http').IncomingMessage} request
+ * @param {Proxies} proxies
+ * @returns {Promise<ApiResponse | undefined>}
+ */
+async function handleApiRequest(request, proxies) {
+  if (request.method === 'PUT' && request.url === '/latency') {
+    const { rttMs } = /** @type {{ rttMs: number }} */ (await json(request));
+    const isValid = rttMs >= 0 && rttMs <= MAX_RTT_MS;
+    if (!isValid) return { status: 400, body: { reason: `rttMs must be from 0 to ${MAX_RTT_MS}` } };
+    await resetProxies(proxies, rttMs);
+    return { status: 200, body: { rttMs } };
   }
   if (request.method === 'GET' && request.url === '/preflights') {
-    return {
-      status: 200,
-      body: byWho(
-        await Promise.all(proxies.map(async (proxy) => (await proxy.counters()).preflights)),
-      ),
-    };
+    const countPreflights = async (variant) => (await proxies[variant].getCounters()).preflights;
+    return { status: 200, body: await runVariants(countPreflights) };
+  }
+  return undefined;
+}
+
+/**
+ * @param {Proxies} proxies
+ * @param {number} rttMs
+ */
+async function resetProxies(proxies, rttMs) {
+  for (const proxy of Object.values(proxies)) {
+    await proxy.setRtt(rttMs);
+    await proxy.resetCounters();
   }
 }
 
-/** @template T @param {T[]} values @returns {Record<import('./words.js').Who, T>} */
-function byWho(values) {
-  return /** @type {any} */ (Object.fromEntries(WHO.map((who, i) => [who, values[i]])));
+/**
+ * Fills a database, and exercises the server's replication endpoints so that the first variant does
+ * not pay for their JIT warm-up.
+ *
+ * @param {string} dbUrl
+ * @param {object[]} leaves
+ */
+async function seedAndWarmUp(dbUrl, leaves) {
+  await seedDatabase(dbUrl, leaves);
+  const { results } = await requestJson('GET', `${dbUrl}/_changes?style=all_docs`);
+  const docs = results
+    .slice(0, WARMUP_DOCS)
+    .map(({ id, changes }) => ({ id, rev: changes[0].rev }));
+  await requestJson('POST', `${dbUrl}/_bulk_get?revs=true&attachments=true`, { docs });
 }
 
-/** @param {string} db URL @param {any[]} docs */
-async function fill(db, docs) {
-  await ask(db, 'PUT');
-  for (let at = 0; at < docs.length; at += FILL_BATCH) {
-    await ask(`${db}/_bulk_docs`, 'POST', {
-      docs: docs.slice(at, at + FILL_BATCH),
-      new_edits: false,
-    });
-  }
-  // The code that answers a replication is warm before the first contestant comes, who would pay for it alone.
-  const { results } = await ask(`${db}/_changes?style=all_docs`, 'GET');
-  const some = results
-    .slice(0, FILL_BATCH)
-    .map((/** @type {any} */ { id, changes: [{ rev }] }) => ({ id, rev }));
-  await ask(`${db}/_bulk_get?revs=true&attachments=true`, 'POST', { docs: some });
-}
-
-/** @param {string} url @param {string} method @param {object} [body] @returns {Promise<any>} */
-async function ask(url, method, body) {
-  const response = await fetch(url, {
-    method,
-    headers: { 'content-type': 'application/json' },
-    body: body && JSON.stringify(body),
-  });
-  const text = await response.text();
-  if (!response.ok)
-    throw new Error(`the embedded server refused ${method} ${url}: ${response.status} ${text}`);
-  return JSON.parse(text);
-}
-
-/** @returns {Promise<number>} the exit code */
+/** @returns {Promise<number>} The exit code. */
 async function main() {
   const { values } = parseArgs({
     options: { port: { type: 'string' }, notes: { type: 'string' } },
   });
-  const [port, notes] = [values.port, values.notes].map((value) =>
-    value === undefined ? undefined : Number(value),
-  );
-  if (
-    [port, notes].some((n) => n !== undefined && !(Number.isInteger(n) && n >= 0 && n < 65_536))
-  ) {
-    console.error('--port and --notes expect a number');
+  const numbers = Object.values(values).map(Number);
+  if (!numbers.every((value) => Number.isInteger(value) && value >= 0 && value < 65_536)) {
+    console.error('--port and --notes expect a whole number below 65536');
     return 2;
   }
-  const served = await serve({ port, notes, tell: console.log }).catch((error) => {
+  const port = Number(values.port ?? 0);
+  const maxNotes = values.notes === undefined ? undefined : Number(values.notes);
+
+  let site;
+  try {
+    site = await serveDemo({ port, maxNotes, log: console.log });
+  } catch (error) {
     if (error.code !== 'EADDRINUSE') throw error;
-    console.error(
-      `Port ${port} is in use. Try another one: npm run www -- --port ${Number(port) + 1}`,
-    );
-  });
-  if (!served) return 1;
-  console.log(
-    `\nOpen ${served.url} in your browser. Press Ctrl-C to stop.\nTo use the page elsewhere, put the folder www/dist on any web server.`,
-  );
+    console.error(`Port ${port} is in use. Try another one: npm run www -- --port ${port + 1}`);
+    return 1;
+  }
+  console.log(`
+Open ${site.url} in your browser. Press Ctrl-C to stop.
+To host the page elsewhere, copy www/dist to any web server.`);
   await new Promise((resolve) => process.once('SIGINT', resolve).once('SIGTERM', resolve));
-  await served.stop();
+  await site.stop();
   return 0;
 }
 

@@ -1,47 +1,65 @@
-// What both drawings share: making SVG elements, and an axis of time.
+// SVG helpers shared by the chart and the waterfalls. All lengths are in pixels.
 
-/** Room for the figures under an axis, in px. */
-export const AXIS = 20;
+/** Height of the labels below the time axis. */
+export const AXIS_HEIGHT = 20;
+
+/** Approximate distance between two ticks of the time axis. */
+const TICK_SPACING = 110;
+
+/** A label this close to the right edge is right-aligned, so that it is not cut off. */
+const EDGE_MARGIN = 16;
+
+/** Compensates for floating-point error when rounding down. */
+const EPSILON = 1e-9;
 
 /**
- * @param {string} name @param {Record<string, string | number>} attributes @param {(Node | string)[]} children
+ * @param {string} tag
+ * @param {Record<string, string | number>} [attributes]
+ * @param {(Node | string)[]} children
  */
-export function element(name, attributes = {}, ...children) {
-  const made = document.createElementNS('http://www.w3.org/2000/svg', name);
-  for (const [key, value] of Object.entries(attributes)) made.setAttribute(key, String(value));
-  made.append(...children);
-  return made;
+export function createSvgElement(tag, attributes = {}, ...children) {
+  const element = document.createElementNS('http://www.w3.org/2000/svg', tag);
+  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, String(value));
+  element.append(...children);
+  return element;
 }
 
 /**
- * Round figures from 0 up to `max`, about `wanted` of them.
- * @param {number} max @param {number} wanted
+ * Returns round values from 0 to `max`, in steps of 1, 2 or 5 times a power of ten.
+ *
+ * @param {number} max
+ * @param {number} maxSteps
  */
-export function ticks(max, wanted) {
-  const rough = max / wanted;
-  const power = 10 ** Math.floor(Math.log10(rough));
-  const step = power * /** @type {number} */ ([1, 2, 5, 10].find((m) => m * power >= rough));
-  return Array.from({ length: Math.floor(max / step + 1e-9) + 1 }, (_, i) => i * step);
+export function getTicks(max, maxSteps) {
+  const minStep = max / maxSteps;
+  const powerOfTen = 10 ** Math.floor(Math.log10(minStep));
+  const step = powerOfTen * [1, 2, 5, 10].find((factor) => factor * powerOfTen >= minStep);
+  return Array.from({ length: Math.floor(max / step + EPSILON) + 1 }, (_, index) => index * step);
 }
 
 /**
- * Lines and figures of time.
- * @param {{ms: number, x: (ms: number) => number, width: number, top: number, bottom: number}} axis
+ * Creates the vertical grid lines and the labels of a time axis.
+ *
+ * @param {object} axis
+ * @param {number} axis.maxMs
+ * @param {(ms: number) => number} axis.toX - Converts a time to an x coordinate.
+ * @param {number} axis.width
+ * @param {number} axis.top - Where the grid lines start.
+ * @param {number} axis.bottom - Where they end.
  */
-export function timeAxis({ ms, x, width, top, bottom }) {
-  const end = x(ms);
-  const marks = ticks(ms / 1000, Math.max(2, width / 110));
-  const digits = Math.max(0, -Math.floor(Math.log10(marks[1] ?? 1) + 1e-9));
-  return marks.flatMap((second, i) => {
-    const at = x(second * 1000);
-    const unit = i === marks.length - 1 ? ' s' : '';
+export function createTimeAxis({ maxMs, toX, width, top, bottom }) {
+  const ticks = getTicks(maxMs / 1000, Math.max(2, width / TICK_SPACING));
+  const stepSeconds = ticks[1] ?? 1;
+  const decimals = Math.max(0, -Math.floor(Math.log10(stepSeconds) + EPSILON));
+  return ticks.flatMap((seconds, index) => {
+    const x = toX(seconds * 1000);
+    let anchor = 'middle';
+    if (index === 0) anchor = 'start';
+    else if (x > toX(maxMs) - EDGE_MARGIN) anchor = 'end';
+    const label = seconds.toFixed(decimals) + (index === ticks.length - 1 ? ' s' : '');
     return [
-      element('path', { class: 'grid', d: `M${at} ${top}V${bottom}` }),
-      element(
-        'text',
-        { x: at, y: bottom + 15, 'text-anchor': !i ? 'start' : at > end - 16 ? 'end' : 'middle' },
-        second.toFixed(digits) + unit,
-      ),
+      createSvgElement('path', { class: 'grid', d: `M${x} ${top}V${bottom}` }),
+      createSvgElement('text', { x, y: bottom + 15, 'text-anchor': anchor }, label),
     ];
   });
 }

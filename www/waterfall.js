@@ -1,58 +1,56 @@
-// The requests of one sync, one line each, from when it was sent to when its answer was complete.
-//
-// Decides the height of a line: few are drawn generously, many as dense as pixels allow. One path holds all requests of a
-// kind, so that ten thousand of them are no burden.
-import { AXIS, element, timeAxis } from './svg.js';
-import { many } from './words.js';
+// Draws the requests of one sync as a waterfall chart: one row per request, from when it was sent
+// until its response was complete. All lengths are in pixels.
+import { pluralize } from '../tools/doctor/runner/format.js';
+import { AXIS_HEIGHT, createSvgElement, createTimeAxis } from './svg.js';
 
-/** Of one line, in px, and of all together. */
-const LINE = 9,
-  HEIGHT = [54, 280];
+/** Rows get thinner than this if they would otherwise exceed the maximum height. */
+const MAX_ROW_HEIGHT = 9;
 
-/** Kinds of requests, in the order in which the table tells them. @type {Record<import('./meter.js').Kind, string>} */
-export const KINDS = {
-  feed: 'Changes feed',
-  documents: 'Documents',
-  attachments: 'Attachments',
-  checkpoints: 'Checkpoints',
-  about: 'Server and database',
-};
+// The height of all rows together.
+const MIN_HEIGHT = 54;
+const MAX_HEIGHT = 280;
 
 /**
- * @param {HTMLElement} place @param {import('./meter.js').Request[]} requests
- * @param {number} ms of the axis, the same for all
+ * Replaces the container's content with the waterfall. Does nothing if the container is hidden.
+ *
+ * @param {HTMLElement} container
+ * @param {import('./traffic-meter.js').RequestTiming[]} requests
+ * @param {number} maxMs - The length of the time axis.
  */
-export function drawWaterfall(place, requests, ms) {
-  const width = place.clientWidth;
+export function drawWaterfall(container, requests, maxMs) {
+  const width = container.clientWidth;
   if (!width) return;
-  const height = Math.min(HEIGHT[1], Math.max(HEIGHT[0], requests.length * LINE));
-  const line = Math.min(LINE, height / Math.max(1, requests.length));
-  const x = (/** @type {number} */ at) => 1 + (at / Math.max(1, ms)) * (width - 14);
-  const svg = element('svg', {
-    viewBox: `0 0 ${width} ${height + AXIS}`,
-    height: height + AXIS,
-    role: 'img',
-    'aria-label': `${many(requests.length, 'request')}; the table below counts them by kind`,
-  });
-  svg.append(...timeAxis({ ms, x, width, top: 0, bottom: height }));
+  const height = Math.min(MAX_HEIGHT, Math.max(MIN_HEIGHT, requests.length * MAX_ROW_HEIGHT));
+  const rowHeight = Math.min(MAX_ROW_HEIGHT, height / Math.max(1, requests.length));
+  const rowGap = rowHeight > 4 ? 2 : 0;
+  const strokeWidth = Math.max(1.5, rowHeight - rowGap).toFixed(1);
+  const toX = (/** @type {number} */ ms) => 1 + (ms / Math.max(1, maxMs)) * (width - 14);
+
+  // Use one path per request type, so that even ten thousand requests render quickly.
   /** @type {Record<string, string>} */
-  const paths = {};
-  [...requests]
-    .sort((a, b) => a.start - b.start)
-    .forEach(({ kind, start, end }, i) => {
-      const from = x(start),
-        to = Math.max(x(end), from + 1);
-      paths[kind] =
-        `${paths[kind] ?? ''}M${from.toFixed(1)} ${((i + 0.5) * line).toFixed(1)}H${to.toFixed(1)}`;
-    });
-  for (const [kind, d] of Object.entries(paths)) {
-    svg.append(
-      element('path', {
-        class: `kind ${kind}`,
-        d,
-        'stroke-width': Math.max(1.5, line - (line > 4 ? 2 : 0)).toFixed(1),
-      }),
-    );
+  const pathDataByType = {};
+  const sortedRequests = [...requests].sort((a, b) => a.startMs - b.startMs);
+  for (const [row, { type, startMs, endMs }] of sortedRequests.entries()) {
+    const startX = toX(startMs);
+    const endX = Math.max(toX(endMs), startX + 1);
+    const y = (row + 0.5) * rowHeight;
+    pathDataByType[type] ??= '';
+    pathDataByType[type] += `M${startX.toFixed(1)} ${y.toFixed(1)}H${endX.toFixed(1)}`;
   }
-  place.replaceChildren(svg);
+
+  const svg = createSvgElement(
+    'svg',
+    {
+      viewBox: `0 0 ${width} ${height + AXIS_HEIGHT}`,
+      height: height + AXIS_HEIGHT,
+      role: 'img',
+      'aria-label': `${pluralize(requests.length, 'request')}; the table below counts them by type`,
+    },
+    ...createTimeAxis({ maxMs, toX, width, top: 0, bottom: height }),
+  );
+  for (const [type, pathData] of Object.entries(pathDataByType)) {
+    const attributes = { class: `requests ${type}`, d: pathData, 'stroke-width': strokeWidth };
+    svg.append(createSvgElement('path', attributes));
+  }
+  container.replaceChildren(svg);
 }

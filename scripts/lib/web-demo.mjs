@@ -43,7 +43,7 @@ export async function buildWebDemo() {
       alias: { 'pouchdb-fast-sync': './js/databases/unreachable.js' },
     }),
     // The worker loads PouchDB with `importScripts`, which is not available in module workers.
-    build({ ...ESBUILD_OPTIONS, entryPoints: ['www/contestant.js'], format: 'iife' }),
+    build({ ...ESBUILD_OPTIONS, entryPoints: ['www/worker.js'], format: 'iife' }),
   ]);
   const bundledFiles = buildResults.flatMap((result) => result.outputFiles);
   const copiedFiles = COPIED_FILES.map((path) => ({

@@ -1,169 +1,124 @@
-// What the demo and the benchmark rest on: counts that are right, a distance that is one, and a comparison that sees.
+// Tests the building blocks of the demos and the benchmark: traffic counting, the latency proxy,
+// the sample notes, the embedded server and argument checking.
 import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { after, before, test } from 'node:test';
 import fc from 'fast-check';
-import { leavesOf } from '../../tools/bench/work.mjs';
-import { diffSnapshots, takeSnapshot } from '../../tools/doctor/runner/snapshot.js';
-import { corpus } from '../../tools/demo/corpus.mjs';
-import { startDelay } from '../../tools/demo/delay.mjs';
-import { RequestCounter } from '../../tools/demo/http-count.mjs';
-import { lookAt, withoutPassword } from '../../tools/demo/remote.mjs';
+import { parseOptions } from '../../tools/bench/options.mjs';
+import { getLeafRevs } from '../../tools/bench/workload.mjs';
+import { startLatencyProxy } from '../../tools/demo/latency-proxy.mjs';
+import { fetchRemoteInfo, redactPassword } from '../../tools/demo/remote.mjs';
+import { RequestParser } from '../../tools/demo/request-parser.mjs';
+import { createSampleNotes } from '../../tools/demo/sample-notes.mjs';
 import { startServer } from '../../tools/demo/server.mjs';
-import { countWire } from '../../tools/demo/wire.mjs';
-import { plan } from '../../tools/bench/options.mjs';
+import { countTraffic } from '../../tools/demo/traffic.mjs';
+import { diffSnapshots, takeSnapshot } from '../../tools/doctor/runner/snapshot.js';
 import { propertySettings } from '../support/property-settings.mjs';
 
 const require = createRequire(import.meta.url);
 const PouchDB = require('pouchdb').plugin(require('pouchdb-adapter-memory'));
 
-let names = 0;
-const memory = () => new PouchDB(`demo-tools-${++names}`, { adapter: 'memory' });
-
-/** @type {import('../../tools/demo/server.mjs').RunningServer} */
+/** @type {import('../../tools/demo/server.mjs').EmbeddedServer} */
 let server;
-/** @type {import('../../tools/demo/delay.mjs').Distance} */
-let delay;
+/** @type {import('../../tools/demo/latency-proxy.mjs').LatencyProxy} */
+let proxy;
+let nextDbNumber = 1;
+
 before(async () => {
   server = await startServer({ user: 'me', password: 'p@ss/w%rd' });
-  delay = await startDelay({ port: server.port });
+  proxy = await startLatencyProxy({ port: server.port });
 });
+
 after(async () => {
-  await delay.stop();
+  await proxy.stop();
   await server.stop();
 });
-/** The proxy handles commands in order, and only this one has a response. */
-const commandsApplied = () => delay.counters();
-const far = () => server.url.replace(String(server.port), String(delay.port));
 
-test('requests are counted however the stream is cut, and bodies that look like requests are not', () => {
-  const body = fc.constantFrom('', 'x', 'GET /trap HTTP/1.1\r\n\r\n', '0\r\n\r\n', 'é€😀');
-  const request = fc.record({
+function createMemoryDb() {
+  return new PouchDB(`demo-tools-${nextDbNumber++}`, { adapter: 'memory' });
+}
+
+/** @param {{ method: string, path: string, body: string, chunked: boolean }} request */
+function serializeRequest({ method, path, body, chunked }) {
+  const start = `${method} ${path} HTTP/1.1\r\nHost: x\r\n`;
+  const length = Buffer.byteLength(body);
+  if (!chunked) return `${start}Content-Length: ${length}\r\n\r\n${body}`;
+  const chunks = length
+    ? `${length.toString(16)};extension\r\n${body}\r\n0\r\nTrailer: x\r\n\r\n`
+    : '0\r\n\r\n';
+  return `${start}Transfer-Encoding: chunked\r\n\r\n${chunks}`;
+}
+
+test('parses requests however the stream is split, and ignores requests inside bodies', () => {
+  const requestArbitrary = fc.record({
     method: fc.constantFrom('GET', 'POST', 'OPTIONS'),
     path: fc.constantFrom('/', '/db', '/db/_changes?since=0'),
-    body,
+    body: fc.constantFrom('', 'x', 'GET /in-body HTTP/1.1\r\n\r\n', '0\r\n\r\n', 'é€😀'),
     chunked: fc.boolean(),
   });
-  const asBytes = (/** @type {any} */ { method, path, body, chunked }) => {
-    const length = Buffer.byteLength(body);
-    const chunks = length
-      ? `${length.toString(16)};extension\r\n${body}\r\n0\r\nTrailer: x\r\n\r\n`
-      : '0\r\n\r\n';
-    return Buffer.from(
-      `${method} ${path} HTTP/1.1\r\nHost: x\r\n${chunked ? `Transfer-Encoding: chunked\r\n\r\n${chunks}` : `Content-Length: ${length}\r\n\r\n${body}`}`,
-    );
-  };
-  fc.assert(
-    fc.property(
-      fc.array(request, { maxLength: 6 }),
-      fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1 }),
-      (requests, cuts) => {
-        /** @type {string[]} */
-        const seen = [];
-        const parse = RequestCounter.parser((method, path) => seen.push(`${method} ${path}`));
-        const stream = Buffer.concat(/** @type {any[]} */ (requests.map(asBytes)));
-        for (let at = 0, n = 0; at < stream.length; at += cuts[n++ % cuts.length])
-          parse(stream.subarray(at, at + cuts[n % cuts.length]));
-        assert.deepEqual(
-          seen,
-          requests.map(({ method, path }) => `${method} ${path}`),
-        );
-      },
-    ),
-    propertySettings(100),
+  const property = fc.property(
+    fc.array(requestArbitrary, { maxLength: 6 }),
+    fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1 }),
+    (requests, writeSizes) => {
+      const parsed = [];
+      const parser = new RequestParser((method, path) => parsed.push(`${method} ${path}`));
+      let remaining = Buffer.from(requests.map(serializeRequest).join(''));
+      for (let index = 0; remaining.length > 0; index++) {
+        const size = writeSizes[index % writeSizes.length];
+        parser.write(remaining.subarray(0, size));
+        remaining = remaining.subarray(size);
+      }
+      assert.deepEqual(
+        parsed,
+        requests.map(({ method, path }) => `${method} ${path}`),
+      );
+    },
   );
+  fc.assert(property, propertySettings(100));
 });
 
-test('the proxy and the process count the same', async () => {
-  const counted = countWire();
-  delay.reset();
-  await commandsApplied();
-  await PouchDB.replicate(`${far()}counting`, memory());
-  const { requests, bytes } = counted();
-  const counters = await delay.counters();
+test('the proxy and the in-process counter report the same traffic', async () => {
+  const getTraffic = countTraffic();
+  await proxy.resetCounters();
+  const proxyUrl = server.url.replace(String(server.port), String(proxy.port));
+  await PouchDB.replicate(`${proxyUrl}counting`, createMemoryDb());
+  const { requests, bytes } = getTraffic();
+  const counters = await proxy.getCounters();
   assert.equal(counters.requests, requests);
   assert.equal(counters.bytesUp + counters.bytesDown, bytes);
 });
 
-test('the distance can be changed, and is never shorter than asked', async () => {
-  const ask = async () => {
-    const start = performance.now();
-    await (await fetch(`http://127.0.0.1:${delay.port}/_up`)).text();
-    return performance.now() - start;
-  };
-  delay.setRtt(60);
-  await commandsApplied();
-  assert.ok((await ask()) > 58);
-  delay.setRtt(0);
+test('the proxy delays a request by at least the configured round-trip time', async () => {
+  await proxy.setRtt(60);
+  const startedAt = performance.now();
+  const response = await fetch(`http://127.0.0.1:${proxy.port}/_up`);
+  await response.text();
+  assert.ok(performance.now() - startedAt > 58);
+  await proxy.setRtt(0);
 });
 
-test('the corpus is the same each time, and the server keeps it as it is', async () => {
-  const { leaves: docs, conflicts, deleted, attachments } = await corpus({ notes: 300 });
-  assert.deepEqual(await corpus({ notes: 300 }).then((again) => again.leaves), docs);
-  assert.ok(conflicts && deleted && attachments);
-  const [written, remote] = [memory(), new PouchDB(`${server.url}corpus`)];
-  for (const db of [written, remote]) await db.bulkDocs(docs, { new_edits: false });
-  assert.deepEqual(diffSnapshots(await takeSnapshot(written), await takeSnapshot(remote)), []);
-  const replicated = memory();
-  await replicated.replicate.from(remote);
-  assert.deepEqual(diffSnapshots(await takeSnapshot(written), await takeSnapshot(replicated)), []);
-  const leaves = async (db) => leavesOf((await db.changes({ style: 'all_docs' })).results);
-  assert.deepEqual(await leaves(written), await leaves(replicated));
+test('the sample notes are deterministic, and the embedded server stores them unchanged', async () => {
+  const { leaves, counts } = await createSampleNotes(300);
+  assert.deepEqual((await createSampleNotes(300)).leaves, leaves);
+  assert.ok(counts.conflicts && counts.deleted && counts.attachments);
+
+  const local = createMemoryDb();
+  const remote = new PouchDB(`${server.url}sample-notes`);
+  await local.bulkDocs(leaves, { new_edits: false });
+  await remote.bulkDocs(leaves, { new_edits: false });
+  const expected = await takeSnapshot(local);
+  assert.deepEqual(diffSnapshots(expected, await takeSnapshot(remote)), []);
+
+  const replica = createMemoryDb();
+  await replica.replicate.from(remote);
+  assert.deepEqual(diffSnapshots(expected, await takeSnapshot(replica)), []);
+  assert.deepEqual(
+    getLeafRevs(await local.changes({ style: 'all_docs' })),
+    getLeafRevs(await replica.changes({ style: 'all_docs' })),
+  );
 });
 
-test('every kind of difference is seen', async () => {
-  const doc = (
-    /** @type {string} */ id,
-    /** @type {number} */ generation,
-    /** @type {object} */ rest = {},
-  ) => {
-    const ids = Array.from({ length: generation }, (_, i) => `${generation - i}`.padStart(32, 'a'));
-    return {
-      _id: id,
-      _rev: `${generation}-${ids[0]}`,
-      _revisions: { start: generation, ids },
-      ...rest,
-    };
-  };
-  const file = (/** @type {string} */ data) => ({
-    _attachments: { f: { content_type: 'text/plain', data } },
-  });
-  const [expected, found] = [memory(), memory()];
-  await expected.bulkDocs(
-    [
-      doc('constructor', 1),
-      doc('body', 1, { x: 1 }),
-      doc('leaves', 2),
-      doc('file', 1, file('YQ==')),
-      doc('same', 3, file('YQ==')),
-    ],
-    { new_edits: false },
-  );
-  await found.bulkDocs(
-    [
-      doc('extra', 1),
-      doc('body', 1, { x: 2 }),
-      doc('leaves', 3),
-      doc('file', 1, file('Yg==')),
-      doc('same', 3, file('YQ==')),
-    ],
-    { new_edits: false },
-  );
-  const sent = JSON.parse(JSON.stringify(await takeSnapshot(found))); // as from another process: with a prototype
-  const kinds = diffSnapshots(await takeSnapshot(expected), sent).map(
-    ({ id, kind }) => `${id} ${kind}`,
-  );
-  assert.deepEqual(kinds.sort(), [
-    'body body',
-    'constructor missing',
-    'extra extra',
-    'file attachments',
-    'leaves leaves',
-    'leaves winner',
-  ]);
-});
-
-test('the embedded server answers for a revision that it does not have', async () => {
+test('the embedded server reports unknown revisions in _bulk_get as not_found', async () => {
   const db = new PouchDB(`${server.url}missing`);
   const { rev } = await db.put({ _id: 'a' });
   const docs = [
@@ -173,46 +128,46 @@ test('the embedded server answers for a revision that it does not have', async (
   ];
   for (const latest of [true, false]) {
     const { results } = await db.bulkGet({ docs, revs: true, latest });
-    assert.deepEqual(
-      results.map(
-        (/** @type {any} */ { docs: [one] }) => one.ok?._rev ?? one.error.error ?? one.error.name,
-      ),
-      ['not_found', 'not_found', rev],
+    const outcomes = results.map(
+      ({ docs: [{ ok, error }] }) => ok?._rev ?? error.error ?? error.name,
     );
+    assert.deepEqual(outcomes, ['not_found', 'not_found', rev]);
   }
 });
 
-test('a mistyped database is told in words, is not created, and its password is not shown', async () => {
+test('explains a bad database URL without creating the database or showing the password', async () => {
   const { origin, url } = server;
-  /** @type {[string, RegExp][]} */
+  /** @type {[input: string, message: RegExp][]} */
   const cases = [
     ['notes', /not a URL/],
     ['ftp://h/x', /http or https/],
     [origin, /name of a database/],
     [`${origin}/x`, /requires a user/],
-    [url.replace('me:', 'you:') + 'x', /does not accept this user/],
+    [`${url.replace('me:', 'you:')}x`, /does not accept this user/],
     [`${url}nowhere`, /There is no database at.*Nothing was created/],
     ['http://me:secret@127.0.0.1:9/x', /cannot be reached/],
   ];
-  for (const [given, expected] of cases) {
-    await assert.rejects(lookAt(given), (/** @type {Error} */ error) => {
-      assert.match(error.message, expected);
+  for (const [input, message] of cases) {
+    await assert.rejects(fetchRemoteInfo(input), (/** @type {Error} */ error) => {
+      assert.match(error.message, message);
       assert.doesNotMatch(error.message, /p@ss|p%40ss|secret/);
       return true;
     });
   }
-  await assert.rejects(lookAt(`${url}nowhere`), /404/);
-  assert.equal(withoutPassword('p@ss/w%rd and p%40ss%2Fw%25rd', `${url}x`), '… and …');
+  await assert.rejects(fetchRemoteInfo(`${url}nowhere`), /404/);
+  assert.equal(redactPassword('p@ss/w%rd and p%40ss%2Fw%25rd', `${url}x`), '… and …');
 });
 
-test('the benchmark refuses what it does not know', () => {
-  assert.throws(() => plan(['--dir', 'sideways']), /"sideways" is not one of pull/);
-  assert.throws(() => plan(['--rtt', '1.5']), /not a whole number/);
-  assert.throws(() => plan(['--quickly']), /quickly/);
+test('the benchmark rejects invalid options', () => {
+  assert.throws(() => parseOptions(['--direction', 'sideways']), /"sideways" is not one of pull/);
+  assert.throws(() => parseOptions(['--rtt', '1.5']), /not a whole number/);
+  assert.throws(() => parseOptions(['--quickly']), /quickly/);
+});
+
+test('the benchmark runs every combination of the listed options', () => {
+  const { scenarios } = parseOptions(['--direction', 'pull,push', '--rtt', '0,45', '--docs', '10']);
   assert.deepEqual(
-    plan(['--dir', 'pull,push', '--rtt', '0,45', '--docs', '10'])?.rows.map(
-      ({ dir, rtt, docs }) => [dir, rtt, docs],
-    ),
+    scenarios.map(({ direction, rttMs, docs }) => [direction, rttMs, docs]),
     [
       ['pull', 0, 10],
       ['pull', 45, 10],

@@ -1,187 +1,206 @@
-// `diagnose` against servers with one thing wrong each: it is what is named first, and nothing else is.
-// The thresholds themselves are held in diagnose-conclusions.test.mjs.
-
+// Tests `diagnose()` against fake servers. The thresholds are tested in findings.test.mjs.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { diagnose } from '../../tools/doctor/index.js';
 import {
-  simulateCluster,
-  makeEditedDocs,
-  disableKeepAlive,
   addRateLimit,
   addSlowFilter,
   delayWrites,
+  disableKeepAlive,
+  makeEditedDocs,
   makeTombstones,
+  simulateCluster,
 } from '../support/degraded-servers.mjs';
 import { faults } from '../support/fake-couchdb/index.mjs';
-import { loadFreshPouchDB, createLocalDb } from '../support/pouchdb.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../support/fixtures.mjs';
+import { createLocalDb, loadFreshPouchDB } from '../support/pouchdb.mjs';
 import '../support/virtual-time.mjs';
 
 const PouchDB = loadFreshPouchDB();
 
 /**
- * @param {import('node:test').TestContext} t
- * @param {Parameters<typeof setupServer>[1] & { ail?: (couch: any) => void, slow?: number, options?: any }} [options]
+ * Options for `setupServer`, plus:
+ *
+ * - `degrade`: adds a problem to the server.
+ * - `writeDelayMs`: slows down the local database, per document.
+ * - `options`: passed to `diagnose()`.
+ *
+ * @typedef {Parameters<typeof setupServer>[1] & {
+ *   degrade?: (couch: any) => void,
+ *   writeDelayMs?: number,
+ *   options?: import('../../tools/doctor/index.js').DiagnoseOptions,
+ * }} Scenario
  */
-async function diagnosed(t, { ail, slow = 0, options = {}, docs = 400, ...server } = {}) {
-  const { couch, database, url } = await setupServer(t, server);
-  database.bulkDocs(typeof docs === 'number' ? makeDocs(docs) : docs, {
-    new_edits: typeof docs === 'number',
-  });
-  ail?.(couch);
-  const diagnosis = await diagnose(remote(url), {
-    scratch: delayWrites(createLocalDb(t, PouchDB), slow),
-    ...options,
-  });
-  return { diagnosis, couch, found: diagnosis.findings.map(({ id }) => id) };
+
+/**
+ * Starts a server and diagnoses its database.
+ *
+ * @param {import('node:test').TestContext} t
+ * @param {Scenario} [scenario]
+ */
+async function runDiagnosis(t, scenario = {}) {
+  const { degrade, writeDelayMs = 0, options, docs = 400, ...serverOptions } = scenario;
+  const { couch, database, url } = await setupServer(t, serverOptions);
+  if (typeof docs === 'number') database.bulkDocs(makeDocs(docs), { new_edits: true });
+  else database.bulkDocs(docs, { new_edits: false });
+  degrade?.(couch);
+  const scratch = delayWrites(createLocalDb(t, PouchDB), writeDelayMs);
+  const diagnosis = await diagnose(openRemote(url), { scratch, ...options });
+  return { diagnosis, couch, findingIds: diagnosis.findings.map(({ id }) => id) };
 }
 
 /** @param {string} url */
-const remote = (url) => new PouchDB(url, { skip_setup: true });
+function openRemote(url) {
+  return new PouchDB(url, { skip_setup: true });
+}
 
-/** @type {Record<string, Parameters<typeof diagnosed>[1]>} */
-const ailments = {
-  nodes: { ail: (couch) => simulateCluster(couch, 60) },
+/**
+ * Returns a `degrade` function that applies a fault to every matching request.
+ *
+ * @param {RegExp} path
+ * @param {object} action
+ */
+function faultOn(path, action) {
+  return (couch) => couch.faults.add({ when: { path }, times: Infinity, action });
+}
+
+/** @type {Record<string, Scenario>} */
+const SCENARIOS_BY_FINDING = {
+  nodes: { degrade: (couch) => simulateCluster(couch, 60) },
   tombstones: { docs: [...makeTombstones(400), ...makeEditedDocs(20, 1)] },
-  histories: {
-    docs: makeEditedDocs(90, 120),
-    ail: (couch) =>
-      couch.faults.add({ when: { path: /revs=true/ }, times: Infinity, action: faults.delay(50) }),
-  },
-  filter: { ail: (couch) => addSlowFilter(couch, 2), options: { filter: 'app/mine' } },
-  limit: { ail: (couch) => addRateLimit(couch, 4) },
-  connections: { ail: disableKeepAlive, latency: 15, connectionLatency: true },
+  histories: { docs: makeEditedDocs(90, 120), degrade: faultOn(/revs=true/, faults.delay(50)) },
+  filter: { degrade: (couch) => addSlowFilter(couch, 2), options: { filter: 'app/mine' } },
+  limit: { degrade: (couch) => addRateLimit(couch, 4) },
+  connections: { degrade: disableKeepAlive, latency: 15, connectionLatency: true },
   distance: { latency: 70, connectionLatency: true },
-  local: { slow: 6, docs: 100 },
+  local: { writeDelayMs: 6, docs: 100 },
 };
 
-for (const [id, ailment] of Object.entries(ailments)) {
-  test(`names what is wrong: ${id}`, async (t) => {
-    const { diagnosis, found } = await diagnosed(t, ailment);
-    assert.deepEqual(found, [id], JSON.stringify(diagnosis, null, 1));
+for (const [id, scenario] of Object.entries(SCENARIOS_BY_FINDING)) {
+  test(`reports only the "${id}" finding for a setup with that problem`, async (t) => {
+    const { diagnosis, findingIds } = await runDiagnosis(t, scenario);
+    assert.deepEqual(findingIds, [id], JSON.stringify(diagnosis, null, 1));
     assert.equal(diagnosis.summary, diagnosis.findings[0].text);
   });
 }
 
-test('a healthy one: nothing stands out, and nothing was written', async (t) => {
-  const { diagnosis, couch, found } = await diagnosed(t, {});
-  assert.deepEqual(found, [], JSON.stringify(diagnosis, null, 1));
-  assert.match(diagnosis.summary, /^Nothing stands out/);
+test('finds nothing on a healthy server, and writes nothing to it', async (t) => {
+  const { diagnosis, couch, findingIds } = await runDiagnosis(t);
+  assert.deepEqual(findingIds, [], JSON.stringify(diagnosis, null, 1));
+  assert.match(diagnosis.summary, /^No problems found/);
   assert.deepEqual(diagnosis.skipped, []);
   assert.equal(couch.countRequests(), diagnosis.requests);
   assert.ok(couch.countRequests() <= 60, String(couch.countRequests()));
-  assert.equal(
-    couch
-      .findRequests()
-      .every(({ method, url }) => method === 'GET' || /_bulk_get|_changes/.test(url)),
-    true,
-  );
+  const isRead = ({ method, url }) => method === 'GET' || /_bulk_get|_changes/.test(url);
+  assert.ok(couch.findRequests().every(isRead));
 });
 
-test('a server without _bulk_get, and one whose feed fails', async (t) => {
-  const refuse = (/** @type {RegExp} */ path) => (/** @type {any} */ couch) =>
-    couch.faults.add({ when: { path }, times: Infinity, action: faults.status(405) });
-  const { found } = await diagnosed(t, { ail: refuse(/_bulk_get/), latency: 15 });
-  assert.deepEqual(found, ['single']);
-  const { diagnosis } = await diagnosed(t, { ail: refuse(/_changes/) });
-  assert.deepEqual(
-    [diagnosis.summary, diagnosis.skipped],
-    [
-      'Not enough was measured to draw a conclusion.',
-      ['the changes feed: the answer holds no rows (status 405)'],
-    ],
-  );
+test('reports a server that rejects _bulk_get', async (t) => {
+  const degrade = faultOn(/_bulk_get/, faults.status(405));
+  const { findingIds } = await runDiagnosis(t, { degrade, latency: 15 });
+  assert.deepEqual(findingIds, ['single']);
 });
 
-test('a proxy that answers in place of the server is no healthy one, and one that would not wait shows a slow filter', async (t) => {
-  const instead =
-    (/** @type {RegExp} */ path, /** @type {any} */ action) => (/** @type {any} */ couch) =>
-      couch.faults.add({ when: { path }, times: Infinity, action });
-  const { diagnosis } = await diagnosed(t, { ail: instead(/_bulk_get/, faults.html(200)) });
-  assert.deepEqual(
-    [diagnosis.prediction, diagnosis.skipped],
-    [null, ['documents: the answer holds none (status 200)']],
-  );
-  const gaveUp = {
-    name: 'gave up',
+test('draws no conclusion if the changes feed fails', async (t) => {
+  const { diagnosis } = await runDiagnosis(t, { degrade: faultOn(/_changes/, faults.status(405)) });
+  assert.equal(diagnosis.summary, 'Not enough was measured to draw a conclusion.');
+  assert.deepEqual(diagnosis.skipped, [
+    'the changes feed: the response contains no rows (status 405)',
+  ]);
+});
+
+test('makes no prediction if a proxy responds to _bulk_get with HTML', async (t) => {
+  const { diagnosis } = await runDiagnosis(t, { degrade: faultOn(/_bulk_get/, faults.html(200)) });
+  assert.equal(diagnosis.prediction, null);
+  assert.deepEqual(diagnosis.skipped, [
+    'documents: the response contains no documents (status 200)',
+  ]);
+});
+
+test('treats a gateway timeout on a filtered feed as a slow filter', async (t) => {
+  const gatewayTimeout = {
+    name: 'gateway timeout',
     before: () => sleep(1000, { status: 504, headers: {}, body: 'Gateway Timeout' }),
   };
-  const { found } = await diagnosed(t, {
-    ail: instead(/filter=/, gaveUp),
+  const { findingIds } = await runDiagnosis(t, {
+    degrade: faultOn(/filter=/, gatewayTimeout),
     options: { filter: 'app/mine' },
   });
-  assert.ok(found.includes('filter'), found.join());
+  assert.ok(findingIds.includes('filter'), findingIds.join());
 });
 
-test('large documents are not fetched again and again', async (t) => {
-  const { couch } = await diagnosed(t, {
-    docs: [{ _id: 'large', text: 'x'.repeat(5e6) }].map((doc) =>
-      makeReplicatedDoc(doc._id, [makeRev(1, 'a')], doc),
-    ),
-  });
+test('does not fetch large documents concurrently', async (t) => {
+  const body = { _id: 'large', text: 'x'.repeat(5e6) };
+  const docs = [makeReplicatedDoc(body._id, [makeRev(1, 'a')], body)];
+  const { couch } = await runDiagnosis(t, { docs });
   assert.equal(couch.peakConcurrency(/_bulk_get/), 1);
 });
 
-test('an empty database', async (t) => {
-  const { diagnosis, couch } = await diagnosed(t, { docs: 0 });
+test('stops after one request if the database is empty', async (t) => {
+  const { diagnosis, couch } = await runDiagnosis(t, { docs: 0 });
   assert.equal(diagnosis.summary, 'The database is empty: there is nothing to sync.');
   assert.equal(couch.countRequests(), 1);
 });
 
-test('what cannot be diagnosed is told in one sentence, after one request', async (t) => {
+test('rejects with a clear error if the database cannot be diagnosed', async (t) => {
   const { couch, url } = await setupServer(t, { docs: 1, users: { admin: 'secret' } });
-  const wrong = url.replace('//', '//admin:wrong@');
-  /** @type {[string, RegExp, string][]} */
+  const wrongPasswordUrl = url.replace('//', '//admin:wrong@');
   const cases = [
-    [wrong, /^http:\S+\/db does not accept this user and password \(401\)\.$/, 'unauthorized'],
-    [
-      couch.dbUrl('none', { user: 'admin' }),
-      /^There is no database at http:\S+\/none \(404\)\.$/,
-      'not_found',
-    ],
-    [
-      'http://127.0.0.1:1/db',
-      /^http:\S+\/db cannot be reached: the connection was refused\.$/,
-      'unreachable',
-    ],
+    {
+      dbUrl: wrongPasswordUrl,
+      message: /^http:\S+\/db does not accept this user and password \(401\)\.$/,
+      code: 'unauthorized',
+    },
+    {
+      dbUrl: couch.dbUrl('none', { user: 'admin' }),
+      message: /^There is no database at http:\S+\/none \(404\)\.$/,
+      code: 'not_found',
+    },
+    {
+      dbUrl: 'http://127.0.0.1:1/db',
+      message: /^http:\S+\/db cannot be reached: the connection was refused\.$/,
+      code: 'unreachable',
+    },
   ];
-  for (const [at, message, code] of cases) {
+  for (const { dbUrl, message, code } of cases) {
     couch.clearLog();
-    await assert.rejects(diagnose(remote(at)), { message, code });
+    await assert.rejects(diagnose(openRemote(dbUrl)), { message, code });
     assert.ok(couch.countRequests() <= 1);
   }
+
+  // A wrong password is also sent only once without `skip_setup`.
   couch.clearLog();
-  // A handle that sets its database up by itself asks once, too.
-  await assert.rejects(diagnose(new PouchDB(wrong)), { code: 'unauthorized' });
+  await assert.rejects(diagnose(new PouchDB(wrongPasswordUrl)), { code: 'unauthorized' });
   assert.equal(couch.countRequests(), 1);
+
   couch.faults.add({ when: () => true, action: faults.html(200) });
-  await assert.rejects(diagnose(remote(url)), {
+  await assert.rejects(diagnose(openRemote(url)), {
     message: /does not respond like a CouchDB database/,
     code: 'not_couchdb',
   });
+
   await assert.rejects(diagnose(createLocalDb(t, PouchDB)), TypeError);
-  const admin = remote(couch.dbUrl('db', { user: 'admin' }));
-  await assert.rejects(diagnose(admin, { filter: 'app/none' }), {
+
+  const db = openRemote(couch.dbUrl('db', { user: 'admin' }));
+  await assert.rejects(diagnose(db, { filter: 'app/none' }), {
     message: /^The server rejected the filter \(404\): /,
     code: 'filter',
   });
 });
 
-test('stopped: it concludes from what it has', async (t) => {
-  const stop = new AbortController();
-  /** @type {string[]} */
-  const steps = [];
-  const progress = (/** @type {any} */ { doing }) => {
-    steps.push(doing);
-    if (doing === 'documents') stop.abort();
+test('returns a partial result when aborted', async (t) => {
+  const controller = new AbortController();
+  const stepNames = [];
+  const progress = ({ doing }) => {
+    stepNames.push(doing);
+    if (doing === 'documents') controller.abort();
   };
-  const { diagnosis, couch } = await diagnosed(t, {
+  const { diagnosis, couch } = await runDiagnosis(t, {
     docs: makeTombstones(300),
-    options: { signal: stop.signal, progress },
+    options: { signal: controller.signal, progress },
   });
-  assert.deepEqual(steps, ['the network', 'the changes feed', 'documents']);
+  assert.deepEqual(stepNames, ['the network', 'the changes feed', 'documents']);
   assert.equal(diagnosis.findings[0].id, 'tombstones');
   assert.equal(diagnosis.prediction, null);
   assert.equal(diagnosis.skipped.length, 1);

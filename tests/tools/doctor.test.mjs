@@ -1,63 +1,67 @@
-// pouchdb-doctor as a person runs it, with its output piped: what it says, how it ends, and what it leaves.
-
+// Tests the `pouchdb-doctor` command as a child process with piped output.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { addSlowFilter, makeTombstones } from '../support/degraded-servers.mjs';
 import { faults } from '../support/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../support/fixtures.mjs';
 
-const bin = fileURLToPath(new URL('../../tools/doctor/bin.js', import.meta.url));
+const DOCTOR_BIN = fileURLToPath(new URL('../../tools/doctor/bin.js', import.meta.url));
 
 /**
  * @param {string[]} args
- * @param {{ env?: Record<string, string>, onStart?: (child: import('node:child_process').ChildProcess) => void }} [options]
- * @returns {Promise<{ code: number, said: string, complained: string }>}
+ * @param {object} [options]
+ * @param {Record<string, string>} [options.env]
+ * @param {(child: import('node:child_process').ChildProcess) => void} [options.onSpawn]
+ * @returns {Promise<{ exitCode: number | null, stdout: string, stderr: string }>}
  */
-function doctor(args, { env = {}, onStart } = {}) {
-  return new Promise((resolve, reject) => {
-    const child = spawn(process.execPath, [bin, ...args], {
-      env: { ...process.env, ...env },
-      stdio: ['ignore', 'pipe', 'pipe'],
-    });
-    const text = { said: '', complained: '' };
-    child.stdout.on('data', (chunk) => {
-      text.said += chunk;
-    });
-    child.stderr.on('data', (chunk) => {
-      text.complained += chunk;
-    });
-    child.on('error', reject);
-    child.on('close', (code) => resolve({ code: code ?? -1, ...text }));
-    onStart?.(child);
+async function runDoctor(args, { env, onSpawn } = {}) {
+  const child = spawn(process.execPath, [DOCTOR_BIN, ...args], {
+    env: { ...process.env, ...env },
+    stdio: ['ignore', 'pipe', 'pipe'],
   });
+  onSpawn?.(child);
+  const [stdout, stderr, [exitCode]] = await Promise.all([
+    text(child.stdout),
+    text(child.stderr),
+    once(child, 'close'),
+  ]);
+  return { exitCode, stdout, stderr };
 }
 
 /** @param {import('node:test').TestContext} t */
-function folder(t) {
-  const path = mkdtempSync(join(tmpdir(), 'doctor-test-'));
-  t.after(() => rmSync(path, { recursive: true, force: true }));
-  return path;
+function createTempDir(t) {
+  const directory = mkdtempSync(join(tmpdir(), 'doctor-test-'));
+  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  return directory;
 }
 
-/** @param {string} text */
-function assertPlain(text) {
-  assert.equal(text.includes('\u001b'), false);
-  for (const line of text.split('\n')) assert.ok(line.length <= 80, line);
+/**
+ * Asserts that the output has no ANSI escape codes and fits in 80 columns.
+ *
+ * @param {string} output
+ */
+function assertPlainText(output) {
+  assert.equal(output.includes('\u001b'), false);
+  for (const line of output.split('\n')) assert.ok(line.length <= 80, line);
 }
 
-test('without arguments it explains itself; wrong ones are named', async () => {
-  const bare = await doctor([]);
-  assert.equal(bare.code, 2);
-  assert.match(bare.said, /pouchdb-doctor URL/);
-  assertPlain(bare.said);
-  assert.equal((await doctor(['--help'])).code, 0);
-  /** @type {[string[], RegExp][]} */
+test('prints the help for --help or if there are no arguments', async () => {
+  const { exitCode, stdout } = await runDoctor([]);
+  assert.equal(exitCode, 2);
+  assert.match(stdout, /pouchdb-doctor URL/);
+  assertPlainText(stdout);
+  assert.equal((await runDoctor(['--help'])).exitCode, 0);
+});
+
+test('explains invalid arguments in one line', async () => {
+  /** @type {[args: string[], message: RegExp][]} */
   const cases = [
     [['--jsno'], /'--jsno'/],
     [['syn', 'http://127.0.0.1:1/db'], /no command "syn"/],
@@ -67,58 +71,59 @@ test('without arguments it explains itself; wrong ones are named', async () => {
     [['http://127.0.0.1:1/db', '--selector', '{'], /expects JSON/],
   ];
   for (const [args, message] of cases) {
-    const { code, said, complained } = await doctor(args);
-    assert.deepEqual([code, said], [2, ''], args.join(' '));
-    assert.match(complained.trim(), message);
-    assert.equal(complained.trim().split('\n').length, 1);
+    const { exitCode, stdout, stderr } = await runDoctor(args);
+    assert.deepEqual([exitCode, stdout], [2, ''], args.join(' '));
+    assert.match(stderr.trim(), message);
+    assert.equal(stderr.trim().split('\n').length, 1);
   }
 });
 
-test('diagnose: findings, prediction and figures in 80 columns, and as JSON', async (t) => {
+test('prints the diagnosis as plain text or as JSON', async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: 20, users: { admin: 'se%cret' } });
-  // A finding that does not depend on measured times. A busy machine may add others.
+  // Tombstones cause a finding that does not depend on timing. A busy machine may add others.
   database.bulkDocs(makeTombstones(600), { new_edits: false });
-  const asked = url.replace('//', '//admin@');
-  const { code, said, complained } = await doctor([asked], { env: { COUCH_PASSWORD: 'se%cret' } });
-  assert.deepEqual([code, complained], [0, '']);
-  assert.match(said, /^\d\. 600 of 620 documents are deleted/m);
-  assert.match(said, /with pouchdb-fast-sync +\d/);
-  assertPlain(said);
-  const { findings, url: shown } = JSON.parse(
-    (await doctor([asked, '--json'], { env: { COUCH_PASSWORD: 'se%cret' } })).said,
-  );
-  assert.ok(findings.some(({ id }) => id === 'tombstones'));
-  assert.equal(shown, url);
+  const urlWithUser = url.replace('//', '//admin@');
+  const env = { COUCH_PASSWORD: 'se%cret' };
+
+  const { exitCode, stdout, stderr } = await runDoctor([urlWithUser], { env });
+  assert.deepEqual([exitCode, stderr], [0, '']);
+  assert.match(stdout, /^\d\. 600 of 620 documents are deleted/m);
+  assert.match(stdout, /with pouchdb-fast-sync +\d/);
+  assertPlainText(stdout);
+
+  const diagnosis = JSON.parse((await runDoctor([urlWithUser, '--json'], { env })).stdout);
+  assert.ok(diagnosis.findings.some(({ id }) => id === 'tombstones'));
+  assert.equal(diagnosis.url, url);
   assert.equal(couch.findRequests(/^(PUT|DELETE)/).length, 0);
 });
 
-test('a wrong password is sent once, and one that is missing is asked for', async (t) => {
+test('sends a wrong password only once, and explains how to supply a missing one', async (t) => {
   const { couch, url } = await setupServer(t, { docs: 1, users: { admin: 'secret' } });
-  for (const command of [[], ['compare'], ['sync']]) {
+  const urlWithUser = url.replace('//', '//admin@');
+  const commandLines = [
+    [urlWithUser],
+    ['compare', urlWithUser],
+    ['sync', urlWithUser, join(createTempDir(t), 'db')],
+  ];
+  for (const args of commandLines) {
     couch.clearLog();
-    const args = [
-      ...command,
-      url.replace('//', '//admin@'),
-      ...(command[0] === 'sync' ? [join(folder(t), 'db')] : []),
-    ];
-    const { code, complained } = await doctor(args, { env: { COUCH_PASSWORD: 'wrong' } });
-    assert.equal(code, 1);
-    assert.match(complained, /^http:\S+ does not accept this user and password \(401\)\.\n$/);
+    const { exitCode, stderr } = await runDoctor(args, { env: { COUCH_PASSWORD: 'wrong' } });
+    assert.equal(exitCode, 1);
+    assert.match(stderr, /^http:\S+ does not accept this user and password \(401\)\.\n$/);
     assert.equal(couch.countRequests(), 1);
   }
-  const anonymous = await doctor([url]);
-  assert.match(anonymous.complained, /requires a user and password \(401\)\. .*COUCH_PASSWORD/);
-  assert.match(
-    (await doctor([url.replace('//', '//admin@')])).complained,
-    /The password for admin is missing/,
-  );
+
+  const withoutUser = await runDoctor([url]);
+  assert.match(withoutUser.stderr, /requires a user and password \(401\)\. .*COUCH_PASSWORD/);
+  const withoutPassword = await runDoctor([urlWithUser]);
+  assert.match(withoutPassword.stderr, /The password for admin is missing/);
 });
 
-test('Ctrl-C: it concludes from what it has', async (t) => {
+test('prints a partial diagnosis after Ctrl-C', async (t) => {
   const { couch, url } = await setupServer(t, { docs: 200 });
   addSlowFilter(couch, 20);
-  const { code, said } = await doctor([url, '--filter', 'app/mine'], {
-    onStart(child) {
+  const { exitCode, stdout } = await runDoctor([url, '--filter', 'app/mine'], {
+    onSpawn(child) {
       couch.db('db').onRequest = async ({ query }) => {
         if (!query.filter) return;
         child.kill('SIGINT');
@@ -126,50 +131,58 @@ test('Ctrl-C: it concludes from what it has', async (t) => {
       };
     },
   });
-  assert.equal(code, 130);
-  assert.match(said, /the changes feed: stopped/);
-  assert.match(said, /round trip/);
+  assert.equal(exitCode, 130);
+  assert.match(stdout, /the changes feed: stopped/);
+  assert.match(stdout, /^ {2}round trip/m);
 });
 
-test('the address that the browser shows at a database is understood; a server that answers nothing useful is a failure', async (t) => {
+test('accepts a URL copied from Fauxton', async (t) => {
+  const { url } = await setupServer(t, { docs: 3 });
+  const fauxtonUrl = url.replace(/db$/, '_utils/#database/db/_all_docs');
+  const { stdout } = await runDoctor([fauxtonUrl, '--json']);
+  assert.equal(JSON.parse(stdout).url, url);
+});
+
+test('exits with code 1 if the changes feed cannot be read', async (t) => {
   const { couch, url } = await setupServer(t, { docs: 3 });
-  const { said } = await doctor([url.replace(/db$/, '_utils/#database/db/_all_docs'), '--json']);
-  assert.equal(JSON.parse(said).url, url);
   couch.faults.add({ when: { path: /_changes/ }, times: Infinity, action: faults.html(502) });
-  assert.equal((await doctor([url])).code, 1);
+  assert.equal((await runDoctor([url])).exitCode, 1);
 });
 
-test('sync: into a folder, and on from there', async (t) => {
+test('sync copies a database into a folder, and resumes from its checkpoint', async (t) => {
   const { database, url } = await setupServer(t, { docs: 50 });
-  const path = join(folder(t), 'mine', 'notes');
-  const first = await doctor(['sync', url, path]);
-  assert.deepEqual([first.code, first.complained], [0, '']);
-  assert.match(first.said, /^50 revisions written in .* holds 50 documents\.$/m);
-  database.bulkDocs(makeDocs(7, 100));
-  const { written, documents, complete } = JSON.parse(
-    (await doctor(['sync', url, path, '--json'])).said,
-  );
-  assert.deepEqual({ written, documents, complete }, { written: 7, documents: 57, complete: true });
+  const directory = join(createTempDir(t), 'mine', 'notes');
+  const firstRun = await runDoctor(['sync', url, directory]);
+  assert.deepEqual([firstRun.exitCode, firstRun.stderr], [0, '']);
+  assert.match(firstRun.stdout, /^50 revisions written in .* contains 50 documents\.$/m);
 
-  const other = folder(t);
-  writeFileSync(join(other, 'letter.txt'), 'dear');
-  const refused = await doctor(['sync', url, other]);
-  assert.equal(refused.code, 2);
-  assert.deepEqual(readdirSync(other), ['letter.txt']);
-  const missing = join(other, 'new');
-  assert.equal((await doctor(['sync', url.replace(/db$/, 'none'), missing])).code, 1);
-  assert.equal(existsSync(missing), false);
+  database.bulkDocs(makeDocs(7, 100));
+  const secondRun = await runDoctor(['sync', url, directory, '--json']);
+  const { written, documents, complete } = JSON.parse(secondRun.stdout);
+  assert.deepEqual({ written, documents, complete }, { written: 7, documents: 57, complete: true });
 });
 
-test('compare: three times, and equal', async (t) => {
+test('sync writes nothing if the folder has other files or the database is missing', async (t) => {
+  const { url } = await setupServer(t, { docs: 50 });
+  const directory = createTempDir(t);
+  writeFileSync(join(directory, 'letter.txt'), 'hello');
+  assert.equal((await runDoctor(['sync', url, directory])).exitCode, 2);
+  assert.deepEqual(readdirSync(directory), ['letter.txt']);
+
+  const newDirectory = join(directory, 'new');
+  assert.equal((await runDoctor(['sync', url.replace(/db$/, 'none'), newDirectory])).exitCode, 1);
+  assert.equal(existsSync(newDirectory), false);
+});
+
+test('compare reports that the three databases are equal', async (t) => {
   const { url, database } = await setupServer(t, { docs: 60 });
   const { rev } = database.put({
-    _id: 'gone',
+    _id: 'deleted',
     _attachments: { a: { content_type: 'text/plain', data: 'YWJj' } },
   });
-  database.put({ _id: 'gone', _rev: rev, _deleted: true });
-  const { code, said } = await doctor(['compare', url]);
-  assert.equal(code, 0, said);
-  assert.match(said, /The three databases are equal: 61 documents\./);
-  assertPlain(said);
+  database.put({ _id: 'deleted', _rev: rev, _deleted: true });
+  const { exitCode, stdout } = await runDoctor(['compare', url]);
+  assert.equal(exitCode, 0, stdout);
+  assert.match(stdout, /The three databases are equal: 61 documents\./);
+  assertPlainText(stdout);
 });

@@ -1,22 +1,24 @@
-// Runs in Chromium: every one in a browser of its own with a fresh profile, for an incognito window would keep IndexedDB in
-// memory, and a kept profile would keep preflights and connections.
+// Runs benchmark jobs in Chromium, each in a new browser with a new profile. An incognito window
+// would keep IndexedDB in memory, and a reused profile would cache preflights and connections.
 //
-// Decides how the browser is started and what it may load. The page comes from another origin than the database, as it does
-// for most users, so that preflights are real.
+// As in most apps, the page and the database have different origins, so requests need preflights.
+import { once } from 'node:events';
 import { createReadStream, existsSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import os from 'node:os';
 import path from 'node:path';
-import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { PLUGIN } from '../demo/pouch.mjs';
 import { findOrInstallChromium } from '../../scripts/lib/setup.mjs';
+import { PLUGIN_PATH } from '../demo/load-pouchdb.mjs';
 
-const ROOT = fileURLToPath(new URL('../..', import.meta.url));
-/** A browser that was just started is busy with itself for so many ms: with a process for its own pages, among others. */
-const SETTLED_MS = 4_000;
-const FLAGS = [
+const PROJECT_ROOT = fileURLToPath(new URL('../..', import.meta.url));
+
+/** How long to wait before timing, in ms. A new browser is busy starting its own processes. */
+const BROWSER_STARTUP_MS = 4_000;
+
+const CHROMIUM_FLAGS = [
   '--no-sandbox',
   '--disable-gpu',
   '--disable-quic',
@@ -26,90 +28,108 @@ const FLAGS = [
   '--disable-sync',
   '--disable-dev-shm-usage',
 ];
-const PAGE = `<!doctype html><meta charset="utf-8"><title>bench</title><link rel="icon" href="data:,">
+
+const PAGE_HTML = `<!doctype html>
+<meta charset="utf-8">
+<title>Benchmark</title>
+<link rel="icon" href="data:,">
 <script src="/node_modules/pouchdb/dist/pouchdb.min.js"></script>
 <script src="/node_modules/pouchdb/dist/pouchdb.indexeddb.min.js"></script>
 <script type="module" src="/tools/bench/page.mjs"></script>`;
 
-/** @param {{on: string, documents: string, plugin?: string, patience: number}} options @returns {Promise<import('./node.mjs').Runner>} */
-export async function chromiumRunner({ on, documents, plugin = PLUGIN, patience }) {
+/** @type {Record<string, string>} */
+const CONTENT_TYPES = {
+  '.js': 'text/javascript',
+  '.mjs': 'text/javascript',
+  '.json': 'application/json',
+};
+
+/**
+ * @param {import('./benchmark.mjs').RuntimeOptions} options
+ * @returns {Promise<import('./benchmark.mjs').Runtime>}
+ */
+export async function createChromiumRuntime({
+  adapter,
+  datasetPath,
+  pluginPath = PLUGIN_PATH,
+  timeoutMs,
+}) {
   const executablePath = await findOrInstallChromium();
-  if (!executablePath) throw new Error('no Chromium was found');
+  if (!executablePath) throw new Error('Chromium was not found');
   const puppeteer = await import('puppeteer-core');
-  const folder = path.dirname(path.resolve(plugin));
-  const site = createServer((request, response) => serve(request, response, { documents, folder }));
-  site.listen(0, '127.0.0.1');
-  await once(site, 'listening');
-  const origin = `http://127.0.0.1:${/** @type {import('node:net').AddressInfo} */ (site.address()).port}`;
+  const server = await startPageServer(datasetPath, path.dirname(path.resolve(pluginPath)));
+  const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
 
   return {
-    async run(job, { start, end }) {
-      const profile = await mkdtemp(path.join(os.tmpdir(), 'fast-sync-bench-'));
+    async withWorkload(job, use) {
+      const userDataDir = await mkdtemp(path.join(os.tmpdir(), 'fast-sync-bench-'));
       const browser = await puppeteer.launch({
         executablePath,
-        args: FLAGS,
-        userDataDir: profile,
-        protocolTimeout: patience,
+        args: CHROMIUM_FLAGS,
+        userDataDir,
+        protocolTimeout: timeoutMs,
       });
       try {
         const page = await browser.newPage();
-        page.on('pageerror', (error) => console.error(`in the page: ${error}`));
-        await page.goto(origin);
+        page.on('pageerror', (error) => console.error(`Error in the page: ${error}`));
+        await page.goto(`http://127.0.0.1:${port}`);
         await page.waitForFunction('globalThis.bench');
-        const local = { name: 'local', adapter: on.replace('chromium-', '') };
-        await page.evaluate(
-          (j, p) => /** @type {any} */ (globalThis).bench.prepare(j, p),
-          { ...job, local },
-          job.runner === 'plugin' ? `/plugin/${path.basename(plugin)}` : undefined,
-        );
-        await new Promise((settled) => setTimeout(settled, SETTLED_MS));
-        await start();
-        const done = await page.evaluate(() => /** @type {any} */ (globalThis).bench.run());
-        await end();
-        return {
-          ...done,
-          leaves: await page.evaluate(() => /** @type {any} */ (globalThis).bench.result()),
-        };
+        const pluginUrl =
+          job.method === 'plugin' ? `/plugin/${path.basename(pluginPath)}` : undefined;
+        await page.evaluate((params) => globalThis.bench.prepare(params), {
+          job,
+          adapter,
+          pluginUrl,
+        });
+        await sleep(BROWSER_STARTUP_MS);
+        return await use({
+          run: () => page.evaluate(() => globalThis.bench.run()),
+          readLeafRevs: () => page.evaluate(() => globalThis.bench.readLeafRevs()),
+        });
       } finally {
         await browser.close();
-        await rm(profile, { recursive: true, force: true, maxRetries: 5 });
+        await rm(userDataDir, { recursive: true, force: true, maxRetries: 5 });
       }
     },
-    async stop() {
-      site.close();
-      site.closeAllConnections();
+    async close() {
+      server.close();
+      server.closeAllConnections();
     },
   };
 }
 
-/** @param {import('node:http').IncomingMessage} request @param {import('node:http').ServerResponse} response @param {{documents: string, folder: string}} where */
-function serve(request, response, { documents, folder }) {
-  const [pathname] = (request.url ?? '/').split('?');
-  if (pathname === '/') {
-    response.setHeader('content-type', 'text/html');
-    response.end(PAGE);
-    return;
+/**
+ * Serves the page, its scripts, the plugin and the dataset.
+ *
+ * @param {string} datasetPath
+ * @param {string} pluginDir
+ */
+async function startPageServer(datasetPath, pluginDir) {
+  /** @param {string} pathname */
+  function resolveFile(pathname) {
+    if (pathname === '/dataset.json') return datasetPath;
+    if (pathname.startsWith('/plugin/')) {
+      return path.join(pluginDir, pathname.slice('/plugin/'.length));
+    }
+    if (/^\/(tools|node_modules)\//.test(pathname)) return path.join(PROJECT_ROOT, pathname);
+    return undefined;
   }
-  const file =
-    pathname === '/documents'
-      ? documents
-      : pathname.startsWith('/plugin/')
-        ? path.join(folder, pathname.slice('/plugin/'.length))
-        : /^\/(tools|node_modules)\//.test(pathname)
-          ? path.join(ROOT, pathname)
-          : '';
-  if (!file || !existsSync(file)) {
-    response.statusCode = 404;
-    response.end();
-    return;
-  }
-  response.setHeader(
-    'content-type',
-    /\.m?js$/.test(file)
-      ? 'text/javascript'
-      : pathname === '/documents'
-        ? 'application/json'
-        : 'application/octet-stream',
-  );
-  createReadStream(file).pipe(response);
+
+  const server = createServer((request, response) => {
+    const [pathname] = request.url.split('?');
+    if (pathname === '/') {
+      response.setHeader('content-type', 'text/html').end(PAGE_HTML);
+      return;
+    }
+    const file = resolveFile(pathname);
+    if (!file || !existsSync(file)) {
+      response.writeHead(404).end();
+      return;
+    }
+    const contentType = CONTENT_TYPES[path.extname(file)] ?? 'application/octet-stream';
+    response.setHeader('content-type', contentType);
+    createReadStream(file).pipe(response);
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  return server;
 }

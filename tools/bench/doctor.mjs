@@ -1,86 +1,110 @@
-// node tools/bench/doctor.mjs [SCENE | URL]: how good are the predictions of pouchdb-doctor? It predicts and then measures, by
-// `compare`, three times in turn; medians are shown. Without a URL, on scripted servers with one thing wrong each. Needs a
-// build, and a machine that does nothing else.
+// Checks the accuracy of pouchdb-doctor's predictions against the times that `pouchdb-doctor
+// compare` measures. Without a URL, it uses fake servers that have one problem each. It requires a
+// build and an otherwise idle machine.
+//
+// Usage: node tools/bench/doctor.mjs [SCENARIO | URL [DOCTOR_OPTIONS]]
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { table } from '../demo/terminal.mjs';
 import {
-  simulateCluster,
-  makeEditedDocs,
-  disableKeepAlive,
   addSlowFilter,
+  disableKeepAlive,
+  makeEditedDocs,
   makeTombstones,
+  simulateCluster,
 } from '../../tests/support/degraded-servers.mjs';
 import { startFakeCouchDB } from '../../tests/support/fake-couchdb/index.mjs';
 import { makeDocs } from '../../tests/support/fixtures.mjs';
+import { formatTable } from '../demo/terminal.mjs';
+import { median } from '../doctor/diagnose/statistics.js';
+import { formatSeconds } from '../doctor/runner/format.js';
+import { VARIANT_NAMES } from '../doctor/runner/variants.js';
 
+/** Predictions and measurements per scenario. The table shows their medians. */
 const ROUNDS = 3;
-const bin = fileURLToPath(new URL('../doctor/bin.js', import.meta.url));
 
-/** @type {Record<string, { docs: any[], latency?: number, ail?: (couch: any) => void, args?: string[] }>} */
-const scenes = {
+const DOCTOR_BIN = fileURLToPath(new URL('../doctor/bin.js', import.meta.url));
+
+/**
+ * @typedef {object} Scenario
+ * @property {any[]} docs
+ * @property {number} [latency] - In ms.
+ * @property {(couch: any) => void} [degrade] - Adds the problem to the fake server.
+ * @property {string[]} [doctorArgs]
+ */
+
+/** @type {Record<string, Scenario>} */
+const SCENARIOS = {
   healthy: { docs: makeDocs(5000) },
-  distance: { docs: makeDocs(3000), latency: 60 },
-  nodes: { docs: makeDocs(2000), latency: 20, ail: (couch) => simulateCluster(couch, 80) },
+  latency: { docs: makeDocs(3000), latency: 60 },
+  nodes: { docs: makeDocs(2000), latency: 20, degrade: (couch) => simulateCluster(couch, 80) },
   tombstones: { docs: [...makeTombstones(3000), ...makeEditedDocs(100, 1)], latency: 20 },
   histories: { docs: makeEditedDocs(400, 700), latency: 20 },
-  connections: { docs: makeDocs(3000), latency: 15, ail: disableKeepAlive },
+  connections: { docs: makeDocs(3000), latency: 15, degrade: disableKeepAlive },
   filter: {
     docs: makeDocs(2000),
-    ail: (couch) => addSlowFilter(couch, 2),
-    args: ['--filter', 'app/all'],
+    degrade: (couch) => addSlowFilter(couch, 2),
+    doctorArgs: ['--filter', 'app/all'],
   },
 };
 
-/** @param {string[]} args */
-async function doctor(...args) {
-  const { stdout } = await promisify(execFile)(process.execPath, [bin, ...args, '--json'], {
+/**
+ * Runs the doctor and returns its JSON output.
+ *
+ * @param {string[]} args
+ */
+async function runDoctor(args) {
+  const { stdout } = await promisify(execFile)(process.execPath, [DOCTOR_BIN, ...args, '--json'], {
     maxBuffer: 1e8,
   });
   return JSON.parse(stdout);
 }
 
-/** @param {string} name @param {string} url @param {string[]} [args] */
-async function rows(name, url, args = []) {
-  /** @type {Record<string, { predicted: number[], took: number[] }>} */
-  const seen = {};
-  let finding = '';
+/**
+ * @param {string} name
+ * @param {string[]} args - The database's URL and any options for the doctor.
+ * @returns {Promise<string[][]>} One table row per variant.
+ */
+async function checkPredictions(name, args) {
+  const diagnoses = [];
+  const results = [];
   for (let round = 0; round < ROUNDS; round += 1) {
-    const { prediction, findings } = await doctor(url, ...args);
-    finding = findings[0]?.id ?? 'nothing';
-    for (const { who, seconds } of (await doctor('compare', url, ...args)).results) {
-      const { predicted, took } = (seen[who] ??= { predicted: [], took: [] });
-      predicted.push(prediction[who]);
-      took.push(seconds);
-    }
+    diagnoses.push(await runDoctor(args));
+    const comparison = await runDoctor(['compare', ...args]);
+    results.push(...comparison.results);
   }
-  const median = (/** @type {number[]} */ values) =>
-    values.sort((a, b) => a - b)[values.length >> 1];
-  return Object.entries(seen).map(([who, { predicted, took }]) => {
-    const [one, other] = [median(predicted), median(took)];
+  const topFinding = diagnoses.at(-1).findings[0]?.id ?? 'none';
+  return VARIANT_NAMES.map((variant) => {
+    const predictedSeconds = median(diagnoses.map(({ prediction }) => prediction[variant]));
+    const variantResults = results.filter((result) => result.variant === variant);
+    const measuredSeconds = median(variantResults.map(({ seconds }) => seconds));
     return [
       name,
-      finding,
-      who,
-      `${one.toFixed(1)} s`,
-      `${other.toFixed(1)} s`,
-      (one / other).toFixed(2),
+      topFinding,
+      variant,
+      formatSeconds(predictedSeconds * 1000, 1),
+      formatSeconds(measuredSeconds * 1000, 1),
+      (predictedSeconds / measuredSeconds).toFixed(2),
     ];
   });
 }
 
-const [only, ...args] = process.argv.slice(2);
-const all = [];
-if (only?.includes('://')) all.push(...(await rows('yours', only, args)));
-else {
-  for (const [name, { docs, latency, ail, args: filter }] of Object.entries(scenes)) {
-    if (only && name !== only) continue;
+/** @param {string | undefined} selectedName - Default: all scenarios. */
+async function checkScenarios(selectedName) {
+  const rows = [];
+  for (const [name, { docs, latency, degrade, doctorArgs = [] }] of Object.entries(SCENARIOS)) {
+    if (selectedName && name !== selectedName) continue;
     const couch = await startFakeCouchDB({ latency, connectionLatency: true });
     couch.db('db').bulkDocs(docs, { new_edits: !docs[0]._rev });
-    ail?.(couch);
-    all.push(...(await rows(name, couch.dbUrl('db'), filter)));
+    degrade?.(couch);
+    rows.push(...(await checkPredictions(name, [couch.dbUrl('db'), ...doctorArgs])));
     await couch.stop();
   }
+  return rows;
 }
-console.log(table(['', 'first finding', 'who', 'predicted', 'took', 'ratio'], all));
+
+const args = process.argv.slice(2);
+const rows = args[0]?.includes('://')
+  ? await checkPredictions('your database', args)
+  : await checkScenarios(args[0]);
+console.log(formatTable(['', 'top finding', 'variant', 'predicted', 'measured', 'ratio'], rows));

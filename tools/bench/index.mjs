@@ -1,125 +1,151 @@
-// `npm run bench`: builtin, tuned builtin and the plugin, measured side by side.
-//
-// Decides nothing but the order of things: options.mjs says what is measured, place.mjs against what, measure.mjs how, and
-// report.mjs what is made of it.
+// Entry point of `npm run bench`. Runs one of three suites: the main benchmark (benchmark.mjs),
+// bad connections (network.mjs) or app startup (startup.mjs).
 import { existsSync } from 'node:fs';
-import { cp, mkdtemp, rm, writeFile } from 'node:fs/promises';
-import os from 'node:os';
+import { cp, writeFile } from 'node:fs/promises';
 import path from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { PLUGIN } from '../demo/pouch.mjs';
-import { measureLines } from './lines.mjs';
-import { Bench } from './measure.mjs';
-import { inALine as rowInALine, plan as planFor, USAGE, UsageError } from './options.mjs';
-import { Place, PlaceError } from './place.mjs';
-import { inALine, markdown, summary } from './report.mjs';
-import { measureWaits, waitsTable } from './waits.mjs';
-import { writeLines, writePages, writeWaits } from './write.mjs';
+import { PLUGIN_PATH } from '../demo/load-pouchdb.mjs';
+import { CliError, ExitCode } from '../doctor/lib/errors.js';
+import { withTempDir } from '../doctor/lib/temp-dir.js';
+import { pluralize } from '../doctor/runner/format.js';
+import { Benchmark } from './benchmark.mjs';
+import { Environment, EnvironmentError } from './environment.mjs';
+import { runNetworkSuite } from './network.mjs';
+import { parseOptions, USAGE } from './options.mjs';
+import { formatResults, summarizeScenario } from './report.mjs';
+import { formatScenario } from './scenarios.mjs';
+import { formatStartupResults, runStartupSuite } from './startup.mjs';
+import { writeMainResults, writeNetworkResults, writeStartupResults } from './write-docs.mjs';
 
-/** @param {string[]} argv @returns {Promise<number>} the exit code */
-export async function main(argv) {
-  /** @type {Place | undefined} */
-  let place;
-  /** @type {Bench | undefined} */
-  let bench;
-  const folder = await mkdtemp(path.join(os.tmpdir(), 'fast-sync-bench-'));
-  const stop = () => {
-    if (bench) bench.stopped = true;
-  };
-  process.once('SIGINT', stop); // a second one ends at once; databases then stay on the server
+/** @typedef {import('./options.mjs').BenchOptions} BenchOptions */
+
+const args = process.argv.slice(2);
+
+/**
+ * @param {string} tempDir
+ * @returns {Promise<number>} The exit code.
+ */
+async function main(tempDir) {
+  // The first Ctrl-C lets the current run finish. A second one exits immediately, which leaves the
+  // databases on the server.
+  const controller = new AbortController();
+  process.once('SIGINT', () => controller.abort());
+
+  const options = parseOptions(args);
+  if (!options) {
+    console.log(USAGE);
+    return ExitCode.SUCCESS;
+  }
+  if (options.methods.includes('plugin')) {
+    options.pluginPath = await resolvePluginPath(options.pluginPath, tempDir);
+  }
+  const environment = await Environment.start();
   try {
-    const plan = planFor(argv);
-    if (!plan) {
-      console.log(USAGE);
-      return 0;
+    if (options.suite === 'network') {
+      const table = await runNetworkSuite(environment, options);
+      console.log(`\nAgainst ${environment.serverName}:\n\n${table}`);
+      if (options.writeDocs) await writeNetworkResults(table);
+      return ExitCode.SUCCESS;
     }
-    if (plan.runners.includes('plugin') && !existsSync(plan.plugin ?? PLUGIN)) {
-      throw new UsageError(
-        plan.plugin
-          ? `--plugin: ${plan.plugin} does not exist`
-          : 'the plugin is not built: run `npm run build`, or measure without it: --only builtin,tuned',
-      );
+    if (options.suite === 'startup') {
+      const results = await runStartupSuite(environment, options);
+      console.log(`\nAgainst ${environment.serverName}:\n\n${formatStartupResults(results)}`);
+      if (options.writeDocs) await writeStartupResults(results);
+      return ExitCode.SUCCESS;
     }
-    if (plan.runners.includes('plugin')) plan.plugin ??= await copyOfBuild(folder);
-    place = await Place.open();
-    if (plan.lines || plan.waits) {
-      const waits = plan.waits ? await measureWaits(place, plan) : undefined;
-      const table = waits ? waitsTable(waits) : await measureLines(place, plan);
-      console.log(`\nAgainst ${place.name}:\n\n${table}`);
-      if (plan.write) await (waits ? writeWaits(waits) : writeLines(table));
-      return 0;
-    }
-    bench = new Bench(place, plan, folder, (run) => console.error(inALine(run)));
-    console.error(
-      `${place.name}, Node ${process.versions.node}, ${plan.rows.length} rows of ${plan.rounds} rounds`,
-    );
-    const results = [],
-      failed = [];
-    for (const row of plan.rows) {
-      if (bench.stopped) break;
-      console.error(`\n${rowInALine(row)}`);
-      try {
-        results.push(await bench.measure(row));
-      } catch (error) {
-        if (!(error instanceof PlaceError)) throw error;
-        failed.push(`${rowInALine(row)}: ${error.message}`);
-        console.error(`  ${error.message}`);
-      }
-    }
-    console.log(
-      `\nAgainst ${place.name}, medians of ${plan.rounds}${plan.warm ? `, each after ${plan.warm} more in its process` : ''}:\n\n${markdown(results)}`,
-    );
-    for (const line of failed) console.log(`- not measured: ${line}`);
-    if (plan.json) {
-      const about = {
-        server: place.name,
-        node: process.versions.node,
-        when: new Date().toISOString(),
-        rounds: plan.rounds,
-        warm: plan.warm,
-      };
-      await writeFile(
-        plan.json,
-        JSON.stringify(
-          { about, rows: results.map((result) => ({ ...summary(result), runs: result.runs })) },
-          null,
-          1,
-        ),
-      );
-    }
-    const isGood =
-      !failed.length &&
-      results.every(({ runs }) => runs.every(({ equal, error }) => equal && !error));
-    if (plan.write && isGood)
-      await writePages(results.map(summary), {
-        server: place.name,
-        rounds: plan.rounds,
-        warm: plan.warm,
-        args: argv,
-      });
-    else if (plan.write) console.log('Nothing was written: a run failed, or its database differs.');
-    return isGood ? 0 : 1;
-  } catch (error) {
-    if (!(error instanceof UsageError || error instanceof PlaceError)) throw error;
-    console.error(error.message);
-    return 2;
+    return await runMainSuite(environment, options, tempDir, controller.signal);
   } finally {
-    process.off('SIGINT', stop);
-    await place?.close();
-    await rm(folder, { recursive: true, force: true });
+    await environment.close();
   }
 }
 
 /**
- * The plugin as it is now: a build in the meantime would change what is measured from one run to the next.
- * @param {string} folder @returns {Promise<string>}
+ * Returns the build of the plugin to measure. The default build is copied, so that rebuilding
+ * during the benchmark cannot change what is measured.
+ *
+ * @param {string | undefined} customPath - The value of `--plugin`.
+ * @param {string} tempDir
  */
-async function copyOfBuild(folder) {
-  await writeFile(path.join(folder, 'package.json'), '{"type":"module"}');
-  await cp(path.dirname(PLUGIN), path.join(folder, 'dist'), { recursive: true });
-  return path.join(folder, 'dist', path.basename(PLUGIN));
+async function resolvePluginPath(customPath, tempDir) {
+  if (customPath) {
+    if (existsSync(customPath)) return customPath;
+    throw new CliError(`--plugin: ${customPath} does not exist`, ExitCode.USAGE);
+  }
+  if (!existsSync(PLUGIN_PATH)) {
+    throw new CliError(
+      'The plugin is not built. Run `npm run build`, or skip it with --only builtin,tuned',
+      ExitCode.USAGE,
+    );
+  }
+  await writeFile(path.join(tempDir, 'package.json'), '{"type":"module"}');
+  await cp(path.dirname(PLUGIN_PATH), path.join(tempDir, 'dist'), { recursive: true });
+  return path.join(tempDir, 'dist', path.basename(PLUGIN_PATH));
 }
 
-// Node 20 does not end by itself where a bad line has reset a connection that was being written to.
-if (process.argv[1] === fileURLToPath(import.meta.url))
-  process.exit(await main(process.argv.slice(2)));
+/**
+ * @param {Environment} environment
+ * @param {BenchOptions} options
+ * @param {string} tempDir
+ * @param {AbortSignal} signal
+ * @returns {Promise<number>} The exit code.
+ */
+async function runMainSuite(environment, options, tempDir, signal) {
+  const { serverName } = environment;
+  const { scenarios, rounds, warmupRuns } = options;
+  const plan = `${pluralize(scenarios.length, 'scenario')}, ${pluralize(rounds, 'round')} each`;
+  console.error(`${serverName}, Node ${process.versions.node}, ${plan}`);
+
+  const benchmark = new Benchmark(environment, options, tempDir, signal);
+  const results = [];
+  const setupFailures = [];
+  for (const scenario of scenarios) {
+    if (signal.aborted) break;
+    console.error(`\n${formatScenario(scenario)}`);
+    try {
+      results.push(await benchmark.runScenario(scenario));
+    } catch (error) {
+      if (!(error instanceof EnvironmentError)) throw error;
+      setupFailures.push(`${formatScenario(scenario)}: ${error.message}`);
+      console.error(`  ${error.message}`);
+    }
+  }
+
+  const summaries = results.map(summarizeScenario);
+  const warmup = warmupRuns ? `, each after ${pluralize(warmupRuns, 'warm-up run')}` : '';
+  console.log(`\nAgainst ${serverName}, medians of ${pluralize(rounds, 'run')}${warmup}:\n`);
+  console.log(formatResults(summaries));
+  for (const failure of setupFailures) console.log(`- not measured: ${failure}`);
+  if (options.jsonPath) await saveJson(results, serverName, options);
+
+  const allRunsEqual = results.every(({ runs }) => runs.every(({ equal }) => equal));
+  if (setupFailures.length > 0 || !allRunsEqual) {
+    if (options.writeDocs) console.log('Nothing was written: a run failed or produced wrong data.');
+    return ExitCode.FAILURE;
+  }
+  if (options.writeDocs)
+    await writeMainResults(summaries, { serverName, rounds, warmupRuns, args });
+  return ExitCode.SUCCESS;
+}
+
+/**
+ * @param {import('./benchmark.mjs').ScenarioResult[]} results
+ * @param {string} serverName
+ * @param {BenchOptions} options
+ */
+async function saveJson(results, serverName, { jsonPath, rounds, warmupRuns }) {
+  const date = new Date().toISOString();
+  const report = {
+    metadata: { server: serverName, node: process.versions.node, date, rounds, warmupRuns },
+    results: results.map((result) => ({ ...summarizeScenario(result), runs: result.runs })),
+  };
+  await writeFile(jsonPath, JSON.stringify(report, null, 1));
+}
+
+try {
+  process.exitCode = await withTempDir(main);
+} catch (error) {
+  if (!(error instanceof CliError)) throw error;
+  console.error(error.message);
+  process.exitCode = error.exitCode;
+}
+// Node 20 does not exit on its own if the fault proxy has reset a connection during a write.
+process.exit();

@@ -1,48 +1,29 @@
-// Runs in Node: every one in a fresh process with a fresh database.
-//
-// Decides where the local database lives (memory, or a folder that is removed afterwards) and when a run has taken too long.
-import { mkdtemp, rm } from 'node:fs/promises';
-import os from 'node:os';
+// Runs benchmark jobs in Node, each in a new process with a new local database.
 import path from 'node:path';
+import { withTempDir } from '../doctor/lib/temp-dir.js';
 import { withChild } from '../doctor/runner/child-process.js';
 
-const RUN = new URL('./node-run.mjs', import.meta.url);
+const CHILD_SCRIPT = new URL('./node-child.mjs', import.meta.url);
 
 /**
- * @typedef {{ms: number, docs: number, failures: number, first?: number, stats?: object, cpu?: number, peak?: number, longTasks?: number, longest?: number, leaves?: Record<string, string>}} Run
- * @typedef {object} Runner
- * @property {(job: import('./work.mjs').Job, hooks: {start: () => Promise<void>, end: () => Promise<void>}) => Promise<Run>} run
- * @property {() => Promise<void>} stop
+ * @param {import('./benchmark.mjs').RuntimeOptions} options
+ * @returns {import('./benchmark.mjs').Runtime}
  */
-
-/**
- * @param {{on: string, documents: string, plugin?: string, patience: number}} options `documents` is a file
- * @returns {Runner}
- */
-export function nodeRunner({ on, documents, plugin, patience }) {
+export function createNodeRuntime({ adapter, datasetPath, pluginPath, timeoutMs }) {
   return {
-    async run(job, { start, end }) {
-      const folder = await mkdtemp(path.join(os.tmpdir(), 'fast-sync-bench-'));
-      const local =
-        on === 'node-memory'
-          ? { name: 'local', adapter: 'memory' }
-          : { name: path.join(folder, 'local'), adapter: 'leveldb' };
-      try {
-        return await withChild(
-          RUN,
-          async (child) => {
-            await child.call('prepare', { job: { ...job, local }, documents, plugin });
-            await start();
-            const done = await child.call('run');
-            await end();
-            return { ...done, leaves: await child.call('result') };
-          },
-          { signal: AbortSignal.timeout(patience) },
-        );
-      } finally {
-        await rm(folder, { recursive: true, force: true });
-      }
-    },
-    async stop() {},
+    withWorkload: (job, use) =>
+      withTempDir((tempDir) => {
+        const name = adapter === 'memory' ? 'local' : path.join(tempDir, 'local');
+        const params = { job, localOptions: { name, adapter }, datasetPath, pluginPath };
+        const prepareAndUse = async (child) => {
+          await child.call('prepare', params);
+          return use({
+            run: () => child.call('run'),
+            readLeafRevs: () => child.call('readLeafRevs'),
+          });
+        };
+        return withChild(CHILD_SCRIPT, prepareAndUse, { signal: AbortSignal.timeout(timeoutMs) });
+      }),
+    async close() {},
   };
 }

@@ -1,44 +1,48 @@
-// One run in a page of its own; chromium.mjs calls what stands on `bench`, one after the other.
-//
-// Decides which tasks of the main thread count as long: those that the Long Tasks API reports (above 50 ms) between start
-// and end of the run.
-import { Work } from './work.mjs';
+// The page script for one run of the main benchmark in Chromium. chromium.mjs calls the methods of
+// the global `bench` object.
+import { Workload } from './workload.mjs';
 
-/** Long tasks are reported a moment after they end, in ms. */
-const REPORTED_WITHIN = 200;
+/** How long to wait for the Long Tasks API, which reports a task shortly after it ends, in ms. */
+const LONG_TASK_REPORT_DELAY_MS = 200;
 
-/** @type {{duration: number, startTime: number}[]} */
+/**
+ * Tasks that blocked the main thread for more than 50 ms.
+ *
+ * @type {PerformanceEntry[]}
+ */
 const longTasks = [];
-new PerformanceObserver((list) => longTasks.push(...list.getEntries())).observe({
-  type: 'longtask',
-});
+const observer = new PerformanceObserver((list) => longTasks.push(...list.getEntries()));
+observer.observe({ type: 'longtask' });
 
-/** @type {Work} */
-let work;
+/** @type {Workload} */
+let workload;
 
-/** @type {any} */ (globalThis).bench = {
-  /** @param {import('./work.mjs').Job} job @param {string} [plugin] a URL */
-  async prepare(job, plugin) {
-    if (plugin) PouchDB.plugin((await import(plugin)).default);
-    work = new Work(PouchDB, job, async () => (await fetch('/documents')).json());
-    await work.prepare();
+const bench = {
+  /**
+   * @param {object} params
+   * @param {import('./workload.mjs').Job} params.job
+   * @param {string} params.adapter
+   * @param {string} [params.pluginUrl] - Set only if the job uses the plugin.
+   */
+  async prepare({ job, adapter, pluginUrl }) {
+    if (pluginUrl) PouchDB.plugin((await import(pluginUrl)).default);
+    const loadDocs = async () => (await fetch('/dataset.json')).json();
+    workload = new Workload(PouchDB, job, { name: 'local', adapter }, loadDocs);
+    await workload.prepare();
   },
 
   async run() {
-    const start = performance.now();
-    const outcome = await work.run();
-    const end = performance.now();
-    await new Promise((resolve) => setTimeout(resolve, REPORTED_WITHIN));
-    const during = longTasks
-      .filter(({ startTime, duration }) => startTime < end && startTime + duration > start)
+    const startedAt = performance.now();
+    const result = await workload.run();
+    const endedAt = performance.now();
+    await new Promise((resolve) => setTimeout(resolve, LONG_TASK_REPORT_DELAY_MS));
+    const durationsMs = longTasks
+      .filter(({ startTime, duration }) => startTime < endedAt && startTime + duration > startedAt)
       .map(({ duration }) => duration);
-    return {
-      ...outcome,
-      ms: end - start,
-      longTasks: during.length,
-      longest: Math.max(0, ...during),
-    };
+    return { ...result, longTasks: durationsMs.length, longestTaskMs: Math.max(0, ...durationsMs) };
   },
 
-  result: () => work.result(),
+  readLeafRevs: () => workload.readLeafRevs(),
 };
+
+Object.assign(globalThis, { bench });

@@ -1,161 +1,187 @@
-// What is made of the runs: medians, ratios, a Markdown table.
-//
-// Decides which figure of several runs stands in the table: the median of those that ended well and equal. A runner with a
-// failed or unequal run is marked, whatever its other runs took.
-
-import { formatCount, formatSeconds } from '../doctor/runner/format.js';
+// Summarizes the runs of the main benchmark, and formats them for the terminal.
+import { median } from '../doctor/diagnose/statistics.js';
+import { formatCount, formatMegabytes, formatSeconds } from '../doctor/runner/format.js';
 import { VARIANT_NAMES } from '../doctor/runner/variants.js';
-import { inALine as rowInALine } from './options.mjs';
+import { formatMarkdownTable } from './markdown.mjs';
+import { formatScenario, runsInBrowser } from './scenarios.mjs';
+import { BASELINE_NAMES } from './workload.mjs';
 
-/** @typedef {import('./measure.mjs').Result} Result */
-/** @typedef {ReturnType<typeof summary>} Summary */
-/** @typedef {import('./measure.mjs').Measured} Measured */
+/** A component counts as the bottleneck if it takes more than this fraction of a run's time. */
+export const BOTTLENECK_FRACTION = 0.5;
 
-/** The share of the time for which a server computes, from which on it is what bounds the run. */
-export const BOUND_FROM = 0.5;
+/** @typedef {import('./benchmark.mjs').Run} Run */
+/** @typedef {ReturnType<typeof summarizeRuns>} MethodSummary */
 
-/** @param {Result} result */
-export function summary({ row, runs }) {
-  const of = (/** @type {string} */ runner) => {
-    const all = runs.filter((run) => run.runner === runner);
-    const timed = all.filter(({ round, error }) => round > 0 && !error);
-    const counted = all.filter(({ counters }) => counters);
-    const middle = (
-      /** @type {Measured[]} */ list,
-      /** @type {(run: any) => number | undefined} */ value,
-    ) => median(list.map(value).filter((n) => n !== undefined));
-    return all.length
-      ? {
-          ms: middle(timed, ({ ms }) => ms),
-          first: middle(timed, ({ first }) => first),
-          requests: middle(counted, ({ counters }) => counters.requests),
-          preflights: middle(counted, ({ counters }) => counters.preflights),
-          bytes: middle(counted, ({ counters }) => counters.bytesUp + counters.bytesDown),
-          connections: middle(counted, ({ counters }) => counters.connections),
-          peak: middle(timed, ({ peak }) => peak),
-          longTasks: middle(timed, ({ longTasks }) => longTasks),
-          longest: timed.some(({ longest }) => longest !== undefined)
-            ? Math.max(...timed.map(({ longest }) => longest ?? 0))
-            : undefined,
-          serverBusy: middle(timed, ({ serverBusy }) => serverBusy),
-          equal: all.every(({ equal, error }) => equal && !error),
-          error: all.find(({ error }) => error)?.error,
-        }
-      : undefined;
+/**
+ * @typedef {object} Summary
+ * @property {import('./scenarios.mjs').Scenario} scenario
+ * @property {Partial<Record<import('./workload.mjs').Method, MethodSummary>>} byMethod
+ * @property {number} [speedupOverBuiltin] - The built-in replicator's time divided by the plugin's.
+ * @property {number} [speedupOverTuned]
+ */
+
+/**
+ * @param {import('./benchmark.mjs').ScenarioResult} result
+ * @returns {Summary}
+ */
+export function summarizeScenario({ scenario, runs }) {
+  /** @type {Summary['byMethod']} */
+  const byMethod = {};
+  for (const method of [...VARIANT_NAMES, ...BASELINE_NAMES]) {
+    const methodRuns = runs.filter((run) => run.method === method);
+    if (methodRuns.length > 0) byMethod[method] = summarizeRuns(methodRuns);
+  }
+  const { builtin, tuned, plugin } = byMethod;
+  const getSpeedup = (other) => (other?.ms && plugin?.ms ? other.ms / plugin.ms : undefined);
+  return {
+    scenario,
+    byMethod,
+    speedupOverBuiltin: getSpeedup(builtin),
+    speedupOverTuned: getSpeedup(tuned),
   };
-  const by = Object.fromEntries(
-    ['builtin', 'tuned', 'plugin', 'floor', 'floor1000'].map((runner) => [runner, of(runner)]),
-  );
-  const ratio = (/** @type {string} */ other) =>
-    by[other]?.ms && by.plugin?.ms ? by[other].ms / by.plugin.ms : undefined;
-  return { row, by, vsStock: ratio('builtin'), vsTuned: ratio('tuned') };
 }
 
-/** @param {Result[]} results @returns {string} */
-export function markdown(results) {
-  const head = [
+/**
+ * Formats one metric of all variants as a table cell, such as "54 / 9 / 8". A missing value is
+ * shown as a dash. If no variant has a value, the cell is empty.
+ *
+ * @template {keyof MethodSummary} Metric
+ * @param {Summary} summary
+ * @param {Metric} metric
+ * @param {(value: MethodSummary[Metric], methodSummary: MethodSummary) => string} format
+ */
+export function formatMetric({ byMethod }, metric, format) {
+  const variants = VARIANT_NAMES.map((variant) => byMethod[variant]).filter(Boolean);
+  if (variants.every((variant) => variant[metric] === undefined)) return '';
+  return variants
+    .map((variant) => (variant[metric] === undefined ? '–' : format(variant[metric], variant)))
+    .join(' / ');
+}
+
+/**
+ * Formats the results as a Markdown table, followed by notes on failures and bottlenecks.
+ *
+ * @param {Summary[]} summaries
+ */
+export function formatResults(summaries) {
+  const header = [
     '',
-    'builtin',
-    'tuned',
-    'plugin',
+    ...VARIANT_NAMES,
     'plugin vs builtin',
-    'vs tuned',
-    'floor, by 1,000',
+    'plugin vs tuned',
+    'baseline / baseline1000',
     'first 100 documents',
     'requests',
-    'of them preflights',
-    'MB',
-    'peak MB',
+    'of which preflights',
+    'traffic (MB)',
+    'peak memory (MB)',
     'long tasks (longest, ms)',
     'equal',
   ];
-  const summaries = results.map(summary);
-  const lines = summaries.map(({ row, by, vsStock, vsTuned }) => {
-    const each = (/** @type {(entry: any) => string} */ cell) => {
-      const cells = VARIANT_NAMES.filter((name) => by[name]).map((name) => cell(by[name]));
-      return cells.some((text) => text !== '–') ? cells.join(' / ') : '';
-    };
-    const whole = (/** @type {number | undefined} */ n) => (n === undefined ? '–' : formatCount(n));
-    return [
-      rowInALine(row),
-      ...VARIANT_NAMES.map((name) => (by[name]?.error ? `failed` : seconds(by[name]?.ms))),
-      times(vsStock),
-      times(vsTuned),
-      [by.floor, by.floor1000]
-        .filter(Boolean)
-        .map((entry) => seconds(entry?.ms))
-        .join(' / '),
-      each(({ first }) => seconds(first) || '–'),
-      each(({ requests }) => whole(requests)),
-      row.on.startsWith('chromium') ? each(({ preflights }) => whole(preflights)) : '',
-      each(({ bytes }) => (bytes === undefined ? '–' : (bytes / 1e6).toFixed(1))),
-      each(({ peak }) => whole(peak && peak / 1e6)),
-      each(({ longTasks, longest }) =>
-        longTasks === undefined ? '–' : `${whole(longTasks)} (${whole(longest)})`,
-      ),
-      each(({ equal }) => (equal ? 'yes' : 'NO')),
-    ];
-  });
-  // A column that no row fills is left out.
-  const kept = head.map((_, i) => i).filter((i) => i === 0 || lines.some((line) => line[i]));
-  const format = (/** @type {string[]} */ cells) => `| ${kept.map((i) => cells[i]).join(' | ')} |`;
-  const notes = summaries.flatMap(({ row, by }) =>
-    VARIANT_NAMES.filter((name) => by[name]?.error).map(
-      (name) => `- ${rowInALine(row)}: ${name} failed: ${by[name]?.error}`,
-    ),
-  );
-  const bound = summaries
-    .filter(({ by }) => by.plugin?.serverBusy && by.plugin.serverBusy > by.plugin.ms * BOUND_FROM)
-    .map(
-      ({ row, by }) =>
-        `- ${rowInALine(row)}: bounded by the embedded server, which computed for ${seconds(by.plugin?.serverBusy)} of plugin's ${seconds(by.plugin?.ms)}`,
-    );
+  const table = formatMarkdownTable(header, summaries.map(formatResultRow));
+  const notes = summaries.flatMap(getNotes);
+  return notes.length > 0 ? `${table}\n\n${notes.join('\n')}` : table;
+}
+
+/**
+ * Formats one run as a log line.
+ *
+ * @param {Run} run
+ */
+export function formatRun(run) {
+  const round = run.round > 0 ? `round ${run.round}` : 'untimed';
+  const prefix = `  ${round}  ${run.method.padEnd(12)}`;
+  if (run.error) return `${prefix} failed: ${run.error}`;
+
+  const { ms, docsWritten, firstScreenMs, counters, peakMemoryBytes, longestTaskMs, serverCpuMs } =
+    run;
+  const parts = [formatTime(ms), `${formatCount(docsWritten)} documents`];
+  if (firstScreenMs) parts.push(`first 100 after ${formatTime(firstScreenMs)}`);
+  if (counters) {
+    const traffic = formatMegabytes(counters.bytesUp + counters.bytesDown);
+    parts.push(`${counters.requests} requests`, traffic);
+  }
+  if (peakMemoryBytes) parts.push(`${formatMegabytes(peakMemoryBytes, 0)} of memory`);
+  if (longestTaskMs !== undefined) parts.push(`longest task ${formatCount(longestTaskMs)} ms`);
+  if (serverCpuMs !== undefined) parts.push(`server CPU ${formatTime(serverCpuMs)}`);
+  if (!run.equal) parts.push('NOT EQUAL');
+  return `${prefix} ${parts.join(', ')}`;
+}
+
+/**
+ * Takes the median of each metric over the successful runs of one method. A metric is `undefined`
+ * if no run has it. One failed or unequal run marks the whole summary.
+ *
+ * @param {Run[]} runs
+ */
+function summarizeRuns(runs) {
+  const timedRuns = runs.filter(({ round, error }) => round > 0 && !error);
+  const getValues = (metric) => timedRuns.flatMap((run) => run[metric] ?? []);
+  const counters = runs.flatMap((run) => run.counters ?? []);
+  const longestTasksMs = getValues('longestTaskMs');
+  return {
+    ms: median(getValues('ms')),
+    firstScreenMs: median(getValues('firstScreenMs')),
+    requests: median(counters.map(({ requests }) => requests)),
+    preflights: median(counters.map(({ preflights }) => preflights)),
+    bytes: median(counters.map(({ bytesUp, bytesDown }) => bytesUp + bytesDown)),
+    connections: median(counters.map(({ connections }) => connections)),
+    peakMemoryBytes: median(getValues('peakMemoryBytes')),
+    longTasks: median(getValues('longTasks')),
+    // This is the worst case over all runs, not a median.
+    longestTaskMs: longestTasksMs.length > 0 ? Math.max(...longestTasksMs) : undefined,
+    serverCpuMs: median(getValues('serverCpuMs')),
+    equal: runs.every(({ equal }) => equal),
+    error: runs.find(({ error }) => error)?.error,
+  };
+}
+
+/** @param {Summary} summary */
+function formatResultRow(summary) {
+  const { scenario, byMethod, speedupOverBuiltin, speedupOverTuned } = summary;
+  const baselines = BASELINE_NAMES.map((baseline) => byMethod[baseline]).filter(Boolean);
   return [
-    format(head),
-    `|${kept.map((i) => (i ? '---:' : '---')).join('|')}|`,
-    ...lines.map(format),
-    ...(notes.length || bound.length ? ['', ...notes, ...bound] : []),
-  ].join('\n');
+    formatScenario(scenario),
+    ...VARIANT_NAMES.map((variant) =>
+      byMethod[variant]?.error ? 'failed' : formatTime(byMethod[variant]?.ms),
+    ),
+    formatSpeedup(speedupOverBuiltin),
+    formatSpeedup(speedupOverTuned),
+    baselines.map(({ ms }) => formatTime(ms)).join(' / '),
+    formatMetric(summary, 'firstScreenMs', formatTime),
+    formatMetric(summary, 'requests', formatCount),
+    runsInBrowser(scenario) ? formatMetric(summary, 'preflights', formatCount) : '',
+    formatMetric(summary, 'bytes', (bytes) => (bytes / 1e6).toFixed(1)),
+    formatMetric(summary, 'peakMemoryBytes', (bytes) => formatCount(bytes / 1e6)),
+    formatMetric(
+      summary,
+      'longTasks',
+      (count, { longestTaskMs }) => `${formatCount(count)} (${formatCount(longestTaskMs)})`,
+    ),
+    formatMetric(summary, 'equal', (equal) => (equal ? 'yes' : 'NO')),
+  ];
 }
 
-/** @param {Measured} run @returns {string} */
-export function inALine({
-  runner,
-  round,
-  ms,
-  first,
-  docs,
-  error,
-  equal,
-  counters,
-  longest,
-  peak,
-  serverBusy,
-}) {
-  const parts = error
-    ? [`failed: ${error}`]
-    : [
-        `${seconds(ms)}, ${docs.toLocaleString('en-US')} documents`,
-        first && `the first 100 after ${seconds(first)}`,
-        counters &&
-          `${counters.requests} requests, ${(1e-6 * (counters.bytesUp + counters.bytesDown)).toFixed(1)} MB`,
-        peak && `${Math.round(peak / 1e6)} MB of memory`,
-        longest !== undefined && `longest task ${Math.round(longest)} ms`,
-        serverBusy !== undefined && `server computing ${seconds(serverBusy)}`,
-        equal ? undefined : 'NOT EQUAL',
-      ];
-  return `  ${round ? `round ${round}` : 'counted'}  ${runner.padEnd(10)} ${parts.filter(Boolean).join(', ')}`;
-}
-
-/** @param {number[]} values */
-export function median(values) {
-  const sorted = values.filter((n) => !Number.isNaN(n)).sort((a, b) => a - b);
-  if (!sorted.length) return undefined;
-  const middle = sorted.length >> 1;
-  return sorted.length % 2 ? sorted[middle] : (sorted[middle - 1] + sorted[middle]) / 2;
+/** @param {Summary} summary */
+function getNotes({ scenario, byMethod }) {
+  const notes = VARIANT_NAMES.filter((variant) => byMethod[variant]?.error).map(
+    (variant) => `${variant} failed: ${byMethod[variant].error}`,
+  );
+  const { serverCpuMs, ms } = byMethod.plugin ?? {};
+  if (serverCpuMs > ms * BOTTLENECK_FRACTION) {
+    notes.push(
+      `the embedded server was the bottleneck, busy for ${formatTime(serverCpuMs)} of the plugin's ${formatTime(ms)}`,
+    );
+  }
+  return notes.map((note) => `- ${formatScenario(scenario)}: ${note}`);
 }
 
 /** @param {number | undefined} ms */
-const seconds = (ms) => (ms === undefined ? '' : formatSeconds(ms, 2));
+function formatTime(ms) {
+  return ms === undefined ? '' : formatSeconds(ms, 2);
+}
+
 /** @param {number | undefined} ratio */
-const times = (ratio) => (ratio === undefined ? '' : `${ratio.toFixed(1)}x`);
+function formatSpeedup(ratio) {
+  return ratio === undefined ? '' : `${ratio.toFixed(1)}x`;
+}

@@ -1,202 +1,265 @@
-// Two endpoints in front of express-pouchdb, where its answers would mislead a replicating client.
-//
-// Decides what `_changes` and `_bulk_get` answer, after the manner of CouchDB, over PouchDB's own local methods. Knows
-// nothing of logins and cross-origin rules (server.mjs). What it does not handle goes on to express-pouchdb.
+// CouchDB-compatible `_changes` and `_bulk_get` handlers for the embedded server. They replace
+// those of express-pouchdb, which differ in ways that affect replication. Requests that they do not
+// support fall through to express-pouchdb.
 
-/** @type {Map<string, any>} */
-const handles = new Map();
+/** @typedef {import('express').RequestHandler} RequestHandler */
+/** @typedef {import('express').Response} Response */
+/** @typedef {Record<string, string | undefined>} Query */
 
-/** A handle of a database that exists: opening one creates it, which asking a server must not. */
-async function existing(/** @type {any} */ Pouch, /** @type {string} */ name) {
-  if (!handles.has(name) && (await Pouch.allDbs()).includes(name)) {
-    handles.set(
-      name,
-      new Pouch(name).once('destroyed', () => handles.delete(name)),
-    );
-  }
-  return handles.get(name);
-}
+const SUPPORTED_FILTERS = [undefined, '_selector', '_doc_ids'];
+const SUPPORTED_FEEDS = [undefined, 'normal', 'longpoll'];
+
+/** Heartbeat interval of a longpoll request that does not specify one, in ms. */
+const DEFAULT_HEARTBEAT_MS = 60_000;
 
 /**
- * The feed, where express-pouchdb differs most: no `pending`, one row for `limit=0`, no `_selector` over POST, and a
- * longpoll that ignores `timeout`. Continuous feeds and filters of design documents are left to it.
- * @param {any} Pouch @param {import('express').RequestHandler} json
- * @returns {import('express').RequestHandler}
+ * Open PouchDB instances by database name.
+ *
+ * @type {Map<string, any>}
  */
-export function changes(Pouch, json) {
-  const OWN_FILTERS = [undefined, '_selector', '_doc_ids'];
-  const OWN_FEEDS = [undefined, 'normal', 'longpoll'];
-  /** @type {Map<string, {updateSeq: number, seqs: number[]}>} */
-  const known = new Map();
+const openDatabases = new Map();
 
-  /** How many rows follow `seq`; counted from a list that lasts until the next write. */
-  async function pending(/** @type {any} */ db, /** @type {number} */ seq) {
-    const updateSeq = (await db.info()).update_seq;
-    let entry = known.get(db.name);
-    if (entry?.updateSeq !== updateSeq) {
-      const { results } = await db.changes({ since: 0 });
-      entry = { updateSeq, seqs: results.map((/** @type {any} */ row) => row.seq) };
-      known.set(db.name, entry);
-    }
-    let low = 0;
-    for (let high = entry.seqs.length; low < high;) {
-      const middle = (low + high) >> 1;
-      if (entry.seqs[middle] > seq) high = middle;
-      else low = middle + 1;
-    }
-    return entry.seqs.length - low;
-  }
+/**
+ * The sequence numbers in each database's feed, by database name. Valid until the next write.
+ *
+ * @type {Map<string, { updateSeq: number, seqs: number[] }>}
+ */
+const seqCache = new Map();
 
+/**
+ * Creates the `_changes` handler. express-pouchdb's own omits `pending`, returns one row for
+ * `limit=0`, does not accept `_selector` over POST, and ignores `timeout` for longpoll requests.
+ * Continuous feeds and filter functions fall through.
+ *
+ * @param {any} PouchDB
+ * @param {RequestHandler} parseJson - Express's JSON body parser.
+ * @returns {RequestHandler}
+ */
+export function createChangesHandler(PouchDB, parseJson) {
   return async (req, res, next) => {
-    const query = /** @type {Record<string, string | undefined>} */ (req.query);
-    if (!OWN_FILTERS.includes(query.filter) || !OWN_FEEDS.includes(query.feed)) return next();
-    const db = await existing(Pouch, req.params.db);
+    const query = /** @type {Query} */ (req.query);
+    if (!SUPPORTED_FILTERS.includes(query.filter) || !SUPPORTED_FEEDS.includes(query.feed)) {
+      return next();
+    }
+    const db = await openExistingDatabase(PouchDB, req.params.db);
     if (!db) return next();
     if (req.method === 'POST') {
-      const failed = await new Promise((done) => json(req, res, done));
-      if (failed) return res.status(400).json({ error: 'bad_request', reason: 'invalid_json' });
+      const parseError = await new Promise((resolve) => parseJson(req, res, resolve));
+      if (parseError) return sendBadRequest(res, 'invalid_json');
     }
-    const since =
-      query.since === undefined
-        ? 0
-        : query.since === 'now'
-          ? 'now'
-          : Number(String(query.since).replace(/"/g, ''));
-    const limit = query.limit === undefined ? undefined : Number(query.limit);
-    const options = {
-      since,
-      style: query.style,
-      descending: query.descending === 'true',
-      include_docs: query.include_docs === 'true',
-      conflicts: query.conflicts === 'true',
-      attachments: query.attachments === 'true',
-      ...(limit === undefined ? {} : { limit: Math.max(limit, 1) }),
-      ...(query.filter === '_selector' ? { selector: req.body?.selector } : {}),
-      ...(query.filter === '_doc_ids'
-        ? { doc_ids: req.body?.doc_ids ?? JSON.parse(query.doc_ids ?? '[]') }
-        : {}),
-    };
+    const options = toChangesOptions(query, req.body);
     try {
-      let answer = await db.changes(options);
-      if (query.feed === 'longpoll' && !answer.results.length)
-        answer = (await firstChange(db, options, query, res)) ?? answer;
-      if (limit === 0)
-        answer = { ...answer, results: [], last_seq: since === 'now' ? answer.last_seq : since };
-      // CouchDB counts what is left after the last row given, filtered or not.
-      send(res, { ...answer, pending: await pending(db, answer.last_seq) });
+      let page = await db.changes(options);
+      if (query.feed === 'longpoll' && page.results.length === 0) {
+        page = (await waitForChange(db, options, query, res)) ?? page;
+      }
+      if (query.limit === '0') {
+        const lastSeq = options.since === 'now' ? page.last_seq : options.since;
+        page = { ...page, results: [], last_seq: lastSeq };
+      }
+      // CouchDB's `pending` counts all rows after the last one returned, ignoring the filter.
+      sendJson(res, { ...page, pending: await countRowsAfter(db, page.last_seq) });
     } catch (error) {
-      const e = /** @type {any} */ (error);
-      if (!res.headersSent) res.status(e.status || 500);
-      send(res, { error: e.name, reason: e.message });
+      if (!res.headersSent) res.status(error.status || 500);
+      sendJson(res, { error: error.name, reason: error.message });
     }
   };
 }
 
-function send(/** @type {import('express').Response} */ res, /** @type {object} */ body) {
-  // Not res.send: a heartbeat may have begun the answer already.
-  if (!res.headersSent) res.setHeader('Content-Type', 'application/json');
-  res.end(JSON.stringify(body) + '\n');
+/**
+ * Creates the `_bulk_get` handler. With `latest=true`, express-pouchdb's own crashes the server on
+ * an unknown revision, because the adapter throws outside of a promise. It also returns only the
+ * winner of several leaves, and merges entries that have the same ID.
+ *
+ * @param {any} PouchDB
+ * @param {RequestHandler} parseJson - Express's JSON body parser.
+ * @returns {RequestHandler}
+ */
+export function createBulkGetHandler(PouchDB, parseJson) {
+  return async (req, res, next) => {
+    const db = await openExistingDatabase(PouchDB, req.params.db);
+    if (!db) return next();
+    const parseError = await new Promise((resolve) => parseJson(req, res, resolve));
+    if (parseError) return sendBadRequest(res, 'invalid_json');
+    if (!Array.isArray(req.body?.docs)) return sendBadRequest(res, "Missing JSON list of 'docs'.");
+
+    const { query, body } = req;
+    const latest = String(body.latest ?? query.latest) === 'true';
+    const options = { revs: query.revs === 'true', attachments: query.attachments === 'true' };
+    const results = await Promise.all(
+      body.docs.map(async ({ id, rev }) => {
+        const revs = rev && latest ? await findDescendantLeaves(db, id, rev) : [rev];
+        if (revs.length === 0) return { id, docs: [{ error: createNotFoundError(id, rev) }] };
+        const docs = await Promise.all(revs.map((leaf) => getRevision(db, id, leaf, options)));
+        return { id, docs };
+      }),
+    );
+    sendJson(res, { results });
+  };
 }
 
-/** Waits for the first change, the timeout or the client's leaving. */
-function firstChange(
-  /** @type {any} */ db,
-  /** @type {any} */ options,
-  /** @type {any} */ query,
-  /** @type {any} */ res,
-) {
+/**
+ * Returns `undefined` if the database does not exist. `new PouchDB()` would create it.
+ *
+ * @param {any} PouchDB
+ * @param {string} name
+ */
+async function openExistingDatabase(PouchDB, name) {
+  if (!openDatabases.has(name) && (await PouchDB.allDbs()).includes(name)) {
+    const db = new PouchDB(name);
+    db.once('destroyed', () => openDatabases.delete(name));
+    openDatabases.set(name, db);
+  }
+  return openDatabases.get(name);
+}
+
+/**
+ * Converts a `_changes` request to options for `db.changes()`.
+ *
+ * @param {Query} query
+ * @param {{ selector?: object, doc_ids?: string[] } | undefined} body
+ */
+function toChangesOptions(query, body) {
+  const { since = '0', limit, filter } = query;
+  return {
+    since: since === 'now' ? since : Number(String(since).replaceAll('"', '')),
+    style: query.style,
+    descending: query.descending === 'true',
+    include_docs: query.include_docs === 'true',
+    conflicts: query.conflicts === 'true',
+    attachments: query.attachments === 'true',
+    ...(limit !== undefined && { limit: Math.max(Number(limit), 1) }),
+    ...(filter === '_selector' && { selector: body?.selector }),
+    ...(filter === '_doc_ids' && { doc_ids: body?.doc_ids ?? JSON.parse(query.doc_ids ?? '[]') }),
+  };
+}
+
+/**
+ * Waits for the next change, and sends heartbeats in the meantime.
+ *
+ * @param {any} db
+ * @param {object} options - Options for `db.changes()`.
+ * @param {Query} query
+ * @param {Response} res
+ * @returns {Promise<{ results: any[], last_seq: number } | undefined>} `undefined` if the request
+ *   times out or the client disconnects.
+ */
+function waitForChange(db, options, query, res) {
   return new Promise((resolve, reject) => {
     const feed = db.changes({ ...options, live: true });
-    const beat = setInterval(
-      () => {
-        if (!res.headersSent) res.setHeader('Content-Type', 'application/json');
-        res.write('\n');
-      },
-      Number(query.heartbeat) || 60_000,
-    );
-    const timer = query.timeout ? setTimeout(() => end(), Number(query.timeout)) : undefined;
-    const end = (/** @type {any} */ change = undefined) => {
-      clearInterval(beat);
-      clearTimeout(timer);
+    const sendHeartbeat = () => {
+      if (!res.headersSent) res.setHeader('Content-Type', 'application/json');
+      res.write('\n');
+    };
+    const heartbeat = setInterval(sendHeartbeat, Number(query.heartbeat) || DEFAULT_HEARTBEAT_MS);
+    const timeout = query.timeout ? setTimeout(() => finish(), Number(query.timeout)) : undefined;
+
+    /** @param {{ seq: number }} [change] */
+    function finish(change) {
+      clearInterval(heartbeat);
+      clearTimeout(timeout);
       feed.removeAllListeners('change');
       feed.cancel();
       resolve(change && { results: [change], last_seq: change.seq });
-    };
-    feed.on('change', end).on('error', reject);
-    res.on('close', () => end());
+    }
+
+    feed.on('change', finish).on('error', reject);
+    res.on('close', () => finish());
   });
 }
 
 /**
- * express-pouchdb hands `latest=true` to an adapter that throws outside of any promise when it does not know the revision,
- * so that one such request ends the server; it gives only the winner of several leaves, and merges entries of one id.
- * @param {any} Pouch @param {import('express').RequestHandler} json
- * @returns {import('express').RequestHandler}
+ * @param {any} db
+ * @param {number} seq
  */
-export function bulkGet(Pouch, json) {
-  return async (req, res, next) => {
-    const db = await existing(Pouch, req.params.db);
-    if (!db) return next();
-    const failed = await new Promise((done) => json(req, res, done));
-    if (failed || !Array.isArray(req.body?.docs)) {
-      return res.status(400).json({
-        error: 'bad_request',
-        reason: failed ? 'invalid_json' : "Missing JSON list of 'docs'.",
-      });
-    }
-    const asked = {
-      ...req.query,
-      ...(req.body.latest === undefined ? {} : { latest: String(req.body.latest) }),
-    };
-    const options = { revs: asked.revs === 'true', attachments: asked.attachments === 'true' };
-    const one = async (/** @type {string} */ id, /** @type {string | undefined} */ rev) => {
-      try {
-        return { ok: await db.get(id, { ...options, ...(rev ? { rev } : {}) }) };
-      } catch (error) {
-        const { name, message, status } = /** @type {any} */ (error);
-        return {
-          error: status === 404 ? notFound(id, rev) : { id, rev, error: name, reason: message },
-        };
-      }
-    };
-    const entry = async (/** @type {{id: string, rev?: string}} */ { id, rev }) => {
-      const revs = rev && asked.latest === 'true' ? await latest(db, id, rev) : [rev];
-      return {
-        id,
-        docs: revs.length
-          ? await Promise.all(revs.map((r) => one(id, r)))
-          : [{ error: notFound(id, rev) }],
-      };
-    };
-    send(res, { results: await Promise.all(req.body.docs.map(entry)) });
-  };
+async function countRowsAfter(db, seq) {
+  const { update_seq: updateSeq } = await db.info();
+  if (seqCache.get(db.name)?.updateSeq !== updateSeq) {
+    const { results } = await db.changes({ since: 0 });
+    seqCache.set(db.name, { updateSeq, seqs: results.map((row) => row.seq) });
+  }
+  const { seqs } = seqCache.get(db.name);
+  // Binary search for the first sequence number greater than `seq`.
+  let low = 0;
+  let high = seqs.length;
+  while (low < high) {
+    const middle = Math.floor((low + high) / 2);
+    if (seqs[middle] > seq) high = middle;
+    else low = middle + 1;
+  }
+  return seqs.length - low;
 }
 
-/** @param {string} id @param {string | undefined} rev */
-const notFound = (id, rev) => ({
-  id,
-  rev: rev ?? 'undefined',
-  error: 'not_found',
-  reason: 'missing',
-});
+/**
+ * Reads one revision, or the winning one if `rev` is undefined, as a `_bulk_get` result.
+ *
+ * @param {any} db
+ * @param {string} id
+ * @param {string | undefined} rev
+ * @param {{ revs: boolean, attachments: boolean }} options
+ */
+async function getRevision(db, id, rev, options) {
+  try {
+    return { ok: await db.get(id, { ...options, ...(rev && { rev }) }) };
+  } catch (error) {
+    if (error.status === 404) return { error: createNotFoundError(id, rev) };
+    return { error: { id, rev, error: error.name, reason: error.message } };
+  }
+}
 
-/** The leaves that descend from a revision; none when the document or the revision is unknown. */
-async function latest(/** @type {any} */ db, /** @type {string} */ id, /** @type {string} */ rev) {
-  const tree = await new Promise((resolve) =>
-    db._getRevisionTree(id, (/** @type {any} */ error, /** @type {any} */ t) =>
-      resolve(error ? [] : t),
-    ),
-  );
+/**
+ * Returns the leaf revisions that descend from `rev`, or `rev` itself if it is a leaf. The result
+ * is empty if the document or the revision is unknown.
+ *
+ * @param {any} db
+ * @param {string} id
+ * @param {string} rev
+ */
+async function findDescendantLeaves(db, id, rev) {
+  const revTree = await new Promise((resolve) => {
+    db._getRevisionTree(id, (error, tree) => resolve(error ? [] : tree));
+  });
   /** @type {string[]} */
   const leaves = [];
-  for (const { pos, ids } of tree) {
-    const stack = [{ node: ids, generation: pos, below: false }];
-    for (let at = stack.pop(); at; at = stack.pop()) {
-      const [hash, , children] = at.node;
-      const below = at.below || `${at.generation}-${hash}` === rev;
-      if (below && !children.length) leaves.push(`${at.generation}-${hash}`);
-      for (const node of children) stack.push({ node, generation: at.generation + 1, below });
+  for (const { pos, ids } of revTree) {
+    const stack = [{ node: ids, generation: pos, isDescendant: false }];
+    while (stack.length > 0) {
+      const { node, generation, isDescendant } = stack.pop();
+      const [hash, , children] = node;
+      const nodeRev = `${generation}-${hash}`;
+      const isMatch = isDescendant || nodeRev === rev;
+      if (isMatch && children.length === 0) leaves.push(nodeRev);
+      for (const child of children) {
+        stack.push({ node: child, generation: generation + 1, isDescendant: isMatch });
+      }
     }
   }
   return leaves;
+}
+
+/**
+ * @param {string} id
+ * @param {string | undefined} rev
+ */
+function createNotFoundError(id, rev) {
+  return { id, rev: rev ?? 'undefined', error: 'not_found', reason: 'missing' };
+}
+
+/**
+ * @param {Response} res
+ * @param {string} reason
+ */
+function sendBadRequest(res, reason) {
+  res.status(400).json({ error: 'bad_request', reason });
+}
+
+/**
+ * Like `res.json()`, but also works after a heartbeat has started the response.
+ *
+ * @param {Response} res
+ * @param {object} body
+ */
+function sendJson(res, body) {
+  if (!res.headersSent) res.setHeader('Content-Type', 'application/json');
+  res.end(`${JSON.stringify(body)}\n`);
 }

@@ -1,111 +1,102 @@
-// A database that a person names by its URL: is it there, and what can be said about it without showing the password?
-//
-// Decides in which words a mistake is told. Only reads: a handle of PouchDB would create a database that is missing, so
-// this looks first, with plain requests.
+// Checks a database URL that the user supplied. Uses plain `fetch`, because PouchDB would create a
+// missing database. No message contains the password.
+import { describeRequestError } from '../doctor/diagnose/errors.js';
+import { decodeCredential } from '../doctor/diagnose/url.js';
+import { CliError } from '../doctor/lib/errors.js';
 
-/** How long a server may take to say something, in ms. */
-const PATIENCE = 15_000;
+const REQUEST_TIMEOUT_MS = 15_000;
 
-export class RemoteError extends Error {}
+/**
+ * @typedef {object} RemoteInfo
+ * @property {string} displayUrl - The URL without credentials.
+ * @property {number} totalDocs - Including deleted documents.
+ * @property {number} bytes - Uncompressed size of the data, or 0 if the server does not report it.
+ * @property {string} updateSeq
+ */
 
-/** @typedef {{url: string, shown: string, docs: number, bytes: number, updateSeq: string}} Remote */
-
-/** @param {string} text @returns {Promise<Remote>} */
-export async function lookAt(text) {
-  const { plain, shown, headers, loggedIn } = parse(text);
-  let response;
-  try {
-    response = await fetch(plain, { headers, signal: AbortSignal.timeout(PATIENCE) });
-  } catch (error) {
-    throw new RemoteError(`${shown} cannot be reached: ${reason(/** @type {any} */ (error))}`);
-  }
+/**
+ * @param {string} input - A database URL, optionally with credentials.
+ * @returns {Promise<RemoteInfo>}
+ * @throws {CliError} If the URL is invalid or the database cannot be read.
+ */
+export async function fetchRemoteInfo(input) {
+  const { url, authorization } = parseDatabaseUrl(input);
+  const response = await fetch(url, {
+    headers: { accept: 'application/json', ...(authorization && { authorization }) },
+    signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
+  }).catch((error) => {
+    throw new CliError(`${url} cannot be reached: ${describeFetchError(error)}`);
+  });
+  const { status } = response;
   const body = await response.json().catch(() => undefined);
-  if (response.status === 401 || response.status === 403) {
-    throw new RemoteError(
-      loggedIn
-        ? `${shown} does not accept this user and password (${response.status}). In a URL, @, /, : and % in a password must be percent-encoded.`
-        : `${shown} requires a user and a password (${response.status}), as in http://user:password@host/database`,
+  if (status === 401 || status === 403) {
+    throw new CliError(
+      authorization
+        ? `${url} does not accept this user and password (${status}). In a URL, the characters @ / : % in a password must be percent-encoded.`
+        : `${url} requires a user and a password (${status}), as in http://user:password@host/database`,
     );
   }
-  if (response.status === 404)
-    throw new RemoteError(`There is no database at ${shown} (404). Nothing was created.`);
-  if (!response.ok)
-    throw new RemoteError(
-      `${shown} responded with ${response.status}${body?.reason ? `: ${body.reason}` : ''}`,
-    );
-  if (!body?.db_name) throw new RemoteError(`${shown} does not respond like a CouchDB database`);
+  if (status === 404) {
+    throw new CliError(`There is no database at ${url} (404). Nothing was created.`);
+  }
+  if (!response.ok) {
+    throw new CliError(`${url} responded with ${status}${body?.reason ? `: ${body.reason}` : ''}`);
+  }
+  if (!body?.db_name) throw new CliError(`${url} does not respond like a CouchDB database`);
   return {
-    url: text,
-    shown,
-    docs: (body.doc_count ?? 0) + (body.doc_del_count ?? 0),
+    displayUrl: url,
+    totalDocs: (body.doc_count ?? 0) + (body.doc_del_count ?? 0),
     bytes: body.sizes?.external ?? 0,
     updateSeq: String(body.update_seq),
   };
 }
 
-/** The text with every form of the URL's password taken out. @param {string} text @param {string} url */
-export function withoutPassword(text, url) {
+/**
+ * Replaces the password of `url`, whether percent-encoded or not, with an ellipsis in `text`.
+ *
+ * @param {string} text
+ * @param {string} url
+ */
+export function redactPassword(text, url) {
   const { password } = new URL(url);
   if (!password) return text;
-  return [password, decode(password)].reduce(
-    (clean, secret) => clean.replaceAll(secret, '…'),
-    text,
-  );
+  return text.replaceAll(password, '…').replaceAll(decodeCredential(password), '…');
 }
 
-/** @param {string} text */
-function parse(text) {
-  let url;
-  try {
-    url = new URL(text);
-  } catch {
-    // Not repeated: what cannot be parsed may hold a password anywhere.
-    throw new RemoteError(
-      'This is not a URL. It looks like http://user:password@host:5984/database',
+/**
+ * Splits a URL into one without credentials and the value of an `Authorization` header.
+ *
+ * @param {string} input
+ * @returns {{ url: string, authorization?: string }}
+ */
+function parseDatabaseUrl(input) {
+  if (!URL.canParse(input)) {
+    // Do not echo the input: a malformed URL may contain a password anywhere.
+    throw new CliError(
+      'This is not a URL. Expected something like http://user:password@host:5984/database',
     );
   }
-  if (!/^https?:$/.test(url.protocol))
-    throw new RemoteError(`The URL must begin with http or https, not ${url.protocol}`);
-  const { username, password } = url;
-  url.username = url.password = '';
-  if (!/[^/]/.test(url.pathname))
-    throw new RemoteError(
+  const url = new URL(input);
+  if (!/^https?:$/.test(url.protocol)) {
+    throw new CliError(`The URL must begin with http or https, not ${url.protocol}`);
+  }
+  if (!/[^/]/.test(url.pathname)) {
+    throw new CliError(
       `${url.origin} is a server. Add the name of a database, as in ${url.origin}/notes`,
     );
-  const login = Buffer.from(`${decode(username)}:${decode(password)}`).toString('base64');
-  return {
-    plain: url.href,
-    shown: url.href,
-    loggedIn: Boolean(username),
-    headers: {
-      accept: 'application/json',
-      ...(username ? { authorization: `Basic ${login}` } : {}),
-    },
-  };
-}
-
-/** A stray % in a password is no reason to fail. @param {string} part */
-function decode(part) {
-  try {
-    return decodeURIComponent(part);
-  } catch {
-    return part;
   }
+  const { username, password } = url;
+  url.username = '';
+  url.password = '';
+  if (!username) return { url: url.href };
+  const credentials = `${decodeCredential(username)}:${decodeCredential(password)}`;
+  return { url: url.href, authorization: `Basic ${Buffer.from(credentials).toString('base64')}` };
 }
 
-/** @param {any} error @returns {string} */
-function reason(error) {
-  if (error.name === 'TimeoutError') return `no answer within ${PATIENCE / 1000} s`;
-  /** @type {Record<string, string>} */
-  const words = {
-    ECONNREFUSED: 'the connection was refused',
-    ENOTFOUND: 'there is no such host',
-    EAI_AGAIN: 'the host name could not be looked up',
-    ECONNRESET: 'the connection was closed',
-    UND_ERR_SOCKET: 'the connection was closed',
-    ETIMEDOUT: 'there was no answer',
-    EHOSTUNREACH: 'there is no route to the host',
-  };
-  const { code, message } = error.cause ?? error;
-  return code ? `${words[code] ?? message} (${code})` : message;
+/** @param {any} error */
+function describeFetchError(error) {
+  if (error.name === 'TimeoutError') return `no response within ${REQUEST_TIMEOUT_MS / 1000} s`;
+  const { code } = error.cause ?? error;
+  const description = describeRequestError(error);
+  return code ? `${description} (${code})` : description;
 }

@@ -1,118 +1,112 @@
-// A CouchDB-compatible server in memory, in a process of its own.
+// The embedded server: an in-memory, CouchDB-compatible server based on express-pouchdb. It runs in
+// a child process, or standalone with `node tools/demo/server.mjs [PORT]`.
 //
-// Decides how express-pouchdb is set up, and what stands in front of it (here, and couch-routes.mjs) so that a
-// replicating client meets what CouchDB would answer. It knows nothing of latency nor of what is stored.
-//
-// What stays different from CouchDB: seqs are numbers, `seq_interval` is ignored, attachments travel as base64 JSON, and
-// it computes on one thread: requests in flight share it, which is what bounds a fast client over a short distance.
-import { fork } from 'node:child_process';
-import { createHash, timingSafeEqual } from 'node:crypto';
+// The middleware here and in couch-routes.mjs makes it respond to replication requests as CouchDB
+// does. These differences remain: sequences are numbers, `seq_interval` is ignored, attachments are
+// sent as base64 in JSON, and all requests share one thread. At low latency, that thread is the
+// bottleneck for a fast client.
+import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
 import { once } from 'node:events';
 import { createRequire } from 'node:module';
 import os from 'node:os';
 import { fileURLToPath } from 'node:url';
-import { bulkGet, changes } from './couch-routes.mjs';
+import { serveParent, startChild } from '../doctor/runner/child-process.js';
+import { createBulkGetHandler, createChangesHandler } from './couch-routes.mjs';
 
 const require = createRequire(import.meta.url);
-const HERE = fileURLToPath(import.meta.url);
+
+/** Node's default of 5 s would close connections between two polls of a live replication. */
+const KEEP_ALIVE_TIMEOUT_MS = 65_000;
 
 /**
- * @typedef {object} RunningServer
- * @property {string} origin    without credentials, no slash at the end
- * @property {string} url       with credentials, when there are any, and a slash at the end
+ * @typedef {object} EmbeddedServer
+ * @property {string} origin - Without credentials or a trailing slash.
+ * @property {string} url - With credentials, if any, and a trailing slash.
  * @property {number} port
- * @property {() => Promise<number>} busy  ms of processor time that its process has used so far
+ * @property {() => Promise<number>} getCpuMs - Returns the CPU time that the server has used.
  * @property {() => Promise<void>} stop
  */
 
 /**
- * Starts the server in a child process on a free port of 127.0.0.1; it ends with this process at the latest.
- * @param {{user?: string, password?: string}} [options] without a user, everybody is admin
- * @returns {Promise<RunningServer>}
+ * Starts the server on a free port of 127.0.0.1. It exits when this process does.
+ *
+ * @param {{ user?: string, password?: string }} [credentials] - If omitted, no login is required.
+ * @returns {Promise<EmbeddedServer>}
  */
-export async function startServer({ user, password } = {}) {
-  const child = fork(HERE, [], { stdio: ['ignore', 'inherit', 'inherit', 'ipc'] });
-  child.send({ user, password });
-  const port = await new Promise((resolve, reject) => {
-    child.once('message', (/** @type {any} */ m) => resolve(m.port));
-    child.once('exit', (code) =>
-      reject(new Error(`the embedded server ended with code ${code} before it listened`)),
-    );
-  });
-  const origin = `http://127.0.0.1:${port}`;
-  const login = user ? `${encodeURIComponent(user)}:${encodeURIComponent(password ?? '')}@` : '';
+export async function startServer({ user, password = '' } = {}) {
+  const child = startChild(new URL(import.meta.url));
+  const port = await child.call('listen', { user, password });
+  const userInfo = user ? `${encodeURIComponent(user)}:${encodeURIComponent(password)}@` : '';
   return {
-    origin,
+    origin: `http://127.0.0.1:${port}`,
+    url: `http://${userInfo}127.0.0.1:${port}/`,
     port,
-    url: `http://${login}127.0.0.1:${port}/`,
-    async busy() {
-      child.send({ busy: true });
-      const [{ busy }] = await once(child, 'message');
-      return busy;
-    },
-    async stop() {
-      if (child.exitCode !== null || child.signalCode !== null) return;
-      const gone = once(child, 'exit');
-      child.kill();
-      await gone;
-    },
+    getCpuMs: () => child.call('getCpuMs'),
+    stop: child.stop,
   };
 }
 
 /**
- * Listens in this process.
- * @param {{user?: string, password?: string, port?: number}} [options]
- * @returns {Promise<import('node:http').Server>}
+ * Starts the server in the current process.
+ *
+ * @param {{ user?: string, password?: string, port?: number }} options
+ * @returns {Promise<number>} The port.
  */
-export async function listen({ user, password, port = 0 } = {}) {
+async function listen({ user, password, port = 0 }) {
   const express = require('express');
-  const Pouch = require('pouchdb')
+  const PouchDB = require('pouchdb')
     .plugin(require('pouchdb-adapter-memory'))
     .defaults({ adapter: 'memory' });
   const app = express();
   app.disable('x-powered-by');
-  app.use(cors);
-  if (user) app.use(basicAuth(user, password ?? ''));
+  app.use(handleCors);
+  if (user) app.use(requireBasicAuth(user, password));
   app.get('/_up', (_req, res) => res.json({ status: 'ok', seeds: {} }));
 
-  const couch = require('express-pouchdb')(Pouch, {
+  const pouchApp = require('express-pouchdb')(PouchDB, {
     mode: 'minimumForPouchDB',
-    // Compression costs both sides more than it saves, and CouchDB does not compress JSON either.
     overrideMode: {
       include: ['config-infrastructure', 'logging-infrastructure', 'validation'],
+      // Compression costs more time than it saves here, and CouchDB does not compress JSON either.
       exclude: ['compression'],
     },
     inMemoryConfig: true,
     logPath: os.devNull,
   });
-  couch.set('etag', false); // hashing every answer; nobody revalidates
-  app.get('/', welcome(couch));
-  const json = express.json({ limit: '256mb' });
-  app.all('/:db/_changes', changes(Pouch, json));
-  app.post('/:db/_bulk_get', bulkGet(Pouch, json));
-  app.use(couch);
+  // ETags would hash every response, and no client revalidates.
+  pouchApp.set('etag', false);
+  const parseJson = express.json({ limit: '256mb' });
+  app.get('/', createServerInfoHandler(pouchApp.opts.mode));
+  app.all('/:db/_changes', createChangesHandler(PouchDB, parseJson));
+  app.post('/:db/_bulk_get', createBulkGetHandler(PouchDB, parseJson));
+  app.use(pouchApp);
 
   const server = app.listen(port, '127.0.0.1');
-  server.keepAliveTimeout = 65_000; // Node's 5 s would close connections between two polls of a live replication
+  server.keepAliveTimeout = KEEP_ALIVE_TIMEOUT_MS;
   await once(server, 'listening');
-  return server;
+  return /** @type {import('node:net').AddressInfo} */ (server.address()).port;
 }
 
-/** As CouchDB does with `enable_cors`, `origins = *` and credentials on. */
-function cors(/** @type {any} */ req, /** @type {any} */ res, /** @type {() => void} */ next) {
+/**
+ * Handles CORS like CouchDB with `enable_cors = true`, `origins = *` and `credentials = true`.
+ *
+ * @param {import('express').Request} req
+ * @param {import('express').Response} res
+ * @param {() => void} next
+ */
+function handleCors(req, res, next) {
   res.setHeader('Cache-Control', 'must-revalidate');
-  const origin = req.headers.origin;
-  if (origin) {
-    res.setHeader('Access-Control-Allow-Origin', origin);
-    res.setHeader('Access-Control-Allow-Credentials', 'true');
-    res.setHeader(
-      'Access-Control-Expose-Headers',
-      'content-type, cache-control, accept-ranges, etag, server, x-couch-request-id',
-    );
-    res.setHeader('Vary', 'Origin');
-  }
-  if (req.method !== 'OPTIONS' || !origin) return next();
-  // CouchDB lists headers by name, so a client that sends an unusual one fails here as it would there.
+  const { origin } = req.headers;
+  if (!origin) return next();
+  res.setHeader('Access-Control-Allow-Origin', origin);
+  res.setHeader('Access-Control-Allow-Credentials', 'true');
+  res.setHeader(
+    'Access-Control-Expose-Headers',
+    'content-type, cache-control, accept-ranges, etag, server, x-couch-request-id',
+  );
+  res.setHeader('Vary', 'Origin');
+  if (req.method !== 'OPTIONS') return next();
+  // CouchDB allows only listed headers. A client that sends any other must fail here too.
   res.setHeader(
     'Access-Control-Allow-Headers',
     'accept, authorization, content-type, origin, referer',
@@ -122,54 +116,58 @@ function cors(/** @type {any} */ req, /** @type {any} */ res, /** @type {() => v
   res.status(204).end();
 }
 
-/** @param {string} user @param {string} password @returns {import('express').RequestHandler} */
-function basicAuth(user, password) {
-  const digest = (/** @type {string} */ text) =>
+/**
+ * @param {string} user
+ * @param {string} password
+ * @returns {import('express').RequestHandler}
+ */
+function requireBasicAuth(user, password) {
+  const sha256 = (/** @type {string} */ text) =>
     new Uint8Array(createHash('sha256').update(text).digest());
-  const wanted = digest(`${user}:${password}`);
+  const expectedHash = sha256(`${user}:${password}`);
   return (req, res, next) => {
-    const [scheme, value] = (req.headers.authorization ?? '').split(' ');
-    const given =
-      scheme.toLowerCase() === 'basic' ? Buffer.from(value ?? '', 'base64').toString() : '';
-    if (req.path === '/_up' || timingSafeEqual(digest(given), wanted)) return next();
-    const reason = given
+    const [scheme, token = ''] = (req.headers.authorization ?? '').split(' ');
+    const credentials =
+      scheme.toLowerCase() === 'basic' ? Buffer.from(token, 'base64').toString() : '';
+    if (req.path === '/_up' || timingSafeEqual(sha256(credentials), expectedHash)) return next();
+    const reason = credentials
       ? 'Name or password is incorrect.'
       : 'You are not authorized to access this db.';
     res.status(401).json({ error: 'unauthorized', reason });
   };
 }
 
-/** Clients look for `couchdb` here before they use what only CouchDB understands. */
-function welcome(/** @type {any} */ couch) {
-  const uuid = createHash('md5')
-    .update(String(process.pid) + Date.now())
-    .digest('hex');
+/**
+ * Handles `GET /`. Clients check its `couchdb` field before using CouchDB-specific features.
+ *
+ * @param {string} mode - The mode of express-pouchdb.
+ * @returns {import('express').RequestHandler}
+ */
+function createServerInfoHandler(mode) {
   const { version } = require('express-pouchdb/package.json');
-  return (/** @type {any} */ _req, /** @type {any} */ res) =>
-    res.json({
-      couchdb: 'Welcome',
-      version: '3.5.0',
-      uuid,
-      features: [],
-      vendor: { name: `express-pouchdb ${version}, ${couch.opts.mode}` },
-    });
+  const serverInfo = {
+    couchdb: 'Welcome',
+    version: '3.5.0',
+    uuid: randomBytes(16).toString('hex'),
+    features: [],
+    vendor: { name: `express-pouchdb ${version}, ${mode}` },
+  };
+  return (_req, res) => res.json(serverInfo);
 }
 
-if (process.argv[1] === HERE) {
-  if (process.send) {
-    process.once('disconnect', () => process.exit(0));
-    process.on('SIGINT', () => {}); // meant for the parent, which may have things to put in order first
-    const [options] = await once(process, 'message');
-    const server = await listen(options);
-    process.on('message', () => {
-      const { user, system } = process.cpuUsage();
-      process.send?.({ busy: (user + system) / 1000 });
-    });
-    process.send({ port: /** @type {import('node:net').AddressInfo} */ (server.address()).port });
+function getCpuMs() {
+  const { user, system } = process.cpuUsage();
+  return (user + system) / 1000;
+}
+
+if (process.argv[1] === fileURLToPath(import.meta.url)) {
+  const isChildProcess = Boolean(process.send);
+  if (isChildProcess) {
+    // Ctrl-C reaches the whole process group. Keep running so that the parent can clean up first.
+    process.on('SIGINT', () => {});
+    serveParent({ listen, getCpuMs });
   } else {
-    const server = await listen({ port: Number(process.argv[2] ?? 0) });
-    console.log(
-      `http://127.0.0.1:${/** @type {import('node:net').AddressInfo} */ (server.address()).port}/`,
-    );
+    const port = await listen({ port: Number(process.argv[2] ?? 0) });
+    console.log(`http://127.0.0.1:${port}/`);
   }
 }

@@ -1,282 +1,178 @@
-// `npm start`: one database synced three times, by PouchDB, by PouchDB with a larger batch size, and with the plugin.
+// The terminal demo (`npm start`): syncs one database with each variant and compares the results.
 //
-// Decides what is shown. Without arguments it brings a server full of notes and puts it at a distance; with a URL it takes
-// the database there, of which it writes nothing but what every replication writes: its checkpoints under _local/.
+// Without a URL, it serves sample notes from the embedded server, with simulated latency. With a
+// URL, it writes nothing to that database except the usual `_local` checkpoints.
 import { existsSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
+import { CliError, ExitCode } from '../doctor/lib/errors.js';
 import { withChild } from '../doctor/runner/child-process.js';
-import {
-  formatCount,
-  formatError,
-  formatMegabytes,
-  formatSeconds,
-} from '../doctor/runner/format.js';
-import { runVariants, VARIANT_NAMES } from '../doctor/runner/variants.js';
-import { diffSnapshots, formatDifference } from '../doctor/runner/snapshot.js';
-import { corpus } from './corpus.mjs';
-import { startDelay } from './delay.mjs';
-import { PLUGIN } from './pouch.mjs';
-import { lookAt, RemoteError, withoutPassword } from './remote.mjs';
+import { formatCount, formatError, formatMegabytes } from '../doctor/runner/format.js';
+import { runVariants } from '../doctor/runner/variants.js';
+import { startLatencyProxy } from './latency-proxy.mjs';
+import { PLUGIN_PATH } from './load-pouchdb.mjs';
+import { fetchRemoteInfo, redactPassword } from './remote.mjs';
+import { findFastest, printComparison, printMissingDocs } from './report.mjs';
+import { createSampleNotes } from './sample-notes.mjs';
+import { seedDatabase } from './seed.mjs';
 import { startServer } from './server.mjs';
-import { faster, Lines, paint, passing, table } from './terminal.mjs';
+import { ProgressBars, showStatus } from './terminal.mjs';
 
-/** A round trip between neighbouring countries, in ms. */
-const RTT = 45;
-/** Documents written to the server at once. */
-const FILL_BATCH = 500;
-/** Memory that a database may need before a warning: it is synced into memory, three times. */
-const LARGE = 500e6;
-/** The share of the time for which a server computes, from which on it is what the time is spent on. */
-const BOUND_FROM = 0.5;
-const SHOWN_DIFFERENCES = 10;
+/** Simulated round-trip time in ms, typical between neighboring countries. */
+const RTT_MS = 45;
 
-const CONTESTANT = new URL('./contestant.mjs', import.meta.url);
-const LABELS = {
-  builtin: 'PouchDB',
-  tuned: 'PouchDB (batch_size 1000)',
-  plugin: 'pouchdb-fast-sync',
-};
+/** The demo warns about databases larger than this many bytes, because it syncs into memory. */
+const LARGE_DATABASE_BYTES = 500e6;
 
-/** @typedef {{url: string, total: number, skipSetup: boolean, serverBusy?: () => Promise<number>, changed?: () => Promise<boolean>, stop: () => Promise<void>}} Source */
-/** @typedef {(import('./contestant.mjs').PullResult & {description: import('../doctor/runner/snapshot.js').Snapshot} & {busy?: number}) | {failed: string}} Outcome */
-/** @typedef {import('../doctor/runner/variants.js').Variant} Contestant */
-/** @typedef {Partial<Record<Contestant, Outcome>>} Outcomes */
+/** The server counts as the bottleneck if it is busy for more than this fraction of a sync. */
+const BOTTLENECK_FRACTION = 0.5;
 
-/** @param {string[]} argv @returns {Promise<number>} the exit code */
-export async function main(argv) {
-  const fails = argv[0] === '--fail';
-  if (fails) argv = argv.slice(1);
-  if (argv.length > 1 || argv[0]?.startsWith('-')) {
-    console.log(`npm start               syncs sample notes from a small server, 45 ms away
-npm start -- URL        syncs your database: http://user:password@host:5984/database
-npm start -- --fail     one request fails: which documents are missing afterwards?`);
-    return argv[0] === '--help' || argv[0] === '-h' ? 0 : 2;
+const CHILD_SCRIPT = new URL('./pull-child.mjs', import.meta.url);
+
+const USAGE = `npm start               sync sample notes from an embedded server (${RTT_MS} ms latency)
+npm start -- URL        sync your own database: http://user:password@host:5984/database
+npm start -- --fail     make one request fail, and show which documents are lost`;
+
+/**
+ * The database to replicate from.
+ *
+ * @typedef {object} Source
+ * @property {string} url
+ * @property {number} totalDocs
+ * @property {import('./server.mjs').EmbeddedServer} [embeddedServer] - Unset for a user's database.
+ * @property {() => Promise<boolean>} hasChanged - Whether it was modified since the demo started.
+ * @property {() => Promise<void>} close
+ */
+
+/**
+ * @param {string[]} args
+ * @returns {Promise<number>} The exit code.
+ */
+async function main(args) {
+  const injectFailure = args[0] === '--fail';
+  const [url, ...extraArgs] = injectFailure ? args.slice(1) : args;
+  if (extraArgs.length > 0 || url?.startsWith('-')) {
+    console.log(USAGE);
+    return url === '--help' || url === '-h' ? ExitCode.SUCCESS : ExitCode.USAGE;
   }
-  if (!existsSync(PLUGIN)) {
-    console.error('The plugin is not built: run `npm run build`.');
-    return 1;
-  }
-  /** @type {Source | undefined} */
-  let source;
+  if (!existsSync(PLUGIN_PATH)) throw new CliError('The plugin is not built: run `npm run build`.');
+
+  const source = url ? await openRemoteSource(url) : await startSampleSource();
   try {
-    source = argv[0] ? await theirs(argv[0]) : await ours();
-    const lines = new Lines(
-      VARIANT_NAMES.map((name) => LABELS[name]),
-      source.total,
+    const bars = new ProgressBars(source.totalDocs);
+    const results = await runVariants((variant) =>
+      pullInChild(variant, source, injectFailure, bars),
     );
-    const outcomes = await runVariants((name) =>
-      sync(name, source, fails, (change) => lines.update(VARIANT_NAMES.indexOf(name), change)),
-    );
-    if (fails) return tellMissing(outcomes);
-    const winner = fastest(outcomes);
-    if (winner) lines.update(VARIANT_NAMES.indexOf(winner), { isWinner: true });
-    return await report(outcomes, source);
-  } catch (error) {
-    if (!(error instanceof RemoteError)) throw error;
-    console.error(error.message);
-    return 1;
+    if (injectFailure) return printMissingDocs(results) ? ExitCode.SUCCESS : ExitCode.FAILURE;
+
+    const fastest = findFastest(results);
+    if (fastest) bars.update(fastest, { isFastest: true });
+    const allEqual = printComparison(results);
+    await printHints(source, results.plugin);
+    return allEqual ? ExitCode.SUCCESS : ExitCode.FAILURE;
   } finally {
-    await source?.stop();
+    await source.close();
   }
 }
 
 /** @returns {Promise<Source>} */
-async function ours() {
+async function startSampleSource() {
   const server = await startServer();
-  const delay = await startDelay({ port: server.port });
-  const notes = await corpus();
-  const db = `${server.origin}/notes`;
-  await fetch(db, { method: 'PUT' });
-  for (let at = 0; at < notes.leaves.length; at += FILL_BATCH) {
-    const docs = notes.leaves.slice(at, at + FILL_BATCH);
-    const body = JSON.stringify({ docs, new_edits: false });
-    const answer = await fetch(`${db}/_bulk_docs`, {
-      method: 'POST',
-      headers: { 'content-type': 'application/json' },
-      body,
-    });
-    if (!answer.ok)
-      throw new Error(
-        `the embedded server refused the notes: ${answer.status} ${await answer.text()}`,
-      );
-    await answer.arrayBuffer();
-    passing(
-      `Preparing sample notes: ${formatCount(at + docs.length)} of ${formatCount(notes.leaves.length)}`,
-    );
-  }
-  passing('');
-  delay.setRtt(RTT);
+  const proxy = await startLatencyProxy({ port: server.port });
+  await proxy.setRtt(RTT_MS);
+  const { leaves, counts } = await createSampleNotes();
+  await seedDatabase(`${server.origin}/notes`, leaves, (written) =>
+    showStatus(`Preparing sample notes: ${formatCount(written)} of ${formatCount(leaves.length)}`),
+  );
+  showStatus('');
   console.log(`
-Syncing ${formatCount(notes.notes)} notes from a small server, ${RTT} ms away, three times. Each
-time, they go into an empty database in memory. ${formatCount(notes.edited)} of them were edited,
-${formatCount(notes.deleted)} deleted, ${formatCount(notes.conflicts)} are in conflict, and ${formatCount(notes.attachments)} have an attachment.
+Syncing ${formatCount(counts.notes)} notes from an embedded server with ${RTT_MS} ms latency, three times,
+each time into an empty in-memory database. ${formatCount(counts.edited)} notes were edited, ${formatCount(counts.deleted)} are
+deleted, ${formatCount(counts.conflicts)} have conflicts, and ${formatCount(counts.attachments)} have an attachment.
 `);
   return {
-    url: `http://127.0.0.1:${delay.port}/notes`,
-    total: notes.leaves.length,
-    skipSetup: false,
-    serverBusy: server.busy,
-    async stop() {
-      await delay.stop();
+    url: `http://127.0.0.1:${proxy.port}/notes`,
+    totalDocs: leaves.length,
+    embeddedServer: server,
+    hasChanged: async () => false,
+    async close() {
+      await proxy.stop();
       await server.stop();
     },
   };
 }
 
-/** @param {string} url @returns {Promise<Source>} */
-async function theirs(url) {
-  const remote = await lookAt(url);
+/**
+ * @param {string} url
+ * @returns {Promise<Source>}
+ */
+async function openRemoteSource(url) {
+  const { displayUrl, totalDocs, bytes, updateSeq } = await fetchRemoteInfo(url);
+  const size = bytes ? `, ${formatMegabytes(bytes)}` : '';
   console.log(`
-Syncing ${remote.shown}
-${formatCount(remote.docs)} documents${remote.bytes ? `, ${formatMegabytes(remote.bytes)}` : ''}, three times, each time into an empty database in memory.
+Syncing ${displayUrl}
+${formatCount(totalDocs)} documents${size}, three times, each time into an empty in-memory database.
 Nothing is written to your server except checkpoints (_local/ documents).
 `);
-  if (remote.bytes > LARGE)
-    console.log(
-      'This is a large database. It will take a while, and as much memory. Press Ctrl-C to stop.\n',
-    );
+  if (bytes > LARGE_DATABASE_BYTES) {
+    console.log('This large database needs a lot of time and memory. Press Ctrl-C to stop.\n');
+  }
   return {
     url,
-    total: remote.docs,
-    skipSetup: true,
-    changed: async () => (await lookAt(url)).updateSeq !== remote.updateSeq,
-    async stop() {},
+    totalDocs,
+    hasChanged: async () => (await fetchRemoteInfo(url)).updateSeq !== updateSeq,
+    async close() {},
   };
 }
 
 /**
- * @param {Contestant} contestant @param {Source} source @param {boolean} fails one of its requests
- * @param {(change: Partial<import('./terminal.mjs').Line>) => void} show
- * @returns {Promise<Outcome>}
+ * @param {import('../doctor/runner/variants.js').Variant} variant
+ * @param {Source} source
+ * @param {boolean} injectFailure
+ * @param {ProgressBars} bars
+ * @returns {Promise<import('./report.mjs').Result>}
  */
-async function sync(contestant, { url, skipSetup, serverBusy }, fails, show) {
-  show({ state: 'running' });
+async function pullInChild(variant, { url, embeddedServer }, injectFailure, bars) {
+  /** @param {import('../doctor/runner/child-process.js').Child} child */
+  async function pull(child) {
+    const cpuMsBefore = await embeddedServer?.getCpuMs();
+    const params = { variant, url, skipSetup: !embeddedServer, injectFailure };
+    const result = await child.call('pull', params);
+    const serverCpuMs = embeddedServer && (await embeddedServer.getCpuMs()) - cpuMsBefore;
+    return { ...result, serverCpuMs, snapshot: await child.call('snapshot') };
+  }
+
+  bars.update(variant, { status: 'running' });
   try {
-    return await withChild(
-      CONTESTANT,
-      async (child) => {
-        const busyBefore = await serverBusy?.();
-        const result = await child.call('pull', {
-          variant: contestant,
-          url,
-          skipSetup,
-          injectFailure: fails,
-        });
-        const busy = serverBusy && (await serverBusy()) - busyBefore;
-        const description = await child.call('snapshot');
-        show({ state: 'done', ms: result.ms });
-        return { ...result, busy, description };
-      },
-      { onEvent: show },
-    );
+    const onEvent = (progress) => bars.update(variant, progress);
+    const result = await withChild(CHILD_SCRIPT, pull, { onEvent });
+    bars.update(variant, { status: 'done' });
+    return result;
   } catch (error) {
-    show({ state: 'failed' });
-    return { failed: withoutPassword(formatError(error), url) };
+    bars.update(variant, { status: 'failed' });
+    return { error: redactPassword(formatError(error), url) };
   }
 }
 
-/** @param {Outcomes} outcomes @returns {Contestant | undefined} nothing unless there is one to be faster than */
-function fastest(outcomes) {
-  const done = VARIANT_NAMES.flatMap((name) => {
-    const outcome = outcomes[name];
-    return outcome && 'ms' in outcome ? [{ name, ms: outcome.ms }] : [];
-  });
-  return done.length > 1 ? done.sort((a, b) => a.ms - b.ms)[0].name : undefined;
+/**
+ * @param {Source} source
+ * @param {import('./report.mjs').Result} pluginResult
+ */
+async function printHints(source, pluginResult) {
+  if (await source.hasChanged()) {
+    console.log('The database changed during the demo, which may explain any differences.');
+  }
+  if (!source.embeddedServer) return;
+  if (pluginResult.serverCpuMs > pluginResult.ms * BOTTLENECK_FRACTION) {
+    console.log('The embedded server was the bottleneck here; a real CouchDB is faster.');
+  }
+  console.log(`
+Try it with your own database: npm start -- URL
+See what happens if one request fails: npm start -- --fail`);
 }
 
-/** After a failed request. @param {Outcomes} outcomes */
-function tellMissing(outcomes) {
-  const arrived = VARIANT_NAMES.map((name) => /** @type {any} */ (outcomes[name]).docs ?? 0);
-  const all = Math.max(...arrived);
-  const rows = VARIANT_NAMES.map((name, at) => [
-    LABELS[name],
-    formatCount(arrived[at]),
-    formatCount(all - arrived[at]),
-  ]);
-  console.log(`\nEach synced with live and retry. One request for changes was answered with 500.
-Afterwards, each synced once more, without a failure.\n\n${table(['', 'documents', 'missing'], rows)}`);
-  if (Math.min(...arrived) === all)
-    console.log(
-      '\nNothing is missing this time: it depends on the moment of the failure. Try again.',
-    );
-  return arrived[VARIANT_NAMES.indexOf('plugin')] === all ? 0 : 1;
-}
-
-/** @param {Outcomes} outcomes @param {Source} source */
-async function report(outcomes, source) {
-  const done =
-    /** @type {Partial<Record<Contestant, import('./contestant.mjs').PullResult & {description: import('../doctor/runner/snapshot.js').Snapshot} & {busy?: number}>>} */ (
-      Object.fromEntries(Object.entries(outcomes).filter(([, outcome]) => 'ms' in outcome))
-    );
-  const { builtin, plugin } = done;
-  const found = VARIANT_NAMES.map((name) => {
-    const outcome = done[name];
-    return {
-      name,
-      title: LABELS[name],
-      list: builtin && outcome && diffSnapshots(builtin.description, outcome.description),
-    };
-  });
-  const rows = found.map(({ name, title, list }) => {
-    const outcome = done[name];
-    if (!outcome) return [title, 'failed', '', '', ''];
-    const same =
-      name === 'builtin'
-        ? ''
-        : !list
-          ? 'unknown'
-          : list.length
-            ? `NO, ${formatCount(list.length)} differ`
-            : 'yes';
-    return [
-      title,
-      formatSeconds(outcome.ms),
-      formatCount(outcome.requests),
-      formatMegabytes(outcome.bytes),
-      same,
-    ];
-  });
-  if (process.stdout.isTTY) console.log('');
-  console.log(`${table(['', 'time', 'requests', 'traffic', 'same database'], rows)}\n`);
-  for (const [name, outcome] of Object.entries(outcomes)) {
-    if ('failed' in outcome)
-      console.log(`${LABELS[/** @type {Contestant} */ (name)]} failed: ${outcome.failed}`);
-  }
-  const winner = fastest(outcomes);
-  if (winner) {
-    const ms = /** @type {any} */ (done[winner]).ms;
-    const others = VARIANT_NAMES.filter((name) => name !== winner && done[name]).map(
-      (name) => `${faster(/** @type {any} */ (done[name]).ms / ms)} as fast as ${LABELS[name]}`,
-    );
-    console.log(`${paint('green', `${LABELS[winner]} won`)}: ${others.join(',\nand ')}.`);
-  }
-  for (const { title, list } of found) if (list?.length) tellDifferences(title, list);
-  if (await source.changed?.())
-    console.log('The database changed in the meantime, which may explain differences.');
-  if (source.serverBusy) {
-    const isBound = plugin?.busy !== undefined && plugin.busy > plugin.ms * BOUND_FROM;
-    if (isBound) console.log('The small server was the bottleneck here; a real CouchDB is faster.');
-    console.log(
-      '\nTry it with your own database: npm start -- URL\nSee what happens if one request fails: npm start -- --fail',
-    );
-  }
-  return VARIANT_NAMES.every((name) => done[name]) &&
-    found.every(({ list }) => list && !list.length)
-    ? 0
-    : 1;
-}
-
-/** @param {string} title @param {import('../doctor/runner/snapshot.js').Difference[]} list */
-function tellDifferences(title, list) {
-  console.log(`\nDifferences between ${title} and PouchDB alone:`);
-  for (const difference of list.slice(0, SHOWN_DIFFERENCES))
-    console.log(`  ${formatDifference(difference)}`);
-  if (list.length > SHOWN_DIFFERENCES)
-    console.log(`  and ${formatCount(list.length - SHOWN_DIFFERENCES)} more`);
-  if (list.every(({ kind, isLosingLeaf }) => kind === 'attachments' && isLosingLeaf)) {
-    console.log("  PouchDB is known to store the winner's attachments with a losing revision.");
-  }
-}
-
-if (process.argv[1] === fileURLToPath(import.meta.url))
+try {
   process.exitCode = await main(process.argv.slice(2));
+} catch (error) {
+  if (!(error instanceof CliError)) throw error;
+  console.error(error.message);
+  process.exitCode = error.exitCode;
+}

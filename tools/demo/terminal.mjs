@@ -1,88 +1,134 @@
-// How the demo speaks: a line for each contestant that moves in place, and a table.
-//
-// Decides widths, colours and the wording of numbers; knows nothing of what is measured. Where the output is no terminal,
-// nothing moves, and only what stays is written.
-import { formatCount, formatRatio, formatSeconds } from '../doctor/runner/format.js';
+// Terminal output of the demo: progress bars, a status line and tables. If stdout is not a
+// terminal, only the tables are printed.
+import { formatCount, formatSeconds } from '../doctor/runner/format.js';
+import { VARIANT_NAMES } from '../doctor/runner/variants.js';
 
-/** What stands on a line beside its bar: title, documents, time, and the gaps between them. */
-const TITLE = 25,
-  BESIDE_BAR = 47;
-const BAR = { least: 8, most: 60 };
+/** @typedef {import('../doctor/runner/variants.js').Variant} Variant */
 
-/** @typedef {{title: string, docs: number, ms: number, state: 'waiting' | 'running' | 'done' | 'failed', isWinner?: boolean}} Line */
+/** How each variant is named in the output. */
+export const VARIANT_LABELS = {
+  builtin: 'PouchDB',
+  tuned: 'PouchDB (batch_size 1000)',
+  plugin: 'pouchdb-fast-sync',
+};
 
-/** The lines of all contestants. Who is done has a bar as long as its time, so that one sees who won. */
-export class Lines {
-  #drawn = 0;
+const LABEL_COLUMNS = 25;
 
-  /** @param {string[]} titles @param {number} total documents @param {NodeJS.WriteStream} [out] */
-  constructor(titles, total, out = /** @type {NodeJS.WriteStream} */ (process.stdout)) {
-    this.total = total;
-    this.out = out;
-    /** @type {Line[]} */
-    this.lines = titles.map((title) => ({ title, docs: 0, ms: 0, state: 'waiting' }));
-    this.draw();
+/** Columns that a row needs apart from its bar: label, document count, time and spacing. */
+const TEXT_COLUMNS = 48;
+
+const MIN_BAR_COLUMNS = 8;
+const MAX_BAR_COLUMNS = 60;
+
+/** ANSI sequence that returns to the start of the line and erases it. */
+const ERASE_LINE = '\r\x1b[2K';
+
+/** ANSI style codes. */
+const STYLES = { dim: '2', boldGreen: '1;32' };
+
+/**
+ * @typedef {object} BarState
+ * @property {'waiting' | 'running' | 'done' | 'failed'} status
+ * @property {number} docs
+ * @property {number} ms
+ * @property {boolean} [isFastest]
+ */
+
+/** One progress bar per variant, redrawn in place. */
+export class ProgressBars {
+  #totalDocs;
+  /** @type {Map<Variant, BarState>} */
+  #bars = new Map(VARIANT_NAMES.map((name) => [name, { status: 'waiting', docs: 0, ms: 0 }]));
+  #hasRendered = false;
+
+  /** @param {number} totalDocs - The number of documents that each variant will replicate. */
+  constructor(totalDocs) {
+    this.#totalDocs = totalDocs;
+    this.#render();
   }
 
-  /** @param {number} at @param {Partial<Line>} change */
-  update(at, change) {
-    Object.assign(this.lines[at], change);
-    this.draw();
+  /**
+   * @param {Variant} variant
+   * @param {Partial<BarState>} changes
+   */
+  update(variant, changes) {
+    Object.assign(this.#bars.get(variant), changes);
+    this.#render();
   }
 
-  draw() {
-    if (!this.out.isTTY) return;
-    const up = this.#drawn ? `\x1b[${this.#drawn}A` : '';
-    this.out.write(up + this.lines.map((line) => `\r\x1b[2K${this.#text(line)}\n`).join(''));
-    this.#drawn = this.lines.length;
+  #render() {
+    if (!process.stdout.isTTY) return;
+    const cursorUp = this.#hasRendered ? `\x1b[${this.#bars.size}A` : '';
+    const rows = VARIANT_NAMES.map((variant) => `${ERASE_LINE}${this.#formatRow(variant)}\n`);
+    process.stdout.write(cursorUp + rows.join(''));
+    this.#hasRendered = true;
   }
 
-  /** @param {Line} line */
-  #text({ title, docs, ms, state, isWinner }) {
-    const start = title.padEnd(TITLE);
-    if (state === 'waiting') return paint('dim', start.trimEnd(), this.out);
-    if (state === 'failed') return `${start} failed`;
-    const width = Math.min(BAR.most, Math.max(BAR.least, this.out.columns - BESIDE_BAR - 1));
-    const longest = Math.max(
-      ...this.lines.filter((line) => line.state === 'done').map((line) => line.ms),
-    );
-    // The first has nothing to be compared with yet: its bar shows how many documents have come.
-    const share = longest > 0 ? ms / Math.max(ms, longest) : docs / Math.max(1, docs, this.total);
-    const full = Math.max(1, Math.round(share * width));
-    const bar = '█'.repeat(full) + ' '.repeat(width - full);
-    const text = `${start} ${bar} ${formatCount(docs).padStart(7)} docs ${formatSeconds(ms).padStart(7)}`;
-    return isWinner ? paint('green', text, this.out) : text;
+  /** @param {Variant} variant */
+  #formatRow(variant) {
+    const { status, docs, ms, isFastest } = this.#bars.get(variant);
+    if (status === 'waiting') return applyStyle('dim', VARIANT_LABELS[variant]);
+    const label = VARIANT_LABELS[variant].padEnd(LABEL_COLUMNS);
+    if (status === 'failed') return `${label} failed`;
+    const availableColumns = process.stdout.columns - TEXT_COLUMNS;
+    const width = Math.min(MAX_BAR_COLUMNS, Math.max(MIN_BAR_COLUMNS, availableColumns));
+    const filled = Math.max(1, Math.round(this.#getFilledFraction(docs, ms) * width));
+    const bar = '█'.repeat(filled).padEnd(width);
+    const row = `${label} ${bar} ${formatCount(docs).padStart(7)} docs ${formatSeconds(ms).padStart(7)}`;
+    return isFastest ? applyStyle('boldGreen', row) : row;
   }
-}
 
-/** One line that says how far something is, and goes when it is done. @param {string} text */
-export function passing(text, out = /** @type {NodeJS.WriteStream} */ (process.stdout)) {
-  if (out.isTTY) out.write(`\r\x1b[2K${text}`);
-}
-
-/** @param {'dim' | 'green'} colour @param {string} text */
-export function paint(colour, text, out = /** @type {NodeJS.WriteStream} */ (process.stdout)) {
-  if (!out.isTTY || process.env.NO_COLOR) return text;
-  return `\x1b[${colour === 'dim' ? '2' : '1;32'}m${text}\x1b[0m`;
+  /**
+   * A bar shows the time relative to the slowest finished variant. Until one has finished, it shows
+   * the fraction of the documents that have been written.
+   *
+   * @param {number} docs
+   * @param {number} ms
+   */
+  #getFilledFraction(docs, ms) {
+    const finished = [...this.#bars.values()].filter(({ status }) => status === 'done');
+    if (finished.length === 0) return docs / Math.max(1, docs, this.#totalDocs);
+    return ms / Math.max(ms, ...finished.map((bar) => bar.ms));
+  }
 }
 
 /**
- * @param {string[]} head @param {string[][]} rows the first column to the left, the others to the right
- * @returns {string}
+ * Replaces the current line, if stdout is a terminal. An empty string erases it.
+ *
+ * @param {string} text
  */
-export function table(head, rows) {
-  const widths = head.map((title, i) =>
-    Math.max(title.length, ...rows.map((row) => row[i].length)),
-  );
-  const line = (/** @type {string[]} */ cells) =>
-    cells
-      .map((cell, i) => (i ? cell.padStart(widths[i]) : cell.padEnd(widths[i])))
-      .join('  ')
-      .trimEnd();
-  return [line(head), widths.map((width) => '─'.repeat(width)).join('──'), ...rows.map(line)].join(
-    '\n',
-  );
+export function showStatus(text) {
+  if (process.stdout.isTTY) process.stdout.write(ERASE_LINE + text);
 }
 
-/** "2.4 times", to stand before "as fast as". @param {number} ratio */
-export const faster = (ratio) => (ratio < 1.05 ? 'about' : `${formatRatio(ratio)} times`);
+/**
+ * Styles text, unless stdout is not a terminal or NO_COLOR is set.
+ *
+ * @param {keyof typeof STYLES} style
+ * @param {string} text
+ */
+export function applyStyle(style, text) {
+  if (!process.stdout.isTTY || process.env.NO_COLOR) return text;
+  return `\x1b[${STYLES[style]}m${text}\x1b[0m`;
+}
+
+/**
+ * Formats a table. The first column is left-aligned, and the others are right-aligned.
+ *
+ * @param {string[]} header
+ * @param {string[][]} rows
+ */
+export function formatTable(header, rows) {
+  const widths = header.map((title, column) =>
+    Math.max(title.length, ...rows.map((row) => row[column].length)),
+  );
+  const formatRow = (/** @type {string[]} */ cells) =>
+    cells
+      .map((cell, column) =>
+        column === 0 ? cell.padEnd(widths[0]) : cell.padStart(widths[column]),
+      )
+      .join('  ')
+      .trimEnd();
+  const separator = widths.map((width) => '─'.repeat(width)).join('──');
+  return [formatRow(header), separator, ...rows.map(formatRow)].join('\n');
+}

@@ -1,83 +1,89 @@
 #!/usr/bin/env node
-// The command line: which command, with what, and how it ended.
+// Entry point of the `pouchdb-doctor` command: parses arguments, runs a subcommand and sets the
+// exit code.
 import { parseArgs } from 'node:util';
-import { compare } from './lib/compare.js';
-import { diagnose } from './lib/diagnose.js';
-import { sync } from './lib/sync.js';
-import { Told } from './lib/told.js';
+import { runCompare } from './lib/compare.js';
+import { runDiagnose } from './lib/diagnose.js';
+import { CliError, ExitCode } from './lib/errors.js';
+import { runSync } from './lib/sync.js';
 
-const help = `Why is my sync slow?
+const HELP = `Diagnoses slow PouchDB replication.
 
-  pouchdb-doctor URL               finds out what is slow, and what to do
-  pouchdb-doctor sync URL FOLDER   copies the database into a folder (LevelDB);
+  pouchdb-doctor URL               find out what is slow and how to fix it
+  pouchdb-doctor sync URL FOLDER   copy the database into a folder (LevelDB);
                                    if interrupted, run it again to continue
-  pouchdb-doctor compare URL       syncs the database with plain PouchDB, with
+  pouchdb-doctor compare URL       sync the database with plain PouchDB, with
                                    batch_size: 1000 and with pouchdb-fast-sync,
-                                   and compares times and results
+                                   then compare the times and results
 
 URL is the URL of a database: https://me@couch.example.com/notes
-The password comes from COUCH_PASSWORD, or you are asked for it.
+The password is read from COUCH_PASSWORD. If that is unset, you are prompted.
 
   --filter NAME     the filter that your replication uses, such as app/mine
   --selector JSON   the selector that your replication uses
   --json            print the result as JSON
-  --help            show this text
+  --help            show this help
 
-Exit codes: 0 success, 1 failure, 2 wrong arguments, 3 the compared databases
+Exit codes: 0 success, 1 failure, 2 invalid arguments, 3 the compared databases
 differ, 130 stopped by Ctrl-C.`;
 
-const commands = {
-  diagnose: { run: diagnose, takes: 1 },
-  sync: { run: sync, takes: 2 },
-  compare: { run: compare, takes: 1 },
+const COMMANDS = {
+  diagnose: { run: runDiagnose, operands: ['the URL of a database'] },
+  sync: { run: runSync, operands: ['the URL of a database', 'a folder'] },
+  compare: { run: runCompare, operands: ['the URL of a database'] },
 };
 
-/** @returns {Promise<number>} the exit code */
+/** @returns {Promise<number>} The exit code. */
 async function main() {
-  const { values, positionals } = parseArgs({
-    allowPositionals: true,
-    options: {
-      filter: { type: 'string' },
-      selector: { type: 'string' },
-      json: { type: 'boolean' },
-      help: { type: 'boolean', short: 'h' },
-    },
-  });
+  const { values, positionals } = parseCommandLine();
   if (values.help || positionals.length === 0) {
-    console.log(help);
-    return values.help ? 0 : 2;
+    console.log(HELP);
+    return values.help ? ExitCode.SUCCESS : ExitCode.USAGE;
   }
-  const name = Object.hasOwn(commands, positionals[0])
-    ? /** @type {keyof typeof commands} */ (positionals.shift())
-    : 'diagnose';
-  const { run, takes } = commands[name];
-  if (name === 'diagnose' && /^\w+$/.test(positionals[0] ?? ''))
-    throw new Told(`There is no command "${positionals[0]}". See pouchdb-doctor --help`, 2);
-  if (positionals.length !== takes) {
-    throw new Told(
-      `${name} takes ${takes === 1 ? 'the URL of a database' : 'the URL of a database and a folder'}. See pouchdb-doctor --help`,
-      2,
-    );
+  const name = Object.hasOwn(COMMANDS, positionals[0]) ? positionals.shift() : 'diagnose';
+  const { run, operands } = COMMANDS[name];
+  if (name === 'diagnose' && /^\w+$/.test(positionals[0] ?? '')) {
+    throw createUsageError(`There is no command "${positionals[0]}"`);
+  }
+  if (positionals.length !== operands.length) {
+    throw createUsageError(`${name} takes ${operands.join(' and ')}`);
   }
   return run(positionals, values);
 }
 
-// Ends it in order when its terminal is closed, so that temporary folders go, too.
-for (const signal of ['SIGHUP', 'SIGTERM'])
-  process.once(signal, (_name, number) => process.exit(128 + number));
+function parseCommandLine() {
+  try {
+    return parseArgs({
+      allowPositionals: true,
+      options: {
+        filter: { type: 'string' },
+        selector: { type: 'string' },
+        json: { type: 'boolean' },
+        help: { type: 'boolean', short: 'h' },
+      },
+    });
+  } catch (error) {
+    if (!error.code?.startsWith('ERR_PARSE_ARGS')) throw error;
+    const [firstSentence] = error.message.split('. ');
+    throw createUsageError(firstSentence);
+  }
+}
+
+/** @param {string} message */
+function createUsageError(message) {
+  return new CliError(`${message}. See pouchdb-doctor --help`, ExitCode.USAGE);
+}
+
+// By default these signals skip the `exit` listeners that remove temporary directories.
+for (const signal of ['SIGHUP', 'SIGTERM']) {
+  process.once(signal, (_name, signalNumber) => process.exit(128 + signalNumber));
+}
 
 try {
   process.exitCode = await main();
-} catch (/** @type {any} */ error) {
-  const isWrongArgument = /^ERR_PARSE_ARGS/.test(error.code);
-  // What diagnose() throws is one clear sentence, too.
-  const isTold =
-    isWrongArgument ||
-    error instanceof Told ||
-    (typeof error.code === 'string' && 'status' in error);
-  const message = isWrongArgument
-    ? `${error.message.split('. ')[0]}. See pouchdb-doctor --help`
-    : error.message;
-  console.error(isTold ? message : error);
-  process.exitCode = isWrongArgument ? 2 : (error.exitCode ?? 1);
+} catch (error) {
+  const isDiagnosisError = typeof error.code === 'string' && 'status' in error;
+  // Only unexpected errors are printed with a stack trace.
+  console.error(error instanceof CliError || isDiagnosisError ? error.message : error);
+  process.exitCode = error.exitCode ?? ExitCode.FAILURE;
 }

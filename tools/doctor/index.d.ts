@@ -1,29 +1,32 @@
 /// <reference types="pouchdb-core" />
 
 /**
- * Finds out why a sync is slow: what slows a first sync down, the most important cause first, and how long one takes.
- * It sends about fifty requests, at most eight at once, and only reads from the server.
+ * Finds out what slows down the first sync of a remote database, and predicts how long it takes.
+ * Sends about fifty read-only requests, at most eight at a time.
  *
- * @param db a remote database. Its own `fetch` is used, so its credentials and headers apply. As always with PouchDB,
- *   a missing database is created unless you set `skip_setup: true`
- * @param options all of them are optional
- * @returns the result; after an abort, or after two minutes, what is known by then
- * @throws a {@link DiagnosisError} if the database cannot be read or the filter is unknown; its message can be shown to users
+ * @param db - A remote database. Its `fetch` is used, so its credentials and headers apply. As
+ *   always with PouchDB, a missing database is created unless you set `skip_setup: true`.
+ * @returns The diagnosis. If it is aborted or takes more than two minutes, the result is based on
+ *   the measurements made so far.
+ * @throws A {@link DiagnosisError} if the database cannot be read or the server rejects the
+ *   filter. Its message is suitable for end users.
  * @example
- * const { summary, findings, prediction } = await diagnose(new PouchDB(url, { skip_setup: true }));
+ * const db = new PouchDB(url, { skip_setup: true });
+ * const { summary, findings, prediction } = await diagnose(db);
  */
 export function diagnose(db: PouchDB.Database<any>, options?: DiagnoseOptions): Promise<Diagnosis>;
 
 /** The options of {@link diagnose}. */
 export interface DiagnoseOptions {
   /**
-   * A new local database in which to measure writes, with the adapter that your app uses. About a thousand documents are
-   * written to it; destroy it afterwards. Without it, local writes are assumed to take a typical time.
+   * A new local database for measuring write speed. Use the same adapter as your app. About a
+   * thousand documents are written to it, so destroy it afterwards. If omitted, a typical write
+   * speed is assumed.
    */
   scratch?: PouchDB.Database<any> | undefined;
-  /** Stops the diagnosis, which then returns what is known so far. */
+  /** Stops the diagnosis, which then returns a partial result. */
   signal?: AbortSignal | undefined;
-  /** Called before each step. */
+  /** Called before each step. `doing` names what the step measures, such as "the network". */
   progress?: ((progress: { step: number; steps: number; doing: string }) => void) | undefined;
   /** The name of the filter that the slow replication uses. */
   filter?: string | undefined;
@@ -35,40 +38,44 @@ export interface DiagnoseOptions {
 
 /** The result of {@link diagnose}. */
 export interface Diagnosis {
-  /** The URL of the database, without its password. */
+  /** The URL of the database, without credentials. */
   url: string;
-  /** One sentence: the most important finding, or that nothing stands out. */
+  /** The text of the most important finding, or a sentence saying that there is none. */
   summary: string;
-  /** The most important first; empty if nothing stands out. */
+  /** The problems found, most important first. */
   findings: Finding[];
   /**
-   * How many seconds a first sync takes with PouchDB alone (`builtin`), with `batch_size: 1000` (`tuned`) and with
-   * pouchdb-fast-sync (`plugin`). `null` if the diagnosis was stopped before it had fetched documents.
+   * Predicted duration of a first sync, in seconds: with PouchDB's built-in replicator (`builtin`),
+   * with `batch_size: 1000` (`tuned`) and with pouchdb-fast-sync (`plugin`). `null` if no documents
+   * were fetched, for example because the diagnosis was stopped early.
    */
   prediction: { builtin: number; tuned: number; plugin: number } | null;
-  /** All measurements, for people to read. The fields may change in any version. */
+  /** The raw measurements, for debugging. The fields may change in any version. */
   figures: Record<string, any>;
   /** The number of requests sent. */
   requests: number;
-  /** Steps that failed or were not reached, with the reason. */
+  /** The steps that failed or were interrupted, each with the reason. */
   skipped: string[];
 }
 
-/** Something that slows a sync down. */
+/** A problem that slows down a sync. */
 export interface Finding {
-  /** Stable: `nodes`, `tombstones`, `histories`, `conflicts`, `filter`, `feed`, `limit`, `single`, `connections`, `distance`, `bandwidth`, `server`, `local`, `attachments`. */
+  /**
+   * A stable identifier: `nodes`, `tombstones`, `histories`, `conflicts`, `filter`, `feed`,
+   * `limit`, `single`, `connections`, `distance`, `bandwidth`, `server`, `local` or `attachments`.
+   */
   id: string;
-  /** The share of a first sync's time that would be saved without it, from 0 to 1. */
+  /** The fraction of a first sync's time that fixing the problem would save, from 0 to 1. */
   share: number;
-  /** What was found, with figures. */
+  /** A description of the problem, with the measured values. */
   text: string;
-  /** What to do about it. */
+  /** How to fix it. */
   advice: string;
 }
 
 /** The error that {@link diagnose} throws. */
 export interface DiagnosisError extends Error {
   code: 'unreachable' | 'unauthorized' | 'forbidden' | 'not_found' | 'not_couchdb' | 'filter';
-  /** The HTTP status, or 0 if there was no answer. */
+  /** The HTTP status, or 0 if there was no response. */
   status: number;
 }

@@ -1,2 +1,2 @@
-// What apps and pages import; the command is bin.js.
+// The package's public API. The command-line entry point is bin.js.
 export { diagnose } from './diagnose/index.js';

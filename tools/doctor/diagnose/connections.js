@@ -1,80 +1,114 @@
-// Node's connections, counted: PouchDB's fetch there takes an agent. Browsers keep
-// theirs to themselves.
+// Tracks TCP and TLS connections in Node, by passing instrumented HTTP agents to PouchDB's `fetch`.
+// Browsers do not expose their connections, so nothing is tracked there.
 
-/** @type {any} */
-const { process, document } = globalThis;
+/** How long to wait for the TLS handshake that detects HTTP/2, in ms. */
+const HTTP2_PROBE_TIMEOUT_MS = 5_000;
 
-export class Connections {
-  /** Undefined where there is no Node, or one that does not hand out its modules. */
-  static inNode() {
-    const builtin = !document && process?.versions?.node && process.getBuiltinModule;
-    return builtin ? new Connections(builtin) : undefined;
+/** Provides HTTP agents, and counts the connections that they open. */
+export class ConnectionTracker {
+  #loadModule;
+  /** @type {import('node:http').Agent[]} */
+  #agents = [];
+  #keepAliveAgents;
+  #singleUseAgents;
+  #openedCount = 0;
+  /** @type {{ version: string, ms: number } | null} */
+  #lastTlsHandshake = null;
+
+  /** Returns `undefined` outside Node, and in Node versions without `process.getBuiltinModule`. */
+  static create() {
+    const { process, document } = globalThis;
+    if (document || !process?.versions?.node || !process.getBuiltinModule) return undefined;
+    return new ConnectionTracker(process.getBuiltinModule);
   }
 
-  /** @param {(name: string) => any} builtin */
-  constructor(builtin) {
-    this.builtin = builtin;
-    this.opened = 0;
-    /** What the last one was secured with. @type {{ version: string, ms: number } | null} */
-    this.tls = null;
-    /** @type {any[]} */
-    this.agents = [];
-    const [kept, fresh] = [this.pair(true), this.pair(false)];
-    this.agent = (/** @type {boolean} */ isFresh) => (isFresh ? fresh : kept);
+  /** @param {(name: string) => any} loadModule - Loads one of Node's built-in modules. */
+  constructor(loadModule) {
+    this.#loadModule = loadModule;
+    this.#keepAliveAgents = this.#createAgents({ keepAlive: true });
+    this.#singleUseAgents = this.#createAgents({ keepAlive: false });
   }
 
-  /** @param {boolean} keepAlive @returns {(url: URL) => any} by the protocol, as node-fetch wants it */
-  pair(keepAlive) {
-    const [plain, secure] = ['http', 'https'].map((name) =>
-      this.counted(new (this.builtin(name).Agent)({ keepAlive })),
-    );
-    return ({ protocol }) => (protocol === 'https:' ? secure : plain);
+  /** The number of connections opened so far. */
+  get openedCount() {
+    return this.#openedCount;
   }
 
-  /** @param {any} agent */
-  counted(agent) {
-    const { createConnection } = agent;
-    agent.createConnection = (/** @type {any[]} */ ...args) => {
-      const socket = createConnection.apply(agent, args);
-      this.opened += 1;
-      let connected = 0;
-      socket.once('connect', () => {
-        connected = performance.now();
-      });
-      socket.once('secureConnect', () => {
-        this.tls = { version: socket.getProtocol(), ms: performance.now() - connected };
-      });
-      return socket;
-    };
-    this.agents.push(agent);
-    return agent;
+  /** Protocol version and duration of the latest TLS handshake, or `null` if there was none. */
+  get lastTlsHandshake() {
+    return this.#lastTlsHandshake;
   }
 
   /**
-   * Whether browsers would get HTTP/2 there; PouchDB in Node speaks HTTP/1.1 only.
-   * Null where it cannot be told, as behind a proxy.
-   * @param {URL} url
-   * @returns {Promise<boolean | null>}
+   * Returns a value for node-fetch's `agent` option: a function that picks the agent by protocol.
+   *
+   * @param {boolean} newConnection - Open a new connection instead of reusing one.
    */
-  async offersHttp2({ protocol, hostname, port }) {
+  getAgent(newConnection) {
+    const { http, https } = newConnection ? this.#singleUseAgents : this.#keepAliveAgents;
+    return (/** @type {URL} */ url) => (url.protocol === 'https:' ? https : http);
+  }
+
+  /**
+   * Checks whether the server offers HTTP/2 to browsers. PouchDB in Node always uses HTTP/1.1.
+   *
+   * @param {URL} url
+   * @returns {Promise<boolean | null>} `null` if a direct connection fails, as behind a proxy.
+   */
+  async detectHttp2({ protocol, hostname, port }) {
     if (protocol !== 'https:') return false;
-    const options = {
+    const socket = this.#loadModule('tls').connect({
       host: hostname,
       port: port || 443,
       ALPNProtocols: ['h2', 'http/1.1'],
-      timeout: 5_000,
-    };
-    return new Promise((resolve) => {
-      const socket = this.builtin('tls').connect(options, () => done(socket.alpnProtocol === 'h2'));
-      const done = (/** @type {boolean | null} */ answer) => {
-        socket.destroy();
-        resolve(answer);
-      };
-      socket.on('error', () => done(null)).on('timeout', () => done(null));
+      timeout: HTTP2_PROBE_TIMEOUT_MS,
     });
+    const offersHttp2 = await new Promise((resolve) => {
+      socket.on('secureConnect', () => resolve(socket.alpnProtocol === 'h2'));
+      socket.on('error', () => resolve(null));
+      socket.on('timeout', () => resolve(null));
+    });
+    socket.destroy();
+    return offersHttp2;
   }
 
+  /** Closes all connections. */
   close() {
-    for (const agent of this.agents) agent.destroy();
+    for (const agent of this.#agents) agent.destroy();
+  }
+
+  /** @param {{ keepAlive: boolean }} options */
+  #createAgents(options) {
+    return { http: this.#createAgent('http', options), https: this.#createAgent('https', options) };
+  }
+
+  /**
+   * @param {'http' | 'https'} moduleName
+   * @param {{ keepAlive: boolean }} options
+   */
+  #createAgent(moduleName, options) {
+    const { Agent } = this.#loadModule(moduleName);
+    const agent = new Agent(options);
+    const { createConnection } = agent;
+    agent.createConnection = (/** @type {unknown[]} */ ...args) => {
+      const socket = createConnection.apply(agent, args);
+      this.#trackSocket(socket);
+      return socket;
+    };
+    this.#agents.push(agent);
+    return agent;
+  }
+
+  /** @param {import('node:tls').TLSSocket} socket - A plain socket never emits `secureConnect`. */
+  #trackSocket(socket) {
+    this.#openedCount += 1;
+    let connectedAt = 0;
+    socket.once('connect', () => {
+      connectedAt = performance.now();
+    });
+    socket.once('secureConnect', () => {
+      const ms = performance.now() - connectedAt;
+      this.#lastTlsHandshake = { version: socket.getProtocol(), ms };
+    });
   }
 }

@@ -1,89 +1,80 @@
-// The first question, and the one with which a wrong URL or password shows. It is
-// asked once: CouchDB locks an account after a few refusals.
+// Fetches the database's info. This is the first request of a diagnosis, so it is the one that
+// detects a wrong URL or password. A 401 is not retried, because CouchDB locks an account after a
+// few failed logins.
 import { whyUnreachable } from 'pouchdb-fast-sync';
+import { createDiagnosisError, describeRequestError } from './errors.js';
+
+/** @typedef {import('./timing-client.js').TimingClient} TimingClient */
+/** @typedef {{ username: string, password: string }} Auth */
 
 /**
- * @typedef {'unreachable' | 'unauthorized' | 'forbidden' | 'not_found' | 'not_couchdb'} Code
- * @typedef {{ username: string, password: string }} Auth
- * @typedef {{ living: number, deleted: number, bytes: number }} Database `bytes` is 0 where the server does not tell
+ * @typedef {object} DatabaseInfo
+ * @property {number} docCount - Documents that are not deleted.
+ * @property {number} deletedCount
+ * @property {number} bytes - Uncompressed size of the data, or 0 if the server does not report it.
  */
 
 /**
- * @param {import('./requests.js').Requests} requests
- * @param {string} at the URL without a password
- * @param {Auth | undefined} auth of the handle
- * @returns {Promise<Database>}
- * @throws an Error whose message is one clear sentence, with `code` and `status`
+ * @param {TimingClient} client
+ * @param {string} url - The database's URL without credentials.
+ * @param {Auth | undefined} auth - The credentials that `client` sends.
+ * @returns {Promise<DatabaseInfo>}
+ * @throws {import('../index.js').DiagnosisError} If the database cannot be read.
  */
-export async function lookAt(requests, at, auth) {
-  let answer;
-  try {
-    answer = await requests.ask('');
-  } catch (/** @type {any} */ error) {
-    if (requests.signal.aborted) throw error;
-    // A handle that was not set up yet looks for its database first, and throws what the server said.
-    if (!(error.status >= 400)) {
-      const why = await whyUnreachable(at, {
-        headers: headersOf(auth),
-        signal: requests.signal,
-      }).catch(() => null);
-      throw failure('unreachable', 0, why?.message ?? `${at} cannot be reached: ${reason(error)}.`);
-    }
-    answer = { status: error.status, ok: false, json: error };
+export async function fetchDatabaseInfo(client, url, auth) {
+  const { status, ok, json } = await requestInfo(client, url, auth);
+  if (status === 401) {
+    const problem = auth
+      ? 'does not accept this user and password'
+      : 'requires a user and password';
+    throw createDiagnosisError('unauthorized', status, `${url} ${problem} (401).`);
   }
-  const { status, ok, json } = answer;
-  if (status === 401)
-    throw failure(
-      'unauthorized',
-      status,
-      `${at} ${auth ? 'does not accept this' : 'requires a'} user and password (401).`,
-    );
-  if (status === 403)
-    throw failure('forbidden', status, `This user is not allowed to read ${at} (403).`);
-  if (status === 404 && json?.error)
-    throw failure('not_found', status, `There is no database at ${at} (404).`);
+  if (status === 403) {
+    const message = `This user is not allowed to read ${url} (403).`;
+    throw createDiagnosisError('forbidden', status, message);
+  }
+  if (status === 404 && json?.error) {
+    throw createDiagnosisError('not_found', status, `There is no database at ${url} (404).`);
+  }
   if (!ok || typeof json?.db_name !== 'string') {
-    throw failure(
-      'not_couchdb',
-      status,
-      `${at} does not respond like a CouchDB database (status ${status}).`,
-    );
+    const message = `${url} does not respond like a CouchDB database (status ${status}).`;
+    throw createDiagnosisError('not_couchdb', status, message);
   }
   return {
-    living: json.doc_count ?? 0,
-    deleted: json.doc_del_count ?? 0,
+    docCount: json.doc_count ?? 0,
+    deletedCount: json.doc_del_count ?? 0,
     bytes: json.sizes?.external ?? json.data_size ?? 0,
   };
 }
 
-/** @param {Code} code @param {number} status @param {string} message */
-const failure = (code, status, message) => Object.assign(new Error(message), { code, status });
+/**
+ * @param {TimingClient} client
+ * @param {string} url
+ * @param {Auth | undefined} auth
+ * @returns {Promise<{ status: number, ok: boolean, json: any }>}
+ */
+async function requestInfo(client, url, auth) {
+  try {
+    return await client.request('');
+  } catch (error) {
+    if (client.signal.aborted) throw error;
+    // Without `skip_setup`, PouchDB first checks that the database exists, and throws the server's
+    // error response.
+    if (error.status >= 400) return { status: error.status, ok: false, json: error };
 
-/** @param {Auth | undefined} auth @returns {Record<string, string>} */
-function headersOf(auth) {
+    const options = { headers: getAuthHeaders(auth), signal: client.signal };
+    const cause = await whyUnreachable(url, options).catch(() => null);
+    const message = cause?.message ?? `${url} cannot be reached: ${describeRequestError(error)}.`;
+    throw createDiagnosisError('unreachable', 0, message);
+  }
+}
+
+/**
+ * @param {Auth | undefined} auth
+ * @returns {Record<string, string>}
+ */
+function getAuthHeaders(auth) {
   if (!auth) return {};
   const bytes = new TextEncoder().encode(`${auth.username}:${auth.password}`);
   return { authorization: `Basic ${btoa(String.fromCharCode(...bytes))}` };
-}
-
-/** @type {Record<string, string>} */
-const words = {
-  ECONNREFUSED: 'the connection was refused',
-  ENOTFOUND: 'there is no such host',
-  EAI_AGAIN: 'the host name could not be looked up',
-  ECONNRESET: 'the connection was closed',
-  ETIMEDOUT: 'there was no answer',
-  EHOSTUNREACH: 'there is no route to the host',
-  EPROTO: 'it does not speak HTTPS, perhaps HTTP',
-};
-
-/** Why a request got no answer. @param {any} error */
-export function reason(error) {
-  const { code, message } = error.cause ?? error;
-  return (
-    words[code] ??
-    String(message)
-      .replace(/^request to .* failed, reason: /, '')
-      .replace(/\.$/, '')
-  );
 }

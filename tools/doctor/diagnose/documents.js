@@ -1,19 +1,26 @@
-// The same documents, asked for in different ways, then several requests at once.
-import { mean, spread } from './spread.js';
+// Measures `_bulk_get` on a sample of documents: first sequentially with different query options,
+// then with several concurrent requests.
+import { mean, median, sum, summarize } from './statistics.js';
 
-/** Three requests' worth of documents, each a sample of the whole feed. */
-const SETS = 3;
-const SET = 100;
-/** Enough to see how large documents are. */
-const FEW = 10;
-/** A request aims at this many bytes at most, and at what comes in half a second. */
-const BYTES = 1_000_000;
-const SECONDS = 0.5;
-const AT_ONCE = [2, 4, 8];
-/** Several requests at once ask for no more than this, however large a document is. */
-const BYTES_AT_ONCE = 8 * BYTES;
+/** The sample is split into this many batches. Each batch is drawn from the whole database. */
+const BATCH_COUNT = 3;
 
-const WAYS = {
+/** Documents in the initial request, which estimates the document size and the bandwidth. */
+const PROBE_DOCS = 10;
+
+// A batch is sized to stay within all three of these limits.
+const MAX_DOCS_PER_BATCH = 100;
+const MAX_BYTES_PER_BATCH = 1_000_000;
+const MAX_TRANSFER_MS_PER_BATCH = 500;
+
+/** Numbers of concurrent requests to try. */
+const CONCURRENCY_LEVELS = [2, 4, 8];
+
+/** A concurrency level is skipped if its responses would total more than this many bytes. */
+const MAX_CONCURRENT_BYTES = 8 * MAX_BYTES_PER_BATCH;
+
+/** The query strings that are compared. */
+const QUERIES = {
   plain: 'revs=true',
   oneReplica: 'revs=true&r=1',
   latest: 'revs=true&latest=true',
@@ -21,133 +28,205 @@ const WAYS = {
 };
 
 /**
- * @typedef {keyof typeof WAYS} Way
- * @typedef {import('./spread.js').Spread} Spread
- * @typedef {object} Documents
- * @property {number} asked documents a request
- * @property {Record<Way, Spread | null>} ms of `_bulk_get`; null where it was not asked
- * @property {{ requests: number, documents: number, ms: number }[]} atOnce
- * @property {number | null} bytesPerSecond null where answers were too small or too quick to tell
- * @property {Sample} sample
- * @typedef {object} Sample averages of a document
- * @property {number} documents that were looked at
- * @property {number} bytes as JSON, history included
- * @property {number} revisions in its history
+ * @typedef {import('./timing-client.js').TimingClient} TimingClient
+ * @typedef {import('./timing-client.js').TimedResponse} TimedResponse
+ * @typedef {import('./feed.js').Revision} Revision
+ * @typedef {keyof typeof QUERIES} QueryName
+ */
+
+/**
+ * @typedef {object} DocumentMeasurements
+ * @property {number} docsPerRequest
+ * @property {Record<QueryName, import('./statistics.js').Timing | null>} timings - Duration of one
+ *   request with each query. `oneReplica` is `null` if the server is not CouchDB.
+ * @property {{ requests: number, docs: number, ms: number }[]} concurrent - Totals for each
+ *   concurrency level.
+ * @property {number | null} bytesPerSecond - `null` if the responses were too small or too fast to
+ *   estimate the bandwidth.
+ * @property {SampleStats} sample
+ */
+
+/**
+ * All fields except `docCount` are averages per document.
+ *
+ * @typedef {object} SampleStats
+ * @property {number} docCount
+ * @property {number} bytes - Size of the JSON, including the revision history.
+ * @property {number} revisions - Length of the revision history.
  * @property {number} attachments
  * @property {number} attachmentBytes
  */
 
 /**
- * @param {import('./requests.js').Requests} requests
- * @param {import('./feed.js').Revision[][]} parts of the feed
- * @param {boolean} isCouch
- * @returns {Promise<Documents & { docs: any[] } | number>} with the documents themselves; the status of the answer where
- *   there is no `_bulk_get`
+ * @param {TimingClient} client
+ * @param {Revision[][]} revisionGroups - Revisions from different regions of the database.
+ * @param {boolean} isCouchDB
+ * @returns {Promise<{ documents: DocumentMeasurements, docs: any[] } | { errorStatus: number }>}
+ *   The measurements and the fetched documents, or the HTTP status if the server rejects
+ *   `_bulk_get`.
  */
-export async function askDocuments(requests, parts, isCouch) {
-  const few = drawn(parts, FEW);
-  const first = await bulkGet(requests, 'plain', few);
-  if (!first.ok && first.status !== 429) return first.status;
-  if (!first.json?.results) throw new Error(`the answer holds none (status ${first.status})`);
-  const each = first.bytes / few.length;
-  const speed = first.bodyMs > 5 ? first.bytes / first.bodyMs : Infinity;
-  const asked = Math.max(
-    1,
-    Math.min(SET, Math.round(Math.min(BYTES, speed * SECONDS * 1000) / each)),
-  );
-  const sample = drawn(parts, asked * SETS);
-  const sets = Array.from({ length: SETS }, (_, set) =>
-    sample.filter((_revision, at) => at % SETS === set),
-  ).filter((set) => set.length > 0);
-
-  const ways = /** @type {Way[]} */ (Object.keys(WAYS)).filter(
-    (way) => isCouch || way !== 'oneReplica',
-  );
-  const seen = /** @type {Record<Way, import('./requests.js').Answer[]>} */ ({
-    plain: [],
-    oneReplica: [],
-    latest: [],
-    withoutHistory: [],
-  });
-  // Each way is the first for another set, which the server then has to read from its disk.
-  for (const [at, set] of sets.entries()) {
-    for (const way of [...ways.slice(at), ...ways.slice(0, at)])
-      seen[way].push(await bulkGet(requests, way, set));
+export async function measureDocuments(client, revisionGroups, isCouchDB) {
+  const probeRevisions = drawSample(revisionGroups, PROBE_DOCS);
+  const probe = await bulkGet(client, 'plain', probeRevisions);
+  if (!probe.ok && probe.status !== 429) return { errorStatus: probe.status };
+  if (!probe.json?.results) {
+    throw new Error(`the response contains no documents (status ${probe.status})`);
   }
-  const docs = seen.plain.flatMap(documentsOf);
+
+  const bytesPerDoc = probe.bytes / probeRevisions.length;
+  const batches = createBatches(revisionGroups, chooseBatchSize(probe, bytesPerDoc));
+  const responses = await fetchWithEachQuery(client, batches, isCouchDB);
+  const fastestQuery = isCouchDB ? 'oneReplica' : 'plain';
+  const concurrent = await measureConcurrency(client, fastestQuery, batches, bytesPerDoc);
+  const docs = responses.plain.flatMap(getDocs);
   return {
-    asked: sets[0].length,
-    ms: /** @type {any} */ (
-      Object.fromEntries(
-        Object.entries(seen).map(([way, answers]) => [
-          way,
-          answers.length ? spread(answers.map(({ ms }) => ms)) : null,
-        ]),
-      )
-    ),
-    atOnce: await askAtOnce(requests, isCouch ? 'oneReplica' : 'plain', sets, each),
-    bytesPerSecond: bandwidth(Object.values(seen).flat()),
-    sample: describe(docs, seen.plain),
+    documents: {
+      docsPerRequest: batches[0].length,
+      timings: {
+        plain: summarizeResponses(responses.plain),
+        oneReplica: summarizeResponses(responses.oneReplica),
+        latest: summarizeResponses(responses.latest),
+        withoutHistory: summarizeResponses(responses.withoutHistory),
+      },
+      concurrent,
+      bytesPerSecond: estimateBandwidth(Object.values(responses).flat()),
+      sample: getSampleStats(docs, responses.plain),
+    },
     docs,
   };
 }
 
-/** @param {import('./requests.js').Requests} requests @param {Way} way @param {import('./feed.js').Revision[][]} sets @param {number} each bytes */
-async function askAtOnce(requests, way, sets, each) {
-  const found = [];
-  for (const count of AT_ONCE) {
-    const chosen = Array.from({ length: count }, (_, at) => sets[at % sets.length]);
-    if (chosen.flat().length * each > BYTES_AT_ONCE) break;
-    const began = performance.now();
-    const answers = await Promise.all(chosen.map((set) => bulkGet(requests, way, set, false)));
-    if (answers.some(({ ok }) => !ok)) break;
-    found.push({ requests: count, documents: chosen.flat().length, ms: performance.now() - began });
-  }
-  return found;
+/**
+ * @param {TimedResponse} probe
+ * @param {number} bytesPerDoc
+ */
+function chooseBatchSize(probe, bytesPerDoc) {
+  // A body that arrives within 5 ms says nothing about the bandwidth.
+  const bytesPerMs = probe.bodyMs > 5 ? probe.bytes / probe.bodyMs : Infinity;
+  const maxBytes = Math.min(MAX_BYTES_PER_BATCH, bytesPerMs * MAX_TRANSFER_MS_PER_BATCH);
+  return Math.max(1, Math.min(MAX_DOCS_PER_BATCH, Math.round(maxBytes / bytesPerDoc)));
 }
 
-/** @param {import('./requests.js').Requests} requests @param {Way} way @param {import('./feed.js').Revision[]} docs */
-const bulkGet = (requests, way, docs, patient = true) =>
-  requests.ask(`_bulk_get?${WAYS[way]}`, { body: { docs }, patient });
-
-/** As many from each part, evenly spread. @param {import('./feed.js').Revision[][]} parts @param {number} count */
-function drawn(parts, count) {
-  const filled = parts.filter((part) => part.length > 0);
-  const share = Math.ceil(count / filled.length);
-  const each = filled.map((part) => {
-    const wanted = Math.min(share, part.length);
-    return Array.from({ length: wanted }, (_, at) => part[Math.floor((at * part.length) / wanted)]);
-  });
-  // One of each part in turn, so that any run of them is a sample too.
-  return Array.from({ length: share }, (_, at) =>
-    each.flatMap((part) => part.slice(at, at + 1)),
-  ).flat();
-}
-
-/** @param {import('./requests.js').Answer} answer */
-const documentsOf = ({ json }) =>
-  (json?.results ?? []).flatMap((/** @type {any} */ { docs }) =>
-    docs.filter((/** @type {any} */ { ok }) => ok).map((/** @type {any} */ { ok }) => ok),
+/**
+ * @param {Revision[][]} revisionGroups
+ * @param {number} batchSize
+ */
+function createBatches(revisionGroups, batchSize) {
+  const sample = drawSample(revisionGroups, batchSize * BATCH_COUNT);
+  const batches = Array.from({ length: BATCH_COUNT }, (_, batchIndex) =>
+    sample.filter((_revision, index) => index % BATCH_COUNT === batchIndex),
   );
+  return batches.filter((batch) => batch.length > 0);
+}
 
-/** @param {any[]} docs @param {import('./requests.js').Answer[]} answers @returns {Sample} */
-function describe(docs, answers) {
-  const attachments = docs.map(({ _attachments }) => Object.values(_attachments ?? {}));
+/**
+ * Picks about `count` revisions: an equal number from each group, evenly spaced. The groups are
+ * interleaved, so any contiguous slice of the result is a fair sample too.
+ *
+ * @param {Revision[][]} revisionGroups
+ * @param {number} count
+ */
+function drawSample(revisionGroups, count) {
+  const groups = revisionGroups.filter((group) => group.length > 0);
+  const maxPerGroup = Math.ceil(count / groups.length);
+  const sample = [];
+  for (let index = 0; index < maxPerGroup; index += 1) {
+    for (const group of groups) {
+      const picks = Math.min(maxPerGroup, group.length);
+      if (index < picks) sample.push(group[Math.floor((index * group.length) / picks)]);
+    }
+  }
+  return sample;
+}
+
+/**
+ * @param {TimingClient} client
+ * @param {Revision[][]} batches
+ * @param {boolean} isCouchDB
+ */
+async function fetchWithEachQuery(client, batches, isCouchDB) {
+  /** @type {Record<QueryName, TimedResponse[]>} */
+  const responses = { plain: [], oneReplica: [], latest: [], withoutHistory: [] };
+  const queryNames = /** @type {QueryName[]} */ (Object.keys(QUERIES)).filter(
+    (name) => isCouchDB || name !== 'oneReplica',
+  );
+  // The first request for a batch makes the server read from disk. Rotate the order so that the
+  // same query does not always pay for that.
+  for (const [index, batch] of batches.entries()) {
+    for (const name of [...queryNames.slice(index), ...queryNames.slice(0, index)]) {
+      responses[name].push(await bulkGet(client, name, batch));
+    }
+  }
+  return responses;
+}
+
+/**
+ * @param {TimingClient} client
+ * @param {QueryName} queryName
+ * @param {Revision[][]} batches
+ * @param {number} bytesPerDoc
+ */
+async function measureConcurrency(client, queryName, batches, bytesPerDoc) {
+  const results = [];
+  for (const requests of CONCURRENCY_LEVELS) {
+    const requestBatches = Array.from({ length: requests }, (_, i) => batches[i % batches.length]);
+    const docs = requestBatches.flat().length;
+    if (docs * bytesPerDoc > MAX_CONCURRENT_BYTES) break;
+    const startedAt = performance.now();
+    const responses = await Promise.all(
+      requestBatches.map((batch) => bulkGet(client, queryName, batch, { retry: false })),
+    );
+    if (responses.some(({ ok }) => !ok)) break;
+    results.push({ requests, docs, ms: performance.now() - startedAt });
+  }
+  return results;
+}
+
+/**
+ * @param {TimingClient} client
+ * @param {QueryName} queryName
+ * @param {Revision[]} docs
+ * @param {{ retry?: boolean }} [options]
+ */
+function bulkGet(client, queryName, docs, options) {
+  return client.request(`_bulk_get?${QUERIES[queryName]}`, { ...options, body: { docs } });
+}
+
+/** @param {TimedResponse} response */
+function getDocs({ json }) {
+  return (json?.results ?? []).flatMap(({ docs }) => docs.map(({ ok }) => ok).filter(Boolean));
+}
+
+/** @param {TimedResponse[]} responses */
+function summarizeResponses(responses) {
+  return responses.length > 0 ? summarize(responses.map(({ ms }) => ms)) : null;
+}
+
+/**
+ * @param {any[]} docs
+ * @param {TimedResponse[]} responses - The responses that contained `docs`.
+ * @returns {SampleStats}
+ */
+function getSampleStats(docs, responses) {
+  const stubsPerDoc = docs.map((doc) => Object.values(doc._attachments ?? {}));
   return {
-    documents: docs.length,
-    bytes: answers.reduce((sum, { bytes }) => sum + bytes, 0) / Math.max(1, docs.length),
-    revisions: mean(docs.map(({ _revisions }) => _revisions?.ids.length ?? 1)),
-    attachments: mean(attachments.map(({ length }) => length)),
-    attachmentBytes: mean(
-      attachments.map((list) => list.reduce((sum, { length }) => sum + (length ?? 0), 0)),
-    ),
+    docCount: docs.length,
+    bytes: sum(responses.map(({ bytes }) => bytes)) / Math.max(1, docs.length),
+    revisions: mean(docs.map((doc) => doc._revisions?.ids.length ?? 1)),
+    attachments: mean(stubsPerDoc.map((stubs) => stubs.length)),
+    attachmentBytes: mean(stubsPerDoc.map((stubs) => sum(stubs.map((stub) => stub.length ?? 0)))),
   };
 }
 
-/** @param {import('./requests.js').Answer[]} answers */
-function bandwidth(answers) {
-  const telling = answers.filter(({ bytes, bodyMs }) => bytes > 20_000 && bodyMs > 10);
-  return telling.length >= 3
-    ? spread(telling.map(({ bytes, bodyMs }) => (bytes / bodyMs) * 1000)).median
-    : null;
+/**
+ * Returns the median transfer rate in bytes per second, or `null` if fewer than three responses
+ * were large and slow enough to measure.
+ *
+ * @param {TimedResponse[]} responses
+ */
+function estimateBandwidth(responses) {
+  const rates = responses
+    .filter(({ bytes, bodyMs }) => bytes > 20_000 && bodyMs > 10)
+    .map(({ bytes, bodyMs }) => (bytes / bodyMs) * 1000);
+  return rates.length >= 3 ? median(rates) : null;
 }

@@ -1,113 +1,157 @@
-// Pages of the changes feed, with and without what makes them slow, and the rows
-// from which a sample of documents is drawn.
-import { spread } from './spread.js';
+// Measures the changes feed, with and without `seq_interval` and the app's filter. Also collects
+// the revisions from which documents.js draws its sample.
+import { createDiagnosisError } from './errors.js';
+import { mean, summarize } from './statistics.js';
 
-const PAGE = 1000;
-const NEWEST = 500;
-/** At most this many documents are skipped to reach the middle: the server has to count them. */
-const SKIPPED = 20_000;
-/** A filter may let next to nothing pass, and a full page take minutes. */
-const FILTERED_PAGE = 100;
-/** What gateways say when a server takes too long. */
-const GAVE_UP = [408, 502, 504];
+const ROWS_PER_PAGE = 1000;
+
+/** How many times the first page is timed. */
+const PAGE_SAMPLES = 2;
+
+/** Rows to read from the end of the feed. */
+const NEWEST_ROWS = 500;
+
+/** Rows to read from the middle of `_all_docs`. */
+const MIDDLE_ROWS = 100;
+
+/** Upper bound on `skip` when seeking to the middle. The server has to walk every skipped row. */
+const MAX_SKIPPED_ROWS = 20_000;
+
+/** Page size with a filter. If few documents match, a full page could take minutes. */
+const ROWS_PER_FILTERED_PAGE = 100;
+
+/** Statuses with which gateways report that the server took too long. */
+const TIMEOUT_STATUSES = [408, 502, 504];
 
 /**
+ * @typedef {import('./timing-client.js').TimingClient} TimingClient
+ * @typedef {import('./statistics.js').Timing} Timing
  * @typedef {{ id: string, rev: string }} Revision
- * @typedef {{ filter?: string, query_params?: Record<string, any>, selector?: object }} Filter as a replication takes them
- * @typedef {object} Feed
- * @property {number} rows of a page
- * @property {import('./spread.js').Spread} page ms
- * @property {import('./spread.js').Spread | null} withInterval ms with `seq_interval`; null for other servers
- * @property {number} leaves a row, on average
- * @property {number} conflicts the share of documents with several living or deleted leaves
- * @property {{ ms: number, looked: number, passed: number, isLate: boolean, isSelector: boolean } | null} filter rows that
- *   the server looked at, and let pass; `isLate`: it had not answered when it was given up
+ * @typedef {{ id: string, changes: { rev: string }[] }} Row
+ * @typedef {{ filter?: string, query_params?: Record<string, any>, selector?: object }} FilterOptions
  */
 
 /**
- * @param {import('./requests.js').Requests} requests
- * @param {{ living: number, deleted: number }} database
- * @param {{ isCouch: boolean, filter: Filter | undefined }} options
- * @returns {Promise<Feed & { parts: Revision[][] }>} `parts` of the feed, in which its leaves are
+ * @typedef {object} FilterMeasurements
+ * @property {number} ms - Time to read one filtered page, or to time out.
+ * @property {number} scanned - Rows that the server checked.
+ * @property {number} matched - Rows that passed the filter.
+ * @property {boolean} timedOut
+ * @property {boolean} isSelector - True for a Mango selector, false for a filter function.
  */
-export async function askFeed(requests, database, { isCouch, filter }) {
-  const path = `_changes?style=all_docs&limit=${PAGE}`;
-  const pages = [],
-    withInterval = [];
-  for (let at = 0; at < 2; at += 1) {
-    pages.push(await requests.ask(path));
-    if (!pages[at].json?.results)
-      throw new Error(`the answer holds no rows (status ${pages[at].status})`);
-    if (isCouch) withInterval.push(await requests.ask(`${path}&seq_interval=${PAGE}`));
+
+/**
+ * @typedef {object} FeedMeasurements
+ * @property {number} rowsPerPage - Rows in the page that was timed.
+ * @property {Timing} page
+ * @property {Timing | null} pageWithSeqInterval - `null` if the server is not CouchDB.
+ * @property {number} leavesPerDoc - Average number of leaf revisions.
+ * @property {number} conflictRate - Fraction of documents with several leaves, deleted or not.
+ * @property {FilterMeasurements | null} filter - `null` if the app uses no filter.
+ */
+
+/**
+ * @param {TimingClient} client
+ * @param {import('./database.js').DatabaseInfo} database
+ * @param {{ isCouchDB: boolean, filterOptions: FilterOptions }} options
+ * @returns {Promise<{ feed: FeedMeasurements, revisionGroups: Revision[][] }>} The groups hold
+ *   leaf revisions from the start, the end and the middle of the database.
+ */
+export async function measureFeed(client, database, { isCouchDB, filterOptions }) {
+  const path = `_changes?style=all_docs&limit=${ROWS_PER_PAGE}`;
+  const pages = [];
+  const pagesWithSeqInterval = [];
+  while (pages.length < PAGE_SAMPLES) {
+    const page = await client.request(path);
+    if (!page.json?.results) {
+      throw new Error(`the response contains no rows (status ${page.status})`);
+    }
+    pages.push(page);
+    if (isCouchDB) {
+      pagesWithSeqInterval.push(await client.request(`${path}&seq_interval=${ROWS_PER_PAGE}`));
+    }
   }
-  const rows = rowsOf(pages[0]);
-  const parts = [rows];
-  const total = database.living + database.deleted;
-  if (rows.length === PAGE && total > PAGE) {
-    parts.push(
-      rowsOf(
-        await requests.ask(
-          `_changes?style=all_docs&limit=${NEWEST}&descending=true${isCouch ? `&seq_interval=${NEWEST}` : ''}`,
-        ),
-      ),
-    );
-    const middle = await requests.ask(
-      `_all_docs?limit=100&skip=${Math.min(SKIPPED, database.living >> 1)}`,
-    );
-    parts.push(
-      (middle.json?.rows ?? []).map((/** @type {any} */ { id, value }) => ({
-        id,
-        changes: [{ rev: value.rev }],
-      })),
-    );
+
+  const oldestRows = getRows(pages[0]);
+  const rowGroups = [oldestRows];
+  const totalDocs = database.docCount + database.deletedCount;
+  if (oldestRows.length === ROWS_PER_PAGE && totalDocs > ROWS_PER_PAGE) {
+    rowGroups.push(await fetchNewestRows(client, isCouchDB));
+    rowGroups.push(await fetchMiddleRows(client, database.docCount));
   }
-  const seen = parts.flat();
-  const leaves = seen.reduce((sum, row) => sum + row.changes.length, 0);
+
+  const leafCounts = rowGroups.flat().map(({ changes }) => changes.length);
+  const isFiltered = Boolean(filterOptions.filter || filterOptions.selector);
   return {
-    rows: rows.length,
-    page: spread(pages.map(({ ms }) => ms)),
-    withInterval: isCouch ? spread(withInterval.map(({ ms }) => ms)) : null,
-    leaves: leaves / Math.max(1, seen.length),
-    conflicts: seen.filter(({ changes }) => changes.length > 1).length / Math.max(1, seen.length),
-    filter: filter ? await askFilter(requests, total, filter) : null,
-    parts: parts.map((part) =>
-      part.flatMap(({ id, changes }) => changes.map((/** @type {any} */ { rev }) => ({ id, rev }))),
+    feed: {
+      rowsPerPage: oldestRows.length,
+      page: summarize(pages.map(({ ms }) => ms)),
+      pageWithSeqInterval: isCouchDB ? summarize(pagesWithSeqInterval.map(({ ms }) => ms)) : null,
+      leavesPerDoc: mean(leafCounts),
+      conflictRate: mean(leafCounts.map((count) => (count > 1 ? 1 : 0))),
+      filter: isFiltered ? await measureFilter(client, totalDocs, filterOptions) : null,
+    },
+    revisionGroups: rowGroups.map((rows) =>
+      rows.flatMap(({ id, changes }) => changes.map(({ rev }) => ({ id, rev }))),
     ),
   };
 }
 
 /**
- * @param {import('./requests.js').Requests} requests @param {number} total @param {Filter} filter
- * @throws an Error with the `code` filter, where the server does not know it
+ * @param {TimingClient} client
+ * @param {boolean} isCouchDB
  */
-async function askFilter(
-  requests,
-  total,
-  { filter = '_selector', query_params: parameters, selector },
-) {
-  const isSelector = filter === '_selector';
-  const path = `_changes?style=all_docs&limit=${FILTERED_PAGE}&${new URLSearchParams({ ...parameters, filter })}`;
-  const began = performance.now();
-  const answer = await requests.ask(path, { body: selector && { selector } }).catch((error) => {
-    if (requests.signal.aborted) throw error;
-  });
-  // No answer is one, too, and so is a gateway's that would not wait: a filter that lets little pass may take minutes for a page.
-  if (!answer || GAVE_UP.includes(answer.status))
-    return { ms: performance.now() - began, passed: 0, looked: total, isLate: true, isSelector };
-  if (!answer.ok || !answer.json) {
-    const message = `The server rejected the filter (${answer.status}): ${answer.json?.reason ?? 'it gave no reason'}.`;
-    throw Object.assign(new Error(message), { code: 'filter', status: answer.status });
-  }
-  const passed = rowsOf(answer).length;
-  return {
-    ms: answer.ms,
-    passed,
-    looked: Math.max(passed, total - (answer.json.pending ?? 0)),
-    isLate: false,
-    isSelector,
-  };
+async function fetchNewestRows(client, isCouchDB) {
+  const path = `_changes?style=all_docs&limit=${NEWEST_ROWS}&descending=true`;
+  return getRows(await client.request(isCouchDB ? `${path}&seq_interval=${NEWEST_ROWS}` : path));
 }
 
-/** @param {import('./requests.js').Answer} answer @returns {{ id: string, changes: { rev: string }[] }[]} */
-const rowsOf = ({ json }) =>
-  (json?.results ?? []).filter((/** @type {any} */ row) => Array.isArray(row?.changes));
+/**
+ * @param {TimingClient} client
+ * @param {number} docCount
+ * @returns {Promise<Row[]>}
+ */
+async function fetchMiddleRows(client, docCount) {
+  const skip = Math.min(MAX_SKIPPED_ROWS, Math.floor(docCount / 2));
+  const { json } = await client.request(`_all_docs?limit=${MIDDLE_ROWS}&skip=${skip}`);
+  return (json?.rows ?? []).map(({ id, value }) => ({ id, changes: [{ rev: value.rev }] }));
+}
+
+/**
+ * @param {TimingClient} client
+ * @param {number} totalDocs
+ * @param {FilterOptions} filterOptions
+ * @returns {Promise<FilterMeasurements>}
+ * @throws {import('../index.js').DiagnosisError} With code `filter`, if the server rejects it.
+ */
+async function measureFilter(client, totalDocs, { filter = '_selector', query_params, selector }) {
+  const isSelector = filter === '_selector';
+  const query = new URLSearchParams({ ...query_params, filter });
+  const path = `_changes?style=all_docs&limit=${ROWS_PER_FILTERED_PAGE}&${query}`;
+  const startedAt = performance.now();
+  const response = await client.request(path, { body: selector && { selector } }).catch((error) => {
+    if (client.signal.aborted) throw error;
+  });
+
+  // A timeout is a result, not a failure: it shows that the filter is slow.
+  if (!response || TIMEOUT_STATUSES.includes(response.status)) {
+    const ms = performance.now() - startedAt;
+    return { ms, matched: 0, scanned: totalDocs, timedOut: true, isSelector };
+  }
+  const { ok, status, json, ms } = response;
+  if (!ok || !json) {
+    const message = `The server rejected the filter (${status}): ${json?.reason ?? 'no reason given'}.`;
+    throw createDiagnosisError('filter', status, message);
+  }
+  const matched = getRows(response).length;
+  const scanned = Math.max(matched, totalDocs - (json.pending ?? 0));
+  return { ms, matched, scanned, timedOut: false, isSelector };
+}
+
+/**
+ * @param {import('./timing-client.js').TimedResponse} response
+ * @returns {Row[]}
+ */
+function getRows({ json }) {
+  return (json?.results ?? []).filter((row) => Array.isArray(row?.changes));
+}

@@ -1,209 +1,277 @@
-// What slows a first sync down, in words. Pure: figures in, sentences out.
+// The rules that turn measurements into findings. A rule produces a finding if its threshold is
+// reached and the model predicts that a fix would save a significant part of a first sync's time.
 import {
   formatApproximateBytes,
   formatCount,
   formatMilliseconds,
   formatPercent,
 } from '../runner/format.js';
-import { costsOf, time } from './model.js';
+import { estimateCosts, predictSyncMs } from './model.js';
+
+/** @typedef {import('./index.js').Measurements} Measurements */
+/** @typedef {import('./model.js').Costs} Costs */
 
 /**
- * @typedef {import('./index.js').Figures} Figures
- * @typedef {import('./model.js').Costs} Costs
- * @typedef {object} Finding
- * @property {string} id
- * @property {number} share of a first sync's time that goes with the cause, 0 to 1
- * @property {string} text what it is, with its figure
- * @property {string} advice what to do
+ * @typedef {object} Rule
+ * @property {(measurements: Measurements, costs: Costs) => boolean} applies
+ * @property {(measurements: Measurements, costs: Costs) => Partial<Costs>} costsIfFixed - Returns
+ *   the costs that a fix would change.
+ * @property {(measurements: Measurements, costs: Costs) => { text: string, advice: string }} describe
  */
 
-// The thresholds, all of them. A cause is told from its own one on, and only if a
-// first sync would be shorter by `share` without it, for builtin or for the plugin.
-const FROM = {
-  share: 0.2,
-  nodes: 10, // ms that a read waits for other nodes
-  distance: 30, // ms of a round trip
-  newConnection: 5, // ms, where the server closes each connection
-  deleted: 0.5, // of the documents
-  revisions: 100, // in a document's history, on average
-  conflicts: 0.2, // of the documents
-  filter: 0.1, // ms a row that the server looks at
-  feed: 0.5, // ms a row, without a filter
-  server: 1.5, // ms a document, without the time that its bytes travel
-  write: 1, // ms a document, without its history
-  large: 10_000, // bytes; a document of twice as many may take the server and the database twice as long
-  bytesPerSecond: 2e6, // below it
-  attachments: 0.8, // of the bytes
+/** Fraction of the sync time that a fix must save, for the built-in replicator or the plugin. */
+const MIN_SAVED_FRACTION = 0.2;
+
+/** The values from which the rules apply. */
+const THRESHOLDS = {
+  quorumMs: 10,
+  roundTripMs: 30,
+  connectMs: 5,
+  deletedFraction: 0.5,
+  revisionsPerDoc: 100,
+  conflictRate: 0.2,
+  filteredRowMs: 0.1,
+  unfilteredRowMs: 0.5,
+  // Excludes the time for the transfer and the history. Scaled by document size.
+  serverMsPerDoc: 1.5,
+  // Measured without the history. Scaled by document size.
+  writeMsPerDoc: 1,
+  // The rule applies below this value.
+  bytesPerSecond: 2e6,
+  attachmentFraction: 0.8,
 };
 
-/** For how many ordinary documents one of these counts. @param {Figures} figures */
-const weight = ({ documents }) => Math.max(1, (documents?.sample.bytes ?? 0) / FROM.large);
+/** Above this document size, in bytes, the per-document thresholds grow in proportion. */
+const LARGE_DOC_BYTES = 10_000;
 
-/** CouchDB fetches the documents of one request together from this version on. */
-const FETCHES_TOGETHER = 3.3;
+/** The first CouchDB version that reads the documents of a `_bulk_get` request as a batch. */
+const BATCHED_BULK_GET_VERSION = 3.3;
 
 /**
- * @typedef {object} Cause
- * @property {(figures: Figures, costs: Costs) => unknown} is truthy where the cause is there
- * @property {(costs: Costs, figures: Figures) => Partial<Costs>} without what a remedy would change
- * @property {(figures: any, costs: Costs) => [text: string, advice: string]} say `figures` has what `is` looked at
+ * The keys are the public finding IDs.
+ *
+ * @type {Record<string, Rule>}
  */
-
-/** @type {Record<string, Cause>} */
-const causes = {
+const RULES = {
   nodes: {
-    is: (_, { nodes }) => nodes >= FROM.nodes,
-    without: () => ({ nodes: 0, checkpoint: 0 }),
-    say: ({ documents }, { nodes, checkpoint }) => [
-      `Reads wait for other nodes: ${formatCount(nodes)} of ${formatMilliseconds(documents.ms.oneReplica.median + nodes)} per request. The nodes are about ${formatMilliseconds(Math.max(nodes, checkpoint))} apart.`,
-      'Move them into one region. Until then, `r=1` helps; pouchdb-fast-sync already uses it.',
-    ],
-  },
-  tombstones: {
-    is: ({ database }) => database.deleted >= FROM.deleted * (database.living + database.deleted),
-    without: ({ rows, docs }, { database }) => {
-      const living = database.living / (database.living + database.deleted);
-      return { rows: rows * living, docs: docs * living };
+    applies: (_, { quorumMs }) => quorumMs >= THRESHOLDS.quorumMs,
+    costsIfFixed: () => ({ quorumMs: 0, checkpointMs: 0 }),
+    describe({ documents }, { quorumMs, checkpointMs }) {
+      const requestTime = formatMilliseconds(documents.timings.oneReplica.median + quorumMs);
+      const nodeLatency = formatMilliseconds(Math.max(quorumMs, checkpointMs));
+      return {
+        text: `Reads wait for other nodes: ${formatCount(quorumMs)} of ${requestTime} per request. The nodes are about ${nodeLatency} apart.`,
+        advice:
+          'Move them into one region. Until then, `r=1` helps; pouchdb-fast-sync already uses it.',
+      };
     },
-    say: ({ database }) => [
-      `${formatCount(database.deleted)} of ${formatCount(database.living + database.deleted)} documents are deleted, and every new device fetches them all.`,
-      database.living
-        ? 'Replicate the remaining ones into a new database, or purge the deleted ones.'
+  },
+
+  tombstones: {
+    applies: ({ database }, { rows }) => database.deletedCount >= THRESHOLDS.deletedFraction * rows,
+    costsIfFixed({ database }, { rows, docs }) {
+      const remainingFraction = database.docCount / rows;
+      return { rows: rows * remainingFraction, docs: docs * remainingFraction };
+    },
+    describe: ({ database }, { rows }) => ({
+      text: `${formatCount(database.deletedCount)} of ${formatCount(rows)} documents are deleted, and every new device fetches them all.`,
+      advice: database.docCount
+        ? 'Replicate the remaining documents into a new database, or purge the deleted ones.'
         : 'Start with a new database, or purge them.',
-    ],
+    }),
   },
+
   histories: {
-    is: ({ documents }) => (documents?.sample.revisions ?? 0) >= FROM.revisions,
-    without: ({ doc, docAtOnce, history, shortWrite }) => ({
-      doc: Math.max(0, doc - history),
-      docAtOnce: Math.max(0, docAtOnce - history),
-      write: shortWrite,
+    applies: ({ documents }) => (documents?.sample.revisions ?? 0) >= THRESHOLDS.revisionsPerDoc,
+    costsIfFixed: (_, { fetchMs, concurrentFetchMs, historyMs, writeWithoutHistoryMs }) => ({
+      fetchMs: Math.max(0, fetchMs - historyMs),
+      concurrentFetchMs: Math.max(0, concurrentFetchMs - historyMs),
+      writeMs: writeWithoutHistoryMs,
     }),
-    say: ({ documents }, { write, shortWrite }) => [
-      `On average, a document has a history of ${formatCount(documents.sample.revisions)} revisions. Writing it takes ${formatMilliseconds(write)} instead of ${formatMilliseconds(shortWrite)}.`,
-      'Save less often, and lower `_revs_limit` on the server. Keep it above the number of edits that a device can miss while it is offline.',
-    ],
+    describe: ({ documents }, { writeMs, writeWithoutHistoryMs }) => ({
+      text:
+        `On average, a document has a history of ${formatCount(documents.sample.revisions)} revisions. ` +
+        `Writing it takes ${formatMilliseconds(writeMs)} instead of ${formatMilliseconds(writeWithoutHistoryMs)}.`,
+      advice:
+        'Save less often, and lower `_revs_limit` on the server. ' +
+        'Keep it above the number of edits that a device can miss while it is offline.',
+    }),
   },
+
   conflicts: {
-    is: ({ feed }) => (feed?.conflicts ?? 0) >= FROM.conflicts,
-    without: ({ docs }, { feed }) => ({ docs: docs / (feed?.leaves ?? 1) }),
-    say: ({ feed }) => [
-      `${formatPercent(feed.conflicts)} of the documents have conflicts, and every branch is fetched: ${feed.leaves.toFixed(1)} revisions per document.`,
-      'Resolve the conflicts: delete the losing revisions.',
-    ],
+    applies: ({ feed }) => (feed?.conflictRate ?? 0) >= THRESHOLDS.conflictRate,
+    costsIfFixed: ({ feed }, { docs }) => ({ docs: docs / feed.leavesPerDoc }),
+    describe: ({ feed }) => ({
+      text: `${formatPercent(feed.conflictRate)} of the documents have conflicts, and every branch is fetched: ${feed.leavesPerDoc.toFixed(1)} revisions per document.`,
+      advice: 'Resolve the conflicts: delete the losing revisions.',
+    }),
   },
+
   filter: {
-    is: ({ feed }, { row }) => feed?.filter && (feed.filter.isLate || row >= FROM.filter),
-    without: ({ rows }, { feed }) => ({
-      row: (feed?.page.low ?? 0) / Math.max(1, feed?.rows ?? rows),
-    }),
-    say: ({ feed }, { row }) => [
-      feed.filter.isLate
-        ? `The filter is slow: after ${formatCount(feed.filter.ms / 1000)} s, the first page of changes had still not arrived.`
-        : `The filter is slow: the server checks ${formatCount(1000 / row)} documents per second, and ${formatCount(feed.filter.passed)} of ${formatCount(feed.filter.looked)} passed.`,
-      feed.filter.isSelector
-        ? 'With one database per user, you need none.'
+    applies: ({ feed }, { rowMs }) =>
+      Boolean(feed?.filter) && (feed.filter.timedOut || rowMs >= THRESHOLDS.filteredRowMs),
+    costsIfFixed: ({ feed }) => ({ rowMs: feed.page.min / Math.max(1, feed.rowsPerPage) }),
+    describe: ({ feed: { filter } }, { rowMs }) => ({
+      text: filter.timedOut
+        ? `The filter is slow: the first page of changes did not arrive within ${formatCount(filter.ms / 1000)} s.`
+        : `The filter is slow: the server checks ${formatCount(1000 / rowMs)} documents per second, and ${formatCount(filter.matched)} of ${formatCount(filter.scanned)} matched.`,
+      advice: filter.isSelector
+        ? 'With one database per user, you do not need a selector.'
         : 'A `selector` is about ten times as fast as a filter function. With one database per user, you need neither.',
-    ],
-  },
-  feed: {
-    is: ({ feed }, { row }) => feed && !feed.filter && row >= FROM.feed,
-    without: () => ({ row: 0 }),
-    say: ({ feed }) => [
-      `The changes feed is slow: ${formatMilliseconds(feed.page.low)} for ${formatCount(feed.rows)} rows${feed.withInterval ? `, ${formatMilliseconds(feed.withInterval.low)} with \`seq_interval\`` : ''}.`,
-      'Fewer shards help. So does `seq_interval`, which pouchdb-fast-sync already uses.',
-    ],
-  },
-  limit: {
-    is: ({ refused }) => Boolean(refused),
-    without: () => ({ allowed: Infinity }),
-    say: ({ refused }) => [
-      `The server limits requests: it refused some (429) at about ${formatCount(refused.perSecond)} per second.`,
-      'Choose a larger plan, or send fewer requests: `batch_size: 1000` with plain PouchDB, `concurrency: 1` with pouchdb-fast-sync.',
-    ],
-  },
-  single: {
-    is: (_, { oneByOne }) => oneByOne,
-    without: () => ({ oneByOne: false }),
-    say: ({ noBulkGet }) => [
-      `The server refuses \`_bulk_get\` (${noBulkGet}), so each document takes its own request.`,
-      'CouchDB supports it from 2.0 on. A proxy may block it, or this user may lack the permission.',
-    ],
-  },
-  connections: {
-    is: (_, { keepAlive, opening }) => !keepAlive && opening >= FROM.newConnection,
-    without: () => ({ opening: 0 }),
-    say: (_, { trip, opening }) => [
-      `The server closes the connection after each response. Opening a new one takes ${formatMilliseconds(opening)}, on top of ${formatMilliseconds(trip)} for the request itself.`,
-      'Turn on keep-alive, most likely in the proxy in front of CouchDB.',
-    ],
-  },
-  distance: {
-    is: (_, { trip }) => trip >= FROM.distance,
-    without: () => ({ trip: 0, opening: 0 }),
-    say: (_, { trip, opening, stockOpens }) => [
-      `The server is ${formatMilliseconds(trip)} away${stockOpens && opening > trip / 4 ? `, ${formatMilliseconds(trip + opening)} with a new connection` : ''}, and plain PouchDB sends one request after the other.`,
-      'Use pouchdb-fast-sync, or at least `batch_size: 1000`.',
-    ],
-  },
-  bandwidth: {
-    is: ({ documents }) =>
-      documents?.bytesPerSecond && documents.bytesPerSecond < FROM.bytesPerSecond,
-    without: ({ doc, docAtOnce, transfer }) => ({
-      doc: doc - transfer,
-      docAtOnce: Math.max(0, docAtOnce - transfer),
-      attachmentTransfer: 0,
     }),
-    say: ({ documents, compressed }) => [
-      `The connection is slow: ${formatApproximateBytes(documents.bytesPerSecond)} per second, for documents of ${formatApproximateBytes(documents.sample.bytes + documents.sample.attachmentBytes)}.`,
-      compressed
+  },
+
+  feed: {
+    applies: ({ feed }, { rowMs }) =>
+      Boolean(feed) && !feed.filter && rowMs >= THRESHOLDS.unfilteredRowMs,
+    costsIfFixed: () => ({ rowMs: 0 }),
+    describe({ feed }) {
+      const withSeqInterval = feed.pageWithSeqInterval
+        ? `, ${formatMilliseconds(feed.pageWithSeqInterval.min)} with \`seq_interval\``
+        : '';
+      return {
+        text: `The changes feed is slow: ${formatMilliseconds(feed.page.min)} for ${formatCount(feed.rowsPerPage)} rows${withSeqInterval}.`,
+        advice: 'Use fewer shards, or set `seq_interval`, which pouchdb-fast-sync already does.',
+      };
+    },
+  },
+
+  limit: {
+    applies: ({ rateLimit }) => Boolean(rateLimit),
+    costsIfFixed: () => ({ maxRequestsPerSecond: Infinity }),
+    describe: ({ rateLimit }) => ({
+      text: `The server has a rate limit: it responded with 429 at about ${formatCount(rateLimit.requestsPerSecond)} requests per second.`,
+      advice:
+        'Upgrade your hosting plan, or send fewer requests: ' +
+        '`batch_size: 1000` with plain PouchDB, `concurrency: 1` with pouchdb-fast-sync.',
+    }),
+  },
+
+  single: {
+    applies: (_, { fetchesIndividually }) => fetchesIndividually,
+    costsIfFixed: () => ({ fetchesIndividually: false }),
+    describe: ({ bulkGetErrorStatus }) => ({
+      text: `The server rejects \`_bulk_get\` (${bulkGetErrorStatus}), so each document needs its own request.`,
+      advice:
+        'CouchDB has supported it since 2.0. A proxy may be blocking it, or this user may lack permission.',
+    }),
+  },
+
+  connections: {
+    applies: (_, { keepAlive, connectMs }) => !keepAlive && connectMs >= THRESHOLDS.connectMs,
+    costsIfFixed: () => ({ connectMs: 0 }),
+    describe: (_, { roundTripMs, connectMs }) => ({
+      text:
+        'The server closes the connection after each response. ' +
+        `Opening a new one takes ${formatMilliseconds(connectMs)}, on top of ${formatMilliseconds(roundTripMs)} for the request itself.`,
+      advice: 'Turn on keep-alive. The setting is most likely in the proxy in front of CouchDB.',
+    }),
+  },
+
+  distance: {
+    applies: (_, { roundTripMs }) => roundTripMs >= THRESHOLDS.roundTripMs,
+    costsIfFixed: () => ({ roundTripMs: 0, connectMs: 0 }),
+    describe(_, { roundTripMs, connectMs, builtinReconnects }) {
+      const withNewConnection =
+        builtinReconnects && connectMs > roundTripMs / 4
+          ? ` (${formatMilliseconds(roundTripMs + connectMs)} with a new connection)`
+          : '';
+      return {
+        text: `A round trip to the server takes ${formatMilliseconds(roundTripMs)}${withNewConnection}, and plain PouchDB sends its requests one at a time.`,
+        advice: 'Use pouchdb-fast-sync, or at least `batch_size: 1000`.',
+      };
+    },
+  },
+
+  bandwidth: {
+    applies: ({ documents }) => (documents?.bytesPerSecond ?? Infinity) < THRESHOLDS.bytesPerSecond,
+    costsIfFixed: (_, { fetchMs, concurrentFetchMs, transferMs }) => ({
+      fetchMs: fetchMs - transferMs,
+      concurrentFetchMs: Math.max(0, concurrentFetchMs - transferMs),
+      attachmentTransferMs: 0,
+    }),
+    describe: ({ documents: { bytesPerSecond, sample }, compressed }) => ({
+      text: `The connection is slow: ${formatApproximateBytes(bytesPerSecond)} per second, for documents of ${formatApproximateBytes(sample.bytes + sample.attachmentBytes)}.`,
+      advice: compressed
         ? 'Sync less data: use a filter, smaller documents or fewer attachments.'
-        : 'Have a proxy in front of CouchDB compress the responses (gzip). CouchDB itself cannot do it up to version 3.5.',
-    ],
+        : 'Enable gzip in a proxy in front of CouchDB. As of version 3.5, CouchDB cannot compress these responses itself.',
+    }),
   },
+
   server: {
-    is: (figures, { doc, transfer, history }) =>
-      doc - transfer - history >= FROM.server * weight(figures),
-    without: ({ transfer }) => ({ doc: transfer, docAtOnce: 0 }),
-    say: ({ documents, network }, { doc }) => [
-      `The server is slow: it takes ${formatMilliseconds(doc * documents.asked)} for ${formatCount(documents.asked)} documents, not counting the network.`,
-      parseFloat(network.version) < FETCHES_TOGETHER
-        ? `CouchDB ${network.version} reads them one by one. Versions from 3.3 on are up to eight times as fast.`
-        : 'Check its processor, memory and disk, and compact the database.',
-    ],
+    applies: (measurements, { fetchMs, transferMs, historyMs }) =>
+      fetchMs - transferMs - historyMs >= THRESHOLDS.serverMsPerDoc * getSizeFactor(measurements),
+    costsIfFixed: (_, { transferMs }) => ({ fetchMs: transferMs, concurrentFetchMs: 0 }),
+    describe: ({ documents: { docsPerRequest }, network }, { fetchMs }) => ({
+      text: `The server is slow: it takes ${formatMilliseconds(fetchMs * docsPerRequest)} for ${formatCount(docsPerRequest)} documents, not counting the network.`,
+      advice:
+        parseFloat(network?.version) < BATCHED_BULK_GET_VERSION
+          ? `CouchDB ${network.version} reads them one by one. Version 3.3 and later are up to eight times as fast.`
+          : 'Check its CPU, memory and disk, and compact the database.',
+    }),
   },
+
   local: {
-    is: (figures) =>
-      figures.writes && figures.writes.withoutHistory.low >= FROM.write * weight(figures),
-    without: ({ write, shortWrite }) => ({ write: write - shortWrite }),
-    say: (_, { shortWrite }) => [
-      `The local database is the bottleneck: it writes ${formatCount(1000 / shortWrite)} documents per second. A faster network will not help.`,
-      'Check what else the device is doing, whether a `changes()` listener does a lot for each document, and the disk.',
-    ],
+    applies: (measurements) =>
+      (measurements.writes?.withoutHistory.min ?? 0) >=
+      THRESHOLDS.writeMsPerDoc * getSizeFactor(measurements),
+    costsIfFixed: (_, { writeMs, writeWithoutHistoryMs }) => ({
+      writeMs: writeMs - writeWithoutHistoryMs,
+    }),
+    describe: (_, { writeWithoutHistoryMs }) => ({
+      text: `The local database is the bottleneck: it writes ${formatCount(1000 / writeWithoutHistoryMs)} documents per second. A faster network will not help.`,
+      advice:
+        'Check for other load on the device, a slow disk, or a `changes()` listener that does a lot of work per document.',
+    }),
   },
+
   attachments: {
-    is: ({ documents }) =>
-      documents &&
-      documents.sample.attachmentBytes >=
-        FROM.attachments * (documents.sample.bytes + documents.sample.attachmentBytes),
-    without: () => ({ attachments: 0, attachmentTransfer: 0 }),
-    say: ({ documents: { sample } }) => [
-      `${formatPercent(sample.attachmentBytes / (sample.bytes + sample.attachmentBytes))} of the data is attachments: ${formatApproximateBytes(sample.attachmentBytes)} per document.`,
-      'Store large files elsewhere, and keep only their URL in the document.',
-    ],
+    applies: (measurements) => getAttachmentFraction(measurements) >= THRESHOLDS.attachmentFraction,
+    costsIfFixed: () => ({ attachmentsPerDoc: 0, attachmentTransferMs: 0 }),
+    describe: (measurements) => ({
+      text: `${formatPercent(getAttachmentFraction(measurements))} of the data is attachments: ${formatApproximateBytes(measurements.documents.sample.attachmentBytes)} per document.`,
+      advice: 'Store large files elsewhere, and keep only their URL in the document.',
+    }),
   },
 };
 
-/** @param {Figures} figures @returns {Finding[]} the weightiest first */
-export function findings(figures) {
-  const costs = costsOf(figures);
-  const found = Object.entries(causes)
-    .filter(([, { is }]) => is(figures, costs))
-    .map(([id, { without, say }]) => {
-      const remedied = { ...costs, ...without(costs, figures) };
-      const gains = [time.builtin, time.plugin].map((take) => 1 - take(remedied) / take(costs));
-      const [text, advice] = say(figures, costs);
-      return { id, share: Math.max(...gains), text, advice };
-    });
-  return found.filter(({ share }) => share >= FROM.share).sort((a, b) => b.share - a.share);
+/**
+ * @param {Measurements} measurements
+ * @returns {import('../index.js').Finding[]} Sorted by the time that a fix would save, most first.
+ */
+export function getFindings(measurements) {
+  const costs = estimateCosts(measurements);
+  const findings = [];
+  for (const [id, rule] of Object.entries(RULES)) {
+    if (!rule.applies(measurements, costs)) continue;
+    const fixedCosts = { ...costs, ...rule.costsIfFixed(measurements, costs) };
+    const share = Math.max(
+      1 - predictSyncMs('builtin', fixedCosts) / predictSyncMs('builtin', costs),
+      1 - predictSyncMs('plugin', fixedCosts) / predictSyncMs('plugin', costs),
+    );
+    if (share >= MIN_SAVED_FRACTION) {
+      findings.push({ id, share, ...rule.describe(measurements, costs) });
+    }
+  }
+  return findings.sort((a, b) => b.share - a.share);
+}
+
+/**
+ * Returns the factor, at least 1, by which large documents may take longer than ordinary ones.
+ *
+ * @param {Measurements} measurements
+ */
+function getSizeFactor({ documents }) {
+  return Math.max(1, (documents?.sample.bytes ?? 0) / LARGE_DOC_BYTES);
+}
+
+/**
+ * Returns the fraction of the sampled bytes that is in attachments.
+ *
+ * @param {Measurements} measurements
+ */
+function getAttachmentFraction({ documents }) {
+  if (!documents) return 0;
+  const { bytes, attachmentBytes } = documents.sample;
+  return attachmentBytes / (bytes + attachmentBytes);
 }

@@ -1,167 +1,200 @@
-// Why is a sync slow? Asks the server a few dozen questions, and concludes.
-// Measuring (network.js, feed.js, documents.js, writes.js) and concluding
-// (model.js, findings.js) meet only here, in the figures.
-import { lookAt, reason } from './database.js';
-import { askDocuments } from './documents.js';
-import { askFeed } from './feed.js';
-import { findings } from './findings.js';
-import { costsOf, time } from './model.js';
-import { askNetwork } from './network.js';
-import { Requests } from './requests.js';
+// Runs a diagnosis in two phases. First network.js, feed.js, documents.js and writes.js take
+// measurements. Then model.js and findings.js, which do no I/O, turn them into predictions and
+// advice. The public API is documented in ../index.d.ts.
+import { fetchDatabaseInfo } from './database.js';
+import { measureDocuments } from './documents.js';
+import { describeRequestError } from './errors.js';
+import { measureFeed } from './feed.js';
+import { getFindings } from './findings.js';
+import { estimateCosts, predictSyncMs } from './model.js';
+import { measureNetwork } from './network.js';
+import { TimingClient } from './timing-client.js';
 import { escapePassword } from './url.js';
-import { writeDocuments } from './writes.js';
+import { measureWrites } from './writes.js';
 
-/** The longest that all questions together may take (ms). */
-const LIMIT_MS = 120_000;
+/** Time limit for the whole diagnosis, in ms. */
+const DIAGNOSIS_TIMEOUT_MS = 120_000;
 
 /**
- * @typedef {object} Figures what was measured; what is missing was not reached
- * @property {import('./database.js').Database} database
- * @property {import('./network.js').Network} [network]
- * @property {import('./feed.js').Feed} [feed]
- * @property {import('./documents.js').Documents} [documents]
- * @property {number} [noBulkGet] the status with which the server refuses `_bulk_get`
- * @property {import('./writes.js').Writes} [writes]
- * @property {{ count: number, perSecond: number } | null} [refused]
- * @property {boolean} [compressed]
+ * @typedef {import('../index.js').DiagnoseOptions} DiagnoseOptions
+ * @typedef {import('../index.js').Diagnosis} Diagnosis
+ */
+
+/**
+ * Everything that was measured. A field is missing if its step failed or did not run.
  *
- * @typedef {object} Options
- * @property {any} [scratch]
- * @property {AbortSignal} [signal]
- * @property {(progress: { step: number, steps: number, doing: string }) => void} [progress]
- * @property {string} [filter]
- * @property {Record<string, any>} [query_params]
- * @property {object} [selector]
+ * @typedef {object} Measurements
+ * @property {import('./database.js').DatabaseInfo} database
+ * @property {import('./network.js').NetworkMeasurements} [network]
+ * @property {import('./feed.js').FeedMeasurements} [feed]
+ * @property {import('./documents.js').DocumentMeasurements} [documents]
+ * @property {number} [bulkGetErrorStatus] - Set if the server rejects `_bulk_get`.
+ * @property {import('./writes.js').WriteMeasurements} [writes]
+ * @property {import('./timing-client.js').RateLimit | null} [rateLimit]
+ * @property {boolean} [compressed] - Whether any response was compressed.
  */
 
 /**
- * @param {any} db @param {Options} [options]
- * @throws what `lookAt` throws, or a filter that the server does not know
+ * @param {any} db - A remote PouchDB instance.
+ * @param {DiagnoseOptions} [options]
+ * @returns {Promise<Diagnosis>}
  */
-export async function diagnose(db, { scratch, signal, progress = () => {}, ...filter } = {}) {
-  if (typeof db?.fetch !== 'function')
+export async function diagnose(db, { signal, ...options } = {}) {
+  if (typeof db?.fetch !== 'function') {
     throw new TypeError('diagnose: expected a remote database, such as new PouchDB(url)');
-  const { url, auth } = addressOf(db);
-  const stop = new AbortController();
-  const onAbort = () => stop.abort(signal?.reason);
+  }
+  const { url, auth } = getAddress(db);
+  const controller = new AbortController();
+  const onAbort = () => controller.abort(signal?.reason);
   if (signal?.aborted) onAbort();
   signal?.addEventListener('abort', onAbort);
   const timer = setTimeout(
-    () => stop.abort(new Error(`it took longer than ${LIMIT_MS / 1000} s`)),
-    LIMIT_MS,
+    () => controller.abort(new Error(`timed out after ${DIAGNOSIS_TIMEOUT_MS / 1000} s`)),
+    DIAGNOSIS_TIMEOUT_MS,
   );
-  const requests = new Requests(db, stop.signal);
+  const client = new TimingClient(db, controller.signal);
   try {
-    const database = await lookAt(requests, url.href, auth);
-    /** @type {Figures} */
-    const figures = { database };
-    const skipped =
-      database.living + database.deleted === 0
-        ? []
-        : await measure(requests, figures, { url, scratch, filter, progress });
-    Object.assign(figures, { refused: requests.refused, compressed: requests.compressed > 0 });
-    return conclude(url.href, figures, { skipped, requests: requests.count });
+    const database = await fetchDatabaseInfo(client, url.href, auth);
+    /** @type {Measurements} */
+    const measurements = { database };
+    const isEmpty = database.docCount + database.deletedCount === 0;
+    const skipped = isEmpty ? [] : await runSteps(client, url, measurements, options);
+    measurements.rateLimit = client.rateLimit;
+    measurements.compressed = client.sawCompression;
+    return createDiagnosis(url.href, measurements, { skipped, requests: client.requestCount });
   } finally {
     clearTimeout(timer);
     signal?.removeEventListener('abort', onAbort);
-    requests.close();
+    client.close();
   }
 }
 
-/** @param {any} db @returns {{ url: URL, auth?: import('./database.js').Auth }} the URL without a password */
-function addressOf({ name, __opts: { prefix = '', auth } = {} }) {
+/**
+ * Derives the findings and the prediction from the measurements.
+ *
+ * @param {string} url
+ * @param {Measurements} measurements
+ * @param {Pick<Diagnosis, 'skipped' | 'requests'>} details - Copied to the result.
+ * @returns {Diagnosis}
+ */
+export function createDiagnosis(url, measurements, { skipped, requests }) {
+  const findings = getFindings(measurements);
+  return {
+    url,
+    summary: getSummary(measurements, findings),
+    findings,
+    prediction: measurements.documents ? predictSeconds(measurements) : null,
+    figures: measurements,
+    requests,
+    skipped,
+  };
+}
+
+/**
+ * Splits a database's address into a URL without credentials, and the credentials.
+ *
+ * @param {any} db
+ * @returns {{ url: URL, auth?: import('./database.js').Auth }}
+ */
+function getAddress({ name, __opts: { prefix = '', auth } = {} }) {
   const url = new URL(escapePassword(/^https?:/.test(name) ? name : `${prefix}${name}`));
-  const [username, password] = [url.username, url.password].map(decodeURIComponent);
-  url.username = url.password = '';
+  const username = decodeURIComponent(url.username);
+  const password = decodeURIComponent(url.password);
+  url.username = '';
+  url.password = '';
   return { url, auth: auth ?? (username ? { username, password } : undefined) };
 }
 
 /**
- * Fills the figures, as far as it gets.
- * @param {Requests} requests @param {Figures} figures
- * @param {{ url: URL, scratch: any, filter: import('./feed.js').Filter, progress: NonNullable<Options['progress']> }} options
- * @returns {Promise<string[]>} what was left out, and why
+ * Runs the measurement steps and adds their results to `measurements`. If a step fails, the
+ * remaining steps still run.
+ *
+ * @param {TimingClient} client
+ * @param {URL} url
+ * @param {Measurements} measurements
+ * @param {DiagnoseOptions} options
+ * @returns {Promise<string[]>} The name and the reason of each step that failed.
  */
-async function measure(requests, figures, { url, scratch, filter, progress }) {
+async function runSteps(client, url, measurements, { scratch, progress, ...filterOptions }) {
+  let isCouchDB = false;
   /** @type {import('./feed.js').Revision[][]} */
-  let parts = [];
-  /** @type {any[]} */
-  let docs = [];
-  const isCouch = () => Boolean(figures.network?.version);
-  /** @type {[doing: string, run: () => Promise<void>][]} */
+  let revisionGroups = [];
+  let sampleDocs = [];
   const steps = [
-    [
-      'the network',
-      async () => {
-        figures.network = await askNetwork(requests, url);
+    {
+      name: 'the network',
+      async run() {
+        measurements.network = await measureNetwork(client, url);
+        isCouchDB = Boolean(measurements.network.version);
       },
-    ],
-    [
-      'the changes feed',
-      async () => {
-        const isFiltered = Boolean(filter.filter || filter.selector);
-        ({ parts, ...figures.feed } = await askFeed(requests, figures.database, {
-          isCouch: isCouch(),
-          filter: isFiltered ? filter : undefined,
-        }));
+    },
+    {
+      name: 'the changes feed',
+      async run() {
+        const options = { isCouchDB, filterOptions };
+        const result = await measureFeed(client, measurements.database, options);
+        measurements.feed = result.feed;
+        revisionGroups = result.revisionGroups;
       },
-    ],
-    [
-      'documents',
-      async () => {
-        if (parts.flat().length === 0) return;
-        const answer = await askDocuments(requests, parts, isCouch());
-        if (typeof answer === 'number') figures.noBulkGet = answer;
-        else ({ docs, ...figures.documents } = answer);
+    },
+    {
+      name: 'documents',
+      async run() {
+        if (revisionGroups.flat().length === 0) return;
+        const result = await measureDocuments(client, revisionGroups, isCouchDB);
+        if ('errorStatus' in result) {
+          measurements.bulkGetErrorStatus = result.errorStatus;
+        } else {
+          measurements.documents = result.documents;
+          sampleDocs = result.docs;
+        }
       },
-    ],
-    [
-      'the local database',
-      async () => {
-        if (scratch && docs.length > 0)
-          figures.writes = await writeDocuments(scratch, docs, requests.signal);
+    },
+    {
+      name: 'the local database',
+      async run() {
+        if (!scratch || sampleDocs.length === 0) return;
+        measurements.writes = await measureWrites(scratch, sampleDocs, client.signal);
       },
-    ],
+    },
   ];
+
   const skipped = [];
-  for (const [at, [doing, run]] of steps.entries()) {
-    progress({ step: at + 1, steps: steps.length, doing });
+  for (const [index, { name, run }] of steps.entries()) {
+    progress?.({ step: index + 1, steps: steps.length, doing: name });
     try {
       await run();
-    } catch (/** @type {any} */ error) {
+    } catch (error) {
       if (error.code === 'filter') throw error;
-      skipped.push(
-        `${doing}: ${requests.signal.aborted ? (requests.signal.reason?.message ?? 'stopped') : reason(error)}`,
-      );
-      if (requests.signal.aborted) break;
+      if (client.signal.aborted) {
+        skipped.push(`${name}: ${client.signal.reason?.message ?? 'stopped'}`);
+        break;
+      }
+      skipped.push(`${name}: ${describeRequestError(error)}`);
     }
   }
   return skipped;
 }
 
-/**
- * @param {string} url @param {Figures} figures
- * @param {{ skipped: string[], requests: number }} course
- */
-export function conclude(url, figures, { skipped, requests }) {
-  const found = findings(figures);
-  const costs = costsOf(figures);
-  const isEmpty = costs.rows === 0;
-  const seconds = (/** @type {import('./model.js').Who} */ who) => time[who](costs) / 1000;
+/** @param {Measurements} measurements */
+function predictSeconds(measurements) {
+  const costs = estimateCosts(measurements);
   return {
-    url,
-    summary: isEmpty
-      ? 'The database is empty: there is nothing to sync.'
-      : (found[0]?.text ??
-        (figures.documents
-          ? 'Nothing stands out: the server, the network and the documents look fine.'
-          : 'Not enough was measured to draw a conclusion.')),
-    findings: found,
-    prediction: figures.documents
-      ? { builtin: seconds('builtin'), tuned: seconds('tuned'), plugin: seconds('plugin') }
-      : null,
-    figures,
-    requests,
-    skipped,
+    builtin: predictSyncMs('builtin', costs) / 1000,
+    tuned: predictSyncMs('tuned', costs) / 1000,
+    plugin: predictSyncMs('plugin', costs) / 1000,
   };
+}
+
+/**
+ * @param {Measurements} measurements
+ * @param {Diagnosis['findings']} findings
+ */
+function getSummary({ database, documents }, findings) {
+  if (database.docCount + database.deletedCount === 0) {
+    return 'The database is empty: there is nothing to sync.';
+  }
+  if (findings.length > 0) return findings[0].text;
+  if (documents) return 'No problems found: the server, the network and the documents look fine.';
+  return 'Not enough was measured to draw a conclusion.';
 }

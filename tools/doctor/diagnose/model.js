@@ -1,160 +1,253 @@
-// How long a first sync takes, from what a request, a row, a document and a write
-// cost. Pure: figures in, milliseconds out. The findings ask it what a sync would
-// take if their cause were gone, so that the weightiest is simply the largest gain.
-import { beyond } from './spread.js';
+// Predicts the duration of a first sync from the cost of a request, a feed row, a document and a
+// write. findings.js ranks problems by running this model with and without each of them.
+import { VARIANTS } from '../runner/variants.js';
+import { getOverheadMs } from './statistics.js';
 
 /**
- * @typedef {import('./index.js').Figures} Figures
- * @typedef {'builtin' | 'tuned' | 'plugin'} Who
- * @typedef {object} Costs milliseconds, where nothing else is said
- * @property {number} rows of the feed
- * @property {number} docs leaves that are fetched and written
- * @property {number} trip the smallest request
- * @property {number} opening what a new connection adds
- * @property {boolean} stockOpens PouchDB itself opens one for each request, as it does in Node
- * @property {boolean} keepAlive the server keeps them open for others
- * @property {number} nodes what a read adds that asks several nodes
- * @property {number} checkpoint what reading or writing one adds to `trip`
- * @property {number} row
- * @property {number} quickRow the same with `seq_interval`, which the plugin asks for
- * @property {number} perRequest documents that the plugin asks for at once
- * @property {number} doc to fetch one document, one request at a time
- * @property {number} docAtOnce the same, several requests at a time
- * @property {number} transfer of one document's bytes, a part of `doc`
- * @property {number} history a part of `doc`
- * @property {number} write of one document
- * @property {number} shortWrite of one without its history
- * @property {number} attachments of one document
- * @property {number} attachmentTransfer of one document's
- * @property {number} allowed requests a second
- * @property {boolean} oneByOne each document is a request
+ * The model's inputs.
+ *
+ * @typedef {object} Costs
+ * @property {number} rows - Rows in the changes feed.
+ * @property {number} docs - Leaf revisions to fetch and write.
+ * @property {number} roundTripMs - The cheapest request, on an open connection.
+ * @property {number} connectMs - Extra time to open a connection.
+ * @property {boolean} builtinReconnects - Whether the built-in replicator opens a connection for
+ *   each request, as it does in Node.
+ * @property {boolean} keepAlive - Whether the server keeps connections open.
+ * @property {number} quorumMs - Extra time of a read that waits for other cluster nodes.
+ * @property {number} checkpointMs - Time to read or write a checkpoint, beyond the round trip.
+ * @property {number} rowMs - Time per feed row.
+ * @property {number} seqIntervalRowMs - Time per feed row with `seq_interval`, which the plugin
+ *   uses. `Infinity` if that option does not apply.
+ * @property {number} pluginDocsPerRequest
+ * @property {number} fetchMs - Time to fetch a document, with sequential requests.
+ * @property {number} concurrentFetchMs - Time to fetch a document, with concurrent requests.
+ * @property {number} transferMs - The part of `fetchMs` that is due to bandwidth.
+ * @property {number} historyMs - The part of `fetchMs` that is due to the revision history.
+ * @property {number} writeMs - Time to write a document locally.
+ * @property {number} writeWithoutHistoryMs
+ * @property {number} attachmentsPerDoc
+ * @property {number} attachmentTransferMs - Time to transfer one document's attachments.
+ * @property {number} maxRequestsPerSecond - The server's rate limit, or `Infinity`.
+ * @property {boolean} fetchesIndividually - Whether each document needs its own request.
  */
 
-/** Where something was not measured: an ordinary CouchDB, and leveldb. */
-const USUAL = { row: 0.02, doc: 0.3, write: 0.12, bytesPerSecond: 50e6 };
-/** Round trips before the first documents are asked for. */
-const STOCK_SETS_UP = 4,
-  PLUGIN_SETS_UP = 4;
-/** The plugin's first page of the feed is short, and it waits for the second. */
-const FIRST_PAGE = 1000,
-  SECOND_PAGE_TRIPS = 2;
-/** Loading and compiling the engine, and code that runs for the first time. */
-const ENGINE = 100;
-/** Requests at a time: the plugin's, and for single documents anybody's. */
-const AT_ONCE = 3,
-  SINGLES_AT_ONCE = 6;
-/** What a request of the plugin aims at. The first ones are smaller. */
-const REQUEST = { docs: 400, bytes: 1e6 };
-/** What builtin does around a batch, its checkpoint in the target included. */
-const BATCH = 6;
-/** Stock asks for each attachment by itself. */
-const ATTACHMENT = 1.7;
+// Typical values for CouchDB and LevelDB, used for whatever was not measured.
+const DEFAULT_ROW_MS = 0.02;
+const DEFAULT_FETCH_MS = 0.3;
+const DEFAULT_WRITE_MS = 0.12;
+const DEFAULT_BYTES_PER_SECOND = 50e6;
 
-/** @param {Figures} figures @returns {Costs} */
-export function costsOf({ database, network, feed, documents, noBulkGet, writes, refused }) {
-  const keepAlive = network?.keepAlive !== false;
-  const request = network?.roundTrip.median ?? 0;
-  // Where every request has a connection of its own, half of it at least is spent on opening that.
-  const trip = keepAlive ? request : request / 2;
-  const over = (/** @type {import('./spread.js').Spread | null | undefined} */ ms) =>
-    Math.max(0, (ms?.median ?? request) - request);
-  const { ms, asked = 1, atOnce = [], sample, bytesPerSecond } = documents ?? {};
-  const all = database.living + database.deleted;
-  const filter = feed?.filter;
-  const passing = filter ? filter.passed / Math.max(1, filter.looked) : 1;
-  // One replica is never slower than several: where it seems so, something else was in the way.
-  const perDoc = ms ? Math.min(over(ms.oneReplica ?? ms.plain), over(ms.plain)) / asked : USUAL.doc;
-  const speed = (bytesPerSecond ?? USUAL.bytesPerSecond) / 1000;
+/** Round trips that either replicator makes before it requests the first documents. */
+const SETUP_ROUND_TRIPS = 4;
+
+/** Concurrent requests of either replicator if the server has no `_bulk_get`. */
+const INDIVIDUAL_FETCH_CONCURRENCY = 6;
+
+/** PouchDB's default `batch_size`. */
+const BUILTIN_BATCH_SIZE = 100;
+
+/** Requests per batch of the built-in replicator, including those that read the feed. */
+const BUILTIN_REQUESTS_PER_BATCH = 5;
+
+/** The built-in replicator's local work per batch, including the target's checkpoint, in ms. */
+const BUILTIN_BATCH_OVERHEAD_MS = 6;
+
+/** Cost per attachment in ms. The built-in replicator sends a separate request for each. */
+const BUILTIN_ATTACHMENT_MS = 1.7;
+
+/** Time to load and compile the plugin's WebAssembly engine and to warm up the JIT, in ms. */
+const PLUGIN_STARTUP_MS = 100;
+
+/** Rows in the plugin's first page of the feed, which is shorter than later pages. */
+const PLUGIN_FIRST_PAGE_ROWS = 1000;
+
+/** Round trips that the plugin spends waiting for the second page of the feed. */
+const PLUGIN_SECOND_PAGE_ROUND_TRIPS = 2;
+
+/** Concurrent document requests of the plugin. */
+const PLUGIN_CONCURRENCY = 3;
+
+/** Assumed number of requests that the plugin sends in addition to those for documents. */
+const PLUGIN_OTHER_REQUESTS = 10;
+
+// The plugin's target request size. Its first few requests are smaller.
+const PLUGIN_DOCS_PER_REQUEST = 400;
+const PLUGIN_BYTES_PER_REQUEST = 1e6;
+
+/**
+ * Derives the model's inputs from the measurements, using defaults for any that are missing.
+ *
+ * @param {import('./index.js').Measurements} measurements
+ * @returns {Costs}
+ */
+export function estimateCosts(measurements) {
+  const { database, network, feed, documents, bulkGetErrorStatus, writes, rateLimit } =
+    measurements;
+  const rows = database.docCount + database.deletedCount;
+  const matchRate = feed?.filter ? feed.filter.matched / Math.max(1, feed.filter.scanned) : 1;
   return {
-    rows: all,
-    docs: all * passing * (feed?.leaves ?? 1),
-    trip,
-    opening: keepAlive ? beyond(network?.newConnection, network?.roundTrip) : request / 2,
-    stockOpens: Boolean(network?.newConnection),
-    keepAlive,
-    nodes: Math.min(beyond(ms?.plain, ms?.oneReplica), beyond(ms?.latest, ms?.oneReplica)),
-    checkpoint: beyond(network?.checkpoint, network?.roundTrip),
-    row: filter
-      ? Math.max(0, filter.ms - request) / Math.max(1, filter.looked)
-      : feed?.rows
-        ? beyond(feed.page, network?.roundTrip) / feed.rows
-        : USUAL.row,
-    quickRow:
-      feed?.rows && feed.withInterval && !filter
-        ? beyond(feed.withInterval, network?.roundTrip) / feed.rows
-        : Infinity,
-    perRequest: Math.max(1, Math.min(REQUEST.docs, REQUEST.bytes / (sample?.bytes || 1))),
-    doc: perDoc,
-    docAtOnce: Math.min(
-      perDoc,
-      ...atOnce.map((wave) => Math.max(0, wave.ms - request) / wave.documents),
-    ),
-    transfer: bytesPerSecond && sample ? Math.min(perDoc, sample.bytes / speed) : 0,
-    history: ms?.withoutHistory
-      ? Math.max(0, (ms.plain?.median ?? 0) - ms.withoutHistory.median) / asked
-      : 0,
-    write: writes?.whole.median ?? USUAL.write,
-    shortWrite: writes?.withoutHistory.median ?? USUAL.write,
-    attachments: sample?.attachments ?? 0,
-    attachmentTransfer: (sample?.attachmentBytes ?? 0) / speed,
-    allowed: refused?.perSecond ?? Infinity,
-    oneByOne: Boolean(noBulkGet),
+    rows,
+    docs: rows * matchRate * (feed?.leavesPerDoc ?? 1),
+    ...estimateNetworkCosts(network),
+    ...estimateFeedCosts(feed, network?.roundTrip),
+    ...estimateFetchCosts(documents, network?.roundTrip.median ?? 0),
+    writeMs: writes?.withHistory.median ?? DEFAULT_WRITE_MS,
+    writeWithoutHistoryMs: writes?.withoutHistory.median ?? DEFAULT_WRITE_MS,
+    maxRequestsPerSecond: rateLimit?.requestsPerSecond ?? Infinity,
+    fetchesIndividually: Boolean(bulkGetErrorStatus),
   };
 }
 
-/** @type {Record<Who, (costs: Costs) => number>} ms of a first sync */
-export const time = {
-  builtin: (costs) => builtin(costs, 100),
-  tuned: (costs) => builtin(costs, 1000),
-  plugin,
-};
-
 /**
- * Batch after batch: documents, write, and a checkpoint that is read and written.
- * Only the feed is read meanwhile.
- * @param {Costs} costs @param {number} size of a batch
- */
-function builtin(costs, size) {
-  const { rows, docs, trip, opening, stockOpens, keepAlive, nodes, checkpoint } = costs;
-  const request = trip + (stockOpens || !keepAlive ? opening : 0);
-  const batches = Math.ceil(docs / size);
-  const feed = batches * request + rows * costs.row;
-  const attachments = costs.attachments
-    ? batches * request + docs * (costs.attachments * ATTACHMENT + costs.attachmentTransfer)
-    : 0;
-  const singles = costs.oneByOne ? (docs * request) / SINGLES_AT_ONCE : 0;
-  const chain =
-    batches * (BATCH + 3 * request + nodes + 2 * checkpoint) +
-    docs * (costs.doc + costs.write) +
-    attachments +
-    singles;
-  const first = feed / Math.max(1, batches);
-  return atLeast(
-    STOCK_SETS_UP * request + 2 * checkpoint + first + Math.max(feed - first, chain),
-    batches * 5,
-    costs,
-  );
-}
-
-/**
- * The way there counts a few times only, and the feed is read meanwhile. Documents are taken in and written by the same
- * processor.
+ * Predicts the duration of a first sync, in ms.
+ *
+ * @param {import('../runner/variants.js').Variant} variant
  * @param {Costs} costs
  */
-function plugin(costs) {
-  const { rows, docs, trip, opening, keepAlive, checkpoint } = costs;
-  const request = trip + (keepAlive ? 0 : opening);
-  const single = costs.oneByOne ? request / SINGLES_AT_ONCE : 0;
-  const requests = docs / costs.perRequest;
-  const feed = rows * Math.min(costs.row, costs.quickRow);
-  const longest = Math.max(
-    feed,
-    (requests * request) / AT_ONCE,
-    docs * (costs.docAtOnce + costs.attachmentTransfer + costs.write + single),
-  );
-  const trips = PLUGIN_SETS_UP + (rows > FIRST_PAGE ? SECOND_PAGE_TRIPS : 0);
-  return atLeast(ENGINE + trips * request + 2 * checkpoint + longest, 10 + requests, costs);
+export function predictSyncMs(variant, costs) {
+  const { usesPlugin, options } = VARIANTS[variant];
+  const { ms, requests } = usesPlugin
+    ? modelPlugin(costs)
+    : modelBuiltin(costs, options.batch_size ?? BUILTIN_BATCH_SIZE);
+  const rateLimitedMs = (requests / costs.maxRequestsPerSecond) * 1000;
+  return Math.max(ms, rateLimitedMs);
 }
 
-/** @param {number} ms @param {number} requests @param {Costs} costs */
-const atLeast = (ms, requests, { allowed }) => Math.max(ms, (requests / allowed) * 1000);
+/** @param {import('./network.js').NetworkMeasurements | undefined} network */
+function estimateNetworkCosts(network) {
+  const keepAlive = network?.keepAlive !== false;
+  const requestMs = network?.roundTrip.median ?? 0;
+  // Without keep-alive, every measured request included a handshake, which takes at least half of
+  // the time.
+  return {
+    roundTripMs: keepAlive ? requestMs : requestMs / 2,
+    connectMs: keepAlive
+      ? getOverheadMs(network?.newConnection, network?.roundTrip)
+      : requestMs / 2,
+    builtinReconnects: Boolean(network?.newConnection),
+    keepAlive,
+    checkpointMs: getOverheadMs(network?.checkpoint, network?.roundTrip),
+  };
+}
+
+/**
+ * @param {import('./feed.js').FeedMeasurements | undefined} feed
+ * @param {import('./statistics.js').Timing | undefined} roundTrip
+ */
+function estimateFeedCosts(feed, roundTrip) {
+  if (feed?.filter) {
+    const serverMs = Math.max(0, feed.filter.ms - (roundTrip?.median ?? 0));
+    return { rowMs: serverMs / Math.max(1, feed.filter.scanned), seqIntervalRowMs: Infinity };
+  }
+  if (!feed?.rowsPerPage) return { rowMs: DEFAULT_ROW_MS, seqIntervalRowMs: Infinity };
+  return {
+    rowMs: getOverheadMs(feed.page, roundTrip) / feed.rowsPerPage,
+    seqIntervalRowMs: feed.pageWithSeqInterval
+      ? getOverheadMs(feed.pageWithSeqInterval, roundTrip) / feed.rowsPerPage
+      : Infinity,
+  };
+}
+
+/**
+ * @param {import('./documents.js').DocumentMeasurements | undefined} documents
+ * @param {number} requestMs - Duration of the cheapest request.
+ */
+function estimateFetchCosts(documents, requestMs) {
+  if (!documents) {
+    return {
+      quorumMs: 0,
+      pluginDocsPerRequest: PLUGIN_DOCS_PER_REQUEST,
+      fetchMs: DEFAULT_FETCH_MS,
+      concurrentFetchMs: DEFAULT_FETCH_MS,
+      transferMs: 0,
+      historyMs: 0,
+      attachmentsPerDoc: 0,
+      attachmentTransferMs: 0,
+    };
+  }
+  const { timings, docsPerRequest, concurrent, sample, bytesPerSecond } = documents;
+  const { plain, oneReplica, latest, withoutHistory } = timings;
+  // Reading one replica is never slower than reading a quorum. If it seems so, that is noise.
+  const batchMs = Math.min((oneReplica ?? plain).median, plain.median);
+  const fetchMs = Math.max(0, batchMs - requestMs) / docsPerRequest;
+  const concurrentMsPerDoc = concurrent.map(({ ms, docs }) => Math.max(0, ms - requestMs) / docs);
+  const bytesPerMs = (bytesPerSecond ?? DEFAULT_BYTES_PER_SECOND) / 1000;
+  const docsWithinByteLimit = PLUGIN_BYTES_PER_REQUEST / (sample.bytes || 1);
+  return {
+    quorumMs: Math.min(getOverheadMs(plain, oneReplica), getOverheadMs(latest, oneReplica)),
+    pluginDocsPerRequest: Math.max(1, Math.min(PLUGIN_DOCS_PER_REQUEST, docsWithinByteLimit)),
+    fetchMs,
+    concurrentFetchMs: Math.min(fetchMs, ...concurrentMsPerDoc),
+    transferMs: bytesPerSecond ? Math.min(fetchMs, sample.bytes / bytesPerMs) : 0,
+    historyMs: Math.max(0, plain.median - withoutHistory.median) / docsPerRequest,
+    attachmentsPerDoc: sample.attachments,
+    attachmentTransferMs: sample.attachmentBytes / bytesPerMs,
+  };
+}
+
+/**
+ * The built-in replicator handles one batch at a time: it fetches the documents, writes them, and
+ * then reads and writes a checkpoint. Only the feed is read in parallel with that.
+ *
+ * @param {Costs} costs
+ * @param {number} batchSize
+ */
+function modelBuiltin(costs, batchSize) {
+  const { rows, docs, roundTripMs, connectMs, quorumMs, checkpointMs } = costs;
+  const reconnects = costs.builtinReconnects || !costs.keepAlive;
+  const requestMs = roundTripMs + (reconnects ? connectMs : 0);
+  const batches = Math.ceil(docs / batchSize);
+
+  const attachmentMsPerDoc =
+    costs.attachmentsPerDoc * BUILTIN_ATTACHMENT_MS + costs.attachmentTransferMs;
+  const attachmentsMs = costs.attachmentsPerDoc
+    ? batches * requestMs + docs * attachmentMsPerDoc
+    : 0;
+  const individualFetchesMs = costs.fetchesIndividually
+    ? (docs * requestMs) / INDIVIDUAL_FETCH_CONCURRENCY
+    : 0;
+  const batchesMs =
+    batches * (BUILTIN_BATCH_OVERHEAD_MS + 3 * requestMs + quorumMs + 2 * checkpointMs) +
+    docs * (costs.fetchMs + costs.writeMs) +
+    attachmentsMs +
+    individualFetchesMs;
+
+  const setupMs = SETUP_ROUND_TRIPS * requestMs + 2 * checkpointMs;
+  const feedMs = batches * requestMs + rows * costs.rowMs;
+  const firstPageMs = feedMs / Math.max(1, batches);
+  return {
+    ms: setupMs + firstPageMs + Math.max(feedMs - firstPageMs, batchesMs),
+    requests: batches * BUILTIN_REQUESTS_PER_BATCH,
+  };
+}
+
+/**
+ * The plugin overlaps reading the feed, waiting for responses and processing documents, so the
+ * slowest of the three determines the time. Receiving and writing documents share one CPU, so their
+ * costs add up.
+ *
+ * @param {Costs} costs
+ */
+function modelPlugin(costs) {
+  const { rows, docs, roundTripMs, connectMs, keepAlive, checkpointMs } = costs;
+  const requestMs = roundTripMs + (keepAlive ? 0 : connectMs);
+  const docRequests = docs / costs.pluginDocsPerRequest;
+
+  const feedMs = rows * Math.min(costs.rowMs, costs.seqIntervalRowMs);
+  const latencyMs = (docRequests * requestMs) / PLUGIN_CONCURRENCY;
+  const individualFetchMs = costs.fetchesIndividually
+    ? requestMs / INDIVIDUAL_FETCH_CONCURRENCY
+    : 0;
+  const processingMs =
+    docs *
+    (costs.concurrentFetchMs + costs.attachmentTransferMs + costs.writeMs + individualFetchMs);
+
+  const roundTrips =
+    SETUP_ROUND_TRIPS + (rows > PLUGIN_FIRST_PAGE_ROWS ? PLUGIN_SECOND_PAGE_ROUND_TRIPS : 0);
+  const setupMs = PLUGIN_STARTUP_MS + roundTrips * requestMs + 2 * checkpointMs;
+  return {
+    ms: setupMs + Math.max(feedMs, latencyMs, processingMs),
+    requests: PLUGIN_OTHER_REQUESTS + docRequests,
+  };
+}

@@ -1,54 +1,76 @@
-// What a request costs before the server has done anything, and what reading a
-// checkpoint adds to that.
-import { spread } from './spread.js';
+// Measures the fixed cost of a request: the round trip, opening a connection, and reading a
+// checkpoint.
+import { summarize } from './statistics.js';
 
-const ROUND_TRIPS = 5;
-const NEW_CONNECTIONS = 3;
-const CHECKPOINTS = 3;
+const ROUND_TRIP_SAMPLES = 5;
+const NEW_CONNECTION_SAMPLES = 3;
+const CHECKPOINT_SAMPLES = 3;
+
+/** @typedef {import('./statistics.js').Timing} Timing */
 
 /**
- * @typedef {import('./spread.js').Spread} Spread
- * @typedef {object} Network
- * @property {string | null} version CouchDB's, null for other servers
- * @property {Spread} roundTrip ms of the smallest request, on an open connection
- * @property {Spread | null} newConnection ms of the same with a connection of its own; null in browsers
- * @property {boolean | null} keepAlive the server keeps connections open; null where it cannot be seen
- * @property {{ version: string, ms: number } | null} tls in Node
- * @property {boolean | null} http2 offered to browsers
- * @property {Spread} checkpoint ms to read a `_local` document, which asks several nodes of a cluster
+ * @typedef {object} NetworkMeasurements
+ * @property {string | null} version - The CouchDB version, or `null` for other servers.
+ * @property {Timing} roundTrip - The cheapest request, on an open connection.
+ * @property {Timing | null} newConnection - That request on a new connection. `null` in browsers.
+ * @property {boolean | null} keepAlive - Whether connections stay open. `null` in browsers.
+ * @property {{ version: string, ms: number } | null} tls - The TLS handshake. `null` in browsers.
+ * @property {boolean | null} http2 - Whether the server offers HTTP/2. `null` if unknown.
+ * @property {Timing} checkpoint - Reading a `_local` document. In a cluster, this involves several
+ *   nodes.
  */
 
-/** @param {import('./requests.js').Requests} requests @param {URL} url @returns {Promise<Network>} */
-export async function askNetwork(requests, url) {
-  const { connections } = requests;
-  const welcome = await requests.ask('/');
-  // A gateway may not let anybody at the server's root: then the database itself is the smallest request.
-  const smallest = welcome.ok ? '/' : '';
-  // Before the smallest: the first requests also pay for code that runs for the first time.
-  const checkpoint = await times(
-    CHECKPOINTS,
-    async () => (await requests.ask('_local/pouchdb-fast-sync-diagnosis')).ms,
+/**
+ * @param {import('./timing-client.js').TimingClient} client
+ * @param {URL} url
+ * @returns {Promise<NetworkMeasurements>}
+ */
+export async function measureNetwork(client, url) {
+  const serverInfo = await client.request('/');
+  // A gateway may block the server's root. The database's info is then the cheapest request.
+  const cheapestPath = serverInfo.ok ? '/' : '';
+
+  // Measure checkpoints first, so that the round trips do not include the client's JIT warm-up.
+  const checkpoint = await timeRequests(CHECKPOINT_SAMPLES, () =>
+    client.request('_local/pouchdb-fast-sync-diagnosis'),
   );
-  const before = connections?.opened ?? 0;
-  const kept = await times(ROUND_TRIPS, async () => (await requests.ask(smallest)).ms);
-  const reopened = (connections?.opened ?? 0) - before;
-  const fresh = connections?.opened
-    ? await times(NEW_CONNECTIONS, async () => (await requests.ask(smallest, { fresh: true })).ms)
-    : [];
+
+  const { connections } = client;
+  const openedBefore = connections?.openedCount ?? 0;
+  const roundTrip = await timeRequests(ROUND_TRIP_SAMPLES, () => client.request(cheapestPath));
+  const measurements = {
+    version: serverInfo.json?.couchdb === 'Welcome' ? String(serverInfo.json.version) : null,
+    roundTrip,
+    newConnection: null,
+    keepAlive: null,
+    tls: null,
+    http2: null,
+    checkpoint,
+  };
+  // The count stays at zero if the app's custom `fetch` ignores the `agent` option.
+  if (!connections?.openedCount) return measurements;
+
+  const reconnects = connections.openedCount - openedBefore;
+  const newConnection = await timeRequests(NEW_CONNECTION_SAMPLES, () =>
+    client.request(cheapestPath, { newConnection: true }),
+  );
   return {
-    version: welcome.json?.couchdb === 'Welcome' ? String(welcome.json.version) : null,
-    roundTrip: spread(kept),
-    newConnection: fresh.length ? spread(fresh) : null,
-    keepAlive: connections?.opened ? reopened < ROUND_TRIPS - 1 : null,
-    tls: connections?.tls ?? null,
-    http2: connections?.opened ? await connections.offersHttp2(url) : null,
-    checkpoint: spread(checkpoint),
+    ...measurements,
+    newConnection,
+    keepAlive: reconnects < ROUND_TRIP_SAMPLES - 1,
+    tls: connections.lastTlsHandshake,
+    http2: await connections.detectHttp2(url),
   };
 }
 
-/** @template T @param {number} count @param {() => Promise<T>} ask @returns {Promise<T[]>} one after the other */
-export async function times(count, ask) {
-  const answers = [];
-  for (let at = 0; at < count; at += 1) answers.push(await ask());
-  return answers;
+/**
+ * Sends `count` requests sequentially and summarizes their durations.
+ *
+ * @param {number} count
+ * @param {() => Promise<{ ms: number }>} send
+ */
+async function timeRequests(count, send) {
+  const durationsMs = [];
+  while (durationsMs.length < count) durationsMs.push((await send()).ms);
+  return summarize(durationsMs);
 }

@@ -1,47 +1,58 @@
-// How fast the local database takes documents: those of the sample, once with
-// their histories and once without.
-import { spread } from './spread.js';
+// Measures how fast the local database writes the sampled documents, with and without their
+// revision histories.
+import { summarize } from './statistics.js';
 
-const ROUNDS = 5;
-/** A database that is slow has shown it by then. */
-const ENOUGH_MS = 2_000;
+const MAX_ROUNDS = 5;
+
+/** No new round starts after this many ms, so that a slow database does not stall the diagnosis. */
+const TIME_BUDGET_MS = 2_000;
 
 /**
- * @typedef {object} Writes ms a document
- * @property {import('./spread.js').Spread} whole
- * @property {import('./spread.js').Spread} withoutHistory
+ * Write times per document.
+ *
+ * @typedef {object} WriteMeasurements
+ * @property {import('./statistics.js').Timing} withHistory
+ * @property {import('./statistics.js').Timing} withoutHistory
  */
 
 /**
- * @param {any} scratch a local database that may be written to
- * @param {any[]} docs
+ * @param {PouchDB.Database} scratch - A disposable local database.
+ * @param {any[]} docs - Documents with `_revisions`.
  * @param {AbortSignal} signal
- * @returns {Promise<Writes>}
+ * @returns {Promise<WriteMeasurements>}
  */
-export async function writeDocuments(scratch, docs, signal) {
-  // Opening it is no part of writing.
+export async function measureWrites(scratch, docs, signal) {
+  // Wait for the database to open, so that opening is not timed.
   await scratch.info();
-  const began = performance.now();
-  /** @type {Record<keyof Writes, number[]>} */
-  const taken = { whole: [], withoutHistory: [] };
-  for (let round = 0; round < ROUNDS; round += 1) {
-    for (const way of /** @type {(keyof Writes)[]} */ (['whole', 'withoutHistory'])) {
+  const startedAt = performance.now();
+  const msPerDoc = { withHistory: [], withoutHistory: [] };
+  for (let round = 0; round < MAX_ROUNDS; round += 1) {
+    for (const mode of Object.keys(msPerDoc)) {
       signal.throwIfAborted();
-      const batch = docs.map((doc) => renamed(doc, `${way}-${round}-`, way === 'whole'));
-      const start = performance.now();
+      const batch = docs.map((doc) => copyDoc(doc, `${mode}-${round}-`, mode === 'withHistory'));
+      const writeStartedAt = performance.now();
       await scratch.bulkDocs(batch, { new_edits: false });
-      taken[way].push((performance.now() - start) / docs.length);
+      msPerDoc[mode].push((performance.now() - writeStartedAt) / docs.length);
     }
-    if (performance.now() - began > ENOUGH_MS) break;
+    if (performance.now() - startedAt > TIME_BUDGET_MS) break;
   }
-  return { whole: spread(taken.whole), withoutHistory: spread(taken.withoutHistory) };
+  return {
+    withHistory: summarize(msPerDoc.withHistory),
+    withoutHistory: summarize(msPerDoc.withoutHistory),
+  };
 }
 
-/** Attachments are left out: their bytes were not fetched. @param {any} doc @param {string} prefix @param {boolean} isWhole */
-function renamed({ _attachments, _revisions: { start, ids }, ...doc }, prefix, isWhole) {
+/**
+ * Copies a document under a new ID. Attachments are dropped because their data was not fetched.
+ *
+ * @param {any} doc
+ * @param {string} idPrefix
+ * @param {boolean} keepHistory
+ */
+function copyDoc({ _attachments, _revisions: { start, ids }, ...doc }, idPrefix, keepHistory) {
   return {
     ...doc,
-    _id: `${prefix}${doc._id.replace(/^_design\//, '')}`,
-    _revisions: { start, ids: isWhole ? ids : ids.slice(0, 1) },
+    _id: idPrefix + doc._id.replace(/^_design\//, ''),
+    _revisions: { start, ids: keepHistory ? ids : ids.slice(0, 1) },
   };
 }

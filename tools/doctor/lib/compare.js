@@ -1,104 +1,109 @@
-// `pouchdb-doctor compare URL`: the same first sync three times, each in a process
-// of its own, since a plugin changes PouchDB for good; then the three databases.
+// `pouchdb-doctor compare URL`: runs a first sync with each variant, and checks that the resulting
+// databases are equal.
 import { join } from 'node:path';
 import PouchDB from 'pouchdb';
-import { formatApproximateDuration, pluralize } from '../runner/format.js';
 import { withChild } from '../runner/child-process.js';
+import { formatApproximateDuration, pluralize } from '../runner/format.js';
 import { diffSnapshots, takeSnapshot } from '../runner/snapshot.js';
 import { runVariants } from '../runner/variants.js';
-import { inTemporaryFolder } from './folder.js';
-import { replicationOptions } from './options.js';
-import { reach } from './remote.js';
-import { bar, onInterrupt, status, table } from './terminal.js';
-import { Told } from './told.js';
+import { connect } from './connect.js';
+import { CliError, ExitCode } from './errors.js';
+import { toReplicationOptions } from './options.js';
+import { withTempDir } from './temp-dir.js';
+import {
+  clearStatus,
+  formatProgressBar,
+  formatTable,
+  onInterrupt,
+  showStatus,
+  VARIANT_LABELS,
+} from './terminal.js';
+
+const CHILD_SCRIPT = new URL('./compare-child.js', import.meta.url);
+const LABEL_WIDTH = Math.max(...Object.values(VARIANT_LABELS).map((label) => label.length));
 
 /**
- * @typedef {'builtin' | 'tuned' | 'plugin'} Who
- * @typedef {{ who: Who, seconds: number, differ: number }} Result `differ`: documents that builtin has otherwise
+ * @typedef {object} Result
+ * @property {import('../runner/variants.js').Variant} variant
+ * @property {number} seconds
+ * @property {number} differingDocs - Documents that differ from the built-in replicator's copy.
  */
 
-/** @type {Record<Who, string>} */
-const titles = {
-  builtin: 'plain PouchDB',
-  tuned: 'with batch_size: 1000',
-  plugin: 'with pouchdb-fast-sync',
-};
-const contestant = new URL('./contestant.js', import.meta.url);
+/**
+ * @param {string[]} operands
+ * @param {import('./options.js').Flags} flags
+ * @returns {Promise<number>} The exit code.
+ */
+export async function runCompare([url], flags) {
+  const options = toReplicationOptions(flags);
+  const { address, totalDocs } = await connect(url);
+  const controller = new AbortController();
+  const { signal } = controller;
+  onInterrupt(() => controller.abort(new CliError('Stopped.', ExitCode.INTERRUPTED)));
 
-/** @param {string[]} positionals @param {import('./options.js').Options} options */
-export async function compare([url], { json, ...rest }) {
-  const options = replicationOptions(rest);
-  const { address, documents } = await reach(url);
-  const stop = new AbortController();
-  onInterrupt(() => stop.abort(new Told('Stopped.', 130)));
   /** @type {Result[]} */
   const results = [];
-  await inTemporaryFolder(async (folder) => {
-    /** @type {import('../runner/snapshot.js').Snapshot | undefined} */
-    let expected;
-    await runVariants(async (who) => {
-      const seconds = await run(
-        { who, address, options, folder: join(folder, who) },
-        documents,
-        stop.signal,
-      );
-      status(`${titles[who]}: reading what it wrote …`);
-      const found = await digestsIn(join(folder, who), stop.signal);
-      expected ??= found;
-      results.push({ who, seconds, differ: differences(expected, found) });
-      status();
-      if (!json)
-        console.log(
-          table([[titles[who].padEnd(titles.plugin.length), formatApproximateDuration(seconds)]]),
-        );
-    });
-    if (!json) console.log(`\n${verdict(results, Object.keys(expected).length)}`);
-  }).catch((error) => {
-    status();
-    if (!json || !stop.signal.aborted) throw error;
-  });
-  const equal = results.every(({ differ }) => differ === 0);
-  if (json)
-    console.log(JSON.stringify({ complete: !stop.signal.aborted, results, equal }, null, 2));
-  return stop.signal.aborted ? 130 : equal ? 0 : 3;
-}
-
-/** @param {Result[]} results @param {number} documents */
-function verdict(results, documents) {
-  const lines = results
-    .filter(({ differ }) => differ > 0)
-    .map(
-      ({ who, differ }) =>
-        `${pluralize(differ, 'document')} differ between ${titles.builtin} and the sync ${titles[who]}.`,
+  /** @type {import('../runner/snapshot.js').Snapshot | undefined} */
+  let builtinSnapshot;
+  try {
+    await withTempDir((tempDir) =>
+      runVariants(async (variant) => {
+        const directory = join(tempDir, variant);
+        const ms = await pullInChild({ variant, address, options, directory }, totalDocs, signal);
+        showStatus(`${VARIANT_LABELS[variant]}: reading the local copy …`);
+        const snapshot = await readSnapshot(directory, signal);
+        // The built-in replicator runs first.
+        builtinSnapshot ??= snapshot;
+        const differingIds = new Set(diffSnapshots(builtinSnapshot, snapshot).map(({ id }) => id));
+        const result = { variant, seconds: ms / 1000, differingDocs: differingIds.size };
+        results.push(result);
+        clearStatus();
+        if (!flags.json) console.log(formatResult(result));
+      }),
     );
-  if (lines.length === 0)
-    return `The three databases are equal: ${pluralize(documents, 'document')}.`;
-  return `${lines.join('\n')}\nDid the database change in the meantime?`;
+  } catch (error) {
+    clearStatus();
+    // With --json, an interrupted comparison still prints its partial results.
+    if (!flags.json || !signal.aborted) throw error;
+  }
+
+  const equal = results.every(({ differingDocs }) => differingDocs === 0);
+  if (flags.json) {
+    console.log(JSON.stringify({ complete: !signal.aborted, results, equal }, null, 2));
+  } else {
+    console.log(`\n${formatSummary(results, Object.keys(builtinSnapshot).length)}`);
+  }
+  if (signal.aborted) return ExitCode.INTERRUPTED;
+  return equal ? ExitCode.SUCCESS : ExitCode.DATABASES_DIFFER;
 }
 
 /**
- * @param {{ who: Who, address: import('./remote.js').Address, options: object, folder: string }} job
- * @param {number} total @param {AbortSignal} signal
- * @returns {Promise<number>} seconds
+ * @param {import('./compare-child.js').PullParams} params
+ * @param {number} totalDocs
+ * @param {AbortSignal} signal
+ * @returns {Promise<number>} The duration in ms.
  */
-async function run(job, total, signal) {
-  const { who, address, options, folder } = job;
-  const onEvent = ({ docsWritten }) => status(`${titles[who]}: ${bar(docsWritten, total)}`);
+async function pullInChild(params, totalDocs, signal) {
+  const label = VARIANT_LABELS[params.variant];
   try {
-    const params = { variant: who, address, options, directory: folder };
-    return (
-      (await withChild(contestant, (child) => child.call('pull', params), { onEvent, signal })) /
-      1000
-    );
+    return await withChild(CHILD_SCRIPT, (child) => child.call('pull', params), {
+      signal,
+      onEvent: ({ docsWritten }) =>
+        showStatus(`${label}: ${formatProgressBar(docsWritten, totalDocs)}`),
+    });
   } catch (error) {
+    // Ctrl-C also kills the child. Report the interruption rather than the child's exit.
     signal.throwIfAborted();
-    throw new Told(`${titles[who]} failed: ${error.message}`);
+    throw new CliError(`${label} failed: ${error.message}`);
   }
 }
 
-/** @param {string} folder @param {AbortSignal} signal */
-async function digestsIn(folder, signal) {
-  const db = new PouchDB(folder);
+/**
+ * @param {string} directory
+ * @param {AbortSignal} signal
+ */
+async function readSnapshot(directory, signal) {
+  const db = new PouchDB(directory);
   try {
     return await takeSnapshot(db, () => signal.throwIfAborted());
   } finally {
@@ -106,6 +111,24 @@ async function digestsIn(folder, signal) {
   }
 }
 
-function differences(expected, found) {
-  return new Set(diffSnapshots(expected, found).map(({ id }) => id)).size;
+/** @param {Result} result */
+function formatResult({ variant, seconds }) {
+  const label = VARIANT_LABELS[variant].padEnd(LABEL_WIDTH);
+  return formatTable([[label, formatApproximateDuration(seconds)]]);
+}
+
+/**
+ * @param {Result[]} results
+ * @param {number} totalDocs
+ */
+function formatSummary(results, totalDocs) {
+  const mismatches = results.filter(({ differingDocs }) => differingDocs > 0);
+  if (mismatches.length === 0) {
+    return `The three databases are equal: ${pluralize(totalDocs, 'document')}.`;
+  }
+  const lines = mismatches.map(
+    ({ variant, differingDocs }) =>
+      `The sync ${VARIANT_LABELS[variant]} differs from ${VARIANT_LABELS.builtin} in ${pluralize(differingDocs, 'document')}.`,
+  );
+  return [...lines, 'The remote database may have changed during the comparison.'].join('\n');
 }

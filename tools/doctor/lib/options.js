@@ -1,17 +1,22 @@
-import { Told } from './told.js';
+// Converts command-line flags to replication options.
+import { CliError, ExitCode } from './errors.js';
 
-/** @typedef {{ json?: boolean, filter?: string, selector?: string }} Options of the command line */
+/** @typedef {{ json?: boolean, filter?: string, selector?: string }} Flags */
 
-/** What a replication takes of them. @param {Omit<Options, 'json'>} options */
-export function replicationOptions({ filter, selector }) {
-  return { ...(filter && { filter }), ...(selector && { selector: parsed(selector) }) };
+/**
+ * @param {Flags} flags
+ * @returns {{ filter?: string, selector?: Record<string, any> }}
+ * @throws {CliError} If the selector is not valid JSON.
+ */
+export function toReplicationOptions({ filter, selector }) {
+  return { ...(filter && { filter }), ...(selector && { selector: parseSelector(selector) }) };
 }
 
 /** @param {string} selector */
-function parsed(selector) {
+function parseSelector(selector) {
   try {
     return JSON.parse(selector);
   } catch {
-    throw new Told('--selector expects JSON, such as \'{"type": "note"}\'', 2);
+    throw new CliError('--selector expects JSON, such as \'{"type": "note"}\'', ExitCode.USAGE);
   }
 }

@@ -1,94 +1,127 @@
-// `pouchdb-doctor sync URL FOLDER`: one pull, which goes on where the last one was
-// stopped, since the checkpoint is in the folder.
+// `pouchdb-doctor sync URL FOLDER`: pulls a database into a LevelDB directory. The checkpoint is
+// stored in that directory, so an interrupted pull resumes where it stopped.
 import { mkdir, readdir } from 'node:fs/promises';
 import PouchDB from 'pouchdb';
 import fastSync from 'pouchdb-fast-sync';
 import { formatApproximateDuration, pluralize } from '../runner/format.js';
-import { replicationOptions } from './options.js';
-import { reach } from './remote.js';
-import { bar, onInterrupt, status, wrapped } from './terminal.js';
-import { Told } from './told.js';
+import { connect } from './connect.js';
+import { CliError, ExitCode } from './errors.js';
+import { toReplicationOptions } from './options.js';
+import { clearStatus, formatProgressBar, onInterrupt, showStatus, wrapText } from './terminal.js';
 
-/** @param {string[]} positionals @param {import('./options.js').Options} options */
-export async function sync([url, folder], { json, ...rest }) {
-  const chosen = replicationOptions(rest);
-  await refuseOthers(folder);
-  const { db: source } = await reach(url);
+const RESUME_HINT = 'Run the same command again to continue.';
+
+/**
+ * The command's result, which `--json` prints as is.
+ *
+ * @typedef {object} SyncResult
+ * @property {boolean} complete - False if the user interrupted the sync.
+ * @property {number} written - Revisions written by this run.
+ * @property {number} documents - Documents in the local database afterwards.
+ * @property {number} seconds
+ * @property {string} [explained] - The text from `replication.fastSync.explain()`.
+ */
+
+/**
+ * @param {string[]} operands
+ * @param {import('./options.js').Flags} flags
+ * @returns {Promise<number>} The exit code.
+ */
+export async function runSync([url, directory], flags) {
+  const options = toReplicationOptions(flags);
+  await checkDirectory(directory);
+  const { db: source } = await connect(url);
   PouchDB.plugin(fastSync);
-  const target = await opened(folder);
-  const began = performance.now();
-  let stopped = false;
+  const target = await openLocal(directory);
   try {
-    /** @type {any} */
-    const replication = target.replicate.from(source, chosen);
-    const off = onInterrupt(() => {
-      stopped = true;
-      replication.cancel();
-    });
-    replication.on('progress', (/** @type {any} */ { total, pending, remaining }) => {
-      if (total)
-        status(
-          `${bar(total - pending, total)}${remaining ? `, ${formatApproximateDuration(remaining)} left` : ''}`,
-        );
-    });
-    const result = await replication;
-    off();
-    status();
-    const seconds = (performance.now() - began) / 1000;
-    const { doc_count: documents } = await target.info();
-    const explained = replication.fastSync?.explain?.();
-    if (json)
-      console.log(
-        JSON.stringify(
-          { complete: !stopped, written: result.docs_written, documents, seconds, explained },
-          null,
-          2,
-        ),
-      );
-    else {
-      console.log(
-        `${pluralize(result.docs_written, 'revision')} written in ${formatApproximateDuration(seconds)}; ${folder} holds ${pluralize(documents, 'document')}.`,
-      );
-      if (explained && result.docs_written > 0) console.log(wrapped(explained));
-      if (stopped) console.log('Stopped. Run the same command again to continue.');
-    }
-    return stopped ? 130 : 0;
-  } catch (/** @type {any} */ error) {
-    status();
-    throw new Told(
-      `${String(error.reason ?? error.message ?? error).replace(/\.?$/, '.')} Run the same command again to continue.`,
-    );
+    const result = await pull(source, target, options);
+    console.log(flags.json ? JSON.stringify(result, null, 2) : formatResult(result, directory));
+    return result.complete ? ExitCode.SUCCESS : ExitCode.INTERRUPTED;
+  } catch (error) {
+    const reason = String(error.reason ?? error.message ?? error).replace(/\.$/, '');
+    throw new CliError(`${reason}. ${RESUME_HINT}`);
   } finally {
     await target.close();
   }
 }
 
-/** @param {string} folder */
-async function opened(folder) {
+/**
+ * @param {PouchDB.Database} source
+ * @param {PouchDB.Database} target
+ * @param {object} options
+ * @returns {Promise<SyncResult>}
+ */
+async function pull(source, target, options) {
+  const startedAt = performance.now();
+  let interrupted = false;
+  /** @type {any} */
+  const replication = target.replicate.from(source, options);
+  const removeInterruptHandler = onInterrupt(() => {
+    interrupted = true;
+    replication.cancel();
+  });
+  replication.on('progress', ({ total, pending, remaining }) => {
+    if (!total) return;
+    const timeLeft = remaining ? `, ${formatApproximateDuration(remaining)} left` : '';
+    showStatus(formatProgressBar(total - pending, total) + timeLeft);
+  });
   try {
-    await mkdir(folder, { recursive: true });
-    const target = new PouchDB(folder);
-    await target.info();
-    return target;
-  } catch (/** @type {any} */ error) {
-    const isLocked = /LOCK: (Resource temporarily|already held)/.test(error.message);
-    throw new Told(
-      isLocked
-        ? `Another process has ${folder} open.`
-        : `${folder} cannot be opened: ${error.message}`,
-    );
+    const { docs_written: written } = await replication;
+    const seconds = (performance.now() - startedAt) / 1000;
+    const { doc_count: documents } = await target.info();
+    const explained = replication.fastSync?.explain?.();
+    return { complete: !interrupted, written, documents, seconds, explained };
+  } finally {
+    removeInterruptHandler();
+    clearStatus();
   }
 }
 
-/** leveldb would put its files among whatever is there. @param {string} folder */
-async function refuseOthers(folder) {
-  const files = await readdir(folder).catch((error) => {
+/**
+ * @param {SyncResult} result
+ * @param {string} directory
+ */
+function formatResult({ complete, written, documents, seconds, explained }, directory) {
+  const lines = [
+    `${pluralize(written, 'revision')} written in ${formatApproximateDuration(seconds)}; ` +
+      `${directory} contains ${pluralize(documents, 'document')}.`,
+  ];
+  if (explained && written > 0) lines.push(wrapText(explained));
+  if (!complete) lines.push(`Stopped. ${RESUME_HINT}`);
+  return lines.join('\n');
+}
+
+/** @param {string} directory */
+async function openLocal(directory) {
+  try {
+    await mkdir(directory, { recursive: true });
+    const db = new PouchDB(directory);
+    await db.info();
+    return db;
+  } catch (error) {
+    if (/LOCK: (Resource temporarily|already held)/.test(error.message)) {
+      throw new CliError(`${directory} is in use by another process.`);
+    }
+    throw new CliError(`${directory} cannot be opened: ${error.message}`);
+  }
+}
+
+/**
+ * Throws unless the directory is missing, empty or a LevelDB database. LevelDB would otherwise mix
+ * its files with the user's.
+ *
+ * @param {string} directory
+ */
+async function checkDirectory(directory) {
+  const files = await readdir(directory).catch((error) => {
     if (error.code === 'ENOENT') return [];
-    throw new Told(`${folder} is not a folder.`, 2);
+    throw new CliError(`${directory} is not a folder.`, ExitCode.USAGE);
   });
-  if (files.length > 0 && !files.includes('CURRENT'))
-    throw new Told(
-      `${folder} contains other files. Choose an empty folder, or one that does not exist yet.`,
-      2,
+  const isLevelDb = files.includes('CURRENT');
+  if (files.length > 0 && !isLevelDb) {
+    throw new CliError(
+      `${directory} contains other files. Choose an empty folder, or one that does not exist yet.`,
+      ExitCode.USAGE,
     );
+  }
 }

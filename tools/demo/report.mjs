@@ -1,0 +1,144 @@
+// Prints the results of the terminal demo.
+import {
+  formatCount,
+  formatMegabytes,
+  formatRatio,
+  formatSeconds,
+} from '../doctor/runner/format.js';
+import { diffSnapshots, formatDifference } from '../doctor/runner/snapshot.js';
+import { VARIANT_NAMES } from '../doctor/runner/variants.js';
+import { applyStyle, formatTable, VARIANT_LABELS } from './terminal.mjs';
+
+const MAX_LISTED_DIFFERENCES = 10;
+
+/** Speedups below this ratio are reported as "about as fast". */
+const MIN_SIGNIFICANT_SPEEDUP = 1.05;
+
+/** @typedef {import('../doctor/runner/variants.js').Variant} Variant */
+/** @typedef {import('../doctor/runner/snapshot.js').Difference} Difference */
+
+/**
+ * The result of one variant. If it failed, only `error` is set.
+ *
+ * @typedef {Partial<import('./pull-child.mjs').PullResult> & {
+ *   snapshot?: import('../doctor/runner/snapshot.js').Snapshot,
+ *   serverCpuMs?: number,
+ *   error?: string,
+ * }} Result
+ */
+
+/** @typedef {Record<Variant, Result>} Results */
+
+/**
+ * Returns the fastest variant, or `undefined` if fewer than two succeeded.
+ *
+ * @param {Results} results
+ */
+export function findFastest(results) {
+  const succeeded = VARIANT_NAMES.filter((variant) => !results[variant].error);
+  if (succeeded.length < 2) return undefined;
+  return succeeded.sort((a, b) => results[a].ms - results[b].ms)[0];
+}
+
+/**
+ * Prints the time and traffic of each variant, and how its database differs from the one that the
+ * built-in replicator produced.
+ *
+ * @param {Results} results
+ * @returns {boolean} Whether all variants succeeded and produced equal databases.
+ */
+export function printComparison(results) {
+  /** @type {Map<Variant, Difference[]>} */
+  const differences = new Map();
+  for (const variant of VARIANT_NAMES) {
+    if (results.builtin.error || results[variant].error) continue;
+    differences.set(variant, diffSnapshots(results.builtin.snapshot, results[variant].snapshot));
+  }
+
+  const rows = VARIANT_NAMES.map((variant) => {
+    const { ms, requests, bytes, error } = results[variant];
+    if (error) return [VARIANT_LABELS[variant], 'failed', '', '', ''];
+    return [
+      VARIANT_LABELS[variant],
+      formatSeconds(ms),
+      formatCount(requests),
+      formatMegabytes(bytes),
+      variant === 'builtin' ? '' : formatEquality(differences.get(variant)),
+    ];
+  });
+  // Separate the table from the progress bars.
+  if (process.stdout.isTTY) console.log('');
+  console.log(`${formatTable(['', 'time', 'requests', 'traffic', 'same database'], rows)}\n`);
+
+  for (const variant of VARIANT_NAMES) {
+    const { error } = results[variant];
+    if (error) console.log(`${VARIANT_LABELS[variant]} failed: ${error}`);
+  }
+  printSpeedups(results);
+  for (const [variant, variantDifferences] of differences) {
+    if (variantDifferences.length > 0) printDifferences(variant, variantDifferences);
+  }
+  return VARIANT_NAMES.every((variant) => differences.get(variant)?.length === 0);
+}
+
+/**
+ * Prints how many documents each variant is missing after the injected failure.
+ *
+ * @param {Results} results
+ * @returns {boolean} Whether the plugin is missing none.
+ */
+export function printMissingDocs(results) {
+  const docCounts = VARIANT_NAMES.map((variant) => results[variant].docs ?? 0);
+  const totalDocs = Math.max(...docCounts);
+  const rows = VARIANT_NAMES.map((variant, index) => [
+    VARIANT_LABELS[variant],
+    formatCount(docCounts[index]),
+    formatCount(totalDocs - docCounts[index]),
+  ]);
+  console.log(`
+Each variant synced with live and retry, and one _changes request failed with 500.
+Then each synced once more, without a failure.
+
+${formatTable(['', 'documents', 'missing'], rows)}`);
+  if (Math.min(...docCounts) === totalDocs) {
+    console.log('\nNothing is missing this time. The result depends on timing, so try again.');
+  }
+  return (results.plugin.docs ?? 0) === totalDocs;
+}
+
+/** @param {Difference[] | undefined} differences - `undefined` if no comparison was possible. */
+function formatEquality(differences) {
+  if (!differences) return 'unknown';
+  return differences.length > 0 ? `NO, ${formatCount(differences.length)} differ` : 'yes';
+}
+
+/** @param {Results} results */
+function printSpeedups(results) {
+  const fastest = findFastest(results);
+  if (!fastest) return;
+  const others = VARIANT_NAMES.filter((variant) => variant !== fastest && !results[variant].error);
+  const comparisons = others.map((variant) => {
+    const ratio = results[variant].ms / results[fastest].ms;
+    const speedup = ratio < MIN_SIGNIFICANT_SPEEDUP ? 'about' : `${formatRatio(ratio)} times`;
+    return `${speedup} as fast as ${VARIANT_LABELS[variant]}`;
+  });
+  const headline = applyStyle('boldGreen', `${VARIANT_LABELS[fastest]} was fastest`);
+  console.log(`${headline}: ${comparisons.join(',\nand ')}.`);
+}
+
+/**
+ * @param {Variant} variant
+ * @param {Difference[]} differences
+ */
+function printDifferences(variant, differences) {
+  console.log(`\nDifferences between ${VARIANT_LABELS[variant]} and plain PouchDB:`);
+  for (const difference of differences.slice(0, MAX_LISTED_DIFFERENCES)) {
+    console.log(`  ${formatDifference(difference)}`);
+  }
+  if (differences.length > MAX_LISTED_DIFFERENCES) {
+    console.log(`  and ${formatCount(differences.length - MAX_LISTED_DIFFERENCES)} more`);
+  }
+  if (differences.every(({ kind, isLosingLeaf }) => kind === 'attachments' && isLosingLeaf)) {
+    console.log("  PouchDB is known to store the winning revision's attachments on a losing one.");
+  }
+}

@@ -1,0 +1,143 @@
+// The form that selects what to sync. The sample database is offered only if serve.mjs has embedded
+// its configuration in the page. Nothing that the user enters is stored.
+import { formatCount } from '../tools/doctor/runner/format.js';
+import { fetchDatabaseInfo, FormError, parseDatabaseUrl } from './database-check.js';
+import { byId } from './dom.js';
+import { describeLatency } from './format.js';
+
+/** @typedef {import('../tools/doctor/runner/variants.js').Variant} Variant */
+
+/**
+ * The database to replicate from.
+ *
+ * @typedef {object} Source
+ * @property {Record<Variant, string>} urls - Its URL for each variant.
+ * @property {import('./database-check.js').Auth} [auth]
+ * @property {number} totalDocs
+ * @property {() => Promise<boolean>} hasChanged - Whether it was modified since it was checked.
+ * @property {() => Promise<Record<Variant, number>>} [fetchPreflightCounts] - Available only for
+ *   the sample database.
+ */
+
+/** @type {import('./serve.mjs').EmbeddedConfig | null} */
+const embeddedConfig = JSON.parse(byId('embedded-config')?.textContent ?? 'null');
+
+/** Shows the fields that apply, and attaches the form's listeners. */
+export function initForm() {
+  if (embeddedConfig) initSampleFields();
+  updateVisibleFields();
+  byId('url').addEventListener('change', moveCredentialsOutOfUrl);
+  byId('form').addEventListener('input', clearFormError);
+}
+
+/**
+ * Checks the selected database and returns it. For the sample database, this also sets the latency.
+ *
+ * @param {AbortSignal} signal
+ * @returns {Promise<Source>}
+ * @throws {FormError}
+ */
+export function prepareSource(signal) {
+  return isSampleSelected() ? prepareSampleSource(signal) : prepareCustomSource(signal);
+}
+
+/**
+ * Shows an error below the form, and focuses the input that caused it.
+ *
+ * @param {FormError} error
+ */
+export function showFormError({ message, fieldId }) {
+  Object.assign(byId('form-error'), { hidden: false, textContent: message });
+  byId(fieldId).setAttribute('aria-invalid', 'true');
+  byId(fieldId).focus();
+}
+
+/** Hides the error below the form. */
+export function clearFormError() {
+  Object.assign(byId('form-error'), { hidden: true, textContent: '' });
+  for (const input of byId('form').querySelectorAll('[aria-invalid]')) {
+    input.removeAttribute('aria-invalid');
+  }
+}
+
+function initSampleFields() {
+  const { noteCount, attachmentCount, rttMs, maxRttMs } = embeddedConfig;
+  byId('sample-description').textContent =
+    `${formatCount(noteCount)} notes on an embedded server on this machine. ` +
+    'Some are edited, deleted or in conflict. A real CouchDB is faster.';
+  byId('attachments-count').textContent = `(${formatCount(attachmentCount)} notes)`;
+  Object.assign(byId('rtt'), { max: maxRttMs, value: rttMs });
+  byId('rtt').addEventListener('input', updateLatencyLabels);
+  updateLatencyLabels();
+  byId('sources').hidden = false;
+  byId('sources').addEventListener('change', updateVisibleFields);
+  byId('source-sample').checked = true;
+}
+
+function isSampleSelected() {
+  return Boolean(embeddedConfig) && byId('source-sample').checked;
+}
+
+function updateVisibleFields() {
+  byId('sample-fields').hidden = !isSampleSelected();
+  byId('custom-fields').hidden = isSampleSelected();
+  clearFormError();
+}
+
+function updateLatencyLabels() {
+  const rttMs = Number(byId('rtt').value);
+  byId('rtt-value').textContent = `${rttMs} ms`;
+  byId('rtt-hint').textContent = `A round trip of ${rttMs} ms is ${describeLatency(rttMs)}.`;
+  byId('rtt').setAttribute('aria-valuetext', `${rttMs} ms, ${describeLatency(rttMs)}`);
+}
+
+/** Moves credentials from the URL field into their own fields, where the password is masked. */
+function moveCredentialsOutOfUrl() {
+  try {
+    const { url, auth } = parseDatabaseUrl(byId('url').value.trim());
+    if (!auth) return;
+    byId('url').value = url;
+    byId('user').value = auth.username;
+    byId('password').value = auth.password;
+  } catch {
+    // An invalid URL is reported when the form is submitted.
+  }
+}
+
+/**
+ * @param {AbortSignal} signal
+ * @returns {Promise<Source>}
+ */
+async function prepareSampleSource(signal) {
+  const { leafCount, urls, urlsWithAttachments } = embeddedConfig;
+  const body = JSON.stringify({ rttMs: Number(byId('rtt').value) });
+  const response = await fetch('latency', { method: 'PUT', body, signal }).catch(() => undefined);
+  signal.throwIfAborted();
+  if (!response?.ok) {
+    throw new FormError('The embedded server has stopped. Restart it with: npm run www', 'rtt');
+  }
+  return {
+    urls: byId('attachments').checked ? urlsWithAttachments : urls,
+    totalDocs: leafCount,
+    hasChanged: async () => false,
+    fetchPreflightCounts: async () => (await fetch('preflights')).json(),
+  };
+}
+
+/**
+ * @param {AbortSignal} signal
+ * @returns {Promise<Source>}
+ */
+async function prepareCustomSource(signal) {
+  moveCredentialsOutOfUrl();
+  const { url } = parseDatabaseUrl(byId('url').value.trim());
+  const username = byId('user').value;
+  const auth = username ? { username, password: byId('password').value } : undefined;
+  const { totalDocs, updateSeq } = await fetchDatabaseInfo(url, auth, signal);
+  return {
+    urls: { builtin: url, tuned: url, plugin: url },
+    auth,
+    totalDocs,
+    hasChanged: async () => (await fetchDatabaseInfo(url, auth, signal)).updateSeq !== updateSeq,
+  };
+}

@@ -1,0 +1,305 @@
+// Shows a comparison while it runs: a progress bar per variant, the chart and the request
+// waterfalls. Charts are hidden while they have no data.
+import { formatCount, formatSeconds, pluralize } from '../tools/doctor/runner/format.js';
+import { VARIANT_NAMES } from '../tools/doctor/runner/variants.js';
+import { drawChart } from './chart.js';
+import { byId, createElement, setTableRows } from './dom.js';
+import { describeSyncError, formatSize, formatTime, VARIANT_LABELS } from './format.js';
+import { drawWaterfall } from './waterfall.js';
+
+/** Minimum interval between redraws of the charts while data arrives, in ms. */
+const REDRAW_INTERVAL_MS = 250;
+
+/** Interval between updates of the elapsed time, in ms. */
+const CLOCK_INTERVAL_MS = 100;
+
+/** Minimum length of the time axis during a run, in ms, so that it does not rescale constantly. */
+const MIN_RUNNING_AXIS_MS = 1000;
+
+/** The row titles of the request table, in display order. */
+const REQUEST_TYPE_LABELS = {
+  feed: 'Changes feed',
+  documents: 'Documents',
+  attachments: 'Attachments',
+  checkpoints: 'Checkpoints',
+  info: 'Server and database info',
+};
+
+/**
+ * @typedef {import('../tools/doctor/runner/variants.js').Variant} Variant
+ * @typedef {import('./comparison.js').ComparisonListener} ComparisonListener
+ * @typedef {import('./traffic-meter.js').RequestTiming} RequestTiming
+ * @typedef {import('./worker.js').PullResult} PullResult
+ */
+
+/**
+ * @typedef {object} VariantState
+ * @property {import('./chart.js').Point[]} points - Documents written over time.
+ * @property {RequestTiming[]} requests
+ * @property {number} announcedQuarters - Progress last announced to screen readers, from 0 to 3.
+ * @property {PullResult} [result] - Set when the variant has completed.
+ * @property {boolean} [isDiscarded] - Set if it failed or was cancelled.
+ */
+
+/**
+ * Sets the status line, which screen readers announce.
+ *
+ * @param {string} text
+ */
+export function setStatus(text) {
+  if (byId('status').textContent !== text) byId('status').textContent = text;
+}
+
+/** @implements {ComparisonListener} */
+export class ProgressView {
+  #states = createStates();
+  #totalDocs = 0;
+  /** @type {ReturnType<typeof setInterval> | undefined} */
+  #clockTimer;
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #redrawTimer;
+
+  constructor() {
+    new ResizeObserver(() => this.#redraw()).observe(byId('output'));
+  }
+
+  /** Returns each variant's result, which is `undefined` unless it has completed. */
+  getResults() {
+    const { builtin, tuned, plugin } = this.#states;
+    return { builtin: builtin.result, tuned: tuned.result, plugin: plugin.result };
+  }
+
+  /** Removes everything that the previous run displayed. */
+  reset() {
+    clearInterval(this.#clockTimer);
+    this.#states = createStates();
+    for (const variant of VARIANT_NAMES) this.#updateRow(variant, { elapsed: '', counters: '' });
+    this.#redraw();
+  }
+
+  /** @param {number} totalDocs - The number of documents that each variant will replicate. */
+  showWaiting(totalDocs) {
+    this.#totalDocs = totalDocs;
+    for (const variant of VARIANT_NAMES) this.#updateRow(variant, { counters: 'waiting' });
+  }
+
+  /** Marks all variants that have not completed as cancelled. */
+  showCancelled() {
+    for (const variant of VARIANT_NAMES) {
+      if (!this.#states[variant].result) this.#discard(variant, '', 'cancelled');
+    }
+    this.#redraw();
+  }
+
+  /** Shows the final time and counters of all variants that have completed. */
+  showFinalCounters() {
+    for (const variant of VARIANT_NAMES) {
+      if (this.#states[variant].result) this.#showResultRow(variant);
+    }
+  }
+
+  /** @param {Variant} variant */
+  onStart(variant) {
+    setStatus(`${VARIANT_LABELS[variant]} is syncing.`);
+    this.#updateRow(variant, { elapsed: formatSeconds(0, 1), counters: 'connecting' });
+    const startedAt = performance.now();
+    this.#clockTimer = setInterval(() => {
+      this.#updateRow(variant, { elapsed: formatSeconds(performance.now() - startedAt, 1) });
+    }, CLOCK_INTERVAL_MS);
+    // On a narrow screen, the progress bars are below the form.
+    byId('progress').scrollIntoView({ block: 'nearest' });
+  }
+
+  /**
+   * @param {Variant} variant
+   * @param {import('./worker.js').Progress} progress
+   */
+  onProgress(variant, { docs, ms, receivedBytes }) {
+    const state = this.#states[variant];
+    // Counts come from both `change` and `progress` events, and one can lag behind the other.
+    if (docs < getDocsWritten(state)) return;
+    state.points.push({ ms, docs });
+    const counters = formatCounters(docs, state.requests.length, receivedBytes);
+    this.#updateRow(variant, { counters });
+    // Announce only every 25%, so that a screen reader does not read out each batch.
+    const quarters = Math.floor(this.#getFractionDone(variant) * 4);
+    if (quarters > state.announcedQuarters) {
+      state.announcedQuarters = quarters;
+      setStatus(`${VARIANT_LABELS[variant]}: ${quarters * 25}% after ${formatTime(ms)}.`);
+    }
+    this.#scheduleRedraw();
+  }
+
+  /**
+   * @param {Variant} variant
+   * @param {RequestTiming[]} requests
+   */
+  onRequests(variant, requests) {
+    // The browser may still report requests after the variant has failed.
+    if (this.#states[variant].isDiscarded) return;
+    this.#states[variant].requests.push(...requests);
+    this.#scheduleRedraw();
+  }
+
+  /**
+   * @param {Variant} variant
+   * @param {PullResult} result
+   */
+  onComplete(variant, result) {
+    clearInterval(this.#clockTimer);
+    this.#states[variant].result = result;
+    this.#showResultRow(variant);
+    // The built-in replicator runs last, and verification follows.
+    if (variant === 'builtin') setStatus('Comparing the copies.');
+    else setStatus(`${VARIANT_LABELS[variant]} finished after ${formatTime(result.ms)}.`);
+    this.#redraw();
+  }
+
+  /**
+   * @param {Variant} variant
+   * @param {Error} error
+   */
+  onError(variant, error) {
+    const reason = describeSyncError(error);
+    this.#discard(variant, 'failed', reason);
+    setStatus(`${VARIANT_LABELS[variant]} failed: ${reason}.`);
+    this.#redraw();
+  }
+
+  /**
+   * @param {Variant} variant
+   * @param {number} docsRead
+   */
+  onSnapshotProgress(variant, docsRead) {
+    this.#updateRow(variant, { counters: `comparing: ${formatCount(docsRead)} documents read` });
+  }
+
+  /** @param {Variant} variant */
+  #showResultRow(variant) {
+    const { ms, docs, requests, receivedBytes } = this.#states[variant].result;
+    const counters = formatCounters(docs, requests, receivedBytes);
+    this.#updateRow(variant, { elapsed: formatTime(ms), counters });
+  }
+
+  /**
+   * Drops the partial data of a variant that failed or was cancelled.
+   *
+   * @param {Variant} variant
+   * @param {string} elapsed - Text to show instead of the time.
+   * @param {string} counters - Text to show instead of the counters.
+   */
+  #discard(variant, elapsed, counters) {
+    clearInterval(this.#clockTimer);
+    this.#states[variant] = { ...createState(), isDiscarded: true };
+    this.#updateRow(variant, { elapsed, counters });
+  }
+
+  /**
+   * Updates a variant's progress bar, and the texts that are specified.
+   *
+   * @param {Variant} variant
+   * @param {{ elapsed?: string, counters?: string }} texts
+   */
+  #updateRow(variant, { elapsed, counters }) {
+    const row = byId(variant);
+    if (elapsed !== undefined) row.querySelector('.elapsed').textContent = elapsed;
+    if (counters !== undefined) row.querySelector('.counters').textContent = counters;
+    const bar = row.querySelector('progress');
+    const isDone = Boolean(this.#states[variant].result);
+    bar.value = isDone ? 1 : this.#getFractionDone(variant);
+    bar.ariaValueText = isDone ? 'done' : null;
+  }
+
+  /**
+   * Returns at most 0.99: the server's total excludes conflicts, so more revisions may follow.
+   *
+   * @param {Variant} variant
+   */
+  #getFractionDone(variant) {
+    if (this.#totalDocs === 0) return 0;
+    return Math.min(0.99, getDocsWritten(this.#states[variant]) / this.#totalDocs);
+  }
+
+  #scheduleRedraw() {
+    this.#redrawTimer ??= setTimeout(() => this.#redraw(), REDRAW_INTERVAL_MS);
+  }
+
+  #redraw() {
+    clearTimeout(this.#redrawTimer);
+    this.#redrawTimer = undefined;
+    const states = Object.values(this.#states);
+    byId('chart-section').hidden = states.every((state) => getDocsWritten(state) === 0);
+    byId('requests-section').hidden = states.every(({ requests }) => requests.length === 0);
+
+    const maxMs = getTimeAxisMs(states);
+    const maxDocs = Math.max(this.#totalDocs, ...states.map(getDocsWritten));
+    drawChart(byId('chart'), this.#states, { maxMs, maxDocs });
+    for (const variant of VARIANT_NAMES) {
+      const { requests } = this.#states[variant];
+      const container = byId(`waterfall-${variant}`);
+      const heading = container.previousElementSibling;
+      container.hidden = requests.length === 0;
+      heading.hidden = container.hidden;
+      drawWaterfall(container, requests, maxMs);
+    }
+    const rows = Object.keys(REQUEST_TYPE_LABELS).map((type) => createRequestTypeRow(type, states));
+    setTableRows(byId('request-types'), rows);
+  }
+}
+
+/** @returns {VariantState} */
+function createState() {
+  return { points: [], requests: [], announcedQuarters: 0 };
+}
+
+/** @returns {Record<Variant, VariantState>} */
+function createStates() {
+  return { builtin: createState(), tuned: createState(), plugin: createState() };
+}
+
+/** @param {VariantState} state */
+function getDocsWritten({ points }) {
+  return points.at(-1)?.docs ?? 0;
+}
+
+/**
+ * Returns the length of the time axis that all charts share.
+ *
+ * @param {VariantState[]} states
+ */
+function getTimeAxisMs(states) {
+  let maxMs = states.every(({ result }) => result) ? 1 : MIN_RUNNING_AXIS_MS;
+  for (const { points, requests } of states) {
+    for (const { ms } of points) maxMs = Math.max(maxMs, ms);
+    for (const { endMs } of requests) maxMs = Math.max(maxMs, endMs);
+  }
+  return maxMs;
+}
+
+/**
+ * @param {string} type
+ * @param {VariantState[]} states - One per column.
+ */
+function createRequestTypeRow(type, states) {
+  const counts = states.map(
+    ({ requests }) => requests.filter((request) => request.type === type).length,
+  );
+  const sourceHasAttachments = type === 'attachments' && counts.some((count) => count > 0);
+  const cells = states.map(({ requests, result }, column) => {
+    // A variant that completed without attachment requests received the attachments inline.
+    if (sourceHasAttachments && result && counts[column] === 0) return 'with the documents';
+    return requests.length > 0 ? formatCount(counts[column]) : '';
+  });
+  const header = document.createDocumentFragment();
+  header.append(createElement('span', { className: `swatch ${type}` }), REQUEST_TYPE_LABELS[type]);
+  return { header, cells };
+}
+
+/**
+ * @param {number} docs
+ * @param {number} requests
+ * @param {number} receivedBytes
+ */
+function formatCounters(docs, requests, receivedBytes) {
+  return `${pluralize(docs, 'document')}, ${pluralize(requests, 'request')}, ${formatSize(receivedBytes)}`;
+}

@@ -1,0 +1,144 @@
+// Shows the result of a comparison: a summary, any differences between the databases, and a table.
+import { formatCount, formatRatio, pluralize } from '../tools/doctor/runner/format.js';
+import { formatDifference } from '../tools/doctor/runner/snapshot.js';
+import { VARIANT_NAMES } from '../tools/doctor/runner/variants.js';
+import { byId, createElement, setTableRows } from './dom.js';
+import { formatSize, formatTime } from './format.js';
+import { RECENT_DOC_COUNT } from './recent-docs.js';
+
+const MAX_LISTED_DIFFERENCES = 10;
+
+/** @typedef {import('../tools/doctor/runner/variants.js').Variant} Variant */
+/** @typedef {import('./worker.js').PullResult} PullResult */
+
+/**
+ * @typedef {object} Report
+ * @property {Record<Variant, PullResult | undefined>} results - Only `tuned` may be missing.
+ * @property {import('./comparison.js').Verification} [verification] - Unset if it was cancelled.
+ * @property {Record<Variant, number>} [preflightCounts]
+ * @property {boolean} sourceChanged - Whether the source was modified during the comparison.
+ * @property {boolean} injectFailure - Whether one request of each variant was made to fail.
+ */
+
+/** Hides the result of the previous run. */
+export function hideResult() {
+  byId('result').hidden = true;
+}
+
+/**
+ * Shows the result and moves the focus to it.
+ *
+ * @param {Report} report
+ */
+export function showResult(report) {
+  const { results, verification, sourceChanged, injectFailure } = report;
+  // After an injected failure, differences are expected. The summary counts the missing documents.
+  const differences = injectFailure ? [] : (verification?.differences ?? []);
+  const summary = injectFailure ? createFailureSummary(report) : createSpeedupSummary(report);
+  byId('summary').replaceChildren(...summary);
+  byId('summary').classList.toggle('error', differences.length > 0);
+  showEngineWarning(results.plugin.withoutEngine);
+  showDifferences(differences, sourceChanged);
+  setTableRows(byId('result-table'), createTableRows(report));
+
+  const section = byId('result');
+  section.hidden = false;
+  section.focus({ preventScroll: true });
+  section.scrollIntoView({ block: 'nearest' });
+}
+
+/** @param {Report} report */
+function createSpeedupSummary({ results: { builtin, tuned, plugin }, verification }) {
+  if (verification?.differences.length > 0) return ['The databases are not the same.'];
+  const formatSpeedup = (/** @type {PullResult} */ other) =>
+    `${formatRatio(other.ms / plugin.ms)}×`;
+  const overTuned = tuned
+    ? `, and ${formatSpeedup(tuned)} as fast as with a batch_size of 1000`
+    : '';
+  const equality = verification ? 'The databases are equal.' : 'The databases were not compared.';
+  return [
+    createElement('b', {}, formatSpeedup(builtin)),
+    `as fast as PouchDB${overTuned}. ${equality}`,
+  ];
+}
+
+/** @param {Report} report */
+function createFailureSummary({ results: { builtin, plugin } }) {
+  const missingDocs = plugin.docs - builtin.docs;
+  if (missingDocs <= 0) return ['One request failed. PouchDB received all documents this time.'];
+  return [
+    createElement('b', {}, formatCount(missingDocs)),
+    'documents are missing with PouchDB alone, because one request failed. ' +
+      'A second sync did not fetch them either. With the plugin, all documents arrived.',
+  ];
+}
+
+/** @param {PullResult['withoutEngine']} withoutEngine */
+function showEngineWarning(withoutEngine) {
+  byId('engine-warning').hidden = !withoutEngine;
+  if (!withoutEngine) return;
+  const reason = withoutEngine.isWasmBlocked
+    ? "the Content-Security-Policy of this page blocks WebAssembly. Add 'wasm-unsafe-eval' to script-src."
+    : withoutEngine.reason;
+  byId('engine-warning').textContent =
+    `The plugin ran without its WebAssembly engine, which is slower: ${reason}`;
+}
+
+/**
+ * @param {import('../tools/doctor/runner/snapshot.js').Difference[]} differences
+ * @param {boolean} sourceChanged
+ */
+function showDifferences(differences, sourceChanged) {
+  byId('differences').replaceChildren();
+  if (differences.length === 0) return;
+  const lines = differences.slice(0, MAX_LISTED_DIFFERENCES).map(formatDifference);
+  if (differences.length > MAX_LISTED_DIFFERENCES) {
+    lines.push(`and ${formatCount(differences.length - MAX_LISTED_DIFFERENCES)} more`);
+  }
+  if (differences.every(({ kind, isLosingLeaf }) => kind === 'attachments' && isLosingLeaf)) {
+    lines.push('PouchDB is known to store the winning revision’s attachments on a losing one.');
+  }
+  if (sourceChanged) {
+    lines.push('The database changed during the comparison, which may explain the differences.');
+  }
+  const items = lines.map((line) => createElement('li', {}, line));
+  byId('differences').append(createElement('ul', {}, ...items));
+}
+
+/** @param {Report} report */
+function createTableRows({ results, verification, preflightCounts }) {
+  const rows = [];
+  /**
+   * @param {string} header
+   * @param {(result: PullResult, variant: Variant) => string} formatCell
+   */
+  function addRow(header, formatCell) {
+    const cells = VARIANT_NAMES.map((variant) =>
+      results[variant] ? formatCell(results[variant], variant) : 'failed',
+    );
+    rows.push({ header, cells });
+  }
+
+  addRow('Time', ({ ms }) => formatTime(ms));
+  addRow(`Time to ${RECENT_DOC_COUNT} recent documents`, ({ recentDocsMs }) =>
+    recentDocsMs === null ? 'missing' : formatTime(recentDocsMs),
+  );
+  addRow('Documents', ({ docs }) => formatCount(docs));
+  addRow('Documents per second', ({ docs, ms }) => formatCount((docs / ms) * 1000));
+  addRow('Requests', ({ requests }) => formatCount(requests));
+  if (preflightCounts) addRow('Preflights', (_, variant) => formatCount(preflightCounts[variant]));
+  addRow('Received', ({ receivedBytes }) => formatSize(receivedBytes));
+  if (results.builtin.writeFailures || results.plugin.writeFailures) {
+    addRow('Failed writes', ({ writeFailures }) => formatCount(writeFailures));
+  }
+  rows.push({ header: 'Same database', cells: [formatVerification(verification)] });
+  return rows;
+}
+
+/** @param {Report['verification']} verification */
+function formatVerification(verification) {
+  if (!verification) return 'not compared';
+  const { differences, documents, leaves } = verification;
+  if (differences.length > 0) return `No: ${pluralize(differences.length, 'difference')}`;
+  return `Yes, equal: ${pluralize(documents, 'document')}, ${pluralize(leaves, 'leaf revision')}`;
+}

@@ -1,0 +1,144 @@
+// The Web Worker that runs one variant. It replicates into an empty IndexedDB database and reports
+// its progress to the page. comparison.js calls its methods.
+import { createFailingFetch, measurePullWithRetry } from '../tools/demo/fault-injection.mjs';
+import { measurePull } from '../tools/doctor/runner/measure.js';
+import { handleRequest } from '../tools/doctor/runner/rpc.js';
+import { takeSnapshot } from '../tools/doctor/runner/snapshot.js';
+import { VARIANTS } from '../tools/doctor/runner/variants.js';
+import { RECENT_DOC_COUNT, RecentDocsTracker } from './recent-docs.js';
+import { TrafficMeter } from './traffic-meter.js';
+
+/** Minimum interval between progress events, in ms. */
+const PROGRESS_INTERVAL_MS = 50;
+
+/** How long to wait for the Resource Timing API, which lists a request shortly after it, in ms. */
+const RESOURCE_TIMING_DELAY_MS = 150;
+
+/** The smallest valid WebAssembly module: the magic number and the version. */
+const EMPTY_WASM_MODULE = Uint8Array.of(0, 0x61, 0x73, 0x6d, 1, 0, 0, 0);
+
+/** @typedef {import('../tools/doctor/runner/variants.js').Variant} Variant */
+/** @typedef {{ docs: number, ms: number, receivedBytes: number }} Progress */
+
+/**
+ * @typedef {object} PullParams
+ * @property {Variant} variant
+ * @property {string} url
+ * @property {import('./database-check.js').Auth} [auth]
+ * @property {boolean} injectFailure - Make one request fail.
+ */
+
+/**
+ * @typedef {object} PullResult
+ * @property {number} ms
+ * @property {number} docs
+ * @property {number} writeFailures
+ * @property {number} requests
+ * @property {number} receivedBytes
+ * @property {number | null} recentDocsMs - When the recent documents became readable, if they did.
+ * @property {{ reason: string, isWasmBlocked: boolean }} [withoutEngine] - Set if the plugin could
+ *   not use its WebAssembly engine.
+ */
+
+/** @type {any} */
+const workerScope = globalThis;
+
+/** @type {TrafficMeter} */
+let meter;
+/** @type {any} */
+let PouchDB;
+/** @type {PouchDB.Database} */
+let local;
+
+/** @type {import('../tools/doctor/runner/rpc.js').Methods} */
+const methods = {
+  /** @param {{ variant: Variant, dbName: string }} params */
+  async open({ variant, dbName }, emit) {
+    meter = new TrafficMeter((requests) => emit({ requests }));
+    workerScope.importScripts('pouchdb.min.js', 'pouchdb.indexeddb.min.js');
+    if (VARIANTS[variant].usesPlugin) workerScope.importScripts('pouchdb-fast-sync.min.js');
+    PouchDB = workerScope.PouchDB;
+    // A tab that was closed during a sync leaves its database behind.
+    await new PouchDB(dbName, { adapter: 'indexeddb' }).destroy();
+    local = new PouchDB(dbName, { adapter: 'indexeddb' });
+    await local.info();
+  },
+
+  /**
+   * @param {PullParams} params
+   * @returns {Promise<PullResult>}
+   */
+  async pull({ variant, url, auth, injectFailure }, emit) {
+    const source = new PouchDB(url, {
+      // Never create the database, even if it has been deleted since the page checked it.
+      skip_setup: true,
+      auth,
+      ...(injectFailure && { fetch: createFailingFetch(PouchDB.fetch, variant) }),
+    });
+    const emitProgress = (/** @type {number} */ docs, /** @type {number} */ ms) =>
+      emit({ progress: { docs, ms, receivedBytes: meter.receivedBytes } });
+    const recentDocs = new RecentDocsTracker();
+    const measure = injectFailure ? measurePullWithRetry : measurePull;
+
+    meter.start(url);
+    const { ms, docsWritten, writeFailures, stats } = await measure(variant, local, source, {
+      options: injectFailure ? {} : { fastSync: { first: { limit: RECENT_DOC_COUNT } } },
+      observe(replication, elapsedMs) {
+        const onProgress = throttle(({ docs_written }) => emitProgress(docs_written, elapsedMs()));
+        replication.on('change', onProgress).on('progress', onProgress);
+        recentDocs.observe(replication, elapsedMs);
+      },
+    });
+    await new Promise((resolve) => setTimeout(resolve, RESOURCE_TIMING_DELAY_MS));
+    meter.stop();
+
+    // PouchDB's `docs_written` excludes the documents that the `first` option fetched.
+    const docs = stats && !injectFailure ? stats.docsWritten : docsWritten;
+    emitProgress(docs, ms);
+    return {
+      ms,
+      docs,
+      writeFailures,
+      requests: meter.requestCount,
+      receivedBytes: meter.receivedBytes,
+      recentDocsMs: await recentDocs.getReadableMs(source),
+      withoutEngine: stats?.withoutEngine
+        ? { reason: stats.withoutEngine, isWasmBlocked: isWasmBlocked() }
+        : undefined,
+    };
+  },
+
+  snapshot(_params, emit) {
+    const onProgress = throttle((docsRead) => emit({ docsRead }));
+    return takeSnapshot(local, onProgress);
+  },
+
+  destroy: () => local.destroy(),
+};
+
+/**
+ * Wraps a function so that calls within the progress interval of the previous one are dropped.
+ *
+ * @param {(value: any) => void} callback
+ */
+function throttle(callback) {
+  let lastCalledAt = performance.now();
+  return (/** @type {any} */ value) => {
+    if (performance.now() - lastCalledAt < PROGRESS_INTERVAL_MS) return;
+    lastCalledAt = performance.now();
+    callback(value);
+  };
+}
+
+/** Returns true if WebAssembly cannot be compiled, which is due to a Content Security Policy. */
+function isWasmBlocked() {
+  try {
+    new WebAssembly.Module(EMPTY_WASM_MODULE);
+    return false;
+  } catch {
+    return true;
+  }
+}
+
+workerScope.onmessage = ({ data }) =>
+  handleRequest(methods, data, (reply) => workerScope.postMessage(reply));
