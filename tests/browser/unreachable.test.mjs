@@ -1,22 +1,32 @@
-// Why a page cannot reach a server: what `whyUnreachable` says, and that nobody is asked for a password.
+// Tests how the plugin diagnoses a server that a page cannot reach, and that its diagnostic
+// requests never make the browser show a password dialog.
 
 import assert from 'node:assert/strict';
-import { createServer, request } from 'node:http';
+import { once } from 'node:events';
+import http from 'node:http';
 import { test } from 'node:test';
 import { makeDocs, setupServer } from '../support/fixtures.mjs';
 import { inEachBrowser } from './support/browsers.mjs';
-import { startPageServer } from './support/page-server.mjs';
 import { openDevTools, openTab, waitUntil } from './support/harness.mjs';
+import { startPageServer } from './support/page-server.mjs';
+
+/** @typedef {import('node:test').TestContext} TestContext */
+
+/** On a 401 response, this header makes the browser show its password dialog. */
+const BASIC_AUTH_CHALLENGE = { 'www-authenticate': 'Basic realm="server"' };
+
+const LIVE_OPTIONS = { live: true, retry: true };
 
 /**
- * How often the browser would have asked the person for a password.
- * @param {import('node:test').TestContext} t
+ * Counts and cancels the password dialogs that the browser would show. Chromium only.
+ *
+ * @param {TestContext} t
  * @param {import('puppeteer-core').Page} page
  */
-async function passwordDialogs(t, page) {
+async function interceptPasswordDialogs(t, page) {
   const dialogs = { count: 0 };
   const session = await openDevTools(t, page);
-  // Both commands fail if the page has aborted the request in the meantime.
+  // Both `continue` commands fail if the page has aborted the request in the meantime.
   session.on('Fetch.requestPaused', ({ requestId }) =>
     session.send('Fetch.continueRequest', { requestId }).catch(() => {}),
   );
@@ -34,194 +44,197 @@ async function passwordDialogs(t, page) {
 }
 
 /**
- * A site and its database behind one address, where the database wants to know who asks.
- * @param {import('node:test').TestContext} t
- * @param {import('../support/fake-couchdb/index.mjs').FakeCouchDB} couch
- * @param {(headers: import('node:http').IncomingHttpHeaders) => boolean} isKnown
+ * Starts an HTTP server that stops when the test ends, and returns its origin.
+ *
+ * @param {TestContext} t
+ * @param {http.RequestListener} handleRequest
  */
-async function sameSite(t, couch, isKnown) {
-  const site = await startPageServer();
-  /** @type {string[]} */
-  const refused = [];
-  const server = createServer((incoming, response) => {
-    const { url = '', method, headers } = incoming;
-    const isForCouch = /^\/(db|_)/.test(url);
-    if (isForCouch && !url.startsWith('/_session') && !isKnown(headers)) {
-      refused.push(`${method} ${url}`);
-      response
-        .writeHead(401, { 'www-authenticate': 'Basic realm="server"' })
-        .end('{"error":"unauthorized","reason":"Authentication required."}');
-      return;
-    }
-    const outgoing = request(
-      new URL(url, isForCouch ? couch.url : site.url),
-      { method, headers },
-      (answer) => {
-        response.writeHead(answer.statusCode ?? 500, answer.headers);
-        answer.pipe(response);
-      },
-    );
-    outgoing.on('error', () => response.destroy());
-    response.on('close', () => outgoing.destroy());
-    incoming.pipe(outgoing);
+async function startHttpServer(t, handleRequest) {
+  const server = http.createServer(handleRequest);
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => {
+    server.close();
+    server.closeAllConnections();
   });
-  await new Promise((resolve) => server.listen(0, '127.0.0.1', () => resolve(undefined)));
-  t.after(() => (server.close(), server.closeAllConnections()));
-  return { url: `http://127.0.0.1:${/** @type {any} */ (server.address()).port}`, refused };
+  const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
+  return `http://127.0.0.1:${port}`;
 }
 
-inEachBrowser((kind) => {
-  test(`${kind.name}: tells wrong CORS settings from a server that is down`, async (t) => {
-    const tab = await openTab(t, kind);
-    const origin = await tab.page.evaluate(() => globalThis.location.origin);
-    /** @type {[cors: any, code: string | undefined][]} */
-    const settings = [
-      [false, 'fast_sync_cors'],
-      [{ origins: ['https://elsewhere.example'] }, 'fast_sync_cors'],
-      [{ credentials: false }, 'fast_sync_cors'],
-      [{ headers: ['accept'] }, 'fast_sync_cors'],
-      [true, undefined],
+/**
+ * Serves the test page and CouchDB from one origin. Unauthenticated requests to CouchDB, other than
+ * logins, get a Basic authentication challenge and are listed in `rejectedRequests`.
+ *
+ * @param {TestContext} t
+ * @param {import('../support/fake-couchdb/index.mjs').FakeCouchDB} couch
+ * @param {(headers: http.IncomingHttpHeaders) => boolean} isAuthenticated
+ */
+async function startSameOriginProxy(t, couch, isAuthenticated) {
+  const pageServer = await startPageServer();
+  /** @type {string[]} */
+  const rejectedRequests = [];
+  const origin = await startHttpServer(t, (request, response) => {
+    const { url = '', method, headers } = request;
+    const isForCouch = /^\/(db|_)/.test(url);
+    if (isForCouch && !url.startsWith('/_session') && !isAuthenticated(headers)) {
+      rejectedRequests.push(`${method} ${url}`);
+      response.writeHead(401, BASIC_AUTH_CHALLENGE);
+      response.end('{"error":"unauthorized","reason":"Authentication required."}');
+      return;
+    }
+    const upstreamUrl = new URL(url, isForCouch ? couch.url : pageServer.url);
+    const upstreamRequest = http.request(upstreamUrl, { method, headers }, (upstreamResponse) => {
+      response.writeHead(upstreamResponse.statusCode ?? 500, upstreamResponse.headers);
+      upstreamResponse.pipe(response);
+    });
+    upstreamRequest.on('error', () => response.destroy());
+    response.on('close', () => upstreamRequest.destroy());
+    request.pipe(upstreamRequest);
+  });
+  return { origin, url: `${origin}/db`, rejectedRequests };
+}
+
+inEachBrowser((browser) => {
+  test(`${browser.name}: whyUnreachable() distinguishes CORS errors from a server that is down`, async (t) => {
+    const tab = await openTab(t, browser);
+    const origin = await tab.page.evaluate(() => location.origin);
+    const options = { headers: { authorization: `Basic ${btoa('anna:secret')}` } };
+    const cases = [
+      { cors: false, code: 'fast_sync_cors' },
+      { cors: { origins: ['https://elsewhere.example'] }, code: 'fast_sync_cors' },
+      { cors: { credentials: false }, code: 'fast_sync_cors' },
+      { cors: { headers: ['accept'] }, code: 'fast_sync_cors' },
+      { cors: true, code: undefined },
     ];
-    for (const [cors, code] of settings) {
+    for (const { cors, code } of cases) {
       const { couch, url } = await setupServer(t, { docs: 1, cors, users: { anna: 'secret' } });
-      const options = { headers: { authorization: `Basic ${btoa('anna:secret')}` } };
       const reason = await tab.call('whyUnreachable', url, options);
-      assert.equal(reason?.code, code, JSON.stringify(cors));
-      if (reason)
+      assert.equal(reason?.code, code, `wrong code with cors = ${JSON.stringify(cors)}`);
+      if (reason) {
         assert.match(reason.message, new RegExp(`origins = ${origin}, credentials = true`));
+      }
       assert.ok(couch.findRequests(/^GET/).length <= 3);
       assert.deepEqual(await tab.call('callInWorker', 'whyUnreachable', [url, options]), reason);
     }
-    // Not the port of a stopped server, which another test file may get next.
-    assert.equal(
-      (await tab.call('whyUnreachable', 'http://127.0.0.1:2/db')).code,
-      'fast_sync_network',
-    );
+
+    // No server listens on port 2. The port of a stopped server could be reused by another test.
+    const reason = await tab.call('whyUnreachable', 'http://127.0.0.1:2/db');
+    assert.equal(reason.code, 'fast_sync_network');
   });
 
-  test(`${kind.name}: a sync says so too, on a device that was in step before`, async (t) => {
+  test(`${browser.name}: a replication reports a CORS error even if an earlier sync succeeded`, async (t) => {
     const { couch, url } = await setupServer(t, { docs: 5 });
-    const tab = await openTab(t, kind);
-    await tab.call('open', 'plugin', kind.adapters[0]);
-    assert.equal((await tab.call('replicate', 'plugin', 'sync', url)).error, undefined);
-    await tab.page.goto(await tab.page.evaluate(() => globalThis.location.href));
+    const tab = await openTab(t, browser);
+    await tab.call('open', 'plugin', browser.adapters[0]);
+    const firstSync = await tab.call('replicate', 'plugin', 'sync', url);
+    assert.equal(firstSync.error, undefined);
+
+    // Reload the page. The WebKit driver has no `reload` method.
+    await tab.page.goto(await tab.page.evaluate(() => location.href));
     couch.cors = null;
-    await tab.call('open', 'plugin', kind.adapters[0]);
-    for (const how of ['pull', 'push'])
-      assert.equal((await tab.call('replicate', 'plugin', how, url)).error.code, 'fast_sync_cors');
+    await tab.call('open', 'plugin', browser.adapters[0]);
+    for (const direction of ['pull', 'push']) {
+      const { error } = await tab.call('replicate', 'plugin', direction, url);
+      assert.equal(error.code, 'fast_sync_cors');
+    }
   });
 
-  test(`${kind.name}: names the page's own policy`, async (t) => {
+  test(`${browser.name}: whyUnreachable() detects a Content-Security-Policy that blocks the server`, async (t) => {
     const { url } = await setupServer(t, { docs: 1 });
-    const { code, message } = await (
-      await openTab(t, kind, { contentSecurityPolicy: "connect-src 'self'" })
-    ).call('whyUnreachable', url);
+    const tab = await openTab(t, browser, { contentSecurityPolicy: "connect-src 'self'" });
+    const { code, message } = await tab.call('whyUnreachable', url);
     assert.equal(code, 'fast_sync_blocked');
     assert.match(message, /connect-src/);
   });
 
-  // Only Chromium says when it would ask.
-  if (kind.name !== 'Chromium') return;
+  // The remaining tests observe password dialogs, which is only possible in Chromium.
+  if (browser.name !== 'Chromium') return;
 
-  test(`${kind.name}: nobody is asked for a password`, async (t) => {
-    const tab = await openTab(t, kind);
-    const { page } = tab;
-    const dialogs = await passwordDialogs(t, page);
-    for (const allows of [true, false]) {
-      const server = createServer(({ headers: { origin } }, response) => {
-        if (allows && origin)
-          response.setHeaders(
-            new Map([
-              ['access-control-allow-origin', origin],
-              ['access-control-allow-credentials', 'true'],
-            ]),
-          );
-        response.writeHead(401, { 'www-authenticate': 'Basic realm="server"' }).end('{}');
+  test(`${browser.name}: whyUnreachable() triggers no password dialog`, async (t) => {
+    const tab = await openTab(t, browser);
+    const dialogs = await interceptPasswordDialogs(t, tab.page);
+    for (const allowsCors of [true, false]) {
+      const serverOrigin = await startHttpServer(t, ({ headers }, response) => {
+        if (allowsCors && headers.origin) {
+          response.setHeader('access-control-allow-origin', headers.origin);
+          response.setHeader('access-control-allow-credentials', 'true');
+        }
+        response.writeHead(401, BASIC_AUTH_CHALLENGE).end('{}');
       });
-      await new Promise((resolve) => server.listen(0, '127.0.0.1', () => resolve(undefined)));
-      t.after(() => (server.close(), server.closeAllConnections()));
-      const url = `http://127.0.0.1:${/** @type {any} */ (server.address()).port}/db`;
+      const url = `${serverOrigin}/db`;
       const reason = await tab.call('whyUnreachable', url);
-      assert.equal(reason?.code, allows ? undefined : 'fast_sync_cors');
+      assert.equal(reason?.code, allowsCors ? undefined : 'fast_sync_cors');
       assert.equal(dialogs.count, 0);
-      // Such a request would make it ask.
-      await page.evaluate((at) => fetch(at, { credentials: 'include' }).catch(() => {}), url);
+
+      // Check the test itself: an ordinary request with credentials does trigger a dialog.
+      await tab.page.evaluate((url) => fetch(url, { credentials: 'include' }).catch(() => {}), url);
       assert.equal(dialogs.count, 1);
       dialogs.count = 0;
     }
   });
 
-  test(`${kind.name}: nor when the network is back, on the page's own site, where every request needs a password`, async (t) => {
+  test(`${browser.name}: the online event triggers no password dialog on a same-origin server with Basic authentication`, async (t) => {
     const { couch, database } = await setupServer(t, {
       docs: 5,
       users: { anna: { password: 'secret', roles: ['_admin'] } },
     });
-    const { url, refused } = await sameSite(t, couch, ({ authorization }) =>
-      Boolean(authorization),
-    );
-    const tab = await openTab(t, kind);
-    await tab.page.goto(url);
-    const dialogs = await passwordDialogs(t, tab.page);
+    const proxy = await startSameOriginProxy(t, couch, (headers) => Boolean(headers.authorization));
+    const tab = await openTab(t, browser);
+    await tab.page.goto(proxy.origin);
+    const dialogs = await interceptPasswordDialogs(t, tab.page);
     await tab.call('open', 'plugin', 'idb');
-    await tab.call(
-      'startReplication',
-      'plugin',
-      'sync',
-      `${url}/db`,
-      { live: true, retry: true },
-      { auth: { username: 'anna', password: 'secret' } },
-    );
+    const remoteOptions = { auth: { username: 'anna', password: 'secret' } };
+    await tab.call('startReplication', 'plugin', 'sync', proxy.url, LIVE_OPTIONS, remoteOptions);
+
     for (const count of [5, 6, 7]) {
-      await waitUntil(
-        `${count} documents`,
-        async () => (await tab.call('docCount', 'plugin')) === count,
-      );
-      await tab.page.evaluate(() => {
-        globalThis.dispatchEvent(new Event('online'));
-      });
+      await tab.waitForDocCount('plugin', count);
+      await tab.dispatchOnlineEvent();
       database.bulkDocs(makeDocs(1, 100 + count));
     }
-    await waitUntil('the last document', async () => (await tab.call('docCount', 'plugin')) === 8);
+    await tab.waitForDocCount('plugin', 8);
     assert.equal(dialogs.count, 0);
-    await tab.page.evaluate((at) => fetch(at).catch(() => {}), `${url}/db`);
+
+    // Check the test itself: an ordinary request does trigger a dialog.
+    await tab.page.evaluate((url) => fetch(url).catch(() => {}), proxy.url);
     assert.equal(dialogs.count, 1);
-    t.diagnostic(`refused without a dialog: ${refused}`);
+    t.diagnostic(`requests that got a 401 response: ${proxy.rejectedRequests}`);
   });
 
-  test(`${kind.name}: after the session has expired, only what a sync asks anyway makes the browser ask`, async (t) => {
+  test(`${browser.name}: after the session expires, only the sync's regular requests trigger password dialogs`, async (t) => {
     const { couch } = await setupServer(t, {
       docs: 5,
       users: { anna: { password: 'secret', roles: ['_admin'] } },
     });
-    const { url, refused } = await sameSite(t, couch, ({ cookie }) =>
-      couch.auth.sessions.has(/AuthSession=([^;]+)/.exec(cookie ?? '')?.[1] ?? ''),
-    );
-    const tab = await openTab(t, kind);
-    await tab.page.goto(url);
-    const dialogs = await passwordDialogs(t, tab.page);
-    await tab.call('logIn', url, 'anna', 'secret');
-    await tab.call('open', 'plugin', 'idb');
-    // The second sync passes the pulled documents, so that the live one has no checkpoint to write.
-    for (const written of [5, 0])
-      assert.equal(
-        (await tab.call('replicate', 'plugin', 'sync', `${url}/db`)).result?.docs_written,
-        written,
-      );
-    await tab.call('startReplication', 'plugin', 'sync', `${url}/db`, { live: true, retry: true });
-    await waitUntil(
-      'both directions to be idle',
-      async () =>
-        (await tab.call('syncState', 'plugin')) === 'up-to-date' &&
-        couch.countRequests(/longpoll/) > 0,
-    );
-    assert.equal(dialogs.count, 0);
-    couch.auth.expireSessions();
-    await tab.page.evaluate(() => {
-      globalThis.dispatchEvent(new Event('online'));
+    const proxy = await startSameOriginProxy(t, couch, ({ cookie = '' }) => {
+      const sessionToken = /AuthSession=([^;]+)/.exec(cookie)?.[1] ?? '';
+      return couch.auth.sessions.has(sessionToken);
     });
-    assert.equal((await tab.call('awaitReplication', 'plugin')).error?.status, 401);
+    const tab = await openTab(t, browser);
+    await tab.page.goto(proxy.origin);
+    const dialogs = await interceptPasswordDialogs(t, tab.page);
+    await tab.call('logIn', proxy.origin, 'anna', 'secret');
+    await tab.call('open', 'plugin', 'idb');
+
+    // The second sync moves the push checkpoint past the pulled documents, so that the live sync
+    // has no checkpoint left to write.
+    for (const expectedDocsWritten of [5, 0]) {
+      const { result } = await tab.call('replicate', 'plugin', 'sync', proxy.url);
+      assert.equal(result?.docs_written, expectedDocsWritten);
+    }
+    await tab.call('startReplication', 'plugin', 'sync', proxy.url, LIVE_OPTIONS);
+    await waitUntil('both directions to be idle', async () => {
+      const state = await tab.call('syncState', 'plugin');
+      return state === 'up-to-date' && couch.countRequests(/longpoll/) > 0;
+    });
+    assert.equal(dialogs.count, 0);
+
+    couch.auth.expireSessions();
+    await tab.dispatchOnlineEvent();
+    const { error } = await tab.call('awaitReplication', 'plugin');
+    assert.equal(error?.status, 401);
+    // The sync's regular requests are GETs. Its connection probes are HEADs.
+    const rejectedGets = proxy.rejectedRequests.filter((request) => request.startsWith('GET'));
     assert.ok(dialogs.count > 0);
-    assert.equal(dialogs.count, refused.filter((asked) => asked.startsWith('GET')).length);
-    assert.ok(dialogs.count <= 3, refused.join('\n'));
+    assert.equal(dialogs.count, rejectedGets.length);
+    assert.ok(dialogs.count <= 3, proxy.rejectedRequests.join('\n'));
   });
 });

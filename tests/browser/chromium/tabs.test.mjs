@@ -1,5 +1,6 @@
-// Two tabs that write to one database of the adapter `indexeddb`, which counts sequences in each by
-// itself (js/databases/tabs.js): nothing may be missing.
+// Tests two tabs that edit and sync the same database with the `indexeddb` adapter. That adapter
+// assigns sequence numbers in each tab independently, so a push could skip the other tab's edits
+// (see js/databases/tabs.js).
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -8,63 +9,78 @@ import { setupServer } from '../../support/fixtures.mjs';
 import { inBrowser } from '../support/browsers.mjs';
 import { openSite, waitUntil } from '../support/harness.mjs';
 
-/** More of them with TWO_TABS=50. */
-const ROUNDS = Number(process.env.TWO_TABS ?? 2);
+/** The test is randomized. Set `TWO_TABS=50` to run more rounds. */
+const ROUND_COUNT = Number(process.env.TWO_TABS ?? 2);
 
-inBrowser('chromium', (kind) => {
-  test(`${kind.name}: two tabs write to one database of indexeddb, ${ROUNDS} rounds`, async (t) => {
+/** Each tab edits its own documents, so that there are no conflicts. */
+const DOCS_PER_TAB = 4;
+
+inBrowser('chromium', (browser) => {
+  test(`${browser.name}, indexeddb: pushes every edit from two tabs (${ROUND_COUNT} rounds)`, async (t) => {
     const { couch } = await setupServer(t);
-    const site = await openSite(t, kind);
-    for (let round = 0; round < ROUNDS; round += 1) {
-      const name = `plugin-${round}`;
-      const database = couch.db(name);
+    const site = await openSite(t, browser);
+
+    for (let round = 0; round < ROUND_COUNT; round += 1) {
+      const dbName = `plugin-${round}`;
+      const database = couch.db(dbName);
+      const url = couch.dbUrl(dbName);
       /** @type {Map<string, string>} */
-      const written = new Map();
-      const open = async () => {
+      const latestTextById = new Map();
+
+      const openDatabaseInNewTab = async () => {
         const tab = await site.newTab();
-        await tab.call('open', name, 'indexeddb');
+        await tab.call('open', dbName, 'indexeddb');
         return tab;
       };
-      const tabs = [await open(), await open()];
-      const begin = (/** @type {any} */ tab) =>
-        tab.call('startReplication', name, 'sync', couch.dbUrl(name), { live: true, retry: true });
-      for (const tab of tabs) await begin(tab);
-      const work = async (/** @type {number} */ at, /** @type {number} */ count) => {
-        for (let edit = 0; edit < count; edit += 1) {
+      const tabs = [await openDatabaseInNewTab(), await openDatabaseInNewTab()];
+
+      /**
+       * @param {number} tabIndex
+       * @param {number} editCount
+       */
+      const makeRandomEdits = async (tabIndex, editCount) => {
+        for (let edit = 0; edit < editCount; edit += 1) {
           const doc = {
-            _id: `tab-${at}-${Math.floor(Math.random() * 4)}`,
+            _id: `tab-${tabIndex}-${Math.floor(Math.random() * DOCS_PER_TAB)}`,
             text: `${Math.random()}`,
           };
-          await tabs[at].call('updateDocs', name, [doc]);
-          written.set(doc._id, doc.text);
+          await tabs[tabIndex].call('updateDocs', dbName, [doc]);
+          latestTextById.set(doc._id, doc.text);
           if (Math.random() < 0.3) await sleep(Math.random() * 300);
         }
       };
-      const isMissing = (/** @type {string} */ id) =>
-        /** @type {any} */ (database.get(id))?.text !== written.get(id);
-      await Promise.all([work(0, 15), work(1, 5)]);
-      // While both are open, everything arrives without a reload.
-      if (round % 2 === 0)
-        await waitUntil(
-          `round ${round}: everything on the server`,
-          () => ![...written.keys()].some(isMissing),
-        );
-      await work(1, 2);
-      await tabs[1].page.close();
-      await work(0, 3);
-      await tabs[0].page.close();
-      const last = await open();
-      const { error } = await last.call('replicate', name, 'sync', couch.dbUrl(name));
-      assert.equal(error, undefined);
-      for (const [id, text] of written) {
-        assert.equal(
-          (await last.call('get', name, id)).text,
-          text,
-          `round ${round}: ${id} in the browser`,
-        );
-        assert.ok(!isMissing(id), `round ${round}: ${id} on the server`);
+
+      /** @param {string} id */
+      const isCurrentOnServer = (id) => {
+        const doc = /** @type {{ text?: string } | undefined} */ (database.get(id));
+        return doc?.text === latestTextById.get(id);
+      };
+
+      for (const tab of tabs) {
+        await tab.call('startReplication', dbName, 'sync', url, { live: true, retry: true });
       }
-      await last.page.close();
+      await Promise.all([makeRandomEdits(0, 15), makeRandomEdits(1, 5)]);
+      // While both tabs are open, all edits must reach the server without a reload. Odd rounds do
+      // not wait for that, so that the tabs may close with edits still pending.
+      if (round % 2 === 0) {
+        await waitUntil(`all edits of round ${round} to be pushed`, () =>
+          [...latestTextById.keys()].every(isCurrentOnServer),
+        );
+      }
+      await makeRandomEdits(1, 2);
+      await tabs[1].page.close();
+      await makeRandomEdits(0, 3);
+      await tabs[0].page.close();
+
+      const finalTab = await openDatabaseInNewTab();
+      const { error } = await finalTab.call('replicate', dbName, 'sync', url);
+      assert.equal(error, undefined);
+      for (const [id, text] of latestTextById) {
+        const localDoc = await finalTab.call('get', dbName, id);
+        assert.equal(localDoc.text, text, `round ${round}: ${id} is outdated in the browser`);
+        assert.ok(isCurrentOnServer(id), `round ${round}: ${id} is outdated on the server`);
+      }
+      await finalTab.page.close();
     }
   });
 });

@@ -1,104 +1,140 @@
-// Launches the browsers. `BROWSERS=firefox,webkit` selects them; the default is Chromium.
+// Launches the browsers that the tests run in. Select them with `BROWSERS=firefox,webkit`. The
+// default is Chromium.
 
 import { after } from 'node:test';
 import { launch } from 'puppeteer-core';
 import { findBrowser, missingBrowserMessage } from '../../../scripts/lib/browsers.mjs';
 import { launchWebKit } from './webkit.mjs';
 
-/** For the launch, and for each call into the browser. */
-const TIMEOUT_MS = 60_000;
+/**
+ * @typedef {object} BrowserSpec
+ * @property {string} name - Display name, used in test titles.
+ * @property {string[]} adapters - The PouchDB adapters that work in this browser.
+ * @property {() => Promise<import('puppeteer-core').Browser>} start - Launches the browser.
+ */
 
-/** @typedef {{ name: string, adapters: string[], start: () => Promise<import('puppeteer-core').Browser> }} BrowserSpec */
+/** Time limit for launching a browser, and for each call into it. */
+const BROWSER_TIMEOUT_MS = 60_000;
+
+const LAUNCH_OPTIONS = { timeout: BROWSER_TIMEOUT_MS, protocolTimeout: BROWSER_TIMEOUT_MS };
 
 const CHROMIUM_FLAGS = [
   '--disable-gpu',
   '--disable-quic',
   '--disable-component-update',
   '--no-startup-window',
-  // Each new context would otherwise start renderers for its address bar, and a spare one.
+  // Each new context would otherwise start renderer processes for its address bar, plus a spare.
   '--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,SpareRendererForSitePerProcess',
-  // A page that is left has to end, because its tab is reused.
+  // Tabs are reused between tests, so navigating away must unload the page instead of caching it.
   '--disable-features=BackForwardCache',
-  // The sandbox does not run as root.
+  // Chromium's sandbox does not run as root.
   ...(process.getuid?.() === 0 ? ['--no-sandbox'] : []),
 ];
 
-const launchOptions = { timeout: TIMEOUT_MS, protocolTimeout: TIMEOUT_MS };
-
 /** @type {Record<string, BrowserSpec>} */
-const kinds = {
+const BROWSER_SPECS = {
   chromium: { name: 'Chromium', adapters: ['indexeddb', 'idb'], start: startChromium },
-  firefox: {
-    name: 'Firefox',
-    adapters: ['indexeddb', 'idb'],
-    start: () =>
-      launch({ ...launchOptions, browser: 'firefox', executablePath: executableOf('firefox') }),
-  },
-  webkit: {
-    name: 'WebKit',
-    adapters: ['indexeddb'],
-    start: () => /** @type {any} */ (launchWebKit(executableOf('webkit'))),
-  },
+  firefox: { name: 'Firefox', adapters: ['indexeddb', 'idb'], start: startFirefox },
+  webkit: { name: 'WebKit', adapters: ['indexeddb'], start: startWebKit },
 };
 
-/** The test files of a process share their browsers. @type {Map<string, BrowserSpec>} */
-const sharedKinds = new Map();
+/**
+ * The browsers in use, by ID. All test files in a process share one instance of each.
+ *
+ * @type {Map<string, BrowserSpec>}
+ */
+const sharedBrowsers = new Map();
 
-/** Launches Chromium with a new profile. The caller closes it. */
+/** Launches Chromium with a new profile. The caller must close it. */
 export function startChromium() {
   return launch({
-    ...launchOptions,
-    executablePath: executableOf('chromium'),
+    ...LAUNCH_OPTIONS,
+    executablePath: requireExecutable('chromium'),
     args: CHROMIUM_FLAGS,
     waitForInitialPage: false,
-    // No test listens to these events.
+    // No test listens to network or issue events.
     networkEnabled: false,
     issuesEnabled: false,
-    // Over a pipe, Chromium also exits if this process is killed.
+    // If connected over a pipe, Chromium also exits when this process is killed.
     pipe: true,
   });
 }
 
+function startFirefox() {
+  return launch({
+    ...LAUNCH_OPTIONS,
+    browser: 'firefox',
+    executablePath: requireExecutable('firefox'),
+  });
+}
+
+/** @returns {Promise<import('puppeteer-core').Browser>} */
+function startWebKit() {
+  // The WebKit driver implements only the part of Puppeteer's API that the tests use.
+  return /** @type {any} */ (launchWebKit(requireExecutable('webkit')));
+}
+
 /**
- * Defines tests for each selected browser.
- * @param {(kind: BrowserSpec) => void} define
+ * Defines tests for each browser that `BROWSERS` selects.
+ *
+ * @param {(browser: BrowserSpec) => void} defineTests
  */
-export function inEachBrowser(define) {
-  for (const id of (process.env.BROWSERS ?? 'chromium').split(',')) inBrowser(id, define);
+export function inEachBrowser(defineTests) {
+  const ids = (process.env.BROWSERS ?? 'chromium').split(',');
+  for (const id of ids) inBrowser(id, defineTests);
 }
 
 /**
  * Defines tests for one browser. It is launched on first use, and closed after the last test.
- * @param {string} id
- * @param {(kind: BrowserSpec) => void} define
+ *
+ * @param {string} id - `chromium`, `firefox` or `webkit`.
+ * @param {(browser: BrowserSpec) => void} defineTests
  */
-export function inBrowser(id, define) {
-  const kind = kinds[id];
-  if (!kind)
-    throw new Error(`Unknown browser "${id}". Choose from: ${Object.keys(kinds).join(', ')}`);
-  if (!sharedKinds.has(id)) sharedKinds.set(id, launchOnce(kind));
-  define(sharedKinds.get(id));
+export function inBrowser(id, defineTests) {
+  const spec = BROWSER_SPECS[id];
+  if (!spec) {
+    const knownIds = Object.keys(BROWSER_SPECS).join(', ');
+    throw new Error(`Unknown browser "${id}". Choose from: ${knownIds}`);
+  }
+  if (!sharedBrowsers.has(id)) sharedBrowsers.set(id, shareInstance(spec));
+  defineTests(sharedBrowsers.get(id));
 }
 
-/** @param {BrowserSpec} kind @returns {BrowserSpec} */
-function launchOnce(kind) {
+/**
+ * Returns a copy of `spec` whose `start` launches the browser only once.
+ *
+ * @param {BrowserSpec} spec
+ * @returns {BrowserSpec}
+ */
+function shareInstance(spec) {
   /** @type {ReturnType<BrowserSpec['start']> | undefined} */
-  let started;
-  after(async () => (await started)?.close());
-  return { ...kind, start: () => (started ??= kind.start()) };
-}
-
-/** Options for a test that uses the `idb` adapter. @param {BrowserSpec} kind */
-export function requiresIdb({ name, adapters }) {
+  let instancePromise;
+  after(async () => (await instancePromise)?.close());
   return {
-    skip:
-      !adapters.includes('idb') &&
-      `PouchDB's idb adapter hangs in ${name} for Linux, also without the plugin`,
+    ...spec,
+    start() {
+      instancePromise ??= spec.start();
+      return instancePromise;
+    },
   };
 }
 
-/** @param {import('../../../scripts/lib/browsers.mjs').BrowserId} id */
-function executableOf(id) {
+/**
+ * Returns test options that skip the test if PouchDB's `idb` adapter does not work in the browser.
+ *
+ * @param {BrowserSpec} browser
+ */
+export function requiresIdb({ name, adapters }) {
+  if (adapters.includes('idb')) return { skip: false };
+  return { skip: `PouchDB's idb adapter hangs in ${name} for Linux, even without the plugin` };
+}
+
+/**
+ * Returns the path of a browser's executable, or throws if the browser is not installed.
+ *
+ * @param {import('../../../scripts/lib/browsers.mjs').BrowserId} id
+ */
+function requireExecutable(id) {
   const path = findBrowser(id);
   if (!path) throw new Error(missingBrowserMessage(id));
   return path;

@@ -1,22 +1,30 @@
-// Provides the tabs of a test. In Chromium, a new context and tab cost more than most tests, so the
-// tests of a process reuse them. Their storage is separate because each site has its own origin.
+// Provides a browser context for each test. In Chromium, creating a context and a tab takes longer
+// than most tests do, so all tests in a process reuse them. Storage is still isolated, because each
+// test serves its pages from a different origin.
 
 /** @typedef {import('puppeteer-core').Page} Page */
 
 /** @type {import('puppeteer-core').BrowserContext | undefined} */
 let sharedContext;
-/** @type {Page[]} */
+
+/**
+ * Blank Chromium tabs that are ready for reuse.
+ *
+ * @type {Page[]}
+ */
 const idlePages = [];
 
 /**
- * @param {import('./browsers.mjs').BrowserSpec} kind
+ * Opens a context. Closing it unloads its pages and deletes its cookies.
+ *
+ * @param {import('./browsers.mjs').BrowserSpec} browser
  * @returns {Promise<{ newPage(): Promise<Page>, close(): Promise<void> }>}
  */
-export async function openContext(kind) {
-  const browser = await kind.start();
-  if (kind.name !== 'Chromium') return browser.createBrowserContext();
+export async function openContext(browser) {
+  const instance = await browser.start();
+  if (browser.name !== 'Chromium') return instance.createBrowserContext();
 
-  sharedContext ??= await browser.createBrowserContext();
+  sharedContext ??= await instance.createBrowserContext();
   /** @type {Page[]} */
   const pages = [];
   return {
@@ -28,17 +36,21 @@ export async function openContext(kind) {
     },
     async close() {
       for (const page of pages) {
-        if (!page.isClosed()) await recycle(page);
+        if (!page.isClosed()) await recyclePage(page);
       }
-      // Cookies are shared between the ports of a host.
+      // A different origin does not isolate cookies: all ports of a host share them.
       await sharedContext.deleteCookie(...(await sharedContext.cookies()));
     },
   };
 }
 
-/** @param {Page} page */
-async function recycle(page) {
-  // Unlike `page.goto`, a navigation by the page itself keeps the renderer process.
+/**
+ * Unloads a page and makes its tab available to the next test.
+ *
+ * @param {Page} page
+ */
+async function recyclePage(page) {
+  // Unlike `page.goto`, a navigation started by the page itself keeps the renderer process.
   await Promise.all([page.waitForNavigation(), page.evaluate("location.replace('about:blank')")]);
   page.removeAllListeners('console');
   page.removeAllListeners('pageerror');

@@ -1,180 +1,249 @@
-// WebKit, as in Safari and in every app of an iPhone: GTK's build of it, through WebDriver, with as
-// much of puppeteer's face as the tests use. What a page says on its console is not heard.
+// Drives WebKit, the engine of Safari and of iOS apps, using WebKitGTK's WebDriver server. The
+// classes implement the part of Puppeteer's API that the tests use. Console output is not captured.
 
 import { spawn } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
 import { createServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-/** In ms: a browser starts, a command is answered. */
-const PATIENCE = 60_000;
-/** In ms: whether the page has an answer is asked for so often. */
-const LOOK = 20;
+/** Time limit for starting Xvfb or the driver, and for each WebDriver command. */
+const TIMEOUT_MS = 60_000;
 
-/** @param {string} binary the browser */
-export async function launchWebKit(binary) {
-  // Xvfb chooses the display itself. `xvfb-run -a` can give two test files the same one.
+/** Interval between checks of whether the driver has started. */
+const STARTUP_POLL_INTERVAL_MS = 100;
+
+/** Interval between checks of whether a function passed to `evaluate` has finished. */
+const RESULT_POLL_INTERVAL_MS = 20;
+
+/**
+ * Launches WebKit on a virtual X display. The caller must close it.
+ *
+ * @param {string} executablePath - Path of the browser, not of the driver.
+ */
+export async function launchWebKit(executablePath) {
+  // Xvfb picks a free display number itself. `xvfb-run -a` can give two test files the same one.
   const xvfb = spawn('Xvfb', ['-displayfd', '1', '-nolisten', 'tcp', '-noreset'], {
     stdio: ['ignore', 'pipe', 'ignore'],
   });
   process.once('exit', () => xvfb.kill());
-  const [display] = await once(xvfb.stdout, 'data', { signal: AbortSignal.timeout(PATIENCE) });
-  const port = await freePort();
+  const [display] = await once(xvfb.stdout, 'data', { signal: AbortSignal.timeout(TIMEOUT_MS) });
+
+  const port = await findFreePort();
   const env = { ...process.env, DISPLAY: `:${Number(display)}`, GDK_BACKEND: 'x11' };
   const driver = spawn('WebKitWebDriver', [`--port=${port}`], { stdio: 'ignore', env });
-  // The browser exits when it loses its display.
-  const end = () => {
+  // This also ends the browser, which exits when it loses its display.
+  const killProcesses = () => {
     driver.kill();
     xvfb.kill();
   };
-  process.once('exit', end);
+  process.once('exit', killProcesses);
+
   try {
-    return await connect(port, binary, end);
+    const driverUrl = `http://127.0.0.1:${port}`;
+    await waitForDriver(driverUrl);
+    const sessionUrl = await createSession(driverUrl, executablePath);
+    const initialWindow = await sendCommand(sessionUrl, 'GET', '/window');
+    return new Browser(sessionUrl, initialWindow, killProcesses);
   } catch (error) {
-    end();
+    killProcesses();
     throw error;
   }
 }
 
-/** @param {number} port of the driver @param {string} binary @param {() => void} end */
-async function connect(port, binary, end) {
-  const base = `http://127.0.0.1:${port}`;
-  for (
-    let left = PATIENCE / 100;
-    !(await send(base, 'GET', '/status').catch(() => null));
-    left -= 1
-  ) {
-    if (left <= 0) throw new Error('WebKitWebDriver does not answer');
-    await sleep(100);
+/** @param {string} driverUrl */
+async function waitForDriver(driverUrl) {
+  for (let waitedMs = 0; waitedMs <= TIMEOUT_MS; waitedMs += STARTUP_POLL_INTERVAL_MS) {
+    const status = await sendCommand(driverUrl, 'GET', '/status').catch(() => null);
+    if (status) return;
+    await sleep(STARTUP_POLL_INTERVAL_MS);
   }
-  const wanted = { 'webkitgtk:browserOptions': { binary, args: ['--automation'] } };
-  const { sessionId } = await send(base, 'POST', '/session', {
-    capabilities: { alwaysMatch: wanted },
-  });
-  const session = `${base}/session/${sessionId}`;
-  return new Browser(session, await send(session, 'GET', '/window'), end);
+  throw new Error('WebKitWebDriver is not responding');
 }
 
+/**
+ * Starts the browser and returns the URL of its WebDriver session.
+ *
+ * @param {string} driverUrl
+ * @param {string} executablePath
+ */
+async function createSession(driverUrl, executablePath) {
+  const browserOptions = { binary: executablePath, args: ['--automation'] };
+  const { sessionId } = await sendCommand(driverUrl, 'POST', '/session', {
+    capabilities: { alwaysMatch: { 'webkitgtk:browserOptions': browserOptions } },
+  });
+  return `${driverUrl}/session/${sessionId}`;
+}
+
+/** A WebDriver session, in place of Puppeteer's `Browser`. */
 class Browser {
-  /** @param {string} session @param {string} first its first window @param {() => void} end */
-  constructor(session, first, end) {
-    this.session = session;
-    this.first = first;
-    this.end = end;
-    /** @type {Promise<any>} */
-    this.last = Promise.resolve();
+  #sessionUrl;
+  #initialWindow;
+  #killProcesses;
+  /** @type {Promise<unknown>} */
+  #lastCommand = Promise.resolve();
+
+  /**
+   * @param {string} sessionUrl
+   * @param {string} initialWindow - Handle of the window that the session started with.
+   * @param {() => void} killProcesses
+   */
+  constructor(sessionUrl, initialWindow, killProcesses) {
+    this.#sessionUrl = sessionUrl;
+    this.#initialWindow = initialWindow;
+    this.#killProcesses = killProcesses;
   }
 
   /**
-   * A command for a window. They are for the one that was chosen last.
-   * @param {string} handle @param {string} method @param {string} path @param {any} [body]
+   * Sends a command to a window. WebDriver applies each command to the window that was selected
+   * last, so commands are queued, and each one first selects its window.
+   *
+   * @param {string} windowHandle
+   * @param {string} method
+   * @param {string} path
+   * @param {object} [body]
    */
-  command(handle, method, path, body) {
-    const sent = this.last.then(async () => {
-      await send(this.session, 'POST', '/window', { handle });
-      return send(this.session, method, path, body);
+  sendToWindow(windowHandle, method, path, body) {
+    const result = this.#lastCommand.then(async () => {
+      await sendCommand(this.#sessionUrl, 'POST', '/window', { handle: windowHandle });
+      return sendCommand(this.#sessionUrl, method, path, body);
     });
-    this.last = sent.catch(() => {});
-    return sent;
+    this.#lastCommand = result.catch(() => {});
+    return result;
   }
 
-  /** Databases are apart by their sites' origins; cookies are not. */
+  /**
+   * Emulates a context with a group of windows. Storage is isolated because each test uses its own
+   * origin. Cookies are not, so `close` deletes them.
+   */
   async createBrowserContext() {
     /** @type {Page[]} */
     const pages = [];
     return {
       newPage: async () => {
-        const { handle } = await this.command(this.first, 'POST', '/window/new', {
+        const { handle } = await this.sendToWindow(this.#initialWindow, 'POST', '/window/new', {
           type: 'window',
         });
-        pages.push(new Page(this, handle));
-        return pages[pages.length - 1];
+        const page = new Page(this, handle);
+        pages.push(page);
+        return page;
       },
       close: async () => {
-        await pages[0]?.command('DELETE', '/cookie').catch(() => {});
+        await pages[0]?.deleteCookies().catch(() => {});
         for (const page of pages) await page.close();
       },
     };
   }
 
   async close() {
-    await send(this.session, 'DELETE', '').catch(() => {});
-    this.end();
+    await sendCommand(this.#sessionUrl, 'DELETE', '').catch(() => {});
+    this.#killProcesses();
   }
 }
 
+/** A browser window, in place of Puppeteer's `Page`. It accepts listeners, but emits no events. */
 class Page extends EventEmitter {
-  /** @param {Browser} browser @param {string} handle */
-  constructor(browser, handle) {
-    super();
-    this.browser = browser;
-    this.handle = handle;
-    this.isClosed = false;
-  }
+  #browser;
+  #windowHandle;
+  #isClosed = false;
 
-  /** @param {string} method @param {string} path @param {any} [body] */
-  command(method, path, body) {
-    return this.browser.command(this.handle, method, path, body);
+  /**
+   * @param {Browser} browser
+   * @param {string} windowHandle
+   */
+  constructor(browser, windowHandle) {
+    super();
+    this.#browser = browser;
+    this.#windowHandle = windowHandle;
   }
 
   /** @param {string} url */
   goto(url) {
-    return this.command('POST', '/url', { url });
-  }
-
-  /** @param {string} script @param {any[]} args */
-  run(script, ...args) {
-    return this.command('POST', '/execute/sync', { script, args });
+    return this.#send('POST', '/url', { url });
   }
 
   /**
-   * Other pages' commands go on while it runs.
-   * @param {(...args: any[]) => any} call @param {any[]} args
+   * Runs a function in the page and returns its result. The result is polled for, so that a slow
+   * function does not block the commands of other windows.
+   *
+   * @param {Function} pageFunction
+   * @param {unknown[]} args
    */
-  async evaluate(call, ...args) {
-    const id = `answer${Math.random()}`;
-    await this.run(
-      `const [id, ...args] = arguments;
-      Promise.resolve((${call})(...args)).then((value) => { window[id] = { value }; }, (error) => { window[id] = { error: String(error) }; });`,
-      id,
+  async evaluate(pageFunction, ...args) {
+    const resultKey = `result${Math.random()}`;
+    await this.#executeScript(
+      `const [resultKey, ...args] = arguments;
+      Promise.resolve((${pageFunction})(...args)).then(
+        (value) => { window[resultKey] = { value }; },
+        (error) => { window[resultKey] = { error: String(error) }; },
+      );`,
+      resultKey,
       ...args,
     );
     for (;;) {
-      const answer = await this.run(
-        'const found = window[arguments[0]]; delete window[arguments[0]]; return found ?? null;',
-        id,
+      const result = await this.#executeScript(
+        `const [resultKey] = arguments;
+        const result = window[resultKey];
+        delete window[resultKey];
+        return result ?? null;`,
+        resultKey,
       );
-      if (answer?.error) throw new Error(answer.error);
-      if (answer) return answer.value;
-      await sleep(LOOK);
+      if (result?.error) throw new Error(result.error);
+      if (result) return result.value;
+      await sleep(RESULT_POLL_INTERVAL_MS);
     }
   }
 
+  deleteCookies() {
+    return this.#send('DELETE', '/cookie');
+  }
+
   async close() {
-    if (this.isClosed) return;
-    this.isClosed = true;
-    await this.command('DELETE', '/window').catch(() => {});
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    await this.#send('DELETE', '/window').catch(() => {});
+  }
+
+  /**
+   * @param {string} script - The body of a function, which receives `args` as `arguments`.
+   * @param {unknown[]} args
+   */
+  #executeScript(script, ...args) {
+    return this.#send('POST', '/execute/sync', { script, args });
+  }
+
+  /**
+   * @param {string} method
+   * @param {string} path
+   * @param {object} [body]
+   */
+  #send(method, path, body) {
+    return this.#browser.sendToWindow(this.#windowHandle, method, path, body);
   }
 }
 
-/** @param {string} base @param {string} method @param {string} path @param {any} [body] */
-async function send(base, method, path, body) {
-  const answer = await fetch(base + path, {
+/**
+ * Sends a WebDriver command and returns the `value` of its response.
+ *
+ * @param {string} baseUrl - URL of the driver or of a session.
+ * @param {string} method
+ * @param {string} path
+ * @param {object} [body]
+ */
+async function sendCommand(baseUrl, method, path, body) {
+  const response = await fetch(baseUrl + path, {
     method,
     body: body && JSON.stringify(body),
-    signal: AbortSignal.timeout(PATIENCE),
+    signal: AbortSignal.timeout(TIMEOUT_MS),
   });
-  const { value } = /** @type {any} */ (await answer.json());
-  if (!answer.ok) throw new Error(`${value.error}: ${value.message}`);
+  const { value } = await response.json();
+  if (!response.ok) throw new Error(`${value.error}: ${value.message}`);
   return value;
 }
 
-/** @returns {Promise<number>} */
-function freePort() {
-  return new Promise((resolve) => {
-    const server = createServer().listen(0, '127.0.0.1', () => {
-      const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
-      server.close(() => resolve(port));
-    });
-  });
+async function findFreePort() {
+  const server = createServer().listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
+  await once(server.close(), 'close');
+  return port;
 }

@@ -1,18 +1,32 @@
-// The little of node:assert that shared helpers use, on a page.
+// Replaces `node:assert/strict` in the page's bundle. It implements only the functions that the
+// helpers in tests/support call there.
 
-/** @param {unknown} actual @param {unknown} expected @param {string} message */
-function equal(actual, expected, message) {
-  ok(Object.is(actual, expected), `${message}: ${actual} instead of ${expected}`);
-}
-
-/** @param {unknown} actual @param {unknown} expected @param {string} message */
-function deepEqual(actual, expected, message) {
-  equal(JSON.stringify(actual), JSON.stringify(expected), message);
-}
-
-/** @param {unknown} value @param {string} message */
+/**
+ * @param {unknown} value
+ * @param {string} message
+ */
 function ok(value, message) {
   if (!value) throw new Error(message);
 }
 
-export default { equal, deepEqual, ok };
+/**
+ * @param {unknown} actual
+ * @param {unknown} expected
+ * @param {string} message
+ */
+function equal(actual, expected, message) {
+  ok(Object.is(actual, expected), `${message}: expected ${expected}, got ${actual}`);
+}
+
+/**
+ * Compares the values as JSON, so the order of keys matters.
+ *
+ * @param {unknown} actual
+ * @param {unknown} expected
+ * @param {string} message
+ */
+function deepEqual(actual, expected, message) {
+  equal(JSON.stringify(actual), JSON.stringify(expected), message);
+}
+
+export default { ok, equal, deepEqual };
