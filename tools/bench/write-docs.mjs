@@ -12,6 +12,7 @@ import {
   formatKilobytes,
   formatRatio,
   formatSeconds,
+  pluralize,
 } from '../doctor/runner/format.js';
 import { VARIANT_NAMES } from '../doctor/runner/variants.js';
 import { renderChart } from './chart.mjs';
@@ -189,7 +190,7 @@ async function formatBenchmarksPage(summaries, runInfo, chartAltText) {
   const otherSyncs = others.length > 0 ? `\n## Other syncs\n\n${formatTimesTable(others)}\n` : '';
   const sampling = rounds === 1 ? 'One run per variant' : `Medians of ${rounds} runs per variant`;
   const isolation = warmupRuns
-    ? `each after ${warmupRuns} warm-up runs in the same process`
+    ? `each after ${pluralize(warmupRuns, 'warm-up run')} in the same process`
     : "each in a new process or browser, so the time includes loading the plugin's engine";
   const argsToRepeat = args.join(' ').replace(/ ?--write| ?--json \S+/g, '');
 
