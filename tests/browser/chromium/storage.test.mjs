@@ -138,7 +138,8 @@ inBrowser('chromium', (browser) => {
 
       // Detect the eviction on a separate connection. With the `indexeddb` adapter, any call to
       // PouchDB could itself recreate the database.
-      const watcher = await tab.page.evaluateHandle(watchConnection, '_pouch_plugin');
+      const indexedDbName = await tab.findIndexedDbName('plugin');
+      const watcher = await tab.page.evaluateHandle(watchConnection, indexedDbName);
       await storage.evict();
       await watcher.evaluate(({ closed }) => closed);
 
