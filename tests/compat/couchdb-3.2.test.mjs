@@ -1,4 +1,4 @@
-// Runs tests/couchdb against CouchDB 3.2.2.
+// Runs each test file in tests/couchdb against an older server, CouchDB 3.2.2.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -18,8 +18,8 @@ const couchdb = skip ? undefined : await startCouchDB({ version: VERSION });
 after(() => couchdb?.stop());
 
 for (const file of listFiles([join(root, 'tests', 'couchdb')], '.test.mjs')) {
-  test(`${basename(file)} on CouchDB ${VERSION}`, { skip }, async () => {
-    // With NODE_TEST_CONTEXT, the child would report in a binary format.
+  test(`${basename(file)} passes on CouchDB ${VERSION}`, { skip }, async () => {
+    // If it inherited NODE_TEST_CONTEXT, the child process would report in a binary format.
     const env = { ...process.env, COUCH_URL: couchdb.url, NODE_TEST_CONTEXT: undefined };
     await promisify(execFile)(process.execPath, ['--test-reporter=spec', file], { env }).catch(
       (error) => assert.fail(`${error.message}\n${error.stdout}`),

@@ -1,4 +1,5 @@
-// Round trips through a real nginx.
+// Tests replication through a real nginx reverse proxy: under a sub-path, with a request body
+// limit, over TLS, and over HTTP/2.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,78 +11,86 @@ import {
   assertRoundTrip,
   chromiumClient,
   SMALL_DOCS,
-  processClient,
+  createProcessClient,
   WASM_MODES,
 } from './support/round-trip.mjs';
 import { optionalTool, skipUnlessCI } from './support/tools.mjs';
 
-const { tool: prefix, skip } = await optionalTool(installCondaPackage('nginx', '1.30'));
+const { tool: installDir, skip } = await optionalTool(installCondaPackage('nginx', '1.30'));
 const skipChromium = !findBrowser('chromium') && skipUnlessCI(missingBrowserMessage('chromium'));
-const base = { prefix, upstream: server.url };
-const nodeClient = processClient(process.execPath);
+const baseOptions = { installDir, upstreamUrl: server.url };
+const nodeClient = createProcessClient(process.execPath);
 
-/** @param {Awaited<ReturnType<typeof startNginx>>} nginx */
-function assertLimitReached(nginx) {
+/** @typedef {Awaited<ReturnType<typeof startNginx>>} Nginx */
+
+/** @param {Nginx} nginx */
+function assertBodyLimitReached(nginx) {
   assert.ok(
-    nginx.accessLog().some(({ status }) => status === '413'),
-    'nginx rejected no request',
+    nginx.readAccessLog().some(({ status }) => status === '413'),
+    'nginx should have rejected at least one request with status 413',
   );
 }
 
-/** @param {Awaited<ReturnType<typeof startNginx>>} nginx */
-function assertHttp2(nginx) {
+/** @param {Nginx} nginx */
+function assertUsedHttp2(nginx) {
   for (const endpoint of ['_changes', '_bulk_get', '_bulk_docs']) {
     const protocols = nginx
-      .accessLog()
+      .readAccessLog()
       .filter(({ uri }) => uri.includes(endpoint))
       .map(({ protocol }) => protocol);
-    assert.deepEqual(new Set(protocols), new Set(['HTTP/2.0']), endpoint);
+    assert.deepEqual(new Set(protocols), new Set(['HTTP/2.0']), `${endpoint} should use HTTP/2`);
   }
 }
 
 for (const [mode, useWasm] of WASM_MODES) {
-  test(`a sub-path, ${mode}`, { skip }, async (t) => {
-    const nginx = await startNginx(t, { ...base, subPath: '/couchdb' });
+  test(`replicates under a sub-path, ${mode}`, { skip }, async (t) => {
+    const nginx = await startNginx(t, { ...baseOptions, subPath: '/couchdb' });
     await assertRoundTrip(t, { client: nodeClient, useWasm, serverUrl: nginx.url });
   });
 
-  test(`a body limit, ${mode}`, { skip }, async (t) => {
-    const nginx = await startNginx(t, { ...base, bodyLimit: '32k' });
+  test(`replicates despite a request body limit, ${mode}`, { skip }, async (t) => {
+    const nginx = await startNginx(t, { ...baseOptions, bodyLimit: '32k' });
     await assertRoundTrip(t, {
       client: nodeClient,
       useWasm,
       serverUrl: nginx.url,
       docs: SMALL_DOCS,
     });
-    assertLimitReached(nginx);
+    assertBodyLimitReached(nginx);
   });
 
-  test(`TLS, ${mode}`, { skip }, async (t) => {
-    const nginx = await startNginx(t, { ...base, tls: true });
-    const client = processClient(process.execPath, { NODE_EXTRA_CA_CERTS: nginx.certificateFile });
+  test(`replicates over TLS, ${mode}`, { skip }, async (t) => {
+    const nginx = await startNginx(t, { ...baseOptions, tls: true });
+    const client = createProcessClient(process.execPath, {
+      NODE_EXTRA_CA_CERTS: nginx.certificateFile,
+    });
     await assertRoundTrip(t, { client, useWasm, serverUrl: nginx.url });
   });
 
-  // In Node, PouchDB only uses HTTP/1.1.
-  test(`HTTP/2 and a sub-path in Chromium, ${mode}`, { skip: skip || skipChromium }, async (t) => {
-    const nginx = await startNginx(t, { ...base, tls: true, subPath: '/couchdb' });
-    await assertRoundTrip(t, { client: chromiumClient, useWasm, serverUrl: nginx.url });
-    assertHttp2(nginx);
-  });
-
+  // The HTTP/2 tests need a browser, because PouchDB uses only HTTP/1.1 in Node.
   test(
-    `HTTP/2 and a body limit in Chromium, ${mode}`,
+    `replicates over HTTP/2 under a sub-path, ${mode}`,
     { skip: skip || skipChromium },
     async (t) => {
-      const nginx = await startNginx(t, { ...base, tls: true, bodyLimit: '32k' });
+      const nginx = await startNginx(t, { ...baseOptions, tls: true, subPath: '/couchdb' });
+      await assertRoundTrip(t, { client: chromiumClient, useWasm, serverUrl: nginx.url });
+      assertUsedHttp2(nginx);
+    },
+  );
+
+  test(
+    `replicates over HTTP/2 despite a request body limit, ${mode}`,
+    { skip: skip || skipChromium },
+    async (t) => {
+      const nginx = await startNginx(t, { ...baseOptions, tls: true, bodyLimit: '32k' });
       await assertRoundTrip(t, {
         client: chromiumClient,
         useWasm,
         serverUrl: nginx.url,
         docs: SMALL_DOCS,
       });
-      assertHttp2(nginx);
-      assertLimitReached(nginx);
+      assertUsedHttp2(nginx);
+      assertBodyLimitReached(nginx);
     },
   );
 }

@@ -1,31 +1,31 @@
-// Round trips in other runtimes than the one that runs the tests.
+// Tests replication in JavaScript runtimes other than the one that runs the test suite.
 
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { installCondaPackage } from '../../scripts/lib/conda.mjs';
-import { assertRoundTrip, processClient, WASM_MODES } from './support/round-trip.mjs';
+import { assertRoundTrip, createProcessClient, WASM_MODES } from './support/round-trip.mjs';
 import { optionalTool } from './support/tools.mjs';
 
 /** The two newest LTS lines of Node, and Bun. */
 const RUNTIMES = [
-  { name: 'nodejs', version: '24', program: 'node' },
-  { name: 'nodejs', version: '26', program: 'node' },
-  { name: 'bun', version: '1.3', program: 'bun' },
+  { condaPackage: 'nodejs', version: '24', executable: 'node' },
+  { condaPackage: 'nodejs', version: '26', executable: 'node' },
+  { condaPackage: 'bun', version: '1.3', executable: 'bun' },
 ];
 
-// Before the first test is defined: otherwise the `after` hook could stop CouchDB during an installation.
-const installed = [];
-for (const runtime of RUNTIMES) {
-  installed.push({
-    ...runtime,
-    ...(await optionalTool(installCondaPackage(runtime.name, runtime.version))),
-  });
+// Install all runtimes before defining any test. Otherwise the tests defined so far could finish
+// during an installation, and the `after` hook would stop CouchDB too early.
+const installations = [];
+for (const { condaPackage, version, executable } of RUNTIMES) {
+  const { tool: installDir, skip } = await optionalTool(installCondaPackage(condaPackage, version));
+  installations.push({ executable, version, installDir, skip });
 }
 
-for (const { program, version, tool: prefix, skip } of installed) {
+for (const { executable, version, installDir, skip } of installations) {
   for (const [mode, useWasm] of WASM_MODES) {
-    test(`${program} ${version}, ${mode}`, { skip }, async (t) => {
-      await assertRoundTrip(t, { client: processClient(join(prefix, 'bin', program)), useWasm });
+    test(`replicates in ${executable} ${version}, ${mode}`, { skip }, async (t) => {
+      const client = createProcessClient(join(installDir, 'bin', executable));
+      await assertRoundTrip(t, { client, useWasm });
     });
   }
 }

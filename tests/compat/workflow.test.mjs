@@ -1,3 +1,5 @@
+// Lints the GitHub Actions workflows.
+
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
@@ -7,11 +9,11 @@ import { listFiles } from '../../scripts/lib/files.mjs';
 import { root } from '../../scripts/lib/run.mjs';
 import { optionalTool } from './support/tools.mjs';
 
-const { tool: prefix, skip } = await optionalTool(installCondaPackage('actionlint', '1.7'));
+const { tool: installDir, skip } = await optionalTool(installCondaPackage('actionlint', '1.7'));
 
 test('the GitHub workflows pass actionlint', { skip }, () => {
   const workflows = listFiles([join(root, '.github', 'workflows')]);
-  const { status, stdout, stderr } = spawnSync(join(prefix, 'bin', 'actionlint'), workflows, {
+  const { status, stdout, stderr } = spawnSync(join(installDir, 'bin', 'actionlint'), workflows, {
     encoding: 'utf8',
   });
   assert.equal(status, 0, `${stdout}${stderr}`);

@@ -1,229 +1,227 @@
-// The tarball through every common bundler, and what comes out run in Chromium.
-// Each brings PouchDB from another of its packages.
+// Bundles an app that uses the tarball with each common bundler, and runs the result in Chromium.
+// Between them, the tests also cover the different packages that an app can get PouchDB from.
+
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { promisify } from 'node:util';
 import { startChromium } from '../browser/support/browsers.mjs';
-import { createRequire } from 'node:module';
-import { pathToFileURL } from 'node:url';
-import { createTempProject, sharedInstallDir, writeFiles } from './support/temp-projects.mjs';
-import { openPage, servePages } from './support/pages.mjs';
-import { assertSynced, startSeededServer, syncOnce } from './support/sync.mjs';
+import { makeHtml, openPage, serveDirectory } from './support/pages.mjs';
+import { assertPulled, pullOnce, startSeededServer } from './support/sync.mjs';
+import {
+  INSTALLED_DIST_DIR,
+  createTempProject,
+  importDependency,
+  writeFiles,
+} from './support/temp-projects.mjs';
+
+/** Source code that defines `PouchDB`, by the package that it comes from. */
+const POUCHDB_IMPORTS = {
+  pouchdb: `import PouchDB from 'pouchdb';`,
+  'pouchdb-browser': `import PouchDB from 'pouchdb-browser';`,
+  'pouchdb-core': `import PouchDB from 'pouchdb-core';
+    import indexeddb from 'pouchdb-adapter-indexeddb';
+    import http from 'pouchdb-adapter-http';
+    import replication from 'pouchdb-replication';
+    PouchDB.plugin(indexeddb).plugin(http).plugin(replication);`,
+};
+
+// With or without the plugin, PouchDB expects the bundler to provide the globals in `define`.
+const VITE_OPTIONS = { configFile: false, logLevel: 'silent', define: { global: 'globalThis' } };
+const ESBUILD_OPTIONS = {
+  entryPoints: ['main.js'],
+  bundle: true,
+  logLevel: 'silent',
+  define: { global: 'globalThis', 'process.env.NODE_ENV': '"production"' },
+};
 
 /** @type {import('puppeteer-core').Browser} */
 let chromium;
-/** @type {(name: string) => Promise<any>} a bundler */
-let load;
 before(async () => {
   chromium = await startChromium();
-  const require = createRequire(join(await sharedInstallDir(), 'package.json'));
-  load = async (name) => import(String(pathToFileURL(require.resolve(name))));
 });
 after(() => chromium.close());
 
-const whole = { imports: `import PouchDB from 'pouchdb';`, plugins: '' };
-const browserOnly = { imports: `import PouchDB from 'pouchdb-browser';`, plugins: '' };
-const core = {
-  imports: `import PouchDB from 'pouchdb-core';
-    import indexeddb from 'pouchdb-adapter-indexeddb';
-    import http from 'pouchdb-adapter-http';
-    import replication from 'pouchdb-replication';`,
-  plugins: 'PouchDB.plugin(indexeddb).plugin(http).plugin(replication);',
-};
-// What PouchDB's own source expects of every bundler.
-const define = { global: 'globalThis', 'process.env.NODE_ENV': '"production"' };
-const page = (/** @type {string} */ script) =>
-  `<!doctype html><meta charset="utf-8"><title>t</title><link rel="icon" href="data:,">${script}`;
-
 /**
+ * Creates a project whose main.js pulls from a new server, and returns its directory.
+ *
  * @param {import('node:test').TestContext} t
- * @param {{ imports: string, plugins: string }} pouch
- * @param {string} html
+ * @param {object} options
+ * @param {string} options.scriptTag - The tag with which index.html loads the app.
+ * @param {keyof typeof POUCHDB_IMPORTS} [options.pouchPackage]
+ * @param {string} [options.entryPoint] - The module to import the plugin from.
+ * @param {string} [options.pluginExpression] - The argument of `PouchDB.plugin`.
  */
-async function application(
+async function createApp(
   t,
-  { imports, plugins },
-  html,
-  plugin = 'fastSync',
-  entry = 'pouchdb-fast-sync',
+  {
+    scriptTag,
+    pouchPackage = 'pouchdb-browser',
+    entryPoint = 'pouchdb-fast-sync',
+    pluginExpression = 'fastSync',
+  },
 ) {
   const couch = await startSeededServer(t);
-  const main = `${imports}
-    import fastSync, { getDocs } from '${entry}';
-    ${plugins}
-    PouchDB.plugin(${plugin});
-    if (typeof getDocs !== 'function') throw new Error('no getDocs');
-    window.outcome = (${syncOnce})(PouchDB, '${couch.url}/notes');`;
-  return createTempProject(t, { 'main.js': main, 'index.html': page(html) });
+  return createTempProject(t, {
+    'index.html': makeHtml(scriptTag),
+    'main.js': `${POUCHDB_IMPORTS[pouchPackage]}
+      import fastSync, { getDocs } from '${entryPoint}';
+      PouchDB.plugin(${pluginExpression});
+      if (typeof getDocs !== 'function') throw new Error('getDocs is not exported');
+      window.outcome = (${pullOnce})(PouchDB, '${couch.url}/notes');`,
+  });
+}
+
+/**
+ * Serves a directory, and returns the URL of its index.html.
+ *
+ * @param {import('node:test').TestContext} t
+ * @param {string} dir
+ */
+async function serveApp(t, dir) {
+  return `${await serveDirectory(t, dir)}/index.html`;
 }
 
 /**
  * @param {import('node:test').TestContext} t
  * @param {string} url
  */
-async function assertWorks(t, url) {
+async function assertAppReplicates(t, url) {
   const { outcome } = await openPage(t, chromium, url);
-  assertSynced(outcome);
+  assertPulled(outcome);
 }
 
-test('Vite, built', async (t) => {
-  const folder = await application(t, whole, '<script type="module" src="/main.js"></script>');
-  const vite = await load('vite');
-  await vite.build({
-    root: folder,
-    configFile: false,
-    logLevel: 'silent',
-    define: { global: 'globalThis' },
+test('replicates in a Vite production build', async (t) => {
+  const projectDir = await createApp(t, {
+    pouchPackage: 'pouchdb',
+    scriptTag: '<script type="module" src="/main.js"></script>',
   });
-  await assertWorks(t, `${await servePages(t, join(folder, 'dist'))}/index.html`);
+  const vite = await importDependency('vite');
+  await vite.build({ ...VITE_OPTIONS, root: projectDir });
+  await assertAppReplicates(t, await serveApp(t, join(projectDir, 'dist')));
 });
 
-test("Vite's development server", async (t) => {
-  const folder = await application(
-    t,
-    browserOnly,
-    '<script type="module" src="/main.js"></script>',
-  );
-  const vite = await load('vite');
+test("replicates under Vite's development server", async (t) => {
+  const projectDir = await createApp(t, {
+    scriptTag: '<script type="module" src="/main.js"></script>',
+  });
+  const vite = await importDependency('vite');
   const server = await vite.createServer({
-    root: folder,
-    configFile: false,
-    logLevel: 'silent',
-    define: { global: 'globalThis' },
+    ...VITE_OPTIONS,
+    root: projectDir,
     server: { host: '127.0.0.1', port: 0, fs: { strict: false } },
   });
   t.after(() => server.close());
   await server.listen();
-  await assertWorks(t, server.resolvedUrls.local[0]);
+  await assertAppReplicates(t, server.resolvedUrls.local[0]);
 });
 
-test('Vite, in a module worker', async (t) => {
-  const folder = await application(
-    t,
-    browserOnly,
-    '<script type="module" src="/page.js"></script>',
-  );
-  await writeFiles(folder, {
-    'worker.js': `import './globals.js'; import './main.js'; self.outcome.then(postMessage, (error) => { throw error; });`,
-    // The shared application speaks to a page.
+test('replicates in a module worker built by Vite', async (t) => {
+  const projectDir = await createApp(t, {
+    scriptTag: '<script type="module" src="/page.js"></script>',
+  });
+  await writeFiles(projectDir, {
+    // main.js assigns `window.outcome`, but a worker has no `window`.
     'globals.js': 'self.window = self;',
-    'page.js': `const worker = new Worker(new URL('./worker.js', import.meta.url), { type: 'module' });
-      window.outcome = new Promise((resolve) => { worker.onmessage = ({ data }) => resolve(data); });`,
+    'worker.js': `
+      import './globals.js';
+      import './main.js';
+      self.outcome.then(postMessage, (error) => { throw error; });`,
+    'page.js': `
+      const worker = new Worker(new URL('./worker.js', import.meta.url), { type: 'module' });
+      window.outcome = new Promise((resolve) => {
+        worker.onmessage = ({ data }) => resolve(data);
+      });`,
   });
-  const vite = await load('vite');
-  await vite.build({
-    root: folder,
-    configFile: false,
-    logLevel: 'silent',
-    define: { global: 'globalThis' },
-    worker: { format: 'es' },
-  });
-  await assertWorks(t, `${await servePages(t, join(folder, 'dist'))}/index.html`);
+  const vite = await importDependency('vite');
+  await vite.build({ ...VITE_OPTIONS, root: projectDir, worker: { format: 'es' } });
+  await assertAppReplicates(t, await serveApp(t, join(projectDir, 'dist')));
 });
 
-test('webpack 5', async (t) => {
-  const folder = await application(t, browserOnly, '<script src="dist/main.js"></script>');
-  const { default: webpack } = await load('webpack');
-  const stats = await new Promise((resolve, reject) => {
-    const output = { path: join(folder, 'dist') };
-    const config = {
-      mode: 'production',
-      context: folder,
-      entry: './main.js',
-      output,
-      performance: { hints: false },
-    };
-    webpack(config, (/** @type {any} */ error, /** @type {any} */ done) =>
-      error ? reject(error) : resolve(done),
-    );
+test('builds with webpack 5 without warnings, and replicates', async (t) => {
+  const projectDir = await createApp(t, { scriptTag: '<script src="dist/main.js"></script>' });
+  const { default: webpack } = await importDependency('webpack');
+  const stats = await promisify(webpack)({
+    mode: 'production',
+    context: projectDir,
+    entry: './main.js',
+    output: { path: join(projectDir, 'dist') },
+    performance: { hints: false },
   });
   assert.deepEqual(stats.toJson().errors, []);
   assert.deepEqual(stats.toJson().warnings, []);
-  await assertWorks(t, `${await servePages(t, folder)}/index.html`);
+  await assertAppReplicates(t, await serveApp(t, projectDir));
 });
 
-test('esbuild, one file', async (t) => {
-  const folder = await application(t, core, '<script src="out.js"></script>');
-  const esbuild = await load('esbuild');
-  await esbuild.build({
-    absWorkingDir: folder,
-    entryPoints: ['main.js'],
-    bundle: true,
-    outfile: 'out.js',
-    define,
-    logLevel: 'silent',
+test('replicates in a single-file esbuild bundle', async (t) => {
+  const projectDir = await createApp(t, {
+    pouchPackage: 'pouchdb-core',
+    scriptTag: '<script src="out.js"></script>',
   });
-  await assertWorks(t, `${await servePages(t, folder)}/index.html`);
+  const esbuild = await importDependency('esbuild');
+  await esbuild.build({ ...ESBUILD_OPTIONS, absWorkingDir: projectDir, outfile: 'out.js' });
+  await assertAppReplicates(t, await serveApp(t, projectDir));
 });
 
-test('esbuild, split', async (t) => {
-  const folder = await application(
-    t,
-    browserOnly,
-    '<script type="module" src="out/main.js"></script>',
-  );
-  const esbuild = await load('esbuild');
+test('replicates in an esbuild bundle with code splitting', async (t) => {
+  const projectDir = await createApp(t, {
+    scriptTag: '<script type="module" src="out/main.js"></script>',
+  });
+  const esbuild = await importDependency('esbuild');
   await esbuild.build({
-    absWorkingDir: folder,
-    entryPoints: ['main.js'],
-    bundle: true,
+    ...ESBUILD_OPTIONS,
+    absWorkingDir: projectDir,
     outdir: 'out',
-    define,
-    logLevel: 'silent',
     format: 'esm',
     splitting: true,
   });
-  await assertWorks(t, `${await servePages(t, folder)}/index.html`);
+  await assertAppReplicates(t, await serveApp(t, projectDir));
 });
 
-test('rollup', async (t) => {
-  const folder = await application(
-    t,
-    browserOnly,
-    '<script type="module" src="out/main.js"></script>',
-  );
-  const [{ rollup }, { default: resolve }, { default: commonjs }, { default: json }] =
-    await Promise.all(
-      [
-        'rollup',
-        '@rollup/plugin-node-resolve',
-        '@rollup/plugin-commonjs',
-        '@rollup/plugin-json',
-      ].map(load),
-    );
-  const plugins = [resolve({ browser: true, preferBuiltins: false }), commonjs(), json()];
-  const bundle = await rollup({ input: join(folder, 'main.js'), plugins, logLevel: 'silent' });
+test('replicates in a Rollup bundle', async (t) => {
+  const projectDir = await createApp(t, {
+    scriptTag: '<script type="module" src="out/main.js"></script>',
+  });
+  const { rollup } = await importDependency('rollup');
+  const { default: nodeResolve } = await importDependency('@rollup/plugin-node-resolve');
+  const { default: commonjs } = await importDependency('@rollup/plugin-commonjs');
+  const { default: json } = await importDependency('@rollup/plugin-json');
+  const bundle = await rollup({
+    input: join(projectDir, 'main.js'),
+    plugins: [nodeResolve({ browser: true, preferBuiltins: false }), commonjs(), json()],
+    logLevel: 'silent',
+  });
   await bundle.write({
-    dir: join(folder, 'out'),
+    dir: join(projectDir, 'out'),
     format: 'es',
     intro: 'const global = globalThis;',
   });
   await bundle.close();
-  await assertWorks(t, `${await servePages(t, folder)}/index.html`);
+  await assertAppReplicates(t, await serveApp(t, projectDir));
 });
 
-for (const [how, wasm] of Object.entries({
-  'a URL': `'/node_modules/pouchdb-fast-sync/dist/engine.wasm'`,
-  'a Module': `await WebAssembly.compileStreaming(fetch('/node_modules/pouchdb-fast-sync/dist/engine.wasm'))`,
-})) {
-  test(`/slim with ${how}, by esbuild`, async (t) => {
-    const folder = await application(
-      t,
-      browserOnly,
-      '<script type="module" src="out.js"></script>',
-      `fastSync.with({ wasm: ${wasm} })`,
-      'pouchdb-fast-sync/slim',
-    );
-    const esbuild = await load('esbuild');
-    await esbuild.build({
-      absWorkingDir: folder,
-      entryPoints: ['main.js'],
-      bundle: true,
-      outfile: 'out.js',
-      define,
-      format: 'esm',
-      logLevel: 'silent',
+const WASM_URL = `/${INSTALLED_DIST_DIR}/engine.wasm`;
+
+/** Source code for the `wasm` option, by the kind of value that it produces. */
+const WASM_EXPRESSIONS = {
+  'a URL': `'${WASM_URL}'`,
+  'a WebAssembly.Module': `await WebAssembly.compileStreaming(fetch('${WASM_URL}'))`,
+};
+
+for (const [valueKind, wasmExpression] of Object.entries(WASM_EXPRESSIONS)) {
+  test(`the /slim entry point, bundled by esbuild, loads the engine from ${valueKind}`, async (t) => {
+    const projectDir = await createApp(t, {
+      scriptTag: '<script type="module" src="out.js"></script>',
+      entryPoint: 'pouchdb-fast-sync/slim',
+      pluginExpression: `fastSync.with({ wasm: ${wasmExpression} })`,
     });
-    await assertWorks(t, `${await servePages(t, folder)}/index.html`);
+    const esbuild = await importDependency('esbuild');
+    await esbuild.build({
+      ...ESBUILD_OPTIONS,
+      absWorkingDir: projectDir,
+      outfile: 'out.js',
+      format: 'esm',
+    });
+    await assertAppReplicates(t, await serveApp(t, projectDir));
   });
 }

@@ -1,28 +1,38 @@
-// The examples of the README and of the docs, as they stand, each where it is meant to run: a new Vite
-// project, Node, a page with script tags, a strict TypeScript compiler. Those of docs/recipes.md are in
-// recipes.test.mjs.
+// Runs the code examples of the README and the docs in the environments that they are written for:
+// a new Vite project, Node, a page with script tags, and the TypeScript compiler in strict mode.
+// The examples of docs/recipes.md are tested in recipes.test.mjs.
+
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { startChromium } from '../browser/support/browsers.mjs';
-import { fileURLToPath } from 'node:url';
+import { pathToFileURL } from 'node:url';
 import { listFiles } from '../../scripts/lib/files.mjs';
+import { startChromium } from '../browser/support/browsers.mjs';
 import { Examples } from './support/examples.mjs';
+import { makeHtml, openIndexPage, openPage } from './support/pages.mjs';
+import { SEEDED_DOC_COUNT, SEEDED_LEAF_COUNT, startSeededServer } from './support/sync.mjs';
 import {
+  REPO_DIR,
+  copyDistFile,
   createTempProject,
   readDependencyFile,
-  sharedInstallDir,
+  resolveDependencyFile,
   runCommand,
 } from './support/temp-projects.mjs';
-import { openPage, servePages } from './support/pages.mjs';
-import { startSeededServer } from './support/sync.mjs';
 import { buildWithVite, startViteDevServer } from './support/vite.mjs';
 
-const DOCS = 41;
-const [readme, usage] = await Promise.all(
-  ['README.md', 'docs/usage.md'].map((path) => Examples.load(path)),
-);
+/** Pages that must have no code examples, because no test would run them. */
+const PAGES_WITHOUT_EXAMPLES = [
+  'docs/how-it-works.md',
+  'docs/differences.md',
+  'docs/troubleshooting.md',
+  'docs/pains.md',
+  'docs/benchmarks.md',
+];
+
+const readme = await Examples.load('README.md');
+const usage = await Examples.load('docs/usage.md');
 
 /** @type {import('puppeteer-core').Browser} */
 let chromium;
@@ -31,262 +41,292 @@ before(async () => {
 });
 after(() => chromium.close());
 
-/** @param {string} scripts */
-const html = (scripts) =>
-  `<!doctype html><meta charset="utf-8"><title>t</title><link rel="icon" href="data:,"><body>${scripts}`;
-
-/** Ends when all is there, and the bar is full. */
-const done = `
-  const seen = [];
-  sync.on('status', async ({ state }) => {
-    seen.push(bar.value);
-    if (state !== 'up-to-date') return;
-    const outcome = { bar: bar.value, before: seen };
-    const { rows } = await db.allDocs();
-    if (rows.length === ${DOCS}) window.outcome = outcome;
-  });`;
-
-for (const how of ['built', 'in development']) {
-  test(`the README in a new Vite project, ${how}`, async (t) => {
-    const couch = await startSeededServer(t);
-    const folder = await createTempProject(t, {
-      'main.js': readme.extract('// main.js', couch) + readme.extract('const bar') + done,
-      'vite.config.js': readme.extract('// vite.config.js'),
-      'index.html': html('<script type="module" src="/main.js"></script>'),
-    });
-    const url =
-      how === 'built'
-        ? `${await servePages(t, await buildWithVite(folder))}/index.html`
-        : await startViteDevServer(t, folder);
-    const { outcome } = await openPage(t, chromium, url);
-    assert.equal(outcome.bar, 1);
-    assert.ok(
-      outcome.before.length > 0 &&
-        outcome.before.every((/** @type {number} */ share) => share >= 0 && share <= 1),
-    );
+/**
+ * Creates a project with the README's Vite configuration, and returns its directory.
+ *
+ * @param {import('node:test').TestContext} t
+ * @param {string} mainSource - The content of main.js.
+ */
+function createViteProject(t, mainSource) {
+  return createTempProject(t, {
+    'main.js': mainSource,
+    'vite.config.js': readme.extract('// vite.config.js'),
+    'index.html': makeHtml('<script type="module" src="/main.js"></script>'),
   });
 }
 
-test('the README in Node', async (t) => {
-  const couch = await startSeededServer(t);
-  const folder = await createTempProject(t, {
-    'main.js': `${readme.extract('// main.js', couch)}
-      sync.on('paused', async () => {
+/**
+ * Runs an ES module in a new project with Node, and returns its stdout.
+ *
+ * @param {import('node:test').TestContext} t
+ * @param {string} source
+ */
+async function runInNode(t, source) {
+  const projectDir = await createTempProject(t, { 'main.mjs': source });
+  return runCommand(process.execPath, ['main.mjs'], projectDir);
+}
+
+/** @param {string} path - Relative to the repository root. */
+function readRepoFile(path) {
+  return readFile(join(REPO_DIR, path), 'utf8');
+}
+
+/**
+ * Returns the plugin's error codes that occur in a text.
+ *
+ * @param {string} text
+ */
+function findErrorCodes(text) {
+  return new Set(text.match(/\bfast_sync_[a-z_]+/g)?.sort());
+}
+
+for (const mode of ['production', 'development']) {
+  test(`the README example syncs and shows progress in a Vite project, in ${mode}`, async (t) => {
+    const couch = await startSeededServer(t);
+    const projectDir = await createViteProject(
+      t,
+      `${readme.extract('// main.js', couch)}
+      ${readme.extract('const bar')}
+      const barValues = [];
+      sync.on('status', async ({ state }) => {
+        barValues.push(bar.value);
+        if (state !== 'up-to-date') return;
+        const outcome = { finalBarValue: bar.value, barValues };
         const { rows } = await db.allDocs();
-        if (rows.length >= ${DOCS}) sync.cancel();
-      });
-      await sync;
-      console.log((await db.allDocs()).rows.length);`,
+        if (rows.length === ${SEEDED_DOC_COUNT}) window.outcome = outcome;
+      });`,
+    );
+    const { outcome } =
+      mode === 'production'
+        ? await openIndexPage(t, chromium, await buildWithVite(projectDir))
+        : await openPage(t, chromium, await startViteDevServer(t, projectDir));
+    const { finalBarValue, barValues } = outcome;
+    assert.equal(finalBarValue, 1);
+    assert.ok(barValues.length > 0 && barValues.every((value) => value >= 0 && value <= 1));
   });
-  assert.equal(await runCommand(process.execPath, ['main.js'], folder), `${DOCS}\n`);
+}
+
+test('the README example syncs in Node', async (t) => {
+  const couch = await startSeededServer(t);
+  const output = await runInNode(
+    t,
+    `${readme.extract('// main.js', couch)}
+    sync.on('paused', async () => {
+      const { rows } = await db.allDocs();
+      if (rows.length >= ${SEEDED_DOC_COUNT}) sync.cancel();
+    });
+    await sync;
+    console.log((await db.allDocs()).rows.length);`,
+  );
+  assert.equal(output, `${SEEDED_DOC_COUNT}\n`);
 });
 
-test('the README and the API reference under strict TypeScript', async (t) => {
-  const reference = await Examples.load('docs/api.md');
-  const folder = await createTempProject(t, {
+test('the README and API reference examples compile with strict TypeScript', async (t) => {
+  const apiReference = await Examples.load('docs/api.md');
+  const projectDir = await createTempProject(t, {
     'main.ts': readme.extract('// main.js') + readme.extract('const bar'),
-    'reference.ts': reference.extract('await db.replicate.from'),
+    'reference.ts': apiReference.extract('await db.replicate.from'),
   });
-  const tsc = join(await sharedInstallDir(), 'node_modules/typescript/bin/tsc');
-  const options =
-    '--strict --noEmit --skipLibCheck --target es2022 --module esnext --moduleResolution bundler --types pouchdb --pretty false';
-  await runCommand(
-    process.execPath,
-    [tsc, ...options.split(' '), 'main.ts', 'reference.ts'],
-    folder,
-  );
+  const tsc = await resolveDependencyFile('typescript/bin/tsc');
+  const flags = [
+    ...['--strict', '--noEmit', '--skipLibCheck'],
+    ...['--target', 'es2022', '--module', 'esnext', '--moduleResolution', 'bundler'],
+    ...['--types', 'pouchdb', '--pretty', 'false'],
+  ];
+  await runCommand(process.execPath, [tsc, ...flags, 'main.ts', 'reference.ts'], projectDir);
 });
 
-test('script tags', async (t) => {
+test('the script tag example syncs without a bundler', async (t) => {
   const couch = await startSeededServer(t);
-  const folder = await createTempProject(t, {
+  const projectDir = await createTempProject(t, {
     'pouchdb.min.js': await readDependencyFile('pouchdb/dist/pouchdb.min.js'),
-    'index.html': html(`${usage.extract('<script src=', couch)}<script>
-      sync.on('complete', async () => { window.outcome = [(await db.allDocs()).rows.length, Boolean(sync.fastSync), typeof fastSync]; });</script>`),
+    'index.html': makeHtml(
+      usage.extract('<script src=', couch),
+      `<script>
+        sync.on('complete', async () => {
+          window.outcome = {
+            docCount: (await db.allDocs()).rows.length,
+            usesPlugin: Boolean(sync.fastSync),
+            globalType: typeof fastSync,
+          };
+        });
+      </script>`,
+    ),
   });
-  await runCommand(
-    'cp',
-    ['node_modules/pouchdb-fast-sync/dist/pouchdb-fast-sync.min.js', '.'],
-    folder,
-  );
-  const { outcome } = await openPage(t, chromium, `${await servePages(t, folder)}/index.html`);
-  assert.deepEqual(outcome, [DOCS, true, 'function']);
-});
-
-test('a logout with verify uploads the last edit first', async (t) => {
-  const couch = await startSeededServer(t);
-  const folder = await createTempProject(t, {
-    'main.mjs': `import PouchDB from 'pouchdb';
-      const db = new PouchDB('notes').on('destroyed', () => console.log('destroyed'));
-      await db.put({ _id: 'mine' });
-      ${usage.extract('import { verify', couch)}`,
-  });
-  assert.match(await runCommand(process.execPath, ['main.mjs'], folder), /^destroyed\n/);
-  assert.ok(couch.db('notes').get('mine'));
-});
-
-test('the line that an app shows, and what is not uploaded yet when somebody logs out', async (t) => {
-  const couch = await startSeededServer(t);
-  const folder = await createTempProject(t, {
-    // There, the app's own variables are around them.
-    'main.js': `import PouchDB from 'pouchdb';
-      import fastSync from 'pouchdb-fast-sync';
-      ${usage.extract('import { pendingUploads', couch).replace(
-        /^const ids/m,
-        `PouchDB.plugin(fastSync);
-        const [db, url] = [new PouchDB('notes'), '${couch.url}/notes'];
-        const line = document.body;
-        const shown = new Set();
-        {
-          ${usage.extract("sync.on('status'")}
-          await new Promise((resolve) => sync.on('status', ({ state }) => {
-            shown.add(line.textContent);
-            if (state === 'up-to-date') resolve();
-          }));
-          await sync.cancel();
-        }
-        await db.put({ _id: 'mine' });
-        let asked;
-        const confirm = (text) => { asked = text; };
-        const ids`,
-      )}
-      window.outcome = { ids, asked, isShown: shown.has('Up to date') };`,
-    'vite.config.js': readme.extract('// vite.config.js'),
-    'index.html': html('<script type="module" src="/main.js"></script>'),
-  });
-  const { outcome } = await openPage(
-    t,
-    chromium,
-    `${await servePages(t, await buildWithVite(folder))}/index.html`,
-  );
+  await copyDistFile(projectDir, 'pouchdb-fast-sync.min.js');
+  const { outcome } = await openIndexPage(t, chromium, projectDir);
   assert.deepEqual(outcome, {
-    ids: ['mine'],
-    asked: '1 notes are not uploaded yet. Log out anyway?',
-    isShown: true,
+    docCount: SEEDED_DOC_COUNT,
+    usesPlugin: true,
+    globalType: 'function',
   });
 });
 
-test('/slim', async (t) => {
+test('the verify() example uploads the last edit before it destroys the database', async (t) => {
   const couch = await startSeededServer(t);
-  const folder = await createTempProject(t, {
-    'main.js': `import PouchDB from 'pouchdb';\n${usage.extract('/slim')}
-      const pull = new PouchDB('notes').replicate.from('${couch.url}/notes');
-      window.outcome = pull.then(({ ok }) => ({ ok, withoutEngine: pull.fastSync.stats.withoutEngine }));`,
-    'vite.config.js': readme.extract('// vite.config.js'),
-    'index.html': html('<script type="module" src="/main.js"></script>'),
-  });
-  await runCommand('mkdir', ['-p', 'public/assets'], folder);
-  await runCommand(
-    'cp',
-    ['node_modules/pouchdb-fast-sync/dist/engine.wasm', 'public/assets'],
-    folder,
-  );
-  const { outcome } = await openPage(
+  const output = await runInNode(
     t,
-    chromium,
-    `${await servePages(t, await buildWithVite(folder))}/index.html`,
+    `import PouchDB from 'pouchdb';
+    const db = new PouchDB('notes').on('destroyed', () => console.log('destroyed'));
+    await db.put({ _id: 'local-note' });
+    ${usage.extract('import { verify', couch)}`,
   );
+  assert.match(output, /^destroyed\n/);
+  assert.ok(couch.db('notes').get('local-note'));
+});
+
+test('the status example shows "Up to date", and the pendingUploads() example warns of an unsent edit', async (t) => {
+  const couch = await startSeededServer(t);
+  // Both examples use variables that the app is expected to define: `db`, `url` and `line`.
+  const projectDir = await createViteProject(
+    t,
+    `import PouchDB from 'pouchdb';
+    import fastSync from 'pouchdb-fast-sync';
+    PouchDB.plugin(fastSync);
+    const db = new PouchDB('notes');
+    const url = '${couch.url}/notes';
+    const line = document.body;
+    const statusTexts = new Set();
+    {
+      ${usage.extract("sync.on('status'")}
+      await new Promise((resolve) => sync.on('status', ({ state }) => {
+        statusTexts.add(line.textContent);
+        if (state === 'up-to-date') resolve();
+      }));
+      await sync.cancel();
+    }
+
+    await db.put({ _id: 'local-note' });
+    let confirmText;
+    const confirm = (text) => { confirmText = text; };
+    ${usage.extract('import { pendingUploads', couch)}
+    window.outcome = { ids, confirmText, showedUpToDate: statusTexts.has('Up to date') };`,
+  );
+  const { outcome } = await openIndexPage(t, chromium, await buildWithVite(projectDir));
+  assert.deepEqual(outcome, {
+    ids: ['local-note'],
+    confirmText: '1 notes are not uploaded yet. Log out anyway?',
+    showedUpToDate: true,
+  });
+});
+
+test('the /slim example loads the engine from a separate file', async (t) => {
+  const couch = await startSeededServer(t);
+  const projectDir = await createViteProject(
+    t,
+    `import PouchDB from 'pouchdb';
+    ${usage.extract('/slim')}
+    const pull = new PouchDB('notes').replicate.from('${couch.url}/notes');
+    window.outcome = pull.then(({ ok }) => ({
+      ok,
+      withoutEngine: pull.fastSync.stats.withoutEngine,
+    }));`,
+  );
+  await copyDistFile(projectDir, 'engine.wasm', 'public/assets');
+  const { outcome } = await openIndexPage(t, chromium, await buildWithVite(projectDir));
   assert.deepEqual(outcome, { ok: true, withoutEngine: null });
 });
 
-test('options, progress, and documents without a replication, in Node', async (t) => {
+test('the getDocs(), options and progress examples work in Node', async (t) => {
   const couch = await startSeededServer(t);
-  const folder = await createTempProject(t, {
-    'main.mjs': `
-      import PouchDB from 'pouchdb';
-      import fastSync from 'pouchdb-fast-sync';
-      ${usage.extract('import { getDocs').replace(
-        /^import .*\n/,
-        (line) => `${line}
-        const [db, url] = [new PouchDB('here'), '${couch.url}/notes'];
-        const [remote, local] = [new PouchDB(url), new PouchDB('there')];
-        const { results: rows } = await remote.changes();
-        const revs = Object.fromEntries(rows.map(({ id, changes }) => [id, changes.map(({ rev }) => rev)]));
-        const [{ id, changes: [{ rev }] }] = rows;`,
-      )}
-      ${usage.extract('fastSync.with({ concurrency')}
-      const seen = [];
-      await new PouchDB('third').replicate.from(url).on('progress', (progress) => seen.push(progress));
-      console.log(JSON.stringify({ ok, docs: docs.length, one: results[0].docs[0].ok._revisions.start > 0, last: seen.at(-1) }));
-      process.exit();`,
-  });
-  const { last, ...found } = JSON.parse(await runCommand(process.execPath, ['main.mjs'], folder));
-  assert.deepEqual(found, { ok: true, docs: DOCS + 1, one: true });
-  const shown = new Function(`return (${usage.extract("{ phase: 'writing'")}\n)`)();
-  assert.deepEqual(Object.keys(last), Object.keys(shown));
-});
+  const output = await runInNode(
+    t,
+    `import PouchDB from 'pouchdb';
+    import fastSync from 'pouchdb-fast-sync';
 
-test('recent notes first, in Node', async (t) => {
-  const couch = await startSeededServer(t);
-  const folder = await createTempProject(t, {
-    'main.mjs': `
-      import PouchDB from 'pouchdb';
-      import fastSync from 'pouchdb-fast-sync';
-      PouchDB.plugin(fastSync);
-      const [db, url] = [new PouchDB('here'), '${couch.url}/notes'];
-      const showNotes = async (ids) => {
-        const { rows } = await db.allDocs({ keys: ids });
-        console.log(ids.length, rows.every(({ error }) => !error));
-        process.exit();
-      };
-      ${usage.extract('first: {')}`,
-  });
-  // The deleted one comes with all others.
-  assert.equal(await runCommand(process.execPath, ['main.mjs'], folder), `${DOCS} true\n`);
-});
+    // Define the variables that the examples use.
+    const url = '${couch.url}/notes';
+    const db = new PouchDB('notes');
+    const remote = new PouchDB(url);
+    const local = new PouchDB('local');
+    const { results: rows } = await remote.changes();
+    const revs = Object.fromEntries(
+      rows.map((row) => [row.id, row.changes.map((change) => change.rev)]),
+    );
+    const id = rows[0].id;
+    const rev = rows[0].changes[0].rev;
 
-test('pouchdb-doctor in a program', async (t) => {
-  const couch = await startSeededServer(t);
-  const project = new URL('../../', import.meta.url);
-  const index = String(new URL('tools/doctor/index.js', project));
-  for (const page of ['docs/doctor.md', 'tools/doctor/README.md']) {
-    const example = (await Examples.load(page))
-      .extract('diagnose', couch)
-      .replace("'pouchdb-doctor'", `'${index}'`);
-    const folder = await createTempProject(t, {
-      'main.mjs': `import PouchDB from 'pouchdb';\nconst [url, auth] = ['${couch.url}/notes'];\n${example}\nconsole.log(typeof summary, Array.isArray(findings));\nprocess.exit();`,
+    ${usage.extract('import { getDocs')}
+    ${usage.extract('fastSync.with({ concurrency')}
+
+    let lastProgress;
+    await new PouchDB('progress').replicate.from(url).on('progress', (progress) => {
+      lastProgress = progress;
     });
-    assert.equal(await runCommand(process.execPath, ['main.mjs'], folder), 'string true\n');
+    const hasHistory = results[0].docs[0].ok._revisions.start > 0;
+    console.log(JSON.stringify({ ok, docCount: docs.length, hasHistory, lastProgress }));
+    process.exit();`,
+  );
+  const { lastProgress, ...fetchResults } = JSON.parse(output);
+  assert.deepEqual(fetchResults, { ok: true, docCount: SEEDED_LEAF_COUNT, hasHistory: true });
+  const documentedProgress = new Function(`return (${usage.extract("{ phase: 'writing'")}\n)`)();
+  assert.deepEqual(Object.keys(lastProgress), Object.keys(documentedProgress));
+});
+
+test('the example of the "first" option can read the documents that its event lists', async (t) => {
+  const couch = await startSeededServer(t);
+  const output = await runInNode(
+    t,
+    `import PouchDB from 'pouchdb';
+    import fastSync from 'pouchdb-fast-sync';
+    PouchDB.plugin(fastSync);
+    const db = new PouchDB('notes');
+    const url = '${couch.url}/notes';
+    const showNotes = async (ids) => {
+      const { rows } = await db.allDocs({ keys: ids });
+      console.log(ids.length, rows.every(({ error }) => !error));
+      process.exit();
+    };
+    ${usage.extract('first: {')}`,
+  );
+  // The event does not list the deleted document, which is left to the regular replication.
+  assert.equal(output, `${SEEDED_DOC_COUNT} true\n`);
+});
+
+test("the examples of pouchdb-doctor's diagnose() work in Node", async (t) => {
+  const couch = await startSeededServer(t);
+  const doctorModuleUrl = pathToFileURL(join(REPO_DIR, 'tools/doctor/index.js'));
+  for (const page of ['docs/doctor.md', 'tools/doctor/README.md']) {
+    const examples = await Examples.load(page);
+    const example = examples
+      .extract('diagnose', couch)
+      .replace("'pouchdb-doctor'", `'${doctorModuleUrl}'`);
+    const output = await runInNode(
+      t,
+      `import PouchDB from 'pouchdb';
+      const url = '${couch.url}/notes';
+      const auth = undefined;
+      ${example}
+      console.log(typeof summary, Array.isArray(findings));
+      process.exit();`,
+    );
+    assert.equal(output, 'string true\n');
   }
 });
 
-test('every code of an error is explained, and no other', async () => {
-  const project = fileURLToPath(new URL('../../', import.meta.url));
-  const codes = (/** @type {string} */ text) =>
-    new Set((text.match(/\bfast_sync_[a-z_]+/g) ?? []).sort());
-  const sources = listFiles([join(project, 'js'), join(project, 'src')]).filter((file) =>
+test('the troubleshooting guide and the ErrorCode type list exactly the codes in use', async () => {
+  const sourceFiles = listFiles([join(REPO_DIR, 'js'), join(REPO_DIR, 'src')]).filter((file) =>
     /\.(js|rs)$/.test(file),
   );
-  const used = codes((await Promise.all(sources.map((file) => readFile(file, 'utf8')))).join('\n'));
-  // That is the name of all of them.
-  used.delete('fast_sync_error');
-  const table =
-    (await readFile(join(project, 'docs/troubleshooting.md'), 'utf8')).match(
-      /^\| `fast_sync_.*?` \|/gm,
-    ) ?? [];
-  assert.deepEqual(codes(table.join()), used);
-  assert.deepEqual(
-    codes(
-      /type ErrorCode =[^;]+/.exec(await readFile(join(project, 'js/index.d.ts'), 'utf8'))?.[0] ??
-        '',
-    ),
-    used,
-  );
+  const sources = await Promise.all(sourceFiles.map((file) => readFile(file, 'utf8')));
+  const codesInUse = findErrorCodes(sources.join('\n'));
+  // This is the default `name` of the plugin's errors, not a code.
+  codesInUse.delete('fast_sync_error');
+
+  const guide = await readRepoFile('docs/troubleshooting.md');
+  const firstTableColumn = guide.match(/^\| `fast_sync_.*?` \|/gm) ?? [];
+  assert.deepEqual(findErrorCodes(firstTableColumn.join()), codesInUse);
+
+  const declarations = await readRepoFile('js/index.d.ts');
+  const errorCodeType = /type ErrorCode =[^;]+/.exec(declarations)?.[0] ?? '';
+  assert.deepEqual(findErrorCodes(errorCodeType), codesInUse);
 });
 
-test('no example of these pages was forgotten', async () => {
+// This test must come last, because it checks which examples the others have used.
+test('every example is covered by a test', async () => {
   assert.deepEqual([...readme.unused, ...usage.unused], []);
-  const pages = [
-    'docs/how-it-works.md',
-    'docs/differences.md',
-    'docs/troubleshooting.md',
-    'docs/pains.md',
-    'docs/benchmarks.md',
-  ];
-  for (const page of pages)
-    assert.doesNotMatch(
-      await readFile(new URL(`../../${page}`, import.meta.url), 'utf8'),
-      /^```(js|ts|html)/m,
-      page,
-    );
+  for (const page of PAGES_WITHOUT_EXAMPLES) {
+    const markdown = await readRepoFile(page);
+    assert.doesNotMatch(markdown, /^```(js|ts|html)/m, `${page} has an untested example`);
+  }
 });

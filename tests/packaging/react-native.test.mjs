@@ -1,54 +1,90 @@
-// The tarball in an app for React Native: bundled by Metro, and run by Hermes.
+// Bundles the app in react-native/ and the tarball with Metro, React Native's bundler, and runs the
+// bundle in Hermes, React Native's JavaScript engine.
+
 import assert from 'node:assert/strict';
-import { readFile } from 'node:fs/promises';
+import { readdir, readFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
-import { createTempProject, sharedInstallDir, runCommand } from './support/temp-projects.mjs';
+import {
+  createTempProject,
+  resolveDependencyFile,
+  runCommand,
+  sharedInstallDir,
+} from './support/temp-projects.mjs';
 
-const files = ['environment.js', 'server.js', 'app.js'];
+const APP_DIR = new URL('react-native/', import.meta.url);
 
-test('Metro bundles the entry for React Native, and Hermes replicates', async (t) => {
-  const sources = await Promise.all(
-    files.map((name) => readFile(new URL(`react-native/${name}`, import.meta.url), 'utf8')),
-  );
-  const folder = await createTempProject(t, {
-    ...Object.fromEntries(files.map((name, at) => [name, sources[at]])),
-    'babel.config.json': JSON.stringify({ presets: ['module:@react-native/babel-preset'] }),
-  });
-  const home = await sharedInstallDir();
-  const fromHome = createRequire(join(home, 'package.json'));
-  const { runBuild, loadConfig } = fromHome('metro');
-  const config = await loadConfig(
-    { cwd: folder },
+/** Every base64-encoded WebAssembly module starts with this. */
+const WASM_BASE64_PREFIX = 'AGFzbQ';
+
+/** Returns the contents of the app's source files by name. */
+async function readAppFiles() {
+  /** @type {Record<string, string>} */
+  const files = {};
+  for (const name of await readdir(APP_DIR)) {
+    files[name] = await readFile(new URL(name, APP_DIR), 'utf8');
+  }
+  return files;
+}
+
+/**
+ * Bundles a project's app.js for iOS, and returns the path of the bundle.
+ *
+ * @param {string} projectDir
+ */
+async function bundleWithMetro(projectDir) {
+  const installDir = await sharedInstallDir();
+  const require = createRequire(join(installDir, 'package.json'));
+  const metro = require('metro');
+  const config = await metro.loadConfig(
+    { cwd: projectDir },
     {
-      projectRoot: folder,
-      watchFolders: [join(home, 'node_modules')],
+      projectRoot: projectDir,
+      watchFolders: [join(installDir, 'node_modules')],
       resolver: {
         unstable_conditionNames: ['react-native'],
         useWatchman: false,
-        // PouchDB's adapter for memory wants it of Node.
-        extraNodeModules: { stream: dirname(fromHome.resolve('stream-browserify')) },
+        // PouchDB's memory adapter requires Node's `stream` module.
+        extraNodeModules: { stream: dirname(require.resolve('stream-browserify')) },
       },
       transformer: {
-        babelTransformerPath: fromHome.resolve('@react-native/metro-babel-transformer'),
+        babelTransformerPath: require.resolve('@react-native/metro-babel-transformer'),
       },
       cacheStores: [],
       reporter: { update() {} },
     },
   );
-  const out = join(folder, 'bundle.js');
-  await runBuild(config, { entry: 'app.js', platform: 'ios', dev: false, minify: false, out });
-  const text = await readFile(out, 'utf8');
-  assert.ok(!text.includes('AGFzbQ'), 'the bytes of the engine are not in it');
+  const bundlePath = join(projectDir, 'bundle.js');
+  await metro.runBuild(config, {
+    entry: 'app.js',
+    platform: 'ios',
+    dev: false,
+    minify: false,
+    out: bundlePath,
+  });
+  return bundlePath;
+}
 
-  const hermes = join(home, 'node_modules/hermes-engine-cli/linux64-bin/hermes');
-  const lines = await runCommand(hermes, ['-w', '-Xes6-promise', '-Xmicrotask-queue', out], folder);
-  assert.deepEqual(JSON.parse(lines.trim().split('\n').at(-1) ?? ''), {
-    written: [1, 1500],
-    docs: 1500,
-    text: 'Zürich 1499',
-    own: 'of the phone',
+test('replicates in Hermes, from a Metro bundle without the WebAssembly engine', async (t) => {
+  const projectDir = await createTempProject(t, {
+    ...(await readAppFiles()),
+    'babel.config.json': JSON.stringify({ presets: ['module:@react-native/babel-preset'] }),
+  });
+  const bundlePath = await bundleWithMetro(projectDir);
+  const bundle = await readFile(bundlePath, 'utf8');
+  assert.ok(!bundle.includes(WASM_BASE64_PREFIX), 'the bundle should not contain WebAssembly');
+
+  const hermes = await resolveDependencyFile('hermes-engine-cli/linux64-bin/hermes');
+  const args = ['-w', '-Xes6-promise', '-Xmicrotask-queue', bundlePath];
+  const output = await runCommand(hermes, args, projectDir);
+  const lastLine = output.trim().split('\n').at(-1);
+  assert.deepEqual(JSON.parse(lastLine), {
+    docsPushed: 1,
+    docsPulled: 1500,
+    docCount: 1500,
+    pulledText: 'Zürich 1499',
+    pushedText: 'written on the phone',
     withoutEngine: 'there is no WebAssembly',
   });
 });

@@ -1,5 +1,6 @@
-// docs/recipes.md as it stands: its files are taken out of it and run, with the tarball and a server
-// in the place of its example.
+// Runs the code examples of docs/recipes.md against the tarball and a fake CouchDB. Most examples
+// are complete files, and have their file name in a comment on the first line.
+
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -7,20 +8,18 @@ import { after, before, test } from 'node:test';
 import { startChromium } from '../browser/support/browsers.mjs';
 import { startFakeCouchDB } from '../support/fake-couchdb/index.mjs';
 import { Examples } from './support/examples.mjs';
+import { makeHtml, openIndexPage, openPage, serveDirectory } from './support/pages.mjs';
+import { SEEDED_DOC_COUNT, SEEDED_LEAF_COUNT, startSeededServer } from './support/sync.mjs';
 import {
+  copyDistFile,
   createTempProject,
   readDependencyFile,
-  sharedInstallDir,
+  resolveDependencyFile,
   runCommand,
   writeFiles,
 } from './support/temp-projects.mjs';
-import { openPage, servePages } from './support/pages.mjs';
-import { startSeededServer } from './support/sync.mjs';
 import { buildWithVite } from './support/vite.mjs';
 
-const COUNT = 42;
-/** Of them, those that are not deleted. */
-const LIVING = 41;
 const recipes = await Examples.load('docs/recipes.md');
 
 /** @type {import('puppeteer-core').Browser} */
@@ -31,74 +30,95 @@ before(async () => {
 after(() => chromium.close());
 
 /**
- * A folder with files of the page, and others.
- * @param {import('node:test').TestContext} t
- * @param {string[]} names as their first lines have them
- * @param {Record<string, string>} others
+ * Returns the contents of example files by name, with the URL of the test's server filled in.
+ *
+ * @param {{ url: string }} couch
+ * @param {string[]} fileNames
  */
-async function recipe(t, names, others, couch = startSeededServer(t)) {
-  const server = await couch;
-  const own = names.map((name) => [name, recipes.extract(` ${name}`, server)]);
-  return createTempProject(t, { ...Object.fromEntries(own), ...others });
+function extractFiles(couch, fileNames) {
+  // The leading space keeps `worker.js` from matching `service-worker.js`.
+  return Object.fromEntries(fileNames.map((name) => [name, recipes.extract(` ${name}`, couch)]));
 }
 
-/** @param {string} script */
-const page = (script) =>
-  `<!doctype html><meta charset="utf-8"><title>none</title><link rel="icon" href="data:,"><body><script type="module">${script}</script>`;
-
-/** Becomes the page's outcome when it is true. @param {string} value */
-const until = (value) =>
-  `const look = async () => { const value = ${value}; if (value) window.outcome = value; else setTimeout(look, 20); }; look();`;
-
-/** @param {import('node:test').TestContext} t @param {string} folder */
-async function outcomeOf(t, folder) {
-  return (
-    await openPage(t, chromium, `${await servePages(t, await buildWithVite(folder))}/index.html`)
-  ).outcome;
+/** @param {string} source */
+function moduleScript(source) {
+  return `<script type="module">${source}</script>`;
 }
 
-test('Vite', async (t) => {
-  const folder = await recipe(t, ['notes.js', 'vite.config.js'], {
-    'index.html': page(
-      `import { sync } from './notes.js'; window.outcome = sync().then(({ pull }) => pull.docs_written);`,
-    ),
-  });
-  assert.equal(await outcomeOf(t, folder), COUNT);
-});
+/**
+ * Returns page code that polls an expression, and reports its first truthy value as the outcome.
+ *
+ * @param {string} expression - May use `await`.
+ */
+function pollForOutcome(expression) {
+  return `
+    const poll = async () => {
+      const value = ${expression};
+      if (value) window.outcome = value;
+      else setTimeout(poll, 20);
+    };
+    poll();`;
+}
 
-test('a web worker: the page shows what it brings, and it sends what the page writes', async (t) => {
+/**
+ * Builds a project with Vite, opens it in Chromium, and returns the page's outcome.
+ *
+ * @param {import('node:test').TestContext} t
+ * @param {string} projectDir
+ */
+async function buildAndRun(t, projectDir) {
+  const { outcome } = await openIndexPage(t, chromium, await buildWithVite(projectDir));
+  return outcome;
+}
+
+test('the Vite recipe syncs', async (t) => {
   const couch = await startSeededServer(t);
-  const folder = await recipe(
-    t,
-    ['notes.js', 'vite.config.js', 'worker.js', 'page.js'],
-    {
-      'index.html': page(`import { save } from './page.js';
-      save({ _id: 'mine' });
-      ${until(`document.title === '${LIVING + 1} notes' && (await fetch('${couch.url}/notes/mine')).ok`)}`),
-    },
-    Promise.resolve(couch),
-  );
-  assert.equal(await outcomeOf(t, folder), true);
-});
-
-test('a list that stays up to date', async (t) => {
-  const folder = await recipe(t, ['notes.js', 'vite.config.js', 'list.js'], {
-    'index.html': page(
-      `import './list.js'; ${until(`document.querySelectorAll('li').length === ${LIVING} && document.querySelector('li:nth-child(2)').textContent`)}`,
-    ),
+  const script = `
+    import { sync } from './notes.js';
+    window.outcome = sync().then(({ pull }) => pull.docs_written);`;
+  const projectDir = await createTempProject(t, {
+    ...extractFiles(couch, ['notes.js', 'vite.config.js']),
+    'index.html': makeHtml(moduleScript(script)),
   });
-  assert.equal(await outcomeOf(t, folder), 'edited 0');
+  assert.equal(await buildAndRun(t, projectDir), SEEDED_LEAF_COUNT);
 });
 
-test('logging in, a session that ends, and CORS', async (t) => {
-  const app = await createTempProject(t);
-  const origin = await servePages(t, join(app, 'dist'));
-  const settings = Object.fromEntries(
-    [...recipes.extract('[cors]').matchAll(/^(\w+) = (.*)$/gm)].map(([, name, value]) => [
-      name,
-      value,
-    ]),
-  );
+test("the web worker recipe shows pulled documents in the page, and pushes the page's edits", async (t) => {
+  const couch = await startSeededServer(t);
+  const showsAllNotes = `document.title === '${SEEDED_DOC_COUNT + 1} notes'`;
+  const isEditOnServer = `(await fetch('${couch.url}/notes/local-note')).ok`;
+  const script = `
+    import { save } from './page.js';
+    save({ _id: 'local-note' });
+    ${pollForOutcome(`${showsAllNotes} && ${isEditOnServer}`)}`;
+  const projectDir = await createTempProject(t, {
+    ...extractFiles(couch, ['notes.js', 'vite.config.js', 'worker.js', 'page.js']),
+    'index.html': makeHtml(moduleScript(script)),
+  });
+  assert.equal(await buildAndRun(t, projectDir), true);
+});
+
+test('the list recipe renders the documents that a sync pulls', async (t) => {
+  const couch = await startSeededServer(t);
+  const isListComplete = `document.querySelectorAll('li').length === ${SEEDED_DOC_COUNT}`;
+  const secondItemText = `document.querySelector('li:nth-child(2)').textContent`;
+  const script = `
+    import './list.js';
+    ${pollForOutcome(`${isListComplete} && ${secondItemText}`)}`;
+  const projectDir = await createTempProject(t, {
+    ...extractFiles(couch, ['notes.js', 'vite.config.js', 'list.js']),
+    'index.html': makeHtml(moduleScript(script)),
+  });
+  assert.equal(await buildAndRun(t, projectDir), 'edited 0');
+});
+
+test('the login recipe works with the documented CORS settings, and detects an expired session', async (t) => {
+  // Serve the project before it is built, because CouchDB's CORS settings need its origin.
+  const projectDir = await createTempProject(t);
+  const origin = await serveDirectory(t, join(projectDir, 'dist'));
+
+  const iniLines = [...recipes.extract('[cors]').matchAll(/^(\w+) = (.*)$/gm)];
+  const settings = Object.fromEntries(iniLines.map(([, name, value]) => [name, value]));
   assert.deepEqual(
     [settings.enable_cors, settings.origins, settings.credentials],
     ['true', 'https://app.example.com', 'true'],
@@ -108,132 +128,162 @@ test('logging in, a session that ends, and CORS', async (t) => {
     cors: { origins: [origin], methods: settings.methods, headers: settings.headers.split(', ') },
   });
   t.after(() => couch.stop());
-  const db = couch.db('notes');
-  db.put({ _id: 'note' });
-  db.setSecurity({ members: { names: ['anna'] } });
-  const names = ['account.js', 'vite.config.js'];
-  await writeFiles(app, {
-    ...Object.fromEntries(names.map((name) => [name, recipes.extract(` ${name}`, couch)])),
-    'index.html': page(`import { logIn, start } from './account.js';
-      const wrong = await logIn('anna', 'wrong').catch(({ message }) => message);
-      await logIn('anna', 'her password');
-      const ended = new Promise((resolve) => {
-        const { notes, sync } = start('anna', () => resolve(true));
-        sync.on('paused', async () => {
-          if (!(await notes.allDocs()).rows.length) return;
-          // As if ten minutes had passed.
-          await fetch('${couch.url}/_session', { method: 'DELETE', credentials: 'include' });
-          notes.put({ _id: 'later' });
-        });
+  const database = couch.db('notes');
+  database.put({ _id: 'note' });
+  database.setSecurity({ members: { names: ['anna'] } });
+
+  const script = `
+    import { logIn, start } from './account.js';
+    const loginError = await logIn('anna', 'wrong').catch(({ message }) => message);
+    await logIn('anna', 'her password');
+    window.outcome = new Promise((resolve) => {
+      const { notes, sync } = start('anna', () => resolve({ loginError, sessionExpired: true }));
+      sync.on('paused', async () => {
+        const { rows } = await notes.allDocs();
+        if (rows.length === 0) return;
+        // Simulate the session's expiry, which takes ten minutes by default.
+        await fetch('${couch.url}/_session', { method: 'DELETE', credentials: 'include' });
+        notes.put({ _id: 'after-expiry' });
       });
-      window.outcome = ended.then((expired) => ({ wrong, expired }));`),
+    });`;
+  await writeFiles(projectDir, {
+    ...extractFiles(couch, ['account.js', 'vite.config.js']),
+    'index.html': makeHtml(moduleScript(script)),
   });
-  await buildWithVite(app);
+  await buildWithVite(projectDir);
   const { outcome } = await openPage(t, chromium, `${origin}/index.html`);
-  assert.deepEqual(outcome, { wrong: 'Name or password is incorrect.', expired: true });
+  assert.deepEqual(outcome, { loginError: 'Name or password is incorrect.', sessionExpired: true });
 });
 
-test('a database that the browser closed is opened again when somebody returns', async (t) => {
-  const folder = await recipe(t, ['notes.js', 'vite.config.js', 'reopen.js'], {
-    'index.html': `<script>
-      const opened = [];
-      const { open } = IDBFactory.prototype;
-      IDBFactory.prototype.open = function (...args) {
-        const request = open.apply(this, args);
-        request.addEventListener('success', () => opened.push(request.result));
-        return request;
-      };</script>${page(`import './reopen.js'; import { notes, sync } from './notes.js';
-      await sync();
-      for (const database of opened) database.close();
-      const isClosed = await notes.info().then(() => false, () => true);
-      document.dispatchEvent(new Event('visibilitychange'));
-      ${until('isClosed && await notes.info().then(() => true, () => false)')}`)}`,
-  });
-  assert.equal(await outcomeOf(t, folder), true);
-});
-
-test('a service worker', async (t) => {
-  const folder = await recipe(t, ['service-worker.js'], {
-    'pouchdb.min.js': await readDependencyFile('pouchdb/dist/pouchdb.min.js'),
-    'index.html': page(`const { serviceWorker } = navigator;
-      serviceWorker.register('service-worker.js');
-      serviceWorker.onmessage = ({ data }) => { window.outcome = data; };
-      (await serviceWorker.ready).active.postMessage('sync');`),
-  });
-  await runCommand(
-    'cp',
-    ['node_modules/pouchdb-fast-sync/dist/pouchdb-fast-sync.min.js', '.'],
-    folder,
-  );
-  const { outcome } = await openPage(t, chromium, `${await servePages(t, folder)}/index.html`);
-  assert.equal(outcome, COUNT);
-});
-
-test('encrypted on the server', async (t) => {
+test('the reopen recipe reopens a closed database when the page becomes visible', async (t) => {
   const couch = await startSeededServer(t);
-  const folder = await recipe(t, ['notes.js', 'vite.config.js', 'sealed.js'], {
-    'index.html': page(`import { notes } from './notes.js'; import { sealed } from './sealed.js';
-      window.outcome = (async () => {
-        await notes.put({ _id: 'diary', text: 'a secret' });
-        const push = notes.replicate.to(await sealed('${couch.url}/diary', 'a password'));
-        await push;
-        await notes.destroy();
-        const again = new notes.constructor('again');
-        await again.replicate.from(await sealed('${couch.url}/diary', 'a password'));
-        return { text: (await again.get('diary')).text, withoutEngine: push.fastSync.stats.withoutEngine };
-      })();`),
+  // This runs before PouchDB loads, and collects its connections so that the test can close them.
+  const trackConnections = `<script>
+    const connections = [];
+    const originalOpen = IDBFactory.prototype.open;
+    IDBFactory.prototype.open = function (...args) {
+      const request = originalOpen.apply(this, args);
+      request.addEventListener('success', () => connections.push(request.result));
+      return request;
+    };
+  </script>`;
+  const script = `
+    import './reopen.js';
+    import { notes, sync } from './notes.js';
+    const isOpen = () => notes.info().then(() => true, () => false);
+    await sync();
+    for (const connection of connections) connection.close();
+    const wasClosed = !(await isOpen());
+    document.dispatchEvent(new Event('visibilitychange'));
+    ${pollForOutcome('wasClosed && await isOpen()')}`;
+  const projectDir = await createTempProject(t, {
+    ...extractFiles(couch, ['notes.js', 'vite.config.js', 'reopen.js']),
+    'index.html': makeHtml(trackConnections, moduleScript(script)),
   });
-  assert.deepEqual(await outcomeOf(t, folder), { text: 'a secret', withoutEngine: null });
+  assert.equal(await buildAndRun(t, projectDir), true);
+});
+
+test('the service worker recipe syncs when it receives a message', async (t) => {
+  const couch = await startSeededServer(t);
+  const script = `
+    const { serviceWorker } = navigator;
+    serviceWorker.register('service-worker.js');
+    serviceWorker.onmessage = ({ data }) => { window.outcome = data; };
+    (await serviceWorker.ready).active.postMessage('sync');`;
+  const projectDir = await createTempProject(t, {
+    ...extractFiles(couch, ['service-worker.js']),
+    'pouchdb.min.js': await readDependencyFile('pouchdb/dist/pouchdb.min.js'),
+    'index.html': makeHtml(moduleScript(script)),
+  });
+  await copyDistFile(projectDir, 'pouchdb-fast-sync.min.js');
+  const { outcome } = await openIndexPage(t, chromium, projectDir);
+  assert.equal(outcome, SEEDED_LEAF_COUNT);
+});
+
+test('the encryption recipe stores no plaintext on the server, and decrypts on pull', async (t) => {
+  const couch = await startSeededServer(t);
+  const script = `
+    import { notes } from './notes.js';
+    import { sealed } from './sealed.js';
+    const openRemote = () => sealed('${couch.url}/diary', 'a password');
+    window.outcome = (async () => {
+      await notes.put({ _id: 'diary', text: 'a secret' });
+      const push = notes.replicate.to(await openRemote());
+      await push;
+      await notes.destroy();
+      const secondDb = new notes.constructor('second');
+      await secondDb.replicate.from(await openRemote());
+      const { text } = await secondDb.get('diary');
+      return { text, withoutEngine: push.fastSync.stats.withoutEngine };
+    })();`;
+  const projectDir = await createTempProject(t, {
+    ...extractFiles(couch, ['notes.js', 'vite.config.js', 'sealed.js']),
+    'index.html': makeHtml(moduleScript(script)),
+  });
+  assert.deepEqual(await buildAndRun(t, projectDir), { text: 'a secret', withoutEngine: null });
   assert.doesNotMatch(JSON.stringify(couch.db('diary').get('diary')), /secret/);
 });
 
-test('SvelteKit renders the page on the server, and loads nothing of PouchDB there', async (t) => {
-  const folder = await recipe(t, ['notes.js', 'src/routes/+page.svelte'], {
+test('the SvelteKit recipe renders on the server without loading PouchDB there', async (t) => {
+  const couch = await startSeededServer(t);
+  const projectDir = await createTempProject(t, {
+    ...extractFiles(couch, ['notes.js', 'src/routes/+page.svelte']),
     'src/app.html':
       '<!doctype html><html><head>%sveltekit.head%</head><body>%sveltekit.body%</body></html>',
-    'vite.config.js': `import { sveltekit } from '@sveltejs/kit/vite';\nexport default { define: { global: 'globalThis' }, plugins: [sveltekit()] };`,
+    'vite.config.js': `
+      import { sveltekit } from '@sveltejs/kit/vite';
+      export default { define: { global: 'globalThis' }, plugins: [sveltekit()] };`,
   });
-  const vite = join(await sharedInstallDir(), 'node_modules/vite/bin/vite.js');
-  await runCommand(process.execPath, [vite, 'build'], folder);
-  const rendered = await readFile(
-    join(folder, '.svelte-kit/output/server/entries/pages/_page.svelte.js'),
+  const viteCli = await resolveDependencyFile('vite/bin/vite.js');
+  await runCommand(process.execPath, [viteCli, 'build'], projectDir);
+  const serverModule = await readFile(
+    join(projectDir, '.svelte-kit/output/server/entries/pages/_page.svelte.js'),
     'utf8',
   );
-  assert.match(rendered, /notes<\/h1>/);
-  assert.doesNotMatch(rendered, /notes\.js|pouchdb/i);
+  assert.match(serverModule, /notes<\/h1>/);
+  assert.doesNotMatch(serverModule, /notes\.js|pouchdb/i);
 });
 
-test('Node', async (t) => {
-  const folder = await recipe(t, ['sync.mjs'], {});
-  assert.equal(await runCommand(process.execPath, ['sync.mjs'], folder), `${COUNT} notes\n`);
+test('the Node recipe pulls the database', async (t) => {
+  const couch = await startSeededServer(t);
+  const projectDir = await createTempProject(t, extractFiles(couch, ['sync.mjs']));
+  const output = await runCommand(process.execPath, ['sync.mjs'], projectDir);
+  assert.equal(output, `${SEEDED_LEAF_COUNT} notes\n`);
 });
 
-test('documents that the server refused are sent again', async (t) => {
+test('the recipe for denied documents pushes them again once the server allows it', async (t) => {
   const couch = await startSeededServer(t);
   const database = couch.db('notes');
-  const check = database.put({
-    _id: '_design/check',
+  const validator = database.put({
+    _id: '_design/read-only',
     validate_doc_update: "function () { throw { forbidden: 'read only' }; }",
   });
-  const [push, again] = recipes.extract('const refused').split('// Later.');
-  const folder = await createTempProject(t, {
+  // The example has two pushes, separated by a comment. Await both, and allow writes in between.
+  const example = recipes
+    .extract('const refused')
+    .replaceAll('notes.replicate', 'await notes.replicate')
+    .replace(
+      '// Later.',
+      `await new PouchDB(url).remove('_design/read-only', '${validator.rev}');\n// Later.`,
+    );
+  const projectDir = await createTempProject(t, {
     'main.mjs': `
       import PouchDB from 'pouchdb';
       import fastSync from 'pouchdb-fast-sync';
       PouchDB.plugin(fastSync);
-      const [notes, url] = [new PouchDB('here'), '${couch.url}/notes'];
-      await notes.put({ _id: 'mine' });
-      ${push.replace('notes.replicate', 'await notes.replicate')}
-      await new PouchDB(url).remove('_design/check', '${check.rev}');
-      //${again.replace('notes.replicate', 'await notes.replicate')}
+      const notes = new PouchDB('notes');
+      const url = '${couch.url}/notes';
+      await notes.put({ _id: 'local-note' });
+      ${example}
       console.log([...refused].join());
       process.exit();`,
   });
-  assert.equal(await runCommand(process.execPath, ['main.mjs'], folder), 'mine\n');
-  assert.ok(database.get('mine'));
+  assert.equal(await runCommand(process.execPath, ['main.mjs'], projectDir), 'local-note\n');
+  assert.ok(database.get('local-note'));
 });
 
-test('no recipe was forgotten', () => {
-  // These two say themselves how they were tried.
+// This test must come last, because it checks which examples the others have used.
+test('every recipe is covered by a test, except those for Angular and React Native', () => {
+  // docs/recipes.md says how these two were tested.
   assert.deepEqual(recipes.unused, ['"define": { "global": "globalThis" },', '// notes.native.js']);
 });

@@ -1,106 +1,121 @@
-// The type definitions, compiled by the TypeScript of today and of the last
-// JavaScript-written line, as a program that uses them sees them.
-import assert from 'node:assert/strict';
-import { join } from 'node:path';
-import { test } from 'node:test';
-import { createTempProject, sharedInstallDir, runCommand } from './support/temp-projects.mjs';
+// Compiles a program against the tarball's type declarations, with TypeScript 7 (the native
+// compiler) and TypeScript 5 (the one written in JavaScript).
 
-const compilers = { 'TypeScript 7': 'typescript/bin/tsc', 'TypeScript 5': 'typescript5/bin/tsc' };
-const resolutions = {
-  node16: { module: 'node16', moduleResolution: 'node16' },
-  bundler: { module: 'esnext', moduleResolution: 'bundler' },
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { createTempProject, resolveDependencyFile, runCommand } from './support/temp-projects.mjs';
+
+const COMPILER_PATHS = {
+  'TypeScript 7': 'typescript/bin/tsc',
+  'TypeScript 5': 'typescript5/bin/tsc',
 };
 
-/** @param {string} entry */
-const asModule = (entry) => `
-  import PouchDB from 'pouchdb';
-  import fastSync, { getDocs, bulkGet } from '${entry}';
-  ${use}`;
+const MODULE_OPTIONS = [
+  { module: 'node16', moduleResolution: 'node16' },
+  { module: 'esnext', moduleResolution: 'bundler' },
+];
 
-/** @param {string} entry */
-const asCommonJs = (entry) => `
-  import PouchDB = require('pouchdb');
-  import fastSync = require('${entry}');
-  import { getDocs, bulkGet } from '${entry}';
-  PouchDB.plugin(fastSync.default);
-  ${use}`;
+const COMMON_COMPILER_OPTIONS = {
+  strict: true,
+  noEmit: true,
+  // The declarations of PouchDB and Node conflict in some versions. The last test in this file
+  // checks the plugin's own declarations.
+  skipLibCheck: true,
+  esModuleInterop: true,
+  target: 'es2022',
+  types: [],
+};
 
-const use = `
+/** The plugin's entry points, by the base name of the source file that tests each. */
+const ENTRY_POINTS = { main: 'pouchdb-fast-sync', slim: 'pouchdb-fast-sync/slim' };
+
+/** TypeScript code that uses the plugin's API. It is only compiled, never run. */
+const API_USAGE = `
   PouchDB.plugin(fastSync);
   PouchDB.plugin(fastSync.with({ concurrency: 2, wasm: new Uint8Array() }));
+
   interface Note { text: string }
   const db = new PouchDB<Note>('notes');
-  const pull = db.replicate.from('http://couch/notes', { live: true, fastSync: { maxBufferBytes: 8e6 } });
-  const both = db.sync('http://couch/notes', { fastSync: false });
-  const plain = PouchDB.replicate('http://couch/notes', db, { batch_size: 7, fastSync: {} });
-  pull.on('progress', (progress) => { const n: number = progress.docs_written; n.toFixed(); });
-  pull.on('change', (change) => { const n: number = change.docs_written; n.toFixed(); });
+  const url = 'http://couch/notes';
+
+  const pull = db.replicate.from(url, { live: true, fastSync: { maxBufferBytes: 8e6 } });
+  pull.on('progress', (progress) => { const count: number = progress.docs_written; });
+  pull.on('change', (change) => { const count: number = change.docs_written; });
   const bytes: number | undefined = pull.fastSync?.stats.bytes;
-  const found: Promise<{ ok: boolean; docs: object[] }> = getDocs(db, db, { a: { missing: ['1-x'] } }, { cancelled: false });
-  bulkGet(db, { docs: [{ id: 'a', rev: '1-x' }], revs: true }).then(({ results }) => results[0].docs);
-  // @ts-expect-error there is no such option
-  db.replicate.from('http://couch/notes', { fastSync: { cuncurrency: 2 } });
-  // @ts-expect-error not of this type
+  db.sync(url, { fastSync: false }).cancel();
+  PouchDB.replicate(url, db, { batch_size: 7, fastSync: {} }).cancel();
+
+  const fetched: Promise<{ ok: boolean; docs: object[] }> =
+    getDocs(db, db, { a: { missing: ['1-x'] } }, { cancelled: false });
+  bulkGet(db, { docs: [{ id: 'a', rev: '1-x' }], revs: true })
+    .then(({ results }) => results[0].docs);
+
+  // @ts-expect-error The option is misspelled.
+  db.replicate.from(url, { fastSync: { cuncurrency: 2 } });
+  // @ts-expect-error The option must be a number.
   fastSync.with({ concurrency: 'all' });
-  both.cancel(); plain.cancel(); bytes?.toFixed(); found.then(() => {});
 `;
 
-for (const [compiler, bin] of Object.entries(compilers)) {
-  for (const [resolution, options] of Object.entries(resolutions)) {
-    test(`${compiler}, moduleResolution ${resolution}`, async (t) => {
-      const entries = ['pouchdb-fast-sync', 'pouchdb-fast-sync/slim'];
-      const files = Object.fromEntries(
-        entries.flatMap((entry, n) => [
-          [`module${n}.mts`, asModule(entry)],
-          // A bundler's resolution knows no CommonJS of its own.
-          ...(resolution === 'node16' ? [[`common${n}.cts`, asCommonJs(entry)]] : []),
-        ]),
-      );
-      // The definitions of PouchDB and Node contradict each other in some versions; ours are looked at below.
-      const compilerOptions = {
-        ...options,
-        strict: true,
-        noEmit: true,
-        skipLibCheck: true,
-        esModuleInterop: true,
-        target: 'es2022',
-        types: [],
+/** @param {string} entryPoint */
+function generateEsModule(entryPoint) {
+  return `
+    import PouchDB from 'pouchdb';
+    import fastSync, { getDocs, bulkGet } from '${entryPoint}';
+    ${API_USAGE}`;
+}
+
+/** @param {string} entryPoint */
+function generateCommonJs(entryPoint) {
+  return `
+    import PouchDB = require('pouchdb');
+    import fastSync = require('${entryPoint}');
+    import { getDocs, bulkGet } from '${entryPoint}';
+    PouchDB.plugin(fastSync.default);
+    ${API_USAGE}`;
+}
+
+for (const [compiler, compilerPath] of Object.entries(COMPILER_PATHS)) {
+  for (const { module, moduleResolution } of MODULE_OPTIONS) {
+    test(`a program compiles with ${compiler} and moduleResolution ${moduleResolution}`, async (t) => {
+      /** @type {Record<string, string>} */
+      const sources = {};
+      for (const [baseName, entryPoint] of Object.entries(ENTRY_POINTS)) {
+        sources[`${baseName}.mts`] = generateEsModule(entryPoint);
+        // `bundler` resolution has no separate CommonJS mode to test.
+        if (moduleResolution === 'node16')
+          sources[`${baseName}.cts`] = generateCommonJs(entryPoint);
+      }
+      const tsconfig = {
+        compilerOptions: { ...COMMON_COMPILER_OPTIONS, module, moduleResolution },
+        files: Object.keys(sources),
       };
-      const config = { compilerOptions, files: Object.keys(files) };
-      const folder = await createTempProject(t, {
-        ...files,
-        'tsconfig.json': JSON.stringify(config),
+      const projectDir = await createTempProject(t, {
+        ...sources,
+        'tsconfig.json': JSON.stringify(tsconfig),
       });
-      await runCommand(
-        process.execPath,
-        [join(await sharedInstallDir(), 'node_modules', bin), '-p', '.'],
-        folder,
-      );
+      const tsc = await resolveDependencyFile(compilerPath);
+      await runCommand(process.execPath, [tsc, '-p', '.'], projectDir);
     });
   }
 }
 
-test('the definitions themselves hold no mistake', async (t) => {
-  const folder = await createTempProject(t, {
-    'all.mts': `import 'pouchdb-fast-sync'; import 'pouchdb-fast-sync/slim';`,
-    'all.cts': `import a = require('pouchdb-fast-sync'); import b = require('pouchdb-fast-sync/slim'); a; b;`,
-  });
-  const tsc = join(await sharedInstallDir(), 'node_modules', compilers['TypeScript 7']);
-  const args = [
-    '--noEmit',
-    '--strict',
-    '--module',
-    'node16',
-    '--pretty',
-    'false',
-    'all.mts',
-    'all.cts',
-  ];
-  const said = await runCommand(process.execPath, [tsc, ...args], folder).catch((error) =>
-    String(error),
-  );
-  assert.deepEqual(
-    said.split('\n').filter((line) => line.includes('pouchdb-fast-sync/')),
-    [],
-  );
+test("the plugin's declaration files compile without errors", async (t) => {
+  const sources = {
+    'all.mts': `
+      import 'pouchdb-fast-sync';
+      import 'pouchdb-fast-sync/slim';`,
+    'all.cts': `
+      import main = require('pouchdb-fast-sync');
+      import slim = require('pouchdb-fast-sync/slim');
+      main;
+      slim;`,
+  };
+  const projectDir = await createTempProject(t, sources);
+  const tsc = await resolveDependencyFile(COMPILER_PATHS['TypeScript 7']);
+  const flags = ['--noEmit', '--strict', '--module', 'node16', '--pretty', 'false'];
+  // Without `skipLibCheck`, tsc may also fail because of other packages. Ignore those errors.
+  const args = [tsc, ...flags, ...Object.keys(sources)];
+  const output = await runCommand(process.execPath, args, projectDir).catch(String);
+  const pluginErrors = output.split('\n').filter((line) => line.includes('pouchdb-fast-sync/'));
+  assert.deepEqual(pluginErrors, []);
 });

@@ -1,4 +1,6 @@
-// The packed tarball replicates in Node. Unlike tests/packaging, this needs no registry.
+// Checks that the packed tarball can replicate in Node. Unlike the tests in tests/packaging, this
+// needs no access to the npm registry.
+
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { mkdtemp, readFile, rm, symlink } from 'node:fs/promises';
@@ -7,46 +9,54 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { root } from '../../scripts/lib/run.mjs';
 import { runCommand, unpackInto, writeFiles } from '../packaging/support/temp-projects.mjs';
-import { assertSynced, startSeededServer, syncOnce } from '../packaging/support/sync.mjs';
+import { assertPulled, startSeededServer, pullOnce } from '../packaging/support/sync.mjs';
 
-const app = await mkdtemp(join(tmpdir(), 'pouchdb-fast-sync-smoke-'));
-const installed = await unpackInto(app);
-await symlink(join(root, 'node_modules', 'pouchdb'), join(app, 'node_modules', 'pouchdb'));
-after(() => rm(app, { recursive: true, force: true }));
+const MODULE_FORMATS = [
+  {
+    format: 'an ES module',
+    file: 'main.mjs',
+    imports: "import PouchDB from 'pouchdb'; import fastSync from 'pouchdb-fast-sync';",
+  },
+  {
+    format: 'CommonJS',
+    file: 'main.cjs',
+    imports: "const PouchDB = require('pouchdb'); const fastSync = require('pouchdb-fast-sync');",
+  },
+];
 
-/** @param {string | object} entry @returns {string[]} */
-const targetsOf = (entry) =>
-  typeof entry === 'string' ? [entry] : Object.values(entry).flatMap(targetsOf);
+const appDir = await mkdtemp(join(tmpdir(), 'pouchdb-fast-sync-smoke-'));
+const packageDir = await unpackInto(appDir);
+await symlink(join(root, 'node_modules', 'pouchdb'), join(appDir, 'node_modules', 'pouchdb'));
+after(() => rm(appDir, { recursive: true, force: true }));
+
+/**
+ * Returns all file paths in a package.json field, which may be nested like `exports`.
+ *
+ * @param {string | object} field
+ * @returns {string[]}
+ */
+function collectPaths(field) {
+  return typeof field === 'string' ? [field] : Object.values(field).flatMap(collectPaths);
+}
 
 test('contains every file that package.json exports', async () => {
   const { exports, main, module, types } = JSON.parse(
-    await readFile(join(installed, 'package.json'), 'utf8'),
+    await readFile(join(packageDir, 'package.json'), 'utf8'),
   );
-  const missing = targetsOf([exports, main, module, types]).filter(
-    (path) => !existsSync(join(installed, path)),
-  );
-  assert.deepEqual(missing, []);
+  const paths = collectPaths([exports, main, module, types]);
+  const missingPaths = paths.filter((path) => !existsSync(join(packageDir, path)));
+  assert.deepEqual(missingPaths, []);
 });
 
-for (const [format, file, imports] of [
-  [
-    'an ES module',
-    'main.mjs',
-    "import PouchDB from 'pouchdb'; import fastSync from 'pouchdb-fast-sync';",
-  ],
-  [
-    'CommonJS',
-    'main.cjs',
-    "const PouchDB = require('pouchdb'); const fastSync = require('pouchdb-fast-sync');",
-  ],
-]) {
-  test(`replicates with the engine as ${format}`, async (t) => {
+for (const { format, file, imports } of MODULE_FORMATS) {
+  test(`replicates with WebAssembly when loaded as ${format}`, async (t) => {
     const couch = await startSeededServer(t);
-    await writeFiles(app, {
+    await writeFiles(appDir, {
       [file]: `${imports}
         PouchDB.plugin(fastSync);
-        (${syncOnce})(PouchDB, '${couch.url}/notes').then((outcome) => console.log(JSON.stringify(outcome)));`,
+        (${pullOnce})(PouchDB, '${couch.url}/notes')
+          .then((outcome) => console.log(JSON.stringify(outcome)));`,
     });
-    assertSynced(JSON.parse(await runCommand(process.execPath, [file], app)));
+    assertPulled(JSON.parse(await runCommand(process.execPath, [file], appDir)));
   });
 }

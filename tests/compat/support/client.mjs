@@ -1,20 +1,31 @@
-// The client's part of a round trip. It imports nothing, so that it runs in any runtime.
+// The client side of the compatibility tests: a round trip of documents from one local database
+// through the server to another. This file has no imports, so that it runs in any runtime.
 
 /**
  * @typedef {object} Job
- * @property {string} url of an empty remote database
- * @property {any[]} docs with their revisions
- * @property {boolean} useWasm
+ * @property {string} url - URL of an empty remote database.
+ * @property {Revision[]} docs - The revisions to replicate, with their histories.
+ * @property {boolean} useWasm - If `false`, the WebAssembly engine is made to fail to load.
  */
 
 /**
- * Pushes from one local database, pulls into another, and then sends an edit back with live replications.
- * @param {any} PouchDB
- * @param {any} fastSync
- * @param {Job} job
- * @returns {Promise<{ leaves: any[], withoutEngine: string | null }>} what the pull stored, and how
+ * @typedef {object} RoundTripResult
+ * @property {Revision[]} leaves - The revisions as the second database stored them.
+ * @property {string | null} withoutEngine - Why the pull did not use WebAssembly; `null` if it did.
  */
-export async function roundTrip(PouchDB, fastSync, { url, docs, useWasm }) {
+
+/** @typedef {{ _id: string, _rev: string, [field: string]: any }} Revision */
+
+/**
+ * Pushes documents from one local database and pulls them into another. Then sends one edit in the
+ * opposite direction, using live replications.
+ *
+ * @param {any} PouchDB - The PouchDB constructor, without the plugin.
+ * @param {typeof import('../../../dist/index.js').default} fastSync
+ * @param {Job} job
+ * @returns {Promise<RoundTripResult>}
+ */
+export async function runRoundTrip(PouchDB, fastSync, { url, docs, useWasm }) {
   const invalidWasm = new Uint8Array(8);
   PouchDB.plugin(useWasm ? fastSync : fastSync.with({ wasm: invalidWasm }));
   const sender = new PouchDB('sender');
@@ -30,10 +41,11 @@ export async function roundTrip(PouchDB, fastSync, { url, docs, useWasm }) {
   const livePull = sender.replicate.from(url, { live: true });
   const livePush = receiver.replicate.to(url, { live: true });
   const ended = Promise.all([livePull, livePush]);
-  const nextPullEvent = (name) =>
+  // Racing against `ended` turns a failed replication into an error instead of a hang.
+  const waitForPullEvent = (name) =>
     Promise.race([ended, new Promise((resolve) => livePull.once(name, resolve))]);
-  await nextPullEvent('paused');
-  await Promise.all([nextPullEvent('change'), receiver.put({ _id: 'live-edit' })]);
+  await waitForPullEvent('paused');
+  await Promise.all([waitForPullEvent('change'), receiver.put({ _id: 'live-edit' })]);
   await sender.get('live-edit');
   livePull.cancel();
   livePush.cancel();

@@ -1,4 +1,5 @@
-// Runs nginx in front of a CouchDB. It also serves an empty page, dist/ and client.mjs.
+// Runs nginx as a reverse proxy for CouchDB. For the browser client, it also serves an empty page,
+// dist/ and client.mjs.
 
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -10,25 +11,27 @@ import { root } from '../../../scripts/lib/run.mjs';
 import { startServerProcess } from '../../../scripts/lib/server-process.mjs';
 
 /**
- * Starts an nginx that ends with the test.
+ * Starts nginx, and stops it when the test ends.
+ *
  * @param {import('node:test').TestContext} t
  * @param {object} options
- * @param {string} options.prefix the conda environment, which also has openssl
- * @param {string} options.upstream CouchDB's URL
- * @param {string} [options.subPath] as in `/couchdb`. Removing it makes nginx decode the rest of the path
- * @param {string} [options.bodyLimit] as in `64k`
- * @param {boolean} [options.tls] with a self-signed certificate, and HTTP/2
+ * @param {string} options.installDir - The conda environment that has nginx and openssl.
+ * @param {string} options.upstreamUrl - CouchDB's URL, with credentials.
+ * @param {string} [options.subPath] - A path prefix such as `/couchdb`. When nginx strips it, it
+ *   also percent-decodes the rest of the path.
+ * @param {string} [options.bodyLimit] - Maximum size of a request body, such as `64k`.
+ * @param {boolean} [options.tls] - Enables TLS with a self-signed certificate, and HTTP/2.
  */
 export async function startNginx(
   t,
-  { prefix, upstream, subPath = '', bodyLimit = '50m', tls = false },
+  { installDir, upstreamUrl, subPath = '', bodyLimit = '50m', tls = false },
 ) {
   const tempDir = mkdtempSync(join(tmpdir(), 'fast-sync-nginx-'));
-  if (tls) createCertificate(prefix, tempDir);
-  const { origin, username, password } = new URL(upstream);
-  const port = await freePort();
-  const tempPaths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
-    (kind) => `${kind}_temp_path ${kind};`,
+  if (tls) createCertificate(installDir, tempDir);
+  const { origin, username, password } = new URL(upstreamUrl);
+  const port = await findFreePort();
+  const tempPathDirectives = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
+    (name) => `${name}_temp_path ${name};`,
   );
   writeFileSync(
     join(tempDir, 'nginx.conf'),
@@ -40,7 +43,7 @@ export async function startNginx(
     error_log stderr notice;
     events {}
     http {
-      ${tempPaths.join(' ')}
+      ${tempPathDirectives.join(' ')}
       types { text/javascript js; }
       default_type text/html;
       log_format json escape=json '{"protocol":"$server_protocol","uri":"$request_uri","status":"$status"}';
@@ -61,10 +64,10 @@ export async function startNginx(
     }`,
   );
   const { stop } = await startServerProcess({
-    command: join(prefix, 'sbin', 'nginx'),
+    command: join(installDir, 'sbin', 'nginx'),
     args: ['-e', 'stderr', '-p', tempDir, '-c', 'nginx.conf'],
     tempDir,
-    // Logged after the sockets have been opened.
+    // nginx logs its version after it has opened its sockets.
     readyPattern: /\[notice\].* nginx\/\d/,
   });
   t.after(stop);
@@ -72,7 +75,7 @@ export async function startNginx(
     url: `${tls ? 'https' : 'http'}://${username}:${password}@127.0.0.1:${port}${subPath}`,
     certificateFile: join(tempDir, 'cert.pem'),
     /** @returns {{ protocol: string, uri: string, status: string }[]} */
-    accessLog: () =>
+    readAccessLog: () =>
       readFileSync(join(tempDir, 'access.log'), 'utf8')
         .split('\n')
         .slice(0, -1)
@@ -80,10 +83,15 @@ export async function startNginx(
   };
 }
 
-/** @param {string} prefix @param {string} cwd */
-function createCertificate(prefix, cwd) {
+/**
+ * Writes a self-signed certificate for 127.0.0.1 to cert.pem, and its key to key.pem.
+ *
+ * @param {string} installDir
+ * @param {string} outputDir
+ */
+function createCertificate(installDir, outputDir) {
   execFileSync(
-    join(prefix, 'bin', 'openssl'),
+    join(installDir, 'bin', 'openssl'),
     [
       'req',
       '-x509',
@@ -101,12 +109,12 @@ function createCertificate(prefix, cwd) {
       '-out',
       'cert.pem',
     ],
-    { cwd, stdio: 'pipe' },
+    { cwd: outputDir, stdio: 'pipe' },
   );
 }
 
-/** nginx does not accept port 0. */
-async function freePort() {
+/** Returns an unused port. nginx cannot pick one itself, because it does not accept port 0. */
+async function findFreePort() {
   const server = createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
   const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());

@@ -1,4 +1,4 @@
-// Runs client.mjs in another process or in a page, and checks the outcome.
+// Runs the round trip in client.mjs, in a child process or in a browser, and checks its result.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -15,74 +15,102 @@ import { createTestDatabase } from '../../support/server-database.mjs';
 import { makeAttachmentDocs } from '../../support/suites/push-attachments.mjs';
 
 const CLIENT_SCRIPT = fileURLToPath(new URL('client-process.mjs', import.meta.url));
+
+/** Time limit for a client process to finish its round trip and exit. */
 const CLIENT_TIMEOUT_MS = 120_000;
 
-/** @typedef {(job: import('./client.mjs').Job) => ReturnType<typeof import('./client.mjs').roundTrip>} Client */
+/** @typedef {import('./client.mjs').Revision} Revision */
 
+/**
+ * Runs a round trip in a particular runtime.
+ *
+ * @callback Client
+ * @param {import('./client.mjs').Job} job
+ * @returns {Promise<import('./client.mjs').RoundTripResult>}
+ */
+
+/** Pairs of a label for test titles and the corresponding `useWasm` value. */
 export const WASM_MODES = Object.entries({
   'with WebAssembly': true,
   'without WebAssembly': false,
 });
 
-/** 300 notes of 1 kB. */
+/** 300 documents of about 1 kB each. */
 export const SMALL_DOCS = makeDocs(300).map(({ _id, text }) =>
   makeReplicatedDoc(_id, [makeRev(1, _id)], { text: text.padEnd(1000, '.') }),
 );
 
-/** PouchDB drops the attachments of a tombstone that is written locally. */
-const SPECIAL_DOCS = server
+/**
+ * Documents with attachments, conflicts, and reserved characters in their IDs. The tombstones have
+ * no attachments, because PouchDB drops those when it writes a tombstone locally.
+ */
+const EDGE_CASE_DOCS = server
   .toStorable(makeAttachmentDocs())
   .map((doc) => ('_deleted' in doc ? { ...doc, _attachments: undefined } : doc));
 
 /**
- * Asserts that the server and a second device get exactly the documents that were pushed.
+ * Asserts that the server and a second local database get exactly the documents that were pushed.
+ *
  * @param {import('node:test').TestContext} t
  * @param {object} options
  * @param {Client} options.client
  * @param {boolean} options.useWasm
- * @param {string} [options.serverUrl] of a proxy
- * @param {any[]} [options.docs] by default notes, attachments, conflicts and ids with reserved characters
+ * @param {string} [options.serverUrl] - URL of a proxy to use instead of CouchDB's own URL.
+ * @param {Revision[]} [options.docs] - Defaults to `SMALL_DOCS` and `EDGE_CASE_DOCS`.
  */
 export async function assertRoundTrip(
   t,
-  { client, useWasm, serverUrl = server.url, docs = [...SMALL_DOCS, ...SPECIAL_DOCS] },
+  { client, useWasm, serverUrl = server.url, docs = [...SMALL_DOCS, ...EDGE_CASE_DOCS] },
 ) {
   const database = await createTestDatabase(t, server);
   const url = serverUrl + new URL(database.url).pathname;
   const { leaves, withoutEngine } = await client({ url, docs, useWasm });
   assert.equal(withoutEngine === null, useWasm, `withoutEngine is ${withoutEngine}`);
   assertSameLeaves(leaves, docs);
-  const stored = await database.leaves({ attachments: true });
+  const serverLeaves = await database.leaves({ attachments: true });
   assertSameLeaves(
-    stored.filter(({ _id }) => _id !== 'live-edit'),
+    serverLeaves.filter(({ _id }) => _id !== 'live-edit'),
     docs,
   );
 }
 
-/** @param {any[]} actual @param {any[]} expected */
+/**
+ * Returns a copy of a revision whose attachments have only their type and content.
+ *
+ * @param {Revision} revision
+ */
+function stripAttachmentMetadata({ _attachments = {}, ...fields }) {
+  const attachments = Object.entries(_attachments).map(([name, { content_type, data }]) => [
+    name,
+    { content_type, data },
+  ]);
+  return { ...fields, _attachments: Object.fromEntries(attachments) };
+}
+
+/**
+ * Asserts that two lists contain the same revisions, in any order.
+ *
+ * @param {Revision[]} actual
+ * @param {Revision[]} expected
+ */
 function assertSameLeaves(actual, expected) {
-  const comparable = ({ _attachments = {}, ...doc }) => {
-    const attachments = Object.entries(_attachments).map(([name, { content_type, data }]) => [
-      name,
-      { content_type, data },
-    ]);
-    return { ...doc, _attachments: Object.fromEntries(attachments) };
-  };
   assert.equal(actual.length, expected.length);
   for (const doc of expected) {
-    const found = actual.find((leaf) => leaf?._id === doc._id && leaf._rev === doc._rev);
-    assert.ok(found, `${doc._id} at ${doc._rev} is missing`);
-    assert.deepEqual(comparable(found), comparable(doc));
+    const match = actual.find((leaf) => leaf?._id === doc._id && leaf._rev === doc._rev);
+    assert.ok(match, `revision ${doc._rev} of ${doc._id} is missing`);
+    assert.deepEqual(stripAttachmentMetadata(match), stripAttachmentMetadata(doc));
   }
 }
 
 /**
- * A client with LevelDB, whose process has to exit by itself.
- * @param {string} executable Node or Bun
- * @param {Record<string, string>} [env] added to the environment
+ * Returns a client that runs in a child process and uses LevelDB. The process must exit on its own,
+ * so a leaked timer or socket fails the test.
+ *
+ * @param {string} executable - Path of Node or Bun.
+ * @param {Record<string, string>} [env] - Additional environment variables.
  * @returns {Client}
  */
-export function processClient(executable, env) {
+export function createProcessClient(executable, env) {
   return async (job) => {
     const cwd = await mkdtemp(join(tmpdir(), 'fast-sync-client-'));
     try {
@@ -100,7 +128,9 @@ export function processClient(executable, env) {
 }
 
 /**
- * A client with IndexedDB. Its page comes from the nginx in `job.url`, so CouchDB needs no CORS.
+ * A client that runs in Chromium and uses IndexedDB. `job.url` must point to nginx, which also
+ * serves the page, so that CouchDB needs no CORS settings.
+ *
  * @type {Client}
  */
 export async function chromiumClient(job) {
@@ -112,10 +142,11 @@ export async function chromiumClient(job) {
     await page.goto(`${new URL(job.url).origin}/app`);
     await page.addScriptTag({ path: join(root, 'node_modules/pouchdb/dist/pouchdb.min.js') });
     return await page.evaluate(async (job) => {
-      const load = (path) => import(path);
-      const { default: fastSync } = await load('/dist/index.js');
-      const client = await load('/client.js');
-      return client.roundTrip(globalThis.PouchDB, fastSync, job);
+      // These are URLs on nginx. The wrapper keeps TypeScript from resolving them as files.
+      const importModule = (path) => import(path);
+      const { default: fastSync } = await importModule('/dist/index.js');
+      const client = await importModule('/client.js');
+      return client.runRoundTrip(globalThis.PouchDB, fastSync, job);
     }, job);
   } finally {
     await browser.close();

@@ -1,8 +1,12 @@
+// Skips tests that need an external program if that program is unavailable, except in CI.
+
 import { ToolUnavailableError } from '../../../scripts/lib/conda.mjs';
 
 /**
- * The `skip` option for a test whose program is missing. In CI, that is a failure instead.
+ * Returns the `skip` option for a test whose program is missing.
+ *
  * @param {string} reason
+ * @throws In CI, where no test may be skipped.
  */
 export function skipUnlessCI(reason) {
   if (process.env.CI) throw new Error(`Required in CI: ${reason}`);
@@ -10,7 +14,9 @@ export function skipUnlessCI(reason) {
 }
 
 /**
- * Awaits an installation, and turns `ToolUnavailableError` into a reason to skip.
+ * Waits for a program to be installed. Returns the installation's result as `tool`, or, if it fails
+ * with `ToolUnavailableError`, the reason to `skip` the tests that need the program.
+ *
  * @template T
  * @param {Promise<T>} installation
  * @returns {Promise<{ tool?: T, skip: string | false }>}

@@ -1,70 +1,99 @@
-// What React Native gives an app, and Hermes alone does not have. Nothing more: no streams
-// in `fetch`, no structuredClone, no TextDecoder.
+// Adds the globals that React Native provides to the Hermes command-line runtime, which lacks them.
+// Like React Native, it has no streaming `fetch`, no `structuredClone` and no `TextDecoder`.
+
 import { Buffer } from 'buffer';
 import { Headers, Response } from 'whatwg-fetch';
 
-const { setTimeout: soon } = globalThis;
-const log = (/** @type {any[]} */ ...given) => globalThis.print(...given);
+/**
+ * @typedef {object} Timer
+ * @property {() => void} callback
+ * @property {number} dueTime - When to call it next, in milliseconds since the epoch.
+ * @property {number} [intervalMs] - Set for timers that repeat.
+ */
 
-/** Timers of Hermes' own program do not wait. @type {Map<number, { call: () => void, due: number, every?: number }>} */
+/** The Hermes CLI's `setTimeout` ignores its delay, so the timers below poll the clock instead. */
+const queueTask = globalThis.setTimeout;
+
+/** @type {Map<number, Timer>} */
 const timers = new Map();
-let last = 0;
+let lastTimerId = 0;
 
-/** @param {{ call: () => void, due: number, every?: number }} timer */
-function start(timer) {
-  if (timers.size === 0) soon(turn, 0);
-  last += 1;
-  timers.set(last, timer);
-  return last;
+/** @param {Timer} timer */
+function addTimer(timer) {
+  if (timers.size === 0) queueTask(runDueTimers, 0);
+  lastTimerId += 1;
+  timers.set(lastTimerId, timer);
+  return lastTimerId;
 }
 
-function turn() {
+/** @param {number} id */
+function removeTimer(id) {
+  timers.delete(id);
+}
+
+function runDueTimers() {
   for (const [id, timer] of timers) {
-    if (timer.due > Date.now()) continue;
-    if (timer.every) timer.due += timer.every;
+    if (timer.dueTime > Date.now()) continue;
+    if (timer.intervalMs) timer.dueTime += timer.intervalMs;
     else timers.delete(id);
-    timer.call();
+    timer.callback();
   }
-  if (timers.size > 0) soon(turn, 0);
+  if (timers.size > 0) queueTask(runDueTimers, 0);
 }
+
+class AbortController {
+  signal = { aborted: false, addEventListener() {}, removeEventListener() {} };
+
+  abort() {
+    this.signal.aborted = true;
+  }
+}
+
+/**
+ * Passes a request to the handler that app.js installs (see server.js).
+ *
+ * @param {string} url
+ * @param {{ method?: string, body?: string }} [init]
+ */
+async function fetch(url, { method = 'GET', body } = {}) {
+  const { status, json } = await globalThis.handleRequest(method, url, body && JSON.parse(body));
+  return new Response(JSON.stringify(json), { status });
+}
+
+/** @param {Uint8Array} bytes */
+function getRandomValues(bytes) {
+  for (let index = 0; index < bytes.length; index += 1) bytes[index] = Math.random() * 256;
+  return bytes;
+}
+
+const log = (...args) => globalThis.print(...args);
 
 Object.assign(globalThis, {
   global: globalThis,
   window: globalThis,
   self: globalThis,
-  Headers,
   console: { log, info: log, warn: log, error: log, debug: log },
   performance: { now: () => Date.now() },
-  setTimeout: (/** @type {any} */ call, ms = 0, /** @type {any[]} */ ...given) =>
-    start({ call: () => call(...given), due: Date.now() + ms }),
-  clearTimeout: (/** @type {number} */ id) => void timers.delete(id),
-  setInterval: (/** @type {any} */ call, /** @type {number} */ ms) =>
-    start({ call, due: Date.now() + ms, every: ms }),
-  clearInterval: (/** @type {number} */ id) => void timers.delete(id),
-  btoa: (/** @type {string} */ text) => Buffer.from(text, 'binary').toString('base64'),
-  atob: (/** @type {string} */ text) => Buffer.from(text, 'base64').toString('binary'),
-  AbortController: class {
-    signal = { aborted: false, addEventListener() {}, removeEventListener() {} };
-
-    abort() {
-      this.signal.aborted = true;
-    }
-  },
-  fetch: async (/** @type {string} */ url, /** @type {any} */ { method = 'GET', body } = {}) => {
-    const { status, answer } = await globalThis.serve(method, url, body && JSON.parse(body));
-    return new Response(JSON.stringify(answer), { status });
-  },
-  // These PouchDB needs, and an app brings: buffer, process, react-native-get-random-values.
-  Buffer,
-  process: {
-    env: {},
-    nextTick: (/** @type {any} */ call, /** @type {any[]} */ ...given) =>
-      setImmediate(() => call(...given)),
-  },
-  crypto: {
-    getRandomValues: (/** @type {Uint8Array} */ bytes) =>
-      bytes.map((_, at) => (bytes[at] = Math.random() * 256)),
-  },
+  setTimeout: (callback, delayMs = 0, ...args) =>
+    addTimer({ callback: () => callback(...args), dueTime: Date.now() + delayMs }),
+  setInterval: (callback, intervalMs) =>
+    addTimer({ callback, dueTime: Date.now() + intervalMs, intervalMs }),
+  clearTimeout: removeTimer,
+  clearInterval: removeTimer,
+  btoa: (binary) => Buffer.from(binary, 'binary').toString('base64'),
+  atob: (base64) => Buffer.from(base64, 'base64').toString('binary'),
+  AbortController,
+  Headers,
+  fetch,
 });
-// With it, the errors of PouchDB's adapter for memory never end in this version of Hermes.
+
+// PouchDB also needs these. A real app gets them from the packages `buffer`, `process` and
+// `react-native-get-random-values`.
+Object.assign(globalThis, {
+  Buffer,
+  process: { env: {}, nextTick: (callback, ...args) => setImmediate(() => callback(...args)) },
+  crypto: { getRandomValues },
+});
+
+// In this version of Hermes, the errors of PouchDB's memory adapter cause a hang if this exists.
 Error.captureStackTrace = undefined;

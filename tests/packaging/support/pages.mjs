@@ -1,45 +1,68 @@
-// Pages over HTTP, and a Chromium that opens them.
-import { createServer } from 'node:http';
+// Serves test projects over HTTP and opens them in Chromium. A test page reports its result by
+// assigning a value or a promise to `window.outcome`.
+
+import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
+import { createServer } from 'node:http';
 import { extname, join } from 'node:path';
 
-const types = {
+/** Time limit for a page to assign `window.outcome`. */
+const OUTCOME_TIMEOUT_MS = 30_000;
+
+const CONTENT_TYPES = {
   '.html': 'text/html; charset=utf-8',
   '.js': 'text/javascript; charset=utf-8',
   '.wasm': 'application/wasm',
 };
 
 /**
- * Serves a folder.
- * @param {import('node:test').TestContext} t
- * @param {string} folder
- * @param {{ csp?: string }} [options]
+ * Returns an HTML document with the given body. Its empty icon prevents a request for a favicon.
+ *
+ * @param {string[]} bodyParts
  */
-export async function servePages(t, folder, { csp } = {}) {
+export function makeHtml(...bodyParts) {
+  const head = '<meta charset="utf-8"><title>test</title><link rel="icon" href="data:,">';
+  return `<!doctype html>${head}<body>${bodyParts.join('')}`;
+}
+
+/**
+ * Serves the files of a directory until the test ends, and returns the server's origin.
+ *
+ * @param {import('node:test').TestContext} t
+ * @param {string} dir
+ * @param {{ contentSecurityPolicy?: string }} [options]
+ */
+export async function serveDirectory(t, dir, { contentSecurityPolicy } = {}) {
   const server = createServer(async (request, response) => {
-    const path = new URL(request.url ?? '/', 'http://localhost').pathname;
-    try {
-      const body = await readFile(join(folder, path));
-      response.setHeader('Content-Type', types[extname(path)] ?? 'application/octet-stream');
-      if (csp) response.setHeader('Content-Security-Policy', csp);
-      response.end(body);
-    } catch {
+    const { pathname } = new URL(request.url ?? '/', 'http://localhost');
+    const body = await readFile(join(dir, pathname)).catch(() => undefined);
+    if (body === undefined) {
       response.writeHead(404).end();
+      return;
     }
+    const contentType = CONTENT_TYPES[extname(pathname)] ?? 'application/octet-stream';
+    response.setHeader('Content-Type', contentType);
+    if (contentSecurityPolicy) response.setHeader('Content-Security-Policy', contentSecurityPolicy);
+    response.end(body);
   });
-  await new Promise((resolve) => server.listen(0, '127.0.0.1', () => resolve(undefined)));
-  t.after(() => new Promise((resolve) => (server.close(resolve), server.closeAllConnections())));
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(async () => {
+    server.close();
+    server.closeAllConnections();
+    await once(server, 'close');
+  });
   const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
   return `http://127.0.0.1:${port}`;
 }
 
 /**
- * Opens a page in a context of its own, and waits for the promise that it
- * leaves in `window.outcome`.
+ * Opens a page in a new browser context and waits for its `window.outcome`.
+ *
  * @param {import('node:test').TestContext} t
  * @param {import('puppeteer-core').Browser} chromium
  * @param {string} url
- * @returns {Promise<{ outcome: any, messages: string[] }>} with what it said on the console, errors too
+ * @returns {Promise<{ outcome: any, messages: string[] }>} `messages` has the page's console output
+ *   and uncaught errors.
  */
 export async function openPage(t, chromium, url) {
   const context = await chromium.createBrowserContext();
@@ -51,10 +74,25 @@ export async function openPage(t, chromium, url) {
   page.on('pageerror', (error) => messages.push(`pageerror: ${error}`));
   await page.goto(url);
   try {
-    await page.waitForFunction('window.outcome !== undefined', { timeout: 30_000 });
-    // A page without 'unsafe-eval' must answer too: the debugger's evaluation is not held to its policy.
+    await page.waitForFunction('window.outcome !== undefined', { timeout: OUTCOME_TIMEOUT_MS });
+    // This also works without 'unsafe-eval': DevTools is exempt from the Content-Security-Policy.
     return { outcome: await page.evaluate('window.outcome'), messages };
   } catch (error) {
-    throw new Error(`${url}\n${messages.join('\n')}`, { cause: error });
+    throw new Error(`Failed to get the outcome of ${url}\n${messages.join('\n')}`, {
+      cause: error,
+    });
   }
+}
+
+/**
+ * Serves a directory and opens its index.html. See {@link serveDirectory} and {@link openPage}.
+ *
+ * @param {import('node:test').TestContext} t
+ * @param {import('puppeteer-core').Browser} chromium
+ * @param {string} dir
+ * @param {{ contentSecurityPolicy?: string }} [options]
+ */
+export async function openIndexPage(t, chromium, dir, options) {
+  const origin = await serveDirectory(t, dir, options);
+  return openPage(t, chromium, `${origin}/index.html`);
 }

@@ -1,65 +1,82 @@
-// The one small sync that every environment does, and the server for it. `syncOnce` is
-// handed over as source text: it must not use anything outside itself.
+// A small replication that the packaging tests run in every environment, and the server that it
+// pulls from.
+
 import assert from 'node:assert/strict';
 import { startFakeCouchDB } from '../../support/fake-couchdb/index.mjs';
 
-const notes = 40;
+const NOTE_COUNT = 40;
+
+/** Number of seeded documents that are not deleted: the notes, and one with an attachment. */
+export const SEEDED_DOC_COUNT = NOTE_COUNT + 1;
+
+/** Number of revisions that a first pull writes: the seeded documents, and one tombstone. */
+export const SEEDED_LEAF_COUNT = SEEDED_DOC_COUNT + 1;
 
 /**
- * A server with a small database, edits, a tombstone and an attachment in it.
+ * Starts a fake CouchDB that stops when the test ends. Its `notes` database contains new and edited
+ * documents, a tombstone, and an attachment.
+ *
  * @param {import('node:test').TestContext} t
  */
 export async function startSeededServer(t) {
   const couch = await startFakeCouchDB();
   t.after(() => couch.stop());
   const db = couch.db('notes');
-  for (let n = 0; n < notes; n++) {
-    const { rev } = db.put({ _id: `note-${n}`, text: `Zürich ${n} 🙂` });
-    if (n % 4 === 0) db.put({ _id: `note-${n}`, _rev: rev, text: `edited ${n}` });
+  for (let index = 0; index < NOTE_COUNT; index += 1) {
+    const _id = `note-${index}`;
+    const { rev } = db.put({ _id, text: `Zürich ${index} 🙂` });
+    if (index % 4 === 0) db.put({ _id, _rev: rev, text: `edited ${index}` });
   }
-  const gone = db.put({ _id: 'gone' });
-  db.put({ _id: 'gone', _rev: gone.rev, _deleted: true });
+  const { rev } = db.put({ _id: 'deleted' });
+  db.put({ _id: 'deleted', _rev: rev, _deleted: true });
   const data = Buffer.from('attached').toString('base64');
   db.put({ _id: 'attached', _attachments: { 'a.txt': { content_type: 'text/plain', data } } });
   return couch;
 }
 
 /**
- * @param {any} PouchDB with the plugin
+ * Pulls the seeded database into a temporary local one, and summarizes what arrived. Tests embed
+ * this function's source in generated programs, so it must not refer to anything else in this file.
+ *
+ * @param {any} PouchDB - A PouchDB constructor with the plugin installed.
  * @param {string} url
- * @param {object} [options] of the local database
+ * @param {object} [localOptions] - Options for the local database's constructor.
  */
-export async function syncOnce(PouchDB, url, options) {
-  const db = new PouchDB(`local-${Math.random().toString(36).slice(2)}`, options);
+export async function pullOnce(PouchDB, url, localOptions) {
+  const db = new PouchDB(`local-${Math.random().toString(36).slice(2)}`, localOptions);
   const replication = db.replicate.from(url);
   const result = await replication;
   const { rows } = await db.allDocs({ include_docs: true });
+  // This is a Blob in browsers and a Buffer in Node.
   const attachment = await db.getAttachment('attached', 'a.txt');
-  const attached =
+  const attachmentText =
     typeof attachment.text === 'function' ? await attachment.text() : attachment.toString();
   await db.destroy();
   return {
     ok: result.ok,
-    written: result.docs_written,
-    docs: rows.length,
-    text: rows[1].doc.text,
-    attached,
+    docsWritten: result.docs_written,
+    docCount: rows.length,
+    // Row 0 is the document with the attachment.
+    firstNoteText: rows[1].doc.text,
+    attachmentText,
     withoutEngine: replication.fastSync?.stats.withoutEngine,
   };
 }
 
 /**
- * @param {Awaited<ReturnType<typeof syncOnce>>} outcome
- * @param {string | null} [withoutEngine] why the engine did not do it
+ * Asserts that {@link pullOnce} received the whole seeded database.
+ *
+ * @param {Awaited<ReturnType<typeof pullOnce>>} outcome
+ * @param {string | null} [withoutEngine] - The expected reason for not using WebAssembly. The
+ *   default, `null`, means that it must have been used.
  */
-export function assertSynced(outcome, withoutEngine = null) {
-  const expected = {
+export function assertPulled(outcome, withoutEngine = null) {
+  assert.deepEqual(outcome, {
     ok: true,
-    written: notes + 2,
-    docs: notes + 1,
-    text: 'edited 0',
-    attached: 'attached',
+    docsWritten: SEEDED_LEAF_COUNT,
+    docCount: SEEDED_DOC_COUNT,
+    firstNoteText: 'edited 0',
+    attachmentText: 'attached',
     withoutEngine,
-  };
-  assert.deepEqual(outcome, expected);
+  });
 }
