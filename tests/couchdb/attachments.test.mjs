@@ -1,3 +1,5 @@
+// Runs the shared attachment tests against a real CouchDB.
+
 import { describe } from 'node:test';
 import { defineAttachmentDifferentialTests } from '../support/suites/attachments-differential.mjs';
 import { defineAttachmentPullTests } from '../support/suites/pull-attachments.mjs';

@@ -1,4 +1,5 @@
-// Generated databases, replicated by stock and by the plugin.
+// Property tests that replicate generated databases with a real CouchDB, once with the built-in
+// replicator and once with each plugin variant. All must produce the same target and result.
 
 import { test } from 'node:test';
 import fc from 'fast-check';
@@ -8,42 +9,38 @@ import { withDatabase } from '../support/server-database.mjs';
 import { comparePulls, comparePushes } from '../support/suites/differential.mjs';
 import { PLUGIN_MODES, server } from './support/server.mjs';
 
-for (const [version, runs] of /** @type {const} */ ([
-  [9, 4],
-  [8, 1],
-  [7, 1],
+for (const { version, runs } of /** @type {const} */ ([
+  { version: 9, runs: 4 },
+  { version: 8, runs: 1 },
+  { version: 7, runs: 1 },
 ])) {
-  /** @param {any} given drawn from `standing` */
-  const comparisonOf = (given) => {
-    const { source, target } = buildInitialDocs(given);
+  /** Converts a value from `initialStateArbitrary` to the parameters of a comparison. */
+  const buildComparison = (initialState) => {
+    const { source, target } = buildInitialDocs(initialState);
     return {
       version,
       modes: PLUGIN_MODES,
       source: server.toStorable(source),
       target: server.toStorable(target),
-      options: given.options,
+      options: initialState.options,
     };
   };
 
-  test(`a pull, PouchDB ${version}`, async () => {
-    await fc.assert(
-      fc.asyncProperty(initialStateArbitrary, (given) =>
-        withDatabase(server, async (database) => {
-          const comparison = comparisonOf(given);
-          await database.putRevisions(comparison.source);
-          await comparePulls(database, comparison);
-        }),
-      ),
-      propertySettings(runs),
+  test(`a pull matches the built-in replicator, PouchDB ${version}`, async () => {
+    const property = fc.asyncProperty(initialStateArbitrary, (initialState) =>
+      withDatabase(server, async (database) => {
+        const comparison = buildComparison(initialState);
+        await database.putRevisions(comparison.source);
+        await comparePulls(database, comparison);
+      }),
     );
+    await fc.assert(property, propertySettings(runs));
   });
 
-  test(`a push, PouchDB ${version}`, async () => {
-    await fc.assert(
-      fc.asyncProperty(initialStateArbitrary, (given) =>
-        comparePushes(server, comparisonOf(given)),
-      ),
-      propertySettings(runs),
+  test(`a push matches the built-in replicator, PouchDB ${version}`, async () => {
+    const property = fc.asyncProperty(initialStateArbitrary, (initialState) =>
+      comparePushes(server, buildComparison(initialState)),
     );
+    await fc.assert(property, propertySettings(runs));
   });
 }

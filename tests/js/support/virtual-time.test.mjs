@@ -1,4 +1,5 @@
-// The virtual clock does not overtake real work.
+// The virtual clock must not advance while real I/O is pending. Otherwise a slow machine would
+// trigger timeouts in the code under test.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -16,11 +17,11 @@ const HOUR_MS = 3_600_000;
 const LARGE_TEXT = 'x'.repeat(5_000_000);
 
 /** @type {Record<string, (t: import('node:test').TestContext) => Promise<unknown>>} */
-const operations = {
-  'a file': () => readFile(new URL(import.meta.url)),
+const IO_OPERATIONS = {
+  'a file read': () => readFile(new URL(import.meta.url)),
   'a child process': () => promisify(execFile)(process.execPath, ['--version']),
   decompression: () => promisify(gunzip)(new Uint8Array(gzipSync(LARGE_TEXT))),
-  LevelDB: (t) => createLocalDb(t, getPouchVariants(8).builtin).bulkDocs(makeDocs(20)),
+  'a LevelDB write': (t) => createLocalDb(t, getPouchVariants(8).builtin).bulkDocs(makeDocs(20)),
   async 'a response that exceeds the socket buffers'(t) {
     const { url } = await setupServer(t, { docs: [{ _id: 'large', text: LARGE_TEXT }] });
     const response = await fetch(`${url}/large`);
@@ -28,7 +29,7 @@ const operations = {
   },
 };
 
-for (const [name, operation] of Object.entries(operations)) {
+for (const [name, operation] of Object.entries(IO_OPERATIONS)) {
   test(`virtual time waits for ${name}, and then advances`, { timeout: 60_000 }, async (t) => {
     const startedAt = Date.now();
     const timer = sleep(HOUR_MS);
