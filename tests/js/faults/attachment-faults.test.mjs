@@ -1,5 +1,6 @@
-// Streams of attachments that break off, lie, trickle or are refused: what came is kept, what did
-// not is asked for again, alone if need be, and nothing wrong is stored.
+// Tests pulls whose multipart responses are truncated, corrupted, slow or rejected. The plugin must
+// keep the documents that arrived intact, request the rest again (one attachment at a time if
+// necessary), and never store corrupt data.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -13,385 +14,455 @@ import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-const { withWasm } = getPouchVariants(9);
-const STREAM = { path: /attachments=true/ };
-const PIECE = { method: 'GET', path: /\/db\/note-\d+\/a\?rev=/ };
+/** @typedef {import('../../support/fake-couchdb/faults.mjs').Action} Action */
+/** @typedef {import('../../support/fake-couchdb/faults.mjs').Fault} Fault */
 
-/** @param {number} count @param {number} [size] */
-const filed = (count, size = 500) =>
-  makeDocs(count).map((doc, at) => ({
+const { withWasm } = getPouchVariants(9);
+
+/** Matches requests for documents together with their attachments. */
+const MULTIPART_REQUEST = { path: /attachments=true/ };
+/** Matches requests for a single attachment. */
+const ATTACHMENT_REQUEST = { method: 'GET', path: /\/db\/note-\d+\/a\?rev=/ };
+/** Size of each generated attachment. The `Content-Length` patterns below depend on it. */
+const ATTACHMENT_BYTES = 500;
+
+/**
+ * Creates documents with one attachment, `a`, that repeats the document's index ("5 5 5 ...").
+ * Every third attachment is text, which the server compresses.
+ *
+ * @param {number} count
+ */
+function makeDocsWithAttachments(count) {
+  return makeDocs(count).map((doc, index) => ({
     ...doc,
     _attachments: {
       a: {
-        content_type: at % 3 ? 'image/png' : 'text/plain',
-        data: Buffer.from(`${at} `.repeat(size)).subarray(0, size).toString('base64'),
+        content_type: index % 3 === 0 ? 'text/plain' : 'image/png',
+        data: Buffer.alloc(ATTACHMENT_BYTES, `${index} `).toString('base64'),
       },
     },
   }));
-
-/** A stream whose bytes are changed. @param {(bytes: Buffer) => Buffer} change @returns {import('../../support/fake-couchdb/faults.mjs').Action} */
-const changed = (change, name = 'changed bytes') => ({
-  name,
-  after: (answer) => ({ ...answer, body: change(bytesOf(answer.body ?? '')) }),
-});
-
-/** @param {Buffer} bytes @param {string} what @param {number} which of several @param {(at: number) => number} from */
-function place(bytes, what, which, from = (at) => at) {
-  let at = -1;
-  for (let left = which; left >= 0; left -= 1) at = bytes.indexOf(what, at + 1);
-  return from(at);
 }
 
-/** @param {Buffer} bytes @param {number} at */
-function flip(bytes, at) {
-  const copy = Buffer.from(bytes);
-  copy[at] ^= 1;
+/**
+ * Creates a fault action that transforms the response body.
+ *
+ * @param {(body: Buffer) => Buffer} transform
+ * @returns {Action}
+ */
+function mapBody(transform) {
+  return {
+    name: 'modified body',
+    after: (response) => ({ ...response, body: transform(bytesOf(response.body ?? '')) }),
+  };
+}
+
+/**
+ * Creates a fault action that replaces the first match in the response body. The body is decoded
+ * as Latin-1, which preserves binary data.
+ *
+ * @param {string | RegExp} pattern
+ * @param {string} replacement
+ */
+function replaceInBody(pattern, replacement) {
+  return mapBody((body) =>
+    Buffer.from(body.toString('latin1').replace(pattern, replacement), 'latin1'),
+  );
+}
+
+/**
+ * Returns the offset of the nth occurrence of `text`.
+ *
+ * @param {Buffer} body
+ * @param {string} text
+ * @param {number} occurrence - 1 for the first occurrence.
+ */
+function findOccurrence(body, text, occurrence) {
+  let offset = -1;
+  for (let count = 0; count < occurrence; count += 1) offset = body.indexOf(text, offset + 1);
+  return offset;
+}
+
+/**
+ * Returns a copy of `body` with one bit flipped in the byte at `offset`.
+ *
+ * @param {Buffer} body
+ * @param {number} offset
+ */
+function corruptByte(body, offset) {
+  const copy = Buffer.from(body);
+  copy[offset] ^= 1;
   return copy;
 }
 
-/** @type {[what: string, action: any, pieces: number][]} how many documents then come in pieces */
-const broken = [
-  ['cut in the middle of a document', faults.truncate(6000), 1],
-  ['cut inside its first', faults.truncate(300), 1],
-  ['whose connection is lost', faults.truncate(6000, { reset: true }), 0],
-  ['without its end', changed((bytes) => bytes.subarray(0, -8)), 0],
-  [
-    'with a header that is none',
-    changed((bytes) =>
-      Buffer.from(
-        bytes
-          .toString('latin1')
-          .replace(/(.*)Content-Length: 500\r\n/s, '$1Content-Length: many\r\n'),
-        'latin1',
-      ),
-    ),
-    1,
-  ],
-  [
-    'with a length that does not lead to a delimiter',
-    changed((bytes) =>
-      Buffer.from(
-        bytes.toString('latin1').replace(/(.*)Content-Length: 500/s, '$1Content-Length: 499'),
-        'latin1',
-      ),
-    ),
-    1,
-  ],
-  [
-    'with a document that is no JSON',
-    changed((bytes) =>
-      Buffer.from(
-        bytes.toString('latin1').replace('{"_id":"note-00007"', '{_id:"note-00007"'),
-        'latin1',
-      ),
-    ),
-    1,
-  ],
-  [
-    'with an attachment that is not named',
-    changed((bytes) =>
-      Buffer.from(
-        bytes.toString('latin1').replace('"_attachments":{"a":', '"_attachmentz":{"a":'),
-        'latin1',
-      ),
-    ),
-    1,
-  ],
-  [
-    'with one document less',
-    changed((bytes) => {
-      const parts = bytes.toString('latin1').split(/(?=\r\n------?[0-9a-f]{32}\r\nX-Doc-Id)/);
-      return Buffer.from([...parts.slice(0, 3), ...parts.slice(4)].join(''), 'latin1');
+/**
+ * Faults that affect one multipart response. `attachmentRequests` is the number of attachments that
+ * the plugin is expected to download individually as a result.
+ *
+ * @type {{ problem: string, action: Action, attachmentRequests: number }[]}
+ */
+const MULTIPART_FAULTS = [
+  {
+    problem: 'is truncated in the middle of a document',
+    action: faults.truncate(6000),
+    attachmentRequests: 1,
+  },
+  {
+    problem: 'is truncated in its first document',
+    action: faults.truncate(300),
+    attachmentRequests: 1,
+  },
+  {
+    problem: 'is interrupted by a connection reset',
+    action: faults.truncate(6000, { reset: true }),
+    attachmentRequests: 0,
+  },
+  {
+    problem: 'has an incomplete closing delimiter',
+    action: mapBody((body) => body.subarray(0, -8)),
+    attachmentRequests: 0,
+  },
+  {
+    problem: 'has a non-numeric Content-Length',
+    action: replaceInBody(/(.*)Content-Length: 500\r\n/s, '$1Content-Length: many\r\n'),
+    attachmentRequests: 1,
+  },
+  {
+    problem: 'has a Content-Length that is too small',
+    action: replaceInBody(/(.*)Content-Length: 500/s, '$1Content-Length: 499'),
+    attachmentRequests: 1,
+  },
+  {
+    problem: 'contains a document that is not valid JSON',
+    action: replaceInBody('{"_id":"note-00007"', '{_id:"note-00007"'),
+    attachmentRequests: 1,
+  },
+  {
+    problem: 'contains an attachment that its document does not list',
+    action: replaceInBody('"_attachments":{"a":', '"_attachmentz":{"a":'),
+    attachmentRequests: 1,
+  },
+  {
+    problem: 'omits a document',
+    action: mapBody((body) => {
+      const parts = body.toString('latin1').split(/(?=\r\n------?[0-9a-f]{32}\r\nX-Doc-Id)/);
+      parts.splice(3, 1);
+      return Buffer.from(parts.join(''), 'latin1');
     }),
-    0,
-  ],
-  [
-    'whose plain bytes are others',
-    changed((bytes) =>
-      flip(
-        bytes,
-        place(bytes, 'Content-Type: image/png\r\nContent-Length: 500\r\n\r\n', 2, (at) => at + 60),
-      ),
-    ),
-    1,
-  ],
-  [
-    'whose compressed bytes are others',
-    changed((bytes) =>
-      flip(
-        bytes,
-        place(bytes, 'Content-Encoding: gzip\r\n\r\n', 1, (at) => at + 40),
-      ),
-    ),
-    1,
-  ],
-  ["that is a proxy's page", faults.html(200), 0],
-  ['that is an error for once', faults.status(500), 0],
+    attachmentRequests: 0,
+  },
+  {
+    problem: 'has a corrupt byte in an uncompressed attachment',
+    action: mapBody((body) => {
+      const headers = 'Content-Type: image/png\r\nContent-Length: 500\r\n\r\n';
+      const dataOffset = findOccurrence(body, headers, 3) + headers.length;
+      return corruptByte(body, dataOffset + 12);
+    }),
+    attachmentRequests: 1,
+  },
+  {
+    problem: 'has a corrupt byte in a gzipped attachment',
+    action: mapBody((body) => {
+      const headers = 'Content-Encoding: gzip\r\n\r\n';
+      const dataOffset = findOccurrence(body, headers, 2) + headers.length;
+      return corruptByte(body, dataOffset + 14);
+    }),
+    attachmentRequests: 1,
+  },
+  {
+    problem: "is replaced by a proxy's HTML page",
+    action: faults.html(200),
+    attachmentRequests: 0,
+  },
+  {
+    problem: 'is replaced by a 500 error',
+    action: faults.status(500),
+    attachmentRequests: 0,
+  },
 ];
 
-for (const [what, action, pieces] of broken) {
-  test(`a stream ${what}`, async (t) => {
-    const { couch, database, url } = await setupServer(t, { docs: filed(20) });
+for (const { problem, action, attachmentRequests } of MULTIPART_FAULTS) {
+  test(`recovers from a multipart response that ${problem}`, async (t) => {
+    const { couch, database, url } = await setupServer(t, { docs: makeDocsWithAttachments(20) });
     const db = createLocalDb(t, withWasm);
-    const fault = couch.faults.add({ when: STREAM, action });
-    const seen = await recordEvents(db.replicate.from(url)).ended;
-    assert.equal(seen.error, undefined);
+    const fault = couch.faults.add({ when: MULTIPART_REQUEST, action });
+
+    const { error } = await recordEvents(db.replicate.from(url)).ended;
+
+    assert.equal(error, undefined);
     assert.equal(fault.hits, 1);
     assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
     assert.equal(
       couch.countRequests(/GET \/db\/note-\d+\/a\?rev=/),
-      pieces,
-      'requests for single attachments',
+      attachmentRequests,
+      'number of requests for single attachments',
     );
   });
 }
 
-test('what is left of a broken stream is not waited for', async (t) => {
-  const { couch, database, url } = await setupServer(t, { docs: filed(20) });
+test('aborts a malformed multipart response instead of waiting for its end', async (t) => {
+  const { couch, database, url } = await setupServer(t, { docs: makeDocsWithAttachments(20) });
   const db = createLocalDb(t, withWasm);
-  let ended = false;
+  let wasAborted = false;
   couch.faults.add({
-    when: STREAM,
+    when: MULTIPART_REQUEST,
     action: {
-      name: 'endless',
-      after: (answer) => ({
-        ...answer,
-        async stream(/** @type {any} */ write, /** @type {AbortSignal} */ signal) {
-          const bytes = bytesOf(answer.body ?? '');
-          write(flip(bytes, place(bytes, '{"_id":"note-00004"', 0)));
+      name: 'malformed and never ending',
+      after: (response) => ({
+        ...response,
+        async stream(/** @type {Function} */ write, signal) {
+          const body = bytesOf(response.body ?? '');
+          write(corruptByte(body, body.indexOf('{"_id":"note-00004"')));
           await new Promise((resolve) => signal.addEventListener('abort', resolve));
-          ended = true;
+          wasAborted = true;
         },
       }),
     },
   });
+
   await db.replicate.from(url);
+
   assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
-  while (!ended) await sleep(5);
+  while (!wasAborted) await sleep(5);
 });
 
-test('what a broken stream brought is not asked for again', async (t) => {
-  const { couch, database, url } = await setupServer(t, { docs: filed(40) });
+test('does not request documents again that arrived before a connection reset', async (t) => {
+  const { couch, database, url } = await setupServer(t, { docs: makeDocsWithAttachments(40) });
   const db = createLocalDb(t, withWasm);
-  couch.faults.add({ when: STREAM, times: 3, action: faults.truncate(12_000, { reset: true }) });
+  couch.faults.add({
+    when: MULTIPART_REQUEST,
+    times: 3,
+    action: faults.truncate(12_000, { reset: true }),
+  });
+
   await db.replicate.from(url);
+
   assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
-  const asked = couch.findRequests(/attachments=true/).map(({ bodyJSON }) => bodyJSON.docs.length);
-  assert.equal(asked[0], 40);
-  const [, ...again] = asked;
-  assert.ok(again.reduce((sum, count) => sum + count, 0) < 75, `asked again: ${again}`);
+  const [firstBatchSize, ...retryBatchSizes] = couch
+    .findRequests(/attachments=true/)
+    .map(({ bodyJSON }) => bodyJSON.docs.length);
+  assert.equal(firstBatchSize, 40);
+  const retriedDocs = retryBatchSizes.reduce((sum, size) => sum + size, 0);
+  assert.ok(retriedDocs < 75, `documents per retry: ${retryBatchSizes}`);
 });
 
-/** @type {[what: string, prepare: (couch: any) => any][]} */
-const lasting = [
-  [
-    'is too short, in a stream, alone and in its document',
-    (couch) => {
-      couch.faults.add({
-        when: { path: /note-00005\?.*attachments=true/ },
-        times: Infinity,
-        action: faults.truncate(300),
-      });
-      couch.faults.add({
-        when: STREAM,
-        times: Infinity,
-        action: changed((bytes) =>
-          flip(
-            bytes,
-            place(bytes, 'note-00005', 0, (at) => bytes.indexOf('\r\n\r\n5 5', at) + 10),
-          ),
-        ),
-      });
-      couch.faults.add({
-        when: { path: /note-00005\/a/ },
-        times: Infinity,
-        action: changed((bytes) => bytes.subarray(1)),
-      });
-    },
-  ],
-  [
-    'is refused',
-    (couch) => {
-      couch.faults.add({
-        when: STREAM,
-        times: Infinity,
-        action: changed((bytes) =>
-          flip(
-            bytes,
-            place(bytes, 'note-00005', 0, (at) => bytes.indexOf('\r\n\r\n5 5', at) + 10),
-          ),
-        ),
-      });
-      couch.faults.add({
-        when: { path: /note-00005\/a/ },
-        times: Infinity,
-        action: faults.status(403, { error: 'forbidden', reason: 'not yours' }),
-      });
-    },
-  ],
-];
+/**
+ * Corrupts the attachment of `note-00005` in every multipart response.
+ *
+ * @type {Fault}
+ */
+const CORRUPT_ATTACHMENT_IN_MULTIPART = {
+  when: MULTIPART_REQUEST,
+  times: Infinity,
+  action: mapBody((body) => {
+    const docOffset = body.indexOf('note-00005');
+    const headersEnd = body.indexOf('\r\n\r\n5 5', docOffset);
+    return corruptByte(body, headersEnd + 10);
+  }),
+};
 
-for (const [what, prepare] of lasting) {
-  test(`an attachment that ${what}, for good: all others are written, it is reported, and a later sync goes on`, async (t) => {
-    const { couch, database, url } = await setupServer(t, { docs: filed(12) });
+/**
+ * Sets of faults that break every way to download the attachment of `note-00005`.
+ *
+ * @type {Record<string, Fault[]>}
+ */
+const PERMANENT_FAULTS = {
+  'is damaged in every kind of response': [
+    {
+      when: { path: /note-00005\?.*attachments=true/ },
+      times: Infinity,
+      action: faults.truncate(300),
+    },
+    CORRUPT_ATTACHMENT_IN_MULTIPART,
+    {
+      when: { path: /note-00005\/a/ },
+      times: Infinity,
+      action: mapBody((body) => body.subarray(1)),
+    },
+  ],
+  'is always forbidden': [
+    CORRUPT_ATTACHMENT_IN_MULTIPART,
+    {
+      when: { path: /note-00005\/a/ },
+      times: Infinity,
+      action: faults.status(403, { error: 'forbidden', reason: 'access denied' }),
+    },
+  ],
+};
+
+for (const [problem, injectedFaults] of Object.entries(PERMANENT_FAULTS)) {
+  test(`reports an attachment that ${problem}, and writes the other documents`, async (t) => {
+    const docs = makeDocsWithAttachments(12);
+    const otherIds = docs.map(({ _id }) => _id).filter((id) => id !== 'note-00005');
+    const { couch, database, url } = await setupServer(t, { docs });
     const db = createLocalDb(t, withWasm);
-    prepare(couch);
-    const seen = await recordEvents(db.replicate.from(url)).ended;
-    assert.equal(seen.error?.code, 'fast_sync_attachment', String(seen.error?.message));
-    assert.match(seen.error.message, /note-00005 at 1-\w+: .*/);
+    for (const fault of injectedFaults) couch.faults.add(fault);
+
+    const { error } = await recordEvents(db.replicate.from(url)).ended;
+
+    assert.equal(error?.code, 'fast_sync_attachment', String(error?.message));
+    assert.match(error.message, /note-00005 at 1-\w+: .*/);
     const { rows } = await db.allDocs();
-    const others = filed(12)
-      .map(({ _id }) => _id)
-      .filter((id) => id !== 'note-00005');
-    assert.deepEqual(
-      rows.map((/** @type {any} */ { id }) => id),
-      others,
-    );
+    const writtenIds = rows.map(({ id }) => id);
+    assert.deepEqual(writtenIds, otherIds);
+
+    // Once the server works again, the next pull fetches the failed document.
     couch.faults.clear();
     await db.replicate.from(url);
     assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
   });
 }
 
-test('a stream that trickles is let be, one that stalls is not', async (t) => {
-  const { couch, database, url } = await setupServer(t, { docs: filed(10) });
-  const trickle = {
-    name: 'trickle',
-    after: (/** @type {any} */ answer) => ({
-      ...answer,
-      async stream(/** @type {any} */ write) {
-        const bytes = bytesOf(answer.body);
-        const step = Math.ceil(bytes.length / 8);
-        for (let at = 0; at < bytes.length; at += step) {
-          write(bytes.subarray(at, at + step));
+test('waits for a slow multipart response, but retries a stalled one', async (t) => {
+  const { couch, database, url } = await setupServer(t, { docs: makeDocsWithAttachments(10) });
+
+  // The response takes longer than `stallTimeout` in total, but none of its pauses does.
+  /** @type {Action} */
+  const sendSlowly = {
+    name: 'slow body',
+    after: (response) => ({
+      ...response,
+      async stream(/** @type {Function} */ write) {
+        const body = bytesOf(response.body);
+        const chunkBytes = Math.ceil(body.length / 8);
+        for (let offset = 0; offset < body.length; offset += chunkBytes) {
+          write(body.subarray(offset, offset + chunkBytes));
           await sleep(300);
         }
       },
     }),
   };
-  const slow = couch.faults.add({ when: STREAM, action: trickle });
-  const db = createLocalDb(t, withWasm);
-  await db.replicate.from(url, { fastSync: { stallTimeout: 1000 } });
-  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
-  assert.deepEqual([slow.hits, couch.countRequests(/attachments=true/)], [1, 1], 'not given up');
+  const slowFault = couch.faults.add({ when: MULTIPART_REQUEST, action: sendSlowly });
+  const firstDb = createLocalDb(t, withWasm);
+  await firstDb.replicate.from(url, { fastSync: { stallTimeout: 1000 } });
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(firstDb));
+  assert.deepEqual(
+    [slowFault.hits, couch.countRequests(/attachments=true/)],
+    [1, 1],
+    'the slow request is not retried',
+  );
 
   couch.clearLog();
-  couch.faults.add({ when: STREAM, action: faults.hang() });
-  const other = createLocalDb(t, withWasm);
-  const replication = other.replicate.from(url, { fastSync: { stallTimeout: 1000 } });
+  couch.faults.add({ when: MULTIPART_REQUEST, action: faults.hang() });
+  const secondDb = createLocalDb(t, withWasm);
+  const replication = secondDb.replicate.from(url, { fastSync: { stallTimeout: 1000 } });
   await replication;
-  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(other));
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(secondDb));
   assert.ok(replication.fastSync.stats.retries >= 1);
 });
 
-test('the target loses what was left to it before the write', async (t) => {
+test('downloads an unchanged attachment if the target drops its copy before the write', async (t) => {
   const { couch, database, url } = await setupServer(t);
-  const big = {
-    a: {
-      content_type: 'image/png',
-      data: Buffer.from('x'.repeat(9000)).toString('base64'),
-      revpos: 1,
-    },
+  const _attachments = {
+    a: { content_type: 'image/png', data: Buffer.alloc(9000, 'x').toString('base64'), revpos: 1 },
   };
-  const [one, two] = [makeRev(1, 'one'), makeRev(2, 'two')];
-  const around = filed(4).map((doc, at) =>
-    makeReplicatedDoc(doc._id, [makeRev(1, String(at))], { _attachments: doc._attachments }),
-  );
-  database.bulkDocs([makeReplicatedDoc('doc', [one], { _attachments: big })], { new_edits: false });
+  const rev1 = makeRev(1, 'one');
+  const rev2 = makeRev(2, 'two');
+  database.bulkDocs([makeReplicatedDoc('doc', [rev1], { _attachments })], { new_edits: false });
   const db = createLocalDb(t, withWasm, { auto_compaction: true });
   await db.replicate.from(url);
-  database.bulkDocs(
-    [...around, makeReplicatedDoc('doc', [two, one], { edited: true, _attachments: big })],
-    { new_edits: false },
+
+  const otherDocs = makeDocsWithAttachments(4).map((doc, index) =>
+    makeReplicatedDoc(doc._id, [makeRev(1, String(index))], { _attachments: doc._attachments }),
   );
+  const editedDoc = makeReplicatedDoc('doc', [rev2, rev1], { edited: true, _attachments });
+  database.bulkDocs([...otherDocs, editedDoc], { new_edits: false });
   couch.clearLog();
-  // Another tab edits the document without its attachment, just before the batch is written.
+
+  // Just before the batch is written, another tab removes the attachment from the document.
   const { bulkDocs } = db;
-  let first = true;
-  db.bulkDocs = async function (/** @type {any} */ req, /** @type {any[]} */ ...rest) {
-    if (first && req.docs?.some((/** @type {any} */ doc) => doc._id === 'doc')) {
-      first = false;
-      await bulkDocs.call(db, { docs: [{ _id: 'doc', _rev: one, mine: true }] });
+  let hasEdited = false;
+  db.bulkDocs = async function (request, ...args) {
+    if (!hasEdited && request.docs?.some((doc) => doc._id === 'doc')) {
+      hasEdited = true;
+      await bulkDocs.call(db, { docs: [{ _id: 'doc', _rev: rev1, editedLocally: true }] });
     }
-    return bulkDocs.call(db, req, ...rest);
+    return bulkDocs.call(db, request, ...args);
   };
+
   const { result, error } = await recordEvents(db.replicate.from(url)).ended;
+
   assert.equal(error, undefined);
   assert.deepEqual([result.docs_written, result.doc_write_failures], [5, 0]);
-  assert.equal(couch.countRequests(/GET \/db\/doc\/a\?rev=2-/), 1, 'fetched in full');
-  const stored = await db.get('doc', { rev: two, attachments: true });
-  assert.equal(stored._attachments.a.data, big.a.data);
+  assert.equal(couch.countRequests(/GET \/db\/doc\/a\?rev=2-/), 1, 'the attachment is downloaded');
+  const storedDoc = await db.get('doc', { rev: rev2, attachments: true });
+  assert.equal(storedDoc._attachments.a.data, _attachments.a.data);
 });
 
-test('two local edits, each with its own file of the name, are not mixed up', async (t) => {
+test('does not reuse a different attachment of the same name from a local edit', async (t) => {
   const { couch, database, url } = await setupServer(t);
-  const text = (/** @type {string} */ letter) => ({
+  const makeAttachment = (/** @type {string} */ letter) => ({
     content_type: 'text/plain',
-    data: Buffer.from(letter.repeat(3000)).toString('base64'),
+    data: Buffer.alloc(3000, letter).toString('base64'),
   });
-  const [one, two, three] = [makeRev(1, 'one'), makeRev(2, 'two'), makeRev(3, 'three')];
-  database.bulkDocs(
-    [makeReplicatedDoc('doc', [one], { _attachments: { a: { ...text('a'), revpos: 1 } } })],
-    { new_edits: false },
-  );
+  const serverAttachment = makeAttachment('a');
+  const localAttachment = makeAttachment('b');
+  /**
+   * Stores a revision on the server that keeps the attachment of the first revision.
+   *
+   * @param {string[]} history - Newest first.
+   * @param {object} [fields]
+   */
+  const putOnServer = (history, fields) => {
+    const body = { ...fields, _attachments: { a: { ...serverAttachment, revpos: 1 } } };
+    database.bulkDocs([makeReplicatedDoc('doc', history, body)], { new_edits: false });
+  };
+  const rev1 = makeRev(1, 'one');
+  const rev2 = makeRev(2, 'two');
+  const rev3 = makeRev(3, 'three');
+  putOnServer([rev1]);
   const db = createLocalDb(t, withWasm);
   await db.replicate.from(url);
-  database.bulkDocs(
-    [
-      makeReplicatedDoc('doc', [two, one], {
-        n: 2,
-        _attachments: { a: { ...text('a'), revpos: 1 } },
-      }),
-    ],
-    { new_edits: false },
-  );
-  // While the stream is on its way, the target's leaf gets another file of the same name and length.
+
+  // While the second revision is being fetched, a local edit replaces the attachment with another
+  // one of the same name and length.
+  putOnServer([rev2, rev1], { version: 2 });
   couch.faults.add({
-    when: STREAM,
+    when: MULTIPART_REQUEST,
     action: {
-      name: 'meanwhile',
+      name: 'concurrent local edit',
       before: async () => {
-        await db.put({ _id: 'doc', _rev: one, _attachments: { a: text('b') } });
+        await db.put({ _id: 'doc', _rev: rev1, _attachments: { a: localAttachment } });
       },
     },
   });
   await db.replicate.from(url);
-  database.bulkDocs(
-    [
-      makeReplicatedDoc('doc', [three, two, one], {
-        n: 3,
-        _attachments: { a: { ...text('a'), revpos: 1 } },
-      }),
-    ],
-    { new_edits: false },
-  );
+  putOnServer([rev3, rev2, rev1], { version: 3 });
   await db.replicate.from(url);
-  for (const revision of [two, three]) {
-    const found = await db.get('doc', { rev: revision, attachments: true }).catch(() => null);
-    if (found) assert.equal(found._attachments.a.data, text('a').data, revision);
+
+  for (const rev of [rev2, rev3]) {
+    const storedDoc = await db.get('doc', { rev, attachments: true }).catch(() => null);
+    if (storedDoc) assert.equal(storedDoc._attachments.a.data, serverAttachment.data, rev);
   }
 });
 
-test('cancelled in the middle of a stream, and in the middle of pieces', async (t) => {
-  for (const when of [STREAM, PIECE]) {
-    const { couch, url } = await setupServer(t, { docs: filed(30) });
-    if (when === PIECE)
-      couch.faults.add({ when: STREAM, times: Infinity, action: faults.status(406) });
-    const hung = couch.faults.add({ when, times: Infinity, action: faults.hang() });
+test('sends no more requests after cancel() during an attachment download', async (t) => {
+  for (const hangingRequest of [MULTIPART_REQUEST, ATTACHMENT_REQUEST]) {
+    const { couch, url } = await setupServer(t, { docs: makeDocsWithAttachments(30) });
+    if (hangingRequest === ATTACHMENT_REQUEST) {
+      // Rejecting multipart makes the plugin download attachments individually.
+      couch.faults.add({ when: MULTIPART_REQUEST, times: Infinity, action: faults.status(406) });
+    }
+    const fault = couch.faults.add({
+      when: hangingRequest,
+      times: Infinity,
+      action: faults.hang(),
+    });
     const db = createLocalDb(t, withWasm);
     const replication = db.replicate.from(url);
-    while (hung.hits === 0) await sleep(5);
+    while (fault.hits === 0) await sleep(5);
+
     replication.cancel();
     const result = await replication;
+
     assert.equal(result.status, 'cancelled');
-    // What was on its way may still arrive.
+    // Let requests that were already in flight reach the server.
     await sleep(200);
-    const asked = couch.countRequests();
+    const requestCount = couch.countRequests();
     await sleep(100);
-    assert.equal(
-      couch.countRequests(),
-      asked,
-      `nothing is asked any more: ${couch.log.slice(asked).map(({ method, url: path }) => `${method} ${path}`)}`,
-    );
+    const lateRequests = couch.log
+      .slice(requestCount)
+      .map((request) => `${request.method} ${request.url}`);
+    assert.equal(couch.countRequests(), requestCount, `requests after cancel(): ${lateRequests}`);
   }
 });

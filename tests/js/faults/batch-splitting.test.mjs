@@ -1,5 +1,5 @@
-// Long lists in parts: what a server or a gateway refuses because of its length arrives in shorter
-// ones, and what they say in between is taken neither for success nor for a document's end.
+// Tests that a batch is split if a server or gateway rejects it for its size, and that a gateway's
+// own responses are not mistaken for a success, a denied document or a missing document.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -14,173 +14,201 @@ import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../supp
 import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
-const ways = /** @type {[string, any][]} */ ([
-  ['engine', withWasm],
-  ['without the engine', withoutWasm],
-]);
-const limit = { timeout: 60_000 };
+const TIMEOUT = { timeout: 60_000 };
 
-for (const [what, action] of /** @type {const} */ ([
-  ['413', faults.html(413)],
-  ['a 502', faults.html(502)],
-  ['a reset', faults.resetBeforeHandling()],
-])) {
-  test(`a proxy that takes 1 MB, and answers more with ${what}`, limit, async (t) => {
-    const { couch, database, url } = await setupServer(t);
-    const db = createLocalDb(t, withWasm);
-    await db.bulkDocs(makeDocs(600).map((doc) => ({ ...doc, text: 'x'.repeat(6_000) })));
-    couch.faults.add({ when: ({ bytesIn }) => bytesIn > 2 ** 20, times: Infinity, action });
-    await db.replicate.to(url);
-    assert.equal(database.docs.size, 600);
-  });
+/**
+ * Creates a fault condition that matches requests whose body exceeds a size.
+ *
+ * @param {number} maxBytes
+ * @returns {import('../../support/fake-couchdb/faults.mjs').Condition}
+ */
+function bodyLargerThan(maxBytes) {
+  return ({ bytesIn }) => bytesIn > maxBytes;
+}
+
+for (const [failure, action] of Object.entries({
+  'a 413': faults.html(413),
+  'a 502': faults.html(502),
+  'a connection reset': faults.resetBeforeHandling(),
+})) {
+  test(
+    `pushes through a proxy that rejects bodies over 1 MiB with ${failure}`,
+    TIMEOUT,
+    async (t) => {
+      const { couch, database, url } = await setupServer(t);
+      const db = createLocalDb(t, withWasm);
+      await db.bulkDocs(makeDocs(600).map((doc) => ({ ...doc, text: 'x'.repeat(6_000) })));
+      couch.faults.add({ when: bodyLargerThan(2 ** 20), times: Infinity, action });
+
+      await db.replicate.to(url);
+
+      assert.equal(database.docs.size, 600);
+    },
+  );
 }
 
 for (const status of [400, 413]) {
-  test(`a gateway refuses one document with ${status}, in words of its own`, limit, async (t) => {
-    const { couch, database, url } = await setupServer(t);
-    const db = createLocalDb(t, withWasm);
-    await db.bulkDocs([...makeDocs(20), { _id: 'large', text: 'x'.repeat(50_000) }]);
-    const refusal = faults.status(status, { message: 'Request size limit exceeded' });
-    couch.faults.add({ when: ({ bytesIn }) => bytesIn > 40_000, times: Infinity, action: refusal });
-    await assert.rejects(db.replicate.to(url), { status });
-    assert.equal(database.docs.size, 20);
-    couch.faults.clear();
-    await db.replicate.to(url);
-    assert.equal(database.docs.size, 21);
-  });
+  test(
+    `isolates a document that a gateway rejects with a custom ${status} body`,
+    TIMEOUT,
+    async (t) => {
+      const { couch, database, url } = await setupServer(t);
+      const db = createLocalDb(t, withWasm);
+      await db.bulkDocs([...makeDocs(20), { _id: 'large', text: 'x'.repeat(50_000) }]);
+      couch.faults.add({
+        when: bodyLargerThan(40_000),
+        times: Infinity,
+        action: faults.status(status, { message: 'Request size limit exceeded' }),
+      });
+
+      await assert.rejects(db.replicate.to(url), { status });
+      assert.equal(database.docs.size, 20);
+
+      couch.faults.clear();
+      await db.replicate.to(url);
+      assert.equal(database.docs.size, 21);
+    },
+  );
 }
 
-test('a document that the server never answers does not stop the others', limit, async (t) => {
+test('pushes the other documents if the upload of one always hangs', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
-  await db.bulkDocs([
-    ...makeDocs(20),
-    { _id: 'large', text: 'x'.repeat(50_000) },
-    ...makeDocs(20, 100),
-  ]);
-  couch.faults.add({
-    when: ({ bytesIn }) => bytesIn > 40_000,
-    times: Infinity,
-    action: faults.hang(),
-  });
+  const largeDoc = { _id: 'large', text: 'x'.repeat(50_000) };
+  await db.bulkDocs([...makeDocs(20), largeDoc, ...makeDocs(20, 100)]);
+  couch.faults.add({ when: bodyLargerThan(40_000), times: Infinity, action: faults.hang() });
+
   const push = db.replicate.to(url, { live: true, retry: true });
+
   await waitFor(t, () => database.docs.size === 40);
   push.cancel();
 });
 
-test('what is sent again is transformed once', limit, async (t) => {
+test('applies a transform only once to documents that are resent', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
   await db.bulkDocs(makeDocs(90));
-  couch.faults.add({
-    when: ({ bytesIn }) => bytesIn > 6_000,
-    times: Infinity,
-    action: faults.status(413),
-  });
+  couch.faults.add({ when: bodyLargerThan(6_000), times: Infinity, action: faults.status(413) });
   const remote = new withWasm(url);
-  const incoming = (/** @type {any} */ doc) => Object.assign(doc, { text: `sealed ${doc.text}` });
+  // The transform modifies its argument, so applying it twice would add the prefix twice.
+  const incoming = (doc) => Object.assign(doc, { text: `prefix ${doc.text}` });
   transformPouch.transform.call(remote, { incoming });
+
   await db.replicate.to(remote);
-  const texts = [...database.docs.keys()].map((id) => /** @type {any} */ (database.get(id)).text);
-  assert.deepEqual(
-    texts.sort(),
-    makeDocs(90)
-      .map(({ text }) => `sealed ${text}`)
-      .sort(),
-  );
+
+  const storedTexts = [...database.docs.keys()].map((id) => database.get(id).text);
+  const expectedTexts = makeDocs(90).map(({ text }) => `prefix ${text}`);
+  assert.deepEqual(storedTexts.sort(), expectedTexts.sort());
 });
 
-for (const [how, PouchDB] of ways) {
+for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   test(
-    `a gateway's 404 without a reason is no word that a document is gone, ${how}`,
-    limit,
+    `${variant}: does not treat a 404 without a reason as a missing document`,
+    TIMEOUT,
     async (t) => {
       const { couch, database, url } = await setupServer(t, { docs: 30 });
       const db = createLocalDb(t, PouchDB);
+      // Without `_bulk_get`, the plugin fetches documents individually.
       couch.faults.add({
         when: { path: /_bulk_get/ },
         times: Infinity,
         action: faults.status(404, { error: 'not_found', reason: 'missing' }),
       });
-      const gateway = couch.faults.add({
+      const gatewayFault = couch.faults.add({
         when: { path: /note-0000[3-5]/ },
         times: Infinity,
         action: faults.status(404, { error: 'not_found' }),
       });
+
       await assert.rejects(db.replicate.from(url));
-      gateway.remove();
+
+      gatewayFault.remove();
       await db.replicate.from(url);
       assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
     },
   );
 }
 
-test("a gateway's 502 in the words of a refusal refuses no document", limit, async (t) => {
+test('does not treat a 502 with an "unauthorized" body as a denied write', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
   await db.bulkDocs(makeDocs(40));
-  const away = faults.status(502, { error: 'unauthorized', reason: 'the login service is away' });
-  couch.faults.add({ when: { path: /_bulk_docs/ }, times: 4, action: away });
+  couch.faults.add({
+    when: { path: /_bulk_docs/ },
+    times: 4,
+    action: faults.status(502, { error: 'unauthorized', reason: 'the login service is down' }),
+  });
+
+  // The first push may fail, but its checkpoint must not skip any document.
   await db.replicate.to(url).catch(() => {});
   couch.faults.clear();
   await db.replicate.to(url);
+
   assert.equal(database.docs.size, 40);
 });
 
-for (const [how, PouchDB] of ways) {
-  test(`an answer that lacks one of two leaves, ${how}`, limit, async (t) => {
+for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+  test(`${variant}: fetches a conflicting leaf that a response omitted`, TIMEOUT, async (t) => {
     const { couch, database, url } = await setupServer(t);
-    database.bulkDocs(
-      ['a', 'b'].map((leaf) => makeReplicatedDoc('forked', [makeRev(1, leaf)])),
-      { new_edits: false },
-    );
+    const leaves = ['a', 'b'].map((seed) => makeReplicatedDoc('conflicted', [makeRev(1, seed)]));
+    database.bulkDocs(leaves, { new_edits: false });
     const db = createLocalDb(t, PouchDB);
     couch.faults.add({ when: { path: /_bulk_get/ }, action: faults.truncateResults(1) });
+
     await db.replicate.from(url);
+
     assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
   });
 }
 
-test("a diff in other words than CouchDB's", limit, async (t) => {
+test('does not treat unrelated JSON from _revs_diff as an empty diff', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
   await db.bulkDocs(makeDocs(30));
   couch.faults.add({
     when: { path: /_revs_diff/ },
-    action: faults.status(200, { message: 'one moment' }),
+    action: faults.status(200, { message: 'please wait' }),
   });
+
   await db.replicate.to(url);
+
   assert.equal(database.docs.size, 30);
 });
 
-test('many photos after many notes are written a few at a time', limit, async (t) => {
-  const { couch, database, url } = await setupServer(t);
-  const db = createLocalDb(t, withWasm);
-  const photo = { content_type: 'image/png', data: Buffer.alloc(900_000, 1) };
-  await db.bulkDocs(makeDocs(700));
-  await db.bulkDocs(makeDocs(14, 1_000).map((doc) => ({ ...doc, _attachments: { photo } })));
-  await db.replicate.to(url);
-  assert.equal(database.docs.size, 714);
-  const sizes = couch.findRequests(/_bulk_docs/).map(({ bytesIn }) => bytesIn);
-  assert.ok(Math.max(...sizes) < 10_000_000, sizes.join(', '));
-});
+test(
+  'limits the request size when large attachments follow small documents',
+  TIMEOUT,
+  async (t) => {
+    const { couch, database, url } = await setupServer(t);
+    const db = createLocalDb(t, withWasm);
+    const photo = { content_type: 'image/png', data: Buffer.alloc(900_000, 1) };
+    await db.bulkDocs(makeDocs(700));
+    await db.bulkDocs(makeDocs(14, 1_000).map((doc) => ({ ...doc, _attachments: { photo } })));
 
-test('a cancelled push writes no further parts', limit, async (t) => {
+    await db.replicate.to(url);
+
+    assert.equal(database.docs.size, 714);
+    const requestSizes = couch.findRequests(/_bulk_docs/).map(({ bytesIn }) => bytesIn);
+    assert.ok(Math.max(...requestSizes) < 10_000_000, `request sizes: ${requestSizes.join(', ')}`);
+  },
+);
+
+test('stops sending the rest of a split batch after cancel()', TIMEOUT, async (t) => {
   const { couch, url } = await setupServer(t, { latency: 10 });
   const db = createLocalDb(t, withWasm);
   await db.bulkDocs(makeDocs(100));
-  couch.faults.add({
-    when: ({ bytesIn }) => bytesIn > 1_000,
-    times: Infinity,
-    action: faults.status(413),
-  });
-  const writes = () =>
+  couch.faults.add({ when: bodyLargerThan(1_000), times: Infinity, action: faults.status(413) });
+  const countWrites = () =>
     couch.findRequests(/_bulk_docs/).filter(({ status }) => status === 201).length;
   const push = db.replicate.to(url);
-  while (writes() < 2) await sleep(1);
+  while (countWrites() < 2) await sleep(1);
+
   push.cancel();
   await push;
-  const before = writes();
+
+  const writesAtCancel = countWrites();
   await sleep(200);
-  assert.ok(writes() <= before + 1, `${writes() - before} more writes`);
+  // One request may already have been in flight.
+  const lateWrites = countWrites() - writesAtCancel;
+  assert.ok(lateWrites <= 1, `${lateWrites} writes after cancel()`);
 });

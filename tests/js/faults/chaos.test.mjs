@@ -1,5 +1,6 @@
-// The first seeds of the chaos test. `npm run chaos` runs more, and replays a failure.
-// @isolated: the runner starts it with several ranges of seeds.
+// Runs the first few seeds of the chaos test, which replicates in randomly generated scenarios with
+// faults. Use `npm run chaos` to run more seeds or to replay a failure.
+// @isolated: scripts/test.mjs also runs this file with other ranges of seeds.
 
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
@@ -13,16 +14,19 @@ const simulator = new Simulator();
 after(() => simulator.close());
 
 for (let seed = FIRST_SEED; seed <= LAST_SEED; seed++) {
-  test(`never worse than stock: seed ${seed}`, async () => {
+  test(`is at least as reliable as the built-in replicator with seed ${seed}`, async () => {
     const { violations } = await simulator.run(generateScenario(seed));
+
     assert.ok(violations.length === 0, describeFailure(violations, ['--seed', String(seed)]));
   });
 }
 
-test('a scenario replays with the same requests at the same times', async () => {
+test('replays a scenario with the same requests at the same times', async () => {
   const scenario = generateScenario(2);
-  const first = await simulator.run(scenario);
-  const second = await simulator.run(scenario);
-  assert.ok(first.trace.length > scenario.steps.length);
-  assert.deepEqual(second.trace, first.trace);
+
+  const firstRun = await simulator.run(scenario);
+  const secondRun = await simulator.run(scenario);
+
+  assert.ok(firstRun.trace.length > scenario.steps.length);
+  assert.deepEqual(secondRun.trace, firstRun.trace);
 });

@@ -1,4 +1,5 @@
-// A checkpoint write that keeps conflicting, or is cancelled, must not make a replication start at the wrong position.
+// Tests that a replication starts at the right sequence even if its checkpoint writes keep
+// conflicting or are cancelled.
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -9,80 +10,84 @@ import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
-const conflict = { error: 'conflict', reason: 'Document update conflict.' };
+const CONFLICT_BODY = { error: 'conflict', reason: 'Document update conflict.' };
+/** Number of consecutive checkpoint writes that fail with a conflict. */
+const CONFLICT_COUNT = 7;
+const CHECKPOINT_CONFLICTS = {
+  when: { method: 'PUT', path: /_local/ },
+  times: CONFLICT_COUNT,
+  action: faults.status(409, CONFLICT_BODY),
+};
 
-for (const [mode, PouchDB] of Object.entries({ withWasm, withoutWasm }))
-  describe(mode, { timeout: 60_000 }, () => {
-    test('the source checkpoint advances only if the target checkpoint was written', async (t) => {
+for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+  describe(variant, { timeout: 60_000 }, () => {
+    test('advances the source checkpoint only if the target checkpoint was written', async (t) => {
       const { database, url } = await setupServer(t, { docs: makeDocs(3) });
-      const sourceSeqs = () =>
-        [...database.localDocs.values()].map(({ body }) => /** @type {any} */ (body).last_seq);
+      const getSourceCheckpointSeqs = () =>
+        [...database.localDocs.values()].map(({ body }) => body.last_seq);
       const db = createLocalDb(t, PouchDB);
-      const first = await db.replicate.from(url);
+      const firstResult = await db.replicate.from(url);
       database.put({ _id: 'later' });
 
-      const put = t.mock.method(db, 'put', () => Promise.reject({ ...conflict, status: 409 }));
-      const second = await db.replicate.from(url);
-      assert.equal(second.docs_written, 1);
-      assert.deepEqual(sourceSeqs(), [first.last_seq]);
+      const put = t.mock.method(db, 'put', () => Promise.reject({ ...CONFLICT_BODY, status: 409 }));
+      const secondResult = await db.replicate.from(url);
+      assert.equal(secondResult.docs_written, 1);
+      assert.deepEqual(getSourceCheckpointSeqs(), [firstResult.last_seq]);
 
       put.mock.restore();
       await db.replicate.from(url);
-      assert.deepEqual(sourceSeqs(), [second.last_seq]);
+      assert.deepEqual(getSourceCheckpointSeqs(), [secondResult.last_seq]);
     });
 
-    test('`since` overrides the stored checkpoint despite repeated conflicts', async (t) => {
+    test('prefers `since` to the stored checkpoint despite conflicts on the target', async (t) => {
       const { couch, database, url } = await setupServer(t);
       const db = createLocalDb(t, PouchDB);
       await db.bulkDocs(makeDocs(3));
       await db.replicate.to(url, { since: 2 });
       assert.equal(database.docs.size, 1);
 
-      couch.faults.add({
-        when: { method: 'PUT', path: /_local/ },
-        times: 7,
-        action: faults.status(409, conflict),
-      });
+      couch.faults.add(CHECKPOINT_CONFLICTS);
       await db.replicate.to(url, { since: 1 });
+
       assert.equal(database.docs.size, 2);
     });
 
     for (const checkpoint of [undefined, 'source']) {
-      test(`\`since\` is applied despite repeated conflicts on the source, checkpoint: ${checkpoint}`, async (t) => {
+      test(`applies \`since\` despite conflicts on the source (checkpoint: ${checkpoint})`, async (t) => {
         const { couch, database, url } = await setupServer(t, { docs: makeDocs(3) });
         const db = createLocalDb(t, PouchDB);
         const { update_seq: since } = await new PouchDB(url).info();
         database.put({ _id: 'later' });
         await db.replicate.from(url, { since: 'now', checkpoint });
 
-        couch.faults.add({
-          when: { method: 'PUT', path: /_local/ },
-          times: 7,
-          action: faults.status(409, conflict),
-        });
+        couch.faults.add(CHECKPOINT_CONFLICTS);
         await db.replicate.from(url, { since, checkpoint });
+
         assert.equal((await db.info()).doc_count, 1);
       });
     }
 
-    test('`since: "now"` keeps its position across a restart', async (t) => {
+    test('resolves `since: "now"` only once, even if conflicts restart the replication', async (t) => {
       const { database, url } = await setupServer(t);
       const db = createLocalDb(t, PouchDB);
       await db.bulkDocs(makeDocs(3));
       const remote = new PouchDB(url);
       const { put } = remote;
       let conflicts = 0;
+      // Each conflict also creates a local document, which is newer than "now" and must be pushed.
       remote.put = async (/** @type {object} */ doc) => {
-        if (conflicts === 7) return put(doc);
+        if (conflicts === CONFLICT_COUNT) return put(doc);
         conflicts += 1;
         await db.post({});
-        throw Object.assign(new Error(conflict.reason), { status: 409 });
+        throw Object.assign(new Error(CONFLICT_BODY.reason), { status: 409 });
       };
+
       await db.replicate.to(remote, { since: 'now' });
-      assert.equal(database.docs.size, 7);
+
+      assert.equal(database.docs.size, CONFLICT_COUNT);
     });
 
-    test('`since` is not stored after cancel()', async (t) => {
+    test('does not store `since` as a checkpoint after cancel()', async (t) => {
       const { database, url } = await setupServer(t, { docs: makeDocs(3) });
       const db = createLocalDb(t, PouchDB);
       const pull = db.replicate.from(url, { since: 'now' });
@@ -90,7 +95,10 @@ for (const [mode, PouchDB] of Object.entries({ withWasm, withoutWasm }))
         if (path.includes('_local')) pull.cancel();
       };
       await pull;
+
       await db.replicate.from(url);
+
       assert.equal((await db.info()).doc_count, 3);
     });
   });
+}

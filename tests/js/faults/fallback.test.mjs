@@ -1,4 +1,5 @@
-// Set-ups that reject the plugin's optimised requests but accept PouchDB's, and the limits of retrying.
+// Tests servers, proxies and custom `fetch` functions that reject the plugin's optimized requests
+// but accept those of PouchDB's built-in replicator. Also tests the limits on retries.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -14,119 +15,187 @@ import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../supp
 import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
-const limit = { timeout: 45_000 };
-const MULTIPART = /new_edits=false/;
+const TIMEOUT = { timeout: 45_000 };
+/** Matches the URL of a multipart upload, `PUT /db/id?new_edits=false`. */
+const MULTIPART_UPLOAD = /new_edits=false/;
+/** The default `batch_size` of the built-in replicator. */
+const BUILTIN_BATCH_SIZE = 100;
+/** Server contents for tests that need `_revs_diff`, which the plugin skips for an empty target. */
+const NON_EMPTY_SERVER = { docs: [{ _id: 'existing' }] };
+const CANCEL_SCRIPT = fileURLToPath(
+  new URL('../../support/subprocess/cancel-during-backoff.mjs', import.meta.url),
+);
 
-/** @param {number} size @param {number} [fill] */
-const file = (size, fill = 1) => ({
-  content_type: 'image/png',
-  data: Buffer.alloc(size, fill).toString('base64'),
-});
-/** @param {string} id @param {number} [size] */
-const photo = (id, size = 300_000) => ({ _id: id, _attachments: { file: file(size) } });
-/** Whether a request names more documents than PouchDB's do. @param {any} body */
-const isLargeBatch = (body) => Object.keys(body?.docs ?? body ?? {}).length > 100;
+/** The requests that are rate limited in the backoff tests, and the direction that sends them. */
+const THROTTLED_REQUESTS = [
+  { requestName: '_bulk_docs', direction: 'to', path: /_bulk_docs/ },
+  { requestName: '_bulk_get', direction: 'from', path: /_bulk_get/ },
+  { requestName: 'an attachment', direction: 'from', path: /\/file|attachments=true/ },
+];
 
-/** Pushes 220 notes, and pulls them into another database. @param {import('node:test').TestContext} t @param {any} PouchDB @param {any} remote */
-async function roundTrip(t, PouchDB, remote) {
-  const [from, to] = [createLocalDb(t, PouchDB), createLocalDb(t, PouchDB)];
-  await from.bulkDocs(makeDocs(220));
-  await from.replicate.to(remote);
-  await to.replicate.from(remote);
-  assert.equal((await to.allDocs({ startkey: 'note' })).rows.length, 220);
+/**
+ * @param {number} sizeBytes
+ * @param {number} [fillByte]
+ */
+function makeAttachment(sizeBytes, fillByte = 1) {
+  return { content_type: 'image/png', data: Buffer.alloc(sizeBytes, fillByte).toString('base64') };
 }
 
-for (const [mode, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
-  // The target is not empty, so that revisions are compared.
-  const nonEmpty = { docs: [{ _id: 'existing' }] };
+/**
+ * Creates a document with one attachment named `file`.
+ *
+ * @param {string} id
+ * @param {number} [sizeBytes] - The default is large enough for a multipart upload.
+ */
+function makePhotoDoc(id, sizeBytes = 300_000) {
+  return { _id: id, _attachments: { file: makeAttachment(sizeBytes) } };
+}
 
-  for (const action of [
-    faults.resetBeforeHandling(),
-    faults.html(404),
-    faults.status(422),
-    faults.html(408),
-  ]) {
-    test(`${mode}: large batches fail with ${action.name}`, limit, async (t) => {
-      const { couch, url } = await setupServer(t, nonEmpty);
-      couch.faults.add({ when: ({ bodyJSON }) => isLargeBatch(bodyJSON), times: Infinity, action });
-      await roundTrip(t, PouchDB, url);
-      assert.equal(couch.countRequests(/open_revs/), 0);
-    });
+/**
+ * Returns whether a request lists more documents than the built-in replicator's would.
+ *
+ * @param {{ docs?: object[] }} [body] - Has `docs`, or one key per document for `_revs_diff`.
+ */
+function isLargeBatch(body) {
+  return Object.keys(body?.docs ?? body ?? {}).length > BUILTIN_BATCH_SIZE;
+}
+
+/**
+ * Pushes 220 documents, and checks that they can all be pulled into another database.
+ *
+ * @param {import('node:test').TestContext} t
+ * @param {PouchDB.Static} PouchDB
+ * @param {string | PouchDB.Database} remote
+ */
+async function assertRoundTrip(t, PouchDB, remote) {
+  const source = createLocalDb(t, PouchDB);
+  const target = createLocalDb(t, PouchDB);
+  await source.bulkDocs(makeDocs(220));
+
+  await source.replicate.to(remote);
+  await target.replicate.from(remote);
+
+  const { rows } = await target.allDocs({ startkey: 'note' });
+  assert.equal(rows.length, 220);
+}
+
+for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+  for (const [failure, action] of Object.entries({
+    'a connection reset': faults.resetBeforeHandling(),
+    'a 404 page': faults.html(404),
+    'a 422': faults.status(422),
+    'a 408 page': faults.html(408),
+  })) {
+    test(
+      `${variant}: uses smaller batches if large ones fail with ${failure}`,
+      TIMEOUT,
+      async (t) => {
+        const { couch, url } = await setupServer(t, NON_EMPTY_SERVER);
+        couch.faults.add({
+          when: ({ bodyJSON }) => isLargeBatch(bodyJSON),
+          times: Infinity,
+          action,
+        });
+
+        await assertRoundTrip(t, PouchDB, url);
+
+        assert.equal(couch.countRequests(/open_revs/), 0, 'no document is fetched individually');
+      },
+    );
   }
 
-  test(`${mode}: the app's fetch throws for large batches`, limit, async (t) => {
-    const { url } = await setupServer(t, nonEmpty);
-    const fetch = (/** @type {string} */ to, /** @type {any} */ init) => {
-      if (isLargeBatch(JSON.parse(init.body ?? '{}'))) throw new Error('too large');
-      return PouchDB.fetch(to, init);
-    };
-    await roundTrip(t, PouchDB, new PouchDB(url, { fetch }));
-  });
+  test(
+    `${variant}: uses smaller batches if a custom fetch throws for large ones`,
+    TIMEOUT,
+    async (t) => {
+      const { url } = await setupServer(t, NON_EMPTY_SERVER);
+      const fetch = (requestUrl, init) => {
+        if (isLargeBatch(JSON.parse(init.body ?? '{}'))) throw new Error('too large');
+        return PouchDB.fetch(requestUrl, init);
+      };
 
-  test(`${mode}: the app's fetch takes only text bodies`, limit, async (t) => {
-    const { database, url } = await setupServer(t);
-    const fetch = (/** @type {string} */ to, /** @type {any} */ init) => {
-      if (init.body && typeof init.body !== 'string') throw new TypeError('unsupported body');
-      return PouchDB.fetch(to, init);
-    };
-    const db = createLocalDb(t, PouchDB);
-    await db.put(photo('a'));
-    await db.replicate.to(new PouchDB(url, { fetch }));
-    assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
-  });
+      await assertRoundTrip(t, PouchDB, new PouchDB(url, { fetch }));
+    },
+  );
 
   test(
-    `${mode}: a fetch that ignores the timeout's abort is awaited, not repeated`,
-    limit,
+    `${variant}: pushes attachments if a custom fetch accepts only strings`,
+    TIMEOUT,
+    async (t) => {
+      const { database, url } = await setupServer(t);
+      const fetch = (requestUrl, init) => {
+        if (init.body && typeof init.body !== 'string') throw new TypeError('unsupported body');
+        return PouchDB.fetch(requestUrl, init);
+      };
+      const db = createLocalDb(t, PouchDB);
+      await db.put(makePhotoDoc('a'));
+
+      await db.replicate.to(new PouchDB(url, { fetch }));
+
+      assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
+    },
+  );
+
+  test(
+    `${variant}: uses the late response of a fetch that ignores the abort signal`,
+    TIMEOUT,
     async (t) => {
       const { couch, url } = await setupServer(t, { docs: 10 });
-      const fetch = async (/** @type {string} */ to, /** @type {any} */ { signal, ...init }) => {
-        if (!to.includes('_bulk_get')) return PouchDB.fetch(to, init);
-        await new Promise((resolve) => signal.addEventListener('abort', resolve));
-        return PouchDB.fetch(to, init);
+      // Sends `_bulk_get` only after the plugin's timeout has fired.
+      const fetch = async (requestUrl, { signal, ...init }) => {
+        if (requestUrl.includes('_bulk_get')) {
+          await new Promise((resolve) => signal.addEventListener('abort', resolve));
+        }
+        return PouchDB.fetch(requestUrl, init);
       };
-      const result = await createLocalDb(t, PouchDB).replicate.from(new PouchDB(url, { fetch }), {
-        fastSync: { stallTimeout: 1000 },
-      });
+      const db = createLocalDb(t, PouchDB);
+      const remote = new PouchDB(url, { fetch });
+
+      const result = await db.replicate.from(remote, { fastSync: { stallTimeout: 1000 } });
+
       assert.deepEqual([result.docs_written, couch.countRequests(/_bulk_get/)], [10, 1]);
     },
   );
 
-  for (const action of [
-    faults.resetBeforeHandling(),
-    faults.html(502),
-    faults.status(307, {}, { Location: '/db/a?new_edits=false' }),
-  ]) {
-    test(`${mode}: multipart uploads fail with ${action.name}`, limit, async (t) => {
+  for (const [failure, action] of Object.entries({
+    'a connection reset': faults.resetBeforeHandling(),
+    'a 502 page': faults.html(502),
+    'a redirect loop': faults.status(307, {}, { Location: '/db/a?new_edits=false' }),
+  })) {
+    test(`${variant}: uploads JSON if multipart fails with ${failure}`, TIMEOUT, async (t) => {
       const { couch, database, url } = await setupServer(t);
-      couch.faults.add({ when: { path: MULTIPART }, times: Infinity, action });
+      couch.faults.add({ when: { path: MULTIPART_UPLOAD }, times: Infinity, action });
       const db = createLocalDb(t, PouchDB);
+
       for (const id of ['a', 'b']) {
         couch.clearLog();
-        await db.put(photo(id));
+        await db.put(makePhotoDoc(id));
         await db.replicate.to(url);
       }
+
       assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
-      assert.equal(couch.countRequests(MULTIPART), 0, 'the second push goes straight to JSON');
+      assert.equal(couch.countRequests(MULTIPART_UPLOAD), 0, 'the second push skips multipart');
     });
   }
 
-  test(`${mode}: CouchDB 3.2 gets no multipart uploads`, limit, async (t) => {
+  test(`${variant}: sends no multipart uploads to CouchDB 3.2`, TIMEOUT, async (t) => {
     const { couch, database, url } = await setupServer(t);
     couch.faults.add({
       when: { path: /^\/$/ },
       times: Infinity,
-      action: faults.mapJson((greeting) => ({ ...greeting, version: '3.2.2' })),
+      action: faults.mapJson((serverInfo) => ({ ...serverInfo, version: '3.2.2' })),
     });
     const db = createLocalDb(t, PouchDB);
-    await db.put(photo('a'));
+    await db.put(makePhotoDoc('a'));
+
     await db.replicate.to(url);
-    assert.deepEqual([database.docs.size, couch.countRequests(MULTIPART)], [1, 0]);
+
+    assert.deepEqual([database.docs.size, couch.countRequests(MULTIPART_UPLOAD)], [1, 0]);
   });
 
   test(
-    `${mode}: a document whose upload always breaks the connection does not stop the others`,
-    limit,
+    `${variant}: isolates a document whose upload always resets the connection`,
+    TIMEOUT,
     async (t) => {
       const { couch, database, url } = await setupServer(t);
       couch.faults.add({
@@ -135,17 +204,19 @@ for (const [mode, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
         action: faults.resetBeforeHandling(),
       });
       const db = createLocalDb(t, PouchDB);
-      await db.bulkDocs([photo('a-photo'), ...makeDocs(20)]);
+      await db.bulkDocs([makePhotoDoc('a-photo'), ...makeDocs(20)]);
+
       await assert.rejects(db.replicate.to(url), { message: /^a-photo: / });
+
       assert.equal(database.docs.size, 20);
     },
   );
 
   test(
-    `${mode}: attachments that are too large for one response come one by one`,
-    limit,
+    `${variant}: fetches attachments individually if they do not fit in one response`,
+    TIMEOUT,
     async (t) => {
-      const _attachments = { a: file(5_000, 1), b: file(5_000, 2) };
+      const _attachments = { a: makeAttachment(5_000, 1), b: makeAttachment(5_000, 2) };
       const { couch, database, url } = await setupServer(t, {
         docs: [{ _id: 'report', _attachments }, ...makeDocs(5)],
       });
@@ -155,14 +226,16 @@ for (const [mode, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
         action: faults.truncate(8_000, { reset: true }),
       });
       const db = createLocalDb(t, PouchDB);
+
       await db.replicate.from(url);
+
       assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
     },
   );
 
   test(
-    `${mode}: the fallback does not download an attachment that the target has`,
-    limit,
+    `${variant}: downloads an unchanged attachment only once without _bulk_get`,
+    TIMEOUT,
     async (t) => {
       const { couch, database, url } = await setupServer(t);
       couch.faults.add({
@@ -171,18 +244,23 @@ for (const [mode, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
         action: faults.status(405),
       });
       const db = createLocalDb(t, PouchDB);
-      for (const history of [[makeRev(1, 'a')], [makeRev(2, 'a'), makeRev(1, 'a')]]) {
-        database.bulkDocs([makeReplicatedDoc('a', history, photo('a', 10))], { new_edits: false });
+      const rev1 = makeRev(1, 'a');
+      const rev2 = makeRev(2, 'a');
+
+      for (const history of [[rev1], [rev2, rev1]]) {
+        const doc = makeReplicatedDoc('a', history, makePhotoDoc('a', 10));
+        database.bulkDocs([doc], { new_edits: false });
         await db.replicate.from(url);
       }
+
       assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
       assert.equal(couch.countRequests(/\/file/), 1);
     },
   );
 
-  test(`${mode}: a damaged attachment does not stop other documents`, limit, async (t) => {
+  test(`${variant}: isolates an attachment that the server cannot read`, TIMEOUT, async (t) => {
     const { couch, url } = await setupServer(t, {
-      docs: [photo('damaged', 10), photo('intact', 10)],
+      docs: [makePhotoDoc('damaged', 10), makePhotoDoc('intact', 10)],
     });
     couch.faults.add({
       when: { path: /attachments=true|damaged/ },
@@ -190,51 +268,67 @@ for (const [mode, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       action: faults.status(500, { error: 'error', reason: 'badarg' }),
     });
     const db = createLocalDb(t, PouchDB);
+
     await assert.rejects(db.replicate.from(url), /damaged at 1-.*badarg/);
+
+    // Rejects if the document was not pulled.
     await db.get('intact');
   });
 
-  test(`${mode}: one damaged document causes an error in every row`, limit, async (t) => {
-    const { couch, url } = await setupServer(t, { docs: 60 });
-    const toErrorRow = (/** @type {any} */ entry) => ({
-      id: entry.id,
-      docs: [{ error: { ...entry, error: 'internal_fabric_error', reason: 'badarg' } }],
-    });
-    const action = faults.mapJson((_, { bodyJSON }) => ({
-      results: bodyJSON.docs.map(toErrorRow),
-    }));
-    couch.faults.add({ when: faults.containing('note-00030'), times: Infinity, action });
-    const db = createLocalDb(t, PouchDB);
-    await assert.rejects(db.replicate.from(url), /note-00030.*internal_fabric_error: badarg/);
-    assert.equal((await db.info()).doc_count, 59);
-  });
-
   test(
-    `${mode}: a revision that a gateway always omits is reported as missing`,
-    limit,
+    `${variant}: isolates a document that makes every result of its batch fail`,
+    TIMEOUT,
     async (t) => {
-      const { couch, database, url } = await setupServer(t, { docs: 20 });
-      database.bulkDocs(
-        [
-          makeReplicatedDoc('shared', [makeRev(1, 'a')], { hidden: true }),
-          makeReplicatedDoc('shared', [makeRev(1, 'b')]),
-        ],
-        { new_edits: false },
-      );
-      // It also limits the number of results, which must not count as missing.
-      const action = faults.mapJson(({ results }) => ({
-        results: results.filter((/** @type {any} */ { docs }) => !docs[0].ok.hidden).slice(0, 3),
+      const { couch, url } = await setupServer(t, { docs: 60 });
+      const failAllResults = faults.mapJson((_json, { bodyJSON }) => ({
+        results: bodyJSON.docs.map((requestedDoc) => ({
+          id: requestedDoc.id,
+          docs: [{ error: { ...requestedDoc, error: 'internal_fabric_error', reason: 'badarg' } }],
+        })),
       }));
-      couch.faults.add({ when: { path: /_bulk_get/ }, times: Infinity, action });
-      const pull = createLocalDb(t, PouchDB).replicate.from(url);
-      assert.equal((await pull).docs_written, 21);
-      assert.deepEqual(pull.fastSync.stats.goneRevisions, [`shared@${makeRev(1, 'a')}`]);
+      couch.faults.add({
+        when: faults.containing('note-00030'),
+        times: Infinity,
+        action: failAllResults,
+      });
+      const db = createLocalDb(t, PouchDB);
+
+      await assert.rejects(db.replicate.from(url), /note-00030.*internal_fabric_error: badarg/);
+
+      assert.equal((await db.info()).doc_count, 59);
     },
   );
 
   test(
-    `${mode}: the error of an oversized document gives the reason and the revision`,
-    limit,
+    `${variant}: reports a revision that a gateway always omits as missing`,
+    TIMEOUT,
+    async (t) => {
+      const { couch, database, url } = await setupServer(t, { docs: 20 });
+      const hiddenRev = makeRev(1, 'a');
+      database.bulkDocs(
+        [
+          makeReplicatedDoc('shared', [hiddenRev], { hidden: true }),
+          makeReplicatedDoc('shared', [makeRev(1, 'b')]),
+        ],
+        { new_edits: false },
+      );
+      // The gateway also keeps only the first three results. The rest must not count as missing.
+      const action = faults.mapJson(({ results }) => ({
+        results: results.filter(({ docs }) => !docs[0].ok.hidden).slice(0, 3),
+      }));
+      couch.faults.add({ when: { path: /_bulk_get/ }, times: Infinity, action });
+
+      const pull = createLocalDb(t, PouchDB).replicate.from(url);
+      const result = await pull;
+
+      assert.equal(result.docs_written, 21);
+      assert.deepEqual(pull.fastSync.stats.goneRevisions, [`shared@${hiddenRev}`]);
+    },
+  );
+
+  test(
+    `${variant}: reports the reason and revision of an oversized document`,
+    TIMEOUT,
     async (t) => {
       const { couch, url } = await setupServer(t);
       couch.faults.add({
@@ -243,88 +337,81 @@ for (const [mode, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
         action: faults.status(413, { error: 'document_too_large', reason: 'b' }),
       });
       const db = createLocalDb(t, PouchDB);
-      const saved = await db.put({ _id: 'b' });
-      await assert.rejects(db.replicate.to(url), {
-        message: 'b: document_too_large',
-        rev: saved.rev,
-      });
+      const { rev } = await db.put({ _id: 'b' });
+
+      await assert.rejects(db.replicate.to(url), { message: 'b: document_too_large', rev });
     },
   );
 
   test(
-    `${mode}: concurrency limits requests for documents and for attachments`,
-    limit,
+    `${variant}: applies \`concurrency\` to document and attachment requests`,
+    TIMEOUT,
     async (t) => {
       const { url } = await setupServer(t, {
-        docs: [...makeDocs(600), photo('a', 10), photo('b', 10)],
+        docs: [...makeDocs(600), makePhotoDoc('a', 10), makePhotoDoc('b', 10)],
       });
-      const running = new Set();
+      const kindsInFlight = new Set();
       let overlaps = 0;
-      const fetch = async (/** @type {string} */ to, /** @type {any} */ init) => {
-        const kind = /_bulk_get|\/file/.exec(to)?.[0];
-        if (kind && running.has(kind)) overlaps += 1;
-        running.add(kind);
+      const fetch = async (requestUrl, init) => {
+        const kind = /_bulk_get|\/file/.exec(requestUrl)?.[0];
+        if (kind && kindsInFlight.has(kind)) overlaps += 1;
+        kindsInFlight.add(kind);
         await sleep(5);
-        return PouchDB.fetch(to, init).finally(() => running.delete(kind));
+        return PouchDB.fetch(requestUrl, init).finally(() => kindsInFlight.delete(kind));
       };
-      await createLocalDb(t, PouchDB).replicate.from(new PouchDB(url, { fetch }), {
-        fastSync: { concurrency: 1 },
-      });
+      const db = createLocalDb(t, PouchDB);
+
+      await db.replicate.from(new PouchDB(url, { fetch }), { fastSync: { concurrency: 1 } });
+
       assert.equal(overlaps, 0);
     },
   );
 
-  for (const [direction, path] of /** @type {const} */ ([
-    ['to', /_bulk_docs/],
-    ['from', /_bulk_get/],
-    ['from', /\/file|attachments=true/],
-  ])) {
+  for (const { requestName, direction, path } of THROTTLED_REQUESTS) {
     test(
-      `${mode}: a date in Retry-After is honoured and the retry is counted: ${path}`,
-      limit,
+      `${variant}: retries ${requestName} once, at the date in Retry-After`,
+      TIMEOUT,
       async (t) => {
-        const { couch, url } = await setupServer(t, { docs: [photo('a', 10)] });
+        const { couch, url } = await setupServer(t, { docs: [makePhotoDoc('a', 10)] });
         let retryAt = 0;
-        const before = () => {
+        const throttle = () => {
+          // At least one second after the first request. HTTP dates have whole seconds.
           retryAt ||= Math.ceil(Date.now() / 1000 + 1) * 1000;
           if (Date.now() >= retryAt) return undefined;
-          return {
-            status: 429,
-            headers: { 'Retry-After': new Date(retryAt).toUTCString() },
-            body: '',
-          };
+          const headers = { 'Retry-After': new Date(retryAt).toUTCString() };
+          return { status: 429, headers, body: '' };
         };
         const fault = couch.faults.add({
           when: { path },
           times: 3,
-          action: { name: 'throttle', before },
+          action: { name: 'throttle', before: throttle },
         });
         const db = createLocalDb(t, PouchDB);
-        await db.put({ _id: 'mine' });
+        await db.put({ _id: 'local-doc' });
+
         const replication = db.replicate[direction](url);
         await replication;
+
         assert.ok(fault.hits >= 2);
         assert.equal(replication.fastSync.stats.retries, 1);
       },
     );
 
     test(
-      `${mode}: cancelling during a backoff lets the process exit: ${path}`,
-      limit,
+      `${variant}: lets the process exit after cancel() while waiting to retry ${requestName}`,
+      TIMEOUT,
       async (t) => {
-        const { couch, url } = await setupServer(t, { docs: [photo('a', 10)] });
-        // Longer than the test may take.
+        const { couch, url } = await setupServer(t, { docs: [makePhotoDoc('a', 10)] });
+        // The backoff is longer than the test's timeout, so a leftover timer fails the test.
         const fault = couch.faults.add({
           when: { path },
           times: Infinity,
           action: faults.status(429, {}, { 'Retry-After': '59' }),
         });
-        const child = fileURLToPath(
-          new URL('../../support/subprocess/cancel-during-backoff.mjs', import.meta.url),
-        );
-        await promisify(execFile)(process.execPath, [child, mode, direction, url], {
-          signal: t.signal,
-        });
+
+        const args = [CANCEL_SCRIPT, variant, direction, url];
+        await promisify(execFile)(process.execPath, args, { signal: t.signal });
+
         assert.equal(fault.hits, 1);
       },
     );

@@ -1,5 +1,6 @@
-// The world ends after any request, or at any write of the target: nothing that the checkpoint
-// claims is lost, and stock or the plugin goes on from there to the same database.
+// Interrupts a pull at every possible point. Each time, the checkpoints must cover only documents
+// that were written, and a second pull must complete the replication, whether it uses the plugin or
+// PouchDB's built-in replicator.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -15,163 +16,186 @@ import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../supp
 import '../../support/virtual-time.mjs';
 
 const { withWasm } = getPouchVariants(9);
-const OPTIONS = { batch_size: 8 };
+const TIMEOUT = { timeout: 120_000 };
+/** Small enough that the pull needs several batches. */
+const BATCH_SIZE = 8;
+/** Number of subtests started at a time. Each may spend seconds retrying a failed request. */
+const SUBTEST_CONCURRENCY = 4;
 
-/** @param {import('node:test').TestContext} t */
-async function filled(t) {
-  const docs = /** @type {any[]} */ (makeDocs(36));
-  docs[5]._attachments = docs[30]._attachments = {
-    a: { content_type: 'text/plain', data: 'aGVsbG8=' },
-  };
-  const stage = await setupServer(t, { docs });
-  stage.database.bulkDocs(
+/**
+ * Starts a server whose database has plain documents, attachments, a conflict and a deletion.
+ *
+ * @param {import('node:test').TestContext} t
+ */
+async function setupSourceServer(t) {
+  const _attachments = { a: { content_type: 'text/plain', data: 'aGVsbG8=' } };
+  const docs = makeDocs(36).map((doc, index) =>
+    index === 5 || index === 30 ? { ...doc, _attachments } : doc,
+  );
+  const server = await setupServer(t, { docs });
+  const [{ rev: revToDelete }] = server.database.leaves('note-00002');
+  server.database.bulkDocs(
     [
-      makeReplicatedDoc('forked', [makeRev(2, 'a'), makeRev(1, 'f')], { which: 'a' }),
-      makeReplicatedDoc('forked', [makeRev(2, 'b'), makeRev(1, 'f')], { which: 'b' }),
-      makeReplicatedDoc(
-        'note-00002',
-        [makeRev(2, 'd'), stage.database.leaves('note-00002')[0].rev],
-        {
-          _deleted: true,
-        },
-      ),
+      makeReplicatedDoc('conflicted', [makeRev(2, 'a'), makeRev(1, 'f')], { branch: 'a' }),
+      makeReplicatedDoc('conflicted', [makeRev(2, 'b'), makeRev(1, 'f')], { branch: 'b' }),
+      makeReplicatedDoc('note-00002', [makeRev(2, 'd'), revToDelete], { _deleted: true }),
     ],
     { new_edits: false },
   );
-  return stage;
+  return server;
 }
 
 /**
- * What the two checkpoints claim is there.
- * @param {any} db
- * @param {any} database
+ * Asserts that the target has every revision up to its own checkpoint and up to the source's.
+ *
+ * @param {PouchDB.Database} target
+ * @param {import('../../support/fake-couchdb/database.mjs').Database} source
  */
-async function claimed(db, database) {
-  const [id, stored] = [...database.localDocs][0] ?? [];
-  const local = id ? await db.get(id).catch(() => ({})) : {};
-  for (const { last_seq: seq } of [stored?.body ?? {}, local]) {
+async function assertCheckpointedDocsExist(target, source) {
+  const [checkpointId, sourceCheckpoint] = [...source.localDocs][0] ?? [];
+  const targetCheckpoint = checkpointId ? await target.get(checkpointId).catch(() => ({})) : {};
+  for (const checkpoint of [sourceCheckpoint?.body ?? {}, targetCheckpoint]) {
+    const { last_seq: seq } = /** @type {{ last_seq?: unknown }} */ (checkpoint);
     if (typeof seq !== 'string') continue;
-    const read = decodeSeq(seq, database.uuid, database.seqs.length);
-    const before = [...database.docs.values()].filter((doc) => doc.seq <= read[doc.shard]);
-    const leaves = Object.fromEntries(
-      before.map((doc) => [
-        doc.id,
-        database.leaves(doc.id).map((/** @type {any} */ leaf) => leaf.rev),
-      ]),
+    const shardSeqs = decodeSeq(seq, source.uuid, source.seqs.length);
+    const coveredDocs = [...source.docs.values()].filter((doc) => doc.seq <= shardSeqs[doc.shard]);
+    const leafRevsById = Object.fromEntries(
+      coveredDocs.map(({ id }) => [id, source.leaves(id).map((leaf) => leaf.rev)]),
     );
-    assert.deepEqual(await db.revsDiff(leaves), {}, `all up to ${seq} is there`);
+    const missingRevs = await target.revsDiff(leafRevsById);
+    assert.deepEqual(missingRevs, {}, `the target has every revision up to ${seq}`);
   }
 }
 
-test('after any request', { timeout: 120_000 }, async (t) => {
-  const { couch, url } = await filled(t);
-  await createLocalDb(t, withWasm).replicate.from(url, { ...OPTIONS });
-  const total = couch.log.length;
-  const turns = Array.from({ length: total }, (_, at) => at);
-  // Some at once: a dead server is tried again for some seconds.
-  const lane = async () => {
-    for (let at = turns.shift(); at !== undefined; at = turns.shift()) {
-      const after = at;
-      await t.test(`after ${after} requests`, async (t) => {
-        const { couch, database, url } = await filled(t);
-        const db = createLocalDb(t, withWasm);
-        // Refused for good, so that nothing waits: the last ones are lost after they were handled.
-        couch.faults.add({
-          when: { path: /./ },
-          after,
-          times: 2,
-          action: faults.resetAfterHandling(),
-        });
-        couch.faults.add({
-          when: { path: /./ },
-          times: Infinity,
-          after,
-          action: faults.status(400),
-        });
-        await recordEvents(db.replicate.from(url, { ...OPTIONS })).ended;
-        couch.faults.clear();
-        await claimed(db, database);
-        await db.replicate.from(url, { ...OPTIONS, fastSync: after % 2 === 0 ? false : undefined });
-        assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+/**
+ * Returns the options for resuming a pull: with the built-in replicator in even-numbered cases, and
+ * with the plugin otherwise.
+ *
+ * @param {number} caseNumber
+ */
+function getResumeOptions(caseNumber) {
+  return { batch_size: BATCH_SIZE, fastSync: caseNumber % 2 === 0 ? false : undefined };
+}
+
+test('resumes a pull that fails after any number of requests', TIMEOUT, async (t) => {
+  const baseline = await setupSourceServer(t);
+  await createLocalDb(t, withWasm).replicate.from(baseline.url, { batch_size: BATCH_SIZE });
+  const totalRequests = baseline.couch.log.length;
+
+  const testFailureAfter = (/** @type {number} */ requestCount) =>
+    t.test(`after ${requestCount} requests`, async (t) => {
+      const { couch, database, url } = await setupSourceServer(t);
+      const db = createLocalDb(t, withWasm);
+      // The server handles two requests, but their responses are lost.
+      couch.faults.add({
+        when: { path: /./ },
+        after: requestCount,
+        times: 2,
+        action: faults.resetAfterHandling(),
       });
-    }
+      // All later requests fail with a permanent error, so that the pull ends without a backoff.
+      couch.faults.add({
+        when: { path: /./ },
+        after: requestCount,
+        times: Infinity,
+        action: faults.status(400),
+      });
+
+      await recordEvents(db.replicate.from(url, { batch_size: BATCH_SIZE })).ended;
+      couch.faults.clear();
+      await assertCheckpointedDocsExist(db, database);
+
+      await db.replicate.from(url, getResumeOptions(requestCount));
+      assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+    });
+
+  const queue = Array.from({ length: totalRequests }, (_, index) => index);
+  const runWorker = async () => {
+    while (queue.length > 0) await testFailureAfter(queue.shift());
   };
-  await Promise.all(Array.from({ length: 4 }, lane));
+  await Promise.all(Array.from({ length: SUBTEST_CONCURRENCY }, runWorker));
 });
 
-test('at any write of the target', { timeout: 120_000 }, async (t) => {
-  for (const name of ['bulkDocs', 'put']) {
-    for (let failing = 1; failing <= 5; failing += 1) {
-      await t.test(`${name} number ${failing}`, async (t) => {
-        const { database, url } = await filled(t);
+test('resumes a pull that fails at any write to the target', TIMEOUT, async (t) => {
+  for (const method of ['bulkDocs', 'put']) {
+    for (let failingCall = 1; failingCall <= 5; failingCall += 1) {
+      await t.test(`at call ${failingCall} of ${method}()`, async (t) => {
+        const { database, url } = await setupSourceServer(t);
         const db = createLocalDb(t, withWasm);
-        const original = db[name];
+        const originalMethod = db[method];
         let calls = 0;
-        db[name] = (/** @type {any[]} */ ...args) => {
+        db[method] = (...args) => {
           calls += 1;
-          return calls === failing
-            ? Promise.reject(new Error('disk full'))
-            : original.apply(db, args);
+          if (calls === failingCall) return Promise.reject(new Error('disk full'));
+          return originalMethod.apply(db, args);
         };
-        const { error } = await recordEvents(db.replicate.from(url, { ...OPTIONS })).ended;
-        // Checkpoints are written a second apart, and at the end.
-        assert.equal(error?.message, calls >= failing ? 'disk full' : undefined);
-        await claimed(db, database);
-        db[name] = original;
-        await db.replicate.from(url, {
-          ...OPTIONS,
-          fastSync: failing % 2 === 0 ? false : undefined,
-        });
+
+        const pull = db.replicate.from(url, { batch_size: BATCH_SIZE });
+        const { error } = await recordEvents(pull).ended;
+
+        // Checkpoints are written once a second and at the end, so `put` may be called too few
+        // times to reach the failing call.
+        assert.equal(error?.message, calls >= failingCall ? 'disk full' : undefined);
+        await assertCheckpointedDocsExist(db, database);
+
+        db[method] = originalMethod;
+        await db.replicate.from(url, getResumeOptions(failingCall));
         assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
       });
     }
   }
 });
 
-test('cancelled at any moment', { timeout: 120_000 }, async (t) => {
-  const { database, url } = await filled(t);
-  const totalTurns = await countTurns(
-    createLocalDb(t, withWasm).replicate.from(url, { ...OPTIONS }),
-  );
+test('resumes a pull that is cancelled at any moment', TIMEOUT, async (t) => {
+  const { database, url } = await setupSourceServer(t);
+  const baselinePull = createLocalDb(t, withWasm).replicate.from(url, { batch_size: BATCH_SIZE });
+  const totalTurns = await countTurns(baselinePull);
+
+  // Cancels at about 20 points, spread evenly over the event loop turns of a complete pull.
   for (let turns = 0; turns < totalTurns; turns += Math.ceil(totalTurns / 20)) {
-    database.localDocs.clear(); // those of the targets before
+    // Remove the checkpoints of earlier targets.
+    database.localDocs.clear();
     const db = createLocalDb(t, withWasm);
-    const replication = db.replicate.from(url, { ...OPTIONS });
+    const replication = db.replicate.from(url, { batch_size: BATCH_SIZE });
+
     await waitTurns(turns);
     replication.cancel();
     await replication;
-    await claimed(db, database);
-    await db.replicate.from(url, { ...OPTIONS });
+    await assertCheckpointedDocsExist(db, database);
+
+    await db.replicate.from(url, { batch_size: BATCH_SIZE });
     assertSameDatabase(
       takeServerSnapshot(database),
       await takeSnapshot(db),
-      `cancelled after ${turns} turns`,
+      `after cancel() at event loop turn ${turns}, the databases`,
     );
   }
 });
 
-test('the database is closed in mid-flight', async (t) => {
-  for (const which of ['target', 'source']) {
-    const { couch, database, url } = await filled(t);
-    const db = new withWasm(`closed-${which}`, { adapter: 'memory' });
-    const remote = new withWasm(url);
-    const replication = db.replicate.from(remote, { ...OPTIONS });
-    let closing;
+test('resumes a pull during which the source or the target is closed', async (t) => {
+  for (const closedSide of ['target', 'source']) {
+    const { couch, database, url } = await setupSourceServer(t);
+    const dbName = `closed-${closedSide}`;
+    const target = new withWasm(dbName, { adapter: 'memory' });
+    const source = new withWasm(url);
+    const dbToClose = closedSide === 'target' ? target : source;
+
+    const replication = target.replicate.from(source, { batch_size: BATCH_SIZE });
+    let closePromise;
     replication.once('change', () => {
-      closing = (which === 'target' ? db : remote).close();
+      closePromise = dbToClose.close();
     });
     await recordEvents(replication).ended;
-    await closing;
+    await closePromise;
     await sleep(200);
-    assert.deepEqual(
-      couch.log.filter(({ end }) => end === null),
-      [],
-      'no request is open',
-    );
-    const again = new withWasm(`closed-${which}`, { adapter: 'memory' });
-    t.after(() => again.destroy());
-    await claimed(again, database);
-    await again.replicate.from(url, { ...OPTIONS });
-    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(again));
+
+    const openRequests = couch.log.filter(({ end }) => end === null);
+    assert.deepEqual(openRequests, [], 'no request is left open');
+
+    const reopenedTarget = new withWasm(dbName, { adapter: 'memory' });
+    t.after(() => reopenedTarget.destroy());
+    await assertCheckpointedDocsExist(reopenedTarget, database);
+    await reopenedTarget.replicate.from(url, { batch_size: BATCH_SIZE });
+    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(reopenedTarget));
   }
 });

@@ -1,5 +1,5 @@
-// Revisions that a server does not give: replicas that lag behind, revisions that are gone, and
-// rows with errors of another kind. One of them never stops the rest.
+// Tests revisions that `_bulk_get` does not return, because a replica lags, the revision no longer
+// exists, or its result is an error. Such a revision must never block the other documents.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -12,244 +12,289 @@ import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../supp
 import '../../support/virtual-time.mjs';
 
 const { builtin, withWasm } = getPouchVariants(9);
-const DOCS = /_bulk_get/;
+const TIMEOUT = { timeout: 60_000 };
+const BULK_GET = /_bulk_get/;
 
-/** Answers other rows for some documents. @param {Record<string, (rev: string) => any[]>} instead */
-const rows = (instead) =>
-  faults.mapJson((json, { bodyJSON }) => ({
-    results: json.results.map((/** @type {any} */ result, /** @type {number} */ at) =>
-      instead[result.id]
-        ? { id: result.id, docs: instead[result.id](bodyJSON.docs[at].rev) }
-        : result,
+/**
+ * Returns the `docs` array of a `_bulk_get` result.
+ *
+ * @typedef {(id: string, rev: string) => object[]} ResultDocsFactory
+ */
+
+/**
+ * Creates a fault action that replaces the `_bulk_get` result of one document.
+ *
+ * @param {string} id
+ * @param {ResultDocsFactory} makeResultDocs
+ */
+function replaceResult(id, makeResultDocs) {
+  return faults.mapJson((json, { bodyJSON }) => ({
+    results: json.results.map((result, index) =>
+      result.id === id ? { id, docs: makeResultDocs(id, bodyJSON.docs[index].rev) } : result,
     ),
   }));
+}
 
-test('a replica that lags behind: asked again with the full quorum, and only for what it missed', async (t) => {
+test('retries only the revisions that a lagging replica lacks, with a full quorum', async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: 120 });
-  database.simulateReplicaLag(['note-00003', 'note-00070', 'note-00119']);
+  const laggingIds = ['note-00003', 'note-00070', 'note-00119'];
+  database.simulateReplicaLag(laggingIds);
   const db = createLocalDb(t, withWasm);
+
   const replication = db.replicate.from(url);
-  const { docs_written } = await replication;
-  assert.equal(docs_written, 120);
+  const result = await replication;
+
+  assert.equal(result.docs_written, 120);
   assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
-  const again = couch.findRequests(DOCS).filter(({ query }) => query.latest === 'true');
-  assert.deepEqual(
-    again.flatMap(({ bodyJSON }) => bodyJSON.docs.map((/** @type {any} */ doc) => doc.id)).sort(),
-    ['note-00003', 'note-00070', 'note-00119'],
-  );
-  assert.ok(again.every(({ query }) => query.r === undefined));
-  assert.equal(/** @type {any} */ (replication).fastSync.stats.gone, 0);
+  const retries = couch.findRequests(BULK_GET).filter(({ query }) => query.latest === 'true');
+  const retriedIds = retries.flatMap(({ bodyJSON }) => bodyJSON.docs.map(({ id }) => id));
+  assert.deepEqual(retriedIds.sort(), laggingIds);
+  // Without the parameter `r`, CouchDB uses its default read quorum.
+  assert.ok(retries.every(({ query }) => query.r === undefined));
+  assert.equal(replication.fastSync.stats.gone, 0);
 });
 
-test('a replica that lags behind in every read of one', async (t) => {
+test('completes if every read from a single replica finds nothing', async (t) => {
   const { database, url } = await setupServer(t, { docs: 300 });
   database.simulateReplicaLag(() => true);
   const db = createLocalDb(t, withWasm);
+
   await db.replicate.from(url, { batch_size: 50 });
+
   assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
 });
 
-test('a revision that was edited and compacted meanwhile: its newest leaves come instead', async (t) => {
+test('pulls the current leaves of a revision that was edited and compacted away', async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: 20 });
-  database.bulkDocs([makeReplicatedDoc('forks', [makeRev(1, 'f')], { n: 1 })], {
+  const rootRev = makeRev(1, 'f');
+  const shortLeafRev = makeRev(2, 'g');
+  const longLeafRev = makeRev(3, 'h');
+  database.bulkDocs([makeReplicatedDoc('conflicted', [rootRev], { version: 1 })], {
     new_edits: false,
   });
-  let done = false;
-  database.onRequest = ({ url: path }) => {
-    if (!DOCS.test(path) || done) return;
-    done = true;
+  // Edit and compact after the changes were read, but before the documents are fetched.
+  let hasCompacted = false;
+  database.onRequest = (request) => {
+    if (!BULK_GET.test(request.url) || hasCompacted) return;
+    hasCompacted = true;
+    const [{ rev: noteRev }] = database.leaves('note-00004');
     database.bulkDocs(
       [
-        makeReplicatedDoc('forks', [makeRev(2, 'g'), makeRev(1, 'f')], { n: 2 }),
-        makeReplicatedDoc('forks', [makeRev(3, 'h'), makeRev(2, 'h'), makeRev(1, 'f')], { n: 3 }),
-        makeReplicatedDoc('note-00004', [makeRev(2, 'i'), database.leaves('note-00004')[0].rev], {
-          edited: true,
-        }),
+        makeReplicatedDoc('conflicted', [shortLeafRev, rootRev], { version: 2 }),
+        makeReplicatedDoc('conflicted', [longLeafRev, makeRev(2, 'h'), rootRev], { version: 3 }),
+        makeReplicatedDoc('note-00004', [makeRev(2, 'i'), noteRev], { edited: true }),
       ],
       { new_edits: false },
     );
     database.compact();
   };
   const db = createLocalDb(t, withWasm);
+
   await db.replicate.from(url, { batch_size: 5 });
-  assert.equal(done, true);
-  const entry = (await takeSnapshot(db)).docs.get('forks');
+
+  assert.equal(hasCompacted, true);
+  const conflictedDoc = (await takeSnapshot(db)).docs.get('conflicted');
   assert.deepEqual(
-    Object.keys(entry?.leaves ?? {}).sort(),
-    [makeRev(2, 'g'), makeRev(3, 'h')].sort(),
-    'both leaves, from one entry asked for',
+    Object.keys(conflictedDoc?.leaves ?? {}).sort(),
+    [shortLeafRev, longLeafRev].sort(),
+    'one requested revision is replaced by both of its leaves',
   );
   assert.equal((await db.get('note-00004')).edited, true);
+
   await db.replicate.from(url);
   assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
-  assert.ok(couch.countRequests(DOCS) > 0);
+  assert.ok(couch.countRequests(BULK_GET) > 0);
 });
 
-for (const [what, row] of /** @type {[string, (rev: string) => any[]][]} */ ([
-  [
-    'as CouchDB says it',
-    (gone) => [{ error: { id: 'note-00007', rev: gone, error: 'not_found', reason: 'missing' } }],
+/**
+ * The ways in which servers report a revision that does not exist.
+ *
+ * @type {Record<string, ResultDocsFactory>}
+ */
+const MISSING_REVISION_FORMATS = {
+  "in CouchDB's format": (id, rev) => [
+    { error: { id, rev, error: 'not_found', reason: 'missing' } },
   ],
-  ["as PouchDB's servers say it", (gone) => [{ missing: gone }]],
-  ['as an empty object', () => [{}]],
-  ['as no document at all', () => []],
-])) {
-  test(`a revision that is gone for good, ${what}: passed over, counted and named`, async (t) => {
-    const seen = await pullWithFaults(t, withWasm, {
+  "in PouchDB Server's format": (_id, rev) => [{ missing: rev }],
+  'as an empty object': () => [{}],
+  'as an empty list': () => [],
+};
+
+for (const [format, makeResultDocs] of Object.entries(MISSING_REVISION_FORMATS)) {
+  test(`skips and records a revision that is always reported missing ${format}`, async (t) => {
+    const { couch, database, db, url, error, result, stats } = await pullWithFaults(t, withWasm, {
       options: { batch_size: 10 },
       expectConvergence: false,
       prepare({ couch }) {
         couch.faults.add({
-          when: { path: DOCS },
+          when: { path: BULK_GET },
           times: Infinity,
-          action: rows({ 'note-00007': row }),
+          action: replaceResult('note-00007', makeResultDocs),
         });
       },
     });
-    assert.equal(seen.error, undefined);
-    assert.equal(seen.result.docs_written, 59);
-    assert.equal(seen.result.last_seq, seen.database.updateSeq);
-    assert.equal(seen.stats.gone, 1);
-    assert.deepEqual(seen.stats.goneRevisions.map(String).length, 1);
-    assert.match(
-      JSON.stringify(seen.stats.goneRevisions),
-      new RegExp(`note-00007.*${seen.database.leaves('note-00007')[0].rev}`),
-    );
-    // It is not waited for: the rest of the feed has a checkpoint beyond it.
-    seen.couch.clearLog();
-    const again = await seen.db.replicate.from(seen.url);
-    assert.equal(again.docs_read, 0);
+
+    assert.equal(error, undefined);
+    assert.equal(result.docs_written, 59);
+    assert.equal(result.last_seq, database.updateSeq);
+    assert.equal(stats.gone, 1);
+    assert.equal(stats.goneRevisions.length, 1);
+    const [{ rev: missingRev }] = database.leaves('note-00007');
+    assert.match(JSON.stringify(stats.goneRevisions), new RegExp(`note-00007.*${missingRev}`));
+
+    // The checkpoint has advanced past the missing revision, so the next pull reads nothing.
+    couch.clearLog();
+    const nextResult = await db.replicate.from(url);
+    assert.equal(nextResult.docs_read, 0);
   });
 }
 
-for (const [what, row, reason] of /** @type {[string, any, RegExp][]} */ ([
-  [
-    'an error of the cluster',
-    { error: 'internal_fabric_error', reason: 'No DB shards could be opened.' },
-    /note-00025.*internal_fabric_error.*No DB shards/,
-  ],
-  ['a refusal', { error: 'forbidden', reason: 'not yours' }, /note-00025.*forbidden.*not yours/],
-  ['an error that has no name', { reason: 'odd' }, /note-00025.*odd/],
-])) {
+/** Errors in the result of one document, and the message with which the pull should fail. */
+const RESULT_ERRORS = [
+  {
+    description: 'a cluster error',
+    fields: { error: 'internal_fabric_error', reason: 'No DB shards could be opened.' },
+    expectedMessage: /note-00025.*internal_fabric_error.*No DB shards/,
+  },
+  {
+    description: 'a "forbidden" error',
+    fields: { error: 'forbidden', reason: 'access denied' },
+    expectedMessage: /note-00025.*forbidden.*access denied/,
+  },
+  {
+    description: 'an unnamed error',
+    fields: { reason: 'unknown cause' },
+    expectedMessage: /note-00025.*unknown cause/,
+  },
+];
+
+for (const { description, fields, expectedMessage } of RESULT_ERRORS) {
+  /** @type {ResultDocsFactory} */
+  const makeErrorResult = (id, rev) => [{ error: { id, rev, ...fields } }];
+
   test(
-    `a row with ${what}, for good: it fails after everything before it was written`,
-    { timeout: 60_000 },
+    `writes earlier batches, then fails, if a document always returns ${description}`,
+    TIMEOUT,
     async (t) => {
-      const seen = await pullWithFaults(t, withWasm, {
+      const outcome = await pullWithFaults(t, withWasm, {
         options: { batch_size: 10 },
         prepare({ couch }) {
           couch.faults.add({
-            when: { path: DOCS },
+            when: { path: BULK_GET },
             times: Infinity,
-            action: rows({
-              'note-00025': (bad) => [{ error: { id: 'note-00025', rev: bad, ...row } }],
-            }),
+            action: replaceResult('note-00025', makeErrorResult),
           });
         },
       });
-      assert.equal(seen.error.code, 'fast_sync_row');
-      assert.match(seen.error.message, reason);
-      for (const id of seen.sourceIds.slice(0, 20))
-        assert.ok(seen.writtenIds.has(id), `${id} was written`);
-      assertCheckpointNotAhead(seen);
+
+      assert.equal(outcome.error.code, 'fast_sync_row');
+      assert.match(outcome.error.message, expectedMessage);
+      for (const id of outcome.sourceIds.slice(0, 20)) {
+        assert.ok(outcome.writtenIds.has(id), `${id} was written`);
+      }
+      assertCheckpointNotAhead(outcome);
     },
   );
 
-  test(`a row with ${what}, once`, async (t) => {
-    const seen = await pullWithFaults(t, withWasm, {
+  test(`retries a document that returns ${description} once`, async (t) => {
+    const { error, result } = await pullWithFaults(t, withWasm, {
       options: { batch_size: 10 },
       prepare({ couch }) {
         couch.faults.add({
-          when: { path: DOCS },
+          when: { path: BULK_GET },
           times: 1,
-          action: rows({
-            'note-00002': (bad) => [{ error: { id: 'note-00002', rev: bad, ...row } }],
-          }),
+          action: replaceResult('note-00002', makeErrorResult),
         });
       },
     });
-    assert.equal(seen.error, undefined);
-    assert.equal(seen.result.docs_written, 60);
+
+    assert.equal(error, undefined);
+    assert.equal(result.docs_written, 60);
   });
 }
 
-test('an answer in another order, and one that gathers what belongs to one document', async (t) => {
-  for (const change of [
-    (/** @type {any} */ json) => ({ results: json.results.toReversed() }),
-    (/** @type {any} */ json) => ({
-      results: [...json.results].sort((a, b) => (a.id < b.id ? -1 : 1)),
-    }),
-  ]) {
-    const seen = await pullWithFaults(t, withWasm, {
-      docs: [...makeDocs(30)].toReversed(),
+test('accepts _bulk_get results that are reversed or sorted by ID', async (t) => {
+  const reverseResults = faults.mapJson(({ results }) => ({ results: results.toReversed() }));
+  const sortResults = faults.mapJson(({ results }) => ({
+    results: results.toSorted((a, b) => (a.id < b.id ? -1 : 1)),
+  }));
+
+  for (const action of [reverseResults, sortResults]) {
+    const { error, result } = await pullWithFaults(t, withWasm, {
+      docs: makeDocs(30).toReversed(),
       prepare({ couch, database }) {
-        const parent = database.leaves('note-00004')[0].rev;
-        database.bulkDocs(
-          ['a', 'b', 'c'].map((which) =>
-            makeReplicatedDoc('note-00004', [makeRev(2, which), parent], { which }),
-          ),
-          { new_edits: false },
+        const [{ rev: parentRev }] = database.leaves('note-00004');
+        const conflictingLeaves = ['a', 'b', 'c'].map((branch) =>
+          makeReplicatedDoc('note-00004', [makeRev(2, branch), parentRev], { branch }),
         );
-        couch.faults.add({ when: { path: DOCS }, times: Infinity, action: faults.mapJson(change) });
+        database.bulkDocs(conflictingLeaves, { new_edits: false });
+        couch.faults.add({ when: { path: BULK_GET }, times: Infinity, action });
       },
     });
-    assert.equal(seen.error, undefined);
-    assert.equal(seen.result.docs_written, 32);
+
+    assert.equal(error, undefined);
+    assert.equal(result.docs_written, 32);
   }
 });
 
-test('an answer with more results than asked for', { timeout: 60_000 }, async (t) => {
-  for (const first of [false, true]) {
-    const seen = await pullWithFaults(t, withWasm, {
+test('never writes a document that it did not request', TIMEOUT, async (t) => {
+  for (const isFirstResult of [false, true]) {
+    const { db, error, writtenIds } = await pullWithFaults(t, withWasm, {
       prepare({ couch }) {
         couch.faults.add({
-          when: { path: DOCS },
+          when: { path: BULK_GET },
           times: Infinity,
-          action: faults.unexpectedResult({ first }),
+          action: faults.unexpectedResult({ first: isFirstResult }),
         });
       },
     });
-    assert.ok(!seen.writtenIds.has('unexpected'), 'a stranger is never written');
-    if (seen.error) assert.equal(seen.error.code, 'fast_sync_bad_shape');
-    assert.equal((await seen.db.allDocs({ keys: ['unexpected'] })).rows[0].error, 'not_found');
+
+    assert.ok(!writtenIds.has('unexpected'), 'the unrequested document is not written');
+    if (error) assert.equal(error.code, 'fast_sync_bad_shape');
+    const { rows } = await db.allDocs({ keys: ['unexpected'] });
+    assert.equal(rows[0].error, 'not_found');
   }
 });
 
-test('a revision of generation 1 whose history was not asked for makes no conflict', async (t) => {
+test('creates no conflict when updating a first revision fetched without history', async (t) => {
   const { database, url } = await setupServer(t, { docs: 30 });
-  const [early, late] = [createLocalDb(t, withWasm), createLocalDb(t, builtin)];
-  for (const db of [early, late]) await db.replicate.from(url);
+  const pluginDb = createLocalDb(t, withWasm);
+  const builtinDb = createLocalDb(t, builtin);
+  for (const db of [pluginDb, builtinDb]) await db.replicate.from(url);
+
   for (let edit = 0; edit < 3; edit += 1) database.put({ ...database.get('note-00009'), edit });
-  for (const db of [early, late]) await db.replicate.from(url);
-  const [a, b] = [await takeSnapshot(early), await takeSnapshot(late)];
-  assertSameDatabase(b, a);
-  assert.deepEqual(a.docs.get('note-00009')?.conflicts, []);
-  assertSameDatabase(takeServerSnapshot(database), a);
+  for (const db of [pluginDb, builtinDb]) await db.replicate.from(url);
+
+  const pluginSnapshot = await takeSnapshot(pluginDb);
+  const builtinSnapshot = await takeSnapshot(builtinDb);
+  assertSameDatabase(builtinSnapshot, pluginSnapshot);
+  assert.deepEqual(pluginSnapshot.docs.get('note-00009')?.conflicts, []);
+  assertSameDatabase(takeServerSnapshot(database), pluginSnapshot);
 });
 
-// Stock of PouchDB 7 writes the winner a second time instead, in every direction.
-test('PouchDB 7: a tombstone of generation 1, where the target holds the winner beside it', async (t) => {
+// PouchDB 7's built-in replicator writes the winning revision again instead, in every direction.
+test('PouchDB 7: replicates a generation 1 tombstone if the target has the winner', async (t) => {
   const { withWasm: PouchDB } = getPouchVariants(7);
-  const [tombstone, winner] = [
-    makeReplicatedDoc('both', [makeRev(1, 'a')], { _deleted: true }),
-    makeReplicatedDoc('both', [makeRev(1, 'b')], { text: 'kept' }),
-  ];
+  const tombstone = makeReplicatedDoc('conflicted', [makeRev(1, 'a')], { _deleted: true });
+  const winner = makeReplicatedDoc('conflicted', [makeRev(1, 'b')], { text: 'winner' });
   const { couch, database, url } = await setupServer(t);
   const db = createLocalDb(t, PouchDB);
-  const [pushed, copied] = [couch.db('pushed'), couch.db('copied')];
+  const pushTarget = couch.db('pushed');
+  const copyTarget = couch.db('copied');
   database.bulkDocs([tombstone, winner], { new_edits: false });
-  for (const target of [pushed, copied]) target.bulkDocs([winner], { new_edits: false });
+  for (const target of [pushTarget, copyTarget]) target.bulkDocs([winner], { new_edits: false });
   await db.bulkDocs([winner], { new_edits: false });
-  const written = [
-    await db.replicate.from(url),
-    await db.replicate.to(couch.dbUrl('pushed')),
-    await PouchDB.replicate(url, couch.dbUrl('copied')),
-  ].map((result) => result.docs_written);
-  assert.deepEqual(written, [1, 1, 1]);
-  for (const found of [
+
+  const pull = await db.replicate.from(url);
+  const push = await db.replicate.to(couch.dbUrl('pushed'));
+  const copy = await PouchDB.replicate(url, couch.dbUrl('copied'));
+
+  assert.deepEqual([pull.docs_written, push.docs_written, copy.docs_written], [1, 1, 1]);
+  const targetSnapshots = [
     await takeSnapshot(db),
-    takeServerSnapshot(pushed),
-    takeServerSnapshot(copied),
-  ])
-    assertSameDatabase(takeServerSnapshot(database), found);
+    takeServerSnapshot(pushTarget),
+    takeServerSnapshot(copyTarget),
+  ];
+  for (const snapshot of targetSnapshots)
+    assertSameDatabase(takeServerSnapshot(database), snapshot);
 });

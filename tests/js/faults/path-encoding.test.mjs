@@ -1,4 +1,5 @@
-// Ids and attachment names behind a proxy that decodes paths, and write responses that name something else.
+// Tests document IDs and attachment names that a proxy corrupts by decoding URL paths, and write
+// responses that name a different document or revision than the one that was sent.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,123 +11,167 @@ import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../supp
 import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
-const limit = { timeout: 60_000 };
-/** Decoded, most of these name another document of the list. */
-const IDS = ['visit', 'visit/17', 'a b', 'a+b', 'a%20b', 'visit?17', 'visit#17', '_design/a/b'];
+const TIMEOUT = { timeout: 60_000 };
+/** If their paths are decoded, most of these IDs refer to another document in this list. */
+const AMBIGUOUS_IDS = [
+  'visit',
+  'visit/17',
+  'a b',
+  'a+b',
+  'a%20b',
+  'visit?17',
+  'visit#17',
+  '_design/a/b',
+];
 
-/** @param {string} content @param {number} size */
-const file = (content, size) => ({
-  content_type: 'image/png',
-  data: Buffer.alloc(size, content).toString('base64'),
-});
+/**
+ * @param {string} pattern - Repeated to fill the attachment.
+ * @param {number} sizeBytes
+ */
+function makeAttachment(pattern, sizeBytes) {
+  return { content_type: 'image/png', data: Buffer.alloc(sizeBytes, pattern).toString('base64') };
+}
 
-/** Revisions and lengths are all equal, so that neither reveals a mix-up. @param {number} size of each attachment */
-const documents = (size) =>
-  IDS.map((id) =>
+/**
+ * Creates a document for each ambiguous ID. All have the same revision and attachment size, so the
+ * plugin cannot rely on either to detect a mix-up.
+ *
+ * @param {number} attachmentBytes
+ */
+function makeAmbiguousDocs(attachmentBytes) {
+  return AMBIGUOUS_IDS.map((id) =>
     makeReplicatedDoc(id, [makeRev(1, 'same')], {
-      _attachments: { 'x y': file(`${id} space`, size), 'x+y': file(`${id} plus`, size) },
+      _attachments: {
+        'x y': makeAttachment(`${id} space`, attachmentBytes),
+        'x+y': makeAttachment(`${id} plus`, attachmentBytes),
+      },
     }),
   );
+}
 
-/** The proxy decodes the path once, and CouchDB reads `+` as a space. @param {any} PouchDB @param {string} url */
-function behindDecodingProxy(PouchDB, url) {
-  const decode = (/** @type {string} */ path) => decodeURIComponent(path).replace(/[+ ]/g, '%20');
+/**
+ * Opens a remote database as if through a proxy that decodes each path once. CouchDB then reads a
+ * `+` in the decoded path as a space.
+ *
+ * @param {PouchDB.Static} PouchDB
+ * @param {string} url
+ */
+function openThroughDecodingProxy(PouchDB, url) {
+  const decodePath = (path) => decodeURIComponent(path).replace(/[+ ]/g, '%20');
   return new PouchDB(url, {
-    fetch: (/** @type {string} */ to, /** @type {any} */ init) =>
-      PouchDB.fetch(to.replace(/^[^?]*/, decode), init),
+    fetch: (requestUrl, init) =>
+      PouchDB.fetch(String(requestUrl).replace(/^[^?]*/, decodePath), init),
   });
 }
 
-for (const [mode, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
-  test(`${mode}: large attachments are pushed to the right documents`, limit, async (t) => {
+for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+  test(`${variant}: pushes large attachments to the right documents`, TIMEOUT, async (t) => {
     const { database, url } = await setupServer(t);
     const db = createLocalDb(t, PouchDB);
-    await db.bulkDocs(documents(140_000), { new_edits: false });
-    await db.replicate.to(behindDecodingProxy(PouchDB, url));
+    await db.bulkDocs(makeAmbiguousDocs(140_000), { new_edits: false });
+
+    await db.replicate.to(openThroughDecodingProxy(PouchDB, url));
+
     assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
   });
 
-  test(`${mode}: attachments are pulled from the right documents`, limit, async (t) => {
+  test(`${variant}: pulls attachments from the right documents`, TIMEOUT, async (t) => {
     const { couch, database, url } = await setupServer(t);
-    database.bulkDocs(documents(100), { new_edits: false });
+    database.bulkDocs(makeAmbiguousDocs(100), { new_edits: false });
+    // Rejecting multipart makes the plugin download attachments individually.
     couch.faults.add({
       when: { path: /revs=true.*attachments=true/ },
       times: Infinity,
       action: faults.status(406),
     });
     const db = createLocalDb(t, PouchDB);
-    await db.replicate.from(behindDecodingProxy(PouchDB, url));
+
+    await db.replicate.from(openThroughDecodingProxy(PouchDB, url));
+
     assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
   });
 
-  for (const [what, path] of Object.entries({
+  // Without these bulk requests, the only way to fetch a document is to put its ID in the path.
+  for (const [resources, bulkPath] of Object.entries({
     documents: /_bulk_get/,
     attachments: /attachments=true/,
   })) {
     test(
-      `${mode}: ${what} that only a decoded path could fetch are reported, not skipped or mixed up`,
-      limit,
+      `${variant}: reports an error for ${resources} that the proxy makes unreachable`,
+      TIMEOUT,
       async (t) => {
         const { couch, database, url } = await setupServer(t);
         const docs = ['a b', 'a+b', 'visit/17'].map((id) =>
-          makeReplicatedDoc(id, [makeRev(1, 'same')], { _attachments: { photo: file(id, 100) } }),
+          makeReplicatedDoc(id, [makeRev(1, 'same')], {
+            _attachments: { photo: makeAttachment(id, 100) },
+          }),
         );
         database.bulkDocs(docs, { new_edits: false });
-        couch.faults.add({ when: { path }, times: Infinity, action: faults.status(405) });
+        couch.faults.add({ when: { path: bulkPath }, times: Infinity, action: faults.status(405) });
         const db = createLocalDb(t, PouchDB);
-        const pull = db.replicate.from(behindDecodingProxy(PouchDB, url));
+
+        const pull = db.replicate.from(openThroughDecodingProxy(PouchDB, url));
+
         await assert.rejects(pull, /a\+b|visit\/17/);
         assert.deepEqual(pull.fastSync.stats.goneRevisions, []);
         assert.equal((await db.info()).doc_count, 1);
 
+        // The documents were neither skipped nor mixed up, so a direct pull completes the database.
         await db.replicate.from(url);
         assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
       },
     );
   }
 
-  for (const wrong of [{ id: 'other' }, { rev: '1-other' }]) {
-    const doc = () =>
-      makeReplicatedDoc('photo', [makeRev(1, 'a')], {
-        _attachments: { photo: file('a', 300_000) },
-      });
-    const row = { ok: true, id: 'photo', rev: makeRev(1, 'a'), ...wrong };
-
+  for (const [field, wrongValue] of Object.entries({ id: 'other', rev: '1-other' })) {
     test(
-      `${mode}: a response with ${JSON.stringify(wrong)} confirms no write`,
-      limit,
+      `${variant}: does not accept a write response with the wrong \`${field}\``,
+      TIMEOUT,
       async (t) => {
         const { couch, database, url } = await setupServer(t);
         const db = createLocalDb(t, PouchDB);
-        await db.bulkDocs([doc()], { new_edits: false });
+        const rev = makeRev(1, 'a');
+        const _attachments = { photo: makeAttachment('a', 300_000) };
+        await db.bulkDocs([makeReplicatedDoc('photo', [rev], { _attachments })], {
+          new_edits: false,
+        });
+        // Both the multipart upload and the fallback to `_bulk_docs` return the wrong result.
+        const wrongResult = { ok: true, id: 'photo', rev, [field]: wrongValue };
         couch.faults.add({
           when: { path: /new_edits=false/ },
           times: Infinity,
-          action: faults.status(201, row),
+          action: faults.status(201, wrongResult),
         });
-        const bulkDocs = couch.faults.add({
+        const bulkDocsFault = couch.faults.add({
           when: { path: /_bulk_docs/ },
           times: Infinity,
-          action: faults.status(201, [row]),
+          action: faults.status(201, [wrongResult]),
         });
+
         await assert.rejects(db.replicate.to(url), { code: 'fast_sync_bad_shape' });
 
-        bulkDocs.remove();
+        bulkDocsFault.remove();
         await db.replicate.to(url);
         assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
       },
     );
   }
 
-  test(`${mode}: a denial names its revision even if the server does not`, limit, async (t) => {
-    const { couch, url } = await setupServer(t);
-    const db = createLocalDb(t, PouchDB);
-    const [note] = await db.bulkDocs(makeDocs(1));
-    couch.faults.add({
-      when: { path: /_bulk_docs/ },
-      action: faults.status(201, [{ id: note.id, error: 'forbidden', reason: 'no' }]),
-    });
-    const { errors } = await db.replicate.to(url);
-    assert.equal(errors[0].rev, note.rev);
-  });
+  test(
+    `${variant}: reports the revision of a denied write if the server omits it`,
+    TIMEOUT,
+    async (t) => {
+      const { couch, url } = await setupServer(t);
+      const db = createLocalDb(t, PouchDB);
+      const [{ id, rev }] = await db.bulkDocs(makeDocs(1));
+      couch.faults.add({
+        when: { path: /_bulk_docs/ },
+        action: faults.status(201, [{ id, error: 'forbidden', reason: 'access denied' }]),
+      });
+
+      const { errors } = await db.replicate.to(url);
+
+      assert.equal(errors[0].rev, rev);
+    },
+  );
 }

@@ -1,5 +1,5 @@
-// A server that fails in the middle of a push: every document arrives, and once; what it refuses
-// is told as stock tells it.
+// Tests pushes with server and network faults. Every document must be stored exactly once, and
+// rejected documents must be reported in the same way as by PouchDB's built-in replicator.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -11,112 +11,140 @@ import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-const WRITE = { path: /_bulk_docs/ };
+/** @typedef {import('../../support/fake-couchdb/index.mjs').FakeCouchDB} FakeCouchDB */
+/** @typedef {import('../../support/fake-couchdb/faults.mjs').Action} Action */
+
 const { withWasm } = getPouchVariants(9);
+const BULK_DOCS = { path: /_bulk_docs/ };
 
 /**
- * A push of 600 documents, some with several leaves, after which the server holds just these.
- * @param {string} name
- * @param {(couch: import('../../support/fake-couchdb/index.mjs').FakeCouchDB) => void} spoil
- * @param {any} [options] of the replication
+ * Defines a test that pushes 600 documents, one of which has two leaves, and checks that the server
+ * stores each of the 601 revisions exactly once.
+ *
+ * @param {string} faultDescription - Completes the title of the test.
+ * @param {(couch: FakeCouchDB) => void} injectFaults
+ * @param {object} [options] - Replication options.
  */
-function survives(name, spoil, options = {}) {
-  test(`every document arrives, once: ${name}`, { timeout: 60_000 }, async (t) => {
+function testPushDespite(faultDescription, injectFaults, options = {}) {
+  test(`stores every revision once despite ${faultDescription}`, { timeout: 60_000 }, async (t) => {
     const { couch, database, url } = await setupServer(t);
     const db = createLocalDb(t, withWasm);
     await db.bulkDocs(makeDocs(600));
-    const first = await db.get('note-00000');
-    await db.bulkDocs([{ ...first, _rev: '1-b0b', _revisions: { start: 1, ids: ['b0b'] } }], {
-      new_edits: false,
-    });
-    spoil(couch);
+    const firstDoc = await db.get('note-00000');
+    const conflictingLeaf = { ...firstDoc, _rev: '1-b0b', _revisions: { start: 1, ids: ['b0b'] } };
+    await db.bulkDocs([conflictingLeaf], { new_edits: false });
+    injectFaults(couch);
+
     const { result, error } = await recordEvents(db.replicate.to(url, options)).ended;
+
     assert.equal(error, undefined);
     assert.deepEqual([result.docs_written, result.doc_write_failures], [601, 0]);
     assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
-    // Each leaf moved its document in the feed once.
-    assert.ok(parseInt(database.updateSeq, 10) <= 601, `${database.updateSeq} updates`);
+    // Each revision advances the server's update sequence at most once.
+    const updateCount = parseInt(database.updateSeq, 10);
+    assert.ok(updateCount <= 601, `${updateCount} updates`);
   });
 }
 
-test('no request is larger than proxies accept by default', async (t) => {
+/**
+ * Replaces an error's stack trace with its type, so that two replicators' errors can be compared.
+ *
+ * @param {Error & { id: string }} error
+ */
+function toComparableError({ stack, ...fields }) {
+  return { ...fields, stack: typeof stack };
+}
+
+/**
+ * @param {{ id: string }} a
+ * @param {{ id: string }} b
+ */
+function compareById(a, b) {
+  return a.id < b.id ? -1 : 1;
+}
+
+test('keeps requests under 1 MiB, a common default limit of proxies', async (t) => {
   const { couch, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
   const text = 'x'.repeat(100_000);
   await db.bulkDocs(makeDocs(25).map((doc) => ({ ...doc, text })));
+
   await db.replicate.to(url);
-  const sizes = couch.findRequests(/_bulk_docs/).map(({ bytesIn }) => bytesIn);
-  assert.ok(sizes.length >= 3 && Math.max(...sizes) < 2 ** 20, sizes.join(', '));
+
+  const requestSizes = couch.findRequests(/_bulk_docs/).map(({ bytesIn }) => bytesIn);
+  assert.ok(
+    requestSizes.length >= 3 && Math.max(...requestSizes) < 2 ** 20,
+    `request sizes: ${requestSizes.join(', ')}`,
+  );
 });
 
-for (const [name, action] of /** @type {const} */ ([
-  ['a reset before the server did anything', faults.resetBeforeHandling()],
-  ['a reset after the server wrote', faults.resetAfterHandling()],
-  ['an answer cut short', faults.truncate(1)],
-  ["a proxy's page", faults.html(502)],
-  ["a proxy's page with status 200", faults.html(200)],
-  [
-    '429 with Retry-After',
-    faults.status(
-      429,
-      { error: 'too_many_requests', reason: 'slow down' },
-      { 'Retry-After': '0.05' },
-    ),
-  ],
-  ['503', faults.status(503)],
-  ['500', faults.status(500)],
-])) {
-  survives(`${name}, every second write`, (couch) => {
-    let count = 0;
-    couch.faults.add({
-      when: (entry) => /_bulk_docs/.test(entry.url) && (count += 1) % 2 === 1,
-      times: 6,
-      action,
-    });
+for (const [failure, action] of Object.entries({
+  'a connection reset before the write': faults.resetBeforeHandling(),
+  'a connection reset after the write': faults.resetAfterHandling(),
+  'a truncated response': faults.truncate(1),
+  'an HTML page with status 502': faults.html(502),
+  'an HTML page with status 200': faults.html(200),
+  'status 429 with Retry-After': faults.status(
+    429,
+    { error: 'too_many_requests', reason: 'slow down' },
+    { 'Retry-After': '0.05' },
+  ),
+  'status 503': faults.status(503),
+  'status 500': faults.status(500),
+})) {
+  testPushDespite(`${failure} for every other request`, (couch) => {
+    let writeCount = 0;
+    const isOddNumberedWrite = ({ url }) => {
+      if (!BULK_DOCS.path.test(url)) return false;
+      writeCount += 1;
+      return writeCount % 2 === 1;
+    };
+    couch.faults.add({ when: isOddNumberedWrite, times: 6, action });
   });
 }
 
-survives(
-  'no answer',
-  (couch) => couch.faults.add({ when: WRITE, times: 2, after: 1, action: faults.hang() }),
+testPushDespite(
+  'two requests that hang',
+  (couch) => couch.faults.add({ when: BULK_DOCS, times: 2, after: 1, action: faults.hang() }),
   { fastSync: { stallTimeout: 1000 } },
 );
-survives('all of them at once', (couch) => {
-  const kinds = [
+
+testPushDespite('several kinds of faults in one push', (couch) => {
+  const writeFailures = [
     faults.resetAfterHandling(),
     faults.status(503),
     faults.resetBeforeHandling(),
     faults.html(502),
   ];
-  kinds.forEach((action, at) => couch.faults.add({ when: WRITE, after: at, times: 1, action }));
+  for (const [index, action] of writeFailures.entries()) {
+    couch.faults.add({ when: BULK_DOCS, after: index, times: 1, action });
+  }
   couch.faults.add({
     when: { path: /_revs_diff/ },
     times: 2,
     action: faults.resetBeforeHandling(),
   });
-  couch.faults.add({
-    when: { method: 'PUT', path: /_local/ },
-    times: 0,
-    action: faults.status(503),
-  });
 });
-survives('a proxy that takes 5 kB', (couch) => {
+
+testPushDespite('a request size limit of 5 kB', (couch) => {
   couch.limits.maxRequestSize = 5_000;
 });
 
 testParity(
-  'a document is too large',
+  'fails with a 413 if a document is too large',
   async ({ db, url, couch, database, usesPlugin }) => {
     await db.bulkDocs([...makeDocs(60), { _id: 'note-large', text: 'x'.repeat(5_000) }]);
     couch.limits.maxDocumentSize = 4_000;
     database.limits = couch.limits;
+
     const { events, error } = await recordEvents(db.replicate.to(url)).ended;
+
+    // The built-in replicator writes none of the batch, and cannot identify the document.
     if (usesPlugin) {
-      // Stock writes none of the batch, and cannot tell which it was.
       assert.equal(database.docs.size, 60);
       assert.equal(error.result.errors[0].id, 'note-large');
       assert.equal(error.name, 'document_too_large');
-      assert.deepEqual(events, ['active', 'change', 'error'], 'the others are told of');
+      assert.deepEqual(events, ['active', 'change', 'error'], 'the other documents emit a change');
     }
     return { events: events.filter((name) => name !== 'change'), status: error.status };
   },
@@ -128,112 +156,127 @@ testParity(
 );
 
 testParity(
-  'documents that the server refuses',
+  'reports the documents that a validation function rejects',
   async ({ db, url, database }) => {
     database.put({
       _id: '_design/check',
       validate_doc_update: `function (doc) {
-    if (/3$/.test(doc._id)) throw { forbidden: 'no threes' };
-    if (/4$/.test(doc._id)) throw { unauthorized: 'no fours' };
-  }`,
+        if (/3$/.test(doc._id)) throw { forbidden: 'ID ends in 3' };
+        if (/4$/.test(doc._id)) throw { unauthorized: 'ID ends in 4' };
+      }`,
     });
     await db.bulkDocs(makeDocs(120));
-    /** @type {any[]} */
-    const denied = [];
+
+    const deniedErrors = [];
     const replication = db.replicate.to(url);
-    replication.on('denied', (/** @type {any} */ error) => denied.push(shown(error)));
+    replication.on('denied', (error) => deniedErrors.push(toComparableError(error)));
     const { events, result } = await recordEvents(replication).ended;
-    const order = (/** @type {any} */ a, /** @type {any} */ b) => (a.id < b.id ? -1 : 1);
+
     return {
       events: events.filter((name) => name !== 'change'),
-      denied: denied.sort(order),
-      counts: { ...summarizeResult(result), errors: result.errors.map(shown).sort(order) },
-      held: [...database.docs.keys()].sort(),
+      deniedErrors: deniedErrors.sort(compareById),
+      result: {
+        ...summarizeResult(result),
+        errors: result.errors.map(toComparableError).sort(compareById),
+      },
+      storedIds: [...database.docs.keys()].sort(),
     };
   },
   {
-    check({ denied, held, counts: { doc_write_failures: failures } }) {
-      assert.deepEqual([denied.length, failures, held.length], [24, 24, 97]);
+    check({ deniedErrors, result, storedIds }) {
+      // The server has the 96 accepted documents and the design document.
+      assert.deepEqual(
+        [deniedErrors.length, result.doc_write_failures, storedIds.length],
+        [24, 24, 97],
+      );
     },
   },
 );
 
-test('refused documents can be sent again, once their user may write them', async (t) => {
+test('resends denied documents with `doc_ids` once the server accepts them', async (t) => {
   const { database, url } = await setupServer(t);
-  const design = {
-    _id: '_design/check',
-    validate_doc_update:
-      "function (doc) { if (/3$/.test(doc._id)) throw { forbidden: 'no threes' }; }",
-  };
-  const [{ rev }] = /** @type {any[]} */ (database.bulkDocs([design]));
+  const [designDoc] = database.bulkDocs([
+    {
+      _id: '_design/check',
+      validate_doc_update:
+        "function (doc) { if (/3$/.test(doc._id)) throw { forbidden: 'ID ends in 3' }; }",
+    },
+  ]);
   const db = createLocalDb(t, withWasm);
   await db.bulkDocs(makeDocs(20));
   /** @type {{ id: string, rev: string }[]} */
-  const refused = [];
-  const push = (/** @type {any} */ options) =>
-    db.replicate.to(url, options).on('denied', (/** @type {any} */ row) => refused.push(row));
+  const denials = [];
+  const push = (/** @type {object} */ options) =>
+    db.replicate.to(url, options).on('denied', (denial) => denials.push(denial));
+
   await push({});
-  const { _rev } = await db.get('note-00003');
-  assert.deepEqual(refused.map((row) => [row.id, row.rev]).sort()[0], ['note-00003', _rev]);
-  const again = { doc_ids: refused.map(({ id }) => id), checkpoint: false };
-  // Too early.
-  await push(again);
-  assert.equal(refused.length, 4);
-  database.bulkDocs([{ _id: design._id, _rev: rev, _deleted: true }]);
-  const { docs_written: written } = await push(again);
-  assert.deepEqual([written, refused.length], [2, 4]);
-  assert.deepEqual(
-    database.leaves('note-00003').map((/** @type {any} */ leaf) => leaf.rev),
-    [_rev],
-  );
+  const { _rev: deniedRev } = await db.get('note-00003');
+  const [firstDenial] = denials.map(({ id, rev }) => [id, rev]).sort();
+  assert.deepEqual(firstDenial, ['note-00003', deniedRev]);
+
+  // While the validation function exists, both documents are denied a second time.
+  const resendOptions = { doc_ids: denials.map(({ id }) => id), checkpoint: false };
+  await push(resendOptions);
+  assert.equal(denials.length, 4);
+
+  database.bulkDocs([{ _id: designDoc.id, _rev: designDoc.rev, _deleted: true }]);
+  const result = await push(resendOptions);
+  assert.deepEqual([result.docs_written, denials.length], [2, 4]);
+  const storedRevs = database.leaves('note-00003').map(({ rev }) => rev);
+  assert.deepEqual(storedRevs, [deniedRev]);
 });
 
-/** @param {any} error */
-const shown = ({ stack, ...rest }) => ({ ...rest, stack: typeof stack });
-
 testParity(
-  'a design document that refuses what comes in its own batch',
+  'a pushed validation function does not reject the documents in its own batch',
   async ({ db, url, database }) => {
-    const check = {
+    const designDoc = {
       _id: '_design/check',
-      validate_doc_update: "function () { throw { forbidden: 'nothing more' }; }",
+      validate_doc_update: "function () { throw { forbidden: 'read only' }; }",
     };
-    await db.bulkDocs([check, ...makeDocs(120)]);
-    const first = await recordEvents(db.replicate.to(url, { batch_size: 200 })).ended;
+    await db.bulkDocs([designDoc, ...makeDocs(120)]);
+    const firstPush = await recordEvents(db.replicate.to(url, { batch_size: 200 })).ended;
+
     await db.bulkDocs(makeDocs(5, 500));
-    const second = await recordEvents(db.replicate.to(url, { batch_size: 200 })).ended;
+    const secondPush = await recordEvents(db.replicate.to(url, { batch_size: 200 })).ended;
+
     return {
-      first: summarizeResult(first.result),
-      second: second.result.doc_write_failures,
-      held: database.docs.size,
+      firstResult: summarizeResult(firstPush.result),
+      secondPushFailures: secondPush.result.doc_write_failures,
+      storedCount: database.docs.size,
     };
   },
   {
-    check({ first, second, held }) {
-      assert.deepEqual([first.docs_written, second, held], [121, 5, 121]);
+    check({ firstResult, secondPushFailures, storedCount }) {
+      assert.deepEqual([firstResult.docs_written, secondPushFailures, storedCount], [121, 5, 121]);
     },
   },
 );
 
-for (const [name, status, body] of /** @type {const} */ ([
-  [
-    'the session ends',
-    401,
-    { error: 'unauthorized', reason: 'You are not authorized to access this db.' },
-  ],
-  ['the user may not write', 403, { error: 'forbidden', reason: 'no' }],
-  [
-    'the server is broken',
-    500,
-    { error: 'internal_server_error', reason: 'No DB shards could be opened.' },
-  ],
-])) {
+for (const { cause, status, body } of [
+  {
+    cause: 'the session expires',
+    status: 401,
+    body: { error: 'unauthorized', reason: 'You are not authorized to access this db.' },
+  },
+  {
+    cause: 'the user has no write access',
+    status: 403,
+    body: { error: 'forbidden', reason: 'access denied' },
+  },
+  {
+    cause: 'the server has an internal error',
+    status: 500,
+    body: { error: 'internal_server_error', reason: 'No DB shards could be opened.' },
+  },
+]) {
   testParity(
-    `${name} in mid-push`,
+    `fails with a ${status} if ${cause}`,
     async ({ db, url, couch }) => {
       await db.bulkDocs(makeDocs(60));
-      couch.faults.add({ when: WRITE, times: Infinity, action: faults.status(status, body) });
+      couch.faults.add({ when: BULK_DOCS, times: Infinity, action: faults.status(status, body) });
+
       const { events, error } = await recordEvents(db.replicate.to(url)).ended;
+
       return { events, error: summarizeError(error), failures: error.result.doc_write_failures };
     },
     {
@@ -244,92 +287,103 @@ for (const [name, status, body] of /** @type {const} */ ([
   );
 }
 
-test('the session ends while documents are written and the next ones compared', async (t) => {
+test('fails with a 401 from _revs_diff while an earlier batch is being written', async (t) => {
   const { couch, url } = await setupServer(t, { docs: 5 });
   const db = createLocalDb(t, withWasm);
   await db.bulkDocs(makeDocs(3_000));
-  couch.faults.add({ when: WRITE, times: Infinity, action: faults.delay(300) });
-  const refusal = faults.status(401, {
-    error: 'unauthorized',
-    reason: 'Name or password is incorrect.',
+  couch.faults.add({ when: BULK_DOCS, times: Infinity, action: faults.delay(300) });
+  couch.faults.add({
+    when: { path: /_revs_diff/ },
+    after: 1,
+    times: Infinity,
+    action: faults.status(401, { error: 'unauthorized', reason: 'Name or password is incorrect.' }),
   });
-  couch.faults.add({ when: { path: /_revs_diff/ }, after: 1, times: Infinity, action: refusal });
+
   await assert.rejects(db.replicate.to(url, { batch_size: 500 }), {
     status: 401,
     name: 'unauthorized',
   });
 });
 
-test('a failed push goes on where it was', async (t) => {
+test('resumes a failed push without resending stored documents', async (t) => {
   const { couch, database, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
   await db.bulkDocs(makeDocs(300));
-  const broken = couch.faults.add({
-    when: WRITE,
+  const fault = couch.faults.add({
+    when: BULK_DOCS,
     after: 3,
     times: Infinity,
     action: faults.status(500),
   });
-  const failed = await recordEvents(db.replicate.to(url, { batch_size: 50 })).ended;
-  assert.equal(failed.error.status, 500);
-  const held = database.docs.size;
-  assert.ok(held > 0 && held < 300, `${held}`);
-  broken.remove();
+  const { error } = await recordEvents(db.replicate.to(url, { batch_size: 50 })).ended;
+  assert.equal(error.status, 500);
+  const storedCount = database.docs.size;
+  assert.ok(storedCount > 0 && storedCount < 300, `${storedCount} documents were stored`);
+
+  fault.remove();
   couch.clearLog();
   await db.replicate.to(url, { batch_size: 50 });
+
   assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
-  const again = couch.findRequests(/_bulk_docs/).flatMap(({ bodyJSON }) => bodyJSON.docs);
-  assert.equal(again.length, 300 - held, 'what was there was not sent again');
+  const sentDocs = couch.findRequests(/_bulk_docs/).flatMap(({ bodyJSON }) => bodyJSON.docs);
+  assert.equal(sentDocs.length, 300 - storedCount, 'only the remaining documents are sent');
 });
 
-test(
-  'writes that failed are counted, and one that always hangs ends with an error',
-  { timeout: 60_000 },
-  async (t) => {
-    const { couch, url } = await setupServer(t, { docs: 0 });
-    const db = createLocalDb(t, withWasm);
-    await db.bulkDocs(makeDocs(20));
-    couch.faults.add({ when: WRITE, times: 2, action: faults.status(503) });
-    const passes = db.replicate.to(url);
-    await passes;
-    assert.equal(passes.fastSync.stats.failures, 2);
-    await db.bulkDocs(makeDocs(20, 100));
-    couch.faults.add({ when: WRITE, times: Infinity, action: faults.hang() });
-    await assert.rejects(db.replicate.to(url, { fastSync: { stallTimeout: 1000 } }), {
-      code: 'fast_sync_stalled',
-    });
-  },
-);
+test('counts failed writes, and fails if every write hangs', { timeout: 60_000 }, async (t) => {
+  const { couch, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
 
-/** What a write waits for, before the server looks at it. */
-const SLOW = /** @type {[string, (entry: any, at: number) => number][]} */ ([
-  ['a line that takes a minute for a megabyte', ({ bytesIn }) => bytesIn / 17],
-  [
-    'a server that takes 50 ms for a document, and writes nothing once the client is gone',
-    ({ bytesIn }) => bytesIn / 100,
-  ],
-  ['uploads that fall silent', (_entry, at) => ([1, 5, 12].includes(at) ? 600_000 : 100)],
-]);
+  await db.bulkDocs(makeDocs(20));
+  couch.faults.add({ when: BULK_DOCS, times: 2, action: faults.status(503) });
+  const push = db.replicate.to(url);
+  await push;
+  assert.equal(push.fastSync.stats.failures, 2);
 
-for (const [name, wait] of SLOW) {
-  test(`${name}`, { timeout: 30_000 }, async (t) => {
+  await db.bulkDocs(makeDocs(20, 100));
+  couch.faults.add({ when: BULK_DOCS, times: Infinity, action: faults.hang() });
+  await assert.rejects(db.replicate.to(url, { fastSync: { stallTimeout: 1000 } }), {
+    code: 'fast_sync_stalled',
+  });
+});
+
+/**
+ * Each function returns the delay in milliseconds before the server handles a `_bulk_docs` request.
+ *
+ * @type {Record<string, (write: { bodyBytes: number, writeNumber: number }) => number>}
+ */
+const WRITE_DELAYS = {
+  'the network needs a minute per megabyte': ({ bodyBytes }) => bodyBytes / 17,
+  // Each document has about 5,000 bytes.
+  'the server needs 50 ms per document': ({ bodyBytes }) => bodyBytes / 100,
+  'three uploads stall': ({ writeNumber }) => ([1, 5, 12].includes(writeNumber) ? 600_000 : 100),
+};
+
+for (const [condition, getDelayMs] of Object.entries(WRITE_DELAYS)) {
+  test(`pushes 5 MB within 400 seconds if ${condition}`, { timeout: 30_000 }, async (t) => {
     const { couch, database, url } = await setupServer(t);
     const db = createLocalDb(t, withWasm);
     const text = 'x'.repeat(5_000);
     await db.bulkDocs(makeDocs(1_000).map((doc) => ({ ...doc, text })));
-    let count = 0;
-    /** @type {import('../../support/fake-couchdb/faults.mjs').Action['before']} */
-    const before = async (entry, signal) => {
-      await new Promise((resolve) => {
-        setTimeout(resolve, wait(entry, (count += 1)));
-      });
-      return signal.aborted ? { status: 0, headers: {}, body: '', reset: true } : undefined;
+    let writeNumber = 0;
+    /** @type {Action} */
+    const delayWrite = {
+      name: 'slow write',
+      async before({ bytesIn }, signal) {
+        writeNumber += 1;
+        await new Promise((resolve) => {
+          setTimeout(resolve, getDelayMs({ bodyBytes: bytesIn, writeNumber }));
+        });
+        // The server stores nothing if the client has disconnected in the meantime.
+        return signal.aborted ? { status: 0, headers: {}, body: '', reset: true } : undefined;
+      },
     };
-    couch.faults.add({ when: WRITE, times: Infinity, action: { name: 'slow', before } });
+    couch.faults.add({ when: BULK_DOCS, times: Infinity, action: delayWrite });
+
     const startedAt = performance.now();
     await db.replicate.to(url);
-    assert.equal(database.docs.size, 1_000);
     const elapsedMs = performance.now() - startedAt;
-    assert.ok(elapsedMs < 400_000, `after ${elapsedMs} ms`);
+
+    assert.equal(database.docs.size, 1_000);
+    assert.ok(elapsedMs < 400_000, `took ${elapsedMs} ms`);
   });
 }

@@ -1,4 +1,5 @@
-// Servers that count: five requests a second, or a password that stops being one.
+// Tests that the plugin sends few requests that will be rejected, if a server enforces a rate limit
+// or stops accepting the password.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -6,57 +7,71 @@ import { getPouchVariants } from '../../support/parity.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
 import { waitForEvent } from '../../support/record-events.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
-import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
 const { withWasm } = getPouchVariants(9);
+const TIMEOUT = { timeout: 30_000 };
+const DOC_COUNT = 5_000;
 
-for (const headers of [{}, { 'Retry-After': '1' }]) {
-  const how = 'Retry-After' in headers ? 'and says when to come again' : 'and says no more';
-  test(`a server that takes five requests a second ${how}`, { timeout: 30_000 }, async (t) => {
-    const { couch, database, url } = await setupServer(t, { docs: 5_000 });
+/**
+ * Creates a fault condition that matches the requests that exceed a rate limit.
+ *
+ * @param {number} requestsPerSecond
+ */
+function exceedsRateLimit(requestsPerSecond) {
+  /** @type {number[]} */
+  let acceptedTimes = [];
+  return () => {
+    const now = performance.now();
+    acceptedTimes = acceptedTimes.filter((time) => now - time < 1_000);
+    if (acceptedTimes.length >= requestsPerSecond) return true;
+    acceptedTimes.push(now);
+    return false;
+  };
+}
+
+for (const [description, headers] of Object.entries({
+  'without Retry-After': {},
+  'with Retry-After': { 'Retry-After': '1' },
+})) {
+  test(`adapts to a limit of five requests per second, ${description}`, TIMEOUT, async (t) => {
+    const { couch, database, url } = await setupServer(t, { docs: DOC_COUNT });
     const db = createLocalDb(t, withWasm);
-    /** @type {number[]} */
-    let taken = [];
-    const refused = couch.faults.add({
-      when: () => {
-        taken = taken.filter((at) => performance.now() - at < 1_000);
-        return taken.length >= 5 || taken.push(performance.now()) < 0;
-      },
+    const fault = couch.faults.add({
+      when: exceedsRateLimit(5),
       times: Infinity,
-      action: faults.status(429, { error: 'too_many_requests', reason: 'later' }, headers),
+      action: faults.status(429, { error: 'too_many_requests', reason: 'slow down' }, headers),
     });
+
     await db.replicate.from(url, { retry: true });
+
     assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
-    // PouchDB makes hundreds of such requests, and does not get far.
-    assert.ok(refused.hits <= 30, `${refused.hits} of ${couch.countRequests()} refused`);
+    // The built-in replicator has hundreds of requests rejected here, and makes little progress.
+    assert.ok(fault.hits <= 30, `${fault.hits} of ${couch.countRequests()} requests were rejected`);
   });
 }
 
-test(
-  'credentials that expire in the middle: only what was under way is refused',
-  { timeout: 30_000 },
-  async (t) => {
-    const { couch, url } = await setupServer(t, { docs: 5_000, latency: 60 });
-    const db = createLocalDb(t, withWasm);
-    const expired = faults.status(401, {
-      error: 'unauthorized',
-      reason: 'Name or password is incorrect.',
-    });
-    const refused = couch.faults.add({
-      when: () => true,
-      after: 9,
-      times: Infinity,
-      action: expired,
-    });
-    const replication = db.replicate.from(url, { retry: true });
-    const error = await waitForEvent(replication, 'error');
-    assert.equal(error.name, 'unauthorized');
-    // Three for documents, and the checkpoint. CouchDB locks an account after five.
-    assert.ok(refused.hits <= 4, `${refused.hits} requests refused`);
-    refused.remove();
-    await db.replicate.from(url);
-    assert.equal((await db.info()).doc_count, makeDocs(5_000).length);
-  },
-);
+test('sends no new requests once the credentials have expired', TIMEOUT, async (t) => {
+  const { couch, url } = await setupServer(t, { docs: DOC_COUNT, latency: 60 });
+  const db = createLocalDb(t, withWasm);
+  const fault = couch.faults.add({
+    when: () => true,
+    after: 9,
+    times: Infinity,
+    action: faults.status(401, { error: 'unauthorized', reason: 'Name or password is incorrect.' }),
+  });
+
+  const replication = db.replicate.from(url, { retry: true });
+  const error = await waitForEvent(replication, 'error');
+
+  assert.equal(error.name, 'unauthorized');
+  // Three document requests and one checkpoint request may be in flight. CouchDB locks an account
+  // after five failed logins.
+  assert.ok(fault.hits <= 4, `${fault.hits} requests were rejected`);
+
+  fault.remove();
+  await db.replicate.from(url);
+  assert.equal((await db.info()).doc_count, DOC_COUNT);
+});

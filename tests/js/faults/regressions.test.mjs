@@ -1,5 +1,5 @@
-// Scenes from the field in which documents did not arrive, were not told of, or cost far too much.
-// A pull is played with the engine and without.
+// Regression tests for real-world conditions in which documents were not replicated, were missing
+// from `change` events, or took far too much time or traffic.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,304 +10,357 @@ import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import '../../support/virtual-time.mjs';
 
+/** @typedef {import('../../support/fake-couchdb/faults.mjs').Action} Action */
+/** @typedef {import('../../support/fake-couchdb/request-log.mjs').LogEntry} LogEntry */
+
 const { withWasm, withoutWasm } = getPouchVariants(9);
-const ways = /** @type {[string, any][]} */ ([
-  ['the engine', withWasm],
-  ['without the engine', withoutWasm],
-]);
-const limit = { timeout: 60_000 };
-const again = { retry: true, back_off_function: () => 50 };
+const TIMEOUT = { timeout: 60_000 };
+/** Server contents for tests that need `_revs_diff`, which the plugin skips for an empty target. */
+const NON_EMPTY_SERVER = { docs: [{ _id: 'existing' }] };
+/** Maps each direction to its method of `db.replicate`. */
+const REPLICATE_METHODS = { pull: 'from', push: 'to' };
 
-/** What is sent takes its time. @param {(entry: any) => number} ms */
-const slow = (ms) => ({
-  name: 'slow',
-  before: (/** @type {any} */ entry) =>
-    new Promise((resolve) => {
-      setTimeout(resolve, ms(entry));
-    }),
-});
+/**
+ * Creates a fault action that delays a request by a time that depends on the request.
+ *
+ * @param {(request: LogEntry) => number} getDelayMs
+ * @returns {Action}
+ */
+function delayBy(getDelayMs) {
+  return {
+    name: 'delay',
+    before: (request) =>
+      new Promise((resolve) => {
+        setTimeout(resolve, getDelayMs(request));
+      }),
+  };
+}
 
-// Uploads
+// Pushes
 
-test('a server that needs 30 ms for each revision it compares', limit, async (t) => {
-  const { couch, database, url } = await setupServer(t, { docs: [{ _id: 'there' }] });
+test('pushes to a server that needs 30 ms per document in _revs_diff', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t, NON_EMPTY_SERVER);
   const db = createLocalDb(t, withWasm);
   await db.bulkDocs(makeDocs(3_000));
   couch.faults.add({
     when: { path: /_revs_diff/ },
     times: Infinity,
-    action: slow(({ bodyJSON }) => 30 * Object.keys(bodyJSON).length),
+    action: delayBy(({ bodyJSON }) => 30 * Object.keys(bodyJSON).length),
   });
+
   const startedAt = performance.now();
   await db.replicate.to(url);
-  assert.equal(database.docs.size, 3_001);
   const elapsedMs = performance.now() - startedAt;
-  assert.ok(elapsedMs < 240_000, `after ${elapsedMs} ms`);
+
+  assert.equal(database.docs.size, 3_001);
+  assert.ok(elapsedMs < 240_000, `took ${elapsedMs} ms`);
 });
 
-test('long ids, and a gateway that takes 128 kB', limit, async (t) => {
-  const { couch, database, url } = await setupServer(t, { docs: [{ _id: 'there' }] });
+test('pushes long IDs through a gateway with a 128 KiB request limit', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t, NON_EMPTY_SERVER);
   couch.faults.add({
-    when: ({ bytesIn }) => bytesIn > 131_072,
+    when: ({ bytesIn }) => bytesIn > 128 * 1024,
     times: Infinity,
     action: faults.html(413),
   });
   const db = createLocalDb(t, withWasm);
-  await db.bulkDocs(
-    makeDocs(2_000).map(({ _id }) => ({ _id: `${'a-long-name-'.repeat(9)}${_id}` })),
-  );
+  const idPrefix = 'a-long-name-'.repeat(9);
+  await db.bulkDocs(makeDocs(2_000).map(({ _id }) => ({ _id: `${idPrefix}${_id}` })));
+
   await db.replicate.to(url);
+
   assert.equal(database.docs.size, 2_001);
 });
 
-for (const [what, document, text, action] of /** @type {[string, any, string, any][]} */ ([
-  [
-    'an id that is no valid text',
-    { _id: 'note-00025\ud83c' },
-    '\ud83c',
-    faults.status(400, { error: 'bad_request', reason: 'invalid UTF-8 JSON' }),
-  ],
-  [
-    'a note that a firewall takes for an attack',
-    { _id: 'note-00025x', text: 'DROP TABLE notes' },
-    'DROP TABLE',
-    faults.html(403),
-  ],
-])) {
-  test(`${what}: the others arrive, and it is named`, limit, async (t) => {
-    const { couch, database, url } = await setupServer(t, { docs: [{ _id: 'there' }] });
+for (const { description, badDoc, rejectedText, action } of [
+  {
+    description: 'whose ID contains a lone surrogate',
+    badDoc: { _id: 'note-00025\ud83c' },
+    rejectedText: '\ud83c',
+    action: faults.status(400, { error: 'bad_request', reason: 'invalid UTF-8 JSON' }),
+  },
+  {
+    description: 'that a firewall blocks as SQL injection',
+    badDoc: { _id: 'note-00025x', text: 'DROP TABLE notes' },
+    rejectedText: 'DROP TABLE',
+    action: faults.html(403),
+  },
+]) {
+  test(`reports a document ${description}, and pushes the others`, TIMEOUT, async (t) => {
+    const { couch, database, url } = await setupServer(t, NON_EMPTY_SERVER);
     const db = createLocalDb(t, withWasm);
-    await db.bulkDocs([...makeDocs(50), document]);
-    couch.faults.add({ when: faults.containing(text), times: Infinity, action });
+    await db.bulkDocs([...makeDocs(50), badDoc]);
+    couch.faults.add({ when: faults.containing(rejectedText), times: Infinity, action });
+
     await assert.rejects(db.replicate.to(url), /note-00025/);
+
     assert.equal(database.docs.size, 51);
   });
 }
 
-test(
-  'three bytes a character, and a proxy that takes 1 MB: hardly anything is sent twice',
-  limit,
-  async (t) => {
-    const { couch, database, url } = await setupServer(t);
-    couch.faults.add({
-      when: ({ bytesIn }) => bytesIn > 2 ** 20,
-      times: Infinity,
-      action: faults.html(413),
-    });
-    const docs = makeDocs(600).map((note) => ({ ...note, text: '東京都の天気'.repeat(500) }));
-    const db = createLocalDb(t, withWasm);
-    await db.bulkDocs(docs);
-    await db.replicate.to(url);
-    assert.equal(database.docs.size, 600);
-    const sent = couch.findRequests(/_bulk_docs/).reduce((sum, { bytesIn }) => sum + bytesIn, 0);
-    assert.ok(sent < 1.1 * Buffer.byteLength(JSON.stringify(docs)), `${sent} bytes`);
-  },
-);
+test('rarely resends multi-byte text through a proxy with a 1 MiB limit', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t);
+  couch.faults.add({
+    when: ({ bytesIn }) => bytesIn > 2 ** 20,
+    times: Infinity,
+    action: faults.html(413),
+  });
+  // Each of these characters takes three bytes in UTF-8.
+  const docs = makeDocs(600).map((doc) => ({ ...doc, text: '東京都の天気'.repeat(500) }));
+  const db = createLocalDb(t, withWasm);
+  await db.bulkDocs(docs);
 
-test('one document of 600 kB on a line that carries 10 kB a second', limit, async (t) => {
+  await db.replicate.to(url);
+
+  assert.equal(database.docs.size, 600);
+  const sentBytes = couch.findRequests(/_bulk_docs/).reduce((sum, { bytesIn }) => sum + bytesIn, 0);
+  const docBytes = Buffer.byteLength(JSON.stringify(docs));
+  assert.ok(sentBytes < 1.1 * docBytes, `sent ${sentBytes} bytes`);
+});
+
+test('pushes a 600 kB document at 10 kB per second', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
   await db.put({ _id: 'long', text: 'x'.repeat(600_000) });
   couch.faults.add({
     when: { path: /_bulk_docs/ },
     times: Infinity,
-    action: slow(({ bytesIn }) => bytesIn / 10),
+    action: delayBy(({ bytesIn }) => bytesIn / 10),
   });
+
   const startedAt = performance.now();
   await db.replicate.to(url);
-  assert.equal(database.docs.size, 1);
   const elapsedMs = performance.now() - startedAt;
-  assert.ok(elapsedMs < 120_000, `after ${elapsedMs} ms`);
+
+  assert.equal(database.docs.size, 1);
+  assert.ok(elapsedMs < 120_000, `took ${elapsedMs} ms`);
 });
 
-test('edits that are stemmed away before they are sent', limit, async (t) => {
-  const { database, couch, url } = await setupServer(t, { docs: [{ _id: 'there' }] });
+test('pushes the latest revision if `revs_limit` prunes the queued one', TIMEOUT, async (t) => {
+  const { database, couch, url } = await setupServer(t, NON_EMPTY_SERVER);
   const db = createLocalDb(t, withWasm, { revs_limit: 3, auto_compaction: true });
-  const edit = async () =>
-    db.put({ ...(await db.get('edited').catch(() => ({ _id: 'edited' }))), at: Math.random() });
-  await edit();
-  // After the feed named it, and before it is read.
-  const comparing = couch.faults.add({ when: { path: /_revs_diff/ }, action: faults.delay(300) });
+  const editDoc = async () => {
+    const doc = await db.get('edited').catch(() => ({ _id: 'edited' }));
+    await db.put({ ...doc, value: Math.random() });
+  };
+  await editDoc();
+
+  // Edit the document after the changes feed has reported it, but before the push reads it.
+  const diffDelay = couch.faults.add({ when: { path: /_revs_diff/ }, action: faults.delay(300) });
   const push = db.replicate.to(url, { live: true });
-  await waitFor(t, () => comparing.hits > 0);
-  for (let at = 0; at < 10; at += 1) await edit();
+  await waitFor(t, () => diffDelay.hits > 0);
+  for (let edit = 0; edit < 10; edit += 1) await editDoc();
+
   await waitFor(t, async () => database.get('edited')?._rev === (await db.get('edited'))._rev);
   push.cancel();
   assert.equal((await push).status, 'cancelled');
 });
 
-// Live, and without `retry`
+// Live replications without the `retry` option
 
-for (const [what, action] of /** @type {[string, any][]} */ ([
-  ['an empty object', faults.status(200, {})],
-  ['no `last_seq`', faults.status(200, { results: [] })],
-  ['a redirect', faults.status(302, '', { Location: '/' })],
-])) {
-  test(`${what}, once, where changes are waited for`, limit, async (t) => {
+for (const [response, action] of Object.entries({
+  'an empty object': faults.status(200, {}),
+  'a body without `last_seq`': faults.status(200, { results: [] }),
+  'a redirect': faults.status(302, '', { Location: '/' }),
+})) {
+  test(`continues a live pull if _changes returns ${response} once`, TIMEOUT, async (t) => {
     const { couch, database, url } = await setupServer(t, { docs: 1 });
     const db = createLocalDb(t, withWasm);
     const pull = db.replicate.from(url, { live: true });
     await waitForEvent(pull, 'paused');
-    const odd = couch.faults.add({ when: { path: /_changes/ }, action });
+
+    const fault = couch.faults.add({ when: { path: /_changes/ }, action });
     database.bulkDocs(makeDocs(1, 1));
-    await waitFor(t, () => odd.hits > 0);
+    await waitFor(t, () => fault.hits > 0);
     database.bulkDocs(makeDocs(1, 2));
+
     await waitFor(t, async () => (await db.info()).doc_count === 3);
     pull.cancel();
     assert.equal((await pull).status, 'cancelled');
   });
 }
 
-for (const [what, action, code] of /** @type {[string, any, string][]} */ ([
-  ['loses its server', faults.resetBeforeHandling(), 'fast_sync_network'],
-  [
-    'outlives its session',
-    faults.status(401, {
+for (const { cause, action, code } of [
+  {
+    cause: 'the server becomes unreachable',
+    action: faults.resetBeforeHandling(),
+    code: 'fast_sync_network',
+  },
+  {
+    cause: 'the session expires',
+    action: faults.status(401, {
       error: 'unauthorized',
       reason: 'You are not authorized to access this db.',
     }),
-    'fast_sync_status',
-  ],
-])) {
-  for (const direction of /** @type {const} */ (['from', 'to'])) {
-    test(
-      `a live replication ${direction} a server that ${what}: the error has a code`,
-      limit,
-      async (t) => {
-        const { couch, database, url } = await setupServer(t, { docs: 1 });
-        const db = createLocalDb(t, withWasm);
-        const replication = db.replicate[direction](url, { live: true });
-        await waitForEvent(replication, 'paused');
-        couch.faults.add({ when: { path: /./ }, times: Infinity, action });
-        if (direction === 'from') database.bulkDocs(makeDocs(1, 1));
-        else await db.put({ _id: 'new' });
-        await assert.rejects(replication, { code });
-      },
-    );
+    code: 'fast_sync_status',
+  },
+]) {
+  for (const [direction, method] of Object.entries(REPLICATE_METHODS)) {
+    test(`fails a live ${direction} with ${code} if ${cause}`, TIMEOUT, async (t) => {
+      const { couch, database, url } = await setupServer(t, { docs: 1 });
+      const db = createLocalDb(t, withWasm);
+      const replication = db.replicate[method](url, { live: true });
+      await waitForEvent(replication, 'paused');
+
+      couch.faults.add({ when: { path: /./ }, times: Infinity, action });
+      // A change in the source makes the replication send a request.
+      if (direction === 'pull') database.bulkDocs(makeDocs(1, 1));
+      else await db.put({ _id: 'new' });
+
+      await assert.rejects(replication, { code });
+    });
   }
 }
 
 // Pulls
 
-for (const [how, PouchDB] of ways) {
+for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   test(
-    `checkpoints fail while a slow disk writes: every document is told, ${how}`,
-    limit,
+    `${variant}: emits every document if checkpoints fail during slow writes`,
+    TIMEOUT,
     async (t) => {
       const { couch, url } = await setupServer(t, { docs: 1_000 });
       const db = createLocalDb(t, PouchDB);
       await db.info();
-      const { _bulkDocs: write } = db;
-      db._bulkDocs = function (/** @type {any[]} */ ...args) {
-        setTimeout(() => write.apply(this, args), 150);
+      const originalBulkDocs = db._bulkDocs;
+      db._bulkDocs = function (...args) {
+        setTimeout(() => originalBulkDocs.apply(this, args), 150);
       };
       couch.faults.add({
         when: { method: 'PUT', path: /_local/ },
         times: 3,
         action: faults.status(503),
       });
-      const { docs, result } = await recordEvents(
-        db.replicate.from(url, { ...again, batch_size: 50 }),
-      ).ended;
-      assert.deepEqual([result?.status, new Set(docs).size], ['complete', 1_000]);
+
+      const pull = db.replicate.from(url, {
+        retry: true,
+        back_off_function: () => 50,
+        batch_size: 50,
+      });
+      const { docs: emittedDocs, result } = await recordEvents(pull).ended;
+
+      assert.deepEqual([result?.status, new Set(emittedDocs).size], ['complete', 1_000]);
     },
   );
 
-  test(`a replica that restarts says "missing" for three seconds, ${how}`, limit, async (t) => {
-    const { couch, url } = await setupServer(t, { docs: 20 });
-    const db = createLocalDb(t, PouchDB);
-    const restarting = couch.faults.add({
-      when: { path: /_bulk_get/ },
-      times: Infinity,
-      action: faults.reportMissing(['note-00005']),
-    });
-    setTimeout(restarting.remove, 3_000);
-    const { docs_written: written } = await db.replicate.from(url);
-    assert.equal(written, 20);
-  });
+  test(
+    `${variant}: pulls a revision that a restarting replica lacks for 3 seconds`,
+    TIMEOUT,
+    async (t) => {
+      const { couch, url } = await setupServer(t, { docs: 20 });
+      const db = createLocalDb(t, PouchDB);
+      const fault = couch.faults.add({
+        when: { path: /_bulk_get/ },
+        times: Infinity,
+        action: faults.reportMissing(['note-00005']),
+      });
+      setTimeout(() => fault.remove(), 3_000);
+
+      const result = await db.replicate.from(url);
+
+      assert.equal(result.docs_written, 20);
+    },
+  );
 
   test(
-    `a full disk on which a write has no answer: it ends, and so does the next one, ${how}`,
-    limit,
+    `${variant}: fails instead of hanging if a full disk blocks checkpoint writes`,
+    TIMEOUT,
     async (t) => {
       const { url } = await setupServer(t, { docs: 3_000 });
       const db = createLocalDb(t, PouchDB);
       await db.info();
-      const { _bulkDocs: write, _putLocal: save } = db;
-      let writes = 0;
-      db._bulkDocs = function (/** @type {any[]} */ ...args) {
-        writes += 1;
-        if (writes < 2) write.apply(this, args);
-        else
-          args.at(-1)(
-            Object.assign(new Error('QuotaExceededError'), {
-              name: 'QuotaExceededError',
-              status: 500,
-            }),
-          );
+      const originalBulkDocs = db._bulkDocs;
+      const originalPutLocal = db._putLocal;
+      let writeCount = 0;
+      const isDiskFull = () => writeCount >= 2;
+      db._bulkDocs = function (...args) {
+        writeCount += 1;
+        if (!isDiskFull()) {
+          originalBulkDocs.apply(this, args);
+          return;
+        }
+        const callback = args.at(-1);
+        const name = 'QuotaExceededError';
+        callback(Object.assign(new Error(name), { name, status: 500 }));
       };
-      // As `idb` after the browser aborted a transaction.
-      db._putLocal = function (/** @type {any[]} */ ...args) {
-        if (writes < 2) save.apply(this, args);
+      // The `idb` adapter never calls back after the browser has aborted a transaction.
+      db._putLocal = function (...args) {
+        if (!isDiskFull()) originalPutLocal.apply(this, args);
       };
+
+      // The unfinished write of the first pull must not block the second pull either.
       const startedAt = performance.now();
-      for (let turn = 0; turn < 2; turn += 1) {
+      for (let attempt = 0; attempt < 2; attempt += 1) {
         await assert.rejects(db.replicate.from(url, { batch_size: 500 }), {
           code: 'fast_sync_storage_full',
         });
       }
       const elapsedMs = performance.now() - startedAt;
-      assert.ok(elapsedMs < 120_000, `after ${elapsedMs} ms`);
+
+      assert.ok(elapsedMs < 120_000, `took ${elapsedMs} ms`);
     },
   );
 
-  test(`a document that can never be read costs little, ${how}`, limit, async (t) => {
+  test(`${variant}: uses little traffic to retry an unreadable document`, TIMEOUT, async (t) => {
     const { couch, database, url } = await setupServer(t, { docs: 2_000 });
     database.isShardBusy = (id) => id === 'note-00000';
     const db = createLocalDb(t, PouchDB);
     const pull = db.replicate.from(url, { live: true, retry: true });
-    let attempts = 0;
+    let failedAttempts = 0;
     pull.on('requestError', () => {
-      attempts += 1;
+      failedAttempts += 1;
     });
-    await waitFor(t, () => attempts === 2);
+
+    // Measure five attempts, after the other documents have been pulled.
+    await waitFor(t, () => failedAttempts === 2);
     couch.clearLog();
-    await waitFor(t, () => attempts === 7);
-    const bytes = couch.log.reduce((sum, { bytesOut }) => sum + bytesOut, 0);
-    assert.ok(bytes < 5 * 10_000, `${bytes} bytes for 5 attempts`);
+    await waitFor(t, () => failedAttempts === 7);
+
+    const responseBytes = couch.log.reduce((sum, { bytesOut }) => sum + bytesOut, 0);
+    assert.ok(responseBytes < 5 * 10_000, `${responseBytes} bytes for 5 attempts`);
     assert.equal((await db.info()).doc_count, 1_999);
     pull.cancel();
     await pull;
   });
 }
 
-for (const batch of [1, 100]) {
-  for (const [how, PouchDB] of ways) {
-    for (const direction of /** @type {const} */ (['from', 'to'])) {
+// Both directions
+
+/**
+ * Matches the requests that read or write `note-00005` or `note-00006`.
+ *
+ * @param {LogEntry} request
+ */
+function transfersHangingDoc(request) {
+  const transfersDocs = /_bulk|note/.test(request.url);
+  return transfersDocs && ['note-00005', 'note-00006'].some((id) => faults.containing(id)(request));
+}
+
+for (const batchSize of [1, 100]) {
+  for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+    for (const [direction, method] of Object.entries(REPLICATE_METHODS)) {
       test(
-        `two documents that the server never answers, ${direction}, ${batch} at a time, ${how}`,
-        limit,
+        `${variant}: a ${direction} with batch size ${batchSize} isolates two documents whose requests hang`,
+        TIMEOUT,
         async (t) => {
-          const pulls = direction === 'from';
-          const { couch, database, url } = await setupServer(t, { docs: pulls ? 30 : 0 });
+          const isPull = direction === 'pull';
+          const { couch, database, url } = await setupServer(t, { docs: isPull ? 30 : 0 });
           const db = createLocalDb(t, PouchDB);
-          if (!pulls) await db.bulkDocs(makeDocs(30));
-          const when = (/** @type {any} */ entry) =>
-            /_bulk|note/.test(entry.url) &&
-            ['note-00005', 'note-00006'].some((id) => faults.containing(id)(entry));
-          couch.faults.add({ when, times: Infinity, action: faults.hang() });
+          if (!isPull) await db.bulkDocs(makeDocs(30));
+          const countTargetDocs = async () =>
+            isPull ? (await db.info()).doc_count : database.docs.size;
+          couch.faults.add({ when: transfersHangingDoc, times: Infinity, action: faults.hang() });
+
           const startedAt = performance.now();
-          const replication = db.replicate[direction](url, {
+          const replication = db.replicate[method](url, {
             live: true,
             retry: true,
-            batch_size: batch,
+            batch_size: batchSize,
           });
-          await waitFor(
-            t,
-            async () => (pulls ? (await db.info()).doc_count : database.docs.size) === 28,
-          );
+          await waitFor(t, async () => (await countTargetDocs()) === 28);
           const elapsedMs = performance.now() - startedAt;
-          assert.ok(elapsedMs < 1_800_000, `after ${elapsedMs} ms`);
+
+          assert.ok(elapsedMs < 1_800_000, `took ${elapsedMs} ms`);
           replication.cancel();
           await replication;
         },

@@ -1,5 +1,5 @@
-// What could not be had at first is not forgotten, whatever happens until it is tried again: each of
-// these lost a document once.
+// Tests that a document that failed stays queued for a retry, whatever happens before the next
+// attempt. Each of these scenarios has caused a lost document in the past.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -13,196 +13,248 @@ import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../supp
 import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
-const limit = { timeout: 60_000 };
-const ID = 'note-00007';
+const TIMEOUT = { timeout: 60_000 };
+/** The ID of the document that fails in these tests. */
+const FAILING_ID = 'note-00007';
+const SERVER_ERROR = { error: 'internal_server_error', reason: 'busy' };
+const NOT_FOUND = { error: 'not_found', reason: 'missing' };
 
 /**
- * `_bulk_get` answers an error for one document.
+ * Makes `_bulk_get` return an error as the result for {@link FAILING_ID}.
+ *
  * @param {import('../../support/fake-couchdb/index.mjs').FakeCouchDB} couch
- * @param {(rev: string) => boolean} isBad
- * @param {() => any} [error]
+ * @param {(rev: string) => { error: string, reason: string } | undefined} getError - Called for
+ *   each requested revision of the document. Returns `undefined` to let the revision through.
  */
-function failing(couch, isBad, error = () => ({ error: 'internal_server_error', reason: 'busy' })) {
+function injectResultError(couch, getError) {
   couch.faults.add({
     when: { path: /_bulk_get/ },
     times: Infinity,
     action: faults.mapJson((json, { bodyJSON }) => ({
-      results: json.results.map((/** @type {any} */ result, /** @type {number} */ at) => {
-        const { rev } = bodyJSON.docs[at];
-        return result.id === ID && isBad(rev)
-          ? { id: ID, docs: [{ error: { id: ID, rev, ...error() } }] }
-          : result;
+      results: json.results.map((result, index) => {
+        if (result.id !== FAILING_ID) return result;
+        const { rev } = bodyJSON.docs[index];
+        const error = getError(rev);
+        if (!error) return result;
+        return { id: FAILING_ID, docs: [{ error: { id: FAILING_ID, rev, ...error } }] };
       }),
     })),
   });
 }
-const missing = () => ({ error: 'not_found', reason: 'missing' });
 
-test('the server goes away while it is tried again', limit, async (t) => {
-  const { couch, database, url } = await setupServer(t, { docs: 20 });
-  let isBad = true;
-  failing(couch, () => isBad);
-  const db = createLocalDb(t, withWasm);
-  const replication = db.replicate.from(url, { retry: true, back_off_function: () => 100 });
-  await waitForEvent(replication, 'requestError');
-  let isGone = false;
-  database.onRequest = ({ url: asked }) => {
-    if (isGone || !/_bulk_get/.test(asked)) return;
-    isGone = true;
-    couch.goOffline();
-    isBad = false;
-    database.bulkDocs(makeDocs(1, 100));
-    setTimeout(() => couch.goOnline(), 300);
-  };
-  await replication;
-  assert.ok(isGone);
-  await db.replicate.from(url);
-  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
-});
+/**
+ * Writes a new revision of {@link FAILING_ID} on the server.
+ *
+ * @param {import('../../support/fake-couchdb/database.mjs').Database} database
+ * @param {object} fields
+ */
+function updateFailingDoc(database, fields) {
+  const [{ rev }] = database.leaves(FAILING_ID);
+  database.bulkDocs([{ _id: FAILING_ID, _rev: rev, ...fields }]);
+}
 
-test('errors are no word that a revision is gone', limit, async (t) => {
+test(
+  'keeps a failed document queued if the server goes offline during its retry',
+  TIMEOUT,
+  async (t) => {
+    const { couch, database, url } = await setupServer(t, { docs: 20 });
+    let isFailing = true;
+    injectResultError(couch, () => (isFailing ? SERVER_ERROR : undefined));
+    const db = createLocalDb(t, withWasm);
+    const replication = db.replicate.from(url, { retry: true, back_off_function: () => 100 });
+    await waitForEvent(replication, 'requestError');
+
+    let wentOffline = false;
+    database.onRequest = (request) => {
+      if (wentOffline || !request.url.includes('_bulk_get')) return;
+      wentOffline = true;
+      couch.goOffline();
+      isFailing = false;
+      database.bulkDocs(makeDocs(1, 100));
+      setTimeout(() => couch.goOnline(), 300);
+    };
+    await replication;
+
+    assert.ok(wentOffline);
+    await db.replicate.from(url);
+    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+  },
+);
+
+test('does not count server errors as evidence that a revision is missing', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: 20 });
   let attempt = 1;
-  let end = Infinity;
-  failing(
-    couch,
-    () => {
-      if (attempt === 3) end = Math.min(end, performance.now() + 1000);
-      return performance.now() < end;
-    },
-    () => (attempt < 3 ? { error: 'internal_server_error', reason: 'busy' } : missing()),
-  );
+  let recoveryTime = Infinity;
+  // Two attempts get a server error. In the third, the revision is "missing" for one second.
+  injectResultError(couch, () => {
+    if (attempt < 3) return SERVER_ERROR;
+    if (attempt === 3) recoveryTime = Math.min(recoveryTime, performance.now() + 1000);
+    return performance.now() < recoveryTime ? NOT_FOUND : undefined;
+  });
   const db = createLocalDb(t, withWasm);
-  await db.replicate
-    .from(url, { retry: true, back_off_function: () => 50 })
-    .on('requestError', () => {
-      attempt += 1;
-    });
-  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
-});
 
-test('it is edited again and again while a replica does not have it', limit, async (t) => {
-  const { couch, database, url } = await setupServer(t, { docs: 20 });
-  const db = createLocalDb(t, withWasm);
-  const replication = db.replicate.from(url, { live: true, retry: true });
-  await waitForEvent(replication, 'paused');
-  const end = performance.now() + 1000;
-  failing(couch, () => performance.now() < end, missing);
-  for (let n = 0; n < 4; n += 1) {
-    const arrived = couch.countRequests(/_bulk_get/);
-    database.bulkDocs([{ _id: ID, _rev: database.leaves(ID)[0].rev, n }]);
-    while (couch.countRequests(/_bulk_get/) === arrived) await sleep(10);
-  }
-  await waitForEvent(replication, 'change', ({ docs }) =>
-    docs.some((/** @type {any} */ doc) => doc.n === 3),
-  );
-  replication.cancel();
+  const replication = db.replicate.from(url, { retry: true, back_off_function: () => 50 });
+  replication.on('requestError', () => {
+    attempt += 1;
+  });
   await replication;
-});
 
-test('both of its rows are in one batch', limit, async (t) => {
-  const { couch, database, url } = await setupServer(t, { docs: 1050 });
-  let pages = 0;
-  database.onRequest = ({ url: asked }) => {
-    if (/_changes/.test(asked) && (pages += 1) === 2)
-      database.bulkDocs([{ _id: ID, _rev: database.leaves(ID)[0].rev, edited: true }]);
-  };
-  const end = performance.now() + 1500;
-  failing(couch, (rev) => rev.startsWith('2-') && performance.now() < end, missing);
-  const db = createLocalDb(t, withWasm);
-  await db.replicate.from(url, { batch_size: 1200, selector: { _id: { $gt: null } } });
   assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
 });
 
-test('it is deleted before the next attempt', limit, async (t) => {
-  const { couch, database, url } = await setupServer(t, { docs: 20 });
-  let isBad = true;
-  failing(couch, () => isBad);
-  const db = createLocalDb(t, withWasm);
-  await db.replicate
-    .from(url, { retry: true, back_off_function: () => 50 })
-    .on('requestError', () => {
-      if (isBad) database.bulkDocs([{ _id: ID, _rev: database.leaves(ID)[0].rev, _deleted: true }]);
-      isBad = false;
-    });
-  await assert.rejects(db.get(ID), { status: 404 });
-});
+test(
+  'pulls the last of several edits made while a replica lacks the document',
+  TIMEOUT,
+  async (t) => {
+    const { couch, database, url } = await setupServer(t, { docs: 20 });
+    const db = createLocalDb(t, withWasm);
+    const replication = db.replicate.from(url, { live: true, retry: true });
+    await waitForEvent(replication, 'paused');
+    const recoveryTime = performance.now() + 1000;
+    injectResultError(couch, () => (performance.now() < recoveryTime ? NOT_FOUND : undefined));
 
-test('its attachment is missing for a moment, without the engine', limit, async (t) => {
+    for (let edit = 1; edit <= 4; edit += 1) {
+      const requestsBeforeEdit = couch.countRequests(/_bulk_get/);
+      updateFailingDoc(database, { edit });
+      while (couch.countRequests(/_bulk_get/) === requestsBeforeEdit) await sleep(10);
+    }
+
+    await waitForEvent(replication, 'change', ({ docs }) => docs.some((doc) => doc.edit === 4));
+    replication.cancel();
+    await replication;
+  },
+);
+
+test(
+  'retries the newer revision if a batch has two changes of one document',
+  TIMEOUT,
+  async (t) => {
+    const { couch, database, url } = await setupServer(t, { docs: 1050 });
+    // The document is edited between two pages of the changes feed, so it appears in both.
+    let changesRequests = 0;
+    database.onRequest = (request) => {
+      if (!request.url.includes('_changes')) return;
+      changesRequests += 1;
+      if (changesRequests === 2) updateFailingDoc(database, { edited: true });
+    };
+    const recoveryTime = performance.now() + 1500;
+    injectResultError(couch, (rev) =>
+      rev.startsWith('2-') && performance.now() < recoveryTime ? NOT_FOUND : undefined,
+    );
+    const db = createLocalDb(t, withWasm);
+
+    await db.replicate.from(url, { batch_size: 1200, selector: { _id: { $gt: null } } });
+
+    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+  },
+);
+
+test(
+  'does not resurrect a failed document that is deleted before its retry',
+  TIMEOUT,
+  async (t) => {
+    const { couch, database, url } = await setupServer(t, { docs: 20 });
+    let isFailing = true;
+    injectResultError(couch, () => (isFailing ? SERVER_ERROR : undefined));
+    const db = createLocalDb(t, withWasm);
+
+    const replication = db.replicate.from(url, { retry: true, back_off_function: () => 50 });
+    replication.on('requestError', () => {
+      if (isFailing) updateFailingDoc(database, { _deleted: true });
+      isFailing = false;
+    });
+    await replication;
+
+    await assert.rejects(db.get(FAILING_ID), { status: 404 });
+  },
+);
+
+test('withoutWasm: retries a document whose attachment is briefly missing', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: 20 });
   const photo = { content_type: 'image/png', data: Buffer.alloc(3_000, 7).toString('base64') };
   database.bulkDocs([{ _id: 'photo', _attachments: { photo } }]);
   couch.faults.add({
     when: { method: 'GET', path: /\/db\/photo/ },
     times: 2,
-    action: faults.status(404, missing()),
+    action: faults.status(404, NOT_FOUND),
   });
   const db = createLocalDb(t, withoutWasm);
+
   await db.replicate.from(url);
+
   assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
 });
 
-test('others do not wait for it', limit, async (t) => {
+test('pulls new changes while a failed document waits for its retry', TIMEOUT, async (t) => {
   const { database, url } = await setupServer(t, { docs: 20 });
-  database.isShardBusy = (id) => id === ID;
+  database.isShardBusy = (id) => id === FAILING_ID;
   const db = createLocalDb(t, withWasm);
+
   const replication = db.replicate.from(url, { live: true, retry: true });
-  const error = await waitForEvent(replication, 'paused', Boolean);
-  assert.match(error.message, new RegExp(ID));
+  const error = await waitForEvent(replication, 'paused', (error) => Boolean(error));
+  assert.match(error.message, new RegExp(FAILING_ID));
   assert.equal((await db.info()).doc_count, 19);
-  // The feed stays open beside it.
-  const failed = waitForEvent(replication, 'requestError').then(() => 'failed');
+
+  // The changes feed stays open, so a new document arrives before the next retry fails.
+  const nextFailure = waitForEvent(replication, 'requestError').then(() => 'requestError');
   database.bulkDocs([{ _id: 'new' }]);
-  assert.notEqual(await Promise.race([waitForEvent(replication, 'change'), failed]), 'failed');
+  const firstEvent = await Promise.race([waitForEvent(replication, 'change'), nextFailure]);
+  assert.notEqual(firstEvent, 'requestError');
+
   database.isShardBusy = null;
   await waitForEvent(replication, 'change', ({ docs }) =>
-    docs.some((/** @type {any} */ { _id }) => _id === ID),
+    docs.some(({ _id }) => _id === FAILING_ID),
   );
   replication.cancel();
   await replication;
 });
 
-for (const [name, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   test(
-    `a row with an older revision does not end the retries of a newer one, ${name}`,
-    limit,
+    `${variant}: keeps retrying a revision if the feed repeats an older one`,
+    TIMEOUT,
     async (t) => {
       const { couch, database, url } = await setupServer(t, { docs: 10 });
-      const { rev: older } = database.leaves(ID)[0];
-      database.put({ _id: ID, _rev: older, edited: true });
+      const [{ rev: oldRev }] = database.leaves(FAILING_ID);
+      database.put({ _id: FAILING_ID, _rev: oldRev, edited: true });
       database.put({ _id: 'last' });
-      // A replica that lags repeats the earlier row.
+      // A lagging replica repeats the change for the old revision at the end of the feed.
       couch.faults.add({
         when: { path: /_changes/ },
-        action: faults.mapJson((json) => ({
-          ...json,
-          results: [...json.results, { id: ID, seq: json.last_seq, changes: [{ rev: older }] }],
-        })),
+        action: faults.mapJson((json) => {
+          const staleChange = { id: FAILING_ID, seq: json.last_seq, changes: [{ rev: oldRev }] };
+          return { ...json, results: [...json.results, staleChange] };
+        }),
       });
-      let isBad = true;
-      failing(couch, (rev) => isBad && rev !== older);
+      let isFailing = true;
+      injectResultError(couch, (rev) => (isFailing && rev !== oldRev ? SERVER_ERROR : undefined));
       const db = createLocalDb(t, PouchDB);
+
+      // The first pull may fail, but its checkpoint must not skip the new revision.
       await db.replicate.from(url, { batch_size: 1 }).catch(() => {});
-      isBad = false;
+      isFailing = false;
       await db.replicate.from(url);
+
       assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
     },
   );
 }
 
 test(
-  'a failed upload is not retried once the document no longer matches the filter',
-  limit,
+  'does not retry an upload once the document no longer matches the filter',
+  TIMEOUT,
   async (t) => {
     const { database, url } = await setupServer(t);
     database.isShardBusy = () => true;
     const db = createLocalDb(t, withWasm);
-    const { rev } = await db.put({ _id: ID, shared: true });
+    const { rev } = await db.put({ _id: FAILING_ID, shared: true });
     const push = db.replicate.to(url, { live: true, retry: true, selector: { shared: true } });
-    await waitForEvent(push, 'paused', Boolean);
-    await db.put({ _id: ID, _rev: rev });
+    await waitForEvent(push, 'paused', (error) => Boolean(error));
+
+    await db.put({ _id: FAILING_ID, _rev: rev });
     database.isShardBusy = null;
     await waitForEvent(push, 'paused', (error) => !error);
+
     assert.equal(database.docs.size, 0);
   },
 );

@@ -1,4 +1,6 @@
-// A server that is restored from a backup gets back what it lost, and checkpoints follow writes promptly.
+// Tests servers that are restored from a backup. The plugin must detect the restore, and either
+// upload the lost documents again or list them in `pendingUploads()`. Detection relies on
+// checkpoints being written promptly after documents, so that is tested here too.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -13,60 +15,74 @@ import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
-const limit = { timeout: 30_000 };
-const live = { live: true, retry: true, back_off_function: () => 50 };
+const TIMEOUT = { timeout: 30_000 };
+const LIVE_OPTIONS = { live: true, retry: true, back_off_function: () => 50 };
+/** Virtual time in which a live replication can reconnect and catch up. */
+const CATCH_UP_MS = 5000;
 
-/** @param {import('../../support/fake-couchdb/database.mjs').Database} database @returns {any[]} */
-const checkpointsOf = (database) => [...database.localDocs.values()].map(({ body }) => body);
+/**
+ * Returns the checkpoint documents that are stored on the server.
+ *
+ * @param {import('../../support/fake-couchdb/database.mjs').Database} database
+ * @returns {{ last_seq?: string | number }[]}
+ */
+function getCheckpoints(database) {
+  return [...database.localDocs.values()].map(({ body }) => body);
+}
 
-for (const [name, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   test(
-    `a restore is detected while a failing document blocks the checkpoint, ${name}`,
-    limit,
+    `${variant}: detects a restore while a failing document blocks the checkpoint`,
+    TIMEOUT,
     async (t) => {
       const { database, url } = await setupServer(t);
       const db = createLocalDb(t, PouchDB);
       database.isShardBusy = (id) => id === 'blocked';
       const { rev } = await db.put({ _id: 'blocked' });
-      const push = db.replicate.to(url, live);
-      await waitForEvent(push, 'paused', Boolean);
+      const push = db.replicate.to(url, LIVE_OPTIONS);
+      await waitForEvent(push, 'paused', (error) => Boolean(error));
       const restore = backUpDatabase(database);
-      const before = JSON.stringify(checkpointsOf(database));
+
+      // Later uploads must change the checkpoint document, although `last_seq` cannot advance.
+      const checkpointsAtBackup = JSON.stringify(getCheckpoints(database));
+      const hasCheckpointChanged = () =>
+        JSON.stringify(getCheckpoints(database)) !== checkpointsAtBackup;
       await db.bulkDocs(makeDocs(20));
-      await waitFor(
-        t,
-        () => database.docs.size === 20 && JSON.stringify(checkpointsOf(database)) !== before,
-      );
-      assert.equal(checkpointsOf(database)[0].last_seq, 0);
+      await waitFor(t, () => database.docs.size === 20 && hasCheckpointChanged());
+      assert.equal(getCheckpoints(database)[0].last_seq, 0);
+
       restore();
       database.isShardBusy = null;
       await db.put({ _id: 'blocked', _rev: rev });
+
       await waitFor(t, () => database.docs.size === 21);
       await waitFor(t, async () => (await pendingUploads(db, url)).length === 0);
     },
   );
 
-  for (const [backupAt, restoreAt] of [
+  for (const [backupBatch, restoreBatch] of [
     [1, 3],
     [2, 4],
     [3, 6],
   ]) {
     test(
-      `a bulk push survives a backup before write ${backupAt} and a restore before write ${restoreAt}, ${name}`,
-      limit,
+      `${variant}: completes a push with a backup before batch ${backupBatch} and a restore before batch ${restoreBatch}`,
+      TIMEOUT,
       async (t) => {
         const { database, url } = await setupServer(t);
         const db = createLocalDb(t, PouchDB);
         await db.bulkDocs(makeDocs(60));
-        let writes = 0;
+        let batchNumber = 0;
         let restore = () => {};
         database.onRequest = ({ path }) => {
           if (!path.endsWith('_bulk_docs')) return;
-          writes += 1;
-          if (writes === backupAt) restore = backUpDatabase(database);
-          if (writes === restoreAt) restore();
+          batchNumber += 1;
+          if (batchNumber === backupBatch) restore = backUpDatabase(database);
+          if (batchNumber === restoreBatch) restore();
         };
+
         await db.replicate.to(url, { batch_size: 10 });
+
         assert.equal(database.docs.size, 60);
         assert.deepEqual(await pendingUploads(db, url), []);
       },
@@ -74,48 +90,52 @@ for (const [name, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   }
 
   test(
-    `an idle sync detects a restore that only breaks the feed's connection, ${name}`,
-    limit,
+    `${variant}: an idle sync detects a restore when its changes feed reconnects`,
+    TIMEOUT,
     async (t) => {
       const { couch, database, url } = await setupServer(t, { docs: 5 });
       const restore = backUpDatabase(database);
       const db = createLocalDb(t, PouchDB);
-      await db.put({ _id: 'edit' });
-      const sync = db.sync(url, live);
-      await sleep(5000);
-      assert.ok(database.get('edit'));
+      await db.put({ _id: 'local-doc' });
+      const sync = db.sync(url, LIVE_OPTIONS);
+      await sleep(CATCH_UP_MS);
+      assert.ok(database.get('local-doc'));
+
       restore();
       couch.goOffline();
       await couch.goOnline();
-      await sleep(5000);
-      assert.ok(database.get('edit'));
+      await sleep(CATCH_UP_MS);
+
+      assert.ok(database.get('local-doc'));
       sync.cancel();
       await sync;
     },
   );
 
   test(
-    `lost uploads are pending if only the pull's checkpoint reveals a restore, ${name}`,
-    limit,
+    `${variant}: lists lost uploads as pending if only the pull checkpoint reveals a restore`,
+    TIMEOUT,
     async (t) => {
       const { database, url } = await setupServer(t, { docs: 5 });
       const restore = backUpDatabase(database);
       const db = createLocalDb(t, PouchDB);
-      await db.put({ _id: 'edit' });
+      await db.put({ _id: 'local-doc' });
       await db.replicate.to(url);
       const pushCheckpoints = structuredClone(database.localDocs);
       await db.replicate.from(url);
+
       restore();
-      // As if the push had written its checkpoint just after the restore.
+      // Simulate a push that wrote its checkpoint just after the restore.
       database.localDocs = pushCheckpoints;
       await db.sync(url);
-      assert.deepEqual(await pendingUploads(db, url), ['edit']);
+
+      assert.deepEqual(await pendingUploads(db, url), ['local-doc']);
     },
   );
 
   test(
-    `a checkpoint whose connection is reset by a restore does not hide it, ${name}`,
-    limit,
+    `${variant}: detects a restore that resets the connection of a checkpoint write`,
+    TIMEOUT,
     async (t) => {
       const { couch, database, url } = await setupServer(t);
       const restore = backUpDatabase(database);
@@ -123,42 +143,54 @@ for (const [name, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       await db.put({ _id: 'earlier' });
       await db.replicate.to(url);
       await db.put({ _id: 'later' });
-      const when = (/** @type {any} */ { method }) => {
-        if (method !== 'PUT' || fault.hits > 0) return false;
-        restore();
-        return true;
-      };
-      const fault = couch.faults.add({ when, action: faults.resetBeforeHandling() });
+      // The condition restores the backup at the first PUT, which is the checkpoint write.
+      const fault = couch.faults.add({
+        when: ({ method }) => {
+          if (method !== 'PUT' || fault.hits > 0) return false;
+          restore();
+          return true;
+        },
+        action: faults.resetBeforeHandling(),
+      });
+
       await db.replicate.to(url);
+
       assert.deepEqual([...database.docs.keys()].sort(), ['earlier', 'later']);
     },
   );
 
-  for (const options of [{ selector: { isMine: true } }, { checkpoint: false }]) {
+  for (const [description, options] of Object.entries({
+    'with a selector': { selector: { selected: true } },
+    'without checkpoints': { checkpoint: false },
+  })) {
     test(
-      `a live pull with ${Object.keys(options)} gets changes whose sequences a restore reuses, ${name}`,
-      limit,
+      `${variant}: a live pull ${description} receives changes whose sequences a restore reuses`,
+      TIMEOUT,
       async (t) => {
         const { couch, database, url } = await setupServer(t, {
-          docs: [{ _id: 'first', isMine: true }],
+          docs: [{ _id: 'first', selected: true }],
         });
-        const reconnect = async () => {
+        const restartServer = async () => {
           couch.goOffline();
           await couch.goOnline();
-          await sleep(5000);
+          await sleep(CATCH_UP_MS);
         };
         const db = createLocalDb(t, PouchDB);
-        const pull = db.replicate.from(url, { ...live, ...options });
+        const pull = db.replicate.from(url, { ...LIVE_OPTIONS, ...options });
         await waitForEvent(pull, 'paused');
         const restore = backUpDatabase(database);
-        const seqs = structuredClone(database.seqs);
+        const seqsAtBackup = structuredClone(database.seqs);
         database.bulkDocs(makeDocs(20));
-        await reconnect();
+        await restartServer();
+
+        // After the restore, the next document gets a sequence that the pull has already passed.
         restore();
-        database.seqs = seqs;
-        await reconnect();
-        database.put({ _id: 'new', isMine: true });
-        await sleep(5000);
+        database.seqs = seqsAtBackup;
+        await restartServer();
+        database.put({ _id: 'new', selected: true });
+        await sleep(CATCH_UP_MS);
+
+        // Rejects if the document was not pulled.
         await db.get('new');
         pull.cancel();
         await pull;
@@ -167,177 +199,204 @@ for (const [name, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   }
 
   test(
-    `a checkpoint that is retried across a restore does not hide it, ${name}`,
-    limit,
+    `${variant}: detects a restore between a checkpoint write and its retry`,
+    TIMEOUT,
     async (t) => {
       const { couch, database, url } = await setupServer(t);
       const db = createLocalDb(t, PouchDB);
       await db.put({ _id: 'note' });
       const restore = backUpDatabase(database);
-      const before = () => {
+      const restoreAndFail = () => {
         restore();
         return { status: 503, headers: {}, body: '' };
       };
       couch.faults.add({
         when: { method: 'PUT', path: /_local/ },
-        action: { name: 'restore', before },
+        action: { name: 'restore', before: restoreAndFail },
       });
+
       await db.replicate.to(url);
+
       assert.ok(database.get('note'));
     },
   );
 
   test(
-    `a pulled document that the server purges is not uploaded again, ${name}`,
-    limit,
+    `${variant}: does not upload a pulled document that the server has purged`,
+    TIMEOUT,
     async (t) => {
       const { database, url } = await setupServer(t);
       const db = createLocalDb(t, PouchDB);
-      const sync = db.sync(url, live);
+      const sync = db.sync(url, LIVE_OPTIONS);
       await waitForEvent(sync, 'paused');
-      database.put({ _id: 'private' });
-      await waitFor(t, () => checkpointsOf(database).some(({ last_seq }) => last_seq === 1));
+      database.put({ _id: 'purged' });
+      // Wait until the push checkpoint has passed the pulled document, which has local sequence 1.
+      await waitFor(t, () => getCheckpoints(database).some(({ last_seq }) => last_seq === 1));
       sync.cancel();
-      database.docs.delete('private');
+
+      database.docs.delete('purged');
       await db.sync(url);
+
       assert.equal(database.docs.size, 0);
     },
   );
 
   test(
-    `an upload to an emptied server is not up to date until the rest has followed, ${name}`,
-    limit,
+    `${variant}: reports "up-to-date" only after all lost documents are uploaded again`,
+    TIMEOUT,
     async (t) => {
       const { database, url } = await setupServer(t);
       const restore = backUpDatabase(database);
       const db = createLocalDb(t, PouchDB);
       await db.bulkDocs(makeDocs(20));
-      const sync = db.sync(url, live);
+      const sync = db.sync(url, LIVE_OPTIONS);
       await waitForEvent(sync, 'status', ({ state }) => state === 'up-to-date');
+
       restore();
-      const uploaded = waitForEvent(sync, 'change');
+      const noteUploaded = waitForEvent(sync, 'change');
       await db.put({ _id: 'note' });
-      await uploaded;
+      await noteUploaded;
       await waitForEvent(sync, 'status', ({ state }) => state === 'up-to-date');
+
       assert.equal(database.docs.size, 21);
     },
   );
 
   test(
-    `a pull that notices a restore makes the lost documents pending, ${name}`,
-    limit,
+    `${variant}: lists lost documents as pending after a pull detects a restore`,
+    TIMEOUT,
     async (t) => {
       const { database, url } = await setupServer(t);
       const restore = backUpDatabase(database);
       database.put({ _id: 'lost' });
       const db = createLocalDb(t, PouchDB);
       await db.replicate.from(url);
+
       restore();
       await db.replicate.from(url);
+
       assert.deepEqual(await pendingUploads(db, url), ['lost']);
     },
   );
 
-  for (const cached of ['an old checkpoint', 'a 404']) {
+  // A stale HTTP cache makes every checkpoint read look like another restore.
+  for (const cachedResponse of ['an old checkpoint', 'a 404']) {
     test(
-      `a push completes although a cache always returns ${cached}, ${name}`,
-      limit,
+      `${variant}: completes a push if a cache always returns ${cachedResponse}`,
+      TIMEOUT,
       async (t) => {
         const { couch, database, url } = await setupServer(t);
         const db = createLocalDb(t, PouchDB);
         await db.put({ _id: 'first' });
         await db.replicate.to(url);
         const action =
-          cached === 'a 404'
+          cachedResponse === 'a 404'
             ? faults.status(404, { error: 'not_found', reason: 'missing' })
-            : faults.status(200, checkpointsOf(database)[0]);
+            : faults.status(200, getCheckpoints(database)[0]);
         couch.faults.add({ when: { method: 'GET', path: /_local/ }, times: Infinity, action });
-        // With a replaced `put`, every batch gets a checkpoint.
+        // If the application wraps `put`, the plugin writes a checkpoint after every batch.
         const { put } = db;
-        db.put = (/** @type {any[]} */ ...args) => put.apply(db, args);
+        db.put = (...args) => put.apply(db, args);
         await db.bulkDocs(makeDocs(50));
+
         await db.replicate.to(url, { batch_size: 10 });
+
         assert.equal(database.docs.size, 51);
       },
     );
   }
 
-  test(`throttled checkpoint requests are retried, ${name}`, limit, async (t) => {
+  test(`${variant}: retries checkpoint reads and writes after a 503`, TIMEOUT, async (t) => {
     const { couch, database, url } = await setupServer(t, { docs: 5 });
-    for (const method of ['GET', 'PUT'])
+    for (const method of ['GET', 'PUT']) {
       couch.faults.add({ when: { method, path: /_local/ }, times: 2, action: faults.html(503) });
+    }
+
     await createLocalDb(t, PouchDB).sync(url);
+
     assert.equal(database.localDocs.size, 2);
   });
 }
 
-test('restarts are bounded', limit, async (t) => {
+test('fails instead of restarting indefinitely', TIMEOUT, async (t) => {
   const { url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
   await db.put({ _id: 'note' });
   const remote = new withWasm(url);
-  // An error of this name restarts the attempt.
+  // The plugin treats an error of this name as a WebAssembly trap, and restarts the replication.
   remote.revsDiff = async () => {
-    throw Object.assign(new Error('again'), { name: 'Trap' });
+    throw Object.assign(new Error('simulated trap'), { name: 'Trap' });
   };
+
   await assert.rejects(db.replicate.to(remote).then(), { code: 'fast_sync_restarts' });
 });
 
-test('repeated restores are not mistaken for a cache', limit, async (t) => {
+test('does not mistake repeated restores for a stale HTTP cache', TIMEOUT, async (t) => {
   const { database, url } = await setupServer(t);
   const restore = backUpDatabase(database);
   const db = createLocalDb(t, withWasm);
   await db.bulkDocs(makeDocs(5));
-  const push = db.replicate.to(url, live);
+  const push = db.replicate.to(url, LIVE_OPTIONS);
+
   for (let round = 0; round < 4; round++) {
-    await waitForEvent(
-      push,
-      'status',
-      ({ state }) => state === 'up-to-date' && database.docs.size === 5 + round,
-    );
+    const hasUploadedAll = ({ state }) =>
+      state === 'up-to-date' && database.docs.size === 5 + round;
+    await waitForEvent(push, 'status', hasUploadedAll);
     restore();
     await db.post({});
   }
+
   await waitFor(t, () => database.docs.size === 9);
 });
 
 test(
-  'a restore that undoes the resend of a denied document makes it pending again',
-  limit,
+  'lists a denied document as pending again if a restore undoes its resend',
+  TIMEOUT,
   async (t) => {
     const { database, url } = await setupServer(t);
-    const rule = database.put({
+    const designDoc = database.put({
       _id: '_design/check',
-      validate_doc_update: 'function (doc) { if (doc.bad) throw { forbidden: "no" }; }',
+      validate_doc_update: 'function (doc) { if (doc.invalid) throw { forbidden: "invalid" }; }',
     });
     const db = createLocalDb(t, withWasm);
-    await db.bulkDocs([{ _id: 'denied', bad: true }, { _id: 'accepted' }]);
+    await db.bulkDocs([{ _id: 'denied', invalid: true }, { _id: 'accepted' }]);
     await db.replicate.to(url, { fastSync: false });
-    database.put({ _id: rule.id, _rev: rule.rev, _deleted: true });
+
+    // Remove the validation function, take the backup, and then resend the denied document.
+    database.put({ _id: designDoc.id, _rev: designDoc.rev, _deleted: true });
     const restore = backUpDatabase(database);
     await db.replicate.to(url, { doc_ids: ['denied'] });
     await db.put({ _id: 'later' });
+    // A `status` listener makes the plugin work out which uploads are pending.
     await db.replicate.to(url).on('status', () => {});
+
     restore();
     await db.replicate.to(url);
+
     assert.deepEqual(await pendingUploads(db, url), ['denied']);
   },
 );
 
 for (const options of [{ checkpoint: 'source' }, { since: 'now' }]) {
-  test(`a push with ${JSON.stringify(options)} notices an emptied server`, limit, async (t) => {
-    const { database, url } = await setupServer(t);
-    const restore = backUpDatabase(database);
-    const db = createLocalDb(t, withWasm);
-    await db.put({ _id: 'note' });
-    await db.replicate.to(url);
-    restore();
-    await db.replicate.to(url, options);
-    assert.deepEqual(await pendingUploads(db, url), ['note']);
-  });
+  test(
+    `a push with ${JSON.stringify(options)} detects a restore to an empty database`,
+    TIMEOUT,
+    async (t) => {
+      const { database, url } = await setupServer(t);
+      const restore = backUpDatabase(database);
+      const db = createLocalDb(t, withWasm);
+      await db.put({ _id: 'note' });
+      await db.replicate.to(url);
+
+      restore();
+      await db.replicate.to(url, options);
+
+      assert.deepEqual(await pendingUploads(db, url), ['note']);
+    },
+  );
 }
 
-test('a restore after the diff does not lose what the diff found present', limit, async (t) => {
+test('uploads documents that a restore removes after _revs_diff found them', TIMEOUT, async (t) => {
   const { database, url } = await setupServer(t);
   const restore = backUpDatabase(database);
   database.bulkDocs(makeDocs(30));
@@ -349,53 +408,61 @@ test('a restore after the diff does not lose what the diff found present', limit
     database.onRequest = null;
     restore();
   };
+
   await db.replicate.to(url);
+
   assert.equal(database.docs.size, 31);
 });
 
-test('a restore right after a live pull gets the pulled documents back', limit, async (t) => {
-  const { couch, database, url } = await setupServer(t);
-  const sync = createLocalDb(t, withWasm).sync(url, live);
-  await waitForEvent(sync, 'paused');
-  const restore = backUpDatabase(database);
-  couch.faults.add({
-    when: { path: /_bulk_get/ },
-    action: faults.mapJson((json) => {
-      restore();
-      return json;
-    }),
-  });
-  database.bulkDocs(makeDocs(30));
-  await waitForEvent(sync, 'change');
-  await waitFor(t, () => database.docs.size === 30);
-});
-
 test(
-  "a background checkpoint that a proxy's connection limit rejects is retried",
-  limit,
+  'uploads documents that a restore removes just after a live sync pulled them',
+  TIMEOUT,
   async (t) => {
     const { couch, database, url } = await setupServer(t);
-    const db = createLocalDb(t, withWasm);
-    const push = db.replicate.to(url, { live: true });
-    await waitForEvent(push, 'paused');
-    couch.faults.add({ when: { method: 'PUT', path: /_local/ }, action: faults.html(403) });
-    await db.put({ _id: 'note' });
-    await waitFor(t, () => checkpointsOf(database)[0]?.last_seq === 1);
+    const sync = createLocalDb(t, withWasm).sync(url, LIVE_OPTIONS);
+    await waitForEvent(sync, 'paused');
+    const restore = backUpDatabase(database);
+    // Restore the backup once the server has read the documents for its response.
+    couch.faults.add({
+      when: { path: /_bulk_get/ },
+      action: faults.mapJson((json) => {
+        restore();
+        return json;
+      }),
+    });
+
+    database.bulkDocs(makeDocs(30));
+    await waitForEvent(sync, 'change');
+
+    await waitFor(t, () => database.docs.size === 30);
   },
 );
 
+test("retries a background checkpoint write after a proxy's 403 page", TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
+  const push = db.replicate.to(url, { live: true });
+  await waitForEvent(push, 'paused');
+  // A proxy may respond like this when a client exceeds its connection limit.
+  couch.faults.add({ when: { method: 'PUT', path: /_local/ }, action: faults.html(403) });
+
+  await db.put({ _id: 'note' });
+
+  await waitFor(t, () => getCheckpoints(database)[0]?.last_seq === 1);
+});
+
 test(
   'an upload that is confirmed while a restore is being handled is not recorded',
-  limit,
+  TIMEOUT,
   async (t) => {
     const { couch, database, url } = await setupServer(t);
     const db = createLocalDb(t, withWasm);
     const restore = backUpDatabase(database);
-    const push = db.replicate.to(url, live);
+    const push = db.replicate.to(url, LIVE_OPTIONS);
     await waitForEvent(push, 'paused');
     const { tracker } = push.run;
     const { id, rev } = await db.put({ _id: 'note' });
-    await waitFor(t, () => checkpointsOf(database)[0]?.last_seq === 1);
+    await waitFor(t, () => getCheckpoints(database)[0]?.last_seq === 1);
     restore();
     const hasRestarted = () => push.run.machine.attempt > 1;
     couch.faults.add({ when: hasRestarted, times: Infinity, action: faults.hang() });
@@ -406,14 +473,21 @@ test(
   },
 );
 
-test('a handle that has pushed to a known database does not create it again', limit, async (t) => {
-  const { url } = await setupServer(t);
-  const db = createLocalDb(t, withWasm);
-  await db.put({ _id: 'note' });
-  await db.replicate.to(url);
-  const remote = new withWasm(url);
-  await db.replicate.to(remote);
-  await fetch(url, { method: 'DELETE' });
-  await assert.rejects(db.replicate.to(remote).then(), { status: 404 });
-  assert.equal((await fetch(url)).status, 404);
-});
+test(
+  'a PouchDB instance does not recreate a deleted database that it has pushed to',
+  TIMEOUT,
+  async (t) => {
+    const { url } = await setupServer(t);
+    const db = createLocalDb(t, withWasm);
+    await db.put({ _id: 'note' });
+    // After the first push, the plugin already knows the database when `remote` is first used.
+    await db.replicate.to(url);
+    const remote = new withWasm(url);
+    await db.replicate.to(remote);
+
+    await fetch(url, { method: 'DELETE' });
+
+    await assert.rejects(db.replicate.to(remote).then(), { status: 404 });
+    assert.equal((await fetch(url)).status, 404);
+  },
+);

@@ -1,6 +1,6 @@
-// Connections that fall silent without being closed, and something in between that keeps answers
-// back until they are whole: a live replication notices, and the next change arrives within half a
-// minute. In simulated time, with the defaults.
+// Tests connections that stay open but stop transferring data. With the default options, a live
+// sync must detect the stall and deliver the next change within 30 seconds (of virtual time), even
+// if responses are buffered so that heartbeats do not arrive.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -15,174 +15,185 @@ import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../supp
 import '../../support/virtual-time.mjs';
 
 const { withWasm } = getPouchVariants(9);
+const TIMEOUT = { timeout: 30_000 };
+/** Longest virtual time that a change may take to reach the other database. */
+const MAX_SYNC_DELAY_MS = 30_000;
 
-/** @param {import('node:test').TestContext} t @param {any} [remoteOptions] */
-async function begin(t, remoteOptions) {
-  const stage = await setupServer(t, { docs: 10 });
-  const line = await startFaultProxy(stage.url);
-  t.after(() => line.stop());
+/**
+ * Starts a server, and a live sync that connects to it through a fault proxy.
+ *
+ * @param {import('node:test').TestContext} t
+ * @param {object} [remoteOptions] - Options for the remote PouchDB instance.
+ */
+async function startSyncThroughProxy(t, remoteOptions) {
+  const { couch, database, url } = await setupServer(t, { docs: 10 });
+  const proxy = await startFaultProxy(url);
+  t.after(() => proxy.stop());
   const db = createLocalDb(t, withWasm);
-  const sync = db.sync(new withWasm(line.url, remoteOptions), { live: true, retry: true });
+  const sync = db.sync(new withWasm(proxy.url, remoteOptions), { live: true, retry: true });
   t.after(() => sync.cancel());
-  return { ...stage, line, db, t };
+  return { couch, database, proxy, db };
 }
 
 /**
- * A change on either side arrives on the other in time.
- * @param {Awaited<ReturnType<typeof begin>>} stage @param {string} id
+ * Creates a document in each database, and asserts that both reach the other one in time.
+ *
+ * @param {import('node:test').TestContext} t
+ * @param {PouchDB.Database} db
+ * @param {import('../../support/fake-couchdb/database.mjs').Database} database
+ * @param {string} idPrefix
  */
-async function arrives({ db, database, t }, id) {
-  const began = performance.now();
-  database.bulkDocs([{ _id: `${id}-server` }]);
-  await db.put({ _id: `${id}-device` });
-  await waitFor(
-    t,
-    async () =>
-      database.docs.has(`${id}-device`) && Boolean(await db.get(`${id}-server`).catch(() => null)),
-  );
-  assert.ok(performance.now() - began <= 30_000, `after ${performance.now() - began} ms`);
+async function assertSyncsInTime(t, db, database, idPrefix) {
+  const serverDocId = `${idPrefix}-server`;
+  const localDocId = `${idPrefix}-local`;
+  const isPushed = () => database.docs.has(localDocId);
+  const isPulled = async () => Boolean(await db.get(serverDocId).catch(() => null));
+
+  const startedAt = performance.now();
+  database.bulkDocs([{ _id: serverDocId }]);
+  await db.put({ _id: localDocId });
+  await waitFor(t, () => isPushed() && isPulled());
+  const elapsedMs = performance.now() - startedAt;
+
+  assert.ok(elapsedMs <= MAX_SYNC_DELAY_MS, `took ${elapsedMs} ms`);
 }
 
-test('connections fall silent while nothing happens', { timeout: 30_000 }, async (t) => {
-  const stage = await begin(t);
-  await arrives(stage, 'first');
-  await sleep(60_000);
-  stage.line.stallConnections();
-  await arrives(stage, 'second');
-  assertSameDatabase(takeServerSnapshot(stage.database), await takeSnapshot(stage.db));
-});
-
-// Whatever the request, up to it everything works.
-for (const [what, phase] of /** @type {[string, RegExp][]} */ ([
-  ['the database is asked for', /GET .db.$/],
-  ['the checkpoint is read', /GET .*_local/],
-  ['changes are read', /_changes(?!.*longpoll)/],
-  ['changes are waited for', /longpoll/],
-  ['documents are fetched', /_bulk_get/],
-  ['revisions are compared', /_revs_diff/],
-  ['documents are written', /_bulk_docs/],
-  ['a checkpoint is written', /PUT .*_local/],
-])) {
-  for (const way of /** @type {const} */ (['up', 'down'])) {
-    test(
-      `connections fall silent when ${what}, on the way ${way}`,
-      { timeout: 30_000 },
-      async (t) => {
-        const stage = await begin(t);
-        const { line } = stage;
-        let hits = 0;
-        line.conditions.responseFault = ({ method, path }) => {
-          if (hits > 0 || !phase.test(`${method} ${path}`)) return undefined;
-          hits += 1;
-          if (way === 'down') return { stallAfterBytes: -1 };
-          line.stallConnections();
-          return undefined;
-        };
-        await arrives(stage, 'first');
-        await waitFor(t, () => hits > 0);
-        await arrives(stage, 'second');
-        assertSameDatabase(takeServerSnapshot(stage.database), await takeSnapshot(stage.db));
-      },
-    );
-  }
-}
-
-/** @param {string} url @param {any} init */
-async function whole(url, init) {
-  const { ok, status, headers, ...answer } = await withWasm
-    .fetch(url, init)
-    .then(async (/** @type {any} */ given) => ({
-      ok: given.ok,
-      status: given.status,
-      headers: given.headers,
-      bytes: await given.arrayBuffer(),
-    }));
-  const text = async () => Buffer.from(answer.bytes).toString();
+/**
+ * A `fetch` that resolves only after the whole body has arrived, as if behind a buffering proxy.
+ *
+ * @param {string} url
+ * @param {RequestInit} init
+ */
+async function bufferingFetch(url, init) {
+  const response = await withWasm.fetch(url, init);
+  const body = await response.arrayBuffer();
+  const text = async () => Buffer.from(body).toString();
   return {
-    ok,
-    status,
-    headers,
+    ok: response.ok,
+    status: response.status,
+    headers: response.headers,
     text,
     json: async () => JSON.parse(await text()),
-    arrayBuffer: async () => answer.bytes,
+    arrayBuffer: async () => body,
   };
 }
 
-test(
-  'connections fall silent behind something that keeps answers back until they are whole',
-  { timeout: 30_000 },
-  async (t) => {
-    const stage = await begin(t, { fetch: whole });
-    const { couch, line } = stage;
-    await arrives(stage, 'first');
-    await sleep(120_000);
-    // Found out once, and remembered.
-    couch.clearLog();
-    await sleep(600_000);
-    const asked = couch.findRequests(/_changes/);
-    assert.deepEqual(
-      asked.filter(({ query }) => query.heartbeat),
-      [],
-    );
-    assert.ok(asked.length <= 31, `${asked.length} requests`);
-    line.stallConnections();
-    await arrives(stage, 'second');
-    assertSameDatabase(takeServerSnapshot(stage.database), await takeSnapshot(stage.db));
-  },
-);
+test('recovers if the connections stall while the sync is idle', TIMEOUT, async (t) => {
+  const { database, proxy, db } = await startSyncThroughProxy(t);
+  await assertSyncsInTime(t, db, database, 'first');
+  await sleep(60_000);
 
-test(
-  'the first page of a feed never comes, with a filter function',
-  { timeout: 30_000 },
-  async (t) => {
-    const { couch, database, url } = await setupServer(t, { docs: 10 });
-    couch.faults.add({ when: { path: /_changes/ }, times: 1, action: faults.hang() });
-    const db = createLocalDb(t, withWasm);
-    await db.replicate.from(url, {
-      retry: true,
-      back_off_function: () => 10,
-      filter: () => true,
-      fastSync: { stallTimeout: 1_000 },
+  proxy.stallConnections();
+
+  await assertSyncsInTime(t, db, database, 'second');
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+});
+
+/** Patterns for the "METHOD /path" of the request that each step of a sync sends. */
+const SYNC_STEPS = {
+  'reading the database info': /GET .db.$/,
+  'reading a checkpoint': /GET .*_local/,
+  'reading changes': /_changes(?!.*longpoll)/,
+  'long polling for changes': /longpoll/,
+  'fetching documents': /_bulk_get/,
+  'comparing revisions': /_revs_diff/,
+  'writing documents': /_bulk_docs/,
+  'writing a checkpoint': /PUT .*_local/,
+};
+
+for (const [step, requestPattern] of Object.entries(SYNC_STEPS)) {
+  for (const stalledPart of ['request', 'response']) {
+    test(`recovers if the ${stalledPart} stalls while ${step}`, TIMEOUT, async (t) => {
+      const { database, proxy, db } = await startSyncThroughProxy(t);
+      // Everything works until the first matching request.
+      let hasStalled = false;
+      proxy.conditions.responseFault = ({ method, path }) => {
+        if (hasStalled || !requestPattern.test(`${method} ${path}`)) return undefined;
+        hasStalled = true;
+        // A negative byte count withholds the response headers too.
+        if (stalledPart === 'response') return { stallAfterBytes: -1 };
+        proxy.stallConnections();
+        return undefined;
+      };
+
+      await assertSyncsInTime(t, db, database, 'first');
+      await waitFor(t, () => hasStalled);
+      await assertSyncsInTime(t, db, database, 'second');
+
+      assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
     });
-    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
-  },
-);
+  }
+}
+
+test('recovers if the connections stall and responses are buffered', TIMEOUT, async (t) => {
+  const { couch, database, proxy, db } = await startSyncThroughProxy(t, { fetch: bufferingFetch });
+  await assertSyncsInTime(t, db, database, 'first');
+  await sleep(120_000);
+
+  // By now, the plugin has detected the buffering, and no longer requests heartbeats.
+  couch.clearLog();
+  await sleep(600_000);
+  const changesRequests = couch.findRequests(/_changes/);
+  const heartbeatRequests = changesRequests.filter(({ query }) => query.heartbeat);
+  assert.deepEqual(heartbeatRequests, []);
+  assert.ok(changesRequests.length <= 31, `${changesRequests.length} requests in ten minutes`);
+
+  proxy.stallConnections();
+  await assertSyncsInTime(t, db, database, 'second');
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+});
+
+test('recovers if the first _changes request of a filtered pull hangs', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t, { docs: 10 });
+  couch.faults.add({ when: { path: /_changes/ }, times: 1, action: faults.hang() });
+  const db = createLocalDb(t, withWasm);
+
+  await db.replicate.from(url, {
+    retry: true,
+    back_off_function: () => 10,
+    filter: () => true,
+    fastSync: { stallTimeout: 1_000 },
+  });
+
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+});
 
 test(
-  'requests that are never answered, through a `fetch` that cannot be ended',
-  { timeout: 30_000 },
+  'recovers from hanging requests if a custom fetch ignores the abort signal',
+  TIMEOUT,
   async (t) => {
     const { couch, url } = await setupServer(t, { docs: 10 });
     const db = createLocalDb(t, withWasm);
     couch.faults.add({ when: { path: /_changes/ }, times: 5, action: faults.hang() });
-    const fetch = (/** @type {string} */ to, /** @type {any} */ { signal: _, ...init }) =>
-      withWasm.fetch(to, init);
+    const fetch = (requestUrl, { signal: _signal, ...init }) => withWasm.fetch(requestUrl, init);
+
     const replication = db.replicate.from(new withWasm(url, { fetch }), {
       live: true,
       retry: true,
     });
     t.after(() => replication.cancel());
+
     await waitFor(t, async () => (await db.info()).doc_count === 10);
   },
 );
 
-test(
-  'documents that come one by one, and take longer than a silence may last',
-  { timeout: 30_000 },
-  async (t) => {
-    const text = 'x'.repeat(100_000);
-    const { couch, database, url } = await setupServer(t, {
-      docs: makeDocs(8).map((doc) => ({ ...doc, text })),
-    });
-    couch.faults.add({
-      when: { path: /_bulk_get/ },
-      times: Infinity,
-      action: faults.status(404, { error: 'not_found', reason: 'missing' }),
-    });
-    const line = await startFaultProxy(url, { bytesPerSecond: 150_000 });
-    t.after(() => line.stop());
-    const db = createLocalDb(t, withWasm);
-    await db.replicate.from(line.url, { fastSync: { stallTimeout: 1_000 } });
-    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
-  },
-);
+test('does not treat slow per-document downloads as stalled', TIMEOUT, async (t) => {
+  const text = 'x'.repeat(100_000);
+  const { couch, database, url } = await setupServer(t, {
+    docs: makeDocs(8).map((doc) => ({ ...doc, text })),
+  });
+  // Without `_bulk_get`, the plugin fetches documents individually.
+  couch.faults.add({
+    when: { path: /_bulk_get/ },
+    times: Infinity,
+    action: faults.status(404, { error: 'not_found', reason: 'missing' }),
+  });
+  // At this rate, the downloads take several times as long as `stallTimeout`.
+  const proxy = await startFaultProxy(url, { bytesPerSecond: 150_000 });
+  t.after(() => proxy.stop());
+  const db = createLocalDb(t, withWasm);
+
+  await db.replicate.from(proxy.url, { fastSync: { stallTimeout: 1_000 } });
+
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+});
