@@ -1,5 +1,5 @@
-// One run of an app on a device, from launch to kill. It has its own instances of PouchDB and of the
-// plugin, so nothing but the local database survives a restart.
+// One run of an app on a device, from launch to kill. It has its own instances of PouchDB and of
+// the plugin, so nothing but the local database survives a restart.
 
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
@@ -11,7 +11,7 @@ const POUCHDB_PATH = createRequire(import.meta.url).resolve('pouchdb');
 const nodeFetch = createRequire(POUCHDB_PATH)('node-fetch');
 
 /** PouchDB listens for `destroyed` on every open database. */
-const POUCHDB_OWN_LISTENERS = 1;
+const BASELINE_LISTENER_COUNT = 1;
 
 /** @type {Map<string, Function>} */
 const compiledModules = new Map();
@@ -24,11 +24,12 @@ export class App {
   #fetchFailsUntil = 0;
 
   /**
-   * @param {any} config an app of a scenario
+   * @param {any} config An element of a scenario's `apps`.
    * @param {object} params
    * @param {string} params.databaseName
-   * @param {string} params.pluginPath of the CommonJS build
-   * @param {(doc: any) => void} params.onStore called with each replicated or `_local` document
+   * @param {string} params.pluginPath The path of the CommonJS build.
+   * @param {(doc: any) => void} params.onStore Called before a replicated or `_local` document is
+   *   stored.
    */
   constructor(config, { databaseName, pluginPath, onStore }) {
     this.#config = config;
@@ -38,20 +39,25 @@ export class App {
       new Map([['node-fetch', { ...nodeFetch, default: fetch }]]),
     );
     this.#PouchDB.plugin(memory);
-    /** The plugin's exports; undefined for stock. @readonly */
+    /**
+     * The plugin's exports, or `undefined` if the app uses the built-in replicator.
+     *
+     * @readonly
+     */
     this.plugin = config.replicator === 'builtin' ? undefined : loadIsolated(pluginPath);
     if (this.plugin) {
-      const engine = config.replicator === 'no-wasm' ? { wasm: new Uint8Array(8) } : {};
-      this.#PouchDB.plugin(this.plugin.with({ ...config.fastSync, ...engine }));
+      const wasmOptions = config.replicator === 'no-wasm' ? { wasm: new Uint8Array(8) } : {};
+      this.#PouchDB.plugin(this.plugin.with({ ...config.fastSync, ...wasmOptions }));
     }
     /** @readonly */
     this.db = new this.#PouchDB(databaseName, { adapter: 'memory' });
-    // Stock adds a listener with every retry. For the plugin, `leakedListeners` is the exact check.
+    // Disable Node's warning, because the built-in replicator leaks a listener on every retry.
+    // Leaks in the plugin are detected with `leakedListeners`.
     this.db.setMaxListeners(0);
     this.#interceptWrites(onStore);
   }
 
-  /** Whether its `fetch` makes the gateway's error pages look like an outage. */
+  /** Whether the app's `fetch` makes the gateway's error pages look like an outage. */
   get hidesErrorPages() {
     return this.#config.fetch === 'throwing';
   }
@@ -60,33 +66,52 @@ export class App {
     return this.#isKilled;
   }
 
-  /** Every running changes feed and replication listens for `destroyed`, so this is 0 once all have ended. */
+  /**
+   * The number of changes feeds and replications that are still running. Each of them listens for
+   * `destroyed`.
+   */
   get leakedListeners() {
-    return this.db.listenerCount('destroyed') - POUCHDB_OWN_LISTENERS;
+    return this.db.listenerCount('destroyed') - BASELINE_LISTENER_COUNT;
   }
 
-  /** @param {string} url @returns {any} what the app passes to `sync()`: the URL, or a handle with its `fetch` */
+  /**
+   * Returns what the app passes to `sync()`: the URL, or a PouchDB instance with a custom `fetch`.
+   *
+   * @param {string} url
+   * @returns {any}
+   */
   remote(url) {
     if (!this.#config.fetch) return url;
     return new this.#PouchDB(url, { fetch: (input, init) => this.#fetch(input, init) });
   }
 
-  /** Writes of replicated documents fail for a time, as on a full disk. @param {number} durationMs */
+  /**
+   * Makes writes of replicated documents fail temporarily, as on a full disk.
+   *
+   * @param {number} durationMs
+   */
   failWrites(durationMs) {
     this.#writesFailUntil = Date.now() + durationMs;
   }
 
-  /** The app's own `fetch`, if it has one, throws synchronously for a time. @param {number} durationMs */
+  /**
+   * Makes the app's custom `fetch`, if it has one, throw synchronously for the given duration.
+   *
+   * @param {number} durationMs
+   */
   failFetch(durationMs) {
     this.#fetchFailsUntil = Date.now() + durationMs;
   }
 
-  /** From now on, no write reaches the database and no request the network. */
+  /** Simulates a crash: all later writes and requests are dropped. */
   kill() {
     this.#isKilled = true;
   }
 
-  /** @param {string} url @param {any} init */
+  /**
+   * @param {string} url
+   * @param {any} init
+   */
   #fetch(url, init) {
     if (Date.now() < this.#fetchFailsUntil)
       throw new Error('The access token could not be refreshed');
@@ -95,7 +120,12 @@ export class App {
       : this.#fetchOrThrow(url, init);
   }
 
-  /** Like a native HTTP bridge: it cannot be aborted, and resolves with the whole body. @param {string} url @param {any} init */
+  /**
+   * Simulates a native HTTP bridge, which cannot be aborted and buffers the entire body.
+   *
+   * @param {string} url
+   * @param {any} init
+   */
   async #fetchBuffered(url, init) {
     const response = await this.#PouchDB.fetch(url, { ...init, signal: undefined });
     const body = await response.buffer();
@@ -105,7 +135,13 @@ export class App {
     });
   }
 
-  /** Like a browser, which hides a proxy's page because it lacks CORS headers. @param {string} url @param {any} init */
+  /**
+   * Simulates a browser, in which a proxy's error page causes a network error because it lacks CORS
+   * headers.
+   *
+   * @param {string} url
+   * @param {any} init
+   */
   async #fetchOrThrow(url, init) {
     const response = await this.#PouchDB.fetch(url, init);
     if (!response.headers.get('content-type')?.startsWith('text/html')) return response;
@@ -149,14 +185,15 @@ export class App {
 }
 
 /**
- * Evaluates a CommonJS module and its relative imports anew, including those that it loads later.
- * Packages are shared.
+ * Evaluates a new instance of a CommonJS module and its relative imports, including those that it
+ * loads later. Imported packages are shared.
+ *
  * @param {string} path
- * @param {Map<string, any>} [loaded] exports by path, and replacements by package name
- * @returns {any} its exports
+ * @param {Map<string, any>} [moduleCache] Exports by path, and replacements by package name.
+ * @returns {any} The module's exports.
  */
-function loadIsolated(path, loaded = new Map()) {
-  if (loaded.has(path)) return loaded.get(path);
+function loadIsolated(path, moduleCache = new Map()) {
+  if (moduleCache.has(path)) return moduleCache.get(path);
   if (!compiledModules.has(path)) {
     compiledModules.set(
       path,
@@ -167,11 +204,11 @@ function loadIsolated(path, loaded = new Map()) {
   }
   const sharedRequire = createRequire(path);
   const require = (/** @type {string} */ name) => {
-    if (name.startsWith('.')) return loadIsolated(sharedRequire.resolve(name), loaded);
-    return loaded.get(name) ?? sharedRequire(name);
+    if (name.startsWith('.')) return loadIsolated(sharedRequire.resolve(name), moduleCache);
+    return moduleCache.get(name) ?? sharedRequire(name);
   };
   const module = { exports: {} };
   compiledModules.get(path)(module, module.exports, require);
-  loaded.set(path, module.exports);
+  moduleCache.set(path, module.exports);
   return module.exports;
 }

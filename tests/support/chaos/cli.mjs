@@ -1,4 +1,4 @@
-// The command line of `npm run chaos`.
+// The command-line interface of `npm run chaos`.
 
 import { existsSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
@@ -10,18 +10,20 @@ import { generateScenario, parametersFor, scenarios } from './scenario.mjs';
 
 const USAGE = `npm run chaos -- [options]
 
-Generates a deployment, data, a history and options from each seed, and checks
-that the plugin is never worse than PouchDB alone. A seed always runs the same way.
+Generates a scenario (a server configuration, edits, replications and faults) from
+each seed, and checks that the plugin never does worse than PouchDB's built-in
+replicator. The same seed always produces the same run.
 
   --from N, --to M   the first and the last seed (default: 100 seeds from 1)
-  --seed N           only this seed
-  --scenario FILE    a scenario in JSON instead of a seed
+  --seed N           run only this seed
+  --scenario FILE    run a scenario from a JSON file instead of a seed
   --shrink           reduce each failing seed to a minimal scenario, and print it
   --trace            print every step, request and event
   --replicator NAME  wasm, no-wasm or builtin for every app (default: generated)
   --dist FOLDER      the build to test (default: dist)
   --parallel K       the number of threads (default: one per core)`;
 
+/** The number of scenarios between progress messages. */
 const PROGRESS_INTERVAL = 50;
 
 /** @typedef {{ args: string[], scenario: any, seed?: number }} Case */
@@ -55,8 +57,11 @@ function parseOptions() {
   return { ...values, from, to, parallel: Number(values.parallel ?? availableParallelism()) };
 }
 
-/** @param {ReturnType<typeof parseOptions>} options @returns {Generator<Case>} */
-function* casesOf({ scenario, from, to }) {
+/**
+ * @param {ReturnType<typeof parseOptions>} options
+ * @returns {Generator<Case>}
+ */
+function* generateCases({ scenario, from, to }) {
   if (scenario) {
     yield { args: ['--scenario', scenario], scenario: JSON.parse(readFileSync(scenario, 'utf8')) };
     return;
@@ -65,7 +70,13 @@ function* casesOf({ scenario, from, to }) {
     yield { args: ['--seed', String(seed)], scenario: generateScenario(seed), seed };
 }
 
-/** @param {Simulator} simulator @param {number} seed @param {string} kind of the violation to preserve */
+/**
+ * Returns a minimal version of a seed's scenario that still has a violation of the given kind.
+ *
+ * @param {Simulator} simulator
+ * @param {number} seed
+ * @param {string} kind
+ */
 async function shrink(simulator, seed, kind) {
   const property = fc.asyncProperty(scenarios, async (scenario) => {
     const { violations } = await simulator.run(scenario);
@@ -75,9 +86,12 @@ async function shrink(simulator, seed, kind) {
   return counterexample[0];
 }
 
-/** @param {ReturnType<typeof parseOptions>} options @returns {Promise<number>} the exit code */
+/**
+ * @param {ReturnType<typeof parseOptions>} options
+ * @returns {Promise<number>} The exit code.
+ */
 async function main(options) {
-  const cases = casesOf(options);
+  const cases = generateCases(options);
   const sharedArgs = ['replicator', 'dist'].flatMap((name) =>
     options[name] ? [`--${name}`, options[name]] : [],
   );
@@ -85,7 +99,10 @@ async function main(options) {
   /** @type {Map<string, number>} */
   const failuresByKind = new Map();
 
-  /** @param {Simulator} simulator @param {Case} testCase */
+  /**
+   * @param {Simulator} simulator
+   * @param {Case} testCase
+   */
   async function runCase(simulator, { args, scenario, seed }) {
     const { violations, sharedWithBuiltin, trace } = await simulator.run(scenario);
     if (options.trace)
@@ -119,7 +136,9 @@ async function main(options) {
   await Promise.all(Array.from({ length: options.parallel }, runThread));
   for (const [kind, count] of failuresByKind) console.log(`${kind}: ${count}`);
   if (totals.sharedWithBuiltin > 0)
-    console.log(`${totals.sharedWithBuiltin} passed only because stock does no better`);
+    console.log(
+      `${totals.sharedWithBuiltin} passed only because the built-in replicator fails too`,
+    );
   console.log(`${totals.passed} passed, ${totals.failed} failed`);
   return totals.failed > 0 ? 1 : 0;
 }

@@ -14,7 +14,7 @@ const MAX_FINAL_ATTEMPTS = 5;
 const ATTEMPT_DELAY_MS = 5000;
 
 /**
- * @typedef {object} Context shared by the devices of a simulation
+ * @typedef {object} Context The state that all devices of a simulation share.
  * @property {import('./server.mjs').Server} server
  * @property {string} pluginPath
  * @property {Set<string>} idsPulledByBuiltin
@@ -22,6 +22,7 @@ const ATTEMPT_DELAY_MS = 5000;
  * @property {(line: string) => void} log
  */
 
+/** A simulated device. Its local database persists while apps are killed and launched. */
 export class Device {
   #user;
   #context;
@@ -29,14 +30,29 @@ export class Device {
   #local = new LocalReplica(this.#databaseName);
   /** @type {App} */
   #app;
-  /** By remote database. @type {Map<string, Oracle>} */
+  /**
+   * One oracle per remote database, by name.
+   *
+   * @type {Map<string, Oracle>}
+   */
   #oracles = new Map();
-  /** By remote database. @type {Map<string, Session>} */
+  /**
+   * The latest replication with each remote database, by name.
+   *
+   * @type {Map<string, Session>}
+   */
   #sessions = new Map();
-  /** What the running app has replicated. @type {{ database: string, scope: import('./oracle.mjs').Scope }[]} */
-  #replicated = [];
+  /**
+   * The replications that the running app has started.
+   *
+   * @type {{ database: string, scope: import('./oracle.mjs').Scope }[]}
+   */
+  #startedReplications = [];
 
-  /** @param {string} user @param {Context} context */
+  /**
+   * @param {string} user
+   * @param {Context} context
+   */
   constructor(user, context) {
     this.#user = user;
     this.#context = context;
@@ -58,14 +74,19 @@ export class Device {
     return this.#oracles.get(database);
   }
 
-  /** Kills the running app, if there is one, and launches another. @param {any} config an app of a scenario */
+  /**
+   * Kills the running app, if there is one, and launches another.
+   *
+   * @param {any} config An element of a scenario's `apps`.
+   */
   async launch(config) {
     await this.kill();
+    // When an app switches to the plugin, the built-in replicator may have skipped some leaves.
     if (!this.#app?.plugin && config.replicator !== 'builtin') {
-      for (const { database, scope } of this.#replicated)
+      for (const { database, scope } of this.#startedReplications)
         await this.oracle(database).recordSkipped(scope);
     }
-    if (this.#app?.plugin || config.replicator !== 'builtin') this.#replicated = [];
+    if (this.#app?.plugin || config.replicator !== 'builtin') this.#startedReplications = [];
     const { pluginPath } = this.#context;
     await this.#local.leaves();
     this.#app = new App(config, {
@@ -90,7 +111,11 @@ export class Device {
     for (const session of this.#sessions.values()) await session.onEdit();
   }
 
-  /** Starts a replication in place of the previous one with that database. @param {any} step */
+  /**
+   * Starts a replication, after cancelling the previous one with the same remote database.
+   *
+   * @param {any} step
+   */
   async replicate(step) {
     const { database } = step;
     await this.#sessions.get(database)?.stop();
@@ -98,13 +123,13 @@ export class Device {
       this.#context.log(`${this.#user} ${step.direction} ${database}: ${line}`);
     const session = new Session(this.#app, this.oracle(database), step, log);
     this.#sessions.set(database, session);
-    this.#replicated.push({ database, scope: session.scope });
-    await session.start(this.#urlOf(database));
+    this.#startedReplications.push({ database, scope: session.scope });
+    await session.start(this.#getUrl(database));
     return session;
   }
 
-  async settle() {
-    for (const session of this.#sessions.values()) await session.settle();
+  async waitUntilCaughtUp() {
+    for (const session of this.#sessions.values()) await session.waitUntilCaughtUp();
   }
 
   async cancel() {
@@ -117,8 +142,8 @@ export class Device {
     await this.cancel();
   }
 
-  /** Call it some time after `cancel()`. */
-  checkIdle() {
+  /** Reports listeners that the plugin has not removed. Call it some time after `cancel()`. */
+  checkListenerLeaks() {
     const { plugin, leakedListeners } = this.#app;
     if (!plugin || leakedListeners === 0) return;
     this.#context.onViolation({
@@ -127,30 +152,37 @@ export class Device {
     });
   }
 
-  /** Runs a one-shot sync in the absence of faults and edits, and checks the result. @param {string} database */
+  /**
+   * Runs a one-shot sync after all faults and edits have stopped, and checks the result.
+   *
+   * @param {string} database
+   */
   async converge(database) {
     const oracle = this.oracle(database);
     const canSync =
       !(await oracle.isUnauthorized({ directions: ['push'] })) && !(await oracle.isBlocked({}));
-    // An error in one direction of a sync cancels the other.
+    // An error in one direction of a sync cancels the other, so run them separately if needed.
     for (const direction of canSync ? ['sync'] : ['pull', 'push'])
       await this.#replicateOnce(database, direction);
     await oracle.checkConverged({}, 'not-converged');
     await this.checkPending(database);
   }
 
-  /** @param {string} database @param {string} direction */
+  /**
+   * @param {string} database
+   * @param {string} direction
+   */
   async #replicateOnce(database, direction) {
     const oracle = this.oracle(database);
     for (let attempt = 1; attempt <= MAX_FINAL_ATTEMPTS; attempt++) {
       await sleep(ATTEMPT_DELAY_MS);
       const session = await this.replicate({ database, direction, mode: 'once' });
-      await session.settle();
+      await session.waitUntilCaughtUp();
       const { error, scope } = session;
       if (!error || (await oracle.isUnauthorized(scope))) return;
       if (!(await oracle.isBlocked(scope)))
         oracle.report({ kind: 'one-shot-fails', detail: error.message, dependsOnBuiltin: true });
-      else if ((await oracle.outstanding(scope)).length === 0) return;
+      else if ((await oracle.findOutstanding(scope)).length === 0) return;
     }
   }
 
@@ -159,18 +191,21 @@ export class Device {
     const { plugin, db } = this.#app;
     if (!plugin) return;
     await this.oracle(database).checkPending(() =>
-      withTimeout(plugin.pendingUploads(db, this.#urlOf(database))),
+      withTimeout(plugin.pendingUploads(db, this.#getUrl(database))),
     );
   }
 
-  /** @param {string} database @param {{ isIdle: boolean, repair?: boolean }} conditions see `Oracle.checkVerify` */
+  /**
+   * @param {string} database
+   * @param {{ isIdle: boolean, repair?: boolean }} conditions See `Oracle.checkVerify`.
+   */
   async verify(database, conditions) {
     const { plugin, db } = this.#app;
-    // Neither stock nor older builds have it.
+    // `verify()` does not exist without the plugin, or in older builds.
     if (!plugin?.verify) return;
     const oracle = this.oracle(database);
     const { isIdle, repair } = conditions;
-    const remote = this.#app.remote(this.#urlOf(database));
+    const remote = this.#app.remote(this.#getUrl(database));
     try {
       await oracle.checkVerify(
         () => withTimeout(plugin.verify(db, remote, { repair })),
@@ -194,14 +229,18 @@ export class Device {
   }
 
   /** @param {string} database */
-  #urlOf(database) {
-    return this.#context.server.urlOf(database, this.#user);
+  #getUrl(database) {
+    return this.#context.server.getUrl(database, this.#user);
   }
 }
 
 class TimeoutError extends Error {}
 
-/** @template T @param {Promise<T>} promise @returns {Promise<T>} */
+/**
+ * @template T
+ * @param {Promise<T>} promise
+ * @returns {Promise<T>}
+ */
 function withTimeout(promise) {
   const timeout = sleep(TIMEOUT_MS).then(() =>
     Promise.reject(new TimeoutError('The call never returned')),

@@ -29,11 +29,15 @@ export const REQUEST_FAULTS = {
   hang: faults.hang(),
 };
 
-/** With `redirectStatus`, apps use this prefix, and every request is redirected to the path without it. */
+/**
+ * If the deployment has a `redirectStatus`, apps use this path prefix, and the gateway redirects
+ * every request to the path without it.
+ */
 export const REDIRECTED_PREFIX = '/moved';
 /** The user to whom the deployment's `readOnly` applies. */
-export const READER = 'device1';
+export const READ_ONLY_USER = 'device1';
 
+/** The capacity of the rate limiter's token bucket. */
 const BURST_REQUESTS = 10;
 const ERROR_NAMES = { 401: 'unauthorized', 403: 'forbidden', 404: 'not_found' };
 
@@ -45,32 +49,41 @@ export class Gateway {
   #tokens = BURST_REQUESTS;
   #refilledAt = Date.now();
 
-  /** @param {any} deployment @param {import('../fake-couchdb/index.mjs').FakeCouchDB} couch */
+  /**
+   * @param {any} deployment
+   * @param {import('../fake-couchdb/index.mjs').FakeCouchDB} couch
+   */
   constructor(deployment, couch) {
     this.#deployment = deployment;
     this.#couch = couch;
   }
 
-  /** @param {Request} request @param {import('node:http').ServerResponse} response */
+  /**
+   * @param {Request} request
+   * @param {import('node:http').ServerResponse} response
+   */
   async handle(request, response) {
     if (request.url.startsWith(REDIRECTED_PREFIX)) {
       response.setHeader('Location', request.url.slice(REDIRECTED_PREFIX.length));
       await respond(request, response, this.#deployment.redirectStatus);
       return;
     }
-    const status = this.#rejectionStatus(request);
+    const status = this.#getRejectionStatus(request);
     if (status) {
       await respond(request, response, status);
       return;
     }
     if (this.#deployment.decodesUrls) request.url = rewriteLikeNginx(request.url);
-    // Node decompresses in its thread pool, for which simulated time does not wait.
+    // Disable gzip, because Node decompresses on its thread pool and simulated time would not wait.
     delete request.headers['accept-encoding'];
     await this.#couch.serve(request, response);
   }
 
-  /** @param {Request} request @returns {number | undefined} */
-  #rejectionStatus(request) {
+  /**
+   * @param {Request} request
+   * @returns {number | undefined}
+   */
+  #getRejectionStatus(request) {
     const {
       rateLimit,
       maxBodyBytes = Infinity,
@@ -85,13 +98,17 @@ export class Gateway {
     if (secondDatabaseStatus && url.startsWith('/notes-1')) return secondDatabaseStatus;
 
     const isWrite = method === 'PUT' || url.includes('/_bulk_docs');
-    if (!isWrite || userOf(request) !== READER) return undefined;
+    if (!isWrite || getUserName(request) !== READ_ONLY_USER) return undefined;
     if (readOnly === 'database') return 403;
     if (readOnly === 'gateway' && !url.includes('/_local')) return 401;
     return undefined;
   }
 
-  /** A token bucket. @param {number} perSecond */
+  /**
+   * Takes a token from the rate limiter's bucket, and returns whether one was available.
+   *
+   * @param {number} perSecond
+   */
   #takeToken(perSecond) {
     const refill = ((Date.now() - this.#refilledAt) * perSecond) / 1000;
     this.#refilledAt = Date.now();
@@ -102,15 +119,22 @@ export class Gateway {
   }
 }
 
-/** @param {Request} request @returns {string} the name in its Basic credentials, or '' */
-export function userOf({ headers }) {
+/**
+ * @param {Request} request
+ * @returns {string} The user name in the Basic credentials, or an empty string.
+ */
+export function getUserName({ headers }) {
   const credentials = atob(headers.authorization?.replace('Basic ', '') ?? '');
   return credentials.split(':')[0];
 }
 
-/** @param {Request} request @param {import('node:http').ServerResponse} response @param {number} status */
+/**
+ * @param {Request} request
+ * @param {import('node:http').ServerResponse} response
+ * @param {number} status
+ */
 async function respond(request, response, status) {
-  // It rejects if the client disconnects.
+  // Discard the request body. The promise rejects if the client disconnects.
   await finished(request.resume()).catch(() => {});
   const error = ERROR_NAMES[status];
   response.statusCode = status;
@@ -121,7 +145,8 @@ async function respond(request, response, status) {
 }
 
 /**
- * nginx's `rewrite` decodes and normalises a path, and escapes only what cannot appear in one.
+ * nginx's `rewrite` decodes and normalizes a path, and escapes only what cannot appear in one.
+ *
  * @param {string} url
  */
 function rewriteLikeNginx(url) {

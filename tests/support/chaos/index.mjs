@@ -1,14 +1,15 @@
-// The chaos test: generated scenarios that check "never worse than stock". HACKING.md has an overview.
+// The chaos test runs generated scenarios, and checks that the plugin never does worse than
+// PouchDB's built-in replicator. HACKING.md has an overview.
 
 import { once } from 'node:events';
 import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Worker } from 'node:worker_threads';
 
-const DIST = fileURLToPath(new URL('../../../dist', import.meta.url));
-/** Real time. Ends a loop that never yields. */
+const DEFAULT_DIST_PATH = fileURLToPath(new URL('../../../dist', import.meta.url));
+/** The real time after which a simulation is aborted, in case it is stuck in a synchronous loop. */
 const WATCHDOG_MS = 5 * 60_000;
-/** Killed apps are not always garbage collected, so a thread is replaced from time to time. */
+/** Killed apps are not always garbage collected, so the worker is replaced after this many runs. */
 const RUNS_PER_WORKER = 100;
 
 /** @typedef {import('./simulation.mjs').Output} Output */
@@ -18,18 +19,25 @@ export class Simulator {
   #options;
   /** @type {Worker | undefined} */
   #worker;
-  #runs = 0;
+  #runCount = 0;
 
-  /** @param {{ dist?: string, replicator?: string }} [options] the build to test, and the replicator of every app */
-  constructor({ dist = DIST, replicator } = {}) {
+  /**
+   * @param {object} [options]
+   * @param {string} [options.dist] The directory of the build to test.
+   * @param {string} [options.replicator] Overrides the replicator of every app.
+   */
+  constructor({ dist = DEFAULT_DIST_PATH, replicator } = {}) {
     this.#options = { pluginPath: resolve(dist, 'index.cjs'), replicator };
   }
 
   /**
-   * Most violations fail a scenario whatever stock does. For the others, it is run again with stock alone.
+   * Runs a scenario. Most violations always count as failures. If a violation has
+   * `dependsOnBuiltin`, the scenario is run again with only the built-in replicator. If that misses
+   * the same documents or fails in the same way, the violation is returned in `sharedWithBuiltin`
+   * instead of `violations`.
+   *
    * @param {any} scenario
-   * @returns {Promise<Output & { sharedWithBuiltin: Output['violations'] }>} `sharedWithBuiltin`: not failures,
-   *   because stock misses the same documents or fails in the same way
+   * @returns {Promise<Output & { sharedWithBuiltin: Output['violations'] }>}
    */
   async run(scenario) {
     const { violations, trace } = await this.#simulate(scenario, this.#options);
@@ -37,11 +45,14 @@ export class Simulator {
     if (comparable.length === 0 || this.#options.replicator === 'builtin')
       return { violations, sharedWithBuiltin: [], trace };
 
-    const builtin = await this.#simulate(scenario, { ...this.#options, replicator: 'builtin' });
-    const missedByBuiltin = new Set(builtin.violations.flatMap(({ ids = [] }) => ids));
+    const builtinOutput = await this.#simulate(scenario, {
+      ...this.#options,
+      replicator: 'builtin',
+    });
+    const missedByBuiltin = new Set(builtinOutput.violations.flatMap(({ ids = [] }) => ids));
     const sharedWithBuiltin = comparable.filter(({ kind, ids }) => {
       if (ids) return ids.every((id) => missedByBuiltin.has(id));
-      return builtin.violations.some((violation) => violation.kind === kind);
+      return builtinOutput.violations.some((violation) => violation.kind === kind);
     });
     return {
       violations: violations.filter((violation) => !sharedWithBuiltin.includes(violation)),
@@ -50,7 +61,11 @@ export class Simulator {
     };
   }
 
-  /** @param {any} scenario @param {object} options @returns {Promise<Output>} */
+  /**
+   * @param {any} scenario
+   * @param {object} options
+   * @returns {Promise<Output>}
+   */
   async #simulate(scenario, options) {
     this.#worker ??= new Worker(new URL('./worker.mjs', import.meta.url));
     this.#worker.postMessage({ scenario, options });
@@ -60,9 +75,9 @@ export class Simulator {
     } catch (error) {
       output = { violations: [{ kind: 'crash', detail: error.stack }], trace: [] };
     }
-    this.#runs += 1;
+    this.#runCount += 1;
     const hasCrashed = output.violations.some(({ kind }) => kind === 'crash');
-    if (hasCrashed || this.#runs % RUNS_PER_WORKER === 0) await this.close();
+    if (hasCrashed || this.#runCount % RUNS_PER_WORKER === 0) await this.close();
     return output;
   }
 
@@ -73,15 +88,16 @@ export class Simulator {
 }
 
 /**
- * The first violation of each kind, and the command that replays them.
+ * Formats the first violation of each kind, and the command that replays the scenario.
+ *
  * @param {import('./oracle.mjs').Violation[]} violations
- * @param {string[]} args of `npm run chaos`
+ * @param {string[]} args The arguments for `npm run chaos`.
  */
 export function describeFailure(violations, args) {
   const firstOfKind = violations.filter(
     ({ kind }, index) => violations.findIndex((other) => other.kind === kind) === index,
   );
   const lines = firstOfKind.map(({ kind, detail }) => `  ${kind}: ${detail}`);
-  const quoted = args.map((arg) => (/^[\w./-]+$/.test(arg) ? arg : JSON.stringify(arg)));
-  return [...lines, `  Replay: npm run chaos -- ${quoted.join(' ')}`].join('\n');
+  const quotedArgs = args.map((arg) => (/^[\w./-]+$/.test(arg) ? arg : JSON.stringify(arg)));
+  return [...lines, `  Replay: npm run chaos -- ${quotedArgs.join(' ')}`].join('\n');
 }

@@ -6,7 +6,7 @@ import { Duplex } from 'node:stream';
 
 const PACKET_BYTES = 64 * 1024;
 
-/** While a network is open, every HTTP connection of this thread leads to its server. */
+/** While a network is open, all outgoing HTTP connections of this thread go to its server. */
 export class Network {
   #server;
   #upstream;
@@ -16,7 +16,10 @@ export class Network {
   #sockets = new Set();
   #downUntil = 0;
 
-  /** @param {import('node:http').Server} server @param {{ roundTripMs: number, bytesPerMs: number }} options */
+  /**
+   * @param {import('node:http').Server} server
+   * @param {{ roundTripMs: number, bytesPerMs: number }} options
+   */
   constructor(server, options) {
     this.#server = server;
     this.#upstream = new Channel(options);
@@ -24,7 +27,11 @@ export class Network {
     Object.assign(Agent.prototype, { createConnection: () => this.#connect() });
   }
 
-  /** Closes all connections on the server's side, and refuses new ones for a time. @param {number} durationMs */
+  /**
+   * Closes all connections on the server's side, and refuses new ones for the given duration.
+   *
+   * @param {number} durationMs
+   */
   interrupt(durationMs) {
     this.#downUntil = Math.max(this.#downUntil, Date.now() + durationMs);
     for (const socket of this.#sockets) socket.destroy();
@@ -48,7 +55,9 @@ export class Network {
   }
 }
 
-/** One direction of the network. All connections share its bandwidth, and packets arrive in order. */
+/**
+ * One direction of the network. All connections share its bandwidth, and packets arrive in order.
+ */
 class Channel {
   #latencyMs;
   #bytesPerMs;
@@ -60,7 +69,13 @@ class Channel {
     this.#bytesPerMs = bytesPerMs;
   }
 
-  /** @param {number} bytes @param {() => void} onArrival @returns {number} milliseconds until the packet has left */
+  /**
+   * Sends a packet.
+   *
+   * @param {number} bytes
+   * @param {() => void} onArrival
+   * @returns {number} The milliseconds until the packet has been transmitted, excluding latency.
+   */
   send(bytes, onArrival) {
     this.#busyUntil = Math.max(this.#busyUntil, Date.now()) + bytes / this.#bytesPerMs;
     const sendMs = Math.floor(this.#busyUntil - Date.now());
@@ -74,7 +89,11 @@ class Socket extends Duplex {
   /** @type {Socket} */
   #peer;
 
-  /** @param {Channel} upstream @param {Channel} downstream @returns {[client: Socket, server: Socket]} */
+  /**
+   * @param {Channel} upstream
+   * @param {Channel} downstream
+   * @returns {[client: Socket, server: Socket]}
+   */
   static pair(upstream, downstream) {
     const client = new Socket(upstream);
     const server = new Socket(downstream);
@@ -83,7 +102,7 @@ class Socket extends Duplex {
     return [client, server];
   }
 
-  /** @param {Channel} channel for outgoing packets */
+  /** @param {Channel} channel The channel for outgoing packets. */
   constructor(channel) {
     super({ allowHalfOpen: false });
     this.#channel = channel;
@@ -91,12 +110,18 @@ class Socket extends Duplex {
 
   _read() {}
 
-  /** @param {{ chunk: Uint8Array }[]} chunks @param {() => void} callback */
+  /**
+   * @param {{ chunk: Uint8Array }[]} chunks
+   * @param {() => void} callback
+   */
   _writev(chunks, callback) {
     this.#send(Buffer.concat(chunks.map(({ chunk }) => chunk)), callback);
   }
 
-  /** @param {Buffer} bytes @param {() => void} callback */
+  /**
+   * @param {Buffer} bytes
+   * @param {() => void} callback
+   */
   #send(bytes, callback) {
     if (bytes.length === 0 || this.destroyed) {
       callback();
@@ -115,7 +140,10 @@ class Socket extends Duplex {
     callback();
   }
 
-  /** @param {Error | null} error @param {(error: Error | null) => void} callback */
+  /**
+   * @param {Error | null} error
+   * @param {(error: Error | null) => void} callback
+   */
   _destroy(error, callback) {
     if (!this.writableFinished) this.#sendEnd();
     callback(error);

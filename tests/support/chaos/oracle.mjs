@@ -1,36 +1,64 @@
-// Checks the plugin's claims about one local and one remote database against their contents.
+// The test oracle for one local and one remote database. It compares what the plugin reports with
+// what the databases actually contain, and reports violations.
 
 import { isDeepStrictEqual } from 'node:util';
 import { keyOf, RemoteReplica } from './replicas.mjs';
 
+/** @typedef {import('./replicas.mjs').Leaf} Leaf */
+/** @typedef {'push' | 'pull'} Direction */
+/** @typedef {Leaf & { direction: Direction }} MissingLeaf */
+
 /**
- * @typedef {import('./replicas.mjs').Leaf} Leaf
- * @typedef {'push' | 'pull'} Direction
- * @typedef {Leaf & { direction: Direction }} MissingLeaf
- * @typedef {{ directions?: Direction[], docIds?: string[] }} Scope by default, everything
+ * What a replication covers. The default is both directions and all documents.
  *
+ * @typedef {{ directions?: Direction[], docIds?: string[] }} Scope
+ */
+
+/**
  * @typedef {object} Violation
  * @property {string} kind
  * @property {string} detail
- * @property {string[]} [ids] of the affected documents
- * @property {boolean} [dependsOnBuiltin] it only counts if stock does better in the same scenario
+ * @property {string[]} [ids] The IDs of the affected documents.
+ * @property {boolean} [dependsOnBuiltin] Whether this is only a failure if the built-in replicator
+ *   does better in the same scenario.
  */
 
+/** Checks one device's replications with one remote database. */
 export class Oracle {
   #server;
   #user;
   #databaseName;
   #local;
   #onViolation;
-  /** Leaves that a checkpoint may have passed because of stock or `since`. @type {Set<string>} */
-  #skipped = new Set();
-  /** As in stock, a `denied` event stands for all leaves of a document. @type {Set<string>} */
+  /**
+   * The keys of leaves that the built-in replicator or the `since` option may have skipped.
+   *
+   * @type {Set<string>}
+   */
+  #skippedKeys = new Set();
+  /**
+   * As with the built-in replicator, a `denied` event covers all leaves of its document.
+   *
+   * @type {Set<string>}
+   */
   #deniedIds = new Set();
-  /** The server's contents before each restore that the device need not have noticed. @type {{ at: number, before: RemoteReplica }[]} */
-  #restores = [];
-  /** The server's contents before every restore. @type {RemoteReplica[]} */
-  #replaced = [];
-  /** False once stock or `since` may have overwritten the checkpoints that would reveal a restore. */
+  /**
+   * The restores from backup that the device may not have detected yet, with the server's contents
+   * before each.
+   *
+   * @type {{ restoredAt: number, before: RemoteReplica }[]}
+   */
+  #undetectedRestores = [];
+  /**
+   * The server's contents before each restore, whether detected or not.
+   *
+   * @type {RemoteReplica[]}
+   */
+  #replacedDatabases = [];
+  /**
+   * `false` once the built-in replicator or the `since` option may have overwritten the checkpoints
+   * that would reveal a restore.
+   */
   #canDetectRestore = true;
 
   /**
@@ -50,211 +78,286 @@ export class Oracle {
   }
 
   get #wasRestored() {
-    return this.#replaced.length > 0;
+    return this.#replacedDatabases.length > 0;
   }
 
   get #remote() {
     return new RemoteReplica(this.#server.database(this.#databaseName));
   }
 
-  /** @param {Scope} [scope] @returns {Promise<MissingLeaf[]>} the leaves of each source that its target lacks */
-  async missing({ directions = ['push', 'pull'], docIds } = {}) {
+  /**
+   * Returns the leaves that each direction's source has and its target lacks.
+   *
+   * @param {Scope} [scope]
+   * @returns {Promise<MissingLeaf[]>}
+   */
+  async findMissing({ directions = ['push', 'pull'], docIds } = {}) {
     const missing = [];
     for (const direction of directions) {
       const [source, target] =
         direction === 'push' ? [this.#local, this.#remote] : [this.#remote, this.#local];
-      for (const leaf of await target.lacking(await source.leaves()))
+      for (const leaf of await target.findMissing(await source.leaves()))
         missing.push({ ...leaf, direction });
     }
     return missing.filter(({ id }) => !docIds || docIds.includes(id));
   }
 
-  /** @param {MissingLeaf[]} leaves @returns {Promise<MissingLeaf[]>} those that are still missing leaves */
-  async #stillMissing(leaves) {
+  /**
+   * @param {MissingLeaf[]} leaves
+   * @returns {Promise<MissingLeaf[]>} The given revisions that are still leaves and are still
+   *   missing.
+   */
+  async #filterStillMissing(leaves) {
     if (leaves.length === 0) return [];
     // After a restore, a leaf that was pulled is missing in the other direction.
     const directedKeyOf = (/** @type {MissingLeaf} */ leaf) => `${leaf.direction} ${keyOf(leaf)}`;
     const keys = new Set(leaves.map(directedKeyOf));
-    const missing = await this.missing();
+    const missing = await this.findMissing();
     return missing.filter((leaf) => keys.has(directedKeyOf(leaf)));
   }
 
-  /** @param {MissingLeaf} leaf @returns {Promise<'denied' | 'error' | undefined>} why no client can transfer it */
-  async #obstacle(leaf) {
+  /**
+   * Returns why no replicator could transfer a leaf, or `undefined` if it can be transferred.
+   *
+   * @param {MissingLeaf} leaf
+   * @returns {Promise<'denied' | 'error' | undefined>}
+   */
+  async #findObstacle(leaf) {
     if (!this.#server.isAccessible(this.#databaseName)) return 'error';
     if (leaf.direction === 'pull')
-      return this.#server.isDamaged(this.#databaseName, leaf.id) ? 'error' : undefined;
+      return this.#server.isCorrupt(this.#databaseName, leaf.id) ? 'error' : undefined;
     const doc = await this.#local.get(leaf);
     if (this.#server.isTooLarge(doc)) return 'error';
     return this.#server.denies(this.#user, doc) ? 'denied' : undefined;
   }
 
   /** @param {MissingLeaf[]} leaves */
-  async #transferable(leaves) {
-    const obstacles = await Promise.all(leaves.map((leaf) => this.#obstacle(leaf)));
+  async #filterTransferable(leaves) {
+    const obstacles = await Promise.all(leaves.map((leaf) => this.#findObstacle(leaf)));
     return leaves.filter((_, index) => !obstacles[index]);
   }
 
-  /** @param {Scope} scope @returns {Promise<MissingLeaf[]>} what a replication still has to transfer */
-  async outstanding(scope) {
-    const missing = await this.missing(scope);
-    return this.#transferable(missing.filter((leaf) => !this.#mayBeSkipped(leaf)));
+  /**
+   * @param {Scope} scope
+   * @returns {Promise<MissingLeaf[]>} The leaves that a replication must still transfer.
+   */
+  async findOutstanding(scope) {
+    const missing = await this.findMissing(scope);
+    return this.#filterTransferable(missing.filter((leaf) => !this.#mayBeSkipped(leaf)));
   }
 
-  /** Whether a checkpoint may have passed the leaf, through no fault of the plugin. @param {MissingLeaf} leaf */
+  /**
+   * Returns whether the checkpoint may be past the leaf for a reason outside the plugin's control.
+   *
+   * @param {MissingLeaf} leaf
+   */
   #mayBeSkipped(leaf) {
-    if (this.#skipped.has(keyOf(leaf))) return true;
+    if (this.#skippedKeys.has(keyOf(leaf))) return true;
     if (!this.#wasRestored || !this.#server.hidesRestoreFrom(this.#user)) return false;
     // A restored server reuses sequences, so a pull can miss any leaf.
-    return leaf.direction === 'pull' || this.#replaced.some((before) => before.has(leaf));
+    return leaf.direction === 'pull' || this.#replacedDatabases.some((before) => before.has(leaf));
   }
 
-  /** Whether an oversized or damaged document keeps a replication from completing. @param {Scope} scope */
+  /**
+   * Returns whether an oversized or corrupt document keeps a replication from completing.
+   *
+   * @param {Scope} scope
+   */
   async isBlocked(scope) {
-    for (const leaf of await this.missing(scope)) {
-      if ((await this.#obstacle(leaf)) === 'error') return true;
+    for (const leaf of await this.findMissing(scope)) {
+      if ((await this.#findObstacle(leaf)) === 'error') return true;
     }
     return false;
   }
 
-  /** Whether the gateway has a reason to end a replication with 401 or 403. @param {Scope} scope */
+  /**
+   * Returns whether the gateway is expected to end a replication with 401 or 403.
+   *
+   * @param {Scope} scope
+   */
   async isUnauthorized({ directions }) {
     if (!this.#server.isAccessible(this.#databaseName)) return true;
     if (!directions.includes('push')) return false;
     const mode = this.#server.readOnlyMode(this.#user);
     // Even a push without documents writes a checkpoint.
     if (mode === 'database') return true;
-    const uploads = await this.missing({ directions: ['push'] });
+    const uploads = await this.findMissing({ directions: ['push'] });
     return mode === 'gateway' && uploads.length > 0;
   }
 
-  /** @param {string} id of a `denied` event */
+  /** @param {string} id The document ID in a `denied` event. */
   recordDenied(id) {
     this.#deniedIds.add(id);
   }
 
-  /** Stock skips batches after an error, and `since` skips on purpose. Only `verify()` recovers those. @param {Scope} scope */
+  /**
+   * Records that the leaves that are missing now may have been skipped. The built-in replicator
+   * skips batches after an error, and `since` skips changes on purpose. Only `verify()` can recover
+   * such leaves.
+   *
+   * @param {Scope} scope
+   */
   async recordSkipped(scope) {
-    for (const leaf of await this.missing(scope)) this.#skipped.add(keyOf(leaf));
+    for (const leaf of await this.findMissing(scope)) this.#skippedKeys.add(keyOf(leaf));
     if (this.#wasRestored) this.#canDetectRestore = false;
   }
 
   /** @param {import('../fake-couchdb/database.mjs').Database} replaced */
   recordRestore(replaced) {
     const before = new RemoteReplica(replaced);
-    this.#replaced.push(before);
-    this.#restores.push({ at: Date.now(), before });
-  }
-
-  /** A complete sync with checkpoints reveals the restores before its start. @param {number} startedAt */
-  recordFullSync(startedAt) {
-    if (this.#canDetectRestore && !this.#server.hidesRestoreFrom(this.#user))
-      this.#expectRestoresKnown(startedAt);
-  }
-
-  /** @param {number} time of restores up to which the device has to know */
-  #expectRestoresKnown(time) {
-    this.#restores = this.#restores.filter(({ at }) => at >= time);
-  }
-
-  /** @param {Leaf} leaf @param {number} [since] ignore earlier restores */
-  #mayBelieveUploaded(leaf, since = 0) {
-    return this.#restores.some(({ at, before }) => at >= since && before.has(leaf));
+    this.#replacedDatabases.push(before);
+    this.#undetectedRestores.push({ restoredAt: Date.now(), before });
   }
 
   /**
-   * @param {Scope} scope @param {string} kind
-   * @param {number} [idleSince] the replication has had no reason to contact the server since then
+   * Records a completed sync with checkpoints, which must have detected all earlier restores.
+   *
+   * @param {number} startedAt
+   */
+  recordFullSync(startedAt) {
+    if (this.#canDetectRestore && !this.#server.hidesRestoreFrom(this.#user))
+      this.#markRestoresDetected(startedAt);
+  }
+
+  /**
+   * Records that the device must have detected all restores before the given time.
+   *
+   * @param {number} time
+   */
+  #markRestoresDetected(time) {
+    this.#undetectedRestores = this.#undetectedRestores.filter(
+      ({ restoredAt }) => restoredAt >= time,
+    );
+  }
+
+  /**
+   * Returns whether the server lost the leaf in a restore that the device may not have detected.
+   *
+   * @param {Leaf} leaf
+   * @param {number} [sinceTime] Restores before this time are ignored.
+   */
+  #wasLostInUndetectedRestore(leaf, sinceTime = 0) {
+    return this.#undetectedRestores.some(
+      ({ restoredAt, before }) => restoredAt >= sinceTime && before.has(leaf),
+    );
+  }
+
+  /**
+   * Checks that no transferable leaf is still missing.
+   *
+   * @param {Scope} scope
+   * @param {string} kind The kind of violation to report.
+   * @param {number} [idleSince] The time since which the replication has had no reason to contact
+   *   the server.
    */
   async checkConverged(scope, kind, idleSince = Infinity) {
-    const outstanding = await this.outstanding(scope);
+    const outstanding = await this.findOutstanding(scope);
     this.#reportLeaves(
       kind,
-      outstanding.filter((leaf) => !this.#mayBelieveUploaded(leaf, idleSince)),
+      outstanding.filter((leaf) => !this.#wasLostInUndetectedRestore(leaf, idleSince)),
       this.#wasRestored,
     );
   }
 
-  /** `complete` means that everything arrived or was reported. @param {MissingLeaf[]} missingAtStart */
+  /**
+   * Checks that a completed replication has transferred every leaf or reported it as denied.
+   *
+   * @param {MissingLeaf[]} missingAtStart
+   */
   async checkComplete(missingAtStart) {
-    const missing = await this.#stillMissing(missingAtStart);
+    const missing = await this.#filterStillMissing(missingAtStart);
     const unreported = missing.filter(
       (leaf) => !this.#deniedIds.has(leaf.id) && !this.#mayBeSkipped(leaf),
     );
     this.#reportLeaves('false-complete', unreported, this.#wasRestored);
   }
 
-  /** @param {() => Promise<string[]>} pendingUploads */
+  /**
+   * Checks that `pendingUploads()` lists every document with a leaf that the server lacks.
+   *
+   * @param {() => Promise<string[]>} pendingUploads
+   */
   async checkPending(pendingUploads) {
-    const before = await this.missing({ directions: ['push'] });
-    const listed = new Set(await pendingUploads());
-    const missing = await this.#stillMissing(before);
+    const missingBefore = await this.findMissing({ directions: ['push'] });
+    const listedIds = new Set(await pendingUploads());
+    const missing = await this.#filterStillMissing(missingBefore);
     this.#reportLeaves(
       'pending-omits-leaf',
-      missing.filter((leaf) => !listed.has(leaf.id) && !this.#mayBelieveUploaded(leaf)),
+      missing.filter((leaf) => !listedIds.has(leaf.id) && !this.#wasLostInUndetectedRestore(leaf)),
     );
   }
 
   /**
+   * Checks that `status.pendingUploads` is not too low.
+   *
    * @param {{ state: string, pendingUploads: number | null }} status
-   * @param {MissingLeaf[]} earlier the missing uploads at a time before the status had to be counted
+   * @param {MissingLeaf[]} earlierUploads Leaves that were missing on the server early enough for
+   *   the status to include them.
    */
-  async checkStatus({ state, pendingUploads }, earlier) {
-    const missing = await this.#stillMissing(earlier);
-    const uploads = missing.filter((leaf) => !this.#mayBelieveUploaded(leaf));
-    if (pendingUploads === null || pendingUploads >= idsOf(uploads).length) return;
+  async checkStatus({ state, pendingUploads }, earlierUploads) {
+    const missing = await this.#filterStillMissing(earlierUploads);
+    const uploads = missing.filter((leaf) => !this.#wasLostInUndetectedRestore(leaf));
+    if (pendingUploads === null || pendingUploads >= getUniqueIds(uploads).length) return;
     this.report({
       kind: 'status-omits-leaf',
-      detail: `${state} with ${pendingUploads} pending, but missing: ${describe(uploads)}`,
+      detail: `${state} with ${pendingUploads} pending, but missing: ${describeLeaves(uploads)}`,
     });
   }
 
   /**
+   * Checks that `verify()` lists the missing documents and, with `repair`, transfers them.
+   *
    * @param {() => Promise<{ missingOnLocal: string[], missingOnRemote: string[] }>} verify
-   * @param {{ isIdle: boolean, repair?: boolean }} conditions `isIdle`: no other replication runs, and no request fails
+   * @param {{ isIdle: boolean, repair?: boolean }} conditions `isIdle` means that no other
+   *   replication is running and no fault is active, so the result must be exact.
    */
   async checkVerify(verify, { isIdle, repair }) {
     const startedAt = Date.now();
-    const before = await this.missing();
+    const missingBefore = await this.findMissing();
     const result = await verify();
-    const missing = await this.#stillMissing(before);
-    this.#expectRestoresKnown(startedAt);
+    const missing = await this.#filterStillMissing(missingBefore);
+    this.#markRestoresDetected(startedAt);
     for (const [direction, ids] of Object.entries({
       pull: result.missingOnLocal,
       push: result.missingOnRemote,
     })) {
       const expected = missing.filter((leaf) => leaf.direction === direction);
-      const listed = new Set(ids);
+      const listedIds = new Set(ids);
       this.#reportLeaves(
         'verify-omits-leaf',
-        expected.filter(({ id }) => !listed.has(id)),
+        expected.filter(({ id }) => !listedIds.has(id)),
       );
-      for (const { id } of expected) listed.delete(id);
-      if (isIdle && listed.size > 0)
+      for (const { id } of expected) listedIds.delete(id);
+      if (isIdle && listedIds.size > 0)
         this.report({
           kind: 'verify-lists-present',
-          detail: `${direction}: ${[...listed].slice(0, 3)}`,
+          detail: `${direction}: ${[...listedIds].slice(0, 3)}`,
         });
     }
-    if (isIdle && repair) this.#reportLeaves('not-repaired', await this.#transferable(missing));
+    if (isIdle && repair)
+      this.#reportLeaves('not-repaired', await this.#filterTransferable(missing));
   }
 
   /**
-   * Documents of which nothing is missing have the same leaves, bodies, histories and attachments.
+   * Checks that documents without missing leaves have the same leaves, bodies, histories and
+   * attachments in both databases.
+   *
    * @param {object} exemptions
-   * @param {boolean} exemptions.hasRevsLimit histories may be shorter
-   * @param {Set<string>} exemptions.idsPulledByBuiltin stock can store the wrong bytes of an attachment (docs/differences.md)
+   * @param {boolean} exemptions.hasRevsLimit If `true`, histories may be shorter.
+   * @param {Set<string>} exemptions.idsPulledByBuiltin The attachments of these documents are not
+   *   compared, because the built-in replicator can store the wrong bytes (see
+   *   docs/differences.md).
    */
   async checkContents({ hasRevsLimit, idsPulledByBuiltin }) {
     const remote = this.#remote;
-    const incomplete = new Set(idsOf(await this.missing()));
+    const incompleteIds = new Set(getUniqueIds(await this.findMissing()));
     const remoteKeys = new Set(remote.leaves().map(keyOf));
     const localLeaves = await this.#local.leaves();
     const localKeys = new Set(localLeaves.map(keyOf));
     const isShared = (/** @type {Leaf} */ leaf) =>
       localKeys.has(keyOf(leaf)) && remoteKeys.has(keyOf(leaf));
     const unshared = [...localLeaves, ...remote.leaves()].filter(
-      (leaf) => !isShared(leaf) && !incomplete.has(leaf.id),
+      (leaf) => !isShared(leaf) && !incompleteIds.has(leaf.id),
     );
     if (!hasRevsLimit) this.#reportLeaves('false-conflict', unshared);
 
@@ -281,22 +384,31 @@ export class Oracle {
     });
   }
 
-  /** @param {string} kind @param {Leaf[]} leaves @param {boolean} [dependsOnBuiltin] */
+  /**
+   * @param {string} kind
+   * @param {Leaf[]} leaves
+   * @param {boolean} [dependsOnBuiltin]
+   */
   #reportLeaves(kind, leaves, dependsOnBuiltin) {
     if (leaves.length > 0)
-      this.report({ kind, detail: describe(leaves), ids: idsOf(leaves), dependsOnBuiltin });
+      this.report({
+        kind,
+        detail: describeLeaves(leaves),
+        ids: getUniqueIds(leaves),
+        dependsOnBuiltin,
+      });
   }
 }
 
 /** @param {Leaf[]} leaves */
-function idsOf(leaves) {
+function getUniqueIds(leaves) {
   return [...new Set(leaves.map(({ id }) => id))];
 }
 
 /** @param {(Leaf & { direction?: Direction })[]} leaves */
-function describe(leaves) {
+function describeLeaves(leaves) {
   const examples = leaves
     .slice(0, 3)
     .map(({ id, rev, direction = 'leaf' }) => `${direction} ${id}@${rev.slice(0, 8)}`);
-  return `${examples.join(', ')} (${leaves.length} in all)`;
+  return `${examples.join(', ')} (${leaves.length} in total)`;
 }

@@ -1,15 +1,21 @@
-// Direct access to what a database contains, independent of the code under test. No read takes
-// simulated time, so consecutive reads see one consistent state.
+// Reads the contents of local and remote databases directly, independently of the code under test.
+// Reads take no simulated time, so consecutive reads see a consistent state.
 
 import PouchDB from 'pouchdb';
 import memory from 'pouchdb-adapter-memory';
-import { plainBytes } from '../fake-couchdb/attachments.mjs';
+import { getUncompressedBytes } from '../fake-couchdb/attachments.mjs';
 
 PouchDB.plugin(memory);
 
+/** @typedef {{ id: string, rev: string }} Leaf */
+
 /**
- * @typedef {{ id: string, rev: string }} Leaf
- * @typedef {{ body: any, history: any, attachments: Record<string, [type: string, bytes: Buffer]> }} Content
+ * The parts of a revision that must be equal in two databases.
+ *
+ * @typedef {object} Content
+ * @property {object} body
+ * @property {{ start: number, ids: string[] }} history
+ * @property {Record<string, [type: string, bytes: Buffer]>} attachments
  */
 
 /** @param {Leaf} leaf */
@@ -17,6 +23,7 @@ export function keyOf({ id, rev }) {
   return `${id}@${rev}`;
 }
 
+/** Reads a device's local database. */
 export class LocalReplica {
   /** @type {any} */
   #db;
@@ -24,7 +31,7 @@ export class LocalReplica {
   /** @type {Map<string, Leaf[]>} */
   #leavesById = new Map();
 
-  /** @param {string} name of a database of the memory adapter */
+  /** @param {string} name The name of a database that uses the memory adapter. */
   constructor(name) {
     this.#db = new PouchDB(name, { adapter: 'memory' });
   }
@@ -46,33 +53,44 @@ export class LocalReplica {
     return [...this.#leavesById.values()].flat();
   }
 
-  /** @param {Leaf[]} leaves @returns {Promise<Leaf[]>} those that are neither a leaf nor an ancestor here */
-  async lacking(leaves) {
+  /**
+   * Returns the given revisions that this database has neither as a leaf nor as an ancestor.
+   *
+   * @param {Leaf[]} leaves
+   * @returns {Promise<Leaf[]>}
+   */
+  async findMissing(leaves) {
     await this.leaves();
-    const lacking = [];
+    const missing = [];
     for (const leaf of leaves) {
-      if (!(await this.#has(leaf))) lacking.push(leaf);
+      if (!(await this.#has(leaf))) missing.push(leaf);
     }
-    return lacking;
+    return missing;
   }
 
   /** @param {Leaf} leaf */
   async #has({ id, rev }) {
-    const own = this.#leavesById.get(id) ?? [];
-    if (own.some((leaf) => leaf.rev === rev)) return true;
-    // `revsDiff` would also list an ancestor whose body was never stored here.
-    const docs = await Promise.all(own.map((leaf) => this.get(leaf)));
+    const localLeaves = this.#leavesById.get(id) ?? [];
+    if (localLeaves.some((leaf) => leaf.rev === rev)) return true;
+    // `revsDiff` cannot be used, because it reports an ancestor without a stored body as missing.
+    const docs = await Promise.all(localLeaves.map((leaf) => this.get(leaf)));
     return docs.some(({ _revisions: { start, ids } }) =>
       ids.some((hash, index) => `${start - index}-${hash}` === rev),
     );
   }
 
-  /** @param {Leaf} leaf @returns {Promise<any>} with its history and attachment stubs */
+  /**
+   * @param {Leaf} leaf
+   * @returns {Promise<any>} The revision, with its history and attachment stubs.
+   */
   get({ id, rev }) {
     return this.#db.get(id, { rev, revs: true });
   }
 
-  /** @param {Leaf} leaf @returns {Promise<Content>} */
+  /**
+   * @param {Leaf} leaf
+   * @returns {Promise<Content>}
+   */
   async content({ id, rev }) {
     const {
       _revisions: history,
@@ -91,6 +109,7 @@ export class LocalReplica {
   }
 }
 
+/** Reads a database on the fake server. */
 export class RemoteReplica {
   #database;
 
@@ -106,17 +125,24 @@ export class RemoteReplica {
     );
   }
 
-  /** Whether the revision is a leaf or an ancestor here. @param {Leaf} leaf */
+  /**
+   * Returns whether this database has the revision as a leaf or as an ancestor.
+   *
+   * @param {Leaf} leaf
+   */
   has({ id, rev }) {
     return this.#database.docs.get(id)?.tree.get(rev) !== undefined;
   }
 
   /** @param {Leaf[]} leaves */
-  lacking(leaves) {
+  findMissing(leaves) {
     return leaves.filter((leaf) => !this.has(leaf));
   }
 
-  /** @param {Leaf} leaf @returns {Content} */
+  /**
+   * @param {Leaf} leaf
+   * @returns {Content}
+   */
   content({ id, rev }) {
     const {
       _revisions: history,
@@ -126,7 +152,7 @@ export class RemoteReplica {
     const { atts } = this.#database.docs.get(id).tree.get(rev).value;
     const attachments = atts.map((attachment) => [
       attachment.name,
-      [attachment.type, plainBytes(attachment)],
+      [attachment.type, getUncompressedBytes(attachment)],
     ]);
     return { body, history, attachments: Object.fromEntries(attachments) };
   }

@@ -7,12 +7,19 @@ import FakeTimers from '@sinonjs/fake-timers';
 import { uniformFloat64 } from 'pure-rand/distribution/uniformFloat64';
 import { mersenne } from 'pure-rand/generator/mersenne';
 
-/** Ends a loop in which simulated time stands still. Reading 10,000 documents takes about a tenth of this. */
+/**
+ * The number of event loop turns without a timer after which a busy loop is assumed. Reading 10,000
+ * documents takes about a tenth of this.
+ */
 const MAX_TURNS_PER_TIMER = 300_000;
-/** Ends a flood of requests. Most scenarios need a few thousand. */
+/** Aborts a scenario that sends requests endlessly. Most scenarios need a few thousand timers. */
 const MAX_TIMERS = 200_000;
 
-/** @param {number} ms simulated */
+/**
+ * Waits in simulated time.
+ *
+ * @param {number} ms
+ */
 export function sleep(ms) {
   return new Promise((resolve) => {
     setTimeout(resolve, ms);
@@ -20,10 +27,11 @@ export function sleep(ms) {
 }
 
 /**
- * Polls with exponential backoff.
- * @param {() => unknown} condition may return a promise
- * @param {number} timeoutMs simulated
- * @returns {Promise<boolean>} false on timeout
+ * Polls with exponential backoff until a condition holds.
+ *
+ * @param {() => unknown} condition May return a promise.
+ * @param {number} timeoutMs In simulated time.
+ * @returns {Promise<boolean>} `false` if the timeout expired.
  */
 export async function eventually(condition, timeoutMs) {
   const deadline = Date.now() + timeoutMs;
@@ -35,23 +43,28 @@ export async function eventually(condition, timeoutMs) {
 }
 
 /**
- * Runs a task, and discards the timers that it leaves behind.
+ * Runs a task in simulated time, and discards any timers that are still pending when it ends.
+ *
  * @template T
  * @param {() => Promise<T>} task
  * @returns {Promise<T>}
- * @throws if the task is deadlocked or does not end; it may then still be running
+ * @throws If the task deadlocks or does not end. It may then still be running.
  */
 export async function runDeterministically(task) {
   const { random } = Math;
   const { compile, instantiate } = WebAssembly;
   const generator = mersenne(1);
   Math.random = () => uniformFloat64(generator);
-  Object.assign(WebAssembly, { compile: compileNow, instantiate: instantiateNow });
+  Object.assign(WebAssembly, {
+    compile: compileSynchronously,
+    instantiate: instantiateSynchronously,
+  });
   const clock = FakeTimers.install({
     now: Date.UTC(2026, 0, 1),
     toFake: ['setTimeout', 'clearTimeout', 'setInterval', 'clearInterval', 'Date', 'performance'],
   });
-  // As in Node, a timeout takes at least a millisecond. Otherwise a wait for a fraction of one would never end.
+  // As in Node, a timeout takes at least a millisecond. Otherwise a wait for a fraction of one
+  // would never end.
   const { setTimeout: schedule } = clock;
   clock.setTimeout = (callback, ms, ...args) => schedule(callback, ms >= 1 ? ms : 1, ...args);
   try {
@@ -65,29 +78,37 @@ export async function runDeterministically(task) {
   }
 }
 
-/** @param {any} clock @param {Promise<unknown>} promise */
+/**
+ * @param {FakeTimers.Clock} clock
+ * @param {Promise<unknown>} promise
+ */
 async function advanceUntilSettled(clock, promise) {
   let isSettled = false;
   Promise.allSettled([promise]).then(() => {
     isSettled = true;
   });
-  await untilIdle();
+  await waitUntilIdle();
   for (let timers = 0; !isSettled; timers++) {
     if (timers === MAX_TIMERS)
       throw new Error(`The simulation has not ended after ${MAX_TIMERS} timers`);
     if (clock.countTimers() === 0)
       throw new Error('Deadlock: the simulation is waiting, and no timer is pending');
     fireNextTimer(clock);
-    await untilIdle();
+    await waitUntilIdle();
   }
 }
 
-/** As with a real timer, an error in the callback is an uncaught exception. @param {any} clock */
+/**
+ * Fires the next timer in a separate task, so that an error in its callback is an uncaught
+ * exception, as with a real timer.
+ *
+ * @param {FakeTimers.Clock} clock
+ */
 function fireNextTimer(clock) {
   setImmediate(() => clock.next());
 }
 
-async function untilIdle() {
+async function waitUntilIdle() {
   for (let turns = 0; turns < MAX_TURNS_PER_TIMER; turns++) {
     await nextTurn();
     if (!process.getActiveResourcesInfo().includes('Immediate')) return;
@@ -95,13 +116,16 @@ async function untilIdle() {
   throw new Error('Busy loop: callbacks keep scheduling each other');
 }
 
-/** @param {any} bytes */
-async function compileNow(bytes) {
+/** @param {BufferSource} bytes */
+async function compileSynchronously(bytes) {
   return new WebAssembly.Module(bytes);
 }
 
-/** @param {any} source bytes or a module @param {any} imports */
-async function instantiateNow(source, imports) {
+/**
+ * @param {BufferSource | WebAssembly.Module} source
+ * @param {WebAssembly.Imports} imports
+ */
+async function instantiateSynchronously(source, imports) {
   if (source instanceof WebAssembly.Module) return new WebAssembly.Instance(source, imports);
   const module = new WebAssembly.Module(source);
   return { module, instance: new WebAssembly.Instance(module, imports) };

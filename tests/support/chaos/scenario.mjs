@@ -1,14 +1,16 @@
-// Generates the scenarios of the chaos test. A scenario is plain JSON: a deployment, two devices and a
-// list of steps. Times are simulated milliseconds, sizes are bytes. In every choice the first value
-// is the simplest, because fast-check shrinks towards it.
+// Generates the scenarios of the chaos test. A scenario is plain JSON: a `deployment` (the
+// configuration of the server and its gateway), the `apps` of two devices, and a list of `steps`.
+// Times are in simulated milliseconds, and sizes are in bytes.
+//
+// The first value of every choice is the simplest, because fast-check shrinks toward it.
 
 import fc from 'fast-check';
 import { REQUEST_FAULTS } from './gateway.mjs';
 
-/** One name is a prefix of the other, to catch records that are keyed carelessly. */
+/** One name is a prefix of the other, to catch state that is looked up by URL prefix. */
 export const DATABASE_NAMES = ['notes', 'notes-1'];
 
-const IDS = [
+const DOC_IDS = [
   'note',
   'visit',
   'visit/17',
@@ -23,18 +25,18 @@ const IDS = [
 ];
 const ATTACHMENT_NAMES = ['photo.jpg', 'scans/1.png', 'a+b c%.txt', '2'];
 
-/** Sizes at which the plugin, or a body limit below, treats an attachment differently. */
+/** Attachment sizes at which the plugin's behavior changes, or `maxBodyBytes` takes effect. */
 const SMALL_THRESHOLDS = [
-  1, // Empty or not.
-  32 * 1024, // Concurrency of single downloads; also half of the smallest `maxBufferBytes`.
+  1, // The smallest attachment that is not empty.
+  32 * 1024, // Affects download concurrency, and is half of the smallest `maxBufferBytes`.
   64 * 1024, // The smallest `maxBufferBytes`.
-  256 * 1024, // Multipart upload.
-  1_000_000, // Target size of a request.
+  256 * 1024, // The threshold for multipart uploads.
+  1_000_000, // The target size of a request.
 ];
-/** These cost far more CPU time, so they are drawn less often. */
+/** Larger thresholds cost far more CPU time, so they are generated less often. */
 const LARGE_THRESHOLDS = [
-  4_000_000, // Size of a multipart download.
-  5_000_000, // Attachments of a batch without the engine.
+  4_000_000, // The size of a multipart download.
+  5_000_000, // The attachment bytes per batch without WebAssembly.
   8 * 1024 * 1024, // Half of the default `maxBufferBytes`.
   16 * 1024 * 1024, // The default `maxBufferBytes`.
 ];
@@ -49,12 +51,22 @@ function weighted(...choices) {
   );
 }
 
-/** Undefined, or one of the values with the given probability. @param {number} percent @param {...any} values */
+/**
+ * Generates one of the values with the given probability, and `undefined` otherwise.
+ *
+ * @param {number} percent
+ * @param {...any} values
+ */
 function sometimes(percent, ...values) {
   return weighted([100 - percent, fc.constant(undefined)], [percent, oneOf(...values)]);
 }
 
-/** @param {string} type @param {Record<string, fc.Arbitrary<any>>} [fields] */
+/**
+ * Generates a step that runs `delayMs` after the previous one.
+ *
+ * @param {string} type
+ * @param {Record<string, fc.Arbitrary<any>>} [fields]
+ */
 function step(type, fields) {
   return fc.record({
     type: fc.constant(type),
@@ -68,11 +80,16 @@ const deployment = fc.record({
   shards: oneOf(1, 2, 4),
   roundTripMs: oneOf(2, 20, 80, 300),
   bytesPerMs: oneOf(100_000, 5000, 1000),
+  // The gateway decodes and normalizes paths, as nginx can.
   decodesUrls: sometimes(30, true),
   maxBodyBytes: sometimes(25, 1024 * 1024, 256 * 1024, 64 * 1024),
+  // The status with which the gateway rejects `GET /`.
   rootStatus: sometimes(20, 401, 403, 404),
+  // The status with which the gateway rejects all requests to the second database.
   secondDatabaseStatus: sometimes(10, 401, 403),
+  // The layer that rejects writes from the second device.
   readOnly: sometimes(15, 'validation', 'gateway', 'database'),
+  // A validation function rejects documents that have `invalid: true`.
   validates: sometimes(40, true),
   rateLimit: sometimes(
     15,
@@ -80,6 +97,7 @@ const deployment = fc.record({
     { perSecond: 5, status: 429 },
     { perSecond: 5, status: 503 },
   ),
+  // The status with which the gateway redirects every request.
   redirectStatus: sometimes(15, 307, 308),
 });
 
@@ -89,7 +107,9 @@ const app = fc.record({
     [3, fc.constant('no-wasm')],
     [2, fc.constant('builtin')],
   ),
+  // A custom `fetch` function. See app.mjs.
   fetch: sometimes(30, 'buffering', 'throwing'),
+  // The duration of each local write.
   writeMs: oneOf(1, 5, 40),
   fastSync: fc.record({
     concurrency: sometimes(25, 1, 2, 6),
@@ -99,7 +119,7 @@ const app = fc.record({
       20,
       { limit: 3 },
       { limit: 200 },
-      { doc_ids: IDS.slice(0, 4) },
+      { doc_ids: DOC_IDS.slice(0, 4) },
       { selector: { text: 'original' } },
     ),
     revsLimit: sometimes(15, 20),
@@ -110,7 +130,7 @@ const device = oneOf(0, 0, 1);
 const writer = oneOf(0, 0, 1, 'server');
 const database = weighted([6, fc.constant(DATABASE_NAMES[0])], [1, fc.constant(DATABASE_NAMES[1])]);
 // Most edits go to a few documents, so that they conflict.
-const id = weighted([1, oneOf(...IDS.slice(0, 4))], [1, oneOf(...IDS)]);
+const id = weighted([1, oneOf(...DOC_IDS.slice(0, 4))], [1, oneOf(...DOC_IDS)]);
 const durationMs = oneOf(100, 1500, 8000, 45_000);
 const threshold = weighted([40, oneOf(...SMALL_THRESHOLDS)], [1, oneOf(...LARGE_THRESHOLDS)]);
 
@@ -141,7 +161,8 @@ const attach = step('attach', {
 
 const importDocs = step('import', {
   writer,
-  // Beyond one batch of stock, one `_bulk_get`, one batch of the plugin, and one `_revs_diff`.
+  // The counts from 120 up exceed, in turn, one batch of the built-in replicator, one `_bulk_get`
+  // request, one batch of the plugin, and one `_revs_diff` request.
   count: weighted([24, oneOf(3, 20, 120)], [3, oneOf(520, 1100)], [1, fc.constant(2300)]),
   textBytes: oneOf(10, 10, 300, 3000),
 });
@@ -151,13 +172,14 @@ const replicate = step('replicate', {
   database,
   direction: oneOf('sync', 'sync', 'sync', 'push', 'pull'),
   mode: oneOf('once', 'retry', 'live', 'live'),
+  // The app listens for `status` events.
   observesStatus: sometimes(60, true),
   backoffMs: sometimes(50, 3000, 500),
   options: fc.record({
     batch_size: sometimes(30, 1000, 100, 20),
     batches_limit: sometimes(10, 1, 3),
     heartbeat: sometimes(10, 2000),
-    doc_ids: sometimes(7, IDS.slice(0, 4)),
+    doc_ids: sometimes(7, DOC_IDS.slice(0, 4)),
     since: sometimes(4, 'now'),
     checkpoint: sometimes(4, false),
   }),
@@ -169,6 +191,7 @@ const fault = weighted(
     step('failRequests', {
       fault: oneOf(...Object.keys(REQUEST_FAULTS)),
       endpoint: sometimes(65, '_changes', '_bulk_get', '_bulk_docs', '_revs_diff', '_local'),
+      // The fault affects every nth matching request.
       every: oneOf(1, 2, 3, 7),
       durationMs,
     }),
@@ -195,7 +218,11 @@ const anyStep = weighted(
   [1, step('compact')],
 );
 
-/** @type {fc.Arbitrary<any>} */
+/**
+ * The fast-check arbitrary for entire scenarios.
+ *
+ * @type {fc.Arbitrary<any>}
+ */
 export const scenarios = fc
   .record({
     deployment,
@@ -210,12 +237,20 @@ export const scenarios = fc
   })
   .map((scenario) => JSON.parse(JSON.stringify(scenario)));
 
-/** fast-check's parameters for the one scenario of a seed. @param {number} seed */
+/**
+ * Returns the fast-check parameters that generate exactly one scenario from a seed.
+ *
+ * @param {number} seed
+ */
 export function parametersFor(seed) {
   return { seed, numRuns: 1, unbiased: true };
 }
 
-/** @param {number} seed */
+/**
+ * Returns the scenario of a seed.
+ *
+ * @param {number} seed
+ */
 export function generateScenario(seed) {
   return fc.sample(scenarios, parametersFor(seed))[0];
 }

@@ -2,39 +2,56 @@
 
 import { createServer } from 'node:http';
 import { FakeCouchDB, faults } from '../fake-couchdb/index.mjs';
-import { pathOf, RevTree } from '../fake-couchdb/rev-tree.mjs';
-import { Gateway, READER, REDIRECTED_PREFIX, REQUEST_FAULTS, userOf } from './gateway.mjs';
+import { getRevPath, RevTree } from '../fake-couchdb/rev-tree.mjs';
+import {
+  Gateway,
+  READ_ONLY_USER,
+  REDIRECTED_PREFIX,
+  REQUEST_FAULTS,
+  getUserName,
+} from './gateway.mjs';
 import { Network } from './network.mjs';
 import { DATABASE_NAMES } from './scenario.mjs';
 
-/** The part of the password that no encoding changes. */
+/** The part of the password that URL encoding does not change. Leak checks search for it. */
 export const SECRET = 'T0pSecret';
 export const MAX_DOCUMENT_BYTES = 100_000;
 
 const PASSWORD = `q8Zr/${SECRET}`;
-const USERS = ['device0', READER];
+const USERS = ['device0', READ_ONLY_USER];
 const [MAIN_DATABASE] = DATABASE_NAMES;
 /** An upper bound for what `_bulk_docs` adds around one document. */
 const ENVELOPE_BYTES = 100;
-/** The longest time between the read of a checkpoint and its write that excuses an unnoticed restore. */
+/**
+ * A replicator cannot detect a restore that happens between its read and its write of a checkpoint.
+ * The oracle tolerates that only if the write follows the read within this time.
+ */
 const CHECKPOINT_RACE_MS = 1000;
 
 /** @typedef {import('../fake-couchdb/database.mjs').Database} Database */
 
+/** The server of one simulation. Its methods inject faults, and tell the oracle what to expect. */
 export class Server {
   #deployment;
   #couch;
   #network;
   #backup;
   /** @type {Set<string>} */
-  #damagedIds = new Set();
+  #corruptIds = new Set();
   #restoredAt = -Infinity;
-  /** By path. @type {Map<string, number>} */
+  /**
+   * When each checkpoint was last read, by URL.
+   *
+   * @type {Map<string, number>}
+   */
   #checkpointReadAt = new Map();
   /** @type {Set<string>} */
   #usersWhoRacedRestore = new Set();
 
-  /** @param {any} deployment @param {(line: string) => void} log */
+  /**
+   * @param {any} deployment
+   * @param {(line: string) => void} log
+   */
   constructor(deployment, log) {
     this.#deployment = deployment;
     this.#couch = new FakeCouchDB({
@@ -65,25 +82,34 @@ export class Server {
     }
     const readAt = this.#checkpointReadAt.get(url);
     if (readAt <= this.#restoredAt && Date.now() - readAt < CHECKPOINT_RACE_MS)
-      this.#usersWhoRacedRestore.add(userOf(request));
+      this.#usersWhoRacedRestore.add(getUserName(request));
   }
 
   /**
-   * Whether the user's checkpoints cannot reveal a restore, to stock or to the plugin: they cannot be
-   * stored on the server, or one was read just before a restore and written just after it.
+   * Returns whether no replicator could detect a restore from the user's checkpoints. That is the
+   * case if they cannot be stored on the server, or if one was read just before a restore and
+   * written just after it.
+   *
    * @param {string} user
    */
   hidesRestoreFrom(user) {
     return this.readOnlyMode(user) === 'database' || this.#usersWhoRacedRestore.has(user);
   }
 
-  /** A restore replaces the main database, so do not keep the result. @param {string} [name] */
+  /**
+   * Returns a database. Do not keep the result, because a restore replaces the main database.
+   *
+   * @param {string} [name]
+   */
   database(name = MAIN_DATABASE) {
     return this.#couch.db(name);
   }
 
-  /** @param {string} name of a database @param {string} user */
-  urlOf(name, user) {
+  /**
+   * @param {string} name The name of a database.
+   * @param {string} user
+   */
+  getUrl(name, user) {
     const prefix = this.#deployment.redirectStatus ? REDIRECTED_PREFIX : '';
     return `http://${user}:${PASSWORD}@couch.test${prefix}/${name}`;
   }
@@ -92,22 +118,34 @@ export class Server {
     return Boolean(this.#deployment.rateLimit);
   }
 
-  /** @param {string} name of a database */
+  /** @param {string} name The name of a database. */
   isAccessible(name) {
     return name === MAIN_DATABASE || !this.#deployment.secondDatabaseStatus;
   }
 
-  /** @param {string} user @returns {'validation' | 'gateway' | 'database' | undefined} what rejects the user's writes */
+  /**
+   * @param {string} user
+   * @returns {'validation' | 'gateway' | 'database' | undefined} The layer that rejects the user's
+   *   writes, if any.
+   */
   readOnlyMode(user) {
-    return user === READER ? this.#deployment.readOnly : undefined;
+    return user === READ_ONLY_USER ? this.#deployment.readOnly : undefined;
   }
 
-  /** @param {string} name of a database @param {string} id */
-  isDamaged(name, id) {
-    return name === MAIN_DATABASE && this.#damagedIds.has(id);
+  /**
+   * @param {string} name The name of a database.
+   * @param {string} id
+   */
+  isCorrupt(name, id) {
+    return name === MAIN_DATABASE && this.#corruptIds.has(id);
   }
 
-  /** Whether a write is rejected for lack of permission. @param {string} user @param {any} doc */
+  /**
+   * Returns whether a write is rejected for lack of permission.
+   *
+   * @param {string} user
+   * @param {any} doc
+   */
   denies(user, doc) {
     return Boolean(
       this.readOnlyMode(user) ||
@@ -116,7 +154,11 @@ export class Server {
     );
   }
 
-  /** Whether a `_bulk_docs` request with only this document may exceed a limit. @param {any} doc with attachment stubs */
+  /**
+   * Returns whether a `_bulk_docs` request with only this document may exceed a limit.
+   *
+   * @param {any} doc A document with attachment stubs.
+   */
   isTooLarge(doc) {
     const jsonBytes = Buffer.byteLength(JSON.stringify(doc));
     const base64Bytes = Object.values(doc._attachments ?? {}).reduce(
@@ -131,9 +173,13 @@ export class Server {
 
   /** @param {{ fault: string, endpoint?: string, every: number, durationMs: number }} step */
   failRequests({ fault, endpoint = '', every, durationMs }) {
-    let count = 0;
+    let matchCount = 0;
     const { remove } = this.#couch.faults.add({
-      when: ({ path }) => path.includes(endpoint) && ++count % every === 0,
+      when: ({ path }) => {
+        if (!path.includes(endpoint)) return false;
+        matchCount += 1;
+        return matchCount % every === 0;
+      },
       times: Infinity,
       action: REQUEST_FAULTS[fault],
     });
@@ -145,7 +191,11 @@ export class Server {
     this.#network.interrupt(durationMs);
   }
 
-  /** Bulk requests report an error for each document of the first shard. @param {number} durationMs */
+  /**
+   * Makes bulk requests report an error for each document in the first shard.
+   *
+   * @param {number} durationMs
+   */
   makeShardBusy(durationMs) {
     const database = this.database();
     const until = Date.now() + durationMs;
@@ -153,18 +203,20 @@ export class Server {
   }
 
   /**
-   * Makes a document unreadable for good.
-   * @param {{ id: string, failsAllRows?: boolean }} step `failsAllRows`: of a `_bulk_get` that includes it
+   * Makes a document permanently unreadable.
+   *
+   * @param {{ id: string, failsAllRows?: boolean }} step With `failsAllRows`, every result of a
+   *   `_bulk_get` request that includes the document is an error.
    */
-  damage({ id, failsAllRows }) {
-    this.#damagedIds.add(id);
+  corruptDocument({ id, failsAllRows }) {
+    this.#corruptIds.add(id);
     const isInBulkGet = ({ path, bodyJSON }) =>
       path === `/${MAIN_DATABASE}/_bulk_get` && bodyJSON.docs.some((doc) => doc.id === id);
     const isRequestedAlone = ({ method, path }) =>
       method === 'GET' && path === `/${MAIN_DATABASE}/${encodeURIComponent(id)}`;
     const failRows = faults.mapJson(({ results }, { bodyJSON }) => ({
       results: bodyJSON.docs.map((doc, index) =>
-        failsAllRows || doc.id === id ? errorRow(doc) : results[index],
+        failsAllRows || doc.id === id ? makeErrorRow(doc) : results[index],
       ),
     }));
     // A restore may remove the document.
@@ -188,8 +240,9 @@ export class Server {
 
   /**
    * Restarts the server with the files of the last backup, or with a new database.
+   *
    * @param {{ isEmpty?: boolean }} step
-   * @returns {Database} the database that was replaced
+   * @returns {Database} The database that was replaced.
    */
   restore({ isEmpty }) {
     const replaced = this.database();
@@ -211,9 +264,12 @@ export class Server {
     database.setSecurity({ members: { names: USERS } });
     const conditions = [];
     if (this.#deployment.validates) conditions.push('doc.invalid');
-    if (this.#deployment.readOnly === 'validation') conditions.push(`user.name === '${READER}'`);
+    if (this.#deployment.readOnly === 'validation')
+      conditions.push(`user.name === '${READ_ONLY_USER}'`);
     if (conditions.length > 0) {
-      const validate = `function (doc, old, user) { if (${conditions.join(' || ')}) throw { forbidden: 'not allowed' }; }`;
+      const validate =
+        `function (doc, old, user) { if (${conditions.join(' || ')}) ` +
+        `throw { forbidden: 'not allowed' }; }`;
       database.put({ _id: '_design/rules', validate_doc_update: validate });
     }
     return database;
@@ -221,23 +277,28 @@ export class Server {
 }
 
 /** @param {{ id: string, rev: string }} revision */
-function errorRow({ id, rev }) {
+function makeErrorRow({ id, rev }) {
   return { id, docs: [{ error: { id, rev, error: 'internal_fabric_error', reason: 'badarg' } }] };
 }
 
-/** What a compacted copy of a database's files contains. @param {any} database or an earlier copy */
+/**
+ * Copies the state that a compacted backup of a database's files would contain.
+ *
+ * @param {any} database A database, or an earlier copy.
+ */
 function copyState({ uuid, created, seqs, designIds, locals, docs }) {
   const copies = new Map();
   for (const [id, doc] of docs) {
     const tree = new RevTree();
-    for (const leaf of doc.tree.leaves()) tree.add(pathOf(leaf), leaf.value);
+    for (const leaf of doc.tree.leaves()) tree.merge(getRevPath(leaf), leaf.value);
     copies.set(id, { ...doc, tree });
   }
   return { ...structuredClone({ uuid, created, seqs, designIds, locals }), docs: copies };
 }
 
 /**
- * @param {import('node:http').IncomingMessage} request @param {import('node:http').ServerResponse} response
+ * @param {import('node:http').IncomingMessage} request
+ * @param {import('node:http').ServerResponse} response
  * @param {(line: string) => void} log
  */
 function logRequest(request, response, log) {
@@ -245,8 +306,8 @@ function logRequest(request, response, log) {
   const { url } = request;
   response.on('close', () => {
     const status = response.writableEnded ? response.statusCode : 'closed';
-    log(
-      `${userOf(request)} ${request.method} ${url} (${request.headers['content-length'] ?? 0} bytes): ${status} after ${Date.now() - receivedAt} ms`,
-    );
+    const requestBytes = request.headers['content-length'] ?? 0;
+    const requestLine = `${getUserName(request)} ${request.method} ${url}`;
+    log(`${requestLine} (${requestBytes} bytes): ${status} after ${Date.now() - receivedAt} ms`);
   });
 }

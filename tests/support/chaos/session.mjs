@@ -1,14 +1,24 @@
-// One call of `sync()` or `replicate()`. Passes what the app observes to the oracle.
+// A session is one call of `sync()` or `replicate()`. It reports the events that the app observes
+// to the oracle, which checks them.
 
 import { eventually } from './runtime.mjs';
 import { SECRET } from './server.mjs';
 
+/** @import { App } from './app.mjs' */
+/** @import { MissingLeaf, Oracle, Scope } from './oracle.mjs' */
+
 /** Longer than PouchDB's longest backoff, which is ten minutes. */
 export const TIMEOUT_MS = 15 * 60_000;
 const CANCEL_TIMEOUT_MS = 5000;
-/** The time in which `status` has to reflect an edit. A count may have to wait for local writes. */
+/**
+ * The time within which `status` must reflect an edit. Counting the pending uploads may have to
+ * wait for local writes.
+ */
 const STATUS_DELAY_MS = 1000;
-/** During a download, the plugin counts every ten seconds instead of after every change. */
+/**
+ * During a download, the plugin counts pending uploads every ten seconds instead of after every
+ * change.
+ */
 const DOWNLOAD_STATUS_DELAY_MS = 10_000 + STATUS_DELAY_MS;
 
 export class Session {
@@ -16,16 +26,20 @@ export class Session {
   #oracle;
   #step;
   #log;
-  /** @type {import('./oracle.mjs').Scope} */
+  /** @type {Scope} */
   #scope;
   #startedAt = Date.now();
   /** @type {any} */
   #replication;
-  /** @type {import('./oracle.mjs').MissingLeaf[]} */
+  /** @type {MissingLeaf[]} */
   #missingAtStart = [];
-  /** The missing uploads after the last edit that the app has seen succeed. @type {import('./oracle.mjs').MissingLeaf[]} */
-  #uploads = [];
-  /** When a push without a pull caught up. It sends no request until the next edit. */
+  /**
+   * The local leaves that the server lacked after the app's last successful edit.
+   *
+   * @type {MissingLeaf[]}
+   */
+  #missingUploads = [];
+  /** When a push-only replication caught up. It then sends no requests until the next edit. */
   #idleSince = Infinity;
   #isCancelled = false;
   #hasEnded = false;
@@ -33,8 +47,10 @@ export class Session {
   #error;
 
   /**
-   * @param {import('./app.mjs').App} app @param {import('./oracle.mjs').Oracle} oracle
-   * @param {any} step of type `replicate` @param {(line: string) => void} log
+   * @param {App} app
+   * @param {Oracle} oracle
+   * @param {any} step A step of the type `replicate`.
+   * @param {(line: string) => void} log
    */
   constructor(app, oracle, step, log) {
     this.#app = app;
@@ -49,22 +65,22 @@ export class Session {
     return this.#scope;
   }
 
-  /** The error that ended the replication, if one did. */
+  /** The error that ended the replication, if any. */
   get error() {
     return this.#error;
   }
 
   /** @param {string} url */
   async start(url) {
-    this.#missingAtStart = await this.#oracle.missing(this.#scope);
-    this.#uploads = this.#missingAtStart.filter(({ direction }) => direction === 'push');
+    this.#missingAtStart = await this.#oracle.findMissing(this.#scope);
+    this.#missingUploads = this.#missingAtStart.filter(({ direction }) => direction === 'push');
     const replication = this.#replicate(url);
     this.#replication = replication;
-    const parts =
+    const directions =
       this.#step.direction === 'sync' ? [replication.push, replication.pull] : [replication];
-    for (const part of parts) {
-      part.on('denied', (error) => this.#oracle.recordDenied(error.id));
-      part.on('paused', (error) => this.#logEvent('paused', error));
+    for (const emitter of directions) {
+      emitter.on('denied', (error) => this.#oracle.recordDenied(error.id));
+      emitter.on('paused', (error) => this.#logEvent('paused', error));
     }
     if (this.#step.direction === 'push') {
       replication.on('active', () => {
@@ -103,13 +119,16 @@ export class Session {
       this.#step.direction === 'pull'
     )
       return;
-    const uploads = await this.#oracle.missing({ ...this.#scope, directions: ['push'] });
-    this.#uploads = uploads;
+    const uploads = await this.#oracle.findMissing({ ...this.#scope, directions: ['push'] });
+    this.#missingUploads = uploads;
     for (const delayMs of [STATUS_DELAY_MS, DOWNLOAD_STATUS_DELAY_MS])
       setTimeout(() => this.#checkStatus(uploads, delayMs), delayMs);
   }
 
-  /** @param {import('./oracle.mjs').MissingLeaf[]} uploads @param {number} ageMs since they were found missing */
+  /**
+   * @param {MissingLeaf[]} uploads
+   * @param {number} ageMs The time since the leaves were found to be missing.
+   */
   #checkStatus(uploads, ageMs) {
     if (this.#hasEnded || this.#isCancelled) return;
     const { status } = this.#replication.fastSync;
@@ -122,10 +141,13 @@ export class Session {
   #onStatus(status) {
     if (this.#app.isKilled) return;
     this.#logEvent(`status ${status.state}, ${status.pendingUploads} pending`, status.error);
-    if (status.state === 'up-to-date') this.#oracle.checkStatus(status, this.#uploads);
+    if (status.state === 'up-to-date') this.#oracle.checkStatus(status, this.#missingUploads);
   }
 
-  /** @param {string} event @param {any} [error] */
+  /**
+   * @param {string} event
+   * @param {any} [error]
+   */
   #logEvent(event, error) {
     this.#log(error ? `${event}: ${error.message}` : event);
     if (this.#app.plugin && `${error?.message} ${error?.url}`.includes(SECRET)) {
@@ -159,11 +181,14 @@ export class Session {
       this.#oracle.recordFullSync(this.#startedAt);
   }
 
-  /** Once faults and edits have stopped, a replication has to end or catch up without the app's help. */
-  async settle() {
+  /**
+   * Checks that the replication ends or catches up without the app's help. Call it after all faults
+   * and edits have stopped.
+   */
+  async waitUntilCaughtUp() {
     if (this.#step.mode === 'live' && this.#step.options.since) return;
-    const isSettled = await eventually(() => this.#isSettled(), TIMEOUT_MS);
-    if (isSettled) return;
+    const isCaughtUp = await eventually(() => this.#isCaughtUp(), TIMEOUT_MS);
+    if (isCaughtUp) return;
     if (this.#step.mode === 'live')
       await this.#oracle.checkConverged(this.#scope, 'live-not-converged', this.#idleSince);
     else
@@ -173,12 +198,12 @@ export class Session {
       });
   }
 
-  async #isSettled() {
+  async #isCaughtUp() {
     if (this.#hasEnded) return true;
     const { mode } = this.#step;
     if (mode === 'once') return false;
     if (mode === 'retry') return this.#oracle.isBlocked(this.#scope);
-    const outstanding = await this.#oracle.outstanding(this.#scope);
+    const outstanding = await this.#oracle.findOutstanding(this.#scope);
     return outstanding.length === 0;
   }
 

@@ -1,4 +1,4 @@
-// Runs one scenario in simulated time. It replaces globals, so it needs a thread of its own.
+// Runs one scenario in simulated time. It replaces globals, so it must run in a dedicated thread.
 
 import { Device } from './device.mjs';
 import { runDeterministically, sleep } from './runtime.mjs';
@@ -14,15 +14,21 @@ const DRAIN_MS = 60_000;
  * @typedef {import('./oracle.mjs').Violation} Violation
  *
  * @typedef {object} Options
- * @property {string} pluginPath of the CommonJS build under test
- * @property {'wasm' | 'no-wasm' | 'builtin'} [replicator] overrides the choice of every app
+ * @property {string} pluginPath The path of the CommonJS build under test.
+ * @property {'wasm' | 'no-wasm' | 'builtin'} [replicator] Overrides the replicator of every app.
  *
  * @typedef {object} Output
  * @property {Violation[]} violations
- * @property {string[]} trace steps, requests and events, with their simulated times
+ * @property {string[]} trace The steps, requests and events, with their simulated times.
  */
 
-/** @param {any} scenario @param {Options} options @returns {Promise<Output>} after a `crash`, the thread is unusable */
+/**
+ * Runs a scenario. After a violation of the kind `crash`, the thread must not be reused.
+ *
+ * @param {any} scenario
+ * @param {Options} options
+ * @returns {Promise<Output>}
+ */
 export async function simulate(scenario, options) {
   /** @type {Output} */
   const output = { violations: [], trace: [] };
@@ -42,13 +48,17 @@ class Simulation {
   #startedAt = Date.now();
   #faultsEndAt = 0;
   #hasRevsLimit = false;
-  /** Stock leaves rejections unhandled, also shortly after it was stopped. */
+  /** The built-in replicator causes unhandled rejections, even shortly after it was stopped. */
   #builtinStoppedAt = -Infinity;
   /** @type {Set<string>} */
   #idsPulledByBuiltin = new Set();
   #output;
 
-  /** @param {any} scenario @param {Options} options @param {Output} output */
+  /**
+   * @param {any} scenario
+   * @param {Options} options
+   * @param {Output} output
+   */
   constructor(scenario, { pluginPath, replicator }, output) {
     this.#output = output;
     this.#scenario = scenario;
@@ -71,7 +81,7 @@ class Simulation {
     process.on('uncaughtException', onUnhandled);
     try {
       await this.#runSteps();
-      await this.#settle();
+      await this.#catchUpAndStop();
       await this.#checkFinalState();
       await this.#shutDown();
     } finally {
@@ -92,7 +102,10 @@ class Simulation {
     }
   }
 
-  /** @param {any} step @param {string} tag unique to the step */
+  /**
+   * @param {any} step
+   * @param {string} tag A string that is unique to the step.
+   */
   #runStep(step, tag) {
     const server = this.#server;
     const device = this.#devices[step.device];
@@ -124,7 +137,7 @@ class Simulation {
       case 'busyShard':
         return server.makeShardBusy(step.durationMs);
       case 'damage':
-        return server.damage(step);
+        return server.corruptDocument(step);
       case 'compact':
         return server.database().compact();
       case 'backUp':
@@ -136,12 +149,18 @@ class Simulation {
     }
   }
 
-  /** @param {number | 'server'} writer @param {(db: any) => Promise<void>} write */
+  /**
+   * @param {number | 'server'} writer
+   * @param {(db: any) => Promise<void>} write
+   */
   #write(writer, write) {
     return writer === 'server' ? write(this.#server.database()) : this.#devices[writer].edit(write);
   }
 
-  /** @param {Device} device @param {any} config */
+  /**
+   * @param {Device} device
+   * @param {any} config
+   */
   async #launch(device, config) {
     if (device.app && !device.app.plugin) this.#builtinStoppedAt = Date.now();
     this.#hasRevsLimit ||= config.fastSync?.revsLimit !== undefined;
@@ -154,23 +173,25 @@ class Simulation {
     for (const device of this.#devices) device.oracle(MAIN_DATABASE).recordRestore(replaced);
   }
 
-  /** Waits until the faults have ended and the running replications have caught up, and stops them. */
-  async #settle() {
+  /**
+   * Waits until the faults have ended and the running replications have caught up, and stops them.
+   */
+  async #catchUpAndStop() {
     await sleep(Math.max(1, this.#faultsEndAt - Date.now()));
     this.#log('All steps and transient faults have ended');
     for (const device of this.#devices) {
       const isUnderTest = device.app.plugin || this.#replicator === 'builtin';
-      if (isUnderTest) await device.settle();
+      if (isUnderTest) await device.waitUntilCaughtUp();
       else await this.#launch(device, { replicator: 'wasm', writeMs: 1 });
     }
     for (const device of this.#devices) await device.cancel();
     await sleep(DRAIN_MS);
-    for (const device of this.#devices) device.checkIdle();
+    for (const device of this.#devices) device.checkListenerLeaks();
   }
 
   async #checkFinalState() {
     const pairs = this.#devices.flatMap((device, index) =>
-      this.#databasesOf(index).map((database) => ({ device, database })),
+      this.#getDatabaseNames(index).map((database) => ({ device, database })),
     );
     for (const { device, database } of pairs) await device.checkPending(database);
     // The first device syncs again to get what the second one has uploaded.
@@ -182,7 +203,7 @@ class Simulation {
       this.#log('Final verify()');
       const oracle = device.oracle(database);
       await device.verify(database, { isIdle: true });
-      const missing = await oracle.missing();
+      const missing = await oracle.findMissing();
       if (missing.length > 0) await device.verify(database, { isIdle: true, repair: true });
       await oracle.checkContents({
         hasRevsLimit: this.#hasRevsLimit,
@@ -191,8 +212,11 @@ class Simulation {
     }
   }
 
-  /** @param {number} deviceIndex @returns {string[]} the remote databases that the device uses */
-  #databasesOf(deviceIndex) {
+  /**
+   * @param {number} deviceIndex
+   * @returns {string[]} The remote databases that the device uses.
+   */
+  #getDatabaseNames(deviceIndex) {
     const steps = this.#scenario.steps.filter(
       ({ type, device }) => type === 'replicate' && device === deviceIndex,
     );
@@ -224,10 +248,10 @@ class Simulation {
   /** @param {string} line */
   #log(line) {
     const seconds = (Date.now() - this.#startedAt) / 1000;
-    // Sequences and checkpoint ids are long, and differ between runs.
-    const stable = line
+    // Shorten sequences and checkpoint IDs, which are long and differ between runs.
+    const stableLine = line
       .replaceAll(/-g1AAA[^&\s]+/g, '')
       .replaceAll(/_local\/\S+%3D%3D/g, '_local/…');
-    this.#output.trace.push(`${seconds.toFixed(3).padStart(9)} ${stable}`);
+    this.#output.trace.push(`${seconds.toFixed(3).padStart(9)} ${stableLine}`);
   }
 }

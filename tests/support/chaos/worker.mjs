@@ -1,9 +1,9 @@
-// The thread of a `Simulator`.
+// The worker thread in which a `Simulator` runs its scenarios.
 
 import { parentPort } from 'node:worker_threads';
 import { simulate } from './simulation.mjs';
 
-// PouchDB and the plugin log the failures that a scenario causes on purpose.
+// Silence the warnings that PouchDB and the plugin log about injected faults.
 console.warn = () => {};
 
 parentPort.on('message', async ({ scenario, options }) => {

@@ -1,42 +1,54 @@
-// The writes of a scenario. They work on a PouchDB and on a database of the fake server alike. A write
-// may lose against a concurrent replication or be denied, as it may in an app.
+// The writes that a scenario performs. Each works on a PouchDB instance and on a database of the
+// fake server. As in a real app, a write may be denied or may conflict with a concurrent
+// replication.
 
 import { makeReplicatedDoc, makeRev } from '../fixtures.mjs';
 import { MAX_DOCUMENT_BYTES } from './server.mjs';
 
-/** More than the smallest `revsLimit`. */
+/** More than the smallest `revsLimit` in a scenario, so that the history is stemmed. */
 const LONG_HISTORY_REVISIONS = 30;
 
-/** Each takes a database, the winner or `{ _id }`, and a string that is unique in the scenario. */
+/**
+ * The operations of an `edit` step. Each takes a database, the winning revision (or just `{ _id }`
+ * if there is none), and a string that is unique in the scenario.
+ */
 const OPERATIONS = {
   update: (db, doc, tag) => put(db, { ...doc, text: tag, invalid: false }),
   delete: (db, { _id, _rev }) => put(db, { _id, ...(_rev && { _rev }), _deleted: true }),
   detach: (db, { _attachments, ...doc }) => put(db, doc),
   invalid: (db, doc, tag) => put(db, { ...doc, text: tag, invalid: true }),
   oversize: (db, doc, tag) => put(db, { ...doc, text: tag.padEnd(MAX_DOCUMENT_BYTES * 1.2, '.') }),
-  conflict: (db, doc, tag) => putBranch(db, doc._id, historyOf(doc).slice(1), 1, { text: tag }),
+  conflict: (db, doc, tag) => putBranch(db, doc._id, getHistory(doc).slice(1), 1, { text: tag }),
   deletedConflict: (db, doc, tag) =>
-    putBranch(db, doc._id, historyOf(doc).slice(1), 2, { text: tag, _deleted: true }),
+    putBranch(db, doc._id, getHistory(doc).slice(1), 2, { text: tag, _deleted: true }),
   longHistory: (db, doc, tag) =>
-    putBranch(db, doc._id, historyOf(doc), LONG_HISTORY_REVISIONS, { text: tag }),
+    putBranch(db, doc._id, getHistory(doc), LONG_HISTORY_REVISIONS, { text: tag }),
 
   /** PouchDB derives a revision from the content, so different devices can produce the same one. */
   async recreate(db, doc) {
     const original = { _id: doc._id, text: 'original' };
     if (!doc._rev) await put(db, original);
-    await OPERATIONS.delete(db, await winnerOf(db, doc._id));
+    await OPERATIONS.delete(db, await getWinner(db, doc._id));
     await put(db, original);
   },
 };
 
-/** @param {any} db @param {{ id: string, operation: string }} step @param {string} tag */
+/**
+ * @param {any} db
+ * @param {{ id: string, operation: string }} step
+ * @param {string} tag
+ */
 export async function edit(db, { id, operation }, tag) {
-  await OPERATIONS[operation](db, await winnerOf(db, id), tag);
+  await OPERATIONS[operation](db, await getWinner(db, id), tag);
 }
 
-/** @param {any} db @param {{ id: string, name: string, contentType: string, bytes: number }} step @param {string} tag */
+/**
+ * @param {any} db
+ * @param {{ id: string, name: string, contentType: string, bytes: number }} step
+ * @param {string} tag
+ */
 export async function attach(db, { id, name, contentType, bytes }, tag) {
-  const doc = await winnerOf(db, id);
+  const doc = await getWinner(db, id);
   // The pattern resembles the start of a multipart boundary, and is not valid UTF-8.
   const data = Buffer.alloc(bytes, `${tag}\r\n--\xff`, 'latin1').toString('base64');
   await put(db, {
@@ -45,7 +57,11 @@ export async function attach(db, { id, name, contentType, bytes }, tag) {
   });
 }
 
-/** @param {any} db @param {{ count: number, textBytes: number }} step @param {string} tag */
+/**
+ * @param {any} db
+ * @param {{ count: number, textBytes: number }} step
+ * @param {string} tag
+ */
 export async function importDocs(db, { count, textBytes }, tag) {
   const docs = Array.from({ length: count }, (_, index) => ({
     _id: `${tag}-${index}`,
@@ -54,8 +70,11 @@ export async function importDocs(db, { count, textBytes }, tag) {
   await db.bulkDocs(docs);
 }
 
-/** @param {any} db @param {string} id */
-async function winnerOf(db, id) {
+/**
+ * @param {any} db
+ * @param {string} id
+ */
+async function getWinner(db, id) {
   const doc = db.adapter ? await db.get(id, { revs: true }).catch(ignoreNotFound) : db.get(id);
   return doc && !doc._deleted ? doc : { _id: id };
 }
@@ -65,17 +84,29 @@ function ignoreNotFound(error) {
   if (error.status !== 404) throw error;
 }
 
-/** @param {any} doc @returns {string[]} newest first */
-function historyOf({ _revisions }) {
+/**
+ * @param {any} doc
+ * @returns {string[]} The revision and its ancestors, newest first.
+ */
+function getHistory({ _revisions }) {
   return _revisions?.ids.map((hash, index) => `${_revisions.start - index}-${hash}`) ?? [];
 }
 
-/** @param {any} db @param {any} doc */
+/**
+ * @param {any} db
+ * @param {any} doc
+ */
 function put(db, { _revisions, ...doc }) {
   return db.bulkDocs([doc]);
 }
 
-/** @param {any} db @param {string} id @param {string[]} ancestors newest first @param {number} length @param {any} body */
+/**
+ * @param {any} db
+ * @param {string} id
+ * @param {string[]} ancestors Newest first.
+ * @param {number} length The number of revisions to add.
+ * @param {any} body
+ */
 function putBranch(db, id, ancestors, length, body) {
   const generation = parseInt(ancestors[0] ?? '0', 10) + length;
   const revs = Array.from({ length }, (_, index) => makeRev(generation - index, body.text));

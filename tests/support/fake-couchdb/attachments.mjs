@@ -1,144 +1,178 @@
-// Attachments as CouchDB stores them: compressible types gzipped at level 8 (the digest is then
-// that of the gzip bytes), others as they came; stubs matched with the revision before; and the
-// three ways in which a document shows them (stub, base64 data, "follows").
+// Stores attachments as CouchDB does, and converts them from and to JSON. In JSON, an attachment
+// is a stub, has inline base64 `data`, or has `follows: true` and its bytes in a MIME part.
 
 import { gunzip, gzip, md5 } from './bytes.mjs';
 import { badRequest, CouchError } from './errors.mjs';
 
 /**
- * @typedef {{ name: string, type: string, revpos: number, encoding: 'identity' | 'gzip',
- *   stored: Buffer, length: number, encodedLength: number, md5: string }} Attachment
- * `stored` are the bytes on disk, `length` the plain length, `md5` is base64.
- * @typedef {{ name: string, type: string, revpos?: number, stub: true }} Stub
+ * @typedef {object} Attachment
+ * @property {string} name
+ * @property {string} type The content type.
+ * @property {number} revpos The generation of the revision that added the attachment.
+ * @property {'identity' | 'gzip'} encoding The encoding of `storedBytes`.
+ * @property {Buffer} storedBytes
+ * @property {number} length The uncompressed size in bytes.
+ * @property {string} md5 The base64 digest of `storedBytes`. As in CouchDB, the digest of a
+ *   compressed attachment is that of the compressed bytes.
  */
 
-// `[attachments]` in CouchDB's default.ini
-const COMPRESSION_LEVEL = 8;
-const COMPRESSIBLE = /^\s*(text\/.+|application\/(javascript|json|xml))\s*(;.*)?$/i;
+/** @typedef {{ name: string, type: string, revpos?: number, stub: true }} AttachmentStub */
 
 /**
- * @param {{ name: string, type: string, bytes: Buffer, revpos?: number,
- *   encoding?: 'identity' | 'gzip', length?: number }} given
+ * How attachments are converted to JSON. By default, they are stubs.
+ *
+ * @typedef {object} AttachmentFormat
+ * @property {boolean} [includeData] Include the content.
+ * @property {boolean} [isMultipart] Write `follows: true` instead of inline data.
+ * @property {boolean} [includeEncodingInfo] Add `encoding` and `encoded_length` if compressed.
+ * @property {number} [maxStubRevpos] Attachments up to this `revpos` remain stubs, because the
+ *   client already has them.
+ */
+
+/**
+ * Returns the bytes of an attachment with `follows: true` from the request's next MIME part.
+ *
+ * @callback PartReader
+ * @param {string} name
+ * @param {Record<string, any>} json The attachment's entry in `_attachments`.
+ * @returns {Buffer}
+ */
+
+/** The default of CouchDB's `[attachments] compression_level`. */
+const COMPRESSION_LEVEL = 8;
+
+/** The default of CouchDB's `[attachments] compressible_types`. */
+const COMPRESSIBLE_TYPES = /^\s*(text\/.+|application\/(javascript|json|xml))\s*(;.*)?$/i;
+
+const BASE64_PATTERN = /^[A-Za-z0-9+/\s]*={0,2}\s*$/;
+
+/**
+ * Creates the stored form of an attachment. Compressible types are gzipped, unless the client has
+ * already done so.
+ *
+ * @param {object} upload
+ * @param {string} upload.name
+ * @param {string} upload.type
+ * @param {Buffer} upload.bytes
+ * @param {number} [upload.revpos]
+ * @param {'identity' | 'gzip'} [upload.encoding] The encoding of `bytes`.
+ * @param {number} [upload.length] The uncompressed size, if `bytes` is gzipped.
  * @returns {Attachment}
  */
-export function storeAttachment({ name, type, bytes, revpos = 0, encoding = 'identity', length }) {
-  if (encoding === 'gzip') {
-    return {
-      name,
-      type,
-      revpos,
-      encoding,
-      stored: bytes,
-      length: length ?? bytes.length,
-      encodedLength: bytes.length,
-      md5: md5(bytes, 'base64'),
-    };
-  }
-  const zipped = COMPRESSIBLE.test(type);
-  const stored = zipped ? gzip(bytes, COMPRESSION_LEVEL) : bytes;
+export function createAttachment({ name, type, bytes, revpos = 0, encoding = 'identity', length }) {
+  const isAlreadyGzipped = encoding === 'gzip';
+  const shouldCompress = !isAlreadyGzipped && COMPRESSIBLE_TYPES.test(type);
+  const storedBytes = shouldCompress ? gzip(bytes, COMPRESSION_LEVEL) : bytes;
   return {
     name,
     type,
     revpos,
-    stored,
-    encoding: zipped ? 'gzip' : 'identity',
-    length: bytes.length,
-    encodedLength: stored.length,
-    md5: md5(stored, 'base64'),
+    encoding: shouldCompress ? 'gzip' : encoding,
+    storedBytes,
+    length: isAlreadyGzipped ? (length ?? bytes.length) : bytes.length,
+    md5: md5(storedBytes, 'base64'),
   };
 }
 
-/** @param {Attachment} att */
-export const plainBytes = (att) => (att.encoding === 'gzip' ? gunzip(att.stored) : att.stored);
-
-/** @param {string} name */
-export function validateAttachmentName(name) {
-  if (name.startsWith('_'))
-    throw badRequest(`Attachment name '${name}' starts with prohibited character '_'`);
+/** @param {Attachment} attachment */
+export function getUncompressedBytes({ encoding, storedBytes }) {
+  return encoding === 'gzip' ? gunzip(storedBytes) : storedBytes;
 }
 
 /**
+ * Throws 400 if the name starts with an underscore.
+ *
  * @param {string} name
- * @param {any} json a member of `_attachments`
- * @param {(name: string, json: any) => Buffer} follow gives the bytes of a part that follows
- * @returns {Attachment | Stub}
  */
-export function attachmentFromJson(name, json, follow) {
+export function validateAttachmentName(name) {
+  if (name.startsWith('_')) {
+    throw badRequest(`Attachment name '${name}' starts with prohibited character '_'`);
+  }
+}
+
+/**
+ * Parses an entry of `_attachments`.
+ *
+ * @param {string} name
+ * @param {Record<string, any>} json
+ * @param {PartReader} readPart
+ * @returns {Attachment | AttachmentStub}
+ * @throws 400 if the name or the data is invalid.
+ */
+export function attachmentFromJson(name, json, readPart) {
   validateAttachmentName(name);
   const type = json.content_type ?? 'application/octet-stream';
-  if (json.stub) return { name, type, revpos: json.revpos, stub: true };
+  const { revpos } = json;
+  if (json.stub) return { name, type, revpos, stub: true };
   if (json.follows) {
+    const bytes = readPart(name, json);
     const encoding = json.encoding === 'gzip' ? 'gzip' : 'identity';
-    return storeAttachment({
-      name,
-      type,
-      bytes: follow(name, json),
-      revpos: json.revpos,
-      encoding,
-      length: json.length,
-    });
+    return createAttachment({ name, type, bytes, revpos, encoding, length: json.length });
   }
-  if (!/^[A-Za-z0-9+/\s]*={0,2}\s*$/.test(json.data ?? '?'))
+  if (json.data == null || !BASE64_PATTERN.test(json.data)) {
     throw badRequest(`Invalid attachment data for ${name}`);
-  return storeAttachment({
-    name,
-    type,
-    bytes: Buffer.from(json.data, 'base64'),
-    revpos: json.revpos,
-  });
+  }
+  return createAttachment({ name, type, bytes: Buffer.from(json.data, 'base64'), revpos });
 }
 
 /**
- * Puts the stored attachments in place of stubs.
+ * Replaces stubs with the stored attachments that they refer to.
+ *
  * @param {string} docId
- * @param {(Attachment | Stub)[]} atts
- * @param {Attachment[]} before those of the nearest ancestor that has a body
- * @param {number} [generation] of an edit: its new attachments get it as their `revpos`;
- *   replicated ones keep what they came with
+ * @param {(Attachment | AttachmentStub)[]} attachments
+ * @param {Attachment[]} ancestorAttachments From the nearest ancestor whose body is stored.
+ * @param {number} [newRevpos] The `revpos` to give the new attachments of an edit. Omit it for a
+ *   replicated revision, whose attachments keep theirs.
  * @returns {Attachment[]}
+ * @throws 412 if a stub matches no attachment of the ancestor.
  */
-export function resolveStubs(docId, atts, before, generation) {
-  return atts.map((att) => {
-    if (!('stub' in att)) return generation === undefined ? att : { ...att, revpos: generation };
-    const found = before.find((old) => old.name === att.name);
-    if (found && (att.revpos === undefined || att.revpos === found.revpos)) return found;
-    throw new CouchError(
-      412,
-      'missing_stub',
-      `Invalid attachment stub in ${docId} for ${att.name}`,
-    );
+export function resolveStubs(docId, attachments, ancestorAttachments, newRevpos) {
+  return attachments.map((attachment) => {
+    if (!('stub' in attachment)) {
+      return newRevpos === undefined ? attachment : { ...attachment, revpos: newRevpos };
+    }
+    const { name, revpos } = attachment;
+    const existing = ancestorAttachments.find((candidate) => candidate.name === name);
+    if (existing && (revpos === undefined || revpos === existing.revpos)) return existing;
+    throw new CouchError(412, 'missing_stub', `Invalid attachment stub in ${docId} for ${name}`);
   });
 }
 
 /**
- * @typedef {{ data?: boolean, follows?: boolean, encodingInfo?: boolean,
- *   unchangedSince?: number | null }} AttachmentView
- * `unchangedSince`: attachments of this generation and older stay stubs
+ * Returns whether a response has only a stub for the attachment, without its content.
+ *
+ * @param {Attachment} attachment
+ * @param {AttachmentFormat} format
  */
+export function isSentAsStub({ revpos }, { includeData, maxStubRevpos }) {
+  return !includeData || (maxStubRevpos !== undefined && revpos <= maxStubRevpos);
+}
 
 /**
- * @param {Attachment} att
- * @param {AttachmentView} view
+ * Returns the value of a document's `_attachments` field.
+ *
+ * @param {Attachment[]} attachments
+ * @param {AttachmentFormat} format
  */
-export const isShownAsStub = (att, view) =>
-  !view.data || (view.unchangedSince != null && att.revpos <= view.unchangedSince);
-
-/**
- * @param {Attachment[]} atts
- * @param {AttachmentView} view
- */
-export function attachmentsToJson(atts, view) {
+export function attachmentsToJson(attachments, format) {
   return Object.fromEntries(
-    atts.map((att) => {
-      /** @type {Record<string, unknown>} */
-      const json = { content_type: att.type, revpos: att.revpos, digest: `md5-${att.md5}` };
-      if (isShownAsStub(att, view)) Object.assign(json, { length: att.length, stub: true });
-      else if (view.follows) Object.assign(json, { length: att.length, follows: true });
-      else json.data = plainBytes(att).toString('base64');
-      if (view.encodingInfo && att.encoding === 'gzip') {
-        Object.assign(json, { encoding: 'gzip', encoded_length: att.encodedLength });
-      }
-      return [att.name, json];
-    }),
+    attachments.map((attachment) => [attachment.name, attachmentToJson(attachment, format)]),
   );
+}
+
+/**
+ * @param {Attachment} attachment
+ * @param {AttachmentFormat} format
+ */
+function attachmentToJson(attachment, format) {
+  const { type, revpos, length, encoding, storedBytes } = attachment;
+  /** @type {Record<string, unknown>} */
+  const json = { content_type: type, revpos, digest: `md5-${attachment.md5}` };
+  if (isSentAsStub(attachment, format)) Object.assign(json, { length, stub: true });
+  else if (format.isMultipart) Object.assign(json, { length, follows: true });
+  else json.data = getUncompressedBytes(attachment).toString('base64');
+  if (format.includeEncodingInfo && encoding === 'gzip') {
+    Object.assign(json, { encoding, encoded_length: storedBytes.length });
+  }
+  return json;
 }

@@ -1,137 +1,167 @@
-// Who is asking, and whether they may: basic auth, `_session` cookies, and a database's
-// `_security`. Without users the server is open and everybody an admin.
+// Authentication (Basic credentials and `_session` cookies) and authorization (a database's
+// `_security` object) for the fake server.
 
 import { randomBytes } from 'node:crypto';
-import { badRequest, CouchError, forbidden, methodNotAllowed, unauthorized } from './errors.mjs';
 import { ADMIN } from './database.mjs';
-import { isDatabaseAdmin } from './validate.mjs';
+import { badRequest, forbidden, methodNotAllowed, unauthorized } from './errors.mjs';
+import { isDatabaseAdmin, isInSecurityGroup } from './validate.mjs';
+
+/** @import { Database, UserContext } from './database.mjs' */
+/** @import { FakeResponse, Request } from './http.mjs' */
 
 /**
- * @typedef {import('./database.mjs').UserContext} UserContext
+ * Accounts by user name. A string is shorthand for a password. With that shorthand, the user named
+ * `admin` is a server admin and other users have no roles.
+ *
  * @typedef {Record<string, string | { password: string, roles?: string[] }>} Users
- *   a bare password makes `admin` an admin and anybody else a user without roles
  */
 
-const TIMEOUT = 600; // s, [chttpd_auth] timeout
-const COOKIE = 'AuthSession';
-const WRONG = 'Name or password is incorrect.';
+/** The default of CouchDB's `[chttpd_auth] timeout`. */
+const SESSION_TIMEOUT_SECONDS = 600;
+const COOKIE_NAME = 'AuthSession';
+const COOKIE_PATTERN = new RegExp(`(?:^|;\\s*)${COOKIE_NAME}=([^;\\s]+)`);
 
+/** The accounts and sessions of one server. */
 export class Auth {
-  /** @param {Users | null} users */
+  /**
+   * Sessions by cookie value.
+   *
+   * @type {Map<string, { name: string, expiresAt: number }>}
+   */
+  sessions = new Map();
+
+  /** @param {Users | null} users If `null`, every request has admin rights. */
   constructor(users) {
     this.users = users;
-    /** @type {Map<string, { name: string, expires: number }>} */
-    this.sessions = new Map();
   }
 
-  /** @param {string} name @param {string} password @returns {UserContext | null} */
-  check(name, password) {
-    const user = this.users?.[name];
-    if (user === undefined) return null;
-    if (typeof user === 'string')
-      return user === password ? { name, roles: name === 'admin' ? ['_admin'] : [] } : null;
-    return user.password === password ? { name, roles: user.roles ?? [] } : null;
-  }
-
-  /** @param {string} name @returns {UserContext} */
-  contextOf(name) {
-    const user = this.users?.[name];
-    if (typeof user === 'string') return { name, roles: name === 'admin' ? ['_admin'] : [] };
-    return { name, roles: user?.roles ?? [] };
-  }
-
-  /** Every cookie stops being valid, as after a restart or ten minutes. */
+  /** Invalidates all session cookies, as a server restart or the session timeout would. */
   expireSessions() {
     this.sessions.clear();
   }
 
-  /** @param {import('node:http').IncomingHttpHeaders} headers @returns {UserContext} */
-  identify({ authorization, cookie }) {
+  /**
+   * Returns the user who sent a request. A request with an unknown or expired cookie is anonymous.
+   *
+   * @param {import('node:http').IncomingHttpHeaders} headers
+   * @returns {UserContext}
+   * @throws 401 if the request has incorrect Basic credentials.
+   */
+  authenticate({ authorization, cookie }) {
     if (!this.users) return ADMIN;
-    const basic = /^Basic\s+(\S+)$/i.exec(authorization ?? '');
-    if (basic) {
-      const [, name, password] =
-        /^([^:]*):(.*)$/s.exec(Buffer.from(basic[1], 'base64').toString()) ?? [];
-      const user = this.check(name, password);
-      if (!user) throw unauthorized(WRONG);
-      return user;
+    const encodedCredentials = /^Basic\s+(\S+)$/i.exec(authorization ?? '')?.[1];
+    if (encodedCredentials) {
+      const credentials = Buffer.from(encodedCredentials, 'base64').toString();
+      const [, name, password] = /^([^:]*):(.*)$/s.exec(credentials) ?? [];
+      return this.#verifyPassword(name, password);
     }
-    const token = new RegExp(`(?:^|;\\s*)${COOKIE}=([^;\\s]+)`).exec(cookie ?? '')?.[1];
+    const token = COOKIE_PATTERN.exec(cookie ?? '')?.[1];
     const session = token && this.sessions.get(token);
-    if (session && session.expires > Date.now()) return this.contextOf(session.name);
+    if (session && session.expiresAt > Date.now()) return this.#getUserContext(session.name);
     return { name: null, roles: [] };
   }
 
   /**
-   * @param {import('./http.mjs').Request} request
-   * @returns {import('./http.mjs').FakeResponse}
+   * Handles `/_session`.
+   *
+   * @param {Request} request
+   * @returns {FakeResponse}
    */
-  session(request) {
-    if (request.method === 'POST') return this.login(request);
+  handleSession(request) {
+    if (request.method === 'POST') return this.#logIn(request);
     if (request.method === 'DELETE') {
       return {
         status: 200,
-        headers: { 'Set-Cookie': `${COOKIE}=; Version=1; Path=/; HttpOnly` },
+        headers: { 'Set-Cookie': `${COOKIE_NAME}=; Version=1; Path=/; HttpOnly` },
         body: { ok: true },
       };
     }
     if (request.method !== 'GET') throw methodNotAllowed('GET,HEAD,POST,DELETE');
     const { name, roles } = request.user;
-    const handlers = ['cookie', 'default'];
-    return {
-      status: 200,
-      headers: {},
-      body: {
-        ok: true,
-        userCtx: { name, roles },
-        info: {
-          authentication_handlers: handlers,
-          ...(name ? { authenticated: request.headers.authorization ? 'default' : 'cookie' } : {}),
-        },
-      },
-    };
+    const info = { authentication_handlers: ['cookie', 'default'] };
+    if (name) info.authenticated = request.headers.authorization ? 'default' : 'cookie';
+    return { status: 200, headers: {}, body: { ok: true, userCtx: { name, roles }, info } };
   }
 
-  /** @param {import('./http.mjs').Request} request */
-  login(request) {
+  /**
+   * @param {Request} request
+   * @returns {FakeResponse}
+   */
+  #logIn(request) {
     const isForm = request.headers['content-type']?.startsWith('application/x-www-form-urlencoded');
-    const form = isForm
-      ? Object.fromEntries(new URLSearchParams(request.body.toString()))
+    const fields = isForm
+      ? Object.fromEntries(new URLSearchParams(request.bytes().toString()))
       : request.json();
-    const name = form.username ?? form.name;
+    const name = fields.username ?? fields.name;
     if (name === undefined) throw badRequest('request body must contain a username');
-    const user = this.check(name, form.password ?? '');
-    if (!user) throw new CouchError(401, 'unauthorized', WRONG);
+    const { roles } = this.#verifyPassword(name, fields.password ?? '');
+
     const token = randomBytes(32).toString('base64url');
-    const expires = new Date(Date.now() + TIMEOUT * 1000);
-    this.sessions.set(token, { name, expires: expires.getTime() });
-    const stamp = expires.toUTCString().replace(/ (\w{3}) (\d{4}) /, '-$1-$2 ');
-    const cookie = `${COOKIE}=${token}; Version=1; Expires=${stamp}; Max-Age=${TIMEOUT}; Path=/; HttpOnly`;
-    return {
-      status: 200,
-      headers: { 'Set-Cookie': cookie },
-      body: { ok: true, name, roles: user.roles },
-    };
+    const expiresAt = Date.now() + SESSION_TIMEOUT_SECONDS * 1000;
+    this.sessions.set(token, { name, expiresAt });
+    // CouchDB writes the date with dashes, as in `01-Jan-2026`.
+    const expiryDate = new Date(expiresAt).toUTCString().replace(/ (\w{3}) (\d{4}) /, '-$1-$2 ');
+    const cookie =
+      `${COOKIE_NAME}=${token}; Version=1; Expires=${expiryDate}; ` +
+      `Max-Age=${SESSION_TIMEOUT_SECONDS}; Path=/; HttpOnly`;
+    return { status: 200, headers: { 'Set-Cookie': cookie }, body: { ok: true, name, roles } };
+  }
+
+  /**
+   * @param {string} name
+   * @param {string} password
+   * @returns {UserContext}
+   * @throws 401 if the user does not exist or the password is incorrect.
+   */
+  #verifyPassword(name, password) {
+    const account = this.users?.[name];
+    const expectedPassword = typeof account === 'string' ? account : account?.password;
+    if (account === undefined || password !== expectedPassword) {
+      throw unauthorized('Name or password is incorrect.');
+    }
+    return this.#getUserContext(name);
+  }
+
+  /**
+   * @param {string} name
+   * @returns {UserContext}
+   */
+  #getUserContext(name) {
+    const account = this.users?.[name];
+    if (typeof account === 'string') return { name, roles: name === 'admin' ? ['_admin'] : [] };
+    return { name, roles: account?.roles ?? [] };
   }
 }
 
-/** @param {UserContext} user */
+/**
+ * Throws 401 unless the user is a server admin.
+ *
+ * @param {UserContext} user
+ */
 export function requireServerAdmin(user) {
   if (!user.roles.includes('_admin')) throw unauthorized('You are not a server admin.');
 }
 
-/** @param {import('./database.mjs').Database} db @param {UserContext} user */
+/**
+ * Throws unless the user may access the database: 401 for an anonymous user, otherwise 403. A
+ * database without members is public.
+ *
+ * @param {Database} db
+ * @param {UserContext} user
+ */
 export function requireMember(db, user) {
-  const members = /** @type {{ names?: string[], roles?: string[] }} */ (db.security.members ?? {});
-  const isOpen = (members.names ?? []).length === 0 && (members.roles ?? []).length === 0;
-  if (isOpen || isDatabaseAdmin(db, user)) return;
-  if (user.name !== null && (members.names ?? []).includes(user.name)) return;
-  if (user.roles.some((role) => (members.roles ?? []).includes(role))) return;
+  const { members } = db.security;
+  const isPublic = !members?.names?.length && !members?.roles?.length;
+  if (isPublic || isDatabaseAdmin(db, user) || isInSecurityGroup(members, user)) return;
   if (user.name === null) throw unauthorized('You are not authorized to access this db.');
   throw forbidden('You are not allowed to access this db.');
 }
 
-/** @param {import('./database.mjs').Database} db */
+/**
+ * Throws 403 if the test has made the database read-only.
+ *
+ * @param {Database} db
+ */
 export function requireWritable(db) {
   if (db.readOnly) throw forbidden('_writer access is required for this request');
 }

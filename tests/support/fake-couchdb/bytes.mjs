@@ -1,31 +1,49 @@
-// The few things that are done to bytes. They stand here together because the types of PouchDB
-// redeclare `Buffer` for everybody, in a way that the types of Node then refuse: this is the one
-// place that has to look past that.
+// Wrappers for Node's functions that take a `Buffer`. PouchDB's type declarations redeclare the
+// global `Buffer` in a way that Node's own declarations reject, so these calls need casts.
 
 import { createHash } from 'node:crypto';
-import { crc32, gunzipSync, gzipSync } from 'node:zlib';
+import * as zlib from 'node:zlib';
 
-/** @param {Buffer[]} parts */
-export const concat = (parts) => Buffer.concat(/** @type {any} */ (parts));
+/** @param {Buffer[]} buffers */
+export function concat(buffers) {
+  return Buffer.concat(/** @type {any} */ (buffers));
+}
 
 /**
- * @param {Buffer | string} bytes
- * @param {'hex' | 'base64'} encoding
+ * @param {Buffer | string} data
+ * @param {'hex' | 'base64'} encoding The encoding of the returned digest.
  */
-export const md5 = (bytes, encoding) =>
-  createHash('md5')
-    .update(/** @type {any} */ (bytes))
+export function md5(data, encoding) {
+  return createHash('md5')
+    .update(/** @type {any} */ (data))
     .digest(encoding);
+}
 
-/** @param {Buffer} bytes @param {number} level */
-export const gzip = (bytes, level) => gzipSync(/** @type {any} */ (bytes), { level });
+/**
+ * @param {Buffer} bytes
+ * @param {number} level The compression level, from 0 to 9.
+ */
+export function gzip(bytes, level) {
+  return zlib.gzipSync(/** @type {any} */ (bytes), { level });
+}
 
 /** @param {Buffer} bytes */
-export const gunzip = (bytes) => gunzipSync(/** @type {any} */ (bytes));
+export function gunzip(bytes) {
+  return zlib.gunzipSync(/** @type {any} */ (bytes));
+}
 
 /** @param {string} text */
-export const crc32Of = (text) => crc32(/** @type {any} */ (Buffer.from(text)));
+export function crc32(text) {
+  return zlib.crc32(/** @type {any} */ (Buffer.from(text)));
+}
 
-/** The order of the UTF-8 bytes, which is not that of JS strings. @param {string} a @param {string} b */
-export const compareBytes = (a, b) =>
-  Buffer.compare(/** @type {any} */ (Buffer.from(a)), /** @type {any} */ (Buffer.from(b)));
+/**
+ * Compares two strings by their UTF-8 bytes. JavaScript's `<` compares UTF-16 code units, which
+ * can give a different order.
+ *
+ * @param {string} a
+ * @param {string} b
+ */
+export function compareUtf8(a, b) {
+  return Buffer.compare(/** @type {any} */ (Buffer.from(a)), /** @type {any} */ (Buffer.from(b)));
+}

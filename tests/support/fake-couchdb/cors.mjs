@@ -1,5 +1,18 @@
-// Cross-origin rules as CouchDB applies them: the preflight's answer and the headers of the rest.
-// CouchDB refuses a preflight by not treating it as one: it then falls through to a 405.
+// CouchDB's CORS behavior: preflight responses, and the CORS headers of other responses.
+
+/** @import { IncomingHttpHeaders } from 'node:http' */
+/** @import { FakeResponse } from './http.mjs' */
+
+/**
+ * The settings of CouchDB's `[cors]` section.
+ *
+ * @typedef {object} CorsConfig
+ * @property {string[]} [origins] `*` allows every origin.
+ * @property {boolean} [credentials]
+ * @property {string} [methods] Separated by commas.
+ * @property {string[]} [headers] The allowed request headers, in lowercase.
+ * @property {number} [maxAge] The number of seconds for which a preflight may be cached.
+ */
 
 const SUPPORTED_HEADERS = [
   'accept',
@@ -22,16 +35,11 @@ const SUPPORTED_HEADERS = [
   'x-requested-with',
   'x-couchdb-vhost-path',
 ];
-const EXPOSED =
+const EXPOSED_HEADERS =
   'content-type, cache-control, accept-ranges, etag, server, x-couch-request-id, ' +
   'x-couch-update-newrev, x-couchdb-body-time';
 
-/**
- * @typedef {{ origins?: string[], credentials?: boolean, methods?: string, headers?: string[],
- *   maxAge?: number }} Cors
- */
-
-/** @type {Required<Cors>} */
+/** @type {Required<CorsConfig>} */
 export const DEFAULT_CORS = {
   origins: ['*'],
   credentials: true,
@@ -40,48 +48,58 @@ export const DEFAULT_CORS = {
   maxAge: 600,
 };
 
-/** @param {Required<Cors>} cors @param {string | undefined} origin */
-const isAllowed = (cors, origin) =>
-  origin !== undefined && (cors.origins.includes('*') || cors.origins.includes(origin));
-
 /**
- * @param {Required<Cors> | null} cors
- * @param {import('node:http').IncomingHttpHeaders} headers
+ * Returns the CORS headers for the response to an ordinary request.
+ *
+ * @param {Required<CorsConfig> | null} cors `null` if CORS is disabled.
+ * @param {IncomingHttpHeaders} requestHeaders
  * @returns {Record<string, string>}
  */
-export function corsHeaders(cors, { origin }) {
-  if (!cors || !isAllowed(cors, origin)) return {};
+export function getCorsHeaders(cors, { origin }) {
+  if (!cors || !isOriginAllowed(cors, origin)) return {};
   return {
-    'Access-Control-Allow-Origin': /** @type {string} */ (origin),
-    ...(cors.credentials ? { 'Access-Control-Allow-Credentials': 'true' } : {}),
-    'Access-Control-Expose-Headers': EXPOSED,
+    'Access-Control-Allow-Origin': origin,
+    ...(cors.credentials && { 'Access-Control-Allow-Credentials': 'true' }),
+    'Access-Control-Expose-Headers': EXPOSED_HEADERS,
   };
 }
 
 /**
- * @param {Required<Cors> | null} cors
- * @param {import('node:http').IncomingHttpHeaders} headers
- * @returns {import('./http.mjs').FakeResponse | null} null: this is no preflight that CouchDB would grant
+ * Handles an `OPTIONS` request. CouchDB does not reject a disallowed preflight explicitly. It
+ * routes it like an ordinary request, which results in 405.
+ *
+ * @param {Required<CorsConfig> | null} cors `null` if CORS is disabled.
+ * @param {IncomingHttpHeaders} requestHeaders
+ * @returns {FakeResponse | null} `null` unless the request is an allowed preflight.
  */
-export function preflight(cors, headers) {
-  const method = headers['access-control-request-method'];
-  if (!cors || !method || !isAllowed(cors, headers.origin)) return null;
-  const asked = headers['access-control-request-headers'] ?? '';
-  const names = asked
+export function handlePreflight(cors, requestHeaders) {
+  const { origin } = requestHeaders;
+  const method = requestHeaders['access-control-request-method'];
+  if (!cors || !method || !isOriginAllowed(cors, origin)) return null;
+  if (!cors.methods.split(/,\s*/).includes(method)) return null;
+  const requestedHeaders = requestHeaders['access-control-request-headers'] ?? '';
+  const headerNames = requestedHeaders
     .split(',')
     .map((name) => name.trim().toLowerCase())
     .filter(Boolean);
-  if (!cors.methods.split(/,\s*/).includes(method)) return null;
-  if (names.some((name) => !cors.headers.includes(name))) return null;
+  if (headerNames.some((name) => !cors.headers.includes(name))) return null;
   return {
     status: 204,
     headers: {
-      'Access-Control-Allow-Origin': /** @type {string} */ (headers.origin),
+      'Access-Control-Allow-Origin': origin,
       'Access-Control-Allow-Methods': cors.methods,
-      'Access-Control-Allow-Headers': asked,
+      'Access-Control-Allow-Headers': requestedHeaders,
       'Access-Control-Max-Age': String(cors.maxAge),
-      ...(cors.credentials ? { 'Access-Control-Allow-Credentials': 'true' } : {}),
+      ...(cors.credentials && { 'Access-Control-Allow-Credentials': 'true' }),
     },
     body: '',
   };
+}
+
+/**
+ * @param {Required<CorsConfig>} cors
+ * @param {string | undefined} origin
+ */
+function isOriginAllowed({ origins }, origin) {
+  return origin !== undefined && (origins.includes('*') || origins.includes(origin));
 }

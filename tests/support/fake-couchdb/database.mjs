@@ -1,86 +1,169 @@
-// One database: its documents with their trees, `_local` documents, shards and their counters,
-// and what tests need to look inside and to change it without HTTP. Writing rules live in
-// writes.mjs, the feed in changes.mjs.
+// The state of one database on the fake server, with methods that let tests read and change it
+// without HTTP. The rules for writes are in writes.mjs.
 
 import { EventEmitter } from 'node:events';
 import { randomBytes } from 'node:crypto';
-import { plainBytes } from './attachments.mjs';
-import { crc32Of } from './bytes.mjs';
+import { getUncompressedBytes } from './attachments.mjs';
+import { crc32 } from './bytes.mjs';
 import { documentFromJson, documentToJson } from './document.mjs';
 import { notFound } from './errors.mjs';
+import { getRevPath, RevTree } from './rev-tree.mjs';
 import { encodeSeq } from './seq.mjs';
-import { pathOf, RevTree } from './rev-tree.mjs';
-import { putLocal, updateInteractively, updateReplicated } from './writes.mjs';
+import { writeEdits, writeLocalDoc, writeReplicatedDocs } from './writes.mjs';
+
+/** @import { LogEntry } from './request-log.mjs' */
+/** @import { RevNode } from './rev-tree.mjs' */
+/** @import { Rev } from './revs.mjs' */
+/** @import { ShardSeqs } from './seq.mjs' */
 
 /**
- * @typedef {{ id: string, tree: RevTree, shard: number, seq: number }} StoredDoc
- * @typedef {{ name: string | null, roles: string[] }} UserContext
+ * @typedef {object} StoredDoc
+ * @property {string} id
+ * @property {RevTree} tree
+ * @property {number} shard The index of the shard that stores the document.
+ * @property {number} seq The shard's update counter at the document's last update.
+ */
+
+/**
+ * @typedef {object} UserContext
+ * @property {string | null} name `null` if no user is logged in.
+ * @property {string[]} roles
+ */
+
+/** @typedef {{ names?: string[], roles?: string[] }} SecurityGroup */
+/** @typedef {{ members?: SecurityGroup, admins?: SecurityGroup }} SecurityObject */
+
+/**
+ * @typedef {object} WriteOptions
+ * @property {boolean} [new_edits] `false` stores the given revisions, as a replicator does.
+ * @property {UserContext} [user] Default: a server admin.
  */
 
 /** @type {UserContext} */
 export const ADMIN = { name: null, roles: ['_admin'] };
 
-// CouchDB 3's default: nobody but admins
-const CLOSED = { members: { roles: ['_admin'] }, admins: { roles: ['_admin'] } };
+/** In CouchDB 3, only admins can access a new database. */
+const DEFAULT_SECURITY = { members: { roles: ['_admin'] }, admins: { roles: ['_admin'] } };
 
+/** An in-memory database. Tests may change its public fields at any time. */
 export class Database {
+  uuid = randomBytes(16).toString('hex');
+
+  /** The creation time, in seconds since the epoch. */
+  created = Math.floor(Date.now() / 1000);
+
+  /**
+   * Documents by ID, in the order of their last update.
+   *
+   * @type {Map<string, StoredDoc>}
+   */
+  docs = new Map();
+
+  /**
+   * The IDs of the design documents in `docs`.
+   *
+   * @type {Set<string>}
+   */
+  designIds = new Set();
+
+  /**
+   * `_local` documents by ID.
+   *
+   * @type {Map<string, { rev: number, body: Record<string, any> }>}
+   */
+  localDocs = new Map();
+
+  /** @type {SecurityObject} */
+  security = DEFAULT_SECURITY;
+
+  /** If `true`, every write fails with 403, as it does for a user with read-only access. */
+  readOnly = false;
+
+  /**
+   * How the changes feed interleaves the shards, which is nondeterministic in CouchDB. `'update'`
+   * lists rows in the order of their writes. An array names the shard of each successive row, and
+   * the remaining rows follow shard by shard.
+   *
+   * @type {'update' | number[]}
+   */
+  feedOrder = 'update';
+
+  /**
+   * Called and awaited before each request to this database is handled.
+   *
+   * @type {((entry: LogEntry, db: Database) => unknown) | null}
+   */
+  onRequest = null;
+
+  /**
+   * Simulates an overloaded shard. `_bulk_get` and replicated `_bulk_docs` requests report a
+   * timeout for each document for which this returns `true`.
+   *
+   * @type {((id: string) => boolean) | null}
+   */
+  isShardBusy = null;
+
+  /**
+   * The shards that have loaded the validation functions. See `findShardsToValidate` in writes.mjs.
+   *
+   * @type {Set<number>}
+   */
+  shardsWithLoadedValidators = new Set();
+
+  /** Emits `update` after documents are written, and when the database is destroyed. */
+  events = new EventEmitter().setMaxListeners(0);
+
+  #isDestroyed = false;
+
+  /** @type {{ isAffected: (id: string) => boolean, remainingReads: number } | null} */
+  #replicaLag = null;
+
   /**
    * @param {string} name
-   * @param {{ q?: number, revsLimit?: number, limits?: { maxDocumentSize?: number } }} [options]
+   * @param {object} [options]
+   * @param {number} [options.q] The number of shards.
+   * @param {number} [options.revsLimit] The number of revisions to keep in each branch's history.
+   * @param {{ maxDocumentSize?: number }} [options.limits] In bytes.
    */
   constructor(name, { q = 2, revsLimit = 1000, limits = {} } = {}) {
     this.name = name;
-    this.uuid = randomBytes(16).toString('hex');
-    this.created = Math.floor(Date.now() / 1000);
     this.revsLimit = revsLimit;
     this.limits = limits;
-    /** @type {import('./seq.mjs').Vector} newest counter of each shard */
-    this.seqs = new Array(q).fill(0);
-    /** @type {Map<string, StoredDoc>} in the order of their last update */
-    this.docs = new Map();
-    /** @type {Set<string>} */
-    this.designIds = new Set();
-    /** @type {Map<string, { rev: number, body: object }>} */
-    this.localDocs = new Map();
-    this.security = CLOSED;
-    /** Writes of every kind answer 403, as for a user who may only read. */
-    this.readOnly = false;
     /**
-     * How the feed mixes its shards, which the real one leaves to chance: as the writes came, or
-     * the shards that rows are drawn from in turn, the rest of each shard thereafter.
+     * The current update counter of each shard.
+     *
+     * @type {ShardSeqs}
      */
-    this.feedOrder = /** @type {'update' | number[]} */ ('update');
-    /** @type {((entry: import('./request-log.mjs').LogEntry, db: Database) => unknown) | null} called before a request is handled */
-    this.onRequest = null;
-    /** @type {{ matches: (id: string) => boolean, times: number } | null} */
-    this.lagging = null;
-    /** Documents for which `_bulk_get` and `_bulk_docs` answer an error, as for a shard that is busy. @type {((id: string) => boolean) | null} */
-    this.isShardBusy = null;
-    /** Shards that have read the validation functions; see writes.mjs. @type {Set<number>} */
-    this.settledShards = new Set();
-    this.events = new EventEmitter().setMaxListeners(0);
-    this.deleted = false;
-  }
-
-  /** @param {string} id */
-  shardOf(id) {
-    return Math.floor((crc32Of(id) / 2 ** 32) * this.seqs.length);
+    this.seqs = new Array(q).fill(0);
   }
 
   get updateSeq() {
     return encodeSeq(this.uuid, this.seqs);
   }
 
+  get isDestroyed() {
+    return this.#isDestroyed;
+  }
+
+  /**
+   * Returns the index of the shard that stores a document.
+   *
+   * @param {string} id
+   */
+  shardOf(id) {
+    return Math.floor((crc32(id) / 2 ** 32) * this.seqs.length);
+  }
+
+  /** Returns the response body of `GET /{db}`. The sizes are rough placeholders. */
   info() {
     let deletedCount = 0;
-    for (const { tree } of this.docs.values()) if (tree.winner().value?.deleted) deletedCount += 1;
+    for (const { tree } of this.docs.values()) {
+      if (tree.winner().value?.deleted) deletedCount += 1;
+    }
     return {
       instance_start_time: String(this.created),
       db_name: this.name,
-      purge_seq: encodeSeq(
-        this.uuid,
-        this.seqs.map(() => 0),
-      ),
+      purge_seq: encodeSeq(this.uuid, new Array(this.seqs.length).fill(0)),
       update_seq: this.updateSeq,
       sizes: {
         file: 16708 + 4096 * this.docs.size,
@@ -97,10 +180,23 @@ export class Database {
   }
 
   /**
-   * Gives a document a new place at the end of the feed.
+   * Returns the stored document, or a new one without revisions. A new document is not part of the
+   * database until it is passed to {@link recordUpdate}.
+   *
+   * @param {string} id
+   * @returns {StoredDoc}
+   */
+  openForWrite(id) {
+    return this.docs.get(id) ?? { id, tree: new RevTree(), shard: this.shardOf(id), seq: 0 };
+  }
+
+  /**
+   * Stores a document under its shard's next sequence, which moves it to the end of the changes
+   * feed.
+   *
    * @param {StoredDoc} doc
    */
-  touch(doc) {
+  recordUpdate(doc) {
     this.seqs[doc.shard] += 1;
     doc.seq = this.seqs[doc.shard];
     this.docs.delete(doc.id);
@@ -108,86 +204,109 @@ export class Database {
     if (doc.id.startsWith('_design/')) this.designIds.add(doc.id);
   }
 
-  /** @param {string} id */
-  create(id) {
-    return { id, tree: new RevTree(), shard: this.shardOf(id), seq: 0 };
-  }
-
   /**
-   * The revisions that a read finds, as nodes, or what is missing, as strings. A replica that
-   * lags behind knows nothing of a document when a read is content with one answer.
+   * Returns the stored document, or `undefined` if it does not exist or is hidden by
+   * {@link simulateReplicaLag}.
+   *
    * @param {string} id
-   * @param {'all' | import('./revs.mjs').Rev[]} revs
-   * @param {{ latest?: boolean, r?: number }} [options]
-   * @returns {(import('./rev-tree.mjs').Node | string)[]}
+   * @param {number} [readQuorum] The request's `r` parameter.
+   * @returns {StoredDoc | undefined}
    */
-  openRevs(id, revs, { latest = false, r } = {}) {
-    const doc = r === 1 && this.isLagging(id) ? undefined : this.docs.get(id);
-    if (revs === 'all') return doc ? doc.tree.leaves() : [];
-    /** @type {Set<import('./rev-tree.mjs').Node | string>} */
-    const found = new Set();
-    for (const { rev } of revs) {
-      const node = doc?.tree.get(rev);
-      if (latest && node) doc?.tree.leavesFrom(rev).forEach((leaf) => found.add(leaf));
-      else found.add(node?.value ? node : rev);
+  openForRead(id, readQuorum) {
+    const lag = this.#replicaLag;
+    if (readQuorum === 1 && lag && lag.remainingReads > 0 && lag.isAffected(id)) {
+      lag.remainingReads -= 1;
+      return undefined;
     }
-    return [...found];
+    return this.docs.get(id);
   }
 
   /**
-   * Makes reads with `r=1` miss documents, as a replica does that has not caught up.
-   * @param {Iterable<string> | ((id: string) => boolean)} ids
-   * @param {{ times?: number }} [options] how many reads miss
+   * Looks up revisions of a document, as `open_revs` does.
+   *
+   * @param {string} id
+   * @param {'all' | Rev[]} revs `'all'` selects every leaf.
+   * @param {object} [options]
+   * @param {boolean} [options.latest] Return the leaves that descend from each revision.
+   * @param {number} [options.readQuorum] The request's `r` parameter.
+   * @returns {(RevNode | string)[]} A missing revision is returned as its revision string.
+   */
+  openRevs(id, revs, { latest = false, readQuorum } = {}) {
+    const tree = this.openForRead(id, readQuorum)?.tree;
+    if (revs === 'all') return tree?.leaves() ?? [];
+    /** @type {Set<RevNode | string>} */
+    const results = new Set();
+    for (const { rev } of revs) {
+      const node = tree?.get(rev);
+      if (latest && node) {
+        for (const leaf of tree.leavesFrom(rev)) results.add(leaf);
+      } else {
+        results.add(node?.value ? node : rev);
+      }
+    }
+    return [...results];
+  }
+
+  /**
+   * Makes reads with `r=1` miss documents, as if they were served by a replica that has not caught
+   * up.
+   *
+   * @param {Iterable<string> | ((id: string) => boolean)} ids The IDs, or a predicate.
+   * @param {{ times?: number }} [options] `times` limits the number of reads that miss.
    */
   simulateReplicaLag(ids, { times = Infinity } = {}) {
-    const set = typeof ids === 'function' ? null : new Set(ids);
-    this.lagging = {
-      matches: typeof ids === 'function' ? ids : (id) => set?.has(id) ?? false,
-      times,
-    };
-  }
-
-  /** @param {string} id */
-  isLagging(id) {
-    if (!this.lagging || this.lagging.times <= 0 || !this.lagging.matches(id)) return false;
-    this.lagging.times -= 1;
-    return true;
+    if (typeof ids === 'function') {
+      this.#replicaLag = { isAffected: ids, remainingReads: times };
+    } else {
+      const idSet = new Set(ids);
+      this.#replicaLag = { isAffected: (id) => idSet.has(id), remainingReads: times };
+    }
   }
 
   /**
-   * Writes as `_bulk_docs` does, at once and without HTTP.
-   * @param {any[]} docs
-   * @param {{ new_edits?: boolean, user?: UserContext }} [options]
-   * @returns {any[]} rows as `_bulk_docs` answers
+   * Writes documents synchronously, with the semantics of `_bulk_docs`.
+   *
+   * @param {object[]} docs
+   * @param {WriteOptions} [options]
+   * @returns {import('./writes.mjs').WriteResult[]} The response body of `_bulk_docs`.
    */
   bulkDocs(docs, { new_edits: newEdits = true, user = ADMIN } = {}) {
-    const incoming = docs.map((doc) => documentFromJson(structuredClone(doc)));
+    const incomingDocs = docs.map((doc) => documentFromJson(structuredClone(doc)));
     return newEdits
-      ? updateInteractively(this, incoming, user)
-      : updateReplicated(this, incoming, user);
+      ? writeEdits(this, incomingDocs, user)
+      : writeReplicatedDocs(this, incomingDocs, user);
   }
 
   /**
-   * @param {any} doc
-   * @param {{ new_edits?: boolean, user?: UserContext }} [options]
-   * @returns {any} `{ ok, id, rev }`; throws the row of a refused write
+   * Writes one document synchronously.
+   *
+   * @param {Record<string, any>} doc
+   * @param {WriteOptions} [options]
+   * @returns {import('./writes.mjs').WriteResult}
+   * @throws An error with `id`, `error` and `reason` if the write is rejected.
    */
   put(doc, options = {}) {
-    if (doc._id?.startsWith('_local/'))
-      return putLocal(this, documentFromJson(structuredClone(doc)));
-    const [row] = this.bulkDocs([doc], options);
-    if (row?.error) throw Object.assign(new Error(`${row.error}: ${row.reason}`), row);
-    return row ?? { ok: true, id: doc._id, rev: doc._rev };
+    if (doc._id?.startsWith('_local/')) {
+      return writeLocalDoc(this, documentFromJson(structuredClone(doc)));
+    }
+    const [result] = this.bulkDocs([doc], options);
+    if (result?.error) throw Object.assign(new Error(`${result.error}: ${result.reason}`), result);
+    // With `new_edits: false`, a successful write has no result.
+    return result ?? { ok: true, id: doc._id, rev: doc._rev };
   }
 
   /**
+   * Returns a revision with its `_revisions`, even if it is deleted, or `undefined` if it is
+   * missing.
+   *
    * @param {string} id
-   * @param {string} [rev] the winner without
+   * @param {string} [rev] Default: the winning revision.
+   * @returns {any}
    */
   get(id, rev) {
     if (id.startsWith('_local/')) {
-      const local = this.localDocs.get(id);
-      return local && { _id: id, _rev: `0-${local.rev}`, ...local.body };
+      const localDoc = this.localDocs.get(id);
+      return localDoc && { _id: id, _rev: `0-${localDoc.rev}`, ...localDoc.body };
     }
     const tree = this.docs.get(id)?.tree;
     const node = rev ? tree?.get(rev) : tree?.winner();
@@ -195,12 +314,14 @@ export class Database {
   }
 
   /**
+   * Returns the leaves of a document, with the winner first.
+   *
    * @param {string} id
-   * @returns {{ rev: string, deleted: boolean, doc: any }[]} the winner first
+   * @returns {{ rev: string, deleted: boolean, doc: Record<string, any> }[]}
    */
   leaves(id) {
-    const ranked = this.docs.get(id)?.tree.rankedLeaves() ?? [];
-    return ranked.map((node) => ({
+    const nodes = this.docs.get(id)?.tree.rankedLeaves() ?? [];
+    return nodes.map((node) => ({
       rev: node.rev,
       deleted: node.value?.deleted ?? false,
       doc: documentToJson(id, node, { revs: true }),
@@ -208,67 +329,76 @@ export class Database {
   }
 
   /**
-   * Everything that must be the same in two databases after a replication, by id.
-   * Attachments carry their plain bytes: the digest of a gzip-stored one is CouchDB's own affair.
+   * Returns, by document ID, everything that must be equal in two databases after a replication.
+   * Attachments are represented by their uncompressed bytes, because the digest of a compressed
+   * attachment depends on how CouchDB compressed it.
    */
   dump() {
     const ids = [...this.docs.keys()].sort();
     return Object.fromEntries(
       ids.map((id) => {
-        const tree = /** @type {StoredDoc} */ (this.docs.get(id)).tree;
-        const leaves = tree.rankedLeaves().map((node) => {
-          const value = /** @type {import('./rev-tree.mjs').Value} */ (node.value);
-          return {
-            rev: node.rev,
-            deleted: value.deleted,
-            revisions: pathOf(node, this.revsLimit),
-            body: value.body,
-            attachments: Object.fromEntries(
-              value.atts
-                .map((att) => [
-                  att.name,
-                  { content_type: att.type, bytes: plainBytes(att).toString('base64') },
-                ])
-                .sort(),
-            ),
-          };
-        });
+        const { tree } = this.docs.get(id);
+        const leaves = tree.rankedLeaves().map((leaf) => this.#dumpLeaf(leaf));
         return [id, { winner: tree.winner().rev, leaves }];
       }),
     );
   }
 
-  /** Drops the bodies of all revisions but the leaves: they answer `missing` from now on. */
+  /** @param {RevNode} leaf */
+  #dumpLeaf(leaf) {
+    const { deleted, body, atts } = leaf.value;
+    const attachments = atts.map((attachment) => [
+      attachment.name,
+      { content_type: attachment.type, bytes: getUncompressedBytes(attachment).toString('base64') },
+    ]);
+    return {
+      rev: leaf.rev,
+      deleted,
+      revisions: getRevPath(leaf, this.revsLimit),
+      body,
+      attachments: Object.fromEntries(attachments.sort()),
+    };
+  }
+
+  /** Discards the bodies of all non-leaf revisions. Reading them then results in `missing`. */
   compact() {
     for (const { tree } of this.docs.values()) tree.compact();
   }
 
-  /** A setting counts as an update of every shard. @param {number} limit */
+  /** @param {number} limit */
   setRevsLimit(limit) {
     this.revsLimit = limit;
-    this.seqs = this.seqs.map((seq) => seq + 1);
+    this.#recordSettingChange();
   }
 
-  /** @param {object} security */
+  /** @param {SecurityObject} security */
   setSecurity(security) {
-    this.security = /** @type {typeof CLOSED} */ (security);
+    this.security = security;
+    this.#recordSettingChange();
+  }
+
+  /** In CouchDB, changing a database setting increments the update counter of every shard. */
+  #recordSettingChange() {
     this.seqs = this.seqs.map((seq) => seq + 1);
   }
 
-  /** Ends the feeds that wait on it. */
+  /** Ends the changes feeds that are waiting for updates to this database. */
   destroy() {
-    this.deleted = true;
+    this.#isDestroyed = true;
     this.events.emit('update');
   }
 }
 
 /**
+ * Returns the winning revision of a document.
+ *
  * @param {StoredDoc | undefined} doc
- * @returns {import('./rev-tree.mjs').Node} the winner; throws 404 where there is none to show
+ * @returns {RevNode}
+ * @throws 404 if the document does not exist or is deleted.
  */
-export function requireLiveWinner(doc) {
-  const node = doc?.tree.winner();
-  if (!node) throw notFound('missing');
-  if (node.value?.deleted) throw notFound('deleted');
-  return node;
+export function requireUndeletedWinner(doc) {
+  const winner = doc?.tree.winner();
+  if (!winner) throw notFound('missing');
+  if (winner.value?.deleted) throw notFound('deleted');
+  return winner;
 }

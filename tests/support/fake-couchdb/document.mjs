@@ -1,20 +1,39 @@
-// A document on its way in (JSON to revision path, body, attachments) and out (a revision of
-// the tree to JSON, members in CouchDB's order). Decides what a well-formed document is;
-// knows nothing of whether it may be written.
+// Converts documents between JSON and the fake server's representation, and rejects malformed
+// ones. Permissions are checked in validate.mjs, and conflicts in writes.mjs.
 
 import { attachmentFromJson, attachmentsToJson } from './attachments.mjs';
 import { badRequest, CouchError } from './errors.mjs';
+import { isJsonObject } from './http.mjs';
+import { getRevPath, walkToRoot } from './rev-tree.mjs';
 import { parseRev, parseRevId } from './revs.mjs';
-import { pathOf } from './rev-tree.mjs';
+
+/** @import { Attachment, AttachmentFormat, AttachmentStub, PartReader } from './attachments.mjs' */
+/** @import { RevNode, RevPath, RevTree } from './rev-tree.mjs' */
+/** @import { Rev } from './revs.mjs' */
 
 /**
- * @typedef {{ id: string, revs: import('./rev-tree.mjs').Path, deleted: boolean, body: object,
- *   atts: (import('./attachments.mjs').Attachment | import('./attachments.mjs').Stub)[] }} Incoming
+ * A parsed document that is about to be written.
+ *
+ * @typedef {object} IncomingDoc
+ * @property {string} id Empty if the server has to generate one.
+ * @property {RevPath} revs From `_revisions` or `_rev`. `ids` is empty if both are absent.
+ * @property {boolean} deleted
+ * @property {Record<string, any>} body The document without CouchDB's special fields.
+ * @property {(Attachment | AttachmentStub)[]} atts
  */
 
-const IGNORED = new Set(['_revs_info', '_local_seq', '_conflicts', '_deleted_conflicts']);
-// For the replicator's own documents; CouchDB keeps them in the body.
-const KEPT = new Set([
+/**
+ * What to include when a revision is converted to JSON. `revs` adds `_revisions`, with at most
+ * `revsLimit` entries. `meta` holds additional fields, such as `_conflicts`.
+ *
+ * @typedef {{ revs?: boolean, revsLimit?: number, meta?: object } & AttachmentFormat} DocFormat
+ */
+
+/** Special fields that CouchDB accepts in a write but does not store. */
+const IGNORED_FIELDS = new Set(['_revs_info', '_local_seq', '_conflicts', '_deleted_conflicts']);
+
+/** Special fields that CouchDB stores in the body, mostly for documents in `_replicator`. */
+const STORED_FIELDS = new Set([
   '_access',
   '_replication_state',
   '_replication_state_time',
@@ -23,115 +42,178 @@ const KEPT = new Set([
   '_replication_stats',
 ]);
 
-/** @param {unknown} id */
-export function validateDocId(id) {
-  const illegal = (/** @type {string} */ reason) => new CouchError(400, 'illegal_docid', reason);
-  if (typeof id !== 'string') throw illegal('Document id must be a string');
-  if (id === '') throw illegal('Document id must not be empty');
-  if (id === '_design/' || id === '_local/') throw illegal(`Illegal document id \`${id}\``);
-  if (id.startsWith('_') && !id.startsWith('_design/') && !id.startsWith('_local/')) {
-    throw illegal('Only reserved document ids may start with underscore.');
-  }
-}
+/** @param {string} reason */
+const illegalDocId = (reason) => new CouchError(400, 'illegal_docid', reason);
 
-/** @param {any} json the value of `_revisions` */
-function pathFromRevisions(json) {
-  const invalid = (/** @type {string} */ reason) => new CouchError(400, 'doc_validation', reason);
-  if (!Number.isInteger(json.start)) throw invalid("_revisions.start isn't an integer.");
-  if (!Array.isArray(json.ids)) throw invalid("_revisions.ids isn't a array.");
-  return {
-    start: json.start,
-    ids: json.ids.map((/** @type {unknown} */ id) => {
-      if (typeof id !== 'string') throw invalid("RevId isn't a string");
-      return parseRevId(id);
-    }),
-  };
+/** @param {string} reason */
+const invalidDoc = (reason) => new CouchError(400, 'doc_validation', reason);
+
+/**
+ * Throws 400 unless the value is a valid document ID.
+ *
+ * @param {unknown} id
+ */
+export function validateDocId(id) {
+  if (typeof id !== 'string') throw illegalDocId('Document id must be a string');
+  if (id === '') throw illegalDocId('Document id must not be empty');
+  if (id === '_design/' || id === '_local/') throw illegalDocId(`Illegal document id \`${id}\``);
+  if (id.startsWith('_') && !id.startsWith('_design/') && !id.startsWith('_local/')) {
+    throw illegalDocId('Only reserved document ids may start with underscore.');
+  }
 }
 
 /**
+ * Parses the JSON of a document.
+ *
  * @param {any} json
- * @param {{ id?: string, maxSize?: number, follow?: (name: string, json: any) => Buffer }} [options]
- * `id` is that of the URL, which wins over the body's
- * @returns {Incoming}
+ * @param {object} [options]
+ * @param {string} [options.id] The ID from the URL, which takes precedence over `_id`.
+ * @param {number} [options.maxBytes] The maximum size of the body as JSON.
+ * @param {PartReader} [options.readPart] Required for attachments with `follows: true`.
+ * @returns {IncomingDoc}
+ * @throws 400 if the document is malformed, or 413 if it is too large.
  */
-export function documentFromJson(json, { id, maxSize = Infinity, follow = noPart } = {}) {
-  if (json === null || typeof json !== 'object' || Array.isArray(json)) {
-    throw badRequest('Document must be a JSON object');
-  }
-  /** @type {Incoming} */
+export function documentFromJson(json, { id, maxBytes = Infinity, readPart = rejectPart } = {}) {
+  if (!isJsonObject(json)) throw badRequest('Document must be a JSON object');
+  /** @type {IncomingDoc} */
   const doc = { id: id ?? '', revs: { start: 0, ids: [] }, deleted: false, body: {}, atts: [] };
-  const body = [];
-  let history = false;
+  const bodyEntries = [];
+  let hasRevisionsField = false;
   for (const [key, value] of Object.entries(json)) {
     if (key === '_id') {
       validateDocId(value);
       if (id === undefined) doc.id = value;
     } else if (key === '_rev') {
-      // `_local` revisions have no fixed form until they are written.
+      // The revision of a `_local` document may be a plain number. `writeLocalDoc` validates it.
       const isLocal = (id ?? json._id ?? '').startsWith('_local/');
-      const { pos, id: revId } =
-        isLocal && !/-/.test(value) ? { pos: 0, id: value } : parseRev(value);
-      if (!history) doc.revs = { start: pos, ids: [revId] };
+      const rev = isLocal && !/-/.test(value) ? { pos: 0, id: value } : parseRev(value);
+      if (!hasRevisionsField) doc.revs = { start: rev.pos, ids: [rev.id] };
     } else if (key === '_revisions') {
-      doc.revs = pathFromRevisions(value);
-      history = true;
+      doc.revs = parseRevisionsField(value);
+      hasRevisionsField = true;
     } else if (key === '_deleted' && typeof value === 'boolean') {
       doc.deleted = value;
     } else if (key === '_attachments') {
-      doc.atts = Object.entries(value ?? {}).map(([name, att]) =>
-        attachmentFromJson(name, att, follow),
+      doc.atts = Object.entries(value ?? {}).map(([name, attachmentJson]) =>
+        attachmentFromJson(name, attachmentJson, readPart),
       );
-    } else if (key.startsWith('_') && !KEPT.has(key)) {
-      if (!IGNORED.has(key))
-        throw new CouchError(400, 'doc_validation', `Bad special document member: ${key}`);
-    } else {
-      body.push([key, value]);
+    } else if (!key.startsWith('_') || STORED_FIELDS.has(key)) {
+      bodyEntries.push([key, value]);
+    } else if (!IGNORED_FIELDS.has(key)) {
+      throw invalidDoc(`Bad special document member: ${key}`);
     }
   }
-  doc.body = Object.fromEntries(body);
-  if (maxSize < Infinity && Buffer.byteLength(JSON.stringify(doc.body)) > maxSize) {
+  doc.body = Object.fromEntries(bodyEntries);
+  if (maxBytes < Infinity && Buffer.byteLength(JSON.stringify(doc.body)) > maxBytes) {
     throw new CouchError(413, 'document_too_large', doc.id);
   }
   return doc;
 }
 
-/** @returns {never} */
-function noPart() {
-  throw badRequest('an attachment that follows needs a multipart/related body');
+/**
+ * @param {any} revisions The value of `_revisions`.
+ * @returns {RevPath}
+ */
+function parseRevisionsField(revisions) {
+  if (!Number.isInteger(revisions.start)) throw invalidDoc("_revisions.start isn't an integer.");
+  if (!Array.isArray(revisions.ids)) throw invalidDoc("_revisions.ids isn't a array.");
+  const ids = revisions.ids.map((id) => {
+    if (typeof id !== 'string') throw invalidDoc("RevId isn't a string");
+    return parseRevId(id);
+  });
+  return { start: revisions.start, ids };
 }
 
 /**
- * @typedef {{ revs?: boolean, meta?: object, revsLimit?: number }
- *   & import('./attachments.mjs').AttachmentView} DocumentView
+ * The `PartReader` for requests that are not multipart.
+ *
+ * @returns {never}
  */
+function rejectPart() {
+  throw badRequest('an attachment with `follows` requires a multipart/related body');
+}
 
 /**
+ * Converts a revision to JSON, with its fields in the same order as in CouchDB.
+ *
  * @param {string} id
- * @param {import('./rev-tree.mjs').Node} node whose body is known
- * @param {DocumentView} view
+ * @param {RevNode} node A revision whose body is stored.
+ * @param {DocFormat} [format]
  */
-export function documentToJson(id, node, view = {}) {
-  const value = /** @type {import('./rev-tree.mjs').Value} */ (node.value);
+export function documentToJson(id, node, format = {}) {
+  const { body, deleted, atts } = node.value;
   return {
     _id: id,
     _rev: node.rev,
-    ...value.body,
-    ...(value.deleted ? { _deleted: true } : {}),
-    ...(view.revs ? { _revisions: pathOf(node, view.revsLimit) } : {}),
-    ...view.meta,
-    ...(value.atts.length > 0 ? { _attachments: attachmentsToJson(value.atts, view) } : {}),
+    ...body,
+    ...(deleted && { _deleted: true }),
+    ...(format.revs && { _revisions: getRevPath(node, format.revsLimit) }),
+    ...format.meta,
+    ...(atts.length > 0 && { _attachments: attachmentsToJson(atts, format) }),
   };
 }
 
 /**
- * The generation of the newest revision that both a branch and a list of revisions hold, 0 if none.
- * @param {import('./rev-tree.mjs').Node} node
- * @param {import('./revs.mjs').Rev[]} revs
+ * Returns the format in which a request wants a revision.
+ *
+ * @param {import('./database.mjs').Database} db
+ * @param {Record<string, string>} query
+ * @param {RevNode} node
+ * @param {Rev[]} attsSince The request's `atts_since`, which implies `attachments=true`.
+ * @returns {DocFormat}
  */
-export function commonAncestor(node, revs) {
-  const wanted = new Set(revs.map(({ rev }) => rev));
-  for (let at = /** @type {import('./rev-tree.mjs').Node | null} */ (node); at; at = at.parent) {
-    if (wanted.has(at.rev)) return at.pos;
+export function getRequestedFormat(db, query, node, attsSince) {
+  return {
+    revs: query.revs === 'true',
+    revsLimit: db.revsLimit,
+    includeData: query.attachments === 'true' || attsSince.length > 0,
+    includeEncodingInfo: query.att_encoding_info === 'true',
+    maxStubRevpos: attsSince.length > 0 ? findNewestSharedGeneration(node, attsSince) : undefined,
+  };
+}
+
+/**
+ * Returns the generation of the newest revision in a node's history that is also in `revs`, or 0
+ * if there is none.
+ *
+ * @param {RevNode} node
+ * @param {Rev[]} revs
+ */
+function findNewestSharedGeneration(node, revs) {
+  const revStrings = new Set(revs.map(({ rev }) => rev));
+  for (const ancestor of walkToRoot(node)) {
+    if (revStrings.has(ancestor.rev)) return ancestor.pos;
   }
   return 0;
+}
+
+/**
+ * Returns `_revs_info`, `_conflicts` and `_deleted_conflicts`, if the query asks for them.
+ *
+ * @param {RevTree} tree
+ * @param {Record<string, string>} query
+ */
+export function getRequestedMeta(tree, query) {
+  /** @param {string} parameter */
+  const isRequested = (parameter) => query.meta === 'true' || query[parameter] === 'true';
+  const meta = {};
+  if (isRequested('revs_info')) {
+    meta._revs_info = Array.from(walkToRoot(tree.winner()), (node) => ({
+      rev: node.rev,
+      status: getRevStatus(node),
+    }));
+  }
+  const conflicts = tree.conflictRevs({ deleted: false });
+  if (isRequested('conflicts') && conflicts.length > 0) meta._conflicts = conflicts;
+  const deletedConflicts = tree.conflictRevs({ deleted: true });
+  if (isRequested('deleted_conflicts') && deletedConflicts.length > 0) {
+    meta._deleted_conflicts = deletedConflicts;
+  }
+  return meta;
+}
+
+/** @param {RevNode} node */
+function getRevStatus({ value }) {
+  if (!value) return 'missing';
+  return value.deleted ? 'deleted' : 'available';
 }

@@ -1,53 +1,89 @@
-// Failures on demand: which requests fail, how often, after how many good ones, and how. An
-// action works before the request is handled (it may answer in its place) or on the finished
-// answer. Knows nothing of what CouchDB would have answered.
+// Fault injection for the fake server. A fault consists of a condition, which selects requests,
+// and an action, which replaces or alters their responses:
+//
+//   couch.faults.add({ when: { path: /_bulk_get/ }, times: 2, action: faults.status(503) });
+
+/** @import { FakeResponse } from './http.mjs' */
+/** @import { LogEntry } from './request-log.mjs' */
 
 /**
- * @typedef {import('./http.mjs').FakeResponse} FakeResponse
- * @typedef {import('./request-log.mjs').LogEntry} LogEntry
- * @typedef {{ name: string,
- *   before?: (entry: LogEntry, signal: AbortSignal) => FakeResponse | void | Promise<FakeResponse | void>,
- *   after?: (answer: FakeResponse, entry: LogEntry) => FakeResponse }} Action
- * @typedef {((entry: LogEntry) => boolean) | { method?: string, path?: RegExp }} Condition
- *   `path` is tested against the path with its query
- * @typedef {{ when: Condition, times?: number, after?: number, action: Action }} Fault
+ * Runs before a request is handled. If it returns a response, the request is not handled.
+ *
+ * @callback BeforeHook
+ * @param {LogEntry} entry
+ * @param {AbortSignal} signal Aborted when the client disconnects.
+ * @returns {FakeResponse | void | Promise<FakeResponse | void>}
  */
 
+/**
+ * @typedef {object} Action
+ * @property {string} name Recorded in the `fault` field of the request's log entry.
+ * @property {BeforeHook} [before]
+ * @property {(response: FakeResponse, entry: LogEntry) => FakeResponse} [after] Alters the
+ *   response after the request has been handled.
+ */
+
+/**
+ * Selects requests. `path` is tested against the path and the query string. CORS preflights never
+ * match.
+ *
+ * @typedef {((entry: LogEntry) => boolean) | { method?: string, path?: RegExp }} Condition
+ */
+
+/**
+ * @typedef {object} Fault
+ * @property {Condition} when
+ * @property {Action} action
+ * @property {number} [times] The number of requests to which the action applies. Default: 1.
+ * @property {number} [after] The number of matching requests to let through first. Default: 0.
+ */
+
+const PROXY_ERROR_PAGE =
+  '<!doctype html><html><head><title>Bad gateway</title></head>' +
+  '<body><h1>Bad gateway</h1></body></html>\n';
+
+/** The faults of one server. If several apply to a request, the one that was added first wins. */
 export class FaultInjector {
-  constructor() {
-    /** @type {(Required<Fault> & { seen: number, hits: number })[]} */
-    this.list = [];
-  }
+  /** @type {(Required<Fault> & { matchCount: number, hits: number })[]} */
+  #faults = [];
 
   /**
-   * @param {Fault} fault `after` good requests, the next `times` matching ones fail
+   * Adds a fault.
+   *
+   * @param {Fault} fault
+   * @returns {{ readonly hits: number, remove: () => void }} `hits` is the number of requests to
+   *   which the action has been applied so far.
    */
   add({ when, times = 1, after = 0, action }) {
-    const fault = { when, times, after, action, seen: 0, hits: 0 };
-    this.list.push(fault);
+    const fault = { when, times, after, action, matchCount: 0, hits: 0 };
+    this.#faults.push(fault);
     return {
       get hits() {
         return fault.hits;
       },
       remove: () => {
-        this.list = this.list.filter((other) => other !== fault);
+        this.#faults = this.#faults.filter((other) => other !== fault);
       },
     };
   }
 
+  /** Removes all faults. */
   clear() {
-    this.list = [];
+    this.#faults = [];
   }
 
   /**
+   * Returns the action to apply to a request, if any. Call it once per request, because it updates
+   * the faults' counters.
+   *
    * @param {LogEntry} entry
    * @returns {Action | null}
    */
-  take(entry) {
-    for (const fault of this.list) {
-      if (fault.hits >= fault.times || !matches(fault.when, entry)) continue;
-      fault.seen += 1;
-      if (fault.seen <= fault.after) continue;
+  selectAction(entry) {
+    for (const fault of this.#faults) {
+      if (fault.hits >= fault.times || !matchesCondition(fault.when, entry)) continue;
+      fault.matchCount += 1;
+      if (fault.matchCount <= fault.after) continue;
       fault.hits += 1;
       return fault.action;
     }
@@ -55,174 +91,213 @@ export class FaultInjector {
   }
 }
 
-/** @param {Condition} when @param {LogEntry} entry */
-function matches(when, entry) {
+/**
+ * @param {Condition} condition
+ * @param {LogEntry} entry
+ */
+function matchesCondition(condition, entry) {
   if (entry.preflight) return false;
-  if (typeof when === 'function') return when(entry);
-  return (
-    (!when.method || when.method === entry.method) && (!when.path || when.path.test(entry.url))
-  );
+  if (typeof condition === 'function') return condition(entry);
+  const { method, path } = condition;
+  return (!method || method === entry.method) && (!path || path.test(entry.url));
 }
 
-/** Requests that hold this text, in their URL or in their JSON. @param {string} text */
-export const containing =
-  (text) =>
-  (/** @type {LogEntry} */ { url, bodyJSON }) =>
-    `${decodeURIComponent(url)} ${JSON.stringify(bodyJSON)}`.includes(
-      JSON.stringify(text).slice(1, -1),
-    );
-
-const HTML =
-  '<!doctype html><html><head><title>Bad gateway</title></head><body><h1>Bad gateway</h1></body></html>\n';
+/**
+ * Returns a condition that matches requests whose URL or JSON body contains a string.
+ *
+ * @param {string} text
+ * @returns {(entry: LogEntry) => boolean}
+ */
+export function containing(text) {
+  const escapedText = JSON.stringify(text).slice(1, -1);
+  return ({ url, bodyJSON }) =>
+    `${decodeURIComponent(url)} ${JSON.stringify(bodyJSON)}`.includes(escapedText);
+}
 
 /**
+ * Responds with the given status instead of handling the request.
+ *
  * @param {number} code
  * @param {object | string} [body]
- * @param {Record<string, string>} [headers] e.g. `{ 'Retry-After': '1' }`
+ * @param {Record<string, string>} [headers] For example, `{ 'Retry-After': '1' }`.
  * @returns {Action}
  */
-export const status = (code, body = { error: 'fault', reason: 'injected' }, headers = {}) => ({
-  name: `status ${code}`,
-  before: () => ({
-    status: code,
-    headers: { 'Content-Type': 'application/json', ...headers },
-    body,
-  }),
-});
-
-/**
- * A proxy's page where JSON was due.
- * @param {number} [code] 200 or 502
- * @returns {Action}
- */
-export const html = (code = 502) => ({
-  name: `html ${code}`,
-  before: () => ({
-    status: code,
-    headers: { 'Content-Type': 'text/html; charset=utf-8' },
-    body: HTML,
-  }),
-});
-
-/** The connection ends and nothing was done. @returns {Action} */
-export const resetBeforeHandling = () => ({
-  name: 'reset before',
-  before: () => ({ status: 0, headers: {}, body: '', reset: true }),
-});
-
-/** The server did what it was asked, the answer never came. @returns {Action} */
-export const resetAfterHandling = () => ({
-  name: 'reset after',
-  after: (answer) => ({ ...answer, reset: true }),
-});
-
-/**
- * An answer cut after some bytes: well-formed HTTP around broken JSON, or a connection that ends.
- * @param {number} bytes
- * @param {{ reset?: boolean }} [options]
- * @returns {Action}
- */
-export const truncate = (bytes, { reset = false } = {}) => ({
-  name: `truncate ${bytes}`,
-  after: (answer) => ({ ...answer, cut: bytes, cutResets: reset }),
-});
-
-/** No answer until the client gives up. @returns {Action} */
-export const hang = () => ({
-  name: 'hang',
-  before: (_entry, signal) =>
-    new Promise((resolve) => {
-      signal.addEventListener('abort', () =>
-        resolve({ status: 0, headers: {}, body: '', reset: true }),
-      );
+export function status(code, body = { error: 'fault', reason: 'injected' }, headers = {}) {
+  return {
+    name: `status ${code}`,
+    before: () => ({
+      status: code,
+      headers: { 'Content-Type': 'application/json', ...headers },
+      body,
     }),
-});
-
-/** @param {number} ms @returns {Action} */
-export const delay = (ms) => ({
-  name: `delay ${ms}`,
-  before: (_entry, signal) =>
-    new Promise((resolve) => {
-      const timer = setTimeout(resolve, ms);
-      signal.addEventListener('abort', () => {
-        clearTimeout(timer);
-        resolve();
-      });
-    }),
-});
-
-/**
- * Changes the JSON of a good answer.
- * @param {(json: any, entry: LogEntry) => any} change
- * @param {string} [name]
- * @returns {Action}
- */
-export const mapJson = (change, name = 'changed JSON') => ({
-  name,
-  after: (answer, entry) => ({
-    ...answer,
-    map: (text) => `${JSON.stringify(change(JSON.parse(text), entry))}\n`,
-  }),
-});
-
-/** `_bulk_get` answers only its first entries. @param {number} count */
-export const truncateResults = (count) =>
-  mapJson((json) => ({ ...json, results: json.results.slice(0, count) }), 'short results');
-
-/** `_bulk_get` does not find some documents, whatever its quorum. @param {Iterable<string>} ids */
-export const reportMissing = (ids) => {
-  const gone = new Set(ids);
-  return mapJson(
-    (json, entry) => ({
-      ...json,
-      results: json.results.map((/** @type {any} */ result, /** @type {number} */ i) =>
-        !gone.has(result.id)
-          ? result
-          : {
-              id: result.id,
-              docs: [
-                {
-                  error: {
-                    rev: entry.bodyJSON.docs[i].rev,
-                    reason: 'missing',
-                    id: result.id,
-                    error: 'not_found',
-                  },
-                },
-              ],
-            },
-      ),
-    }),
-    'missing in results',
-  );
-};
-
-/** `_bulk_get` answers, besides, a document that nobody asked for. @param {{ id?: string, first?: boolean }} [options] */
-export const unexpectedResult = ({ id = 'unexpected', first = false } = {}) => {
-  const rev = `1-${'f'.repeat(32)}`;
-  const stranger = {
-    id,
-    docs: [{ ok: { _id: id, _rev: rev, _revisions: { start: 1, ids: ['f'.repeat(32)] } } }],
   };
-  return mapJson(
-    (json) => ({
-      ...json,
-      results: first ? [stranger, ...json.results] : [...json.results, stranger],
-    }),
-    'unexpected result',
-  );
-};
+}
 
-/** Feed rows that lack `changes`. @param {(row: any, index: number) => boolean} [which] */
-export const rowsWithoutChanges = (which = () => true) =>
-  mapJson(
-    (json) => ({
-      ...json,
-      results: json.results.map((/** @type {any} */ row, /** @type {number} */ index) => {
-        if (!which(row, index)) return row;
-        const { changes: _dropped, ...rest } = row;
-        return rest;
-      }),
+/**
+ * Responds with an HTML page instead of JSON, as a proxy (502) or a captive portal (200) does.
+ *
+ * @param {number} [code]
+ * @returns {Action}
+ */
+export function html(code = 502) {
+  return {
+    name: `html ${code}`,
+    before: () => ({
+      status: code,
+      headers: { 'Content-Type': 'text/html; charset=utf-8' },
+      body: PROXY_ERROR_PAGE,
     }),
-    'rows without changes',
-  );
+  };
+}
+
+/** @returns {FakeResponse} */
+function createResetResponse() {
+  return { status: 0, headers: {}, body: '', reset: true };
+}
+
+/**
+ * Closes the connection without handling the request.
+ *
+ * @returns {Action}
+ */
+export function resetBeforeHandling() {
+  return { name: 'reset before', before: createResetResponse };
+}
+
+/**
+ * Handles the request, then closes the connection instead of sending the response.
+ *
+ * @returns {Action}
+ */
+export function resetAfterHandling() {
+  return { name: 'reset after', after: (response) => ({ ...response, reset: true }) };
+}
+
+/**
+ * Truncates the response body. By default, the result is a valid HTTP response with incomplete
+ * JSON.
+ *
+ * @param {number} bytes The number of body bytes to send.
+ * @param {{ reset?: boolean }} [options] With `reset`, the connection is closed in the middle of
+ *   the response instead.
+ * @returns {Action}
+ */
+export function truncate(bytes, { reset = false } = {}) {
+  return {
+    name: `truncate ${bytes}`,
+    after: (response) => ({ ...response, truncateAfterBytes: bytes, resetAfterBody: reset }),
+  };
+}
+
+/**
+ * Never responds. The request stays open until the client disconnects.
+ *
+ * @returns {Action}
+ */
+export function hang() {
+  return {
+    name: 'hang',
+    before: (_entry, signal) =>
+      new Promise((resolve) => {
+        signal.addEventListener('abort', () => resolve(createResetResponse()));
+      }),
+  };
+}
+
+/**
+ * Handles the request after a delay, or as soon as the client disconnects.
+ *
+ * @param {number} delayMs
+ * @returns {Action}
+ */
+export function delay(delayMs) {
+  return {
+    name: `delay ${delayMs}`,
+    before: (_entry, signal) =>
+      new Promise((resolve) => {
+        const timer = setTimeout(resolve, delayMs);
+        signal.addEventListener('abort', () => {
+          clearTimeout(timer);
+          resolve();
+        });
+      }),
+  };
+}
+
+/**
+ * Handles the request, then replaces the JSON body of the response.
+ *
+ * @param {(json: any, entry: LogEntry) => unknown} transform Returns the new body.
+ * @param {string} [name] The name of the action in the request log.
+ * @returns {Action}
+ */
+export function mapJson(transform, name = 'changed JSON') {
+  return {
+    name,
+    after: (response, entry) => ({
+      ...response,
+      transformBody: (text) => `${JSON.stringify(transform(JSON.parse(text), entry))}\n`,
+    }),
+  };
+}
+
+/**
+ * Keeps only the first results of a `_bulk_get` response.
+ *
+ * @param {number} count
+ */
+export function truncateResults(count) {
+  return mapJson((json) => ({ ...json, results: json.results.slice(0, count) }), 'short results');
+}
+
+/**
+ * Makes `_bulk_get` report documents as missing, regardless of the read quorum.
+ *
+ * @param {Iterable<string>} ids
+ */
+export function reportMissing(ids) {
+  const missingIds = new Set(ids);
+  return mapJson((json, entry) => {
+    const results = json.results.map((result, index) => {
+      const { id } = result;
+      if (!missingIds.has(id)) return result;
+      const { rev } = entry.bodyJSON.docs[index];
+      return { id, docs: [{ error: { rev, reason: 'missing', id, error: 'not_found' } }] };
+    });
+    return { ...json, results };
+  }, 'missing in results');
+}
+
+/**
+ * Adds a document that was not requested to a `_bulk_get` response.
+ *
+ * @param {{ id?: string, first?: boolean }} [options] With `first`, the document is the first
+ *   result instead of the last.
+ */
+export function unexpectedResult({ id = 'unexpected', first = false } = {}) {
+  const revId = 'f'.repeat(32);
+  const extraResult = {
+    id,
+    docs: [{ ok: { _id: id, _rev: `1-${revId}`, _revisions: { start: 1, ids: [revId] } } }],
+  };
+  return mapJson((json) => {
+    const results = first ? [extraResult, ...json.results] : [...json.results, extraResult];
+    return { ...json, results };
+  }, 'unexpected result');
+}
+
+/**
+ * Removes the `changes` field from rows of a `_changes` response.
+ *
+ * @param {(row: any, index: number) => boolean} [isAffected] Selects the rows. Default: all.
+ */
+export function rowsWithoutChanges(isAffected = () => true) {
+  return mapJson((json) => {
+    const results = json.results.map((row, index) => {
+      if (!isAffected(row, index)) return row;
+      const { changes: _changes, ...otherFields } = row;
+      return otherFields;
+    });
+    return { ...json, results };
+  }, 'rows without changes');
+}

@@ -1,54 +1,95 @@
-// The HTTP side of one request: what handlers are given, what they answer, and how an answer is
-// put on the wire (length or chunks, latency, scripted cuts). Knows nothing of databases.
+// The HTTP layer of the fake server: parses requests for the handlers, and sends their responses
+// with the configured latency and injected faults.
 
-import { concat, gunzip } from './bytes.mjs';
+import { concat, gunzip, md5 } from './bytes.mjs';
 import { badRequest, CouchError } from './errors.mjs';
 
+/** @import { IncomingMessage, ServerResponse } from 'node:http' */
+/** @import { UserContext } from './database.mjs' */
+/** @import { LogEntry } from './request-log.mjs' */
+
 /**
- * @typedef {(write: (text: string) => void, signal: AbortSignal) => Promise<void>} Stream
- * @typedef {{ status: number, headers: Record<string, string>, body?: object | string | Buffer,
- *   chunked?: boolean, stream?: Stream, close?: boolean, reset?: boolean, cut?: number,
- *   cutResets?: boolean, map?: (text: string) => string }} FakeResponse
- * An object body is sent as JSON; `close` ends the connection after the answer; the rest is for faults.
+ * Produces a response body over time. The response ends when the returned promise resolves.
+ *
+ * @callback BodyStream
+ * @param {(text: string) => void} write
+ * @param {AbortSignal} signal Aborted when the client disconnects.
+ * @returns {Promise<void>}
  */
 
+/**
+ * The response that a handler returns. The last four properties are set only by faults.
+ *
+ * @typedef {object} FakeResponse
+ * @property {number} status
+ * @property {Record<string, string>} headers
+ * @property {object | string | Buffer} [body] An object is sent as JSON.
+ * @property {BodyStream} [stream] Used instead of `body`.
+ * @property {boolean} [chunked] Use chunked encoding instead of `Content-Length`.
+ * @property {boolean} [close] Close the connection after the response.
+ * @property {boolean} [reset] Close the connection instead of sending the response.
+ * @property {number} [truncateAfterBytes] Send only this many bytes of the body.
+ * @property {boolean} [resetAfterBody] Announce the full length of the body, and close the
+ *   connection after the truncated body.
+ * @property {(text: string) => string} [transformBody] Replaces the serialized body.
+ */
+
+/**
+ * @typedef {object} SendContext
+ * @property {LogEntry} entry Updated with the status and the number of bytes sent.
+ * @property {AbortSignal} signal Aborted when the client disconnects.
+ * @property {() => Promise<void>} waitOneWayLatency Waits for half of the round-trip time.
+ */
+
+/** A parsed request, as the handlers receive it. `HEAD` requests appear as `GET`. */
 export class Request {
+  #body;
+  #wasBodyRead = false;
+
   /**
-   * @param {import('node:http').IncomingMessage} req
+   * @param {IncomingMessage} req
    * @param {Buffer} body
-   * @param {string} origin of this server, for `Location`
+   * @param {string} origin The server's origin, for `Location` headers.
    */
   constructor(req, body, origin) {
-    const [path, search = ''] = (req.url ?? '/').split(/\?(.*)/s);
-    this.url = req.url ?? '/';
-    this.method = req.method === 'HEAD' ? 'GET' : /** @type {string} */ (req.method);
+    const { path, query } = parseRequestUrl(req.url);
+    const segments = path.split('/').slice(1);
+    if (segments.at(-1) === '') segments.pop();
+
+    this.url = req.url;
+    this.method = req.method === 'HEAD' ? 'GET' : req.method;
     this.path = path;
-    this.segments = path
-      .split('/')
-      .slice(1)
-      .filter((part, i, all) => part !== '' || i < all.length - 1)
-      .map(unquote);
-    this.query = /** @type {Record<string, string>} */ (
-      Object.fromEntries(new URLSearchParams(search))
-    );
+    this.segments = segments.map(decodePathSegment);
+    this.query = query;
     this.headers = req.headers;
     this.origin = origin;
-    /** @type {import('./database.mjs').UserContext} */
+    /** @type {UserContext} */
     this.user = { name: null, roles: [] };
-    this.rawBody = body;
-    /** Whether a handler looked at the body: CouchDB closes the connection when it did not. */
-    this.bodyTaken = false;
+    this.#body = body;
   }
 
-  get body() {
-    this.bodyTaken = true;
-    return this.rawBody;
+  get hasBody() {
+    return this.#body.length > 0;
   }
 
-  /** The body as JSON, whatever its type says. */
+  get hasUnreadBody() {
+    return this.hasBody && !this.#wasBodyRead;
+  }
+
+  /** Returns the body, and marks it as read. */
+  bytes() {
+    this.#wasBodyRead = true;
+    return this.#body;
+  }
+
+  /**
+   * Parses the body as JSON, regardless of its content type.
+   *
+   * @throws 400 if it is not valid JSON.
+   */
   json() {
-    const zipped = this.headers['content-encoding'] === 'gzip';
-    const text = (zipped ? gunzip(this.body) : this.body).toString();
+    const isGzipped = this.headers['content-encoding'] === 'gzip';
+    const text = (isGzipped ? gunzip(this.bytes()) : this.bytes()).toString();
     try {
       return JSON.parse(text);
     } catch {
@@ -56,118 +97,182 @@ export class Request {
     }
   }
 
-  /** @returns {any} */
+  /**
+   * Parses the body as a JSON object.
+   *
+   * @returns {Record<string, any>}
+   * @throws 415 if the content type is not JSON, or 400 if the body is not a JSON object.
+   */
   jsonObject() {
     if (!/^application\/json(;|$)/.test(this.headers['content-type'] ?? '')) {
       throw new CouchError(415, 'bad_content_type', 'Content-Type must be application/json');
     }
     const json = this.json();
-    if (json === null || typeof json !== 'object' || Array.isArray(json)) {
-      throw badRequest('Request body must be a JSON object');
-    }
+    if (!isJsonObject(json)) throw badRequest('Request body must be a JSON object');
     return json;
   }
 
-  /** @param {string} type */
-  accepts(type) {
-    const accept = this.headers.accept;
+  /**
+   * Returns whether the `Accept` header allows a media type.
+   *
+   * @param {string} mediaType
+   */
+  accepts(mediaType) {
+    const { accept } = this.headers;
     if (!accept) return true;
-    const [family] = type.split('/');
-    return accept.split(',').some((range) => {
-      const [name, ...parameters] = range.trim().split(/\s*;\s*/);
+    const [topLevelType] = mediaType.split('/');
+    return accept.split(',').some((mediaRange) => {
+      const [name, ...parameters] = mediaRange.trim().split(/\s*;\s*/);
       if (parameters.some((parameter) => /^q=0(\.0*)?$/.test(parameter))) return false;
-      return name === type || name === '*/*' || name === `${family}/*`;
+      return name === mediaType || name === '*/*' || name === `${topLevelType}/*`;
     });
   }
 }
 
-/** CouchDB takes a plus in a path for a space. @param {string} part */
-function unquote(part) {
+/**
+ * Returns whether a JSON value is an object, as opposed to an array or a primitive.
+ *
+ * @param {unknown} value
+ */
+export function isJsonObject(value) {
+  return value !== null && typeof value === 'object' && !Array.isArray(value);
+}
+
+/**
+ * Splits the URL of a request into its undecoded path and its decoded query parameters.
+ *
+ * @param {string} url
+ * @returns {{ path: string, query: Record<string, string> }}
+ */
+export function parseRequestUrl(url) {
+  const [path, queryString = ''] = url.split(/\?(.*)/s);
+  return { path, query: Object.fromEntries(new URLSearchParams(queryString)) };
+}
+
+/** @param {string} segment */
+function decodePathSegment(segment) {
   try {
-    return decodeURIComponent(part.replaceAll('+', ' '));
+    // CouchDB decodes a plus sign in a path as a space.
+    return decodeURIComponent(segment.replaceAll('+', ' '));
   } catch {
-    return part;
+    return segment;
   }
 }
 
 /**
- * @param {import('node:http').IncomingMessage} req
- * @param {number} limit
- * @returns {Promise<Buffer | null>} null: longer than the limit
+ * Reads the body of a request.
+ *
+ * @param {IncomingMessage} req
+ * @param {number} maxBytes
+ * @returns {Promise<Buffer | null>} `null` if the body is larger than `maxBytes`.
  */
-export async function readBody(req, limit) {
-  if (Number(req.headers['content-length'] ?? 0) > limit) return null;
+export async function readBody(req, maxBytes) {
+  if (Number(req.headers['content-length'] ?? 0) > maxBytes) return null;
   const chunks = [];
-  let size = 0;
+  let totalBytes = 0;
   for await (const chunk of req) {
-    size += chunk.length;
-    if (size > limit) return null;
+    totalBytes += chunk.length;
+    if (totalBytes > maxBytes) return null;
     chunks.push(chunk);
   }
   return concat(chunks);
 }
 
-/** @param {FakeResponse['body']} body */
+/**
+ * Serializes a response body. JSON ends with a newline, as in CouchDB.
+ *
+ * @param {FakeResponse['body']} body
+ */
 export function bytesOf(body) {
   if (Buffer.isBuffer(body)) return body;
   return Buffer.from(typeof body === 'string' ? body : `${JSON.stringify(body)}\n`);
 }
 
 /**
- * @param {import('node:http').ServerResponse} res
- * @param {FakeResponse} answer
- * @param {{ entry: import('./request-log.mjs').LogEntry, signal: AbortSignal, pause: () => Promise<void> }} context
- *   `pause` takes as long as bytes travel to the client
+ * Returns a quoted ETag that resembles CouchDB's.
+ *
+ * @param {string} content
  */
-export async function send(res, answer, { entry, signal, pause }) {
-  // CouchDB says when it will close a connection, and nothing about keeping one open.
-  if (answer.close || !res.shouldKeepAlive) res.setHeader('Connection', 'close');
+export function computeEtag(content) {
+  return `"${md5(content, 'hex').slice(0, 25).toUpperCase()}"`;
+}
+
+/**
+ * Sends a response to the client.
+ *
+ * @param {ServerResponse} res
+ * @param {FakeResponse} response
+ * @param {SendContext} context
+ * @returns {Promise<void>}
+ */
+export function sendResponse(res, response, context) {
+  // CouchDB sends `Connection: close`, but never `Connection: keep-alive`.
+  if (response.close || !res.shouldKeepAlive) res.setHeader('Connection', 'close');
   else res.removeHeader('Connection');
-  if (answer.stream && !answer.map) {
-    await pause();
-    res.writeHead(answer.status, answer.headers);
-    entry.status = answer.status;
-    let queue = Promise.resolve();
-    await answer.stream((text) => {
-      entry.bytesOut += Buffer.byteLength(text);
-      // The first bytes have waited already; later ones each travel for themselves.
-      const arrival =
-        entry.end === null && entry.bytesOut === Buffer.byteLength(text)
-          ? Promise.resolve()
-          : pause();
-      queue = queue
-        .then(() => arrival)
-        .then(() => {
-          if (!signal.aborted) res.write(text);
-        });
-    }, signal);
-    await queue;
-    res.end();
-    return;
-  }
-  let bytes = answer.stream ? await collect(answer.stream, signal) : bytesOf(answer.body ?? '');
-  if (answer.map) bytes = Buffer.from(answer.map(bytes.toString()));
-  await pause();
+  const canStream = response.stream && !response.transformBody;
+  return canStream ? sendStreamed(res, response, context) : sendBuffered(res, response, context);
+}
+
+/**
+ * @param {ServerResponse} res
+ * @param {FakeResponse} response
+ * @param {SendContext} context
+ */
+async function sendStreamed(res, response, { entry, signal, waitOneWayLatency }) {
+  await waitOneWayLatency();
+  res.writeHead(response.status, response.headers);
+  entry.status = response.status;
+  let pendingWrites = Promise.resolve();
+  await response.stream((text) => {
+    const isFirstChunk = entry.bytesOut === 0;
+    entry.bytesOut += Buffer.byteLength(text);
+    // The first chunk is sent with the headers, which have already been delayed.
+    const latency = isFirstChunk ? Promise.resolve() : waitOneWayLatency();
+    pendingWrites = pendingWrites
+      .then(() => latency)
+      .then(() => {
+        if (!signal.aborted) res.write(text);
+      });
+  }, signal);
+  await pendingWrites;
+  res.end();
+}
+
+/**
+ * @param {ServerResponse} res
+ * @param {FakeResponse} response
+ * @param {SendContext} context
+ */
+async function sendBuffered(res, response, { entry, signal, waitOneWayLatency }) {
+  let fullBody = response.stream
+    ? await bufferStream(response.stream, signal)
+    : bytesOf(response.body ?? '');
+  if (response.transformBody) fullBody = Buffer.from(response.transformBody(fullBody.toString()));
+  await waitOneWayLatency();
   if (signal.aborted) return;
-  if (answer.reset) {
+  if (response.reset) {
     res.destroy();
     return;
   }
-  entry.status = answer.status;
-  const cut = answer.cut === undefined ? bytes : bytes.subarray(0, answer.cut);
-  const length = answer.cutResets ? bytes.length : cut.length;
-  if (!answer.chunked && answer.status !== 304) res.setHeader('Content-Length', length);
-  res.writeHead(answer.status, answer.headers);
-  entry.bytesOut = cut.length;
-  if (answer.cutResets) res.write(cut, () => res.destroy());
-  else res.end(cut);
+  entry.status = response.status;
+  const sentBody = fullBody.subarray(0, response.truncateAfterBytes);
+  if (!response.chunked && response.status !== 304) {
+    res.setHeader('Content-Length', response.resetAfterBody ? fullBody.length : sentBody.length);
+  }
+  res.writeHead(response.status, response.headers);
+  entry.bytesOut = sentBody.length;
+  if (response.resetAfterBody) res.write(sentBody, () => res.destroy());
+  else res.end(sentBody);
 }
 
-/** @param {Stream} stream @param {AbortSignal} signal */
-async function collect(stream, signal) {
+/**
+ * @param {BodyStream} stream
+ * @param {AbortSignal} signal
+ */
+async function bufferStream(stream, signal) {
   let text = '';
-  await stream((part) => {
-    text += part;
+  await stream((chunk) => {
+    text += chunk;
   }, signal);
   return Buffer.from(text);
 }

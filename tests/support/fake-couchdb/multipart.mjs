@@ -1,164 +1,183 @@
-// Multipart bodies in CouchDB's byte layout: the answers of `_bulk_get` and `open_revs`, one
-// document with its attachments, and the parts of a `multipart/related` request.
-// CouchDB's own boundaries start with two dashes in `_bulk_get`; file names go out in raw UTF-8.
+// Builds multipart responses with exactly the byte layout that CouchDB uses, and parses
+// `multipart/related` requests.
 
 import { randomBytes } from 'node:crypto';
-import { isShownAsStub } from './attachments.mjs';
+import { isSentAsStub } from './attachments.mjs';
 import { concat } from './bytes.mjs';
 import { documentToJson } from './document.mjs';
 import { badRequest } from './errors.mjs';
 
-const newBoundary = () => randomBytes(16).toString('hex');
+/** @import { DocFormat } from './document.mjs' */
+/** @import { FakeResponse } from './http.mjs' */
+/** @import { RevNode } from './rev-tree.mjs' */
+/** @import { BulkGetError, BulkGetResult } from './routes/bulk.mjs' */
+
+const CRLF = '\r\n';
+const JSON_PART_HEADER = 'Content-Type: application/json';
+const ERROR_PART_HEADER = 'Content-Type: application/json; error="true"';
 
 /**
- * @param {string} id
- * @param {import('./rev-tree.mjs').Node} node
- * @param {import('./document.mjs').DocumentView} view
- * @returns {{ json: string, atts: import('./attachments.mjs').Attachment[] }} atts: those to be sent
+ * Builds the multipart response to `_bulk_get`.
+ *
+ * @param {BulkGetResult[]} results
+ * @param {string} mediaType `multipart/mixed` or `multipart/related`.
+ * @returns {FakeResponse}
  */
-function prepare(id, node, view) {
-  // A multipart answer carries the attachments, asked for or not.
-  const full = { ...view, data: true, follows: true, encodingInfo: true };
-  const atts = (node.value?.atts ?? []).filter((att) => !isShownAsStub(att, full));
-  return { json: JSON.stringify(documentToJson(id, node, full)), atts };
-}
-
-/**
- * @param {string} json
- * @param {import('./attachments.mjs').Attachment[]} atts
- * @param {string} boundary
- * @returns {Buffer}
- */
-function encode(json, atts, boundary) {
-  if (atts.length === 0) return Buffer.from(json);
-  const parts = [
-    Buffer.from(`--${boundary}\r\nContent-Type: application/json\r\n\r\n${json}\r\n--${boundary}`),
-  ];
-  for (const { name, type, encoding, encodedLength, stored } of atts) {
-    const zipped = encoding === 'gzip' ? '\r\nContent-Encoding: gzip' : '';
-    parts.push(
-      Buffer.from(
-        `\r\nContent-Disposition: attachment; filename="${name}"\r\nContent-Type: ${type}` +
-          `\r\nContent-Length: ${encodedLength}${zipped}\r\n\r\n`,
-      ),
-      stored,
-      Buffer.from(`\r\n--${boundary}`),
-    );
-  }
-  return concat([...parts, Buffer.from('--')]);
-}
-
-/**
- * @param {import('./routes/bulk.mjs').Entry[]} entries
- * @param {string} type
- * @returns {import('./http.mjs').FakeResponse}
- */
-export function bulkGetMultipart(entries, type) {
-  const outer = `--${newBoundary()}`;
+export function buildBulkGetMultipart(results, mediaType) {
+  // For this endpoint only, CouchDB's boundaries themselves start with two dashes.
+  const outerBoundary = `--${generateBoundary()}`;
   /** @type {Buffer[]} */
-  const parts = [];
-  for (const { id, docs } of entries) {
-    for (const item of docs) {
-      if ('error' in item) {
-        // A missing revision has the short form, an entry that could not be read the long one.
-        const { rev, error, reason } = item;
-        const isPlain = error === 'not_found' && rev !== 'undefined';
-        const json = JSON.stringify(
-          isPlain ? { rev, error, reason } : { rev, reason, id: item.id, error },
-        );
-        parts.push(
-          Buffer.from(
-            `\r\n--${outer}\r\nContent-Type: application/json; error="true"\r\n\r\n${json}`,
-          ),
-        );
+  const chunks = [];
+  /**
+   * @param {string} headers
+   * @param {Buffer} body
+   */
+  function addPart(headers, body) {
+    chunks.push(Buffer.from(`\r\n--${outerBoundary}\r\n${headers}\r\n\r\n`), body);
+  }
+
+  for (const { id, docs } of results) {
+    for (const revision of docs) {
+      if ('error' in revision) {
+        addPart(ERROR_PART_HEADER, encodeBulkGetError(revision));
         continue;
       }
-      const inner = `--${newBoundary()}`;
-      const { json, atts } = prepare(/** @type {string} */ (id), item.node, item.view);
-      const head =
-        atts.length === 0
-          ? 'Content-Type: application/json'
-          : `X-Doc-Id: ${id}\r\nX-Rev-Id: ${item.node.rev}\r\nContent-Type: multipart/related; boundary=${inner}`;
-      parts.push(Buffer.from(`\r\n--${outer}\r\n${head}\r\n\r\n`), encode(json, atts, inner));
+      const { node, format } = revision;
+      const innerBoundary = `--${generateBoundary()}`;
+      const { body, isMultipart } = encodeRevision(id, node, format, innerBoundary);
+      const multipartHeaders = [
+        `X-Doc-Id: ${id}`,
+        `X-Rev-Id: ${node.rev}`,
+        `Content-Type: multipart/related; boundary=${innerBoundary}`,
+      ];
+      addPart(isMultipart ? multipartHeaders.join(CRLF) : JSON_PART_HEADER, body);
     }
   }
-  if (entries.length > 0) parts.push(Buffer.from(`\r\n--${outer}--\r\n`));
-  const headers = { 'Content-Type': `${type}; boundary="${outer}"` };
-  return { status: 200, headers, chunked: true, body: concat(parts) };
+  if (results.length > 0) chunks.push(Buffer.from(`\r\n--${outerBoundary}--\r\n`));
+  const headers = { 'Content-Type': `${mediaType}; boundary="${outerBoundary}"` };
+  return { status: 200, headers, chunked: true, body: concat(chunks) };
 }
 
 /**
- * @param {string} id
- * @param {{ node: import('./rev-tree.mjs').Node | string, view: import('./document.mjs').DocumentView }[]} found
- * @returns {import('./http.mjs').FakeResponse}
+ * CouchDB omits the document ID if a specific revision is missing, and includes it in all other
+ * errors.
+ *
+ * @param {BulkGetError} bulkGetError
  */
-export function openRevsMultipart(id, found) {
-  const outer = newBoundary();
-  const inner = newBoundary();
-  const parts = [Buffer.from(`--${outer}`)];
-  for (const { node, view } of found) {
+function encodeBulkGetError({ id, rev, error, reason }) {
+  const isMissingRevision = error === 'not_found' && rev !== 'undefined';
+  const json = isMissingRevision ? { rev, error, reason } : { rev, reason, id, error };
+  return Buffer.from(JSON.stringify(json));
+}
+
+/**
+ * Builds the multipart response to `GET /{db}/{id}?open_revs=...`.
+ *
+ * @param {string} id
+ * @param {{ node: RevNode | string, format: DocFormat }[]} revisions `node` is a revision string
+ *   if the revision is missing.
+ * @returns {FakeResponse}
+ */
+export function buildOpenRevsMultipart(id, revisions) {
+  const outerBoundary = generateBoundary();
+  const innerBoundary = generateBoundary();
+  const chunks = [Buffer.from(`--${outerBoundary}`)];
+  for (const { node, format } of revisions) {
     if (typeof node === 'string') {
       const json = JSON.stringify({ missing: node });
-      parts.push(Buffer.from(`\r\nContent-Type: application/json; error="true"\r\n\r\n${json}`));
+      chunks.push(Buffer.from(`\r\n${ERROR_PART_HEADER}\r\n\r\n${json}`));
     } else {
-      const { json, atts } = prepare(id, node, view);
-      const type =
-        atts.length === 0 ? 'application/json' : `multipart/related; boundary="${inner}"`;
-      parts.push(Buffer.from(`\r\nContent-Type: ${type}\r\n\r\n`), encode(json, atts, inner));
+      const { body, contentType } = encodeRevision(id, node, format, innerBoundary);
+      chunks.push(Buffer.from(`\r\nContent-Type: ${contentType}\r\n\r\n`), body);
     }
-    parts.push(Buffer.from(`\r\n--${outer}`));
+    chunks.push(Buffer.from(`\r\n--${outerBoundary}`));
   }
-  parts.push(Buffer.from('--'));
-  const headers = { 'Content-Type': `multipart/mixed; boundary="${outer}"` };
-  return { status: 200, headers, chunked: true, body: concat(parts) };
+  chunks.push(Buffer.from('--'));
+  const headers = { 'Content-Type': `multipart/mixed; boundary="${outerBoundary}"` };
+  return { status: 200, headers, chunked: true, body: concat(chunks) };
 }
 
 /**
+ * Builds the multipart response to `GET /{db}/{id}`.
+ *
  * @param {string} id
- * @param {import('./rev-tree.mjs').Node} node
- * @param {import('./document.mjs').DocumentView} view
- * @returns {import('./http.mjs').FakeResponse}
+ * @param {RevNode} node
+ * @param {DocFormat} format
+ * @returns {FakeResponse}
  */
-export function documentMultipart(id, node, view) {
-  const boundary = newBoundary();
-  const { json, atts } = prepare(id, node, view);
-  const type = atts.length === 0 ? 'application/json' : `multipart/related; boundary="${boundary}"`;
-  return { status: 200, headers: { 'Content-Type': type }, body: encode(json, atts, boundary) };
+export function buildDocumentMultipart(id, node, format) {
+  const { body, contentType } = encodeRevision(id, node, format, generateBoundary());
+  return { status: 200, headers: { 'Content-Type': contentType }, body };
 }
 
 /**
- * The parts of a request body, in order.
+ * Encodes a revision as `multipart/related`, or as plain JSON if it has no attachments to send.
+ *
+ * @param {string} id
+ * @param {RevNode} node
+ * @param {DocFormat} requestedFormat
+ * @param {string} boundary
+ * @returns {{ body: Buffer, contentType: string, isMultipart: boolean }}
+ */
+function encodeRevision(id, node, requestedFormat, boundary) {
+  // A multipart response includes the attachments even without `attachments=true`.
+  const format = {
+    ...requestedFormat,
+    includeData: true,
+    isMultipart: true,
+    includeEncodingInfo: true,
+  };
+  const json = JSON.stringify(documentToJson(id, node, format));
+  const attachments = node.value.atts.filter((attachment) => !isSentAsStub(attachment, format));
+  if (attachments.length === 0) {
+    return { body: Buffer.from(json), contentType: 'application/json', isMultipart: false };
+  }
+
+  const chunks = [Buffer.from(`--${boundary}\r\n${JSON_PART_HEADER}\r\n\r\n${json}`)];
+  for (const { name, type, encoding, storedBytes } of attachments) {
+    const headers = [
+      // CouchDB sends the file name as unescaped UTF-8.
+      `Content-Disposition: attachment; filename="${name}"`,
+      `Content-Type: ${type}`,
+      `Content-Length: ${storedBytes.length}`,
+    ];
+    if (encoding === 'gzip') headers.push('Content-Encoding: gzip');
+    chunks.push(Buffer.from(`\r\n--${boundary}\r\n${headers.join(CRLF)}\r\n\r\n`), storedBytes);
+  }
+  chunks.push(Buffer.from(`\r\n--${boundary}--`));
+  const contentType = `multipart/related; boundary="${boundary}"`;
+  return { body: concat(chunks), contentType, isMultipart: true };
+}
+
+function generateBoundary() {
+  return randomBytes(16).toString('hex');
+}
+
+/**
+ * Returns the body of each part of a multipart request, in order.
+ *
  * @param {string} contentType
  * @param {Buffer} body
- * @returns {{ headers: Record<string, string>, bytes: Buffer }[]}
+ * @returns {Buffer[]}
+ * @throws 400 if the boundary parameter or the closing boundary is missing.
  */
 export function parseMultipart(contentType, body) {
   const boundary = /boundary="?([^";]+)"?/.exec(contentType)?.[1];
-  if (!boundary) throw badRequest('multipart without a boundary');
+  if (!boundary) throw badRequest('multipart content type has no boundary');
   const delimiter = Buffer.from(`\r\n--${boundary}`);
-  // The first delimiter may stand at the very start.
-  const bytes = concat([Buffer.from('\r\n'), body]);
-  const parts = [];
-  let at = bytes.indexOf(delimiter);
-  while (at >= 0) {
-    const start = at + delimiter.length;
-    if (bytes.subarray(start, start + 2).toString() === '--') return parts;
-    const end = bytes.indexOf(delimiter, start);
-    if (end < 0) break;
-    const part = bytes.subarray(start + 2, end);
-    // A part without headers starts with the empty line that ends them.
-    const split = part.subarray(0, 2).toString() === '\r\n' ? -2 : part.indexOf('\r\n\r\n');
-    const lines = split < 0 ? [] : part.subarray(0, split).toString().split('\r\n');
-    parts.push({
-      headers: Object.fromEntries(
-        lines.map((line) => {
-          const colon = line.indexOf(':');
-          return [line.slice(0, colon).trim().toLowerCase(), line.slice(colon + 1).trim()];
-        }),
-      ),
-      bytes: part.subarray(split + 4),
-    });
-    at = end;
+  // The first boundary may be at the very start of the body, without a line break before it.
+  const bytes = concat([Buffer.from(CRLF), body]);
+  const partBodies = [];
+  let delimiterOffset = bytes.indexOf(delimiter);
+  while (delimiterOffset >= 0) {
+    const partOffset = delimiterOffset + delimiter.length;
+    if (bytes.subarray(partOffset, partOffset + 2).toString() === '--') return partBodies;
+    delimiterOffset = bytes.indexOf(delimiter, partOffset);
+    if (delimiterOffset < 0) break;
+    // `part` starts with the boundary's line break, so the search also works without headers.
+    const part = bytes.subarray(partOffset, delimiterOffset);
+    const headerTerminator = CRLF + CRLF;
+    partBodies.push(part.subarray(part.indexOf(headerTerminator) + headerTerminator.length));
   }
-  throw badRequest('multipart body ends without its last boundary');
+  throw badRequest('multipart body has no closing boundary');
 }

@@ -1,33 +1,58 @@
-// What went over the wire: one entry a request, in order of arrival, and the questions that
-// tests ask of it (how many, how many at once). Decides nothing.
+// The fake server's log of requests, and the queries that tests run on it.
 
 /**
- * @typedef {{ id: number, method: string, path: string, url: string, query: Record<string, string>,
- *   headers: import('node:http').IncomingHttpHeaders, status: number | null, bytesIn: number,
- *   bytesOut: number, bodyJSON: any, preflight: boolean, connection: number, start: number,
- *   end: number | null, fault: string | null }} LogEntry
- * `status` stays null for a request that never got an answer; times are of performance.now()
+ * @typedef {object} LogEntry
+ * @property {number} id Requests are numbered from 1, in order of arrival.
+ * @property {string} method
+ * @property {string} url The path and the query string.
+ * @property {string} path
+ * @property {Record<string, string>} query
+ * @property {import('node:http').IncomingHttpHeaders} headers
+ * @property {any} bodyJSON The parsed request body, or `undefined` if it is not JSON.
+ * @property {boolean} preflight Whether this is a CORS preflight request.
+ * @property {number} connection The ID of the connection that the request used.
+ * @property {number | null} status `null` if no response has been sent.
+ * @property {number} bytesIn The size of the request body.
+ * @property {number} bytesOut The number of response body bytes that were sent.
+ * @property {number} start When the request arrived, from `performance.now()`.
+ * @property {number | null} end When the request ended, or `null` while it is in flight.
+ * @property {string | null} fault The name of the injected action, if any.
  */
 
+/**
+ * The fields of a log entry that are known when the request arrives.
+ *
+ * @typedef {Omit<
+ *   LogEntry,
+ *   'id' | 'status' | 'bytesIn' | 'bytesOut' | 'bodyJSON' | 'end' | 'fault'
+ * >} RequestDetails
+ */
+
+/** The requests that one server has received. */
 export class RequestLog {
+  /** @type {LogEntry[]} */
+  entries = [];
+
+  #nextId = 1;
+
   /**
-   * For each finished request, the id of the first one that arrived after it. Timestamps cannot tell: in virtual time, many are equal.
+   * For each finished request, the ID of the first request that arrived after it ended. Timestamps
+   * cannot order these events, because many are equal in virtual time.
+   *
    * @type {WeakMap<LogEntry, number>}
    */
   #successorIds = new WeakMap();
 
-  constructor() {
-    /** @type {LogEntry[]} */
-    this.entries = [];
-    this.nextId = 1;
-  }
-
-  /** @param {Omit<LogEntry, 'id' | 'status' | 'bytesIn' | 'bytesOut' | 'bodyJSON' | 'end' | 'fault'>} given */
-  open(given) {
-    /** @type {LogEntry} */
+  /**
+   * Adds an entry for a request that has just arrived. The server fills in its remaining fields.
+   *
+   * @param {RequestDetails} details
+   * @returns {LogEntry}
+   */
+  recordStart(details) {
     const entry = {
-      id: this.nextId,
-      ...given,
+      id: this.#nextId,
+      ...details,
       status: null,
       bytesIn: 0,
       bytesOut: 0,
@@ -35,20 +60,21 @@ export class RequestLog {
       end: null,
       fault: null,
     };
-    this.nextId += 1;
+    this.#nextId += 1;
     this.entries.push(entry);
     return entry;
   }
 
   /** @param {LogEntry} entry */
-  close(entry) {
+  recordEnd(entry) {
     entry.end = performance.now();
-    this.#successorIds.set(entry, this.nextId);
+    this.#successorIds.set(entry, this.#nextId);
   }
 
   /**
-   * Requests whose "METHOD /path?query" matches, preflights left out.
-   * @param {RegExp} [pattern]
+   * Returns the matching entries, excluding CORS preflights.
+   *
+   * @param {RegExp} [pattern] Tested against `METHOD /path?query`. Default: all requests.
    */
   findRequests(pattern = /^/) {
     return this.entries.filter(
@@ -57,16 +83,23 @@ export class RequestLog {
   }
 
   /**
-   * The most requests of a kind that were open at one time.
-   * @param {RegExp} [pattern]
+   * Returns the highest number of matching requests that were in flight at the same time.
+   *
+   * @param {RegExp} [pattern] As in {@link findRequests}.
    */
   peakConcurrency(pattern) {
-    const edges = this.findRequests(pattern).flatMap((entry) => [
-      [entry.id, 1],
-      [this.#successorIds.get(entry) ?? Infinity, -1],
+    const events = this.findRequests(pattern).flatMap((entry) => [
+      { order: entry.id, delta: 1 },
+      { order: this.#successorIds.get(entry) ?? Infinity, delta: -1 },
     ]);
-    edges.sort((a, b) => a[0] - b[0] || a[1] - b[1]);
-    let open = 0;
-    return edges.reduce((most, [, step]) => Math.max(most, (open += step)), 0);
+    // On a tie, the end of a request sorts before the start of its successor.
+    events.sort((a, b) => a.order - b.order || a.delta - b.delta);
+    let inFlight = 0;
+    let peak = 0;
+    for (const { delta } of events) {
+      inFlight += delta;
+      peak = Math.max(peak, inFlight);
+    }
+    return peak;
   }
 }

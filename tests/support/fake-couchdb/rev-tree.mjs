@@ -1,171 +1,252 @@
-// One document's revision tree: paths are merged in, leaves and the winner read out, old
-// ancestors stemmed off. A node without a value is a revision of which only the id is known
-// (its body was never sent here, or compaction dropped it): CouchDB answers `missing` for it.
-// Knows nothing of documents, attachments or sequence numbers.
+// The revision tree of one document: merges revision histories, finds the leaves and the winner,
+// and removes old ancestors (stemming).
 
 import { compareRevIds, compareRevs } from './revs.mjs';
 
 /**
- * @typedef {{ deleted: boolean, body: object, atts: import('./attachments.mjs').Attachment[] }} Value
- * @typedef {{ rev: string, pos: number, id: string, parent: Node | null, children: Node[] | null,
- *   value: Value | undefined }} Node
- * @typedef {{ start: number, ids: string[] }} Path newest id first, as in `_revisions`
+ * The stored content of a revision.
+ *
+ * @typedef {object} RevContent
+ * @property {boolean} deleted
+ * @property {Record<string, any>} body
+ * @property {import('./attachments.mjs').Attachment[]} atts
  */
 
-export class RevTree {
-  constructor() {
-    /** @type {Map<string, Node>} */
-    this.nodes = new Map();
-    /** @type {Node[] | null} */
-    this.sortedLeaves = null;
-  }
+/**
+ * @typedef {object} RevNode
+ * @property {string} rev The full revision string, such as `3-cafe`.
+ * @property {number} pos The generation, such as 3.
+ * @property {string} id The revision ID, such as `cafe`.
+ * @property {RevNode | null} parent `null` for a root.
+ * @property {RevNode[] | null} children `null` for a leaf.
+ * @property {RevContent | undefined} value `undefined` if the body was never received, or was
+ *   removed by compaction. CouchDB reports such a revision as `missing`.
+ */
 
-  /** @param {string} rev */
-  get(rev) {
-    return this.nodes.get(rev);
+/**
+ * A revision and its ancestors, in the format of `_revisions`.
+ *
+ * @typedef {object} RevPath
+ * @property {number} start The generation of the newest revision.
+ * @property {string[]} ids Revision IDs, newest first.
+ */
+
+/** The revisions of one document. There can be several roots. */
+export class RevTree {
+  /** @type {Map<string, RevNode>} */
+  #nodes = new Map();
+  /** @type {RevNode[] | null} */
+  #cachedRankedLeaves = null;
+
+  /** The number of revisions. */
+  get size() {
+    return this.#nodes.size;
   }
 
   /**
-   * Merges a path. A root of the tree that lies on the path gains the path's older part: so a
-   * stemmed branch finds its trunk again. A revision that has a value keeps it.
-   * @param {Path} path
-   * @param {Value} value of the newest revision
-   * @returns {boolean} whether that changed the tree
+   * Returns the node of a revision, or `undefined` if it is not in the tree.
+   *
+   * @param {string} rev
    */
-  add({ start, ids }, value) {
-    this.sortedLeaves = null;
-    let changed = false;
-    /** @type {Node | null} */
-    let child = null;
-    for (let i = 0; i < ids.length; i += 1) {
-      const pos = start - i;
-      const rev = `${pos}-${ids[i]}`;
-      let node = this.nodes.get(rev);
-      const known = node !== undefined;
+  get(rev) {
+    return this.#nodes.get(rev);
+  }
+
+  /** Returns all nodes, in no particular order. */
+  nodes() {
+    return [...this.#nodes.values()];
+  }
+
+  /**
+   * Merges a path into the tree. If the path passes through a root, its older revisions become
+   * that root's ancestors, which can reconnect a stemmed branch.
+   *
+   * @param {RevPath} path
+   * @param {RevContent} content The content of the path's newest revision. It does not replace
+   *   content that is already stored.
+   * @returns {boolean} Whether the tree changed.
+   */
+  merge({ start, ids }, content) {
+    this.#cachedRankedLeaves = null;
+    let hasChanged = false;
+    /** @type {RevNode | null} */
+    let unlinkedChild = null;
+    for (const [index, id] of ids.entries()) {
+      const pos = start - index;
+      const rev = `${pos}-${id}`;
+      let node = this.#nodes.get(rev);
       if (!node) {
-        node = { rev, pos, id: ids[i], parent: null, children: null, value: undefined };
-        this.nodes.set(rev, node);
-        changed = true;
+        node = { rev, pos, id, parent: null, children: null, value: undefined };
+        this.#nodes.set(rev, node);
+        hasChanged = true;
       }
-      if (i === 0 && !node.value) {
-        node.value = value;
-        changed = true;
+      if (index === 0 && !node.value) {
+        node.value = content;
+        hasChanged = true;
       }
-      if (child) {
-        child.parent = node;
-        (node.children ??= []).push(child);
+      if (unlinkedChild) {
+        unlinkedChild.parent = node;
+        node.children ??= [];
+        node.children.push(unlinkedChild);
         node.children.sort((a, b) => compareRevIds(a.id, b.id));
-        changed = true;
+        hasChanged = true;
       }
-      // Where the tree goes on, it is followed up to its root, which the path may lead further.
-      child = known && node.parent ? null : node;
+      // Continue even if the node is already linked, because the path may extend past the root.
+      unlinkedChild = node.parent ? null : node;
     }
-    return changed;
+    return hasChanged;
   }
 
-  roots() {
-    return [...this.nodes.values()].filter((node) => node.parent === null).sort(compareRevs);
-  }
-
-  /** All leaves in the order in which CouchDB walks its tree (that of `open_revs=all`). */
+  /** Returns all leaves in CouchDB's traversal order, which is the order of `open_revs=all`. */
   leaves() {
-    return this.roots()
-      .reverse()
-      .flatMap((root) => leavesBelow(root));
+    const roots = this.nodes().filter((node) => node.parent === null);
+    return roots.sort(compareRevs).reverse().flatMap(collectLeaves);
   }
 
-  /** All leaves, the winner first: the order of `style=all_docs`. */
+  /** Returns all leaves with the winner first, which is the order of `style=all_docs`. */
   rankedLeaves() {
-    this.sortedLeaves ??= this.leaves().sort(compareLeaves);
-    return this.sortedLeaves;
+    this.#cachedRankedLeaves ??= this.leaves().sort(compareLeafRanks);
+    return this.#cachedRankedLeaves;
   }
 
+  /** Returns the winning leaf, or `undefined` if the tree is empty. */
   winner() {
     return this.rankedLeaves()[0];
   }
 
-  /** @param {string} rev */
-  leavesFrom(rev) {
-    const node = this.nodes.get(rev);
-    return node ? leavesBelow(node) : [];
+  /**
+   * Returns the revision strings of the losing leaves, in order of rank.
+   *
+   * @param {{ deleted: boolean }} filter Selects either the deleted or the undeleted leaves.
+   */
+  conflictRevs({ deleted }) {
+    return this.rankedLeaves()
+      .slice(1)
+      .filter((leaf) => leaf.value?.deleted === deleted)
+      .map((leaf) => leaf.rev);
   }
 
   /**
-   * Keeps the revisions less than `limit` steps above some leaf.
-   * @param {number} limit
+   * Returns the leaves that descend from a revision, or the revision itself if it is a leaf.
+   *
+   * @param {string} rev
    */
-  stem(limit) {
-    if (this.nodes.size <= limit) return;
-    const kept = new Set();
-    for (const leaf of this.leaves()) {
-      /** @type {Node | null} */
-      let node = leaf;
-      for (let i = 0; i < limit && node; i += 1, node = node.parent) kept.add(node);
-    }
-    for (const [rev, node] of this.nodes) {
-      if (!kept.has(node)) {
-        this.nodes.delete(rev);
+  leavesFrom(rev) {
+    const node = this.#nodes.get(rev);
+    return node ? collectLeaves(node) : [];
+  }
+
+  /**
+   * Removes every revision that is not among the newest `revsLimit` revisions of some branch.
+   *
+   * @param {number} revsLimit
+   */
+  stem(revsLimit) {
+    if (this.#nodes.size <= revsLimit) return;
+    const keptNodes = new Set(this.leaves().flatMap((leaf) => [...walkToRoot(leaf, revsLimit)]));
+    for (const [rev, node] of this.#nodes) {
+      if (!keptNodes.has(node)) {
+        this.#nodes.delete(rev);
         continue;
       }
-      if (node.parent && !kept.has(node.parent)) node.parent = null;
-      if (node.children) node.children = node.children.filter((child) => kept.has(child));
+      if (node.parent && !keptNodes.has(node.parent)) node.parent = null;
+      if (node.children) node.children = node.children.filter((child) => keptNodes.has(child));
     }
-    this.sortedLeaves = null;
+    this.#cachedRankedLeaves = null;
   }
 
-  /** Drops the bodies of all revisions that are no leaves. */
+  /** Discards the content of all non-leaf revisions. */
   compact() {
-    for (const node of this.nodes.values()) if (node.children) node.value = undefined;
+    for (const node of this.#nodes.values()) {
+      if (node.children) node.value = undefined;
+    }
   }
 }
 
 /**
- * @param {Node} node
- * @returns {Node[]}
+ * @param {RevNode} subtreeRoot
+ * @returns {RevNode[]}
  */
-function leavesBelow(node) {
-  // A long history without branches must not become a deep recursion.
-  let at = node;
-  while (at.children?.length === 1) at = at.children[0];
-  return at.children ? at.children.flatMap(leavesBelow) : [at];
+function collectLeaves(subtreeRoot) {
+  // Recurse only at branch points, so that a long history cannot overflow the stack.
+  let node = subtreeRoot;
+  while (node.children?.length === 1) node = node.children[0];
+  return node.children ? node.children.flatMap(collectLeaves) : [node];
 }
 
 /**
- * @param {Node} a
- * @param {Node} b
+ * Sorts undeleted leaves before deleted ones, and then higher revisions first.
+ *
+ * @param {RevNode} a
+ * @param {RevNode} b
  */
-function compareLeaves(a, b) {
-  const deletedA = a.value?.deleted ?? false;
-  const deletedB = b.value?.deleted ?? false;
-  if (deletedA !== deletedB) return deletedA ? 1 : -1;
+function compareLeafRanks(a, b) {
+  const isADeleted = a.value?.deleted ?? false;
+  const isBDeleted = b.value?.deleted ?? false;
+  if (isADeleted !== isBDeleted) return isADeleted ? 1 : -1;
   return -compareRevs(a, b);
 }
 
 /**
- * @param {Node} node
- * @param {number} [limit]
- * @returns {Path}
+ * Yields a node and then its ancestors, newest first.
+ *
+ * @param {RevNode} startNode
+ * @param {number} [maxCount] The maximum number of nodes to yield.
+ * @returns {Generator<RevNode>}
  */
-export function pathOf(node, limit = Infinity) {
-  const ids = [];
-  for (let at = /** @type {Node | null} */ (node); at && ids.length < limit; at = at.parent)
-    ids.push(at.id);
-  return { start: node.pos, ids };
+export function* walkToRoot(startNode, maxCount = Infinity) {
+  let node = startNode;
+  for (let count = 0; node && count < maxCount; count += 1) {
+    yield node;
+    node = node.parent;
+  }
 }
 
 /**
- * The order in which CouchDB merges the paths of one request: by their oldest revision, then on
- * towards the newest; of two that run together the one that ends is the later.
- * @param {Path} a
- * @param {Path} b
+ * Returns the history of a revision.
+ *
+ * @param {RevNode} node
+ * @param {number} [maxLength]
+ * @returns {RevPath}
  */
-export function comparePaths(a, b) {
-  const oldest = a.start - a.ids.length - (b.start - b.ids.length);
-  if (oldest !== 0) return oldest;
-  const [first, second] = [a.ids.toReversed(), b.ids.toReversed()];
-  for (let i = 0; i < first.length && i < second.length; i += 1) {
-    const order = compareRevIds(first[i], second[i]);
+export function getRevPath(node, maxLength) {
+  return { start: node.pos, ids: Array.from(walkToRoot(node, maxLength), ({ id }) => id) };
+}
+
+/**
+ * Returns the revision string of a path's newest revision.
+ *
+ * @param {RevPath} path
+ */
+export function getNewestRev({ start, ids }) {
+  return `${start}-${ids[0]}`;
+}
+
+/**
+ * Returns the revision strings of a path without its newest revision, newest first.
+ *
+ * @param {RevPath} path
+ */
+export function getAncestorRevs({ start, ids }) {
+  return ids.slice(1).map((id, index) => `${start - index - 1}-${id}`);
+}
+
+/**
+ * Compares paths in the order in which CouchDB merges the paths of one request: revision by
+ * revision, starting with the oldest. If one path is a prefix of the other, the longer path comes
+ * first.
+ *
+ * @param {RevPath} a
+ * @param {RevPath} b
+ */
+export function compareRevPaths(a, b) {
+  const oldestGenerationOrder = a.start - a.ids.length - (b.start - b.ids.length);
+  if (oldestGenerationOrder !== 0) return oldestGenerationOrder;
+  const idsOfA = a.ids.toReversed();
+  const idsOfB = b.ids.toReversed();
+  for (let index = 0; index < idsOfA.length && index < idsOfB.length; index += 1) {
+    const order = compareRevIds(idsOfA[index], idsOfB[index]);
     if (order !== 0) return order;
   }
-  return second.length - first.length;
+  return idsOfB.length - idsOfA.length;
 }

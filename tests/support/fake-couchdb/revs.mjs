@@ -1,28 +1,42 @@
-// Revision identifiers: parsing them and putting them in CouchDB's order.
-// CouchDB keeps a 32-digit id as 16 bytes and any other id as text, and compares those bytes;
-// the order of leaves, and so the winner, depends on it.
+// Parses and compares revisions. CouchDB stores a revision ID of 32 hex digits as 16 bytes and any
+// other ID as text, and compares the stored bytes. That order decides which leaf wins.
 
 import { badRequest } from './errors.mjs';
 
-/** @typedef {{ pos: number, id: string, rev: string }} Rev */
+/**
+ * A parsed revision, such as `{ pos: 3, id: 'cafe', rev: '3-cafe' }`.
+ *
+ * @typedef {object} Rev
+ * @property {number} pos The generation.
+ * @property {string} id The revision ID, which is usually a hash.
+ * @property {string} rev The full revision string.
+ */
+
+const MD5_HEX_LENGTH = 32;
 
 /**
+ * Validates and normalizes a revision ID, the part of a revision after the dash.
+ *
  * @param {unknown} id
  * @returns {string}
+ * @throws 400 if it is invalid.
  */
 export function parseRevId(id) {
   if (typeof id !== 'string') throw badRequest('Invalid rev format');
-  if (id.length !== 32) return id;
+  if (id.length !== MD5_HEX_LENGTH) return id;
   if (!/^[0-9a-f]+$/i.test(id)) throw badRequest('Invalid rev format');
   return id.toLowerCase();
 }
 
 /**
- * @param {unknown} text such as "3-cafe"
+ * Parses a revision string such as `3-cafe`.
+ *
+ * @param {unknown} rev
  * @returns {Rev}
+ * @throws 400 if it is invalid.
  */
-export function parseRev(text) {
-  const match = typeof text === 'string' ? /^(\d+)-(.*)$/s.exec(text) : null;
+export function parseRev(rev) {
+  const match = typeof rev === 'string' ? /^(\d+)-(.*)$/s.exec(rev) : null;
   if (!match) throw badRequest('Invalid rev format');
   const id = parseRevId(match[2]);
   const pos = Number(match[1]);
@@ -30,31 +44,45 @@ export function parseRev(text) {
 }
 
 /**
- * @param {unknown} list
+ * Parses an array of revision strings.
+ *
+ * @param {unknown} revs
  * @returns {Rev[]}
+ * @throws 400 if it is not an array of valid revisions.
  */
-export function parseRevs(list) {
-  if (!Array.isArray(list)) throw badRequest('Invalid list of revisions');
-  return list.map(parseRev);
+export function parseRevs(revs) {
+  if (!Array.isArray(revs)) throw badRequest('Invalid list of revisions');
+  return revs.map(parseRev);
 }
 
-/** @param {string} id */
-const sortKey = (id) =>
-  id.length === 32 ? Buffer.from(id, 'hex').toString('latin1') : Buffer.from(id).toString('latin1');
+/**
+ * Returns the bytes that CouchDB stores for a revision ID.
+ *
+ * @param {string} id
+ */
+export function revIdToBytes(id) {
+  return Buffer.from(id, id.length === MD5_HEX_LENGTH ? 'hex' : 'utf8');
+}
 
 /**
+ * Compares two revision IDs by their stored bytes.
+ *
  * @param {string} a
  * @param {string} b
  */
 export function compareRevIds(a, b) {
   if (a === b) return 0;
-  // Of two lower-case hex strings of one length the text order is the byte order.
-  if (a.length === 32 && b.length === 32) return a < b ? -1 : 1;
-  return sortKey(a) < sortKey(b) ? -1 : 1;
+  // Lowercase hex strings of equal length sort like their bytes, so they need no decoding.
+  if (a.length === MD5_HEX_LENGTH && b.length === MD5_HEX_LENGTH) return a < b ? -1 : 1;
+  return revIdToBytes(a).toString('latin1') < revIdToBytes(b).toString('latin1') ? -1 : 1;
 }
 
 /**
+ * Compares two revisions by generation, then by revision ID.
+ *
  * @param {{ pos: number, id: string }} a
  * @param {{ pos: number, id: string }} b
  */
-export const compareRevs = (a, b) => a.pos - b.pos || compareRevIds(a.id, b.id);
+export function compareRevs(a, b) {
+  return a.pos - b.pos || compareRevIds(a.id, b.id);
+}

@@ -1,38 +1,53 @@
-// Update sequences as a cluster hands them out: opaque strings over one counter per shard. The
-// number in front is only the sum of the counters: it neither orders rows nor stays with a row.
-// Knows nothing of documents.
+// Update sequences in the style of a CouchDB cluster: opaque strings that encode one counter per
+// shard. The numeric prefix is only the sum of the counters. It does not order the rows of a
+// changes feed, and the same row can have a different prefix in another response.
 
 import { createHash } from 'node:crypto';
 import { badRequest } from './errors.mjs';
 
-/** @typedef {number[]} Vector one counter per shard */
+/**
+ * One update counter per shard.
+ *
+ * @typedef {number[]} ShardSeqs
+ */
+
+/** The number of characters of the database's UUID that a sequence contains. */
+const UUID_PREFIX_LENGTH = 8;
 
 /**
- * @param {string} uuid of the database
- * @param {Vector} vector
+ * Encodes shard counters as a sequence string.
+ *
+ * @param {string} databaseUuid
+ * @param {ShardSeqs} shardSeqs
  */
-export function encodeSeq(uuid, vector) {
-  const payload = JSON.stringify([uuid.slice(0, 8), vector]);
-  // As long as the real ones, and nothing that a client could read by eye.
-  const check = createHash('sha1').update(payload).digest('base64url').slice(0, 20);
-  const sum = vector.reduce((total, counter) => total + counter, 0);
-  return `${sum}-g1AAA${Buffer.from(payload).toString('base64url')}.${check}${'x'.repeat(40)}`;
+export function encodeSeq(databaseUuid, shardSeqs) {
+  const payload = JSON.stringify([databaseUuid.slice(0, UUID_PREFIX_LENGTH), shardSeqs]);
+  // The suffix only makes the sequence as long and as opaque as a real one.
+  const hash = createHash('sha1').update(payload).digest('base64url');
+  const suffix = hash.slice(0, 20) + 'x'.repeat(40);
+  const sum = shardSeqs.reduce((total, seq) => total + seq, 0);
+  return `${sum}-g1AAA${Buffer.from(payload).toString('base64url')}.${suffix}`;
 }
 
 /**
- * @param {string} text
- * @param {string} uuid
- * @param {number} shards
- * @returns {Vector}
+ * Decodes a `since` parameter. A sequence from another database, such as a deleted one with the
+ * same name, is treated as the start of the feed.
+ *
+ * @param {string} seq
+ * @param {string} databaseUuid
+ * @param {number} shardCount
+ * @returns {ShardSeqs}
+ * @throws 400 if the sequence is malformed.
  */
-export function decodeSeq(text, uuid, shards) {
-  if (text === '0') return new Array(shards).fill(0);
-  const match = /^"?(?:\d+-)?g1AAA([\w-]+)\.[\w-]+"?$/.exec(text);
+export function decodeSeq(seq, databaseUuid, shardCount) {
+  const startOfFeed = new Array(shardCount).fill(0);
+  if (seq === '0') return startOfFeed;
+  const payload = /^"?(?:\d+-)?g1AAA([\w-]+)\.[\w-]+"?$/.exec(seq)?.[1] ?? '';
   try {
-    const [owner, vector] = JSON.parse(Buffer.from(match?.[1] ?? '', 'base64url').toString());
-    // A seq of another database (deleted and made again under the same name) starts from nothing.
-    if (owner !== uuid.slice(0, 8) || vector.length !== shards) return new Array(shards).fill(0);
-    return vector;
+    const [uuidPrefix, shardSeqs] = JSON.parse(Buffer.from(payload, 'base64url').toString());
+    const isSameDatabase =
+      uuidPrefix === databaseUuid.slice(0, UUID_PREFIX_LENGTH) && shardSeqs.length === shardCount;
+    return isSameDatabase ? shardSeqs : startOfFeed;
   } catch {
     throw badRequest("Malformed sequence supplied in 'since' parameter.");
   }

@@ -1,94 +1,118 @@
-// Whether a document may be written: `validate_doc_update` of the design documents, and who may
-// write design documents. The functions' source comes from the tests themselves, so it is
-// evaluated in place; a server for strangers must never do that.
+// Decides whether a user may write a document: runs the `validate_doc_update` functions, and
+// restricts design documents to admins.
 
 import { documentToJson } from './document.mjs';
 import { CouchError, forbidden, unauthorized } from './errors.mjs';
+import { getNewestRev } from './rev-tree.mjs';
 
-const HELPERS = `const isArray = Array.isArray, toJSON = JSON.stringify, log = () => {},
-  sum = (list) => list.reduce((total, n) => total + n, 0);`;
+/** @import { Database, SecurityGroup, UserContext } from './database.mjs' */
+/** @import { IncomingDoc } from './document.mjs' */
+/** @import { RevNode } from './rev-tree.mjs' */
 
-/** Compiled once: a database of thousands of documents is filled one by one. @type {Map<string, Function>} */
-const compiled = new Map();
+/** The globals that CouchDB provides to the functions in design documents. */
+const QUERY_SERVER_GLOBALS = `
+  const isArray = Array.isArray;
+  const toJSON = JSON.stringify;
+  const log = () => {};
+  const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
+`;
 
 /**
- * @param {string} source of a function in a design document
+ * Compiled functions by source. Tests write thousands of documents one at a time, and each write
+ * would otherwise compile the functions again.
+ *
+ * @type {Map<string, Function>}
+ */
+const compiledFunctions = new Map();
+
+/**
+ * Compiles a function from a design document. There is no sandbox, which is only acceptable
+ * because the source comes from the tests.
+ *
+ * @param {string} source
  * @returns {Function}
  */
 export function compileFunction(source) {
-  let found = compiled.get(source);
-  if (!found) {
-    found = /** @type {Function} */ (
-      new Function(`${HELPERS} return (${source.trim().replace(/;$/, '')});`)()
-    );
-    compiled.set(source, found);
+  if (!compiledFunctions.has(source)) {
+    const expression = source.trim().replace(/;$/, '');
+    const evaluate = new Function(`${QUERY_SERVER_GLOBALS} return (${expression});`);
+    compiledFunctions.set(source, evaluate());
   }
-  return found;
+  return compiledFunctions.get(source);
 }
 
 /**
- * @param {import('./database.mjs').Database} db
+ * Returns the `validate_doc_update` functions of a database.
+ *
+ * @param {Database} db
  * @returns {Function[]}
  */
 export function getValidators(db) {
-  const found = [];
+  const validators = [];
   for (const id of db.designIds) {
-    const value = db.docs.get(id)?.tree.winner().value;
-    const source = /** @type {any} */ (value?.body)?.validate_doc_update;
-    if (!value?.deleted && typeof source === 'string') found.push(compileFunction(source));
+    const content = db.docs.get(id)?.tree.winner().value;
+    const source = content?.body.validate_doc_update;
+    if (typeof source === 'string' && !content.deleted) validators.push(compileFunction(source));
   }
-  return found;
+  return validators;
 }
 
 /**
- * @param {import('./database.mjs').Database} db
- * @param {import('./database.mjs').UserContext} user
+ * Returns whether a section of a `_security` object lists the user by name or by role.
+ *
+ * @param {SecurityGroup | undefined} group
+ * @param {UserContext} user
+ */
+export function isInSecurityGroup(group, user) {
+  const names = group?.names ?? [];
+  const roles = group?.roles ?? [];
+  const isListedByName = user.name !== null && names.includes(user.name);
+  return isListedByName || user.roles.some((role) => roles.includes(role));
+}
+
+/**
+ * Returns whether the user is a server admin or an admin of the database.
+ *
+ * @param {Database} db
+ * @param {UserContext} user
  */
 export function isDatabaseAdmin(db, user) {
-  const admins = /** @type {{ names?: string[], roles?: string[] }} */ (db.security.admins ?? {});
-  return (
-    user.roles.includes('_admin') ||
-    (user.name !== null && (admins.names ?? []).includes(user.name)) ||
-    user.roles.some((role) => (admins.roles ?? []).includes(role))
-  );
+  return user.roles.includes('_admin') || isInSecurityGroup(db.security.admins, user);
 }
 
 /**
- * @param {import('./database.mjs').Database} db
- * @param {Function[]} functions
- * @param {import('./database.mjs').UserContext} user
- * @param {import('./document.mjs').Incoming} doc
- * @param {import('./rev-tree.mjs').Node | null} before nearest ancestor with a body
+ * Returns the error with which a write is rejected, or `null` if it is allowed.
+ *
+ * @param {Database} db
+ * @param {Function[]} validators
+ * @param {UserContext} user
+ * @param {IncomingDoc} doc
+ * @param {RevNode | null} ancestor The nearest ancestor whose body is stored.
  * @returns {CouchError | null}
  */
-export function findValidationError(db, functions, user, doc, before) {
+export function findValidationError(db, validators, user, doc, ancestor) {
   if (doc.id.startsWith('_design/')) {
     if (isDatabaseAdmin(db, user)) return null;
     const reason = 'You are not a db or server admin.';
     return user.name === null ? unauthorized(reason) : forbidden(reason);
   }
-  if (functions.length === 0) return null;
-  const next = {
+  if (validators.length === 0) return null;
+  const newDoc = {
     _id: doc.id,
-    ...(doc.revs.ids.length > 0
-      ? { _rev: `${doc.revs.start}-${doc.revs.ids[0]}`, _revisions: doc.revs }
-      : {}),
+    ...(doc.revs.ids.length > 0 && { _rev: getNewestRev(doc.revs), _revisions: doc.revs }),
     ...structuredClone(doc.body),
-    ...(doc.deleted ? { _deleted: true } : {}),
+    ...(doc.deleted && { _deleted: true }),
   };
-  const previous = before && documentToJson(doc.id, before, { revs: true });
-  const context = { db: db.name, name: user.name, roles: user.roles };
-  for (const validate of functions) {
+  const oldDoc = ancestor && documentToJson(doc.id, ancestor, { revs: true });
+  const userCtx = { db: db.name, name: user.name, roles: user.roles };
+  for (const validate of validators) {
     try {
-      validate(next, previous, context, db.security);
-    } catch (/** @type {any} */ thrown) {
-      if (thrown?.forbidden !== undefined) return forbidden(String(thrown.forbidden));
-      if (thrown?.unauthorized !== undefined) return unauthorized(String(thrown.unauthorized));
-      return new CouchError(
-        500,
-        String(thrown?.name ?? 'unknown_error'),
-        String(thrown?.message ?? thrown),
-      );
+      validate(newDoc, oldDoc, userCtx, db.security);
+    } catch (error) {
+      if (error?.forbidden !== undefined) return forbidden(String(error.forbidden));
+      if (error?.unauthorized !== undefined) return unauthorized(String(error.unauthorized));
+      const name = String(error?.name ?? 'unknown_error');
+      return new CouchError(500, name, String(error?.message ?? error));
     }
   }
   return null;

@@ -1,288 +1,370 @@
-// How documents enter a database: edits (`new_edits` true: a new revision on top of a leaf, or a
-// conflict) and replicated revisions (false: the given path is merged, conflicts and all).
-// As in CouchDB, one request's documents are checked first, then written in the order of their
-// ids; an unknown attachment stub refuses the request as a whole.
+// Writes documents to a database. There are two kinds of write:
+//
+// - An edit (`new_edits: true`) adds a new revision on top of a leaf, or fails with a conflict.
+// - A replicated write (`new_edits: false`) merges an existing revision and its history into the
+//   tree, even if that creates a conflict.
+//
+// As in CouchDB, all documents of a request are validated first and then written in order of ID.
+// An invalid attachment stub fails the entire request.
 
 import { randomBytes } from 'node:crypto';
 import { resolveStubs } from './attachments.mjs';
-import { compareBytes } from './bytes.mjs';
+import { compareUtf8 } from './bytes.mjs';
 import { badRequest, conflict, CouchError, notFound } from './errors.mjs';
-import { newRevId } from './rev-hash.mjs';
-import { comparePaths } from './rev-tree.mjs';
+import { computeRevId } from './rev-hash.mjs';
+import { compareRevPaths, getAncestorRevs, getNewestRev, walkToRoot } from './rev-tree.mjs';
 import { findValidationError, getValidators } from './validate.mjs';
 
+/** @import { Attachment } from './attachments.mjs' */
+/** @import { Database, UserContext } from './database.mjs' */
+/** @import { IncomingDoc } from './document.mjs' */
+/** @import { RevContent, RevNode, RevPath, RevTree } from './rev-tree.mjs' */
+
 /**
- * @typedef {import('./document.mjs').Incoming} Incoming
- * @typedef {import('./database.mjs').Database} Database
- * @typedef {import('./database.mjs').UserContext} UserContext
- * @typedef {{ ok: true, id: string, rev: string } | { id: string, rev?: string, error: string, reason: string }} Row
+ * A row of a `_bulk_docs` response. It has either `ok` and `rev`, or `error` and `reason`.
+ *
+ * @typedef {{ id: string, ok?: true, rev?: string, error?: string, reason?: string }} WriteResult
  */
 
 /**
- * Documents of one request by id, in the order in which they are written.
- * @template {{ id: string }} T
- * @param {T[]} docs
- * @returns {T[][]}
- */
-function buckets(docs) {
-  /** @type {Map<string, T[]>} */
-  const byId = new Map();
-  for (const doc of docs) byId.set(doc.id, [...(byId.get(doc.id) ?? []), doc]);
-  return [...byId.keys()].sort(compareBytes).map((id) => /** @type {T[]} */ (byId.get(id)));
-}
-
-/** @param {Incoming} doc @param {CouchError} error */
-const refused = (doc, { error, reason }) => ({ id: doc.id, error, reason });
-
-/**
+ * Writes documents with `new_edits: true`.
+ *
  * @param {Database} db
- * @param {Incoming[]} docs
+ * @param {IncomingDoc[]} docs
  * @param {UserContext} user
- * @returns {Row[]} one for each document
+ * @returns {WriteResult[]} One result per document, in the order of `docs`.
+ * @throws 412 if an attachment stub is invalid.
  */
-export function updateInteractively(db, docs, user) {
-  for (const doc of docs) if (doc.id === '') doc.id = randomBytes(16).toString('hex');
-  const functions = getValidators(db);
-  /** @type {Map<Incoming, Row>} */
-  const rows = new Map();
-  const checked = shardsToCheck(db, functions, docs);
-  const accepted = docs.filter((doc) => {
-    if (doc.id.startsWith('_local/') || !checked.has(db.shardOf(doc.id))) return true;
-    const error = checkEdit(db, functions, user, doc);
-    if (error) rows.set(doc, refused(doc, error));
-    return !error;
-  });
-  for (const bucket of buckets(accepted)) {
-    for (const doc of bucket) {
-      rows.set(doc, doc.id.startsWith('_local/') ? putLocal(db, doc) : writeEdit(db, doc));
-    }
+export function writeEdits(db, docs, user) {
+  for (const doc of docs) {
+    if (doc.id === '') doc.id = randomBytes(16).toString('hex');
   }
-  settle(db, docs);
-  db.events.emit('update');
-  return docs.map((doc) => /** @type {Row} */ (rows.get(doc)));
+  const validators = getValidators(db);
+  const shardsToValidate = findShardsToValidate(db, validators, docs);
+  /** @type {Map<IncomingDoc, WriteResult>} */
+  const results = new Map();
+  const acceptedDocs = [];
+  for (const doc of docs) {
+    const needsValidation = !isLocalDoc(doc) && shardsToValidate.has(db.shardOf(doc.id));
+    const error = needsValidation ? prepareEdit(db, validators, user, doc) : null;
+    if (error) results.set(doc, toErrorResult(doc, error));
+    else acceptedDocs.push(doc);
+  }
+  for (const doc of groupById(acceptedDocs).flat()) {
+    results.set(doc, isLocalDoc(doc) ? writeLocalDoc(db, doc) : applyEdit(db, doc));
+  }
+  finishWrite(db, docs);
+  return docs.map((doc) => results.get(doc));
 }
 
 /**
+ * Writes one document with `new_edits: true`.
+ *
  * @param {Database} db
- * @param {Function[]} functions
+ * @param {IncomingDoc} doc
  * @param {UserContext} user
- * @param {Incoming} doc
- * @returns {CouchError | null}
+ * @returns {WriteResult}
+ * @throws 409 on a conflict, or 403 if the document fails validation.
  */
-function checkEdit(db, functions, user, doc) {
-  const tree = db.docs.get(doc.id)?.tree;
-  const parent =
-    doc.revs.ids.length > 0 ? tree?.get(`${doc.revs.start}-${doc.revs.ids[0]}`) : undefined;
-  const before = parent && !parent.children ? parent : null;
-  if (doc.revs.ids.length > 0 && !before)
-    return tree || doc.atts.length === 0 ? conflict() : stubsOrConflict(doc);
-  if (doc.revs.ids.length === 0 && tree && !tree.winner().value?.deleted) return conflict();
-  doc.atts = resolveStubs(doc.id, doc.atts, before?.value?.atts ?? [], doc.revs.start + 1);
-  return findValidationError(db, functions, user, doc, before);
-}
-
-/** @param {Incoming} doc */
-function stubsOrConflict(doc) {
-  resolveStubs(doc.id, doc.atts, []);
-  return conflict();
+export function writeEditOrThrow(db, doc, user) {
+  const [result] = writeEdits(db, [doc], user);
+  const { error, reason } = result;
+  if (error) throw new CouchError(error === 'conflict' ? 409 : 403, error, reason);
+  return result;
 }
 
 /**
+ * Checks an edit for conflicts, resolves its attachment stubs in place, and validates it.
+ *
  * @param {Database} db
- * @param {Incoming} doc
- * @returns {Row}
+ * @param {Function[]} validators
+ * @param {UserContext} user
+ * @param {IncomingDoc} doc
+ * @returns {CouchError | null} The error with which the edit is rejected, if any.
  */
-function writeEdit(db, doc) {
-  const stored = db.docs.get(doc.id) ?? db.create(doc.id);
-  const { tree } = stored;
-  const value = valueOf(doc);
-  const isDead = tree.nodes.size > 0 && tree.winner().value?.deleted === true;
+function prepareEdit(db, validators, user, doc) {
+  const tree = db.docs.get(doc.id)?.tree;
+  let parent = null;
+  if (hasRev(doc)) {
+    parent = tree?.get(getNewestRev(doc.revs));
+    if (!parent || parent.children) {
+      // If the document does not exist, an invalid stub takes precedence over the conflict.
+      if (!tree) resolveStubs(doc.id, doc.atts, []);
+      return conflict();
+    }
+  } else if (tree && !tree.winner().value?.deleted) {
+    return conflict();
+  }
+  doc.atts = resolveStubs(doc.id, doc.atts, parent?.value?.atts ?? [], doc.revs.start + 1);
+  return findValidationError(db, validators, user, doc, parent);
+}
+
+/**
+ * Adds the revision that an edit creates, unless the edit conflicts.
+ *
+ * @param {Database} db
+ * @param {IncomingDoc} doc
+ * @returns {WriteResult}
+ */
+function applyEdit(db, doc) {
+  const storedDoc = db.openForWrite(doc.id);
+  const { tree } = storedDoc;
   /** @type {{ pos: number, id: string } | null} */
   let parent = null;
-  if (isDead) {
-    // A deleted document comes back on top of its winner, and only without a `_rev`.
-    if (doc.revs.ids.length > 0 || doc.deleted) return refused(doc, conflict());
+  if (tree.size === 0) {
+    // If validation was skipped, CouchDB accepts a new document with an unknown `_rev`.
+    if (hasRev(doc)) parent = { pos: doc.revs.start, id: doc.revs.ids[0] };
+  } else if (tree.winner().value?.deleted) {
+    // A deleted document can only be recreated without a `_rev`. It extends the winning branch.
+    if (hasRev(doc) || doc.deleted) return toErrorResult(doc, conflict());
     parent = tree.winner();
-  } else if (doc.revs.ids.length > 0 && tree.nodes.size === 0) {
-    // Where nothing was checked, an edit of a revision that nobody knows goes through.
-    parent = { pos: doc.revs.start, id: doc.revs.ids[0] };
-  } else if (doc.revs.ids.length > 0) {
-    const node = tree.get(`${doc.revs.start}-${doc.revs.ids[0]}`);
-    // Taken by an earlier document of the same request.
-    if (!node || node.children) return refused(doc, conflict());
+  } else {
+    // An earlier document in the same request may have extended the leaf since `prepareEdit`.
+    const node = hasRev(doc) ? tree.get(getNewestRev(doc.revs)) : undefined;
+    if (!node || node.children) return toErrorResult(doc, conflict());
     parent = node;
-  } else if (tree.nodes.size > 0) {
-    return refused(doc, conflict());
   }
-  const revId = newRevId(value, parent);
-  const start = (parent?.pos ?? 0) + 1;
-  tree.add({ start, ids: parent ? [revId, parent.id] : [revId] }, value);
+  const content = toRevContent(doc);
+  const revId = computeRevId(content, parent);
+  const generation = (parent?.pos ?? 0) + 1;
+  tree.merge({ start: generation, ids: parent ? [revId, parent.id] : [revId] }, content);
   tree.stem(db.revsLimit);
-  db.touch(stored);
-  return { ok: true, id: doc.id, rev: `${start}-${revId}` };
+  db.recordUpdate(storedDoc);
+  return { ok: true, id: doc.id, rev: `${generation}-${revId}` };
 }
 
 /**
- * @param {Incoming} doc whose stubs are resolved
- * @returns {import('./rev-tree.mjs').Value}
- */
-const valueOf = ({ deleted, body, atts }) => ({
-  deleted,
-  body,
-  atts: /** @type {import('./attachments.mjs').Attachment[]} */ (atts),
-});
-
-/**
+ * Writes documents with `new_edits: false`.
+ *
  * @param {Database} db
- * @param {Incoming[]} docs
+ * @param {IncomingDoc[]} docs
  * @param {UserContext} user
- * @returns {Row[]} only the refused ones
+ * @returns {WriteResult[]} Results for the rejected documents only.
+ * @throws 400 if a document has no revision, or 412 if an attachment stub is invalid.
  */
-export function updateReplicated(db, docs, user) {
-  for (const doc of docs) {
-    if (doc.revs.ids.length === 0) {
-      throw badRequest(
-        'When `new_edits: false`, the document needs `_rev` or `_revisions` specified',
-      );
-    }
-  }
-  const functions = getValidators(db);
-  /** @type {Row[]} */
-  const rows = [];
-  const checked = shardsToCheck(db, functions, docs);
-  const accepted = buckets(docs).map((bucket) => {
-    if (bucket[0].id.startsWith('_local/') || !checked.has(db.shardOf(bucket[0].id))) return bucket;
-    return newLeaves(db, bucket).filter((doc) => {
-      const before = nearestAncestor(db.docs.get(doc.id)?.tree, doc.revs);
-      doc.atts = resolveStubs(doc.id, doc.atts, before?.value?.atts ?? []);
-      const error = findValidationError(db, functions, user, doc, before);
-      if (error)
-        rows.push({ id: doc.id, rev: revOf(doc), error: error.error, reason: error.reason });
-      return !error;
-    });
-  });
-  for (const bucket of accepted) mergeBucket(db, bucket);
-  settle(db, docs);
-  db.events.emit('update');
-  return rows;
-}
-
-/**
- * @param {Database} db
- * @param {Incoming[]} bucket documents of one id
- */
-function mergeBucket(db, bucket) {
-  if (bucket.length === 0) return;
-  if (bucket[0].id.startsWith('_local/')) {
-    bucket.forEach((doc) => putLocal(db, doc));
-    return;
-  }
-  const stored = db.docs.get(bucket[0].id) ?? db.create(bucket[0].id);
-  const before = snapshot(stored.tree);
-  const changes = bucket.map((doc) => stored.tree.add(doc.revs, valueOf(doc)));
-  if (!changes.includes(true)) return;
-  stored.tree.stem(db.revsLimit);
-  // What was stemmed off again is no change, and moves nothing in the feed.
-  const isSame =
-    before.size === stored.tree.nodes.size &&
-    [...stored.tree.nodes].every(
-      ([rev, { value }]) => before.has(rev) && before.get(rev) === value,
+export function writeReplicatedDocs(db, docs, user) {
+  if (!docs.every(hasRev)) {
+    throw badRequest(
+      'When `new_edits: false`, the document needs `_rev` or `_revisions` specified',
     );
-  if (!isSame) db.touch(stored);
+  }
+  const validators = getValidators(db);
+  const shardsToValidate = findShardsToValidate(db, validators, docs);
+  /** @type {WriteResult[]} */
+  const rejections = [];
+  const acceptedGroups = groupById(docs).map((group) => {
+    const { id } = group[0];
+    if (isLocalDoc(group[0]) || !shardsToValidate.has(db.shardOf(id))) return group;
+    const tree = db.docs.get(id)?.tree;
+    const acceptedDocs = [];
+    for (const doc of selectNewLeaves(tree, group)) {
+      const ancestor = findStoredAncestor(tree, doc.revs);
+      doc.atts = resolveStubs(id, doc.atts, ancestor?.value.atts ?? []);
+      const error = findValidationError(db, validators, user, doc, ancestor);
+      if (error) rejections.push({ id, rev: getNewestRev(doc.revs), ...toErrorResult(doc, error) });
+      else acceptedDocs.push(doc);
+    }
+    return acceptedDocs;
+  });
+  for (const group of acceptedGroups) mergeRevisions(db, group);
+  finishWrite(db, docs);
+  return rejections;
 }
-
-/** @param {import('./rev-tree.mjs').RevTree} tree */
-const snapshot = (tree) => new Map([...tree.nodes].map(([rev, { value }]) => [rev, value]));
 
 /**
- * CouchDB looks at the old trees before a write only where it has to: in shards that have
- * validation functions or have not read them yet, and for design documents and attachments.
- * Elsewhere a replicated revision whose body was missing is filled in; where it looks, ignored.
- * @param {Database} db
- * @param {Function[]} functions
- * @param {Incoming[]} docs
+ * Returns the revisions that would add a leaf to the tree: those that are not in it yet and are
+ * not an ancestor of another revision in the group. CouchDB silently skips the others.
+ *
+ * @param {RevTree | undefined} tree
+ * @param {IncomingDoc[]} group Revisions of one document.
  */
-function shardsToCheck(db, functions, docs) {
-  const needs = docs.filter(
-    ({ id, atts }) =>
-      functions.length > 0 ||
-      atts.length > 0 ||
-      id.startsWith('_design/') ||
-      !db.settledShards.has(db.shardOf(id)),
-  );
-  return new Set(needs.map(({ id }) => db.shardOf(id)));
-}
-
-/** @param {Database} db @param {Incoming[]} docs that were validated */
-function settle(db, docs) {
-  for (const { id } of docs)
-    if (!/^_(design|local)\//.test(id)) db.settledShards.add(db.shardOf(id));
-  // A new design document makes every shard read them all again.
-  if (docs.some(({ id }) => id.startsWith('_design/'))) db.settledShards.clear();
-}
-
-/** @param {Incoming} doc */
-const revOf = (doc) => `${doc.revs.start}-${doc.revs.ids[0]}`;
-
-/**
- * Those of one id's documents that add a leaf to its tree: not known yet, and no ancestor of
- * another one. CouchDB takes the rest for done.
- * @param {Database} db
- * @param {Incoming[]} bucket
- */
-function newLeaves(db, bucket) {
-  const tree = db.docs.get(bucket[0].id)?.tree;
-  if (!tree) return bucket;
-  const covered = new Set(bucket.flatMap((doc) => olderThan(doc.revs)));
-  return bucket.filter((doc) => {
-    const node = tree.get(revOf(doc));
-    if (!node) return !covered.has(revOf(doc));
-    if (!node.children) return false;
-    // An inner revision counts as new while its path leads its stemmed branch back to another one.
-    let root = node;
-    while (root.parent) root = root.parent;
-    const beyond = olderThan(doc.revs).slice(node.pos - root.pos);
-    const others = bucket
-      .filter((other) => other !== doc && comparePaths(other.revs, doc.revs) < 0)
-      .map((other) => [revOf(other), ...olderThan(other.revs)])
-      .filter((revs) => !revs.includes(root.rev));
-    return beyond.some((older) => tree.get(older) || others.some((revs) => revs.includes(older)));
+function selectNewLeaves(tree, group) {
+  if (!tree) return group;
+  const ancestorRevs = new Set(group.flatMap((doc) => getAncestorRevs(doc.revs)));
+  return group.filter((doc) => {
+    const rev = getNewestRev(doc.revs);
+    const node = tree.get(rev);
+    if (!node) return !ancestorRevs.has(rev);
+    return node.children !== null && reconnectsStemmedBranch(tree, node, doc, group);
   });
 }
 
-/** @param {import('./rev-tree.mjs').Path} path @returns {string[]} */
-const olderThan = ({ start, ids }) => ids.slice(1).map((id, i) => `${start - i - 1}-${id}`);
+/**
+ * Returns whether the history of a known non-leaf revision extends past the root of its stemmed
+ * branch and reaches another branch. CouchDB treats such a revision as new. The other branch may
+ * be in the tree, or come from a revision of the same request that is merged earlier.
+ *
+ * @param {RevTree} tree
+ * @param {RevNode} node The revision's node in the tree.
+ * @param {IncomingDoc} doc The revision as it was received.
+ * @param {IncomingDoc[]} group All revisions of this document in the request.
+ */
+function reconnectsStemmedBranch(tree, node, doc, group) {
+  const root = [...walkToRoot(node)].at(-1);
+  const revsBeforeRoot = getAncestorRevs(doc.revs).slice(node.pos - root.pos);
+  const otherBranches = group
+    .filter((other) => other !== doc && compareRevPaths(other.revs, doc.revs) < 0)
+    .map((other) => [getNewestRev(other.revs), ...getAncestorRevs(other.revs)])
+    .filter((branch) => !branch.includes(root.rev));
+  return revsBeforeRoot.some(
+    (rev) => tree.get(rev) || otherBranches.some((branch) => branch.includes(rev)),
+  );
+}
 
 /**
- * @param {import('./rev-tree.mjs').RevTree | undefined} tree
- * @param {import('./rev-tree.mjs').Path} path
+ * Returns the nearest ancestor of a path's newest revision whose body is stored, if any.
+ *
+ * @param {RevTree | undefined} tree
+ * @param {RevPath} path
+ * @returns {RevNode | null}
  */
-function nearestAncestor(tree, path) {
-  for (let i = 1; tree && i < path.ids.length; i += 1) {
-    const node = tree.get(`${path.start - i}-${path.ids[i]}`);
-    if (!node) continue;
-    for (let at = /** @type {import('./rev-tree.mjs').Node | null} */ (node); at; at = at.parent)
-      if (at.value) return at;
-    return null;
+function findStoredAncestor(tree, path) {
+  if (!tree) return null;
+  const knownRev = getAncestorRevs(path).find((rev) => tree.get(rev));
+  if (!knownRev) return null;
+  for (const node of walkToRoot(tree.get(knownRev))) {
+    if (node.value) return node;
   }
   return null;
 }
 
 /**
- * `_local` documents have no history: any `_rev`, old or absent, is accepted and counted up.
+ * Merges replicated revisions into a document's tree.
+ *
  * @param {Database} db
- * @param {Incoming} doc
- * @returns {Row}
+ * @param {IncomingDoc[]} group Revisions of one document.
  */
-export function putLocal(db, doc) {
+function mergeRevisions(db, group) {
+  if (group.length === 0) return;
+  if (isLocalDoc(group[0])) {
+    for (const doc of group) writeLocalDoc(db, doc);
+    return;
+  }
+  const storedDoc = db.openForWrite(group[0].id);
+  const { tree } = storedDoc;
+  const oldContents = new Map(tree.nodes().map(({ rev, value }) => [rev, value]));
+  let hasMerged = false;
+  for (const doc of group) {
+    if (tree.merge(doc.revs, toRevContent(doc))) hasMerged = true;
+  }
+  if (!hasMerged) return;
+  tree.stem(db.revsLimit);
+  // Stemming may have removed everything that was merged. The document then keeps its sequence.
+  const isUnchanged =
+    oldContents.size === tree.size &&
+    tree.nodes().every(({ rev, value }) => oldContents.has(rev) && oldContents.get(rev) === value);
+  if (!isUnchanged) db.recordUpdate(storedDoc);
+}
+
+/**
+ * Writes or deletes a `_local` document. These have no history and never conflict: CouchDB accepts
+ * an outdated or absent `_rev` and increments it.
+ *
+ * @param {Database} db
+ * @param {IncomingDoc} doc
+ * @returns {WriteResult}
+ * @throws 404 if the document to delete does not exist, or 500 if `_rev` is malformed.
+ */
+export function writeLocalDoc(db, doc) {
   if (doc.deleted) {
     if (!db.localDocs.delete(doc.id)) throw notFound('missing');
     return { ok: true, id: doc.id, rev: '0-0' };
   }
-  const given = doc.revs.ids[0] ?? '0';
-  if (doc.revs.start !== 0 || !/^\d+$/.test(given))
+  const oldRev = doc.revs.ids[0] ?? '0';
+  if (doc.revs.start !== 0 || !/^\d+$/.test(oldRev)) {
     throw new CouchError(500, 'error', 'Invalid rev format');
-  const rev = Number(given) + 1;
-  db.localDocs.set(doc.id, { rev, body: doc.body });
-  return { ok: true, id: doc.id, rev: `0-${rev}` };
+  }
+  const newRev = Number(oldRev) + 1;
+  db.localDocs.set(doc.id, { rev: newRev, body: doc.body });
+  return { ok: true, id: doc.id, rev: `0-${newRev}` };
+}
+
+/**
+ * Returns the shards in which a request's documents are checked against the stored revision trees
+ * before they are written.
+ *
+ * CouchDB skips this step unless the shard has validation functions, has not loaded them yet, or
+ * receives a design document or an attachment. Clients can observe the difference: if a known
+ * revision without a body is replicated again, its body is stored only if the step is skipped.
+ *
+ * @param {Database} db
+ * @param {Function[]} validators
+ * @param {IncomingDoc[]} docs
+ * @returns {Set<number>}
+ */
+function findShardsToValidate(db, validators, docs) {
+  const docsToValidate = docs.filter(
+    (doc) =>
+      validators.length > 0 ||
+      doc.atts.length > 0 ||
+      isDesignDoc(doc) ||
+      !db.shardsWithLoadedValidators.has(db.shardOf(doc.id)),
+  );
+  return new Set(docsToValidate.map(({ id }) => db.shardOf(id)));
+}
+
+/**
+ * Records which shards have loaded the validation functions, and notifies waiting changes feeds.
+ *
+ * @param {Database} db
+ * @param {IncomingDoc[]} docs All documents of the request.
+ */
+function finishWrite(db, docs) {
+  if (docs.some(isDesignDoc)) {
+    // After a design document is written, every shard has to load the functions again.
+    db.shardsWithLoadedValidators.clear();
+  } else {
+    for (const doc of docs) {
+      if (!isLocalDoc(doc)) db.shardsWithLoadedValidators.add(db.shardOf(doc.id));
+    }
+  }
+  db.events.emit('update');
+}
+
+/**
+ * Groups documents by ID, and sorts the groups in the order in which CouchDB writes them.
+ *
+ * @param {IncomingDoc[]} docs
+ * @returns {IncomingDoc[][]}
+ */
+function groupById(docs) {
+  /** @type {Map<string, IncomingDoc[]>} */
+  const groups = new Map();
+  for (const doc of docs) {
+    if (!groups.has(doc.id)) groups.set(doc.id, []);
+    groups.get(doc.id).push(doc);
+  }
+  return [...groups.keys()].sort(compareUtf8).map((id) => groups.get(id));
+}
+
+/** @param {IncomingDoc} doc */
+function hasRev(doc) {
+  return doc.revs.ids.length > 0;
+}
+
+/** @param {IncomingDoc} doc */
+function isLocalDoc(doc) {
+  return doc.id.startsWith('_local/');
+}
+
+/** @param {IncomingDoc} doc */
+function isDesignDoc(doc) {
+  return doc.id.startsWith('_design/');
+}
+
+/**
+ * @param {IncomingDoc} doc A document whose attachment stubs have been resolved.
+ * @returns {RevContent}
+ */
+function toRevContent({ deleted, body, atts }) {
+  return { deleted, body, atts: /** @type {Attachment[]} */ (atts) };
+}
+
+/**
+ * @param {IncomingDoc} doc
+ * @param {CouchError} error
+ * @returns {WriteResult}
+ */
+function toErrorResult({ id }, { error, reason }) {
+  return { id, error, reason };
 }

@@ -1,102 +1,121 @@
-// The endpoints of one attachment: its bytes, plain or as stored, and edits of the document
-// that add or remove one.
+// The endpoint `/{db}/{id}/{attachment}`: reads, adds and removes a single attachment.
 
-import { plainBytes, storeAttachment, validateAttachmentName } from '../attachments.mjs';
-import { requireLiveWinner } from '../database.mjs';
+import { createAttachment, getUncompressedBytes, validateAttachmentName } from '../attachments.mjs';
+import { requireUndeletedWinner } from '../database.mjs';
 import { validateDocId } from '../document.mjs';
-import { conflict, CouchError, methodNotAllowed, notFound } from '../errors.mjs';
-import { ifMatch } from './documents.mjs';
+import { conflict, methodNotAllowed, notFound } from '../errors.mjs';
 import { parseRev } from '../revs.mjs';
-import { updateInteractively } from '../writes.mjs';
+import { writeEditOrThrow } from '../writes.mjs';
+import { getRequestedRev } from './documents.mjs';
+
+/** @import { Database } from '../database.mjs' */
+/** @import { IncomingDoc } from '../document.mjs' */
+/** @import { FakeResponse, Request } from '../http.mjs' */
 
 /**
- * @typedef {import('../database.mjs').Database} Database
- * @typedef {import('../http.mjs').Request} Request
- * @typedef {import('../http.mjs').FakeResponse} FakeResponse
+ * Handles a request for an attachment.
+ *
+ * @param {Database} db
+ * @param {Request} request
+ * @param {string} id The document's ID.
+ * @param {string} name The attachment's name.
+ * @returns {FakeResponse}
  */
+export function handleAttachment(db, request, id, name) {
+  validateDocId(id);
+  const { method } = request;
+  if (method === 'GET') return readAttachment(db, request, id, name);
+  if (method === 'PUT' || method === 'DELETE') return updateAttachment(db, request, id, name);
+  throw methodNotAllowed('DELETE,GET,HEAD,PUT');
+}
 
 /**
+ * Sends an attachment. It is sent gzipped if it is stored that way and the client accepts gzip.
+ *
  * @param {Database} db
  * @param {Request} request
  * @param {string} id
  * @param {string} name
  * @returns {FakeResponse}
  */
-export function attachment(db, request, id, name) {
-  validateDocId(id);
-  if (request.method === 'GET') return read(db, request, id, name);
-  if (request.method !== 'PUT' && request.method !== 'DELETE')
-    throw methodNotAllowed('DELETE,GET,HEAD,PUT');
-  return write(db, request, id, name);
-}
-
-/** @param {Database} db @param {string} id @param {string | undefined} rev */
-function revision(db, id, rev) {
-  const doc = db.docs.get(id);
-  const node = rev === undefined ? requireLiveWinner(doc) : doc?.tree.get(parseRev(rev).rev);
-  if (!node?.value) throw notFound('missing');
-  return { node, value: node.value };
-}
-
-/** @param {Database} db @param {Request} request @param {string} id @param {string} name @returns {FakeResponse} */
-function read(db, request, id, name) {
-  const { value } = revision(db, id, request.query.rev);
-  const att = value.atts.find((other) => other.name === name);
-  if (!att) throw notFound('Document is missing attachment');
-  const isZipped = att.encoding === 'gzip';
-  const asStored = isZipped && /\bgzip\b/.test(String(request.headers['accept-encoding'] ?? ''));
+function readAttachment(db, request, id, name) {
+  const node = requireRevision(db, id, request.query.rev);
+  const attachment = node.value.atts.find((candidate) => candidate.name === name);
+  if (!attachment) throw notFound('Document is missing attachment');
+  const isStoredGzipped = attachment.encoding === 'gzip';
+  const acceptsGzip = /\bgzip\b/.test(String(request.headers['accept-encoding'] ?? ''));
+  const isSentGzipped = isStoredGzipped && acceptsGzip;
   const headers = {
-    ETag: `"${att.md5}"`,
+    ETag: `"${attachment.md5}"`,
     'Cache-Control': 'must-revalidate',
-    'Content-Type': att.type,
+    'Content-Type': attachment.type,
     'Content-Security-Policy': 'sandbox',
-    'Accept-Ranges': isZipped ? 'none' : 'bytes',
-    ...(asStored ? { 'Content-Encoding': 'gzip' } : {}),
+    'Accept-Ranges': isStoredGzipped ? 'none' : 'bytes',
+    ...(isSentGzipped && { 'Content-Encoding': 'gzip' }),
   };
   if (request.headers['if-none-match'] === headers.ETag) return { status: 304, headers };
-  return { status: 200, headers, body: asStored ? att.stored : plainBytes(att) };
+  const body = isSentGzipped ? attachment.storedBytes : getUncompressedBytes(attachment);
+  return { status: 200, headers, body };
 }
 
-/** @param {Database} db @param {Request} request @param {string} id @param {string} name @returns {FakeResponse} */
-function write(db, request, id, name) {
-  const rev = request.query.rev ?? ifMatch(request);
-  const isNew = rev === undefined && request.method === 'PUT';
-  const base = isNew ? null : revision(db, id, rev);
-  const kept = (base?.value.atts ?? []).filter((att) => att.name !== name);
-  if (request.method === 'PUT') validateAttachmentName(name);
-  if (request.method === 'DELETE') {
-    if (kept.length === base?.value.atts.length) throw notFound('Document is missing attachment');
-    if (rev === undefined) throw conflict();
+/**
+ * Writes a new revision with the attachment (`PUT`) or without it (`DELETE`). A `PUT` without a
+ * revision creates the document.
+ *
+ * @param {Database} db
+ * @param {Request} request
+ * @param {string} id
+ * @param {string} name
+ * @returns {FakeResponse}
+ */
+function updateAttachment(db, request, id, name) {
+  const isUpload = request.method === 'PUT';
+  const rev = getRequestedRev(request);
+  const parent = isUpload && rev === undefined ? null : requireRevision(db, id, rev);
+  const oldAttachments = parent?.value.atts ?? [];
+  /** @type {IncomingDoc['atts']} */
+  const attachments = oldAttachments
+    .filter((attachment) => attachment.name !== name)
+    .map((attachment) => ({ name: attachment.name, type: attachment.type, stub: true }));
+  if (isUpload) {
+    validateAttachmentName(name);
+    attachments.unshift(
+      createAttachment({
+        name,
+        type: request.headers['content-type'] ?? 'application/octet-stream',
+        bytes: request.bytes(),
+        encoding: request.headers['content-encoding'] === 'gzip' ? 'gzip' : 'identity',
+      }),
+    );
+  } else if (attachments.length === oldAttachments.length) {
+    throw notFound('Document is missing attachment');
+  } else if (rev === undefined) {
+    throw conflict();
   }
-  const stubs = kept.map((att) => ({
-    name: att.name,
-    type: att.type,
-    stub: /** @type {const} */ (true),
-  }));
-  const added =
-    request.method === 'PUT'
-      ? [
-          storeAttachment({
-            name,
-            type: request.headers['content-type'] ?? 'application/octet-stream',
-            bytes: request.body,
-            encoding: request.headers['content-encoding'] === 'gzip' ? 'gzip' : 'identity',
-          }),
-        ]
-      : [];
+
   const doc = {
     id,
-    revs: base ? { start: base.node.pos, ids: [base.node.id] } : { start: 0, ids: [] },
-    deleted: base?.value.deleted ?? false,
-    body: base?.value.body ?? {},
-    atts: [...added, ...stubs],
+    revs: parent ? { start: parent.pos, ids: [parent.id] } : { start: 0, ids: [] },
+    deleted: parent?.value.deleted ?? false,
+    body: parent?.value.body ?? {},
+    atts: attachments,
   };
-  const [row] = /** @type {any[]} */ (updateInteractively(db, [doc], request.user));
-  if (row.error) throw new CouchError(row.error === 'conflict' ? 409 : 403, row.error, row.reason);
-  const url = [db.name, id, name].map(encodeURIComponent).join('/');
-  return {
-    status: request.method === 'PUT' ? 201 : 200,
-    headers: request.method === 'PUT' ? { Location: `${request.origin}/${url}` } : {},
-    body: { ok: true, id, rev: row.rev },
-  };
+  const result = writeEditOrThrow(db, doc, request.user);
+  if (!isUpload) return { status: 200, headers: {}, body: result };
+  const path = [db.name, id, name].map(encodeURIComponent).join('/');
+  return { status: 201, headers: { Location: `${request.origin}/${path}` }, body: result };
+}
+
+/**
+ * Returns a revision whose body is stored, or throws 404.
+ *
+ * @param {Database} db
+ * @param {string} id
+ * @param {string | undefined} rev Default: the winning revision.
+ */
+function requireRevision(db, id, rev) {
+  const doc = db.docs.get(id);
+  const node = rev === undefined ? requireUndeletedWinner(doc) : doc?.tree.get(parseRev(rev).rev);
+  if (!node?.value) throw notFound('missing');
+  return node;
 }

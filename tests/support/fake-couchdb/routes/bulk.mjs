@@ -1,212 +1,266 @@
-// The endpoints over many documents: `_bulk_get`, `_bulk_docs`, `_revs_diff`, `_all_docs`.
-// Errors of single entries are rows of a good answer, with status 200 or 201.
+// The endpoints for multiple documents: `_bulk_get`, `_bulk_docs`, `_revs_diff` and `_all_docs`.
+// An error that affects only one document is reported as a row of a successful response.
 
-import { badRequest } from '../errors.mjs';
-import { commonAncestor, documentFromJson, documentToJson, validateDocId } from '../document.mjs';
-import { metaFor } from './documents.mjs';
-import { bulkGetMultipart } from '../multipart.mjs';
+import {
+  documentFromJson,
+  documentToJson,
+  getRequestedFormat,
+  getRequestedMeta,
+  validateDocId,
+} from '../document.mjs';
+import { badRequest, notFound } from '../errors.mjs';
+import { isJsonObject } from '../http.mjs';
+import { buildBulkGetMultipart } from '../multipart.mjs';
+import { getNewestRev } from '../rev-tree.mjs';
 import { compareRevs, parseRev, parseRevs } from '../revs.mjs';
-import { updateInteractively, updateReplicated } from '../writes.mjs';
+import { writeEdits, writeReplicatedDocs } from '../writes.mjs';
+
+/** @import { Database } from '../database.mjs' */
+/** @import { DocFormat } from '../document.mjs' */
+/** @import { FakeResponse, Request } from '../http.mjs' */
+/** @import { RevNode, RevTree } from '../rev-tree.mjs' */
+/** @import { Rev } from '../revs.mjs' */
 
 /**
- * @typedef {import('../database.mjs').Database} Database
- * @typedef {import('../http.mjs').Request} Request
- * @typedef {import('../http.mjs').FakeResponse} FakeResponse
- * @typedef {{ id: string | null, rev: string | null, error: string, reason: string }} EntryError
- * @typedef {{ id: string | null, docs: ({ node: import('../rev-tree.mjs').Node,
- *   view: import('../document.mjs').DocumentView } | EntryError)[] }} Entry
+ * @typedef {object} BulkGetError
+ * @property {string | null} id
+ * @property {string | null} rev
+ * @property {string} error
+ * @property {string} reason
  */
 
-const BUSY = { error: 'internal_server_error', reason: 'timeout' };
-const REFUSED_PARAMETERS = ['open_revs', 'new_edits', 'w', 'rev', 'atts_since'];
+/**
+ * The result for one item of a `_bulk_get` request, before it is encoded as JSON or multipart.
+ *
+ * @typedef {object} BulkGetResult
+ * @property {string | null} id
+ * @property {({ node: RevNode, format: DocFormat } | BulkGetError)[]} docs
+ */
 
-/** @param {Database} db @param {Request} request @returns {FakeResponse} */
-export function bulkGet(db, request) {
-  const { docs } = request.jsonObject();
-  if (!Array.isArray(docs)) throw badRequest("Missing JSON list of 'docs'.");
+const SHARD_TIMEOUT_ERROR = { error: 'internal_server_error', reason: 'timeout' };
+const DISALLOWED_BULK_GET_PARAMETERS = ['open_revs', 'new_edits', 'w', 'rev', 'atts_since'];
+const MULTIPART_TYPES = ['multipart/mixed', 'multipart/related'];
+
+/**
+ * Handles `POST /{db}/_bulk_get`. The response is multipart only if the client does not accept
+ * JSON.
+ *
+ * @param {Database} db
+ * @param {Request} request
+ * @returns {FakeResponse}
+ */
+export function handleBulkGet(db, request) {
+  const { docs: items } = request.jsonObject();
+  if (!Array.isArray(items)) throw badRequest("Missing JSON list of 'docs'.");
   const { query } = request;
-  for (const name of REFUSED_PARAMETERS) {
+  for (const name of DISALLOWED_BULK_GET_PARAMETERS) {
     if (name in query) throw badRequest(`"${name}" query parameter is not acceptable`);
   }
-  const entries = docs.map((/** @type {any} */ wanted) => openEntry(db, query, wanted));
-  const multipart = ['multipart/mixed', 'multipart/related'].find((type) => request.accepts(type));
-  if (multipart && !request.accepts('application/json'))
-    return bulkGetMultipart(entries, multipart);
-  const results = entries.map((/** @type {Entry} */ { id, docs: found }) => ({
-    id,
-    docs: found.map((item) => {
-      if ('error' in item)
-        return { error: { rev: item.rev, reason: item.reason, id: item.id, error: item.error } };
-      return { ok: documentToJson(/** @type {string} */ (id), item.node, item.view) };
-    }),
-  }));
-  return { status: 200, headers: {}, body: { results } };
+  const results = items.map((item) => readBulkGetItem(db, query, item));
+  const multipartType = MULTIPART_TYPES.find((type) => request.accepts(type));
+  if (multipartType && !request.accepts('application/json')) {
+    return buildBulkGetMultipart(results, multipartType);
+  }
+  return { status: 200, headers: {}, body: { results: results.map(bulkGetResultToJson) } };
 }
 
 /**
  * @param {Database} db
  * @param {Record<string, string>} query
- * @param {any} wanted
- * @returns {Entry}
+ * @param {any} item An element of the request's `docs`: `{ id, rev, atts_since }` if it is valid.
+ * @returns {BulkGetResult}
  */
-function openEntry(db, query, wanted) {
-  /** @param {string | null} id @param {string | null} rev @param {import('../errors.mjs').CouchError} error @returns {Entry} */
-  const failed = (id, rev, { error, reason }) => ({ id, docs: [{ id, rev, error, reason }] });
-  if (
-    wanted === null ||
-    typeof wanted !== 'object' ||
-    Array.isArray(wanted) ||
-    Object.keys(wanted).length === 0
-  ) {
-    return failed(null, null, badRequest('document must be a JSON object'));
+function readBulkGetItem(db, query, item) {
+  if (!isJsonObject(item) || Object.keys(item).length === 0) {
+    return toErrorResult(null, null, badRequest('document must be a JSON object'));
   }
-  const { id, rev, atts_since: since = [] } = wanted;
-  if (!Array.isArray(since))
-    return failed(id, since, badRequest('att_since value must be array of revs.'));
-  if (id === undefined) return failed(null, null, badRequest('document id missed'));
-  let ancestors;
+  const { id, rev, atts_since: attsSinceJson = [] } = item;
+  if (!Array.isArray(attsSinceJson)) {
+    return toErrorResult(id, attsSinceJson, badRequest('att_since value must be array of revs.'));
+  }
+  if (id === undefined) return toErrorResult(null, null, badRequest('document id missed'));
   try {
     validateDocId(id);
-  } catch (/** @type {any} */ error) {
-    return failed(id, null, error);
+  } catch (error) {
+    return toErrorResult(id, null, error);
   }
+  /** @type {'all' | Rev[]} */
+  let revs;
+  let attsSince;
   try {
-    if (rev !== undefined) parseRev(rev);
-    ancestors = parseRevs(since);
-  } catch (/** @type {any} */ error) {
-    return failed(id, rev ?? null, error);
+    revs = rev === undefined ? 'all' : [parseRev(rev)];
+    attsSince = parseRevs(attsSinceJson);
+  } catch (error) {
+    return toErrorResult(id, rev ?? null, error);
   }
-  if (db.isShardBusy?.(id)) return { id, docs: [{ id, rev: rev ?? null, ...BUSY }] };
-  const options = {
+  if (db.isShardBusy?.(id)) return toErrorResult(id, rev ?? null, SHARD_TIMEOUT_ERROR);
+
+  const nodes = db.openRevs(id, revs, {
     latest: query.latest === 'true',
-    r: query.r === undefined ? undefined : Number(query.r),
-  };
-  const found = db.openRevs(id, rev === undefined ? 'all' : [parseRev(rev)], options);
-  const missing = (/** @type {string} */ name) => ({
-    id,
-    rev: name,
-    error: 'not_found',
-    reason: 'missing',
+    readQuorum: query.r === undefined ? undefined : Number(query.r),
   });
-  if (found.length === 0) return { id, docs: [missing('undefined')] };
+  // If no revision was specified, CouchDB reports the string "undefined" as the missing revision.
+  if (nodes.length === 0) return toErrorResult(id, 'undefined', notFound('missing'));
+  const docs = nodes.map((node) =>
+    typeof node === 'string'
+      ? { id, rev: node, error: 'not_found', reason: 'missing' }
+      : { node, format: getRequestedFormat(db, query, node, attsSince) },
+  );
+  return { id, docs };
+}
+
+/**
+ * @param {string | null} id
+ * @param {string | null} rev
+ * @param {{ error: string, reason: string }} error
+ * @returns {BulkGetResult}
+ */
+function toErrorResult(id, rev, { error, reason }) {
+  return { id, docs: [{ id, rev, error, reason }] };
+}
+
+/** @param {BulkGetResult} result */
+function bulkGetResultToJson({ id, docs }) {
   return {
     id,
-    docs: found.map((node) => {
-      if (typeof node === 'string') return missing(node);
-      return { node, view: viewFor(db, query, node, ancestors) };
+    docs: docs.map((revision) => {
+      if ('node' in revision) return { ok: documentToJson(id, revision.node, revision.format) };
+      const { rev, reason, error } = revision;
+      return { error: { rev, reason, id, error } };
     }),
   };
 }
 
 /**
+ * Handles `POST /{db}/_bulk_docs`.
+ *
  * @param {Database} db
- * @param {Record<string, string>} query
- * @param {import('../rev-tree.mjs').Node} node
- * @param {import('../revs.mjs').Rev[]} ancestors from `atts_since`, which asks for attachments
- * @returns {import('../document.mjs').DocumentView}
+ * @param {Request} request
+ * @returns {FakeResponse}
  */
-export function viewFor(db, query, node, ancestors) {
-  return {
-    revs: query.revs === 'true',
-    revsLimit: db.revsLimit,
-    data: query.attachments === 'true' || ancestors.length > 0,
-    encodingInfo: query.att_encoding_info === 'true',
-    unchangedSince: ancestors.length > 0 ? commonAncestor(node, ancestors) : null,
-  };
-}
-
-/** @param {Database} db @param {Request} request @returns {FakeResponse} */
-export function bulkDocs(db, request) {
-  const { docs, new_edits: newEdits = true } = request.jsonObject();
-  if (docs === undefined) throw badRequest('POST body must include `docs` parameter.');
-  if (!Array.isArray(docs)) throw badRequest('`docs` parameter must be an array.');
+export function handleBulkDocs(db, request) {
+  const { docs: docsJson, new_edits: newEdits = true } = request.jsonObject();
+  if (docsJson === undefined) throw badRequest('POST body must include `docs` parameter.');
+  if (!Array.isArray(docsJson)) throw badRequest('`docs` parameter must be an array.');
   if (typeof newEdits !== 'boolean') throw badRequest('`new_edits` parameter must be a boolean.');
-  const incoming = docs.map((doc) => documentFromJson(doc, { maxSize: db.limits.maxDocumentSize }));
-  if (newEdits)
-    return { status: 201, headers: {}, body: updateInteractively(db, incoming, request.user) };
-  // Asked once: it may change while the others are written.
-  const busy = new Set(incoming.filter(({ id }) => db.isShardBusy?.(id)));
-  const rows = updateReplicated(
-    db,
-    incoming.filter((doc) => !busy.has(doc)),
-    request.user,
-  );
-  const failed = [...busy].map(({ id, revs }) => ({
+  const maxBytes = db.limits.maxDocumentSize;
+  const docs = docsJson.map((json) => documentFromJson(json, { maxBytes }));
+  if (newEdits) return { status: 201, headers: {}, body: writeEdits(db, docs, request.user) };
+
+  // Call `isShardBusy` only once per document, because its result may change during the write.
+  const timedOutDocs = new Set(docs.filter(({ id }) => db.isShardBusy?.(id)));
+  const writableDocs = docs.filter((doc) => !timedOutDocs.has(doc));
+  const rejections = writeReplicatedDocs(db, writableDocs, request.user);
+  const timeouts = [...timedOutDocs].map(({ id, revs }) => ({
     id,
-    rev: `${revs.start}-${revs.ids[0]}`,
-    ...BUSY,
+    rev: getNewestRev(revs),
+    ...SHARD_TIMEOUT_ERROR,
   }));
-  return { status: 201, headers: {}, body: [...rows, ...failed] };
+  return { status: 201, headers: {}, body: [...rejections, ...timeouts] };
 }
 
-/** @param {Database} db @param {Request} request @returns {FakeResponse} */
-export function revsDiff(db, request) {
-  const answer = [];
-  for (const [id, list] of Object.entries(request.jsonObject())) {
-    const revs = parseRevs(list);
+/**
+ * Handles `POST /{db}/_revs_diff`.
+ *
+ * @param {Database} db
+ * @param {Request} request
+ * @returns {FakeResponse}
+ */
+export function handleRevsDiff(db, request) {
+  const diffs = [];
+  for (const [id, revs] of Object.entries(request.jsonObject())) {
     const tree = db.docs.get(id)?.tree;
-    // A revision asked for twice is found once: the second time it counts as missing.
-    const found = new Set();
-    const missing = revs.filter(({ rev }) => !tree?.get(rev) || found.has(rev) || !found.add(rev));
-    // Looked up in a tree they come back sorted, otherwise as they were asked.
-    if (tree) missing.sort(compareRevs);
-    if (missing.length === 0) continue;
-    const newest = Math.max(...missing.map(({ pos }) => pos));
-    const ancestors = (tree?.rankedLeaves() ?? [])
-      .filter(({ pos }) => pos < newest)
-      .map(({ rev }) => rev);
-    answer.push([
-      id,
-      {
-        missing: missing.map(({ rev }) => rev),
-        ...(ancestors.length > 0 ? { possible_ancestors: ancestors } : {}),
-      },
-    ]);
+    const missingRevs = findMissingRevs(tree, parseRevs(revs));
+    if (missingRevs.length === 0) continue;
+    const maxGeneration = Math.max(...missingRevs.map(({ pos }) => pos));
+    const olderLeaves = (tree?.rankedLeaves() ?? []).filter(({ pos }) => pos < maxGeneration);
+    const diff = { missing: missingRevs.map(({ rev }) => rev) };
+    if (olderLeaves.length > 0) diff.possible_ancestors = olderLeaves.map(({ rev }) => rev);
+    diffs.push([id, diff]);
   }
-  return { status: 200, headers: {}, body: Object.fromEntries(answer) };
+  return { status: 200, headers: {}, body: Object.fromEntries(diffs) };
 }
 
-/** @param {Database} db @param {Request} request @returns {FakeResponse} */
-export function allDocs(db, request) {
+/**
+ * Returns the revisions that are not in the tree. As in CouchDB, they are sorted only if the
+ * document exists, and a revision that is listed twice counts as missing the second time.
+ *
+ * @param {RevTree | undefined} tree
+ * @param {Rev[]} revs
+ */
+function findMissingRevs(tree, revs) {
+  if (!tree) return revs;
+  const foundRevs = new Set();
+  const missingRevs = [];
+  for (const revision of revs) {
+    if (tree.get(revision.rev) && !foundRevs.has(revision.rev)) foundRevs.add(revision.rev);
+    else missingRevs.push(revision);
+  }
+  return missingRevs.sort(compareRevs);
+}
+
+/**
+ * Handles `GET` and `POST /{db}/_all_docs`.
+ *
+ * @param {Database} db
+ * @param {Request} request
+ * @returns {FakeResponse}
+ */
+export function handleAllDocs(db, request) {
   const { query } = request;
   const body = request.method === 'POST' ? request.jsonObject() : {};
-  const parameter = (/** @type {string} */ name) =>
-    query[name] === undefined ? undefined : JSON.parse(query[name]);
+  /** @param {string} name */
+  const parseParameter = (name) => (name in query ? JSON.parse(query[name]) : undefined);
   const keys =
-    body.keys ?? parameter('keys') ?? (query.key === undefined ? undefined : [parameter('key')]);
+    body.keys ?? parseParameter('keys') ?? ('key' in query ? [parseParameter('key')] : undefined);
+  const startKey = parseParameter('startkey') ?? parseParameter('start_key');
+  const endKey = parseParameter('endkey') ?? parseParameter('end_key');
   const descending = query.descending === 'true' || body.descending === true;
-  const living = [...db.docs.values()]
+  const includeDocs = query.include_docs === 'true' || body.include_docs === true;
+  const skip = Number(query.skip ?? body.skip ?? 0);
+  const limit = Number(query.limit ?? body.limit ?? Infinity);
+
+  const undeletedIds = [...db.docs.values()]
     .filter(({ tree }) => !tree.winner().value?.deleted)
     .map(({ id }) => id)
     .sort();
-  if (descending) living.reverse();
-  let ids = keys ?? living;
-  const start = parameter('startkey') ?? parameter('start_key');
-  const end = parameter('endkey') ?? parameter('end_key');
-  if (!keys) {
-    const [low, high] = descending ? [end, start] : [start, end];
-    ids = ids.filter(
-      (/** @type {string} */ id) =>
-        (low === undefined || id >= low) && (high === undefined || id <= high),
-    );
-  }
-  const skip = Number(query.skip ?? body.skip ?? 0);
-  const limit = Number(query.limit ?? body.limit ?? Infinity);
-  const view = { data: query.attachments === 'true' };
-  const offset = keys ? null : living.indexOf(ids[skip]);
-  const rows = ids.slice(skip, skip + limit).map((/** @type {string} */ id) => {
-    const winner = db.docs.get(id)?.tree.winner();
-    if (!winner) return { key: id, error: 'not_found' };
-    const deleted = winner.value?.deleted;
-    const json = { id, key: id, value: { rev: winner.rev, ...(deleted ? { deleted } : {}) } };
-    if (query.include_docs !== 'true' && body.include_docs !== true) return json;
-    const meta = metaFor(/** @type {any} */ (db.docs.get(id)).tree, query);
-    return { ...json, doc: deleted ? null : documentToJson(id, winner, { ...view, meta }) };
-  });
-  const head = JSON.stringify({
-    total_rows: living.length,
-    offset: offset === -1 ? living.length : offset,
-  }).slice(0, -1);
-  const lines = rows.map((/** @type {object} */ json) => JSON.stringify(json)).join(',\r\n');
-  return { status: 200, headers: {}, chunked: true, body: `${head},"rows":[\r\n${lines}\r\n]}\n` };
+  if (descending) undeletedIds.reverse();
+  const [minId, maxId] = descending ? [endKey, startKey] : [startKey, endKey];
+  /** @param {string} id */
+  const isInRange = (id) =>
+    (minId === undefined || id >= minId) && (maxId === undefined || id <= maxId);
+  /** @type {string[]} */
+  const ids = keys ?? undeletedIds.filter(isInRange);
+
+  const totalRows = undeletedIds.length;
+  let offset = keys ? null : undeletedIds.indexOf(ids[skip]);
+  if (offset === -1) offset = totalRows;
+  const rowsJson = ids
+    .slice(skip, skip + limit)
+    .map((id) => JSON.stringify(buildAllDocsRow(db, id, includeDocs, query)))
+    .join(',\r\n');
+  return {
+    status: 200,
+    headers: {},
+    chunked: true,
+    body: `{"total_rows":${totalRows},"offset":${offset},"rows":[\r\n${rowsJson}\r\n]}\n`,
+  };
+}
+
+/**
+ * @param {Database} db
+ * @param {string} id
+ * @param {boolean} includeDoc
+ * @param {Record<string, string>} query
+ */
+function buildAllDocsRow(db, id, includeDoc, query) {
+  const tree = db.docs.get(id)?.tree;
+  const winner = tree?.winner();
+  if (!winner) return { key: id, error: 'not_found' };
+  const deleted = winner.value?.deleted;
+  const row = { id, key: id, value: { rev: winner.rev, ...(deleted && { deleted }) } };
+  if (!includeDoc) return row;
+  if (deleted) return { ...row, doc: null };
+  const format = { includeData: query.attachments === 'true', meta: getRequestedMeta(tree, query) };
+  return { ...row, doc: documentToJson(id, winner, format) };
 }

@@ -1,220 +1,255 @@
-// The endpoints of one document: reading it in every form that a replicator asks for, writing
-// it (also with its attachments behind it), deleting it, and `_local` documents.
+// The endpoint `/{db}/{id}`: reads, writes and deletes a single document, as JSON or multipart.
+// This includes `_local` documents.
 
 import { md5 } from '../bytes.mjs';
-import { requireLiveWinner } from '../database.mjs';
-import { documentFromJson, documentToJson, validateDocId } from '../document.mjs';
+import { requireUndeletedWinner } from '../database.mjs';
+import {
+  documentFromJson,
+  documentToJson,
+  getRequestedFormat,
+  getRequestedMeta,
+  validateDocId,
+} from '../document.mjs';
 import { badRequest, CouchError, methodNotAllowed, notFound } from '../errors.mjs';
-import { documentMultipart, openRevsMultipart, parseMultipart } from '../multipart.mjs';
+import { computeEtag } from '../http.mjs';
+import { buildDocumentMultipart, buildOpenRevsMultipart, parseMultipart } from '../multipart.mjs';
+import { getNewestRev } from '../rev-tree.mjs';
 import { compareRevs, parseRev, parseRevs } from '../revs.mjs';
-import { putLocal, updateInteractively, updateReplicated } from '../writes.mjs';
-import { viewFor } from './bulk.mjs';
+import { writeEdits, writeLocalDoc, writeReplicatedDocs } from '../writes.mjs';
+
+/** @import { Database } from '../database.mjs' */
+/** @import { FakeResponse, Request } from '../http.mjs' */
+/** @import { RevNode } from '../rev-tree.mjs' */
+/** @import { Rev } from '../revs.mjs' */
+/** @import { WriteResult } from '../writes.mjs' */
+
+/** The methods that CouchDB lists in a 405 response. The fake does not implement all of them. */
+const ALLOWED_METHODS = 'DELETE,GET,HEAD,POST,PUT,COPY';
+const STATUS_BY_WRITE_ERROR = { conflict: 409, forbidden: 403, unauthorized: 401 };
 
 /**
- * @typedef {import('../database.mjs').Database} Database
- * @typedef {import('../http.mjs').Request} Request
- * @typedef {import('../http.mjs').FakeResponse} FakeResponse
+ * Handles a request for a document.
+ *
+ * @param {Database} db
+ * @param {Request} request
+ * @param {string} id
+ * @returns {FakeResponse}
  */
-
-/** @param {Database} db @param {string} id */
-const urlOf = (db, id) => `/${encodeURIComponent(db.name)}/${encodeURIComponent(id)}`;
-
-/** @param {object} row throws it when the write was refused */
-function settled(row) {
-  const { error, reason } = /** @type {any} */ (row);
-  if (!error) return /** @type {{ ok: true, id: string, rev: string }} */ (row);
-  const statuses = { conflict: 409, forbidden: 403, unauthorized: 401 };
-  throw new CouchError(
-    statuses[/** @type {keyof typeof statuses} */ (error)] ?? 500,
-    error,
-    reason,
-  );
-}
-
-/** @param {Database} db @param {Request} request @param {string} id @returns {FakeResponse} */
-export function document(db, request, id) {
-  if (id.startsWith('_local/')) return local(db, request, id);
+export function handleDocument(db, request, id) {
+  if (id.startsWith('_local/')) return handleLocalDocument(db, request, id);
   if (request.method === 'GET') return readDocument(db, request, id);
   validateDocId(id);
   if (request.method === 'PUT') return writeDocument(db, request, id);
-  if (request.method !== 'DELETE') throw methodNotAllowed('DELETE,GET,HEAD,POST,PUT,COPY');
-  requireLiveWinner(db.docs.get(id));
-  const rev = request.query.rev ?? ifMatch(request);
-  const doc = documentFromJson(
-    { _deleted: true, ...(rev === undefined ? {} : { _rev: rev }) },
-    { id },
-  );
-  const [row] = updateInteractively(db, [doc], request.user);
-  return { status: 200, headers: { ETag: `"${settled(row).rev}"` }, body: row };
-}
-
-/** @param {Request} request */
-export const ifMatch = (request) => request.headers['if-match']?.replaceAll('"', '').trim();
-
-/** @param {Database} db @param {Request} request @param {string} id @returns {FakeResponse} */
-function readDocument(db, request, id) {
-  const { query } = request;
-  const ancestors = parseRevs(JSON.parse(query.atts_since ?? '[]'));
-  const r = query.r === undefined ? undefined : Number(query.r);
-  if (query.open_revs !== undefined) return readRevisions(db, request, id, ancestors, r);
-  const wanted = query.rev !== undefined && query.latest !== 'true' ? parseRev(query.rev) : null;
-  const doc = r === 1 && db.isLagging(id) ? undefined : db.docs.get(id);
-  const node = wanted
-    ? doc?.tree.get(wanted.rev)
-    : query.deleted === 'true'
-      ? doc?.tree.winner()
-      : requireLiveWinner(doc);
-  if (!node?.value) throw notFound('missing');
-  const meta = wanted || !doc ? {} : metaFor(doc.tree, query);
-  const view = { ...viewFor(db, query, node, ancestors), meta };
-  const headers = /** @type {Record<string, string>} */ (
-    Object.keys(meta).length === 0 ? { ETag: `"${node.rev}"` } : {}
-  );
-  if (headers.ETag && request.headers['if-none-match'] === headers.ETag)
-    return { status: 304, headers };
-  if (view.data && node.value.atts.length > 0 && request.accepts('multipart/related')) {
-    const answer = documentMultipart(id, node, view);
-    return { ...answer, headers: { ...answer.headers, ...headers } };
-  }
-  return { status: 200, headers, body: documentToJson(id, node, view) };
+  if (request.method === 'DELETE') return deleteDocument(db, request, id);
+  throw methodNotAllowed(ALLOWED_METHODS);
 }
 
 /**
- * @param {import('../rev-tree.mjs').RevTree} tree
- * @param {Record<string, string>} query
+ * Returns the revision that a write specifies in its `rev` parameter or `If-Match` header.
+ *
+ * @param {Request} request
+ * @returns {string | undefined}
  */
-export function metaFor(tree, query) {
-  const all = query.meta === 'true';
-  const losers = tree.rankedLeaves().slice(1);
-  const names = (/** @type {boolean} */ deleted) =>
-    losers.filter((node) => node.value?.deleted === deleted).map(({ rev }) => rev);
-  const info = [];
-  for (
-    let at = /** @type {import('../rev-tree.mjs').Node | null} */ (tree.winner());
-    at;
-    at = at.parent
-  ) {
-    info.push({
-      rev: at.rev,
-      status: !at.value ? 'missing' : at.value.deleted ? 'deleted' : 'available',
-    });
-  }
-  const conflicts = names(false);
-  const deleted = names(true);
-  return {
-    ...(all || query.revs_info === 'true' ? { _revs_info: info } : {}),
-    ...((all || query.conflicts === 'true') && conflicts.length > 0
-      ? { _conflicts: conflicts }
-      : {}),
-    ...((all || query.deleted_conflicts === 'true') && deleted.length > 0
-      ? { _deleted_conflicts: deleted }
-      : {}),
-  };
+export function getRequestedRev({ query, headers }) {
+  return query.rev ?? headers['if-match']?.replaceAll('"', '').trim();
 }
 
 /**
  * @param {Database} db
  * @param {Request} request
  * @param {string} id
- * @param {import('../revs.mjs').Rev[]} ancestors
- * @param {number | undefined} r
  * @returns {FakeResponse}
  */
-function readRevisions(db, request, id, ancestors, r) {
+function readDocument(db, request, id) {
+  const { query } = request;
+  const attsSince = parseRevs(JSON.parse(query.atts_since ?? '[]'));
+  const readQuorum = query.r === undefined ? undefined : Number(query.r);
+  if (query.open_revs !== undefined) return readOpenRevs(db, request, id, attsSince, readQuorum);
+
+  const exactRev = query.rev !== undefined && query.latest !== 'true' ? parseRev(query.rev) : null;
+  const doc = db.openForRead(id, readQuorum);
+  let node;
+  if (exactRev) node = doc?.tree.get(exactRev.rev);
+  else if (query.deleted === 'true') node = doc?.tree.winner();
+  else node = requireUndeletedWinner(doc);
+  if (!node?.value) throw notFound('missing');
+
+  const meta = exactRev ? {} : getRequestedMeta(doc.tree, query);
+  const format = { ...getRequestedFormat(db, query, node, attsSince), meta };
+  // Fields such as `_conflicts` can change while the revision stays the same, so there is no ETag.
+  const headers = Object.keys(meta).length === 0 ? { ETag: `"${node.rev}"` } : {};
+  if (headers.ETag && request.headers['if-none-match'] === headers.ETag) {
+    return { status: 304, headers };
+  }
+  if (format.includeData && node.value.atts.length > 0 && request.accepts('multipart/related')) {
+    const response = buildDocumentMultipart(id, node, format);
+    return { ...response, headers: { ...response.headers, ...headers } };
+  }
+  return { status: 200, headers, body: documentToJson(id, node, format) };
+}
+
+/**
+ * Handles a read with the `open_revs` parameter.
+ *
+ * @param {Database} db
+ * @param {Request} request
+ * @param {string} id
+ * @param {Rev[]} attsSince
+ * @param {number | undefined} readQuorum
+ * @returns {FakeResponse}
+ */
+function readOpenRevs(db, request, id, attsSince, readQuorum) {
   const { query } = request;
   const revs = query.open_revs === 'all' ? 'all' : parseRevs(JSON.parse(query.open_revs));
-  const found = db.openRevs(id, revs, { latest: query.latest === 'true', r });
-  if (revs === 'all' && found.length === 0) throw notFound('missing');
-  // Unlike `_bulk_get`, this one sorts: found revisions by history, then the missing ones.
-  found.sort(compareFound);
-  const shown = found.map((node) => ({
+  const nodes = db.openRevs(id, revs, { latest: query.latest === 'true', readQuorum });
+  if (revs === 'all' && nodes.length === 0) throw notFound('missing');
+  // Unlike `_bulk_get`, this endpoint sorts its results.
+  const revisions = nodes.sort(compareOpenRevs).map((node) => ({
     node,
-    view: typeof node === 'string' ? {} : viewFor(db, query, node, ancestors),
+    format: typeof node === 'string' ? {} : getRequestedFormat(db, query, node, attsSince),
   }));
-  if (request.accepts('multipart/mixed')) return openRevsMultipart(id, shown);
-  const body = shown.map(({ node, view }) =>
-    typeof node === 'string' ? { missing: node } : { ok: documentToJson(id, node, view) },
+  if (request.accepts('multipart/mixed')) return buildOpenRevsMultipart(id, revisions);
+  const body = revisions.map(({ node, format }) =>
+    typeof node === 'string' ? { missing: node } : { ok: documentToJson(id, node, format) },
   );
   return { status: 200, headers: {}, chunked: true, body };
 }
 
-/** @param {import('../rev-tree.mjs').Node | string} a @param {import('../rev-tree.mjs').Node | string} b */
-function compareFound(a, b) {
+/**
+ * Sorts the revisions that were found in ascending order, followed by the missing ones (strings).
+ *
+ * @param {RevNode | string} a
+ * @param {RevNode | string} b
+ */
+function compareOpenRevs(a, b) {
   if (typeof a === 'string' || typeof b === 'string') {
     return Number(typeof a === 'string') - Number(typeof b === 'string');
   }
   return compareRevs(a, b);
 }
 
-/** @param {Request} request @param {string} id @param {number | undefined} maxSize */
-function incoming(request, id, maxSize) {
-  const type = request.headers['content-type'] ?? '';
-  if (!type.startsWith('multipart/related'))
-    return documentFromJson(request.json(), { id, maxSize });
-  const [first, ...rest] = parseMultipart(type, request.body);
-  // CouchDB goes by the order of the attachments in the JSON; names in the parts are for people.
-  const follow = (/** @type {string} */ name, /** @type {any} */ json) => {
-    const part = rest.shift();
-    if (!part) throw badRequest(`attachment ${name} does not follow`);
-    const expected = json.encoding ? (json.encoded_length ?? json.length) : json.length;
-    if (expected !== undefined && expected < part.bytes.length)
-      throw badRequest('attachment longer than expected');
-    if (expected > part.bytes.length) throw badRequest('attachment shorter than expected');
-    const digest = json.digest && !json.encoding ? json.digest.replace(/^md5-/, '') : null;
-    if (digest && digest !== md5(part.bytes, 'base64')) {
-      throw new CouchError(500, 'unknown_error', 'md5_mismatch');
-    }
-    return part.bytes;
-  };
-  return documentFromJson(JSON.parse(first.bytes.toString()), { id, maxSize, follow });
-}
-
-/** @param {Database} db @param {Request} request @param {string} id @returns {FakeResponse} */
+/**
+ * @param {Database} db
+ * @param {Request} request
+ * @param {string} id
+ * @returns {FakeResponse}
+ */
 function writeDocument(db, request, id) {
-  const doc = incoming(request, id, db.limits.maxDocumentSize);
-  const given = request.query.rev ?? ifMatch(request);
-  if (given !== undefined) {
-    const { pos, id: revId, rev } = parseRev(given);
-    if (doc.revs.ids.length > 0 && rev !== `${doc.revs.start}-${doc.revs.ids[0]}`) {
+  const doc = parseRequestDocument(request, id, db.limits.maxDocumentSize);
+  const requestedRev = getRequestedRev(request);
+  if (requestedRev !== undefined) {
+    const parsedRev = parseRev(requestedRev);
+    if (doc.revs.ids.length === 0) {
+      doc.revs = { start: parsedRev.pos, ids: [parsedRev.id] };
+    } else if (parsedRev.rev !== getNewestRev(doc.revs)) {
       throw badRequest('Document rev from request body and query string have different values');
     }
-    if (doc.revs.ids.length === 0) doc.revs = { start: pos, ids: [revId] };
   }
-  const isReplicated = request.query.new_edits === 'false';
-  const rev = `${doc.revs.start}-${doc.revs.ids[0]}`;
-  const [row] = isReplicated
-    ? updateReplicated(db, [doc], request.user)
-    : updateInteractively(db, [doc], request.user);
-  const done = settled(row ?? { ok: true, id, rev });
+  const write = request.query.new_edits === 'false' ? writeReplicatedDocs : writeEdits;
+  // With `new_edits=false`, a successful write has no result.
+  const [result] = write(db, [doc], request.user);
+  if (result?.error) throw toWriteError(result);
+  const rev = result?.rev ?? getNewestRev(doc.revs);
   return {
     status: doc.deleted ? 200 : 201,
-    headers: { ETag: `"${done.rev}"`, Location: `${request.origin}${urlOf(db, id)}` },
-    body: { ok: true, id, rev: done.rev },
+    headers: { ETag: `"${rev}"`, Location: getDocumentUrl(db, request, id) },
+    body: { ok: true, id, rev },
   };
 }
 
-/** @param {Database} db @param {Request} request @param {string} id @returns {FakeResponse} */
-function local(db, request, id) {
-  const json = db.get(id);
-  const etag = (/** @type {any} */ value) =>
-    `"${md5(JSON.stringify(value), 'hex').slice(0, 25).toUpperCase()}"`;
+/**
+ * Parses the document in a JSON or `multipart/related` request.
+ *
+ * @param {Request} request
+ * @param {string} id
+ * @param {number | undefined} maxBytes
+ */
+function parseRequestDocument(request, id, maxBytes) {
+  const contentType = request.headers['content-type'] ?? '';
+  if (!contentType.startsWith('multipart/related')) {
+    return documentFromJson(request.json(), { id, maxBytes });
+  }
+  const [jsonPart, ...attachmentParts] = parseMultipart(contentType, request.bytes());
+  return documentFromJson(JSON.parse(jsonPart.toString()), {
+    id,
+    maxBytes,
+    // CouchDB matches parts to attachments by their order, and ignores the parts' file names.
+    readPart(name, attachmentJson) {
+      const bytes = attachmentParts.shift();
+      if (!bytes) throw badRequest(`no MIME part for attachment ${name}`);
+      validateAttachmentPart(bytes, attachmentJson);
+      return bytes;
+    },
+  });
+}
+
+/**
+ * Throws unless a MIME part has the length and the digest that the document declares.
+ *
+ * @param {Buffer} bytes
+ * @param {Record<string, any>} attachmentJson The attachment's entry in `_attachments`.
+ */
+function validateAttachmentPart(bytes, attachmentJson) {
+  const { encoding, length, encoded_length: encodedLength, digest } = attachmentJson;
+  const expectedLength = encoding ? (encodedLength ?? length) : length;
+  if (bytes.length > expectedLength) throw badRequest('attachment longer than expected');
+  if (bytes.length < expectedLength) throw badRequest('attachment shorter than expected');
+  const expectedMd5 = digest && !encoding ? digest.replace(/^md5-/, '') : null;
+  if (expectedMd5 && expectedMd5 !== md5(bytes, 'base64')) {
+    throw new CouchError(500, 'unknown_error', 'md5_mismatch');
+  }
+}
+
+/**
+ * @param {Database} db
+ * @param {Request} request
+ * @param {string} id
+ * @returns {FakeResponse}
+ */
+function deleteDocument(db, request, id) {
+  requireUndeletedWinner(db.docs.get(id));
+  const rev = getRequestedRev(request);
+  const tombstone = { _deleted: true, ...(rev !== undefined && { _rev: rev }) };
+  const [result] = writeEdits(db, [documentFromJson(tombstone, { id })], request.user);
+  if (result.error) throw toWriteError(result);
+  return { status: 200, headers: { ETag: `"${result.rev}"` }, body: result };
+}
+
+/**
+ * @param {Database} db
+ * @param {Request} request
+ * @param {string} id
+ * @returns {FakeResponse}
+ */
+function handleLocalDocument(db, request, id) {
+  /** @param {object | null} json */
+  const etagOf = (json) => computeEtag(JSON.stringify(json));
   if (request.method === 'GET') {
+    const json = db.get(id);
     if (!json) throw notFound('missing');
-    return { status: 200, headers: { ETag: etag(json) }, body: json };
+    return { status: 200, headers: { ETag: etagOf(json) }, body: json };
   }
   if (request.method === 'DELETE') {
-    if (!json) throw notFound('missing');
-    return {
-      status: 200,
-      headers: { ETag: etag(null) },
-      body: putLocal(db, documentFromJson({ _deleted: true }, { id })),
-    };
+    const result = writeLocalDoc(db, documentFromJson({ _deleted: true }, { id }));
+    return { status: 200, headers: { ETag: etagOf(null) }, body: result };
   }
-  if (request.method !== 'PUT') throw methodNotAllowed('DELETE,GET,HEAD,POST,PUT,COPY');
-  const row = putLocal(
-    db,
-    documentFromJson(request.json(), { id, maxSize: db.limits.maxDocumentSize }),
-  );
-  const headers = { ETag: etag(db.get(id)), Location: `${request.origin}${urlOf(db, id)}` };
-  return { status: 201, headers, body: row };
+  if (request.method !== 'PUT') throw methodNotAllowed(ALLOWED_METHODS);
+  const doc = documentFromJson(request.json(), { id, maxBytes: db.limits.maxDocumentSize });
+  const result = writeLocalDoc(db, doc);
+  const headers = { ETag: etagOf(db.get(id)), Location: getDocumentUrl(db, request, id) };
+  return { status: 201, headers, body: result };
+}
+
+/** @param {WriteResult} result The result of a rejected write. */
+function toWriteError({ error, reason }) {
+  return new CouchError(STATUS_BY_WRITE_ERROR[error] ?? 500, error, reason);
+}
+
+/**
+ * @param {Database} db
+ * @param {Request} request
+ * @param {string} id
+ */
+function getDocumentUrl(db, request, id) {
+  return `${request.origin}/${encodeURIComponent(db.name)}/${encodeURIComponent(id)}`;
 }
