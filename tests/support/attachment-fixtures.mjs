@@ -1,36 +1,35 @@
-// Attachment names and contents for tests, and a way to read them back.
+// Attachment names and contents for tests, and a function that reads attachments back.
 
 import { randomBytes } from 'node:crypto';
 
 /**
- * Every leaf's attachments: bytes, and all that is said of them.
- * @param {any} db a local PouchDB
- * @returns {Promise<Record<string, Record<string, Record<string, any>>>>} by id, revision and name
+ * Reads the attachments of every leaf in a local database.
+ *
+ * @param {any} db A PouchDB instance.
+ * @returns {Promise<Record<string, Record<string, Record<string, any>>>>} Attachments by document
+ *   ID, revision and name. Each has the fields of its stub, and its content in `bytes` as base64.
  */
 export async function readAllAttachments(db) {
   const { results } = await db.changes({ since: 0, style: 'all_docs' });
-  const found = Object.create(null);
+  const attachmentsById = Object.create(null);
   for (const { id, changes } of results) {
-    const docs = await db.get(id, {
-      open_revs: changes.map((/** @type {any} */ { rev }) => rev),
-      attachments: true,
-      binary: true,
-    });
-    const stubs = await db.get(id, { open_revs: changes.map((/** @type {any} */ { rev }) => rev) });
-    found[id] = Object.create(null);
-    for (const [at, { ok }] of docs.entries()) {
-      const said = stubs[at].ok._attachments ?? {};
-      found[id][ok._rev] = Object.fromEntries(
-        Object.entries(ok._attachments ?? {})
+    const revs = changes.map(({ rev }) => rev);
+    const leavesWithData = await db.get(id, { open_revs: revs, attachments: true, binary: true });
+    const leavesWithStubs = await db.get(id, { open_revs: revs });
+    attachmentsById[id] = Object.create(null);
+    for (const [index, { ok: doc }] of leavesWithData.entries()) {
+      const stubs = leavesWithStubs[index].ok._attachments ?? {};
+      attachmentsById[id][doc._rev] = Object.fromEntries(
+        Object.entries(doc._attachments ?? {})
           .sort(([a], [b]) => (a < b ? -1 : 1))
-          .map(([name, { data }]) => [name, { ...said[name], bytes: data.toString('base64') }]),
+          .map(([name, { data }]) => [name, { ...stubs[name], bytes: data.toString('base64') }]),
       );
     }
   }
-  return found;
+  return attachmentsById;
 }
 
-/** Content that has been trouble somewhere, and some that has not. */
+/** Ordinary contents and edge cases: empty, compressible, large, and similar to MIME boundaries. */
 export const ATTACHMENT_CONTENTS = [
   { type: 'image/png', bytes: Buffer.alloc(0) },
   { type: 'text/plain', bytes: Buffer.alloc(0) },
@@ -48,7 +47,7 @@ export const ATTACHMENT_CONTENTS = [
   { type: 'video/mp4', bytes: Buffer.from([0, 255, 13, 10, 45, 45]) },
 ];
 
-/** Names that need care in a URL, in a header, or as a key. */
+/** Names that need escaping in a URL or a header, or that are special as object keys. */
 export const ATTACHMENT_NAMES = [
   'plain.txt',
   'a+b.bin',

@@ -1,15 +1,17 @@
-// Backups of the scripted server's databases.
+// Simulates backing up and restoring a database on the fake server.
 
 /**
- * Takes a backup of a database to which documents are only added afterwards.
+ * Backs up a database's documents, including `_local` documents. Revision trees are not copied, so
+ * a restore removes documents that were added later, but does not undo edits of existing ones.
+ *
  * @param {import('./fake-couchdb/database.mjs').Database} database
- * @returns {() => void} restores it
+ * @returns {() => void} A function that restores the backup.
  */
 export function backUpDatabase(database) {
   const docs = new Map(database.docs);
-  const locals = structuredClone(database.localDocs);
+  const localDocs = structuredClone(database.localDocs);
   return () => {
     database.docs = new Map(docs);
-    database.localDocs = structuredClone(locals);
+    database.localDocs = structuredClone(localDocs);
   };
 }

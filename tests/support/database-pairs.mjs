@@ -1,14 +1,29 @@
-// Two sides that a replication is between: what each holds is drawn, or given, and written as a
-// replicator would write it, so that stock and the plugin can be given the same twice.
+// Generates the initial contents of a source and a target for property tests, and creates
+// databases with those contents. The contents are reproducible, so the built-in replicator and the
+// plugin can start from identical databases.
 
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { startFakeCouchDB } from './fake-couchdb/index.mjs';
 import { RevisionTreeBuilder, editStepsArbitrary } from './revision-arbitraries.mjs';
 import { recordEvents } from './record-events.mjs';
-import { createLocalDb } from './pouchdb.mjs';
+import { withLocalDbs } from './pouchdb.mjs';
 
-/** A batch of one, of a few, and what the plugin and stock choose themselves. */
+/** @import { FakeCouchDB } from './fake-couchdb/index.mjs' */
+/** @import { EditStep } from './revision-arbitraries.mjs' */
+
+/**
+ * @typedef {object} InitialState
+ * @property {EditStep[]} sourceSteps The edits that produce the source's revisions.
+ * @property {(index: number) => boolean} isOnTarget Whether the target already has the source's
+ *   revision with this index.
+ * @property {EditStep[]} targetSteps Further edits that only the target has.
+ */
+
+/** The number of documents per write when a local database is filled. */
+const FILL_BATCH_SIZE = 10;
+
+/** Generates replication options with various batch sizes, including the default. */
 export const batchSizeArbitrary = fc.constantFrom(
   {},
   { batch_size: 1 },
@@ -17,76 +32,83 @@ export const batchSizeArbitrary = fc.constantFrom(
   { batch_size: 1000 },
 );
 
-/** Which of so many revisions the other side holds already. */
-const isOnTarget = fc.oneof(
+/** Generates a predicate that selects no revisions, the first few, or every nth. */
+const isOnTargetArbitrary = fc.oneof(
   { weight: 2, arbitrary: fc.constant(() => false) },
-  fc.nat(30).map((count) => (/** @type {number} */ at) => at < count),
-  fc.integer({ min: 2, max: 4 }).map((n) => (/** @type {number} */ at) => at % n === 0),
+  fc.nat(30).map((count) => (/** @type {number} */ index) => index < count),
+  fc.integer({ min: 2, max: 4 }).map((step) => (/** @type {number} */ index) => index % step === 0),
 );
 
-/** What the source holds, and what the target holds of it and of its own. */
+/** Generates an {@link InitialState}, together with replication `options`. */
 export const initialStateArbitrary = fc.record({
   sourceSteps: editStepsArbitrary({ minLength: 1, maxLength: 40 }),
   targetSteps: editStepsArbitrary({ minLength: 0, maxLength: 4 }),
   options: batchSizeArbitrary,
-  isOnTarget,
+  isOnTarget: isOnTargetArbitrary,
 });
 
-/** The documents of both sides, in the order of their writing. @param {any} given */
-export function buildInitialDocs({ sourceSteps, targetSteps, isOnTarget: isHeld }) {
+/**
+ * Returns the documents to write to the source and to the target, in order and with
+ * `new_edits: false`. The returned `treeBuilder` can generate further edits of the source.
+ *
+ * @param {InitialState} initialState
+ */
+export function buildInitialDocs({ sourceSteps, targetSteps, isOnTarget }) {
   const treeBuilder = new RevisionTreeBuilder();
   const source = treeBuilder.applySteps(sourceSteps);
   const target = [
-    ...source.filter((_doc, at) => isHeld(at)),
+    ...source.filter((_doc, index) => isOnTarget(index)),
     ...new RevisionTreeBuilder(treeBuilder).applySteps(targetSteps),
   ];
   return { source, target, treeBuilder };
 }
 
 /**
- * Servers, each with one database `db`.
- * @param {any[][]} contents of each
- * @param {(couches: import('./fake-couchdb/index.mjs').FakeCouchDB[]) => Promise<any>} use
+ * Calls `callback` with fake servers that each have a database named `db`, and stops the servers
+ * afterwards.
+ *
+ * @template T
+ * @param {object[][]} docsPerServer The revisions to store on each server.
+ * @param {(servers: FakeCouchDB[]) => Promise<T>} callback
+ * @returns {Promise<T>}
  */
-export async function withServers(contents, use) {
-  const couches = await Promise.all(contents.map(() => startFakeCouchDB()));
+export async function withServers(docsPerServer, callback) {
+  const servers = await Promise.all(docsPerServer.map(() => startFakeCouchDB()));
   try {
-    contents.forEach((docs, at) =>
-      docs.forEach((doc) => couches[at].db('db').bulkDocs([doc], { new_edits: false })),
-    );
-    return await use(couches);
-  } finally {
-    await Promise.all(couches.map((couch) => couch.stop()));
-  }
-}
-
-/**
- * A database of this process that holds documents, in several batches.
- * @param {any} PouchDB
- * @param {any[]} docs
- * @param {(db: any) => Promise<any>} use
- */
-export async function withLocalDb(PouchDB, docs, use) {
-  /** @type {(() => unknown)[]} */
-  const after = [];
-  try {
-    const db = createLocalDb({ after: (fn) => after.push(fn) }, PouchDB);
-    for (let at = 0; at < docs.length; at += 10) {
-      await db.bulkDocs(
-        docs.slice(at, at + 10).map((doc) => structuredClone(doc)),
-        { new_edits: false },
-      );
+    for (const [index, docs] of docsPerServer.entries()) {
+      for (const doc of docs) servers[index].db('db').bulkDocs([doc], { new_edits: false });
     }
-    return await use(db);
+    return await callback(servers);
   } finally {
-    for (const fn of after) await fn();
+    await Promise.all(servers.map((server) => server.stop()));
   }
 }
 
 /**
- * A replication that has to succeed.
+ * Calls `callback` with a local database, and destroys the database afterwards.
+ *
+ * @template T
+ * @param {any} PouchDB
+ * @param {object[]} docs The revisions to store in the database.
+ * @param {(db: any) => Promise<T>} callback
+ * @returns {Promise<T>}
+ */
+export function withLocalDb(PouchDB, docs, callback) {
+  return withLocalDbs([PouchDB], async ([db]) => {
+    for (let offset = 0; offset < docs.length; offset += FILL_BATCH_SIZE) {
+      const batch = docs.slice(offset, offset + FILL_BATCH_SIZE).map((doc) => structuredClone(doc));
+      await db.bulkDocs(batch, { new_edits: false });
+    }
+    return callback(db);
+  });
+}
+
+/**
+ * Waits for a replication to end, and asserts that it succeeded.
+ *
  * @param {any} replication
- * @returns {Promise<{ result: any, docs: string[] }>}
+ * @returns {Promise<{ result: any, docs: string[] }>} `docs` lists the documents in the `change`
+ *   events as sorted `"id rev"` strings.
  */
 export async function expectSuccess(replication) {
   const { result, error, docs } = await recordEvents(replication).ended;

@@ -1,28 +1,38 @@
-// Servers and databases with one thing wrong each, for the tests of `diagnose`. What is wrong is a delay, a refusal or
-// a closed connection around the scripted server's own answers.
+// Simulates common causes of slow replication, for the tests and benchmarks of `diagnose`. Each
+// function introduces one problem on the fake server, in a local database or in the documents.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { faults } from './fake-couchdb/index.mjs';
 import { decodeSeq } from './fake-couchdb/seq.mjs';
 import { makeReplicatedDoc, makeRev } from './fixtures.mjs';
 
-/** @typedef {import('./fake-couchdb/index.mjs').FakeCouchDB} FakeCouchDB */
+/** @import { FakeCouchDB } from './fake-couchdb/index.mjs' */
 
 /**
- * Nodes that are apart: a read of a quorum waits for another one, and `latest=true` for all.
- * @param {FakeCouchDB} couch @param {number} apart ms between two nodes
+ * Simulates a cluster with latency between its nodes, by delaying the requests to `db` that involve
+ * more than one node. A quorum read waits for a second node, and `latest=true` waits for all.
+ *
+ * @param {FakeCouchDB} couch
+ * @param {number} nodeLatencyMs
  */
-export function simulateCluster(couch, apart) {
+export function simulateCluster(couch, nodeLatencyMs) {
   couch.db('db').onRequest = async ({ method, path, query }) => {
-    const isQuorum = path.endsWith('/_bulk_get')
+    const needsQuorum = path.endsWith('/_bulk_get')
       ? query.r !== '1' || query.latest === 'true'
-      : /\/_local\//.test(path);
-    if (isQuorum || (method === 'PUT' && path !== '/db')) await sleep(apart);
+      : path.includes('/_local/');
+    const isDocumentWrite = method === 'PUT' && path !== '/db';
+    if (needsQuorum || isDocumentWrite) await sleep(nodeLatencyMs);
   };
 }
 
-/** A filter function that takes its time for every document. @param {FakeCouchDB} couch @param {number} each ms */
-export function addSlowFilter(couch, each) {
+/**
+ * Adds the filter functions `app/all` and `app/mine` to `db`, and delays filtered `_changes`
+ * requests by the time that a slow function would take.
+ *
+ * @param {FakeCouchDB} couch
+ * @param {number} msPerDoc
+ */
+export function addSlowFilter(couch, msPerDoc) {
   const db = couch.db('db');
   db.bulkDocs([
     {
@@ -33,24 +43,32 @@ export function addSlowFilter(couch, each) {
   db.onRequest = async ({ path, query }) => {
     if (!path.endsWith('/_changes') || !query.filter) return;
     const since = decodeSeq(query.since ?? '0', db.uuid, db.seqs.length);
-    const left = [...db.docs.values()].filter(({ seq, shard }) => seq > since[shard]).length;
-    // `all` has its page full with the first that it looks at; `mine` lets nothing pass.
-    await sleep(each * (query.filter === 'app/all' ? Math.min(Number(query.limit), left) : left));
+    const changeCount = [...db.docs.values()].filter(({ seq, shard }) => seq > since[shard]).length;
+    // `app/all` stops after `limit` documents. `app/mine` matches none, so it scans the entire
+    // feed.
+    const scannedCount =
+      query.filter === 'app/all' ? Math.min(Number(query.limit), changeCount) : changeCount;
+    await sleep(msPerDoc * scannedCount);
   };
 }
 
-/** At most so many `_bulk_get` in a second; the others are answered 429. @param {FakeCouchDB} couch @param {number} perSecond */
-export function addRateLimit(couch, perSecond) {
+/**
+ * Limits the rate of `_bulk_get` requests. Requests over the limit are rejected with 429.
+ *
+ * @param {FakeCouchDB} couch
+ * @param {number} maxRequestsPerSecond
+ */
+export function addRateLimit(couch, maxRequestsPerSecond) {
   /** @type {number[]} */
-  let served = [];
+  let recentRequestTimes = [];
   couch.faults.add({
     times: Infinity,
     when: ({ path }) => {
       if (!path.endsWith('/_bulk_get')) return false;
       const now = performance.now();
-      served = served.filter((at) => now - at < 1000);
-      if (served.length >= perSecond) return true;
-      served.push(now);
+      recentRequestTimes = recentRequestTimes.filter((time) => now - time < 1000);
+      if (recentRequestTimes.length >= maxRequestsPerSecond) return true;
+      recentRequestTimes.push(now);
       return false;
     },
     action: faults.status(
@@ -61,39 +79,66 @@ export function addRateLimit(couch, perSecond) {
   });
 }
 
-/** Every answer is the last of its connection. @param {FakeCouchDB} couch */
+/**
+ * Makes the server close the connection after every response.
+ *
+ * @param {FakeCouchDB} couch
+ */
 export function disableKeepAlive(couch) {
   couch.faults.add({
     times: Infinity,
     when: () => true,
-    action: { name: 'close', after: (answer) => ({ ...answer, close: true }) },
+    action: { name: 'close', after: (response) => ({ ...response, close: true }) },
   });
 }
 
-/** A local database that takes its time. @param {any} db @param {number} each ms a document */
-export function delayWrites(db, each) {
+/**
+ * Slows down `bulkDocs()` on a local database.
+ *
+ * @param {any} db A PouchDB instance. It is modified and returned.
+ * @param {number} msPerDoc
+ */
+export function delayWrites(db, msPerDoc) {
   const { bulkDocs } = db;
-  db.bulkDocs = async (/** @type {any} */ docs, /** @type {any[]} */ ...rest) => {
-    await sleep(each * (docs.docs ?? docs).length);
-    return bulkDocs.call(db, docs, ...rest);
+  db.bulkDocs = async (request, ...otherArgs) => {
+    const docs = request.docs ?? request;
+    await sleep(msPerDoc * docs.length);
+    return bulkDocs.call(db, request, ...otherArgs);
   };
   return db;
 }
 
-/** Documents that were edited that often. @param {number} count @param {number} revisions */
-export function makeEditedDocs(count, revisions) {
-  return Array.from({ length: count }, (_, at) =>
-    makeReplicatedDoc(
-      `edited-${at}`,
-      Array.from({ length: revisions }, (_revision, back) => makeRev(revisions - back, `${at}`)),
-      { text: 'much edited' },
-    ),
+/**
+ * Returns documents with revision histories, for writing with `new_edits: false`.
+ *
+ * @param {number} count
+ * @param {number} revisionsPerDoc
+ */
+export function makeEditedDocs(count, revisionsPerDoc) {
+  return Array.from({ length: count }, (_, index) =>
+    makeReplicatedDoc(`edited-${index}`, makeHistory(revisionsPerDoc, index), {
+      text: 'edited text',
+    }),
   );
 }
 
-/** @param {number} count */
+/**
+ * Returns deleted documents, for writing with `new_edits: false`.
+ *
+ * @param {number} count
+ */
 export function makeTombstones(count) {
-  return Array.from({ length: count }, (_, at) =>
-    makeReplicatedDoc(`gone-${at}`, [makeRev(2, `${at}`), makeRev(1, `${at}`)], { _deleted: true }),
+  return Array.from({ length: count }, (_, index) =>
+    makeReplicatedDoc(`deleted-${index}`, makeHistory(2, index), { _deleted: true }),
   );
+}
+
+/**
+ * Returns a linear history of revisions, newest first.
+ *
+ * @param {number} length
+ * @param {number} seed
+ */
+function makeHistory(length, seed) {
+  return Array.from({ length }, (_, index) => makeRev(length - index, String(seed)));
 }

@@ -1,7 +1,11 @@
+// Waits for and counts turns of the event loop, for tests that need finer control than timers give.
+
 import { setImmediate as nextTurn } from 'node:timers/promises';
 
 /**
- * Waits for a number of event loop turns. Unlike a virtual timer, this can end in the middle of pending work.
+ * Waits for a number of event loop turns. Unlike a virtual timer, this can resolve while other work
+ * is still in progress.
+ *
  * @param {number} count
  */
 export async function waitTurns(count) {
@@ -9,7 +13,8 @@ export async function waitTurns(count) {
 }
 
 /**
- * Counts the event loop turns until a promise settles. Virtual time stands still meanwhile.
+ * Counts the event loop turns until a promise settles. Virtual time does not advance meanwhile.
+ *
  * @param {PromiseLike<unknown>} promise
  */
 export async function countTurns(promise) {

@@ -1,216 +1,286 @@
-// A bad line: an HTTP proxy on loopback in front of any server. It is as slow, as far away and as
-// unreliable as its conditions say, which may change at any time.
+// An HTTP proxy that simulates a slow or unreliable network in front of any server. Tests may
+// change its conditions at any time:
 //
-//   const line = await startFaultProxy(couch.dbUrl('db'), { bytesPerSecond: 100_000, resetEveryMs: 8_000 });
-//   await db.replicate.from(line.url);
-//   line.stallConnections();                   // connections that are open bring nothing any more; new ones work
-//   line.conditions.blockedDirection = 'down';   // requests arrive, no answer comes back, on any connection
-//   line.conditions.blockedDirection = null;     // and what was held goes on
-//   await line.stop();
+//   const proxy = await startFaultProxy(couch.dbUrl('db'), { bytesPerSecond: 100_000 });
+//   const replication = db.replicate.from(proxy.url);
+//   proxy.conditions.blockedDirection = 'down'; // Requests arrive, but responses are held back.
+//   proxy.conditions.blockedDirection = null; // The held responses are delivered.
+//   await replication;
+//   await proxy.stop();
 
 import { on } from 'node:events';
 import http from 'node:http';
 import { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-/** Bytes that go on at once: small, so that connections share the line evenly. */
-const PIECE = 1_400;
-/** Bytes of headers. */
-const HEAD = 300;
-/** A timer is not worth a shorter wait (ms). */
-const GRAIN = 2;
-/** Headers that are about one connection, not about the answer. */
-const OWN = /^(connection|keep-alive|transfer-encoding)$/i;
+/** @import { AddressInfo, Socket } from 'node:net' */
 
 /**
- * @typedef {object} ResponseFault what becomes of one answer
- * @property {number} [rejectAboveBytes] a 502 instead of an answer with a larger body
- * @property {number} [truncateAfterBytes] the connection breaks after so many bytes of the body
- * @property {number} [stallAfterBytes] nothing comes after so many bytes of the body, and the connection
- *   stays open; below 0 not even the headers
+ * `up` is from the client to the server, and `down` is from the server to the client.
  *
- * @typedef {object} NetworkConditions
- * @property {number} [bytesPerSecond] of all connections together, in each direction
- * @property {number} [latency] ms, one way
- * @property {number} [resetEveryMs] all connections break after so many ms, again and again
- * @property {'up' | 'down' | 'both' | null} [blockedDirection] what goes in this direction waits, on all connections
- * @property {(request: { method: string, path: string }) => ResponseFault | undefined} [responseFault]
+ * @typedef {'up' | 'down'} Direction
  */
 
 /**
- * @param {string} url of the server, or of anything on it
+ * A fault that affects one response.
+ *
+ * @typedef {object} ResponseFault
+ * @property {number} [rejectAboveBytes] Respond with 502 if the body is larger than this.
+ * @property {number} [truncateAfterBytes] Close the connection after this many body bytes.
+ * @property {number} [stallAfterBytes] Stop sending after this many body bytes, but keep the
+ *   connection open. With a negative value, the headers are not sent either.
+ */
+
+/**
+ * @typedef {object} NetworkConditions
+ * @property {number} [bytesPerSecond] The bandwidth in each direction, shared by all connections.
+ * @property {number} [latency] The one-way delay in milliseconds.
+ * @property {number} [resetEveryMs] The interval at which all connections are reset.
+ * @property {Direction | 'both' | null} [blockedDirection] Data in this direction is held back on
+ *   all connections, until the direction is unblocked.
+ * @property {(request: { method: string, path: string }) => ResponseFault | undefined}
+ *   [responseFault] Chooses a fault for each request.
+ */
+
+/** Bodies are forwarded in small packets, so that connections share the bandwidth evenly. */
+const PACKET_BYTES = 1_400;
+
+/** The assumed size of the headers of a request or response. */
+const HEADER_BYTES = 300;
+
+/** Delays up to this length are skipped, because they are too short to be worth a timer. */
+const NEGLIGIBLE_DELAY_MS = 2;
+
+/** How often a held packet checks whether it may be sent. */
+const BLOCKED_POLL_INTERVAL_MS = 20;
+
+/** How often the proxy checks whether `resetEveryMs` has elapsed. */
+const RESET_POLL_INTERVAL_MS = 50;
+
+/** Headers that apply to a single connection, and that a proxy must not forward. */
+const HOP_BY_HOP_HEADERS = /^(connection|keep-alive|transfer-encoding)$/i;
+
+/**
+ * Starts a proxy on a free loopback port. The caller must call `stop()`.
+ *
+ * @param {string} targetUrl Any URL on the server, such as that of a database.
  * @param {NetworkConditions} [conditions]
  */
-export async function startFaultProxy(url, conditions = {}) {
-  const line = new FaultProxy(url, conditions);
+export async function startFaultProxy(targetUrl, conditions = {}) {
+  const proxy = new FaultProxy(targetUrl, conditions);
   await new Promise((resolve, reject) => {
-    line.server.once('error', reject);
-    line.server.listen(0, '127.0.0.1', () => resolve(undefined));
+    proxy.server.once('error', reject);
+    proxy.server.listen(0, '127.0.0.1', () => resolve(undefined));
   });
-  return line;
+  return proxy;
 }
 
+/** A proxy that applies its `conditions` to all traffic. Create one with `startFaultProxy`. */
 export class FaultProxy {
-  /** @param {string} url @param {NetworkConditions} conditions */
-  constructor(url, conditions) {
-    this.target = new URL(url);
+  /**
+   * The open client connections. `establishedAt` is when the simulated handshake completes.
+   *
+   * @type {Map<Socket, { isStalled: boolean, establishedAt: number }>}
+   */
+  connections = new Map();
+
+  #target;
+  #resetTimer;
+  /** For each direction, the time until which earlier packets use up the bandwidth. */
+  #busyUntil = { up: 0, down: 0 };
+  /** The time of the last reset or, before the first reset, of the first connection. */
+  #resetIntervalStartedAt = Infinity;
+
+  /**
+   * @param {string} targetUrl
+   * @param {NetworkConditions} conditions
+   */
+  constructor(targetUrl, conditions) {
+    this.#target = new URL(targetUrl);
     this.conditions = conditions;
-    /** Connections, and whether they still bring anything. @type {Map<any, { silent: boolean, open: number }>} */
-    this.connections = new Map();
-    /** Until when (ms) the line is taken, in each direction. */
-    this.taken = { up: 0, down: 0 };
-    /** When all connections broke last, or the first one came. */
-    this.broken = Infinity;
-    this.timer = setInterval(() => this.#keepTime(), 50).unref();
+    this.#resetTimer = setInterval(() => this.#resetIfDue(), RESET_POLL_INTERVAL_MS).unref();
     this.server = http.createServer({ noDelay: true }, (request, response) => {
-      this.#carry(request, response).catch(() => request.socket.destroy());
+      this.#forward(request, response).catch(() => request.socket.destroy());
     });
     Object.assign(this.server, { keepAliveTimeout: 0, requestTimeout: 0, headersTimeout: 0 });
-    this.server.on('connection', (socket) => {
-      this.broken = Math.min(this.broken, performance.now());
-      // Its handshake is a round trip.
-      this.connections.set(socket, {
-        silent: false,
-        open: performance.now() + 2 * (this.conditions.latency ?? 0),
-      });
-      socket.on('close', () => this.connections.delete(socket));
-      socket.on('error', () => {});
-    });
+    this.server.on('connection', (socket) => this.#trackConnection(socket));
   }
 
-  /** What it was made for, through this line. */
+  /** The target URL, with the proxy's address in place of the server's. */
   get url() {
-    const url = new URL(this.target);
-    url.host = `127.0.0.1:${/** @type {import('node:net').AddressInfo} */ (this.server.address()).port}`;
+    const url = new URL(this.#target);
+    url.host = `127.0.0.1:${/** @type {AddressInfo} */ (this.server.address()).port}`;
     return url.href;
   }
 
-  /** Every connection breaks; new ones work. */
+  /** Resets all open connections. New connections work normally. */
   resetConnections() {
-    this.broken = performance.now();
+    this.#resetIntervalStartedAt = performance.now();
     for (const socket of this.connections.keys()) socket.resetAndDestroy();
   }
 
-  /** Every connection stays open and brings nothing any more, as behind a router that forgot it; new ones work. */
+  /**
+   * Stops forwarding data on all open connections without closing them, as happens when a NAT
+   * router drops their mappings. New connections work normally.
+   */
   stallConnections() {
-    for (const connection of this.connections.values()) connection.silent = true;
+    for (const connection of this.connections.values()) connection.isStalled = true;
   }
 
+  /** Resets all connections and stops listening. */
   async stop() {
-    clearInterval(this.timer);
+    clearInterval(this.#resetTimer);
     this.conditions = {};
     this.resetConnections();
     await new Promise((resolve) => this.server.close(resolve));
   }
 
-  #keepTime() {
-    const { resetEveryMs = Infinity } = this.conditions;
-    if (performance.now() - this.broken >= resetEveryMs) this.resetConnections();
+  /** @param {Socket} socket */
+  #trackConnection(socket) {
+    const now = performance.now();
+    this.#resetIntervalStartedAt = Math.min(this.#resetIntervalStartedAt, now);
+    // The TCP handshake takes one round trip.
+    const establishedAt = now + 2 * (this.conditions.latency ?? 0);
+    this.connections.set(socket, { isStalled: false, establishedAt });
+    socket.on('close', () => this.connections.delete(socket));
+    socket.on('error', () => {});
   }
 
-  /** When that arrives which leaves now. */
-  #arrival() {
+  #resetIfDue() {
+    const { resetEveryMs = Infinity } = this.conditions;
+    if (performance.now() - this.#resetIntervalStartedAt >= resetEveryMs) this.resetConnections();
+  }
+
+  /** Returns the earliest time at which data that is sent now can arrive. */
+  #getArrivalTime() {
     return performance.now() + (this.conditions.latency ?? 0);
   }
 
-  /** @param {http.IncomingMessage} request @param {http.ServerResponse} response */
-  async #carry(request, response) {
-    const { socket } = request;
-    const { method = 'GET', url: path = '/' } = request;
-    const fate = this.conditions.responseFault?.({ method, path }) ?? {};
-    const { hostname, port } = this.target;
-    const headers = withoutOwn(request.rawHeaders);
-    const asked = http.request({
-      host: hostname,
-      port: port || 80,
-      method,
-      path,
-      headers,
-      agent: false,
-    });
-    response.once('close', () => asked.destroy());
-    const answered = new Promise((resolve, reject) =>
-      asked.once('response', resolve).once('error', reject),
-    );
-    answered.catch(() => {});
-    await this.#turn('up', HEAD, socket, this.#arrival());
-    await this.#pass('up', request, asked, socket);
-    asked.end();
-    /** @type {http.IncomingMessage} */
-    const answer = await answered;
+  /**
+   * Forwards a request to the server, and its response to the client.
+   *
+   * @param {http.IncomingMessage} request
+   * @param {http.ServerResponse} response
+   */
+  async #forward(request, response) {
+    const { socket, method = 'GET', url: path = '/' } = request;
     const {
       rejectAboveBytes = Infinity,
       truncateAfterBytes = Infinity,
       stallAfterBytes = Infinity,
-    } = fate;
+    } = this.conditions.responseFault?.({ method, path }) ?? {};
+
+    const upstreamRequest = http.request({
+      host: this.#target.hostname,
+      port: this.#target.port || 80,
+      method,
+      path,
+      headers: removeHopByHopHeaders(request.rawHeaders),
+      agent: false,
+    });
+    response.once('close', () => upstreamRequest.destroy());
+    /** @type {Promise<http.IncomingMessage>} */
+    const responsePromise = new Promise((resolve, reject) => {
+      upstreamRequest.once('response', resolve).once('error', reject);
+    });
+    // Avoid an unhandled rejection if the request fails before the promise is awaited.
+    responsePromise.catch(() => {});
+    await this.#waitForDelivery('up', HEADER_BYTES, socket, this.#getArrivalTime());
+    await this.#forwardBody('up', request, upstreamRequest, socket);
+    upstreamRequest.end();
+
+    const upstreamResponse = await responsePromise;
     if (stallAfterBytes < 0) return;
-    let body = answer;
+    /** @type {Readable} */
+    let body = upstreamResponse;
     if (rejectAboveBytes < Infinity) {
-      const whole = Buffer.concat(await answer.toArray());
-      if (whole.length > rejectAboveBytes) {
+      const bufferedBody = Buffer.concat(await upstreamResponse.toArray());
+      if (bufferedBody.length > rejectAboveBytes) {
         response.writeHead(502, { 'content-type': 'text/html' }).end('<html>too large</html>');
         return;
       }
-      body = /** @type {any} */ (Readable.from([whole]));
+      body = Readable.from([bufferedBody]);
     }
-    await this.#turn('down', HEAD, socket, this.#arrival());
+    await this.#waitForDelivery('down', HEADER_BYTES, socket, this.#getArrivalTime());
     response.writeHead(
-      answer.statusCode ?? 500,
-      answer.statusMessage,
-      withoutOwn(answer.rawHeaders),
+      upstreamResponse.statusCode ?? 500,
+      upstreamResponse.statusMessage,
+      removeHopByHopHeaders(upstreamResponse.rawHeaders),
     );
     response.flushHeaders();
-    const most = Math.min(truncateAfterBytes, stallAfterBytes);
-    const all = await this.#pass('down', body, response, socket, most);
-    if (all) response.end();
+    const maxBytes = Math.min(truncateAfterBytes, stallAfterBytes);
+    const isComplete = await this.#forwardBody('down', body, response, socket, maxBytes);
+    if (isComplete) response.end();
     else if (truncateAfterBytes <= stallAfterBytes) socket.destroySoon();
   }
 
   /**
-   * The bytes of one body, `most` at most. Answers whether that was all.
-   * @param {'up' | 'down'} way
-   * @param {import('node:stream').Readable} from
-   * @param {any} to
-   * @param {import('node:net').Socket} socket
+   * Copies a body packet by packet, at the speed of the simulated network.
+   *
+   * @param {Direction} direction
+   * @param {Readable} source
+   * @param {import('node:stream').Writable} destination
+   * @param {Socket} socket The client's connection.
+   * @param {number} [maxBytes]
+   * @returns {Promise<boolean>} `false` if copying stopped because `maxBytes` was reached.
    */
-  async #pass(way, from, to, socket, most = Infinity) {
-    let sent = 0;
-    // All is read at once, so that the distance costs no throughput.
-    from.on('data', (chunk) => {
-      chunk.due = this.#arrival();
+  async #forwardBody(direction, source, destination, socket, maxBytes = Infinity) {
+    let sentBytes = 0;
+    // Timestamp each chunk as soon as it is received, even if earlier chunks are still waiting.
+    // Otherwise the latency would add up per chunk and reduce the throughput.
+    source.on('data', (chunk) => {
+      chunk.arrivalTime = this.#getArrivalTime();
     });
-    for await (const [chunk] of on(from, 'data', { close: ['end'] })) {
-      for (let at = 0; at < chunk.length; at += PIECE) {
-        const piece = chunk.subarray(at, Math.min(at + PIECE, at + most - sent));
-        await this.#turn(way, piece.length, socket, chunk.due);
-        to.write(piece);
-        sent += piece.length;
-        if (sent >= most) return false;
+    for await (const [chunk] of on(source, 'data', { close: ['end'] })) {
+      for (let offset = 0; offset < chunk.length; offset += PACKET_BYTES) {
+        const packet = chunk.subarray(
+          offset,
+          offset + Math.min(PACKET_BYTES, maxBytes - sentBytes),
+        );
+        await this.#waitForDelivery(direction, packet.length, socket, chunk.arrivalTime);
+        destination.write(packet);
+        sentBytes += packet.length;
+        if (sentBytes >= maxBytes) return false;
       }
     }
     return true;
   }
 
   /**
-   * Until so many bytes have got through.
-   * @param {'up' | 'down'} way @param {number} bytes @param {any} socket @param {number} due not before
+   * Reserves bandwidth for a packet, and waits until the packet would arrive.
+   *
+   * @param {Direction} direction
+   * @param {number} byteCount
+   * @param {Socket} socket The client's connection.
+   * @param {number} earliestArrivalTime
+   * @throws If the connection has been closed.
    */
-  async #turn(way, bytes, socket, due) {
+  async #waitForDelivery(direction, byteCount, socket, earliestArrivalTime) {
     const { bytesPerSecond = Infinity } = this.conditions;
     const connection = this.connections.get(socket);
-    this.taken[way] =
-      Math.max(performance.now(), this.taken[way]) + (1000 * bytes) / bytesPerSecond;
-    const wait = Math.max(this.taken[way], due, connection?.open ?? 0) - performance.now();
-    if (wait > GRAIN) await sleep(wait);
-    while (connection?.silent || [way, 'both'].includes(this.conditions.blockedDirection ?? '')) {
-      if (socket.destroyed) break;
-      await sleep(GRAIN * 10);
+    const transferStart = Math.max(performance.now(), this.#busyUntil[direction]);
+    const transferEnd = transferStart + (1000 * byteCount) / bytesPerSecond;
+    this.#busyUntil[direction] = transferEnd;
+    const arrivalTime = Math.max(transferEnd, earliestArrivalTime, connection?.establishedAt ?? 0);
+    const delayMs = arrivalTime - performance.now();
+    if (delayMs > NEGLIGIBLE_DELAY_MS) await sleep(delayMs);
+    while (!socket.destroyed && (connection?.isStalled || this.#isBlocked(direction))) {
+      await sleep(BLOCKED_POLL_INTERVAL_MS);
     }
-    if (socket.destroyed) throw new Error('the connection is gone');
+    if (socket.destroyed) throw new Error('The connection was closed');
+  }
+
+  /** @param {Direction} direction */
+  #isBlocked(direction) {
+    const { blockedDirection } = this.conditions;
+    return blockedDirection === direction || blockedDirection === 'both';
   }
 }
 
-/** @param {string[]} raw names and values in turn */
-function withoutOwn(raw) {
-  return raw.filter((_, at) => !OWN.test(raw[at - (at % 2)]));
+/** @param {string[]} rawHeaders Alternating names and values. */
+function removeHopByHopHeaders(rawHeaders) {
+  return rawHeaders.filter((_, index) => {
+    const name = rawHeaders[index - (index % 2)];
+    return !HOP_BY_HOP_HEADERS.test(name);
+  });
 }

@@ -1,5 +1,5 @@
-// The contract is what stock does: a play is run with stock and with the plugin, each with a server
-// of its own that holds the same, and what it saw has to be equal.
+// Parity tests check that the plugin behaves like PouchDB's built-in replicator, by running the
+// same scenario with each of them and comparing the results.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -7,58 +7,88 @@ import { createLocalDb, createPouchVariants } from './pouchdb.mjs';
 import { setupServer } from './fixtures.mjs';
 
 /**
- * @typedef {{ t: import('node:test').TestContext, PouchDB: any, couch: import('./fake-couchdb/index.mjs').FakeCouchDB,
- *   database: import('./fake-couchdb/database.mjs').Database, url: string, db: any, usesPlugin: boolean }} ParityContext
+ * What a scenario receives. Each run has a new server and a new local database.
+ *
+ * @typedef {object} ParityContext
+ * @property {import('node:test').TestContext} t
+ * @property {any} PouchDB
+ * @property {boolean} usesPlugin Whether `PouchDB` has the plugin.
+ * @property {import('./fake-couchdb/index.mjs').FakeCouchDB} couch
+ * @property {import('./fake-couchdb/database.mjs').Database} database The database on the server.
+ * @property {string} url The URL of `database`.
+ * @property {any} db An empty local database.
+ */
+
+/**
+ * @typedef {object} ParityOptions
+ * @property {7 | 8 | 9} [pouchVersion] Default: 9.
+ * @property {(result: any) => void} [check] Makes assertions about the scenario's result, so that
+ *   the test does not pass just because both runs fail in the same way.
+ * @property {number} [timeout] In milliseconds.
  */
 
 /** @type {Map<number, ReturnType<typeof createPouchVariants>>} */
-const made = new Map();
+const variantsByVersion = new Map();
 
-/** @param {7 | 8 | 9} version */
+/**
+ * Like `createPouchVariants`, but returns the same constructors on every call.
+ *
+ * @param {7 | 8 | 9} version
+ */
 export function getPouchVariants(version) {
-  if (!made.has(version)) made.set(version, createPouchVariants(version));
-  return /** @type {ReturnType<typeof createPouchVariants>} */ (made.get(version));
+  if (!variantsByVersion.has(version)) variantsByVersion.set(version, createPouchVariants(version));
+  return variantsByVersion.get(version);
 }
 
 /**
- * A test of both.
+ * Defines a test that runs a scenario without and with the plugin, and asserts that both runs
+ * return deeply equal results.
+ *
  * @param {string} name
- * @param {(stage: ParityContext) => Promise<any>} play what it answers must be the same
- * @param {{ pouchVersion?: 7 | 8 | 9, check?: (seen: any) => void, timeout?: number } & Parameters<typeof setupServer>[1]} [options]
- *   `check` looks at what was seen, so that two failures alike do not pass
+ * @param {(context: ParityContext) => Promise<unknown>} scenario
+ * @param {ParityOptions & Parameters<typeof setupServer>[1]} [options] Other options are passed to
+ *   `setupServer`.
  */
 export function testParity(
   name,
-  play,
-  { pouchVersion = 9, check = () => {}, timeout = 30_000, ...options } = {},
+  scenario,
+  { pouchVersion = 9, check = () => {}, timeout = 30_000, ...serverOptions } = {},
 ) {
   test(name, { timeout }, async (t) => {
     const { builtin, withWasm } = getPouchVariants(pouchVersion);
-    const seen = [];
-    for (const PouchDB of [builtin, withWasm]) {
-      const { couch, database, url } = await setupServer(t, options);
-      const stage = {
-        t,
-        PouchDB,
-        couch,
-        database,
-        url,
-        db: createLocalDb(t, PouchDB),
-        usesPlugin: PouchDB === withWasm,
-      };
-      seen.push(await play(stage));
+
+    async function runScenario(PouchDB) {
+      const { couch, database, url } = await setupServer(t, serverOptions);
+      const db = createLocalDb(t, PouchDB);
+      return scenario({ t, PouchDB, couch, database, url, db, usesPlugin: PouchDB === withWasm });
     }
-    assert.deepEqual(seen[1], seen[0], 'the plugin as stock');
-    check(seen[1]);
+
+    const builtinResult = await runScenario(builtin);
+    const pluginResult = await runScenario(withWasm);
+    assert.deepEqual(
+      pluginResult,
+      builtinResult,
+      'the plugin should match the built-in replicator',
+    );
+    check(pluginResult);
   });
 }
 
-/** The counter that an opaque seq begins with, so that two servers can be compared. @param {any} seq */
-export const seqNumber = (seq) => (typeof seq === 'string' ? parseInt(seq, 10) : seq);
+/**
+ * Returns the numeric prefix of a sequence. Unlike the opaque remainder, it can be compared between
+ * servers. Values that are not strings are returned unchanged.
+ *
+ * @param {any} seq
+ */
+export function seqNumber(seq) {
+  return typeof seq === 'string' ? parseInt(seq, 10) : seq;
+}
 
 /**
- * What an error tells its receiver.
- * @param {any} error
+ * Returns the fields of a replication error that apps rely on and that can be compared between
+ * runs.
+ *
+ * @param {any} error Returned unchanged if it is falsy.
  */
 export function summarizeError(error) {
   if (!error) return error;

@@ -1,4 +1,5 @@
-// Detects work in this process that will finish without the help of a timer.
+// Detects pending I/O: work in this process that will finish without any timer firing.
+// virtual-time.mjs advances its clock only when there is none.
 
 import { createHook } from 'node:async_hooks';
 import { subscribe } from 'node:diagnostics_channel';
@@ -6,59 +7,83 @@ import { Gunzip } from 'node:zlib';
 
 /** @typedef {import('node:net').Socket} Socket */
 
-/** Names in `process.getActiveResourcesInfo()`: immediates, child processes, file operations and DNS lookups. */
+/**
+ * Matches the names that `process.getActiveResourcesInfo()` uses for immediates, child processes,
+ * file operations and DNS lookups.
+ */
 const PENDING_RESOURCE = /^(Immediate|ProcessWrap|FSReq|CloseReq|GetAddrInfo)/;
 
-/** Work on other threads, which Node does not list as active resources. @type {Set<unknown>} */
+/**
+ * Work on other threads, which Node does not list as active resources.
+ *
+ * @type {Set<unknown>}
+ */
 const backgroundJobs = new Set();
 /** @type {Set<Socket>} */
 const openSockets = new Set();
-/** The other end of each connection within this process. @type {WeakMap<Socket, Socket>} */
+/**
+ * The other end of each connection that stays within this process.
+ *
+ * @type {WeakMap<Socket, Socket>}
+ */
 const peers = new WeakMap();
-/** Sockets whose other end has not been seen yet, by "local port:remote port". @type {Map<string, Socket>} */
-const unpaired = new Map();
+/**
+ * Sockets whose other end has not been found yet, by `localPort:remotePort`.
+ *
+ * @type {Map<string, Socket>}
+ */
+const unpairedSockets = new Map();
 
-/** A running child process and a connection to another process always count as pending. */
+/**
+ * Returns whether any I/O is pending. A running child process and a connection to another process
+ * always count as pending.
+ */
 export function hasPendingIO() {
   if (backgroundJobs.size > 0) return true;
   if (process.getActiveResourcesInfo().some((name) => PENDING_RESOURCE.test(name))) return true;
   return [...openSockets].some(expectsEvent);
 }
 
-/** Whether a handshake, data or the end of the connection is on its way to a socket. @param {Socket} socket */
+/**
+ * Returns whether a socket is about to connect, receive data or close.
+ *
+ * @param {Socket} socket
+ */
 function expectsEvent(socket) {
   const peer = peers.get(socket);
   if (!peer || socket.destroyed) return true;
-  // Backpressure. `isPaused()` would also be true of a socket that is consumed through `readable` events.
+  // A socket stops reading under backpressure. `isPaused()` cannot detect that, because it is also
+  // true for a socket that is consumed through `readable` events.
   const isReading = /** @type {any} */ (socket)._handle.reading;
   if (!isReading || socket.readableEnded) return false;
   return peer.destroyed || peer.writableEnded || peer.bytesWritten > socket.bytesRead;
 }
 
-/** @param {any} message of a diagnostics channel */
+/** @param {{ socket: Socket }} message A message from a diagnostics channel. */
 function trackSocket({ socket }) {
   openSockets.add(socket);
   socket.once('close', () => openSockets.delete(socket));
-  if (socket.pending) socket.once('connect', () => pair(socket));
-  else pair(socket);
+  if (socket.pending) socket.once('connect', () => pairSocket(socket));
+  else pairSocket(socket);
 }
 
 /** @param {Socket} socket */
-function pair(socket) {
-  const peer = unpaired.get(`${socket.remotePort}:${socket.localPort}`);
+function pairSocket(socket) {
+  const peer = unpairedSockets.get(`${socket.remotePort}:${socket.localPort}`);
   if (peer) {
     peers.set(socket, peer);
     peers.set(peer, socket);
     return;
   }
   const key = `${socket.localPort}:${socket.remotePort}`;
-  unpaired.set(key, socket);
-  socket.once('close', () => unpaired.delete(key));
+  unpairedSockets.set(key, socket);
+  socket.once('close', () => unpairedSockets.delete(key));
 }
 
 subscribe('net.client.socket', trackSocket);
 subscribe('net.server.socket', trackSocket);
 
+// Track LevelDB operations, which run on the thread pool.
 createHook({
   init(id, type) {
     if (type.startsWith('leveldown.')) backgroundJobs.add(id);
@@ -68,6 +93,7 @@ createHook({
   },
 }).enable();
 
+// Track gzip decompression, which also runs on the thread pool.
 const { _transform: inflate } = Gunzip.prototype;
 Gunzip.prototype._transform = function (chunk, encoding, callback) {
   const job = Symbol('inflate');
@@ -82,7 +108,7 @@ Gunzip.prototype._transform = function (chunk, encoding, callback) {
   });
 };
 
-// The global `fetch` compiles its HTTP parser on first use.
+// Track WebAssembly compilation, which the global `fetch` uses to load its HTTP parser.
 for (const name of ['compile', 'instantiate']) {
   const original = WebAssembly[name];
   WebAssembly[name] = (...args) => {

@@ -1,6 +1,4 @@
-// PouchDBs for tests: of each supported version a stock constructor that never met the plugin
-// and one with it, each from a module instance of its own; and fresh databases of this process,
-// in memory or on disk, that are gone when the test is over.
+// Creates isolated PouchDB constructors, with or without the plugin, and temporary local databases.
 
 import { createRequire } from 'node:module';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -11,35 +9,52 @@ import fastSync from '../../dist/index.js';
 
 const require = createRequire(import.meta.url);
 
-/** Supported versions, newest first. */
-export const POUCHDB_PACKAGES = /** @type {const} */ ({
+/** The name under which each supported major version of PouchDB is installed. */
+const POUCHDB_PACKAGES = {
   9: 'pouchdb',
   8: 'pouchdb8',
   7: 'pouchdb7',
-});
+};
 
 /**
- * A PouchDB of its own: statics, prototype, cookies and what it found out about hosts are not
- * shared with any other.
+ * The plugin with invalid WebAssembly, which makes it use its fallback. The CommonJS build is a
+ * separate instance of the plugin, so the failure does not affect `fastSync`.
+ */
+const fastSyncWithoutWasm = require('../../dist/index.cjs').with({ wasm: new Uint8Array(8) });
+
+let localDbCount = 0;
+
+/**
+ * Loads a new instance of the PouchDB module. It shares no static properties, prototype, cookies
+ * or cached server capabilities with other instances.
+ *
  * @param {7 | 8 | 9} [version]
- * @returns {any}
+ * @returns {any} The PouchDB constructor.
  */
 export function loadFreshPouchDB(version = 9) {
-  const name = POUCHDB_PACKAGES[version];
-  const inside = (/** @type {string} */ path) =>
-    path.includes(`${sep}node_modules${sep}${name}${sep}lib${sep}`);
-  for (const path of Object.keys(require.cache)) if (inside(path)) delete require.cache[path];
-  const PouchDB = require(name);
-  for (const path of Object.keys(require.cache)) if (inside(path)) delete require.cache[path];
-  // The memory adapter is written for PouchDB 9's; older ones keep to leveldb.
+  const packageName = POUCHDB_PACKAGES[version];
+  clearRequireCache(packageName);
+  const PouchDB = require(packageName);
+  clearRequireCache(packageName);
+  // The installed memory adapter only supports PouchDB 9. Older versions use LevelDB.
   return version === 9 ? PouchDB.plugin(memory) : PouchDB;
 }
 
-// The CommonJS build is another instance of the plugin, whose engine cannot be compiled.
-const withoutEngine = require('../../dist/index.cjs').with({ wasm: new Uint8Array(8) });
+/** @param {string} packageName */
+function clearRequireCache(packageName) {
+  const libDirectory = `${sep}node_modules${sep}${packageName}${sep}lib${sep}`;
+  for (const path of Object.keys(require.cache)) {
+    if (path.includes(libDirectory)) delete require.cache[path];
+  }
+}
 
 /**
- * `withoutWasm` has the plugin without its engine, as where there is no WebAssembly.
+ * Creates three independent PouchDB constructors:
+ *
+ * - `builtin` does not have the plugin, and uses PouchDB's built-in replicator.
+ * - `withWasm` has the plugin.
+ * - `withoutWasm` has the plugin, but behaves as if WebAssembly were unavailable.
+ *
  * @param {7 | 8 | 9} [version]
  * @returns {{ builtin: any, withWasm: any, withoutWasm: any }}
  */
@@ -47,40 +62,61 @@ export function createPouchVariants(version = 9) {
   return {
     builtin: loadFreshPouchDB(version),
     withWasm: loadFreshPouchDB(version).plugin(fastSync),
-    withoutWasm: loadFreshPouchDB(version).plugin(withoutEngine),
+    withoutWasm: loadFreshPouchDB(version).plugin(fastSyncWithoutWasm),
   };
 }
 
 /**
- * A source that stock of PouchDB 7 reads completely. Of a document that lacks one revision, of
- * generation 1, it takes what `_all_docs` has: the winner, though a tombstone was missing and the
- * target holds the winner. Without an answer it asks for the revision, as later versions do.
- * @param {any} db
+ * Works around a bug in PouchDB 7's built-in replicator. If a document's only missing revision has
+ * generation 1, that replicator fetches it with `allDocs()`, which returns the winner. If the
+ * missing revision is a losing tombstone, it is never replicated. When `allDocs()` returns no rows,
+ * the replicator requests the exact revision, as later versions always do.
+ *
+ * @param {any} db The source of a replication. It is modified and returned.
  */
 export function disableAllDocsShortcut(db) {
   return Object.assign(db, { allDocs: async () => ({ rows: [] }) });
 }
 
-let opened = 0;
-
 /**
- * A fresh local database, destroyed when the test ends.
- * @param {import('node:test').TestContext | { after: (fn: () => unknown) => void }} t
+ * Creates an empty local database that is destroyed when the test ends. It is in memory for
+ * PouchDB 9, and in a temporary directory for older versions.
+ *
+ * @param {{ after: (cleanup: () => unknown) => void }} t Usually the test context.
  * @param {any} PouchDB
- * @param {any} [options]
+ * @param {object} [options] Passed to the PouchDB constructor.
  * @returns {any}
  */
 export function createLocalDb(t, PouchDB, options = {}) {
-  opened += 1;
-  const inMemory = PouchDB.version.startsWith('9');
-  const folder = inMemory ? '' : mkdtempSync(join(tmpdir(), 'fast-sync-'));
-  const db = new PouchDB(inMemory ? `local-${process.pid}-${opened}` : join(folder, 'db'), {
-    ...(inMemory ? { adapter: 'memory' } : {}),
-    ...options,
-  });
+  localDbCount += 1;
+  const isInMemory = PouchDB.version.startsWith('9');
+  const directory = isInMemory ? undefined : mkdtempSync(join(tmpdir(), 'fast-sync-'));
+  const db = isInMemory
+    ? new PouchDB(`local-${process.pid}-${localDbCount}`, { adapter: 'memory', ...options })
+    : new PouchDB(join(directory, 'db'), { ...options });
   t.after(async () => {
     if (!db._destroyed && !db._closed) await db.destroy();
-    if (folder) rmSync(folder, { recursive: true, force: true });
+    if (directory) rmSync(directory, { recursive: true, force: true });
   });
   return db;
+}
+
+/**
+ * Calls `callback` with a new local database for each constructor, and destroys the databases
+ * afterwards. Property tests use this to clean up after each case.
+ *
+ * @template T
+ * @param {any[]} constructors PouchDB constructors.
+ * @param {(dbs: any[]) => Promise<T>} callback
+ * @returns {Promise<T>}
+ */
+export async function withLocalDbs(constructors, callback) {
+  /** @type {(() => unknown)[]} */
+  const cleanups = [];
+  const scope = { after: (cleanup) => cleanups.push(cleanup) };
+  try {
+    return await callback(constructors.map((PouchDB) => createLocalDb(scope, PouchDB)));
+  } finally {
+    for (const cleanup of cleanups) await cleanup();
+  }
 }

@@ -1,20 +1,21 @@
-// Settings of the property tests. The seed is fixed, so that a result depends only on the code.
+// Settings for the property tests. The seed is fixed by default, so that results are reproducible.
 
-/** `FC_SEED` selects other cases, or replays a failure. */
+/** Set `FC_SEED` to generate different cases, or to replay a failure. */
 export const SEED = Number(process.env.FC_SEED ?? 1);
-/** `FC_SCALE` multiplies the number of cases of every property. */
+/** Set `FC_SCALE` to multiply the number of cases of every property. */
 const SCALE = Number(process.env.FC_SCALE ?? 1);
-/** Reports the input of a case that hangs. */
+/** A case that takes longer fails, so that fast-check reports the input of a case that hangs. */
 const CASE_TIMEOUT_MS = 60_000;
 
 /**
- * Parameters for `fc.assert` and `fc.sample`.
- * @param {number} runs the number of cases in `npm test`
+ * Returns the parameters for `fc.assert` and `fc.sample`.
+ *
+ * @param {number} caseCount The number of cases to run without `FC_SCALE`.
  */
-export function propertySettings(runs) {
+export function propertySettings(caseCount) {
   return {
     seed: SEED,
-    numRuns: Math.ceil(runs * SCALE),
+    numRuns: Math.ceil(caseCount * SCALE),
     timeout: CASE_TIMEOUT_MS,
     includeErrorInReport: true,
   };

@@ -1,5 +1,5 @@
-// A pull from a server that misbehaves: what came of it, whether the checkpoint stayed behind what
-// was written, whether a password got out, and whether a later pull sets everything right.
+// Runs a pull from a failing server, and checks what must hold after any failure: the password is
+// not leaked, and a second pull without faults replicates everything.
 
 import assert from 'node:assert/strict';
 import { format, inspect } from 'node:util';
@@ -9,28 +9,43 @@ import { createLocalDb } from './pouchdb.mjs';
 import { setupServer } from './fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from './snapshot.mjs';
 
-const PASSWORD = 'hunter2-geheim';
-const secrets = [PASSWORD, Buffer.from(`admin:${PASSWORD}`).toString('base64')];
+/** @import { Database } from './fake-couchdb/database.mjs' */
+/** @import { FakeCouchDB } from './fake-couchdb/index.mjs' */
 
-/** What anybody writes to the console, which goes on to it. */
-let printed = '';
-for (const name of /** @type {const} */ (['log', 'info', 'warn', 'error', 'debug'])) {
-  const print = console[name];
-  console[name] = (...args) => {
-    printed += `${format(...args)}\n`;
+/**
+ * @typedef {object} FaultScenario
+ * @property {(context: { couch: FakeCouchDB, database: Database, db: any }) => unknown} prepare
+ *   Injects the faults before the first pull. `database` is the source and `db` is the target.
+ * @property {(context: { couch: FakeCouchDB, database: Database }) => void} [clearFaults] Undoes
+ *   anything that `couch.faults.clear()` does not, before the second pull.
+ * @property {number | object[]} [docs] The source's documents, or their number. Default: 60.
+ * @property {object} [options] The replication options for both pulls.
+ * @property {boolean} [expectConvergence] Whether the databases must be equal after the second
+ *   pull. Default: `true`.
+ */
+
+const PASSWORD = 'hunter2-secret';
+
+/** The password as plain text, and as it appears in an `Authorization` header. */
+const SECRETS = [PASSWORD, Buffer.from(`admin:${PASSWORD}`).toString('base64')];
+
+/** A copy of everything that this process has written to the console. */
+let consoleOutput = '';
+for (const method of /** @type {const} */ (['log', 'info', 'warn', 'error', 'debug'])) {
+  const print = console[method];
+  console[method] = (...args) => {
+    consoleOutput += `${format(...args)}\n`;
     print(...args);
   };
 }
 
 /**
- * @typedef {{ docs?: number | any[], options?: any, prepare: (stage: { couch: any, database: any, db: any }) => any,
- *   clearFaults?: (stage: { couch: any, database: any }) => void, expectConvergence?: boolean }} FaultScenario
- */
-
-/**
+ * Pulls with the scenario's faults, and then again without them.
+ *
  * @param {import('node:test').TestContext} t
  * @param {any} PouchDB
- * @param {FaultScenario} given `prepare` breaks the server, `heal` mends what is no fault of its list
+ * @param {FaultScenario} scenario
+ * @returns The recorded events of the first pull, and the state directly after it.
  */
 export async function pullWithFaults(
   t,
@@ -42,43 +57,55 @@ export async function pullWithFaults(
   const db = createLocalDb(t, PouchDB);
   await prepare({ couch, database, db });
   const sourceIds = [...database.docs.keys()];
-  let maxCheckpointSeq = 0;
-  let debugged = '';
-  // Stock's own messages name databases by their whole URL.
-  const debug = (/** @type {any[]} */ args) => {
-    if (args[0] === 'fast-sync') debugged += `${format(...args)}\n`;
-  };
-  PouchDB.on('debug', debug);
+
+  let debugOutput = '';
+  /** @param {unknown[]} args */
+  function onDebug(args) {
+    // Ignore PouchDB's own debug messages, which contain database URLs with their credentials.
+    if (args[0] === 'fast-sync') debugOutput += `${format(...args)}\n`;
+  }
+  PouchDB.on('debug', onDebug);
+
   const replication = db.replicate.from(url, { ...options });
-  replication.on('checkpoint', (/** @type {any} */ { checkpoint }) => {
+  let maxCheckpointSeq = 0;
+  replication.on('checkpoint', ({ checkpoint }) => {
     maxCheckpointSeq = Math.max(maxCheckpointSeq, seqNumber(checkpoint) || 0);
   });
-  const seen = await recordEvents(replication).ended;
+  const firstPull = await recordEvents(replication).ended;
   const stats = replication.fastSync?.stats;
   const { rows } = await db.allDocs({ keys: sourceIds });
-  const writtenIds = new Set(
-    rows.filter((/** @type {any} */ row) => row.value).map((/** @type {any} */ row) => row.id),
-  );
+  /** @type {Set<string>} */
+  const writtenIds = new Set(rows.filter((row) => row.value).map((row) => row.id));
   const serverCheckpointSeqs = [...database.localDocs.values()].map(({ body }) =>
-    seqNumber(/** @type {any} */ (body).last_seq),
+    seqNumber(body.last_seq),
   );
-  PouchDB.removeListener('debug', debug);
-  const told = `${printed} ${debugged} ${inspect(seen.error)} ${seen.error?.stack} ${JSON.stringify(seen.error)} ${seen.error?.message} ${JSON.stringify(stats)}`;
-  for (const secret of secrets) assert.ok(!told.includes(secret), 'no password gets out');
   const requestCount = couch.log.length;
+  PouchDB.removeListener('debug', onDebug);
+
+  const { error } = firstPull;
+  assertNoPasswordIn([
+    consoleOutput,
+    debugOutput,
+    inspect(error),
+    JSON.stringify(error),
+    error?.stack,
+    error?.message,
+    JSON.stringify(stats),
+  ]);
 
   couch.faults.clear();
   clearFaults?.({ couch, database });
-  const again = await recordEvents(db.replicate.from(url, { ...options })).ended;
-  assert.equal(again.error, undefined, 'a following sync completes');
-  if (expectConvergence)
+  const secondPull = await recordEvents(db.replicate.from(url, { ...options })).ended;
+  assert.equal(secondPull.error, undefined, 'a second pull without faults should succeed');
+  if (expectConvergence) {
     assertSameDatabase(
       takeServerSnapshot(database),
       await takeSnapshot(db),
       'the server and the target',
     );
+  }
   return {
-    ...seen,
+    ...firstPull,
     stats,
     maxCheckpointSeq,
     serverCheckpointSeqs,
@@ -92,10 +119,26 @@ export async function pullWithFaults(
   };
 }
 
+/** @param {(string | undefined)[]} outputs */
+function assertNoPasswordIn(outputs) {
+  const text = outputs.join(' ');
+  for (const secret of SECRETS) {
+    assert.ok(
+      !text.includes(secret),
+      'logs, errors and statistics should not contain the password',
+    );
+  }
+}
+
 /**
- * Everything up to the checkpoint is there. The feed of a scripted server is in the order of its
- * documents, so that a seq's counter is a position.
- * @param {{ maxCheckpointSeq: number, serverCheckpointSeqs: number[], writtenIds: Set<string>, sourceIds: string[] }} seen
+ * Asserts that every document up to each checkpoint was written to the target. The fake server's
+ * changes feed has the same order as `sourceIds`, so a sequence number is a position in that array.
+ *
+ * @param {object} outcome The result of {@link pullWithFaults}.
+ * @param {number} outcome.maxCheckpointSeq The highest sequence in a `checkpoint` event.
+ * @param {number[]} outcome.serverCheckpointSeqs The sequences of the checkpoints on the server.
+ * @param {Set<string>} outcome.writtenIds
+ * @param {string[]} outcome.sourceIds
  */
 export function assertCheckpointNotAhead({
   maxCheckpointSeq,
@@ -104,7 +147,7 @@ export function assertCheckpointNotAhead({
   sourceIds,
 }) {
   for (const seq of [maxCheckpointSeq, ...serverCheckpointSeqs]) {
-    const lost = sourceIds.slice(0, seq).filter((id) => !writtenIds.has(id));
-    assert.deepEqual(lost, [], `written up to the checkpoint at ${seq}`);
+    const skippedIds = sourceIds.slice(0, seq).filter((id) => !writtenIds.has(id));
+    assert.deepEqual(skippedIds, [], `all documents up to checkpoint ${seq} should be written`);
   }
 }

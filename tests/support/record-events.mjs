@@ -1,73 +1,92 @@
-// Runs a replication and notes what its caller can see: events in order, documents of `change`
-// events, the result or the error.
+// Records the events and the outcome of a replication, and waits for events and conditions.
 
 /**
- * @typedef {{ events: string[], changes: any[], docs: string[], result: any, error: any, replication: any,
- *   failures: string[] }} EventRecord `failures`: codes, one for each attempt that was to be repeated
+ * @typedef {object} EventRecord
+ * @property {string[]} events The names of the emitted events, in order. A `paused` event with an
+ *   error is recorded as `paused with error`.
+ * @property {any[]} changes The payloads of the `change` events, with `docs` replaced by its
+ *   length.
+ * @property {string[]} docs The documents in the `change` events, as `"id rev"`.
+ * @property {string[]} failures The error code of each `requestError` event. There is one for each
+ *   failed attempt that is going to be retried.
+ * @property {any} result The result, once the replication has completed.
+ * @property {any} error The error, once the replication has failed.
+ * @property {any} replication
  */
 
-const EVENTS = ['active', 'paused', 'denied', 'complete', 'error', 'change'];
+const RECORDED_EVENTS = ['active', 'paused', 'denied', 'complete', 'error', 'change'];
 
 /**
- * Notes events from now on.
- * @param {any} replication one direction's
- * @returns {EventRecord & { ended: Promise<EventRecord> }}
+ * Starts recording the events of a replication.
+ *
+ * @param {any} replication The return value of `replicate()` or `sync()`.
+ * @returns {EventRecord & { ended: Promise<EventRecord> }} A record that is updated as events
+ *   occur. `ended` resolves with it when the replication ends, even if the replication fails.
  */
 export function recordEvents(replication) {
-  /** @type {any} */
-  const seen = {
+  /** @type {EventRecord} */
+  const record = {
     events: [],
     changes: [],
     docs: [],
+    failures: [],
     result: undefined,
     error: undefined,
     replication,
-    failures: [],
   };
-  for (const name of EVENTS) {
-    replication.on(name, (/** @type {any} */ value) => {
-      seen.events.push(name === 'paused' && value ? 'paused with error' : name);
+  for (const name of RECORDED_EVENTS) {
+    replication.on(name, (payload) => {
+      record.events.push(name === 'paused' && payload ? 'paused with error' : name);
       if (name === 'change') {
-        const change = value.change ?? value;
-        seen.changes.push({ ...change, docs: change.docs.length });
-        seen.docs.push(...change.docs.map((/** @type {any} */ doc) => `${doc._id} ${doc._rev}`));
+        // `sync()` wraps the payload in `{ direction, change }`.
+        const change = payload.change ?? payload;
+        record.changes.push({ ...change, docs: change.docs.length });
+        record.docs.push(...change.docs.map((doc) => `${doc._id} ${doc._rev}`));
       }
     });
   }
-  replication.on('requestError', (/** @type {any} */ { code }) => seen.failures.push(code));
-  seen.ended = replication.then(
-    (/** @type {any} */ result) => Object.assign(seen, { result }),
-    (/** @type {any} */ error) => Object.assign(seen, { error }),
+  replication.on('requestError', ({ code }) => record.failures.push(code));
+  const ended = replication.then(
+    (result) => Object.assign(record, { result }),
+    (error) => Object.assign(record, { error }),
   );
-  return seen;
+  return Object.assign(record, { ended });
 }
 
 /**
- * Until an emitter emits.
+ * Resolves with the payload of the next event that satisfies the predicate. Unlike `events.once`,
+ * it does not reject on an `error` event.
+ *
  * @param {any} emitter
- * @param {string} name
- * @param {(value: any) => boolean} [fits]
+ * @param {string} eventName
+ * @param {(payload: any) => boolean} [predicate]
  */
-export function waitForEvent(emitter, name, fits = () => true) {
+export function waitForEvent(emitter, eventName, predicate = () => true) {
   return new Promise((resolve) => {
-    emitter.on(name, function listener(/** @type {any} */ value) {
-      if (!fits(value)) return;
-      emitter.removeListener(name, listener);
-      resolve(value);
+    emitter.on(eventName, function listener(payload) {
+      if (!predicate(payload)) return;
+      emitter.removeListener(eventName, listener);
+      resolve(payload);
     });
   });
 }
 
-/** What a result tells, without times and seqs. @param {any} result */
+/**
+ * Returns a replication's result without the timestamps and sequences, which differ between runs.
+ *
+ * @param {any} result
+ */
 export function summarizeResult(result) {
   const { ok, docs_read, docs_written, doc_write_failures, errors, status } = result;
   return { ok, docs_read, docs_written, doc_write_failures, errors, status };
 }
 
 /**
- * Polls until a condition holds, or the test ends. The interval grows, so that minutes of virtual time need few polls.
+ * Polls until a condition holds, and rejects if the test ends first. The interval grows, so that
+ * waiting for minutes of virtual time needs few polls.
+ *
  * @param {import('node:test').TestContext} t
- * @param {() => unknown} condition may return a promise
+ * @param {() => unknown} condition May return a promise.
  */
 export async function waitFor(t, condition) {
   for (let intervalMs = 5; !(await condition()); intervalMs *= 1.02) {

@@ -8,16 +8,18 @@ import { pipeline } from 'node:stream/promises';
 
 /**
  * @typedef {object} RecordedRequest
- * @property {string} requestLine as in `GET /path?query`
+ * @property {string} requestLine For example, `GET /path?query`.
  * @property {Record<string, string>} query
  * @property {http.IncomingHttpHeaders} headers
  * @property {string} body
- * @property {number | null} status `null` until the server responds
+ * @property {number | null} status `null` until the server responds.
  * @property {number} responseBytes
  */
 
 /**
- * Starts a proxy that ends with the test. Its `url` is `targetUrl` with the proxy's address.
+ * Starts a proxy that stops when the test ends. Its `url` is `targetUrl` with the proxy's address
+ * in place of the server's.
+ *
  * @param {import('node:test').TestContext} t
  * @param {string} targetUrl
  */
@@ -27,7 +29,10 @@ export async function startRecordingProxy(t, targetUrl) {
   /** @type {RecordedRequest[]} */
   const requests = [];
 
-  /** @param {http.IncomingMessage} request @param {http.ServerResponse} response */
+  /**
+   * @param {http.IncomingMessage} request
+   * @param {http.ServerResponse} response
+   */
   async function forward(request, response) {
     const { method, url: path, headers } = request;
     const body = await buffer(request);
@@ -72,7 +77,7 @@ export async function startRecordingProxy(t, targetUrl) {
   url.host = `127.0.0.1:${/** @type {import('node:net').AddressInfo} */ (server.address()).port}`;
   return {
     url: url.href,
-    /** The requests whose `line` matches, or all of them. */
+    /** Returns the requests whose `requestLine` matches the pattern. Default: all requests. */
     requests: (pattern = /^/) => requests.filter(({ requestLine }) => pattern.test(requestLine)),
     clear: () => {
       requests.length = 0;

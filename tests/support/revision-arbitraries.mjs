@@ -1,16 +1,43 @@
-// Generated databases: what happened to each document, as fast-check draws it, and the revisions
-// that come of it, each as a replicator would write it. The same draw gives the same revisions, so
-// that a server and two targets can be filled alike.
+// Generates revision trees for property tests. fast-check generates a list of edit steps, and
+// `RevisionTreeBuilder` turns them into revisions. The same steps always produce the same
+// revisions, so several databases can be given identical contents.
 
 import fc from 'fast-check';
 import { createHash } from 'node:crypto';
 
+/** @typedef {{ name: string, type: string, data: string }} NewAttachment */
+
 /**
- * @typedef {{ id: string, kind: 'edit' | 'branch' | 'root' | 'delete' | 'long', pick: number,
- *   body: any, newAttachments: { name: string, type: string, data: string }[] | null, keepAttachments: boolean }} EditStep
+ * One change to a document's revision tree. The kinds are:
+ *
+ * - `edit` adds a revision to a leaf.
+ * - `delete` adds a tombstone to a leaf.
+ * - `long` adds many generations to a leaf, of which only the last has a body.
+ * - `branch` adds a revision to any earlier revision, which can create a conflict.
+ * - `root` adds a revision without a parent.
+ *
+ * @typedef {object} EditStep
+ * @property {string} id
+ * @property {'edit' | 'delete' | 'long' | 'branch' | 'root'} kind
+ * @property {number} pick Selects the parent among the candidates. For `long`, it also determines
+ *   the number of generations.
+ * @property {Record<string, unknown>} body
+ * @property {NewAttachment[] | null} newAttachments `data` is base64.
+ * @property {boolean} keepAttachments Whether the revision inherits its parent's attachments.
  */
 
-/** Ids that have been trouble somewhere, and some that are none. */
+/**
+ * @typedef {object} GeneratedRevision
+ * @property {string} rev
+ * @property {string[]} history The revision and its ancestors, newest first.
+ * @property {boolean} isLeaf
+ * @property {Record<string, object>} attachments In the format of `_attachments`.
+ */
+
+/** The minimum number of generations that a `long` step adds. */
+const MIN_LONG_GENERATIONS = 5;
+
+/** Ordinary IDs, and IDs that need escaping or are special as object keys. */
 export const DOC_IDS = [
   'plain',
   'a/b',
@@ -35,7 +62,7 @@ export const DOC_IDS = [
   'null',
 ];
 
-const value = fc.oneof(
+const fieldValueArbitrary = fc.oneof(
   // PouchDB drops the key `__proto__` when it clones a document, with or without the plugin.
   {
     weight: 4,
@@ -57,7 +84,7 @@ const value = fc.oneof(
   ),
 );
 
-const attachment = fc.record({
+const attachmentArbitrary = fc.record({
   name: fc.constantFrom('a.txt', 'b+c.bin', 'dir/x', '100%.txt', 'ü.png'),
   type: fc.constantFrom('text/plain', 'application/octet-stream', 'image/png', 'application/json'),
   data: fc.oneof(
@@ -70,93 +97,104 @@ const attachment = fc.record({
   ),
 });
 
-/** @returns {fc.Arbitrary<EditStep>} */
-const step = () =>
-  /** @type {any} */ (
-    fc.record({
-      id: fc.constantFrom(...DOC_IDS),
-      kind: fc.oneof(
-        { weight: 6, arbitrary: fc.constant('edit') },
-        { weight: 2, arbitrary: fc.constant('branch') },
-        fc.constant('root'),
-        { weight: 2, arbitrary: fc.constant('delete') },
-        fc.constant('long'),
-      ),
-      pick: fc.nat(99),
-      body: fc.dictionary(fc.constantFrom('text', 'n', 'a.b', 'zero', 'Ü', 'length'), value, {
-        maxKeys: 3,
-      }),
-      newAttachments: fc.option(
-        fc.uniqueArray(attachment, { maxLength: 2, selector: ({ name }) => name }),
-        {
-          freq: 2,
-        },
-      ),
-      keepAttachments: fc.boolean(),
-    })
-  );
+/** @type {fc.Arbitrary<EditStep>} */
+const editStepArbitrary = fc.record({
+  id: fc.constantFrom(...DOC_IDS),
+  kind: fc.oneof(
+    { weight: 6, arbitrary: fc.constant('edit') },
+    { weight: 2, arbitrary: fc.constant('branch') },
+    fc.constant('root'),
+    { weight: 2, arbitrary: fc.constant('delete') },
+    fc.constant('long'),
+  ),
+  pick: fc.nat(99),
+  body: fc.dictionary(
+    fc.constantFrom('text', 'n', 'a.b', 'zero', 'Ü', 'length'),
+    fieldValueArbitrary,
+    { maxKeys: 3 },
+  ),
+  newAttachments: fc.option(
+    fc.uniqueArray(attachmentArbitrary, { maxLength: 2, selector: ({ name }) => name }),
+    { freq: 2 },
+  ),
+  keepAttachments: fc.boolean(),
+});
 
-/** What happened to a database, in order. @param {{ minLength?: number, maxLength?: number }} [size] */
-export const editStepsArbitrary = (size = { minLength: 1, maxLength: 40 }) =>
-  fc.array(step(), size);
+/**
+ * Generates a list of edit steps.
+ *
+ * @param {{ minLength?: number, maxLength?: number }} [lengthRange]
+ */
+export function editStepsArbitrary(lengthRange = { minLength: 1, maxLength: 40 }) {
+  return fc.array(editStepArbitrary, lengthRange);
+}
 
-/** The revisions that steps lead to. One history carries on over several calls of `write`. */
+/** Turns edit steps into revisions. Each call to `applySteps` extends the same revision trees. */
 export class RevisionTreeBuilder {
-  /** @param {RevisionTreeBuilder} [other] where it branches off */
-  constructor(other) {
-    /** @type {Map<string, { rev: string, path: string[], isLeaf: boolean, attachments: Record<string, any> }[]>} */
-    this.nodes = structuredClone(other?.nodes ?? new Map());
+  /** @type {Map<string, GeneratedRevision[]>} */
+  #revisionsById;
+
+  /** @param {RevisionTreeBuilder} [base] If given, start with a copy of its revision trees. */
+  constructor(base) {
+    this.#revisionsById = base ? structuredClone(base.#revisionsById) : new Map();
   }
 
   /**
-   * @param {EditStep[]} list
-   * @returns {any[]} documents for `new_edits: false`, in order
+   * @param {EditStep[]} steps
+   * @returns {any[]} One document per step, for writing in order with `new_edits: false`.
    */
-  applySteps(list) {
-    return list.map((each) => this.applyStep(each));
+  applySteps(steps) {
+    return steps.map((step) => this.#applyStep(step));
   }
 
-  /** @param {EditStep} given */
-  applyStep({ id, kind, pick, body, newAttachments, keepAttachments }) {
-    const nodes = this.nodes.get(id) ?? [];
-    this.nodes.set(id, nodes);
-    const candidates = kind === 'branch' ? nodes : nodes.filter((node) => node.isLeaf);
+  /** @param {EditStep} step */
+  #applyStep({ id, kind, pick, body, newAttachments, keepAttachments }) {
+    const revisions = this.#revisionsById.get(id) ?? [];
+    this.#revisionsById.set(id, revisions);
+    const candidates = kind === 'branch' ? revisions : revisions.filter(({ isLeaf }) => isLeaf);
     const parent = kind === 'root' ? undefined : candidates[pick % candidates.length];
-    let path = parent?.path ?? [];
     const isDeleted = kind === 'delete';
-    const generations = kind === 'long' ? 5 + pick : 1;
-    for (let left = generations; left > 0; left -= 1) {
-      const hash = createHash('md5')
-        .update(
-          JSON.stringify([id, path, left, body, pick, isDeleted, newAttachments, keepAttachments]),
-        )
-        .digest('hex');
-      path = [`${path.length + 1}-${hash}`, ...path];
+
+    let history = parent?.history ?? [];
+    const generationCount = kind === 'long' ? MIN_LONG_GENERATIONS + pick : 1;
+    for (let remaining = generationCount; remaining > 0; remaining -= 1) {
+      const hashInput = [
+        id,
+        history,
+        remaining,
+        body,
+        pick,
+        isDeleted,
+        newAttachments,
+        keepAttachments,
+      ];
+      const hash = createHash('md5').update(JSON.stringify(hashInput)).digest('hex');
+      history = [`${history.length + 1}-${hash}`, ...history];
     }
-    const [rev] = path;
-    const kept = keepAttachments && !isDeleted ? parent?.attachments : {};
-    const attachments = {
-      ...kept,
-      ...this.attachments(isDeleted ? null : newAttachments, path.length),
-    };
-    if (!nodes.some((node) => node.rev === rev)) {
+    const [rev] = history;
+    const generation = history.length;
+
+    /** @type {GeneratedRevision['attachments']} */
+    const attachments = {};
+    if (!isDeleted) {
+      if (keepAttachments) Object.assign(attachments, parent?.attachments);
+      for (const { name, type, data } of newAttachments ?? []) {
+        attachments[name] = { content_type: type, data, revpos: generation };
+      }
+    }
+
+    if (!revisions.some((revision) => revision.rev === rev)) {
       if (parent) parent.isLeaf = false;
-      nodes.push({ rev, path, isLeaf: true, attachments });
+      revisions.push({ rev, history, isLeaf: true, attachments });
     }
+    const revIds = history.map((historyRev) => historyRev.replace(/^\d+-/, ''));
     return {
       _id: id,
       _rev: rev,
       ...body,
-      ...(isDeleted ? { _deleted: true } : {}),
-      _revisions: { start: path.length, ids: path.map((each) => each.replace(/^\d+-/, '')) },
-      ...(Object.keys(attachments).length > 0 ? { _attachments: attachments } : {}),
+      ...(isDeleted && { _deleted: true }),
+      _revisions: { start: generation, ids: revIds },
+      ...(Object.keys(attachments).length > 0 && { _attachments: attachments }),
     };
-  }
-
-  /** @param {EditStep['newAttachments']} list @param {number} revpos */
-  attachments(list, revpos) {
-    return Object.fromEntries(
-      (list ?? []).map(({ name, type, data }) => [name, { content_type: type, data, revpos }]),
-    );
   }
 }

@@ -1,4 +1,5 @@
-// A database on a real or a fake CouchDB, behind one interface, for the tests in tests/support/suites.
+// A common interface for a database on a real or a fake CouchDB, so that the tests in
+// tests/support/suites can run against both.
 
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
@@ -7,16 +8,21 @@ import { basicAuthorization } from '../../scripts/lib/couchdb.mjs';
 import { startFakeCouchDB } from './fake-couchdb/index.mjs';
 import { takeServerSnapshot, takeSnapshot } from './snapshot.mjs';
 
-/** A name for a database or user. Never reused: CouchDB can return 500 for a database that was just recreated. */
+/**
+ * Returns a unique name for a database or a user. Names are never reused, because CouchDB can
+ * respond with 500 for a database that has just been recreated.
+ */
 export const uniqueName = () => `fast-sync-test-${randomBytes(8).toString('hex')}`;
 
 /**
- * Sends a request and returns the parsed response. Errors have the HTTP `status`.
+ * Sends a request and returns the parsed response body.
+ *
  * @param {string} method
- * @param {string} href may contain credentials
- * @param {any} [body] bytes, or a value to send as JSON
+ * @param {string} href May contain credentials.
+ * @param {unknown} [body] Bytes, or a value to send as JSON.
  * @param {Record<string, string>} [headers]
  * @returns {Promise<any>}
+ * @throws An error with the HTTP `status` if the response is not successful.
  */
 export async function requestJson(method, href, body, headers = {}) {
   const url = new URL(href);
@@ -38,13 +44,21 @@ export async function requestJson(method, href, body, headers = {}) {
   return JSON.parse(text);
 }
 
+/** A database that is accessed over HTTP, without PouchDB. */
 export class ServerDatabase {
   /** @param {string} url */
   constructor(url) {
     this.url = url;
   }
 
-  /** @param {string} method @param {string} path @param {any} [body] @param {Record<string, string>} [headers] */
+  /**
+   * Calls {@link requestJson} with a path relative to the database's URL.
+   *
+   * @param {string} method
+   * @param {string} path
+   * @param {unknown} [body]
+   * @param {Record<string, string>} [headers]
+   */
   request(method, path, body, headers) {
     return requestJson(method, this.url + path, body, headers);
   }
@@ -54,30 +68,43 @@ export class ServerDatabase {
     return this.request('GET', documentPath(id));
   }
 
-  /** @param {any} doc @returns {Promise<string>} the new revision */
+  /**
+   * @param {Record<string, any>} doc
+   * @returns {Promise<string>} The new revision.
+   */
   async put(doc) {
     const { rev } = await this.request('PUT', documentPath(doc._id), doc);
     return rev;
   }
 
-  /** @param {any} doc */
+  /** @param {Record<string, any>} doc The document to delete, with `_id` and `_rev`. */
   async remove(doc) {
     await this.request('DELETE', `${documentPath(doc._id)}?rev=${doc._rev}`);
   }
 
   /**
-   * Adds an attachment that the client has gzipped.
-   * @param {string} id @param {string} rev @param {string} name @param {{ type: string, bytes: any }} file
+   * Uploads an attachment with `Content-Encoding: gzip`.
+   *
+   * @param {string} id
+   * @param {string} rev
+   * @param {string} name
+   * @param {{ type: string, bytes: any }} attachment `bytes` is the uncompressed content.
    */
   async putCompressed(id, rev, name, { type, bytes }) {
-    const path = `${documentPath(id)}/${name.split('/').map(encodeURIComponent).join('/')}?rev=${rev}`;
+    const encodedName = name.split('/').map(encodeURIComponent).join('/');
+    const path = `${documentPath(id)}/${encodedName}?rev=${rev}`;
     await this.request('PUT', path, gzipSync(bytes), {
       'content-type': type,
       'content-encoding': 'gzip',
     });
   }
 
-  /** @param {any[]} docs @param {{ new_edits?: boolean }} [options] */
+  /**
+   * Writes documents, and asserts that none is rejected.
+   *
+   * @param {object[]} docs
+   * @param {{ new_edits?: boolean }} [options]
+   */
   async bulkDocs(docs, options) {
     if (docs.length === 0) return;
     const rows = await this.request('POST', '/_bulk_docs', { docs, ...options });
@@ -87,18 +114,30 @@ export class ServerDatabase {
     );
   }
 
-  /** Stores documents with their own revisions, as a replicator does. @param {any[]} docs */
+  /**
+   * Stores existing revisions with `new_edits: false`, as a replicator does.
+   *
+   * @param {object[]} docs
+   */
   async putRevisions(docs) {
     await this.bulkDocs(docs, { new_edits: false });
   }
 
-  /** Adds a validation function. @param {string} condition JavaScript that may use `doc` and `user` */
+  /**
+   * Adds a validation function that rejects writes with 403 if a condition holds.
+   *
+   * @param {string} condition A JavaScript expression that may use `doc` and `user`.
+   */
   async rejectWrites(condition) {
     const validate = `function (doc, old, user) { if (${condition}) throw { forbidden: 'no' }; }`;
     await this.put({ _id: '_design/validation', validate_doc_update: validate });
   }
 
-  /** Removes documents that have one leaf, without a tombstone. @param {string[]} ids */
+  /**
+   * Removes documents without leaving tombstones. Each document must have only one leaf.
+   *
+   * @param {string[]} ids
+   */
   async purge(ids) {
     const { rows } = await this.request('POST', '/_all_docs', { keys: ids });
     await this.request(
@@ -114,15 +153,21 @@ export class ServerDatabase {
     return info.doc_count;
   }
 
-  /** @returns {Promise<any[]>} the checkpoint documents, without the `_local` documents of CouchDB itself */
+  /**
+   * Returns the replication checkpoints, ignoring CouchDB's internal `_local` documents.
+   *
+   * @returns {Promise<any[]>}
+   */
   async checkpoints() {
     const { rows } = await this.request('GET', '/_local_docs?include_docs=true');
     return rows.map(({ doc }) => doc).filter((doc) => 'session_id' in doc);
   }
 
   /**
-   * @param {{ attachments: boolean }} options whether to include bytes instead of stubs
-   * @returns {Promise<any[]>} every leaf, with its history
+   * Returns every leaf revision in the database, with its history.
+   *
+   * @param {{ attachments: boolean }} options Whether to include attachment data instead of stubs.
+   * @returns {Promise<any[]>}
    */
   async leaves({ attachments }) {
     const changes = await this.request('GET', '/_changes?style=all_docs');
@@ -138,7 +183,7 @@ export class ServerDatabase {
     return results.map((result) => result.docs[0].ok);
   }
 
-  /** Read without PouchDB, so that it is independent of the code under test. */
+  /** Takes a snapshot without using PouchDB, so that it is independent of the code under test. */
   async snapshot() {
     const leaves = await this.leaves({ attachments: true });
     return takeSnapshot({
@@ -154,7 +199,10 @@ export class ServerDatabase {
   }
 }
 
-/** Has a fake server to itself, and accesses its state directly where that is faster or there is no endpoint. */
+/**
+ * A database on a dedicated fake server. It accesses the server's `state` directly if that is
+ * faster than HTTP, or if the fake lacks the endpoint.
+ */
 export class FakeDatabase extends ServerDatabase {
   #couch;
 
@@ -165,7 +213,7 @@ export class FakeDatabase extends ServerDatabase {
     this.state = couch.db('db');
   }
 
-  /** @param {any[]} docs */
+  /** @param {object[]} docs */
   async putRevisions(docs) {
     for (const doc of docs) this.state.bulkDocs([doc], { new_edits: false });
   }
@@ -189,11 +237,12 @@ export class FakeDatabase extends ServerDatabase {
 }
 
 /**
- * What a shared test runs against.
+ * The real or fake server against which a shared test suite runs.
+ *
  * @typedef {object} TestServer
- * @property {string} version of CouchDB
- * @property {() => Promise<ServerDatabase>} createDatabase the caller destroys it
- * @property {<T>(json: T) => T} toStorable replaces values that the server cannot store
+ * @property {string} version The CouchDB version.
+ * @property {() => Promise<ServerDatabase>} createDatabase The caller must destroy the database.
+ * @property {<T>(json: T) => T} toStorable Replaces JSON values that the server cannot store.
  */
 
 /** @type {TestServer} */
@@ -204,7 +253,9 @@ export const fakeServer = {
 };
 
 /**
- * @param {string} url of a real CouchDB, with an admin's credentials
+ * Returns a `TestServer` for a real CouchDB.
+ *
+ * @param {string} url The server's URL, with an admin's credentials.
  * @returns {Promise<TestServer & { url: string }>}
  */
 export async function connectToRealServer(url) {
@@ -225,16 +276,22 @@ export async function connectToRealServer(url) {
   };
 }
 
-/** @param {TestServer} server @param {string} minimum */
-export function hasVersion({ version }, minimum) {
-  return version.localeCompare(minimum, 'en', { numeric: true }) >= 0;
+/**
+ * Returns whether the server's version is at least `minVersion`.
+ *
+ * @param {TestServer} server
+ * @param {string} minVersion
+ */
+export function hasVersion({ version }, minVersion) {
+  return version.localeCompare(minVersion, 'en', { numeric: true }) >= 0;
 }
 
 /**
- * A database that is destroyed when the test ends.
+ * Creates a database that is destroyed when the test ends.
+ *
  * @param {import('node:test').TestContext} t
  * @param {TestServer} server
- * @param {any[]} [docs]
+ * @param {object[]} [docs]
  */
 export async function createTestDatabase(t, server, docs = []) {
   const database = await server.createDatabase();
@@ -244,15 +301,16 @@ export async function createTestDatabase(t, server, docs = []) {
 }
 
 /**
- * A database that is destroyed when `use` has settled.
+ * Calls `callback` with a new database, and destroys the database afterwards.
+ *
  * @template T
  * @param {TestServer} server
- * @param {(database: ServerDatabase) => Promise<T>} use
+ * @param {(database: ServerDatabase) => Promise<T>} callback
  */
-export async function withDatabase(server, use) {
+export async function withDatabase(server, callback) {
   const database = await server.createDatabase();
   try {
-    return await use(database);
+    return await callback(database);
   } finally {
     await database.destroy();
   }

@@ -1,98 +1,119 @@
-// All of a database that a replication must leave the same: by id the winner, and every leaf with
-// its body, history, deleted flag and attachments. Seqs and `_local` documents are not part of it.
+// Takes and compares snapshots of databases. A snapshot contains everything that replication must
+// preserve: each document's winner, and the body, history and attachments of every leaf. It does
+// not contain sequences or `_local` documents.
 
 import assert from 'node:assert/strict';
 
 /**
- * @typedef {{ deleted: boolean, revisions: { start: number, ids: string[] }, body: string,
- *   attachments: Record<string, { content_type: string, bytes: string }> }} Leaf
- * @typedef {{ winner: string, conflicts: string[], leaves: Record<string, Leaf> }} DocSnapshot
- * @typedef {{ docCount: number, deletedCount: number, docs: Map<string, DocSnapshot> }} Snapshot
+ * @typedef {object} LeafSnapshot
+ * @property {boolean} deleted
+ * @property {{ start: number, ids: string[] }} revisions
+ * @property {string} body A serialization that does not depend on the order of keys.
+ * @property {Record<string, { content_type: string, bytes: string }>} attachments `bytes` is
+ *   base64.
  */
 
 /**
- * @param {any} db a local PouchDB
+ * @typedef {object} DocSnapshot
+ * @property {string} winner The winning revision.
+ * @property {string[]} conflicts The losing leaves that are not deleted.
+ * @property {Record<string, LeafSnapshot>} leaves By revision.
+ */
+
+/**
+ * @typedef {object} Snapshot
+ * @property {number} docCount The number of documents that are not deleted.
+ * @property {number} deletedCount
+ * @property {Map<string, DocSnapshot>} docs Sorted by ID.
+ */
+
+/**
+ * Takes a snapshot of a PouchDB database, and asserts that the database is consistent.
+ *
+ * @param {any} db A PouchDB instance, or an object with its `changes`, `get` and `info` methods.
  * @returns {Promise<Snapshot>}
  */
 export async function takeSnapshot(db) {
-  const { results } = await db.changes({
+  const { results: rows } = await db.changes({
     since: 0,
     style: 'all_docs',
     include_docs: true,
     conflicts: true,
   });
+  rows.sort((a, b) => compareStrings(a.id, b.id));
   const docs = new Map();
-  for (const row of results.sort(byId)) docs.set(row.id, await entry(db, row));
-  const info = await db.info();
-  const deleted = results.filter((/** @type {any} */ row) => row.deleted).length;
-  assert.equal(info.doc_count, results.length - deleted, 'doc_count agrees with the feed');
-  return { docCount: info.doc_count, deletedCount: deleted, docs };
+  for (const row of rows) docs.set(row.id, await takeDocSnapshot(db, row));
+  const { doc_count: docCount } = await db.info();
+  const deletedCount = rows.filter((row) => row.deleted).length;
+  assert.equal(docCount, rows.length - deletedCount, 'doc_count should match the changes feed');
+  return { docCount, deletedCount, docs };
 }
 
 /**
  * @param {any} db
- * @param {any} row
+ * @param {{ id: string, changes: { rev: string }[], doc: any }} row A row of the changes feed.
  * @returns {Promise<DocSnapshot>}
  */
-async function entry(db, row) {
-  const revs = row.changes.map((/** @type {any} */ change) => change.rev).sort();
-  const found = await db.get(row.id, { open_revs: revs, revs: true, attachments: true });
-  /** @type {Record<string, Leaf>} */
+async function takeDocSnapshot(db, row) {
+  const revs = row.changes.map(({ rev }) => rev).sort();
+  const results = await db.get(row.id, { open_revs: revs, revs: true, attachments: true });
+  /** @type {Record<string, LeafSnapshot>} */
   const leaves = {};
-  for (const { ok, missing } of found) {
-    assert.ok(ok, `${row.id} at ${missing} has a body`);
-    const { _id, _rev, _deleted, _revisions, _attachments, ...body } = ok;
+  for (const { ok: doc, missing: missingRev } of results) {
+    assert.ok(doc, `revision ${missingRev} of ${row.id} should have a body`);
+    const { _id, _rev, _deleted, _revisions, _attachments, ...body } = doc;
     assert.equal(_id, row.id);
     leaves[_rev] = {
       deleted: Boolean(_deleted),
       revisions: _revisions,
-      body: canonical(body),
-      attachments: attachmentsOf(_attachments),
+      body: serializeCanonically(body),
+      attachments: normalizeAttachments(_attachments),
     };
   }
   assert.deepEqual(
     Object.keys(leaves).sort(),
     revs,
-    `${row.id} has the leaves that its feed row names`,
+    `the leaves of ${row.id} should match its row in the changes feed`,
   );
   return { winner: row.doc._rev, conflicts: row.doc._conflicts ?? [], leaves };
 }
 
-/** @param {any} [attachments] */
-function attachmentsOf(attachments = {}) {
+/**
+ * @param {Record<string, { content_type: string, data?: string }>} [attachments]
+ * @returns {LeafSnapshot['attachments']}
+ */
+function normalizeAttachments(attachments = {}) {
   const names = Object.keys(attachments).sort();
   return Object.fromEntries(
     names.map((name) => {
       const { content_type, data } = attachments[name];
-      assert.equal(typeof data, 'string', `${name} has its bytes`);
+      assert.equal(typeof data, 'string', `attachment ${name} should have data`);
       return [name, { content_type, bytes: data }];
     }),
   );
 }
 
 /**
- * The same of the scripted server's database.
+ * Takes a snapshot of a database on the fake server.
+ *
  * @param {import('./fake-couchdb/database.mjs').Database} database
  * @returns {Snapshot}
  */
 export function takeServerSnapshot(database) {
+  const dumpedDocs = Object.entries(database.dump()).sort(([a], [b]) => compareStrings(a, b));
   const docs = new Map();
   let deletedCount = 0;
-  for (const [id, { winner, leaves }] of Object.entries(database.dump()).sort(([a], [b]) =>
-    a < b ? -1 : 1,
-  )) {
-    const living = leaves
-      .filter((leaf) => !leaf.deleted && leaf.rev !== winner)
-      .map((leaf) => leaf.rev);
-    const isDeleted = leaves.every((leaf) => leaf.deleted);
-    if (isDeleted) deletedCount += 1;
+  for (const [id, { winner, leaves }] of dumpedDocs) {
+    if (leaves.every((leaf) => leaf.deleted)) deletedCount += 1;
     docs.set(id, {
       winner,
-      conflicts: living,
+      conflicts: leaves
+        .filter((leaf) => !leaf.deleted && leaf.rev !== winner)
+        .map((leaf) => leaf.rev),
       leaves: Object.fromEntries(
         leaves.map(({ rev, deleted, revisions, body, attachments }) => [
           rev,
-          { deleted, revisions, body: canonical(body), attachments },
+          { deleted, revisions, body: serializeCanonically(body), attachments },
         ]),
       ),
     });
@@ -101,69 +122,81 @@ export function takeServerSnapshot(database) {
 }
 
 /**
- * Fails with the first document that differs.
+ * Asserts that two snapshots are equal, and reports the first document that differs.
+ *
  * @param {Snapshot} expected
  * @param {Snapshot} actual
- * @param {string} [what]
+ * @param {string} [label] Names the databases in failure messages.
  */
-export function assertSameDatabase(expected, actual, what = 'the two databases') {
+export function assertSameDatabase(expected, actual, label = 'the two databases') {
   assert.deepEqual(
     [...actual.docs.keys()],
     [...expected.docs.keys()],
-    `${what} hold the same documents`,
+    `${label} should have the same document IDs`,
   );
-  for (const [id, entry] of expected.docs) {
+  for (const [id, expectedDoc] of expected.docs) {
     assert.deepEqual(
-      tidy(actual.docs.get(id)),
-      tidy(entry),
-      `${what} hold the same of ${JSON.stringify(id)}`,
+      withSortedConflicts(actual.docs.get(id)),
+      withSortedConflicts(expectedDoc),
+      `${label} should have the same revisions of ${JSON.stringify(id)}`,
     );
   }
-  const counts = ({ docCount, deletedCount }) => ({ docCount, deletedCount });
-  assert.deepEqual(counts(actual), counts(expected), `${what} count alike`);
+  const getCounts = ({ docCount, deletedCount }) => ({ docCount, deletedCount });
+  assert.deepEqual(
+    getCounts(actual),
+    getCounts(expected),
+    `${label} should have the same document counts`,
+  );
 }
 
 /**
- * A snapshot with the attachments that another one has for the same leaves.
- * @param {Snapshot} of
- * @param {Snapshot} from
+ * Returns a copy of a snapshot in which each leaf has the attachments of the same leaf in another
+ * snapshot. Leaves that the other snapshot lacks are unchanged.
+ *
+ * @param {Snapshot} snapshot
+ * @param {Snapshot} attachmentSource
  * @returns {Snapshot}
  */
-export function withAttachmentsOf(of, from) {
-  const docs = new Map(
-    [...of.docs].map(([id, { leaves, ...rest }]) => {
-      const known = from.docs.get(id)?.leaves ?? {};
-      return [
-        id,
-        {
-          ...rest,
-          leaves: Object.fromEntries(
-            Object.entries(leaves).map(([rev, leaf]) => [
-              rev,
-              { ...leaf, attachments: known[rev]?.attachments ?? leaf.attachments },
-            ]),
-          ),
-        },
-      ];
-    }),
-  );
-  return { ...of, docs };
+export function withAttachmentsOf(snapshot, attachmentSource) {
+  const docs = new Map();
+  for (const [id, doc] of snapshot.docs) {
+    const sourceLeaves = attachmentSource.docs.get(id)?.leaves ?? {};
+    const leaves = Object.entries(doc.leaves).map(([rev, leaf]) => [
+      rev,
+      { ...leaf, attachments: sourceLeaves[rev]?.attachments ?? leaf.attachments },
+    ]);
+    docs.set(id, { ...doc, leaves: Object.fromEntries(leaves) });
+  }
+  return { ...snapshot, docs };
 }
 
-/** Nothing depends on the order of conflicts. @param {DocSnapshot | undefined} entry */
-const tidy = (entry) => entry && { ...entry, conflicts: [...entry.conflicts].sort() };
+/**
+ * Sorts a document's conflicts, because their order is not significant.
+ *
+ * @param {DocSnapshot} doc
+ */
+function withSortedConflicts(doc) {
+  return { ...doc, conflicts: doc.conflicts.toSorted() };
+}
 
-/** JSON with sorted keys: not every adapter keeps their order. @param {any} value @returns {string} */
-function canonical(value) {
-  return JSON.stringify(value, (_key, v) => {
-    if (v === null || typeof v !== 'object' || Array.isArray(v)) return v;
-    return {
-      entries: Object.keys(v)
-        .sort()
-        .map((key) => [key, v[key]]),
-    };
+/**
+ * Serializes a document body with sorted keys, because not every adapter preserves their order.
+ *
+ * @param {object} body
+ */
+function serializeCanonically(body) {
+  return JSON.stringify(body, (_key, value) => {
+    if (value === null || typeof value !== 'object' || Array.isArray(value)) return value;
+    const sortedKeys = Object.keys(value).sort();
+    return { entries: sortedKeys.map((key) => [key, value[key]]) };
   });
 }
 
-/** @param {{ id: string }} a @param {{ id: string }} b */
-const byId = (a, b) => (a.id < b.id ? -1 : a.id > b.id ? 1 : 0);
+/**
+ * @param {string} a
+ * @param {string} b
+ */
+function compareStrings(a, b) {
+  if (a === b) return 0;
+  return a < b ? -1 : 1;
+}

@@ -1,11 +1,14 @@
 // Cancels a replication during a backoff. The process must then exit by itself.
-// Arguments: withWasm|withoutWasm, to|from, the URL of a database that throttles.
+//
+//   node cancel-during-backoff.mjs withWasm|withoutWasm to|from URL
+//
+// URL must be a database that throttles requests.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createPouchVariants } from '../pouchdb.mjs';
 
-const [mode, direction, url] = process.argv.slice(2);
-const PouchDB = createPouchVariants()[/** @type {'withWasm' | 'withoutWasm'} */ (mode)];
+const [variant, direction, url] = process.argv.slice(2);
+const PouchDB = createPouchVariants()[/** @type {'withWasm' | 'withoutWasm'} */ (variant)];
 const db = new PouchDB('local', { adapter: 'memory' });
 await db.put({ _id: 'local-doc' });
 const replication = db.replicate[direction](url);

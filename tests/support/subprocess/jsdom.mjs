@@ -1,9 +1,24 @@
-// A program of its own, with the globals of Jest's jsdom: a document, a Blob that is not Node's, and
-// no `fetch`. PouchDB is its Node build all the same. Called with a database's URL; says what came.
+// Syncs in an environment like Jest's jsdom: there is a `document`, `Blob` is not Node's, and there
+// is no `fetch`, but PouchDB is still its Node build. It prints the outcome as JSON.
+//
+//   node jsdom.mjs URL
 
 import { loadFreshPouchDB } from '../pouchdb.mjs';
 
-const [, , url] = process.argv;
+/** Globals that Node has, but that jsdom does not. */
+const MISSING_GLOBALS = [
+  'fetch',
+  'Headers',
+  'Request',
+  'Response',
+  'TextDecoder',
+  'TextEncoder',
+  'ReadableStream',
+  'MessageChannel',
+];
+
+const [url] = process.argv.slice(2);
+
 class Blob {}
 Object.assign(globalThis, {
   document: {
@@ -17,18 +32,9 @@ Object.assign(globalThis, {
   origin: 'http://localhost',
   Blob,
 });
-for (const name of [
-  'fetch',
-  'Headers',
-  'Request',
-  'Response',
-  'TextDecoder',
-  'TextEncoder',
-  'ReadableStream',
-  'MessageChannel',
-]) {
-  delete (/** @type {any} */ (globalThis)[name]);
-}
+for (const name of MISSING_GLOBALS) delete globalThis[name];
+
+// The query string makes Node evaluate the plugin again, now that the globals have changed.
 const { default: fastSync } = await import(`../../../dist/index.js?${Math.random()}`);
 const PouchDB = loadFreshPouchDB().plugin(fastSync);
 const db = new PouchDB('child', { adapter: 'memory' });

@@ -1,11 +1,16 @@
-// Runs one replication and prints its status. The process must then exit by itself.
-// Arguments: from|to|sync, a database URL, and optionally "live". A live replication is cancelled once it
-// has caught up; SIGINT cancels any.
+// Runs one replication and prints its final status. The process must then exit by itself.
+//
+//   node replicate-and-exit.mjs from|to|sync URL [live]
+//
+// A live replication is cancelled once it has caught up. SIGINT cancels any replication.
 
 import fastSync from '../../../dist/index.js';
 import { loadFreshPouchDB } from '../pouchdb.mjs';
 
-/** An idle connection may be kept for some seconds, but not a request or its timeout. */
+/**
+ * An idle connection may keep the process alive for a few seconds. A pending request or its timeout
+ * must not.
+ */
 const EXIT_TIMEOUT_MS = 20_000;
 
 const [direction, url, mode] = process.argv.slice(2);
@@ -17,13 +22,12 @@ const replication =
   direction === 'sync' ? db.sync(url, options) : db.replicate[direction](url, options);
 if (options.live) replication.once('paused', () => setImmediate(() => replication.cancel()));
 process.once('SIGINT', () => replication.cancel());
-console.log(
-  await replication.then(
-    (/** @type {any} */ result) => (result.push ?? result).status,
-    () => 'error',
-  ),
+const status = await replication.then(
+  (result) => (result.push ?? result).status,
+  () => 'error',
 );
+console.log(status);
 
 setTimeout(() => {
-  throw new Error(`the process is kept alive by: ${process.getActiveResourcesInfo()}`);
+  throw new Error(`The process is kept alive by: ${process.getActiveResourcesInfo()}`);
 }, EXIT_TIMEOUT_MS).unref();
