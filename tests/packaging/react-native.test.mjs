@@ -35,8 +35,8 @@ async function readAppFiles() {
  */
 async function bundleWithMetro(projectDir) {
   const installDir = await sharedInstallDir();
-  const require = createRequire(join(installDir, 'package.json'));
-  const metro = require('metro');
+  const requireDependency = createRequire(join(installDir, 'package.json'));
+  const metro = requireDependency('metro');
   const config = await metro.loadConfig(
     { cwd: projectDir },
     {
@@ -46,10 +46,10 @@ async function bundleWithMetro(projectDir) {
         unstable_conditionNames: ['react-native'],
         useWatchman: false,
         // PouchDB's memory adapter requires Node's `stream` module.
-        extraNodeModules: { stream: dirname(require.resolve('stream-browserify')) },
+        extraNodeModules: { stream: dirname(requireDependency.resolve('stream-browserify')) },
       },
       transformer: {
-        babelTransformerPath: require.resolve('@react-native/metro-babel-transformer'),
+        babelTransformerPath: requireDependency.resolve('@react-native/metro-babel-transformer'),
       },
       cacheStores: [],
       reporter: { update() {} },
@@ -66,7 +66,7 @@ async function bundleWithMetro(projectDir) {
   return bundlePath;
 }
 
-test('replicates in Hermes, from a Metro bundle without the WebAssembly engine', async (t) => {
+test('syncs and cancels a live sync in Hermes, from a Metro bundle without WebAssembly', async (t) => {
   const projectDir = await createTempProject(t, {
     ...(await readAppFiles()),
     'babel.config.json': JSON.stringify({ presets: ['module:@react-native/babel-preset'] }),
@@ -79,12 +79,20 @@ test('replicates in Hermes, from a Metro bundle without the WebAssembly engine',
   const args = ['-w', '-Xes6-promise', '-Xmicrotask-queue', bundlePath];
   const output = await runCommand(hermes, args, projectDir);
   const lastLine = output.trim().split('\n').at(-1);
-  assert.deepEqual(JSON.parse(lastLine), {
+  assert.match(lastLine, /^\{/, `the app printed no outcome:\n${output}`);
+  const { oneShot, live } = JSON.parse(lastLine);
+  assert.deepEqual(oneShot, {
     docsPushed: 1,
     docsPulled: 1500,
     docCount: 1500,
     pulledText: 'Zürich 1499',
     pushedText: 'written on the phone',
     withoutEngine: 'there is no WebAssembly',
+  });
+  assert.deepEqual(live, {
+    pulledText: 'written during the live sync',
+    pushStatus: 'cancelled',
+    pullStatus: 'cancelled',
+    completeEvents: 1,
   });
 });

@@ -2,7 +2,8 @@
 // Like React Native, it has no streaming `fetch`, no `structuredClone` and no `TextDecoder`.
 
 import { Buffer } from 'buffer';
-import { Headers, Response } from 'whatwg-fetch';
+import { DOMException, Headers, Response } from 'whatwg-fetch';
+import { AbortController, AbortSignal } from './abort-controller';
 
 /**
  * @typedef {object} Timer
@@ -41,22 +42,18 @@ function runDueTimers() {
   if (timers.size > 0) queueTask(runDueTimers, 0);
 }
 
-class AbortController {
-  signal = { aborted: false, addEventListener() {}, removeEventListener() {} };
-
-  abort() {
-    this.signal.aborted = true;
-  }
-}
-
 /**
- * Passes a request to the handler that app.js installs (see server.js).
+ * Passes a request to the server that app.js creates (see server.js).
  *
  * @param {string} url
- * @param {{ method?: string, body?: string }} [init]
+ * @param {{ method?: string, body?: string, signal?: AbortSignal }} [init]
+ * @throws An `AbortError` if the signal is aborted before the server has responded.
  */
-async function fetch(url, { method = 'GET', body } = {}) {
-  const { status, json } = await globalThis.handleRequest(method, url, body && JSON.parse(body));
+async function fetch(url, { method = 'GET', body, signal } = {}) {
+  if (signal?.aborted) throw new DOMException('Aborted', 'AbortError');
+  const request = { method, url, body: body && JSON.parse(body), signal };
+  const { status, json } = await globalThis.server.handleRequest(request);
+  if (signal?.aborted) throw new DOMException('Aborted', 'AbortError');
   return new Response(JSON.stringify(json), { status });
 }
 
@@ -83,6 +80,7 @@ Object.assign(globalThis, {
   btoa: (binary) => Buffer.from(binary, 'binary').toString('base64'),
   atob: (base64) => Buffer.from(base64, 'base64').toString('binary'),
   AbortController,
+  AbortSignal,
   Headers,
   fetch,
 });
