@@ -2,9 +2,9 @@
 // declarations, and a JavaScript module that embeds the WebAssembly bytes.
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { digest, filesOf, put } from './files.mjs';
-import { withoutPaths } from './paths.mjs';
-import { output, root, run, say, Told } from './run.mjs';
+import { hashFiles, listFiles, writeFileIfChanged } from './files.mjs';
+import { createPathRemapEnv } from './local-paths.mjs';
+import { captureOutput, root, runLogged, printBold, CliError } from './run.mjs';
 
 const PKG_DIR = join(root, 'pkg');
 const TARGET_DIR = join(root, 'target');
@@ -23,7 +23,7 @@ const INPUT_PATHS = [
   'rust-toolchain.toml',
   'scripts/bindgen',
   'scripts/lib/engine.mjs',
-  'scripts/lib/paths.mjs',
+  'scripts/lib/local-paths.mjs',
 ];
 
 /** Cargo arguments that select the bindings generator, a native program in its own workspace. */
@@ -49,7 +49,7 @@ const WASM_OPT_ARGS = [
  *
  * @param {object} options
  * @param {boolean} [options.dev] Skip wasm-opt, which saves some seconds but gives a larger module.
- * @throws {Told} If a build tool fails.
+ * @throws {CliError} If a build tool fails.
  */
 export async function buildEngine({ dev = false }) {
   const inputHash = hashInputs(dev);
@@ -58,18 +58,24 @@ export async function buildEngine({ dev = false }) {
   await compileCrates();
   const tempDir = mkdtempSync(join(TARGET_DIR, 'pkg-'));
   try {
-    await run('cargo', ['run', ...BINDGEN_CARGO_ARGS, '--', COMPILED_WASM_FILE, tempDir]);
+    await runLogged('cargo', ['run', ...BINDGEN_CARGO_ARGS, '--', COMPILED_WASM_FILE, tempDir]);
     const wasmFile = join(tempDir, 'engine_bg.wasm');
     if (!dev) await optimizeWasm(wasmFile);
 
     const wasmBytes = readFileSync(wasmFile);
     const bindings = readFileSync(join(tempDir, 'engine.js'), 'utf8');
-    put(join(PKG_DIR, 'engine.js'), addTrapGuard(removeFunctionConstructor(bindings)));
-    put(join(PKG_DIR, 'engine.d.ts'), readFileSync(join(tempDir, 'engine.d.ts')));
-    put(join(PKG_DIR, 'engine.wasm'), wasmBytes);
-    put(join(PKG_DIR, 'engine-bytes.js'), generateBytesModule(wasmBytes));
-    put(join(PKG_DIR, 'engine-bytes.d.ts'), 'export function bytes(): Uint8Array<ArrayBuffer>;\n');
-    put(INPUT_HASH_FILE, inputHash);
+    writeFileIfChanged(
+      join(PKG_DIR, 'engine.js'),
+      addTrapGuard(removeFunctionConstructor(bindings)),
+    );
+    writeFileIfChanged(join(PKG_DIR, 'engine.d.ts'), readFileSync(join(tempDir, 'engine.d.ts')));
+    writeFileIfChanged(join(PKG_DIR, 'engine.wasm'), wasmBytes);
+    writeFileIfChanged(join(PKG_DIR, 'engine-bytes.js'), generateBytesModule(wasmBytes));
+    writeFileIfChanged(
+      join(PKG_DIR, 'engine-bytes.d.ts'),
+      'export function bytes(): Uint8Array<ArrayBuffer>;\n',
+    );
+    writeFileIfChanged(INPUT_HASH_FILE, inputHash);
   } finally {
     rmSync(tempDir, { recursive: true });
   }
@@ -81,28 +87,28 @@ export async function buildEngine({ dev = false }) {
  * @param {boolean} dev
  */
 function hashInputs(dev) {
-  const files = filesOf(INPUT_PATHS.map((path) => join(root, path)));
-  const rustVersion = output('rustc', ['--version']) ?? '';
+  const files = listFiles(INPUT_PATHS.map((path) => join(root, path)));
+  const rustVersion = captureOutput('rustc', ['--version']) ?? '';
   const binaryenVersion = JSON.parse(
     readFileSync(join(BINARYEN_DIR, 'package.json'), 'utf8'),
   ).version;
-  return digest(files, [rustVersion, binaryenVersion, dev ? 'dev' : 'release']);
+  return hashFiles(files, [rustVersion, binaryenVersion, dev ? 'dev' : 'release']);
 }
 
 /** Compiles the engine and the bindings generator in parallel. */
 async function compileCrates() {
   const isFirstBuild = !existsSync(join(TARGET_DIR, 'bindgen'));
   const durationHint = isFirstBuild ? ' (this takes a minute or two the first time)' : '';
-  say(`Compiling the engine from Rust to WebAssembly${durationHint}`);
+  printBold(`Compiling the engine from Rust to WebAssembly${durationHint}`);
   // Cargo fails if two of its processes create the target directory at the same time.
   mkdirSync(TARGET_DIR, { recursive: true });
   await Promise.all([
-    run(
+    runLogged(
       'cargo',
       ['build', '--quiet', '--release', '--lib', '--target', WASM_TARGET],
-      withoutPaths(),
+      createPathRemapEnv(),
     ),
-    run('cargo', ['build', ...BINDGEN_CARGO_ARGS]),
+    runLogged('cargo', ['build', ...BINDGEN_CARGO_ARGS]),
   ]);
 }
 
@@ -114,7 +120,7 @@ async function compileCrates() {
  */
 async function optimizeWasm(wasmFile) {
   const wasmOpt = join(BINARYEN_DIR, 'bin', 'wasm-opt');
-  await run(process.execPath, [wasmOpt, ...WASM_OPT_ARGS, wasmFile, '-o', wasmFile]);
+  await runLogged(process.execPath, [wasmOpt, ...WASM_OPT_ARGS, wasmFile, '-o', wasmFile]);
 }
 
 /**
@@ -123,13 +129,13 @@ async function optimizeWasm(wasmFile) {
  * catch a trap.
  *
  * @param {string} bindings The JavaScript that wasm-bindgen generated.
- * @throws {Told} If the bindings do not assign the exports exactly once.
+ * @throws {CliError} If the bindings do not assign the exports exactly once.
  */
 function addTrapGuard(bindings) {
   const assignment = 'wasm = instance.exports;';
   const occurrences = bindings.split(assignment).length - 1;
   if (occurrences !== 1) {
-    throw new Told(
+    throw new CliError(
       `Expected "${assignment}" once in wasm-bindgen's output, found it ${occurrences} times.`,
     );
   }

@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import { root, Told } from './run.mjs';
+import { root, CliError } from './run.mjs';
 
 /** Budget for the eager code, in gzipped bytes. It is small because it delays every app start. */
 const MAX_EAGER_BYTES = 5_500;
@@ -28,7 +28,7 @@ const ANY_IMPORT_PATTERN = /\b(?:from|import) ?\(?"(\.[^"]+)"/g;
  * @param {string[]} eagerFiles Absolute paths of the eager ES modules.
  * @param {object} options
  * @param {boolean} [options.check] Whether exceeding a budget is an error.
- * @throws {Told} If `check` is set and a size exceeds its budget.
+ * @throws {CliError} If `check` is set and a size exceeds its budget.
  */
 export function reportSizes(eagerFiles, { check }) {
   const wasmFile = join(root, 'pkg', 'engine.wasm');
@@ -44,7 +44,7 @@ export function reportSizes(eagerFiles, { check }) {
   }
   const overBudget = measurements.filter(({ bytes, maxBytes }) => bytes > maxBytes);
   if (check && overBudget.length > 0) {
-    throw new Told(`Size budget exceeded: ${overBudget.map(({ label }) => label).join(', ')}.`);
+    throw new CliError(`Size budget exceeded: ${overBudget.map(({ label }) => label).join(', ')}.`);
   }
 }
 

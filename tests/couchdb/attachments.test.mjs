@@ -1,9 +1,11 @@
-import { describe } from 'node:test';
-import { attachmentDifferentialTests } from '../shared/attachments-differential.mjs';
-import { attachmentPullTests } from '../shared/attachments.mjs';
-import { attachmentPushTests } from '../shared/push-attachments.mjs';
-import { MODES, server } from './support/server.mjs';
+// Runs the shared attachment tests against a real CouchDB.
 
-for (const mode of MODES) describe(mode, () => attachmentPullTests(server, mode));
-attachmentDifferentialTests(server, MODES, { memory: 3, leveldb: 1 });
-attachmentPushTests(server, MODES, [9]);
+import { describe } from 'node:test';
+import { defineAttachmentDifferentialTests } from '../support/suites/attachments-differential.mjs';
+import { defineAttachmentPullTests } from '../support/suites/pull-attachments.mjs';
+import { defineAttachmentPushTests } from '../support/suites/push-attachments.mjs';
+import { PLUGIN_MODES, server } from './support/server.mjs';
+
+for (const mode of PLUGIN_MODES) describe(mode, () => defineAttachmentPullTests(server, mode));
+defineAttachmentDifferentialTests(server, PLUGIN_MODES, { memory: 3, leveldb: 1 });
+defineAttachmentPushTests(server, PLUGIN_MODES, [9]);

@@ -1,2 +1,0 @@
-// What apps and pages import; the command is bin.js.
-export { diagnose } from './diagnose/index.js';

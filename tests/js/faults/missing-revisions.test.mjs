@@ -1,0 +1,300 @@
+// Tests revisions that `_bulk_get` does not return, because a replica lags, the revision no longer
+// exists, or its result is an error. Such a revision must never block the other documents.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { getPouchVariants } from '../../support/parity.mjs';
+import { faults } from '../../support/fake-couchdb/index.mjs';
+import { assertCheckpointNotAhead, pullWithFaults } from '../../support/pull-with-faults.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
+import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
+import '../../support/virtual-time.mjs';
+
+const { builtin, withWasm } = getPouchVariants(9);
+const TIMEOUT = { timeout: 60_000 };
+const BULK_GET = /_bulk_get/;
+
+/**
+ * Returns the `docs` array of a `_bulk_get` result.
+ *
+ * @typedef {(id: string, rev: string) => object[]} ResultDocsFactory
+ */
+
+/**
+ * Creates a fault action that replaces the `_bulk_get` result of one document.
+ *
+ * @param {string} id
+ * @param {ResultDocsFactory} makeResultDocs
+ */
+function replaceResult(id, makeResultDocs) {
+  return faults.mapJson((json, { bodyJSON }) => ({
+    results: json.results.map((result, index) =>
+      result.id === id ? { id, docs: makeResultDocs(id, bodyJSON.docs[index].rev) } : result,
+    ),
+  }));
+}
+
+test('retries only the revisions that a lagging replica lacks, with a full quorum', async (t) => {
+  const { couch, database, url } = await setupServer(t, { docs: 120 });
+  const laggingIds = ['note-00003', 'note-00070', 'note-00119'];
+  database.simulateReplicaLag(laggingIds);
+  const db = createLocalDb(t, withWasm);
+
+  const replication = db.replicate.from(url);
+  const result = await replication;
+
+  assert.equal(result.docs_written, 120);
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+  const retries = couch.findRequests(BULK_GET).filter(({ query }) => query.latest === 'true');
+  const retriedIds = retries.flatMap(({ bodyJSON }) => bodyJSON.docs.map(({ id }) => id));
+  assert.deepEqual(retriedIds.sort(), laggingIds);
+  // Without the parameter `r`, CouchDB uses its default read quorum.
+  assert.ok(retries.every(({ query }) => query.r === undefined));
+  assert.equal(replication.fastSync.stats.gone, 0);
+});
+
+test('completes if every read from a single replica finds nothing', async (t) => {
+  const { database, url } = await setupServer(t, { docs: 300 });
+  database.simulateReplicaLag(() => true);
+  const db = createLocalDb(t, withWasm);
+
+  await db.replicate.from(url, { batch_size: 50 });
+
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+});
+
+test('pulls the current leaves of a revision that was edited and compacted away', async (t) => {
+  const { couch, database, url } = await setupServer(t, { docs: 20 });
+  const rootRev = makeRev(1, 'f');
+  const shortLeafRev = makeRev(2, 'g');
+  const longLeafRev = makeRev(3, 'h');
+  database.bulkDocs([makeReplicatedDoc('conflicted', [rootRev], { version: 1 })], {
+    new_edits: false,
+  });
+  // Edit and compact after the changes were read, but before the documents are fetched.
+  let hasCompacted = false;
+  database.onRequest = (request) => {
+    if (!BULK_GET.test(request.url) || hasCompacted) return;
+    hasCompacted = true;
+    const [{ rev: noteRev }] = database.leaves('note-00004');
+    database.bulkDocs(
+      [
+        makeReplicatedDoc('conflicted', [shortLeafRev, rootRev], { version: 2 }),
+        makeReplicatedDoc('conflicted', [longLeafRev, makeRev(2, 'h'), rootRev], { version: 3 }),
+        makeReplicatedDoc('note-00004', [makeRev(2, 'i'), noteRev], { edited: true }),
+      ],
+      { new_edits: false },
+    );
+    database.compact();
+  };
+  const db = createLocalDb(t, withWasm);
+
+  await db.replicate.from(url, { batch_size: 5 });
+
+  assert.equal(hasCompacted, true);
+  const conflictedDoc = (await takeSnapshot(db)).docs.get('conflicted');
+  assert.deepEqual(
+    Object.keys(conflictedDoc?.leaves ?? {}).sort(),
+    [shortLeafRev, longLeafRev].sort(),
+    'one requested revision is replaced by both of its leaves',
+  );
+  assert.equal((await db.get('note-00004')).edited, true);
+
+  await db.replicate.from(url);
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+  assert.ok(couch.countRequests(BULK_GET) > 0);
+});
+
+/**
+ * The ways in which servers report a revision that does not exist.
+ *
+ * @type {Record<string, ResultDocsFactory>}
+ */
+const MISSING_REVISION_FORMATS = {
+  "in CouchDB's format": (id, rev) => [
+    { error: { id, rev, error: 'not_found', reason: 'missing' } },
+  ],
+  "in PouchDB Server's format": (_id, rev) => [{ missing: rev }],
+  'as an empty object': () => [{}],
+  'as an empty list': () => [],
+};
+
+for (const [format, makeResultDocs] of Object.entries(MISSING_REVISION_FORMATS)) {
+  test(`skips and records a revision that is always reported missing ${format}`, async (t) => {
+    const { couch, database, db, url, error, result, stats } = await pullWithFaults(t, withWasm, {
+      options: { batch_size: 10 },
+      expectConvergence: false,
+      prepare({ couch }) {
+        couch.faults.add({
+          when: { path: BULK_GET },
+          times: Infinity,
+          action: replaceResult('note-00007', makeResultDocs),
+        });
+      },
+    });
+
+    assert.equal(error, undefined);
+    assert.equal(result.docs_written, 59);
+    assert.equal(result.last_seq, database.updateSeq);
+    assert.equal(stats.gone, 1);
+    assert.equal(stats.goneRevisions.length, 1);
+    const [{ rev: missingRev }] = database.leaves('note-00007');
+    assert.match(JSON.stringify(stats.goneRevisions), new RegExp(`note-00007.*${missingRev}`));
+
+    // The checkpoint has advanced past the missing revision, so the next pull reads nothing.
+    couch.clearLog();
+    const nextResult = await db.replicate.from(url);
+    assert.equal(nextResult.docs_read, 0);
+  });
+}
+
+/** Errors in the result of one document, and the message with which the pull should fail. */
+const RESULT_ERRORS = [
+  {
+    description: 'a cluster error',
+    fields: { error: 'internal_fabric_error', reason: 'No DB shards could be opened.' },
+    expectedMessage: /note-00025.*internal_fabric_error.*No DB shards/,
+  },
+  {
+    description: 'a "forbidden" error',
+    fields: { error: 'forbidden', reason: 'access denied' },
+    expectedMessage: /note-00025.*forbidden.*access denied/,
+  },
+  {
+    description: 'an unnamed error',
+    fields: { reason: 'unknown cause' },
+    expectedMessage: /note-00025.*unknown cause/,
+  },
+];
+
+for (const { description, fields, expectedMessage } of RESULT_ERRORS) {
+  /** @type {ResultDocsFactory} */
+  const makeErrorResult = (id, rev) => [{ error: { id, rev, ...fields } }];
+
+  test(
+    `writes earlier batches, then fails, if a document always returns ${description}`,
+    TIMEOUT,
+    async (t) => {
+      const outcome = await pullWithFaults(t, withWasm, {
+        options: { batch_size: 10 },
+        prepare({ couch }) {
+          couch.faults.add({
+            when: { path: BULK_GET },
+            times: Infinity,
+            action: replaceResult('note-00025', makeErrorResult),
+          });
+        },
+      });
+
+      assert.equal(outcome.error.code, 'fast_sync_row');
+      assert.match(outcome.error.message, expectedMessage);
+      for (const id of outcome.sourceIds.slice(0, 20)) {
+        assert.ok(outcome.writtenIds.has(id), `${id} was written`);
+      }
+      assertCheckpointNotAhead(outcome);
+    },
+  );
+
+  test(`retries a document that returns ${description} once`, async (t) => {
+    const { error, result } = await pullWithFaults(t, withWasm, {
+      options: { batch_size: 10 },
+      prepare({ couch }) {
+        couch.faults.add({
+          when: { path: BULK_GET },
+          times: 1,
+          action: replaceResult('note-00002', makeErrorResult),
+        });
+      },
+    });
+
+    assert.equal(error, undefined);
+    assert.equal(result.docs_written, 60);
+  });
+}
+
+test('accepts _bulk_get results that are reversed or sorted by ID', async (t) => {
+  const reverseResults = faults.mapJson(({ results }) => ({ results: results.toReversed() }));
+  const sortResults = faults.mapJson(({ results }) => ({
+    results: results.toSorted((a, b) => (a.id < b.id ? -1 : 1)),
+  }));
+
+  for (const action of [reverseResults, sortResults]) {
+    const { error, result } = await pullWithFaults(t, withWasm, {
+      docs: makeDocs(30).toReversed(),
+      prepare({ couch, database }) {
+        const [{ rev: parentRev }] = database.leaves('note-00004');
+        const conflictingLeaves = ['a', 'b', 'c'].map((branch) =>
+          makeReplicatedDoc('note-00004', [makeRev(2, branch), parentRev], { branch }),
+        );
+        database.bulkDocs(conflictingLeaves, { new_edits: false });
+        couch.faults.add({ when: { path: BULK_GET }, times: Infinity, action });
+      },
+    });
+
+    assert.equal(error, undefined);
+    assert.equal(result.docs_written, 32);
+  }
+});
+
+test('never writes a document that it did not request', TIMEOUT, async (t) => {
+  for (const isFirstResult of [false, true]) {
+    const { db, error, writtenIds } = await pullWithFaults(t, withWasm, {
+      prepare({ couch }) {
+        couch.faults.add({
+          when: { path: BULK_GET },
+          times: Infinity,
+          action: faults.unexpectedResult({ first: isFirstResult }),
+        });
+      },
+    });
+
+    assert.ok(!writtenIds.has('unexpected'), 'the unrequested document is not written');
+    if (error) assert.equal(error.code, 'fast_sync_bad_shape');
+    const { rows } = await db.allDocs({ keys: ['unexpected'] });
+    assert.equal(rows[0].error, 'not_found');
+  }
+});
+
+test('creates no conflict when updating a first revision fetched without history', async (t) => {
+  const { database, url } = await setupServer(t, { docs: 30 });
+  const pluginDb = createLocalDb(t, withWasm);
+  const builtinDb = createLocalDb(t, builtin);
+  for (const db of [pluginDb, builtinDb]) await db.replicate.from(url);
+
+  for (let edit = 0; edit < 3; edit += 1) database.put({ ...database.get('note-00009'), edit });
+  for (const db of [pluginDb, builtinDb]) await db.replicate.from(url);
+
+  const pluginSnapshot = await takeSnapshot(pluginDb);
+  const builtinSnapshot = await takeSnapshot(builtinDb);
+  assertSameDatabase(builtinSnapshot, pluginSnapshot);
+  assert.deepEqual(pluginSnapshot.docs.get('note-00009')?.conflicts, []);
+  assertSameDatabase(takeServerSnapshot(database), pluginSnapshot);
+});
+
+// PouchDB 7's built-in replicator writes the winning revision again instead, in every direction.
+test('PouchDB 7: replicates a generation 1 tombstone if the target has the winner', async (t) => {
+  const { withWasm: PouchDB } = getPouchVariants(7);
+  const tombstone = makeReplicatedDoc('conflicted', [makeRev(1, 'a')], { _deleted: true });
+  const winner = makeReplicatedDoc('conflicted', [makeRev(1, 'b')], { text: 'winner' });
+  const { couch, database, url } = await setupServer(t);
+  const db = createLocalDb(t, PouchDB);
+  const pushTarget = couch.db('pushed');
+  const copyTarget = couch.db('copied');
+  database.bulkDocs([tombstone, winner], { new_edits: false });
+  for (const target of [pushTarget, copyTarget]) target.bulkDocs([winner], { new_edits: false });
+  await db.bulkDocs([winner], { new_edits: false });
+
+  const pull = await db.replicate.from(url);
+  const push = await db.replicate.to(couch.dbUrl('pushed'));
+  const copy = await PouchDB.replicate(url, couch.dbUrl('copied'));
+
+  assert.deepEqual([pull.docs_written, push.docs_written, copy.docs_written], [1, 1, 1]);
+  const targetSnapshots = [
+    await takeSnapshot(db),
+    takeServerSnapshot(pushTarget),
+    takeServerSnapshot(copyTarget),
+  ];
+  for (const snapshot of targetSnapshots)
+    assertSameDatabase(takeServerSnapshot(database), snapshot);
+});

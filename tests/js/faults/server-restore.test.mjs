@@ -1,0 +1,493 @@
+// Tests servers that are restored from a backup. The plugin must detect the restore, and either
+// upload the lost documents again or list them in `pendingUploads()`. Detection relies on
+// checkpoints being written promptly after documents, so that is tested here too.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { pendingUploads } from '../../../dist/index.js';
+import { getPouchVariants } from '../../support/parity.mjs';
+import { backUpDatabase } from '../../support/backup.mjs';
+import { faults } from '../../support/fake-couchdb/index.mjs';
+import { waitForEvent, waitFor } from '../../support/record-events.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import '../../support/virtual-time.mjs';
+
+const { withWasm, withoutWasm } = getPouchVariants(9);
+const TIMEOUT = { timeout: 30_000 };
+const LIVE_OPTIONS = { live: true, retry: true, back_off_function: () => 50 };
+/** Virtual time in which a live replication can reconnect and catch up. */
+const CATCH_UP_MS = 5000;
+
+/**
+ * Returns the checkpoint documents that are stored on the server.
+ *
+ * @param {import('../../support/fake-couchdb/database.mjs').Database} database
+ * @returns {{ last_seq?: string | number }[]}
+ */
+function getCheckpoints(database) {
+  return [...database.localDocs.values()].map(({ body }) => body);
+}
+
+for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+  test(
+    `${variant}: detects a restore while a failing document blocks the checkpoint`,
+    TIMEOUT,
+    async (t) => {
+      const { database, url } = await setupServer(t);
+      const db = createLocalDb(t, PouchDB);
+      database.isShardBusy = (id) => id === 'blocked';
+      const { rev } = await db.put({ _id: 'blocked' });
+      const push = db.replicate.to(url, LIVE_OPTIONS);
+      await waitForEvent(push, 'paused', (error) => Boolean(error));
+      const restore = backUpDatabase(database);
+
+      // Later uploads must change the checkpoint document, although `last_seq` cannot advance.
+      const checkpointsAtBackup = JSON.stringify(getCheckpoints(database));
+      const hasCheckpointChanged = () =>
+        JSON.stringify(getCheckpoints(database)) !== checkpointsAtBackup;
+      await db.bulkDocs(makeDocs(20));
+      await waitFor(t, () => database.docs.size === 20 && hasCheckpointChanged());
+      assert.equal(getCheckpoints(database)[0].last_seq, 0);
+
+      restore();
+      database.isShardBusy = null;
+      await db.put({ _id: 'blocked', _rev: rev });
+
+      await waitFor(t, () => database.docs.size === 21);
+      await waitFor(t, async () => (await pendingUploads(db, url)).length === 0);
+    },
+  );
+
+  for (const [backupBatch, restoreBatch] of [
+    [1, 3],
+    [2, 4],
+    [3, 6],
+  ]) {
+    test(
+      `${variant}: completes a push with a backup before batch ${backupBatch} and a restore before batch ${restoreBatch}`,
+      TIMEOUT,
+      async (t) => {
+        const { database, url } = await setupServer(t);
+        const db = createLocalDb(t, PouchDB);
+        await db.bulkDocs(makeDocs(60));
+        let batchNumber = 0;
+        let restore = () => {};
+        database.onRequest = ({ path }) => {
+          if (!path.endsWith('_bulk_docs')) return;
+          batchNumber += 1;
+          if (batchNumber === backupBatch) restore = backUpDatabase(database);
+          if (batchNumber === restoreBatch) restore();
+        };
+
+        await db.replicate.to(url, { batch_size: 10 });
+
+        assert.equal(database.docs.size, 60);
+        assert.deepEqual(await pendingUploads(db, url), []);
+      },
+    );
+  }
+
+  test(
+    `${variant}: an idle sync detects a restore when its changes feed reconnects`,
+    TIMEOUT,
+    async (t) => {
+      const { couch, database, url } = await setupServer(t, { docs: 5 });
+      const restore = backUpDatabase(database);
+      const db = createLocalDb(t, PouchDB);
+      await db.put({ _id: 'local-doc' });
+      const sync = db.sync(url, LIVE_OPTIONS);
+      await sleep(CATCH_UP_MS);
+      assert.ok(database.get('local-doc'));
+
+      restore();
+      couch.goOffline();
+      await couch.goOnline();
+      await sleep(CATCH_UP_MS);
+
+      assert.ok(database.get('local-doc'));
+      sync.cancel();
+      await sync;
+    },
+  );
+
+  test(
+    `${variant}: lists lost uploads as pending if only the pull checkpoint reveals a restore`,
+    TIMEOUT,
+    async (t) => {
+      const { database, url } = await setupServer(t, { docs: 5 });
+      const restore = backUpDatabase(database);
+      const db = createLocalDb(t, PouchDB);
+      await db.put({ _id: 'local-doc' });
+      await db.replicate.to(url);
+      const pushCheckpoints = structuredClone(database.localDocs);
+      await db.replicate.from(url);
+
+      restore();
+      // Simulate a push that wrote its checkpoint just after the restore.
+      database.localDocs = pushCheckpoints;
+      await db.sync(url);
+
+      assert.deepEqual(await pendingUploads(db, url), ['local-doc']);
+    },
+  );
+
+  test(
+    `${variant}: detects a restore that resets the connection of a checkpoint write`,
+    TIMEOUT,
+    async (t) => {
+      const { couch, database, url } = await setupServer(t);
+      const restore = backUpDatabase(database);
+      const db = createLocalDb(t, PouchDB);
+      await db.put({ _id: 'earlier' });
+      await db.replicate.to(url);
+      await db.put({ _id: 'later' });
+      // The condition restores the backup at the first PUT, which is the checkpoint write.
+      const fault = couch.faults.add({
+        when: ({ method }) => {
+          if (method !== 'PUT' || fault.hits > 0) return false;
+          restore();
+          return true;
+        },
+        action: faults.resetBeforeHandling(),
+      });
+
+      await db.replicate.to(url);
+
+      assert.deepEqual([...database.docs.keys()].sort(), ['earlier', 'later']);
+    },
+  );
+
+  for (const [description, options] of Object.entries({
+    'with a selector': { selector: { selected: true } },
+    'without checkpoints': { checkpoint: false },
+  })) {
+    test(
+      `${variant}: a live pull ${description} receives changes whose sequences a restore reuses`,
+      TIMEOUT,
+      async (t) => {
+        const { couch, database, url } = await setupServer(t, {
+          docs: [{ _id: 'first', selected: true }],
+        });
+        const restartServer = async () => {
+          couch.goOffline();
+          await couch.goOnline();
+          await sleep(CATCH_UP_MS);
+        };
+        const db = createLocalDb(t, PouchDB);
+        const pull = db.replicate.from(url, { ...LIVE_OPTIONS, ...options });
+        await waitForEvent(pull, 'paused');
+        const restore = backUpDatabase(database);
+        const seqsAtBackup = structuredClone(database.seqs);
+        database.bulkDocs(makeDocs(20));
+        await restartServer();
+
+        // After the restore, the next document gets a sequence that the pull has already passed.
+        restore();
+        database.seqs = seqsAtBackup;
+        await restartServer();
+        database.put({ _id: 'new', selected: true });
+        await sleep(CATCH_UP_MS);
+
+        // Rejects if the document was not pulled.
+        await db.get('new');
+        pull.cancel();
+        await pull;
+      },
+    );
+  }
+
+  test(
+    `${variant}: detects a restore between a checkpoint write and its retry`,
+    TIMEOUT,
+    async (t) => {
+      const { couch, database, url } = await setupServer(t);
+      const db = createLocalDb(t, PouchDB);
+      await db.put({ _id: 'note' });
+      const restore = backUpDatabase(database);
+      const restoreAndFail = () => {
+        restore();
+        return { status: 503, headers: {}, body: '' };
+      };
+      couch.faults.add({
+        when: { method: 'PUT', path: /_local/ },
+        action: { name: 'restore', before: restoreAndFail },
+      });
+
+      await db.replicate.to(url);
+
+      assert.ok(database.get('note'));
+    },
+  );
+
+  test(
+    `${variant}: does not upload a pulled document that the server has purged`,
+    TIMEOUT,
+    async (t) => {
+      const { database, url } = await setupServer(t);
+      const db = createLocalDb(t, PouchDB);
+      const sync = db.sync(url, LIVE_OPTIONS);
+      await waitForEvent(sync, 'paused');
+      database.put({ _id: 'purged' });
+      // Wait until the push checkpoint has passed the pulled document, which has local sequence 1.
+      await waitFor(t, () => getCheckpoints(database).some(({ last_seq }) => last_seq === 1));
+      sync.cancel();
+
+      database.docs.delete('purged');
+      await db.sync(url);
+
+      assert.equal(database.docs.size, 0);
+    },
+  );
+
+  test(
+    `${variant}: reports "up-to-date" only after all lost documents are uploaded again`,
+    TIMEOUT,
+    async (t) => {
+      const { database, url } = await setupServer(t);
+      const restore = backUpDatabase(database);
+      const db = createLocalDb(t, PouchDB);
+      await db.bulkDocs(makeDocs(20));
+      const sync = db.sync(url, LIVE_OPTIONS);
+      await waitForEvent(sync, 'status', ({ state }) => state === 'up-to-date');
+
+      restore();
+      const noteUploaded = waitForEvent(sync, 'change');
+      await db.put({ _id: 'note' });
+      await noteUploaded;
+      await waitForEvent(sync, 'status', ({ state }) => state === 'up-to-date');
+
+      assert.equal(database.docs.size, 21);
+    },
+  );
+
+  test(
+    `${variant}: lists lost documents as pending after a pull detects a restore`,
+    TIMEOUT,
+    async (t) => {
+      const { database, url } = await setupServer(t);
+      const restore = backUpDatabase(database);
+      database.put({ _id: 'lost' });
+      const db = createLocalDb(t, PouchDB);
+      await db.replicate.from(url);
+
+      restore();
+      await db.replicate.from(url);
+
+      assert.deepEqual(await pendingUploads(db, url), ['lost']);
+    },
+  );
+
+  // A stale HTTP cache makes every checkpoint read look like another restore.
+  for (const cachedResponse of ['an old checkpoint', 'a 404']) {
+    test(
+      `${variant}: completes a push if a cache always returns ${cachedResponse}`,
+      TIMEOUT,
+      async (t) => {
+        const { couch, database, url } = await setupServer(t);
+        const db = createLocalDb(t, PouchDB);
+        await db.put({ _id: 'first' });
+        await db.replicate.to(url);
+        const action =
+          cachedResponse === 'a 404'
+            ? faults.status(404, { error: 'not_found', reason: 'missing' })
+            : faults.status(200, getCheckpoints(database)[0]);
+        couch.faults.add({ when: { method: 'GET', path: /_local/ }, times: Infinity, action });
+        // If the application wraps `put`, the plugin writes a checkpoint after every batch.
+        const { put } = db;
+        db.put = (...args) => put.apply(db, args);
+        await db.bulkDocs(makeDocs(50));
+
+        await db.replicate.to(url, { batch_size: 10 });
+
+        assert.equal(database.docs.size, 51);
+      },
+    );
+  }
+
+  test(`${variant}: retries checkpoint reads and writes after a 503`, TIMEOUT, async (t) => {
+    const { couch, database, url } = await setupServer(t, { docs: 5 });
+    for (const method of ['GET', 'PUT']) {
+      couch.faults.add({ when: { method, path: /_local/ }, times: 2, action: faults.html(503) });
+    }
+
+    await createLocalDb(t, PouchDB).sync(url);
+
+    assert.equal(database.localDocs.size, 2);
+  });
+}
+
+test('fails instead of restarting indefinitely', TIMEOUT, async (t) => {
+  const { url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
+  await db.put({ _id: 'note' });
+  const remote = new withWasm(url);
+  // The plugin treats an error of this name as a WebAssembly trap, and restarts the replication.
+  remote.revsDiff = async () => {
+    throw Object.assign(new Error('simulated trap'), { name: 'Trap' });
+  };
+
+  await assert.rejects(db.replicate.to(remote).then(), { code: 'fast_sync_restarts' });
+});
+
+test('does not mistake repeated restores for a stale HTTP cache', TIMEOUT, async (t) => {
+  const { database, url } = await setupServer(t);
+  const restore = backUpDatabase(database);
+  const db = createLocalDb(t, withWasm);
+  await db.bulkDocs(makeDocs(5));
+  const push = db.replicate.to(url, LIVE_OPTIONS);
+
+  for (let round = 0; round < 4; round++) {
+    const hasUploadedAll = ({ state }) =>
+      state === 'up-to-date' && database.docs.size === 5 + round;
+    await waitForEvent(push, 'status', hasUploadedAll);
+    restore();
+    await db.post({});
+  }
+
+  await waitFor(t, () => database.docs.size === 9);
+});
+
+test(
+  'lists a denied document as pending again if a restore undoes its resend',
+  TIMEOUT,
+  async (t) => {
+    const { database, url } = await setupServer(t);
+    const designDoc = database.put({
+      _id: '_design/check',
+      validate_doc_update: 'function (doc) { if (doc.invalid) throw { forbidden: "invalid" }; }',
+    });
+    const db = createLocalDb(t, withWasm);
+    await db.bulkDocs([{ _id: 'denied', invalid: true }, { _id: 'accepted' }]);
+    await db.replicate.to(url, { fastSync: false });
+
+    // Remove the validation function, take the backup, and then resend the denied document.
+    database.put({ _id: designDoc.id, _rev: designDoc.rev, _deleted: true });
+    const restore = backUpDatabase(database);
+    await db.replicate.to(url, { doc_ids: ['denied'] });
+    await db.put({ _id: 'later' });
+    // A `status` listener makes the plugin work out which uploads are pending.
+    await db.replicate.to(url).on('status', () => {});
+
+    restore();
+    await db.replicate.to(url);
+
+    assert.deepEqual(await pendingUploads(db, url), ['denied']);
+  },
+);
+
+for (const options of [{ checkpoint: 'source' }, { since: 'now' }]) {
+  test(
+    `a push with ${JSON.stringify(options)} detects a restore to an empty database`,
+    TIMEOUT,
+    async (t) => {
+      const { database, url } = await setupServer(t);
+      const restore = backUpDatabase(database);
+      const db = createLocalDb(t, withWasm);
+      await db.put({ _id: 'note' });
+      await db.replicate.to(url);
+
+      restore();
+      await db.replicate.to(url, options);
+
+      assert.deepEqual(await pendingUploads(db, url), ['note']);
+    },
+  );
+}
+
+test('uploads documents that a restore removes after _revs_diff found them', TIMEOUT, async (t) => {
+  const { database, url } = await setupServer(t);
+  const restore = backUpDatabase(database);
+  database.bulkDocs(makeDocs(30));
+  const db = createLocalDb(t, withWasm);
+  await db.replicate.from(url);
+  await db.put({ _id: 'new' });
+  database.onRequest = ({ path }) => {
+    if (!path.endsWith('_bulk_docs')) return;
+    database.onRequest = null;
+    restore();
+  };
+
+  await db.replicate.to(url);
+
+  assert.equal(database.docs.size, 31);
+});
+
+test(
+  'uploads documents that a restore removes just after a live sync pulled them',
+  TIMEOUT,
+  async (t) => {
+    const { couch, database, url } = await setupServer(t);
+    const sync = createLocalDb(t, withWasm).sync(url, LIVE_OPTIONS);
+    await waitForEvent(sync, 'paused');
+    const restore = backUpDatabase(database);
+    // Restore the backup once the server has read the documents for its response.
+    couch.faults.add({
+      when: { path: /_bulk_get/ },
+      action: faults.mapJson((json) => {
+        restore();
+        return json;
+      }),
+    });
+
+    database.bulkDocs(makeDocs(30));
+    await waitForEvent(sync, 'change');
+
+    await waitFor(t, () => database.docs.size === 30);
+  },
+);
+
+test("retries a background checkpoint write after a proxy's 403 page", TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
+  const push = db.replicate.to(url, { live: true });
+  await waitForEvent(push, 'paused');
+  // A proxy may respond like this when a client exceeds its connection limit.
+  couch.faults.add({ when: { method: 'PUT', path: /_local/ }, action: faults.html(403) });
+
+  await db.put({ _id: 'note' });
+
+  await waitFor(t, () => getCheckpoints(database)[0]?.last_seq === 1);
+});
+
+test(
+  'an upload that is confirmed while a restore is being handled is not recorded',
+  TIMEOUT,
+  async (t) => {
+    const { couch, database, url } = await setupServer(t);
+    const db = createLocalDb(t, withWasm);
+    const restore = backUpDatabase(database);
+    const push = db.replicate.to(url, LIVE_OPTIONS);
+    await waitForEvent(push, 'paused');
+    const { tracker } = push.run;
+    const { id, rev } = await db.put({ _id: 'note' });
+    await waitFor(t, () => getCheckpoints(database)[0]?.last_seq === 1);
+    restore();
+    const hasRestarted = () => push.run.machine.attempt > 1;
+    couch.faults.add({ when: hasRestarted, times: Infinity, action: faults.hang() });
+    await db.put({ _id: 'later' });
+    await waitFor(t, hasRestarted);
+    await tracker.recordArrivals([{ id, seq: 1, changes: [{ rev }] }], []);
+    assert.ok((await pendingUploads(db, url)).includes('note'));
+  },
+);
+
+test(
+  'a PouchDB instance does not recreate a deleted database that it has pushed to',
+  TIMEOUT,
+  async (t) => {
+    const { url } = await setupServer(t);
+    const db = createLocalDb(t, withWasm);
+    await db.put({ _id: 'note' });
+    // After the first push, the plugin already knows the database when `remote` is first used.
+    await db.replicate.to(url);
+    const remote = new withWasm(url);
+    await db.replicate.to(remote);
+
+    await fetch(url, { method: 'DELETE' });
+
+    await assert.rejects(db.replicate.to(remote).then(), { status: 404 });
+    assert.equal((await fetch(url)).status, 404);
+  },
+);

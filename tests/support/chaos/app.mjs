@@ -1,0 +1,214 @@
+// One run of an app on a device, from launch to kill. It has its own instances of PouchDB and of
+// the plugin, so nothing but the local database survives a restart.
+
+import { readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { Readable } from 'node:stream';
+import { compileFunction } from 'node:vm';
+import memory from 'pouchdb-adapter-memory';
+
+const POUCHDB_PATH = createRequire(import.meta.url).resolve('pouchdb');
+const nodeFetch = createRequire(POUCHDB_PATH)('node-fetch');
+
+/** PouchDB listens for `destroyed` on every open database. */
+const BASELINE_LISTENER_COUNT = 1;
+
+/** @type {Map<string, Function>} */
+const compiledModules = new Map();
+
+export class App {
+  #config;
+  #PouchDB;
+  #isKilled = false;
+  #writesFailUntil = 0;
+  #fetchFailsUntil = 0;
+
+  /**
+   * @param {any} config An element of a scenario's `apps`.
+   * @param {object} params
+   * @param {string} params.databaseName
+   * @param {string} params.pluginPath The path of the CommonJS build.
+   * @param {(doc: any) => void} params.onStore Called before a replicated or `_local` document is
+   *   stored.
+   */
+  constructor(config, { databaseName, pluginPath, onStore }) {
+    this.#config = config;
+    const fetch = (url, init) => (this.#isKilled ? new Promise(() => {}) : nodeFetch(url, init));
+    this.#PouchDB = loadIsolated(
+      POUCHDB_PATH,
+      new Map([['node-fetch', { ...nodeFetch, default: fetch }]]),
+    );
+    this.#PouchDB.plugin(memory);
+    /**
+     * The plugin's exports, or `undefined` if the app uses the built-in replicator.
+     *
+     * @readonly
+     */
+    this.plugin = config.replicator === 'builtin' ? undefined : loadIsolated(pluginPath);
+    if (this.plugin) {
+      const wasmOptions = config.replicator === 'no-wasm' ? { wasm: new Uint8Array(8) } : {};
+      this.#PouchDB.plugin(this.plugin.with({ ...config.fastSync, ...wasmOptions }));
+    }
+    /** @readonly */
+    this.db = new this.#PouchDB(databaseName, { adapter: 'memory' });
+    // Disable Node's warning, because the built-in replicator leaks a listener on every retry.
+    // Leaks in the plugin are detected with `leakedListeners`.
+    this.db.setMaxListeners(0);
+    this.#interceptWrites(onStore);
+  }
+
+  /** Whether the app's `fetch` makes the gateway's error pages look like an outage. */
+  get hidesErrorPages() {
+    return this.#config.fetch === 'throwing';
+  }
+
+  get isKilled() {
+    return this.#isKilled;
+  }
+
+  /**
+   * The number of changes feeds and replications that are still running. Each of them listens for
+   * `destroyed`.
+   */
+  get leakedListeners() {
+    return this.db.listenerCount('destroyed') - BASELINE_LISTENER_COUNT;
+  }
+
+  /**
+   * Returns what the app passes to `sync()`: the URL, or a PouchDB instance with a custom `fetch`.
+   *
+   * @param {string} url
+   * @returns {any}
+   */
+  remote(url) {
+    if (!this.#config.fetch) return url;
+    return new this.#PouchDB(url, { fetch: (input, init) => this.#fetch(input, init) });
+  }
+
+  /**
+   * Makes writes of replicated documents fail temporarily, as on a full disk.
+   *
+   * @param {number} durationMs
+   */
+  failWrites(durationMs) {
+    this.#writesFailUntil = Date.now() + durationMs;
+  }
+
+  /**
+   * Makes the app's custom `fetch`, if it has one, throw synchronously for the given duration.
+   *
+   * @param {number} durationMs
+   */
+  failFetch(durationMs) {
+    this.#fetchFailsUntil = Date.now() + durationMs;
+  }
+
+  /** Simulates a crash: all later writes and requests are dropped. */
+  kill() {
+    this.#isKilled = true;
+  }
+
+  /**
+   * @param {string} url
+   * @param {any} init
+   */
+  #fetch(url, init) {
+    if (Date.now() < this.#fetchFailsUntil)
+      throw new Error('The access token could not be refreshed');
+    return this.#config.fetch === 'buffering'
+      ? this.#fetchBuffered(url, init)
+      : this.#fetchOrThrow(url, init);
+  }
+
+  /**
+   * Simulates a native HTTP bridge, which cannot be aborted and buffers the entire body.
+   *
+   * @param {string} url
+   * @param {any} init
+   */
+  async #fetchBuffered(url, init) {
+    const response = await this.#PouchDB.fetch(url, { ...init, signal: undefined });
+    const body = await response.buffer();
+    return new nodeFetch.Response(Readable.from([body]), {
+      status: response.status,
+      headers: response.headers,
+    });
+  }
+
+  /**
+   * Simulates a browser, in which a proxy's error page causes a network error because it lacks CORS
+   * headers.
+   *
+   * @param {string} url
+   * @param {any} init
+   */
+  async #fetchOrThrow(url, init) {
+    const response = await this.#PouchDB.fetch(url, init);
+    if (!response.headers.get('content-type')?.startsWith('text/html')) return response;
+    response.body.resume();
+    throw new TypeError('Failed to fetch');
+  }
+
+  /** @param {(doc: any) => void} onStore */
+  #interceptWrites(onStore) {
+    const { db } = this;
+    const { _bulkDocs: bulkDocs, _putLocal: putLocal, _removeLocal: removeLocal } = db;
+    db._bulkDocs = (request, options, callback) =>
+      this.#delayWrite(() => {
+        const isReplicated = options.new_edits === false && !options.isUserEdit;
+        if (isReplicated && Date.now() < this.#writesFailUntil) {
+          callback(
+            Object.assign(new Error('The quota has been exceeded'), {
+              name: 'QuotaExceededError',
+              status: 500,
+            }),
+          );
+          return;
+        }
+        if (isReplicated) request.docs.forEach(onStore);
+        bulkDocs.call(db, request, options, callback);
+      });
+    db._putLocal = (doc, ...rest) =>
+      this.#delayWrite(() => {
+        onStore(doc);
+        putLocal.call(db, doc, ...rest);
+      });
+    db._removeLocal = (...args) => this.#delayWrite(() => removeLocal.apply(db, args));
+  }
+
+  /** @param {() => void} write */
+  #delayWrite(write) {
+    setTimeout(() => {
+      if (!this.#isKilled) write();
+    }, this.#config.writeMs);
+  }
+}
+
+/**
+ * Evaluates a new instance of a CommonJS module and its relative imports, including those that it
+ * loads later. Imported packages are shared.
+ *
+ * @param {string} path
+ * @param {Map<string, any>} [moduleCache] Exports by path, and replacements by package name.
+ * @returns {any} The module's exports.
+ */
+function loadIsolated(path, moduleCache = new Map()) {
+  if (moduleCache.has(path)) return moduleCache.get(path);
+  if (!compiledModules.has(path)) {
+    compiledModules.set(
+      path,
+      compileFunction(readFileSync(path, 'utf8'), ['module', 'exports', 'require'], {
+        filename: path,
+      }),
+    );
+  }
+  const sharedRequire = createRequire(path);
+  const require = (/** @type {string} */ name) => {
+    if (name.startsWith('.')) return loadIsolated(sharedRequire.resolve(name), moduleCache);
+    return moduleCache.get(name) ?? sharedRequire(name);
+  };
+  const module = { exports: {} };
+  compiledModules.get(path)(module, module.exports, require);
+  moduleCache.set(path, module.exports);
+  return module.exports;
+}

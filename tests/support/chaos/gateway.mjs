@@ -1,0 +1,157 @@
+// The reverse proxy in front of the fake CouchDB, configured by a scenario's deployment.
+
+import { posix } from 'node:path';
+import { finished } from 'node:stream/promises';
+import { faults } from '../fake-couchdb/index.mjs';
+
+/** Transient failures of single requests, by name. */
+export const REQUEST_FAULTS = {
+  internalError: faults.status(500, {
+    error: 'internal_server_error',
+    reason: 'No DB shards could be opened.',
+  }),
+  unavailable: faults.status(503, { error: 'service_unavailable', reason: 'maintenance' }),
+  tooManyRequests: faults.status(429, { error: 'too_many_requests', reason: 'slow down' }),
+  retryAfter: faults.status(
+    429,
+    { error: 'too_many_requests', reason: 'slow down' },
+    { 'Retry-After': '1' },
+  ),
+  badGateway: faults.html(502),
+  captivePortal: faults.html(200),
+  resetBefore: faults.resetBeforeHandling(),
+  resetAfter: faults.resetAfterHandling(),
+  truncateEarly: faults.truncate(20),
+  truncateLate: faults.truncate(5000),
+  resetEarly: faults.truncate(20, { reset: true }),
+  resetLate: faults.truncate(5000, { reset: true }),
+  delay: faults.delay(4000),
+  hang: faults.hang(),
+};
+
+/**
+ * If the deployment has a `redirectStatus`, apps use this path prefix, and the gateway redirects
+ * every request to the path without it.
+ */
+export const REDIRECTED_PREFIX = '/moved';
+/** The user to whom the deployment's `readOnly` applies. */
+export const READ_ONLY_USER = 'device1';
+
+/** The capacity of the rate limiter's token bucket. */
+const BURST_REQUESTS = 10;
+const ERROR_NAMES = { 401: 'unauthorized', 403: 'forbidden', 404: 'not_found' };
+
+/** @typedef {import('node:http').IncomingMessage} Request */
+
+export class Gateway {
+  #deployment;
+  #couch;
+  #tokens = BURST_REQUESTS;
+  #refilledAt = Date.now();
+
+  /**
+   * @param {any} deployment
+   * @param {import('../fake-couchdb/index.mjs').FakeCouchDB} couch
+   */
+  constructor(deployment, couch) {
+    this.#deployment = deployment;
+    this.#couch = couch;
+  }
+
+  /**
+   * @param {Request} request
+   * @param {import('node:http').ServerResponse} response
+   */
+  async handle(request, response) {
+    if (request.url.startsWith(REDIRECTED_PREFIX)) {
+      response.setHeader('Location', request.url.slice(REDIRECTED_PREFIX.length));
+      await respond(request, response, this.#deployment.redirectStatus);
+      return;
+    }
+    const status = this.#getRejectionStatus(request);
+    if (status) {
+      await respond(request, response, status);
+      return;
+    }
+    if (this.#deployment.decodesUrls) request.url = rewriteLikeNginx(request.url);
+    // Disable gzip, because Node decompresses on its thread pool and simulated time would not wait.
+    delete request.headers['accept-encoding'];
+    await this.#couch.serve(request, response);
+  }
+
+  /**
+   * @param {Request} request
+   * @returns {number | undefined}
+   */
+  #getRejectionStatus(request) {
+    const {
+      rateLimit,
+      maxBodyBytes = Infinity,
+      rootStatus,
+      secondDatabaseStatus,
+      readOnly,
+    } = this.#deployment;
+    const { method, url, headers } = request;
+    if (rateLimit && !this.#takeToken(rateLimit.perSecond)) return rateLimit.status;
+    if (Number(headers['content-length']) > maxBodyBytes) return 413;
+    if (url === '/') return rootStatus;
+    if (secondDatabaseStatus && url.startsWith('/notes-1')) return secondDatabaseStatus;
+
+    const isWrite = method === 'PUT' || url.includes('/_bulk_docs');
+    if (!isWrite || getUserName(request) !== READ_ONLY_USER) return undefined;
+    if (readOnly === 'database') return 403;
+    if (readOnly === 'gateway' && !url.includes('/_local')) return 401;
+    return undefined;
+  }
+
+  /**
+   * Takes a token from the rate limiter's bucket, and returns whether one was available.
+   *
+   * @param {number} perSecond
+   */
+  #takeToken(perSecond) {
+    const refill = ((Date.now() - this.#refilledAt) * perSecond) / 1000;
+    this.#refilledAt = Date.now();
+    this.#tokens = Math.min(BURST_REQUESTS, this.#tokens + refill);
+    if (this.#tokens < 1) return false;
+    this.#tokens -= 1;
+    return true;
+  }
+}
+
+/**
+ * @param {Request} request
+ * @returns {string} The user name in the Basic credentials, or an empty string.
+ */
+export function getUserName({ headers }) {
+  const credentials = atob(headers.authorization?.replace('Basic ', '') ?? '');
+  return credentials.split(':')[0];
+}
+
+/**
+ * @param {Request} request
+ * @param {import('node:http').ServerResponse} response
+ * @param {number} status
+ */
+async function respond(request, response, status) {
+  // Discard the request body. The promise rejects if the client disconnects.
+  await finished(request.resume()).catch(() => {});
+  const error = ERROR_NAMES[status];
+  response.statusCode = status;
+  response.setHeader('Content-Type', error ? 'application/json' : 'text/html');
+  response.end(
+    error ? JSON.stringify({ error, reason: 'Rejected by the gateway.' }) : `<h1>${status}</h1>`,
+  );
+}
+
+/**
+ * nginx's `rewrite` decodes and normalizes a path, and escapes only what cannot appear in one.
+ *
+ * @param {string} url
+ */
+function rewriteLikeNginx(url) {
+  return url.replace(/^[^?]*/, (path) => {
+    const normalized = posix.normalize(decodeURIComponent(path));
+    return encodeURI(normalized).replace(/[?#]/g, encodeURIComponent);
+  });
+}

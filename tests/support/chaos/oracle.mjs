@@ -1,0 +1,414 @@
+// The test oracle for one local and one remote database. It compares what the plugin reports with
+// what the databases actually contain, and reports violations.
+
+import { isDeepStrictEqual } from 'node:util';
+import { keyOf, RemoteReplica } from './replicas.mjs';
+
+/** @typedef {import('./replicas.mjs').Leaf} Leaf */
+/** @typedef {'push' | 'pull'} Direction */
+/** @typedef {Leaf & { direction: Direction }} MissingLeaf */
+
+/**
+ * What a replication covers. The default is both directions and all documents.
+ *
+ * @typedef {{ directions?: Direction[], docIds?: string[] }} Scope
+ */
+
+/**
+ * @typedef {object} Violation
+ * @property {string} kind
+ * @property {string} detail
+ * @property {string[]} [ids] The IDs of the affected documents.
+ * @property {boolean} [dependsOnBuiltin] Whether this is only a failure if the built-in replicator
+ *   does better in the same scenario.
+ */
+
+/** Checks one device's replications with one remote database. */
+export class Oracle {
+  #server;
+  #user;
+  #databaseName;
+  #local;
+  #onViolation;
+  /**
+   * The keys of leaves that the built-in replicator or the `since` option may have skipped.
+   *
+   * @type {Set<string>}
+   */
+  #skippedKeys = new Set();
+  /**
+   * As with the built-in replicator, a `denied` event covers all leaves of its document.
+   *
+   * @type {Set<string>}
+   */
+  #deniedIds = new Set();
+  /**
+   * The restores from backup that the device may not have detected yet, with the server's contents
+   * before each.
+   *
+   * @type {{ restoredAt: number, before: RemoteReplica }[]}
+   */
+  #undetectedRestores = [];
+  /**
+   * The server's contents before each restore, whether detected or not.
+   *
+   * @type {RemoteReplica[]}
+   */
+  #replacedDatabases = [];
+  /**
+   * `false` once the built-in replicator or the `since` option may have overwritten the checkpoints
+   * that would reveal a restore.
+   */
+  #canDetectRestore = true;
+
+  /**
+   * @param {object} params
+   * @param {import('./server.mjs').Server} params.server
+   * @param {string} params.user
+   * @param {string} params.databaseName
+   * @param {import('./replicas.mjs').LocalReplica} params.local
+   * @param {(violation: Violation) => void} params.onViolation
+   */
+  constructor({ server, user, databaseName, local, onViolation }) {
+    this.#server = server;
+    this.#user = user;
+    this.#databaseName = databaseName;
+    this.#local = local;
+    this.#onViolation = onViolation;
+  }
+
+  get #wasRestored() {
+    return this.#replacedDatabases.length > 0;
+  }
+
+  get #remote() {
+    return new RemoteReplica(this.#server.database(this.#databaseName));
+  }
+
+  /**
+   * Returns the leaves that each direction's source has and its target lacks.
+   *
+   * @param {Scope} [scope]
+   * @returns {Promise<MissingLeaf[]>}
+   */
+  async findMissing({ directions = ['push', 'pull'], docIds } = {}) {
+    const missing = [];
+    for (const direction of directions) {
+      const [source, target] =
+        direction === 'push' ? [this.#local, this.#remote] : [this.#remote, this.#local];
+      for (const leaf of await target.findMissing(await source.leaves()))
+        missing.push({ ...leaf, direction });
+    }
+    return missing.filter(({ id }) => !docIds || docIds.includes(id));
+  }
+
+  /**
+   * @param {MissingLeaf[]} leaves
+   * @returns {Promise<MissingLeaf[]>} The given revisions that are still leaves and are still
+   *   missing.
+   */
+  async #filterStillMissing(leaves) {
+    if (leaves.length === 0) return [];
+    // After a restore, a leaf that was pulled is missing in the other direction.
+    const directedKeyOf = (/** @type {MissingLeaf} */ leaf) => `${leaf.direction} ${keyOf(leaf)}`;
+    const keys = new Set(leaves.map(directedKeyOf));
+    const missing = await this.findMissing();
+    return missing.filter((leaf) => keys.has(directedKeyOf(leaf)));
+  }
+
+  /**
+   * Returns why no replicator could transfer a leaf, or `undefined` if it can be transferred.
+   *
+   * @param {MissingLeaf} leaf
+   * @returns {Promise<'denied' | 'error' | undefined>}
+   */
+  async #findObstacle(leaf) {
+    if (!this.#server.isAccessible(this.#databaseName)) return 'error';
+    if (leaf.direction === 'pull')
+      return this.#server.isCorrupt(this.#databaseName, leaf.id) ? 'error' : undefined;
+    const doc = await this.#local.get(leaf);
+    if (this.#server.isTooLarge(doc)) return 'error';
+    return this.#server.denies(this.#user, doc) ? 'denied' : undefined;
+  }
+
+  /** @param {MissingLeaf[]} leaves */
+  async #filterTransferable(leaves) {
+    const obstacles = await Promise.all(leaves.map((leaf) => this.#findObstacle(leaf)));
+    return leaves.filter((_, index) => !obstacles[index]);
+  }
+
+  /**
+   * @param {Scope} scope
+   * @returns {Promise<MissingLeaf[]>} The leaves that a replication must still transfer.
+   */
+  async findOutstanding(scope) {
+    const missing = await this.findMissing(scope);
+    return this.#filterTransferable(missing.filter((leaf) => !this.#mayBeSkipped(leaf)));
+  }
+
+  /**
+   * Returns whether the checkpoint may be past the leaf for a reason outside the plugin's control.
+   *
+   * @param {MissingLeaf} leaf
+   */
+  #mayBeSkipped(leaf) {
+    if (this.#skippedKeys.has(keyOf(leaf))) return true;
+    if (!this.#wasRestored || !this.#server.hidesRestoreFrom(this.#user)) return false;
+    // A restored server reuses sequences, so a pull can miss any leaf.
+    return leaf.direction === 'pull' || this.#replacedDatabases.some((before) => before.has(leaf));
+  }
+
+  /**
+   * Returns whether an oversized or corrupt document keeps a replication from completing.
+   *
+   * @param {Scope} scope
+   */
+  async isBlocked(scope) {
+    for (const leaf of await this.findMissing(scope)) {
+      if ((await this.#findObstacle(leaf)) === 'error') return true;
+    }
+    return false;
+  }
+
+  /**
+   * Returns whether the gateway is expected to end a replication with 401 or 403.
+   *
+   * @param {Scope} scope
+   */
+  async isUnauthorized({ directions }) {
+    if (!this.#server.isAccessible(this.#databaseName)) return true;
+    if (!directions.includes('push')) return false;
+    const mode = this.#server.readOnlyMode(this.#user);
+    // Even a push without documents writes a checkpoint.
+    if (mode === 'database') return true;
+    const uploads = await this.findMissing({ directions: ['push'] });
+    return mode === 'gateway' && uploads.length > 0;
+  }
+
+  /** @param {string} id The document ID in a `denied` event. */
+  recordDenied(id) {
+    this.#deniedIds.add(id);
+  }
+
+  /**
+   * Records that the leaves that are missing now may have been skipped. The built-in replicator
+   * skips batches after an error, and `since` skips changes on purpose. Only `verify()` can recover
+   * such leaves.
+   *
+   * @param {Scope} scope
+   */
+  async recordSkipped(scope) {
+    for (const leaf of await this.findMissing(scope)) this.#skippedKeys.add(keyOf(leaf));
+    if (this.#wasRestored) this.#canDetectRestore = false;
+  }
+
+  /** @param {import('../fake-couchdb/database.mjs').Database} replaced */
+  recordRestore(replaced) {
+    const before = new RemoteReplica(replaced);
+    this.#replacedDatabases.push(before);
+    this.#undetectedRestores.push({ restoredAt: Date.now(), before });
+  }
+
+  /**
+   * Records a completed sync with checkpoints, which must have detected all earlier restores.
+   *
+   * @param {number} startedAt
+   */
+  recordFullSync(startedAt) {
+    if (this.#canDetectRestore && !this.#server.hidesRestoreFrom(this.#user))
+      this.#markRestoresDetected(startedAt);
+  }
+
+  /**
+   * Records that the device must have detected all restores before the given time.
+   *
+   * @param {number} time
+   */
+  #markRestoresDetected(time) {
+    this.#undetectedRestores = this.#undetectedRestores.filter(
+      ({ restoredAt }) => restoredAt >= time,
+    );
+  }
+
+  /**
+   * Returns whether the server lost the leaf in a restore that the device may not have detected.
+   *
+   * @param {Leaf} leaf
+   * @param {number} [sinceTime] Restores before this time are ignored.
+   */
+  #wasLostInUndetectedRestore(leaf, sinceTime = 0) {
+    return this.#undetectedRestores.some(
+      ({ restoredAt, before }) => restoredAt >= sinceTime && before.has(leaf),
+    );
+  }
+
+  /**
+   * Checks that no transferable leaf is still missing.
+   *
+   * @param {Scope} scope
+   * @param {string} kind The kind of violation to report.
+   * @param {number} [idleSince] The time since which the replication has had no reason to contact
+   *   the server.
+   */
+  async checkConverged(scope, kind, idleSince = Infinity) {
+    const outstanding = await this.findOutstanding(scope);
+    this.#reportLeaves(
+      kind,
+      outstanding.filter((leaf) => !this.#wasLostInUndetectedRestore(leaf, idleSince)),
+      this.#wasRestored,
+    );
+  }
+
+  /**
+   * Checks that a completed replication has transferred every leaf or reported it as denied.
+   *
+   * @param {MissingLeaf[]} missingAtStart
+   */
+  async checkComplete(missingAtStart) {
+    const missing = await this.#filterStillMissing(missingAtStart);
+    const unreported = missing.filter(
+      (leaf) => !this.#deniedIds.has(leaf.id) && !this.#mayBeSkipped(leaf),
+    );
+    this.#reportLeaves('false-complete', unreported, this.#wasRestored);
+  }
+
+  /**
+   * Checks that `pendingUploads()` lists every document with a leaf that the server lacks.
+   *
+   * @param {() => Promise<string[]>} pendingUploads
+   */
+  async checkPending(pendingUploads) {
+    const missingBefore = await this.findMissing({ directions: ['push'] });
+    const listedIds = new Set(await pendingUploads());
+    const missing = await this.#filterStillMissing(missingBefore);
+    this.#reportLeaves(
+      'pending-omits-leaf',
+      missing.filter((leaf) => !listedIds.has(leaf.id) && !this.#wasLostInUndetectedRestore(leaf)),
+    );
+  }
+
+  /**
+   * Checks that `status.pendingUploads` is not too low.
+   *
+   * @param {{ state: string, pendingUploads: number | null }} status
+   * @param {MissingLeaf[]} earlierUploads Leaves that were missing on the server early enough for
+   *   the status to include them.
+   */
+  async checkStatus({ state, pendingUploads }, earlierUploads) {
+    const missing = await this.#filterStillMissing(earlierUploads);
+    const uploads = missing.filter((leaf) => !this.#wasLostInUndetectedRestore(leaf));
+    if (pendingUploads === null || pendingUploads >= getUniqueIds(uploads).length) return;
+    this.report({
+      kind: 'status-omits-leaf',
+      detail: `${state} with ${pendingUploads} pending, but missing: ${describeLeaves(uploads)}`,
+    });
+  }
+
+  /**
+   * Checks that `verify()` lists the missing documents and, with `repair`, transfers them.
+   *
+   * @param {() => Promise<{ missingOnLocal: string[], missingOnRemote: string[] }>} verify
+   * @param {{ isIdle: boolean, repair?: boolean }} conditions `isIdle` means that no other
+   *   replication is running and no fault is active, so the result must be exact.
+   */
+  async checkVerify(verify, { isIdle, repair }) {
+    const startedAt = Date.now();
+    const missingBefore = await this.findMissing();
+    const result = await verify();
+    const missing = await this.#filterStillMissing(missingBefore);
+    this.#markRestoresDetected(startedAt);
+    for (const [direction, ids] of Object.entries({
+      pull: result.missingOnLocal,
+      push: result.missingOnRemote,
+    })) {
+      const expected = missing.filter((leaf) => leaf.direction === direction);
+      const listedIds = new Set(ids);
+      this.#reportLeaves(
+        'verify-omits-leaf',
+        expected.filter(({ id }) => !listedIds.has(id)),
+      );
+      for (const { id } of expected) listedIds.delete(id);
+      if (isIdle && listedIds.size > 0)
+        this.report({
+          kind: 'verify-lists-present',
+          detail: `${direction}: ${[...listedIds].slice(0, 3)}`,
+        });
+    }
+    if (isIdle && repair)
+      this.#reportLeaves('not-repaired', await this.#filterTransferable(missing));
+  }
+
+  /**
+   * Checks that documents without missing leaves have the same leaves, bodies, histories and
+   * attachments in both databases.
+   *
+   * @param {object} exemptions
+   * @param {boolean} exemptions.hasRevsLimit If `true`, histories may be shorter.
+   * @param {Set<string>} exemptions.idsPulledByBuiltin The attachments of these documents are not
+   *   compared, because the built-in replicator can store the wrong bytes (see
+   *   docs/differences.md).
+   */
+  async checkContents({ hasRevsLimit, idsPulledByBuiltin }) {
+    const remote = this.#remote;
+    const incompleteIds = new Set(getUniqueIds(await this.findMissing()));
+    const remoteKeys = new Set(remote.leaves().map(keyOf));
+    const localLeaves = await this.#local.leaves();
+    const localKeys = new Set(localLeaves.map(keyOf));
+    const isShared = (/** @type {Leaf} */ leaf) =>
+      localKeys.has(keyOf(leaf)) && remoteKeys.has(keyOf(leaf));
+    const unshared = [...localLeaves, ...remote.leaves()].filter(
+      (leaf) => !isShared(leaf) && !incompleteIds.has(leaf.id),
+    );
+    if (!hasRevsLimit) this.#reportLeaves('false-conflict', unshared);
+
+    for (const leaf of localLeaves.filter(isShared)) {
+      const localContent = await this.#local.content(leaf);
+      const remoteContent = remote.content(leaf);
+      const parts = {
+        body: true,
+        history: !hasRevsLimit,
+        attachments: !idsPulledByBuiltin.has(leaf.id),
+      };
+      for (const [part, isCompared] of Object.entries(parts)) {
+        if (isCompared && !isDeepStrictEqual(localContent[part], remoteContent[part]))
+          this.#reportLeaves(`different-${part}`, [leaf]);
+      }
+    }
+  }
+
+  /** @param {Violation} violation */
+  report(violation) {
+    this.#onViolation({
+      ...violation,
+      detail: `${this.#user} and ${this.#databaseName}: ${violation.detail}`,
+    });
+  }
+
+  /**
+   * @param {string} kind
+   * @param {Leaf[]} leaves
+   * @param {boolean} [dependsOnBuiltin]
+   */
+  #reportLeaves(kind, leaves, dependsOnBuiltin) {
+    if (leaves.length > 0)
+      this.report({
+        kind,
+        detail: describeLeaves(leaves),
+        ids: getUniqueIds(leaves),
+        dependsOnBuiltin,
+      });
+  }
+}
+
+/** @param {Leaf[]} leaves */
+function getUniqueIds(leaves) {
+  return [...new Set(leaves.map(({ id }) => id))];
+}
+
+/** @param {(Leaf & { direction?: Direction })[]} leaves */
+function describeLeaves(leaves) {
+  const examples = leaves
+    .slice(0, 3)
+    .map(({ id, rev, direction = 'leaf' }) => `${direction} ${id}@${rev.slice(0, 8)}`);
+  return `${examples.join(', ')} (${leaves.length} in total)`;
+}

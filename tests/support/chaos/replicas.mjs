@@ -1,0 +1,159 @@
+// Reads the contents of local and remote databases directly, independently of the code under test.
+// Reads take no simulated time, so consecutive reads see a consistent state.
+
+import PouchDB from 'pouchdb';
+import memory from 'pouchdb-adapter-memory';
+import { getUncompressedBytes } from '../fake-couchdb/attachments.mjs';
+
+PouchDB.plugin(memory);
+
+/** @typedef {{ id: string, rev: string }} Leaf */
+
+/**
+ * The parts of a revision that must be equal in two databases.
+ *
+ * @typedef {object} Content
+ * @property {object} body
+ * @property {{ start: number, ids: string[] }} history
+ * @property {Record<string, [type: string, bytes: Buffer]>} attachments
+ */
+
+/** @param {Leaf} leaf */
+export function keyOf({ id, rev }) {
+  return `${id}@${rev}`;
+}
+
+/** Reads a device's local database. */
+export class LocalReplica {
+  /** @type {any} */
+  #db;
+  #seq = 0;
+  /** @type {Map<string, Leaf[]>} */
+  #leavesById = new Map();
+
+  /** @param {string} name The name of a database that uses the memory adapter. */
+  constructor(name) {
+    this.#db = new PouchDB(name, { adapter: 'memory' });
+  }
+
+  /** @returns {Promise<Leaf[]>} */
+  async leaves() {
+    const { results, last_seq: seq } = await this.#db.changes({
+      since: this.#seq,
+      style: 'all_docs',
+    });
+    if (seq > this.#seq) {
+      this.#seq = seq;
+      for (const { id, changes } of results)
+        this.#leavesById.set(
+          id,
+          changes.map(({ rev }) => ({ id, rev })),
+        );
+    }
+    return [...this.#leavesById.values()].flat();
+  }
+
+  /**
+   * Returns the given revisions that this database has neither as a leaf nor as an ancestor.
+   *
+   * @param {Leaf[]} leaves
+   * @returns {Promise<Leaf[]>}
+   */
+  async findMissing(leaves) {
+    await this.leaves();
+    const missing = [];
+    for (const leaf of leaves) {
+      if (!(await this.#has(leaf))) missing.push(leaf);
+    }
+    return missing;
+  }
+
+  /** @param {Leaf} leaf */
+  async #has({ id, rev }) {
+    const localLeaves = this.#leavesById.get(id) ?? [];
+    if (localLeaves.some((leaf) => leaf.rev === rev)) return true;
+    // `revsDiff` cannot be used, because it reports an ancestor without a stored body as missing.
+    const docs = await Promise.all(localLeaves.map((leaf) => this.get(leaf)));
+    return docs.some(({ _revisions: { start, ids } }) =>
+      ids.some((hash, index) => `${start - index}-${hash}` === rev),
+    );
+  }
+
+  /**
+   * @param {Leaf} leaf
+   * @returns {Promise<any>} The revision, with its history and attachment stubs.
+   */
+  get({ id, rev }) {
+    return this.#db.get(id, { rev, revs: true });
+  }
+
+  /**
+   * @param {Leaf} leaf
+   * @returns {Promise<Content>}
+   */
+  async content({ id, rev }) {
+    const {
+      _revisions: history,
+      _attachments = {},
+      ...body
+    } = await this.#db.get(id, { rev, revs: true, attachments: true, binary: true });
+    const attachments = Object.entries(_attachments).map(([name, { content_type, data }]) => [
+      name,
+      [content_type, data.subarray()],
+    ]);
+    return { body, history, attachments: Object.fromEntries(attachments) };
+  }
+
+  destroy() {
+    return this.#db.destroy();
+  }
+}
+
+/** Reads a database on the fake server. */
+export class RemoteReplica {
+  #database;
+
+  /** @param {import('../fake-couchdb/database.mjs').Database} database */
+  constructor(database) {
+    this.#database = database;
+  }
+
+  /** @returns {Leaf[]} */
+  leaves() {
+    return [...this.#database.docs.values()].flatMap(({ id, tree }) =>
+      tree.rankedLeaves().map(({ rev }) => ({ id, rev })),
+    );
+  }
+
+  /**
+   * Returns whether this database has the revision as a leaf or as an ancestor.
+   *
+   * @param {Leaf} leaf
+   */
+  has({ id, rev }) {
+    return this.#database.docs.get(id)?.tree.get(rev) !== undefined;
+  }
+
+  /** @param {Leaf[]} leaves */
+  findMissing(leaves) {
+    return leaves.filter((leaf) => !this.has(leaf));
+  }
+
+  /**
+   * @param {Leaf} leaf
+   * @returns {Content}
+   */
+  content({ id, rev }) {
+    const {
+      _revisions: history,
+      _attachments,
+      ...body
+    } = /** @type {any} */ (this.#database.get(id, rev));
+    const { atts } = this.#database.docs.get(id).tree.get(rev).value;
+    const attachments = atts.map((attachment) => [
+      attachment.name,
+      [attachment.type, getUncompressedBytes(attachment)],
+    ]);
+    return { body, history, attachments: Object.fromEntries(attachments) };
+  }
+}
