@@ -286,14 +286,14 @@ function makeErrorRow({ id, rev }) {
  *
  * @param {any} database A database, or an earlier copy.
  */
-function copyState({ uuid, created, seqs, designIds, locals, docs }) {
+function copyState({ uuid, created, seqs, designIds, localDocs, docs }) {
   const copies = new Map();
   for (const [id, doc] of docs) {
     const tree = new RevTree();
     for (const leaf of doc.tree.leaves()) tree.merge(getRevPath(leaf), leaf.value);
     copies.set(id, { ...doc, tree });
   }
-  return { ...structuredClone({ uuid, created, seqs, designIds, locals }), docs: copies };
+  return { ...structuredClone({ uuid, created, seqs, designIds, localDocs }), docs: copies };
 }
 
 /**
