@@ -8,7 +8,7 @@ import { root } from './run.mjs';
 import { types } from './types.mjs';
 
 const dist = join(root, 'dist');
-const entry = join(root, 'js', 'index.js');
+const entry = join(root, 'js', 'index.ts');
 
 /** @satisfies {import('esbuild').BuildOptions} */
 const common = {
@@ -153,8 +153,8 @@ async function asReactNative() {
 const withoutEngine = {
   name: 'without the engine',
   setup({ onLoad }) {
-    onLoad({ filter: /[\\/]fetcher[\\/]wasm-fetcher\.js$/ }, () => ({
-      contents: `export function ready() { throw new Error('there is no WebAssembly'); }`,
+    onLoad({ filter: /[\\/]fetcher[\\/]engine-entry\.ts$/ }, () => ({
+      contents: `export function instantiateEngine() { throw new Error('there is no WebAssembly'); }`,
     }));
   },
 };

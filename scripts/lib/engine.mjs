@@ -139,8 +139,8 @@ function addTrapGuard(bindings) {
       `Expected "${assignment}" once in wasm-bindgen's output, found it ${occurrences} times.`,
     );
   }
-  const guardImport = "import { guarded } from '../js/engine/trap-guard.js';\n";
-  return guardImport + bindings.replace(assignment, 'wasm = guarded(instance.exports);');
+  const guardImport = "import { guardExports } from '../js/engine/trap-guard.js';\n";
+  return guardImport + bindings.replace(assignment, 'wasm = guardExports(instance.exports);');
 }
 
 /**

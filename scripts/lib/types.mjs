@@ -7,7 +7,7 @@ import { root } from './run.mjs';
 
 /** @returns {{ path: string, contents: string }[]} */
 export function types() {
-  const source = readFileSync(join(root, 'js', 'index.d.ts'), 'utf8');
+  const source = readFileSync(join(root, 'js', 'public-types.ts'), 'utf8');
   const slim = `export * from './index.js';\nexport { default } from './index.js';\n`;
   const commonJsSlim = `import fastSync = require('./index.cjs');\nexport = fastSync;\n`;
   return Object.entries({

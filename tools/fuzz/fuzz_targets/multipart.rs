@@ -6,8 +6,9 @@
 //! boundary is fixed, so that the fuzzer spends its mutations on the body.
 //!
 //! ```text
-//! cargo +nightly fuzz run multipart fuzz/corpus/multipart fuzz/seeds/multipart -- \
-//!     -dict=fuzz/multipart.dict -max_total_time=600
+//! cargo +nightly fuzz run --fuzz-dir tools/fuzz multipart \
+//!     tools/fuzz/corpus/multipart tools/fuzz/seeds/multipart -- \
+//!     -dict=tools/fuzz/multipart.dict -max_total_time=600
 //! ```
 #![no_main]
 

@@ -1,0 +1,118 @@
+// Adds the attachment data to documents that were fetched without the engine. As in PouchDB, each
+// attachment is read with a request or call of its own.
+import type { Database } from '../database/database.js';
+import { isLoginFailure, isMissingRevision } from '../errors.js';
+import { isThrottled } from '../http/retry-policy.js';
+import type { BinaryData } from '../platform/binary.js';
+import { hasSafeDocumentPath } from '../protocol/paths.js';
+import { attachmentsOf } from '../protocol/revisions.js';
+import type { Doc } from '../protocol/types.js';
+import type { StatsCollector } from '../stats.js';
+import { AttachmentDownload } from './download.js';
+import { isTransient, type AttachmentScheduler } from './scheduler.js';
+import { readAttachment } from './stubs.js';
+
+/** If more documents in a row use up their retries, the server is assumed to fail for all of them. */
+const MAX_CONSECUTIVE_FAILURES = 10;
+
+export interface IndividualFetchOptions {
+  source: Database;
+  /** A local target. Attachments that it already has are copied instead of downloaded. */
+  reuseFrom: Database | undefined;
+  scheduler: AttachmentScheduler;
+  stats: StatsCollector;
+}
+
+export interface IndividualFetchResult {
+  /** The documents whose attachments all have data, in their original order. */
+  complete: Doc[];
+  /** The source no longer has these revisions: they were edited and compacted in the meantime. */
+  missing: Doc[];
+  failed: { doc: Doc; error: unknown }[];
+}
+
+/**
+ * Replaces the attachment stubs of `docs` with data, in place. A document whose attachments cannot be
+ * read does not affect the others.
+ *
+ * @throws if the source is down, throttles or rejects the credentials, or the scheduler is aborted.
+ */
+export async function fetchAttachmentsIndividually(
+  docs: Doc[],
+  options: IndividualFetchOptions,
+): Promise<IndividualFetchResult> {
+  const { source, scheduler, stats } = options;
+  const server = source.isHttp && source.isUnmodified('getAttachment') ? source : undefined;
+  const missing: Doc[] = [];
+  const failed: IndividualFetchResult['failed'] = [];
+  let consecutiveFailures = 0;
+
+  async function affectsAllDocs(error: unknown): Promise<boolean> {
+    if (scheduler.isAborted || isLoginFailure(error) || isThrottled(error)) return true;
+    if (!source.isRemote || !isTransient(error)) return false;
+    consecutiveFailures += 1;
+    return consecutiveFailures > MAX_CONSECUTIVE_FAILURES || !(await server?.isResponding());
+  }
+
+  async function tryToComplete(doc: Doc): Promise<boolean> {
+    if (attachmentsOf(doc).length === 0) return true;
+    const download = server && new AttachmentDownload(doc, { source: server, scheduler, stats });
+    try {
+      await fillStubs(doc, download, options);
+      consecutiveFailures = 0;
+      return true;
+    } catch (error) {
+      if (await affectsAllDocs(error)) throw error;
+      const isMissing = download
+        ? download.isRevisionMissing
+        : await isRevisionMissing(source, doc);
+      if (isMissing) missing.push(doc);
+      else failed.push({ doc, error });
+      return false;
+    }
+  }
+
+  const isComplete = await Promise.all(docs.map(tryToComplete));
+  return { complete: docs.filter((_, index) => isComplete[index]), missing, failed };
+}
+
+/** @param download - If absent, the source's `getAttachment` method is used. */
+async function fillStubs(
+  doc: Doc,
+  download: AttachmentDownload | undefined,
+  { source, reuseFrom, scheduler }: IndividualFetchOptions,
+): Promise<void> {
+  const reusable = download && reuseFrom ? await readUnchanged(reuseFrom, doc) : undefined;
+  await Promise.all(
+    attachmentsOf(doc).map(async ([name, attachment]) => {
+      const fetchData = () =>
+        download?.fetch(name, attachment) ??
+        scheduler.run(() => readAttachment(source.pouch, doc, name));
+      attachment.data = reusable?.get(name) ?? (await fetchData());
+      delete attachment.stub;
+      delete attachment.length;
+    }),
+  );
+}
+
+/** Reads the attachments that the target's winning revision has with the same name and digest. */
+async function readUnchanged(target: Database, doc: Doc): Promise<Map<string, BinaryData>> {
+  const dataByName = new Map<string, BinaryData>();
+  try {
+    const winner = await target.pouch.get(doc._id);
+    for (const [name, { digest }] of attachmentsOf(doc)) {
+      if (!digest || winner._attachments?.[name]?.digest !== digest) continue;
+      dataByName.set(name, await readAttachment(target.pouch, winner, name));
+    }
+  } catch (error) {
+    // Whatever was not read is downloaded. Usually the target simply does not have the document.
+    if (!isMissingRevision(error)) target.log.debug('Reading local attachments failed', error);
+  }
+  return dataByName;
+}
+
+async function isRevisionMissing(source: Database, doc: Doc): Promise<boolean> {
+  // A 404 for a path that a proxy may have altered proves nothing.
+  if (source.isRemote && !hasSafeDocumentPath(doc._id)) return false;
+  return source.pouch.get(doc._id, { rev: doc._rev }).then(() => false, isMissingRevision);
+}

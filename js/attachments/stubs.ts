@@ -1,0 +1,24 @@
+// Helpers for the entries of a document's `_attachments`.
+import type { PouchInstance } from '../pouchdb/internals.js';
+import type { BinaryData } from '../platform/binary.js';
+import type { Attachment, Doc } from '../protocol/types.js';
+
+/** Replaces a stub with its data, in the form that `bulkDocs` accepts. */
+export function setAttachmentData(attachment: Attachment, data: BinaryData | string): void {
+  removeTransferFields(attachment);
+  attachment.data = data;
+}
+
+/** Removes the fields that describe how the server sent the attachment. */
+export function removeTransferFields(attachment: Attachment): void {
+  delete attachment.follows;
+  delete attachment.stub;
+  delete attachment.length;
+  delete attachment.encoding;
+  delete attachment.encoded_length;
+}
+
+/** Reads an attachment of this exact revision. Without `rev`, PouchDB would return the winner's. */
+export function readAttachment(db: PouchInstance, doc: Doc, name: string): Promise<BinaryData> {
+  return db.getAttachment(doc._id, name, { rev: doc._rev });
+}

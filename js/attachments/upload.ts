@@ -1,0 +1,173 @@
+// Encodes documents for an upload.
+//
+// Small attachments are inlined as base64, as in PouchDB. A document with large attachments is sent
+// as `multipart/related`, because base64 in JSON takes several times their size in memory, and a
+// third more on the network.
+import { UNSUPPORTED_FEATURE_TTL_MS } from '../database/capabilities.js';
+import type { HttpDatabase } from '../database/http-database.js';
+import { badShapeError } from '../errors.js';
+import { ACCEPT_JSON } from '../http/types.js';
+import {
+  byteLengthOf,
+  concatBinary,
+  encodeBase64,
+  encodeUtf8,
+  isBytes,
+} from '../platform/binary.js';
+import type { BinaryData } from '../platform/binary.js';
+import { getNodeModule, isNodeBuild } from '../platform/environment.js';
+import { documentPath, hasSafeDocumentPath } from '../protocol/paths.js';
+import { attachmentsOf } from '../protocol/revisions.js';
+import type { Attachment, Doc } from '../protocol/types.js';
+import { invalidateCachedJson, stringifyCached } from '../util/json.js';
+
+/** Above this total size, a document's attachments are worth a request of their own. */
+const MULTIPART_THRESHOLD_BYTES = 256 * 1024;
+
+/** The fields of an attachment that PouchDB uploads (`cleanDocs` in pouchdb-core). */
+const UPLOADED_FIELDS = ['data', 'digest', 'content_type', 'length', 'revpos', 'stub'];
+
+/** When a multipart upload to each database last failed, as a value of `performance.now()`. */
+const multipartFailedAt = new Map<string, number>();
+
+/**
+ * Removes the fields that PouchDB does not upload from `docs`, in place, and selects the documents
+ * that should be sent as multipart. Use {@link encodeAsJson} for the others.
+ */
+export async function prepareUploads(
+  docs: Doc[],
+  target: HttpDatabase,
+): Promise<MultipartUpload[]> {
+  docs.forEach(cleanAttachments);
+  const largeDocs = docs.filter(isWorthMultipart);
+  if (largeDocs.length === 0 || !(await acceptsMultipart(target))) return [];
+  return largeDocs.map((doc) => new MultipartUpload(doc));
+}
+
+/** Returns the JSON of a document. As in PouchDB, its attachment data is replaced with base64. */
+export async function encodeAsJson(doc: Doc): Promise<string> {
+  if (!doc._attachments) return stringifyCached(doc);
+  for (const attachment of Object.values(doc._attachments)) {
+    if (attachment.data === undefined || typeof attachment.data === 'string') continue;
+    attachment.data = await encodeBase64(attachment.data);
+  }
+  return JSON.stringify(doc);
+}
+
+/** Makes uploads to this database use JSON for a while. */
+export function suspendMultipartUploads(target: HttpDatabase): void {
+  target.log.warn('A multipart upload failed where JSON succeeded; using JSON for a while');
+  multipartFailedAt.set(target.baseUrl, performance.now());
+}
+
+/**
+ * One document as `multipart/related`: its JSON, followed by its attachments in the same order.
+ *
+ * @see https://docs.couchdb.org/en/stable/api/document/common.html#creating-multiple-attachments
+ */
+export class MultipartUpload {
+  readonly doc: Doc;
+  /** The size of the whole request body. */
+  readonly byteLength: number;
+  readonly #boundary = createBoundary();
+  readonly #chunks: BinaryData[];
+
+  /** @param doc - All its attachments must have binary data. */
+  constructor(doc: Doc) {
+    const stubs = attachmentsOf(doc).map(
+      ([name, attachment]) => [name, toFollowsStub(attachment)] as const,
+    );
+    const json = JSON.stringify({ ...doc, _attachments: Object.fromEntries(stubs) });
+    const delimiter = `--${this.#boundary}`;
+    this.doc = doc;
+    this.#chunks = [
+      encodeUtf8(`${delimiter}\r\nContent-Type: application/json\r\n\r\n${json}`),
+      ...binaryDataOf(doc).flatMap((data) => [encodeUtf8(`\r\n${delimiter}\r\n\r\n`), data]),
+      encodeUtf8(`\r\n${delimiter}--`),
+    ];
+    this.byteLength = totalByteLength(this.#chunks);
+  }
+
+  /** @throws {FastSyncError} unless the response confirms the document's ID and revision. */
+  async send(target: HttpDatabase, timeoutMs: number): Promise<void> {
+    const { _id: id, _rev: rev } = this.doc;
+    const operation = 'Writing documents';
+    // A stream avoids copying the chunks into one buffer.
+    const stream = target.transport.supportsStreamBodies
+      ? getNodeModule('stream')?.Readable.from(this.#chunks, { objectMode: false })
+      : undefined;
+    const result = await target.requestJson(`${documentPath(id)}?new_edits=false`, {
+      operation,
+      kind: 'write',
+      method: 'PUT',
+      body: stream ?? concatBinary(this.#chunks),
+      headers: {
+        ...ACCEPT_JSON,
+        'content-type': `multipart/related; boundary=${this.#boundary}`,
+        ...(stream && { 'content-length': String(this.byteLength) }),
+      },
+      timeoutMs,
+    });
+    if (result.id !== id || result.rev !== rev || result.error) {
+      const reason = `the response does not confirm ${id} at ${rev}`;
+      throw badShapeError({ operation, url: target.baseUrl }, reason);
+    }
+  }
+}
+
+function cleanAttachments(doc: Doc): void {
+  if (!doc._attachments) return;
+  invalidateCachedJson(doc);
+  if (doc._deleted) {
+    delete doc._attachments;
+    return;
+  }
+  for (const [name, attachment] of Object.entries(doc._attachments)) {
+    const fields = Object.entries(attachment).filter(([field]) => UPLOADED_FIELDS.includes(field));
+    doc._attachments[name] = Object.fromEntries(fields);
+  }
+}
+
+async function acceptsMultipart(target: HttpDatabase): Promise<boolean> {
+  if (!target.allowsMultipart) return false;
+  const failedAt = multipartFailedAt.get(target.baseUrl) ?? -Infinity;
+  if (performance.now() - failedAt < UNSUPPORTED_FEATURE_TTL_MS) return false;
+  if (!(await target.isCouchDB())) return false;
+  // Before CouchDB 3.3, a multipart PUT of a revision that the server already has never completes.
+  const serverInfo = await target.serverInfo();
+  const [major = 0, minor = 0] = (serverInfo?.version ?? '').split('.').map(Number);
+  return major > 3 || (major === 3 && minor >= 3);
+}
+
+function isWorthMultipart(doc: Doc): boolean {
+  const binaryData = binaryDataOf(doc);
+  const isAllBinary = binaryData.length === attachmentsOf(doc).length;
+  const isLarge = totalByteLength(binaryData) > MULTIPART_THRESHOLD_BYTES;
+  return isAllBinary && isLarge && hasSafeDocumentPath(doc._id);
+}
+
+function isBinary(data: Attachment['data']): data is BinaryData {
+  return isBytes(data) || (!isNodeBuild() && data instanceof Blob);
+}
+
+/** Returns the data of the attachments that are neither stubs nor base64. */
+function binaryDataOf(doc: Doc): BinaryData[] {
+  return attachmentsOf(doc)
+    .map(([, { data }]) => data)
+    .filter(isBinary);
+}
+
+function totalByteLength(chunks: BinaryData[]): number {
+  return chunks.reduce((sum, chunk) => sum + byteLengthOf(chunk), 0);
+}
+
+/** The digest is left out because it may be that of another encoding. The server computes its own. */
+function toFollowsStub({ content_type, revpos, data }: Attachment): Attachment {
+  return { content_type, revpos, follows: true, length: isBinary(data) ? byteLengthOf(data) : 0 };
+}
+
+/** Returns 128 random bits in hexadecimal, which will not occur in any attachment. */
+function createBoundary(): string {
+  const bytes = crypto.getRandomValues(new Uint8Array(16));
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
+}

@@ -1,0 +1,461 @@
+// Reads the changes feed of a server: page by page until it has caught up, and then with long polls.
+//
+// A long poll can die without being closed, for example if a phone changes networks. The reader
+// therefore asks for heartbeats. If they stop, or a long poll fails in any other way, it sends a
+// normal request, which the server responds to at once. The feed only fails if that fails too.
+import type { HttpDatabase } from '../database/http-database.js';
+import { badShapeError, hasStatus, type RequestContext } from '../errors.js';
+import { parseJsonResponse, streamText } from '../http/body.js';
+import { FILTERED_FEED_TIMEOUT_FACTOR } from '../http/client.js';
+import { withIdleTimeout, type IdleTimer } from '../http/idle-timeout.js';
+import type { EarlyResults } from '../http/results-parser.js';
+import {
+  isPermanent,
+  isThrottled,
+  isTimeout,
+  MAX_RETRY_DELAY_MS,
+  mayBeOutage,
+  retryAfterOf,
+} from '../http/retry-policy.js';
+import { MAX_THROTTLED_TRIES, retryDelay } from '../http/retry.js';
+import { ACCEPT_JSON, JSON_HEADERS } from '../http/types.js';
+import type { Log } from '../log.js';
+import {
+  buildChangesPath,
+  buildChangesRequest,
+  isRawChange,
+  parseChangesResponse,
+  type ChangesOptions,
+  type ChangesRequest,
+  type ChangesResponse,
+  type PageParams,
+} from '../protocol/changes.js';
+import { isSeq } from '../protocol/sequences.js';
+import type { RawChange, Seq } from '../protocol/types.js';
+import type { StatsCollector } from '../stats.js';
+import { Notifier, onAbort, throwIfAborted } from '../util/async.js';
+import { getProperty } from '../util/guards.js';
+import { originOf } from '../util/url.js';
+import { ChangeBuffer } from './change-buffer.js';
+import { nextPollDelayMs, stopPolling, tryAcquireSlot } from './longpoll-slots.js';
+import { PageSizer } from './page-sizer.js';
+import type { ChangesPage, ChangesReader } from './types.js';
+
+/** Tries of a page before the feed fails. The last ones use PouchDB's request. */
+const MAX_TRIES = 4;
+
+/** Tries of a page before the fallback to PouchDB's request. One failure may be a closed connection. */
+const TRIES_BEFORE_FALLBACK = 2;
+
+/** The same for a server that throttles. It gets more, because small pages mean more requests. */
+const THROTTLED_TRIES_BEFORE_FALLBACK = 5;
+
+/** The delay before the second retry of a page. The first retry is immediate. */
+const RETRY_DELAY_MS = 300;
+
+/** Limit on the extension of a page's timeout: about five minutes with the default `stallTimeout`. */
+const MAX_TIMEOUT_FACTOR = 16;
+
+/** The default heartbeat interval of PouchDB's live feeds. */
+const DEFAULT_HEARTBEAT_MS = 10_000;
+
+/** A long poll times out after this many heartbeat intervals, so one heartbeat may be lost. */
+const HEARTBEATS_PER_TIMEOUT = 2.5;
+
+/** The shortest timeout of a long poll, in case the app has chosen very frequent heartbeats. */
+const MIN_LONG_POLL_TIMEOUT_MS = 10_000;
+
+/** CouchDB ends a long poll without heartbeats after this time, unless `timeout` is set. */
+const COUCHDB_LONG_POLL_MS = 60_000;
+
+/** Without heartbeats, the server is asked to respond after this share of the client's timeout. */
+const SERVER_TIMEOUT_SHARE = 0.8;
+
+/** The minimum time between two long polls, in case the server ends each one immediately. */
+const MIN_LONG_POLL_INTERVAL_MS = 1_000;
+
+/** If a response takes longer than this from its first to its last byte, it is not being buffered. */
+const MIN_STREAMING_MS = 1_000;
+
+/**
+ * Origins behind a proxy that buffers responses, including their heartbeats. There, the server has
+ * to end a long poll before the client's timeout.
+ */
+const bufferingOrigins = new Set<string>();
+
+/**
+ * The factor by which the timeout of a page is extended for each source. It outlives the attempt. A
+ * `fetch` or proxy that buffers responses shows no progress until a page is complete.
+ */
+const timeoutFactors = new WeakMap<HttpDatabase, number>();
+
+export interface Interruption {
+  /** A request got no response, or a 5xx status. */
+  wasOutage: boolean;
+}
+
+export interface HttpReaderOptions {
+  source: HttpDatabase;
+  changesOptions: ChangesOptions;
+  since: Seq;
+  /** The app's `batch_size`, if it has set one. */
+  batchSize: number | undefined;
+  /** Is called when a live feed resumes waiting for changes after a failed or aborted request. */
+  onReconnect?: (interruption: Interruption) => void;
+  stats: StatsCollector;
+  log: Log;
+  signal: AbortSignal;
+}
+
+export class HttpChangesReader implements ChangesReader {
+  readonly #options: HttpReaderOptions;
+  readonly #context: RequestContext;
+  readonly #origin: string;
+  readonly #buffer: ChangeBuffer;
+  readonly #sizer: PageSizer;
+  readonly #longPollTimeoutMs: number;
+  readonly #requests: {
+    withHeartbeat: ChangesRequest;
+    /** For proxies that do not pass heartbeats on. */
+    withServerTimeout: ChangesRequest;
+    /** Exactly what PouchDB sends. */
+    builtin: ChangesRequest;
+  };
+
+  /** Is notified when rows arrive, and when a read ends. */
+  readonly #updated = new Notifier();
+  readonly #pollRequested = new Notifier();
+  #isReading = false;
+  #failure: { error: unknown } | undefined;
+  /** Set while a long poll is in flight. */
+  #longPoll: { controller: AbortController; isReplaced: boolean } | undefined;
+  /** Set if a request has failed or was aborted since `onReconnect` was last called. */
+  #interruption: Interruption | undefined;
+  /**
+   * How far the server has searched without finding a change that matches the filter. No checkpoint
+   * covers it, so it is dropped after an interruption: a restored server would reuse those sequences.
+   */
+  #scannedSeq: Seq | undefined;
+
+  constructor(options: HttpReaderOptions) {
+    const { source, changesOptions, since, batchSize, signal } = options;
+    const { heartbeat = DEFAULT_HEARTBEAT_MS } = changesOptions;
+    this.#options = options;
+    this.#context = { operation: 'Reading the changes', url: source.baseUrl };
+    this.#origin = originOf(source.baseUrl);
+    this.#buffer = new ChangeBuffer(since, batchSize);
+    this.#sizer = new PageSizer(batchSize);
+    this.#longPollTimeoutMs = longPollTimeoutMs(heartbeat, changesOptions.timeout);
+    const timeout = this.#longPollTimeoutMs * SERVER_TIMEOUT_SHARE;
+    this.#requests = {
+      withHeartbeat: buildChangesRequest({ ...changesOptions, heartbeat }),
+      withServerTimeout: buildChangesRequest({ ...changesOptions, heartbeat: false, timeout }),
+      builtin: buildChangesRequest(changesOptions),
+    };
+    if (!this.#isFiltered) void this.#detectSeqInterval();
+    onAbort(signal, () => stopPolling(this));
+  }
+
+  async next(): Promise<ChangesPage> {
+    while (true) {
+      throwIfAborted(this.#options.signal);
+      const page = this.#buffer.takePage();
+      if (page) return page;
+      if (this.#failure) throw this.#failure.error;
+      // The read continues in the background, so that its first rows can be returned early.
+      if (!this.#isReading) void this.#read();
+      await this.#updated.wait(this.#options.signal);
+    }
+  }
+
+  pollNow(): void {
+    this.#pollRequested.notifyAll();
+    if (!this.#longPoll) return;
+    this.#longPoll.isReplaced = true;
+    this.#longPoll.controller.abort();
+  }
+
+  get #isFiltered(): boolean {
+    return this.#requests.builtin.isFiltered;
+  }
+
+  get #timeoutFactor(): number {
+    return timeoutFactors.get(this.#options.source) ?? 1;
+  }
+
+  async #detectSeqInterval(): Promise<void> {
+    if (await this.#options.source.isCouchDB()) this.#sizer.enableSeqInterval();
+  }
+
+  /** Never rejects. A failure is stored, and thrown by `next` after the buffered rows. */
+  async #read(): Promise<void> {
+    this.#isReading = true;
+    try {
+      await (this.#buffer.hasReachedEnd ? this.#waitForChanges() : this.#readPageWithRetries());
+    } catch (error) {
+      this.#failure = { error };
+    }
+    this.#isReading = false;
+    this.#updated.notifyAll();
+  }
+
+  // Catching up
+
+  /** The rows of a truncated response are kept, and the next try continues after them. */
+  async #readPageWithRetries(): Promise<void> {
+    for (let tries = 1; ; tries++) {
+      const countBefore = this.#buffer.totalCount;
+      try {
+        return await this.#readPage();
+      } catch (error) {
+        if (this.#buffer.totalCount > countBefore) tries = 1;
+        await this.#prepareRetry(error, tries);
+      }
+    }
+  }
+
+  async #readPage(): Promise<void> {
+    const countBefore = this.#buffer.totalCount;
+    const request = this.#sizer.hasFallenBack
+      ? this.#requests.builtin
+      : this.#requests.withHeartbeat;
+    const startedAt = performance.now();
+    const body = await this.#send(request, this.#sizer.nextPage(countBefore));
+    this.#options.stats.recordWait('feed', startedAt);
+    const { results, lastSeq, pending } = this.#parse(body);
+
+    // The `last_seq` of a filtered page may lie after matching rows that the server has not sent.
+    const seqOfLastRow = this.#isFiltered ? undefined : lastSeq;
+    this.#addRows(results, seqOfLastRow);
+    this.#buffer.setPendingOnServer(pending);
+    const rowCount = this.#buffer.totalCount - countBefore;
+    this.#sizer.grow(rowCount);
+    if (rowCount === 0) this.#buffer.markEnd(lastSeq);
+    else if (seqOfLastRow !== undefined && pending === 0) this.#buffer.markEnd();
+  }
+
+  /**
+   * Makes the next request for a page smaller, and waits until it may be sent.
+   *
+   * @throws `error`, if the page should not be retried.
+   */
+  async #prepareRetry(error: unknown, tries: number): Promise<void> {
+    const { source, signal, log } = this.#options;
+    const wasBuiltinRequest = this.#sizer.hasFallenBack && !this.#sizer.isLargerThanBuiltin;
+    // A gateway may reject a large `limit` or an unknown parameter with any status but 401.
+    const isConclusive = hasStatus(error, 401) || (isPermanent(error) && wasBuiltinRequest);
+    if (signal.aborted || isConclusive) throw error;
+    if (isThrottled(error)) {
+      if (tries >= THROTTLED_TRIES_BEFORE_FALLBACK) this.#fallBack(error);
+      return this.#waitOutThrottling(error, tries);
+    }
+    if (isTimeout(error) && wasBuiltinRequest) {
+      if (!(await source.isResponding())) throw error;
+      timeoutFactors.set(source, Math.min(MAX_TIMEOUT_FACTOR, this.#timeoutFactor * 2));
+    }
+    const delayMs = retryAfterOf(error) ?? (tries - 1) * RETRY_DELAY_MS;
+    if ((tries >= MAX_TRIES && wasBuiltinRequest) || delayMs > MAX_RETRY_DELAY_MS) throw error;
+
+    if (wasBuiltinRequest) this.#sizer.halve();
+    else if (isTimeout(error) || isPermanent(error) || tries >= TRIES_BEFORE_FALLBACK)
+      this.#fallBack(error);
+    else this.#sizer.shrink();
+    log.debug(`Retrying a page of changes in ${delayMs} ms`, error);
+    await this.#sleep(delayMs);
+  }
+
+  /** @throws `error`, if the server has throttled too often or asks for too long a delay. */
+  async #waitOutThrottling(error: unknown, tries: number): Promise<void> {
+    const delayMs = retryDelay(error, tries);
+    if (tries >= MAX_THROTTLED_TRIES || delayMs > MAX_RETRY_DELAY_MS) throw error;
+    this.#options.log.debug(`Retrying a page of changes in ${delayMs} ms`, error);
+    await this.#sleep(delayMs);
+  }
+
+  #fallBack(cause: unknown): void {
+    if (!this.#sizer.hasFallenBack) {
+      this.#options.log.warn("Falling back to PouchDB's requests for the changes feed", cause);
+    }
+    this.#sizer.fallBack();
+  }
+
+  // Waiting for changes
+
+  /** Returns once at least one row was added to the buffer. */
+  async #waitForChanges(): Promise<void> {
+    const countBefore = this.#buffer.totalCount;
+    while (this.#buffer.totalCount === countBefore) {
+      throwIfAborted(this.#options.signal);
+      if (this.#interruption) this.#options.onReconnect?.(this.#interruption);
+      this.#interruption = undefined;
+
+      const startedAt = performance.now();
+      const { results, lastSeq, pending } = (await this.#tryLongPoll()) ?? (await this.#poll());
+      this.#addRows(results);
+      this.#buffer.setPendingOnServer(pending);
+      const rowCount = this.#buffer.totalCount - countBefore;
+      this.#sizer.grow(rowCount);
+      if (rowCount === 0) this.#scannedSeq = lastSeq;
+      const hasEndedEarly = performance.now() - startedAt < MIN_LONG_POLL_INTERVAL_MS;
+      if (results.length === 0 && hasEndedEarly) await this.#sleep(MIN_LONG_POLL_INTERVAL_MS);
+    }
+  }
+
+  /** Returns `undefined` if a normal request has to follow. */
+  async #tryLongPoll(): Promise<ChangesResponse | undefined> {
+    const releaseSlot = await tryAcquireSlot(this, this.#origin);
+    if (!releaseSlot) {
+      await this.#sleep(nextPollDelayMs());
+      return undefined;
+    }
+    const { withHeartbeat, withServerTimeout } = this.#requests;
+    const request = bufferingOrigins.has(this.#origin) ? withServerTimeout : withHeartbeat;
+    const longPoll = { controller: new AbortController(), isReplaced: false };
+    this.#longPoll = longPoll;
+    try {
+      const page = { limit: this.#sizer.rows, isLongPoll: true };
+      // A proxy may end a long poll with a response of its own, which parses to `undefined`.
+      return parseChangesResponse(await this.#send(request, page, longPoll.controller));
+    } catch (error) {
+      if (!longPoll.isReplaced) await this.#handleLongPollFailure(error);
+      return undefined;
+    } finally {
+      this.#longPoll = undefined;
+      releaseSlot();
+    }
+  }
+
+  async #handleLongPollFailure(error: unknown): Promise<void> {
+    if (isTimeout(error)) bufferingOrigins.add(this.#origin);
+    // A normal request would be rejected too, and would count as another failed login.
+    if (this.#options.signal.aborted || hasStatus(error, 401)) throw error;
+    if (isThrottled(error)) await this.#waitOutThrottling(error, 1);
+    this.#fallBack(error);
+  }
+
+  /** Requests the changes that exist now, without waiting for any. */
+  async #poll(): Promise<ChangesResponse> {
+    for (let tries = 1; ; tries++) {
+      let body: unknown;
+      try {
+        body = await this.#send(this.#requests.withHeartbeat, { limit: this.#sizer.rows });
+      } catch (error) {
+        const mayBeTooLarge = this.#sizer.isLargerThanBuiltin && !hasStatus(error, 401);
+        if (this.#options.signal.aborted) throw error;
+        if (isThrottled(error)) await this.#waitOutThrottling(error, tries);
+        else if (mayBeTooLarge) this.#fallBack(error);
+        else throw error;
+        continue;
+      }
+      return this.#parse(body);
+    }
+  }
+
+  // Requests
+
+  /** Returns the parsed body, without the rows that were added to the buffer while it arrived. */
+  async #send(
+    request: ChangesRequest,
+    page: Omit<PageParams, 'since'>,
+    controller = new AbortController(),
+  ): Promise<unknown> {
+    const { signal } = this.#options;
+    throwIfAborted(signal);
+    const unlink = onAbort(signal, () => controller.abort());
+    const timeoutMs = page.isLongPoll ? this.#longPollTimeoutMs : this.#pageTimeoutMs;
+    try {
+      return await withIdleTimeout({ context: this.#context, timeoutMs, controller }, (idleTimer) =>
+        this.#fetchPage(request, page, controller.signal, idleTimer),
+      );
+    } catch (error) {
+      const wasOutage = !this.#longPoll?.isReplaced && mayBeOutage(error);
+      this.#interruption = { wasOutage: wasOutage || Boolean(this.#interruption?.wasOutage) };
+      this.#scannedSeq = undefined;
+      throw error;
+    } finally {
+      unlink();
+    }
+  }
+
+  get #pageTimeoutMs(): number {
+    const filterFactor = this.#isFiltered ? FILTERED_FEED_TIMEOUT_FACTOR : 1;
+    return this.#options.source.stallTimeoutMs * filterFactor * this.#timeoutFactor;
+  }
+
+  async #fetchPage(
+    { query, body }: ChangesRequest,
+    page: Omit<PageParams, 'since'>,
+    signal: AbortSignal,
+    idleTimer: IdleTimer,
+  ): Promise<unknown> {
+    const { source, stats } = this.#options;
+    const path = buildChangesPath(query, {
+      ...page,
+      since: this.#scannedSeq ?? this.#buffer.lastSeq,
+    });
+    const settings = {
+      operation: this.#context.operation,
+      reportedUrl: source.baseUrl,
+      headers: body === undefined ? ACCEPT_JSON : JSON_HEADERS,
+      idleTimer,
+      isCountedByCaller: true,
+    };
+    const startedAt = performance.now();
+    const response = await source.fetch(path, {
+      ...(body && { method: 'POST', body }),
+      signal,
+      settings,
+    });
+
+    let firstByteAt: number | undefined;
+    const onProgress = () => {
+      firstByteAt ??= performance.now();
+      idleTimer.reset();
+    };
+    const text = await streamText(response, onProgress, this.#createEarlyResults(signal));
+    stats.recordRequest('feed', text.length);
+
+    const endedAt = performance.now();
+    if (endedAt - startedAt < source.stallTimeoutMs / 2) timeoutFactors.delete(source);
+    const wasStreamed = firstByteAt !== undefined && endedAt - firstByteAt > MIN_STREAMING_MS;
+    if (page.isLongPoll && wasStreamed) bufferingOrigins.delete(this.#origin);
+    return parseJsonResponse(response, text, this.#context);
+  }
+
+  #createEarlyResults(signal: AbortSignal): EarlyResults {
+    return {
+      // A retry continues after the last sequence, so rows after it would be read twice.
+      canEndWith: (row) => isSeq(getProperty(row, 'seq')),
+      onResults: (rows, textLength) => {
+        // A `fetch` that ignores the signal keeps delivering rows that have been requested again.
+        if (signal.aborted) return;
+        if (!rows.every(isRawChange)) throw badShapeError(this.#context, 'a row has no `changes`');
+        this.#addRows(rows);
+        this.#options.stats.recordBytesReceived(textLength);
+      },
+    };
+  }
+
+  #parse(body: unknown): ChangesResponse {
+    const response = parseChangesResponse(body);
+    if (!response) throw badShapeError(this.#context, 'the response has no valid `results`');
+    return response;
+  }
+
+  #addRows(rows: RawChange[], seqOfLastRow?: Seq): void {
+    const hasAdvanced = this.#buffer.add(rows, seqOfLastRow);
+    if (!hasAdvanced) throw badShapeError(this.#context, 'the page does not advance the sequence');
+    if (rows.length > 0) this.#scannedSeq = undefined;
+    this.#updated.notifyAll();
+  }
+
+  /** Waits for `delayMs`, or until {@link pollNow} is called. */
+  async #sleep(delayMs: number): Promise<void> {
+    if (delayMs > 0) await this.#pollRequested.wait(this.#options.signal, delayMs);
+  }
+}
+
+function longPollTimeoutMs(heartbeatMs: number | false, serverTimeoutMs?: number | false): number {
+  if (heartbeatMs) return Math.max(MIN_LONG_POLL_TIMEOUT_MS, heartbeatMs * HEARTBEATS_PER_TIMEOUT);
+  return (serverTimeoutMs || COUCHDB_LONG_POLL_MS) + MIN_LONG_POLL_TIMEOUT_MS;
+}

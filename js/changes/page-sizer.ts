@@ -1,0 +1,97 @@
+// Chooses the number of rows to request from a server's changes feed. Pages grow while requests
+// succeed. After repeated failures, they fall back to the request that PouchDB sends.
+import { BUILTIN_BATCH_SIZE } from '../http/adaptive-batcher.js';
+import type { PageParams } from '../protocol/changes.js';
+
+/** Rows of the first page. It is small, because nothing else can start before it has arrived. */
+export const FIRST_PAGE_ROWS = 1_000;
+
+/** Rows of later pages. They are large, because each one costs a round trip. */
+const MAX_PAGE_ROWS = 4_000;
+
+/** Growth after each page. The second page already has the maximum size. */
+const GROWTH_FACTOR = 4;
+
+/** Growth after a fallback. It is slow, because the server or a proxy may have a limit. */
+const CAUTIOUS_GROWTH_FACTOR = 1.25;
+
+/**
+ * CouchDB computes a sequence for only one in this many rows. In a cluster, sequences are most of
+ * the cost of a page. If a page is truncated, the next one starts after its last sequence.
+ */
+const DEFAULT_SEQ_INTERVAL = 250;
+
+export class PageSizer {
+  /** The app's `batch_size`, if it has set one. */
+  readonly #batchSize: number | undefined;
+  readonly #builtinRows: number;
+  #rows: number;
+  #hasFallenBack = false;
+  #supportsSeqInterval = false;
+
+  constructor(batchSize: number | undefined) {
+    this.#batchSize = batchSize;
+    this.#builtinRows = Math.min(batchSize ?? BUILTIN_BATCH_SIZE, BUILTIN_BATCH_SIZE);
+    this.#rows = Math.max(FIRST_PAGE_ROWS, batchSize ?? 0);
+  }
+
+  get rows(): number {
+    return this.#rows;
+  }
+
+  /** Whether requests should only have the parameters that PouchDB sends. */
+  get hasFallenBack(): boolean {
+    return this.#hasFallenBack;
+  }
+
+  get isLargerThanBuiltin(): boolean {
+    return this.#rows > this.#builtinRows;
+  }
+
+  /** Only CouchDB supports `seq_interval`, and a filtered feed needs the sequence of every row. */
+  enableSeqInterval(): void {
+    this.#supportsSeqInterval = true;
+  }
+
+  /**
+   * Returns the parameters of the next page.
+   *
+   * The last row of each batch needs a sequence. CouchDB computes one whenever the number of rows
+   * left until `limit` is a multiple of `seq_interval` (fabric_view_changes), so the limit is aligned
+   * with the batches.
+   *
+   * @param rowsRead - The number of rows so far. Batches are counted from the first one.
+   */
+  nextPage(rowsRead: number): Pick<PageParams, 'limit' | 'seqInterval'> {
+    const rows = this.#rows;
+    const seqInterval = this.#batchSize ?? DEFAULT_SEQ_INTERVAL;
+    const isUseful = seqInterval >= 2 && seqInterval <= rows;
+    if (!this.#supportsSeqInterval || this.#hasFallenBack || !isUseful) return { limit: rows };
+    const wholeIntervals = rows - (rows % seqInterval);
+    const alignment = seqInterval - 1 - (rowsRead % seqInterval);
+    return { limit: wholeIntervals + alignment, seqInterval };
+  }
+
+  /** @param receivedRows - The number of rows in the page that has just arrived. */
+  grow(receivedRows: number): void {
+    // A page that was not full does not show that the current size works.
+    if (this.#hasFallenBack && receivedRows < this.#rows) return;
+    const factor = this.#hasFallenBack ? CAUTIOUS_GROWTH_FACTOR : GROWTH_FACTOR;
+    this.#rows = Math.max(this.#rows, Math.min(MAX_PAGE_ROWS, Math.ceil(this.#rows * factor)));
+  }
+
+  /** Undoes one step of growth, but stays at or above PouchDB's page size. */
+  shrink(): void {
+    this.#rows = Math.max(this.#builtinRows, Math.ceil(this.#rows / GROWTH_FACTOR));
+  }
+
+  /** Goes below PouchDB's page size, because even that has failed. */
+  halve(): void {
+    this.#rows = Math.ceil(this.#rows / 2);
+  }
+
+  fallBack(): void {
+    this.#hasFallenBack = true;
+    this.#rows = Math.min(this.#rows, this.#builtinRows);
+  }
+}

@@ -1,0 +1,29 @@
+// Remembers which optimized requests a server does not support, so that not every replication has to
+// find out again. Entries expire, because the server may be upgraded or a proxy reconfigured.
+
+/** How long a feature is avoided after the server has rejected it. One failed request in ten minutes is cheap. */
+export const UNSUPPORTED_FEATURE_TTL_MS = 600_000;
+
+export type Feature = 'bulkGet' | 'multipartDownload';
+
+export class Capabilities {
+  /** Times are values of `performance.now()`. */
+  readonly #disabledUntil = new Map<Feature, number>();
+
+  isDisabled(feature: Feature): boolean {
+    return performance.now() < (this.#disabledUntil.get(feature) ?? 0);
+  }
+
+  /** Returns the time at which the feature may be tried again, if it was ever disabled. */
+  disabledUntil(feature: Feature): number | undefined {
+    return this.#disabledUntil.get(feature);
+  }
+
+  disableUntil(feature: Feature, time: number): void {
+    this.#disabledUntil.set(feature, time);
+  }
+
+  disable(feature: Feature, durationMs = UNSUPPORTED_FEATURE_TTL_MS): void {
+    this.disableUntil(feature, performance.now() + durationMs);
+  }
+}

@@ -1,0 +1,72 @@
+// Opens a PouchDB instance as one of the two kinds of database that the plugin works with.
+import type { Log } from '../log.js';
+import { DEFAULT_STALL_TIMEOUT_MS } from '../options.js';
+import type { PouchConstructor, PouchInstance } from '../pouchdb/internals.js';
+import { isEmptyDatabase } from '../protocol/database-info.js';
+import { toDocLeaves, toRevsDiffRequest } from '../protocol/revisions.js';
+import type { RevisionRef } from '../protocol/types.js';
+import type { StatsCollector } from '../stats.js';
+import { getProperty, isArray } from '../util/guards.js';
+import { HttpDatabase } from './http-database.js';
+import { PouchDatabase } from './pouch-database.js';
+import { resolveEndpoint } from './private-adapter.js';
+
+/**
+ * `isHttp` distinguishes the two classes. `isRemote` is also true for a {@link PouchDatabase} with
+ * a third-party remote adapter.
+ */
+export type Database = HttpDatabase | PouchDatabase;
+
+export interface OpenOptions {
+  PouchDB: PouchConstructor;
+  /** Counts the requests to a remote database. */
+  stats: StatsCollector;
+  log: Log;
+  stallTimeoutMs?: number;
+}
+
+/** Sends no request. Pass the result to {@link closeDatabase} when it is no longer needed. */
+export async function openDatabase(pouch: PouchInstance, options: OpenOptions): Promise<Database> {
+  const { PouchDB, stats, log, stallTimeoutMs = DEFAULT_STALL_TIMEOUT_MS } = options;
+  const adapter = PouchDB.adapters?.[pouch.adapter];
+  if (pouch._remote !== true || typeof pouch.fetch !== 'function' || !adapter) {
+    return new PouchDatabase(pouch, log);
+  }
+  const endpoint = await resolveEndpoint(pouch, adapter);
+  if (!endpoint) return new PouchDatabase(pouch, log);
+  return new HttpDatabase({ pouch, PouchDB, adapter, endpoint, stallTimeoutMs, stats, log });
+}
+
+/** Aborts the plugin's requests to a database. The app's instance stays open. */
+export function closeDatabase(database: Database): void {
+  if (database.isHttp) database.close();
+}
+
+/** Narrows a list of databases to those that the plugin sends requests to. */
+export function httpDatabasesOf(...databases: Database[]): HttpDatabase[] {
+  return databases.filter((database) => database.isHttp);
+}
+
+/** Whether nothing was ever written to the database. Returns false if that cannot be determined. */
+export async function isEmpty(database: Database): Promise<boolean> {
+  try {
+    return isEmptyDatabase(await database.info());
+  } catch (error) {
+    database.log.debug('Checking for an empty database failed; assuming that it is not', error);
+    return false;
+  }
+}
+
+/** Whether the database lacks any of a few revisions. Sends one request, without retries. */
+export async function lacksAny(database: Database, revisions: RevisionRef[]): Promise<boolean> {
+  const request = toRevsDiffRequest(revisions.map(toDocLeaves));
+  const details = { operation: 'Comparing revisions', kind: 'diff' } as const;
+  const diff: Record<string, unknown> =
+    database.isHttp && database.isUnmodified('revsDiff')
+      ? await database.postJson('_revs_diff', JSON.stringify(request), details)
+      : await database.pouch.revsDiff(request);
+  return Object.values(diff).some((entry) => {
+    const missing = getProperty(entry, 'missing');
+    return isArray(missing) && missing.length > 0;
+  });
+}

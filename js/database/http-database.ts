@@ -1,0 +1,462 @@
+// A database on a server that PouchDB's own HTTP adapter is used for. The plugin sends the requests
+// itself, except for methods that the app has replaced.
+import { inspectError, requestError, statusError } from '../errors.js';
+import { parseJsonResponse, readText, responseError } from '../http/body.js';
+import { HttpClient } from '../http/client.js';
+import { withIdleTimeout } from '../http/idle-timeout.js';
+import { isThrottled } from '../http/retry-policy.js';
+import { withRetries } from '../http/retry.js';
+import { markConnectionsStale } from '../http/stale-connections.js';
+import { Transport } from '../http/transport.js';
+import {
+  createHeadersLike,
+  JSON_HEADERS,
+  type AdapterInit,
+  type HttpResponse,
+  type RequestBody,
+  type RequestSettings,
+} from '../http/types.js';
+import { whyUnreachable } from '../http/why-unreachable.js';
+import type { Log } from '../log.js';
+import { globals, isNodeBuild, preconnect } from '../platform/environment.js';
+import { HttpSetup, runSetupOnly } from '../pouchdb/http-setup.js';
+import {
+  fromCallback,
+  type Adapter,
+  type Method,
+  type PouchConstructor,
+  type PouchInstance,
+} from '../pouchdb/internals.js';
+import { isBuiltinMethod, withWrappers } from '../pouchdb/wrappers.js';
+import { parseDatabaseInfo, parseServerInfo, type ServerInfo } from '../protocol/database-info.js';
+import type { DatabaseInfo, Doc, NewDoc, RevsDiff, RevsDiffRequest } from '../protocol/types.js';
+import type { RequestKind, StatsCollector } from '../stats.js';
+import { createChildController, sleep } from '../util/async.js';
+import { getProperty, isRecord } from '../util/guards.js';
+import { canonicalUrl, hasMalformedCredentials, originOf } from '../util/url.js';
+import { Capabilities } from './capabilities.js';
+import { createPrivateAdapter, type Endpoint } from './private-adapter.js';
+
+/** How long a request is retried if the replication can continue without it. */
+const OPTIONAL_RETRY_MS = 2_000;
+
+/** The first request of the engine to CouchDB (src/wasm/request_task.rs). */
+const FIRST_BULK_GET_PATH = '_bulk_get?revs=true&r=1';
+
+const capabilitiesByInstance = new WeakMap<PouchInstance, Capabilities>();
+
+/** Instances whose database has existed. As in PouchDB, they never create it again. */
+const reachedInstances = new WeakSet<PouchInstance>();
+
+export interface HttpDatabaseOptions {
+  pouch: PouchInstance;
+  PouchDB: PouchConstructor;
+  adapter: Adapter;
+  endpoint: Endpoint;
+  stallTimeoutMs: number;
+  stats: StatsCollector;
+  log: Log;
+}
+
+/** A request whose response is JSON. */
+export interface JsonRequest extends Pick<RequestSettings, 'headers' | 'timeoutMs' | 'isOptional'> {
+  /** What the request is for, such as `Fetching documents`. Used in error messages. */
+  operation: string;
+  kind: RequestKind;
+  method?: string;
+  body?: RequestBody;
+}
+
+export class HttpDatabase {
+  readonly isHttp = true;
+  readonly isRemote = true;
+  /** The app's instance. */
+  readonly pouch: PouchInstance;
+  /** The URL of the database, with a trailing slash and without credentials. */
+  readonly baseUrl: string;
+  /** The headers that PouchDB adds to every request, including the credentials. */
+  readonly headers: readonly [string, string][];
+  readonly capabilities: Capabilities;
+  readonly log: Log;
+
+  readonly #transport: Transport;
+  readonly #client: HttpClient;
+  readonly #adapter: PouchInstance;
+  readonly #adapterHeaders: Headers;
+  readonly #stats: StatsCollector;
+  #setup: HttpSetup | undefined;
+
+  #info: Promise<DatabaseInfo> | undefined;
+  #serverInfo: Promise<ServerInfo | undefined> | undefined;
+  /** `GET /` failed in a way that may be temporary, so the next attempt sends it again. */
+  #hasServerInfoFailed = false;
+  #id: Promise<string> | undefined;
+  #cachedId: string | undefined;
+
+  constructor(options: HttpDatabaseOptions) {
+    const { pouch, PouchDB, adapter, endpoint, stallTimeoutMs, stats, log } = options;
+    this.pouch = pouch;
+    this.baseUrl = endpoint.baseUrl;
+    this.headers = [...endpoint.headers].filter(([name]) => !/^(accept|content-type)$/i.test(name));
+    this.capabilities = capabilitiesByInstance.get(pouch) ?? new Capabilities();
+    capabilitiesByInstance.set(pouch, this.capabilities);
+    this.log = log;
+    this.#adapterHeaders = endpoint.headers;
+    this.#stats = stats;
+    this.#transport = new Transport(pouch.__opts?.fetch, isNodeBuild() ? PouchDB.fetch : undefined);
+    this.#client = new HttpClient({
+      transport: this.#transport,
+      stats,
+      stallTimeoutMs,
+      onSuccess: (url) => this.#onSuccess(url),
+    });
+    this.#adapter = createPrivateAdapter(pouch, adapter, (url, init) =>
+      this.#client.fetch(url, init),
+    );
+    preconnect(this.baseUrl);
+  }
+
+  // Connection
+
+  get stallTimeoutMs(): number {
+    return this.#client.stallTimeoutMs;
+  }
+
+  /** How long a request that has timed out may still deliver its response. */
+  get abortGraceMs(): number {
+    return this.#client.abortGraceMs;
+  }
+
+  /** Whether any request has got no response, or a 5xx status. */
+  get hasFailed(): boolean {
+    return this.#client.hasFailed;
+  }
+
+  /** Which `fetch` sends the requests, and what it supports. */
+  get transport(): Omit<Transport, 'send'> {
+    return this.#transport;
+  }
+
+  /** The app's `fetch` may transform JSON bodies, for example to encrypt them. Multipart would bypass that. */
+  get allowsMultipart(): boolean {
+    return !this.#transport.usesAppFetch;
+  }
+
+  /** Aborts all requests and forgets their results, because the network has changed. */
+  resetConnections(): void {
+    markConnectionsStale(this.baseUrl);
+    this.#client.resetConnections();
+    this.#info = undefined;
+    this.#serverInfo = undefined;
+    this.#id = undefined;
+  }
+
+  /** Aborts all requests. A checkpoint that is being written gets a few more seconds. */
+  close(): void {
+    this.#setup?.close();
+    this.#client.close();
+  }
+
+  // The app's instance
+
+  /** Whether the method is PouchDB's own, with or without wrappers. */
+  isUnmodified(name: keyof PouchInstance): boolean {
+    return isBuiltinMethod(this.pouch, name, this.#adapter);
+  }
+
+  /** @throws The same error as PouchDB's methods (`adapterFun` in pouchdb-utils) after `close()`. */
+  assertOpen(): void {
+    if (this.pouch._closed) throw new Error('database is closed');
+  }
+
+  /** Runs PouchDB's setup of the app's instance as soon as a request to the database succeeds. */
+  scheduleSetup(): void {
+    const runSetup = () =>
+      this.isUnmodified('fetch') ? runSetupOnly(this.pouch) : this.pouch.info();
+    this.#setup = new HttpSetup(runSetup, this.stallTimeoutMs, this.log);
+  }
+
+  /** Resolves when that setup, if one is running, has ended or timed out. */
+  async waitForSetup(): Promise<void> {
+    await this.#setup?.settled();
+  }
+
+  #onSuccess(url: string): void {
+    if (!url.startsWith(this.baseUrl)) return;
+    reachedInstances.add(this.pouch);
+    this.#setup?.start();
+  }
+
+  // Requests
+
+  /** Sends a request to a path below the database. See {@link HttpClient.fetch} for timeouts. */
+  async fetch(path: string, init: Partial<AdapterInit>): Promise<HttpResponse> {
+    if (!this.#adapter.fetch) throw new TypeError('The adapter has no fetch method');
+    return this.#adapter.fetch(path, init);
+  }
+
+  /**
+   * Sends a request without retries, and returns the parsed body.
+   *
+   * @throws {FastSyncError} unless the response is successful and holds a JSON object or array.
+   */
+  async requestJson(path: string, request: JsonRequest): Promise<Record<string, unknown>> {
+    const { kind, method, body, ...settings } = request;
+    try {
+      const response = await this.fetch(path, {
+        ...(method && { method, body }),
+        settings: { ...settings, isCountedByCaller: true },
+      });
+      const text = await readText(response);
+      const context = { operation: request.operation, url: this.baseUrl };
+      const json = parseJsonResponse(response, text, context);
+      this.#stats.recordRequest(kind, text.length);
+      return json;
+    } catch (error) {
+      this.#stats.recordFailedRequest(kind);
+      throw error;
+    }
+  }
+
+  /** Like {@link requestJson}, for a POST whose body is JSON text. */
+  postJson(path: string, body: string, request: JsonRequest): Promise<Record<string, unknown>> {
+    return this.requestJson(path, { ...request, method: 'POST', body, headers: JSON_HEADERS });
+  }
+
+  /** Sends one small request, and returns whether the server responded without a 5xx status. */
+  async isResponding(): Promise<boolean> {
+    try {
+      const response = await this.#get(this.baseUrl, { isOptional: true });
+      return response.status < 500;
+    } catch (error) {
+      this.log.debug('The server does not respond', error);
+      return false;
+    }
+  }
+
+  /**
+   * Sends an empty `_bulk_get`, so that the browser has cached the CORS preflight when the first
+   * documents are requested. Does nothing if no preflight is needed.
+   */
+  primeBulkGetPreflight(): void {
+    if (isNodeBuild() || !globals.origin || originOf(this.baseUrl) === globals.origin) return;
+    const operation = 'Priming the preflight cache';
+    this.postJson(FIRST_BULK_GET_PATH, '{"docs":[]}', {
+      operation,
+      kind: 'other',
+      isOptional: true,
+    }).catch(this.log.ignoreFailureOf(operation));
+  }
+
+  /** Calls PouchDB's own `revsDiff`, or the app's replacement for it. */
+  revsDiff(request: RevsDiffRequest): Promise<RevsDiff> {
+    return (this.isUnmodified('revsDiff') ? this.#adapter : this.pouch).revsDiff(request);
+  }
+
+  /** Reads a checkpoint document. As with PouchDB's replicator, the app's wrappers see the call. */
+  getCheckpoint(id: string): Promise<Doc> {
+    if (!this.isUnmodified('get')) return this.pouch.get(id).catch(rethrowWithCode);
+    const get: Method<'get'> = (...args) => this.#adapter.get(...args);
+    return withWrappers(this.pouch, 'get', get)(id).catch(rethrowWithCode);
+  }
+
+  async putCheckpoint(checkpoint: NewDoc): Promise<void> {
+    const put: Method<'put'> = (doc) =>
+      fromCallback((callback) => {
+        if (!this.#adapter._put) throw new TypeError('The adapter has no _put method');
+        this.#adapter._put({ ...doc }, {}, callback);
+      });
+    const write = this.isUnmodified('put')
+      ? withWrappers(this.pouch, 'put', put)(checkpoint)
+      : this.pouch.put(checkpoint);
+    await write.catch(rethrowWithCode);
+  }
+
+  #get(url: string, settings: RequestSettings): Promise<HttpResponse> {
+    const headers = createHeadersLike(this.#adapterHeaders, [
+      ['accept', 'application/json'],
+      ...this.headers,
+    ]);
+    return this.#client.fetchBuffered(url, { headers, credentials: 'include', settings });
+  }
+
+  /** Returns the response unless its status is 5xx or asks for a retry. */
+  #getWithRetries(
+    url: string,
+    settings: RequestSettings & { operation: string },
+    signal = this.#client.signal,
+  ): Promise<HttpResponse> {
+    const request = async () => {
+      const response = await this.#get(url, settings);
+      if (response.status < 500 && !isThrottled(response)) return response;
+      throw responseError(response, await readText(response), {
+        operation: settings.operation,
+        url,
+      });
+    };
+    return withRetries(request, { signal, log: this.log });
+  }
+
+  /** Sends a GET that the replication can do without, and retries it for at most `retryMs`. */
+  async #getOptional(url: string, operation: string, retryMs: number): Promise<HttpResponse> {
+    const deadline = createChildController(this.#client.signal);
+    void sleep(retryMs, deadline.signal).then(() => deadline.abort());
+    try {
+      return await this.#getWithRetries(url, { operation, isOptional: true }, deadline.signal);
+    } finally {
+      deadline.abort();
+    }
+  }
+
+  // Database information
+
+  /** Returns the result of `GET /db`. A valid result is cached. */
+  info(): Promise<DatabaseInfo> {
+    if (!this.isUnmodified('info')) return this.pouch.info();
+    const info = (this.#info ??= this.#fetchInfo());
+    const forget = () => {
+      this.#info = undefined;
+    };
+    // A response without `update_seq` comes from a proxy, not from the database.
+    info.then(({ update_seq }) => update_seq ?? forget(), forget);
+    return info;
+  }
+
+  /** Returns the result of an earlier {@link info} call, if it succeeds. Sends no request. */
+  async cachedInfo(): Promise<DatabaseInfo | undefined> {
+    return this.#info?.catch(() => undefined);
+  }
+
+  /**
+   * Checks that the database exists, and creates it if PouchDB would. With `skip_setup`, PouchDB does
+   * not send this request and a gateway may forbid it, so errors are ignored.
+   */
+  async ensureExists(): Promise<void> {
+    try {
+      await this.info();
+    } catch (error) {
+      if (!this.#skipsSetup) throw error;
+      this.log.debug('Reading the database information failed; continuing without it', error);
+    }
+  }
+
+  get #skipsSetup(): boolean {
+    return Boolean(this.pouch.__opts?.skip_setup);
+  }
+
+  async #fetchInfo(): Promise<DatabaseInfo> {
+    const operation = 'Reading the database information';
+    const context = { operation, url: this.baseUrl };
+    const response = this.#skipsSetup
+      ? await this.#getOptional(this.baseUrl, operation, OPTIONAL_RETRY_MS)
+      : await this.#getWithRetries(this.baseUrl, { operation });
+    const { status } = response;
+    let body = await response.json().catch(() => undefined);
+    if (response.ok && body === undefined) {
+      throw requestError(context, 'the response is not valid JSON', {
+        code: 'fast_sync_bad_json',
+        status,
+      });
+    }
+    if (status === 404 && !this.#skipsSetup && !reachedInstances.has(this.pouch)) {
+      // Only the app's instance may create the database, and it only does so on its first use.
+      const timeoutMs = this.stallTimeoutMs;
+      body = await withIdleTimeout({ context, timeoutMs }, () => this.pouch.info());
+    }
+    if (!response.ok && getProperty(body, 'error')) throw statusError(context, body, { status });
+    return parseDatabaseInfo(body);
+  }
+
+  // Server identity
+
+  /** Provides the ID from an earlier session. It is used if the server does not identify itself. */
+  useCachedId(id: string): void {
+    this.#cachedId = id;
+    this.#client.trustCredentials();
+  }
+
+  /** Returns the cached result of `GET /`, or `undefined` if it failed. Never rejects. */
+  serverInfo(): Promise<ServerInfo | undefined> {
+    this.#serverInfo ??= this.#fetchServerInfo();
+    return this.#serverInfo;
+  }
+
+  /** Whether the server is CouchDB, according to its shard count or its welcome message. */
+  async isCouchDB(): Promise<boolean> {
+    const info = await this.cachedInfo();
+    if (info?.cluster?.q !== undefined) return true;
+    const serverInfo = await this.serverInfo();
+    return serverInfo?.isCouchDB ?? false;
+  }
+
+  /** Returns the same value as PouchDB's `id()`. It is cached. */
+  id(): Promise<string> {
+    if (!this.isUnmodified('id')) return this.pouch.id();
+    if (this.#hasServerInfoFailed) {
+      this.#hasServerInfoFailed = false;
+      this.#serverInfo = undefined;
+      this.#id = undefined;
+    }
+    this.#id ??= this.#resolveId();
+    return this.#id;
+  }
+
+  async #fetchServerInfo(): Promise<ServerInfo | undefined> {
+    const rootUrl = this.baseUrl.replace(/[^/]+\/$/, '');
+    // Without a cached ID, a failure changes the replication ID and loses the checkpoint.
+    const retryMs = this.#cachedId ? 0 : OPTIONAL_RETRY_MS;
+    const request = this.#getOptional(rootUrl, 'Identifying the server', retryMs);
+    // The adapter's `id()` needs the same response.
+    this.#client.primeResponse(rootUrl, request);
+    try {
+      const response = await request;
+      return response.ok ? parseServerInfo(await response.json()) : undefined;
+    } catch (error) {
+      this.log.debug('Identifying the server failed; continuing without it', error);
+      this.#hasServerInfoFailed = true;
+      return undefined;
+    }
+  }
+
+  async #resolveId(): Promise<string> {
+    const serverInfo = await this.serverInfo();
+    // If `GET /` fails, PouchDB derives the ID from the URL, which would lose the checkpoint.
+    if (!serverInfo && this.#cachedId) return this.#cachedId;
+    // That URL must not be stored if it contains part of the password.
+    if (!serverInfo?.uuid && this.#hasMalformedCredentials) return canonicalUrl(this.pouch);
+    return this.#adapter.id();
+  }
+
+  // Errors
+
+  get #hasMalformedCredentials(): boolean {
+    return hasMalformedCredentials(this.pouch.__opts?.name ?? '');
+  }
+
+  /**
+   * Rewrites an error in place before the app sees it. It removes parts of a password that PouchDB
+   * has misparsed, and in a browser it adds why the server cannot be reached.
+   */
+  async explainError(error: unknown): Promise<void> {
+    if (!isRecord(error)) return;
+    if (this.#hasMalformedCredentials && error.url) {
+      const url = canonicalUrl(this.pouch);
+      const message = `A request to ${url} failed. Percent-encode ":" and "@" in the user name and password`;
+      Object.assign(error, { message, reason: message, stack: message, url, cause: undefined });
+      return;
+    }
+    // If the server has responded before, the CORS settings are correct.
+    const { usesGlobalFetch, hasResponded } = this.#transport;
+    if (error.code !== 'fast_sync_network' || hasResponded || !usesGlobalFetch) return;
+    const options = { headers: [...this.headers], signal: this.#client.signal };
+    const reason = await whyUnreachable(this.baseUrl, options);
+    if (reason) Object.assign(error, { ...reason, reason: reason.message });
+  }
+}
+
+/** Adds the plugin's error code to an error that PouchDB's adapter has created from a response. */
+function rethrowWithCode(error: unknown): never {
+  const { status, code } = inspectError(error);
+  if (status && !code && isRecord(error)) error.code = 'fast_sync_status';
+  throw error;
+}

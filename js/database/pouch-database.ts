@@ -1,0 +1,190 @@
+// A database that is only accessed through the methods of its PouchDB instance. That is every local
+// database, and a remote one whose adapter the plugin does not know.
+import { hasStatus } from '../errors.js';
+import type { Log } from '../log.js';
+import { assertSameDatabase, isKnownToBeDeleted } from '../pouchdb/idb-identity.js';
+import { recoverFromStorageError, runningReopen } from '../pouchdb/idb-recovery.js';
+import { usesIndexedDb } from '../pouchdb/indexed-db.js';
+import {
+  fromCallback,
+  type BulkDocsRequest,
+  type ChangesQuery,
+  type ChangesResult,
+  type PouchInstance,
+  type RevisionRoot,
+  type WriteOptions,
+} from '../pouchdb/internals.js';
+import { guardLevelChanges } from '../pouchdb/level-changes.js';
+import { rejectIfLost } from '../pouchdb/lost-calls.js';
+import { isOpenInOtherTab } from '../pouchdb/multi-tab.js';
+import { isBuiltinMethod, withoutWrappers } from '../pouchdb/wrappers.js';
+import { seqNumber } from '../protocol/sequences.js';
+import type {
+  BulkDocsResult,
+  DatabaseInfo,
+  Doc,
+  NewDoc,
+  RevisionRef,
+  RevsDiff,
+  RevsDiffRequest,
+  Seq,
+} from '../protocol/types.js';
+
+/** A call is lost if it is still pending after the database has been idle for this long. */
+const MAX_IDLE_MS = 60_000;
+
+/** The same limit for a `_local` document, which is small. */
+export const MAX_LOCAL_DOC_IDLE_MS = 15_000;
+
+/** The last write that was queued for each instance of the `indexeddb` adapter. */
+const lastWrites = new WeakMap<PouchInstance, Promise<unknown>>();
+
+export class PouchDatabase {
+  readonly isHttp = false;
+  readonly pouch: PouchInstance;
+  readonly log: Log;
+
+  constructor(pouch: PouchInstance, log: Log) {
+    guardLevelChanges(pouch);
+    this.pouch = pouch;
+    this.log = log;
+  }
+
+  get isRemote(): boolean {
+    return Boolean(this.pouch._remote);
+  }
+
+  /** Whether each tab has its own sequence counter. pouchdb/multi-tab.ts explains the problem. */
+  get hasPerTabSequences(): boolean {
+    return this.pouch.adapter === 'indexeddb';
+  }
+
+  /** Whether the method is PouchDB's own, with or without wrappers. */
+  isUnmodified(name: keyof PouchInstance): boolean {
+    return isBuiltinMethod(this.pouch, name);
+  }
+
+  /**
+   * Calls the PouchDB instance. The call is not made if the database was deleted, it is rejected if
+   * PouchDB loses it, and the database is reopened if the browser has closed it.
+   *
+   * @param maxIdleMs - Pass `Infinity` if the app's code runs during the call, and may be slow.
+   */
+  async call<T>(operation: () => PromiseLike<T>, maxIdleMs = MAX_IDLE_MS): Promise<T> {
+    const { pouch } = this;
+    // The `indexeddb` adapter reopens its database by name on any call, which would recreate it.
+    const reopensItself = usesIndexedDb(pouch) && pouch.adapter === 'indexeddb';
+    try {
+      if (runningReopen(pouch)) await runningReopen(pouch);
+      if (reopensItself || isKnownToBeDeleted(pouch)) await assertSameDatabase(pouch);
+      return await (this.isRemote ? operation() : rejectIfLost(pouch, operation(), maxIdleMs));
+    } catch (error) {
+      throw await this.recoverFrom(error);
+    }
+  }
+
+  /**
+   * Like {@link call}, but writes to the `indexeddb` adapter run one at a time. That adapter updates
+   * its document count before it commits. If a full disk aborts one write, an overlapping write
+   * would store the wrong count.
+   */
+  callWrite<T>(operation: () => Promise<T>, maxIdleMs?: number): Promise<T> {
+    const write = () => this.call(operation, maxIdleMs);
+    if (this.pouch.adapter !== 'indexeddb') return write();
+    const result = (lastWrites.get(this.pouch) ?? Promise.resolve()).then(write);
+    lastWrites.set(this.pouch, Promise.allSettled([result]));
+    return result;
+  }
+
+  /** Reopens the database if an error has closed it, and returns the error to report. */
+  recoverFrom(error: unknown): Promise<unknown> {
+    return recoverFromStorageError(this.pouch, error, this.log);
+  }
+
+  id(): Promise<string> {
+    return this.call(() => this.pouch.id());
+  }
+
+  info(): Promise<DatabaseInfo> {
+    return this.call(() => this.pouch.info());
+  }
+
+  /** Returns the latest sequence of a local database. */
+  async updateSeq(): Promise<number> {
+    const info = await this.info();
+    return seqNumber(info.update_seq);
+  }
+
+  /**
+   * Returns the latest sequence up to `seq` before which no further change can appear, or
+   * `undefined` while another tab may write at any sequence.
+   */
+  async stableSeq(seq: Seq): Promise<Seq | undefined> {
+    if (!this.hasPerTabSequences) return seq;
+    if (await isOpenInOtherTab(this.pouch.name)) return undefined;
+    return Math.min(seqNumber(seq), await this.updateSeq());
+  }
+
+  /** Reads one page of the changes feed. */
+  changes(query: ChangesQuery): Promise<ChangesResult> {
+    return this.call(() => this.pouch.changes(query), Infinity);
+  }
+
+  revsDiff(request: RevsDiffRequest): Promise<RevsDiff> {
+    return this.call(() => this.pouch.revsDiff(request));
+  }
+
+  /** Calls `bulkDocs` without its wrappers. */
+  bulkDocsUnwrapped(request: BulkDocsRequest, options: WriteOptions): Promise<BulkDocsResult[]> {
+    const bulkDocs = withoutWrappers(this.pouch, 'bulkDocs');
+    return this.callWrite(() => bulkDocs(request, options));
+  }
+
+  /** Reads a checkpoint document. As with PouchDB's replicator, the app's wrappers see the call. */
+  getCheckpoint(id: string): Promise<Doc> {
+    return this.call(() => this.pouch.get(id), MAX_LOCAL_DOC_IDLE_MS);
+  }
+
+  async putCheckpoint(doc: NewDoc): Promise<void> {
+    await this.callWrite(() => this.pouch.put(doc), MAX_LOCAL_DOC_IDLE_MS);
+  }
+
+  get canReadRevisionTrees(): boolean {
+    return this.pouch._getRevisionTree !== undefined;
+  }
+
+  /**
+   * Returns all revisions of a document, including those whose bodies were compacted away. The map
+   * is empty if the document does not exist.
+   */
+  async readRevisionTree(id: string): Promise<Map<string, { isLeaf: boolean }>> {
+    const revisions = new Map<string, { isLeaf: boolean }>();
+    // The traversal uses a queue, because a history can be deeper than the call stack.
+    const queue = [...(await this.call(() => this.#readRoots(id)))];
+    for (const { pos, ids: node } of queue) {
+      const [hash, , children] = node;
+      revisions.set(`${pos}-${hash}`, { isLeaf: children.length === 0 });
+      for (const child of children) queue.push({ pos: pos + 1, ids: child });
+    }
+    return revisions;
+  }
+
+  /** Whether the database has a descendant of the revision. */
+  async hasDescendant({ id, rev }: RevisionRef): Promise<boolean> {
+    const tree = await this.readRevisionTree(id);
+    return tree.get(rev)?.isLeaf === false;
+  }
+
+  async #readRoots(id: string): Promise<RevisionRoot[]> {
+    try {
+      const roots = await fromCallback<RevisionRoot[]>((callback) => {
+        if (!this.pouch._getRevisionTree) throw new TypeError('The adapter has no revision trees');
+        this.pouch._getRevisionTree(id, callback);
+      });
+      return roots ?? [];
+    } catch (error) {
+      if (hasStatus(error, 404)) return [];
+      throw error;
+    }
+  }
+}

@@ -1,0 +1,47 @@
+// A second copy of PouchDB's HTTP adapter that sends its requests through the plugin's client.
+//
+// URLs, credentials, headers and error objects have to be exactly PouchDB's. Instead of
+// reimplementing them, the adapter's constructor is run again, on an object derived from the app's
+// instance. The app's instance is not modified.
+import type { AdapterInit, HttpResponse } from '../http/types.js';
+import { deriveInstance, type Adapter, type PouchInstance } from '../pouchdb/internals.js';
+
+export type AdapterFetch = (url: string, init: AdapterInit) => Promise<HttpResponse>;
+
+/** What the adapter sends with every request. */
+export interface Endpoint {
+  /** The URL of the database, with a trailing slash and without credentials. */
+  baseUrl: string;
+  /** The headers that the adapter adds, such as `Authorization`. */
+  headers: Headers;
+}
+
+/** Returns an instance like `db` whose requests go to `fetch`. It never creates the database. */
+export function createPrivateAdapter(
+  db: PouchInstance,
+  adapter: Adapter,
+  fetch: AdapterFetch,
+): PouchInstance {
+  const instance = deriveInstance(db);
+  adapter.call(instance, { ...db.__opts, fetch, skip_setup: true }, () => {});
+  return instance;
+}
+
+/**
+ * Finds the adapter's URL and headers by intercepting a request. Nothing is sent.
+ *
+ * @returns `undefined` if the adapter ignores the `fetch` option, and so is not PouchDB's own.
+ */
+export function resolveEndpoint(
+  db: PouchInstance,
+  adapter: Adapter,
+): Promise<Endpoint | undefined> {
+  return new Promise((resolve) => {
+    const intercept: AdapterFetch = (baseUrl, { headers }) => {
+      resolve({ baseUrl, headers });
+      return Promise.reject(new Error('The request was intercepted'));
+    };
+    const request = createPrivateAdapter(db, adapter, intercept).fetch?.('', {});
+    void Promise.allSettled([request]).then(() => resolve(undefined));
+  });
+}

@@ -1,0 +1,135 @@
+// Owns one `Engine` object: configures it for a source database, converts its errors, and frees it.
+import { Engine, type CompletedBatch, type EngineConfig } from '../../pkg/engine.js';
+import type { HttpDatabase } from '../database/http-database.js';
+import { hasPluginCode, inspectError, statusError } from '../errors.js';
+import { DEFAULT_CONCURRENCY } from '../options.js';
+import { canGunzip } from '../platform/gzip.js';
+import { averageDocBytes } from '../protocol/database-info.js';
+import type { Options } from '../public-types.js';
+import type { EngineStats, StatsCollector } from '../stats.js';
+import { onAbort, throwIfAborted } from '../util/async.js';
+import type { EngineHost } from './host.js';
+import { rejectOnTrap } from './trap-guard.js';
+
+/** The engine counts revisions with 32 bits. A larger number would wrap around. */
+const MAX_REVISION_COUNT = 2 ** 32 - 1;
+
+export interface EngineSessionOptions {
+  source: HttpDatabase;
+  host: EngineHost;
+  settings: Options;
+  stats: StatsCollector;
+  /** Aborts all requests, and frees the engine. */
+  signal: AbortSignal;
+}
+
+/** Call `instantiateEngine` before creating a session. */
+export class EngineSession {
+  readonly #source: HttpDatabase;
+  readonly #signal: AbortSignal;
+  readonly #engine: Engine;
+
+  constructor({ source, host, settings, stats, signal }: EngineSessionOptions) {
+    this.#source = source;
+    this.#signal = signal;
+    this.#engine = new Engine(createConfig(source, settings), host);
+    const stopTracking = stats.trackEngine(() => this.#readStats());
+    onAbort(signal, () => {
+      stopTracking();
+      this.#dispose();
+    });
+    void this.#identifyServer();
+  }
+
+  /** Queues the next `count` revisions. The engine starts to request them at once. */
+  enqueue(count: number): void {
+    if (!this.#signal.aborted) this.#engine.enqueue(count);
+  }
+
+  /**
+   * Waits for the next revisions in order. Only one call may be pending.
+   *
+   * @param waitForAll - Wait for `maxCount` revisions, or for as many as fit into the buffer.
+   * @throws if the source rejects the password, the engine traps, or the signal aborts.
+   */
+  async nextBatch(maxCount: number, waitForAll: boolean): Promise<CompletedBatch> {
+    throwIfAborted(this.#signal);
+    const count = Math.min(maxCount, MAX_REVISION_COUNT);
+    try {
+      return await rejectOnTrap(() => this.#engine.nextBatch(count, waitForAll));
+    } catch (error) {
+      throwIfAborted(this.#signal);
+      throw this.#convertError(error);
+    }
+  }
+
+  /** The engine waits for the server type, because the request parameters depend on it. */
+  async #identifyServer(): Promise<void> {
+    const [info, isCouchDB] = await Promise.all([
+      this.#source.cachedInfo(),
+      this.#source.isCouchDB(),
+    ]);
+    if (this.#signal.aborted) return;
+    const docBytes = info && averageDocBytes(info);
+    if (docBytes !== undefined) this.#engine.setAverageDocSize(docBytes);
+    this.#engine.setServerType(isCouchDB ? 'couchdb' : 'other');
+  }
+
+  /** The engine only rejects with its own error object if the source has rejected the password. */
+  #convertError(error: unknown): unknown {
+    if (error instanceof Error || !hasPluginCode(error)) return error;
+    // If the app's `fetch` has thrown, the app expects that error, as it would from PouchDB.
+    const { lastAppError } = this.#source.transport;
+    if (lastAppError) return lastAppError;
+    const { status, reason = '' } = inspectError(error);
+    const [, name, serverReason] = /^(\w+): (.*)$/s.exec(reason) ?? [];
+    const context = { operation: 'Fetching documents', url: this.#source.baseUrl };
+    return statusError(context, { error: name, reason: serverReason }, { status });
+  }
+
+  #readStats(): EngineStats | undefined {
+    const stats = this.#engine.stats();
+    // After a trap, the engine returns nothing.
+    if (!stats) return undefined;
+    return {
+      retries: stats.retries,
+      failures: stats.failures,
+      peakBufferBytes: stats.peakBufferBytes,
+      documentsMs: stats.requestTimeMs,
+      wasMultipartDisabled:
+        !allowsMultipart(this.#source) || stats.multipartDisabledUntil !== undefined,
+    };
+  }
+
+  #dispose(): void {
+    const multipartDisabledUntil = this.#engine.stats()?.multipartDisabledUntil;
+    if (multipartDisabledUntil !== undefined) {
+      this.#source.log.warn('Multipart responses failed; attachments were requested one by one');
+      this.#source.capabilities.disableUntil('multipartDownload', multipartDisabledUntil);
+    }
+    this.#engine.cancel();
+    // The engine refers to its host, and the garbage collector cannot see cycles through WebAssembly.
+    this.#engine.free();
+  }
+}
+
+/** Multipart responses hold attachments as CouchDB stores them, which may be gzipped. */
+function allowsMultipart(source: HttpDatabase): boolean {
+  return canGunzip && source.allowsMultipart;
+}
+
+function createConfig(source: HttpDatabase, settings: Options): EngineConfig {
+  return {
+    baseUrl: source.baseUrl,
+    headers: [...source.headers],
+    useHostFetch: !source.transport.usesGlobalFetch,
+    maxConcurrency: settings.concurrency ?? DEFAULT_CONCURRENCY,
+    maxBufferBytes: settings.maxBufferBytes,
+    stallTimeoutMs: source.stallTimeoutMs,
+    abortGracePeriodMs: source.abortGraceMs || undefined,
+    bulkGetDisabledUntil: source.capabilities.disabledUntil('bulkGet'),
+    allowMultipart: allowsMultipart(source),
+    multipartDisabledUntil: source.capabilities.disabledUntil('multipartDownload'),
+    jitterSeed: Math.ceil(Math.random() * 2 ** 31),
+  };
+}

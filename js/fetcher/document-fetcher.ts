@@ -1,0 +1,167 @@
+// Fetches the documents of one attempt. It uses the engine if the source is a server and
+// WebAssembly is available. Otherwise, and for revisions that the engine gives up on, it uses the
+// requests of PouchDB's built-in replicator.
+import type { HttpDatabase } from '../database/http-database.js';
+import { messageOf, RestartRequiredError } from '../errors.js';
+import type { AdaptiveBatcher } from '../http/adaptive-batcher.js';
+import { hasWebAssembly } from '../platform/environment.js';
+import { isWrapped } from '../pouchdb/wrappers.js';
+import type { Doc, RevisionRef } from '../protocol/types.js';
+import { throwIfAborted } from '../util/async.js';
+import { loadEngine } from './load-engine.js';
+import { PouchFetcher } from './pouch-fetcher.js';
+import { applyBulkGetWrappers } from './transforms.js';
+import type { FetcherContext, FetchResult } from './types.js';
+import type { WasmFetcher } from './wasm-fetcher.js';
+
+/** The methods of the source that the engine bypasses. If the app replaces one, it must be called. */
+const BYPASSED_METHODS = ['bulkGet', 'getAttachment', 'get'] as const;
+
+export interface DocumentFetcherOptions {
+  /** From `createReadBatcher`. */
+  batcher: AdaptiveBatcher;
+  /** Nothing was ever written to the target, so it is not searched for attachments. */
+  isTargetEmpty?: boolean;
+  /** Include the data of attachments that the target has, instead of stubs. */
+  needsAllData?: boolean;
+  /** Aborts all requests. The fetcher holds WebAssembly memory until then. */
+  signal: AbortSignal;
+}
+
+/** The revisions of one call of {@link DocumentFetcher.enqueue}. */
+export interface FetchJob {
+  readonly hasMore: boolean;
+  /**
+   * Returns the next documents. Jobs must be consumed in the order in which they were created.
+   *
+   * @param waitForAll - Wait for all revisions of the job, or for as many as fit into the buffer.
+   *   Otherwise, documents are returned as soon as they are worth a write.
+   * @throws {RestartRequiredError} if the engine can no longer be used.
+   * @throws if the source fails for all revisions, or the signal aborts.
+   */
+  next(waitForAll: boolean): Promise<FetchResult>;
+}
+
+export class DocumentFetcher {
+  readonly #context: FetcherContext;
+  readonly #options: DocumentFetcherOptions;
+  /** Resolves with `undefined` if the engine cannot be used. */
+  readonly #wasmFetcher: Promise<WasmFetcher | undefined>;
+  readonly #pouchFetcher: PouchFetcher;
+  #isTargetEmpty: boolean;
+  /** Revisions that the engine has given up on, and that the fallback has not delivered yet. */
+  #fallbackCount = 0;
+
+  /** Starts to load the engine, so that it is ready when the first changes have been read. */
+  constructor(context: FetcherContext, options: DocumentFetcherOptions) {
+    const { source } = context;
+    const { batcher, signal } = options;
+    this.#context = context;
+    this.#options = options;
+    this.#isTargetEmpty = options.isTargetEmpty ?? false;
+    const isTargetEmpty = () => this.#isTargetEmpty;
+    this.#pouchFetcher = new PouchFetcher({ ...context, batcher, signal, isTargetEmpty });
+    this.#wasmFetcher = source.isHttp
+      ? this.#createWasmFetcher(source)
+      : Promise.resolve(undefined);
+  }
+
+  /** Queues revisions, and starts to prefetch them. */
+  async enqueue(revisions: readonly RevisionRef[]): Promise<FetchJob> {
+    const wasmFetcher = await this.#wasmFetcher;
+    throwIfAborted(this.#options.signal);
+    (wasmFetcher ?? this.#pouchFetcher).enqueue(revisions);
+    let remainingCount = revisions.length;
+    return {
+      get hasMore() {
+        return remainingCount > 0;
+      },
+      next: async (waitForAll) => {
+        const result = wasmFetcher
+          ? await this.#nextWithFallback(wasmFetcher, remainingCount, waitForAll)
+          : await this.#pouchFetcher.next(remainingCount, waitForAll);
+        remainingCount -= result.count;
+        return result;
+      },
+    };
+  }
+
+  /** From now on, attachments are looked up on the target before they are downloaded. */
+  markTargetNonEmpty(): void {
+    this.#isTargetEmpty = false;
+  }
+
+  /**
+   * Downloads the attachments that were left as stubs because the target had their data.
+   *
+   * @returns Whether there were any.
+   */
+  async downloadStubs(docs: Doc[]): Promise<boolean> {
+    const wasmFetcher = await this.#wasmFetcher;
+    return wasmFetcher ? wasmFetcher.downloadStubs(docs) : false;
+  }
+
+  async #createWasmFetcher(source: HttpDatabase): Promise<WasmFetcher | undefined> {
+    const { target, stats, log } = this.#context;
+    const { signal } = this.#options;
+    // Wrappers expect to see the data of all attachments.
+    const hasWrappers = isWrapped(source.pouch, 'bulkGet') || isWrapped(target.pouch, 'bulkDocs');
+    const needsAllData = Boolean(this.#options.needsAllData) || hasWrappers;
+    let reason = this.#whyEngineIsUnusable();
+    try {
+      if (!reason) {
+        const { WasmFetcher } = await loadEngine();
+        if (signal.aborted) return undefined;
+        const isTargetEmpty = () => this.#isTargetEmpty;
+        return new WasmFetcher({ ...this.#context, source, isTargetEmpty, needsAllData, signal });
+      }
+    } catch (error) {
+      reason = messageOf(error);
+    }
+    stats.recordEngineFallback(reason ?? '');
+    log.warn('Fetching documents without the engine', reason);
+    return undefined;
+  }
+
+  #whyEngineIsUnusable(): string | undefined {
+    if (!hasWebAssembly) return 'there is no WebAssembly';
+    const replaced = BYPASSED_METHODS.find((name) => !this.#context.source.isUnmodified(name));
+    return replaced && `the method ${replaced} was replaced`;
+  }
+
+  async #nextWithFallback(
+    wasmFetcher: WasmFetcher,
+    maxCount: number,
+    waitForAll: boolean,
+  ): Promise<FetchResult> {
+    // The app may have replaced a method since the attempt started.
+    const reason = this.#whyEngineIsUnusable();
+    if (reason) throw new RestartRequiredError(reason);
+
+    if (this.#fallbackCount === 0) {
+      const { abandoned, ...result } = await wasmFetcher.next(maxCount, waitForAll);
+      throwIfAborted(this.#options.signal);
+      if (abandoned.length > 0) this.#handOverToFallback(abandoned);
+      if (result.count > 0) return this.#applyWrappers(result);
+    }
+    const result = await this.#pouchFetcher.next(this.#fallbackCount, waitForAll);
+    this.#fallbackCount -= result.count;
+    return result;
+  }
+
+  #handOverToFallback(revisions: RevisionRef[]): void {
+    this.#context.log.warn(
+      `The engine could not fetch ${revisions.length} revisions; using PouchDB's requests`,
+    );
+    this.#fallbackCount = revisions.length;
+    this.#options.batcher.degrade();
+    this.#pouchFetcher.enqueue(revisions);
+  }
+
+  /** Only the engine's documents need this. The fallback calls `bulkGet` with its wrappers. */
+  async #applyWrappers(result: FetchResult): Promise<FetchResult> {
+    const { pouch } = this.#context.source;
+    if (!isWrapped(pouch, 'bulkGet')) return result;
+    return { ...result, docs: await applyBulkGetWrappers(pouch, result.docs) };
+  }
+}

@@ -1,0 +1,89 @@
+// The two requests with which PouchDB's built-in replicator fetches documents from a server.
+import type { HttpDatabase } from '../database/http-database.js';
+import { badShapeError, isMissingRevision, requestError } from '../errors.js';
+import { ACCEPT_JSON } from '../http/types.js';
+import { docsOf, isBulkGetResult } from '../protocol/bulk-get.js';
+import { documentPath, hasSafeDocumentPath } from '../protocol/paths.js';
+import { descendsFrom, generationOf } from '../protocol/revisions.js';
+import type { BulkGetResponse, BulkGetResult, RevisionRef } from '../protocol/types.js';
+import { isArray, isArrayOf } from '../util/guards.js';
+
+const OPERATION = 'Fetching documents';
+
+/**
+ * Fetches revisions with their histories and attachment stubs, without retries.
+ *
+ * @throws {FastSyncError} if the request fails, or the response does not match it.
+ */
+export type DocumentRequest = (
+  source: HttpDatabase,
+  revisions: RevisionRef[],
+  timeoutMs: number,
+) => Promise<BulkGetResponse>;
+
+export const postBulkGet: DocumentRequest = async (source, revisions, timeoutMs) => {
+  const body = JSON.stringify({ docs: revisions });
+  const request = { operation: OPERATION, kind: 'docs', timeoutMs } as const;
+  const { results } = await source.postJson('_bulk_get?revs=true&latest=true', body, request);
+  return { results: validateResults(source, revisions, results) };
+};
+
+/** Sends one `GET /db/doc?open_revs=...` for each revision, for servers without `_bulk_get`. */
+export const getOpenRevs: DocumentRequest = async (source, revisions, timeoutMs) => {
+  const results = await Promise.all(
+    revisions.map((revision) => getRevision(source, revision, timeoutMs)),
+  );
+  return { results: results.flat() };
+};
+
+async function getRevision(
+  source: HttpDatabase,
+  { id, rev }: RevisionRef,
+  timeoutMs: number,
+): Promise<BulkGetResult[]> {
+  const context = { operation: OPERATION, url: source.baseUrl };
+  const openRevs = encodeURIComponent(JSON.stringify([rev]));
+  const path = `${documentPath(id)}?revs=true&latest=true&open_revs=${openRevs}`;
+  const request = { operation: OPERATION, kind: 'docs', headers: ACCEPT_JSON, timeoutMs } as const;
+  const rows: unknown = await source.requestJson(path, request).catch((error: unknown) => {
+    if (!isMissingRevision(error)) throw error;
+    return [{ missing: rev }];
+  });
+  // Unlike `_bulk_get`, this request returns a row for a missing revision on every server.
+  if (isArray(rows) && rows.length === 0) throw badShapeError(context, 'the response is empty');
+
+  const results = validateResults(source, [{ id, rev }], [{ id, docs: rows }]);
+  const isFound = results.some(({ docs }) => docsOf(docs).length > 0);
+  if (isFound || hasSafeDocumentPath(id)) return results;
+  const reason = 'not found under its path, which a proxy may have decoded';
+  throw requestError(context, reason, { code: 'fast_sync_status', status: 404 });
+}
+
+function validateResults(
+  source: HttpDatabase,
+  revisions: RevisionRef[],
+  results: unknown,
+): BulkGetResult[] {
+  const invalid = (reason: string) =>
+    badShapeError({ operation: OPERATION, url: source.baseUrl }, reason);
+  if (!isArrayOf(results, isBulkGetResult)) throw invalid('the response has no valid `results`');
+  for (const { id, docs: rows } of results) {
+    for (const doc of docsOf(rows)) {
+      if (doc._id !== id) throw invalid(`the result for ${id} holds another document`);
+      if (!doc._revisions && generationOf(doc._rev) !== 1)
+        throw invalid(`${id} came without its history`);
+    }
+  }
+  // A revision that is omitted when it is requested alone counts as missing. That must not happen
+  // because a proxy has returned the response to another request.
+  const [revision] = revisions;
+  if (revision && revisions.length === 1) {
+    const docs = results.flatMap((result) => docsOf(result.docs));
+    const hasRequested = docs.some(
+      (doc) => doc._id === revision.id && descendsFrom(doc, revision.rev),
+    );
+    if (docs.length > 0 && !hasRequested)
+      throw invalid('the response holds other revisions than requested');
+  }
+  return results;
+}

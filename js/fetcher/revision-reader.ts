@@ -1,0 +1,275 @@
+// Reads revisions with attachment stubs the way PouchDB's built-in replicator does: with `bulkGet`,
+// and from a server on which that fails, with one GET for each document.
+import { UNSUPPORTED_FEATURE_TTL_MS } from '../database/capabilities.js';
+import type { Database } from '../database/database.js';
+import type { HttpDatabase } from '../database/http-database.js';
+import { FastSyncError, hasStatus, inspectError, requestError, summarizeError } from '../errors.js';
+import { AdaptiveBatcher, type BatchLimits, type BatchResult } from '../http/adaptive-batcher.js';
+import { WRONG_PASSWORD_REASON } from '../http/client.js';
+import { isPermanent, isTimeout, responseStatusOf, retryAfterOf } from '../http/retry-policy.js';
+import type { PouchInstance } from '../pouchdb/internals.js';
+import { bulkGetWithHistories } from '../pouchdb/wrappers.js';
+import { matchByDocument, type RevisionOutcome } from '../protocol/bulk-get.js';
+import type { BulkGetResult, BulkGetRow, RevisionRef } from '../protocol/types.js';
+import type { ErrorCode } from '../public-types.js';
+import { getOpenRevs, postBulkGet, type DocumentRequest } from './requests.js';
+import type { FetcherContext } from './types.js';
+
+/** The limits of one `bulkGet`. Sizes are numbers of revisions. The fetcher adds the concurrency. */
+const BULK_GET_LIMITS: BatchLimits = {
+  maxItems: 500,
+  initialSize: 200,
+  minSize: 1,
+  maxSize: 500,
+  targetDurationMs: 1_000,
+  maxConcurrency: 1,
+};
+
+/** Parallel GETs of single documents. Browsers have this many connections to a server. */
+const DEFAULT_GET_CONCURRENCY = 6;
+
+/** After this many revisions in a row have failed alone too, row errors are accepted without that check. */
+const MAX_CONFIRMED_ERRORS = 10;
+
+/** Unconfirmed revisions are requested again in this many groups, which isolates them in few rounds. */
+const CONFIRMATION_GROUPS = 4;
+
+/** How long `_bulk_get` is avoided after failures that may be temporary. */
+const BULK_GET_RETRY_MS = 60_000;
+
+export interface RevisionRead {
+  revision: RevisionRef;
+  outcome: RevisionOutcome;
+}
+
+type ReadResult = BatchResult<RevisionRef, RevisionRead[]>;
+
+/** Creates the batcher for reads from `source`. Share it between attempts, so that it keeps its sizes. */
+export function createReadBatcher({ source, stats, log }: FetcherContext): AdaptiveBatcher {
+  return new AdaptiveBatcher({
+    limits: BULK_GET_LIMITS,
+    server: source.isHttp ? source : undefined,
+    usesAppMethod: () => !source.isUnmodified('bulkGet'),
+    stats,
+    log,
+  });
+}
+
+/**
+ * Creates the error for one revision. It does not take the name of `cause`, because a denial of one
+ * document must not end the replication.
+ */
+export function revisionError({ id, rev }: RevisionRef, cause: unknown, code?: ErrorCode): Error {
+  const { status, url } = inspectError(cause);
+  const causeCode = cause instanceof FastSyncError ? cause.code : undefined;
+  const details = { code: code ?? causeCode ?? 'fast_sync_row', status, url };
+  return new FastSyncError(`${id} at ${rev}: ${summarizeError(cause)}`, details);
+}
+
+export class RevisionReader {
+  readonly #context: FetcherContext;
+  readonly #batcher: AdaptiveBatcher;
+  readonly #signal: AbortSignal;
+  #consecutiveConfirmedErrors = 0;
+
+  constructor(context: FetcherContext, batcher: AdaptiveBatcher, signal: AbortSignal) {
+    this.#context = context;
+    this.#batcher = batcher;
+    this.#signal = signal;
+  }
+
+  /** Whether reads should be made one at a time, because the source has been failing. */
+  get isDegraded(): boolean {
+    return this.#batcher.isDegraded || this.#avoidsBulkGet;
+  }
+
+  /**
+   * Returns one outcome for each revision, in order.
+   *
+   * @throws if the source fails for all revisions, or the signal aborts.
+   */
+  async read(revisions: RevisionRef[]): Promise<RevisionRead[]> {
+    const reads = await (this.#avoidsBulkGet
+      ? this.#readSingly(revisions)
+      : this.#readInBulk(revisions));
+    const positions = new Map(revisions.map((revision, index) => [revision, index]));
+    return reads.sort(
+      (a, b) => (positions.get(a.revision) ?? 0) - (positions.get(b.revision) ?? 0),
+    );
+  }
+
+  /** The source, if the plugin sends the requests for documents itself. */
+  get #server(): HttpDatabase | undefined {
+    const { source } = this.#context;
+    return source.isHttp && source.isUnmodified('bulkGet') ? source : undefined;
+  }
+
+  get #avoidsBulkGet(): boolean {
+    return this.#server?.capabilities.isDisabled('bulkGet') ?? false;
+  }
+
+  async #readInBulk(revisions: RevisionRef[]): Promise<RevisionRead[]> {
+    const { responses, failedItems, fatalError } = await this.#send(
+      this.#batcher,
+      revisions,
+      postBulkGet,
+    );
+    if (fatalError && !(await this.#mayGetsSucceed(fatalError)))
+      throw withRequestContext(fatalError);
+    const reads: RevisionRead[] = [];
+    for (const response of responses) reads.push(...(await this.#confirmFailures(response)));
+    const server = this.#server;
+    if (!server) return [...reads, ...failedItems.map(toFailedRead)];
+
+    // A document that has timed out would take just as long with a GET.
+    reads.push(...failedItems.filter(({ error }) => isTimeout(error)).map(toFailedRead));
+    const finished = new Set(reads.map(({ revision }) => revision));
+    const singleReads = await this.#readSingly(
+      revisions.filter((revision) => !finished.has(revision)),
+    );
+    if (fatalError && singleReads.some(isFound)) {
+      this.#context.log.warn('_bulk_get failed; fetching documents one by one', fatalError);
+      const durationMs = isPermanent(fatalError) ? UNSUPPORTED_FEATURE_TTL_MS : BULK_GET_RETRY_MS;
+      server.capabilities.disable('bulkGet', durationMs);
+    }
+    return [...reads, ...singleReads];
+  }
+
+  async #mayGetsSucceed(bulkGetError: unknown): Promise<boolean> {
+    const server = this.#server;
+    // Any other 401 may come from a gateway that only forbids this endpoint.
+    const isWrongPassword = inspectError(bulkGetError).reason === WRONG_PASSWORD_REASON;
+    if (!server || this.#signal.aborted || isWrongPassword) return false;
+    // More requests would only add to the load.
+    const isRateLimited = hasStatus(bulkGetError, 429) || retryAfterOf(bulkGetError) !== undefined;
+    if (isRateLimited || isTimeout(bulkGetError)) return false;
+    return isPermanent(bulkGetError) || server.isResponding();
+  }
+
+  async #readSingly(revisions: RevisionRef[]): Promise<RevisionRead[]> {
+    const { settings, stats, log } = this.#context;
+    const maxConcurrency = settings.concurrency ?? DEFAULT_GET_CONCURRENCY;
+    const batcher = new AdaptiveBatcher({
+      limits: { ...BULK_GET_LIMITS, maxItems: 1, maxConcurrency },
+      server: this.#server,
+      // The path names the document, so these statuses do not concern the database.
+      isItemError: (error) => responseStatusOf(error) === 403 || responseStatusOf(error) === 404,
+      stats,
+      log,
+    });
+    const { responses, failedItems, fatalError } = await this.#send(
+      batcher,
+      revisions,
+      getOpenRevs,
+    );
+    if (fatalError) throw withRequestContext(fatalError);
+    if (responses.length > 0) stats.recordSingleGets();
+    return [...responses.flat(), ...failedItems.map(toFailedRead)];
+  }
+
+  /**
+   * An error or an omission only counts once the revision was requested alone. One damaged document
+   * makes CouchDB report an error in every row, and a gateway may limit the number of results.
+   *
+   * @param reads - The outcomes of one response.
+   */
+  async #confirmFailures(reads: RevisionRead[]): Promise<RevisionRead[]> {
+    if (reads.some(isFound)) this.#consecutiveConfirmedErrors = 0;
+    if (reads.length === 1) {
+      if (reads[0]?.outcome.type === 'error') this.#consecutiveConfirmedErrors += 1;
+      return reads;
+    }
+    const confirmsErrors = this.#consecutiveConfirmedErrors < MAX_CONFIRMED_ERRORS;
+    const needsConfirmation = ({ outcome }: RevisionRead) =>
+      outcome.type === 'omitted' || (outcome.type === 'error' && confirmsErrors);
+    const unconfirmed = reads.filter(needsConfirmation).map(({ revision }) => revision);
+    const confirmed = reads.filter((read) => !needsConfirmation(read));
+    const groupSize = Math.ceil(unconfirmed.length / CONFIRMATION_GROUPS);
+    while (unconfirmed.length > 0) {
+      confirmed.push(...(await this.read(unconfirmed.splice(0, groupSize))));
+    }
+    return confirmed;
+  }
+
+  /** @param request - Replaces PouchDB's `bulkGet` if the plugin sends the requests itself. */
+  #send(
+    batcher: AdaptiveBatcher,
+    revisions: RevisionRef[],
+    request: DocumentRequest,
+  ): Promise<ReadResult> {
+    const send = async (batch: RevisionRef[], timeoutMs: number) => {
+      const server = this.#server;
+      const results = server
+        ? await bulkGetWithHistories(
+            server.pouch,
+            { docs: batch, revs: true, latest: true },
+            ({ docs }) => request(server, docs.filter(hasRev), timeoutMs),
+          )
+        : await callBulkGet(this.#context.source, batch);
+      const outcomeOf = matchByDocument(results);
+      return batch.map((revision): RevisionRead => {
+        const outcome = outcomeOf(revision);
+        // If the app's own `bulkGet` omits a revision, it does so on purpose.
+        return {
+          revision,
+          outcome: outcome.type === 'omitted' && !server ? { type: 'missing' } : outcome,
+        };
+      });
+    };
+    return batcher.run({ items: revisions, sizeOf: () => 1, send, signal: this.#signal });
+  }
+}
+
+async function callBulkGet(source: Database, revisions: RevisionRef[]): Promise<BulkGetResult[]> {
+  const { pouch } = source;
+  if (source.isHttp || source.isRemote) {
+    return bulkGetWithHistories(pouch, { docs: revisions, revs: true, latest: true });
+  }
+  // With `latest`, a local PouchDB throws an uncatchable error for a revision that it has stemmed.
+  const read = () => bulkGetWithHistories(pouch, { docs: revisions, revs: true });
+  // `bulkGet` never settles if the database is closed meanwhile, and the app's wrappers may be slow.
+  const results = await source.call(read, Infinity);
+  for (const result of results) {
+    result.docs = await Promise.all(
+      result.docs.map((row) => confirmMissing(pouch, result.id, row)),
+    );
+  }
+  return results;
+}
+
+/** A local `bulkGet` reports every failed read as `missing`. Only a 404 from `get` proves that. */
+async function confirmMissing(db: PouchInstance, id: string, row: BulkGetRow): Promise<BulkGetRow> {
+  if (!row.missing) return row;
+  try {
+    return { ok: await db.get(id, { rev: row.missing, revs: true }) };
+  } catch (error) {
+    if (!hasStatus(error, 404)) throw error;
+    return row;
+  }
+}
+
+function hasRev(entry: { id: string; rev?: string }): entry is RevisionRef {
+  return entry.rev !== undefined;
+}
+
+function isFound({ outcome }: RevisionRead): boolean {
+  return outcome.type === 'found';
+}
+
+function toFailedRead({ item, error }: { item: RevisionRef; error: unknown }): RevisionRead {
+  return { revision: item, outcome: { type: 'error', error } };
+}
+
+/**
+ * Adds the operation and the URL to an error that only has the server's message. A 401 or 403 is left
+ * as it is, because apps react to its name.
+ */
+function withRequestContext(error: unknown): unknown {
+  const { code, status, url, name } = inspectError(error);
+  const hasOnlyServerMessage = code === 'fast_sync_status' && name !== 'fast_sync_error';
+  if (!hasOnlyServerMessage || !url || status === 401 || status === 403) return error;
+  return requestError({ operation: 'Fetching documents', url }, summarizeError(error), {
+    code,
+    status,
+  });
+}

@@ -1,0 +1,31 @@
+// The interfaces that the document fetchers share.
+import type { Database } from '../database/database.js';
+import type { Log } from '../log.js';
+import type { Doc, RevisionRef } from '../protocol/types.js';
+import type { Options } from '../public-types.js';
+import type { StatsCollector } from '../stats.js';
+
+export interface FetcherContext {
+  source: Database;
+  /** The database that the documents are for. Attachments that it has are not downloaded. */
+  target: Database;
+  /** The plugin's options. */
+  settings: Options;
+  stats: StatsCollector;
+  log: Log;
+}
+
+/** The outcome for the next few revisions, in the order in which they were queued. */
+export interface FetchResult {
+  /** The number of queued revisions that this result covers. */
+  count: number;
+  /**
+   * The documents with `_revisions` and attachments, ready for `bulkDocs` with `new_edits: false`.
+   * A revision that was edited in the meantime may be replaced by the leaves that descend from it.
+   */
+  docs: Doc[];
+  /** Revisions that a remote source no longer has, and from which no leaf descends. */
+  missing: RevisionRef[];
+  /** Revisions that could not be fetched although the source responds. */
+  failed: { revision: RevisionRef; error: Error }[];
+}

@@ -1,0 +1,76 @@
+// Implements `getDocs()`, which fetches documents without a replication. index.ts documents it.
+import { closeDatabase, openDatabase } from './database/database.js';
+import { RestartRequiredError } from './errors.js';
+import { DocumentFetcher } from './fetcher/document-fetcher.js';
+import { createReadBatcher } from './fetcher/revision-reader.js';
+import type { FetcherContext } from './fetcher/types.js';
+import { Log } from './log.js';
+import { isPouchInstance, type PouchInstance } from './pouchdb/internals.js';
+import { missingRevisionsOf } from './protocol/revisions.js';
+import type { Doc, RevisionRef, RevsDiff } from './protocol/types.js';
+import { StatsCollector } from './stats.js';
+import { cancelledError, createAbortController } from './util/async.js';
+
+interface GetDocsResult {
+  ok: boolean;
+  docs: Doc[];
+}
+
+interface CancellationState {
+  cancelled?: boolean;
+}
+
+export async function getDocs(
+  sourceDb: unknown,
+  targetDb: unknown,
+  diffs: RevsDiff,
+  state: CancellationState,
+): Promise<GetDocsResult> {
+  if (!isPouchInstance(sourceDb) || !isPouchInstance(targetDb)) {
+    throw new TypeError('getDocs: the first two arguments must be databases');
+  }
+  const stats = new StatsCollector();
+  const log = new Log();
+  const open = (db: PouchInstance) => openDatabase(db, { PouchDB: db.constructor, stats, log });
+  const [source, target] = await Promise.all([open(sourceDb), open(targetDb)]);
+  const context = { source, target, settings: {}, stats, log };
+  const revisions = missingRevisionsOf(diffs);
+  try {
+    return await fetchAll(context, revisions, state);
+  } catch (error) {
+    if (!(error instanceof RestartRequiredError)) throw error;
+    // The engine has become unusable. The next fetcher works without it.
+    return await fetchAll(context, revisions, state);
+  } finally {
+    closeDatabase(source);
+    closeDatabase(target);
+  }
+}
+
+async function fetchAll(
+  context: FetcherContext,
+  revisions: RevisionRef[],
+  state: CancellationState,
+): Promise<GetDocsResult> {
+  const controller = createAbortController();
+  const options = {
+    batcher: createReadBatcher(context),
+    needsAllData: true,
+    signal: controller.signal,
+  };
+  const result: GetDocsResult = { ok: true, docs: [] };
+  try {
+    const job = await new DocumentFetcher(context, options).enqueue(revisions);
+    while (job.hasMore) {
+      const { docs, missing, failed } = await job.next(true);
+      if (state.cancelled) throw cancelledError();
+      for (const doc of docs) result.docs.push(doc);
+      result.ok &&= missing.length === 0 && failed.length === 0;
+      const [firstFailure] = failed;
+      if (firstFailure && result.docs.length === 0) throw firstFailure.error;
+    }
+    return result;
+  } finally {
+    controller.abort();
+  }
+}

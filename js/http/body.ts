@@ -1,0 +1,123 @@
+// Reads response bodies. Features are detected on each response, because it may come from the
+// platform, node-fetch, React Native or the app's own `fetch`.
+import { badShapeError, requestError, statusError, type RequestContext } from '../errors.js';
+import { isBytes, type Bytes } from '../platform/binary.js';
+import { isBun, yieldToEventLoop } from '../platform/environment.js';
+import { getProperty, isRecord } from '../util/guards.js';
+import { parseJsonObject } from '../util/json.js';
+import { ResultsParser, type EarlyResults } from './results-parser.js';
+import { retryAfterOf } from './retry-policy.js';
+import type { HttpResponse } from './types.js';
+
+/** Is called whenever part of a body arrives. */
+export type ProgressCallback = (byteCount: number) => void;
+
+/** Returns the `body` property, or `undefined` on platforms that only provide complete bodies. */
+export function bodyOf(response: HttpResponse): unknown {
+  // Bun's node-fetch wraps the body in a Node stream that causes an unhandled rejection on abort
+  // (Bun 1.2 and 1.3). Use the web stream underneath instead.
+  if (isBun && response instanceof Response) {
+    const webStream = Reflect.get(Response.prototype, 'body', response);
+    if (webStream && !webStream.locked) return webStream;
+  }
+  return response.body;
+}
+
+/** Yields the body in chunks. A body that is not a stream is yielded as one chunk. */
+export async function* readChunks(response: HttpResponse): AsyncGenerator<Bytes, void> {
+  const body = bodyOf(response);
+  if (isWebStream(body)) {
+    // Safari cannot iterate over a web stream.
+    const reader = body.getReader();
+    while (true) {
+      const { done, value } = await reader.read();
+      if (done) return;
+      yield value;
+    }
+  }
+  if (isNodeStream(body)) {
+    yield* body;
+    return;
+  }
+  if (!response.arrayBuffer) throw new TypeError('The response has no readable body');
+  const data = await response.arrayBuffer();
+  yield isBytes(data) ? data : new Uint8Array(data);
+}
+
+/** Reads the complete body as text, without reporting progress. */
+export async function readText(response: HttpResponse): Promise<string> {
+  return response.text ? response.text() : JSON.stringify(await response.json());
+}
+
+/**
+ * Reads a JSON body as text, and reports progress.
+ *
+ * @param earlyResults - Receives the complete elements of `results` while a slow body is arriving,
+ *   and if the body is truncated. They are removed from the returned text.
+ */
+export async function streamText(
+  response: HttpResponse,
+  onProgress: ProgressCallback,
+  earlyResults?: EarlyResults,
+): Promise<string> {
+  const body = bodyOf(response);
+  if (!isWebStream(body) && !isNodeStream(body)) {
+    const text = await readText(response);
+    onProgress(text.length);
+    return text;
+  }
+  const parser = new ResultsParser(earlyResults);
+  try {
+    for await (const chunk of readChunks(response)) {
+      onProgress(chunk.length);
+      parser.push(chunk);
+    }
+  } catch (error) {
+    parser.flush();
+    throw error;
+  }
+  // A proxy may truncate a body without reporting an error.
+  if (!parser.looksComplete) parser.flush();
+  // The caller parses the text in one long task.
+  await yieldToEventLoop();
+  return parser.finish();
+}
+
+/**
+ * Parses the body of a response that is expected to be successful JSON.
+ *
+ * @throws {FastSyncError} if the status is an error, or the body is not a JSON object or array.
+ */
+export function parseJsonResponse(
+  response: HttpResponse,
+  text: string,
+  context: RequestContext,
+): Record<string, unknown> {
+  if (!response.ok) throw responseError(response, text, context);
+  const body = parseJsonObject(text);
+  if (body) return body;
+  if (text.trim() === 'null') throw badShapeError(context, 'the response is null');
+  throw requestError(context, 'the response is not valid JSON', {
+    code: 'fast_sync_bad_json',
+    status: response.status,
+    retryAfterMs: retryAfterOf(response),
+  });
+}
+
+/** Creates the error for an unsuccessful response with the body `text`. */
+export function responseError(
+  response: HttpResponse,
+  text: string,
+  context: RequestContext,
+): Error {
+  const details = { status: response.status, retryAfterMs: retryAfterOf(response) };
+  return statusError(context, parseJsonObject(text), details);
+}
+
+function isWebStream(body: unknown): body is ReadableStream<Bytes> {
+  return typeof getProperty(body, 'getReader') === 'function';
+}
+
+function isNodeStream(body: unknown): body is AsyncIterable<Bytes> {
+  return isRecord(body) && Symbol.asyncIterator in body;
+}

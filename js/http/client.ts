@@ -1,0 +1,269 @@
+// The HTTP client of one remote database. It is installed as the `fetch` of a PouchDB adapter, and
+// passes each request through these steps:
+//
+//   fetch            returns a primed response, if there is one
+//   fetchBuffered    reads the body under an idle timeout, unless the caller passed a signal
+//   #sendWithReauth  repeats a read once after a 401, because the app may have renewed its token
+//   #sendGuarded     waits for the lockout guard, and records statistics
+//   Transport.send   calls the app's, PouchDB's or the global `fetch`
+import { abortedError, statusError, type RequestContext } from '../errors.js';
+import { unrefTimer } from '../platform/environment.js';
+import type { StatsCollector } from '../stats.js';
+import { awaitLater, createAbortController, onAbort, sleep } from '../util/async.js';
+import { BufferedResponse, bufferResponse } from './buffered-response.js';
+import { withIdleTimeout } from './idle-timeout.js';
+import { LockoutGuard, type ReleaseSlot, type RequestOutcome } from './lockout-guard.js';
+import { closeIdleConnections } from './node-agent.js';
+import { runningProbe } from './stale-connections.js';
+import { isLocalDocUrl, type Transport } from './transport.js';
+import { createHeadersLike, getHeader, type AdapterInit, type HttpResponse } from './types.js';
+
+/** CouchDB's reason for a failed login (couch_httpd_auth). Only this 401 counts toward a lockout. */
+export const WRONG_PASSWORD_REASON = 'Name or password is incorrect.';
+
+/** Multiplies the timeout of a filtered feed, which sends nothing while no document matches. */
+export const FILTERED_FEED_TIMEOUT_FACTOR = 15;
+
+/** Delays a request beyond the lockout limit, so that a replication that is failing can end first. */
+const LOCKOUT_DELAY_MS = 500;
+
+/** The grace period of a request that has timed out, as a multiple of the idle timeout. */
+const ABORT_GRACE_FACTOR = 8;
+
+/** How long the final checkpoint may take after the client is closed. Allows a few round trips. */
+const FINAL_CHECKPOINT_TIMEOUT_MS = 5_000;
+
+export interface HttpClientOptions {
+  transport: Transport;
+  stats: StatsCollector;
+  stallTimeoutMs: number;
+  /** Is called for each 2xx response. */
+  onSuccess: (url: string) => void;
+}
+
+export class HttpClient {
+  readonly stallTimeoutMs: number;
+  readonly #transport: Transport;
+  readonly #stats: StatsCollector;
+  readonly #onSuccess: (url: string) => void;
+  readonly #lockoutGuard: LockoutGuard;
+  readonly #primedResponses = new Map<string, Promise<HttpResponse>>();
+  /** Aborts all requests except those for checkpoints. */
+  #requestController = createAbortController();
+  /** Aborts later than `#requestController`, so that the final checkpoint can be written. */
+  #checkpointController = createAbortController();
+  #hasFailed = false;
+
+  constructor({ transport, stats, stallTimeoutMs, onSuccess }: HttpClientOptions) {
+    this.stallTimeoutMs = stallTimeoutMs;
+    this.#transport = transport;
+    this.#stats = stats;
+    this.#onSuccess = onSuccess;
+    this.#lockoutGuard = new LockoutGuard(stallTimeoutMs);
+  }
+
+  /** Aborts when the client is closed or its connections are reset. */
+  get signal(): AbortSignal {
+    return this.#requestController.signal;
+  }
+
+  /** Whether any request has got no response, or a 5xx status. */
+  get hasFailed(): boolean {
+    return this.#hasFailed;
+  }
+
+  /**
+   * How long a request that has timed out may still deliver its response. The app's `fetch` may
+   * ignore the abort, and a retry would then compete with the original request for bandwidth.
+   */
+  get abortGraceMs(): number {
+    return this.#transport.usesAppFetch ? this.stallTimeoutMs * ABORT_GRACE_FACTOR : 0;
+  }
+
+  /** Allows more parallel requests from the start, because the database was reached before. */
+  trustCredentials(): void {
+    this.#lockoutGuard.raiseLimit();
+  }
+
+  /** Lets the adapter's next GET of `url` use a response that was already requested. */
+  primeResponse(url: string, response: Promise<HttpResponse>): void {
+    this.#primedResponses.set(url, awaitLater(response));
+  }
+
+  /**
+   * Sends a request. A caller that passes a signal gets the response as soon as its headers arrive,
+   * and is responsible for the timeout. Other callers get a buffered response.
+   */
+  async fetch(url: string, init: AdapterInit): Promise<HttpResponse> {
+    const isGet = (init.method ?? 'GET') === 'GET';
+    const primedResponse = isGet ? this.#primedResponses.get(url) : undefined;
+    if (primedResponse) {
+      this.#primedResponses.delete(url);
+      return primedResponse;
+    }
+    if (!init.signal) return this.fetchBuffered(url, init);
+    return this.#sendWithReauth(url, init, init.signal);
+  }
+
+  /**
+   * Sends a request, and reads the whole response under an idle timeout.
+   *
+   * @throws {FastSyncError} if there is no response. An error status does not throw.
+   */
+  async fetchBuffered(url: string, init: AdapterInit): Promise<HttpResponse> {
+    const { settings = {} } = init;
+    const controller = new AbortController();
+    const parent = isLocalDocUrl(url) ? this.#checkpointController : this.#requestController;
+    const unlink = onAbort(parent.signal, () => controller.abort());
+    const timeoutFactor = /[?&]filter=/.test(url) ? FILTERED_FEED_TIMEOUT_FACTOR : 1;
+    const timeoutOptions = {
+      context: contextOf(url, init),
+      timeoutMs: settings.timeoutMs ?? this.stallTimeoutMs * timeoutFactor,
+      controller,
+      // Only transfers of documents, which set their own timeout, are worth waiting for.
+      graceMs: settings.timeoutMs ? this.abortGraceMs : 0,
+    };
+    try {
+      return await withIdleTimeout(timeoutOptions, async (idleTimer) => {
+        const timedInit = { ...init, settings: { ...settings, idleTimer } };
+        const response = await this.#sendWithReauth(url, timedInit, controller.signal);
+        return bufferResponse(response, () => idleTimer.reset());
+      });
+    } finally {
+      unlink();
+    }
+  }
+
+  /** Aborts all requests after a network change, because their connections are probably dead. */
+  resetConnections(): void {
+    if (this.signal.aborted) return;
+    this.#requestController.abort();
+    this.#checkpointController.abort();
+    this.#primedResponses.clear();
+    this.#requestController = createAbortController();
+    this.#checkpointController = createAbortController();
+  }
+
+  /** Aborts all requests. Those for checkpoints get a few more seconds. */
+  close(): void {
+    if (this.signal.aborted) return;
+    this.#requestController.abort();
+    unrefTimer(setTimeout(() => this.#checkpointController.abort(), FINAL_CHECKPOINT_TIMEOUT_MS));
+  }
+
+  /**
+   * The app's `fetch` may renew its token when it sees a 401. PouchDB's later requests would use the
+   * new token, but ours were sent in parallel with the old one, so each read gets a second try.
+   */
+  async #sendWithReauth(
+    url: string,
+    init: AdapterInit,
+    signal: AbortSignal,
+  ): Promise<HttpResponse> {
+    if (!this.#transport.usesAppFetch || isWrite(url, init)) {
+      return this.#sendGuarded(url, init, signal);
+    }
+    // The app's `fetch` may append to the headers, so the first try gets a copy.
+    const headers = createHeadersLike(init.headers, [...init.headers]);
+    const response = await this.#sendGuarded(url, { ...init, headers }, signal);
+    if (response.status !== 401) return response;
+    const usesBasicAuth = /^basic /i.test(headers.get('authorization') ?? '');
+    if (usesBasicAuth || (await reportsWrongPassword(response))) return response;
+    return this.#sendGuarded(url, init, signal);
+  }
+
+  async #sendGuarded(url: string, init: AdapterInit, signal: AbortSignal): Promise<HttpResponse> {
+    const { idleTimer, isOptional, isCountedByCaller } = init.settings ?? {};
+    // Time in the queue must not count as a stall.
+    idleTimer?.pause();
+    const releaseSlot = await this.#acquireSlot(url, init, signal);
+    const outcome: RequestOutcome = {};
+    try {
+      await this.#waitUntilSendable(url, init, signal);
+      idleTimer?.reset();
+      const response = await this.#send(url, init, signal);
+      idleTimer?.reset();
+      outcome.status = response.status;
+      if (response.ok) this.#onSuccess(url);
+      if (!isCountedByCaller) this.#recordRequest(url, init, response);
+      // A 401 for a write may come from `validate_doc_update`, and says nothing about the password.
+      if (response.status !== 401 || isWrite(url, init)) return response;
+      const rejection = await bufferResponse(response);
+      if (!isOptional && (await reportsWrongPassword(rejection))) {
+        outcome.wrongPasswordError = wrongPasswordError(url);
+      }
+      return rejection;
+    } finally {
+      this.#hasFailed ||= outcome.status === undefined || outcome.status >= 500;
+      releaseSlot?.(outcome);
+    }
+  }
+
+  /** Returns `undefined` if the request does not need a slot. */
+  async #acquireSlot(
+    url: string,
+    init: AdapterInit,
+    signal: AbortSignal,
+  ): Promise<ReleaseSlot | undefined> {
+    // Like PouchDB, request single documents and attachments without a limit. The paths of all
+    // other endpoints have a segment that starts with an underscore.
+    if (this.#lockoutGuard.isAccepted && !url.includes('/_')) return undefined;
+    try {
+      return await this.#lockoutGuard.acquire(signal);
+    } catch (error) {
+      throw signal.aborted ? abortedError(contextOf(url, init)) : error;
+    }
+  }
+
+  async #waitUntilSendable(url: string, init: AdapterInit, signal: AbortSignal): Promise<void> {
+    if (this.#lockoutGuard.isExhausted) await sleep(LOCKOUT_DELAY_MS, this.signal);
+    while (runningProbe(url)) await runningProbe(url);
+    // The final checkpoint is not worth the risk of a locked account.
+    const risksLockout = this.signal.aborted && this.#lockoutGuard.isExhausted;
+    if (signal.aborted || risksLockout) throw abortedError(contextOf(url, init));
+  }
+
+  #send(url: string, init: AdapterInit, signal: AbortSignal): Promise<HttpResponse> {
+    const { settings = {}, ...fetchInit } = init;
+    for (const [name, value] of Object.entries(settings.headers ?? {})) {
+      fetchInit.headers.set(name, value);
+    }
+    if (!this.#transport.usesAppFetch) {
+      // The request may have been aborted because its connection is dead. Others may be dead too.
+      signal.addEventListener('abort', () => closeIdleConnections(url), { once: true });
+    }
+    const details = { context: contextOf(url, init), isOptional: Boolean(settings.isOptional) };
+    return this.#transport.send(url, { ...fetchInit, signal }, details);
+  }
+
+  #recordRequest(url: string, { body }: AdapterInit, response: HttpResponse): void {
+    this.#stats.recordRequest('other', Number(getHeader(response, 'content-length')) || 0);
+    if (isBulkDocsUrl(url) && typeof body === 'string') this.#stats.recordBytesSent(body.length);
+  }
+}
+
+function contextOf(url: string, { settings }: AdapterInit): RequestContext {
+  return {
+    operation: settings?.operation ?? 'Sending a request',
+    url: settings?.reportedUrl ?? url,
+  };
+}
+
+function isBulkDocsUrl(url: string): boolean {
+  return url.endsWith('/_bulk_docs');
+}
+
+function isWrite(url: string, { method }: AdapterInit): boolean {
+  return method === 'PUT' || isBulkDocsUrl(url);
+}
+
+async function reportsWrongPassword(response: HttpResponse): Promise<boolean> {
+  if (!(response instanceof BufferedResponse)) return false;
+  const text = await response.text();
+  return text.includes(WRONG_PASSWORD_REASON);
+}
+
+function wrongPasswordError(url: string): Error {
+  const body = { error: 'unauthorized', reason: WRONG_PASSWORD_REASON };
+  return statusError({ operation: 'Logging in', url }, body, { status: 401 });
+}

@@ -1,0 +1,134 @@
+// Keeps the requests of one `sync` or `replicate` call from locking the account. CouchDB 3.5 locks
+// an account after five failed logins, and every request with a wrong password counts as one.
+import { cancelledError } from '../util/async.js';
+
+/** Limit on consecutive 401 responses plus requests that may still get one. One below CouchDB's. */
+const MAX_UNCONFIRMED_REQUESTS = 4;
+
+/** The same limit while this device has never reached the database, when a typo is most likely. */
+const MAX_UNCONFIRMED_FIRST_REQUESTS = 2;
+
+/**
+ * Once the credentials have worked, a request without a response stops counting after this time. It
+ * must be a long poll or an upload, because servers reject a password sooner.
+ */
+const MAX_REJECTION_DELAY_MS = 2_000;
+
+export interface RequestOutcome {
+  /** `undefined` if there was no response. */
+  status?: number;
+  /** The error to report for later requests, if the response proves that the password is wrong. */
+  wrongPasswordError?: Error;
+}
+
+/** Reports the outcome of a request, and frees its slot. */
+export type ReleaseSlot = (outcome: RequestOutcome) => void;
+
+export class LockoutGuard {
+  readonly #stallTimeoutMs: number;
+  #limit = MAX_UNCONFIRMED_FIRST_REQUESTS;
+  #hasAuthenticated = false;
+  #consecutiveRejections = 0;
+  #totalRejections = 0;
+  #wrongPasswordError: Error | undefined;
+  /** One function for each occupied slot, which frees it. */
+  readonly #slots = new Set<() => void>();
+  readonly #queue = new Set<() => void>();
+
+  constructor(stallTimeoutMs: number) {
+    this.#stallTimeoutMs = stallTimeoutMs;
+  }
+
+  /** Whether the server has accepted the credentials, and has not rejected them since. */
+  get isAccepted(): boolean {
+    return this.#hasAuthenticated && this.#consecutiveRejections === 0;
+  }
+
+  /** Whether another 401 would exceed the limit. */
+  get isExhausted(): boolean {
+    return this.#consecutiveRejections >= this.#limit;
+  }
+
+  /** Applies the limit for credentials that have worked before. */
+  raiseLimit(): void {
+    this.#limit = MAX_UNCONFIRMED_REQUESTS;
+  }
+
+  /**
+   * Waits until a request may be sent. Beyond the limit, requests are still sent one at a time,
+   * because a 401 may concern only one path, or a token that has since been renewed.
+   *
+   * @throws if `signal` aborts, or if the limit is reached and the password is known to be wrong.
+   */
+  acquire(signal: AbortSignal): Promise<ReleaseSlot> {
+    return new Promise((resolve, reject) => {
+      const dequeue = () => {
+        this.#queue.delete(dequeue);
+        signal.removeEventListener('abort', dequeue);
+        if (signal.aborted) reject(cancelledError());
+        else if (this.isExhausted && this.#wrongPasswordError) reject(this.#wrongPasswordError);
+        else resolve(this.#occupySlot(signal));
+      };
+      this.#queue.add(dequeue);
+      signal.addEventListener('abort', dequeue);
+      if (signal.aborted) dequeue();
+      this.#drain();
+    });
+  }
+
+  #occupySlot(signal: AbortSignal): ReleaseSlot {
+    const rejectionsBefore = this.#totalRejections;
+    const free = () => {
+      clearTimeout(timer);
+      signal.removeEventListener('abort', onRequestAborted);
+      this.#slots.delete(free);
+      // Deferred, so that requests that are aborted together do not make room for each other.
+      void Promise.resolve().then(() => this.#drain());
+    };
+    const onRequestAborted = () => {
+      // The server has probably rejected this request too.
+      if (this.#consecutiveRejections > 0) this.#consecutiveRejections += 1;
+      free();
+    };
+    const timer = setTimeout(free, this.#maxSlotTimeMs);
+    signal.addEventListener('abort', onRequestAborted);
+    this.#slots.add(free);
+    return (outcome) => {
+      this.#record(outcome, rejectionsBefore);
+      free();
+    };
+  }
+
+  #drain(): void {
+    const capacity = Math.max(1, this.#limit - this.#consecutiveRejections);
+    for (const dequeue of this.#queue) {
+      if (this.#slots.size >= capacity) return;
+      dequeue();
+    }
+  }
+
+  /** How long a request without a response counts toward the limit. */
+  get #maxSlotTimeMs(): number {
+    if (!this.#hasAuthenticated) return this.#stallTimeoutMs;
+    return Math.min(MAX_REJECTION_DELAY_MS, this.#stallTimeoutMs / 10);
+  }
+
+  /** @param rejectionsBefore - The total number of 401 responses when the request was sent. */
+  #record({ status, wrongPasswordError }: RequestOutcome, rejectionsBefore: number): void {
+    if (status === 401) {
+      this.#consecutiveRejections += 1;
+      this.#totalRejections += 1;
+      this.#wrongPasswordError ??= wrongPasswordError;
+      return;
+    }
+    // Other errors may come from a proxy that never checked the credentials.
+    const provesAuthentication = status !== undefined && (status < 400 || status === 404);
+    if (!provesAuthentication) return;
+    this.#hasAuthenticated = true;
+    this.raiseLimit();
+    // The password may have changed after this request was sent.
+    if (rejectionsBefore !== this.#totalRejections) return;
+    this.#consecutiveRejections = 0;
+    this.#wrongPasswordError = undefined;
+  }
+}

@@ -1,0 +1,91 @@
+// Keep-alive connections in Node. Without an agent, PouchDB's `fetch` opens one for each request.
+import type { Agent, AgentOptions, ClientRequest } from 'node:http';
+import type { Readable } from 'node:stream';
+import { getNodeModule } from '../platform/environment.js';
+
+/** An agent with the members that Node does not document. */
+interface NodeAgent extends Agent {
+  options?: AgentOptions;
+  addRequest?: (request: ClientRequest, ...rest: unknown[]) => unknown;
+}
+
+/** The `http` or `https` module. */
+interface HttpModule {
+  globalAgent: NodeAgent;
+  Agent: new (options: AgentOptions) => NodeAgent;
+}
+
+/** The plugin's agents, by the global agent whose options they copy. */
+const keepAliveAgents = new WeakMap<Agent, NodeAgent>();
+
+/**
+ * Returns a value for node-fetch's `agent` option that reuses connections. Idle connections do not
+ * keep the process alive. Returns `undefined` before Node 20.16, and on other platforms.
+ */
+export function getAgentSelector(): ((url: URL) => Agent | undefined) | undefined {
+  if (!getNodeModule('http')) return undefined;
+  return ({ protocol }) => {
+    const httpModule = getHttpModule(protocol);
+    return httpModule && getKeepAliveAgent(httpModule);
+  };
+}
+
+/** Closes the plugin's idle connections for the protocol of `url`. */
+export function closeIdleConnections(url: string): void {
+  const httpModule = getHttpModule(url);
+  const agent = httpModule && keepAliveAgents.get(httpModule.globalAgent);
+  const idleSockets = Object.values(agent?.freeSockets ?? {}).flat();
+  for (const socket of idleSockets) socket?.destroy();
+}
+
+function getHttpModule(url: string): HttpModule | undefined {
+  return url.startsWith('https:') ? getNodeModule('https') : getNodeModule('http');
+}
+
+/**
+ * Returns an agent with the options of the global one, such as custom certificates. If the app has
+ * replaced the global agent, for example to use a proxy, that agent is returned instead.
+ */
+function getKeepAliveAgent({ globalAgent, Agent }: HttpModule): Agent {
+  if (globalAgent.constructor !== Agent) return globalAgent;
+  const options = { ...globalAgent.options, keepAlive: true };
+  let agent = keepAliveAgents.get(globalAgent);
+  if (!agent) {
+    // Node reads the proxy settings (NODE_USE_ENV_PROXY) from the constructor's options.
+    agent = new Agent(options);
+    propagateResponseErrors(agent);
+    keepAliveAgents.set(globalAgent, agent);
+  }
+  // The app may have changed these since the last request.
+  agent.maxSockets = globalAgent.maxSockets;
+  agent.maxTotalSockets = globalAgent.maxTotalSockets;
+  if (agent.options) Object.assign(agent.options, options);
+  return agent;
+}
+
+/**
+ * node-fetch 2 pipes a response through other streams, and `pipe` does not forward errors. If the
+ * connection broke, the reader of the body would wait forever.
+ */
+function propagateResponseErrors(agent: NodeAgent): void {
+  const { addRequest } = agent;
+  agent.addRequest = (request, ...rest) => {
+    request.once('response', forwardErrorsThroughPipes);
+    return addRequest?.call(agent, request, ...rest);
+  };
+}
+
+function forwardErrorsThroughPipes(stream: Readable): void {
+  const pipe = stream.pipe.bind(stream);
+  stream.pipe = (destination, options) => {
+    if (isReadable(destination)) {
+      stream.once('error', (error) => destination.destroy(error));
+      forwardErrorsThroughPipes(destination);
+    }
+    return pipe(destination, options);
+  };
+}
+
+function isReadable(stream: object): stream is Readable {
+  return 'pipe' in stream && 'destroy' in stream;
+}

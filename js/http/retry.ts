@@ -1,0 +1,73 @@
+// Retries a request that cannot be split. For lists of documents, see adaptive-batcher.ts.
+import { hasStatus } from '../errors.js';
+import type { Log } from '../log.js';
+import { sleep } from '../util/async.js';
+import { backoffDelay, classifyError, MAX_RETRY_DELAY_MS, retryAfterOf } from './retry-policy.js';
+
+/** Tries of a request that the server throttles. The delays between them add up to about 16 s. */
+export const MAX_THROTTLED_TRIES = 7;
+
+/** Tries after other transient errors. Few, so that an outage is reported within a second. */
+const MAX_TRIES = 3;
+
+/** Tries of a request that times out, for example while the app's `fetch` waits for a login. */
+const MAX_TIMEOUT_TRIES = 2;
+
+/** The delay after the first failure. Short, because most failures affect a single request. */
+const INITIAL_DELAY_MS = 250;
+
+export interface RetryOptions {
+  /** Prevents further tries. It does not abort a request in flight. */
+  signal: AbortSignal;
+  log: Log;
+  /** Treat a proxy's 403 as throttling. Some proxies use it to limit parallel connections. */
+  competesWithUploads?: boolean;
+}
+
+/**
+ * Runs `request`, and retries transient failures with exponential backoff.
+ *
+ * @throws The error of the last try.
+ */
+export async function withRetries<T>(
+  request: (isRetry: boolean) => Promise<T>,
+  options: RetryOptions,
+): Promise<T> {
+  for (let tries = 1; ; tries++) {
+    try {
+      return await request(tries > 1);
+    } catch (error) {
+      const delayMs = retryDelay(error, tries);
+      if (tries >= maxTriesFor(error, options) || delayMs > MAX_RETRY_DELAY_MS) throw error;
+      options.log.debug(`Retrying a request in ${delayMs} ms`, error);
+      await sleep(delayMs, options.signal);
+      if (options.signal.aborted) throw error;
+    }
+  }
+}
+
+/** Returns the delay in milliseconds before the next try. `Retry-After` takes precedence. */
+export function retryDelay(error: unknown, failures: number): number {
+  return retryAfterOf(error) ?? backoffDelay(failures, { initialMs: INITIAL_DELAY_MS });
+}
+
+function maxTriesFor(error: unknown, { competesWithUploads }: RetryOptions): number {
+  switch (classifyError(error)) {
+    case 'throttled':
+      return MAX_THROTTLED_TRIES;
+    case 'rejected':
+      return competesWithUploads && hasStatus(error, 403) ? MAX_THROTTLED_TRIES : 1;
+    case 'timeout':
+      return MAX_TIMEOUT_TRIES;
+    case 'network':
+    case 'invalidResponse':
+    case 'serverError':
+    case 'gatewayError':
+      return MAX_TRIES;
+    case 'tooLarge':
+    case 'unsupported':
+    case 'permanent':
+    case 'unknown':
+      return 1;
+  }
+}

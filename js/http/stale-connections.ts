@@ -1,0 +1,104 @@
+// Handles keep-alive connections that have died without being closed, for example after a network
+// change. If one connection to a server is dead, the others probably are too, and each would make
+// a request wait for its full timeout.
+//
+// In Node, the idle connections are simply closed. A page cannot close connections, but browsers
+// close one when its request is aborted. So the next GET is sent as a probe with short timeouts,
+// and other requests to that origin wait for it.
+import { isNodeBuild } from '../platform/environment.js';
+import { originOf } from '../util/url.js';
+import { closeIdleConnections } from './node-agent.js';
+
+/** The number of HTTP/1.1 connections that browsers keep for each origin and credentials mode. */
+const BROWSER_POOL_SIZE = 6;
+
+/** The timeout of the requests that clear the pool for preflights. Enough for most round trips. */
+const PREFLIGHT_POOL_TIMEOUT_MS = 500;
+
+/**
+ * The timeouts of a probe's tries. Together with the final request there are four, which is fewer
+ * than the five failed logins after which CouchDB 3.5 locks an account.
+ */
+const PROBE_TIMEOUTS_MS = [500, 1_000, 2_000];
+
+type OriginState = { type: 'stale' } | { type: 'probing'; done: Promise<unknown> };
+
+/** Origins whose connections are believed to work have no entry. */
+const stateByOrigin = new Map<string, OriginState>();
+
+/** Reports that the idle connections to the server of `url` may be dead. */
+export function markConnectionsStale(url: string): void {
+  if (isNodeBuild()) {
+    closeIdleConnections(url);
+    return;
+  }
+  const origin = originOf(url);
+  if (stateByOrigin.has(origin)) return;
+  stateByOrigin.set(origin, { type: 'stale' });
+  clearPreflightPool(url);
+}
+
+/** Returns a promise if a probe of the server is running. It resolves when the probe has ended. */
+export function runningProbe(url: string): Promise<unknown> | undefined {
+  const state = stateByOrigin.get(originOf(url));
+  return state?.type === 'probing' ? state.done : undefined;
+}
+
+/**
+ * Sends a request, and uses it as the probe if the server's connections are stale and the request
+ * is a GET that should return quickly. Other requests only wait for the short tries, so that a slow
+ * database cannot delay other databases on the same server.
+ */
+export async function sendWithProbe<T>(
+  url: string,
+  { method = 'GET', signal }: { method?: string; signal: AbortSignal },
+  send: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const origin = originOf(url);
+  const isSuitable = method === 'GET' && !url.includes('feed=');
+  if (!isSuitable || stateByOrigin.get(origin)?.type !== 'stale') return send(signal);
+  const probe = tryWithShortTimeouts(signal, send);
+  const clearState = () => stateByOrigin.delete(origin);
+  stateByOrigin.set(origin, { type: 'probing', done: probe.then(clearState, clearState) });
+  return (await probe) ?? send(signal);
+}
+
+/** Returns `undefined` if every try timed out. */
+async function tryWithShortTimeouts<T>(
+  signal: AbortSignal,
+  send: (signal: AbortSignal) => Promise<T>,
+): Promise<T | undefined> {
+  for (const timeoutMs of PROBE_TIMEOUTS_MS) {
+    const controller = new AbortController();
+    const abort = () => controller.abort();
+    // This listener stays after a success, because the caller may abort while reading the body.
+    signal.addEventListener('abort', abort, { once: true });
+    const timer = setTimeout(abort, timeoutMs);
+    try {
+      return await send(controller.signal);
+    } catch (error) {
+      const hasTimedOut = controller.signal.aborted && !signal.aborted;
+      if (!hasTimedOut) throw error;
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+  return undefined;
+}
+
+/**
+ * CORS preflights have no credentials, and so use a separate pool that the probe does not reach.
+ * This sends a request over each of its connections, and aborts those that get no response.
+ */
+function clearPreflightPool(url: string): void {
+  const controller = new AbortController();
+  const init: RequestInit = {
+    method: 'HEAD',
+    mode: 'no-cors',
+    credentials: 'omit',
+    cache: 'no-store',
+    signal: controller.signal,
+  };
+  void Promise.allSettled(Array.from({ length: BROWSER_POOL_SIZE }, () => fetch(url, init)));
+  setTimeout(() => controller.abort(), PREFLIGHT_POOL_TIMEOUT_MS);
+}

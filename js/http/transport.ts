@@ -1,0 +1,143 @@
+// The lowest layer of the HTTP client. It sends one request with the app's `fetch` if there is one,
+// otherwise with PouchDB's `fetch` in Node, and with the global `fetch` elsewhere.
+import { inspectError, networkError, type RequestContext } from '../errors.js';
+import { isBytes } from '../platform/binary.js';
+import { isNodeBuild } from '../platform/environment.js';
+import { closeIdleConnections, getAgentSelector } from './node-agent.js';
+import { markAsNetworkError } from './retry-policy.js';
+import { sendWithProbe } from './stale-connections.js';
+import type { Fetch, FetchInit, HttpResponse, RequestBody } from './types.js';
+
+type AbortableInit = FetchInit & { signal: AbortSignal };
+
+export class Transport {
+  readonly #appFetch: Fetch | undefined;
+  readonly #nodeFetch: Fetch | undefined;
+  readonly #agentSelector: FetchInit['agent'];
+  #hasResponded = false;
+  #lastAppError: unknown;
+
+  /**
+   * @param appFetch - The `fetch` option of the PouchDB instance.
+   * @param nodeFetch - `PouchDB.fetch` in Node. It holds the session cookies, and is already loaded,
+   *   whereas the first use of Node's global `fetch` takes 60 to 100 ms.
+   */
+  constructor(appFetch: Fetch | undefined, nodeFetch: Fetch | undefined) {
+    this.#appFetch = appFetch;
+    this.#nodeFetch = nodeFetch;
+    this.#agentSelector = nodeFetch && getAgentSelector();
+  }
+
+  get usesAppFetch(): boolean {
+    return Boolean(this.#appFetch);
+  }
+
+  /** If true, the engine may call the global `fetch` itself. */
+  get usesGlobalFetch(): boolean {
+    return !this.#appFetch && !this.#nodeFetch;
+  }
+
+  /** Whether a request body may be a Node stream. */
+  get supportsStreamBodies(): boolean {
+    return !this.#appFetch && Boolean(this.#agentSelector);
+  }
+
+  /** Whether the server has sent any response. */
+  get hasResponded(): boolean {
+    return this.#hasResponded;
+  }
+
+  /** What the app's `fetch` last threw for a request that was not optional. */
+  get lastAppError(): unknown {
+    return this.#lastAppError;
+  }
+
+  /** @throws A network error, or whatever the app's `fetch` throws. */
+  async send(
+    url: string,
+    init: AbortableInit,
+    { context, isOptional }: { context: RequestContext; isOptional: boolean },
+  ): Promise<HttpResponse> {
+    const response = this.#appFetch
+      ? await this.#sendWithAppFetch(this.#appFetch, url, init, isOptional)
+      : await this.#sendWithPlatformFetch(url, init, context);
+    this.#hasResponded = true;
+    return response;
+  }
+
+  async #sendWithAppFetch(
+    appFetch: Fetch,
+    url: string,
+    init: AbortableInit,
+    isOptional: boolean,
+  ): Promise<HttpResponse> {
+    try {
+      return await appFetch(url, init);
+    } catch (error) {
+      if (!isOptional) this.#lastAppError = error;
+      // Parallel requests may have hit a limit that PouchDB's would not, so retry them. Before the
+      // first response that is unlikely, and the error is reported at once, as by PouchDB.
+      if (this.#hasResponded) markAsNetworkError(error);
+      throw error;
+    }
+  }
+
+  async #sendWithPlatformFetch(
+    url: string,
+    init: AbortableInit,
+    context: RequestContext,
+  ): Promise<HttpResponse> {
+    // Without a body, this header would only force a CORS preflight. Browsers keep it for reading a
+    // checkpoint, because the cached preflight then also serves the PUT that follows.
+    const primesPreflight = !isNodeBuild() && isLocalDocUrl(url);
+    if (!init.body && !primesPreflight) init.headers.delete('content-type');
+    try {
+      if (this.#nodeFetch) return await this.#sendWithNodeFetch(this.#nodeFetch, url, init);
+      return await sendWithGlobalFetch(url, init);
+    } catch (error) {
+      throw networkError(context, error);
+    }
+  }
+
+  /**
+   * Repeats a GET at once if the server has just closed the keep-alive connection. Other methods are
+   * retried by their callers: the server may have been restored, so a checkpoint has to be read
+   * again before it is written.
+   */
+  async #sendWithNodeFetch(
+    nodeFetch: Fetch,
+    url: string,
+    init: AbortableInit,
+  ): Promise<HttpResponse> {
+    const agent = this.#agentSelector;
+    try {
+      return await nodeFetch(url, { ...init, agent });
+    } catch (error) {
+      const { code } = inspectError(error);
+      const wasConnectionClosed = code === 'ECONNRESET' || code === 'EPIPE';
+      if (!agent || !wasConnectionClosed || init.signal.aborted) throw error;
+      // The other idle connections may be closed too, and would make the retries fail.
+      closeIdleConnections(url);
+      if ((init.method ?? 'GET') !== 'GET') throw error;
+      return nodeFetch(url, init);
+    }
+  }
+}
+
+/** Whether the URL names a `_local` document. The plugin only requests those for checkpoints. */
+export function isLocalDocUrl(url: string): boolean {
+  return url.includes('/_local/');
+}
+
+function sendWithGlobalFetch(url: string, init: AbortableInit): Promise<HttpResponse> {
+  // PouchDB may use a polyfill of `Headers` that the global `fetch` does not accept.
+  const headers = new Headers([...init.headers]);
+  const body = toGlobalFetchBody(init.body);
+  return sendWithProbe(url, init, (signal) => fetch(url, { ...init, headers, body, signal }));
+}
+
+function toGlobalFetchBody(body: RequestBody | undefined): BodyInit | undefined {
+  if (body === undefined || typeof body === 'string' || isBytes(body)) return body;
+  if ('pipe' in body) throw new TypeError('The global fetch cannot send a Node stream');
+  return body;
+}

@@ -1,0 +1,79 @@
+// Requests and responses as they pass between PouchDB's HTTP adapter, the plugin and `fetch`.
+import type { BinaryData, Bytes } from '../platform/binary.js';
+import type { IdleTimer } from './idle-timeout.js';
+
+export type RequestBody = string | BinaryData | NodeJS.ReadableStream;
+
+/** The plugin's settings for one request. They are removed before the request is sent. */
+export interface RequestSettings {
+  /** What the request is for, such as `Fetching documents`. Used in error messages. */
+  operation?: string;
+  /** The URL to name in error messages. Defaults to the URL of the request. */
+  reportedUrl?: string;
+  /** Headers that replace the adapter's. */
+  headers?: Record<string, string>;
+  /** The idle timeout of a request without a signal. Defaults to the `stallTimeout` option. */
+  timeoutMs?: number;
+  /** The caller's idle timer. It is paused while the request waits in the client's queue. */
+  idleTimer?: IdleTimer;
+  /** The replication can continue without this request, so a 401 does not block later ones. */
+  isOptional?: boolean;
+  /** The caller records the request in the statistics. Otherwise it is counted as `other`. */
+  isCountedByCaller?: boolean;
+}
+
+/** The second argument of `fetch`. `headers` is an instance of the class that PouchDB uses. */
+export interface FetchInit {
+  method?: string;
+  headers: Headers;
+  body?: RequestBody;
+  credentials?: RequestCredentials;
+  signal?: AbortSignal;
+  /** Selects the connection pool in node-fetch. */
+  agent?: (url: URL) => unknown;
+}
+
+/** What the adapter passes to its `fetch`. It copies properties that it does not know. */
+export interface AdapterInit extends FetchInit {
+  settings?: RequestSettings;
+}
+
+/**
+ * The part of `Response` that can be relied on. PouchDB only needs `ok`, `status` and `json()`, so
+ * the app's `fetch` may return no more than that. node-fetch and React Native lack other members.
+ */
+export interface HttpResponse {
+  readonly ok: boolean;
+  readonly status: number;
+  readonly url?: string;
+  readonly headers?: { get?(name: string): string | null };
+  /** A web stream, a Node stream, or absent. */
+  readonly body?: unknown;
+  json(): Promise<unknown>;
+  text?(): Promise<string>;
+  blob?(): Promise<BinaryData>;
+  arrayBuffer?(): Promise<ArrayBuffer | Bytes>;
+  /** Only in node-fetch. */
+  buffer?(): Promise<BinaryData>;
+}
+
+export type Fetch = (url: string, init: FetchInit) => Promise<HttpResponse>;
+
+export const ACCEPT_JSON = { accept: 'application/json' } as const;
+
+export const JSON_HEADERS = { ...ACCEPT_JSON, 'content-type': 'application/json' } as const;
+
+export function getHeader(response: HttpResponse, name: string): string | undefined {
+  return response.headers?.get?.(name) ?? undefined;
+}
+
+/** Creates headers of the same class as `template`. Node 20 loads its own `Headers` slowly. */
+export function createHeadersLike(template: Headers, entries: [string, string][]): Headers {
+  const { constructor }: { constructor: unknown } = template;
+  if (!isHeadersClass(constructor)) return new Headers(entries);
+  return new constructor(entries);
+}
+
+function isHeadersClass(value: unknown): value is typeof Headers {
+  return typeof value === 'function';
+}

@@ -1,0 +1,105 @@
+// Finds out why a page cannot reach a server. Browsers report an outage, a CORS error and a CSP
+// violation the same way, but one to three small requests can distinguish them.
+//
+// If a server returns 401 for a request that may carry stored credentials, the browser can show a
+// login dialog. Such a request is therefore only sent after the same one without credentials has
+// been accepted.
+import { globals } from '../platform/environment.js';
+import type { UnreachableReason, WhyUnreachableOptions } from '../public-types.js';
+import { onAbort, sleep } from '../util/async.js';
+
+/** The limit for all requests together. It bounds how long an error report can be delayed. */
+const TIMEOUT_MS = 15_000;
+
+/** Sends one request to the server, and returns `undefined` if it fails. */
+type Probe = (init: RequestInit) => Promise<Response | undefined>;
+
+/** Implements the public function of the same name, which index.ts documents. */
+export async function whyUnreachable(
+  url: string,
+  { headers, signal }: WhyUnreachableOptions = {},
+): Promise<UnreachableReason | null> {
+  if (!globals.location || signal?.aborted) return null;
+  const serverUrl = new URL(url);
+  const controller = new AbortController();
+  const timer = setTimeout(() => controller.abort(), TIMEOUT_MS);
+  const unlink = signal && onAbort(signal, () => controller.abort());
+  const defaults: RequestInit = {
+    credentials: 'omit',
+    cache: 'no-store',
+    signal: controller.signal,
+  };
+  const probe: Probe = (init) => fetch(url, { ...defaults, ...init }).catch(() => undefined);
+  try {
+    const connectionProblem = await checkConnection(serverUrl, probe);
+    if (connectionProblem) return connectionProblem;
+    if (serverUrl.origin === globalThis.origin) return null;
+    const isReadable = await checkCors(probe, headers);
+    if (isReadable || controller.signal.aborted) return null;
+    return { code: 'fast_sync_cors', message: corsAdvice(serverUrl.origin) };
+  } finally {
+    clearTimeout(timer);
+    unlink?.();
+  }
+}
+
+/** Returns `undefined` if the server sends any response. */
+async function checkConnection(url: URL, probe: Probe): Promise<UnreachableReason | undefined> {
+  let isBlockedByCsp = false;
+  const onViolation = ({ blockedURI }: SecurityPolicyViolationEvent) => {
+    isBlockedByCsp ||= blockedURI.startsWith(url.origin);
+  };
+  globalThis.addEventListener('securitypolicyviolation', onViolation);
+  try {
+    // A `no-cors` request succeeds even if the page may not read the response.
+    if (await probe({ mode: 'no-cors' })) return undefined;
+    // Browsers dispatch the violation event after the request has failed.
+    await sleep(0);
+  } finally {
+    globalThis.removeEventListener('securitypolicyviolation', onViolation);
+  }
+  if (!isBlockedByCsp) return explainMissingResponse(url);
+  return {
+    code: 'fast_sync_blocked',
+    message: `The Content-Security-Policy of this page blocks ${url.origin}. Add it to connect-src.`,
+  };
+}
+
+/** Returns whether the page may read the server's responses. */
+async function checkCors(probe: Probe, headers: HeadersInit | undefined): Promise<boolean> {
+  const response = await probe({ headers });
+  if (!response) return false;
+  if (response.status === 401) return true;
+  return (await probe({ headers, credentials: 'include' })) !== undefined;
+}
+
+function explainMissingResponse({ origin, protocol, hostname }: URL): UnreachableReason {
+  if (navigator.onLine === false) {
+    return { code: 'fast_sync_network', message: 'This device is offline.' };
+  }
+  const isLoopback = /^(localhost$|127\.|\[::1\])/.test(hostname);
+  const isMixedContent = location.protocol === 'https:' && protocol === 'http:' && !isLoopback;
+  if (isMixedContent) {
+    return {
+      code: 'fast_sync_blocked',
+      message:
+        'This page was loaded over https, so the browser does not let it connect to ' +
+        `${origin}, which uses http.`,
+    };
+  }
+  return {
+    code: 'fast_sync_network',
+    message: `${origin} cannot be reached. Is the server running, and is the address correct?`,
+  };
+}
+
+function corsAdvice(serverOrigin: string): string {
+  // A page that was loaded from a file has the origin "null".
+  const allowedOrigin = globalThis.origin === 'null' ? '*' : globalThis.origin;
+  return (
+    `${serverOrigin} responds, but its CORS settings do not let this page read the response. ` +
+    'In CouchDB, set enable_cors = true in [chttpd], ' +
+    `and in [cors] set origins = ${allowedOrigin}, credentials = true and ` +
+    'headers = accept, authorization, content-type, origin, referer.'
+  );
+}

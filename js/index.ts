@@ -1,0 +1,169 @@
+// The package's entry point: the plugin, and the functions that also work without installing it.
+//
+// Functions that return the app's documents have two signatures. The first is the public one, with
+// PouchDB's generic types. The second is the implementation's, which does not know the document type.
+import { setWasmSource } from './fetcher/load-engine.js';
+import { loadRuntime } from './load-runtime.js';
+import { validateOptions } from './options.js';
+import { install } from './plugin.js';
+import { isSyncOptions } from './pouchdb/internals.js';
+import type {
+  BulkGetOptions,
+  FastSync,
+  GetDocsResult,
+  Options,
+  UnreachableReason,
+  VerifyOptions,
+  VerifyResult,
+  WhyUnreachableOptions,
+} from './public-types.js';
+
+export type { FastSyncError } from './errors.js';
+export type * from './public-types.js';
+
+function installWithDefaults(PouchDB: unknown): void {
+  install(PouchDB, {});
+}
+
+function withOptions(options: Options): (PouchDB: unknown) => void {
+  validateOptions(options, 'fastSync.with');
+  const { wasm, ...defaults } = options;
+  setWasmSource(wasm);
+  return (PouchDB) => install(PouchDB, defaults);
+}
+
+/**
+ * Makes PouchDB's replication with a remote CouchDB faster. The resulting database is the same as
+ * with PouchDB alone. Install the plugin once, before the first replication starts. It also applies
+ * to constructors that `PouchDB.defaults()` creates.
+ *
+ * @throws `TypeError` from `PouchDB.plugin(fastSync)` if this PouchDB has no replication. Install
+ *   `pouchdb-replication` first.
+ * @example
+ * ```js
+ * import PouchDB from 'pouchdb';
+ * import fastSync from 'pouchdb-fast-sync';
+ *
+ * PouchDB.plugin(fastSync);
+ * const db = new PouchDB('notes');
+ * await db.replicate.from('https://couch.example.com/notes');
+ * ```
+ */
+const fastSync: FastSync = Object.assign(installWithDefaults, { with: withOptions });
+
+export default fastSync;
+
+/**
+ * Fetches the revisions that a `revsDiff` result lists, with their histories and attachments. It
+ * writes no documents, and works without installing the plugin. The whole result is held in memory.
+ *
+ * It has the same signature as the internal `getDocs` of pouchdb-replication.
+ *
+ * @param src - The database to read from. For a remote one, the WebAssembly engine plans the requests.
+ * @param target - The database that the documents are for. Attachments that it has are not downloaded.
+ * @param diffs - The result of `target.revsDiff()`, such as `{ 'note-1': { missing: ['2-7c4e'] } }`.
+ * @param state - Set `cancelled` to reject the call when the next documents arrive.
+ * @throws {@link FastSyncError} if the source is unavailable, or a revision fails before any document
+ *   has arrived.
+ * @throws `Error` with the message `cancelled` if `state.cancelled` was set.
+ */
+export function getDocs<Content extends object = object>(
+  src: PouchDB.Database<Content>,
+  target: PouchDB.Database<object>,
+  diffs: Record<string, { missing?: string[] }>,
+  state: { cancelled?: boolean },
+): Promise<GetDocsResult<Content>>;
+export async function getDocs(
+  src: unknown,
+  target: unknown,
+  diffs: Record<string, { missing?: string[] }>,
+  state: { cancelled?: boolean },
+): Promise<{ ok: boolean; docs: object[] }> {
+  const runtime = await loadRuntime();
+  return runtime.getDocs(src, target, diffs, state);
+}
+
+/**
+ * Returns the same result as `db.bulkGet(options)`, but uses several parallel requests if `db` is
+ * remote. It works without installing the plugin.
+ *
+ * @param db - Any database.
+ * @param options - The same as for `db.bulkGet()`.
+ * @throws The same errors as `db.bulkGet()`.
+ * @see https://docs.couchdb.org/en/stable/api/database/bulk-api.html#db-bulk-get
+ */
+export function bulkGet<Content extends object = object>(
+  db: PouchDB.Database<Content>,
+  options: BulkGetOptions,
+): Promise<PouchDB.Core.BulkGetResponse<Content>>;
+export async function bulkGet(
+  db: unknown,
+  options: BulkGetOptions,
+): Promise<{ results: object[] }> {
+  const runtime = await loadRuntime();
+  return runtime.bulkGet(db, options);
+}
+
+/**
+ * Returns the IDs of the documents whose latest edits the server does not have yet. It sends no
+ * request, so it works offline, after a restart, and before the first sync. It works without
+ * installing the plugin, but only the plugin's replications write the records that it reads.
+ *
+ * A document is pending unless the server has confirmed all of its leaves. That includes denied
+ * documents. It also includes those that were synced without the plugin, until {@link verify} or a
+ * sync whose status is observed has compared them. Pulled documents do not count unless they were
+ * edited since. Only {@link verify} can find documents that the server has lost since the last sync.
+ *
+ * @param db - A local database.
+ * @param remote - The remote database, or its URL as it is passed to the replication.
+ * @param options - The filter of the replication that uploads, if it has one.
+ * @throws `TypeError` unless `db` is local and `remote` is remote.
+ */
+export async function pendingUploads(
+  db: PouchDB.Database<object>,
+  remote: string | PouchDB.Database<object>,
+  options?: PouchDB.Replication.ReplicateOptions,
+): Promise<string[]> {
+  const runtime = await loadRuntime();
+  return runtime.pendingUploads(db, remote, isSyncOptions(options) ? options : {});
+}
+
+/**
+ * Compares all leaves of two databases in both directions, including conflicts and deletions,
+ * regardless of checkpoints. It reads both changes feeds in pages, and updates the records of
+ * {@link pendingUploads}. It never creates the remote database, and works without installing the plugin.
+ *
+ * @param db - A local database.
+ * @param remote - The remote database, or its URL.
+ * @param options - The filter of the sync, and the {@link VerifyOptions}.
+ * @returns The documents that are missing on each side. With `repair`, those that are still missing.
+ * @throws `TypeError` if an argument is invalid.
+ * @throws {@link FastSyncError} if a database fails.
+ * @throws The signal's reason if it aborts.
+ */
+export async function verify(
+  db: PouchDB.Database<object>,
+  remote: string | PouchDB.Database<object>,
+  options?: VerifyOptions & PouchDB.Replication.SyncOptions,
+): Promise<VerifyResult> {
+  const runtime = await loadRuntime();
+  return runtime.verify(db, remote, options);
+}
+
+/**
+ * Finds out why a page cannot reach a server. A browser does not say whether the server is down or its
+ * CORS settings are wrong, but one to three small requests reveal it. They never make the browser ask
+ * for a password. It works without installing the plugin.
+ *
+ * @param url - The URL of the database, without credentials.
+ * @param options - The headers of the failed request, and a signal.
+ * @returns The reason, or `null` if the server can be reached now. Outside of browsers it is always
+ *   `null`, because errors there already name the reason.
+ */
+export async function whyUnreachable(
+  url: string,
+  options?: WhyUnreachableOptions,
+): Promise<UnreachableReason | null> {
+  const runtime = await loadRuntime();
+  return runtime.whyUnreachable(url, options);
+}

@@ -1,0 +1,63 @@
+// Writes diagnostic messages to the app's `logger`. Without that option, nothing is written.
+import type { Logger } from './public-types.js';
+import { getNumber, getProperty, getString } from './util/guards.js';
+import { callListener } from './util/listeners.js';
+
+export class Log {
+  readonly #logger: Logger | undefined;
+  readonly #prefix: string;
+
+  /** @param prefix - Starts every message. Must not contain credentials. */
+  constructor(logger?: Logger, prefix = 'pouchdb-fast-sync') {
+    this.#logger = logger;
+    this.#prefix = prefix;
+  }
+
+  /** Returns a log that adds `label` to the prefix. */
+  child(label: string): Log {
+    return new Log(this.#logger, `${this.#prefix} ${label}`);
+  }
+
+  /** Logs a routine event, such as a state change or a retry. */
+  debug(message: string, cause?: unknown): void {
+    this.#write('debug', message, cause);
+  }
+
+  /** Logs an event that makes the replication slower or less precise, such as a fallback. */
+  warn(message: string, cause?: unknown): void {
+    this.#write('warn', message, cause);
+  }
+
+  /** Returns a `catch` handler for an operation that the replication can do without. */
+  ignoreFailureOf(operation: string): (error: unknown) => undefined {
+    return (error) => {
+      this.debug(`${operation} failed; continuing without it`, error);
+      return undefined;
+    };
+  }
+
+  #write(level: keyof Logger, message: string, cause: unknown): void {
+    const logger = this.#logger;
+    if (!logger) return;
+    const suffix = cause === undefined ? '' : ` (${describeError(cause)})`;
+    callListener(logger[level], logger, [`${this.#prefix}: ${message}${suffix}`]);
+  }
+}
+
+/**
+ * Describes an error without anything that may contain credentials. Errors of PouchDB and of the
+ * app's `fetch` can quote a URL with a password, so the error object itself is never logged.
+ */
+function describeError(error: unknown): string {
+  const code = getString(error, 'code');
+  // The message names the host, which contains part of the password if PouchDB misparsed the URL.
+  if (code === 'fast_sync_network') {
+    const cause = getProperty(error, 'cause');
+    return `${code}: ${getString(cause, 'code') ?? getString(cause, 'name') ?? 'no response'}`;
+  }
+  const status = getNumber(error, 'status');
+  const message = getString(error, 'message') ?? getString(error, 'reason') ?? `status ${status}`;
+  const text = typeof error === 'string' ? error : message;
+  const label = code ?? getString(error, 'name') ?? 'error';
+  return `${label}: ${text.replace(/[a-z]+:\/\/\S*/gi, '<url>')}`;
+}

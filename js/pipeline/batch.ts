@@ -1,0 +1,159 @@
+// One page of changes on its way to the target. Its diff and its documents are requested in advance,
+// so `diff()` and `fetch()` usually return at once.
+import type { ChangesPage } from '../changes/types.js';
+import { isDenial } from '../errors.js';
+import type { DocumentFetcher, FetchJob } from '../fetcher/document-fetcher.js';
+import { isPermanent } from '../http/retry-policy.js';
+import { yieldToEventLoop } from '../platform/environment.js';
+import { docsToLeaves, leavesOf, revisionOf } from '../protocol/revisions.js';
+import type { BulkDocsResult, Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
+import type { TransferContext } from './context.js';
+import type { DiffResult } from './revs-diff.js';
+import type { Stages } from './stages.js';
+import type { WriteResult } from './writer.js';
+
+/** If a write of more documents than this rejects all of them, the cause is not in the documents. */
+const MAX_ISOLATED_REJECTIONS = 10;
+
+export interface BatchParams {
+  page: ChangesPage;
+  /** Changes up to the page's `lastSeq` that were skipped because they came from the target. */
+  echoes: Change[];
+  diff: Promise<DiffResult>;
+  /** Resolves with `undefined` if there is nothing to fetch. */
+  fetchJob: Promise<FetchJob | undefined>;
+  context: TransferContext;
+  stages: Stages;
+  fetcher: DocumentFetcher;
+  signal: AbortSignal;
+  /** Tells the pipeline that the batch is finished. */
+  onFinish: () => Promise<void>;
+}
+
+export interface BatchWriteResult extends WriteResult {
+  /** Revisions that were rejected, but that the target turned out to have already. */
+  present?: RevisionRef[];
+}
+
+/** Revisions that fail in any step are added to the retry queue. */
+export class Batch {
+  readonly page: ChangesPage;
+  readonly #params: BatchParams;
+
+  constructor(params: BatchParams) {
+    this.page = params.page;
+    this.#params = params;
+  }
+
+  /** Returns the revisions that the target lacks. */
+  async diff(): Promise<DiffResult> {
+    const result = await this.#params.diff;
+    this.#retryDocuments(result.failed);
+    return result;
+  }
+
+  /** Returns the next of the missing documents. Call it again while `hasMore` is true. */
+  async fetch(): Promise<{ docs: Doc[]; hasMore: boolean }> {
+    await yieldToEventLoop();
+    const job = await this.#params.fetchJob;
+    if (!job) return { docs: [], hasMore: false };
+    const { target, options, stats, log } = this.#params.context;
+    const { retryQueue } = this.#params.stages;
+    // Each write to a server is a round trip, and with `batch_size` apps expect whole batches.
+    const waitForAll = target.isHttp || options.batch_size !== undefined;
+    const { docs, missing, failed } = await job.next(waitForAll);
+    for (const { revision, error } of failed) {
+      log.warn('A revision could not be fetched, and is queued for a retry', error);
+      retryQueue.addFailed(revision, this.#seqOf(revision), error);
+    }
+    for (const revision of missing) {
+      if (retryQueue.addMissing(revision, this.#seqOf(revision)) === 'queued') continue;
+      log.warn(`Skipping ${revision.id} at ${revision.rev}, which the source no longer has`);
+      stats.recordSkippedRevision(revision.id, revision.rev);
+    }
+    return { docs, hasMore: job.hasMore };
+  }
+
+  /** Writes documents that {@link fetch} has returned. A failure is part of the result. */
+  async write(docs: Doc[]): Promise<BatchWriteResult> {
+    const { stages, fetcher, signal } = this.#params;
+    const { isAssumed } = await this.#params.diff;
+    const downloadStubs = (docsWithStubs: Doc[]) => fetcher.downloadStubs(docsWithStubs);
+    const rawResult = await stages.writer.write({ docs, signal, downloadStubs });
+    const result = isAssumed ? await this.#ignoreErrorsOfPresentDocs(docs, rawResult) : rawResult;
+
+    // As in PouchDB, a denied document is reported to the app, and is not retried.
+    const failures = result.results.filter((row) => row.error && !isDenial(row));
+    this.#retryDocuments(failures);
+    return {
+      ...result,
+      fatalError: result.fatalError ?? this.#findFatalFailure(failures, result.docs),
+    };
+  }
+
+  /** Finishes the batch, and returns the changes that the target already had. */
+  async finish(): Promise<Change[]> {
+    const { page, echoes, onFinish } = this.#params;
+    await onFinish();
+    if (page.changes.length === 0) return echoes;
+    const { missing, failed } = await this.#params.diff;
+    const isPresent = ({ id }: Change) =>
+      !Object.hasOwn(missing, id) && !failed.some((row) => row.id === id);
+    return [...page.changes.filter(isPresent), ...echoes];
+  }
+
+  #seqOf({ id }: RevisionRef): Seq {
+    return this.page.changes.find((change) => change.id === id)?.seq ?? this.page.lastSeq;
+  }
+
+  /** Queues every leaf of the failed documents. The next diff drops those that the target has. */
+  #retryDocuments(failures: BulkDocsResult[]): void {
+    const failuresById = new Map(failures.map((failure) => [failure.id, failure]));
+    for (const change of this.page.changes) {
+      const failure = failuresById.get(change.id);
+      if (!failure) continue;
+      this.#params.context.log.warn(
+        `The target did not accept ${change.id}; it is queued for a retry`,
+        failure,
+      );
+      for (const leaf of leavesOf(change))
+        this.#params.stages.retryQueue.addFailed(leaf, change.seq, failure);
+    }
+  }
+
+  /** Returns a failure that retrying single documents cannot resolve, if there is one. */
+  #findFatalFailure(failures: BulkDocsResult[], docs: Doc[]): BulkDocsResult | undefined {
+    // A wrapper of the target may rename documents. Their failures cannot be queued.
+    const unknownFailure = failures.find(
+      ({ id }) => !this.page.changes.some((change) => change.id === id),
+    );
+    const haveAllFailed =
+      failures.length > MAX_ISOLATED_REJECTIONS && failures.length >= docs.length;
+    return unknownFailure ?? (haveAllFailed ? failures[0] : undefined);
+  }
+
+  /**
+   * An upload without a diff may include revisions that the server already has. PouchDB would not have
+   * sent those, so their rejection must not be reported.
+   */
+  async #ignoreErrorsOfPresentDocs(docs: Doc[], result: WriteResult): Promise<BatchWriteResult> {
+    const { context, stages, signal } = this.#params;
+    const failedIds = new Set(result.results.filter(({ error }) => error).map(({ id }) => id));
+    if (failedIds.size === 0 && !isPermanent(result.fatalError)) return result;
+
+    const rejected = docs.filter((doc) => failedIds.has(doc._id) || !result.docs.includes(doc));
+    const diff = await stages.differ
+      .diff(docsToLeaves(rejected), signal)
+      .catch(context.log.ignoreFailureOf('Comparing rejected revisions'));
+    if (!diff || diff.failed.length > 0) return result;
+
+    const present = rejected.filter(({ _id }) => !Object.hasOwn(diff.missing, _id));
+    return {
+      docs: result.docs.filter((doc) => !present.includes(doc)),
+      results: result.results.filter(({ id }) => !present.some(({ _id }) => _id === id)),
+      fatalError: present.length < rejected.length ? result.fatalError : undefined,
+      samples: result.samples,
+      present: present.map(revisionOf),
+    };
+  }
+}

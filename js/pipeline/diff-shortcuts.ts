@@ -1,0 +1,83 @@
+// Skips the request for a diff if its result is almost certain. A wrong guess only costs time: the
+// target is sent revisions that it already has, and ignores them.
+import { diffWithAllMissing, revisionKey } from '../protocol/revisions.js';
+import type { Change, RevsDiff } from '../protocol/types.js';
+import type { TransferContext } from './context.js';
+import type { DiffResult, RevsDiffer } from './revs-diff.js';
+
+/** Up to this many changes look like edits by a person, rather than like an import. */
+const MAX_SMALL_BATCH_CHANGES = 50;
+
+/** What a push knows about the server from its records of earlier transfers. */
+export interface UploadHints {
+  /** Whether the pull of the same `sync` has just fetched this change from the server. */
+  isEcho(change: Change): boolean;
+  /** Whether the server most likely has none of these revisions. */
+  areNewEdits(changes: Change[]): Promise<boolean>;
+}
+
+/** What is known about the target when an attempt starts. */
+export interface DiffHints {
+  /** Nothing was ever written to the target. */
+  isTargetEmpty?: boolean;
+  /** This replication has run before, between the same two databases. */
+  hasRunBefore?: boolean;
+  /** An earlier attempt has failed, so every change is compared until the end of the feed. */
+  isRetry?: boolean;
+  /** Only for a push to a server. */
+  uploads?: UploadHints;
+  /** The keys of the revisions that the `first` option has already written. */
+  priorityRevisions?: Promise<Set<string>>;
+}
+
+export class DiffShortcuts {
+  readonly #context: TransferContext;
+  readonly #differ: RevsDiffer;
+  #hints: DiffHints;
+
+  constructor(context: TransferContext, differ: RevsDiffer, hints: DiffHints) {
+    this.#context = context;
+    this.#differ = differ;
+    this.#hints = hints;
+  }
+
+  /** Call this at the end of the feed, when the two databases have been compared up to there. */
+  markCaughtUp(): void {
+    this.#hints = { uploads: this.#hints.uploads, hasRunBefore: true };
+  }
+
+  /** Whether the change came from the target, and so need not be compared at all. */
+  isEcho(change: Change): boolean {
+    const { uploads, isRetry } = this.#hints;
+    return Boolean(!isRetry && uploads?.isEcho(change));
+  }
+
+  async diff(changes: Change[], signal: AbortSignal): Promise<DiffResult> {
+    const { target, stats } = this.#context;
+    const { isTargetEmpty, hasRunBefore, isRetry, uploads, priorityRevisions } = this.#hints;
+    const alreadyWritten = await priorityRevisions;
+    const isSmall = changes.length <= MAX_SMALL_BATCH_CHANGES;
+    // A few changes may have been written a moment ago, and transferred by another replication.
+    if (isTargetEmpty && !isSmall && target.isUnmodified('revsDiff')) {
+      return { missing: diffForEmptyTarget(changes, alreadyWritten), failed: [] };
+    }
+    if (isSmall && hasRunBefore && !isRetry && (await uploads?.areNewEdits(changes))) {
+      return { missing: diffWithAllMissing(changes), failed: [], isAssumed: true };
+    }
+    const startedAt = performance.now();
+    const result = await this.#differ.diff(changes, signal);
+    stats.recordWait('diff', startedAt);
+    return result;
+  }
+}
+
+function diffForEmptyTarget(changes: Change[], alreadyWritten: Set<string> | undefined): RevsDiff {
+  const diff = diffWithAllMissing(changes);
+  if (!alreadyWritten?.size) return diff;
+  for (const [id, { missing = [] }] of Object.entries(diff)) {
+    const stillMissing = missing.filter((rev) => !alreadyWritten.has(revisionKey({ id, rev })));
+    if (stillMissing.length > 0) diff[id] = { missing: stillMissing };
+    else delete diff[id];
+  }
+  return diff;
+}

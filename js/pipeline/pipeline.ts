@@ -1,0 +1,353 @@
+// Prepares the batches of one attempt in advance. It reads pages of the changes feed, compares them
+// with the target and prefetches their documents, while earlier batches are still being written. The
+// caller takes one batch after the other, so documents are written in the order of the feed.
+import { HttpChangesReader, type Interruption } from '../changes/http-reader.js';
+import { PouchChangesReader } from '../changes/pouch-reader.js';
+import type { ChangesPage, ChangesReader } from '../changes/types.js';
+import type { Database } from '../database/database.js';
+import type { HttpDatabase } from '../database/http-database.js';
+import { DocumentFetcher, type FetchJob } from '../fetcher/document-fetcher.js';
+import { isLive } from '../pouchdb/internals.js';
+import { applyChangesWrappers, isWrapped } from '../pouchdb/wrappers.js';
+import { createChangeFilter, toChangesOptions } from '../protocol/changes.js';
+import { missingRevisionsOf } from '../protocol/revisions.js';
+import { seqNumber } from '../protocol/sequences.js';
+import type { Change, RevisionRef, Seq } from '../protocol/types.js';
+import { awaitLater, createDeferred, Notifier, throwIfAborted } from '../util/async.js';
+import { Batch } from './batch.js';
+import type { TransferContext } from './context.js';
+import { DiffShortcuts, type DiffHints } from './diff-shortcuts.js';
+import type { DiffResult } from './revs-diff.js';
+import type { Stages } from './stages.js';
+
+/** Limit on changes that are read but not yet taken. It is one full page of a server's feed. */
+const MAX_QUEUED_CHANGES = 4_000;
+
+/** A live local feed delivers changes one by one. While this many batches wait, they accumulate. */
+const MAX_QUEUED_LIVE_BATCHES = 2;
+
+export interface PipelineOptions {
+  context: TransferContext;
+  stages: Stages;
+  since: Seq;
+  hints?: DiffHints;
+  /** Only compare the changes, without fetching any documents. */
+  isDiffOnly?: boolean;
+  /** See `PouchReaderOptions`. */
+  maxTailReads?: number;
+  /** See `HttpReaderOptions`. */
+  onReconnect?: (interruption: Interruption) => void;
+  /** Stops all work. The pipeline holds connections and WebAssembly memory until it aborts. */
+  signal: AbortSignal;
+}
+
+export interface NextBatchCallbacks {
+  /**
+   * Is called before a live pipeline starts to wait for changes.
+   *
+   * @param error - Set if a revision keeps failing, and is waiting for a retry.
+   */
+  onIdle?: (error: unknown) => void;
+  /**
+   * Is called if the changes up to `seq` need no work, because they were filtered out or are echoes.
+   *
+   * @param echoes - The newest of the changes that came from the target.
+   */
+  onSkipped?: (seq: Seq, echoes: Change[]) => Promise<void>;
+}
+
+export class Pipeline {
+  readonly #options: PipelineOptions;
+  readonly #context: TransferContext;
+  readonly #signal: AbortSignal;
+  readonly #isLive: boolean;
+  readonly #fetcher: DocumentFetcher;
+  readonly #reader: ChangesReader;
+  readonly #shortcuts: DiffShortcuts;
+
+  /** The batches that are prepared but not yet taken. */
+  readonly #queue: Batch[] = [];
+  /** For each document in an unfinished batch, a promise that the latest such batch resolves. */
+  readonly #unfinishedById = new Map<string, Promise<void>>();
+  /** Settles once the latest batch has queued its revisions, so that they are fetched in order. */
+  #lastEnqueue: Promise<unknown> = Promise.resolve();
+  /** Every change up to here is finished or skipped. */
+  #processedSeq: Seq;
+  /** The end of the latest page, if that page needed no work and has not been reported yet. */
+  #skippedSeq: Seq | undefined;
+  /** The newest echoes that have not been reported yet. */
+  #echoes: Change[] = [];
+  #failure: { error: unknown } | undefined;
+  readonly #produced = new Notifier();
+  readonly #consumed = new Notifier();
+
+  /** Starts reading the feed at once. */
+  constructor(options: PipelineOptions) {
+    const { context, stages, hints = {}, signal } = options;
+    this.#options = options;
+    this.#context = context;
+    this.#signal = signal;
+    this.#isLive = isLive(context.options);
+    this.#processedSeq = options.since;
+    const { isTargetEmpty } = hints;
+    this.#fetcher = new DocumentFetcher(context, {
+      batcher: stages.readBatcher,
+      isTargetEmpty,
+      signal,
+    });
+    this.#reader = createReader(options);
+    this.#shortcuts = new DiffShortcuts(context, stages.differ, hints);
+    this.#readFeed().catch((error: unknown) => {
+      this.#failure = { error };
+      this.#produced.notifyAll();
+    });
+  }
+
+  /** Whether reading the feed has failed. */
+  get hasFailed(): boolean {
+    return this.#failure !== undefined;
+  }
+
+  /**
+   * Returns the next batch. Finish the previous one first. At the end of the feed, the revisions in
+   * the retry queue are returned as further batches.
+   *
+   * @throws if the feed has failed, a queued revision has no tries left, or the signal aborts.
+   */
+  async nextBatch({ onIdle, onSkipped }: NextBatchCallbacks = {}): Promise<Batch> {
+    const { retryQueue } = this.#options.stages;
+    let hasReportedIdle = false;
+    while (true) {
+      throwIfAborted(this.#signal);
+      const [next] = this.#queue;
+      if (!next && this.#skippedSeq !== undefined) {
+        this.#processedSeq = this.#skippedSeq;
+        this.#skippedSeq = undefined;
+        await onSkipped?.(this.#processedSeq, this.#echoes.splice(0));
+        continue;
+      }
+
+      // A one-shot replication retries before its end page, and a live one while it is idle.
+      const isAtEnd = next
+        ? next.page.isEnd && !this.#isLive
+        : !this.#failure && onIdle !== undefined;
+      const retryDelayMs = isAtEnd && !retryQueue.isEmpty ? retryQueue.due().waitMs : undefined;
+      if (retryDelayMs === 0) {
+        await this.#queueRetries();
+        hasReportedIdle = false;
+        continue;
+      }
+      if (next && retryDelayMs === undefined) return this.#dequeue(next);
+      if (this.#failure) throw this.#failure.error;
+
+      // A revision that is only missing will probably appear soon, so that does not count as idle.
+      const isIdle = retryDelayMs === undefined || retryQueue.firstError !== undefined;
+      if (onIdle && isIdle && !hasReportedIdle) {
+        hasReportedIdle = true;
+        onIdle(retryQueue.firstError);
+      }
+      await this.#produced.wait(this.#signal, retryDelayMs);
+    }
+  }
+
+  /** Ends all backoffs, and checks the feed for changes at once. */
+  pollNow(): void {
+    this.#options.stages.retryQueue.retryNow();
+    this.#produced.notifyAll();
+    this.#reader.pollNow();
+  }
+
+  // Reading the feed
+
+  async #readFeed(): Promise<void> {
+    let isCaughtUp = false;
+    while (true) {
+      while (this.#isQueueFull(isCaughtUp) && !this.#signal.aborted)
+        await this.#consumed.wait(this.#signal);
+      if (this.#signal.aborted) return;
+      const page = await this.#readRelevantChanges(isCaughtUp);
+      if (page.changes.length === 0 && !page.isEnd) {
+        this.#skip(page);
+        continue;
+      }
+
+      this.#skippedSeq = undefined;
+      const earlierBatches = this.#waitForBatchesWith(page.changes);
+      this.#queue.push(this.#prepareBatch(page, this.#echoes.splice(0)));
+      this.#produced.notifyAll();
+      // Batches of the same document run in sequence. Waiting lets further edits merge into one page.
+      if (isCaughtUp) await earlierBatches;
+
+      if (!page.isEnd) continue;
+      if (!this.#isLive) return;
+      isCaughtUp = true;
+      this.#shortcuts.markCaughtUp();
+      this.#fetcher.markTargetNonEmpty();
+    }
+  }
+
+  #isQueueFull(isCaughtUp: boolean): boolean {
+    const changeCount = this.#queue.reduce((sum, { page }) => sum + page.changes.length, 0);
+    return (
+      changeCount >= MAX_QUEUED_CHANGES ||
+      (isCaughtUp && this.#queue.length >= MAX_QUEUED_LIVE_BATCHES)
+    );
+  }
+
+  /** Reads a page, and removes the changes that are filtered out, superseded or echoes. */
+  async #readRelevantChanges(isCaughtUp: boolean): Promise<ChangesPage> {
+    const { source, options } = this.#context;
+    const page = await this.#reader.next();
+    // If the feed is read with `db.changes()`, its wrappers have already run.
+    const needsWrappers =
+      this.#reader instanceof HttpChangesReader && isWrapped(source.pouch, 'changes');
+    const transformed = needsWrappers
+      ? await applyChangesWrappers(source.pouch, toChangesOptions(options), page.changes)
+      : page.changes;
+    throwIfAborted(this.#signal);
+
+    const matching = transformed.filter(createChangeFilter(options));
+    const current = isCaughtUp && !source.isRemote ? withoutSuperseded(matching) : matching;
+    const echoes = new Set(current.filter((change) => this.#shortcuts.isEcho(change)));
+    this.#echoes = [...this.#echoes, ...echoes].slice(-MAX_QUEUED_CHANGES);
+    return { ...page, changes: current.filter((change) => !echoes.has(change)) };
+  }
+
+  #skip({ lastSeq, pending }: ChangesPage): void {
+    if (this.#queue.length === 0 && pending !== null)
+      this.#context.stats.setChangesAfterBatch(pending);
+    this.#skippedSeq = lastSeq;
+    this.#produced.notifyAll();
+  }
+
+  // Batches
+
+  /** Starts the diff of a page, and then the download of its missing revisions. */
+  #prepareBatch(page: ChangesPage, echoes: Change[]): Batch {
+    const { changes } = page;
+    // Wait until earlier batches with the same documents are written. Otherwise, their revisions
+    // would still be reported as missing, and would be fetched twice.
+    const diff = awaitLater(
+      this.#waitForBatchesWith(changes).then(() => this.#shortcuts.diff(changes, this.#signal)),
+    );
+    const fetchJob = this.#lastEnqueue.then(async () => this.#enqueueMissing(await diff, changes));
+    this.#lastEnqueue = Promise.allSettled([fetchJob]);
+
+    const finished = createDeferred();
+    for (const { id } of changes) this.#unfinishedById.set(id, finished.promise);
+    const onFinish = () => {
+      for (const { id } of changes) {
+        if (this.#unfinishedById.get(id) === finished.promise) this.#unfinishedById.delete(id);
+      }
+      finished.resolve();
+      return this.#recordFinished(page);
+    };
+    const { context, stages, signal } = this.#options;
+    return new Batch({
+      page,
+      echoes,
+      diff,
+      fetchJob,
+      context,
+      stages,
+      fetcher: this.#fetcher,
+      signal,
+      onFinish,
+    });
+  }
+
+  async #enqueueMissing(diff: DiffResult, changes: Change[]): Promise<FetchJob | undefined> {
+    const revisions = missingRevisionsOf(diff.missing);
+    if (revisions.length === 0 || this.#options.isDiffOnly) return undefined;
+    if (this.#context.target.isHttp) sortInFeedOrder(revisions, changes);
+    return this.#fetcher.enqueue(revisions);
+  }
+
+  /** Resolves once all batches so far that have one of these documents are finished. */
+  #waitForBatchesWith(changes: Change[]): Promise<unknown> {
+    const batches = new Set(changes.flatMap(({ id }) => this.#unfinishedById.get(id) ?? []));
+    return Promise.all(batches);
+  }
+
+  #dequeue(batch: Batch): Batch {
+    this.#queue.shift();
+    this.#consumed.notifyAll();
+    this.#options.stages.retryQueue.startBatch(batch.page.changes);
+    return batch;
+  }
+
+  async #recordFinished({ changes, lastSeq }: ChangesPage): Promise<void> {
+    this.#options.stages.retryQueue.finishBatch();
+    this.#processedSeq = lastSeq;
+    await this.#removeSupersededRetries(changes);
+  }
+
+  // Retries
+
+  /** Puts the revisions that are due at the front of the queue, as one batch. */
+  async #queueRetries(): Promise<void> {
+    const { retryQueue } = this.#options.stages;
+    // The filter may have hidden the change that replaced a revision.
+    await this.#removeSupersededRetries(retryQueue.due().changes);
+    // Documents are delivered in the order of queueing, so batches that have arrived meanwhile go first.
+    if (this.#signal.aborted || this.#queue.some(({ page }) => !page.isEnd)) return;
+    const changes = retryQueue.isEmpty ? [] : retryQueue.due().changes;
+    if (changes.length > 0) {
+      const page = { changes, lastSeq: this.#processedSeq, pending: null, isEnd: false };
+      this.#queue.unshift(this.#prepareBatch(page, []));
+    } else if (this.#queue.length === 0) {
+      // The retry queue may now be empty, in which case the checkpoint can advance.
+      this.#skippedSeq ??= this.#processedSeq;
+    }
+  }
+
+  /**
+   * A revision needs no retry if the local database has a descendant. As the target, it does not need
+   * the revision. As the source, it lists the descendant in its feed.
+   */
+  async #removeSupersededRetries(changes: Change[]): Promise<void> {
+    const { retryQueue } = this.#options.stages;
+    const databases = [this.#context.source, this.#context.target];
+    const local = databases
+      .filter((database) => !database.isHttp)
+      .find((database) => database.canReadRevisionTrees);
+    if (!local || retryQueue.isEmpty) return;
+    await retryQueue.removeSuperseded(changes, (revision) => local.hasDescendant(revision));
+  }
+}
+
+function createReader({
+  context,
+  since,
+  maxTailReads,
+  onReconnect,
+  signal,
+}: PipelineOptions): ChangesReader {
+  const { source, options, stats, log } = context;
+  const common = {
+    changesOptions: toChangesOptions(options),
+    since,
+    batchSize: options.batch_size,
+    signal,
+  };
+  if (hasBuiltinHttpFeed(source))
+    return new HttpChangesReader({ ...common, source, onReconnect, stats, log });
+  return new PouchChangesReader({ ...common, source, maxTailReads });
+}
+
+function hasBuiltinHttpFeed(source: Database): source is HttpDatabase {
+  return source.isHttp && source.isUnmodified('changes') && source.isUnmodified('_changes');
+}
+
+/** A live local feed has one row for each edit. The last row of a document lists its current leaves. */
+function withoutSuperseded(changes: Change[]): Change[] {
+  const lastSeqById = new Map(changes.map(({ id, seq }) => [id, seqNumber(seq)]));
+  const isSuperseded = ({ id, seq }: Change) => seqNumber(seq) < (lastSeqById.get(id) ?? 0);
+  return changes.filter((change) => !isSuperseded(change));
+}
+
+/** CouchDB does not keep the order of the request in its response to `_revs_diff`. */
+function sortInFeedOrder(revisions: RevisionRef[], changes: Change[]): void {
+  const positions = new Map(changes.map(({ id }, index) => [id, index]));
+  revisions.sort((a, b) => (positions.get(a.id) ?? 0) - (positions.get(b.id) ?? 0));
+}

@@ -1,0 +1,117 @@
+// Implements the `first` option: it writes a few documents before all others when an empty database
+// is filled, so that an app can show recent notes without waiting for the whole sync.
+//
+// These documents do not move the checkpoint. If anything fails here, they arrive with the others.
+import type { HttpDatabase } from '../database/http-database.js';
+import { badShapeError } from '../errors.js';
+import { DocumentFetcher } from '../fetcher/document-fetcher.js';
+import { ACCEPT_JSON, JSON_HEADERS } from '../http/types.js';
+import {
+  buildChangesPath,
+  buildChangesRequest,
+  createChangeFilter,
+  parseChangesResponse,
+  toChangesOptions,
+  type ChangesOptions,
+} from '../protocol/changes.js';
+import {
+  diffWithAllMissing,
+  docsToLeaves,
+  missingRevisionsOf,
+  revisionOf,
+} from '../protocol/revisions.js';
+import type { DocLeaves, RevisionRef } from '../protocol/types.js';
+import type { First } from '../public-types.js';
+import { createChildController } from '../util/async.js';
+import type { TransferContext } from './context.js';
+import type { Stages } from './stages.js';
+
+/** The `limit` of a request that should return every match. */
+const UNLIMITED_ROWS = 1_000_000;
+
+export interface PriorityDocsParams {
+  context: TransferContext & { source: HttpDatabase };
+  stages: Stages;
+  first: First;
+  /** Records that the server has these revisions. It is called before they are written. */
+  recordPulled: (rows: DocLeaves[]) => Promise<void>;
+  signal: AbortSignal;
+}
+
+/** Fetches and writes the documents, and returns the revisions that were written. */
+export async function replicatePriorityDocs(params: PriorityDocsParams): Promise<RevisionRef[]> {
+  const rows = await findPriorityDocs(params);
+  if (!rows || params.signal.aborted) return [];
+  const controller = createChildController(params.signal);
+  try {
+    return await transfer(rows, { ...params, signal: controller.signal });
+  } finally {
+    controller.abort();
+  }
+}
+
+/** Returns `undefined` if the option cannot be applied to this replication. */
+async function findPriorityDocs({
+  context,
+  first,
+}: PriorityDocsParams): Promise<DocLeaves[] | undefined> {
+  const { limit, doc_ids, selector } = first;
+  const { isFiltered } = buildChangesRequest(toChangesOptions(context.options));
+  // A server applies only one filter, and documents that the replication excludes must not arrive.
+  const hasTwoFilters = isFiltered && Boolean(doc_ids || selector);
+  if (hasTwoFilters || !context.source.isUnmodified('changes')) return undefined;
+
+  if (doc_ids && !selector) return readChanges(context, { doc_ids }, limit);
+  if (isFiltered) return readChanges(context, {}, limit);
+  // Without this condition, deletions would use up the limit.
+  const notDeleted = { selector: { ...selector, _deleted: { $exists: false } } };
+  const matches = await readChanges(context, doc_ids ? { doc_ids } : notDeleted, limit);
+  // With a selector, the feed omits the leaves that do not match, so ask again by ID.
+  return selector ? readChanges(context, { doc_ids: matches.map(({ id }) => id) }) : matches;
+}
+
+/** Returns the rows of documents that are not deleted. With a limit, these are the newest ones. */
+async function readChanges(
+  { source, options }: PriorityDocsParams['context'],
+  filter: ChangesOptions,
+  limit?: number,
+): Promise<DocLeaves[]> {
+  const operation = 'Reading the changes';
+  const { query, body } = buildChangesRequest({
+    ...toChangesOptions(options),
+    heartbeat: false,
+    ...filter,
+  });
+  // In a cluster, the order is only approximate, because the shards are merged as they respond.
+  const orderedQuery = limit ? `${query}&descending=true` : query;
+  const path = buildChangesPath(orderedQuery, { since: 0, limit: limit ?? UNLIMITED_ROWS });
+  const request = body ? { method: 'POST', body, headers: JSON_HEADERS } : { headers: ACCEPT_JSON };
+  const response = parseChangesResponse(
+    await source.requestJson(path, { ...request, operation, kind: 'feed' }),
+  );
+  if (!response)
+    throw badShapeError({ operation, url: source.baseUrl }, 'the response has no valid `results`');
+  return response.results.filter(createChangeFilter(options)).filter(({ deleted }) => !deleted);
+}
+
+async function transfer(rows: DocLeaves[], params: PriorityDocsParams): Promise<RevisionRef[]> {
+  const { context, stages, recordPulled, signal } = params;
+  const fetcher = new DocumentFetcher(context, {
+    batcher: stages.readBatcher,
+    isTargetEmpty: true,
+    signal,
+  });
+  const [, job] = await Promise.all([
+    recordPulled(rows),
+    fetcher.enqueue(missingRevisionsOf(diffWithAllMissing(rows))),
+  ]);
+  const written: RevisionRef[] = [];
+  while (job.hasMore && !signal.aborted) {
+    const { docs } = await job.next(false);
+    // The source may have sent newer revisions than its feed listed.
+    await recordPulled(docsToLeaves(docs));
+    const result = await stages.writer.write({ docs, signal });
+    if (result.results.length === 0) written.push(...result.docs.map(revisionOf));
+  }
+  return written;
+}

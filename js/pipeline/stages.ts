@@ -1,0 +1,31 @@
+// The parts of a pipeline that outlive an attempt, so that the next one keeps what they have learned.
+import { createReadBatcher } from '../fetcher/revision-reader.js';
+import type { AdaptiveBatcher } from '../http/adaptive-batcher.js';
+import type { TransferContext } from './context.js';
+import { RetryQueue } from './retry-queue.js';
+import { RevsDiffer } from './revs-diff.js';
+import { DocumentWriter } from './writer.js';
+
+export interface Stages {
+  readonly differ: RevsDiffer;
+  readonly readBatcher: AdaptiveBatcher;
+  readonly writer: DocumentWriter;
+  readonly retryQueue: RetryQueue;
+}
+
+export interface StageOptions {
+  /** Keep retrying failed revisions with a backoff, instead of failing the attempt. */
+  retriesInBackground?: boolean;
+  /** Is called after each request or call that has written documents. */
+  onWrite?: () => void;
+}
+
+export function createStages(context: TransferContext, options: StageOptions = {}): Stages {
+  const differ = new RevsDiffer(context);
+  return {
+    differ,
+    readBatcher: createReadBatcher(context),
+    writer: new DocumentWriter(context, differ, options.onWrite),
+    retryQueue: new RetryQueue(options.retriesInBackground ?? false),
+  };
+}

@@ -1,0 +1,159 @@
+// Uploads documents to a server: those with large attachments as multipart, the others with
+// `_bulk_docs`.
+import {
+  encodeAsJson,
+  prepareUploads,
+  suspendMultipartUploads,
+  type MultipartUpload,
+} from '../attachments/upload.js';
+import type { HttpDatabase } from '../database/http-database.js';
+import { AdaptiveBatcher, BUILTIN_BATCH_SIZE, type BatchLimits } from '../http/adaptive-batcher.js';
+import { isPermanent, retryAfterOf } from '../http/retry-policy.js';
+import { findRejections, splitAtDesignDocs } from '../protocol/bulk-docs.js';
+import { docsToLeaves, isMissingIn, revisionOf } from '../protocol/revisions.js';
+import type { Doc } from '../protocol/types.js';
+import type { StatsCollector } from '../stats.js';
+import { utf8Length } from '../util/json.js';
+import { HTTP_LIMITS, type TransferContext } from './context.js';
+import type { RevsDiffer } from './revs-diff.js';
+import type { WriteTally } from './write-tally.js';
+
+const OPERATION = 'Writing documents';
+
+/** Each request is one large document. Two at a time keep the uplink busy between requests. */
+const MULTIPART_LIMITS: BatchLimits = { ...HTTP_LIMITS, maxItems: 1, maxConcurrency: 2 };
+
+interface EncodedDoc {
+  doc: Doc;
+  json: string;
+}
+
+/** One call of {@link Uploader.upload}. */
+interface Upload {
+  tally: WriteTally;
+  signal: AbortSignal;
+  /** Documents whose multipart request has failed. */
+  multipartFailures: Set<Doc>;
+}
+
+export class Uploader {
+  readonly #target: HttpDatabase;
+  readonly #differ: RevsDiffer;
+  readonly #stats: StatsCollector;
+  readonly #builtinBatchSize: number;
+  readonly #jsonBatcher: AdaptiveBatcher;
+  readonly #multipartBatcher: AdaptiveBatcher;
+
+  constructor(target: HttpDatabase, { options, stats, log }: TransferContext, differ: RevsDiffer) {
+    this.#target = target;
+    this.#differ = differ;
+    this.#stats = stats;
+    this.#builtinBatchSize = options.batch_size ?? BUILTIN_BATCH_SIZE;
+    this.#jsonBatcher = new AdaptiveBatcher({ limits: HTTP_LIMITS, server: target, stats, log });
+    this.#multipartBatcher = new AdaptiveBatcher({
+      limits: MULTIPART_LIMITS,
+      server: target,
+      stats,
+      log,
+    });
+  }
+
+  /**
+   * Uploads the unresolved documents of `tally`, and records the responses in it.
+   *
+   * @returns The error that has ended the upload early, if any.
+   */
+  async upload(tally: WriteTally, signal: AbortSignal): Promise<unknown> {
+    const upload: Upload = { tally, signal, multipartFailures: new Set() };
+    for (const docs of splitAtDesignDocs(tally.unresolvedDocs, this.#builtinBatchSize)) {
+      const multipartError = await this.#sendMultipart(
+        await prepareUploads(docs, this.#target),
+        upload,
+      );
+      if (multipartError) return multipartError;
+      // This includes the documents whose multipart request has failed, or was not sent.
+      const remainingDocs = docs.filter((doc) => tally.isUnresolved(doc));
+      const jsonError = await this.#sendJson(remainingDocs, upload);
+      if (jsonError) return jsonError;
+    }
+    return undefined;
+  }
+
+  /** Returns an error only if JSON requests would fail too. */
+  async #sendMultipart(requests: MultipartUpload[], upload: Upload): Promise<unknown> {
+    if (requests.length === 0) return undefined;
+    const { tally, signal, multipartFailures } = upload;
+    const needed = await this.#skipPresent(requests, upload);
+    const send = async (batch: MultipartUpload[], timeoutMs: number) => {
+      for (const request of batch) {
+        multipartFailures.add(request.doc);
+        await request.send(this.#target, timeoutMs);
+        multipartFailures.delete(request.doc);
+        this.#stats.recordBytesSent(request.byteLength);
+        tally.recordUpload([request.doc], []);
+      }
+    };
+    // The first request is sent alone, because it shows whether the server accepts multipart.
+    for (const items of [needed.slice(0, 1), needed.slice(1)]) {
+      const sizeOf = ({ byteLength }: MultipartUpload) => byteLength;
+      const { fatalError } = await this.#multipartBatcher.run({ items, sizeOf, send, signal });
+      if (fatalError && !(await this.#mayJsonSucceed(fatalError, signal))) return fatalError;
+      if (multipartFailures.size > 0) break;
+    }
+    return undefined;
+  }
+
+  /** An earlier attempt may have uploaded a large document just before it failed. */
+  async #skipPresent(
+    requests: MultipartUpload[],
+    { tally, signal }: Upload,
+  ): Promise<MultipartUpload[]> {
+    const docs = requests.map(({ doc }) => doc);
+    const { missing, failed } = await this.#differ.diff(docsToLeaves(docs), signal);
+    const isPresent = (doc: Doc) =>
+      !isMissingIn(missing, revisionOf(doc)) && !failed.some(({ id }) => id === doc._id);
+    tally.recordUpload(docs.filter(isPresent), []);
+    return requests.filter(({ doc }) => !isPresent(doc));
+  }
+
+  async #mayJsonSucceed(multipartError: unknown, signal: AbortSignal): Promise<boolean> {
+    // This includes a 401 from `validate_doc_update`, which `_bulk_docs` reports for the one document.
+    if (isPermanent(multipartError)) return true;
+    if (signal.aborted || retryAfterOf(multipartError) !== undefined) return false;
+    return this.#target.isResponding();
+  }
+
+  async #sendJson(docs: Doc[], upload: Upload): Promise<unknown> {
+    const encodedDocs: EncodedDoc[] = [];
+    for (const doc of docs) encodedDocs.push({ doc, json: await encodeAsJson(doc) });
+    const { failedItems, fatalError } = await this.#jsonBatcher.run({
+      items: encodedDocs,
+      // The extra byte is the comma.
+      sizeOf: ({ json }) => utf8Length(json) + 1,
+      send: (batch, timeoutMs) => this.#postBulkDocs(batch, timeoutMs, upload),
+      signal: upload.signal,
+    });
+    for (const { item, error } of failedItems) upload.tally.recordFailure(item.doc, error);
+    return fatalError;
+  }
+
+  async #postBulkDocs(batch: EncodedDoc[], timeoutMs: number, upload: Upload): Promise<void> {
+    const target = this.#target;
+    const body = `{"new_edits":false,"docs":[${batch.map(({ json }) => json).join(',')}]}`;
+    const response = await target.postJson('_bulk_docs', body, {
+      operation: OPERATION,
+      kind: 'write',
+      timeoutMs,
+    });
+    const docs = batch.map(({ doc }) => doc);
+    const rejections = findRejections(response, docs, {
+      operation: OPERATION,
+      url: target.baseUrl,
+    });
+    const onlyWorksAsJson = (doc: Doc) =>
+      upload.multipartFailures.has(doc) && !rejections.some(({ id }) => id === doc._id);
+    if (docs.some(onlyWorksAsJson)) suspendMultipartUploads(target);
+    this.#stats.recordBytesSent(body.length);
+    upload.tally.recordUpload(docs, rejections);
+  }
+}

@@ -1,0 +1,62 @@
+// Tracks which documents of one write the target has responded for.
+import { toErrorResult } from '../protocol/bulk-docs.js';
+import { revisionOf } from '../protocol/revisions.js';
+import type { BulkDocsResult, Doc, RevisionRef } from '../protocol/types.js';
+
+/** A revision that a server is known to have had. Checkpoints use samples to detect a restore. */
+export interface Sample extends RevisionRef {
+  /** When it was uploaded, as a value of `performance.now()`. Absent if it needed no upload. */
+  uploadedAt?: number;
+}
+
+export class WriteTally {
+  readonly #unresolved: Set<Doc>;
+  readonly #results: BulkDocsResult[] = [];
+  readonly #samples: Sample[] = [];
+  readonly #onResponse: (writtenCount: number) => void;
+
+  /** @param onResponse - Receives the number of documents that each response has confirmed. */
+  constructor(docs: Doc[], onResponse: (writtenCount: number) => void) {
+    this.#unresolved = new Set(docs);
+    this.#onResponse = onResponse;
+  }
+
+  /** The documents that are neither written nor rejected yet, in their original order. */
+  get unresolvedDocs(): Doc[] {
+    return [...this.#unresolved];
+  }
+
+  /** The results in the format of `bulkDocs`. */
+  get results(): BulkDocsResult[] {
+    return [...this.#results];
+  }
+
+  /** One accepted revision for each upload. */
+  get samples(): Sample[] {
+    return [...this.#samples];
+  }
+
+  isUnresolved(doc: Doc): boolean {
+    return this.#unresolved.has(doc);
+  }
+
+  /** Records the result of a `bulkDocs` call, which lists the documents that were rejected. */
+  recordResponse(docs: Doc[], results: BulkDocsResult[]): void {
+    for (const doc of docs) this.#unresolved.delete(doc);
+    this.#results.push(...results);
+    this.#onResponse(docs.length - results.length);
+  }
+
+  /** Like {@link recordResponse}, for a server. It also takes a sample. */
+  recordUpload(docs: Doc[], rejections: BulkDocsResult[]): void {
+    const accepted = docs.find(({ _id }) => !rejections.some(({ id }) => id === _id));
+    if (accepted) this.#samples.push({ ...revisionOf(accepted), uploadedAt: performance.now() });
+    this.recordResponse(docs, rejections);
+  }
+
+  /** Records that the request for this single document keeps failing. */
+  recordFailure(doc: Doc, error: unknown): void {
+    this.#unresolved.delete(doc);
+    this.#results.push(toErrorResult(revisionOf(doc), error));
+  }
+}

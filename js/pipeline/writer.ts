@@ -1,0 +1,168 @@
+// Writes documents to the target with `new_edits: false`, which keeps their revisions and histories.
+import type { PouchDatabase } from '../database/pouch-database.js';
+import { hasStatus } from '../errors.js';
+import { AdaptiveBatcher, type BatchLimits } from '../http/adaptive-batcher.js';
+import { isMainThread, yieldToEventLoop } from '../platform/environment.js';
+import type { Method } from '../pouchdb/internals.js';
+import { isWrapped, withWrappers } from '../pouchdb/wrappers.js';
+import { revisionKey, revisionOf } from '../protocol/revisions.js';
+import type { BulkDocsResult, Doc } from '../protocol/types.js';
+import type { TransferContext } from './context.js';
+import type { RevsDiffer } from './revs-diff.js';
+import { stemRevisions } from './stem-revisions.js';
+import { Uploader } from './uploader.js';
+import { WriteTally, type Sample } from './write-tally.js';
+
+/**
+ * The limits of a local write on a page's main thread, in documents. Each write is one task, and
+ * people notice a task that takes more than 50 ms. A write of 1,000 documents took 156 ms.
+ */
+const MAIN_THREAD_LIMITS: BatchLimits = {
+  maxItems: Infinity,
+  initialSize: 50,
+  minSize: 25,
+  maxSize: 100,
+  targetDurationMs: 40,
+  maxConcurrency: 1,
+};
+
+/** In Node and in workers, one large write is faster than many small ones. */
+const BACKGROUND_LIMITS: BatchLimits = {
+  maxItems: Infinity,
+  initialSize: Infinity,
+  minSize: 1,
+  maxSize: Infinity,
+  targetDurationMs: Infinity,
+  maxConcurrency: 1,
+};
+
+export interface WriteRequest {
+  docs: Doc[];
+  signal: AbortSignal;
+  /** Downloads the attachments that were left as stubs, and returns whether there were any. */
+  downloadStubs?: (docs: Doc[]) => Promise<boolean>;
+}
+
+export interface WriteResult {
+  /** The documents that the target has written or rejected. */
+  docs: Doc[];
+  /** The result of `bulkDocs`. A document with an error in it was not written. */
+  results: BulkDocsResult[];
+  /** If set, the write has ended early, and `docs` may be incomplete. */
+  fatalError: unknown;
+  samples: Sample[];
+}
+
+/** Writes the unresolved documents of a tally. Returns the error that has ended it early, if any. */
+type WriteFunction = (tally: WriteTally, request: WriteRequest) => Promise<unknown>;
+
+export class DocumentWriter {
+  readonly #context: TransferContext;
+  readonly #onWrite: (() => void) | undefined;
+  readonly #writeUnwrapped: WriteFunction;
+
+  /** @param onWrite - Is called after each response of the target. */
+  constructor(context: TransferContext, differ: RevsDiffer, onWrite?: () => void) {
+    const { target } = context;
+    this.#context = context;
+    this.#onWrite = onWrite;
+    if (target.isHttp) {
+      const uploader = new Uploader(target, context, differ);
+      this.#writeUnwrapped = (tally, { signal }) => uploader.upload(tally, signal);
+    } else {
+      this.#writeUnwrapped = createLocalWrite(target, context);
+    }
+  }
+
+  /**
+   * Resolves even if the write fails or the signal aborts, because completed writes must be reported.
+   *
+   * The documents are divided into requests below the wrappers of `bulkDocs`. Otherwise, a wrapper
+   * would transform or encrypt a document again each time that it is retried.
+   */
+  async write(request: WriteRequest): Promise<WriteResult> {
+    const { docs } = request;
+    const { target, options, settings } = this.#context;
+    // The app's replacement for `bulkDocs` may never call this, and then there is no tally.
+    let attempt: { sentDocs: Doc[]; tally: WriteTally; fatalError?: unknown } | undefined;
+    const bulkDocs: Method<'bulkDocs'> = async ({ docs: sentDocs }) => {
+      const tally = new WriteTally(sentDocs, (count) => this.#recordProgress(count));
+      attempt = { sentDocs, tally, fatalError: await this.#writeUnwrapped(tally, request) };
+      return tally.results;
+    };
+    try {
+      if (settings.revsLimit && !target.isHttp)
+        await stemRevisions(target, docs, settings.revsLimit);
+      // Some wrappers change the documents in place.
+      const input = isWrapped(target.pouch, 'bulkDocs')
+        ? docs.map((doc) => ({ ...doc }))
+        : [...docs];
+      const write = this.#selectBulkDocs(bulkDocs);
+      const results = await write({ docs: input, new_edits: false }, { timeout: options.timeout });
+      return {
+        docs: attempt ? resolvedDocs(docs, attempt.sentDocs, attempt.tally) : docs,
+        results,
+        fatalError: attempt?.fatalError,
+        samples: attempt?.tally.samples ?? [],
+      };
+    } catch (error) {
+      return failedWrite(error);
+    }
+  }
+
+  /** A local replacement is called for each batch instead, by `bulkDocsUnwrapped`. */
+  #selectBulkDocs(implementation: Method<'bulkDocs'>): Method<'bulkDocs'> {
+    const { target } = this.#context;
+    const isReplaced = target.isHttp && !target.isUnmodified('bulkDocs');
+    if (isReplaced) return (...args) => target.pouch.bulkDocs(...args);
+    return withWrappers(target.pouch, 'bulkDocs', implementation);
+  }
+
+  #recordProgress(writtenCount: number): void {
+    this.#context.stats.recordDocsWritten(writtenCount);
+    this.#onWrite?.();
+  }
+}
+
+/** The result of a write of which no part is confirmed. */
+export function failedWrite(fatalError: unknown): WriteResult {
+  return { docs: [], results: [], fatalError, samples: [] };
+}
+
+function createLocalWrite(
+  target: PouchDatabase,
+  { options, stats, log }: TransferContext,
+): WriteFunction {
+  const limits = isMainThread ? MAIN_THREAD_LIMITS : BACKGROUND_LIMITS;
+  const batcher = new AdaptiveBatcher({ limits, server: undefined, stats, log });
+  const bulkDocs = (docs: Doc[]) =>
+    target.bulkDocsUnwrapped({ docs, new_edits: false }, { timeout: options.timeout });
+
+  return async (tally, { signal, downloadStubs }) => {
+    const send = async (docs: Doc[]) => {
+      await yieldToEventLoop();
+      const results = await bulkDocs(docs).catch(async (error: unknown) => {
+        // 412 is `missing_stub`: the revision that had the attachment may have been compacted since.
+        if (!hasStatus(error, 412) || !(await downloadStubs?.(docs))) throw error;
+        return bulkDocs(docs);
+      });
+      tally.recordResponse(docs, results);
+    };
+    const items = tally.unresolvedDocs;
+    const { failedItems, fatalError } = await batcher.run({ items, sizeOf: () => 1, send, signal });
+    for (const { item, error } of failedItems) tally.recordFailure(item, error);
+    return fatalError;
+  };
+}
+
+/**
+ * Returns those of `docs` that the target has responded for.
+ *
+ * @param sentDocs - The documents after the wrappers, which may have copied, reordered or dropped some.
+ */
+function resolvedDocs(docs: Doc[], sentDocs: Doc[], tally: WriteTally): Doc[] {
+  const resolved = sentDocs.filter((doc) => !tally.isUnresolved(doc));
+  if (resolved.length === sentDocs.length && sentDocs.length === docs.length) return docs;
+  const resolvedKeys = new Set(resolved.map(revisionOf).map(revisionKey));
+  return docs.filter((doc) => resolvedKeys.has(revisionKey(revisionOf(doc))));
+}

@@ -1,0 +1,109 @@
+// Binary data in the form that PouchDB uses on this platform: `Buffer` in Node, `Blob` elsewhere.
+import { getNodeModule, globals, isNodeBuild } from './environment.js';
+
+export type Bytes = Uint8Array<ArrayBuffer>;
+
+export type BinaryData = Bytes | Blob;
+
+export interface Utf8Decoder {
+  decode(bytes?: Bytes, options?: { stream: boolean }): string;
+}
+
+/** Bytes per call of `String.fromCharCode`. Engines limit the number of arguments of a call. */
+const BASE64_CHUNK_BYTES = 32_768;
+
+interface NodeBuffer extends Bytes {
+  toString(encoding?: 'base64'): string;
+}
+
+/** The part of Node's `Buffer` that is used here. PouchDB's type definitions corrupt the real type. */
+interface BufferClass {
+  allocUnsafe(byteLength: number): NodeBuffer;
+  concat(chunks: Bytes[]): NodeBuffer;
+  from(text: string, encoding?: 'base64'): NodeBuffer;
+  from(buffer: ArrayBuffer, byteOffset: number, byteLength: number): NodeBuffer;
+  isBuffer(value: unknown): value is NodeBuffer;
+}
+
+/** Returns Node's `Buffer` class, or `undefined` unless PouchDB's Node build is in use. */
+function getBufferClass(): BufferClass | undefined {
+  const bufferClass: unknown = globals.Buffer;
+  return isNodeBuild() && isBufferClass(bufferClass) ? bufferClass : undefined;
+}
+
+function isBufferClass(value: unknown): value is BufferClass {
+  return typeof value === 'function';
+}
+
+export function isBytes(data: unknown): data is Bytes {
+  // Unlike `instanceof`, this also works for values from another realm, as under Jest.
+  return ArrayBuffer.isView(data);
+}
+
+export function byteLengthOf(data: BinaryData): number {
+  return isBytes(data) ? data.byteLength : data.size;
+}
+
+/** Returns an uninitialized `Buffer` in Node, and `undefined` elsewhere. */
+export function allocateBuffer(byteLength: number): Bytes | undefined {
+  return getBufferClass()?.allocUnsafe(byteLength);
+}
+
+/**
+ * Joins chunks into attachment data for PouchDB: a `Buffer` with a `type` property in Node, a `Blob`
+ * elsewhere. In Node, a single `Buffer` is returned without a copy.
+ *
+ * @throws {TypeError} if a chunk is a `Blob` in Node.
+ */
+export function concatBinary(chunks: BinaryData[], contentType = ''): BinaryData {
+  const bufferClass = getBufferClass();
+  if (!bufferClass) return new Blob(chunks, { type: contentType });
+  if (!chunks.every(isBytes)) throw new TypeError('Expected binary data as a Buffer');
+  const [first] = chunks;
+  const isSingleBuffer = chunks.length === 1 && bufferClass.isBuffer(first);
+  const buffer = isSingleBuffer ? first : bufferClass.concat(chunks);
+  return Object.assign(buffer, { type: contentType });
+}
+
+export function createTextDecoder(): Utf8Decoder {
+  // Jest's jsdom environment has no global `TextDecoder`.
+  const util = getNodeModule('util');
+  return util ? new util.TextDecoder() : new TextDecoder();
+}
+
+export function encodeUtf8(text: string): Bytes {
+  return getBufferClass()?.from(text) ?? new TextEncoder().encode(text);
+}
+
+export async function decodeUtf8(data: BinaryData): Promise<string> {
+  if (!isBytes(data)) return data.text();
+  return viewAsBuffer(data)?.toString() ?? createTextDecoder().decode(data);
+}
+
+export async function encodeBase64(data: BinaryData): Promise<string> {
+  const bytes = isBytes(data) ? data : new Uint8Array(await data.arrayBuffer());
+  const buffer = viewAsBuffer(bytes);
+  if (buffer) return buffer.toString('base64');
+  let binaryString = '';
+  for (let offset = 0; offset < bytes.length; offset += BASE64_CHUNK_BYTES) {
+    binaryString += String.fromCharCode(...bytes.subarray(offset, offset + BASE64_CHUNK_BYTES));
+  }
+  return btoa(binaryString);
+}
+
+/** @throws in React Native, which cannot build a `Blob` from bytes. */
+export function decodeBase64(base64: string, contentType?: string): BinaryData {
+  const bufferClass = getBufferClass();
+  if (bufferClass) return concatBinary([bufferClass.from(base64, 'base64')], contentType);
+  const binaryString = atob(base64);
+  const bytes = new Uint8Array(binaryString.length);
+  for (let index = 0; index < binaryString.length; index++) {
+    bytes[index] = binaryString.charCodeAt(index);
+  }
+  return concatBinary([bytes], contentType);
+}
+
+/** Returns a `Buffer` that shares memory with `bytes`, or `undefined` outside Node. */
+function viewAsBuffer(bytes: Bytes): NodeBuffer | undefined {
+  return getBufferClass()?.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+}

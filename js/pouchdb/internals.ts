@@ -1,0 +1,364 @@
+// The members of PouchDB that the plugin uses, including private ones, as of PouchDB 7.3 to 9.0.
+// The published type definitions omit the private members, and require the app's document type.
+import type { AdapterInit, Fetch, HttpResponse } from '../http/types.js';
+import type { BinaryData } from '../platform/binary.js';
+import type { ChangesOptions, FeedOptions } from '../protocol/changes.js';
+import type {
+  BulkDocsResult,
+  BulkGetResponse,
+  Change,
+  DatabaseInfo,
+  Doc,
+  NewDoc,
+  RawChange,
+  RevsDiff,
+  RevsDiffRequest,
+  Seq,
+} from '../protocol/types.js';
+import { getProperty, isRecord } from '../util/guards.js';
+import type { Listener } from '../util/listeners.js';
+
+export type Callback<T = unknown> = (error: unknown, result?: T) => void;
+
+/** Node's `EventEmitter`, or the polyfill that PouchDB's browser build contains. */
+export interface EventEmitter {
+  on(event: string, listener: Listener): this;
+  once(event: string, listener: Listener): this;
+  prependListener(event: string, listener: Listener): this;
+  removeListener(event: string, listener: Listener): this;
+  removeAllListeners(): this;
+  rawListeners(event: string): Listener[];
+  listenerCount(event: string): number;
+  emit(event: string, ...args: unknown[]): boolean;
+}
+
+export type EventEmitterClass = new () => EventEmitter;
+
+// Options
+
+/** The options of `new PouchDB()`. */
+export interface DatabaseOptions {
+  /** The name including the prefix. PouchDB sets it. */
+  name?: string;
+  prefix?: string;
+  fetch?: Fetch;
+  /** Do not check that a remote database exists, and do not create it. */
+  skip_setup?: boolean;
+  revs_limit?: number;
+}
+
+/** The options of `replicate()`. PouchDB also passes them to databases that it opens by name. */
+export interface ReplicateOptions extends FeedOptions, DatabaseOptions {
+  live?: boolean;
+  /** An old name for `live`. */
+  continuous?: boolean;
+  retry?: boolean;
+  /** Receives the previous delay, and returns the next one, in milliseconds. */
+  back_off_function?: (previousDelayMs: number) => number;
+  since?: Seq;
+  batch_size?: number;
+  /** Which databases store a checkpoint. By default, both do. */
+  checkpoint?: boolean | 'source' | 'target';
+  /** The constructor with which names are opened. */
+  PouchConstructor?: PouchConstructor;
+  fastSync?: unknown;
+}
+
+/** The options of `sync()`. `push` and `pull` override the others for one direction. */
+export interface SyncOptions extends ReplicateOptions {
+  push?: ReplicateOptions;
+  pull?: ReplicateOptions;
+}
+
+export function isLive(options: ReplicateOptions): boolean {
+  return Boolean(options.live || options.continuous);
+}
+
+// The changes feed
+
+export interface ChangesQuery extends ChangesOptions {
+  since?: Seq;
+  limit?: number;
+  batch_size?: number;
+  live?: boolean;
+  continuous?: boolean;
+  return_docs?: boolean;
+}
+
+export interface ChangesResult {
+  results: Change[];
+  last_seq: Seq;
+}
+
+/** Only the HTTP adapter passes `pending` and `lastSeq`. */
+export type ChangeListener = (change: RawChange, pending?: number, lastSeq?: Seq) => void;
+
+/** What `db.changes()` returns. A replacement by the app may be a plain promise. */
+export interface ChangesFeed extends Pick<Promise<ChangesResult>, 'then' | 'catch'> {
+  on?(event: 'change' | 'error', listener: ChangeListener): unknown;
+  cancel?(): void;
+}
+
+/** The options with which pouchdb-core calls a LevelDB adapter's `_changes`. */
+export interface AdapterChangesOptions {
+  since?: number;
+  limit?: number;
+  continuous?: boolean;
+  descending?: boolean;
+  filter?: string | ((doc: Doc, request: unknown) => unknown);
+  processChange(
+    doc: Doc | undefined,
+    metadata: { id: string; seq: number },
+    options: unknown,
+  ): object;
+  complete: Callback<{ results: unknown[] }>;
+}
+
+export type AdapterChanges = (options: AdapterChangesOptions) => { cancel(): void };
+
+// Methods that pouchdb-wrappers can wrap
+
+export interface BulkGetQuery {
+  docs: { id: string; rev?: string }[];
+  revs?: boolean;
+  latest?: boolean;
+}
+
+export interface BulkDocsRequest {
+  docs: Doc[];
+  new_edits: boolean;
+}
+
+export interface GetOptions {
+  rev?: string;
+  revs?: boolean;
+}
+
+export interface WriteOptions {
+  timeout?: number | false;
+}
+
+/** For each method: its arguments, the names that pouchdb-wrappers 4 gives them, and its result. */
+export interface WrappableSignatures {
+  changes: {
+    args: [options: ChangesQuery];
+    named: { options: ChangesQuery };
+    result: ChangesFeed;
+  };
+  bulkGet: {
+    args: [options: BulkGetQuery];
+    named: { options: BulkGetQuery };
+    result: Promise<BulkGetResponse>;
+  };
+  get: {
+    args: [id: string, options?: GetOptions];
+    named: { docId: string; options: GetOptions };
+    result: Promise<Doc>;
+  };
+  put: {
+    args: [doc: NewDoc, options?: WriteOptions];
+    named: { doc: NewDoc; options: WriteOptions };
+    result: Promise<unknown>;
+  };
+  bulkDocs: {
+    args: [request: BulkDocsRequest, options: WriteOptions];
+    named: { docs: Doc[]; options: WriteOptions & { new_edits: boolean } };
+    result: Promise<BulkDocsResult[]>;
+  };
+}
+
+export type WrappableName = keyof WrappableSignatures;
+export type ArgsOf<Name extends WrappableName> = WrappableSignatures[Name]['args'];
+export type NamedArgsOf<Name extends WrappableName> = WrappableSignatures[Name]['named'];
+export type ResultOf<Name extends WrappableName> = WrappableSignatures[Name]['result'];
+
+/** A method of a database. pouchdb-wrappers 4 adds the two properties to the methods it wraps. */
+export interface Method<Name extends WrappableName> {
+  (...args: ArgsOf<Name>): ResultOf<Name>;
+  _original?: Method<Name>;
+  _handlers?: V4Handler<Name>[];
+}
+
+/** A handler of pouchdb-wrappers 4. It may change `args` before it calls `next`. */
+export type V4Handler<Name extends WrappableName> = (
+  next: () => ResultOf<Name>,
+  args: NamedArgsOf<Name> & { base: PouchInstance },
+) => ResultOf<Name>;
+
+/** A handler of pouchdb-wrappers 5. */
+export type V5Handler<Name extends WrappableName> = (
+  next: Method<Name>,
+  ...args: ArgsOf<Name>
+) => ResultOf<Name>;
+
+export type WrappableMethods = { [Name in WrappableName]: Method<Name> };
+
+export type V5Handlers = { [Name in WrappableName]?: V5Handler<Name>[] };
+
+// Database instances
+
+/** A node of a revision tree (pouchdb-merge). */
+export type RevisionNode = [hash: string, status: unknown, children: RevisionNode[]];
+
+/** A root of a revision tree. `pos` is its generation. */
+export interface RevisionRoot {
+  pos: number;
+  ids: RevisionNode;
+}
+
+export interface AllDocsRow {
+  id: string;
+  /** Absent if a requested key does not exist. */
+  value?: { rev: string; deleted?: boolean };
+}
+
+export interface ActiveTaskEntry {
+  name: string;
+  total_items?: number;
+  completed_items?: number;
+}
+
+/** `PouchDB.activeTasks`, which exists since PouchDB 8. */
+export interface ActiveTasks {
+  add(task: ActiveTaskEntry): string;
+  get(id: string): ActiveTaskEntry | undefined;
+  update(id: string, fields: Partial<ActiveTaskEntry>): void;
+  remove(id: string): void;
+}
+
+export interface PouchInstance extends EventEmitter, WrappableMethods {
+  readonly constructor: PouchConstructor;
+  /** For a remote database, this may contain a password. Use `canonicalUrl` to report it. */
+  readonly name: string;
+  readonly adapter: string;
+  readonly auto_compaction?: boolean;
+  readonly activeTasks?: ActiveTasks;
+  /** Queues calls until the adapter has opened the database. */
+  readonly taskqueue?: { isReady: boolean };
+
+  id(): Promise<string>;
+  info(): Promise<DatabaseInfo>;
+  revsDiff(request: RevsDiffRequest): Promise<RevsDiff>;
+  getAttachment(id: string, name: string, options: { rev: string }): Promise<BinaryData>;
+  allDocs(options: {
+    keys?: string[];
+    startkey?: string;
+    limit?: number;
+  }): Promise<{ rows: AllDocsRow[] }>;
+  /** Only on remote databases. Sends a request to a path below the database's URL. */
+  fetch?: (path: string, init: Partial<AdapterInit>) => Promise<HttpResponse>;
+
+  readonly __opts?: DatabaseOptions;
+  readonly _remote?: boolean;
+  readonly _closed?: boolean;
+  readonly _destroyed?: boolean;
+  /** The metadata of the `idb` adapter. It is replaced whenever a connection is opened. */
+  _meta?: object | null;
+  _changes: AdapterChanges;
+  _info(callback: Callback): void;
+  _close(callback: () => void): void;
+  /** Only on remote databases. */
+  _put?(doc: NewDoc, options: object, callback: Callback): void;
+  /** These three exist only on local databases. */
+  _putLocal?(doc: NewDoc, options: object, callback: Callback): void;
+  _removeLocal?(doc: NewDoc, options: object, callback: Callback): void;
+  _getRevisionTree?(id: string, callback: Callback<RevisionRoot[]>): void;
+
+  /** Set by pouchdb-wrappers 5. */
+  readonly _handlers?: V5Handlers;
+  readonly _originals?: Partial<WrappableMethods>;
+}
+
+/** An instance, or a name to open. */
+export type DatabaseArgument = PouchInstance | string;
+
+// The constructor
+
+/** The constructor of an adapter. It adds its methods to the instance that it is called on. */
+export type Adapter = (this: PouchInstance, options: DatabaseOptions, callback: Callback) => void;
+
+/** The members that the built-in replicator uses until it has read its first checkpoint. */
+export interface ReplicationStub {
+  id(): Promise<string>;
+  get(id: string): Promise<Doc>;
+  once(): void;
+  removeListener(): void;
+  activeTasks: Pick<ActiveTasks, 'remove'>;
+}
+
+/** `PouchDB.replicate` or `PouchDB.sync`. */
+export interface ReplicateFunction<Database = DatabaseArgument> {
+  (
+    this: PouchConstructor,
+    source: Database,
+    target: Database,
+    options?: SyncOptions | Callback | null,
+    callback?: Callback,
+  ): Pick<Promise<unknown>, 'catch'>;
+  /** Set on the plugin's functions: the functions that they replaced. */
+  builtin?: ReplicateFunctions;
+}
+
+export interface ReplicateFunctions {
+  replicate: BuiltinReplicate;
+  sync: ReplicateFunction;
+}
+
+export type BuiltinReplicate = ReplicateFunction<DatabaseArgument | ReplicationStub>;
+
+/** `replicate` and `sync` are absent unless pouchdb-replication is installed. */
+export interface PouchConstructor extends Partial<ReplicateFunctions> {
+  new (name: string, options?: DatabaseOptions): PouchInstance;
+  readonly prototype: object;
+  readonly adapters?: Record<string, Adapter | undefined>;
+  /** The `fetch` of pouchdb-fetch. In Node it is node-fetch with a cookie jar. */
+  readonly fetch?: Fetch;
+  /** The options of `PouchDB.defaults()`. */
+  readonly __defaults?: DatabaseOptions;
+  on(event: 'created', listener: (name: string) => void): void;
+}
+
+// Conversions from values that the app passes in
+
+export function isPouchConstructor(value: unknown): value is PouchConstructor {
+  return typeof value === 'function';
+}
+
+export function isPouchInstance(value: unknown): value is PouchInstance {
+  return typeof getProperty(value, 'changes') === 'function';
+}
+
+/** PouchDB does not validate replication options, so any object is accepted. */
+export function isSyncOptions(value: unknown): value is SyncOptions {
+  return isRecord(value);
+}
+
+/** Returns the `EventEmitter` class that PouchDB extends, so that the plugin need not bundle one. */
+export function getEventEmitterClass(PouchDB: PouchConstructor): EventEmitterClass {
+  let prototype: object | null = PouchDB.prototype;
+  while (prototype && !Object.hasOwn(prototype, 'emit')) {
+    prototype = Reflect.getPrototypeOf(prototype);
+  }
+  const emitterClass: unknown = prototype?.constructor;
+  if (!isEmitterClass(emitterClass))
+    throw new TypeError('fastSync: expected a PouchDB constructor');
+  return emitterClass;
+}
+
+function isEmitterClass(value: unknown): value is EventEmitterClass {
+  return typeof value === 'function';
+}
+
+/** Creates an object that inherits from `db`. Methods that are added to it do not affect `db`. */
+export function deriveInstance(db: PouchInstance): PouchInstance {
+  const derived: unknown = Object.create(db);
+  if (!isPouchInstance(derived)) throw new TypeError('fastSync: expected a PouchDB instance');
+  return derived;
+}
+
+/** Calls a private method that only takes a callback, and returns a promise of its result. */
+export function fromCallback<T>(call: (callback: Callback<T>) => void): Promise<T | undefined> {
+  return new Promise((resolve, reject) => {
+    call((error, result) => (error ? reject(error) : resolve(result)));
+  });
+}

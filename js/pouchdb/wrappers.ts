@@ -1,0 +1,243 @@
+// Supports plugins that wrap a database's methods with pouchdb-wrappers, such as transform-pouch and
+// crypto-pouch. Each of their handlers receives the method below it, so the same handlers can be
+// applied around this plugin's implementation of a method.
+import { docsOf } from '../protocol/bulk-get.js';
+import { revisionKey, revisionOf } from '../protocol/revisions.js';
+import type { BulkGetResult, BulkGetRow, Change, Doc } from '../protocol/types.js';
+import { getProperty } from '../util/guards.js';
+import type {
+  ArgsOf,
+  BulkGetQuery,
+  ChangesFeed,
+  ChangesQuery,
+  Method,
+  NamedArgsOf,
+  PouchInstance,
+  V4Handler,
+  V5Handler,
+  WrappableMethods,
+  WrappableName,
+} from './internals.js';
+
+/** Applies the handlers of one wrapper around a method. */
+type Layer<Name extends WrappableName> = (inner: Method<Name>) => Method<Name>;
+
+interface UnwrappedMethod<Name extends WrappableName> {
+  method: Method<Name>;
+  /** The wrappers, starting with the outermost. */
+  layers: Layer<Name>[];
+}
+
+/** pouchdb-wrappers 4 passes arguments to its handlers by name. These convert in both directions. */
+const V4_ARGUMENTS: {
+  [Name in WrappableName]: {
+    toNamed: (...args: ArgsOf<Name>) => NamedArgsOf<Name>;
+    toPositional: (named: NamedArgsOf<Name>) => ArgsOf<Name>;
+  };
+} = {
+  changes: {
+    toNamed: (options) => ({ options }),
+    toPositional: ({ options }) => [options],
+  },
+  bulkGet: {
+    toNamed: (options) => ({ options }),
+    toPositional: ({ options }) => [options],
+  },
+  get: {
+    toNamed: (docId, options = {}) => ({ docId, options }),
+    toPositional: ({ docId, options }) => [docId, options],
+  },
+  put: {
+    toNamed: (doc, options = {}) => ({ doc, options }),
+    toPositional: ({ doc, options }) => [doc, options],
+  },
+  bulkDocs: {
+    toNamed: ({ docs, new_edits }, options) => ({ docs, options: { ...options, new_edits } }),
+    toPositional: ({ docs, options }) => [{ docs, new_edits: options.new_edits }, options],
+  },
+};
+
+export function isWrapped(db: PouchInstance, name: WrappableName): boolean {
+  return unwrap(db, name).layers.length > 0;
+}
+
+/** Returns a method of `db` without its wrappers, bound to `db`. */
+export function withoutWrappers<Name extends WrappableName>(
+  db: PouchInstance,
+  name: Name,
+): Method<Name> {
+  const { method } = unwrap(db, name);
+  return (...args) => method.apply(db, args);
+}
+
+/** Returns `implementation` with the wrappers of the method `name` around it. */
+export function withWrappers<Name extends WrappableName>(
+  db: PouchInstance,
+  name: Name,
+  implementation: Method<Name>,
+): Method<Name> {
+  return unwrap(db, name).layers.reduceRight((inner, layer) => layer(inner), implementation);
+}
+
+/**
+ * Whether a method is PouchDB's own, apart from wrappers. If the app has replaced a method, the
+ * plugin calls the replacement instead of using its own implementation.
+ *
+ * @param reference - An instance on which the adapter has just installed its methods. It is needed
+ *   for methods that the adapter defines instead of inheriting them.
+ */
+export function isBuiltinMethod(
+  db: PouchInstance,
+  name: keyof PouchInstance,
+  reference?: PouchInstance,
+): boolean {
+  const method = isWrappableName(name) ? unwrap(db, name).method : getProperty(db, name);
+  if (typeof method !== 'function') return false;
+  const adapterMethod = reference && Object.hasOwn(reference, name) && getProperty(reference, name);
+  // Functions that the same constructor created have the same source text.
+  if (adapterMethod)
+    return hasSameSignature(method, adapterMethod) && hasSameSource(method, adapterMethod);
+
+  const inheritedMethod = getProperty(Reflect.getPrototypeOf(db), name);
+  if (method === inheritedMethod) return true;
+  // PouchDB 8 and later bind their methods, as does pouchdb-wrappers. A bound function hides its
+  // source, so it can only be recognized by its name and number of parameters.
+  if (!method.name.startsWith('bound ')) return false;
+  const unbound = { name: method.name.replace(/^(bound )+/, ''), length: method.length };
+  // Methods that are not on the prototype come from `adapterFun` in pouchdb-utils.
+  return hasSameSignature(unbound, inheritedMethod ?? { name: '', length: 0 });
+}
+
+/** Passes changes that the plugin has read itself through the wrappers of `db.changes`. */
+export async function applyChangesWrappers(
+  db: PouchInstance,
+  query: ChangesQuery,
+  changes: Change[],
+): Promise<Change[]> {
+  const lastSeq = changes[changes.length - 1]?.seq ?? 0;
+  const result = Promise.resolve({ results: changes, last_seq: lastSeq });
+  const feed: ChangesFeed = {
+    on: () => feed,
+    cancel() {},
+    then: result.then.bind(result),
+    catch: result.catch.bind(result),
+  };
+  const { results } = await withWrappers(db, 'changes', () => feed)(query);
+  return results;
+}
+
+/**
+ * Calls `bulkGet` with its wrappers, and restores the `_revisions` that a wrapper has dropped, as
+ * crypto-pouch does. Without its history, each edit would conflict with the previous revision.
+ *
+ * @param implementation - Replaces PouchDB's own `bulkGet` below the wrappers.
+ */
+export async function bulkGetWithHistories(
+  db: PouchInstance,
+  query: BulkGetQuery,
+  implementation: Method<'bulkGet'> = withoutWrappers(db, 'bulkGet'),
+): Promise<BulkGetResult[]> {
+  const histories = new Map<string, Doc['_revisions']>();
+  const readAndSaveHistories: Method<'bulkGet'> = async (...args) => {
+    const response = await implementation(...args);
+    for (const doc of docsOf(rowsOf(response.results))) {
+      histories.set(revisionKey(revisionOf(doc)), doc._revisions);
+    }
+    return response;
+  };
+  const restoreHistory = async (row: BulkGetRow) => {
+    // transform-pouch 1 returns the promise of an asynchronous transform instead of its result.
+    const doc = await Promise.resolve(row.ok);
+    if (!doc) return;
+    row.ok = doc;
+    doc._revisions ??= histories.get(revisionKey(revisionOf(doc))) ?? (await readHistory(db, doc));
+  };
+
+  const { results } = await withWrappers(db, 'bulkGet', readAndSaveHistories)(query);
+  const incompleteRows = rowsOf(results).filter(({ ok }) => ok && !ok._revisions);
+  await Promise.all(incompleteRows.map(restoreHistory));
+  return results;
+}
+
+/** A local `bulkGet` calls `get`, whose wrappers may have dropped the history even earlier. */
+async function readHistory(db: PouchInstance, doc: Doc): Promise<Doc['_revisions']> {
+  const stored = await withoutWrappers(db, 'get')(doc._id, { rev: doc._rev, revs: true });
+  return stored._revisions;
+}
+
+function rowsOf(results: BulkGetResult[]): BulkGetRow[] {
+  return results.flatMap(({ docs }) => docs);
+}
+
+function isWrappableName(name: string): name is WrappableName {
+  return Object.hasOwn(V4_ARGUMENTS, name);
+}
+
+function hasSameSignature(a: { name: string; length: number }, b: object): boolean {
+  return a.name === Reflect.get(b, 'name') && a.length === Reflect.get(b, 'length');
+}
+
+function hasSameSource(a: unknown, b: unknown): boolean {
+  return String(a) === String(b);
+}
+
+function unwrap<Name extends WrappableName>(db: PouchInstance, name: Name): UnwrappedMethod<Name> {
+  const methods: WrappableMethods = db;
+  const v5Handlers: V5Handler<Name>[] | undefined = db._handlers?.[name];
+  const v5Original: Method<Name> | undefined = db._originals?.[name];
+  const layers: Layer<Name>[] = [];
+  let method: Method<Name> = methods[name];
+  while (true) {
+    const v4Handlers = method._handlers;
+    if (method._original && Array.isArray(v4Handlers)) {
+      layers.push((inner) => applyV4Handlers(db, name, v4Handlers, inner));
+      method = method._original;
+    } else if (v5Handlers && v5Original && method !== v5Original && isV5Wrapper(method)) {
+      layers.push((inner) => applyV5Handlers(db, v5Handlers, inner));
+      method = v5Original;
+    } else {
+      return { method, layers };
+    }
+  }
+}
+
+/**
+ * Distinguishes the wrapper of pouchdb-wrappers 5 from a function that the app has put in its place.
+ * Hermes does not keep source text, so there every function is assumed to be the wrapper.
+ */
+function isV5Wrapper(method: unknown): boolean {
+  return /\b_originals\b|\[bytecode\]/.test(String(method));
+}
+
+/** In version 4, the first handler is the outermost. */
+function applyV4Handlers<Name extends WrappableName>(
+  db: PouchInstance,
+  name: Name,
+  handlers: V4Handler<Name>[],
+  inner: Method<Name>,
+): Method<Name> {
+  const { toNamed, toPositional } = V4_ARGUMENTS[name];
+  return (...args) => {
+    const namedArgs = { base: db, ...toNamed(...args) };
+    let call = () => inner(...toPositional(namedArgs));
+    for (const handler of [...handlers].reverse()) {
+      const next = call;
+      call = () => handler(next, namedArgs);
+    }
+    return call();
+  };
+}
+
+/** In version 5, the last handler is the outermost. */
+function applyV5Handlers<Name extends WrappableName>(
+  db: PouchInstance,
+  handlers: V5Handler<Name>[],
+  inner: Method<Name>,
+): Method<Name> {
+  let method = inner;
+  for (const handler of handlers) {
+    const next = method;
+    method = (...args) => handler.call(db, next, ...args);
+  }
+  return method;
+}

@@ -1,0 +1,96 @@
+// Prepares `_bulk_docs` requests, and checks their responses against them.
+// See https://docs.couchdb.org/en/stable/api/database/bulk-api.html#db-bulk-docs
+import { badShapeError, inspectError, summarizeError, type RequestContext } from '../errors.js';
+import { getNumber, getString, isArray, isRecord } from '../util/guards.js';
+import { isDesignDocId } from './paths.js';
+import type { BulkDocsResult, Doc } from './types.js';
+
+/**
+ * Divides documents into groups that have to be written one after the other. With PouchDB, a design
+ * document's validation applies from the next batch on. To get the same result, it is written after
+ * the other documents of its batch, and before later ones.
+ *
+ * @param batchSize - The `batch_size` that PouchDB would use.
+ */
+export function splitAtDesignDocs(docs: Doc[], batchSize: number): Doc[][] {
+  const groups: Doc[][] = [];
+  let groupStart = 0;
+  for (let batchStart = 0; batchStart < docs.length; batchStart += batchSize) {
+    const batchEnd = batchStart + batchSize;
+    const designDocs = docs.slice(batchStart, batchEnd).filter(({ _id }) => isDesignDocId(_id));
+    if (designDocs.length === 0) continue;
+    const otherDocs = docs.slice(groupStart, batchEnd).filter(({ _id }) => !isDesignDocId(_id));
+    groups.push(otherDocs, designDocs);
+    groupStart = batchEnd;
+  }
+  return [...groups, docs.slice(groupStart)];
+}
+
+/**
+ * Returns an error result for each revision that the response does not confirm. With
+ * `new_edits: false`, CouchDB only lists the documents that it has rejected. Other servers list all.
+ *
+ * @throws {FastSyncError} if the response is not about these documents.
+ */
+export function findRejections(
+  body: unknown,
+  docs: Doc[],
+  context: RequestContext,
+): BulkDocsResult[] {
+  if (!isArray(body)) throw badShapeError(context, 'the response is not a list of documents');
+  const rejections = new Map<Doc, BulkDocsResult>();
+  for (const row of body) {
+    const leaves = docs.filter(({ _id }) => _id === getString(row, 'id'));
+    if (!isRecord(row) || leaves.length === 0) {
+      throw badShapeError(context, 'the response names a document that was not sent');
+    }
+    const namedLeaf = leaves.find(({ _rev }) => _rev === row.rev);
+    if (row.error) {
+      for (const doc of namedLeaf ? [namedLeaf] : leaves)
+        rejections.set(doc, toPouchError(row, doc));
+    } else if (row.rev && !namedLeaf) {
+      const error = badShapeError(
+        context,
+        `the server stored revision ${getString(row, 'rev')} instead`,
+      );
+      for (const doc of leaves)
+        rejections.set(doc, toErrorResult({ id: doc._id, rev: doc._rev }, error));
+    }
+  }
+  return [...rejections.values()];
+}
+
+/** Converts the error of a request for a single document to the format of a `bulkDocs` result. */
+export function toErrorResult(
+  { id, rev }: { id: string; rev?: string },
+  error: unknown,
+): BulkDocsResult {
+  const { name, status = 500, code, message } = inspectError(error);
+  // CouchDB's reason for `document_too_large` is only the document ID.
+  const reason = `${id}: ${message === id ? name : summarizeError(error)}`;
+  return {
+    id,
+    ...(rev && { rev }),
+    error: name || 'error',
+    name,
+    status,
+    reason,
+    message: reason,
+    code,
+  };
+}
+
+/** Adds the properties that apps read, like `generateErrorFromResponse` in pouchdb-errors. */
+function toPouchError(row: Record<string, unknown>, doc: Doc): BulkDocsResult {
+  const status = row.error === 'conflict' ? 409 : (getNumber(row, 'status') ?? 500);
+  const name = getString(row, 'error');
+  return {
+    ...row,
+    id: doc._id,
+    rev: doc._rev,
+    name,
+    status,
+    message: row.reason,
+    stack: new Error().stack,
+  };
+}

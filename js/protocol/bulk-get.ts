@@ -1,0 +1,143 @@
+// Validates `_bulk_get` responses, and matches their results to the requested revisions.
+// See https://docs.couchdb.org/en/stable/api/database/bulk-api.html#db-bulk-get
+import { isMissingRevision } from '../errors.js';
+import { getProperty, getString, isArray, isArrayOf, isRecord, isString } from '../util/guards.js';
+import { descendsFrom } from './revisions.js';
+import type { BulkGetResult, BulkGetRow, Doc, RevisionRef } from './types.js';
+
+/** What a response says about one requested revision. */
+export type RevisionOutcome =
+  /** With `latest=true`, `docs` may be the leaves that descend from the revision. */
+  | { type: 'found'; docs: Doc[] }
+  /** The source no longer has the revision. */
+  | { type: 'missing' }
+  /** The response does not mention the revision. */
+  | { type: 'omitted' }
+  | { type: 'error'; error: unknown };
+
+export function isDoc(value: unknown): value is Doc {
+  return isRecord(value) && isString(value._id) && isString(value._rev);
+}
+
+export function isBulkGetRow(value: unknown): value is BulkGetRow {
+  return isRecord(value) && (!value.ok || isDoc(value.ok));
+}
+
+export function docsOf(rows: readonly BulkGetRow[]): Doc[] {
+  return rows.flatMap(({ ok }) => (ok ? [ok] : []));
+}
+
+/** A result whose `id` may be absent: in a multipart response, an error names only the revision. */
+export interface RawBulkGetResult {
+  id?: string;
+  docs: BulkGetRow[];
+}
+
+export function isRawBulkGetResult(value: unknown): value is RawBulkGetResult {
+  return isArrayOf(getProperty(value, 'docs'), isBulkGetRow);
+}
+
+export function isBulkGetResult(value: unknown): value is BulkGetResult {
+  return isRawBulkGetResult(value) && isString(value.id);
+}
+
+/**
+ * Returns the `results` of a response body.
+ *
+ * @throws {TypeError} if the body does not have the shape of a `_bulk_get` response.
+ */
+export function parseBulkGetResults(body: unknown): RawBulkGetResult[] {
+  const results = getProperty(body, 'results');
+  if (!isArray(results)) throw new TypeError('the response has no `results`');
+  if (!results.every(isRawBulkGetResult)) throw new TypeError('the response has an invalid result');
+  return results;
+}
+
+/**
+ * Matches a response that must have exactly one result for each requested revision. The engine uses
+ * this, and leaves servers that respond differently to {@link matchByDocument}.
+ *
+ * CouchDB keeps the order of the request. Other servers group results by document, so a result that
+ * is not at the expected index is searched for.
+ *
+ * @param isLatest - The request had `latest=true`, so a descendant may replace a revision.
+ * @returns One outcome for each revision, in order.
+ * @throws {TypeError} if the results do not correspond to the revisions.
+ */
+export function matchOneToOne(
+  results: readonly RawBulkGetResult[],
+  revisions: readonly RevisionRef[],
+  isLatest: boolean,
+): RevisionOutcome[] {
+  if (results.length !== revisions.length) {
+    throw new TypeError(`${results.length} results for ${revisions.length} requested revisions`);
+  }
+  const unmatched: (RawBulkGetResult | undefined)[] = [...results];
+  return revisions.map((revision, expectedIndex) => {
+    const isMatch = (result: RawBulkGetResult | undefined) =>
+      result !== undefined && isResultFor(result, revision, isLatest);
+    const index = isMatch(unmatched[expectedIndex]) ? expectedIndex : unmatched.findIndex(isMatch);
+    const result = unmatched[index];
+    if (!result) throw new TypeError(`no result for ${revision.id} at ${revision.rev}`);
+    unmatched[index] = undefined;
+    return toOutcome(result.docs, revision);
+  });
+}
+
+/**
+ * Matches a response regardless of how its rows are grouped or ordered, using the documents'
+ * histories. A leaf that descends from several of the revisions is only returned for the first.
+ *
+ * @returns A function that returns the outcome for one requested revision.
+ */
+export function matchByDocument(
+  results: readonly BulkGetResult[],
+): (revision: RevisionRef) => RevisionOutcome {
+  const rowsById = new Map<string, BulkGetRow[]>();
+  for (const { id, docs } of results) rowsById.set(id, [...(rowsById.get(id) ?? []), ...docs]);
+  const returnedDocs = new Set<Doc>();
+
+  return ({ id, rev }) => {
+    const rows = rowsById.get(id) ?? [];
+    const descendants = docsOf(rows).filter((doc) => descendsFrom(doc, rev));
+    if (descendants.length > 0) {
+      const docs = descendants.filter((doc) => !returnedDocs.has(doc));
+      for (const doc of docs) returnedDocs.add(doc);
+      return { type: 'found', docs };
+    }
+    const failedRow = rows.find((row) => !row.ok && (revOf(row) ?? rev) === rev);
+    if (!failedRow) return { type: 'omitted' };
+    return isErrorRow(failedRow) ? { type: 'error', error: failedRow.error } : { type: 'missing' };
+  };
+}
+
+function revOf(row: BulkGetRow): string | undefined {
+  return row.ok?._rev ?? row.missing ?? getString(row.error, 'rev');
+}
+
+function isErrorRow({ error }: BulkGetRow): boolean {
+  return Boolean(error) && !isMissingRevision(error);
+}
+
+function isResultFor(
+  result: RawBulkGetResult,
+  { id, rev }: RevisionRef,
+  isLatest: boolean,
+): boolean {
+  if ((result.id ?? id) !== id) return false;
+  return isLatest || result.docs.every((row) => (revOf(row) ?? rev) === rev);
+}
+
+function toOutcome(rows: readonly BulkGetRow[], { id, rev }: RevisionRef): RevisionOutcome {
+  const docs: Doc[] = [];
+  for (const row of rows) {
+    if (row.ok) {
+      if (row.ok._id !== id) throw new TypeError(`the result for ${id} is another document`);
+      if (!row.ok._revisions) throw new TypeError(`${id} at ${rev} came without its history`);
+      docs.push(row.ok);
+    } else if (isErrorRow(row)) {
+      return { type: 'error', error: row.error };
+    }
+  }
+  return docs.length > 0 ? { type: 'found', docs } : { type: 'missing' };
+}

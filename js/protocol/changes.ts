@@ -1,0 +1,149 @@
+// Builds requests for a changes feed the way PouchDB does, and validates the responses.
+// See https://docs.couchdb.org/en/stable/api/database/changes.html
+import { getNumber, getProperty, isArray, isArrayOf, isRecord, isString } from '../util/guards.js';
+import { formatSeq, isSeq } from './sequences.js';
+import type { Change, Doc, RawChange, Seq } from './types.js';
+
+type QueryValue = string | number | boolean;
+
+/** The options of a replication that select and shape the changes. The names are PouchDB's. */
+export interface FeedOptions {
+  style?: string;
+  doc_ids?: string[];
+  selector?: Record<string, unknown>;
+  /** A function that runs on the client, or the name of a filter on the server. */
+  filter?: string | ((doc: Partial<Doc>, request: { query: unknown }) => unknown);
+  view?: string;
+  query_params?: Record<string, QueryValue>;
+  /** The interval of the server's heartbeats in milliseconds, or `false` for none. */
+  heartbeat?: number | false;
+  /** How long the server keeps an idle long poll open, in milliseconds. */
+  timeout?: number | false;
+}
+
+/** {@link FeedOptions} as they are passed to `db.changes()`. */
+export interface ChangesOptions extends FeedOptions {
+  filter?: string;
+  include_docs?: boolean;
+}
+
+/** A `_changes` request without the parameters that differ from page to page. */
+export interface ChangesRequest {
+  query: string;
+  /** If set, the request is a POST with this JSON body. */
+  body: string | undefined;
+  /** The server applies a filter. */
+  isFiltered: boolean;
+}
+
+/** The parameters that differ from page to page. */
+export interface PageParams {
+  since: Seq;
+  limit: number;
+  /** Asks CouchDB to compute a sequence only for one row in this many. */
+  seqInterval?: number;
+  isLongPoll?: boolean;
+}
+
+export interface ChangesResponse {
+  results: RawChange[];
+  lastSeq: Seq | undefined;
+  /** The number of changes after this page, or `null` if the server does not report it. */
+  pending: number | null;
+}
+
+/**
+ * Returns the options that a replication passes to `db.changes()`. A filter function is left out,
+ * because the caller applies it with {@link createChangeFilter}.
+ *
+ * @see `replicate` in pouchdb-replication.
+ */
+export function toChangesOptions(options: FeedOptions): ChangesOptions {
+  const { style = 'all_docs', doc_ids, selector, filter, view, query_params } = options;
+  const { heartbeat, timeout } = options;
+  // PouchDB tests some options with `in`, so undefined ones must not be copied.
+  return {
+    style,
+    ...(doc_ids !== undefined && { doc_ids }),
+    ...(selector !== undefined && { selector }),
+    ...(filter !== undefined && typeof filter !== 'function' && { filter }),
+    ...(view !== undefined && { view }),
+    ...(query_params !== undefined && { query_params }),
+    ...(heartbeat !== undefined && { heartbeat }),
+    ...(timeout !== undefined && { timeout }),
+    ...(typeof filter === 'function' && { include_docs: true }),
+  };
+}
+
+/**
+ * Returns a predicate that applies the app's filter function, if there is one, and then removes
+ * `doc` from the change. As in PouchDB, a change passes if the filter throws.
+ */
+export function createChangeFilter(options: FeedOptions): (change: Pick<Change, 'doc'>) => boolean {
+  const { filter, query_params: query } = options;
+  if (typeof filter !== 'function') return () => true;
+  return (change) => {
+    const { doc = {} } = change;
+    delete change.doc;
+    try {
+      return Boolean(filter(doc, { query }));
+    } catch {
+      return true;
+    }
+  };
+}
+
+/** @see `_changes` in pouchdb-adapter-http, which builds the same query and body. */
+export function buildChangesRequest(options: ChangesOptions): ChangesRequest {
+  const params: Record<string, QueryValue> = {};
+  if (options.timeout) params.timeout = options.timeout;
+  if (options.style) params.style = options.style;
+  if (options.include_docs) params.include_docs = true;
+  if (options.heartbeat) params.heartbeat = options.heartbeat;
+  if (isString(options.filter)) params.filter = options.filter;
+  if (isString(options.view)) {
+    params.filter = '_view';
+    params.view = options.view;
+  }
+  Object.assign(params, options.query_params);
+  // The reader sets this for each page, because it knows which rows need a sequence.
+  delete params.seq_interval;
+
+  let body: string | undefined;
+  if (options.doc_ids) {
+    params.filter = '_doc_ids';
+    body = JSON.stringify({ doc_ids: options.doc_ids });
+  } else if (options.selector) {
+    params.filter = '_selector';
+    body = JSON.stringify({ selector: options.selector });
+  }
+  const query = Object.entries(params)
+    .map(([name, value]) => `${name}=${encodeURIComponent(value)}`)
+    .join('&');
+  return { query, body, isFiltered: 'filter' in params };
+}
+
+/** Returns the path of one page, relative to the database. */
+export function buildChangesPath(query: string, page: PageParams): string {
+  const params = query ? [query] : [];
+  params.push(`since=${encodeURIComponent(formatSeq(page.since))}`, `limit=${page.limit}`);
+  if (page.seqInterval) params.push(`seq_interval=${page.seqInterval}`);
+  if (page.isLongPoll) params.push('feed=longpoll');
+  return `_changes?${params.join('&')}`;
+}
+
+export function isRawChange(row: unknown): row is RawChange {
+  return isRecord(row) && isString(row.id) && isArray(row.changes);
+}
+
+/** Returns `undefined` if the body is not a page of a changes feed. */
+export function parseChangesResponse(body: unknown): ChangesResponse | undefined {
+  const results = getProperty(body, 'results');
+  if (!isArrayOf(results, isRawChange)) return undefined;
+  const lastSeq = getProperty(body, 'last_seq');
+  return {
+    results,
+    lastSeq: isSeq(lastSeq) ? lastSeq : undefined,
+    pending: getNumber(body, 'pending') ?? null,
+  };
+}

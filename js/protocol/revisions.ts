@@ -1,0 +1,91 @@
+// Conversions between documents, changes, diffs and lists of revisions.
+import type {
+  Attachment,
+  Doc,
+  DocLeaves,
+  RevisionRef,
+  RevsDiff,
+  RevsDiffRequest,
+} from './types.js';
+
+/** Returns a key that identifies a revision in maps and sets. */
+export function revisionKey({ id, rev }: RevisionRef): string {
+  return JSON.stringify([id, rev]);
+}
+
+export function revisionOf(doc: Doc): RevisionRef {
+  return { id: doc._id, rev: doc._rev };
+}
+
+export function leavesOf({ id, changes }: DocLeaves): RevisionRef[] {
+  return changes.map(({ rev }) => ({ id, rev }));
+}
+
+/** Returns a row in the format of a changes feed that lists only this revision. */
+export function toDocLeaves({ id, rev }: RevisionRef): DocLeaves {
+  return { id, changes: [{ rev }] };
+}
+
+/** Returns one row in the format of a changes feed for each document. */
+export function docsToLeaves(docs: readonly Doc[]): DocLeaves[] {
+  return docs.map(revisionOf).map(toDocLeaves);
+}
+
+/** Returns the number before the dash: 3 for `3-abc`. */
+export function generationOf(rev: string): number {
+  return parseInt(rev, 10);
+}
+
+/** Returns the revisions in a document's `_revisions`, newest first. */
+export function historyOf(doc: Doc): string[] {
+  if (!doc._revisions) return [];
+  const { start, ids } = doc._revisions;
+  return ids.map((hash, index) => `${start - index}-${hash}`);
+}
+
+/** Whether `doc` is the revision `rev`, or has it in its history. */
+export function descendsFrom(doc: Doc, rev: string): boolean {
+  const hash = rev.slice(rev.indexOf('-') + 1);
+  return doc._rev === rev || Boolean(doc._revisions?.ids.includes(hash));
+}
+
+/** Lists the attachments by name. A deleted document has none, because PouchDB drops them. */
+export function attachmentsOf(doc: Doc): [string, Attachment][] {
+  return doc._attachments && !doc._deleted ? Object.entries(doc._attachments) : [];
+}
+
+export function toRevsDiffRequest(rows: readonly DocLeaves[]): RevsDiffRequest {
+  const request = createDictionary<string[]>();
+  for (const { id, changes } of rows) {
+    // Couchbase Sync Gateway lists this pseudo-document in its feed. PouchDB skips it too.
+    if (id === '_user/') continue;
+    // A lagging replica can repeat a document with different leaves.
+    const earlierRevs = request[id] ?? [];
+    request[id] = [...new Set([...earlierRevs, ...changes.map(({ rev }) => rev)])];
+  }
+  return request;
+}
+
+/** Returns the diff that a target without any of these revisions would report. */
+export function diffWithAllMissing(rows: readonly DocLeaves[]): RevsDiff {
+  const diff = createDictionary<{ missing: string[] }>();
+  for (const [id, missing] of Object.entries(toRevsDiffRequest(rows))) diff[id] = { missing };
+  return diff;
+}
+
+export function missingRevisionsOf(diff: RevsDiff): RevisionRef[] {
+  return Object.entries(diff).flatMap(([id, { missing = [] }]) =>
+    missing.map((rev) => ({ id, rev })),
+  );
+}
+
+export function isMissingIn(diff: RevsDiff, { id, rev }: RevisionRef): boolean {
+  return Boolean(diff[id]?.missing?.includes(rev));
+}
+
+/** Creates an object without a prototype, so that IDs such as `constructor` are ordinary keys. */
+export function createDictionary<T>(): Record<string, T> {
+  const dictionary: Record<string, T> = {};
+  Object.setPrototypeOf(dictionary, null);
+  return dictionary;
+}

@@ -1,0 +1,28 @@
+// The few things that can be read from an otherwise opaque sequence.
+import { isArray, isNumber, isRecord, isString } from '../util/guards.js';
+import type { Seq } from './types.js';
+
+export function isSeq(value: unknown): value is Seq {
+  return isString(value) || isNumber(value) || isRecord(value);
+}
+
+/**
+ * Returns the number of a local sequence, or the numeric prefix of a server's sequence, or `NaN` if
+ * there is none. In a cluster the prefix is the sum over all shards, so it orders sequences only
+ * approximately.
+ */
+export function seqNumber(seq: Seq | undefined): number {
+  const prefix = isArray(seq) ? seq[0] : seq;
+  if (isNumber(prefix)) return prefix;
+  return isString(prefix) ? parseInt(prefix, 10) : NaN;
+}
+
+/** Whether a value of the `since` option means "the current end of the feed". */
+export function isRelativeSeq(seq: Seq): boolean {
+  return seq === 'now' || seq === 'latest';
+}
+
+/** Formats a sequence for the `since` parameter, or for a log message. */
+export function formatSeq(seq: Seq): string {
+  return typeof seq === 'object' ? JSON.stringify(seq) : String(seq);
+}

@@ -1,0 +1,130 @@
+// The data types of CouchDB's replication protocol. Field names in snake case are CouchDB's.
+// See https://docs.couchdb.org/en/stable/replication/protocol.html
+import type { BinaryData } from '../platform/binary.js';
+
+/**
+ * A position in a changes feed. It is a number in local databases, an opaque string in CouchDB 2
+ * and later, and an array in BigCouch. Use the functions in sequences.ts to look into it.
+ */
+export type Seq = string | number | object;
+
+/** Identifies one revision of a document. */
+export interface RevisionRef {
+  readonly id: string;
+  readonly rev: string;
+}
+
+/** A document's ID with some or all of its leaf revisions. */
+export interface DocLeaves {
+  id: string;
+  changes: { rev: string }[];
+}
+
+/** A row of a changes feed that was read with `style=all_docs`. */
+export interface Change extends DocLeaves {
+  seq: Seq;
+  deleted?: boolean;
+  /** The winning revision. Only requested if a filter function needs it. */
+  doc?: Doc;
+}
+
+/** A row as a server sends it. With `seq_interval`, most rows have no sequence. */
+export interface RawChange extends Omit<Change, 'seq'> {
+  seq?: Seq | null;
+}
+
+/** The body of a `_revs_diff` request: revisions by document ID. */
+export type RevsDiffRequest = Record<string, string[]>;
+
+/** The response to `_revs_diff`. Documents of which nothing is missing are omitted. */
+export type RevsDiff = Record<string, { missing?: string[] }>;
+
+/** An entry of `_attachments`. Which fields are set depends on how the document was requested. */
+export interface Attachment {
+  content_type?: string;
+  /** `md5-` and the base64 hash of the bytes as the server stores them, which may be gzipped. */
+  digest?: string;
+  /** The generation of the revision that added the attachment. */
+  revpos?: number;
+  /** The uncompressed size in bytes. */
+  length?: number;
+  /** Binary data, or a base64 string. */
+  data?: BinaryData | string;
+  /** The data was left out. */
+  stub?: boolean;
+  /** The data follows the document in a multipart body. */
+  follows?: boolean;
+  encoding?: string;
+  /** The compressed size in bytes. */
+  encoded_length?: number;
+}
+
+/** A document that may not have been stored yet. */
+export interface NewDoc {
+  _id: string;
+  _rev?: string;
+  _deleted?: boolean;
+  [field: string]: unknown;
+}
+
+/** One revision of a document. */
+export interface Doc extends NewDoc {
+  _rev: string;
+  /** The history: the generation of this revision, and the hashes from newest to oldest. */
+  _revisions?: { start: number; ids: string[] };
+  _attachments?: Record<string, Attachment>;
+}
+
+/** A revision to request from `_bulk_get`. */
+export interface BulkGetEntry extends RevisionRef {
+  /** Attachments that have not changed since one of these revisions are returned as stubs. */
+  atts_since?: string[];
+}
+
+/**
+ * One outcome in a `_bulk_get` or `open_revs` response. CouchDB reports a missing revision in
+ * `error`. PouchDB uses `missing`, or returns an empty object.
+ */
+export interface BulkGetRow {
+  ok?: Doc;
+  missing?: string;
+  error?: unknown;
+}
+
+export interface BulkGetResult {
+  id: string;
+  docs: BulkGetRow[];
+}
+
+export interface BulkGetResponse {
+  results: BulkGetResult[];
+}
+
+/**
+ * A row of a `bulkDocs` result, in PouchDB's format. With `new_edits: false`, rows are usually only
+ * returned for documents that were rejected.
+ */
+export interface BulkDocsResult {
+  id: string;
+  rev?: string;
+  /** Set if the document was not written. */
+  error?: unknown;
+  name?: string;
+  status?: number;
+  code?: string;
+  reason?: unknown;
+  message?: unknown;
+  stack?: string;
+}
+
+/** The fields of `GET /db` that the plugin uses. A proxy or gateway may omit any of them. */
+export interface DatabaseInfo {
+  db_name?: string;
+  update_seq?: Seq;
+  doc_count?: number;
+  doc_del_count?: number;
+  /** `external` is the uncompressed size of all documents in bytes. */
+  sizes?: { external?: number };
+  /** `q` is the number of shards. Only CouchDB 2 and later report it. */
+  cluster?: { q?: number };
+}

@@ -1,0 +1,396 @@
+/// <reference types="pouchdb-core" preserve="true" />
+/// <reference types="pouchdb-replication" preserve="true" />
+
+// The types of the public API. The package's declarations and docs/api.md are generated from this file
+// and from index.ts.
+
+/** The plugin, as `PouchDB.plugin()` takes it. */
+export interface FastSync {
+  /** Installs the plugin with its default options. `PouchDB.plugin(fastSync)` calls this. */
+  (PouchDB: unknown): void;
+  /**
+   * Returns the plugin with options for every replication:
+   * `PouchDB.plugin(fastSync.with({ concurrency: 2 }))`. The options of a single replication take
+   * precedence.
+   *
+   * @throws `TypeError` if an option is unknown or invalid. The message says what is allowed.
+   */
+  with(options: Options): (PouchDB: unknown) => void;
+}
+
+/**
+ * The plugin's options. An unknown option or an invalid value throws a `TypeError`, either from
+ * `fastSync.with()` or from the call that starts the replication.
+ */
+export interface Options {
+  /**
+   * The maximum number of parallel requests for documents: a whole number from 1 to 6. The plugin uses
+   * fewer while the server is overloaded. Fallback requests after repeated failures have the same
+   * limit, and are counted separately.
+   *
+   * @defaultValue 3
+   */
+  concurrency?: number | undefined;
+  /**
+   * The maximum size of prefetched documents and attachments in bytes, including requests in flight:
+   * at least 65536. One batch takes up at most half of it. A larger document is fetched alone.
+   *
+   * @defaultValue 16777216 (16 MiB)
+   */
+  maxBufferBytes?: number | undefined;
+  /**
+   * The time in milliseconds after which a request that receives no data is aborted and retried: at
+   * least 1000. Filtered feeds, which may send nothing for minutes, get 15 times as long.
+   *
+   * @defaultValue 20000
+   */
+  stallTimeout?: number | undefined;
+  /**
+   * Documents that are fetched before all others when an empty database is filled from a server. The
+   * `first` event is emitted when they can be read. It is ignored if the database is not empty, and for
+   * uploads.
+   */
+  first?: First | undefined;
+  /**
+   * The number of revisions that the history of each fetched document keeps locally: a whole number,
+   * at least 20. PouchDB takes 10 ms to write a document with 1,000 revisions, and less than 1 ms for 20.
+   *
+   * @defaultValue all that the server sends
+   */
+  revsLimit?: number | undefined;
+  /**
+   * Receives diagnostic messages, for example `console`. `debug` gets state changes, retries and errors
+   * that the replication can ignore. `warn` gets fallbacks, restarts and failed attempts.
+   *
+   * @defaultValue no logging
+   */
+  logger?: Logger | undefined;
+  /**
+   * The engine (`pouchdb-fast-sync/engine.wasm`). It is required with `pouchdb-fast-sync/slim`, and is
+   * only allowed in `fastSync.with()`.
+   *
+   * @defaultValue embedded in the package
+   */
+  wasm?: WasmSource | undefined;
+}
+
+/** The options of a single replication: all except `wasm`. */
+export type ReplicationOptions = Omit<Options, 'wasm'>;
+
+/** The engine's WebAssembly as bytes, as a URL, or as a compiled module. */
+export type WasmSource = BufferSource | string | URL | WebAssembly.Module;
+
+/** Selects the documents of the `first` option. `limit` can be combined with either of the others. */
+export interface First {
+  /** The number of most recently changed documents. */
+  limit?: number | undefined;
+  /** The IDs of the documents. */
+  doc_ids?: string[] | undefined;
+  /** A Mango selector that the documents must match. */
+  selector?: Record<string, unknown> | undefined;
+}
+
+/**
+ * The part of `console` that the `logger` option uses. Each call has one string argument. Messages may
+ * contain document IDs, but never credentials. Their wording is not part of the API.
+ */
+export interface Logger {
+  /** Receives routine events. There are several for each batch. */
+  debug(message: string): void;
+  /** Receives events that make a replication slower, or interrupt it. */
+  warn(message: string): void;
+}
+
+/** The argument of the `progress` event, which describes one direction. */
+export interface Progress {
+  /**
+   * `reading`: a batch of changes was read. `writing`: documents were written to the target.
+   * `complete`: the replication has ended without an error.
+   */
+  phase: 'reading' | 'writing' | 'complete';
+  /** The number of documents (leaves) written so far. */
+  docs_written: number;
+  /** The bytes received so far. For JSON, this is the length of the text in UTF-16 code units. */
+  bytes: number;
+  /** The bytes of documents and attachments sent to a server so far, counted the same way. */
+  bytes_sent: number;
+  /**
+   * The number of changes in this replication, including those still to come, or `null` if the source
+   * does not report it. It is exact for CouchDB, and an estimate for a local database. A change can
+   * result in no document, or in several.
+   */
+  total: number | null;
+  /** The number of changes that are not written yet, or `null` if the source does not report it. */
+  pending: number | null;
+  /** The documents written per second since the replication started. */
+  rate: number;
+  /** The estimated number of seconds left, or `null` until the speed is known. */
+  remaining: number | null;
+}
+
+/** The argument of the `progress` event of `db.sync()`. */
+export interface SyncProgress extends Progress {
+  /** `push`: from the first database to the second. `pull`: from the second to the first. */
+  direction: 'push' | 'pull';
+}
+
+/** A summary of a replication for an app's status line. For `db.sync()`, it covers both directions. */
+export interface Status {
+  /**
+   * - `connecting`: the server has not responded yet.
+   * - `syncing`: documents are being transferred.
+   * - `up-to-date`: no transfer is outstanding, and `pendingUploads` has just been counted. That count
+   *   includes denied documents.
+   * - `offline`: the server cannot be reached.
+   * - `error`: something else has failed; see `error`.
+   * - `stopped`: the replication was cancelled, or has ended without being known to be up to date.
+   *
+   * With `retry`, the replication continues by itself after `offline` and `error`.
+   */
+  state: 'connecting' | 'syncing' | 'up-to-date' | 'offline' | 'error' | 'stopped';
+  /** The progress from 0 to 1. It only decreases if new changes arrive after it has reached 1. */
+  done: number;
+  /** When the replication was last up to date, even in an earlier run of the app. `null` if never. */
+  lastSync: Date | null;
+  /**
+   * The number of documents that are waiting for their upload; see {@link pendingUploads}. It is `null`
+   * until the first count, and if the replication does not upload to a server. It is updated after each
+   * edit, and every ten seconds during a download. Before you delete data, call {@link pendingUploads}
+   * or {@link verify} instead.
+   */
+  pendingUploads: number | null;
+  /** The error in the states `offline` and `error`. Otherwise `null`. */
+  error: Error | null;
+}
+
+/** The `fastSync` property of a replication or a sync. */
+export interface Inspector<Statistics> {
+  /** The current status. Reading it starts the counting of pending uploads. */
+  readonly status: Status;
+  /** The statistics so far. */
+  readonly stats: Statistics;
+  /** Returns the IDs of the documents that are not uploaded yet; see {@link pendingUploads}. */
+  pendingUploads(): Promise<string[]>;
+  /** Says in one sentence for each direction where the time went. */
+  explain(): string;
+}
+
+/** The statistics of one direction. They never contain credentials. */
+export interface Stats {
+  /**
+   * Why the engine was not used, or `null` if it was, or if the source is local. Without the engine,
+   * the plugin fetches documents with the same requests as PouchDB, but in parallel.
+   */
+  withoutEngine: string | null;
+  /** The number of requests by purpose. With `db.sync()`, only `feed` and the engine's requests count under `pull`. */
+  requests: Requests;
+  /** The sum of `requests`. Redirects and CORS preflights are not counted. */
+  requestsTotal: number;
+  /** The bytes received. For JSON, this is the length of the text in UTF-16 code units. */
+  bytes: number;
+  /** The bytes of documents and attachments sent to a server, counted the same way. */
+  bytesSent: number;
+  /** The number of documents (leaves) written to the target. */
+  docsWritten: number;
+  /** The number of requests for documents that were retried. */
+  retries: number;
+  /** The number of failed requests for documents, including those whose retry succeeded. */
+  failures: number;
+  /** The peak size of the engine's prefetched documents in bytes, including requests in flight. */
+  peakBufferBytes: number;
+  /** The number of revisions that were skipped because the feed listed them but the source no longer had them. */
+  gone: number;
+  /** Those revisions, as `id@rev`. */
+  goneRevisions: string[];
+  /** `_bulk_get` was rejected or kept failing, so some documents were fetched with one GET each. */
+  singleGets: boolean;
+  /** Multipart responses were not available, so attachments were fetched with one GET each. */
+  attachmentsOneByOne: boolean;
+  /** Where the time went. */
+  ms: Times;
+}
+
+/** The number of requests by purpose. A kind that was never sent is absent. */
+export interface Requests {
+  /** Pages of `_changes`. */
+  feed?: number;
+  /** `_revs_diff`. */
+  diff?: number;
+  /** `_bulk_get`. */
+  docs?: number;
+  /** `_bulk_get` with attachments. */
+  attachments?: number;
+  /** `_bulk_docs`, and the `PUT` of a single document with large attachments. */
+  write?: number;
+  /** Server and database information, checkpoints, and single attachments. */
+  other?: number;
+}
+
+/**
+ * Durations in milliseconds. `feed`, `documents` and `diff` are sums over requests that overlap, so
+ * they can exceed `total`.
+ */
+export interface Times {
+  /** From the start of the replication to its end, or until now. */
+  total: number;
+  /** Waiting for the changes feed. */
+  feed: number;
+  /** Waiting for documents and their attachments. */
+  documents: number;
+  /** Waiting for the target to report which revisions it lacks. */
+  diff: number;
+  /** Writing to the target. */
+  write: number;
+}
+
+/** The statistics of `db.sync()`. */
+export interface SyncStats {
+  /** From the first database to the second. */
+  push: Stats;
+  /** From the second database to the first. */
+  pull: Stats;
+}
+
+/** The stable codes of {@link FastSyncError}. docs/troubleshooting.md explains each of them. */
+export type ErrorCode =
+  | 'fast_sync_network'
+  | 'fast_sync_cors'
+  | 'fast_sync_blocked'
+  | 'fast_sync_stalled'
+  | 'fast_sync_status'
+  | 'fast_sync_bad_json'
+  | 'fast_sync_bad_shape'
+  | 'fast_sync_row'
+  | 'fast_sync_restarts'
+  | 'fast_sync_attachment'
+  | 'fast_sync_storage_full'
+  | 'fast_sync_database_closed'
+  | 'fast_sync_database_silent';
+
+/** The result of {@link getDocs}. */
+export interface GetDocsResult<Content extends object> {
+  /** `false` if a revision could not be fetched, or if a remote source no longer has it. */
+  ok: boolean;
+  /**
+   * The documents with `_revisions`, ready for `bulkDocs(docs, { new_edits: false })`. Attachment data
+   * is a `Buffer` in Node, and a `Blob` in browsers. A revision that was edited in the meantime may be
+   * replaced by the leaves that descend from it.
+   */
+  docs: Array<PouchDB.Core.Document<Content> & PouchDB.Core.GetMeta>;
+}
+
+/** The options of {@link bulkGet}. They are the same as those of `db.bulkGet()`. */
+export interface BulkGetOptions {
+  /** The documents to fetch. Without `rev`, CouchDB returns the winning revision. */
+  docs: Array<{ id: string; rev?: string | undefined }>;
+  /** Include `_revisions`. */
+  revs?: boolean | undefined;
+  /** If a revision has descendants, return their leaves instead. */
+  latest?: boolean | undefined;
+  /** Include the data of attachments. */
+  attachments?: boolean | undefined;
+  /** Return attachment data as a `Blob`, or in Node as a `Buffer`, instead of as base64. */
+  binary?: boolean | undefined;
+}
+
+/**
+ * The options of {@link verify}, in addition to `filter`, `query_params`, `view`, `selector`,
+ * `doc_ids`, `push` and `pull`.
+ */
+export interface VerifyOptions {
+  /**
+   * Transfers what is missing, in both directions. This also restores documents that were purged on
+   * one side.
+   *
+   * @defaultValue false
+   */
+  repair?: boolean | undefined;
+  /** Stops the comparison. Repairs that were already made are kept. */
+  signal?: AbortSignal | undefined;
+  /** Is called after each batch. */
+  onProgress?: ((progress: VerifyProgress) => void) | undefined;
+}
+
+/** The progress of {@link verify} in one direction. */
+export interface VerifyProgress {
+  /**
+   * `pull` comes first, and looks up the server's leaves locally. `push` then looks up the local
+   * leaves on the server.
+   */
+  direction: 'pull' | 'push';
+  /** The number of changes compared so far. */
+  checked: number;
+  /** The number of changes still to compare, or `null` if the source does not report it. */
+  pending: number | null;
+  /** The number of documents found missing so far. */
+  missing: number;
+}
+
+/** The result of {@link verify}. Both lists are sorted. */
+export interface VerifyResult {
+  /** The IDs of the documents with a leaf that the local database lacks. */
+  missingOnLocal: string[];
+  /** The IDs of the documents with a leaf that the server lacks. */
+  missingOnRemote: string[];
+}
+
+/** The options of {@link whyUnreachable}. */
+export interface WhyUnreachableOptions {
+  /** The headers of the request that failed, such as `authorization`. */
+  headers?: Record<string, string> | Array<[string, string]> | undefined;
+  /** Aborts the requests. */
+  signal?: AbortSignal | undefined;
+}
+
+/** The result of {@link whyUnreachable}. */
+export interface UnreachableReason {
+  /**
+   * - `fast_sync_cors`: the server responds, but does not let the page read the response. A proxy's
+   *   error page can look the same.
+   * - `fast_sync_blocked`: the browser does not let the page connect, because of its
+   *   Content-Security-Policy, or because the page uses https and the server does not.
+   * - `fast_sync_network`: there was no response.
+   */
+  code: 'fast_sync_cors' | 'fast_sync_blocked' | 'fast_sync_network';
+  /** What is wrong and how to fix it, for the person who runs the app or the server. */
+  message: string;
+}
+
+declare global {
+  namespace PouchDB {
+    namespace Replication {
+      interface ReplicateOptions {
+        /**
+         * `false` selects PouchDB's built-in replicator. An object sets the plugin's options, and takes
+         * precedence over those of `fastSync.with()`. With `db.sync()`, put it next to `push` and `pull`,
+         * not inside them.
+         *
+         * @defaultValue true
+         */
+        fastSync?: boolean | ReplicationOptions | undefined;
+      }
+
+      interface ReplicationEventEmitter<Content extends {}, C, F> {
+        /** Is emitted after each batch is read, after each write, and at the end. */
+        on(
+          event: 'progress',
+          listener: (progress: C extends SyncResult<Content> ? SyncProgress : Progress) => unknown,
+        ): this;
+        /** Is emitted once, when the documents of the `first` option can be read. */
+        on(event: 'first', listener: (first: { ids: string[] }) => unknown): this;
+        /** Is emitted whenever `fastSync.status` changes. */
+        on(event: 'status', listener: (status: Status) => unknown): this;
+      }
+
+      interface Replication<Content extends {}> {
+        /** The status and statistics. It is absent if PouchDB's built-in replicator is used. */
+        readonly fastSync?: Inspector<Stats> | undefined;
+      }
+
+      interface Sync<Content extends {}> {
+        /** The status and statistics of both directions. It is absent with PouchDB's built-in replicator. */
+        readonly fastSync?: Inspector<SyncStats> | undefined;
+      }
+    }
+  }
+}

@@ -1,0 +1,184 @@
+// The plugin's `PouchDB.replicate` and `PouchDB.sync`. Like PouchDB's, they return their emitter
+// synchronously. The replication itself starts once the rest of the code is loaded.
+import { loadRuntime } from './load-runtime.js';
+import { Log } from './log.js';
+import { resolveOptions } from './options.js';
+import {
+  getEventEmitterClass,
+  type Callback,
+  type DatabaseArgument,
+  type PouchConstructor,
+  type PouchInstance,
+  type ReplicateFunction,
+  type ReplicateFunctions,
+  type ReplicateOptions,
+  type SyncOptions,
+} from './pouchdb/internals.js';
+import type { Options } from './public-types.js';
+import { defineEmitterClasses } from './replication/emitters.js';
+import type { DirectionParams, StartParams } from './replication/start.js';
+import { StatsCollector } from './stats.js';
+import { explain } from './status/explain.js';
+import { StatusStore } from './status/status-store.js';
+
+/** The delay before a replication with `retry` tries again to load the code, for example while offline. */
+const LOAD_RETRY_DELAY_MS = 5_000;
+
+export type PluginFunctions = Record<keyof ReplicateFunctions, ReplicateFunction>;
+
+interface ParsedArguments {
+  /** PouchDB's options, without `fastSync`. */
+  options: SyncOptions & { PouchConstructor: PouchConstructor };
+  /** The plugin's options, or `undefined` if the app has asked for the built-in replicator. */
+  settings: Options | undefined;
+  callback: Callback | undefined;
+}
+
+/** @param defaults - The options for every replication. */
+export function createReplicateFunctions(
+  PouchDB: PouchConstructor,
+  builtin: ReplicateFunctions,
+  defaults: Options,
+): PluginFunctions {
+  const { Replication, Sync } = defineEmitterClasses(getEventEmitterClass(PouchDB));
+  const common = { PouchDB, builtinReplicate: builtin.replicate };
+
+  function createDirection(
+    source: PouchInstance,
+    target: PouchInstance,
+    options: ReplicateOptions,
+    callback?: Callback,
+  ): DirectionParams {
+    const replication = new Replication([source, target], callback);
+    return { source, target, options, replication, stats: new StatsCollector() };
+  }
+
+  const replicate: ReplicateFunction = function (source, target, ...args) {
+    const { options, settings, callback } = parseArguments(this, args, defaults);
+    if (!settings || !hasValidDocIds(options))
+      return builtin.replicate.call(this, source, target, options, callback);
+    const direction = createDirection(
+      open(source, options),
+      open(target, options),
+      options,
+      callback,
+    );
+    const emitter = direction.replication;
+    launch({
+      ...common,
+      settings,
+      databaseArgs: [source, target],
+      directions: [direction],
+      emitter,
+    });
+    return emitter;
+  };
+
+  const sync: ReplicateFunction = function (first, second, ...args) {
+    const { options, settings, callback } = parseArguments(this, args, defaults);
+    const { pushOptions, pullOptions } = splitSyncOptions(options);
+    if (!settings || !hasValidDocIds(pushOptions) || !hasValidDocIds(pullOptions)) {
+      return builtin.sync.call(this, first, second, options, callback);
+    }
+    const firstDb = open(first, options);
+    const secondDb = open(second, options);
+    const push = createDirection(firstDb, secondDb, pushOptions);
+    const pull = createDirection(secondDb, firstDb, pullOptions);
+    const emitter = new Sync(push.replication, pull.replication, Boolean(options.live), callback);
+    launch({
+      ...common,
+      settings,
+      databaseArgs: [first, second],
+      directions: [push, pull],
+      emitter,
+    });
+    return emitter;
+  };
+
+  replicate.builtin = builtin;
+  sync.builtin = builtin;
+  return { replicate, sync };
+}
+
+/** @throws {TypeError} if the `fastSync` option is invalid. */
+function parseArguments(
+  constructor: PouchConstructor,
+  [optionsOrCallback, callback]: [(SyncOptions | Callback | null)?, Callback?],
+  defaults: Options,
+): ParsedArguments {
+  const isCallback = typeof optionsOrCallback === 'function';
+  const { fastSync, ...options } = isCallback ? {} : (optionsOrCallback ?? {});
+  return {
+    options: { ...options, PouchConstructor: options.PouchConstructor || constructor },
+    settings: resolveOptions(fastSync, defaults),
+    callback: isCallback ? optionsOrCallback : callback,
+  };
+}
+
+/** @throws {TypeError} if `fastSync` is set for only one direction. */
+function splitSyncOptions({ push, pull, ...shared }: SyncOptions) {
+  if (push?.fastSync !== undefined || pull?.fastSync !== undefined) {
+    throw new TypeError('fastSync: put it next to "push" and "pull", not inside them');
+  }
+  return { pushOptions: { ...shared, ...push }, pullOptions: { ...shared, ...pull } };
+}
+
+/** Invalid `doc_ids` are passed to the built-in function, which throws the error that apps expect. */
+function hasValidDocIds({ doc_ids }: ReplicateOptions): boolean {
+  return !doc_ids || Array.isArray(doc_ids);
+}
+
+function open(database: DatabaseArgument, options: ParsedArguments['options']): PouchInstance {
+  return typeof database === 'string' ? new options.PouchConstructor(database, options) : database;
+}
+
+/** Adds the `fastSync` property to the emitter, and starts the replication in the background. */
+function launch(params: Omit<StartParams, 'statusStore'>): void {
+  const { emitter, directions } = params;
+  const statusStore = new StatusStore();
+  emitter.on('newListener', (event: string) => {
+    if (event === 'status') statusStore.markObserved();
+  });
+  Object.defineProperty(emitter, 'fastSync', { value: createInspector(directions, statusStore) });
+  void startWhenLoaded({ ...params, statusStore });
+}
+
+async function startWhenLoaded(params: StartParams): Promise<void> {
+  try {
+    const { startReplication } = await loadRuntime();
+    await startReplication(params);
+  } catch (error) {
+    new Log(params.settings.logger).warn('Starting the replication failed', error);
+    const remaining = params.directions.filter(({ replication }) => !replication.cancelled);
+    if (remaining.some(({ options }) => options.retry)) {
+      setTimeout(() => void startWhenLoaded(params), LOAD_RETRY_DELAY_MS);
+      return;
+    }
+    for (const { replication } of remaining) replication.end('error', error);
+  }
+}
+
+/** Creates the value of the `fastSync` property. public-types.ts documents it. */
+function createInspector(directions: StartParams['directions'], statusStore: StatusStore) {
+  const [first, second] = directions;
+  return {
+    get status() {
+      statusStore.markObserved();
+      return statusStore.current;
+    },
+    get stats() {
+      if (!second) return first.stats.snapshot();
+      return { push: first.stats.snapshot(), pull: second.stats.snapshot() };
+    },
+    async pendingUploads() {
+      const { pendingUploadsOf } = await loadRuntime();
+      return pendingUploadsOf(directions);
+    },
+    explain() {
+      if (!second) return explain(first.stats.snapshot());
+      const push = explain(first.stats.snapshot(), 'nothing to send.');
+      const pull = explain(second.stats.snapshot(), 'nothing to fetch.');
+      return `Push: ${push} Pull: ${pull}`;
+    },
+  };
+}

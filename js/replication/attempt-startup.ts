@@ -1,0 +1,382 @@
+// Starts an attempt: it identifies the databases, reads the checkpoints and starts the pipeline.
+//
+// Done one after the other, these steps cost several round trips each time an app is opened. So the
+// first attempt guesses its starting point from the local checkpoint, and starts the pipeline at once.
+// Nothing is written until the server's checkpoint has confirmed the guess. If the guess was wrong,
+// that pipeline is discarded.
+import type { Interruption } from '../changes/http-reader.js';
+import { httpDatabasesOf, isEmpty } from '../database/database.js';
+import type { HttpDatabase } from '../database/http-database.js';
+import type { PouchDatabase } from '../database/pouch-database.js';
+import { loadCachedServer, type CachedServer } from '../database/server-cache.js';
+import { hasStatus, RestartRequiredError } from '../errors.js';
+import { Pipeline } from '../pipeline/pipeline.js';
+import { replicatePriorityDocs } from '../pipeline/priority-docs.js';
+import type { CheckpointDoc } from '../protocol/checkpoint.js';
+import { revisionKey } from '../protocol/revisions.js';
+import type { DocLeaves, Seq } from '../protocol/types.js';
+import type { First } from '../public-types.js';
+import { PushTracker } from '../uploads/push-tracker.js';
+import { awaitLater, createChildController, throwIfAborted } from '../util/async.js';
+import { Attempt } from './attempt.js';
+import { Checkpointer, waitForFinalCheckpoint, type StartingPoint } from './checkpointer.js';
+import type { Direction } from './direction.js';
+
+export interface StartupOptions {
+  direction: Direction;
+  /** An earlier attempt of this replication has failed or was restarted. */
+  isRetry: boolean;
+  /** Is called when a live replication starts to wait. */
+  onIdle: (error: unknown) => void;
+  /** Is called if work in the background fails. */
+  onError: (error: unknown) => void;
+  /** Asks for a new attempt. */
+  requestRestart: () => void;
+  /** Aborts when the attempt ends. */
+  signal: AbortSignal;
+}
+
+/** Where a pipeline starts, and what is known about the target. */
+interface PipelineStart {
+  since: Seq;
+  isTargetEmpty: boolean;
+  /** This replication has run before, between the same two databases. */
+  hasRunBefore: boolean;
+}
+
+interface Guess extends PipelineStart {
+  /** Set if the server was reached in an earlier session. */
+  knownServer?: CachedServer & { replicationId: string };
+}
+
+interface RunningPipeline {
+  start: PipelineStart;
+  pipeline: Pipeline;
+  tracker: PushTracker | undefined;
+  controller: AbortController;
+}
+
+export class AttemptStartup {
+  readonly #options: StartupOptions;
+  readonly #direction: Direction;
+  /** The pipeline that was started from a guess. */
+  #speculative: RunningPipeline | undefined;
+  #priorityRevisions: Promise<Set<string>> | undefined;
+  #checkpointer: Checkpointer | undefined;
+  #replicationId: string | undefined;
+
+  constructor(options: StartupOptions) {
+    this.#options = options;
+    this.#direction = options.direction;
+  }
+
+  /** @throws if a database fails, or the signal aborts. */
+  async run(): Promise<Attempt> {
+    const { hooks, remoteState } = this.#direction;
+    await hooks.waitForTurn();
+    if (this.#options.isRetry) remoteState?.reset();
+
+    const guess = await this.#guessStart();
+    if (guess) this.#startSpeculatively(guess);
+    const { replicationId, actualId } = await this.#connect(guess);
+
+    const checkpointer = this.#createCheckpointer(replicationId);
+    const startingPoint = await this.#readCheckpoints(checkpointer, actualId);
+    const isTargetEmpty = await this.#isTargetEmpty();
+    await this.#checkForRestore(startingPoint);
+    const confirmed = this.#confirmGuess(startingPoint);
+    await this.#waitForDatabases(guess, Boolean(confirmed?.start.hasRunBefore));
+
+    throwIfAborted(this.#options.signal);
+    const { since, sharesSession: hasRunBefore } = startingPoint;
+    const resumeSeq = this.#direction.stages.retryQueue.resume(checkpointer.fingerprint);
+    const running =
+      confirmed ??
+      this.#replacePipeline({ since: resumeSeq ?? since, isTargetEmpty, hasRunBefore });
+    return this.#createAttempt(running, checkpointer, since);
+  }
+
+  /** Once the signal has aborted, waits until the attempt's last checkpoint is written. */
+  async waitForFinalCheckpoint(): Promise<void> {
+    if (this.#replicationId) await waitForFinalCheckpoint(this.#replicationId);
+  }
+
+  // Guessing the starting point
+
+  /** A guess is only possible if both checkpoints are used, and nothing overrides them. */
+  get #mayGuess(): boolean {
+    const { context, hasUnsavedSince } = this.#direction;
+    return (
+      !this.#options.isRetry && !hasUnsavedSince && (context.options.checkpoint ?? true) === true
+    );
+  }
+
+  /** Returns where the attempt most likely starts, without sending a request. */
+  async #guessStart(): Promise<Guess | undefined> {
+    const { source, target } = this.#direction.context;
+    if (!this.#mayGuess) return undefined;
+    if (source.isHttp && !target.isHttp) return this.#guessFromLocalState(target, source);
+    if (target.isHttp && !source.isHttp) return this.#guessFromLocalState(source, target);
+    return undefined;
+  }
+
+  async #guessFromLocalState(
+    local: PouchDatabase,
+    remote: HttpDatabase,
+  ): Promise<Guess | undefined> {
+    const { context, hooks } = this.#direction;
+    const isPull = local === context.target;
+    const [server, isTargetEmpty] = await Promise.all([
+      loadCachedServer(local, remote.pouch).catch(
+        context.log.ignoreFailureOf("Reading the server's ID"),
+      ),
+      isPull && isEmpty(local),
+    ]);
+    if (!server)
+      return isTargetEmpty ? { since: 0, isTargetEmpty, hasRunBefore: false } : undefined;
+
+    remote.useCachedId(server.id);
+    const localId = await local.id();
+    const replicationId = await (isPull
+      ? hooks.computeReplicationId(server.id, localId)
+      : hooks.computeReplicationId(localId, server.id));
+    const checkpoint = await readLocalCheckpoint(local, replicationId);
+    return {
+      since: checkpoint?.last_seq || 0,
+      isTargetEmpty,
+      hasRunBefore: Boolean(checkpoint?.session_id),
+      knownServer: { ...server, replicationId },
+    };
+  }
+
+  #startSpeculatively(guess: Guess): void {
+    const { source } = this.#direction.context;
+    throwIfAborted(this.#options.signal);
+    this.#speculative = this.#startPipeline(guess);
+    if (source.isHttp && guess.knownServer?.isCouch) source.primeBulkGetPreflight();
+  }
+
+  /** Returns the speculative pipeline if the checkpoints agree with its guess. */
+  #confirmGuess({ since, sharesSession }: StartingPoint): RunningPipeline | undefined {
+    const speculative = this.#speculative;
+    if (!speculative || speculative.pipeline.hasFailed) return undefined;
+    const isCorrect =
+      speculative.start.since === since && speculative.start.hasRunBefore === sharesSession;
+    return isCorrect ? speculative : undefined;
+  }
+
+  // Connecting
+
+  /**
+   * Returns the replication ID to read the checkpoints with. For a known server that is the cached ID,
+   * and `actualId` resolves once the server has identified itself.
+   */
+  async #connect(
+    guess: Guess | undefined,
+  ): Promise<{ replicationId: string; actualId: Promise<string> }> {
+    // The responses of a known server show that the database exists, so that is not checked first.
+    if (guess?.knownServer)
+      return { replicationId: guess.knownServer.replicationId, actualId: this.#identify() };
+
+    const databasesExist = this.#ensureDatabasesExist();
+    // Until the password is confirmed, only two requests may be in flight (see http/lockout-guard.ts).
+    // The feed is one of them, so the server is identified afterwards.
+    if (guess) await databasesExist;
+    const actualId = this.#identify();
+    this.#direction.hooks.onFirstRequestsSent();
+    await databasesExist;
+    if (!guess) await this.#startPushOfEmptyDatabase();
+    return { replicationId: await actualId, actualId };
+  }
+
+  async #ensureDatabasesExist(): Promise<void> {
+    const { source, target } = this.#direction.context;
+    await Promise.all(httpDatabasesOf(source, target).map((database) => database.ensureExists()));
+  }
+
+  /** Computes the replication ID from the databases' current IDs, and opens the ledger. */
+  #identify(): Promise<string> {
+    const { context, hooks, remoteState } = this.#direction;
+    const replicationId = Promise.all([context.source.id(), context.target.id()]).then(
+      ([sourceId, targetId]) => hooks.computeReplicationId(sourceId, targetId),
+    );
+    return awaitLater(Promise.all([replicationId, remoteState?.ledger()]).then(([id]) => id));
+  }
+
+  /** A new device has nothing to push. Starting later would mean reading all that the pull writes. */
+  async #startPushOfEmptyDatabase(): Promise<void> {
+    const { context, isPush, remoteState } = this.#direction;
+    if (!this.#mayGuess || !isPush || !remoteState || !(await isEmpty(context.source))) return;
+    this.#startSpeculatively({ since: 0, isTargetEmpty: false, hasRunBefore: false });
+  }
+
+  /** @param isResuming - The checkpoints have confirmed that an earlier session is being continued. */
+  async #waitForDatabases(guess: Guess | undefined, isResuming: boolean): Promise<void> {
+    const { source, target } = this.#direction.context;
+    // If a known server has lost its checkpoint, the database may be gone too.
+    if (guess?.knownServer && !isResuming) await this.#ensureDatabasesExist();
+    // Apps may delete the remote database once the replication is active. A late setup would recreate it.
+    await Promise.all(httpDatabasesOf(source, target).map((database) => database.waitForSetup()));
+  }
+
+  // Checkpoints
+
+  #createCheckpointer(replicationId: string): Checkpointer {
+    const { onError, signal } = this.#options;
+    const { context, restoreDetector } = this.#direction;
+    const { source, target, options, log } = context;
+    throwIfAborted(signal);
+    this.#replicationId = replicationId;
+    const mode = options.checkpoint;
+    this.#checkpointer = new Checkpointer({
+      source,
+      target,
+      replicationId,
+      mode,
+      restoreDetector,
+      onError,
+      log,
+      signal,
+    });
+    return this.#checkpointer;
+  }
+
+  async #readCheckpoints(
+    checkpointer: Checkpointer,
+    actualId: Promise<string>,
+  ): Promise<StartingPoint> {
+    await this.#direction.saveSince(checkpointer);
+    const reading = checkpointer.read();
+    this.#direction.hooks.onFirstRequestsSent();
+    const startingPoint = await reading;
+    if ((await actualId) !== this.#replicationId) {
+      throw new RestartRequiredError('The URL leads to a different server than before');
+    }
+    return startingPoint;
+  }
+
+  async #checkForRestore({
+    since,
+    sharesSession,
+    isSourceAhead,
+    isTargetAhead,
+  }: StartingPoint): Promise<void> {
+    const { context, isPush, remoteState, hooks } = this.#direction;
+    if (!isPush) {
+      if (isTargetAhead) await hooks.onRemoteBehind();
+      return;
+    }
+    if (isSourceAhead) await remoteState?.handleRestore();
+    // With `since`, or with only one checkpoint, nothing shows that the server still has earlier uploads.
+    const skipsUncheckedChanges =
+      since !== 0 && (context.options.since !== undefined || !sharesSession);
+    if (skipsUncheckedChanges) await remoteState?.checkForRestore(context.options);
+  }
+
+  // The pipeline
+
+  async #isTargetEmpty(): Promise<boolean> {
+    const { target, stats } = this.#direction.context;
+    if (this.#speculative) return this.#speculative.start.isTargetEmpty;
+    // A server's information is cached, so it is out of date once documents were written.
+    return stats.docsWritten === 0 && isEmpty(target);
+  }
+
+  #replacePipeline(start: PipelineStart): RunningPipeline {
+    if (this.#speculative) {
+      this.#direction.context.log.debug(
+        'The checkpoints differ from the guess; reading the feed again',
+      );
+      this.#speculative.controller.abort();
+    }
+    return this.#startPipeline(start);
+  }
+
+  #startPipeline(start: PipelineStart): RunningPipeline {
+    const { since, isTargetEmpty, hasRunBefore } = start;
+    const { context, stages, isPush, remoteState } = this.#direction;
+    const { source, target, settings } = context;
+    if (settings.first && isTargetEmpty && source.isHttp && !target.isHttp) {
+      this.#priorityRevisions ??= this.#replicatePriorityDocs(source, settings.first);
+    }
+    const tracker =
+      isPush && remoteState ? new PushTracker(remoteState, context.options, since) : undefined;
+    const controller = createChildController(this.#options.signal);
+    const pipeline = new Pipeline({
+      context,
+      stages,
+      since,
+      hints: {
+        isTargetEmpty,
+        hasRunBefore,
+        isRetry: this.#options.isRetry,
+        uploads: tracker,
+        priorityRevisions: this.#priorityRevisions,
+      },
+      onReconnect: (interruption) => this.#onReconnect(interruption),
+      signal: controller.signal,
+    });
+    return { start, pipeline, tracker, controller };
+  }
+
+  /** The server may have been restored while the feed was interrupted. */
+  #onReconnect({ wasOutage }: Interruption): void {
+    // Without checkpoints nothing reveals a restore, so the feed is read again, as by PouchDB.
+    const hasNoCheckpoints = this.#direction.context.options.checkpoint === false;
+    if (hasNoCheckpoints && wasOutage) this.#options.requestRestart();
+    else this.#checkpointer?.checkSource();
+  }
+
+  /** Implements the `first` option, and returns the keys of the revisions that were written. */
+  async #replicatePriorityDocs(source: HttpDatabase, first: First): Promise<Set<string>> {
+    const { context, stages, remoteState, replication } = this.#direction;
+    const { signal } = this.#options;
+    const recordPulled = async (rows: DocLeaves[]) => remoteState?.recordPulled(rows);
+    try {
+      const transfer = replicatePriorityDocs({
+        context: { ...context, source },
+        stages,
+        first,
+        recordPulled,
+        signal,
+      });
+      // This comes second, so that the request for the feed is among the first ones.
+      source.primeBulkGetPreflight();
+      const written = await transfer;
+      if (!signal.aborted)
+        replication.emit('first', { ids: [...new Set(written.map(({ id }) => id))] });
+      return new Set(written.map(revisionKey));
+    } catch (error) {
+      context.log.warn(
+        'Fetching the `first` documents failed; they will arrive with the others',
+        error,
+      );
+      return new Set();
+    }
+  }
+
+  async #createAttempt(
+    { pipeline, tracker }: RunningPipeline,
+    checkpointer: Checkpointer,
+    since: Seq,
+  ): Promise<Attempt> {
+    const { direction, onIdle, signal } = this.#options;
+    direction.activeTask.start(since);
+    await tracker?.loadEarlierEvidence();
+    return new Attempt({ direction, since, pipeline, checkpointer, tracker, onIdle, signal });
+  }
+}
+
+/** Returns `undefined` if there is no checkpoint, or if it cannot be read. */
+async function readLocalCheckpoint(
+  local: PouchDatabase,
+  replicationId: string,
+): Promise<CheckpointDoc | undefined> {
+  await waitForFinalCheckpoint(replicationId);
+  try {
+    return await local.getCheckpoint(replicationId);
+  } catch (error) {
+    if (!hasStatus(error, 404)) local.log.debug('Reading the local checkpoint failed', error);
+    return undefined;
+  }
+}

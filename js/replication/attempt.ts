@@ -1,0 +1,231 @@
+// One attempt of a replication: a pass over the changes feed, from a checkpoint until it completes,
+// fails or is cancelled. It runs the tasks of the state machine. attempt-startup.ts creates it.
+import type { ChangesPage } from '../changes/types.js';
+import { httpDatabasesOf } from '../database/database.js';
+import { RestartRequiredError } from '../errors.js';
+import type { Batch, BatchWriteResult } from '../pipeline/batch.js';
+import type { Pipeline } from '../pipeline/pipeline.js';
+import { failedWrite } from '../pipeline/writer.js';
+import { isLive } from '../pouchdb/internals.js';
+import { docsToLeaves, leavesOf } from '../protocol/revisions.js';
+import { seqNumber } from '../protocol/sequences.js';
+import type { Change, Doc, RevsDiff, Seq } from '../protocol/types.js';
+import type { PushAttempt } from '../status/upload-counter.js';
+import type { PushTracker } from '../uploads/push-tracker.js';
+import { throwIfAborted } from '../util/async.js';
+import type { Checkpointer } from './checkpointer.js';
+import type { Direction } from './direction.js';
+import type { Task, TaskResult } from './state-machine.js';
+
+export interface AttemptParts {
+  direction: Direction;
+  /** The sequence of the checkpoint. */
+  since: Seq;
+  pipeline: Pipeline;
+  checkpointer: Checkpointer;
+  /** Only for a push to a server. */
+  tracker: PushTracker | undefined;
+  /** Is called when a live replication starts to wait. See `NextBatchCallbacks`. */
+  onIdle: (error: unknown) => void;
+  /** Aborts when the attempt ends. */
+  signal: AbortSignal;
+}
+
+export class Attempt implements PushAttempt {
+  readonly since: Seq;
+  readonly tracker: PushTracker | undefined;
+  readonly #direction: Direction;
+  readonly #pipeline: Pipeline;
+  readonly #checkpointer: Checkpointer;
+  readonly #onIdle: (error: unknown) => void;
+  readonly #signal: AbortSignal;
+  #batch: Batch | undefined;
+  /** Resolves when the ledger lists the revisions that a pull is about to write. */
+  #pulledRecorded: Promise<void> | undefined;
+
+  constructor(parts: AttemptParts) {
+    this.since = parts.since;
+    this.tracker = parts.tracker;
+    this.#direction = parts.direction;
+    this.#pipeline = parts.pipeline;
+    this.#checkpointer = parts.checkpointer;
+    this.#onIdle = parts.onIdle;
+    this.#signal = parts.signal;
+  }
+
+  get isWritingCheckpoint(): boolean {
+    return this.#checkpointer.isWriting;
+  }
+
+  flushUploads(): Promise<void> {
+    return this.#checkpointer.flushUploads();
+  }
+
+  /** Ends all backoffs, and checks the feed for changes at once. */
+  pollNow(): void {
+    this.#pipeline.pollNow();
+  }
+
+  run(task: Task): Promise<TaskResult> {
+    switch (task.type) {
+      case 'read':
+        return this.#read(task.isCaughtUp);
+      case 'diff':
+        return this.#diff();
+      case 'fetch':
+        return this.#fetch();
+      case 'write':
+        return this.#write(task.docs, task.hasMore);
+      case 'finishBatch':
+        return this.#finishBatch(task.isUrgent);
+    }
+  }
+
+  /** Whether a revision is waiting for a retry, so that the checkpoint cannot advance. */
+  get #isCheckpointBlocked(): boolean {
+    return !this.#direction.stages.retryQueue.isEmpty;
+  }
+
+  /** @throws if the attempt has ended. */
+  #currentBatch(): Batch {
+    throwIfAborted(this.#signal);
+    if (!this.#batch) throw new Error('No batch has been read');
+    return this.#batch;
+  }
+
+  async #read(isCaughtUp: boolean): Promise<TaskResult> {
+    this.#batch = await this.#pipeline.nextBatch({
+      onIdle: isCaughtUp ? this.#onIdle : undefined,
+      onSkipped: (seq, echoes) => this.#skipChanges(seq, echoes),
+    });
+    const { page } = this.#batch;
+    this.#direction.context.stats.startBatch(
+      page.changes.length,
+      await this.#countChangesAfter(page),
+    );
+    if (!page.isEnd) this.#direction.emitProgress('reading');
+    return { type: 'page', page, isCheckpointBlocked: this.#isCheckpointBlocked };
+  }
+
+  async #skipChanges(seq: Seq, echoes: Change[]): Promise<void> {
+    this.#checkpointer.addSamples(echoes.flatMap(leavesOf));
+    await this.#advance(seq, [], { isUrgent: false });
+    this.#direction.hooks.onChangesSkipped();
+  }
+
+  /** Servers report this number. For a local database, it is estimated from the sequences. */
+  async #countChangesAfter({ isEnd, pending, lastSeq }: ChangesPage): Promise<number | null> {
+    const { source } = this.#direction.context;
+    if (isEnd) return 0;
+    if (pending !== null || source.isHttp || source.isRemote) return pending;
+    const estimate = (await source.updateSeq()) - seqNumber(lastSeq);
+    return estimate >= 0 ? estimate : null;
+  }
+
+  async #diff(): Promise<TaskResult> {
+    const { source, target, stats } = this.#direction.context;
+    // The plugin's requests bypass the app's instance, so they would not notice that it was closed.
+    for (const database of httpDatabasesOf(source, target)) database.assertOpen();
+    const batch = this.#currentBatch();
+    const { changes } = batch.page;
+    const diff = await batch.diff();
+    stats.recordDocsPresent(changes.length - Object.keys(diff.missing).length);
+    await this.tracker?.recordDiff(changes, diff);
+    if (!this.#direction.isPush) await this.#recordPull(changes, diff.missing);
+    return {
+      type: 'diffed',
+      missing: diff.missing,
+      isCheckpointBlocked: this.#isCheckpointBlocked,
+    };
+  }
+
+  /** Records that the server has these changes, so that they do not count as pending uploads. */
+  async #recordPull(changes: Change[], missing: RevsDiff): Promise<void> {
+    const { remoteState } = this.#direction;
+    const isMissing = ({ id }: Change) => Object.hasOwn(missing, id);
+    // The write has to wait for this, but the download does not.
+    this.#pulledRecorded = remoteState?.recordPulled(changes.filter(isMissing));
+    await remoteState?.recordShared(changes.filter((change) => !isMissing(change)));
+  }
+
+  async #fetch(): Promise<TaskResult> {
+    const { docs, hasMore } = await this.#currentBatch().fetch();
+    return { type: 'fetched', docs, hasMore, isCheckpointBlocked: this.#isCheckpointBlocked };
+  }
+
+  /** The state machine defers failures during a write, so they have to be part of the result. */
+  async #write(docs: Doc[], hasMore: boolean): Promise<TaskResult> {
+    const { remoteState, isPush, context } = this.#direction;
+    await this.#pulledRecorded;
+    // The source may have sent newer revisions than its feed listed.
+    if (!isPush) await remoteState?.recordPulled(docsToLeaves(docs));
+
+    const startedAt = performance.now();
+    const result: BatchWriteResult = await this.#currentBatch().write(docs).catch(failedWrite);
+    context.stats.recordWait('write', startedAt);
+    this.#checkpointer.addSamples(result.samples);
+    // `last_seq` cannot advance in the middle of a batch, but a restore has to be detectable.
+    if (hasMore) this.#checkpointer.touch({ isUrgent: false });
+
+    let { fatalError } = result;
+    try {
+      await this.tracker?.recordWrite(result);
+    } catch (error) {
+      fatalError ??= error;
+    }
+    return {
+      type: 'written',
+      result: { ...result, fatalError },
+      isCheckpointBlocked: this.#isCheckpointBlocked,
+    };
+  }
+
+  async #finishBatch(isUrgent: boolean): Promise<TaskResult> {
+    const { source, target, options } = this.#direction.context;
+    const batch = this.#currentBatch();
+    const { changes, lastSeq, isEnd } = batch.page;
+    this.#direction.activeTask.advance(changes.length);
+    const presentChanges = await batch.finish();
+    if (this.#signal.aborted) return { type: 'batchFinished' };
+
+    this.#checkpointer.addSamples(presentChanges.flatMap(leavesOf));
+    await this.#advance(lastSeq, changes, { isUrgent });
+    // An app that has replaced `put` expects to see a checkpoint for every batch.
+    const isPutReplaced = !source.isUnmodified('put') || !target.isUnmodified('put');
+    if (isEnd || isPutReplaced) await this.#checkpointer.flush();
+    if (isEnd) {
+      this.tracker?.markCaughtUp();
+      if (!isLive(options) && this.#checkpointer.localSourceError)
+        throw this.#checkpointer.localSourceError;
+    }
+    return { type: 'batchFinished' };
+  }
+
+  /**
+   * Records that every change up to `seq` is written, denied, or queued for a retry.
+   *
+   * @param changes - The changes that were processed since the last call.
+   */
+  async #advance(seq: Seq, changes: Change[], { isUrgent }: { isUrgent: boolean }): Promise<void> {
+    const { source } = this.#direction.context;
+    const { retryQueue } = this.#direction.stages;
+    const isBlocked = this.#isCheckpointBlocked;
+    const stableSeq = source.isHttp ? seq : await source.stableSeq(seq);
+    const hasBecomeStable = this.#direction.updateSeqStability(stableSeq !== undefined);
+    if (hasBecomeStable) {
+      retryQueue.clear();
+      throw new RestartRequiredError('Another tab may have written at earlier sequences');
+    }
+
+    if (stableSeq === undefined) {
+      this.#checkpointer.touch({ isUrgent });
+    } else if (isBlocked) {
+      const onWritten = (fingerprint: string | undefined) =>
+        retryQueue.setResumePoint(stableSeq, fingerprint);
+      this.#checkpointer.touch({ isUrgent, onWritten });
+    } else {
+      this.#checkpointer.save(stableSeq, { isUrgent });
+    }
+    await this.tracker?.advance(changes, stableSeq);
+  }
+}

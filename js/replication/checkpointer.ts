@@ -1,0 +1,391 @@
+// Writes the position of one attempt to both databases, in the background. A checkpoint may lag behind
+// the documents, but is never ahead of them. Each write also checks that the database was not restored.
+import type { Database } from '../database/database.js';
+import { hasStatus, inspectError, RestartRequiredError } from '../errors.js';
+import type { Log } from '../log.js';
+import type { Sample } from '../pipeline/write-tally.js';
+import type { ReplicateOptions } from '../pouchdb/internals.js';
+import {
+  entriesOf,
+  findSharedEntry,
+  findSharedSeq,
+  isEarlier,
+  type CheckpointDoc,
+  type CheckpointPosition,
+} from '../protocol/checkpoint.js';
+import { isRelativeSeq } from '../protocol/sequences.js';
+import type { Seq } from '../protocol/types.js';
+import { awaitLater, Notifier, onAbort } from '../util/async.js';
+import { CheckpointLog } from './checkpoint-log.js';
+import type { RestoreDetector } from './restore-detector.js';
+
+/** The minimum time between two checkpoints of a bulk transfer. Each one costs up to four requests. */
+const WRITE_INTERVAL_MS = 1_000;
+
+/** The minimum delay of a checkpoint. It lets the last batches of a short transfer share one. */
+const MIN_WRITE_DELAY_MS = 200;
+
+/** For each replication ID, the final writes of attempts that have ended. These never reject. */
+const finalWrites = new Map<string, Promise<void>>();
+
+/** Waits until the earlier attempts with this replication ID have written their final checkpoints. */
+export async function waitForFinalCheckpoint(replicationId: string): Promise<void> {
+  await finalWrites.get(replicationId);
+}
+
+export interface CheckpointerOptions {
+  source: Database;
+  target: Database;
+  replicationId: string;
+  /** PouchDB's `checkpoint` option. */
+  mode: ReplicateOptions['checkpoint'];
+  restoreDetector: RestoreDetector;
+  /** Is called if a write or a check in the background fails. */
+  onError: (error: unknown) => void;
+  log: Log;
+  /** When this aborts, a scheduled checkpoint is written without retries, and no further one is accepted. */
+  signal: AbortSignal;
+}
+
+export interface StartingPoint {
+  /** The sequence that both databases have reached, or 0. */
+  since: Seq;
+  /** The two documents have a session in common, so the replication has run between them before. */
+  sharesSession: boolean;
+  /** The source's document is ahead of `since`, so the target may have been restored. */
+  isSourceAhead: boolean;
+  isTargetAhead: boolean;
+}
+
+interface ScheduledWrite {
+  /** A value of `performance.now()`, or `now` for a write without any delay. */
+  dueAt: number | 'now';
+  /** The replication is waiting for this write. */
+  isAwaited: boolean;
+  /** Receives the new {@link Checkpointer.fingerprint}. */
+  onWritten: ((fingerprint: string | undefined) => void) | undefined;
+}
+
+export class Checkpointer {
+  readonly #options: CheckpointerOptions;
+  /** These are `undefined` if the `checkpoint` option excludes the database. */
+  readonly #sourceLog: CheckpointLog | undefined;
+  readonly #targetLog: CheckpointLog | undefined;
+  #isSourceReadOnly = false;
+  #localSourceError: unknown;
+
+  #position: CheckpointPosition = { last_seq: 0 };
+  /** Both documents have `#position`, or a write of it is scheduled. */
+  #isPositionSaved = false;
+  /** The position that is being written is the app's `since`, which may be ahead of the documents. */
+  #isOverwriting = false;
+  /** Samples of the revisions that no checkpoint covers yet. */
+  readonly #samples: Sample[] = [];
+
+  #scheduled: ScheduledWrite | undefined;
+  readonly #rescheduled = new Notifier();
+  #lastWriteAt = -Infinity;
+  /** The chain of writes. If it rejects, it stays rejected, so nothing is written after a failed check. */
+  #pendingWrites: Promise<void> | undefined;
+
+  constructor(options: CheckpointerOptions) {
+    const { source, target, replicationId, mode, signal } = options;
+    const sessionId = `${Date.now().toString(36)}-${Math.random().toString(36).slice(2)}`;
+    const createLog = (database: Database) =>
+      new CheckpointLog({ database, replicationId, sessionId, signal });
+    this.#options = options;
+    this.#sourceLog = mode === false || mode === 'target' ? undefined : createLog(source);
+    this.#targetLog = mode === false || mode === 'source' ? undefined : createLog(target);
+    onAbort(signal, () => this.#writeFinalCheckpoint());
+  }
+
+  get isWriting(): boolean {
+    return this.#pendingWrites !== undefined;
+  }
+
+  /** Why the last checkpoint of a local source could not be written, if it could not. */
+  get localSourceError(): unknown {
+    return this.#localSourceError;
+  }
+
+  /** Identifies the state of the checkpoint documents. `undefined` if one of them has no session. */
+  get fingerprint(): string | undefined {
+    const logs = [this.#writableSourceLog, this.#targetLog].filter((log) => log !== undefined);
+    const newestEntries = logs.flatMap((log) => entriesOf(log.lastKnown).slice(0, 1));
+    if (logs.length === 0 || newestEntries.length < logs.length) return undefined;
+    return JSON.stringify(
+      newestEntries.map((entry) => [entry.session_id, entry.last_seq, entry.writes_ahead]),
+    );
+  }
+
+  /** Reads both documents, and returns where the attempt has to start. */
+  async read(): Promise<StartingPoint> {
+    const { source, replicationId } = this.#options;
+    await waitForFinalCheckpoint(replicationId);
+    const sourceRead = this.#sourceLog && awaitLater(this.#sourceLog.read());
+    const targetDoc = await this.#targetLog?.read();
+    // Without a local checkpoint, a pull starts at 0 whatever the server's document says.
+    const isFirstPull = this.#targetLog && !targetDoc && source.isHttp;
+    const sourceDoc = isFirstPull ? undefined : await sourceRead;
+
+    const sharedSeq = await this.#findSharedSeq(sourceDoc, targetDoc);
+    // PouchDB stores `since: 'now'` literally until its first batch. Resuming there would skip every
+    // change that was made in the meantime.
+    const since = !sharedSeq || isRelativeSeq(sharedSeq) ? 0 : sharedSeq;
+    this.#position = { last_seq: since };
+    this.#isPositionSaved =
+      since !== 0 && [sourceDoc, targetDoc].every((doc) => !doc || doc.last_seq === since);
+    const isAhead = (doc: CheckpointDoc | undefined) =>
+      doc !== undefined && isEarlier(this.#position, doc);
+    return {
+      since,
+      sharesSession: findSharedEntry(sourceDoc, targetDoc) !== undefined,
+      isSourceAhead: isAhead(sourceDoc),
+      isTargetAhead: isAhead(targetDoc),
+    };
+  }
+
+  /**
+   * Replaces the stored position with the app's `since`. Call this before {@link read}.
+   *
+   * @throws {RestartRequiredError} if conflicts prevented the write.
+   */
+  async overwrite(seq: Seq): Promise<void> {
+    if (!this.#isEnabled) return;
+    this.#isOverwriting = true;
+    this.save(seq, { isUrgent: false });
+    await this.flush();
+    this.#isOverwriting = false;
+    if (this.#isPositionSaved) return;
+    throw new RestartRequiredError(
+      'The checkpoint for `since` could not be written because of repeated conflicts',
+    );
+  }
+
+  /** Makes the next checkpoint check that a remote target still has these revisions. */
+  addSamples(samples: Sample[]): void {
+    if (!this.#targetLog?.database.isHttp) return;
+    for (const sample of samples) this.#samples.push(sample);
+  }
+
+  /**
+   * Schedules a checkpoint at `seq`, up to which every change must be confirmed.
+   *
+   * @param isUrgent - Write it without any delay.
+   */
+  save(seq: Seq, { isUrgent }: { isUrgent: boolean }): void {
+    if (this.#options.signal.aborted) return;
+    if (seq === this.#position.last_seq && this.#isPositionSaved) return;
+    this.#position = { last_seq: seq };
+    const dueAt = Math.max(
+      performance.now() + MIN_WRITE_DELAY_MS,
+      this.#lastWriteAt + WRITE_INTERVAL_MS,
+    );
+    this.#schedule(isUrgent ? 'now' : dueAt);
+  }
+
+  /** Schedules a change of both documents that keeps `last_seq`, so that a later restore is noticed. */
+  touch({
+    isUrgent,
+    onWritten,
+  }: {
+    isUrgent: boolean;
+    onWritten?: ScheduledWrite['onWritten'];
+  }): void {
+    const { last_seq, writes_ahead = 0 } = this.#position;
+    this.#position = { last_seq, writes_ahead: writes_ahead + 1 };
+    this.#schedule(isUrgent ? 'now' : performance.now() + WRITE_INTERVAL_MS, onWritten);
+  }
+
+  /**
+   * Checks in the background that the source still has its last checkpoint, and calls `onError` if
+   * not. PouchDB reads its checkpoints again after every failure of the feed, and so detects a restore
+   * even while it is idle.
+   */
+  checkSource(): void {
+    const sourceLog = this.#sourceLog;
+    const expected = sourceLog?.lastKnown;
+    if (!sourceLog || !expected) return;
+    const check = (stored: CheckpointDoc | undefined) => {
+      // A write in the meantime has made the same check, and `stored` may be from before it.
+      if (sourceLog.lastKnown === expected && !this.#options.signal.aborted)
+        this.#checkDocument(sourceLog, stored);
+    };
+    sourceLog.peek().then(check).catch(this.#options.onError);
+  }
+
+  /**
+   * Writes a scheduled checkpoint now, and waits for it.
+   *
+   * @throws The error of a failed write.
+   */
+  async flush(): Promise<void> {
+    if (this.#scheduled) {
+      this.#scheduled.dueAt = 'now';
+      this.#scheduled.isAwaited = true;
+    }
+    this.#rescheduled.notifyAll();
+    await this.#pendingWrites;
+  }
+
+  /** Like {@link flush}, but only if there are uploads that no checkpoint covers yet. */
+  async flushUploads(): Promise<void> {
+    if (this.#samples.length > 0) await this.flush();
+  }
+
+  get #isEnabled(): boolean {
+    return !this.#options.signal.aborted && Boolean(this.#sourceLog ?? this.#targetLog);
+  }
+
+  get #writableSourceLog(): CheckpointLog | undefined {
+    return this.#isSourceReadOnly ? undefined : this.#sourceLog;
+  }
+
+  async #findSharedSeq(
+    sourceDoc: CheckpointDoc | undefined,
+    targetDoc: CheckpointDoc | undefined,
+  ): Promise<Seq | undefined> {
+    if (!this.#targetLog) return sourceDoc?.last_seq;
+    if (!targetDoc?.last_seq) return undefined;
+    // Either the source has lost its document, or it is read-only. A write shows which.
+    if (!sourceDoc) await this.#writeSource({ last_seq: 0 });
+    if (!this.#writableSourceLog) return targetDoc.last_seq;
+    return sourceDoc && findSharedSeq(sourceDoc, targetDoc);
+  }
+
+  #writeFinalCheckpoint(): void {
+    const { replicationId, log } = this.#options;
+    const ownWrite = this.flush().catch(log.ignoreFailureOf('Writing the final checkpoint'));
+    const allWrites = Promise.all([finalWrites.get(replicationId), ownWrite]).then(() => {
+      if (finalWrites.get(replicationId) === allWrites) finalWrites.delete(replicationId);
+    });
+    finalWrites.set(replicationId, allWrites);
+  }
+
+  #schedule(dueAt: ScheduledWrite['dueAt'], onWritten?: ScheduledWrite['onWritten']): void {
+    if (!this.#isEnabled) return;
+    this.#isPositionSaved = true;
+    if (this.#scheduled) {
+      this.#scheduled.dueAt = earlierOf(this.#scheduled.dueAt, dueAt);
+      this.#scheduled.onWritten = onWritten;
+      this.#rescheduled.notifyAll();
+      return;
+    }
+    const scheduled = { dueAt, onWritten, isAwaited: false };
+    this.#scheduled = scheduled;
+    const earlierWrites = Promise.all([
+      this.#pendingWrites,
+      finalWrites.get(this.#options.replicationId),
+    ]);
+    const writes = earlierWrites
+      .then(() => this.#writeWhenDue(scheduled))
+      .then(() => {
+        if (this.#pendingWrites === writes) this.#pendingWrites = undefined;
+      });
+    this.#pendingWrites = writes;
+    writes.catch(this.#options.onError);
+  }
+
+  async #writeWhenDue(scheduled: ScheduledWrite): Promise<void> {
+    const { restoreDetector, signal } = this.#options;
+    while (scheduled.dueAt !== 'now' && scheduled.dueAt > performance.now()) {
+      await this.#rescheduled.wait(signal, scheduled.dueAt - performance.now());
+    }
+    this.#scheduled = undefined;
+    this.#lastWriteAt = performance.now();
+    const position = this.#position;
+    const samples = [...this.#samples];
+
+    // The target comes first, so that the source's document can only be ahead after a restore.
+    const isTargetWritten = await this.#writeTarget(position, samples, scheduled);
+    this.#samples.splice(0, samples.length);
+    if (!isTargetWritten) {
+      this.#isPositionSaved = false;
+      return;
+    }
+    await this.#writeSource(position);
+    scheduled.onWritten?.(this.fingerprint);
+    for (const log of [this.#targetLog, this.#sourceLog]) {
+      if (log) await restoreDetector.resetIfReadsAreFresh(log);
+    }
+  }
+
+  /**
+   * Writes the target's document, and checks the samples.
+   *
+   * A replication resumes at the earlier of the two checkpoints. So if a local source keeps one, it is
+   * safe to check the samples after the write, which also covers a restore just before the write.
+   * Otherwise, the samples have to be checked first.
+   *
+   * @returns False if conflicts prevented the write.
+   */
+  async #writeTarget(
+    position: CheckpointPosition,
+    samples: Sample[],
+    { dueAt, isAwaited }: ScheduledWrite,
+  ): Promise<boolean> {
+    const targetLog = this.#targetLog;
+    if (!targetLog) return true;
+    const { restoreDetector, signal } = this.#options;
+    const hasLocalCheckpoint = this.#writableSourceLog?.database.isHttp === false;
+    let canSkipSamples =
+      !position.writes_ahead && restoreDetector.canSkipSamples(samples, dueAt === 'now');
+    let earlyCheck: Promise<void> | undefined;
+
+    const check = async (stored: CheckpointDoc | undefined, isRetry: boolean) => {
+      this.#checkDocument(targetLog, stored);
+      canSkipSamples &&= !isRetry && this.#samples.length === 1;
+      if (canSkipSamples || (hasLocalCheckpoint && !isAwaited)) return;
+      // If the replication is waiting, checking alongside the write saves it a round trip.
+      earlyCheck = awaitLater(restoreDetector.checkSamples(samples, signal));
+      if (!hasLocalCheckpoint) await earlyCheck;
+    };
+    const isWritten = await targetLog.write(position, { check, competesWithUploads: !isAwaited });
+    if (!canSkipSamples) await (earlyCheck ?? restoreDetector.checkSamples(samples, signal));
+    return isWritten;
+  }
+
+  async #writeSource(position: CheckpointPosition): Promise<void> {
+    const sourceLog = this.#writableSourceLog;
+    if (!sourceLog) return;
+    try {
+      const check = (stored: CheckpointDoc | undefined) => this.#checkDocument(sourceLog, stored);
+      if (!(await sourceLog.write(position, { check }))) this.#isPositionSaved = false;
+      this.#localSourceError = undefined;
+    } catch (error) {
+      this.#handleSourceError(error);
+    }
+  }
+
+  /** @throws `error`, unless the replication can continue without the source's checkpoint. */
+  #handleSourceError(error: unknown): void {
+    const { source, log } = this.#options;
+    const { status = 0 } = inspectError(error);
+    if (status >= 400 && status < 500) {
+      // As in PouchDB, a client error means that the user may not write to the source.
+      this.#isSourceReadOnly = !hasStatus(error, 429) && !hasStatus(error, 408);
+    } else if (source.isHttp || error instanceof RestartRequiredError) {
+      throw error;
+    } else {
+      // A full disk must not stop a push. A one-shot replication reports the error at its end.
+      this.#localSourceError = error;
+    }
+    log.warn("Writing the source's checkpoint failed; continuing with the target's", error);
+  }
+
+  /** @throws {RestartRequiredError} if the new checkpoint could cover changes that were not written. */
+  #checkDocument(log: CheckpointLog, stored: CheckpointDoc | undefined): void {
+    // The app's `since` must not make later replications skip changes if this one never started.
+    if (this.#isOverwriting && this.#options.signal.aborted) {
+      throw new RestartRequiredError('The replication ended before `since` was stored');
+    }
+    this.#options.restoreDetector.checkDocument(log, stored);
+  }
+}
+
+function earlierOf(
+  a: ScheduledWrite['dueAt'],
+  b: ScheduledWrite['dueAt'],
+): ScheduledWrite['dueAt'] {
+  return a === 'now' || b === 'now' ? 'now' : Math.min(a, b);
+}

@@ -1,0 +1,105 @@
+// The state of one direction of a replication that outlives its attempts.
+import type { TransferContext } from '../pipeline/context.js';
+import { createStages, type Stages } from '../pipeline/stages.js';
+import { isLive } from '../pouchdb/internals.js';
+import { isRelativeSeq } from '../protocol/sequences.js';
+import type { Seq } from '../protocol/types.js';
+import type { Progress } from '../public-types.js';
+import { ActiveTask } from '../status/active-task.js';
+import { ProgressMeter } from '../status/progress.js';
+import type { RemoteState } from '../uploads/remote-state.js';
+import type { Checkpointer } from './checkpointer.js';
+import type { Replication } from './emitters.js';
+import { RestoreDetector } from './restore-detector.js';
+
+/** Connects a direction with the other direction of a `sync`, and with the status. */
+export interface DirectionHooks {
+  /** Returns the ID of the checkpoint documents, given the results of the databases' `id()`. */
+  computeReplicationId(sourceId: string, targetId: string): Promise<string>;
+  /** Resolves when this direction may send its first requests. */
+  waitForTurn(): Promise<void>;
+  /** Is called when the first requests have been sent, or will not be. It may be called repeatedly. */
+  onFirstRequestsSent(): void;
+  /** Is called if the server's checkpoint is older than expected, so it may have been restored. */
+  onRemoteBehind(): Promise<void>;
+  /** Is called when changes that needed no work were passed without an event. */
+  onChangesSkipped(): void;
+  /** A one-shot replication awaits this before it completes. */
+  beforeComplete(): Promise<void>;
+  /** Is called when this direction no longer needs the databases. It may be called repeatedly. */
+  onStopped(): void;
+}
+
+export interface DirectionOptions {
+  context: TransferContext;
+  replication: Replication;
+  /** `undefined` unless exactly one of the databases is remote. */
+  remoteState: RemoteState | undefined;
+  hooks: DirectionHooks;
+}
+
+export class Direction {
+  readonly context: TransferContext;
+  readonly replication: Replication;
+  readonly remoteState: RemoteState | undefined;
+  readonly hooks: DirectionHooks;
+  readonly stages: Stages;
+  readonly restoreDetector: RestoreDetector;
+  readonly activeTask: ActiveTask;
+  readonly #progressMeter: ProgressMeter;
+  /** The app's `since` option, until it has been stored as the checkpoint. */
+  #unsavedSince: Seq | undefined;
+  #wasSeqUnstable = false;
+
+  constructor({ context, replication, remoteState, hooks }: DirectionOptions) {
+    const { source, target, options, stats } = context;
+    this.context = context;
+    this.replication = replication;
+    this.remoteState = remoteState;
+    this.hooks = hooks;
+    this.stages = createStages(context, {
+      retriesInBackground: isLive(options) && Boolean(options.retry),
+      onWrite: () => this.emitProgress('writing'),
+    });
+    this.restoreDetector = new RestoreDetector(target);
+    this.activeTask = new ActiveTask(source, isLive(options));
+    this.#progressMeter = new ProgressMeter(stats);
+    this.#unsavedSince = options.since;
+  }
+
+  get isPush(): boolean {
+    return this.context.target.isRemote;
+  }
+
+  /** Whether the app has passed `since`, and it has not been stored as the checkpoint yet. */
+  get hasUnsavedSince(): boolean {
+    return this.#unsavedSince !== undefined;
+  }
+
+  emitProgress(phase: Progress['phase']): void {
+    this.replication.emit('progress', this.#progressMeter.measure(phase));
+  }
+
+  /** Stores the app's `since` as the checkpoint, as PouchDB does. Later attempts resume from there. */
+  async saveSince(checkpointer: Checkpointer): Promise<void> {
+    if (this.#unsavedSince === undefined) return;
+    if (isRelativeSeq(this.#unsavedSince)) {
+      const { update_seq: currentSeq } = await this.context.source.info();
+      if (currentSeq === undefined) throw new Error('The source does not report its update_seq');
+      // Keep the result, so that a restart does not resolve `now` to a later sequence.
+      this.#unsavedSince = currentSeq;
+    }
+    await checkpointer.overwrite(this.#unsavedSince);
+    this.#unsavedSince = undefined;
+  }
+
+  /**
+   * Records whether the source's sequences are stable, which they are not while another tab can write
+   * at earlier ones. Returns true if they have just become stable again.
+   */
+  updateSeqStability(isStable: boolean): boolean {
+    const hasBecomeStable = isStable && this.#wasSeqUnstable;
+    this.#wasSeqUnstable = !isStable;
+    return hasBecomeStable;
+  }
+}

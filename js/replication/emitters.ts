@@ -1,0 +1,203 @@
+// The objects that `replicate()` and `sync()` return. They behave like PouchDB's classes of the same
+// names (pouchdb-replication). They are created synchronously, before the replicator is loaded.
+import type {
+  Callback,
+  EventEmitter,
+  EventEmitterClass,
+  PouchInstance,
+} from '../pouchdb/internals.js';
+import { callListener } from '../util/listeners.js';
+
+type Thenable = Pick<Promise<unknown>, 'then' | 'catch'>;
+
+export interface Replication extends EventEmitter, Thenable {
+  readonly cancelled: boolean;
+  /** One of PouchDB's values: `pending`, `active`, `stopped` or `cancelled`. */
+  state: string;
+  cancel(): void;
+  /** Lets the replicator handle `cancel()`. Until then, `cancel()` completes the replication itself. */
+  setCancelHandler(handler: () => void): void;
+  /** Emits the final event, and removes all listeners. */
+  end(event: 'complete' | 'error', value: unknown): void;
+}
+
+export interface Sync extends EventEmitter, Thenable {
+  /** PouchDB spells this differently than the property of a replication. */
+  readonly canceled: boolean;
+  readonly push: Replication;
+  readonly pull: Replication;
+  cancel(): void;
+}
+
+export interface EmitterClasses {
+  /** @param databases - Destroying one of them cancels the replication. */
+  Replication: new (databases: PouchInstance[], callback?: Callback) => Replication;
+  Sync: new (push: Replication, pull: Replication, isLive: boolean, callback?: Callback) => Sync;
+}
+
+type DirectionName = 'push' | 'pull';
+
+type Activity = { type: 'starting' | 'active' } | { type: 'paused'; error: unknown };
+
+/** Defines the classes on top of PouchDB's own `EventEmitter`. */
+export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses {
+  /** A listener that throws affects neither the replication nor other listeners. */
+  class SafeEmitter extends Emitter {
+    override emit(event: string, ...args: unknown[]): boolean {
+      const listeners = this.rawListeners(event);
+      // An `error` event without a listener is thrown as usual.
+      if (listeners.length === 0) return super.emit(event, ...args);
+      for (const listener of listeners) callListener(listener, this, args);
+      return true;
+    }
+  }
+
+  class Replication extends SafeEmitter {
+    cancelled = false;
+    state = 'pending';
+    readonly then: Thenable['then'];
+    readonly catch: Thenable['catch'];
+    readonly #databases: PouchInstance[];
+    readonly #onDestroyed = () => this.cancel();
+    #cancelHandler: (() => void) | undefined;
+
+    constructor(databases: PouchInstance[], callback?: Callback) {
+      super();
+      const promise = new Promise((resolve, reject) => {
+        this.once('complete', resolve);
+        this.once('error', reject);
+      });
+      // An app that listens for `error` need not handle the rejection too.
+      promise.catch(() => {});
+      this.then = promise.then.bind(promise);
+      this.catch = promise.catch.bind(promise);
+      if (callback) {
+        this.once('error', callback);
+        this.once('complete', (result: unknown) => callback(null, result));
+      }
+      this.#databases = databases;
+      for (const db of databases) db.once('destroyed', this.#onDestroyed);
+    }
+
+    cancel(): void {
+      // The two directions of a live sync cancel each other, which must not recurse.
+      if (this.cancelled && !this.#cancelHandler) return;
+      this.cancelled = true;
+      this.state = 'cancelled';
+      const cancelListeners = this.rawListeners('cancel');
+      if (this.#cancelHandler) this.#cancelHandler();
+      else this.end('complete', createUnstartedResult());
+      // As in PouchDB, these listeners are called after those of `complete`.
+      for (const listener of cancelListeners) callListener(listener, this, []);
+    }
+
+    setCancelHandler(handler: () => void): void {
+      this.#cancelHandler = handler;
+    }
+
+    end(event: 'complete' | 'error', value: unknown): void {
+      for (const db of this.#databases) db.removeListener('destroyed', this.#onDestroyed);
+      this.emit(event, value);
+      this.removeAllListeners();
+    }
+  }
+
+  class Sync extends SafeEmitter {
+    canceled = false;
+    readonly push: Directions['push'];
+    readonly pull: Directions['pull'];
+    readonly then: Thenable['then'];
+    readonly catch: Thenable['catch'];
+    readonly #activities: Record<DirectionName, Activity> = {
+      push: { type: 'starting' },
+      pull: { type: 'starting' },
+    };
+
+    constructor(
+      push: Directions['push'],
+      pull: Directions['pull'],
+      isLive: boolean,
+      callback?: Callback,
+    ) {
+      super();
+      this.push = push;
+      this.pull = pull;
+      this.#forwardEvents('push', 'pull');
+      this.#forwardEvents('pull', 'push');
+      if (isLive) {
+        push.on('complete', () => pull.cancel());
+        pull.on('complete', () => push.cancel());
+      }
+      const promise = Promise.all([push, pull]).then(
+        ([pushResult, pullResult]) =>
+          this.#complete({ push: pushResult, pull: pullResult }, callback),
+        (error: unknown) => this.#fail(error, callback),
+      );
+      this.then = promise.then.bind(promise);
+      this.catch = promise.catch.bind(promise);
+    }
+
+    cancel(): void {
+      if (this.canceled) return;
+      this.canceled = true;
+      this.push.cancel();
+      this.pull.cancel();
+    }
+
+    /** The sync is active if either direction is, and paused if both are. */
+    #forwardEvents(direction: DirectionName, otherDirection: DirectionName): void {
+      const replication = this[direction];
+      replication.on('change', (change: unknown) => this.emit('change', { direction, change }));
+      replication.on('denied', (doc: unknown) => this.emit('denied', { direction, doc }));
+      replication.on('first', (info: unknown) => this.emit('first', info));
+      replication.on('progress', (progress: object) =>
+        this.emit('progress', { direction, ...progress }),
+      );
+      replication.on('active', () => {
+        this.#activities[direction] = { type: 'active' };
+        if (this.#activities[otherDirection].type !== 'active') this.emit('active', { direction });
+      });
+      replication.on('paused', (error: unknown) => {
+        this.#activities[direction] = { type: 'paused', error };
+        const other = this.#activities[otherDirection];
+        if (other.type === 'paused') this.emit('paused', error ?? other.error);
+      });
+    }
+
+    #complete(result: object, callback: Callback | undefined): object {
+      this.emit('complete', result);
+      callback?.(null, result);
+      this.removeAllListeners();
+      return result;
+    }
+
+    /** As in PouchDB, the promise only rejects if there is a callback, or no listener for `error`. */
+    #fail(error: unknown, callback: Callback | undefined): void {
+      this.cancel();
+      if (callback) callback(error);
+      else this.emit('error', error);
+      this.removeAllListeners();
+      if (callback) throw error;
+    }
+  }
+
+  return { Replication, Sync };
+}
+
+type Directions = Pick<Sync, DirectionName>;
+
+/** The result of a replication that was cancelled before it started. */
+function createUnstartedResult(): object {
+  const now = new Date().toISOString();
+  return {
+    ok: true,
+    start_time: now,
+    docs_read: 0,
+    docs_written: 0,
+    doc_write_failures: 0,
+    errors: [],
+    last_seq: 0,
+    status: 'cancelled',
+    end_time: now,
+  };
+}

@@ -1,0 +1,354 @@
+// Runs one direction of a replication. It passes inputs to the state machine, runs the effects that it
+// returns, and emits the events. It also owns the abort signal of the current attempt.
+import { httpDatabasesOf } from '../database/database.js';
+import {
+  DatabaseDeletedError,
+  inspectError,
+  requestError,
+  RestartRequiredError,
+} from '../errors.js';
+import { backoffDelay } from '../http/retry-policy.js';
+import { isKnownToBeDeleted } from '../pouchdb/idb-identity.js';
+import { isLive } from '../pouchdb/internals.js';
+import { formatSeq } from '../protocol/sequences.js';
+import { createAbortController, Notifier, sleep } from '../util/async.js';
+import { isRecord } from '../util/guards.js';
+import { canonicalUrl } from '../util/url.js';
+import { AttemptStartup } from './attempt-startup.js';
+import type { Attempt } from './attempt.js';
+import { nextAttemptDelay } from './backoff.js';
+import { Direction, type DirectionOptions } from './direction.js';
+import { RollbackError } from './restore-detector.js';
+import {
+  createMachine,
+  isStopping,
+  step,
+  type Effect,
+  type Failure,
+  type Input,
+  type MachineState,
+  type ReplicationEvent,
+  type ReplicationResult,
+  type Task,
+} from './state-machine.js';
+
+/** If this many restarts do not reach the end of the feed, the next one counts as a failure. */
+const MAX_CONSECUTIVE_RESTARTS = 6;
+
+/** The delay before the second restart in a row. The first is immediate, as it is usually the only one. */
+const INITIAL_RESTART_DELAY_MS = 100;
+
+/** The effects whose result is the next input of the state machine. */
+type AsyncEffect = Exclude<Effect, { type: 'emit' | 'complete' | 'fail' }>;
+
+export class Replicator {
+  readonly #direction: Direction;
+  #state: MachineState;
+  /** Its signal belongs to the current attempt, or to the backoff between two attempts. */
+  #controller = createAbortController();
+  #startup: AttemptStartup | undefined;
+  #attempt: Attempt | undefined;
+  #startTime = new Date().toISOString();
+  #lastBackoffMs = 0;
+  readonly #retryRequested = new Notifier();
+  #consecutiveRestarts = 0;
+  /** A failed checkpoint is reported both to `onError` and to the task that awaits it. */
+  #lastRollback: RollbackError | undefined;
+
+  constructor(options: DirectionOptions) {
+    const replicateOptions = options.context.options;
+    this.#direction = new Direction(options);
+    this.#state = createMachine({
+      isLive: isLive(replicateOptions),
+      retries: Boolean(replicateOptions.retry),
+    });
+  }
+
+  /** The latest attempt that has finished starting. It may have ended since. */
+  get attempt(): Attempt | undefined {
+    return this.#attempt;
+  }
+
+  start(): void {
+    this.#direction.replication.setCancelHandler(() => this.#dispatch({ type: 'cancel' }));
+    this.#dispatch({ type: 'start' });
+  }
+
+  /** Starts a new attempt, unless one is just starting anyway. */
+  restart(reason: string): void {
+    if (this.#state.phase.name === 'starting' || isStopping(this.#state)) return;
+    this.#direction.context.log.debug('Restarting', reason);
+    this.#dispatch({ type: 'restart' });
+  }
+
+  /**
+   * Ends a backoff, or makes an idle live replication check for changes at once.
+   *
+   * @param isNewNetwork - All requests were aborted, so other work in progress has to start again.
+   */
+  wakeUp(isNewNetwork: boolean): void {
+    const { phase, isCaughtUp } = this.#state;
+    const hasLostCheckpoint = isNewNetwork && Boolean(this.#attempt?.isWritingCheckpoint);
+    if (phase.name === 'backingOff') {
+      this.#lastBackoffMs = 0;
+      this.#retryRequested.notifyAll();
+    } else if (phase.name === 'reading' && isCaughtUp && !hasLostCheckpoint) {
+      this.#attempt?.pollNow();
+    } else if (isNewNetwork && !isStopping(this.#state)) {
+      this.#direction.context.log.debug('Restarting', 'the network has changed');
+      this.#dispatch({ type: 'restart' });
+    }
+  }
+
+  // The state machine
+
+  #dispatch(input: Input): void {
+    const previous = this.#state;
+    const [state, effects] = step(previous, input);
+    if (state === previous) return;
+    this.#state = state;
+    if (state.phase.name !== previous.phase.name) {
+      this.#direction.context.log.debug(`${previous.phase.name} -> ${state.phase.name}`);
+    }
+    const hasAttemptEnded =
+      state.attempt !== previous.attempt || state.phase.name === 'backingOff' || isStopping(state);
+    if (hasAttemptEnded) this.#abortAttempt();
+
+    for (const effect of effects) {
+      // If a listener has cancelled the replication, the remaining effects are obsolete.
+      if (this.#state !== state) return;
+      this.#runEffect(effect, state.attempt);
+    }
+  }
+
+  /** Stops all work of the attempt, except for writing the checkpoint of what it has transferred. */
+  #abortAttempt(): void {
+    const { hooks, activeTask } = this.#direction;
+    const controller = this.#controller;
+    this.#controller = createAbortController();
+    controller.abort();
+    if (this.#state.phase.name !== 'starting') hooks.onFirstRequestsSent();
+    if (!isStopping(this.#state)) return;
+    activeTask.remove();
+    hooks.onStopped();
+  }
+
+  #runEffect(effect: Effect, attempt: number): void {
+    if (effect.type === 'emit') this.#emit(effect.event);
+    else if (effect.type === 'complete') this.#complete(effect.result);
+    else if (effect.type === 'fail') void this.#fail(effect.failure);
+    else void this.#runAndDispatch(effect, attempt);
+  }
+
+  async #runAndDispatch(effect: AsyncEffect, attempt: number): Promise<void> {
+    try {
+      this.#dispatch({ ...(await this.#runAsyncEffect(effect, attempt)), attempt });
+    } catch (error) {
+      await this.#handleError(error, attempt);
+    }
+  }
+
+  async #runAsyncEffect(effect: AsyncEffect, attempt: number): Promise<Input> {
+    if (effect.type === 'startAttempt') return this.#startAttempt(attempt);
+    if (effect.type === 'backOff') return this.#backOff();
+    if (effect.type !== 'awaitListeners') return this.#runTask(effect);
+    if (effect.isCompleting) await this.#direction.hooks.beforeComplete();
+    return { type: 'emitted' };
+  }
+
+  async #startAttempt(attempt: number): Promise<Input> {
+    const { signal } = this.#controller;
+    const { stats, log } = this.#direction.context;
+    const delayMs = backoffDelay(this.#consecutiveRestarts - 1, {
+      initialMs: INITIAL_RESTART_DELAY_MS,
+    });
+    if (delayMs > 0) await sleep(delayMs, signal);
+    this.#startTime = new Date().toISOString();
+    stats.startAttempt();
+    this.#startup = new AttemptStartup({
+      direction: this.#direction,
+      isRetry: attempt > 1,
+      onIdle: (error) => this.#dispatch({ type: 'idle', error, attempt }),
+      onError: (error) => void this.#handleError(error, attempt),
+      requestRestart: () => this.restart('the feed was interrupted, and there are no checkpoints'),
+      signal,
+    });
+    const started = await this.#startup.run();
+    if (!signal.aborted) this.#attempt = started;
+    log.debug(`Attempt ${attempt} starts at sequence ${formatSeq(started.since)}`);
+    return { type: 'started', since: started.since };
+  }
+
+  async #runTask(task: Task): Promise<Input> {
+    const { phase } = this.#state;
+    const { signal } = this.#controller;
+    if (!this.#attempt) throw new Error('No attempt has started');
+    const result = await this.#attempt.run(task);
+    const hasReachedEnd = phase.name === 'checkpointing' && phase.batch.page.isEnd;
+    if (hasReachedEnd && !signal.aborted) this.#consecutiveRestarts = 0;
+    return result;
+  }
+
+  async #backOff(): Promise<Input> {
+    this.#lastBackoffMs = this.#nextBackoffMs();
+    this.#direction.context.log.debug(`Starting the next attempt in ${this.#lastBackoffMs} ms`);
+    await this.#retryRequested.wait(this.#controller.signal, this.#lastBackoffMs);
+    return { type: 'start' };
+  }
+
+  #nextBackoffMs(): number {
+    const { options, log } = this.#direction.context;
+    const { back_off_function: appBackoff } = options;
+    try {
+      // As with `setTimeout`, a result that is not a number means no delay.
+      if (typeof appBackoff === 'function') return appBackoff(this.#lastBackoffMs) || 0;
+    } catch (error) {
+      log.warn('back_off_function threw; using the default backoff', error);
+    }
+    return nextAttemptDelay(this.#lastBackoffMs);
+  }
+
+  // Errors
+
+  /** Turns an error of an attempt into a `failed` or `restart` input. Never rejects. */
+  async #handleError(thrown: unknown, attempt: number): Promise<void> {
+    const { log } = this.#direction.context;
+    if (thrown instanceof RollbackError) {
+      await this.#handleRollback(thrown, attempt).catch(log.ignoreFailureOf('Recording a restore'));
+    }
+    const error = await this.#recoverAndExplain(thrown);
+    if (error instanceof RestartRequiredError) this.#restartAfter(error, attempt);
+    else this.#dispatch({ type: 'failed', error, attempt });
+  }
+
+  async #handleRollback(error: RollbackError, attempt: number): Promise<void> {
+    const { remoteState, isPush, hooks } = this.#direction;
+    if (error === this.#lastRollback || error.database !== remoteState?.remote) return;
+    this.#lastRollback = error;
+    // Responses from before the restore must not be recorded after the evidence was discarded.
+    if (attempt === this.#state.attempt) this.#attempt?.tracker?.markStale();
+    await Promise.all([isPush ? remoteState.handleRestore() : undefined, hooks.onRemoteBehind()]);
+  }
+
+  /** Reopens a local database that the error has closed, and returns the error to report. */
+  async #recoverAndExplain(thrown: unknown): Promise<unknown> {
+    const { source, target } = this.#direction.context;
+    const local = [source, target].find((database) => !database.isHttp);
+    // An error without a code may come from a direct call to the local database.
+    let error =
+      local && inspectError(thrown).code === undefined ? await local.recoverFrom(thrown) : thrown;
+    if (isKnownToBeDeleted(source.pouch) || isKnownToBeDeleted(target.pouch))
+      error = new DatabaseDeletedError();
+    for (const database of httpDatabasesOf(source, target)) await database.explainError(error);
+    return error;
+  }
+
+  #restartAfter(cause: RestartRequiredError, attempt: number): void {
+    if (attempt !== this.#state.attempt) return;
+    const { target, log } = this.#direction.context;
+    this.#consecutiveRestarts += 1;
+    if (this.#consecutiveRestarts <= MAX_CONSECUTIVE_RESTARTS) {
+      log.warn('Restarting from the checkpoint', cause);
+      this.#dispatch({ type: 'restart', attempt });
+      return;
+    }
+    this.#consecutiveRestarts = 0;
+    const context = { operation: 'Too many restarts', url: canonicalUrl(target.pouch) };
+    const error = requestError(context, cause.message, { code: 'fast_sync_restarts' });
+    this.#dispatch({ type: 'failed', error, attempt });
+  }
+
+  // Events
+
+  #emit(event: ReplicationEvent): void {
+    const { replication, context } = this.#direction;
+    switch (event.name) {
+      case 'checkpoint':
+        if (replication.listenerCount('checkpoint') > 0)
+          this.#emitWithState('checkpoint', event.info);
+        break;
+      case 'active':
+        this.#emitWithState('active');
+        break;
+      case 'denied':
+        this.#emitWithState('denied', event.error);
+        break;
+      case 'change':
+        this.#lastBackoffMs = 0;
+        this.#emitWithState('change', { ok: true, start_time: this.#startTime, ...event.info });
+        break;
+      case 'requestError':
+        context.log.warn('The replication has failed, and will retry', event.failure.error);
+        replication.emit('requestError', toPublicError(event.failure));
+        break;
+      case 'paused':
+        this.#emitPaused(event.failure);
+        break;
+    }
+  }
+
+  #emitPaused(failure: Failure | undefined): void {
+    if (!failure) {
+      this.#lastBackoffMs = 0;
+      this.#emitWithState('paused');
+      return;
+    }
+    // As in PouchDB, the listeners of a failure still see the previous value of `state`.
+    const { publicState } = this.#state;
+    this.#direction.replication.emit('paused', toPublicError(failure));
+    this.#setPublicState(publicState);
+  }
+
+  #emitWithState(name: ReplicationEvent['name'], value?: unknown): void {
+    this.#setPublicState(this.#state.publicState);
+    this.#direction.replication.emit(name, value);
+  }
+
+  #setPublicState(publicState: MachineState['publicState']): void {
+    const { replication } = this.#direction;
+    if (!replication.cancelled) replication.state = publicState;
+  }
+
+  #complete(result: ReplicationResult): void {
+    const { replication, context } = this.#direction;
+    context.stats.end();
+    const resultWithTimes = this.#withTimes(result);
+    this.#direction.emitProgress('complete');
+    replication.end('complete', resultWithTimes);
+  }
+
+  async #fail({ error, result }: Failure): Promise<void> {
+    const { replication, context } = this.#direction;
+    context.stats.end();
+    context.log.warn('The replication has failed', error);
+    const publicError = toPublicError({ error, result: this.#withTimes(result) });
+    // If the app starts a new replication at once, that should continue where this one has ended.
+    await this.#startup?.waitForFinalCheckpoint();
+    replication.end('error', publicError);
+  }
+
+  #withTimes(
+    result: ReplicationResult,
+  ): ReplicationResult & { start_time: string; end_time: string } {
+    return { ...result, start_time: this.#startTime, end_time: new Date().toISOString() };
+  }
+}
+
+/**
+ * Returns the error with the replication's `result` attached, as PouchDB reports it. It is a copy,
+ * because the same error can be reported again with another result.
+ */
+function toPublicError({ error, result }: Failure): object {
+  const source = isRecord(error) ? error : { message: String(error) };
+  // The `name` and `message` of a DOMException are inherited getters.
+  const inherited = Object.hasOwn(source, 'message')
+    ? {}
+    : { name: inspectError(source).name, message: source.message };
+  const ownProperties = Object.getOwnPropertyNames(source).map(
+    (name) => [name, Reflect.get(source, name)] as const,
+  );
+  const copy = { ...inherited, ...Object.fromEntries(ownProperties), result };
+  // Unlike with `new Error()`, the properties stay enumerable, as they are in PouchDB's errors.
+  Object.setPrototypeOf(copy, Error.prototype);
+  return copy;
+}

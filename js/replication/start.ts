@@ -1,0 +1,209 @@
+// Starts the replicators of one `replicate()` or `sync()` call, and owns what they share: the two
+// databases, the knowledge about the server, and the status.
+import {
+  closeDatabase,
+  httpDatabasesOf,
+  openDatabase,
+  type Database,
+} from '../database/database.js';
+import { Log } from '../log.js';
+import { onConnectivityChange, type ConnectivityChange } from '../platform/connectivity.js';
+import { detectBuildOf } from '../pouchdb/detect-build.js';
+import {
+  isLive,
+  type BuiltinReplicate,
+  type DatabaseArgument,
+  type EventEmitter,
+  type PouchConstructor,
+  type PouchInstance,
+  type ReplicateOptions,
+} from '../pouchdb/internals.js';
+import { computeReplicationId } from '../pouchdb/replication-id.js';
+import type { Options } from '../public-types.js';
+import type { StatsCollector } from '../stats.js';
+import type { StatusStore } from '../status/status-store.js';
+import { StatusTracker } from '../status/status-tracker.js';
+import { RemoteState } from '../uploads/remote-state.js';
+import { createDeferred } from '../util/async.js';
+import { canonicalUrl } from '../util/url.js';
+import type { DirectionHooks } from './direction.js';
+import type { Replication } from './emitters.js';
+import { Replicator } from './replicator.js';
+
+/** Limit on `batch_size`. It keeps counts of revisions well within the engine's 32 bits. */
+const MAX_BATCH_SIZE = 1_000_000;
+
+export interface DirectionParams {
+  source: PouchInstance;
+  target: PouchInstance;
+  options: ReplicateOptions;
+  stats: StatsCollector;
+  replication: Replication;
+}
+
+export interface StartParams {
+  PouchDB: PouchConstructor;
+  builtinReplicate: BuiltinReplicate;
+  /** The plugin's options. */
+  settings: Options;
+  /** The instances or names that the app has passed. */
+  databaseArgs: DatabaseArgument[];
+  /** A `sync` has a second direction, with the same databases in reverse. */
+  directions: [DirectionParams] | [DirectionParams, DirectionParams];
+  /** The object that the app holds. */
+  emitter: EventEmitter;
+  statusStore: StatusStore;
+}
+
+export async function startReplication(params: StartParams): Promise<void> {
+  const { PouchDB, settings, databaseArgs } = params;
+  const [{ source, target, stats }] = params.directions;
+  detectBuildOf(PouchDB);
+  const log = new Log(settings.logger).child(canonicalUrl(target._remote ? target : source));
+  const options = { PouchDB, stats, log, stallTimeoutMs: settings.stallTimeout };
+  const openingFirst = openDatabase(source, options);
+  const [first, second] = await Promise.all([
+    openingFirst,
+    target === source ? openingFirst : openDatabase(target, options),
+  ]);
+  for (const database of new Set(httpDatabasesOf(first, second))) {
+    // An instance that was opened from a URL needs no setup, because the app cannot use it.
+    if (databaseArgs.includes(database.pouch)) database.scheduleSetup();
+  }
+  new ReplicationGroup(params, [first, second], log).start();
+}
+
+class ReplicationGroup {
+  readonly #params: StartParams;
+  /** The source and target of the first direction. */
+  readonly #databases: [Database, Database];
+  readonly #log: Log;
+  readonly #remoteState: RemoteState | undefined;
+  /** The direction that uploads to a server, if there is one. */
+  readonly #push: DirectionParams | undefined;
+  readonly #status: StatusTracker;
+  readonly #replicators = new Map<DirectionParams, Replicator>();
+  readonly #runningDirections: Set<DirectionParams>;
+  #stopWatchingConnectivity: (() => void) | undefined;
+
+  constructor(params: StartParams, databases: [Database, Database], log: Log) {
+    const { directions, emitter, statusStore, settings } = params;
+    const push = directions.find(({ target }) => target._remote);
+    this.#params = params;
+    this.#databases = databases;
+    this.#log = log;
+    this.#remoteState = RemoteState.between(...databases);
+    this.#push = push;
+    this.#runningDirections = new Set(directions);
+    this.#status = new StatusTracker({
+      emitter,
+      store: statusStore,
+      directions,
+      push,
+      getPushAttempt: () => push && this.#replicators.get(push)?.attempt,
+      remoteState: this.#remoteState,
+      settings,
+    });
+  }
+
+  start(): void {
+    const { directions } = this.#params;
+    if (directions.some(({ options }) => isLive(options) || options.retry)) {
+      this.#stopWatchingConnectivity = onConnectivityChange((change) =>
+        this.#onConnectivityChange(change),
+      );
+    }
+    // The pull of a `sync` sends its first requests before the push does. People are waiting to see
+    // what is new on the server, and a browser has only a few connections.
+    let previousStarted = Promise.resolve();
+    for (const direction of [...directions].reverse()) {
+      if (direction.replication.cancelled) {
+        this.#onStopped(direction);
+        continue;
+      }
+      const started = createDeferred();
+      this.#startDirection(
+        direction,
+        this.#createHooks(direction, previousStarted, started.resolve),
+      );
+      previousStarted = started.promise;
+    }
+  }
+
+  #startDirection(direction: DirectionParams, hooks: DirectionHooks): void {
+    const [first, second] = this.#databases;
+    const [source, target] = direction.source === first.pouch ? [first, second] : [second, first];
+    const context = {
+      source,
+      target,
+      options: {
+        ...direction.options,
+        batch_size: normalizeBatchSize(direction.options.batch_size),
+      },
+      settings: this.#params.settings,
+      stats: direction.stats,
+      log: this.#log.child(target.isRemote ? 'push' : 'pull'),
+    };
+    const { replication } = direction;
+    const replicator = new Replicator({
+      context,
+      replication,
+      remoteState: this.#remoteState,
+      hooks,
+    });
+    this.#replicators.set(direction, replicator);
+    replicator.start();
+  }
+
+  #createHooks(
+    direction: DirectionParams,
+    turn: Promise<void>,
+    onFirstRequestsSent: () => void,
+  ): DirectionHooks {
+    const { PouchDB, builtinReplicate } = this.#params;
+    const { options } = direction;
+    return {
+      computeReplicationId: (sourceId, targetId) =>
+        computeReplicationId({ PouchDB, builtinReplicate, sourceId, targetId, options }),
+      waitForTurn: () => turn,
+      onFirstRequestsSent,
+      onRemoteBehind: () => this.#onRemoteBehind(direction),
+      onChangesSkipped: () => {
+        if (direction === this.#push) this.#status.onPushAdvanced();
+      },
+      beforeComplete: () => this.#status.settled(),
+      onStopped: () => this.#onStopped(direction),
+    };
+  }
+
+  #onConnectivityChange({ isNewNetwork }: ConnectivityChange): void {
+    if (isNewNetwork) {
+      for (const database of httpDatabasesOf(...this.#databases)) database.resetConnections();
+    }
+    for (const direction of this.#runningDirections)
+      this.#replicators.get(direction)?.wakeUp(isNewNetwork);
+  }
+
+  /** If one direction finds that the server was restored, the other one is affected too. */
+  async #onRemoteBehind(reporter: DirectionParams): Promise<void> {
+    if (!this.#remoteState) return;
+    for (const direction of this.#runningDirections) {
+      if (direction !== reporter)
+        this.#replicators.get(direction)?.restart('the server may have been restored');
+    }
+    // The push's checkpoint may not reveal the restore, if it has been written again since.
+    await this.#remoteState.checkForRestore(this.#push?.options ?? {});
+  }
+
+  #onStopped(direction: DirectionParams): void {
+    this.#runningDirections.delete(direction);
+    if (this.#runningDirections.size > 0) return;
+    this.#stopWatchingConnectivity?.();
+    this.#databases.forEach(closeDatabase);
+  }
+}
+
+/** Returns a positive integer, or `undefined` for any value that is not a positive number. */
+function normalizeBatchSize(batchSize: number | undefined): number | undefined {
+  return batchSize && batchSize > 0 ? Math.min(Math.ceil(batchSize), MAX_BATCH_SIZE) : undefined;
+}

@@ -1,0 +1,398 @@
+// One direction of a replication as a pure state machine. `step` takes a state and an input, and
+// returns the next state and a list of effects. replicator.ts runs the effects, and passes their
+// results back as inputs.
+//
+// | Phase         | Input               | Effects                                | Next phase          |
+// |---------------|---------------------|----------------------------------------|---------------------|
+// | backingOff    | start               | startAttempt                           | starting            |
+// | starting      | started             | read                                   | reading             |
+// | reading       | page with changes   | emit `active`, diff                    | diffing             |
+// |               | page at the end     | finishBatch                            | checkpointing       |
+// |               | idle                | emit `paused`                          | reading             |
+// | diffing       | diffed              | fetch, if anything is missing          | fetching, emitting  |
+// | fetching      | fetched             | write, if there are documents          | writing, emitting   |
+// | writing       | written             | emit `denied` and `change`             | emitting            |
+// |               | failed, restart     | none; deferred until after `written`   | writing             |
+// | emitting      | emitted             | finishBatch                            | checkpointing       |
+// |               | ... with more docs  | fetch                                  | fetching            |
+// | checkpointing | batchFinished       | emit `checkpoint`, read                | reading             |
+// |               | ... one-shot's end  | emit `paused`                          | completing          |
+// |               | cancel              | none; waits for the checkpoint         | cancelling          |
+// | completing    | emitted             | complete                               | ended               |
+// | cancelling    | any result          | complete, as cancelled                 | ended               |
+// | any other     | failed, with retry  | emit `requestError` and `paused`, wait | backingOff          |
+// |               | failed, otherwise   | fail                                   | ended               |
+// |               | restart             | startAttempt, keeping the counters     | starting            |
+// |               | cancel              | complete, as cancelled                 | ended               |
+//
+// An input that names an earlier attempt is ignored. That cannot lose a document: whatever the attempt
+// read but did not write is read again from the checkpoint. A write is the exception. Its documents
+// are already in the target, so a failure waits until they have been reported.
+import type { ChangesPage } from '../changes/types.js';
+import { DatabaseDeletedError, isDenial } from '../errors.js';
+import type { WriteResult } from '../pipeline/writer.js';
+import type { BulkDocsResult, Change, Doc, RevsDiff, Seq } from '../protocol/types.js';
+
+/** The counters of PouchDB's replication results. They start again after a failure. */
+export interface Counters {
+  docs_read: number;
+  docs_written: number;
+  doc_write_failures: number;
+  errors: BulkDocsResult[];
+  last_seq: Seq;
+}
+
+export interface ReplicationResult extends Counters {
+  ok: boolean;
+  status: 'complete' | 'cancelled' | 'aborting';
+}
+
+/** The argument of PouchDB's `checkpoint` event. */
+export type CheckpointInfo =
+  { pending_batch: Seq } | { start_next_batch: Seq } | { revs_diff: Change } | { checkpoint: Seq };
+
+export interface Failure {
+  error: unknown;
+  result: ReplicationResult;
+}
+
+export type ReplicationEvent =
+  | { name: 'active' }
+  | { name: 'change'; info: Counters & { docs: Doc[]; pending?: number } }
+  | { name: 'denied'; error: BulkDocsResult }
+  | { name: 'checkpoint'; info: CheckpointInfo }
+  | { name: 'paused'; failure?: Failure }
+  | { name: 'requestError'; failure: Failure };
+
+/** Work for the current attempt. Its result is the next input. */
+export type Task =
+  | { type: 'read'; isCaughtUp: boolean }
+  | { type: 'diff' }
+  | { type: 'fetch' }
+  | { type: 'write'; docs: Doc[]; hasMore: boolean }
+  /** `isUrgent`: a live replication has written documents, so the checkpoint should not be delayed. */
+  | { type: 'finishBatch'; isUrgent: boolean };
+
+export type Effect =
+  | Task
+  | { type: 'startAttempt' }
+  /** Results in `emitted` once the listeners of the preceding events have returned. */
+  | { type: 'awaitListeners'; isCompleting: boolean }
+  /** Results in `start` after a delay. */
+  | { type: 'backOff' }
+  | { type: 'emit'; event: ReplicationEvent }
+  | { type: 'complete'; result: ReplicationResult }
+  | { type: 'fail'; failure: Failure };
+
+/** `isCheckpointBlocked`: a revision is waiting for a retry, so `last_seq` must not advance. */
+export type TaskResult =
+  | { type: 'page'; page: ChangesPage; isCheckpointBlocked: boolean }
+  | { type: 'diffed'; missing: RevsDiff; isCheckpointBlocked: boolean }
+  | { type: 'fetched'; docs: Doc[]; hasMore: boolean; isCheckpointBlocked: boolean }
+  | { type: 'written'; result: Omit<WriteResult, 'samples'>; isCheckpointBlocked: boolean }
+  | { type: 'batchFinished' };
+
+type Interruption = { type: 'failed'; error: unknown } | { type: 'restart' };
+
+/** `attempt` names the attempt that the input belongs to. Without it, it applies to the current one. */
+export type Input = { attempt?: number } & (
+  | TaskResult
+  | Interruption
+  | { type: 'start' }
+  | { type: 'started'; since: Seq }
+  /** A live replication has nothing to do. `error` is set if a revision is waiting for a retry. */
+  | { type: 'idle'; error?: unknown }
+  | { type: 'emitted' }
+  | { type: 'cancel' }
+);
+
+interface BatchState {
+  page: ChangesPage;
+  /** The number of documents that the latest fetch returned. */
+  fetchedCount: number;
+  /** The batch has further documents to fetch. */
+  hasMore: boolean;
+  isCheckpointBlocked: boolean;
+}
+
+export type Phase =
+  | { name: 'backingOff' | 'starting' | 'reading' | 'completing' | 'cancelling' | 'ended' }
+  | { name: 'diffing' | 'fetching' | 'checkpointing'; batch: BatchState }
+  /** `deferred` is an interruption that arrived during the write. */
+  | { name: 'writing' | 'emitting'; batch: BatchState; deferred: Interruption | undefined };
+
+export interface MachineState {
+  readonly isLive: boolean;
+  readonly retries: boolean;
+  readonly phase: Phase;
+  /** The number of the current attempt, starting at 1. */
+  readonly attempt: number;
+  /** The value of PouchDB's `replication.state`. */
+  readonly publicState: 'pending' | 'active' | 'stopped';
+  /** The current attempt has reached the end of the feed. */
+  readonly isCaughtUp: boolean;
+  readonly counters: Counters;
+}
+
+export type Transition = [state: MachineState, effects: Effect[]];
+
+export function createMachine({ isLive = false, retries = false }): MachineState {
+  return {
+    isLive,
+    retries,
+    phase: { name: 'backingOff' },
+    attempt: 0,
+    publicState: 'pending',
+    isCaughtUp: false,
+    counters: createCounters(),
+  };
+}
+
+/** Whether the replication has ended, or only waits for its last checkpoint. */
+export function isStopping({ phase }: MachineState): boolean {
+  return phase.name === 'cancelling' || phase.name === 'ended';
+}
+
+/** Returns the same state object, and no effects, if the input is ignored. */
+export function step(state: MachineState, input: Input): Transition {
+  const isStale = input.attempt !== undefined && input.attempt !== state.attempt;
+  if (isStale || state.phase.name === 'ended') return [state, []];
+  if (input.type === 'cancel') return onCancel(state);
+  if (input.type === 'failed' || input.type === 'restart') return onInterruption(state, input);
+  return onProgress(state, input) ?? [state, []];
+}
+
+/** Returns `undefined` if the current phase does not expect the input. */
+function onProgress(state: MachineState, input: Input): Transition | undefined {
+  const { phase } = state;
+  switch (phase.name) {
+    case 'backingOff':
+      return input.type === 'start'
+        ? startAttempt({ ...state, counters: createCounters() })
+        : undefined;
+    case 'starting':
+      return input.type === 'started' ? read(withLastSeq(state, input.since)) : undefined;
+    case 'reading':
+      if (input.type === 'idle') return onIdle(state, input.error);
+      return input.type === 'page' ? onPage(state, input) : undefined;
+    case 'diffing':
+      return input.type === 'diffed' ? onDiffed(state, phase.batch, input) : undefined;
+    case 'fetching':
+      return input.type === 'fetched' ? onFetched(state, phase.batch, input) : undefined;
+    case 'writing':
+      return input.type === 'written' ? onWritten(state, phase, input) : undefined;
+    case 'emitting':
+      return input.type === 'emitted' ? onEmitted(state, phase) : undefined;
+    case 'checkpointing':
+      return input.type === 'batchFinished' ? onBatchFinished(state, phase.batch) : undefined;
+    case 'completing':
+      return input.type === 'emitted' ? complete(state, 'complete') : undefined;
+    case 'cancelling':
+      return input.type === 'batchFinished' ? complete(state, 'cancelled') : undefined;
+    case 'ended':
+      return undefined;
+  }
+}
+
+type InputOf<Type extends Input['type']> = Extract<Input, { type: Type }>;
+type WritePhase = Extract<Phase, { deferred: unknown }>;
+
+function onCancel(state: MachineState): Transition {
+  if (state.phase.name === 'cancelling') return [state, []];
+  if (state.phase.name === 'checkpointing')
+    return [{ ...state, phase: { name: 'cancelling' } }, []];
+  return complete(state, 'cancelled');
+}
+
+function onInterruption(state: MachineState, interruption: Interruption): Transition {
+  const { phase } = state;
+  if (phase.name === 'backingOff') return [state, []];
+  if (phase.name === 'cancelling') return complete(state, 'cancelled');
+  if (phase.name === 'writing')
+    return [{ ...state, phase: { ...phase, deferred: interruption } }, []];
+  return interruption.type === 'restart' ? startAttempt(state) : fail(state, interruption.error);
+}
+
+function onIdle(state: MachineState, error: unknown): Transition {
+  if (!error) return [{ ...state, publicState: 'pending' }, [emit({ name: 'paused' })]];
+  const failure = failureOf(state, error);
+  const effects = [emit({ name: 'requestError', failure }), emit({ name: 'paused', failure })];
+  return [{ ...state, publicState: 'stopped' }, effects];
+}
+
+function onPage(state: MachineState, { page, isCheckpointBlocked }: InputOf<'page'>): Transition {
+  const batch = { page, fetchedCount: 0, hasMore: false, isCheckpointBlocked };
+  if (page.isEnd)
+    return finishBatch(isCheckpointBlocked ? state : withLastSeq(state, page.lastSeq), batch);
+  // These are the events of PouchDB's replicator, in its order.
+  const effects: Effect[] = [
+    ...page.changes.map(({ seq }) => emitCheckpoint({ pending_batch: seq })),
+    ...(state.publicState === 'active' ? [] : [emit({ name: 'active' })]),
+    emitCheckpoint({ start_next_batch: page.lastSeq }),
+    ...page.changes.map((change) => emitCheckpoint({ revs_diff: change })),
+    { type: 'diff' },
+  ];
+  return [{ ...state, phase: { name: 'diffing', batch }, publicState: 'active' }, effects];
+}
+
+function onDiffed(state: MachineState, previous: BatchState, input: InputOf<'diffed'>): Transition {
+  const batch = { ...previous, isCheckpointBlocked: input.isCheckpointBlocked };
+  return Object.keys(input.missing).length === 0 ? report(state, batch) : fetch(state, batch);
+}
+
+function onFetched(
+  state: MachineState,
+  previous: BatchState,
+  input: InputOf<'fetched'>,
+): Transition {
+  const { docs, hasMore, isCheckpointBlocked } = input;
+  const batch = { ...previous, fetchedCount: docs.length, hasMore, isCheckpointBlocked };
+  const counters = { ...state.counters, docs_read: state.counters.docs_read + docs.length };
+  if (docs.length === 0) return report({ ...state, counters }, batch);
+  const phase: Phase = { name: 'writing', batch, deferred: undefined };
+  return [{ ...state, counters, phase }, [{ type: 'write', docs, hasMore }]];
+}
+
+/** As in PouchDB, an error for a document's ID counts for all of its leaves. */
+function onWritten(state: MachineState, phase: WritePhase, input: InputOf<'written'>): Transition {
+  const { docs, results, fatalError } = input.result;
+  const errorsById = new Map(
+    results.filter(({ error }) => error).map((result) => [result.id, result]),
+  );
+  const errors = docs.flatMap((doc) => errorsById.get(doc._id) ?? []);
+  const unconfirmedCount = fatalError ? phase.batch.fetchedCount - docs.length : 0;
+  const counters = {
+    ...state.counters,
+    docs_written: state.counters.docs_written + docs.length - errorsById.size,
+    doc_write_failures: state.counters.doc_write_failures + errorsById.size + unconfirmedCount,
+    errors: [...state.counters.errors, ...errors],
+  };
+  const batch = { ...phase.batch, isCheckpointBlocked: input.isCheckpointBlocked };
+  const writeFailure: Interruption | undefined = fatalError
+    ? { type: 'failed', error: fatalError }
+    : undefined;
+  return report({ ...state, counters }, batch, {
+    writtenDocs: docs.filter((doc) => !errorsById.has(doc._id)),
+    denials: errors.filter(isDenial),
+    deferred: phase.deferred ?? writeFailure,
+  });
+}
+
+function onEmitted(state: MachineState, { batch, deferred }: WritePhase): Transition {
+  if (deferred) return onInterruption(state, deferred);
+  return batch.hasMore ? fetch(state, batch) : finishBatch(state, batch);
+}
+
+function onBatchFinished(
+  state: MachineState,
+  { page, isCheckpointBlocked }: BatchState,
+): Transition {
+  if (!page.isEnd) {
+    const [nextState, effects] = read(state);
+    const events = isCheckpointBlocked ? [] : [emitCheckpoint({ checkpoint: page.lastSeq })];
+    return [nextState, [...events, ...effects]];
+  }
+  if (state.isLive) return read({ ...state, isCaughtUp: true });
+  const effects: Effect[] = [
+    emit({ name: 'paused' }),
+    { type: 'awaitListeners', isCompleting: true },
+  ];
+  return [{ ...state, phase: { name: 'completing' }, publicState: 'pending' }, effects];
+}
+
+function startAttempt(state: MachineState): Transition {
+  const attempt = state.attempt + 1;
+  return [
+    { ...state, phase: { name: 'starting' }, attempt, isCaughtUp: false },
+    [{ type: 'startAttempt' }],
+  ];
+}
+
+function read(state: MachineState): Transition {
+  return [
+    { ...state, phase: { name: 'reading' } },
+    [{ type: 'read', isCaughtUp: state.isCaughtUp }],
+  ];
+}
+
+function fetch(state: MachineState, batch: BatchState): Transition {
+  return [{ ...state, phase: { name: 'fetching', batch } }, [{ type: 'fetch' }]];
+}
+
+interface WriteReport {
+  writtenDocs?: Doc[];
+  denials?: BulkDocsResult[];
+  deferred?: Interruption;
+}
+
+/** Emits the events of a write. Its checkpoint is only scheduled after their listeners have returned. */
+function report(
+  state: MachineState,
+  batch: BatchState,
+  { writtenDocs: docs = [], denials = [], deferred }: WriteReport = {},
+): Transition {
+  const { lastSeq, pending } = batch.page;
+  // Apps may pass `last_seq` as `since`, so advance it only after all earlier changes are written.
+  const isComplete = !batch.hasMore && !batch.isCheckpointBlocked && deferred?.type !== 'failed';
+  const { counters } = isComplete ? withLastSeq(state, lastSeq) : state;
+  const info = {
+    ...counters,
+    errors: [...counters.errors],
+    docs,
+    ...(pending !== null && { pending }),
+  };
+  const effects: Effect[] = [
+    ...denials.map((error) => emit({ name: 'denied', error })),
+    ...(docs.length > 0 ? [emit({ name: 'change', info })] : []),
+    { type: 'awaitListeners', isCompleting: false },
+  ];
+  return [{ ...state, counters, phase: { name: 'emitting', batch, deferred } }, effects];
+}
+
+function finishBatch(state: MachineState, batch: BatchState): Transition {
+  const isUrgent = state.isCaughtUp && batch.fetchedCount > 0;
+  return [
+    { ...state, phase: { name: 'checkpointing', batch } },
+    [{ type: 'finishBatch', isUrgent }],
+  ];
+}
+
+function complete(state: MachineState, status: 'complete' | 'cancelled'): Transition {
+  const result = { ok: true, ...state.counters, status };
+  return [{ ...state, phase: { name: 'ended' } }, [{ type: 'complete', result }]];
+}
+
+function fail(state: MachineState, error: unknown): Transition {
+  const failure = failureOf(state, error);
+  // As in PouchDB, `retry` does not apply to a denial.
+  const isFinal = !state.retries || isDenial(error) || error instanceof DatabaseDeletedError;
+  if (isFinal) return [{ ...state, phase: { name: 'ended' } }, [{ type: 'fail', failure }]];
+  const effects: Effect[] = [
+    emit({ name: 'requestError', failure }),
+    // `paused` is only emitted for the first of several failures in a row.
+    ...(state.publicState === 'stopped' ? [] : [emit({ name: 'paused', failure })]),
+    { type: 'backOff' },
+  ];
+  const phase: Phase = { name: 'backingOff' };
+  return [{ ...state, phase, publicState: 'stopped', counters: createCounters() }, effects];
+}
+
+function failureOf({ counters }: MachineState, error: unknown): Failure {
+  return { error, result: { ok: false, ...counters, status: 'aborting' } };
+}
+
+function withLastSeq(state: MachineState, lastSeq: Seq): MachineState {
+  return { ...state, counters: { ...state.counters, last_seq: lastSeq } };
+}
+
+function createCounters(): Counters {
+  return { docs_read: 0, docs_written: 0, doc_write_failures: 0, errors: [], last_seq: 0 };
+}
+
+function emit(event: ReplicationEvent): Effect {
+  return { type: 'emit', event };
+}
+
+function emitCheckpoint(info: CheckpointInfo): Effect {
+  return emit({ name: 'checkpoint', info });
+}

@@ -1,0 +1,203 @@
+// Collects the statistics of one direction of a replication, for `fastSync.stats` and `progress`.
+import type { Requests, Stats } from './public-types.js';
+
+export type RequestKind = keyof Requests;
+
+/** What the WebAssembly engine counts itself. Each attempt has its own engine. */
+export interface EngineStats {
+  retries: number;
+  failures: number;
+  peakBufferBytes: number;
+  /** Time spent waiting for documents. */
+  documentsMs: number;
+  wasMultipartDisabled: boolean;
+}
+
+export class StatsCollector {
+  readonly #startedAt = performance.now();
+  #endedAt: number | undefined;
+  readonly #requests: Requests = {};
+  readonly #waitMs = { feed: 0, diff: 0, write: 0 };
+  #bytesReceived = 0;
+  #bytesSent = 0;
+  #failures = 0;
+  #retries = 0;
+  #docsWritten = 0;
+  #usedSingleGets = false;
+  /** Revisions that the feed listed but the source no longer has, as `id@rev`. */
+  readonly #skippedRevisions: string[] = [];
+
+  #engineFallbackReason: string | null = null;
+  /** The totals of engines that have stopped. */
+  #pastEngineStats: EngineStats = {
+    retries: 0,
+    failures: 0,
+    peakBufferBytes: 0,
+    documentsMs: 0,
+    wasMultipartDisabled: false,
+  };
+  #readEngineStats: (() => EngineStats | undefined) | undefined;
+
+  #changesBeforeBatch = 0;
+  #changesInBatch = 0;
+  /** `null` if the source does not report how many changes are left. */
+  #changesAfterBatch: number | null = null;
+  /** Documents of the current batch that were written or found on the target. */
+  #docsDoneInBatch = 0;
+  /** Set from the start of an attempt until its first batch, which may repeat earlier changes. */
+  #isNewAttempt = false;
+
+  get docsWritten(): number {
+    return this.#docsWritten;
+  }
+
+  get bytesReceived(): number {
+    return this.#bytesReceived;
+  }
+
+  get bytesSent(): number {
+    return this.#bytesSent;
+  }
+
+  get elapsedMs(): number {
+    return (this.#endedAt ?? performance.now()) - this.#startedAt;
+  }
+
+  /** All changes of the replication, including future batches. `null` if unknown. */
+  get totalChanges(): number | null {
+    if (this.#changesAfterBatch === null) return null;
+    return this.#changesBeforeBatch + this.#changesInBatch + this.#changesAfterBatch;
+  }
+
+  /** Changes that are not processed yet. `null` if unknown. */
+  get pendingChanges(): number | null {
+    if (this.#changesAfterBatch === null) return null;
+    // A change with conflicts results in several documents.
+    const changesDone = Math.min(this.#changesInBatch, this.#docsDoneInBatch);
+    return this.#changesInBatch - changesDone + this.#changesAfterBatch;
+  }
+
+  recordRequest(kind: RequestKind, bytesReceived: number): void {
+    this.#requests[kind] = (this.#requests[kind] ?? 0) + 1;
+    this.#bytesReceived += bytesReceived;
+  }
+
+  recordFailedRequest(kind: RequestKind): void {
+    this.recordRequest(kind, 0);
+    this.#failures += 1;
+  }
+
+  recordBytesReceived(byteCount: number): void {
+    this.#bytesReceived += byteCount;
+  }
+
+  recordBytesSent(byteCount: number): void {
+    this.#bytesSent += byteCount;
+  }
+
+  recordRetry(): void {
+    this.#retries += 1;
+  }
+
+  /** Adds the time since `startedAt`, a value of `performance.now()`, to a stage's total. */
+  recordWait(stage: 'feed' | 'diff' | 'write', startedAt: number): void {
+    this.#waitMs[stage] += performance.now() - startedAt;
+  }
+
+  recordDocsWritten(count: number): void {
+    this.#docsWritten += count;
+    this.#docsDoneInBatch += count;
+  }
+
+  /** Counts documents that the target already had. */
+  recordDocsPresent(count: number): void {
+    this.#docsDoneInBatch += count;
+  }
+
+  recordSkippedRevision(id: string, rev: string): void {
+    this.#skippedRevisions.push(`${id}@${rev}`);
+  }
+
+  recordSingleGets(): void {
+    this.#usedSingleGets = true;
+  }
+
+  recordEngineFallback(reason: string): void {
+    this.#engineFallbackReason = reason;
+  }
+
+  /**
+   * Includes the statistics of a running engine in every snapshot.
+   *
+   * @param readStats - Returns `undefined` if the engine has trapped.
+   * @returns A function to call before the engine is freed. It keeps the final values.
+   */
+  trackEngine(readStats: () => EngineStats | undefined): () => void {
+    this.#readEngineStats = readStats;
+    return () => {
+      this.#pastEngineStats = addEngineStats(this.#pastEngineStats, readStats());
+      if (this.#readEngineStats === readStats) this.#readEngineStats = undefined;
+    };
+  }
+
+  startAttempt(): void {
+    this.#isNewAttempt = true;
+  }
+
+  /** @param changesAfterBatch - `null` if the source does not report it. */
+  startBatch(changeCount: number, changesAfterBatch: number | null): void {
+    const { totalChanges } = this;
+    if (!this.#isNewAttempt) {
+      this.#changesBeforeBatch += this.#changesInBatch;
+    } else if (totalChanges !== null && changesAfterBatch !== null) {
+      // The attempt resumed at an earlier checkpoint. Keep the total, and move the position back.
+      this.#changesBeforeBatch = Math.max(0, totalChanges - changeCount - changesAfterBatch);
+    }
+    this.#isNewAttempt = false;
+    this.#changesInBatch = changeCount;
+    this.#changesAfterBatch = changesAfterBatch;
+    this.#docsDoneInBatch = 0;
+  }
+
+  /** Updates the number of remaining changes after a page that needed no batch. */
+  setChangesAfterBatch(count: number): void {
+    this.#changesAfterBatch = count;
+  }
+
+  /** Stops the clock at the end of the replication. */
+  end(): void {
+    this.#endedAt = performance.now();
+  }
+
+  snapshot(): Stats {
+    const engine = addEngineStats(this.#pastEngineStats, this.#readEngineStats?.());
+    const requests = { ...this.#requests };
+    return {
+      withoutEngine: this.#engineFallbackReason,
+      requests,
+      requestsTotal: Object.values(requests).reduce((sum, count) => sum + count, 0),
+      bytes: this.#bytesReceived,
+      bytesSent: this.#bytesSent,
+      docsWritten: this.#docsWritten,
+      retries: engine.retries + this.#retries,
+      failures: engine.failures + this.#failures,
+      peakBufferBytes: engine.peakBufferBytes,
+      gone: this.#skippedRevisions.length,
+      goneRevisions: [...this.#skippedRevisions],
+      singleGets: this.#usedSingleGets,
+      attachmentsOneByOne: engine.wasMultipartDisabled,
+      ms: { total: this.elapsedMs, documents: engine.documentsMs, ...this.#waitMs },
+    };
+  }
+}
+
+function addEngineStats(totals: EngineStats, added: EngineStats | undefined): EngineStats {
+  if (!added) return totals;
+  return {
+    retries: totals.retries + added.retries,
+    failures: totals.failures + added.failures,
+    peakBufferBytes: Math.max(totals.peakBufferBytes, added.peakBufferBytes),
+    documentsMs: totals.documentsMs + added.documentsMs,
+    wasMultipartDisabled: totals.wasMultipartDisabled || added.wasMultipartDisabled,
+  };
+}

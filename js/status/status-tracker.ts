@@ -1,0 +1,313 @@
+// Derives `fastSync.status` from the events of a replication, or of both directions of a `sync`. The
+// local database is only read and written once the app observes the status.
+import { hasErrorClass } from '../http/retry-policy.js';
+import { globals } from '../platform/environment.js';
+import { isLive, type EventEmitter, type ReplicateOptions } from '../pouchdb/internals.js';
+import type { Options, Progress, Status } from '../public-types.js';
+import type { StatsCollector } from '../stats.js';
+import type { RemoteState } from '../uploads/remote-state.js';
+import { scopeOf } from '../uploads/scope.js';
+import { hash } from '../util/hash.js';
+import { callListener, type Listener } from '../util/listeners.js';
+import { canonicalUrl } from '../util/url.js';
+import { loadStatus, saveStatus } from './saved-status.js';
+import type { StatusStore } from './status-store.js';
+import { UploadCounter, type EditTracking, type PushAttempt } from './upload-counter.js';
+
+type State = Status['state'];
+
+/** The minimum time between two saves of the progress. A change of state is always saved. */
+const SAVE_INTERVAL_MS = 1_000;
+
+/** If the two directions differ, the state that comes first in this list is shown. */
+const STATE_PRIORITY: State[] = [
+  'error',
+  'offline',
+  'syncing',
+  'connecting',
+  'stopped',
+  'up-to-date',
+];
+
+export interface TrackedDirection {
+  replication: EventEmitter & { readonly cancelled: boolean };
+  options: ReplicateOptions;
+  stats: StatsCollector;
+}
+
+export interface StatusTrackerOptions {
+  /** The object that the app holds. It emits the `status` event. */
+  emitter: EventEmitter;
+  store: StatusStore;
+  directions: TrackedDirection[];
+  /** The element of `directions` that uploads to a server, if there is one. */
+  push: TrackedDirection | undefined;
+  getPushAttempt: () => PushAttempt | undefined;
+  /** `undefined` unless exactly one of the databases is remote. */
+  remoteState: RemoteState | undefined;
+  /** The plugin's options. */
+  settings: Options;
+}
+
+interface DirectionStatus {
+  state: State;
+  error: Error | null;
+  readonly stats: StatsCollector;
+  readonly isPush: boolean;
+  /** The total number of changes when the direction last caught up. */
+  baselineChanges: number;
+}
+
+export class StatusTracker {
+  readonly #emitter: EventEmitter;
+  readonly #store: StatusStore;
+  readonly #remoteState: RemoteState | undefined;
+  /** Identifies this replication in the saved status. */
+  readonly #key: number;
+  readonly #counter: UploadCounter | undefined;
+  readonly #directions: DirectionStatus[];
+  readonly #isLive: boolean;
+  #runningCount: number;
+
+  /** The combined state of the directions, regardless of pending uploads. */
+  #transferState: State = 'connecting';
+  #transferStateSince = new Date();
+  /** The progress of an earlier run of the app that was interrupted. */
+  #resumedDone = 0;
+  /** Everything was exchanged, so the progress of the next transfer starts at 0. */
+  #wasComplete = false;
+  #lastSync: Date | null = null;
+  #loading: Promise<void> | undefined;
+  #savedAt = performance.now();
+  /** A replication removes its listeners when it ends, but a last count may still follow. */
+  #finalListeners: Listener[] = [];
+
+  constructor(options: StatusTrackerOptions) {
+    const { emitter, store, directions, push, remoteState, settings, getPushAttempt } = options;
+    this.#emitter = emitter;
+    this.#store = store;
+    this.#remoteState = remoteState;
+    const remoteUrl = remoteState && canonicalUrl(remoteState.remote.pouch);
+    const scopes = directions.map((direction) => scopeOf(direction.options));
+    this.#key = hash(JSON.stringify([remoteUrl, Boolean(push), scopes]));
+    if (remoteState && push) {
+      const onCount = () => this.#publish();
+      this.#counter = new UploadCounter({
+        remoteState,
+        pushOptions: push.options,
+        settings,
+        getPushAttempt,
+        onCount,
+      });
+    }
+    this.#isLive = directions.some((direction) => isLive(direction.options));
+    this.#runningCount = directions.filter(({ replication }) => !replication.cancelled).length;
+    this.#directions = directions.map((direction) => this.#track(direction, direction === push));
+    store.whenObserved(() => this.#activate());
+  }
+
+  /** Resolves once the status reflects all events so far. A replication awaits this before it completes. */
+  async settled(): Promise<void> {
+    await this.#loading;
+    if (this.#transferState === 'up-to-date') await this.#counter?.settled();
+  }
+
+  /** Call this when the push has passed changes that needed no upload. It emits no event for them. */
+  onPushAdvanced(): void {
+    if (this.#store.isObserved && this.#transferState === 'up-to-date') this.#counter?.count();
+  }
+
+  #track({ replication, stats }: TrackedDirection, isPush: boolean): DirectionStatus {
+    const state = replication.cancelled ? 'stopped' : 'connecting';
+    const direction: DirectionStatus = { state, error: null, stats, isPush, baselineChanges: 0 };
+    const onError = (error: Error) =>
+      this.#setState(direction, isOffline(error) ? 'offline' : 'error', error);
+
+    // The listeners are prepended, so that the app's listeners see the status that their event causes.
+    replication.prependListener('active', () => {
+      // A live pull also becomes active for changes that the push has just uploaded.
+      if (isPush || direction.state !== 'up-to-date') this.#setState(direction, 'syncing');
+    });
+    replication.prependListener('progress', ({ phase }: Progress) => {
+      if (phase === 'writing') this.#setState(direction, 'syncing');
+      else this.#update();
+    });
+    replication.prependListener('paused', (error: Error | undefined) => {
+      if (!error) this.#onCaughtUp(direction);
+    });
+    replication.prependListener('requestError', onError);
+    replication.prependListener('error', (error: Error) => {
+      onError(error);
+      this.#onEnded();
+    });
+    replication.prependListener('complete', ({ status }: { status: string }) => {
+      if (status === 'cancelled') this.#setState(direction, 'stopped');
+      this.#onEnded();
+    });
+    return direction;
+  }
+
+  #setState(direction: DirectionStatus, state: State, error: Error | null = null): void {
+    direction.state = state;
+    direction.error = error;
+    this.#update();
+  }
+
+  #onCaughtUp(direction: DirectionStatus): void {
+    direction.baselineChanges = direction.stats.totalChanges ?? 0;
+    // After a restore, the records of earlier uploads have to be rebuilt even if the app never
+    // reads the status.
+    if (this.#remoteState?.wasRestoreDetected) this.#store.markObserved();
+    // A push that has restarted pauses again without having been active, so the state does not change.
+    const isRepeated = direction.isPush && this.#transferState === 'up-to-date';
+    if (isRepeated && this.#store.isObserved) this.#counter?.confirm();
+    this.#setState(direction, 'up-to-date');
+  }
+
+  #onEnded(): void {
+    this.#finalListeners = this.#emitter.rawListeners('status');
+    this.#runningCount -= 1;
+    this.#update();
+  }
+
+  #activate(): void {
+    if (!this.#remoteState) return;
+    this.#loading = this.#load(this.#remoteState);
+    this.#recount();
+  }
+
+  async #load({ local }: RemoteState): Promise<void> {
+    const saved = await loadStatus(local, this.#key).catch(
+      local.log.ignoreFailureOf('Loading the saved status'),
+    );
+    if (saved?.done === 1) this.#wasComplete = true;
+    else if (saved?.done !== undefined && !this.#wasComplete) this.#resumedDone = saved.done;
+    if (saved?.lastSync) this.#lastSync ??= new Date(saved.lastSync);
+    this.#loading = undefined;
+    this.#update();
+  }
+
+  #save({ local }: RemoteState): void {
+    this.#savedAt = performance.now();
+    const status = { done: this.#store.current.done, lastSync: this.#lastSync?.getTime() };
+    saveStatus(local, this.#key, status).catch(local.log.ignoreFailureOf('Saving the status'));
+  }
+
+  /** The direction whose state is shown. */
+  get #dominantDirection(): DirectionStatus {
+    const priorityOf = ({ state }: DirectionStatus) => STATE_PRIORITY.indexOf(state);
+    return this.#directions.reduce((first, second) =>
+      priorityOf(second) < priorityOf(first) ? second : first,
+    );
+  }
+
+  get #editTracking(): EditTracking {
+    // A one-shot replication waits for its last count, so further edits must not start new ones.
+    const isCompleting = !this.#isLive && this.#transferState === 'up-to-date';
+    if (this.#runningCount === 0 || isCompleting) return 'off';
+    const isPulling = this.#directions.some(({ isPush, state }) => !isPush && state === 'syncing');
+    return isPulling ? 'poll' : 'feed';
+  }
+
+  #update(): void {
+    const { state } = this.#dominantDirection;
+    const hasChanged = state !== this.#transferState;
+    if (hasChanged) {
+      this.#transferState = state;
+      this.#transferStateSince = new Date();
+      this.#counter?.invalidate();
+    }
+    if (this.#store.isObserved) {
+      this.#counter?.setEditTracking(this.#editTracking);
+      if (state === 'stopped') this.#counter?.stop();
+      else if (hasChanged) this.#recount();
+    }
+    this.#publish();
+  }
+
+  #recount(): void {
+    if (this.#transferState === 'up-to-date') this.#counter?.confirm();
+    else this.#counter?.count();
+  }
+
+  /** `up-to-date` requires a count that started after both directions had caught up. */
+  #visibleState(): State {
+    const counter = this.#counter;
+    if (this.#transferState !== 'up-to-date' || !counter || counter.isUpToDate)
+      return this.#transferState;
+    if (this.#runningCount === 0) return 'stopped';
+    // Do not show `syncing` for a moment if a sync starts with nothing to do.
+    const isFirstCount = this.#store.current.state === 'connecting' && this.#store.isObserved;
+    return isFirstCount && !counter.hasUnprocessedChanges ? 'connecting' : 'syncing';
+  }
+
+  /** Returns the next value of `done`. It only decreases when a new transfer starts. */
+  #advanceProgress(): number {
+    const isNewTransfer = this.#wasComplete && this.#transferState === 'syncing';
+    this.#wasComplete =
+      this.#transferState === 'up-to-date' || (this.#wasComplete && !isNewTransfer);
+    if (this.#wasComplete) {
+      this.#resumedDone = 0;
+      return 1;
+    }
+    const done = this.#resumedDone + (1 - this.#resumedDone) * fractionDone(this.#directions);
+    return isNewTransfer ? done : Math.max(this.#store.current.done, done);
+  }
+
+  #publish(): void {
+    if (this.#loading) return;
+    const previous = this.#store.current;
+    const state = this.#visibleState();
+    if (state === 'up-to-date') this.#lastSync = this.#transferStateSince;
+    const status: Status = {
+      state,
+      done: this.#advanceProgress(),
+      lastSync: this.#lastSync,
+      pendingUploads: this.#counter?.pendingCount ?? null,
+      error: this.#dominantDirection.error,
+    };
+    if (isSameStatus(status, previous)) return;
+    this.#store.set(status);
+    const isSaveDue =
+      state !== previous.state || performance.now() - this.#savedAt > SAVE_INTERVAL_MS;
+    if (this.#remoteState && this.#store.isObserved && isSaveDue) this.#save(this.#remoteState);
+    this.#emit(status);
+  }
+
+  #emit(status: Status): void {
+    const attached = this.#emitter.rawListeners('status');
+    const hasEnded = this.#runningCount === 0;
+    const removed = hasEnded
+      ? this.#finalListeners.filter((listener) => !attached.includes(listener))
+      : [];
+    this.#emitter.emit('status', status);
+    for (const listener of removed) callListener(listener, this.#emitter, [status]);
+  }
+}
+
+/** Returns a number from 0 to 1. */
+function fractionDone(directions: DirectionStatus[]): number {
+  let totalChanges = 0;
+  let pendingChanges = 0;
+  for (const { stats, baselineChanges } of directions) {
+    // A direction that has not read its feed yet may have any number of changes.
+    if (stats.totalChanges === null) return 0;
+    totalChanges += stats.totalChanges - baselineChanges;
+    pendingChanges += stats.pendingChanges ?? 0;
+  }
+  return totalChanges > 0 ? Math.max(0, 1 - pendingChanges / totalChanges) : 0;
+}
+
+function isSameStatus(a: Status, b: Status): boolean {
+  return (
+    a.state === b.state &&
+    a.done === b.done &&
+    a.lastSync === b.lastSync &&
+    a.pendingUploads === b.pendingUploads &&
+    a.error === b.error
+  );
+}
+
+function isOffline(error: Error): boolean {
+  return hasErrorClass(error, 'network', 'timeout') || globals.navigator?.onLine === false;
+}

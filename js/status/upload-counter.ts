@@ -1,0 +1,209 @@
+// Counts pending uploads for the status, and decides whether a push that has caught up is up to date.
+import type { ReplicateOptions } from '../pouchdb/internals.js';
+import type { Options } from '../public-types.js';
+import { compareLeaves } from '../uploads/leaf-comparison.js';
+import { onLedgerChange } from '../uploads/ledger.js';
+import { scanPending } from '../uploads/pending.js';
+import type { PushTracker } from '../uploads/push-tracker.js';
+import type { RemoteState } from '../uploads/remote-state.js';
+import { createAbortController } from '../util/async.js';
+
+/** The delay before a live sync retries a failed comparison. Until then, documents stay pending. */
+const RETRY_DELAY_MS = 10_000;
+
+/** The interval between counts during a pull. Each count reads everything that was pulled since. */
+const POLL_INTERVAL_MS = 10_000;
+
+/** When to count: after each local change, at an interval, or never. */
+export type EditTracking = 'feed' | 'poll' | 'off';
+
+/** What the counter needs from an attempt of the push. */
+export interface PushAttempt {
+  readonly tracker: PushTracker | undefined;
+  /** Waits until a checkpoint covers the uploads so far. */
+  flushUploads(): Promise<void>;
+}
+
+export interface UploadCounterOptions {
+  remoteState: RemoteState;
+  pushOptions: ReplicateOptions;
+  /** The plugin's options. */
+  settings: Options;
+  /** Returns the latest attempt of the push that has started. */
+  getPushAttempt: () => PushAttempt | undefined;
+  /** Is called after each count. */
+  onCount: () => void;
+}
+
+export class UploadCounter {
+  readonly #options: UploadCounterOptions;
+  readonly #controller = createAbortController();
+  #pendingCount: number | null = null;
+  #hasUnprocessedChanges = false;
+
+  /** Is incremented whenever the state of the replication changes. */
+  #version = 0;
+  /** The version at which the records of uploads were last completed. */
+  #confirmedVersion: number | undefined;
+  /** The value of `#confirmedVersion` when the last count started. */
+  #countedVersion: number | undefined;
+
+  #needsCount = false;
+  #runningCount: Promise<void> | undefined;
+  #lastConfirmation = Promise.resolve();
+  #canAdvanceWatermark = true;
+  #tracking: EditTracking = 'off';
+  #stopTracking: (() => void) | undefined;
+  #retryTimer: ReturnType<typeof setTimeout> | undefined;
+
+  constructor(options: UploadCounterOptions) {
+    this.#options = options;
+  }
+
+  /** The last count. It is `null` before the first one, and if the database could not be read. */
+  get pendingCount(): number | null {
+    return this.#pendingCount;
+  }
+
+  /** Whether the last count found a change that the push has not reached yet. */
+  get hasUnprocessedChanges(): boolean {
+    return this.#hasUnprocessedChanges;
+  }
+
+  get isUpToDate(): boolean {
+    return this.#countedVersion === this.#version && !this.#hasUnprocessedChanges;
+  }
+
+  /** Records that earlier counts no longer prove that the push is up to date. */
+  invalidate(): void {
+    this.#version += 1;
+  }
+
+  /** Completes the records of uploads, and then counts. Call this when both directions have caught up. */
+  confirm(): void {
+    const version = this.#version;
+    const { log } = this.#options.remoteState.local;
+    this.#lastConfirmation = this.#lastConfirmation
+      .then(() => this.#completeRecords(version))
+      .catch(log.ignoreFailureOf('Confirming the uploads'))
+      .then(() => this.count());
+  }
+
+  /** Counts now, or after the count that is in progress. */
+  count(): void {
+    this.#needsCount = true;
+    this.#runningCount ??= this.#countUntilCurrent();
+  }
+
+  /** Waits for the work that is in progress. */
+  async settled(): Promise<void> {
+    await this.#lastConfirmation;
+    await this.#runningCount;
+  }
+
+  setEditTracking(tracking: EditTracking): void {
+    if (tracking === this.#tracking || this.#controller.signal.aborted) return;
+    clearTimeout(this.#retryTimer);
+    this.#stopTracking?.();
+    this.#stopTracking = undefined;
+    this.#tracking = tracking;
+    if (tracking === 'poll') this.#stopTracking = this.#countAtIntervals();
+    if (tracking === 'feed') {
+      this.#stopTracking = this.#countAfterEachEdit();
+      // The feed does not report the edits since the last count.
+      this.count();
+    }
+  }
+
+  stop(): void {
+    this.setEditTracking('off');
+    this.#controller.abort();
+  }
+
+  /** Returns a function that stops it. */
+  #countAtIntervals(): () => void {
+    const timer = setInterval(() => this.count(), POLL_INTERVAL_MS);
+    return () => clearInterval(timer);
+  }
+
+  /** Returns a function that stops it. */
+  #countAfterEachEdit(): () => void {
+    const { pouch, log } = this.#options.remoteState.local;
+    const feed = pouch.changes({ since: 'now', live: true, return_docs: false });
+    feed.on?.('change', () => this.count());
+    feed.on?.('error', log.ignoreFailureOf('Watching local edits'));
+    // While this sync is idle, a change of the ledger comes from `verify()` or another replication.
+    const removeLedgerListener = onLedgerChange(pouch, () => {
+      if (this.#confirmedVersion === this.#version) this.count();
+    });
+    return () => {
+      feed.cancel?.();
+      removeLedgerListener();
+    };
+  }
+
+  async #completeRecords(version: number): Promise<void> {
+    const attempt = this.#options.getPushAttempt();
+    if (!attempt || version !== this.#version) return;
+    // Writing the checkpoint checks that the server still has the uploads. If not, the push restarts.
+    await attempt.flushUploads();
+    try {
+      if (attempt.tracker) await this.#compareUnrecordedChanges(attempt.tracker);
+    } catch (error) {
+      this.#options.remoteState.local.log.warn(
+        'Comparing earlier changes failed; they stay pending',
+        error,
+      );
+      this.#scheduleRetry(version);
+    }
+    this.#confirmedVersion = version;
+  }
+
+  #scheduleRetry(version: number): void {
+    clearTimeout(this.#retryTimer);
+    if (this.#tracking !== 'feed') return;
+    this.#retryTimer = setTimeout(() => {
+      if (version === this.#version) this.confirm();
+    }, RETRY_DELAY_MS);
+  }
+
+  /** The checkpoint is ahead of the watermark after `since`, or after PouchDB's own replication. */
+  async #compareUnrecordedChanges(tracker: PushTracker): Promise<void> {
+    if (!this.#canAdvanceWatermark) return;
+    const to = tracker.position;
+    const from = await tracker.readWatermark();
+    if (from >= to) return;
+    const { remoteState, pushOptions: options, settings } = this.#options;
+    const { signal } = this.#controller;
+    await compareLeaves({
+      remoteState,
+      direction: 'push',
+      options,
+      settings,
+      signal,
+      range: { from, to },
+    });
+    // Do not repeat a comparison whose result cannot be stored.
+    this.#canAdvanceWatermark = (await tracker.readWatermark()) > from;
+  }
+
+  async #countUntilCurrent(): Promise<void> {
+    const { remoteState, pushOptions, getPushAttempt, onCount } = this.#options;
+    const { local, remote } = remoteState;
+    const { signal } = this.#controller;
+    while (this.#needsCount) {
+      this.#needsCount = false;
+      const version = this.#confirmedVersion;
+      const pushedSeq = getPushAttempt()?.tracker?.position ?? 0;
+      const scan = await scanPending(local, remote.pouch, pushOptions, signal).catch(
+        local.log.ignoreFailureOf('Counting pending uploads'),
+      );
+      if (signal.aborted) break;
+      this.#pendingCount = scan?.ids.size ?? null;
+      this.#hasUnprocessedChanges = !scan || scan.lastUnprocessedSeq > pushedSeq;
+      this.#countedVersion = version;
+      onCount();
+    }
+    this.#runningCount = undefined;
+  }
+}

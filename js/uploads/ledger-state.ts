@@ -1,0 +1,181 @@
+// The contents of a ledger document, and the operations on them. ledger.ts explains the concepts.
+//
+// An operation assigns new values to the fields of a state, and never changes a value in place. A
+// shallow copy is therefore enough to keep the previous state.
+import { revisionKey } from '../protocol/revisions.js';
+import type { RevisionRef } from '../protocol/types.js';
+import { getNumber, getProperty, isArrayOf, isNumber, isRecord, isString } from '../util/guards.js';
+import { hash } from '../util/hash.js';
+import { isDocIdsScope, UNFILTERED_SCOPE } from './scope.js';
+
+/**
+ * This many hashes are kept after the watermark has passed them. A conflict that is pulled during an
+ * upload moves the uploaded leaf past the watermark again, where it would count as pending.
+ */
+const RETAINED_HASHES = 200;
+
+/** Bounds the size of the document. Beyond it the watermark stops, which keeps revisions pending. */
+const MAX_MISSING_REVISIONS = 10_000;
+
+/** Bounds the size of the document if an app uses many filters. The least recently used is dropped. */
+const MAX_FILTERED_WATERMARKS = 20;
+
+export interface MissingRevision extends RevisionRef {
+  /** The scopes in which the revision was found to be missing. */
+  scopes: string[];
+}
+
+/** The field names are stored. */
+export interface LedgerState {
+  /** The watermark of each scope, least recently advanced first. */
+  watermarks: Record<string, number>;
+  missing: MissingRevision[];
+  /** The hashes that are not in a chunk yet. */
+  hashes: number[];
+  /** The watermark at which `hashes` can be deleted. */
+  hashesSeq: number;
+  /** The number of the oldest chunk. */
+  firstChunk: number;
+  /** For each chunk, the watermark at which it can be deleted. */
+  chunkSeqs: number[];
+  /** A random number that changes whenever evidence is discarded. It is 0 while nothing is stored. */
+  epoch: number;
+}
+
+export function createEmptyState(): LedgerState {
+  return {
+    watermarks: {},
+    missing: [],
+    hashes: [],
+    hashesSeq: 0,
+    firstChunk: 0,
+    chunkSeqs: [],
+    epoch: 0,
+  };
+}
+
+/** Returns the empty state if the document is new or damaged, so that everything counts as pending. */
+export function parseLedgerState(doc: Record<string, unknown>): LedgerState {
+  const { watermarks, missing, hashes, chunkSeqs } = doc;
+  const isValid =
+    isWatermarkTable(watermarks) &&
+    isArrayOf(missing, isMissingRevisionRecord) &&
+    isArrayOf(hashes, isNumber) &&
+    isArrayOf(chunkSeqs, isNumber);
+  if (!isValid) return createEmptyState();
+  return {
+    watermarks,
+    missing,
+    hashes,
+    hashesSeq: getNumber(doc, 'hashesSeq') ?? 0,
+    firstChunk: getNumber(doc, 'firstChunk') ?? 0,
+    chunkSeqs,
+    epoch: getNumber(doc, 'epoch') ?? 0,
+  };
+}
+
+export function hashRevision({ id, rev }: RevisionRef): number {
+  return hash(`${rev} ${id}`);
+}
+
+export function watermarkOf(state: LedgerState, scope: string): number {
+  return state.watermarks[scope] ?? 0;
+}
+
+/** Returns the number that the next chunk will get. */
+export function nextChunkNumber(state: LedgerState): number {
+  return state.firstChunk + state.chunkSeqs.length;
+}
+
+/** Returns whether any of the revisions was listed as missing. */
+export function removeMissing(state: LedgerState, revisions: RevisionRef[]): boolean {
+  const { missing } = state;
+  if (missing.length === 0) return false;
+  const keys = new Set(revisions.map(revisionKey));
+  state.missing = missing.filter((record) => !keys.has(revisionKey(record)));
+  return state.missing.length < missing.length;
+}
+
+/**
+ * @param afterSeq - The changes of the revisions come after this sequence.
+ * @returns False, without changing the state, if the list would become too long.
+ */
+export function addMissing(
+  state: LedgerState,
+  revisions: RevisionRef[],
+  scope: string,
+  afterSeq: number,
+): boolean {
+  if (revisions.length === 0) return true;
+  const records = new Map(state.missing.map((record) => [revisionKey(record), record]));
+  for (const revision of revisions) {
+    const key = revisionKey(revision);
+    const scopes = records.get(key)?.scopes ?? [];
+    const otherScopes = scopes.filter((other) => other !== scope && other in state.watermarks);
+    records.set(key, { ...revision, scopes: [...otherScopes, scope] });
+  }
+  if (records.size > MAX_MISSING_REVISIONS) return false;
+  if (records.size > state.missing.length) rewindOtherFilters(state, scope, afterSeq);
+  state.missing = [...records.values()];
+  return true;
+}
+
+/** Moves a watermark forward, and deletes the hashes that are no longer needed. */
+export function advanceWatermark(state: LedgerState, scope: string, seq: number): void {
+  if (seq <= watermarkOf(state, scope)) return;
+  const others = Object.entries(state.watermarks).filter(([other]) => other !== scope);
+  const kept = others.filter(
+    ([other], index) =>
+      other === UNFILTERED_SCOPE || others.length - index < MAX_FILTERED_WATERMARKS,
+  );
+  state.watermarks = { ...Object.fromEntries(kept), [scope]: seq };
+
+  trimHashes(state);
+  // An occasional push of a few IDs must not delete what the regular sync still needs.
+  if (isDocIdsScope(scope)) return;
+  dropOldestChunks(state, state.chunkSeqs.filter((chunkSeq) => chunkSeq <= seq).length);
+}
+
+/** @param validWatermarks - The watermarks that remain valid. */
+export function discardEvidence(
+  state: LedgerState,
+  validWatermarks: Record<string, number> = {},
+): void {
+  state.watermarks = validWatermarks;
+  state.hashes = [];
+  dropOldestChunks(state, state.chunkSeqs.length);
+  state.epoch = createEpoch();
+}
+
+export function dropOldestChunks(state: LedgerState, count: number): void {
+  state.firstChunk += count;
+  state.chunkSeqs = state.chunkSeqs.slice(count);
+}
+
+export function trimHashes(state: LedgerState): void {
+  if (state.hashesSeq > watermarkOf(state, UNFILTERED_SCOPE)) return;
+  state.hashes = state.hashes.slice(-RETAINED_HASHES);
+}
+
+/** The epoch is random because a counter would repeat its values after the ledger was deleted. */
+export function createEpoch(): number {
+  return Math.ceil(Math.random() * Number.MAX_SAFE_INTEGER);
+}
+
+/** Other filters may match a newly missing revision too. They have to read its change again. */
+function rewindOtherFilters(state: LedgerState, scope: string, seq: number): void {
+  for (const [other, watermark] of Object.entries(state.watermarks)) {
+    if (other === scope || other === UNFILTERED_SCOPE || watermark <= seq) continue;
+    state.watermarks = { ...state.watermarks, [other]: seq };
+    state.epoch = createEpoch();
+  }
+}
+
+function isWatermarkTable(value: unknown): value is Record<string, number> {
+  return isRecord(value) && Object.values(value).every(isNumber);
+}
+
+function isMissingRevisionRecord(value: unknown): value is MissingRevision {
+  const hasRevision = isString(getProperty(value, 'id')) && isString(getProperty(value, 'rev'));
+  return hasRevision && isArrayOf(getProperty(value, 'scopes'), isString);
+}

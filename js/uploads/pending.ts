@@ -1,0 +1,111 @@
+// Finds the documents that are not known to be on the server. It sends no request.
+import { PouchDatabase } from '../database/pouch-database.js';
+import { Log } from '../log.js';
+import {
+  isPouchInstance,
+  type DatabaseArgument,
+  type PouchInstance,
+  type SyncOptions,
+} from '../pouchdb/internals.js';
+import type { FeedOptions } from '../protocol/changes.js';
+import { leavesOf } from '../protocol/revisions.js';
+import { seqNumber } from '../protocol/sequences.js';
+import { throwIfAborted } from '../util/async.js';
+import { canonicalUrl } from '../util/url.js';
+import { Evidence } from './evidence.js';
+import { readAllChanges } from './read-changes.js';
+import { findLedger } from './remote-state.js';
+import { scopeOf } from './scope.js';
+
+/** After this many confirmed changes, advancing the watermark is cheaper than reading them again. */
+const MIN_CHANGES_TO_COMPACT = 1_000;
+
+export interface PendingScan {
+  /** The IDs of the documents with a leaf that is not known to be on the server. */
+  ids: Set<string>;
+  /** The sequence of the last pending change that no push has processed yet, or 0 if there is none. */
+  lastUnprocessedSeq: number;
+}
+
+/** Implements the public function of the same name, which index.ts documents. */
+export async function pendingUploads(
+  db: unknown,
+  remote: unknown,
+  options: SyncOptions = {},
+): Promise<string[]> {
+  assertLocal('pendingUploads', db);
+  assertRemote('pendingUploads', remote);
+  const resolvedRemote =
+    typeof remote === 'string'
+      ? canonicalUrl(remote, { ...db.constructor.__defaults, ...options })
+      : remote;
+  const local = new PouchDatabase(db, new Log());
+  const { ids } = await scanPending(local, resolvedRemote, { ...options, ...options.push });
+  return [...ids];
+}
+
+/** Implements `fastSync.pendingUploads()` of a replication, or of both directions of a `sync`. */
+export async function pendingUploadsOf(
+  directions: { source: PouchInstance; target: PouchInstance; options: SyncOptions }[],
+): Promise<string[]> {
+  const push = directions.find(({ source, target }) => target._remote && !source._remote);
+  if (push) return pendingUploads(push.source, push.target, push.options);
+  const pull = directions.find(({ source, target }) => source._remote && !target._remote);
+  return pull ? pendingUploads(pull.target, pull.source) : [];
+}
+
+/** @throws {TypeError} unless the first argument of `caller` is a local database. */
+export function assertLocal(caller: string, db: unknown): asserts db is PouchInstance {
+  if (isPouchInstance(db) && !db._remote) return;
+  throw new TypeError(`${caller}: the first argument must be a local database`);
+}
+
+/** @throws {TypeError} unless the second argument of `caller` is a remote database or a string. */
+export function assertRemote(caller: string, remote: unknown): asserts remote is DatabaseArgument {
+  if (typeof remote === 'string' || (isPouchInstance(remote) && remote._remote)) return;
+  throw new TypeError(`${caller}: the second argument must be a remote database or its URL`);
+}
+
+/** @param pushOptions - The filter of the push. */
+export async function scanPending(
+  local: PouchDatabase,
+  remote: DatabaseArgument,
+  pushOptions: FeedOptions,
+  signal?: AbortSignal,
+): Promise<PendingScan> {
+  const scope = scopeOf(pushOptions);
+  const ledger = await findLedger(local, remote);
+  // This comes before the scan, so that the scan finds the revisions that have replaced them.
+  await ledger?.removeObsolete();
+  const evidence = await new Evidence(ledger, scope).load();
+  const { watermark, epoch } = evidence;
+
+  const ids = new Set<string>();
+  let lastUnprocessedSeq = 0;
+  let confirmedSeq = watermark;
+  await readAllChanges(local, pushOptions, watermark, async (changes) => {
+    throwIfAborted(signal);
+    // A pull records revisions before it writes them, so load the records after the changes.
+    await evidence.load();
+    for (const change of changes) {
+      const seq = seqNumber(change.seq);
+      const pendingLeaves = leavesOf(change).filter((leaf) => !evidence.isOnServer(leaf, seq));
+      if (pendingLeaves.length > 0) ids.add(change.id);
+      const isUnprocessed = pendingLeaves.some((leaf) => !evidence.isRecordedMissing(leaf));
+      if (isUnprocessed) lastUnprocessedSeq = Math.max(lastUnprocessedSeq, seq);
+      if (ids.size === 0 && seq !== Infinity) confirmedSeq = seq;
+    }
+  });
+
+  const wasLedgerReplaced = ledger
+    ? evidence.epoch !== epoch
+    : (await findLedger(local, remote)) !== undefined;
+  if (wasLedgerReplaced) return scanPending(local, remote, pushOptions, signal);
+
+  for (const { id } of evidence.missing) ids.add(id);
+  // With per-tab sequences, another tab may still write before `confirmedSeq`.
+  const shouldCompact =
+    confirmedSeq - watermark >= MIN_CHANGES_TO_COMPACT && !local.hasPerTabSequences;
+  if (shouldCompact) await ledger?.compact(scope, confirmedSeq, epoch);
+  return { ids, lastUnprocessedSeq };
+}

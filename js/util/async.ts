@@ -1,0 +1,117 @@
+// Abort signals and abortable waits.
+//
+// React Native lacks `AbortSignal.any`, `signal.reason` and `signal.throwIfAborted`, so the plugin
+// uses these helpers instead.
+import { allowManyListeners } from '../platform/environment.js';
+
+/** Creates a controller whose signal can have any number of listeners without a warning in Node. */
+export function createAbortController(): AbortController {
+  const controller = new AbortController();
+  allowManyListeners(controller.signal);
+  return controller;
+}
+
+/**
+ * Calls `listener` when `signal` aborts, or immediately if it already has.
+ *
+ * @returns A function that removes the listener.
+ */
+export function onAbort(signal: AbortSignal, listener: () => void): () => void {
+  if (signal.aborted) listener();
+  else signal.addEventListener('abort', listener);
+  return () => signal.removeEventListener('abort', listener);
+}
+
+/** Creates a controller that also aborts when `parent` does. Aborting it leaves `parent` alone. */
+export function createChildController(parent: AbortSignal): AbortController {
+  const controller = createAbortController();
+  const unlink = onAbort(parent, () => controller.abort());
+  onAbort(controller.signal, unlink);
+  return controller;
+}
+
+/** The error of an operation that was aborted. PouchDB's replicator uses the same message. */
+export function cancelledError(): Error {
+  return new Error('cancelled');
+}
+
+export function throwIfAborted(signal: AbortSignal | undefined): void {
+  if (signal?.aborted) throw cancelledError();
+}
+
+/** Resolves after `delayMs`, or as soon as `signal` aborts. Never rejects. */
+export function sleep(delayMs: number, signal?: AbortSignal): Promise<void> {
+  if (signal?.aborted) return Promise.resolve();
+  return new Promise((resolve) => {
+    const finish = () => {
+      clearTimeout(timer);
+      signal?.removeEventListener('abort', finish);
+      resolve();
+    };
+    const timer = setTimeout(finish, delayMs);
+    signal?.addEventListener('abort', finish);
+  });
+}
+
+/** Lets tasks wait until another task reports a change, like a condition variable. */
+export class Notifier {
+  readonly #waiters = new Set<() => void>();
+
+  /** Resolves at the next {@link notifyAll}, after `timeoutMs`, or when `signal` aborts. */
+  wait(signal: AbortSignal, timeoutMs?: number): Promise<void> {
+    if (signal.aborted) return Promise.resolve();
+    return new Promise((resolve) => {
+      const finish = () => {
+        clearTimeout(timer);
+        signal.removeEventListener('abort', finish);
+        this.#waiters.delete(finish);
+        resolve();
+      };
+      const timer = timeoutMs === undefined ? undefined : setTimeout(finish, timeoutMs);
+      signal.addEventListener('abort', finish);
+      this.#waiters.add(finish);
+    });
+  }
+
+  notifyAll(): void {
+    for (const finish of [...this.#waiters]) finish();
+  }
+}
+
+export interface Deferred<T> {
+  readonly promise: Promise<T>;
+  readonly resolve: (value: T) => void;
+}
+
+/** A promise with its `resolve` function. Node 20 has no `Promise.withResolvers`. */
+export function createDeferred<T = void>(): Deferred<T> {
+  let resolve: (value: T) => void = () => {};
+  const promise = new Promise<T>((resolvePromise) => {
+    resolve = resolvePromise;
+  });
+  return { promise, resolve };
+}
+
+/**
+ * Marks a promise as handled and returns it. For work that starts early and is awaited later: the
+ * error still reaches the code that awaits it, but is not reported as unhandled in the meantime.
+ */
+export function awaitLater<T>(promise: Promise<T>): Promise<T> {
+  promise.catch(() => {});
+  return promise;
+}
+
+/** Maps `items` in order, with at most `concurrency` calls of `mapper` pending. */
+export async function mapConcurrently<T, R>(
+  items: T[],
+  mapper: (item: T) => Promise<R>,
+  { concurrency }: { concurrency: number },
+): Promise<R[]> {
+  const results: R[] = [];
+  const entries = items.entries();
+  const work = async () => {
+    for (const [index, item] of entries) results[index] = await mapper(item);
+  };
+  await Promise.all(Array.from({ length: Math.min(concurrency, items.length) }, work));
+  return results;
+}

@@ -1,0 +1,41 @@
+// Parsing, serializing and measuring JSON.
+import { isRecord } from './guards.js';
+
+const jsonByValue = new WeakMap<object, string>();
+
+/** Parses a JSON object or array. Returns `undefined` for invalid JSON and for other values. */
+export function parseJsonObject(text: string): Record<string, unknown> | undefined {
+  try {
+    const value: unknown = JSON.parse(text);
+    return isRecord(value) ? value : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * `JSON.stringify` with a cache, for documents that are measured when they are read and serialized
+ * again when they are uploaded. Call {@link invalidateCachedJson} after changing the value.
+ */
+export function stringifyCached(value: object): string {
+  const json = jsonByValue.get(value) ?? JSON.stringify(value);
+  jsonByValue.set(value, json);
+  return json;
+}
+
+export function invalidateCachedJson(value: object): void {
+  jsonByValue.delete(value);
+}
+
+/** Returns the size of a string in UTF-8 bytes, without encoding it. */
+export function utf8Length(text: string): number {
+  let byteCount = text.length;
+  for (let index = 0; index < text.length; index++) {
+    const codeUnit = text.charCodeAt(index);
+    if (codeUnit <= 0x7f) continue;
+    // A surrogate pair takes four bytes, which is two for each of its code units.
+    const isSurrogate = codeUnit >= 0xd800 && codeUnit <= 0xdfff;
+    byteCount += codeUnit > 0x7ff && !isSurrogate ? 2 : 1;
+  }
+  return byteCount;
+}

@@ -1,0 +1,146 @@
+// Implements `verify()`, which finds the exact difference between a local and a remote database.
+// index.ts documents it.
+import { closeDatabase, openDatabase } from './database/database.js';
+import { PouchDatabase } from './database/pouch-database.js';
+import { Log } from './log.js';
+import { resolveOptions } from './options.js';
+import { detectBuildOf } from './pouchdb/detect-build.js';
+import type {
+  DatabaseArgument,
+  DatabaseOptions,
+  PouchConstructor,
+  PouchInstance,
+  SyncOptions,
+} from './pouchdb/internals.js';
+import type { VerifyOptions, VerifyResult } from './public-types.js';
+import { StatsCollector } from './stats.js';
+import { compareLeaves, type ComparisonParams } from './uploads/leaf-comparison.js';
+import { assertLocal, assertRemote, scanPending } from './uploads/pending.js';
+import { RemoteState } from './uploads/remote-state.js';
+import { onAbort } from './util/async.js';
+import { getProperty, isArray, isRecord } from './util/guards.js';
+import { callListener } from './util/listeners.js';
+import { canonicalUrl } from './util/url.js';
+
+export async function verify(
+  db: unknown,
+  remote: unknown,
+  options: unknown = {},
+): Promise<VerifyResult> {
+  assertLocal('verify', db);
+  assertRemote('verify', remote);
+  validateVerifyOptions(options);
+  const {
+    signal = new AbortController().signal,
+    repair,
+    onProgress,
+    fastSync,
+    push,
+    pull,
+    ...shared
+  } = options;
+  const settings = resolveOptions(fastSync, {}) ?? {};
+  const PouchDB = db.constructor;
+  detectBuildOf(PouchDB);
+
+  const remotePouch = openRemote(PouchDB, remote, shared);
+  const log = new Log(settings.logger).child(`${canonicalUrl(remotePouch)} verify`);
+  const openOptions = {
+    PouchDB,
+    stats: new StatsCollector(),
+    log,
+    stallTimeoutMs: settings.stallTimeout,
+  };
+  const remoteState = new RemoteState(
+    new PouchDatabase(db, log),
+    await openDatabase(remotePouch, openOptions),
+  );
+  const params = { remoteState, settings, signal, repair };
+  const compareBothWays = async () => ({
+    missingOnLocal: await findMissing(
+      { ...params, direction: 'pull', options: { ...shared, ...pull } },
+      onProgress,
+    ),
+    // Local changes come last, so that the result includes the edits that were made in the meantime.
+    missingOnRemote: await findMissing(
+      { ...params, direction: 'push', options: { ...shared, ...push } },
+      onProgress,
+    ),
+  });
+  try {
+    return await rejectOnAbort(signal, compareBothWays);
+  } finally {
+    closeDatabase(remoteState.remote);
+  }
+}
+
+function openRemote(
+  PouchDB: PouchConstructor,
+  remote: DatabaseArgument,
+  options: DatabaseOptions,
+): PouchInstance {
+  if (typeof remote !== 'string') return remote;
+  // Opening a name that is not a URL would create a local database.
+  if (!canonicalUrl(remote, { ...PouchDB.__defaults, ...options }).includes('://')) {
+    throw new TypeError('verify: the second argument must be a remote database or its URL');
+  }
+  return new PouchDB(remote, { ...options, skip_setup: true });
+}
+
+/** Returns the sorted IDs of the documents with a leaf that the target lacks. */
+async function findMissing(
+  params: ComparisonParams,
+  onProgress: VerifyOptions['onProgress'],
+): Promise<string[]> {
+  const { direction, remoteState, signal } = params;
+  const options = { ...params.options, style: 'all_docs' };
+  const ids = new Set<string>();
+  let checked = 0;
+  const { isTruncated } = await compareLeaves({
+    ...params,
+    options,
+    onBatch({ changeCount, missing, pending }) {
+      for (const { id } of missing) ids.add(id);
+      checked += changeCount;
+      if (onProgress)
+        callListener(onProgress, undefined, [{ direction, checked, pending, missing: ids.size }]);
+    },
+  });
+  if (isTruncated) {
+    // The latest local changes were not compared. Without evidence, they count as missing.
+    const pending = await scanPending(remoteState.local, remoteState.remote.pouch, options, signal);
+    for (const id of pending.ids) ids.add(id);
+  }
+  return [...ids].sort();
+}
+
+/** @throws {TypeError} */
+function validateVerifyOptions(options: unknown): asserts options is VerifyOptions & SyncOptions {
+  if (!isRecord(options)) throw new TypeError('verify: the options must be an object');
+  const { repair = false, onProgress, signal, push, pull } = options;
+  if (typeof repair !== 'boolean') throw new TypeError('verify: "repair" must be true or false');
+  if (onProgress !== undefined && typeof onProgress !== 'function') {
+    throw new TypeError('verify: "onProgress" must be a function');
+  }
+  if (signal !== undefined && typeof getProperty(signal, 'addEventListener') !== 'function') {
+    throw new TypeError('verify: "signal" must be an AbortSignal');
+  }
+  const hasValidDocIds = (filter: unknown) => isArray(getProperty(filter, 'doc_ids') ?? []);
+  if (![options, push, pull].every(hasValidDocIds))
+    throw new TypeError('verify: "doc_ids" must be an array');
+}
+
+/** Runs `task`, but rejects with the signal's reason as soon as it aborts. */
+function rejectOnAbort<T>(signal: AbortSignal, task: () => Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    // React Native's signals have no `reason`.
+    const removeListener = onAbort(signal, () => reject(signal.reason ?? createAbortError()));
+    if (!signal.aborted) void task().then(resolve, reject).finally(removeListener);
+  });
+}
+
+function createAbortError(): Error {
+  const error = new Error('The operation was aborted');
+  error.name = 'AbortError';
+  return error;
+}
