@@ -1,5 +1,8 @@
 // Compares the plugin with PouchDB's built-in replicator in real browsers, on both IndexedDB
 // adapters and with a cross-origin server. Both must produce the same database and the same result.
+//
+// In a replication's record, `withoutEngine` is `null` if the WebAssembly engine was used, and
+// otherwise says why it was not.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

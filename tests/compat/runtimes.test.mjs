@@ -14,7 +14,8 @@ const RUNTIMES = [
 ];
 
 // Install all runtimes before defining any test. Otherwise the tests defined so far could finish
-// during an installation, and the `after` hook would stop CouchDB too early.
+// during an installation, and the global `after` hook in tests/couchdb/support/server.mjs would
+// stop CouchDB too early.
 const installations = [];
 for (const { condaPackage, version, executable } of RUNTIMES) {
   const { tool: installDir, skip } = await optionalTool(installCondaPackage(condaPackage, version));
