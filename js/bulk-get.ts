@@ -1,7 +1,7 @@
 // Implements `bulkGet()`. index.ts documents it.
+import pMap from 'p-map';
 import { isPouchInstance, type BulkGetQuery } from './pouchdb/internals.js';
 import type { BulkGetResponse } from './protocol/types.js';
-import { mapConcurrently } from './util/async.js';
 
 /** Entries of one request. They take a server about 0.3 s. */
 const ENTRIES_PER_REQUEST = 250;
@@ -16,7 +16,7 @@ export async function bulkGet(db: unknown, query: BulkGetQuery): Promise<BulkGet
   const batches = db._remote ? splitIntoBatches(query.docs) : [];
   if (batches.length < 2) return db.bulkGet(query);
   const send = (docs: Entry[]) => db.bulkGet({ ...query, docs });
-  const responses = await mapConcurrently(batches, send, { concurrency: CONCURRENCY });
+  const responses = await pMap(batches, send, { concurrency: CONCURRENCY });
   return { results: responses.flatMap(({ results }) => results) };
 }
 

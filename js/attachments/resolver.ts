@@ -2,6 +2,7 @@
 //
 // Most attachment data arrives with the documents in a multipart response. For the remaining stubs,
 // either the target already has the data, or it is downloaded separately.
+import pMap from 'p-map';
 import type { Database } from '../database/database.js';
 import type { HttpDatabase } from '../database/http-database.js';
 import { inspectError, isMissingRevision, requestError, summarizeError } from '../errors.js';
@@ -10,7 +11,7 @@ import { decodeBase64 } from '../platform/binary.js';
 import { attachmentsOf, generationOf } from '../protocol/revisions.js';
 import type { Attachment, BulkGetEntry, Doc } from '../protocol/types.js';
 import type { StatsCollector } from '../stats.js';
-import { createAbortController, mapConcurrently, onAbort } from '../util/async.js';
+import { createAbortController, onAbort } from '../util/async.js';
 import type { AttachmentBuffer } from './buffer.js';
 import { AttachmentDownload } from './download.js';
 import { isTransient, type AttachmentScheduler } from './scheduler.js';
@@ -111,7 +112,7 @@ export class AttachmentResolver {
         this.#incompleteDocs.add(doc);
       }
     };
-    const work = mapConcurrently(docsWithAttachments, resolveOrMark, {
+    const work = pMap(docsWithAttachments, resolveOrMark, {
       concurrency: MAX_CONCURRENT_DOCS,
     });
     await this.#options.scheduler.reportActivityDuring(work, onActivity);
@@ -134,7 +135,7 @@ export class AttachmentResolver {
       );
     };
     try {
-      await mapConcurrently(docsWithStubs, downloadAll, { concurrency: MAX_CONCURRENT_DOCS });
+      await pMap(docsWithStubs, downloadAll, { concurrency: MAX_CONCURRENT_DOCS });
     } catch (error) {
       const context = { operation: 'Fetching attachments', url: this.#options.source.baseUrl };
       const { status } = inspectError(error);

@@ -13,6 +13,7 @@ import type { Log } from '../log.js';
 import type { Options } from '../public-types.js';
 import type { StatsCollector } from '../stats.js';
 import { cancelledError, sleep } from '../util/async.js';
+import { Limiter } from '../util/limiter.js';
 
 /** Tries after a network error or throttling. The delays between them add up to about 16 s. */
 const MAX_TRIES = 6;
@@ -59,8 +60,7 @@ export class AttachmentScheduler {
   #successesSinceFailure = Infinity;
   #backoffUntil = 0;
   #lastActivityAt = 0;
-  #usedShares = 0;
-  readonly #queue: { expectedBytes: number; start: (shares: number) => void }[] = [];
+  readonly #limiter = new Limiter(() => Math.floor(this.#concurrency) * SHARES_PER_SLOT);
 
   constructor(options: SchedulerOptions) {
     this.#options = options;
@@ -102,7 +102,8 @@ export class AttachmentScheduler {
     { signal, expectedBytes = Infinity }: ScheduledRequest = {},
   ): Promise<T> {
     let hasTimedOut = false;
-    let slot = this.#acquire(expectedBytes, { isRetry: false });
+    const getWeight = () => this.#sharesFor(expectedBytes);
+    let slot = this.#limiter.acquire({ getWeight });
     for (let tries = 1; ; tries++) {
       const release = await slot;
       try {
@@ -117,34 +118,10 @@ export class AttachmentScheduler {
         this.#backOff(error, tries);
         // Retries go first. Otherwise no request would fail during an outage until all queued ones
         // had been tried as often.
-        slot = this.#acquire(expectedBytes, { isRetry: true });
+        slot = this.#limiter.acquire({ getWeight, hasPriority: true });
       } finally {
         release();
       }
-    }
-  }
-
-  /** Resolves with a function that frees the slot. */
-  #acquire(expectedBytes: number, { isRetry }: { isRetry: boolean }): Promise<() => void> {
-    return new Promise((resolve) => {
-      const start = (shares: number) =>
-        resolve(() => {
-          this.#usedShares -= shares;
-          this.#drain();
-        });
-      if (isRetry) this.#queue.unshift({ expectedBytes, start });
-      else this.#queue.push({ expectedBytes, start });
-      this.#drain();
-    });
-  }
-
-  #drain(): void {
-    for (let [next] = this.#queue; next; [next] = this.#queue) {
-      const shares = this.#sharesFor(next.expectedBytes);
-      if (this.#usedShares + shares > Math.floor(this.#concurrency) * SHARES_PER_SLOT) return;
-      this.#queue.shift();
-      this.#usedShares += shares;
-      next.start(shares);
     }
   }
 

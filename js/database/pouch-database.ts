@@ -1,5 +1,6 @@
 // A database that is only accessed through the methods of its PouchDB instance. That is every local
 // database, and a remote one whose adapter the plugin does not know.
+import pLimit, { type LimitFunction } from 'p-limit';
 import { hasStatus } from '../errors.js';
 import type { Log } from '../log.js';
 import { assertSameDatabase, isKnownToBeDeleted } from '../pouchdb/idb-identity.js';
@@ -36,8 +37,8 @@ const MAX_IDLE_MS = 60_000;
 /** The same limit for a `_local` document, which is small. */
 export const MAX_LOCAL_DOC_IDLE_MS = 15_000;
 
-/** The last write that was queued for each instance of the `indexeddb` adapter. */
-const lastWrites = new WeakMap<PouchInstance, Promise<unknown>>();
+/** The queue of writes for each instance of the `indexeddb` adapter. */
+const writeQueues = new WeakMap<PouchInstance, LimitFunction>();
 
 export class PouchDatabase {
   readonly isHttp = false;
@@ -91,9 +92,9 @@ export class PouchDatabase {
   callWrite<T>(operation: () => Promise<T>, maxIdleMs?: number): Promise<T> {
     const write = () => this.call(operation, maxIdleMs);
     if (this.pouch.adapter !== 'indexeddb') return write();
-    const result = (lastWrites.get(this.pouch) ?? Promise.resolve()).then(write);
-    lastWrites.set(this.pouch, Promise.allSettled([result]));
-    return result;
+    const enqueue = writeQueues.get(this.pouch) ?? pLimit(1);
+    writeQueues.set(this.pouch, enqueue);
+    return enqueue(write);
   }
 
   /** Reopens the database if an error has closed it, and returns the error to report. */

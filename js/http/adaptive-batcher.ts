@@ -11,6 +11,7 @@ import { allowManyListeners } from '../platform/environment.js';
 import type { StatsCollector } from '../stats.js';
 import { cancelledError, sleep } from '../util/async.js';
 import { getProperty } from '../util/guards.js';
+import { Limiter } from '../util/limiter.js';
 import {
   backoffDelay,
   hasErrorClass,
@@ -192,15 +193,29 @@ export class AdaptiveBatcher {
     operation: BatchOperation<Item, Response>,
     state: RunState<Item, Response>,
   ): Promise<void> {
-    const work = async (workerIndex: number) => {
-      while (!state.fatalError && workerIndex < this.#concurrency) {
-        const range = this.#dequeue(state.queue, state.sizes);
-        if (!range) return;
-        await this.#sendRange(operation, state, range);
+    // Within one run, the concurrency only decreases. A server that has just throttled would
+    // otherwise get parallel requests again after a single success.
+    let concurrency = this.#concurrency;
+    const limiter = new Limiter(() => {
+      concurrency = Math.min(concurrency, this.#concurrency);
+      return concurrency;
+    });
+    const requests = new Set<Promise<void>>();
+    while (true) {
+      const release = await limiter.acquire();
+      const range = state.fatalError ? undefined : this.#dequeue(state.queue, state.sizes);
+      if (range) {
+        const request = this.#sendRange(operation, state, range).finally(() => {
+          requests.delete(request);
+          release();
+        });
+        requests.add(request);
+        continue;
       }
-    };
-    while (!state.fatalError && state.queue.length > 0) {
-      await Promise.all(Array.from({ length: this.#concurrency }, (_, index) => work(index)));
+      release();
+      if (requests.size === 0) return;
+      // A request in flight may fail, and put its items back into the queue.
+      await Promise.race(requests);
     }
   }
 

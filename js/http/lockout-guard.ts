@@ -1,6 +1,7 @@
 // Keeps the requests of one `sync` or `replicate` call from locking the account. CouchDB 3.5 locks
 // an account after five failed logins, and every request with a wrong password counts as one.
-import { cancelledError } from '../util/async.js';
+import { onAbort } from '../util/async.js';
+import { Limiter, type Release } from '../util/limiter.js';
 
 /** Limit on consecutive 401 responses plus requests that may still get one. One below CouchDB's. */
 const MAX_UNCONFIRMED_REQUESTS = 4;
@@ -31,9 +32,7 @@ export class LockoutGuard {
   #consecutiveRejections = 0;
   #totalRejections = 0;
   #wrongPasswordError: Error | undefined;
-  /** One function for each occupied slot, which frees it. */
-  readonly #slots = new Set<() => void>();
-  readonly #queue = new Set<() => void>();
+  readonly #limiter = new Limiter(() => Math.max(1, this.#limit - this.#consecutiveRejections));
 
   constructor(stallTimeoutMs: number) {
     this.#stallTimeoutMs = stallTimeoutMs;
@@ -60,51 +59,35 @@ export class LockoutGuard {
    *
    * @throws if `signal` aborts, or if the limit is reached and the password is known to be wrong.
    */
-  acquire(signal: AbortSignal): Promise<ReleaseSlot> {
-    return new Promise((resolve, reject) => {
-      const dequeue = () => {
-        this.#queue.delete(dequeue);
-        signal.removeEventListener('abort', dequeue);
-        if (signal.aborted) reject(cancelledError());
-        else if (this.isExhausted && this.#wrongPasswordError) reject(this.#wrongPasswordError);
-        else resolve(this.#occupySlot(signal));
-      };
-      this.#queue.add(dequeue);
-      signal.addEventListener('abort', dequeue);
-      if (signal.aborted) dequeue();
-      this.#drain();
-    });
+  async acquire(signal: AbortSignal): Promise<ReleaseSlot> {
+    const release = await this.#limiter.acquire({ signal });
+    if (this.isExhausted && this.#wrongPasswordError) {
+      release();
+      throw this.#wrongPasswordError;
+    }
+    return this.#trackRequest(release, signal);
   }
 
-  #occupySlot(signal: AbortSignal): ReleaseSlot {
+  /** Frees the slot when the request ends, is aborted, or has taken too long to be a failed login. */
+  #trackRequest(release: Release, signal: AbortSignal): ReleaseSlot {
     const rejectionsBefore = this.#totalRejections;
+    let removeAbortListener = () => {};
     const free = () => {
       clearTimeout(timer);
-      signal.removeEventListener('abort', onRequestAborted);
-      this.#slots.delete(free);
+      removeAbortListener();
       // Deferred, so that requests that are aborted together do not make room for each other.
-      void Promise.resolve().then(() => this.#drain());
+      void Promise.resolve().then(release);
     };
-    const onRequestAborted = () => {
+    const timer = setTimeout(free, this.#maxSlotTimeMs);
+    removeAbortListener = onAbort(signal, () => {
       // The server has probably rejected this request too.
       if (this.#consecutiveRejections > 0) this.#consecutiveRejections += 1;
       free();
-    };
-    const timer = setTimeout(free, this.#maxSlotTimeMs);
-    signal.addEventListener('abort', onRequestAborted);
-    this.#slots.add(free);
+    });
     return (outcome) => {
       this.#record(outcome, rejectionsBefore);
       free();
     };
-  }
-
-  #drain(): void {
-    const capacity = Math.max(1, this.#limit - this.#consecutiveRejections);
-    for (const dequeue of this.#queue) {
-      if (this.#slots.size >= capacity) return;
-      dequeue();
-    }
   }
 
   /** How long a request without a response counts toward the limit. */

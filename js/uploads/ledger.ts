@@ -10,6 +10,7 @@
 // Watermarks and missing revisions share one document, so they change atomically. If new evidence
 // cannot be stored, documents stay pending. If a denial or a restore cannot be stored, the ledger is
 // deleted.
+import pLimit from 'p-limit';
 import { readLocalDoc, removeLocalDoc, upsertLocalDoc } from '../database/local-docs.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import type { PouchInstance } from '../pouchdb/internals.js';
@@ -76,7 +77,7 @@ export class Ledger {
   /** The same for all PouchDB instances of one local database. */
   readonly #key: string;
   /** Runs the updates of both directions of a `sync` one after the other. */
-  #lastUpdate: Promise<unknown> = Promise.resolve();
+  readonly #enqueueUpdate = pLimit(1);
 
   /**
    * @param remoteUrl - The canonical URL of the remote database.
@@ -162,10 +163,7 @@ export class Ledger {
         if (revokesEvidence) await this.#invalidate();
       }
     };
-    this.#lastUpdate = this.#lastUpdate
-      .then(update)
-      .catch(log.ignoreFailureOf('Deleting the upload records'));
-    await this.#lastUpdate;
+    await this.#enqueueUpdate(update).catch(log.ignoreFailureOf('Deleting the upload records'));
   }
 
   async #apply(change: StateChange): Promise<void> {

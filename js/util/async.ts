@@ -100,18 +100,3 @@ export function awaitLater<T>(promise: Promise<T>): Promise<T> {
   promise.catch(() => {});
   return promise;
 }
-
-/** Maps `items` in order, with at most `concurrency` calls of `mapper` pending. */
-export async function mapConcurrently<T, R>(
-  items: T[],
-  mapper: (item: T) => Promise<R>,
-  { concurrency }: { concurrency: number },
-): Promise<R[]> {
-  const results: R[] = [];
-  const entries = items.entries();
-  const work = async () => {
-    for (const [index, item] of entries) results[index] = await mapper(item);
-  };
-  await Promise.all(Array.from({ length: Math.min(concurrency, items.length) }, work));
-  return results;
-}
