@@ -21,8 +21,8 @@ const MAX_TRIES = 6;
 /** Tries after a timeout, a server error or an invalid response, which tend to recur. */
 const MAX_TRIES_AFTER_ERROR = 3;
 
-/** The delay after the first failure, unless the server names one. */
-const INITIAL_BACKOFF_MS = 500;
+/** The first delay, unless the server names one. With jitter, it averages half a second. */
+const INITIAL_BACKOFF_MS = 400;
 
 /** How often activity is reported. It must be well below the shortest `stallTimeout` of 1 s. */
 const ACTIVITY_INTERVAL_MS = 400;
@@ -152,9 +152,11 @@ export class AttachmentScheduler {
 
   /** Halves the concurrency, and delays all requests. */
   #backOff(error: unknown, failures: number): void {
-    const jitteredMs =
-      backoffDelay(failures, { initialMs: INITIAL_BACKOFF_MS }) * (0.5 + Math.random());
-    const delayMs = Math.min(retryAfterOf(error) ?? jitteredMs, MAX_RETRY_DELAY_MS);
+    const backoff = { initialMs: INITIAL_BACKOFF_MS, jitter: Math.random() };
+    const delayMs = Math.min(
+      retryAfterOf(error) ?? backoffDelay(failures, backoff),
+      MAX_RETRY_DELAY_MS,
+    );
     this.#concurrency = Math.max(1, this.#concurrency / 2);
     this.#backoffUntil = Math.max(this.#backoffUntil, performance.now() + delayMs);
     this.#options.stats.recordRetry();

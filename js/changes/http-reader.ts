@@ -10,6 +10,7 @@ import { FILTERED_FEED_TIMEOUT_FACTOR } from '../http/client.js';
 import { withIdleTimeout, type IdleTimer } from '../http/idle-timeout.js';
 import type { EarlyResults } from '../http/results-parser.js';
 import {
+  backoffDelay,
   isPermanent,
   isThrottled,
   isTimeout,
@@ -253,7 +254,7 @@ export class HttpChangesReader implements ChangesReader {
       if (!(await source.isResponding())) throw error;
       timeoutFactors.set(source, Math.min(MAX_TIMEOUT_FACTOR, this.#timeoutFactor * 2));
     }
-    const delayMs = retryAfterOf(error) ?? (tries - 1) * RETRY_DELAY_MS;
+    const delayMs = retryAfterOf(error) ?? backoffDelay(tries - 1, { initialMs: RETRY_DELAY_MS });
     if ((tries >= MAX_TRIES && wasBuiltinRequest) || delayMs > MAX_RETRY_DELAY_MS) throw error;
 
     if (wasBuiltinRequest) this.#sizer.halve();

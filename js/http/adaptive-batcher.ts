@@ -386,7 +386,7 @@ export class AdaptiveBatcher {
       }
       return { type: 'retry', ranges: this.#split(range, error) };
     }
-    const isRejection = isAboutContent || hasStatus(error, 413);
+    const isRejection = isAboutContent || hasErrorClass(error, 'tooLarge');
     const failures = range.failures + 1;
     const hadExtendedTimeout = isTimeout(error) && this.#itemTimeoutFactor > 1;
     if (!isRejection && !hadExtendedTimeout && failures < MAX_ITEM_TRIES) {

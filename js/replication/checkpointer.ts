@@ -1,7 +1,8 @@
 // Writes the position of one attempt to both databases, in the background. A checkpoint may lag behind
 // the documents, but is never ahead of them. Each write also checks that the database was not restored.
 import type { Database } from '../database/database.js';
-import { hasStatus, inspectError, RestartRequiredError } from '../errors.js';
+import { inspectError, RestartRequiredError } from '../errors.js';
+import { isThrottled } from '../http/retry-policy.js';
 import type { Log } from '../log.js';
 import type { Sample } from '../pipeline/write-tally.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
@@ -363,7 +364,7 @@ export class Checkpointer {
     const { status = 0 } = inspectError(error);
     if (status >= 400 && status < 500) {
       // As in PouchDB, a client error means that the user may not write to the source.
-      this.#isSourceReadOnly = !hasStatus(error, 429) && !hasStatus(error, 408);
+      this.#isSourceReadOnly = !isThrottled(error);
     } else if (source.isHttp || error instanceof RestartRequiredError) {
       throw error;
     } else {
