@@ -49,15 +49,19 @@ export class Log {
  * app's `fetch` can quote a URL with a password, so the error object itself is never logged.
  */
 function describeError(error: unknown): string {
+  if (typeof error === 'string') return redactUrls(error);
   const code = getString(error, 'code');
-  // The message names the host, which contains part of the password if PouchDB misparsed the URL.
+  // The message of a network error names the host, which contains part of the password if PouchDB
+  // has misparsed the URL.
   if (code === 'fast_sync_network') {
-    const cause = getProperty(error, 'cause');
-    return `${code}: ${getString(cause, 'code') ?? getString(cause, 'name') ?? 'no response'}`;
+    return `${code}: ${getString(getProperty(error, 'cause'), 'code') ?? 'no response'}`;
   }
+  if (code && !code.startsWith('fast_sync_')) return code;
   const status = getNumber(error, 'status');
   const message = getString(error, 'message') ?? getString(error, 'reason') ?? `status ${status}`;
-  const text = typeof error === 'string' ? error : message;
-  const label = code ?? getString(error, 'name') ?? 'error';
-  return `${label}: ${text.replace(/[a-z]+:\/\/\S*/gi, '<url>')}`;
+  return `${code ?? getString(error, 'name') ?? 'error'}: ${redactUrls(message)}`;
+}
+
+function redactUrls(text: string): string {
+  return text.replace(/[a-z]+:\/\/\S*/gi, '<url>');
 }

@@ -1,6 +1,6 @@
 // Validation and defaults of the plugin's options. public-types.ts documents them.
 import type { Options } from './public-types.js';
-import { isArray, isNumber, isRecord, isString } from './util/guards.js';
+import { hasMethod, isArray, isNumber, isRecord, isString } from './util/guards.js';
 
 /**
  * Parallel requests for documents. More were not faster, because each request is large enough to
@@ -45,6 +45,10 @@ const REPLICATION_RULES: Record<string, OptionRule> = {
   revsLimit: {
     isValid: (value) => isIntegerInRange(value, 20, Infinity),
     expected: 'a whole number, 20 or more',
+  },
+  logger: {
+    isValid: (value) => hasMethod(value, 'debug') && hasMethod(value, 'warn'),
+    expected: 'an object with the methods debug and warn, such as console',
   },
 };
 

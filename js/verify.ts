@@ -18,7 +18,7 @@ import { compareLeaves, type ComparisonParams } from './uploads/leaf-comparison.
 import { assertLocal, assertRemote, scanPending } from './uploads/pending.js';
 import { RemoteState } from './uploads/remote-state.js';
 import { onAbort } from './util/async.js';
-import { getProperty, isArray, isRecord } from './util/guards.js';
+import { getProperty, hasMethod, isArray, isRecord } from './util/guards.js';
 import { callListener } from './util/listeners.js';
 import { canonicalUrl } from './util/url.js';
 
@@ -122,7 +122,7 @@ function validateVerifyOptions(options: unknown): asserts options is VerifyOptio
   if (onProgress !== undefined && typeof onProgress !== 'function') {
     throw new TypeError('verify: "onProgress" must be a function');
   }
-  if (signal !== undefined && typeof getProperty(signal, 'addEventListener') !== 'function') {
+  if (signal !== undefined && !hasMethod(signal, 'addEventListener')) {
     throw new TypeError('verify: "signal" must be an AbortSignal');
   }
   const hasValidDocIds = (filter: unknown) => isArray(getProperty(filter, 'doc_ids') ?? []);

@@ -90,6 +90,10 @@ export function createHost(options: HostOptions): EngineHost {
       stats.recordRequest(isMultipart ? 'attachments' : 'docs', byteCount);
     },
 
+    logFailure(error, wasAborted) {
+      source.log.debug('A request of the engine failed', wasAborted ? 'it timed out' : error);
+    },
+
     openBody: (response) => readChunks(toHttpResponse(response)),
 
     async readChunk(reader) {

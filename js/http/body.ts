@@ -3,7 +3,7 @@
 import { badShapeError, requestError, statusError, type RequestContext } from '../errors.js';
 import { isBytes, type Bytes } from '../platform/binary.js';
 import { isBun, yieldToEventLoop } from '../platform/environment.js';
-import { getProperty, isRecord } from '../util/guards.js';
+import { hasMethod, isRecord } from '../util/guards.js';
 import { parseJsonObject } from '../util/json.js';
 import { ResultsParser, type EarlyResults } from './results-parser.js';
 import { retryAfterOf } from './retry-policy.js';
@@ -115,7 +115,7 @@ export function responseError(
 }
 
 function isWebStream(body: unknown): body is ReadableStream<Bytes> {
-  return typeof getProperty(body, 'getReader') === 'function';
+  return hasMethod(body, 'getReader');
 }
 
 function isNodeStream(body: unknown): body is AsyncIterable<Bytes> {

@@ -196,7 +196,7 @@ export class Pipeline {
 
   /** Reads a page, and removes the changes that are filtered out, superseded or echoes. */
   async #readRelevantChanges(isCaughtUp: boolean): Promise<ChangesPage> {
-    const { source, options } = this.#context;
+    const { source, options, log } = this.#context;
     const page = await this.#reader.next();
     // If the feed is read with `db.changes()`, its wrappers have already run.
     const needsWrappers =
@@ -206,7 +206,9 @@ export class Pipeline {
       : page.changes;
     throwIfAborted(this.#signal);
 
-    const matching = transformed.filter(createChangeFilter(options));
+    const onFilterError = (error: unknown) =>
+      log.warn('The filter threw; the change passes', error);
+    const matching = transformed.filter(createChangeFilter(options, onFilterError));
     const current = isCaughtUp && !source.isRemote ? withoutSuperseded(matching) : matching;
     const echoes = new Set(current.filter((change) => this.#shortcuts.isEcho(change)));
     this.#echoes = [...this.#echoes, ...echoes].slice(-MAX_QUEUED_CHANGES);

@@ -15,7 +15,7 @@ import type {
   RevsDiffRequest,
   Seq,
 } from '../protocol/types.js';
-import { getProperty, isRecord } from '../util/guards.js';
+import { hasMethod, isRecord } from '../util/guards.js';
 import type { Listener } from '../util/listeners.js';
 
 export type Callback<T = unknown> = (error: unknown, result?: T) => void;
@@ -325,7 +325,7 @@ export function isPouchConstructor(value: unknown): value is PouchConstructor {
 }
 
 export function isPouchInstance(value: unknown): value is PouchInstance {
-  return typeof getProperty(value, 'changes') === 'function';
+  return hasMethod(value, 'changes');
 }
 
 /** PouchDB does not validate replication options, so any object is accepted. */

@@ -79,7 +79,10 @@ export function toChangesOptions(options: FeedOptions): ChangesOptions {
  * Returns a predicate that applies the app's filter function, if there is one, and then removes
  * `doc` from the change. As in PouchDB, a change passes if the filter throws.
  */
-export function createChangeFilter(options: FeedOptions): (change: Pick<Change, 'doc'>) => boolean {
+export function createChangeFilter(
+  options: FeedOptions,
+  onError?: (error: unknown) => void,
+): (change: Pick<Change, 'doc'>) => boolean {
   const { filter, query_params: query } = options;
   if (typeof filter !== 'function') return () => true;
   return (change) => {
@@ -87,7 +90,8 @@ export function createChangeFilter(options: FeedOptions): (change: Pick<Change, 
     delete change.doc;
     try {
       return Boolean(filter(doc, { query }));
-    } catch {
+    } catch (error) {
+      onError?.(error);
       return true;
     }
   };

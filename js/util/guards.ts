@@ -38,3 +38,7 @@ export function getNumber(value: unknown, name: string): number | undefined {
   const property = getProperty(value, name);
   return isNumber(property) ? property : undefined;
 }
+
+export function hasMethod(value: unknown, name: string): boolean {
+  return typeof getProperty(value, name) === 'function';
+}

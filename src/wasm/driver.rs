@@ -173,8 +173,13 @@ impl Driver {
         let id = request.id;
         let driver = self.clone();
         let on_event = move |event| driver.handle_response_event(id, event);
-        let task = RequestTask::new(self.shared.host.clone(), request, signal, on_event);
+        let host = &self.shared.host;
+        let task = RequestTask::new(host.clone(), request, signal.clone(), on_event);
         let outcome = task.run(&self.shared.endpoint).await;
+        let is_cancelled = self.state().is_cancelled;
+        if let (Err(error), false) = (&outcome, is_cancelled) {
+            host.log_failure(&convert::error_to_js(error), signal.aborted());
+        }
         self.handle_request_outcome(id, outcome);
         self.poll_planner();
     }

@@ -64,6 +64,9 @@ extern "C" {
         on_progress: &Closure<dyn Fn(f64)>,
     ) -> Result<Promise, JsValue>;
 
+    #[wasm_bindgen(method, js_name = logFailure)]
+    pub(super) fn log_failure(this: &Host, error: &JsValue, was_aborted: bool);
+
     #[wasm_bindgen(method, catch, js_name = yieldToEventLoop)]
     pub(super) fn yield_to_event_loop(this: &Host) -> Result<Promise, JsValue>;
 

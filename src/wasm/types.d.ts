@@ -179,6 +179,13 @@ export interface Host<TRequest = unknown, TBodyReader = unknown, TAttachmentBuff
   /** Adds a response and its size in bytes to the replication's statistics. */
   recordResponse(isMultipart: boolean, bytes: number): void;
 
+  /**
+   * Logs a failed request, whose revisions the engine then retries or gives up on.
+   *
+   * @param wasAborted - The engine aborted the request itself, usually because it timed out.
+   */
+  logFailure(error: EngineError, wasAborted: boolean): void;
+
   /** Starts reading a response body in chunks. */
   openBody(response: ResponseLike): TBodyReader;
 
