@@ -1,38 +1,85 @@
-// Implements `bulkGet()`. index.ts documents it.
+// Implements `bulkGet()`, which returns the same result as `db.bulkGet()`. index.ts documents it.
+//
+// For a server, the engine plans the requests. If it cannot be used, or gives up on any entry, the
+// call is made with `db.bulkGet()` instead, so that errors and their handling are PouchDB's own.
 import pMap from 'p-map';
-import { isPouchInstance, type BulkGetQuery } from './pouchdb/internals.js';
+import { closeDatabase, openDatabase } from './database/database.js';
+import type { HttpDatabase } from './database/http-database.js';
+import { loadEngine } from './fetcher/load-engine.js';
+import { Log } from './log.js';
+import { detectBuildOf } from './pouchdb/detect-build.js';
+import { isPouchInstance, type BulkGetQuery, type PouchInstance } from './pouchdb/internals.js';
+import { isWrapped } from './pouchdb/wrappers.js';
 import type { BulkGetResponse } from './protocol/types.js';
+import { StatsCollector } from './stats.js';
+import { isArray } from './util/guards.js';
 
-/** Entries of one request. They take a server about 0.3 s. */
-const ENTRIES_PER_REQUEST = 250;
+/** The entries of one call of `db.bulkGet()`. A server takes about 0.3 s for them. */
+const ENTRIES_PER_CALL = 250;
 
-/** Parallel requests. A browser has six connections to a server. */
-const CONCURRENCY = 4;
+/** Parallel calls of `db.bulkGet()`. This leaves the app two of a browser's six connections. */
+const MAX_PARALLEL_CALLS = 4;
 
-type Entry = BulkGetQuery['docs'][number];
+type Entries = BulkGetQuery['docs'];
 
 export async function bulkGet(db: unknown, query: BulkGetQuery): Promise<BulkGetResponse> {
   if (!isPouchInstance(db)) throw new TypeError('bulkGet: the first argument must be a database');
-  const batches = db._remote ? splitIntoBatches(query.docs) : [];
+  if (!isArray(query?.docs)) throw new TypeError('bulkGet: "docs" must be an array');
+  if (!db._remote || query.docs.length === 0) return db.bulkGet(query);
+  return (await tryEngine(db, query)) ?? callInParallel(db, query);
+}
+
+/** Returns `undefined` if PouchDB has to make the call instead. */
+async function tryEngine(
+  db: PouchInstance,
+  query: BulkGetQuery,
+): Promise<BulkGetResponse | undefined> {
+  const PouchDB = db.constructor;
+  const stats = new StatsCollector();
+  detectBuildOf(PouchDB);
+  const source = await openDatabase(db, { PouchDB, stats, log: new Log() });
+  try {
+    if (!source.isHttp || !(await canUseEngine(source, query.docs))) return undefined;
+    const { bulkGetWithEngine } = await loadEngine();
+    return await bulkGetWithEngine(source, query, stats);
+  } catch {
+    // WebAssembly is not available, or the password is wrong. PouchDB reports the latter.
+    return undefined;
+  } finally {
+    closeDatabase(source);
+  }
+}
+
+async function canUseEngine(source: HttpDatabase, entries: Entries): Promise<boolean> {
+  const { pouch } = source;
+  if (pouch._closed || pouch._destroyed) return false;
+  if (!source.isUnmodified('bulkGet') || isWrapped(pouch, 'bulkGet')) return false;
+  // Other servers merge the results of one document, which only works within a single request.
+  const hasRepeatedIds = new Set(entries.map(({ id }) => id)).size < entries.length;
+  return !hasRepeatedIds || source.isCouchDB();
+}
+
+async function callInParallel(db: PouchInstance, query: BulkGetQuery): Promise<BulkGetResponse> {
+  const batches = splitIntoBatches(query.docs);
   if (batches.length < 2) return db.bulkGet(query);
-  const send = (docs: Entry[]) => db.bulkGet({ ...query, docs });
-  const responses = await pMap(batches, send, { concurrency: CONCURRENCY });
+  const call = (docs: Entries) => db.bulkGet({ ...query, docs });
+  const responses = await pMap(batches, call, { concurrency: MAX_PARALLEL_CALLS });
   return { results: responses.flatMap(({ results }) => results) };
 }
 
 /**
- * Keeps the entries of one document together, because PouchDB groups their results if the server has
- * no `_bulk_get`. Returns no batches if a document's entries are not adjacent.
+ * Keeps the entries of one document together, because their results may be merged. Returns no
+ * batches if a document's entries are not adjacent.
  */
-function splitIntoBatches(entries: Entry[]): Entry[][] {
-  const batches: Entry[][] = [];
+function splitIntoBatches(entries: Entries): Entries[] {
+  const batches: Entries[] = [];
   const seenIds = new Set<string>();
   for (const [index, entry] of entries.entries()) {
     const isNewDoc = entry.id !== entries[index - 1]?.id;
     if (isNewDoc && seenIds.has(entry.id)) return [];
     seenIds.add(entry.id);
     const batch = batches[batches.length - 1];
-    if (!batch || (isNewDoc && batch.length >= ENTRIES_PER_REQUEST)) batches.push([entry]);
+    if (!batch || (isNewDoc && batch.length >= ENTRIES_PER_CALL)) batches.push([entry]);
     else batch.push(entry);
   }
   return batches;

@@ -5,6 +5,7 @@ import { DocumentFetcher } from './fetcher/document-fetcher.js';
 import { createReadBatcher } from './fetcher/revision-reader.js';
 import type { FetcherContext } from './fetcher/types.js';
 import { Log } from './log.js';
+import { detectBuildOf } from './pouchdb/detect-build.js';
 import { isPouchInstance, type PouchInstance } from './pouchdb/internals.js';
 import { missingRevisionsOf } from './protocol/revisions.js';
 import type { Doc, RevisionRef, RevsDiff } from './protocol/types.js';
@@ -29,6 +30,7 @@ export async function getDocs(
   if (!isPouchInstance(sourceDb) || !isPouchInstance(targetDb)) {
     throw new TypeError('getDocs: the first two arguments must be databases');
   }
+  detectBuildOf(sourceDb.constructor);
   const stats = new StatsCollector();
   const log = new Log();
   const open = (db: PouchInstance) => openDatabase(db, { PouchDB: db.constructor, stats, log });

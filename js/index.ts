@@ -84,11 +84,12 @@ export async function getDocs(
 }
 
 /**
- * Returns the same result as `db.bulkGet(options)`, but uses several parallel requests if `db` is
- * remote. It works without installing the plugin.
+ * Returns the same result as `db.bulkGet(options)`. If `db` is remote, the WebAssembly engine divides
+ * the list into parallel requests, and retries those that fail. It works without installing the plugin.
  *
  * @param db - Any database.
  * @param options - The same as for `db.bulkGet()`.
+ * @throws `TypeError` if `db` is not a database, or `options.docs` is not an array.
  * @throws The same errors as `db.bulkGet()`.
  * @see https://docs.couchdb.org/en/stable/api/database/bulk-api.html#db-bulk-get
  */

@@ -17,6 +17,8 @@ const MAX_REVISION_COUNT = 2 ** 32 - 1;
 export interface EngineSessionOptions {
   source: HttpDatabase;
   host: EngineHost;
+  /** See `EngineConfig`. By default, the engine chooses the parameters of each request. */
+  fixedQuery?: string;
   settings: Options;
   stats: StatsCollector;
   /** Aborts all requests, and frees the engine. */
@@ -29,16 +31,18 @@ export class EngineSession {
   readonly #signal: AbortSignal;
   readonly #engine: Engine;
 
-  constructor({ source, host, settings, stats, signal }: EngineSessionOptions) {
+  constructor({ source, host, fixedQuery, settings, stats, signal }: EngineSessionOptions) {
     this.#source = source;
     this.#signal = signal;
-    this.#engine = new Engine(createConfig(source, settings), host);
+    this.#engine = new Engine({ ...createConfig(source, settings), fixedQuery }, host);
     const stopTracking = stats.trackEngine(() => this.#readStats());
     onAbort(signal, () => {
       stopTracking();
       this.#dispose();
     });
-    void this.#identifyServer();
+    // The server type only affects the parameters, so a fixed query need not wait for it.
+    if (fixedQuery === undefined) void this.#identifyServer();
+    else this.#engine.setServerType('other');
   }
 
   /** Queues the next `count` revisions. The engine starts to request them at once. */

@@ -22,9 +22,9 @@ import { getProperty, isArray, isRecord } from '../util/guards.js';
 import { onTrap } from './trap-guard.js';
 
 /** The JavaScript side of one `_bulk_get` request of the engine. */
-export interface EngineRequest<Entry = BulkGetEntry> {
+export interface EngineRequest {
   /** The entries of the request body. */
-  readonly entries: Entry[];
+  readonly entries: BulkGetEntry[];
   /**
    * Stores the next results of the response, and returns one outcome for each revision they cover.
    *
@@ -37,7 +37,8 @@ export interface EngineRequest<Entry = BulkGetEntry> {
 export interface HostOptions {
   source: HttpDatabase;
   stats: StatsCollector;
-  attachments: AttachmentResolver;
+  /** Not needed with a fixed query, for which the engine does not handle attachments. */
+  attachments?: AttachmentResolver;
   createRequest(indexes: number[], params: BulkGetParams): EngineRequest;
 }
 
@@ -103,7 +104,7 @@ export function createHost(options: HostOptions): EngineHost {
 
     decodeUtf8: (bytes) => new TextDecoder().decode(bytes),
 
-    addAttsSince: ({ request }) => attachments.addAttsSince(request.entries),
+    addAttsSince: async ({ request }) => attachments?.addAttsSince(request.entries),
 
     createAttachmentBuffer: (length) => new AttachmentBuffer(length),
 
@@ -112,15 +113,15 @@ export function createHost(options: HostOptions): EngineHost {
     },
 
     async finishAttachment(stub, buffer, encoding = '') {
-      if (isRecord(stub)) await attachments.acceptPart(stub, buffer, encoding);
+      if (isRecord(stub)) await attachments?.acceptPart(stub, buffer, encoding);
     },
 
-    resolveAttachments({ request }, body, signal, onProgress) {
+    async resolveAttachments({ request }, body, signal, onProgress) {
       // An invalid body is reported by `storeResults`, which the engine calls next.
       const results = getProperty(body, 'results');
       const validResults = isArray(results) ? results.filter(isRawBulkGetResult) : [];
       const docs = validResults.flatMap((result) => docsOf(result.docs));
-      return attachments.resolveStubs(docs, request.entries, signal, () => onProgress(0));
+      await attachments?.resolveStubs(docs, request.entries, signal, () => onProgress(0));
     },
 
     yieldToEventLoop,

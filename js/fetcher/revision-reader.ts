@@ -10,7 +10,7 @@ import { isPermanent, isTimeout, responseStatusOf, retryAfterOf } from '../http/
 import type { PouchInstance } from '../pouchdb/internals.js';
 import { bulkGetWithHistories } from '../pouchdb/wrappers.js';
 import { matchByDocument, type RevisionOutcome } from '../protocol/bulk-get.js';
-import type { BulkGetResult, BulkGetRow, RevisionRef } from '../protocol/types.js';
+import type { BulkGetEntry, BulkGetResult, BulkGetRow, RevisionRef } from '../protocol/types.js';
 import type { ErrorCode } from '../public-types.js';
 import { getOpenRevs, postBulkGet, type DocumentRequest } from './requests.js';
 import type { FetcherContext } from './types.js';
@@ -248,7 +248,7 @@ async function confirmMissing(db: PouchInstance, id: string, row: BulkGetRow): P
   }
 }
 
-function hasRev(entry: { id: string; rev?: string }): entry is RevisionRef {
+function hasRev(entry: BulkGetEntry): entry is RevisionRef {
   return entry.rev !== undefined;
 }
 

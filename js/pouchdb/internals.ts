@@ -5,6 +5,7 @@ import type { BinaryData } from '../platform/binary.js';
 import type { ChangesOptions, FeedOptions } from '../protocol/changes.js';
 import type {
   BulkDocsResult,
+  BulkGetEntry,
   BulkGetResponse,
   Change,
   DatabaseInfo,
@@ -119,9 +120,11 @@ export type AdapterChanges = (options: AdapterChangesOptions) => { cancel(): voi
 // Methods that pouchdb-wrappers can wrap
 
 export interface BulkGetQuery {
-  docs: { id: string; rev?: string }[];
+  docs: BulkGetEntry[];
   revs?: boolean;
   latest?: boolean;
+  attachments?: boolean;
+  binary?: boolean;
 }
 
 export interface BulkDocsRequest {

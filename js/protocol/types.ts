@@ -75,8 +75,11 @@ export interface Doc extends NewDoc {
   _attachments?: Record<string, Attachment>;
 }
 
-/** A revision to request from `_bulk_get`. */
-export interface BulkGetEntry extends RevisionRef {
+/** An entry of a `_bulk_get` request. */
+export interface BulkGetEntry {
+  readonly id: string;
+  /** Only the exported `bulkGet` may omit this. */
+  readonly rev?: string;
   /** Attachments that have not changed since one of these revisions are returned as stubs. */
   atts_since?: string[];
 }

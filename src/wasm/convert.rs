@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_wasm_bindgen::{Deserializer, Error};
 use wasm_bindgen::prelude::*;
 
-use super::http::Endpoint;
+use super::http::{Endpoint, Transport};
 use crate::config::{Config, ServerType};
 use crate::error::FetchError;
 use crate::planner::{CompletedBatch, Planner};
@@ -26,6 +26,7 @@ struct JsConfig {
     base_url: String,
     headers: Vec<(String, String)>,
     use_host_fetch: bool,
+    fixed_query: Option<String>,
     max_concurrency: Option<u32>,
     max_buffer_bytes: Option<f64>,
     stall_timeout_ms: Option<f64>,
@@ -67,13 +68,17 @@ pub(super) fn config_from_js(value: &JsValue) -> Result<(Config, Endpoint), Erro
         multipart_disabled_until: settings.multipart_disabled_until.map(to_timestamp),
         jitter_seed: settings.jitter_seed.map_or(defaults.jitter_seed, u64::from),
     };
-    let endpoint = if settings.use_host_fetch {
-        Endpoint::HostFetch
+    let transport = if settings.use_host_fetch {
+        Transport::HostFetch
     } else {
-        Endpoint::GlobalFetch {
+        Transport::GlobalFetch {
             base_url: settings.base_url,
             headers: settings.headers,
         }
+    };
+    let endpoint = Endpoint {
+        transport,
+        fixed_query: settings.fixed_query,
     };
     Ok((config, endpoint))
 }

@@ -43,8 +43,16 @@ extern "C" {
     fn get(this: &HeadersLike, name: &str) -> Result<JsValue, JsValue>;
 }
 
+/// The `_bulk_get` endpoint of the source database.
+pub(super) struct Endpoint {
+    pub(super) transport: Transport,
+    /// If set, every request has this query instead of the planner's parameters. The exported
+    /// `bulkGet` uses it to send exactly the options of its caller.
+    pub(super) fixed_query: Option<String>,
+}
+
 /// The way in which requests reach the source database.
-pub(super) enum Endpoint {
+pub(super) enum Transport {
     /// Through [`Host::fetch`]. This is necessary if the app has given PouchDB its own `fetch`, and
     /// in Node, where PouchDB's `fetch` holds the cookies.
     HostFetch,
@@ -89,11 +97,12 @@ impl Endpoint {
         host: &Host,
         request: HttpRequest<'_>,
     ) -> Result<HttpResponse, FetchError> {
-        let (promise, web_request) = match self {
-            Self::HostFetch => (request.send_through(host), None),
-            Self::GlobalFetch { base_url, headers } => {
+        let path = self.path(request.params);
+        let (promise, web_request) = match &self.transport {
+            Transport::HostFetch => (request.send_through(host, &path), None),
+            Transport::GlobalFetch { base_url, headers } => {
                 let web_request = request
-                    .build(base_url, headers)
+                    .build(&[base_url.as_str(), &path].concat(), headers)
                     .map_err(|_| FetchError::new(FetchErrorKind::Network, "invalid request URL"))?;
                 (global_fetch(&web_request), Some(web_request))
             }
@@ -103,20 +112,43 @@ impl Endpoint {
             _request: web_request,
         })
     }
+
+    /// Returns the path and query, relative to the database URL.
+    fn path(&self, params: BulkGetParams) -> String {
+        let mut path = String::from("_bulk_get");
+        if let Some(query) = &self.fixed_query {
+            path.push_str(query);
+            return path;
+        }
+        // A revision that is written without its history creates a false conflict if the target
+        // holds one of its ancestors. First revisions have none, but `revs=true` costs nothing for
+        // them, and keeping one URL lets browsers reuse the CORS preflight that the host has sent.
+        path.push_str("?revs=true");
+        if params.latest {
+            path.push_str("&latest=true");
+        }
+        if params.is_multipart() {
+            path.push_str("&attachments=true");
+        }
+        if params.single_replica {
+            path.push_str("&r=1");
+        }
+        path
+    }
 }
 
 impl HttpRequest<'_> {
-    fn send_through(&self, host: &Host) -> Result<Promise, JsValue> {
+    fn send_through(&self, host: &Host, path: &str) -> Result<Promise, JsValue> {
         let init = RequestInit::new();
         init.set_method("POST");
         init.set_signal(Some(self.signal));
         init.set_body(&self.body);
-        host.fetch(&self.path(), &init, self.accepted_type(), self.on_queued)
+        host.fetch(path, &init, self.accepted_type(), self.on_queued)
     }
 
     fn build(
         &self,
-        base_url: &str,
+        url: &str,
         extra_headers: &[(String, String)],
     ) -> Result<web_sys::Request, gloo_net::Error> {
         let headers = Headers::new();
@@ -125,30 +157,12 @@ impl HttpRequest<'_> {
         for (name, value) in extra_headers {
             headers.append(name, value);
         }
-        let request = gloo_net::http::Request::post(&format!("{base_url}{}", self.path()))
+        let request = gloo_net::http::Request::post(url)
             .headers(headers)
             .credentials(RequestCredentials::Include)
             .abort_signal(Some(self.signal))
             .body(&self.body)?;
         Ok(request.into())
-    }
-
-    /// Returns the path and query, relative to the database URL.
-    fn path(&self) -> String {
-        // A revision that is written without its history creates a false conflict if the target
-        // holds one of its ancestors. First revisions have none, but `revs=true` costs nothing for
-        // them, and keeping one URL lets browsers reuse the CORS preflight that the host has sent.
-        let mut path = String::from("_bulk_get?revs=true");
-        if self.params.latest {
-            path.push_str("&latest=true");
-        }
-        if self.params.is_multipart() {
-            path.push_str("&attachments=true");
-        }
-        if self.params.single_replica {
-            path.push_str("&r=1");
-        }
-        path
     }
 
     fn accepted_type(&self) -> &'static str {

@@ -12,6 +12,11 @@ export interface EngineConfig {
   headers: [name: string, value: string][];
   /** Whether to send requests through {@link Host.fetch} instead of the global `fetch`. */
   useHostFetch: boolean;
+  /**
+   * The query of every `_bulk_get` request, including its `?`, or an empty string. The host must
+   * then report every result as `found`. Default: the engine chooses the parameters.
+   */
+  fixedQuery?: string | undefined;
   /** Maximum number of requests in flight. Default: 3. */
   maxConcurrency?: number | undefined;
   /** Maximum size of the documents that are prefetched but not yet delivered. Default: 16 MiB. */
