@@ -139,7 +139,9 @@ function launch(params: Omit<StartParams, 'statusStore'>): void {
   emitter.on('newListener', (event: string) => {
     if (event === 'status') statusStore.markObserved();
   });
-  Object.defineProperty(emitter, 'fastSync', { value: createInspector(directions, statusStore) });
+  // A reactive proxy, as in Vue, can only wrap the value of a configurable property.
+  const value = createInspector(directions, statusStore);
+  Object.defineProperty(emitter, 'fastSync', { value, configurable: true });
   void startWhenLoaded({ ...params, statusStore });
 }
 

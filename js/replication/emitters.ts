@@ -58,7 +58,6 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
     readonly then: Thenable['then'];
     readonly catch: Thenable['catch'];
     readonly #databases: PouchInstance[];
-    readonly #onDestroyed = () => this.cancel();
     #cancelHandler: (() => void) | undefined;
 
     constructor(databases: PouchInstance[], callback?: Callback) {
@@ -76,10 +75,11 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
         this.once('complete', (result: unknown) => callback(null, result));
       }
       this.#databases = databases;
-      for (const db of databases) db.once('destroyed', this.#onDestroyed);
+      for (const db of databases) db.once('destroyed', this.cancel);
     }
 
-    cancel(): void {
+    // An arrow function, because Vue calls methods through a proxy, which has no private fields.
+    readonly cancel = (): void => {
       // The two directions of a live sync cancel each other, which must not recurse.
       if (this.cancelled && !this.#cancelHandler) return;
       this.cancelled = true;
@@ -89,14 +89,14 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
       else this.end('complete', createUnstartedResult());
       // As in PouchDB, these listeners are called after those of `complete`.
       for (const listener of cancelListeners) callListener(listener, this, []);
-    }
+    };
 
     setCancelHandler(handler: () => void): void {
       this.#cancelHandler = handler;
     }
 
     end(event: 'complete' | 'error', value: unknown): void {
-      for (const db of this.#databases) db.removeListener('destroyed', this.#onDestroyed);
+      for (const db of this.#databases) db.removeListener('destroyed', this.cancel);
       this.emit(event, value);
       this.removeAllListeners();
     }
