@@ -1,5 +1,5 @@
 // The chaos test runs generated scenarios, and checks that the plugin never does worse than
-// PouchDB's built-in replicator. HACKING.md has an overview.
+// PouchDB's built-in replicator. CONTRIBUTING.md has an overview.
 
 import { once } from 'node:events';
 import { resolve } from 'node:path';
