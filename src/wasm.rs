@@ -4,6 +4,7 @@
 
 mod convert;
 mod driver;
+mod float_formatter;
 mod host;
 mod http;
 mod multipart_reader;

@@ -136,7 +136,7 @@ extern "C" {
 
     /// JavaScript's `String(value)`.
     #[wasm_bindgen(js_name = String)]
-    fn coerce_to_string(value: &JsValue) -> String;
+    pub(super) fn coerce_to_string(value: &JsValue) -> String;
 }
 
 /// Returns the result of a JavaScript call if the call succeeded and returned a string.
