@@ -23,6 +23,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .out_name("engine")
         .generate_output()?;
     patch::replace_float_formatter(output.wasm_mut())?;
+    patch::replace_panics_with_traps(output.wasm_mut());
     output.emit(output_dir)?;
     Ok(())
 }

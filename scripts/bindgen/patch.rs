@@ -17,6 +17,17 @@ const STD_FLOAT_FORMATTER_NAMES: &[&str] = &[
     "core::fmt::float::<impl core::fmt::Display for f64>::fmt",
 ];
 
+/// The name prefixes of functions that always panic. Never add a function that can return.
+const PANIC_FUNCTION_PREFIXES: &[&str] = &[
+    "core::panicking::",
+    "core::cell::panic_already_",
+    "core::option::expect_failed",
+    "core::option::unwrap_failed",
+    "core::result::unwrap_failed",
+    "core::slice::index::slice_index_fail",
+    "core::str::slice_error_fail",
+];
+
 /// Makes `<f64 as Display>::fmt` call the engine's smaller formatter, and removes that formatter
 /// from the exports.
 ///
@@ -39,6 +50,16 @@ pub fn replace_float_formatter(module: &mut Module) -> Result<(), Box<dyn Error>
         body.call(replacement);
     }
     Ok(())
+}
+
+/// Makes panics trap immediately. On `wasm32-unknown-unknown`, a panic ends in the same trap and
+/// its message is never printed, so the code that prepares the message has no effect.
+///
+/// A panic hook would no longer run. To debug with one, skip this step.
+pub fn replace_panics_with_traps(module: &mut Module) {
+    for function in find_functions(module, PANIC_FUNCTION_PREFIXES) {
+        clear_body(module, function).unreachable();
+    }
 }
 
 /// Returns the functions defined in `module` whose name starts with one of `prefixes`.
