@@ -1,7 +1,5 @@
 //! Matches the attachment parts of a document to the entries in its `_attachments` object.
 
-use std::collections::HashMap;
-
 use super::MultipartError;
 
 /// Returns, for each attachment part, the index of its entry in `entry_names`.
@@ -33,12 +31,13 @@ pub fn match_attachments(
         return Err(MultipartError::AttachmentCount);
     }
 
-    let unique_entries = index_unique_names(entry_names.iter().copied().map(Some));
-    let unique_parts = index_unique_names(filenames.iter().copied());
-    let mut matches_by_name = vec![None; filenames.len()];
-    for (filename, part_index) in unique_parts {
-        matches_by_name[part_index] = unique_entries.get(filename).copied();
-    }
+    let matches_by_name: Vec<_> = filenames
+        .iter()
+        .map(|&filename| {
+            unique_index(filenames, &filename)?;
+            unique_index(entry_names, &filename?)
+        })
+        .collect();
     if let Some(entry_indices) = matches_by_name.iter().copied().collect() {
         return Ok(entry_indices);
     }
@@ -55,22 +54,13 @@ pub fn match_attachments(
     Ok((0..filenames.len()).collect())
 }
 
-/// Maps each name that occurs exactly once in `names` to its index.
-fn index_unique_names<'a>(names: impl Iterator<Item = Option<&'a str>>) -> HashMap<&'a str, usize> {
-    let mut indices = HashMap::new();
-    let mut duplicates = Vec::new();
-    for (index, name) in names.enumerate() {
-        let Some(name) = name else {
-            continue;
-        };
-        if indices.insert(name, index).is_some() {
-            duplicates.push(name);
-        }
-    }
-    for name in duplicates {
-        indices.remove(name);
-    }
-    indices
+/// Returns the index of `item` if it occurs exactly once in `items`.
+///
+/// The search is linear because a document has few attachments, and a `HashMap` would add 2 kB
+/// after gzip to the WebAssembly module.
+fn unique_index<T: PartialEq>(items: &[T], item: &T) -> Option<usize> {
+    let index = items.iter().position(|other| other == item)?;
+    (!items[index + 1..].contains(item)).then_some(index)
 }
 
 /// Returns `true` if JavaScript may treat `name` as an integer key and list it before other keys.
