@@ -63,7 +63,7 @@ impl Engine {
         #[wasm_bindgen(js_name = serverType, unchecked_param_type = "ServerType")]
         server_type: JsValue,
     ) -> Result<(), JsValue> {
-        let server_type = convert::server_type_from_js(server_type)?;
+        let server_type = convert::server_type_from_js(&server_type)?;
         self.driver
             .update(|planner| planner.handle_server_type(server_type));
         Ok(())

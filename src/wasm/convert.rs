@@ -78,53 +78,58 @@ pub(super) fn config_from_js(value: &JsValue) -> Result<(Config, Endpoint), Erro
     Ok((config, endpoint))
 }
 
-/// `ServerType` in TypeScript.
-#[derive(Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum JsServerType {
-    CouchDb,
-    Other,
-}
-
 /// Reads a `ServerType`.
-pub(super) fn server_type_from_js(value: JsValue) -> Result<ServerType, Error> {
-    Ok(match serde_wasm_bindgen::from_value(value)? {
-        JsServerType::CouchDb => ServerType::CouchDb,
-        JsServerType::Other => ServerType::Other,
-    })
+pub(super) fn server_type_from_js(value: &JsValue) -> Result<ServerType, Error> {
+    match value.as_string().as_deref() {
+        Some("couchdb") => Ok(ServerType::CouchDb),
+        Some("other") => Ok(ServerType::Other),
+        _ => Err(Error::new("the server type must be `couchdb` or `other`")),
+    }
 }
 
-/// `RevisionResult` in TypeScript.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
-enum JsRevisionResult {
-    Found,
-    FoundWithAttachments { omitted_bytes: f64 },
-    Missing,
-    Error,
-    AttachmentError,
+#[wasm_bindgen]
+extern "C" {
+    /// `RevisionResult` in TypeScript: a string, or an object with `foundWithAttachments`.
+    type JsRevisionResult;
+
+    #[wasm_bindgen(method, getter, js_name = foundWithAttachments)]
+    fn found_with_attachments(this: &JsRevisionResult) -> JsAttachmentDetails;
+
+    /// The value of `foundWithAttachments`.
+    type JsAttachmentDetails;
+
+    #[wasm_bindgen(method, getter, js_name = omittedBytes)]
+    fn omitted_bytes(this: &JsAttachmentDetails) -> JsValue;
 }
 
 /// Reads a `RevisionResult[]`.
 ///
 /// Any other value is a bug in the host, and traps. Continuing could assign later results to the
 /// wrong revisions.
+///
+/// This does not use serde, whose code for reading enums would add 1 kB after gzip.
 pub(super) fn results_from_js(value: JsValue) -> Vec<RevisionResult> {
-    let results: Vec<JsRevisionResult> = serde_wasm_bindgen::from_value(value).unwrap_throw();
+    let js_results: &Array = value.dyn_ref().unwrap_throw();
+    let mut results = Vec::new();
+    for js_result in js_results.iter() {
+        results.push(result_from_js(js_result.unchecked_ref()).unwrap_throw());
+    }
     results
-        .into_iter()
-        .map(|result| match result {
-            JsRevisionResult::Found => RevisionResult::Found,
-            JsRevisionResult::FoundWithAttachments { omitted_bytes } => {
-                RevisionResult::FoundWithAttachments {
-                    omitted_bytes: omitted_bytes as u64,
-                }
-            }
-            JsRevisionResult::Missing => RevisionResult::Missing,
-            JsRevisionResult::Error => RevisionResult::Error,
-            JsRevisionResult::AttachmentError => RevisionResult::AttachmentError,
-        })
-        .collect()
+}
+
+/// Reads a `RevisionResult`. Returns `None` or throws if `result` is anything else.
+fn result_from_js(result: &JsRevisionResult) -> Option<RevisionResult> {
+    match result.as_string().as_deref() {
+        Some("found") => Some(RevisionResult::Found),
+        Some("missing") => Some(RevisionResult::Missing),
+        Some("error") => Some(RevisionResult::Error),
+        Some("attachmentError") => Some(RevisionResult::AttachmentError),
+        Some(_) => None,
+        None => {
+            let omitted_bytes = result.found_with_attachments().omitted_bytes().as_f64()? as u64;
+            Some(RevisionResult::FoundWithAttachments { omitted_bytes })
+        }
+    }
 }
 
 /// `BulkGetParams` in TypeScript.
