@@ -93,7 +93,8 @@ impl Body {
             }
             Role::Document => {
                 let json = self.into_json(chunk, range)?;
-                events.extend([Event::Document(json), Event::DocumentEnd]);
+                events.push_back(Event::Document(json));
+                events.push_back(Event::DocumentEnd);
             }
             Role::DocumentWithAttachments => {
                 events.push_back(Event::Document(self.into_json(chunk, range)?));

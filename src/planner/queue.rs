@@ -136,8 +136,9 @@ pub(super) struct RevisionQueue {
 
 impl RevisionQueue {
     pub(super) fn enqueue(&mut self, count: u32) {
-        self.revisions
-            .extend((0..count).map(|_| QueuedRevision::new()));
+        for _ in 0..count {
+            self.revisions.push_back(QueuedRevision::new());
+        }
     }
 
     /// Removes the first revision, and returns its index and final state.
