@@ -32,7 +32,7 @@ pub(super) fn parse_content_type(content_type: &str) -> Result<MediaType, Multip
         let is_error = find_parameter(parameters, "error")?.as_deref() == Some("true");
         return Ok(MediaType::Json { is_error });
     }
-    if media_type.split('/').next() != Some("multipart") {
+    if media_type != "multipart" && !media_type.starts_with("multipart/") {
         return Ok(MediaType::Other);
     }
     let boundary = find_parameter(parameters, "boundary")?.ok_or(MultipartError::ContentType)?;
@@ -149,9 +149,10 @@ fn find_parameter(
 ) -> Result<Option<String>, MultipartError> {
     while let Some((before_equals, raw_value)) = parameters.split_once('=') {
         // Skip any preceding parameters that have no value.
-        let name = before_equals
-            .rsplit_once(';')
-            .map_or(before_equals, |(_, name)| name);
+        let mut name = before_equals;
+        while let Some((_, after_semicolon)) = name.split_once(';') {
+            name = after_semicolon;
+        }
         let (value, after_value) = match raw_value.trim_ascii_start().strip_prefix('"') {
             Some(quoted) => parse_quoted_string(quoted)?,
             None => {

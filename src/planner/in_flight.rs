@@ -84,7 +84,8 @@ impl InFlightRequest {
     pub(super) fn record_results(&mut self, results: &[RevisionResult]) -> RecordedResults {
         let pending_count = self.pending_revisions.len();
         let result_count = results.len().min(pending_count);
-        let revisions = self.pending_revisions.drain(..result_count).collect();
+        let still_pending = self.pending_revisions.split_off(result_count);
+        let revisions = std::mem::replace(&mut self.pending_revisions, still_pending);
         let remaining_count = self.pending_revisions.len() as u64;
         self.expected_bytes = self.expected_bytes * remaining_count / pending_count.max(1) as u64;
 
@@ -196,10 +197,12 @@ impl InFlightRequests {
 
     /// Returns the IDs of the requests whose deadline has passed, oldest request first.
     pub(super) fn timed_out_ids(&self, now: Timestamp) -> Vec<RequestId> {
-        self.requests
-            .iter()
-            .filter(|request| request.deadline().is_some_and(|deadline| deadline <= now))
-            .map(|request| request.id)
-            .collect()
+        let mut ids = Vec::new();
+        for request in &self.requests {
+            if request.deadline().is_some_and(|deadline| deadline <= now) {
+                ids.push(request.id);
+            }
+        }
+        ids
     }
 }
