@@ -38,10 +38,12 @@ const BINDGEN_CARGO_ARGS = [
 
 const WASM_OPT_ARGS = [
   '-Oz',
+  '--converge',
   // By default, every function with a single caller is inlined, which adds 3 kB after gzip.
   '--one-caller-inline-max-function-size=18',
   '--strip-debug',
   '--strip-producers',
+  '--strip-target-features',
 ];
 
 /**
