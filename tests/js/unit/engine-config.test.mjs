@@ -2,10 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ready } from '../../js/documents/engine.js';
-import { Engine } from '../../pkg/engine.js';
+import { instantiateEngine } from '../../../js/engine/instantiate.js';
+import { Engine } from '../../../pkg/engine.js';
 
-await ready();
+await instantiateEngine();
 
 /**
  * Creates an engine with valid settings, apart from `overrides`.
