@@ -5,7 +5,7 @@
 import pMap from 'p-map';
 import { closeDatabase, openDatabase } from './database/database.js';
 import type { HttpDatabase } from './database/http-database.js';
-import { loadEngine } from './fetcher/load-engine.js';
+import { bulkGetWithEngine } from './fetcher/wasm-bulk-get.js';
 import { Log } from './log.js';
 import { detectBuildOf } from './pouchdb/detect-build.js';
 import { isPouchInstance, type BulkGetQuery, type PouchInstance } from './pouchdb/internals.js';
@@ -40,7 +40,6 @@ async function tryEngine(
   const source = await openDatabase(db, { PouchDB, stats, log: new Log() });
   try {
     if (!source.isHttp || !(await canUseEngine(source, query.docs))) return undefined;
-    const { bulkGetWithEngine } = await loadEngine();
     return await bulkGetWithEngine(source, query, stats);
   } catch {
     // WebAssembly is not available, or the password is wrong. PouchDB reports the latter.

@@ -2,7 +2,7 @@
 //
 // Functions that return the app's documents have two signatures. The first is the public one, with
 // PouchDB's generic types. The second is the implementation's, which does not know the document type.
-import { setWasmSource } from './fetcher/load-engine.js';
+import { setWasmSource } from './engine/wasm-source.js';
 import { loadRuntime } from './load-runtime.js';
 import { validateOptions } from './options.js';
 import { install } from './plugin.js';

@@ -1,6 +1,5 @@
 // Installs the plugin by replacing `PouchDB.replicate`, `PouchDB.sync` and the instance methods that
 // call them. No module of PouchDB is patched. With `fastSync: false`, the built-in functions run.
-import { importEngine } from './fetcher/load-engine.js';
 import { loadRuntime } from './load-runtime.js';
 import { Log } from './log.js';
 import {
@@ -42,8 +41,9 @@ export function install(PouchDB: unknown, defaults: Options): void {
 }
 
 /** Loads the JavaScript, so that the first replication does not have to wait for it. */
-function preloadCode(): Promise<unknown> {
-  return Promise.all([loadRuntime(), typeof WebAssembly === 'object' ? importEngine() : undefined]);
+async function preloadCode(): Promise<void> {
+  const { preloadEngine } = await loadRuntime();
+  await preloadEngine();
 }
 
 /** With the `indexeddb` adapter, a push has to know about every tab that has its database open. */

@@ -12,8 +12,6 @@ const BLOB_THRESHOLD_BYTES = 4 * 1024 * 1024;
 /** A larger announced length may be wrong, so no memory is allocated for it in advance. */
 const MAX_PREALLOCATED_BYTES = 1024 * 1024 * 1024;
 
-const nodeCrypto = getNodeModule('crypto');
-
 export class AttachmentBuffer {
   #byteLength = 0;
   /** In Node, the chunks are copied into this buffer as long as they fit. */
@@ -116,7 +114,7 @@ function assertLength(actual: number, expected: number | undefined): void {
 
 function createMd5() {
   try {
-    return nodeCrypto?.createHash('md5');
+    return getNodeModule('crypto')?.createHash('md5');
   } catch {
     // MD5 is not available in FIPS mode.
     return undefined;

@@ -1,7 +1,7 @@
 // Owns one `Engine` object: configures it for a source database, converts its errors, and frees it.
-import { Engine, type CompletedBatch, type EngineConfig } from '../../pkg/engine.js';
+import type { CompletedBatch, Engine, EngineConfig } from '../../pkg/engine.js';
 import type { HttpDatabase } from '../database/http-database.js';
-import { hasPluginCode, inspectError, statusError } from '../errors.js';
+import { inspectError, messageOf, RestartRequiredError, statusError } from '../errors.js';
 import { DEFAULT_CONCURRENCY } from '../options.js';
 import { canGunzip } from '../platform/gzip.js';
 import { averageDocBytes } from '../protocol/database-info.js';
@@ -9,12 +9,15 @@ import type { Options } from '../public-types.js';
 import type { EngineStats, StatsCollector } from '../stats.js';
 import { onAbort, throwIfAborted } from '../util/async.js';
 import type { EngineHost } from './host.js';
-import { rejectOnTrap } from './trap-guard.js';
+import type { EngineClass } from './load-engine.js';
+import { hasTrapped, rejectOnTrap } from './trap-guard.js';
 
 /** The engine counts revisions with 32 bits. A larger number would wrap around. */
 const MAX_REVISION_COUNT = 2 ** 32 - 1;
 
 export interface EngineSessionOptions {
+  /** From `loadEngine`. */
+  engineClass: EngineClass;
   source: HttpDatabase;
   host: EngineHost;
   /** See `EngineConfig`. By default, the engine chooses the parameters of each request. */
@@ -25,16 +28,16 @@ export interface EngineSessionOptions {
   signal: AbortSignal;
 }
 
-/** Call `instantiateEngine` before creating a session. */
 export class EngineSession {
   readonly #source: HttpDatabase;
   readonly #signal: AbortSignal;
   readonly #engine: Engine;
 
-  constructor({ source, host, fixedQuery, settings, stats, signal }: EngineSessionOptions) {
+  constructor(options: EngineSessionOptions) {
+    const { engineClass, source, host, fixedQuery, settings, stats, signal } = options;
     this.#source = source;
     this.#signal = signal;
-    this.#engine = new Engine({ ...createConfig(source, settings), fixedQuery }, host);
+    this.#engine = new engineClass({ ...createConfig(source, settings), fixedQuery }, host);
     const stopTracking = stats.trackEngine(() => this.#readStats());
     onAbort(signal, () => {
       stopTracking();
@@ -54,7 +57,8 @@ export class EngineSession {
    * Waits for the next revisions in order. Only one call may be pending.
    *
    * @param waitForAll - Wait for `maxCount` revisions, or for as many as fit into the buffer.
-   * @throws if the source rejects the password, the engine traps, or the signal aborts.
+   * @throws {RestartRequiredError} if the engine traps.
+   * @throws if the source rejects the password, or the signal aborts.
    */
   async nextBatch(maxCount: number, waitForAll: boolean): Promise<CompletedBatch> {
     throwIfAborted(this.#signal);
@@ -63,7 +67,8 @@ export class EngineSession {
       return await rejectOnTrap(() => this.#engine.nextBatch(count, waitForAll));
     } catch (error) {
       throwIfAborted(this.#signal);
-      throw this.#convertError(error);
+      if (hasTrapped()) throw new RestartRequiredError(messageOf(error));
+      throw this.#convertLoginError(error);
     }
   }
 
@@ -79,9 +84,8 @@ export class EngineSession {
     this.#engine.setServerType(isCouchDB ? 'couchdb' : 'other');
   }
 
-  /** The engine only rejects with its own error object if the source has rejected the password. */
-  #convertError(error: unknown): unknown {
-    if (error instanceof Error || !hasPluginCode(error)) return error;
+  /** Converts the engine's plain error object, which only occurs if the password is wrong. */
+  #convertLoginError(error: unknown): unknown {
     // If the app's `fetch` has thrown, the app expects that error, as it would from PouchDB.
     const { lastAppError } = this.#source.transport;
     if (lastAppError) return lastAppError;
@@ -119,7 +123,7 @@ export class EngineSession {
 
 /** Multipart responses hold attachments as CouchDB stores them, which may be gzipped. */
 function allowsMultipart(source: HttpDatabase): boolean {
-  return canGunzip && source.allowsMultipart;
+  return canGunzip() && source.allowsMultipart;
 }
 
 function createConfig(source: HttpDatabase, settings: Options): EngineConfig {

@@ -2,7 +2,8 @@
 //
 // After a trap, the instance's memory may be in any state, so it is never called again. Every
 // replication that uses it restarts from its checkpoint, and continues without the engine.
-import { messageOf, RestartRequiredError } from '../errors.js';
+//
+// wasm-bindgen's bindings import this module, so it has no imports of its own.
 
 type TrapListener = (error: Error) => void;
 
@@ -10,7 +11,7 @@ type TrapListener = (error: Error) => void;
 const RESULT_AFTER_TRAP = 0;
 
 const listeners = new Set<TrapListener>();
-let trapError: RestartRequiredError | undefined;
+let trapError: Error | undefined;
 
 /** The number of calls into the instance that are on the stack. */
 let callDepth = 0;
@@ -74,7 +75,7 @@ function callGuarded(call: () => unknown): unknown {
 
 function reportTrap(cause: unknown): void {
   if (trapError) return;
-  trapError = new RestartRequiredError(`the engine trapped: ${messageOf(cause)}`);
+  trapError = new Error(`the engine trapped: ${String(cause)}`);
   for (const listener of listeners) listener(trapError);
   listeners.clear();
 }

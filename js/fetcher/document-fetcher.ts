@@ -2,17 +2,17 @@
 // WebAssembly is available. Otherwise, and for revisions that the engine gives up on, it uses the
 // requests of PouchDB's built-in replicator.
 import type { HttpDatabase } from '../database/http-database.js';
+import { loadEngine } from '../engine/load-engine.js';
 import { messageOf, RestartRequiredError } from '../errors.js';
 import type { AdaptiveBatcher } from '../http/adaptive-batcher.js';
 import { hasWebAssembly } from '../platform/environment.js';
 import { isWrapped } from '../pouchdb/wrappers.js';
 import type { Doc, RevisionRef } from '../protocol/types.js';
 import { throwIfAborted } from '../util/async.js';
-import { loadEngine } from './load-engine.js';
 import { PouchFetcher } from './pouch-fetcher.js';
 import { applyBulkGetWrappers } from './transforms.js';
 import type { FetcherContext, FetchResult } from './types.js';
-import type { WasmFetcher } from './wasm-fetcher.js';
+import { WasmFetcher } from './wasm-fetcher.js';
 
 /** The methods of the source that the engine bypasses. If the app replaces one, it must be called. */
 const BYPASSED_METHODS = ['bulkGet', 'getAttachment', 'get'] as const;
@@ -62,7 +62,7 @@ export class DocumentFetcher {
     const isTargetEmpty = () => this.#isTargetEmpty;
     this.#pouchFetcher = new PouchFetcher({ ...context, batcher, signal, isTargetEmpty });
     this.#wasmFetcher = source.isHttp
-      ? this.#createWasmFetcher(source)
+      ? this.#tryCreateWasmFetcher(source)
       : Promise.resolve(undefined);
   }
 
@@ -101,26 +101,36 @@ export class DocumentFetcher {
     return wasmFetcher ? wasmFetcher.downloadStubs(docs) : false;
   }
 
-  async #createWasmFetcher(source: HttpDatabase): Promise<WasmFetcher | undefined> {
-    const { target, stats, log } = this.#context;
-    const { signal } = this.#options;
-    // Wrappers expect to see the data of all attachments.
-    const hasWrappers = isWrapped(source.pouch, 'bulkGet') || isWrapped(target.pouch, 'bulkDocs');
-    const needsAllData = Boolean(this.#options.needsAllData) || hasWrappers;
-    let reason = this.#whyEngineIsUnusable();
+  /** Never rejects. It resolves with `undefined` if the engine cannot be used. */
+  async #tryCreateWasmFetcher(source: HttpDatabase): Promise<WasmFetcher | undefined> {
     try {
-      if (!reason) {
-        const { WasmFetcher } = await loadEngine();
-        if (signal.aborted) return undefined;
-        const isTargetEmpty = () => this.#isTargetEmpty;
-        return new WasmFetcher({ ...this.#context, source, isTargetEmpty, needsAllData, signal });
-      }
+      return await this.#createWasmFetcher(source);
     } catch (error) {
-      reason = messageOf(error);
+      const reason = messageOf(error);
+      this.#context.stats.recordEngineFallback(reason);
+      this.#context.log.warn('Fetching documents without the engine', reason);
+      return undefined;
     }
-    stats.recordEngineFallback(reason ?? '');
-    log.warn('Fetching documents without the engine', reason);
-    return undefined;
+  }
+
+  /** Returns `undefined` if the signal aborts while the engine is loading. */
+  async #createWasmFetcher(source: HttpDatabase): Promise<WasmFetcher | undefined> {
+    const { signal, needsAllData = false } = this.#options;
+    const reason = this.#whyEngineIsUnusable();
+    if (reason) throw new Error(reason);
+    const engineClass = await loadEngine();
+    if (signal.aborted) return undefined;
+    // Wrappers expect to see the data of all attachments.
+    const hasWrappers =
+      isWrapped(source.pouch, 'bulkGet') || isWrapped(this.#context.target.pouch, 'bulkDocs');
+    return new WasmFetcher({
+      ...this.#context,
+      engineClass,
+      source,
+      isTargetEmpty: () => this.#isTargetEmpty,
+      needsAllData: needsAllData || hasWrappers,
+      signal,
+    });
   }
 
   #whyEngineIsUnusable(): string | undefined {

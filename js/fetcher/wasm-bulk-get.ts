@@ -7,6 +7,7 @@ import type { RevisionResult } from '../../pkg/engine.js';
 import type { HttpDatabase } from '../database/http-database.js';
 import { EngineSession } from '../engine/engine-session.js';
 import { createHost, type EngineRequest } from '../engine/host.js';
+import { loadEngine } from '../engine/load-engine.js';
 import { decodeBase64 } from '../platform/binary.js';
 import type { BulkGetQuery } from '../pouchdb/internals.js';
 import { docsOf, isBulkGetResult, type RawBulkGetResult } from '../protocol/bulk-get.js';
@@ -19,7 +20,7 @@ const QUERY_OPTIONS = ['revs', 'attachments', 'latest'] as const;
 
 /**
  * @returns `undefined` if the engine has given up on any entry.
- * @throws if the source rejects the password, or the engine traps.
+ * @throws if the engine cannot be loaded or traps, or the source rejects the password.
  */
 export async function bulkGetWithEngine(
   source: HttpDatabase,
@@ -31,6 +32,7 @@ export async function bulkGetWithEngine(
   const controller = createAbortController();
   try {
     const session = new EngineSession({
+      engineClass: await loadEngine(),
       source,
       host: createHost({ source, stats, createRequest }),
       fixedQuery: toQueryString(query),

@@ -8,6 +8,7 @@ import { AttachmentScheduler, shouldShareSlots } from '../attachments/scheduler.
 import type { HttpDatabase } from '../database/http-database.js';
 import { EngineSession } from '../engine/engine-session.js';
 import { createHost, type EngineRequest } from '../engine/host.js';
+import type { EngineClass } from '../engine/load-engine.js';
 import { DEFAULT_CONCURRENCY } from '../options.js';
 import {
   matchOneToOne,
@@ -19,6 +20,7 @@ import type { Doc, RevisionRef } from '../protocol/types.js';
 import type { FetcherContext, FetchResult } from './types.js';
 
 export interface WasmFetcherOptions extends FetcherContext {
+  engineClass: EngineClass;
   source: HttpDatabase;
   /** While this returns true, the target is not searched for attachments. */
   isTargetEmpty: () => boolean;
@@ -42,7 +44,7 @@ export class WasmFetcher {
   readonly #docsByIndex = new Map<number, Doc[]>();
 
   constructor(options: WasmFetcherOptions) {
-    const { source, settings, stats, log, signal } = options;
+    const { engineClass, source, settings, stats, log, signal } = options;
     const scheduler = new AttachmentScheduler({
       maxConcurrency: settings.concurrency ?? DEFAULT_CONCURRENCY,
       allowsSharing: shouldShareSlots(source, settings),
@@ -57,7 +59,7 @@ export class WasmFetcher {
       attachments: this.#attachments,
       createRequest: (indexes, params) => this.#createRequest(indexes, params),
     });
-    this.#session = new EngineSession({ source, host, settings, stats, signal });
+    this.#session = new EngineSession({ engineClass, source, host, settings, stats, signal });
   }
 
   /** Queues revisions, and starts to prefetch them. */

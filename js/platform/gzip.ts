@@ -1,30 +1,31 @@
 // Decompresses gzip data with Node's zlib, or with `DecompressionStream` elsewhere.
 import { isBytes, type BinaryData } from './binary.js';
-import { getNodeModule } from './environment.js';
+import { getNodeModule, isNodeBuild } from './environment.js';
 
 /** Up to this size, decompressing synchronously is faster than using Node's thread pool. */
 const MAX_SYNC_BYTES = 256 * 1024;
 
-const zlib = getNodeModule('zlib');
-
 /** False in React Native, and in Safari before 16.4. */
-export const canGunzip = Boolean(zlib) || typeof DecompressionStream === 'function';
-
-/** @throws if the data is not valid gzip. */
-export async function gunzip(data: BinaryData): Promise<BinaryData> {
-  // In Node, setting up a stream takes ten times as long as decompressing a typical attachment.
-  const result = zlib && isBytes(data) ? await gunzipWithZlib(zlib, data) : undefined;
-  if (isBytes(result)) return result;
-  const stream = new Blob([data]).stream().pipeThrough(new DecompressionStream('gzip'));
-  return new Response(stream).blob();
+export function canGunzip(): boolean {
+  return getNodeModule('zlib') !== undefined || typeof DecompressionStream === 'function';
 }
 
-async function gunzipWithZlib(
-  { gunzip: gunzipInPool, gunzipSync }: NonNullable<typeof zlib>,
-  data: Uint8Array,
-): Promise<unknown> {
-  if (data.byteLength < MAX_SYNC_BYTES) return gunzipSync(data);
+/** @throws if the data is not valid gzip, or {@link canGunzip} is false. */
+export async function gunzip(data: BinaryData): Promise<BinaryData> {
+  // In Node, setting up a stream takes ten times as long as decompressing a typical attachment.
+  const result = isBytes(data) ? await gunzipWithZlib(data) : undefined;
+  if (isBytes(result)) return result;
+  const stream = new Blob([data]).stream().pipeThrough(new DecompressionStream('gzip'));
+  const output = await new Response(stream).blob();
+  // Before Node 20.16, zlib is not available, but PouchDB still expects a `Buffer`.
+  return isNodeBuild() ? new Uint8Array(await output.arrayBuffer()) : output;
+}
+
+/** Returns `undefined` if zlib is not available. */
+async function gunzipWithZlib(data: Uint8Array): Promise<unknown> {
+  const zlib = getNodeModule('zlib');
+  if (!zlib || data.byteLength < MAX_SYNC_BYTES) return zlib?.gunzipSync(data);
   return new Promise((resolve, reject) => {
-    gunzipInPool(data, (error, result) => (error ? reject(error) : resolve(result)));
+    zlib.gunzip(data, (error, result) => (error ? reject(error) : resolve(result)));
   });
 }

@@ -129,7 +129,7 @@ const withoutBytes = {
   name: 'without bytes',
   setup({ onLoad }) {
     onLoad({ filter: /[\\/]engine-bytes\.js$/ }, () => ({
-      contents: 'export function bytes() {}',
+      contents: 'export const gzippedBase64 = undefined;',
     }));
   },
 };
@@ -153,8 +153,8 @@ async function asReactNative() {
 const withoutEngine = {
   name: 'without the engine',
   setup({ onLoad }) {
-    onLoad({ filter: /[\\/]fetcher[\\/]engine-entry\.ts$/ }, () => ({
-      contents: `export function instantiateEngine() { throw new Error('there is no WebAssembly'); }`,
+    onLoad({ filter: /[\\/]engine[\\/]load-engine\.ts$/ }, () => ({
+      contents: `export function preloadEngine() {} export function loadEngine() { throw new Error('there is no WebAssembly'); }`,
     }));
   },
 };

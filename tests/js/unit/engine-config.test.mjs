@@ -2,10 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { instantiateEngine } from '../../../js/engine/instantiate.js';
-import { Engine } from '../../../pkg/engine.js';
+import { loadEngine } from '../../../js/engine/load-engine.js';
 
-await instantiateEngine();
+const Engine = await loadEngine();
 
 /**
  * Creates an engine with valid settings, apart from `overrides`.
