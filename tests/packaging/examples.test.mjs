@@ -27,7 +27,7 @@ const PAGES_WITHOUT_EXAMPLES = [
   'docs/how-it-works.md',
   'docs/differences.md',
   'docs/troubleshooting.md',
-  'docs/pains.md',
+  'docs/known-issues.md',
   'docs/benchmarks.md',
 ];
 
@@ -177,7 +177,7 @@ test('the verify() example uploads the last edit before it destroys the database
 
 test('the status example shows "Up to date", and the pendingUploads() example warns of an unsent edit', async (t) => {
   const couch = await startSeededServer(t);
-  // Both examples use variables that the app is expected to define: `db`, `url` and `line`.
+  // Both examples use variables that the app is expected to define: `db`, `url` and `statusLine`.
   const projectDir = await createViteProject(
     t,
     `import PouchDB from 'pouchdb';
@@ -185,12 +185,12 @@ test('the status example shows "Up to date", and the pendingUploads() example wa
     PouchDB.plugin(fastSync);
     const db = new PouchDB('notes');
     const url = '${couch.url}/notes';
-    const line = document.body;
+    const statusLine = document.body;
     const statusTexts = new Set();
     {
       ${usage.extract("sync.on('status'")}
       await new Promise((resolve) => sync.on('status', ({ state }) => {
-        statusTexts.add(line.textContent);
+        statusTexts.add(statusLine.textContent);
         if (state === 'up-to-date') resolve();
       }));
       await sync.cancel();

@@ -204,8 +204,8 @@ test('the encryption recipe stores no plaintext on the server, and decrypts on p
   const couch = await startSeededServer(t);
   const script = `
     import { notes } from './notes.js';
-    import { sealed } from './sealed.js';
-    const openRemote = () => sealed('${couch.url}/diary', 'a password');
+    import { openEncrypted } from './encrypted.js';
+    const openRemote = () => openEncrypted('${couch.url}/diary', 'a password');
     window.outcome = (async () => {
       await notes.put({ _id: 'diary', text: 'a secret' });
       const push = notes.replicate.to(await openRemote());
@@ -217,7 +217,7 @@ test('the encryption recipe stores no plaintext on the server, and decrypts on p
       return { text, withoutEngine: push.fastSync.stats.withoutEngine };
     })();`;
   const projectDir = await createTempProject(t, {
-    ...extractFiles(couch, ['notes.js', 'vite.config.js', 'sealed.js']),
+    ...extractFiles(couch, ['notes.js', 'vite.config.js', 'encrypted.js']),
     'index.html': makeHtml(moduleScript(script)),
   });
   assert.deepEqual(await buildAndRun(t, projectDir), { text: 'a secret', withoutEngine: null });
@@ -260,11 +260,11 @@ test('the recipe for denied documents pushes them again once the server allows i
   });
   // The example has two pushes, separated by a comment. Await both, and allow writes in between.
   const example = recipes
-    .extract('const refused')
+    .extract('const deniedIds')
     .replaceAll('notes.replicate', 'await notes.replicate')
     .replace(
-      '// Later.',
-      `await new PouchDB(url).remove('_design/read-only', '${validator.rev}');\n// Later.`,
+      '// Retry later.',
+      `await new PouchDB(url).remove('_design/read-only', '${validator.rev}');\n// Retry later.`,
     );
   const projectDir = await createTempProject(t, {
     'main.mjs': `
@@ -275,7 +275,7 @@ test('the recipe for denied documents pushes them again once the server allows i
       const url = '${couch.url}/notes';
       await notes.put({ _id: 'local-note' });
       ${example}
-      console.log([...refused].join());
+      console.log([...deniedIds].join());
       process.exit();`,
   });
   assert.equal(await runCommand(process.execPath, ['main.mjs'], projectDir), 'local-note\n');
