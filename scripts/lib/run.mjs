@@ -118,7 +118,7 @@ export function lastLines(text, lineCount) {
 export async function runScript(main) {
   try {
     const exitCode = await main();
-    process.exitCode = exitCode ?? 0;
+    process.exitCode = typeof exitCode === 'number' ? exitCode : 0;
   } catch (error) {
     console.error(isExpectedError(error) ? `\n${error.message}` : error);
     process.exitCode = 1;
