@@ -1,186 +1,285 @@
-// From js/ and pkg/ to dist/: what is published. One eager part, and one that
-// is loaded when the first replication starts. What the modules do is theirs.
+// Bundles js/ and pkg/ into dist/, the directory that is published.
+//
+// The main entry point is split into eager code, which loads when an app imports the package, and
+// lazy chunks, which load when the first replication starts. Every other entry point is one file.
 import { readFileSync, rmSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { join } from 'node:path';
 import { build } from 'esbuild';
 import { listFiles, writeFileIfChanged } from './files.mjs';
 import { root } from './run.mjs';
-import { types } from './types.mjs';
+import { createThirdPartyNotices } from './third-party-notices.mjs';
+import { getDeclarations } from './types.mjs';
 
-const dist = join(root, 'dist');
-const entry = join(root, 'js', 'index.ts');
+/**
+ * @typedef {object} OutputFile
+ * @property {string} path An absolute path in dist/.
+ * @property {string | Uint8Array} contents
+ */
+
+const DIST_DIR = join(root, 'dist');
+
+const ENTRY_FILE = join(root, 'js', 'index.ts');
+
+/** Matches pkg/engine-bytes.js, which contains the WebAssembly module as base64. */
+const ENGINE_BYTES_PATTERN = /[\\/]pkg[\\/]engine-bytes\.js$/;
+
+/** Matches js/fetcher/engine-entry.ts, which imports all code that needs WebAssembly. */
+const ENGINE_ENTRY_PATTERN = /[\\/]js[\\/]fetcher[\\/]engine-entry\.ts$/;
 
 /** @satisfies {import('esbuild').BuildOptions} */
-const common = {
+const COMMON_OPTIONS = {
   absWorkingDir: root,
-  outdir: dist,
+  outdir: DIST_DIR,
   bundle: true,
   minify: true,
-  write: /** @type {const} */ (false),
-  // The engine's WebAssembly features came with these years' browsers.
+  sourcemap: true,
+  write: false,
+  // Older browsers also lack the WebAssembly features that the engine uses.
   target: 'es2022',
-  legalComments: /** @type {const} */ ('none'),
-  logLevel: /** @type {const} */ ('warning'),
-  // Looked for by the glue where there is no globalThis; some bundlers put a shim in for it.
+  // The licenses of bundled packages are in THIRD_PARTY_NOTICES.txt.
+  legalComments: 'none',
+  logLevel: 'warning',
+  // wasm-bindgen's code falls back to `global`, which makes some bundlers add a polyfill.
   define: { global: 'undefined' },
-  // Neither a browser nor Node: an import of a built-in module does not resolve.
-  platform: /** @type {const} */ ('neutral'),
+  // With this platform, an import of one of Node's built-in modules fails the build.
+  platform: 'neutral',
 };
 
-// `require('pouchdb-fast-sync')` is the plugin itself: PouchDB.plugin() takes an
-// object with a `default` for a plugin that adds that one name, in silence.
-const commonJsIsThePlugin = {
-  js: 'module.exports = (({ default: plugin, ...named }) => Object.assign(plugin, named, { default: plugin }))(module.exports);',
-};
-const commonJs = {
-  format: /** @type {const} */ ('cjs'),
+/** @satisfies {import('esbuild').BuildOptions} */
+const COMMONJS_OPTIONS = {
+  format: 'cjs',
   outExtension: { '.js': '.cjs' },
-  // import() of a CommonJS file would need a loader in some hosts; require() is lazy too.
+  // Turns `import()` into a lazy `require()`, because some hosts cannot import CommonJS files.
   supported: { 'dynamic-import': false },
 };
 
-/** @typedef {{ path: string, contents: string | Uint8Array }} Output */
+/**
+ * Makes `require('pouchdb-fast-sync')` return the plugin function, with the other exports as its
+ * properties. Given an object, `PouchDB.plugin()` would silently add its properties as methods.
+ */
+const EXPORT_PLUGIN_FOOTER = {
+  js: 'module.exports = (({ default: plugin, ...named }) => Object.assign(plugin, named, { default: plugin }))(module.exports);',
+};
+
+/** The entry point of the bundle for script tags. */
+const STANDALONE_ENTRY_SOURCE = `import * as api from './index.js';
+
+const { default: fastSync, ...namedExports } = api;
+globalThis.fastSync = Object.assign(fastSync, namedExports);
+globalThis.PouchDB?.plugin(fastSync);
+`;
 
 /**
- * Writes dist/, and takes out of it what is not built any more.
- * @returns {Promise<{ eager: string[] }>} what is loaded with the first import
+ * Writes dist/, and deletes the files in it that are left from earlier builds.
+ *
+ * @returns {Promise<{ eager: string[] }>} The absolute paths of the eager ES modules.
  */
 export async function bundle() {
-  const { modules, eager } = await asModules();
-  for (const { path, contents } of modules) writeFileIfChanged(path, contents);
-  const others = [
-    ...(await asCommonJs(modules)),
-    ...(await asSlim()),
-    ...(await asReactNative()),
-    ...(await asScript()),
-    ...types(),
-    engineFile(),
+  const { outputFiles: esModuleFiles, metafile } = await buildEsModules();
+  // The CommonJS build reads these files and their source maps from disk.
+  writeFiles(esModuleFiles);
+
+  const otherFiles = [
+    ...(await convertToCommonJs(esModuleFiles)),
+    ...(await buildSlim()),
+    ...(await buildReactNative()),
+    ...(await buildStandalone()),
+    ...toOutputFiles({
+      ...(await getDeclarations()),
+      'engine.wasm': readFileSync(join(root, 'pkg', 'engine.wasm')),
+      'THIRD_PARTY_NOTICES.txt': createThirdPartyNotices(metafile),
+    }),
   ];
-  for (const { path, contents } of others) writeFileIfChanged(path, contents);
-  const built = new Set([...modules, ...others].map(({ path }) => path));
-  for (const path of listFiles([dist])) if (!built.has(path)) rmSync(path, { force: true });
-  return { eager };
+  writeFiles(otherFiles);
+
+  deleteStaleFiles([...esModuleFiles, ...otherFiles]);
+  return { eager: findEagerFiles(metafile) };
 }
 
-/**
- * index.js, what it imports later, and what those share.
- */
-async function asModules() {
-  const entryPoints = [entry];
-  const built = await build({
-    ...common,
-    entryPoints,
+/** Builds index.js, the lazy chunks, and the chunks that they share. */
+function buildEsModules() {
+  return build({
+    ...COMMON_OPTIONS,
+    entryPoints: [ENTRY_FILE],
     format: 'esm',
     splitting: true,
     metafile: true,
+    plugins: [omitEngineBytesFromSourceMap()],
   });
-  const { outputs } = built.metafile;
-  const eager = new Set(['dist/index.js']);
-  for (const path of eager) {
-    for (const { kind, path: needed } of outputs[path].imports)
-      if (kind === 'import-statement') eager.add(needed);
-  }
-  return { modules: built.outputFiles, eager: [...eager].map((path) => join(root, path)) };
 }
 
 /**
- * The same files once more: esbuild splits only ES modules.
- * @param {Output[]} modules
- * @returns {Promise<Output[]>}
+ * Converts each ES module into a CommonJS file, because esbuild can only split ES modules. esbuild
+ * follows the source maps of its inputs, so the new maps also refer to the files in js/.
+ *
+ * @param {OutputFile[]} esModuleFiles
  */
-async function asCommonJs(modules) {
-  const [index, ...rest] = [...modules]
-    .sort((a) => (basename(a.path) === 'index.js' ? -1 : 1))
-    .map(({ path }) => path);
-  const options = { ...common, ...commonJs, plugins: [siblingsStayOutside] };
-  const built = await Promise.all([
-    build({ ...options, entryPoints: [index], footer: commonJsIsThePlugin }),
-    build({ ...options, entryPoints: rest }),
+async function convertToCommonJs(esModuleFiles) {
+  const indexPath = join(DIST_DIR, 'index.js');
+  const chunkPaths = esModuleFiles
+    .map(({ path }) => path)
+    .filter((path) => path.endsWith('.js') && path !== indexPath);
+  const options = { ...COMMON_OPTIONS, ...COMMONJS_OPTIONS, plugins: [requireCommonJsChunks()] };
+  const results = await Promise.all([
+    build({ ...options, entryPoints: [indexPath], footer: EXPORT_PLUGIN_FOOTER }),
+    build({ ...options, entryPoints: chunkPaths }),
   ]);
-  return built.flatMap(({ outputFiles }) => outputFiles);
+  return results.flatMap(({ outputFiles }) => outputFiles);
 }
 
-/** @type {import('esbuild').Plugin} */
-const siblingsStayOutside = {
-  name: 'siblings stay outside',
-  setup({ onResolve }) {
-    onResolve({ filter: /^\.\// }, ({ path }) => ({
-      path: path.replace(/\.js$/, '.cjs'),
-      external: true,
-    }));
-  },
-};
-
-/**
- * One file, without the bytes of the engine: `fastSync.with({ wasm })` brings them.
- * @returns {Promise<Output[]>}
- */
-async function asSlim() {
-  const options = { ...common, entryPoints: { slim: entry }, plugins: [withoutBytes] };
-  const built = await Promise.all([
+/** Builds the /slim entry point. Apps pass the WebAssembly to it with `fastSync.with({ wasm })`. */
+async function buildSlim() {
+  const options = {
+    ...COMMON_OPTIONS,
+    entryPoints: { slim: ENTRY_FILE },
+    plugins: [replaceModule(ENGINE_BYTES_PATTERN, 'export function bytes() {}')],
+  };
+  const results = await Promise.all([
     build({ ...options, format: 'esm' }),
-    build({ ...options, ...commonJs, footer: commonJsIsThePlugin }),
+    build({ ...options, ...COMMONJS_OPTIONS, footer: EXPORT_PLUGIN_FOOTER }),
   ]);
-  return built.flatMap(({ outputFiles }) => outputFiles);
+  return results.flatMap(({ outputFiles }) => outputFiles);
 }
 
-/** @type {import('esbuild').Plugin} */
-const withoutBytes = {
-  name: 'without bytes',
-  setup({ onLoad }) {
-    onLoad({ filter: /[\\/]engine-bytes\.js$/ }, () => ({
-      contents: 'export function bytes() {}',
-    }));
-  },
-};
-
 /**
- * One file for React Native, which has no WebAssembly: Metro would put the engine into
- * the app all the same.
- * @returns {Promise<Output[]>}
+ * Builds the React Native entry point, without the engine. React Native has no WebAssembly, but
+ * Metro would still bundle the engine's chunks into the app.
  */
-async function asReactNative() {
+async function buildReactNative() {
+  const stub = `export function instantiateEngine() { throw new Error('there is no WebAssembly'); }`;
   const { outputFiles } = await build({
-    ...common,
-    entryPoints: { 'react-native': entry },
+    ...COMMON_OPTIONS,
+    entryPoints: { 'react-native': ENTRY_FILE },
     format: 'esm',
-    plugins: [withoutEngine],
+    plugins: [replaceModule(ENGINE_ENTRY_PATTERN, stub)],
   });
   return outputFiles;
 }
 
-/** @type {import('esbuild').Plugin} */
-const withoutEngine = {
-  name: 'without the engine',
-  setup({ onLoad }) {
-    onLoad({ filter: /[\\/]fetcher[\\/]engine-entry\.ts$/ }, () => ({
-      contents: `export function instantiateEngine() { throw new Error('there is no WebAssembly'); }`,
-    }));
-  },
-};
+/** Builds the bundle for script tags, which defines `fastSync` and installs it in `PouchDB`. */
+async function buildStandalone() {
+  const { outputFiles } = await build({
+    ...COMMON_OPTIONS,
+    stdin: {
+      contents: STANDALONE_ENTRY_SOURCE,
+      resolveDir: join(root, 'js'),
+      sourcefile: 'standalone.js',
+    },
+    entryNames: 'pouchdb-fast-sync.min',
+    format: 'iife',
+    platform: 'browser',
+    plugins: [omitEngineBytesFromSourceMap()],
+  });
+  return outputFiles;
+}
 
 /**
- * One file for <script>.
- * @returns {Promise<Output[]>}
+ * Creates a plugin that leaves imports of other chunks unbundled, and points them to .cjs files.
+ *
+ * @returns {import('esbuild').Plugin}
  */
-async function asScript() {
-  const contents = `
-    import * as all from './index.js';
-    const { default: fastSync, ...named } = all;
-    globalThis.fastSync = Object.assign(fastSync, named);
-    globalThis.PouchDB?.plugin(fastSync);`;
-  const stdin = { contents, resolveDir: join(root, 'js') };
-  const { outputFiles } = await build({ ...common, stdin, format: 'iife', platform: 'browser' });
-  return outputFiles.map((file) => ({
-    path: join(dist, 'pouchdb-fast-sync.min.js'),
-    contents: file.contents,
+function requireCommonJsChunks() {
+  return {
+    name: 'require-commonjs-chunks',
+    setup({ onResolve }) {
+      onResolve({ filter: /^\.\// }, ({ path }) => ({
+        path: path.replace(/\.js$/, '.cjs'),
+        external: true,
+      }));
+    },
+  };
+}
+
+/**
+ * Creates a plugin that replaces a module with a stub.
+ *
+ * @param {RegExp} pathPattern Matches the absolute path of the module.
+ * @param {string} stubSource
+ */
+function replaceModule(pathPattern, stubSource) {
+  return transformModule(pathPattern, () => stubSource);
+}
+
+/**
+ * Creates a plugin that keeps the embedded WebAssembly out of the source maps. It gives the module
+ * an inline source map with a placeholder, which esbuild then uses instead of the module's text.
+ */
+function omitEngineBytesFromSourceMap() {
+  return transformModule(ENGINE_BYTES_PATTERN, (source) => {
+    const lineCount = source.split('\n').length;
+    const sourceMap = JSON.stringify({
+      version: 3,
+      sources: ['engine-bytes.js'],
+      sourcesContent: ['// The content of engine.wasm, as base64. It is omitted from source maps.'],
+      // Maps every line to the start of the placeholder. esbuild ignores a map without mappings.
+      mappings: Array(lineCount).fill('AAAA').join(';'),
+    });
+    return `${source}\n//# sourceMappingURL=data:application/json;base64,${btoa(sourceMap)}`;
+  });
+}
+
+/**
+ * Creates a plugin that changes the source of a module. The build fails if no module matches, so
+ * that renaming the module cannot silently disable the plugin.
+ *
+ * @param {RegExp} pathPattern Matches the absolute path of the module.
+ * @param {(source: string) => string} transform Returns JavaScript.
+ * @returns {import('esbuild').Plugin}
+ */
+function transformModule(pathPattern, transform) {
+  return {
+    name: 'transform-module',
+    setup({ onLoad, onEnd }) {
+      let hasMatched = false;
+      onLoad({ filter: pathPattern }, ({ path }) => {
+        hasMatched = true;
+        return { contents: transform(readFileSync(path, 'utf8')) };
+      });
+      onEnd(({ errors }) => {
+        if (hasMatched || errors.length > 0) return undefined;
+        const text = `No module matches ${pathPattern}. Update scripts/lib/bundle.mjs.`;
+        return { errors: [{ text }] };
+      });
+    },
+  };
+}
+
+/**
+ * Returns the absolute paths of index.js and of the chunks that it imports statically.
+ *
+ * @param {import('esbuild').Metafile} metafile
+ */
+function findEagerFiles({ outputs }) {
+  const eagerPaths = new Set(['dist/index.js']);
+  // Iterating over a Set also visits the elements that are added during the loop.
+  for (const eagerPath of eagerPaths) {
+    for (const { kind, path } of outputs[eagerPath].imports) {
+      if (kind === 'import-statement') eagerPaths.add(path);
+    }
+  }
+  return [...eagerPaths].map((path) => join(root, path));
+}
+
+/**
+ * @param {Record<string, OutputFile['contents']>} contentsByPath Paths are relative to dist/.
+ * @returns {OutputFile[]}
+ */
+function toOutputFiles(contentsByPath) {
+  return Object.entries(contentsByPath).map(([path, contents]) => ({
+    path: join(DIST_DIR, path),
+    contents,
   }));
 }
 
-/** @returns {Output} */
-function engineFile() {
-  return {
-    path: join(dist, 'engine.wasm'),
-    contents: readFileSync(join(root, 'pkg', 'engine.wasm')),
-  };
+/** @param {OutputFile[]} files */
+function writeFiles(files) {
+  for (const { path, contents } of files) writeFileIfChanged(path, contents);
+}
+
+/** @param {OutputFile[]} currentFiles */
+function deleteStaleFiles(currentFiles) {
+  const currentPaths = new Set(currentFiles.map(({ path }) => path));
+  for (const path of listFiles([DIST_DIR])) {
+    if (!currentPaths.has(path)) rmSync(path, { force: true });
+  }
 }

@@ -50,6 +50,11 @@ const API_USAGE = `
   bulkGet(db, { docs: [{ id: 'a', rev: '1-x' }], revs: true })
     .then(({ results }) => results[0].docs);
 
+  const remote = new PouchDB<Note>(url);
+  const notes: Promise<GetDocsResult<Note>> = getDocs(remote, db, {}, {});
+  const pendingIds: Promise<string[]> = pendingUploads(db, remote);
+  verify(db, remote, { repair: true }).catch((error: FastSyncError) => error.code);
+
   // @ts-expect-error The option is misspelled.
   db.replicate.from(url, { fastSync: { cuncurrency: 2 } });
   // @ts-expect-error The option must be a number.
@@ -60,7 +65,8 @@ const API_USAGE = `
 function generateEsModule(entryPoint) {
   return `
     import PouchDB from 'pouchdb';
-    import fastSync, { getDocs, bulkGet } from '${entryPoint}';
+    import fastSync, { getDocs, bulkGet, pendingUploads, verify } from '${entryPoint}';
+    import type { FastSyncError, GetDocsResult } from '${entryPoint}';
     ${API_USAGE}`;
 }
 
@@ -69,7 +75,8 @@ function generateCommonJs(entryPoint) {
   return `
     import PouchDB = require('pouchdb');
     import fastSync = require('${entryPoint}');
-    import { getDocs, bulkGet } from '${entryPoint}';
+    import { getDocs, bulkGet, pendingUploads, verify } from '${entryPoint}';
+    import type { FastSyncError, GetDocsResult } from '${entryPoint}';
     PouchDB.plugin(fastSync.default);
     ${API_USAGE}`;
 }

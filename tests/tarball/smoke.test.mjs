@@ -1,5 +1,5 @@
-// Checks that the packed tarball can replicate in Node. Unlike the tests in tests/packaging, this
-// needs no access to the npm registry.
+// Checks that the packed tarball can replicate in Node, and that its source maps work. Unlike the
+// tests in tests/packaging, this needs no access to the npm registry.
 
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
@@ -15,12 +15,15 @@ const MODULE_FORMATS = [
   {
     format: 'an ES module',
     file: 'main.mjs',
-    imports: "import PouchDB from 'pouchdb'; import fastSync from 'pouchdb-fast-sync';",
+    imports: `import PouchDB from 'pouchdb';
+      import fastSync, { verify } from 'pouchdb-fast-sync';`,
   },
   {
     format: 'CommonJS',
     file: 'main.cjs',
-    imports: "const PouchDB = require('pouchdb'); const fastSync = require('pouchdb-fast-sync');",
+    imports: `const PouchDB = require('pouchdb');
+      const fastSync = require('pouchdb-fast-sync');
+      const { verify } = fastSync;`,
   },
 ];
 
@@ -58,5 +61,22 @@ for (const { format, file, imports } of MODULE_FORMATS) {
           .then((outcome) => console.log(JSON.stringify(outcome)));`,
     });
     assertPulled(JSON.parse(await runCommand(process.execPath, [file], appDir)));
+  });
+
+  test(`stack traces name the TypeScript sources when loaded as ${format}`, async () => {
+    // The first error is thrown by the eager code, and the second by a lazy chunk.
+    await writeFiles(appDir, {
+      [file]: `${imports}
+        try {
+          fastSync.with({ concurrency: 'all' });
+        } catch (error) {
+          console.log(error.stack);
+        }
+        const remote = new PouchDB('http://localhost/notes', { skip_setup: true });
+        verify(remote, remote).catch((error) => console.log(error.stack));`,
+    });
+    const output = await runCommand(process.execPath, ['--enable-source-maps', file], appDir);
+    assert.match(output, /pouchdb-fast-sync\/js\/options\.ts:\d+/);
+    assert.match(output, /pouchdb-fast-sync\/js\/verify\.ts:\d+/);
   });
 }
