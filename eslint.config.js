@@ -1,34 +1,72 @@
-// Mistakes only; how code looks is not decided here.
+// ESLint rules that find mistakes. Formatting is left to Prettier.
 import js from '@eslint/js';
+import { defineConfig, globalIgnores } from 'eslint/config';
 import globals from 'globals';
+import tseslint from 'typescript-eslint';
 
-export default [
-  { ignores: ['.tools', 'dist', 'pkg', 'target', 'www/dist'] },
+const UNUSED_VARIABLE_OPTIONS = {
+  argsIgnorePattern: '^_',
+  varsIgnorePattern: '^_',
+  ignoreRestSiblings: true,
+  caughtErrors: 'none',
+};
+
+/** The globals that Node has and browsers lack, such as `process` and `Buffer`. */
+const NODE_ONLY_GLOBALS = Object.keys(globals.node).filter((name) => !(name in globals.browser));
+
+/** Caught errors have the type `unknown`, and must be passed on to the app unchanged. */
+const ALLOW_UNKNOWN_ERRORS = { allowThrowingAny: false, allowThrowingUnknown: true };
+
+export default defineConfig(
+  globalIgnores(['.tools', 'dist', 'pkg', 'target', 'www/dist']),
   js.configs.recommended,
   {
+    rules: { 'no-unused-vars': ['error', UNUSED_VARIABLE_OPTIONS] },
+  },
+  {
+    files: ['js/**/*.ts'],
+    extends: [tseslint.configs.recommendedTypeChecked],
+    languageOptions: {
+      parserOptions: { projectService: true, tsconfigRootDir: import.meta.dirname },
+    },
+    // An exception to a rule belongs in this file, with its reason.
+    linterOptions: { noInlineConfig: true },
     rules: {
-      'no-unused-vars': [
+      '@typescript-eslint/ban-ts-comment': ['error', { 'ts-expect-error': true }],
+      '@typescript-eslint/consistent-type-assertions': ['error', { assertionStyle: 'never' }],
+      '@typescript-eslint/no-explicit-any': 'error',
+      '@typescript-eslint/no-floating-promises': 'error',
+      '@typescript-eslint/no-non-null-assertion': 'error',
+      '@typescript-eslint/no-unused-vars': ['error', UNUSED_VARIABLE_OPTIONS],
+      '@typescript-eslint/only-throw-error': ['error', ALLOW_UNKNOWN_ERRORS],
+      '@typescript-eslint/prefer-promise-reject-errors': ['error', ALLOW_UNKNOWN_ERRORS],
+      '@typescript-eslint/switch-exhaustiveness-check': 'error',
+      'no-nested-ternary': 'error',
+      'no-restricted-globals': [
         'error',
-        {
-          argsIgnorePattern: '^_',
-          varsIgnorePattern: '^_',
-          ignoreRestSiblings: true,
-          caughtErrors: 'none',
-        },
+        ...NODE_ONLY_GLOBALS.map((name) => ({
+          name,
+          message: 'The plugin also runs in browsers. Use the functions in js/platform/.',
+        })),
       ],
     },
   },
   {
-    // The plugin runs in browsers, in workers and in Node: only what all have.
-    files: ['js/**/*.js'],
-    languageOptions: { globals: globals['shared-node-browser'] },
+    // This file extends the global namespace of @types/pouchdb-replication. TypeScript merges the
+    // interfaces only if their type parameters are identical, including unused ones and `{}`.
+    files: ['js/public-types.ts'],
+    rules: {
+      '@typescript-eslint/no-empty-object-type': ['error', { allowObjectTypes: 'always' }],
+      '@typescript-eslint/no-namespace': ['error', { allowDeclarations: true }],
+      '@typescript-eslint/no-unused-vars': ['error', { varsIgnorePattern: '^(Content|F)$' }],
+    },
   },
   {
     files: ['scripts/**', 'tests/**', 'tools/**'],
     languageOptions: { globals: globals.node },
   },
   {
-    // Functions in these files are also handed to a page.
+    // These files contain code that runs in a browser page.
     files: [
       'tests/browser/**',
       'tests/packaging/**',
@@ -38,4 +76,4 @@ export default [
     ],
     languageOptions: { globals: { ...globals.browser, PouchDB: 'readonly', fastSync: 'readonly' } },
   },
-];
+);
