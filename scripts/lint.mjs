@@ -1,49 +1,56 @@
-// npm run lint: everything that can be said about the code without running it.
-// All of it is run, so that one pass shows all there is to do.
-import { join } from 'node:path';
+// Runs all static checks. It continues after a failure, so that one run reports every problem.
+//
+// Usage: npm run lint
+import { basename, join } from 'node:path';
 import { build } from './lib/build.mjs';
-import { runInForeground, printBold, runScript, CliError } from './lib/run.mjs';
+import { CliError, printBold, runInForeground, runScript } from './lib/run.mjs';
 import { ensureRustLinters } from './lib/setup.mjs';
 
-const wasm = ['--target', 'wasm32-unknown-unknown'];
-const strict = ['--', '-D', 'warnings'];
-const strictDoc = { RUSTDOCFLAGS: '-D warnings' };
-const bin = (/** @type {string} */ name) => join('node_modules', '.bin', name);
+const BIN_DIR = join('node_modules', '.bin');
+
+const WASM_TARGET_ARGS = ['--target', 'wasm32-unknown-unknown'];
+
+const DENY_WARNINGS_ARGS = ['--', '-D', 'warnings'];
+
+const DENY_DOC_WARNINGS_ENV = { RUSTDOCFLAGS: '-D warnings' };
 
 /** @type {[command: string, args: string[], env?: Record<string, string>][]} */
-const checks = [
+const CHECKS = [
   ['cargo', ['fmt', '--check']],
   ['cargo', ['fmt', '--check', '--manifest-path', 'scripts/bindgen/Cargo.toml']],
-  ['cargo', ['clippy', '--quiet', '--locked', '--all-targets', ...strict]],
-  // The tests and their crates are native only.
-  ['cargo', ['clippy', '--quiet', '--locked', '--lib', ...wasm, ...strict]],
-  ['cargo', ['doc', '--quiet', '--locked', '--no-deps'], strictDoc],
-  ['cargo', ['doc', '--quiet', '--locked', '--no-deps', ...wasm], strictDoc],
-  [bin('eslint'), ['.']],
-  // The plugin: a browser's world, strict. The scripts: Node's, strict. Tests,
-  // demo and bench: loose, they hand wrong things over on purpose.
-  [bin('tsc'), ['-p', 'tsconfig.json']],
-  [bin('tsc'), ['-p', 'tsconfig.scripts.json']],
-  [bin('tsc'), ['-p', 'tsconfig.tests.json']],
-  // The API reference says what the type definitions say.
+  ['cargo', ['clippy', '--quiet', '--locked', '--all-targets', ...DENY_WARNINGS_ARGS]],
+  // Only the library is checked for WebAssembly, because the tests need a native target.
+  ['cargo', ['clippy', '--quiet', '--locked', '--lib', ...WASM_TARGET_ARGS, ...DENY_WARNINGS_ARGS]],
+  ['cargo', ['doc', '--quiet', '--locked', '--no-deps'], DENY_DOC_WARNINGS_ENV],
+  [
+    'cargo',
+    ['doc', '--quiet', '--locked', '--no-deps', ...WASM_TARGET_ARGS],
+    DENY_DOC_WARNINGS_ENV,
+  ],
+  [join(BIN_DIR, 'prettier'), ['--check', '.']],
+  [join(BIN_DIR, 'eslint'), ['.']],
+  [join(BIN_DIR, 'depcruise'), ['js']],
+  // This emits the declarations that tsconfig.tests.json needs, so it must come first.
+  [join(BIN_DIR, 'tsc'), ['-p', 'tsconfig.json']],
+  [join(BIN_DIR, 'tsc'), ['-p', 'tsconfig.scripts.json']],
+  [join(BIN_DIR, 'tsc'), ['-p', 'tsconfig.tests.json']],
   ['node', ['scripts/docs.mjs', '--check']],
 ];
 
 await runScript(async () => {
-  // What the tests import, and the types of the engine's glue, are built.
+  // The type checks need the generated files in pkg/ and dist/.
   await build();
   await ensureRustLinters();
-  const failed = [];
-  for (const [command, args, env] of checks) {
-    const line = `${command} ${args.join(' ')}`.replace(/^node_modules\/.bin\//, '');
-    printBold(`\n== ${line}`);
-    if ((await runInForeground(command, args, env)) !== 0) failed.push(line);
+
+  const failedChecks = [];
+  for (const [command, args, env] of CHECKS) {
+    const commandLine = [basename(command), ...args].join(' ');
+    printBold(`\n== ${commandLine}`);
+    const exitCode = await runInForeground(command, args, env);
+    if (exitCode !== 0) failedChecks.push(commandLine);
   }
-  printBold('\n== circles between modules');
-  // Not before: it imports esbuild, which a fresh clone has only now.
-  const found = await (await import('./lib/circles.mjs')).circles();
-  for (const circle of found) console.log(circle);
-  if (found.length > 0) failed.push('circles between modules');
-  if (failed.length > 0) throw new CliError(`Lint found problems in:\n  ${failed.join('\n  ')}`);
-  printBold('\nLint found no problems.');
+  if (failedChecks.length > 0) {
+    throw new CliError(`These checks failed:\n  ${failedChecks.join('\n  ')}`);
+  }
+  printBold('\nAll checks passed.');
 });

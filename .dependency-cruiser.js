@@ -1,0 +1,81 @@
+// Import rules for js/, which `npm run lint` checks with dependency-cruiser.
+
+/**
+ * The layers of js/, from top to bottom. Each lists directories and modules, without extensions. A
+ * module may import only from its own layer and from lower ones.
+ */
+const LAYERS = [
+  [
+    'index',
+    'plugin',
+    'replicate-functions',
+    'load-runtime',
+    'runtime',
+    'verify',
+    'get-docs',
+    'bulk-get',
+  ],
+  ['replication'],
+  ['status'],
+  ['uploads'],
+  ['pipeline'],
+  ['changes'],
+  ['fetcher'],
+  ['engine'],
+  ['attachments'],
+  ['database'],
+  ['pouchdb'],
+  ['http'],
+  ['protocol'],
+  ['errors', 'options', 'log', 'stats', 'public-types'],
+  ['util'],
+  ['platform'],
+];
+
+/**
+ * Returns a regular expression, as a string, that matches the paths of all files in the layers.
+ *
+ * @param {string[][]} layers
+ */
+function createPathPattern(layers) {
+  return `^js/(${layers.flat().join('|')})(/|\\.ts$)`;
+}
+
+/** @type {import('dependency-cruiser').IForbiddenRuleType[]} */
+const layerRules = LAYERS.map((layer, index) => ({
+  name: `no-upward-import-from-${layer[0]}`,
+  comment: 'A module may import only from its own layer and from lower ones.',
+  severity: 'error',
+  from: { path: createPathPattern([layer]) },
+  to: { path: '^js/', pathNot: createPathPattern(LAYERS.slice(index)) },
+}));
+
+/** @type {import('dependency-cruiser').IConfiguration} */
+export default {
+  forbidden: [
+    {
+      name: 'no-circular',
+      comment: 'Modules in an import cycle cannot be understood or tested separately.',
+      severity: 'error',
+      from: {},
+      to: { circular: true },
+    },
+    {
+      name: 'no-unresolvable',
+      comment: 'The other rules cannot check an import that does not resolve.',
+      severity: 'error',
+      from: {},
+      to: { couldNotResolve: true },
+    },
+    ...layerRules,
+  ],
+  options: {
+    doNotFollow: { path: ['node_modules', '^pkg/'] },
+    // Include type-only imports.
+    tsPreCompilationDeps: true,
+    enhancedResolveOptions: {
+      exportsFields: ['exports'],
+      conditionNames: ['import', 'default'],
+    },
+  },
+};
