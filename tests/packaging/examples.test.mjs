@@ -305,9 +305,12 @@ test("the examples of pouchdb-doctor's diagnose() work in Node", async (t) => {
 });
 
 test('the troubleshooting guide and the ErrorCode type list exactly the codes in use', async () => {
-  const sourceFiles = listFiles([join(REPO_DIR, 'js'), join(REPO_DIR, 'src')]).filter((file) =>
-    /\.(js|rs)$/.test(file),
-  );
+  // Leave out the file that defines `ErrorCode`, or every code that it lists would count as used.
+  const publicTypesFile = join(REPO_DIR, 'js', 'public-types.ts');
+  const sourceFiles = [
+    ...listFiles([join(REPO_DIR, 'js')], '.ts'),
+    ...listFiles([join(REPO_DIR, 'src')], '.rs'),
+  ].filter((file) => file !== publicTypesFile);
   const sources = await Promise.all(sourceFiles.map((file) => readFile(file, 'utf8')));
   const codesInUse = findErrorCodes(sources.join('\n'));
   // This is the default `name` of the plugin's errors, not a code.
@@ -317,8 +320,8 @@ test('the troubleshooting guide and the ErrorCode type list exactly the codes in
   const firstTableColumn = guide.match(/^\| `fast_sync_.*?` \|/gm) ?? [];
   assert.deepEqual(findErrorCodes(firstTableColumn.join()), codesInUse);
 
-  const declarations = await readRepoFile('js/index.d.ts');
-  const errorCodeType = /type ErrorCode =[^;]+/.exec(declarations)?.[0] ?? '';
+  const publicTypes = await readFile(publicTypesFile, 'utf8');
+  const errorCodeType = /type ErrorCode =[^;]+/.exec(publicTypes)?.[0] ?? '';
   assert.deepEqual(findErrorCodes(errorCodeType), codesInUse);
 });
 
