@@ -10,7 +10,7 @@ import { build } from './lib/build.mjs';
 import { CouchDBUnavailableError, startCouchDB } from './lib/couchdb.mjs';
 import { CliError, printBold, root, runLogged, runScript } from './lib/run.mjs';
 import { checkNodeVersion, ensureRust, findOrInstallChromium } from './lib/setup.mjs';
-import { createNodeTestJob, runJob } from './lib/test-job.mjs';
+import { createNodeTestJob, isUnitTest, runJob } from './lib/test-job.mjs';
 import { TestReport } from './lib/test-report.mjs';
 
 /**
@@ -212,7 +212,7 @@ async function runJobs(jobs, signal) {
 /**
  * Creates the jobs of the `js` suite. Files that use virtual time (fake timers) cannot share a
  * process with files that use real time. Each file with an `@isolated` comment runs in a process of
- * its own.
+ * its own. So does each unit test, because tsx would slow down the loading of all other files.
  */
 function createJsJobs() {
   const isolatedJobs = [];
@@ -220,7 +220,7 @@ function createJsJobs() {
   const realTimeJobs = [];
   for (const job of createFileJobs(JS_TEST_DIRS)) {
     const source = readTestFile(job.name);
-    if (source.includes('// @isolated')) isolatedJobs.push(job);
+    if (isUnitTest(job.name) || source.includes('// @isolated')) isolatedJobs.push(job);
     else if (source.includes('/virtual-time.mjs')) virtualTimeJobs.push(job);
     else realTimeJobs.push(job);
   }

@@ -1,6 +1,7 @@
 // Runs a test job: a child process that executes either `node:test` files or `cargo test`.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { root } from './run.mjs';
@@ -10,6 +11,9 @@ const DEFAULT_TIMEOUT_MS = 180_000;
 
 /** Time that a job gets to stop its browsers and servers and close its pipes, in milliseconds. */
 const SHUTDOWN_TIMEOUT_MS = 5_000;
+
+/** The only directory whose tests import the TypeScript files in js/. All others test dist/. */
+const UNIT_TEST_DIR = join('tests', 'js', 'unit');
 
 /** @typedef {import('./test-event-reporter.mjs').TestEvent} TestEvent */
 
@@ -30,8 +34,14 @@ const SHUTDOWN_TIMEOUT_MS = 5_000;
  * @property {number} durationMs
  */
 
+/** @param {string} file A path relative to the repository root. */
+export function isUnitTest(file) {
+  return dirname(file) === UNIT_TEST_DIR;
+}
+
 /**
- * Creates a job that runs a `node:test` file.
+ * Creates a job that runs a `node:test` file. A unit test runs with tsx, because Node 20 cannot load
+ * TypeScript.
  *
  * @param {string} file A path relative to the repository root. Also used as the job's name.
  * @returns {Job}
@@ -42,6 +52,7 @@ export function createNodeTestJob(file) {
     `--test-reporter=${reporter}`,
     '--test-reporter-destination=stdout',
   ]);
+  if (isUnitTest(file)) flags.push('--import=tsx');
   return { name: file, command: process.execPath, args: [...flags, file] };
 }
 

@@ -9,9 +9,9 @@ import { Gunzip } from 'node:zlib';
 
 /**
  * Matches the names that `process.getActiveResourcesInfo()` uses for immediates, child processes,
- * file operations and DNS lookups.
+ * file operations, DNS lookups, and imports that wait for a module loader on another thread (tsx).
  */
-const PENDING_RESOURCE = /^(Immediate|ProcessWrap|FSReq|CloseReq|GetAddrInfo)/;
+const PENDING_RESOURCE = /^(Immediate|ProcessWrap|FSReq|CloseReq|GetAddrInfo|MessagePort)/;
 
 /**
  * Work on other threads, which Node does not list as active resources.

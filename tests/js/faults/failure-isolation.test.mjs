@@ -353,7 +353,7 @@ test('withoutWasm: isolates an attachment that is always truncated', TIMEOUT, as
   });
   const db = createLocalDb(t, withoutWasm);
 
-  await assert.rejects(db.replicate.from(url), /photo at 1-.*cut short/);
+  await assert.rejects(db.replicate.from(url), /photo at 1-.*the response is not valid JSON/);
 
   assert.equal((await db.info()).doc_count, 25);
 });

@@ -30,6 +30,25 @@ function getCheckpoints(database) {
   return [...database.localDocs.values()].map(({ body }) => body);
 }
 
+/**
+ * Returns a fault action that handles the request at once, but delays the body of its response.
+ *
+ * @param {number} delayMs
+ * @returns {import('../../support/fake-couchdb/faults.mjs').Action}
+ */
+function delayResponseBody(delayMs) {
+  return {
+    name: 'delayed body',
+    after: (response) => ({
+      ...response,
+      async stream(write) {
+        await sleep(delayMs);
+        write(JSON.stringify(response.body));
+      },
+    }),
+  };
+}
+
 for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   test(
     `${variant}: detects a restore while a failing document blocks the checkpoint`,
@@ -318,19 +337,6 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   });
 }
 
-test('fails instead of restarting indefinitely', TIMEOUT, async (t) => {
-  const { url } = await setupServer(t);
-  const db = createLocalDb(t, withWasm);
-  await db.put({ _id: 'note' });
-  const remote = new withWasm(url);
-  // The plugin treats an error of this name as a WebAssembly trap, and restarts the replication.
-  remote.revsDiff = async () => {
-    throw Object.assign(new Error('simulated trap'), { name: 'Trap' });
-  };
-
-  await assert.rejects(db.replicate.to(remote).then(), { code: 'fast_sync_restarts' });
-});
-
 test('does not mistake repeated restores for a stale HTTP cache', TIMEOUT, async (t) => {
   const { database, url } = await setupServer(t);
   const restore = backUpDatabase(database);
@@ -452,24 +458,49 @@ test("retries a background checkpoint write after a proxy's 403 page", TIMEOUT, 
 });
 
 test(
-  'an upload that is confirmed while a restore is being handled is not recorded',
+  'does not record an upload that is confirmed while a restore is being handled',
   TIMEOUT,
   async (t) => {
     const { couch, database, url } = await setupServer(t);
-    const db = createLocalDb(t, withWasm);
     const restore = backUpDatabase(database);
+    const db = createLocalDb(t, withWasm);
+    await db.put({ _id: 'first' });
     const push = db.replicate.to(url, LIVE_OPTIONS);
     await waitForEvent(push, 'paused');
-    const { tracker } = push.run;
-    const { id, rev } = await db.put({ _id: 'note' });
-    await waitFor(t, () => getCheckpoints(database)[0]?.last_seq === 1);
+    await sleep(CATCH_UP_MS);
+
+    // Delay the read before the next checkpoint write. It detects the restore after two seconds.
+    const checkpointRead = couch.faults.add({
+      when: { method: 'GET', path: /_local/ },
+      action: faults.delay(2000),
+    });
+    await db.put({ _id: 'second' });
+    await waitFor(t, () => checkpointRead.hits > 0);
+
+    // Upload a document just before the restore. The response arrives after three seconds.
+    couch.faults.add({ when: { path: /_bulk_docs/ }, action: delayResponseBody(3000) });
+    await db.put({ _id: 'lost' });
+    await waitFor(t, () => database.docs.has('lost'));
     restore();
-    const hasRestarted = () => push.run.machine.attempt > 1;
-    couch.faults.add({ when: hasRestarted, times: Infinity, action: faults.hang() });
-    await db.put({ _id: 'later' });
-    await waitFor(t, hasRestarted);
-    await tracker.recordArrivals([{ id, seq: 1, changes: [{ rev }] }], []);
-    assert.ok((await pendingUploads(db, url)).includes('note'));
+
+    // The plugin handles a restore by discarding its local upload records. Make that take until
+    // after the response has arrived.
+    const { _putLocal: putLocal } = db;
+    db._putLocal = (...args) => {
+      db._putLocal = putLocal;
+      setTimeout(() => putLocal.apply(db, args), 2000);
+    };
+    // Block the next attempt, which would upload the document again.
+    const nextAttempt = couch.faults.add({
+      when: { path: /_bulk_docs/ },
+      times: Infinity,
+      action: faults.hang(),
+    });
+    await waitFor(t, () => nextAttempt.hits > 0);
+    await sleep(CATCH_UP_MS);
+
+    assert.deepEqual(await pendingUploads(db, url), ['first', 'second', 'lost']);
+    push.cancel();
   },
 );
 

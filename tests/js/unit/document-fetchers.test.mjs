@@ -1,351 +1,475 @@
-// Documents of a source, as the pipeline wants and takes them, in all kinds of weather. Each scene
-// is played with every implementation of the contract (js/fetcher/wasm-fetcher.js). Whole replications
-// are compared in twins.test.mjs.
+// Tests the classes in js/fetcher, which download the documents of a replication, against a server
+// with faults. Most tests run with and without the WebAssembly engine. Complete replications are
+// compared in parity/fetcher-parity.test.mjs.
 
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { open } from '../../../js/database/database.js';
-import { Documents } from '../../../js/fetcher/document-fetcher.js';
-import { EngineDocuments, ready } from '../../../js/fetcher/wasm-fetcher.js';
-import { MethodsDocuments, readsOf } from '../../../js/fetcher/pouch-fetcher.js';
-import { Stats } from '../../../js/stats.js';
+import { openDatabase } from '../../../js/database/database.js';
+import { DocumentFetcher } from '../../../js/fetcher/document-fetcher.js';
+import { loadEngine } from '../../../js/fetcher/load-engine.js';
+import { PouchFetcher } from '../../../js/fetcher/pouch-fetcher.js';
+import { createReadBatcher } from '../../../js/fetcher/revision-reader.js';
+import { LockoutGuard } from '../../../js/http/lockout-guard.js';
+import { Log } from '../../../js/log.js';
+import { StatsCollector } from '../../../js/stats.js';
 import { faults } from '../../support/fake-couchdb/index.mjs';
 import { loadFreshPouchDB, createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-await ready();
+/** @import { HttpDatabase } from '../../../js/database/http-database.js' */
+/** @import { FetchJob } from '../../../js/fetcher/document-fetcher.js' */
+/** @import { FetcherContext, FetchResult } from '../../../js/fetcher/types.js' */
+/** @import { Doc, RevisionRef } from '../../../js/protocol/types.js' */
+/** @import { Options } from '../../../js/public-types.js' */
+/** @import { Database } from '../../support/fake-couchdb/database.mjs' */
+/** @import { FakeCouchDBOptions } from '../../support/fake-couchdb/index.mjs' */
 
-/** The engine as the pipeline uses it, behind the interface of the other implementation. @param {any} place */
-function engineWithFallback(place) {
-  const documents = new Documents(place, readsOf(place.source));
-  /** @type {Promise<any>} */
-  let asked;
-  return {
-    source: place.source,
-    want: (/** @type {any[]} */ entries) => {
-      asked = documents.want(entries);
-    },
-    async take(/** @type {number} */ count, /** @type {boolean} */ all) {
-      const { from } = await asked;
-      assert.ok(from instanceof EngineDocuments);
-      return documents.take({ from, left: count }, all);
-    },
-    stop: () => documents.stop(),
-  };
-}
+/** @typedef {FetcherContext & { source: HttpDatabase, signal: AbortSignal }} FetcherOptions */
 
-/** @type {[string, (place: any) => any][]} */
-const implementations = [
-  ['the engine', engineWithFallback],
-  ['the methods', (place) => new MethodsDocuments(place, readsOf(place.source))],
-];
-
-const limit = { timeout: 60_000 };
+const { WasmFetcher } = await loadEngine();
 const PouchDB = loadFreshPouchDB();
-
-/** @param {import('node:test').TestContext} t @param {(place: any) => any} make @param {any} [options] */
-async function stage(t, make, { chosen = {}, url: own, ...options } = {}) {
-  const { couch, database, url } = await setupServer(t, options);
-  const db = createLocalDb(t, PouchDB);
-  const stats = new Stats();
-  const count = (/** @type {string} */ what, /** @type {number} */ bytes) =>
-    stats.count(what, bytes);
-  const remote = new PouchDB(own?.(couch) ?? url);
-  const source = /** @type {any} */ (await open(remote, PouchDB, count, chosen.stallTimeout));
-  const target = await open(db, PouchDB, count);
-  const begin = () => make({ source, target, chosen, stats });
-  const documents = begin();
-  t.after(() => {
-    documents.stop();
-    source.close();
-  });
-  return { couch, database, db, stats, documents, begin };
-}
-
-/** @param {any} database */
-const leaves = (database) =>
-  [...database.docs.keys()].flatMap((id) =>
-    database.leaves(id).map((/** @type {any} */ leaf) => ({ id, rev: leaf.rev })),
-  );
+const TEST_OPTIONS = { timeout: 60_000 };
+const BULK_GET = { path: /_bulk_get/ };
+const ANY_REQUEST = { path: /./ };
 
 /**
- * Everything that is wanted, until it was taken.
- * @param {any} documents @param {any[]} entries @param {{ count?: number, all?: boolean }} [how]
+ * Starts a server and creates an empty local database. `options` in the result is the argument with
+ * which to create a fetcher between the two, and `abort` stops that fetcher.
+ *
+ * @param {import('node:test').TestContext} t
+ * @param {FakeCouchDBOptions & { docs?: number | object[], settings?: Options, user?: string }} [setup]
+ *   `settings` holds the plugin's options, and `user` is the user to log in as.
  */
-async function collect(documents, entries, { count = 1000, all = false } = {}) {
-  documents.want(entries);
-  const found = {
-    docs: /** @type {any[]} */ ([]),
-    gone: /** @type {any[]} */ ([]),
-    failed: /** @type {any[]} */ ([]),
-    counts: /** @type {number[]} */ ([]),
+async function setupDatabases(t, { settings = {}, user, ...serverOptions } = {}) {
+  const { couch, database } = await setupServer(t, serverOptions);
+  const db = createLocalDb(t, PouchDB);
+  const stats = new StatsCollector();
+  const log = new Log();
+  const openOptions = { PouchDB, stats, log, stallTimeoutMs: settings.stallTimeout };
+  const remote = new PouchDB(couch.dbUrl('db', { user }));
+  const source = /** @type {HttpDatabase} */ (await openDatabase(remote, openOptions));
+  const target = await openDatabase(db, openOptions);
+  const controller = new AbortController();
+  t.after(() => {
+    controller.abort();
+    source.close();
+  });
+  /** @type {FetcherOptions} */
+  const options = { source, target, settings, stats, log, signal: controller.signal };
+  return { couch, database, db, options, abort: () => controller.abort() };
+}
+
+/** @param {FetcherOptions} options */
+function createWasmFetcher(options) {
+  return new WasmFetcher({ ...options, isTargetEmpty: () => false, needsAllData: false });
+}
+
+/** @param {FetcherOptions} options */
+function createPouchFetcher(options) {
+  const batcher = createReadBatcher(options);
+  return new PouchFetcher({ ...options, batcher, isTargetEmpty: () => false });
+}
+
+/**
+ * Starts to fetch revisions as a replication does: with the engine, and with `PouchFetcher` for the
+ * revisions that the engine gives up on.
+ *
+ * @param {FetcherOptions} options
+ * @param {RevisionRef[]} revisions
+ * @returns {Promise<FetchJob>}
+ */
+async function startJobWithEngine(options, revisions) {
+  const batcher = createReadBatcher(options);
+  const fetcher = new DocumentFetcher(options, { batcher, signal: options.signal });
+  const job = await fetcher.enqueue(revisions);
+  assert.equal(options.stats.snapshot().withoutEngine, null);
+  return job;
+}
+
+/**
+ * Starts to fetch revisions with `PouchFetcher` alone.
+ *
+ * @param {FetcherOptions} options
+ * @param {RevisionRef[]} revisions
+ * @returns {Promise<FetchJob>}
+ */
+async function startJobWithoutEngine(options, revisions) {
+  const fetcher = createPouchFetcher(options);
+  fetcher.enqueue(revisions);
+  let remainingCount = revisions.length;
+  return {
+    get hasMore() {
+      return remainingCount > 0;
+    },
+    async next(waitForAll) {
+      const result = await fetcher.next(remainingCount, waitForAll);
+      remainingCount -= result.count;
+      return result;
+    },
   };
-  for (let left = entries.length; left > 0;) {
-    const took = await documents.take(count, all);
-    assert.ok(took.count >= 1 && took.count <= Math.min(count, left), `${took.count} of ${left}`);
-    left -= took.count;
-    found.counts.push(took.count);
-    for (const name of /** @type {const} */ (['docs', 'gone', 'failed']))
-      found[name].push(...took[name]);
-  }
-  return found;
 }
 
-/** @param {any[]} docs */
-const names = (docs) => docs.map(({ _id, _rev }) => ({ id: _id, rev: _rev }));
+/**
+ * @param {Database} database
+ * @returns {RevisionRef[]}
+ */
+function listLeaves(database) {
+  return [...database.docs.keys()].flatMap((id) =>
+    database.leaves(id).map(({ rev }) => ({ id, rev })),
+  );
+}
 
-/** Requests that name this document fail so. @param {any} couch @param {string} id @param {any} action */
-const refused = (couch, id, action) =>
-  couch.faults.add({ when: faults.containing(id), times: Infinity, action });
+/**
+ * @param {Doc[]} docs
+ * @returns {RevisionRef[]}
+ */
+function toRevisions(docs) {
+  return docs.map(({ _id, _rev }) => ({ id: _id, rev: _rev }));
+}
 
-for (const [name, make] of implementations) {
-  /** @param {string} what @param {(t: import('node:test').TestContext) => Promise<void>} play */
-  const play = (what, play) => test(`${name}: ${what}`, limit, play);
-
-  play('all of them, in the order wanted, each once', async (t) => {
-    const { couch, database, db, documents } = await stage(t, make, { docs: 1500 });
-    database.bulkDocs(
-      [
-        makeReplicatedDoc('forked', [makeRev(2, 'a'), makeRev(1, 'f')], { which: 'a' }),
-        makeReplicatedDoc('forked', [makeRev(2, 'b'), makeRev(1, 'f')], { which: 'b' }),
-        makeReplicatedDoc('gone', [makeRev(2, 'g'), makeRev(1, 'g')], { _deleted: true }),
-      ],
-      { new_edits: false },
-    );
-    const entries = leaves(database);
-    const { docs, counts } = await collect(documents, entries);
-    assert.deepEqual(names(docs), entries);
-    assert.ok(counts[0] < 1000, 'the first ones can be written while the others come');
-    const asked = couch
-      .findRequests(/_bulk_get/)
-      .flatMap((/** @type {any} */ entry) => entry.bodyJSON.docs);
-    assert.equal(asked.length, entries.length);
-    await db.bulkDocs({ docs, new_edits: false });
-    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
-  });
-
-  play('all at once, and as wanted bit by bit', async (t) => {
-    const { database, documents } = await stage(t, make, { docs: 300 });
-    const entries = leaves(database);
-    assert.deepEqual((await collect(documents, entries, { all: true })).counts, [300]);
-    documents.want(entries.slice(0, 10));
-    assert.equal((await documents.take(20, true)).count, 10);
-    documents.want(entries.slice(0, 25));
-    assert.equal((await documents.take(20, true)).count, 20);
-    assert.equal((await documents.take(20, true)).count, 5);
-  });
-
-  play('bad weather', async (t) => {
-    const { couch, database, documents } = await stage(t, make, {
-      docs: 700,
-      chosen: { stallTimeout: 1000 },
-    });
-    const weather = [
-      faults.resetBeforeHandling(),
-      faults.truncate(9_000, { reset: true }),
-      faults.status(503, {}, { 'Retry-After': '0.1' }),
-      faults.html(502),
-      faults.truncate(4_000),
-      faults.hang(),
-      faults.resetAfterHandling(),
-      faults.html(200),
-      faults.truncateResults(3),
-    ];
-    for (const [at, action] of weather.entries())
-      couch.faults.add({ when: { path: /_bulk_get/ }, after: at % 2, action });
-    const entries = leaves(database);
-    const { docs, failed } = await collect(documents, entries);
-    // What the fallback fetches comes after the rest of its batch.
-    docs.sort((a, b) => a._id.localeCompare(b._id));
-    assert.deepEqual([names(docs), failed], [entries, []]);
-  });
-
-  for (const [how, action] of /** @type {[string, any][]} */ ([
-    ['403 and a page', faults.html(403)],
-    ['400', faults.status(400, { error: 'bad_request', reason: 'invalid' })],
-    ['502', faults.html(502)],
-  ])) {
-    for (const position of ['note-00000', 'note-00123']) {
-      play(`a firewall that answers ${how} to whatever names ${position}`, async (t) => {
-        const { couch, database, documents } = await stage(t, make, { docs: 200 });
-        refused(couch, position, action);
-        const { docs, failed } = await collect(documents, leaves(database));
-        assert.equal(docs.length, 199);
-        assert.deepEqual(
-          failed.map(({ entry }) => entry.id),
-          [position],
-        );
-        assert.match(failed[0].error.message, new RegExp(position));
-        assert.ok(
-          couch.findRequests(/_bulk_get|note/).length < 60,
-          String(couch.findRequests(/_bulk_get|note/).length),
-        );
-      });
-    }
-    play(`the same, ${how}, and nothing else is wanted`, async (t) => {
-      const { couch, database, documents } = await stage(t, make, { docs: 10 });
-      refused(couch, 'note-00003', action);
-      const { docs, failed } = await collect(documents, leaves(database).slice(3, 4));
-      assert.deepEqual([docs.length, failed.length], [0, 1]);
-    });
-  }
-
-  for (const [how, action] of /** @type {[string, any][]} */ ([
-    ['403 to everything', faults.html(403)],
-    ['500 to everything', faults.status(500)],
-    ['no connection', faults.resetBeforeHandling()],
-  ])) {
-    play(`${how}: rejects, without a request for each document`, async (t) => {
-      const { couch, database, documents } = await stage(t, make, { docs: 500 });
-      couch.faults.add({ when: { path: /./ }, times: Infinity, action });
-      documents.want(leaves(database));
-      await assert.rejects(documents.take(1000, false));
-      assert.ok(couch.countRequests() < 60, String(couch.countRequests()));
-    });
-  }
-
-  play('credentials that are refused: no request more', async (t) => {
-    const { couch, database, documents } = await stage(t, make, {
-      docs: 500,
-      users: { admin: 'a' },
-      url: (/** @type {any} */ couch) => couch.dbUrl('db', { user: 'admin' }),
-    });
-    await documents.source.isCouch();
-    couch.clearLog();
-    couch.faults.add({
-      when: { path: /./ },
-      times: Infinity,
-      action: faults.status(401, {
-        error: 'unauthorized',
-        reason: 'Name or password is incorrect.',
-      }),
-    });
-    documents.want(leaves(database));
-    await assert.rejects(documents.take(1000, false), { name: 'unauthorized', status: 401 });
-    assert.ok(couch.countRequests() <= 3, String(couch.countRequests()));
-  });
-
-  play('a server without _bulk_get, which is remembered', async (t) => {
-    const { couch, database, documents, begin } = await stage(t, make, { docs: 60 });
-    couch.faults.add({
-      when: { path: /_bulk_get/ },
-      times: Infinity,
-      action: faults.status(404, { error: 'not_found', reason: 'missing' }),
-    });
-    couch.faults.add({ when: { path: /note-00010/ }, times: Infinity, action: faults.status(500) });
-    const { docs, failed } = await collect(documents, leaves(database));
-    assert.deepEqual([docs.length, failed.map(({ entry }) => entry.id)], [59, ['note-00010']]);
-    documents.stop();
-    couch.clearLog();
-    const again = begin();
-    t.after(() => again.stop());
-    assert.equal((await collect(again, leaves(database).slice(0, 5))).docs.length, 5);
-    assert.equal(couch.findRequests(/_bulk_get/).length, 0);
-  });
-
-  play('attachments, with their documents or where a server streams none', async (t) => {
-    const text = (/** @type {string} */ data) => ({
-      'a b/c.txt': { content_type: 'text/plain', data: Buffer.from(data).toString('base64') },
-    });
-    const docs = [
-      ...makeDocs(60),
-      ...makeDocs(40, 100).map((doc, at) => ({
-        ...doc,
-        _attachments: text(`hello ${'x'.repeat(at * 999)}`),
-      })),
-    ];
-    for (const streams of [true, false]) {
-      const { couch, database, db, documents } = await stage(t, make, { docs });
-      if (!streams)
-        couch.faults.add({
-          when: { path: /attachments=true/ },
-          times: Infinity,
-          action: faults.status(406, 'no'),
-        });
-      const found = await collect(documents, leaves(database));
-      await db.bulkDocs({ docs: found.docs, new_edits: false });
-      assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
-    }
-  });
-
-  play('less memory than one document has', async (t) => {
-    const large = makeDocs(12).map((doc, at) => ({
-      ...doc,
-      text: 'x'.repeat(at % 3 === 0 ? 200_000 : 20),
-    }));
-    for (const all of [true, false]) {
-      const { database, documents } = await stage(t, make, {
-        docs: large,
-        chosen: { maxBufferBytes: 65_536 },
-      });
-      assert.deepEqual(
-        names((await collect(documents, leaves(database), { all })).docs),
-        leaves(database),
+for (const [variant, startJob] of Object.entries({
+  'with the engine': startJobWithEngine,
+  'without the engine': startJobWithoutEngine,
+})) {
+  /**
+   * Fetches revisions, and merges all results. `counts` holds the `count` of each result.
+   *
+   * @param {FetcherOptions} options
+   * @param {RevisionRef[]} revisions
+   */
+  async function fetchAll(options, revisions, { waitForAll = false } = {}) {
+    const job = await startJob(options, revisions);
+    /** @type {FetchResult[]} */
+    const results = [];
+    let remainingCount = revisions.length;
+    while (job.hasMore) {
+      const result = await job.next(waitForAll);
+      assert.ok(
+        result.count >= 1 && result.count <= remainingCount,
+        `a result covers ${result.count} of ${remainingCount} remaining revisions`,
       );
+      remainingCount -= result.count;
+      results.push(result);
     }
-  });
+    return {
+      docs: results.flatMap(({ docs }) => docs),
+      missing: results.flatMap(({ missing }) => missing),
+      failed: results.flatMap(({ failed }) => failed),
+      counts: results.map(({ count }) => count),
+    };
+  }
 
-  play('revisions that were edited meanwhile, and that are gone', async (t) => {
-    const { database, documents } = await stage(t, make);
-    const put = (/** @type {any[]} */ docs) => database.bulkDocs(docs, { new_edits: false });
-    put([
-      makeReplicatedDoc('edited', [makeRev(1, 'e')]),
-      makeReplicatedDoc('forked', [makeRev(1, 'f')]),
-      makeReplicatedDoc('still', [makeRev(1, 's')]),
-    ]);
-    put([
-      makeReplicatedDoc('edited', [makeRev(2, 'e'), makeRev(1, 'e')], { n: 2 }),
-      makeReplicatedDoc('forked', [makeRev(2, 'a'), makeRev(1, 'f')]),
-      makeReplicatedDoc('forked', [makeRev(2, 'b'), makeRev(1, 'f')]),
-    ]);
-    database.compact?.();
-    const entries = [
-      ['edited', 'e'],
-      ['nobody', 'n'],
-      ['forked', 'f'],
-      ['still', 's'],
-    ].map(([id, seed]) => ({ id, rev: makeRev(1, seed) }));
-    const { docs, gone } = await collect(documents, entries);
-    assert.deepEqual(gone, [entries[1]]);
-    assert.deepEqual(new Set(docs.map(({ _id }) => _id)), new Set(['edited', 'forked', 'still']));
-    for (const doc of docs) assert.ok(doc._revisions);
-  });
+  describe(`fetching documents ${variant}`, TEST_OPTIONS, () => {
+    test('requests each revision once, and returns the documents in order', async (t) => {
+      const { couch, database, db, options } = await setupDatabases(t, { docs: 1500 });
+      database.bulkDocs(
+        [
+          makeReplicatedDoc('conflicted', [makeRev(2, 'a'), makeRev(1, 'c')], { branch: 'a' }),
+          makeReplicatedDoc('conflicted', [makeRev(2, 'b'), makeRev(1, 'c')], { branch: 'b' }),
+          makeReplicatedDoc('deleted', [makeRev(2, 'd'), makeRev(1, 'd')], { _deleted: true }),
+        ],
+        { new_edits: false },
+      );
+      const revisions = listLeaves(database);
 
-  play('a document that takes longer each time than it is given, until it is not', async (t) => {
-    const { couch, database, documents, stats } = await stage(t, make, {
-      docs: 3,
-      chosen: { stallTimeout: 1000 },
+      const { docs, counts } = await fetchAll(options, revisions);
+
+      assert.deepEqual(toRevisions(docs), revisions);
+      assert.ok(counts[0] < 1000, 'the first documents are returned before the others arrive');
+      const requestedRevisions = couch
+        .findRequests(BULK_GET.path)
+        .flatMap(({ bodyJSON }) => bodyJSON.docs);
+      assert.equal(requestedRevisions.length, revisions.length);
+      await db.bulkDocs({ docs, new_edits: false });
+      assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
     });
-    refused(couch, 'note-00001', faults.delay(3_000));
-    const { docs, failed } = await collect(documents, leaves(database));
-    assert.deepEqual([docs.length, failed], [3, []]);
-    assert.ok(stats.all().failures > 0);
-  });
 
-  play('stopped: what waits is rejected, and nothing more is asked', async (t) => {
-    const { couch, database, documents } = await stage(t, make, { docs: 100 });
-    couch.faults.add({ when: { path: /_bulk_get/ }, times: Infinity, action: faults.delay(50) });
-    documents.want(leaves(database));
-    const taken = documents.take(100, true);
-    setTimeout(() => documents.stop(), 20);
-    await assert.rejects(taken);
-    await assert.rejects(documents.take(1, false), /cancelled/);
-    // What had left may still arrive.
-    await sleep(100);
-    const before = couch.countRequests();
-    await sleep(100);
-    assert.equal(couch.countRequests(), before);
+    test('returns all revisions in one result with waitForAll', async (t) => {
+      const { database, options } = await setupDatabases(t, { docs: 300 });
+
+      const { counts } = await fetchAll(options, listLeaves(database), { waitForAll: true });
+
+      assert.deepEqual(counts, [300]);
+    });
+
+    test('fetches every revision despite a series of transient faults', async (t) => {
+      const { couch, database, options } = await setupDatabases(t, {
+        docs: 700,
+        settings: { stallTimeout: 1000 },
+      });
+      const actions = [
+        faults.resetBeforeHandling(),
+        faults.truncate(9_000, { reset: true }),
+        faults.status(503, {}, { 'Retry-After': '0.1' }),
+        faults.html(502),
+        faults.truncate(4_000),
+        faults.hang(),
+        faults.resetAfterHandling(),
+        faults.html(200),
+        faults.truncateResults(3),
+      ];
+      for (const [index, action] of actions.entries()) {
+        couch.faults.add({ when: BULK_GET, after: index % 2, action });
+      }
+      const revisions = listLeaves(database);
+
+      const { docs, failed } = await fetchAll(options, revisions);
+
+      // Documents from the fallback are returned after the rest of their batch.
+      docs.sort((a, b) => a._id.localeCompare(b._id));
+      assert.deepEqual([toRevisions(docs), failed], [revisions, []]);
+    });
+
+    for (const [response, action] of Object.entries({
+      'a 403 page': faults.html(403),
+      'a 400 error': faults.status(400, { error: 'bad_request', reason: 'invalid' }),
+      'a 502 page': faults.html(502),
+    })) {
+      for (const blockedId of ['note-00000', 'note-00123']) {
+        test(`isolates ${blockedId} if a firewall blocks it with ${response}`, async (t) => {
+          const { couch, database, options } = await setupDatabases(t, { docs: 200 });
+          couch.faults.add({ when: faults.containing(blockedId), times: Infinity, action });
+
+          const { docs, failed } = await fetchAll(options, listLeaves(database));
+
+          assert.equal(docs.length, 199);
+          assert.deepEqual(
+            failed.map(({ revision }) => revision.id),
+            [blockedId],
+          );
+          assert.match(failed[0].error.message, new RegExp(blockedId));
+          const requestCount = couch.countRequests(/_bulk_get|note/);
+          assert.ok(requestCount < 60, `${requestCount} requests`);
+        });
+      }
+
+      test(`reports the only revision as failed if it is blocked with ${response}`, async (t) => {
+        const { couch, database, options } = await setupDatabases(t, { docs: 10 });
+        const revision = listLeaves(database)[3];
+        couch.faults.add({ when: faults.containing(revision.id), times: Infinity, action });
+
+        const { docs, failed } = await fetchAll(options, [revision]);
+
+        assert.deepEqual([docs.length, failed.length], [0, 1]);
+      });
+    }
+
+    for (const [failure, action] of Object.entries({
+      'a 403 page': faults.html(403),
+      'a 500 error': faults.status(500),
+      'a connection reset': faults.resetBeforeHandling(),
+    })) {
+      test(`rejects without trying each document if all requests get ${failure}`, async (t) => {
+        const { couch, database, options } = await setupDatabases(t, { docs: 500 });
+        couch.faults.add({ when: ANY_REQUEST, times: Infinity, action });
+
+        const job = await startJob(options, listLeaves(database));
+
+        await assert.rejects(job.next(false));
+        assert.ok(couch.countRequests() < 60, `${couch.countRequests()} requests`);
+      });
+    }
+
+    test('does not retry if the server rejects the password', async (t) => {
+      const { couch, database, options } = await setupDatabases(t, {
+        docs: 500,
+        users: { admin: 'secret' },
+        user: 'admin',
+      });
+      await options.source.isCouchDB();
+      couch.clearLog();
+      const body = { error: 'unauthorized', reason: 'Name or password is incorrect.' };
+      couch.faults.add({ when: ANY_REQUEST, times: Infinity, action: faults.status(401, body) });
+
+      const job = await startJob(options, listLeaves(database));
+
+      await assert.rejects(job.next(false), { name: 'unauthorized', status: 401 });
+      assert.ok(couch.countRequests() <= 3, `${couch.countRequests()} requests`);
+    });
+
+    test('falls back to single GETs without _bulk_get, also in later fetchers', async (t) => {
+      const { couch, database, options, abort } = await setupDatabases(t, { docs: 60 });
+      couch.faults.add({
+        when: BULK_GET,
+        times: Infinity,
+        action: faults.status(404, { error: 'not_found', reason: 'missing' }),
+      });
+      couch.faults.add({
+        when: { path: /note-00010/ },
+        times: Infinity,
+        action: faults.status(500),
+      });
+      const revisions = listLeaves(database);
+
+      const { docs, failed } = await fetchAll(options, revisions);
+
+      assert.equal(docs.length, 59);
+      assert.deepEqual(
+        failed.map(({ revision }) => revision.id),
+        ['note-00010'],
+      );
+
+      abort();
+      couch.clearLog();
+      const laterResult = await fetchAll({ ...options, signal: t.signal }, revisions.slice(0, 5));
+
+      assert.equal(laterResult.docs.length, 5);
+      assert.equal(couch.countRequests(BULK_GET.path), 0);
+    });
+
+    test('fetches attachments whether or not the server accepts attachments=true', async (t) => {
+      const docsWithAttachments = makeDocs(40, 100).map((doc, index) => {
+        const data = btoa(`hello ${'x'.repeat(index * 999)}`);
+        return { ...doc, _attachments: { 'a b/c.txt': { content_type: 'text/plain', data } } };
+      });
+
+      for (const acceptsParameter of [true, false]) {
+        const { couch, database, db, options } = await setupDatabases(t, {
+          docs: [...makeDocs(60), ...docsWithAttachments],
+        });
+        if (!acceptsParameter) {
+          couch.faults.add({
+            when: { path: /attachments=true/ },
+            times: Infinity,
+            action: faults.status(406, 'Not acceptable'),
+          });
+        }
+
+        const { docs } = await fetchAll(options, listLeaves(database));
+
+        await db.bulkDocs({ docs, new_edits: false });
+        assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+      }
+    });
+
+    test('fetches documents that are larger than maxBufferBytes', async (t) => {
+      const sourceDocs = makeDocs(12).map((doc, index) => ({
+        ...doc,
+        text: 'x'.repeat(index % 3 === 0 ? 200_000 : 20),
+      }));
+
+      for (const waitForAll of [true, false]) {
+        const { database, options } = await setupDatabases(t, {
+          docs: sourceDocs,
+          settings: { maxBufferBytes: 65_536 },
+        });
+        const revisions = listLeaves(database);
+
+        const { docs } = await fetchAll(options, revisions, { waitForAll });
+
+        assert.deepEqual(toRevisions(docs), revisions);
+      }
+    });
+
+    test('replaces superseded revisions with their leaves, and reports missing ones', async (t) => {
+      const { database, options } = await setupDatabases(t);
+      const firstRev = makeRev(1, 'root');
+      database.bulkDocs(
+        ['edited', 'conflicted', 'unchanged'].map((id) => makeReplicatedDoc(id, [firstRev])),
+        { new_edits: false },
+      );
+      database.bulkDocs(
+        [
+          makeReplicatedDoc('edited', [makeRev(2, 'edit'), firstRev], { edited: true }),
+          makeReplicatedDoc('conflicted', [makeRev(2, 'a'), firstRev]),
+          makeReplicatedDoc('conflicted', [makeRev(2, 'b'), firstRev]),
+        ],
+        { new_edits: false },
+      );
+      database.compact();
+      const ids = ['edited', 'absent', 'conflicted', 'unchanged'];
+      const revisions = ids.map((id) => ({ id, rev: firstRev }));
+
+      const { docs, missing } = await fetchAll(options, revisions);
+
+      assert.deepEqual(missing, [{ id: 'absent', rev: firstRev }]);
+      const fetchedIds = new Set(docs.map(({ _id }) => _id));
+      assert.deepEqual(fetchedIds, new Set(['edited', 'conflicted', 'unchanged']));
+      for (const doc of docs) assert.ok(doc._revisions, `${doc._id} has a revision history`);
+    });
+
+    test('extends the timeout for a document that always exceeds stallTimeout', async (t) => {
+      const { couch, database, options } = await setupDatabases(t, {
+        docs: 3,
+        settings: { stallTimeout: 1000 },
+      });
+      couch.faults.add({
+        when: faults.containing('note-00001'),
+        times: Infinity,
+        action: faults.delay(3_000),
+      });
+
+      const { docs, failed } = await fetchAll(options, listLeaves(database));
+
+      assert.deepEqual([docs.length, failed], [3, []]);
+      assert.ok(options.stats.snapshot().failures > 0);
+    });
+
+    test('rejects pending calls and sends no more requests after an abort', async (t) => {
+      const { couch, database, options, abort } = await setupDatabases(t, { docs: 100 });
+      couch.faults.add({ when: BULK_GET, times: Infinity, action: faults.delay(50) });
+      const job = await startJob(options, listLeaves(database));
+
+      setTimeout(abort, 20);
+
+      await assert.rejects(job.next(true));
+      await assert.rejects(job.next(false), /cancelled/);
+      // Requests that were already sent may still reach the server.
+      await sleep(100);
+      const requestCount = couch.countRequests();
+      await sleep(100);
+      assert.equal(couch.countRequests(), requestCount);
+    });
   });
 }
 
-test('the engine: taken before they are wanted', limit, async (t) => {
-  const { database, documents } = await stage(t, (place) => new EngineDocuments(place), {
-    docs: 10,
+for (const [className, createFetcher] of Object.entries({
+  WasmFetcher: createWasmFetcher,
+  PouchFetcher: createPouchFetcher,
+})) {
+  test(`${className} returns the queued revisions up to maxCount`, TEST_OPTIONS, async (t) => {
+    const { database, options } = await setupDatabases(t, { docs: 300 });
+    const revisions = listLeaves(database);
+    const fetcher = createFetcher(options);
+
+    fetcher.enqueue(revisions.slice(0, 10));
+    assert.equal((await fetcher.next(20, true)).count, 10);
+
+    fetcher.enqueue(revisions.slice(0, 25));
+    assert.equal((await fetcher.next(20, true)).count, 20);
+    assert.equal((await fetcher.next(20, true)).count, 5);
   });
-  const taken = documents.take(20, true);
-  documents.want(leaves(database));
-  assert.equal((await taken).count, 10);
+}
+
+test('WasmFetcher allows next() to be called before enqueue()', TEST_OPTIONS, async (t) => {
+  const { database, options } = await setupDatabases(t, { docs: 10 });
+  const fetcher = createWasmFetcher(options);
+
+  const pendingResult = fetcher.next(20, true);
+  fetcher.enqueue(listLeaves(database));
+
+  assert.equal((await pendingResult).count, 10);
+});
+
+test('WasmFetcher does not time out a request that is still queued', TEST_OPTIONS, async (t) => {
+  const { database, options } = await setupDatabases(t, {
+    docs: 1,
+    settings: { stallTimeout: 1000 },
+  });
+  // Every request waits in the lockout guard's queue for longer than `stallTimeout`.
+  const { acquire } = LockoutGuard.prototype;
+  t.mock.method(LockoutGuard.prototype, 'acquire', async function (signal) {
+    await sleep(1200);
+    return acquire.call(this, signal);
+  });
+  const fetcher = createWasmFetcher(options);
+
+  fetcher.enqueue(listLeaves(database));
+  const { docs } = await fetcher.next(1, true);
+
+  assert.equal(docs.length, 1);
+  assert.equal(options.stats.snapshot().retries, 0);
 });

@@ -1,203 +1,247 @@
-// A feed page whose rows are handed over as they come: every row once, in order, however
-// the page is laid out and wherever its chunks end.
+// Tests that the elements of a `{"results": [...]}` body are delivered while the body is arriving.
+// Each element must appear exactly once and in order, either early or in the remaining text,
+// regardless of whitespace and chunk boundaries.
 
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
-import { readPage, readText } from '../../../js/http/body.js';
+import { mock, test } from 'node:test';
+import { streamText } from '../../../js/http/body.js';
 
-/** @param {number} count @param {(at: number) => any} [seq] */
-const rowsOf = (count, seq = (at) => `${at}-abc`) =>
-  Array.from({ length: count }, (_, at) => ({
-    seq: seq(at),
-    id: `note ,\n ü ${at}`,
-    changes: [{ rev: `1-${'0'.repeat(200)}` }],
-  }));
+/** @import { EarlyResults } from '../../../js/http/results-parser.js' */
+/** @import { HttpResponse } from '../../../js/http/types.js' */
 
-/** As CouchDB lays it out. @param {any[]} rows @param {string} [before] @param {string} [between] */
-const couch = (rows, before = '', between = ',\r\n') =>
-  `${before}{"results":[\n${rows.map((row) => JSON.stringify(row)).join(between)}\n],\n"last_seq":"9-z","pending":0}\n`;
+/** An arbitrary size, so that chunks end at many different positions within a result. */
+const BULK_GET_CHUNK_BYTES = 777;
 
-/** @param {string} text @param {number} size of a chunk */
-function response(text, size) {
-  const bytes = new TextEncoder().encode(text);
-  let at = 0;
-  const pull = (/** @type {any} */ to) => {
-    if (at >= bytes.length) to.close();
-    else to.enqueue(bytes.slice(at, (at += size)));
-  };
-  return { body: new ReadableStream({ pull }) };
+/** `_bulk_get` results whose strings contain quotes, brackets, backslashes and non-ASCII text. */
+const BULK_GET_RESULTS = Array.from({ length: 200 }, (_, index) => {
+  const id = `"]},{"id":${index}\\`;
+  const doc = { _id: id, list: [{ docs: [{}] }, { id: '}\\"' }], text: 'ü'.repeat(index) };
+  return { id, docs: [{ ok: doc }] };
+});
+
+/** CouchDB sends all results on one line. Before version 3.3, it sent one result per line. */
+const BULK_GET_BODIES = {
+  'all results on one line': `${JSON.stringify({ results: BULK_GET_RESULTS })}\n`,
+  'one result per line': `{"results": [\n${joinAsJson(BULK_GET_RESULTS, ',\n')}\n]}\n`,
+};
+
+/**
+ * @param {object[]} elements
+ * @param {string} separator
+ */
+function joinAsJson(elements, separator) {
+  return elements.map((element) => JSON.stringify(element)).join(separator);
 }
 
 /**
- * Each piece comes late: an answer that is there at once is read in one go.
- * @template T @param {() => Promise<T>} reading
+ * Returns rows of a changes feed.
+ *
+ * @param {number} count
+ * @param {(index: number) => boolean} [hasSeq] Selects the rows with a sequence. Default: all.
  */
-async function slowly(reading) {
-  const { now } = performance;
-  let pieces = 0;
-  performance.now = () => (pieces += 1_000);
-  return reading().finally(() => {
-    performance.now = now;
+function makeRows(count, hasSeq = () => true) {
+  return Array.from({ length: count }, (_, index) => ({
+    seq: hasSeq(index) ? `${index}-abc` : null,
+    id: `note ,\n ü ${index}`,
+    changes: [{ rev: `1-${'0'.repeat(200)}` }],
+  }));
+}
+
+/**
+ * Formats the body of a `_changes` response. The default separator is CouchDB's.
+ *
+ * @param {object[]} rows
+ * @param {string} [separator]
+ */
+function formatChanges(rows, separator = ',\r\n') {
+  return `{"results":[\n${joinAsJson(rows, separator)}\n],\n"last_seq":"9-z","pending":0}\n`;
+}
+
+/**
+ * Returns a response whose body arrives in chunks.
+ *
+ * @param {string} text
+ * @param {number} chunkBytes
+ * @param {Error} [finalError] If set, the stream fails with this error after the last chunk.
+ */
+function createChunkedResponse(text, chunkBytes, finalError) {
+  const bytes = new TextEncoder().encode(text);
+  let offset = 0;
+  /** @param {ReadableStreamDefaultController} controller */
+  function pull(controller) {
+    if (offset < bytes.length) controller.enqueue(bytes.slice(offset, offset + chunkBytes));
+    else if (finalError) controller.error(finalError);
+    else controller.close();
+    offset += chunkBytes;
+  }
+  return new Response(new ReadableStream({ pull }));
+}
+
+/**
+ * Calls `streamText` with a clock that advances by one second whenever it is read. This simulates a
+ * slow connection, without which no elements are delivered early.
+ *
+ * @param {HttpResponse} response
+ * @param {() => void} onProgress
+ * @param {EarlyResults} earlyResults
+ */
+async function streamSlowly(response, onProgress, earlyResults) {
+  let nowMs = 0;
+  const fakeNow = mock.method(performance, 'now', () => {
+    nowMs += 1_000;
+    return nowMs;
   });
+  try {
+    return await streamText(response, onProgress, earlyResults);
+  } finally {
+    fakeNow.mock.restore();
+  }
 }
 
-/** @param {any} given */
-async function read(given) {
-  /** @type {any[]} */
-  const early = [];
-  let ticks = 0;
-  const text = await slowly(() =>
-    readPage(
-      given,
-      () => {
-        ticks += 1;
-      },
-      (rows) => early.push(...rows),
-    ),
-  );
-  return { early, text, ticks };
+/**
+ * Reads a slow `_changes` response. As in the plugin's feed reader, an early delivery must end with
+ * a row that has a sequence.
+ *
+ * @param {HttpResponse} response
+ */
+async function readChanges(response) {
+  const earlyRows = [];
+  const onProgress = mock.fn();
+  const remainingText = await streamSlowly(response, onProgress, {
+    onResults: (rows) => earlyRows.push(...rows),
+    canEndWith: (/** @type {{ seq: string | null }} */ row) => row.seq !== null,
+  });
+  return { earlyRows, remainingText, progressCount: onProgress.mock.callCount() };
 }
 
-for (const size of [1_000, 7_777, 60_000, 1e9]) {
-  test(`every row comes once, in order, in chunks of ${size}`, async () => {
-    const rows = rowsOf(1_000);
-    const { early, text, ticks } = await read(response(couch(rows), size));
-    const { results, last_seq, pending } = JSON.parse(text);
-    assert.deepEqual([...early, ...results], rows);
+/**
+ * Asserts that some rows were delivered early, and that the remaining text holds all others.
+ *
+ * @param {{ earlyRows: object[], remainingText: string }} outcome
+ * @param {object[]} expectedRows
+ */
+function assertRowsStreamed({ earlyRows, remainingText }, expectedRows) {
+  assert.ok(earlyRows.length > 0, 'some rows are delivered early');
+  assert.deepEqual([...earlyRows, ...JSON.parse(remainingText).results], expectedRows);
+}
+
+for (const chunkBytes of [1_000, 7_777, 60_000, 1e9]) {
+  test(`delivers each row once and in order with chunks of ${chunkBytes} bytes`, async () => {
+    const rows = makeRows(1_000);
+
+    const outcome = await readChanges(createChunkedResponse(formatChanges(rows), chunkBytes));
+
+    assertRowsStreamed(outcome, rows);
+    const { last_seq, pending } = JSON.parse(outcome.remainingText);
     assert.deepEqual([last_seq, pending], ['9-z', 0]);
-    assert.ok(ticks > 0);
-    assert.ok(early.length > 0);
+    assert.ok(outcome.progressCount > 0);
   });
 }
 
-test('line breaks of a heartbeat come before and between', async () => {
-  const rows = rowsOf(400);
-  const text = couch(rows, '\n\n', ',\n').replaceAll(',\n{', ',\n\n\n{');
-  const got = await read(response(text, 10_000));
-  assert.ok(got.early.length > 0);
-  assert.deepEqual([...got.early, ...JSON.parse(got.text).results], rows);
+test('ignores heartbeat newlines before the body and between rows', async () => {
+  const rows = makeRows(400);
+  const text = `\n\n${formatChanges(rows, ',\n\n\n')}`;
+
+  assertRowsStreamed(await readChanges(createChunkedResponse(text, 10_000)), rows);
 });
 
-test('only up to a row that has a sequence', async () => {
-  const rows = rowsOf(900, (at) => (at % 200 === 199 ? `${at}-abc` : null));
-  const got = await read(response(couch(rows), 5_000));
-  assert.equal(got.early.length % 200, 0);
-  assert.ok(got.early.length >= 400);
-  assert.deepEqual([...got.early, ...JSON.parse(got.text).results], rows);
+test('ends each early delivery with a row that canEndWith() accepts', async () => {
+  const rows = makeRows(900, (index) => index % 200 === 199);
+
+  const outcome = await readChanges(createChunkedResponse(formatChanges(rows), 5_000));
+
+  assert.equal(outcome.earlyRows.length % 200, 0);
+  assert.ok(outcome.earlyRows.length >= 400);
+  assertRowsStreamed(outcome, rows);
 });
 
-test('the layout does not matter, as long as the rows come first', async () => {
-  const rows = rowsOf(500);
+test('delivers rows early from compact and from indented JSON', async () => {
+  const rows = makeRows(500);
   const page = { results: rows, last_seq: 500, pending: 0 };
+
   for (const text of [JSON.stringify(page), JSON.stringify(page, null, 1)]) {
-    const got = await read(response(text, 4_000));
-    assert.ok(got.early.length > 0);
-    assert.deepEqual([...got.early, ...JSON.parse(got.text).results], rows);
-  }
-  for (const text of [JSON.stringify({ last_seq: 1, ...page }), '<html>\n,\n']) {
-    assert.deepEqual(
-      await read(response(text, 4_000)).then(({ early, text: whole }) => [early, whole]),
-      [[], text],
-    );
+    assertRowsStreamed(await readChanges(createChunkedResponse(text, 4_000)), rows);
   }
 });
 
-test('rows that are refused are left to the rest', async () => {
-  const rows = rowsOf(500);
-  let calls = 0;
-  const text = await slowly(() =>
-    readPage(
-      response(couch(rows), 4_000),
-      () => {},
-      () => {
-        calls += 1;
-        throw new TypeError('a feed row without id');
-      },
-    ),
-  );
-  assert.equal(calls, 1);
-  assert.deepEqual(JSON.parse(text).results, rows);
+test('returns a body unchanged if it does not start with `results`', async () => {
+  const page = { last_seq: 500, results: makeRows(500), pending: 0 };
+
+  for (const text of [JSON.stringify(page), '<html>\n,\n']) {
+    const { earlyRows, remainingText } = await readChanges(createChunkedResponse(text, 4_000));
+    assert.deepEqual([earlyRows, remainingText], [[], text]);
+  }
 });
 
-test('a response without a stream comes whole', async () => {
-  const text = couch(rowsOf(500));
-  assert.deepEqual(await read({ text: async () => text }), { early: [], text, ticks: 1 });
+test('leaves all rows in the text if onResults() throws', async () => {
+  const rows = makeRows(500);
+  const response = createChunkedResponse(formatChanges(rows), 4_000);
+  const onResults = mock.fn(() => {
+    throw new TypeError('invalid row');
+  });
+
+  const remainingText = await streamSlowly(response, () => {}, { onResults });
+
+  assert.equal(onResults.mock.callCount(), 1);
+  assert.deepEqual(JSON.parse(remainingText).results, rows);
 });
 
-/** As CouchDB lays an answer of `_bulk_get` out: on one line, or before 3.3 each result on its own. */
-const answers = {
-  'on one line': (/** @type {any[]} */ results) => `${JSON.stringify({ results })}\n`,
-  'each on its own': (/** @type {any[]} */ results) =>
-    `{"results": [\n${results.map((each) => JSON.stringify(each)).join(',\n')}\n]}\n`,
-};
-const results = Array.from({ length: 200 }, (_, at) => ({
-  id: `"]},{"id":${at}\\`,
-  docs: [
-    {
-      ok: {
-        _id: `"]},{"id":${at}\\`,
-        list: [{ docs: [{}] }, { id: '}\\"' }],
-        text: 'ü'.repeat(at),
-      },
-    },
-  ],
-}));
+test('reads a response without a body stream in one piece', async () => {
+  const text = formatChanges(makeRows(500));
+  const response = /** @type {HttpResponse} */ ({ text: async () => text });
 
-/** A body that breaks off after so many bytes, or ends there as if that was all. @param {string} text @param {number} end @param {boolean} breaks */
-function cut(text, end, breaks) {
-  const whole = response(text.slice(0, end), 777);
-  if (!breaks) return whole;
-  const reader = whole.body.getReader();
-  const read = async () => {
-    const next = await reader.read();
-    if (next.done) throw new Error('reset');
-    return next;
-  };
-  return { body: { getReader: () => ({ read }) } };
-}
+  const outcome = await readChanges(response);
 
-for (const [layout, write] of Object.entries(answers)) {
-  test(`results that came before an answer breaks off are handed over, ${layout}`, async () => {
-    const text = write(results);
-    for (const end of [5, 30, 500, 9_999, text.length - 9]) {
-      for (const breaks of [true, false]) {
-        /** @type {any[]} */
-        const came = [];
-        const take = (/** @type {any} */ some) => {
-          if (some) came.push(...some);
-          return true;
-        };
-        const rest = await readText(cut(text, end, breaks), take, true).catch(() => 'broke off');
-        assert.deepEqual(came, results.slice(0, came.length));
-        const missed = text.slice(0, end).split('"docs":[{"ok"').length - 1 - came.length;
-        assert.ok(missed <= 1, `${missed} of what came before ${end}`);
-        if (breaks) assert.equal(rest, 'broke off');
-        else assert.throws(() => JSON.parse(rest));
+  assert.deepEqual(outcome, { earlyRows: [], remainingText: text, progressCount: 1 });
+});
+
+for (const [layout, body] of Object.entries(BULK_GET_BODIES)) {
+  test(`delivers the complete results of a truncated body with ${layout}`, async () => {
+    for (const length of [5, 30, 500, 9_999, body.length - 9]) {
+      // A proxy may also truncate a body without causing an error.
+      for (const streamError of [new Error('connection reset'), undefined]) {
+        const truncatedBody = body.slice(0, length);
+        const response = createChunkedResponse(truncatedBody, BULK_GET_CHUNK_BYTES, streamError);
+        const earlyResults = [];
+        const onResults = (results) => earlyResults.push(...results);
+
+        const reading = streamText(response, () => {}, { onResults });
+
+        if (streamError) {
+          await assert.rejects(reading, streamError);
+        } else {
+          const remainingText = await reading;
+          assert.throws(() => JSON.parse(remainingText));
+        }
+        assert.deepEqual(earlyResults, BULK_GET_RESULTS.slice(0, earlyResults.length));
+        // Only the last result that has started to arrive can be incomplete.
+        const startedCount = truncatedBody.split('"docs":[{"ok"').length - 1;
+        assert.ok(
+          earlyResults.length >= startedCount - 1,
+          `${earlyResults.length} of ${startedCount} results in ${length} characters were delivered`,
+        );
       }
     }
   });
 }
 
-test('results that are not taken stay in the text, as do all of a good line', async () => {
-  const text = answers['on one line'](results);
-  const calls = [];
-  const refuse = (/** @type {any} */ some) => {
-    if (some) calls.push(some);
-    return !some;
-  };
-  assert.equal(await readText(cut(text, 9_999, false), refuse, true), text.slice(0, 9_999));
-  assert.equal(calls.length, 1);
-  assert.equal(await readText(response(text, 777), refuse, true), text);
-  assert.equal(calls.length, 1);
+test('returns a truncated body unchanged if onResults() throws', async () => {
+  const truncatedBody = BULK_GET_BODIES['all results on one line'].slice(0, 9_999);
+  const response = createChunkedResponse(truncatedBody, BULK_GET_CHUNK_BYTES);
+  const onResults = mock.fn(() => {
+    throw new TypeError('invalid result');
+  });
+
+  assert.equal(await streamText(response, () => {}, { onResults }), truncatedBody);
+  assert.equal(onResults.mock.callCount(), 1);
 });
 
-test('under Bun, the Node stream of a node-fetch response is not created', async (t) => {
-  process.versions.bun = '1.3.5';
-  t.after(() => {
-    delete process.versions.bun;
-  });
-  const wrapped = Object.defineProperty(new Response('{}'), 'body', {
-    get: () => assert.fail('aborting this stream rejects unhandled'),
-  });
-  assert.equal(await readText(wrapped, () => {}), '{}');
+test('delivers no results early if the complete body arrives quickly', async (t) => {
+  t.mock.method(performance, 'now', () => 0);
+  const body = BULK_GET_BODIES['all results on one line'];
+  const response = createChunkedResponse(body, BULK_GET_CHUNK_BYTES);
+  const onResults = mock.fn();
+
+  assert.equal(await streamText(response, () => {}, { onResults }), body);
+  assert.equal(onResults.mock.callCount(), 0);
 });

@@ -1,0 +1,39 @@
+// Checks the retry policy against tests/fixtures/retry-policy.json. tests/retry_policy.rs checks the
+// Rust implementation against the same file, so the two cannot diverge.
+
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { FastSyncError } from '../../../js/errors.js';
+import { backoffDelay, classifyError, parseRetryAfter } from '../../../js/http/retry-policy.js';
+
+/** @import { ErrorCode } from '../../../js/public-types.js' */
+
+const FIXTURE_URL = new URL('../../fixtures/retry-policy.json', import.meta.url);
+const { classification, backoff, retryAfter } = JSON.parse(readFileSync(FIXTURE_URL, 'utf8'));
+
+test('classifies errors by code and status', () => {
+  assert.ok(classification.length > 0);
+  for (const testCase of classification) {
+    const code = /** @type {ErrorCode} */ (`fast_sync_${testCase.kind}`);
+    const error = new FastSyncError('simulated failure', { code, status: testCase.status });
+    assert.deepEqual({ ...testCase, class: classifyError(error) }, testCase);
+  }
+});
+
+test('doubles the backoff up to its maximum', () => {
+  assert.ok(backoff.length > 0);
+  for (const testCase of backoff) {
+    const { failures, initialMs, maxMs, jitter } = testCase;
+    const delayMs = backoffDelay(failures, { initialMs, maxMs, jitter });
+    assert.deepEqual({ ...testCase, delayMs }, testCase);
+  }
+});
+
+test('parses Retry-After as seconds or as a date', () => {
+  assert.ok(retryAfter.cases.length > 0);
+  for (const testCase of retryAfter.cases) {
+    const delayMs = parseRetryAfter(testCase.value, retryAfter.nowEpochMs) ?? null;
+    assert.deepEqual({ ...testCase, delayMs }, testCase);
+  }
+});
