@@ -61,9 +61,9 @@ async function pullWithBothReplicators(tab, { adapter, url, initialDocs = [], op
   /** @param {string} dbName */
   const pull = async (dbName) => {
     const record = await tab.openAndReplicate(dbName, adapter, initialDocs, 'pull', url, options);
-    const { result, error, failures, docs, withoutEngine } = record;
+    const { result, error, requestErrorCodes, docs, withoutEngine } = record;
     return {
-      outcome: { result, error, failures, docs: docs.sort() },
+      outcome: { result, error, requestErrorCodes, docs: docs.sort() },
       snapshot: await tab.snapshot(dbName),
       withoutEngine,
     };

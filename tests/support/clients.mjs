@@ -3,8 +3,6 @@
 
 import fc from 'fast-check';
 
-export { withLocalDbs as withClients } from './pouchdb.mjs';
-
 /**
  * @typedef {object} Operation
  * @property {'a' | 'b' | 'server'} location The database on which the operation is performed.

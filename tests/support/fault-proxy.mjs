@@ -34,7 +34,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 /**
  * @typedef {object} NetworkConditions
  * @property {number} [bytesPerSecond] The bandwidth in each direction, shared by all connections.
- * @property {number} [latency] The one-way delay in milliseconds.
+ * @property {number} [oneWayDelayMs] The one-way delay in milliseconds.
  * @property {number} [resetEveryMs] The interval at which all connections are reset.
  * @property {Direction | 'both' | null} [blockedDirection] Data in this direction is held back on
  *   all connections, until the direction is unblocked.
@@ -140,7 +140,7 @@ export class FaultProxy {
     const now = performance.now();
     this.#resetIntervalStartedAt = Math.min(this.#resetIntervalStartedAt, now);
     // The TCP handshake takes one round trip.
-    const establishedAt = now + 2 * (this.conditions.latency ?? 0);
+    const establishedAt = now + 2 * (this.conditions.oneWayDelayMs ?? 0);
     this.connections.set(socket, { isStalled: false, establishedAt });
     socket.on('close', () => this.connections.delete(socket));
     socket.on('error', () => {});
@@ -153,7 +153,7 @@ export class FaultProxy {
 
   /** Returns the earliest time at which data that is sent now can arrive. */
   #getArrivalTime() {
-    return performance.now() + (this.conditions.latency ?? 0);
+    return performance.now() + (this.conditions.oneWayDelayMs ?? 0);
   }
 
   /**
@@ -227,7 +227,7 @@ export class FaultProxy {
   async #forwardBody(direction, source, destination, socket, maxBytes = Infinity) {
     let sentBytes = 0;
     // Timestamp each chunk as soon as it is received, even if earlier chunks are still waiting.
-    // Otherwise the latency would add up per chunk and reduce the throughput.
+    // Otherwise the delay would add up per chunk and reduce the throughput.
     source.on('data', (chunk) => {
       chunk.arrivalTime = this.#getArrivalTime();
     });

@@ -7,8 +7,8 @@
  * @property {any[]} changes The payloads of the `change` events, with `docs` replaced by its
  *   length.
  * @property {string[]} docs The documents in the `change` events, as `"id rev"`.
- * @property {string[]} failures The error code of each `requestError` event. There is one for each
- *   failed attempt that is going to be retried.
+ * @property {string[]} requestErrorCodes The error code of each `requestError` event. There is
+ *   one for each failed attempt that is going to be retried.
  * @property {any} result The result, once the replication has completed.
  * @property {any} error The error, once the replication has failed.
  * @property {any} replication
@@ -29,7 +29,7 @@ export function recordEvents(replication) {
     events: [],
     changes: [],
     docs: [],
-    failures: [],
+    requestErrorCodes: [],
     result: undefined,
     error: undefined,
     replication,
@@ -45,7 +45,7 @@ export function recordEvents(replication) {
       }
     });
   }
-  replication.on('requestError', ({ code }) => record.failures.push(code));
+  replication.on('requestError', ({ code }) => record.requestErrorCodes.push(code));
   const ended = replication.then(
     (result) => Object.assign(record, { result }),
     (error) => Object.assign(record, { error }),

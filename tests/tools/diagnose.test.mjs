@@ -72,8 +72,8 @@ const SCENARIOS_BY_FINDING = {
   histories: { docs: makeEditedDocs(90, 120), degrade: faultOn(/revs=true/, faults.delay(50)) },
   filter: { degrade: (couch) => addSlowFilter(couch, 2), options: { filter: 'app/mine' } },
   limit: { degrade: (couch) => addRateLimit(couch, 4) },
-  connections: { degrade: disableKeepAlive, latency: 15, connectionLatency: true },
-  distance: { latency: 70, connectionLatency: true },
+  connections: { degrade: disableKeepAlive, roundTripMs: 15, connectionLatency: true },
+  distance: { roundTripMs: 70, connectionLatency: true },
   local: { writeDelayMs: 6, docs: 100 },
 };
 
@@ -98,7 +98,7 @@ test('finds nothing on a healthy server, and writes nothing to it', async (t) =>
 
 test('reports a server that rejects _bulk_get', async (t) => {
   const degrade = faultOn(/_bulk_get/, faults.status(405));
-  const { findingIds } = await runDiagnosis(t, { degrade, latency: 15 });
+  const { findingIds } = await runDiagnosis(t, { degrade, roundTripMs: 15 });
   assert.deepEqual(findingIds, ['single']);
 });
 

@@ -280,7 +280,7 @@ test('the doctor panel diagnoses the selected database and cleans up', async (t)
   const { couch: server, url } = await setupServer(t, {
     docs: 200,
     users: { admin: 'secret' },
-    latency: 90,
+    roundTripMs: 90,
   });
   const host = await serveStatic();
   t.after(() => host.stop());

@@ -28,7 +28,7 @@ const DOCTOR_BIN = fileURLToPath(new URL('../doctor/bin.js', import.meta.url));
 /**
  * @typedef {object} Scenario
  * @property {any[]} docs
- * @property {number} [latency] - In ms.
+ * @property {number} [roundTripMs]
  * @property {(couch: any) => void} [degrade] - Adds the problem to the fake server.
  * @property {string[]} [doctorArgs]
  */
@@ -36,11 +36,11 @@ const DOCTOR_BIN = fileURLToPath(new URL('../doctor/bin.js', import.meta.url));
 /** @type {Record<string, Scenario>} */
 const SCENARIOS = {
   healthy: { docs: makeDocs(5000) },
-  latency: { docs: makeDocs(3000), latency: 60 },
-  nodes: { docs: makeDocs(2000), latency: 20, degrade: (couch) => simulateCluster(couch, 80) },
-  tombstones: { docs: [...makeTombstones(3000), ...makeEditedDocs(100, 1)], latency: 20 },
-  histories: { docs: makeEditedDocs(400, 700), latency: 20 },
-  connections: { docs: makeDocs(3000), latency: 15, degrade: disableKeepAlive },
+  latency: { docs: makeDocs(3000), roundTripMs: 60 },
+  nodes: { docs: makeDocs(2000), roundTripMs: 20, degrade: (couch) => simulateCluster(couch, 80) },
+  tombstones: { docs: [...makeTombstones(3000), ...makeEditedDocs(100, 1)], roundTripMs: 20 },
+  histories: { docs: makeEditedDocs(400, 700), roundTripMs: 20 },
+  connections: { docs: makeDocs(3000), roundTripMs: 15, degrade: disableKeepAlive },
   filter: {
     docs: makeDocs(2000),
     degrade: (couch) => addSlowFilter(couch, 2),
@@ -92,9 +92,9 @@ async function checkPredictions(name, args) {
 /** @param {string | undefined} selectedName - Default: all scenarios. */
 async function checkScenarios(selectedName) {
   const rows = [];
-  for (const [name, { docs, latency, degrade, doctorArgs = [] }] of Object.entries(SCENARIOS)) {
+  for (const [name, { docs, roundTripMs, degrade, doctorArgs = [] }] of Object.entries(SCENARIOS)) {
     if (selectedName && name !== selectedName) continue;
-    const couch = await startFakeCouchDB({ latency, connectionLatency: true });
+    const couch = await startFakeCouchDB({ roundTripMs, connectionLatency: true });
     couch.db('db').bulkDocs(docs, { new_edits: !docs[0]._rev });
     degrade?.(couch);
     rows.push(...(await checkPredictions(name, [couch.dbUrl('db'), ...doctorArgs])));

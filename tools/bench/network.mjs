@@ -95,7 +95,7 @@ export async function runNetworkSuite(
  * @returns {Promise<number[]>} One count for each of `SAMPLE_FRACTIONS`.
  */
 async function sampleDocCounts({ seconds, conditions }, params) {
-  const proxy = await startFaultProxy(params.url, { latency: 20, ...conditions });
+  const proxy = await startFaultProxy(params.url, { oneWayDelayMs: 20, ...conditions });
   try {
     return await withChild(new URL(import.meta.url), async (child) => {
       await child.call('startPull', { ...params, url: proxy.url });

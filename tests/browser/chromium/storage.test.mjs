@@ -105,11 +105,15 @@ inBrowser('chromium', (browser) => {
       assert.equal(error?.code, 'fast_sync_storage_full', JSON.stringify(error));
 
       await tab.call('startReplication', 'plugin', 'sync', url, { live: true, retry: true });
-      const getFailureCodes = async () => (await tab.call('replicationRecord', 'plugin')).failures;
+      const getRequestErrorCodes = async () =>
+        (await tab.call('replicationRecord', 'plugin')).requestErrorCodes;
       for (const count of [1, 2, 3]) {
-        await waitUntil(`failure ${count}`, async () => (await getFailureCodes()).length >= count);
+        await waitUntil(
+          `failure ${count}`,
+          async () => (await getRequestErrorCodes()).length >= count,
+        );
       }
-      assert.deepEqual(new Set(await getFailureCodes()), new Set(['fast_sync_storage_full']));
+      assert.deepEqual(new Set(await getRequestErrorCodes()), new Set(['fast_sync_storage_full']));
 
       await storage.setQuota(LARGE_QUOTA_BYTES);
       await waitUntil('all documents to be pulled', async () => {

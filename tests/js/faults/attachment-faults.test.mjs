@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
-import { bytesOf } from '../../support/fake-couchdb/http.mjs';
+import { serializeBody } from '../../support/fake-couchdb/http.mjs';
 import { recordEvents } from '../../support/record-events.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
@@ -53,7 +53,7 @@ function makeDocsWithAttachments(count) {
 function mapBody(transform) {
   return {
     name: 'modified body',
-    after: (response) => ({ ...response, body: transform(bytesOf(response.body ?? '')) }),
+    after: (response) => ({ ...response, body: transform(serializeBody(response.body ?? '')) }),
   };
 }
 
@@ -211,7 +211,7 @@ test('aborts a malformed multipart response instead of waiting for its end', asy
       after: (response) => ({
         ...response,
         async stream(/** @type {Function} */ write, signal) {
-          const body = bytesOf(response.body ?? '');
+          const body = serializeBody(response.body ?? '');
           write(corruptByte(body, body.indexOf('{"_id":"note-00004"')));
           await new Promise((resolve) => signal.addEventListener('abort', resolve));
           wasAborted = true;
@@ -323,7 +323,7 @@ test('waits for a slow multipart response, but retries a stalled one', async (t)
     after: (response) => ({
       ...response,
       async stream(/** @type {Function} */ write) {
-        const body = bytesOf(response.body);
+        const body = serializeBody(response.body);
         const chunkBytes = Math.ceil(body.length / 8);
         for (let offset = 0; offset < body.length; offset += chunkBytes) {
           write(body.subarray(offset, offset + chunkBytes));

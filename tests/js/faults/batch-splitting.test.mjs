@@ -194,7 +194,7 @@ test(
 );
 
 test('stops sending the rest of a split batch after cancel()', TIMEOUT, async (t) => {
-  const { couch, url } = await setupServer(t, { latency: 10 });
+  const { couch, url } = await setupServer(t, { roundTripMs: 10 });
   const db = createLocalDb(t, withWasm);
   await db.bulkDocs(makeDocs(100));
   couch.faults.add({ when: bodyLargerThan(1_000), times: Infinity, action: faults.status(413) });

@@ -250,7 +250,7 @@ test(
 );
 
 test('pushes everything again if the target is recreated after cancel()', TIMEOUT, async (t) => {
-  const { couch, url } = await setupServer(t, { latency: 30 });
+  const { couch, url } = await setupServer(t, { roundTripMs: 30 });
   const db = createLocalDb(t, withWasm);
   await db.put({ _id: 'first' });
   await db.sync(url);

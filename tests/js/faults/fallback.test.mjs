@@ -287,7 +287,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
         })),
       }));
       couch.faults.add({
-        when: faults.containing('note-00030'),
+        when: faults.requestContains('note-00030'),
         times: Infinity,
         action: failAllResults,
       });

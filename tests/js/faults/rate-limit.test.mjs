@@ -54,7 +54,7 @@ for (const [description, headers] of Object.entries({
 }
 
 test('sends no new requests once the credentials have expired', TIMEOUT, async (t) => {
-  const { couch, url } = await setupServer(t, { docs: DOC_COUNT, latency: 60 });
+  const { couch, url } = await setupServer(t, { docs: DOC_COUNT, roundTripMs: 60 });
   const db = createLocalDb(t, withWasm);
   const fault = couch.faults.add({
     when: () => true,

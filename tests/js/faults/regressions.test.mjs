@@ -90,7 +90,7 @@ for (const { description, badDoc, rejectedText, action } of [
     const { couch, database, url } = await setupServer(t, NON_EMPTY_SERVER);
     const db = createLocalDb(t, withWasm);
     await db.bulkDocs([...makeDocs(50), badDoc]);
-    couch.faults.add({ when: faults.containing(rejectedText), times: Infinity, action });
+    couch.faults.add({ when: faults.requestContains(rejectedText), times: Infinity, action });
 
     await assert.rejects(db.replicate.to(url), /note-00025/);
 
@@ -333,7 +333,9 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
  */
 function transfersHangingDoc(request) {
   const transfersDocs = /_bulk|note/.test(request.url);
-  return transfersDocs && ['note-00005', 'note-00006'].some((id) => faults.containing(id)(request));
+  return (
+    transfersDocs && ['note-00005', 'note-00006'].some((id) => faults.requestContains(id)(request))
+  );
 }
 
 for (const batchSize of [1, 100]) {

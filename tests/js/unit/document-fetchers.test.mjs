@@ -231,7 +231,7 @@ for (const [variant, startJob] of Object.entries({
       for (const blockedId of ['note-00000', 'note-00123']) {
         test(`isolates ${blockedId} if a firewall blocks it with ${response}`, async (t) => {
           const { couch, database, options } = await setupDatabases(t, { docs: 200 });
-          couch.faults.add({ when: faults.containing(blockedId), times: Infinity, action });
+          couch.faults.add({ when: faults.requestContains(blockedId), times: Infinity, action });
 
           const { docs, failed } = await fetchAll(options, listLeaves(database));
 
@@ -249,7 +249,7 @@ for (const [variant, startJob] of Object.entries({
       test(`reports the only revision as failed if it is blocked with ${response}`, async (t) => {
         const { couch, database, options } = await setupDatabases(t, { docs: 10 });
         const revision = listLeaves(database)[3];
-        couch.faults.add({ when: faults.containing(revision.id), times: Infinity, action });
+        couch.faults.add({ when: faults.requestContains(revision.id), times: Infinity, action });
 
         const { docs, failed } = await fetchAll(options, [revision]);
 
@@ -397,7 +397,7 @@ for (const [variant, startJob] of Object.entries({
         settings: { stallTimeout: 1000 },
       });
       couch.faults.add({
-        when: faults.containing('note-00001'),
+        when: faults.requestContains('note-00001'),
         times: Infinity,
         action: faults.delay(3_000),
       });

@@ -149,7 +149,7 @@ export class RemoteReplica {
       _attachments,
       ...body
     } = /** @type {any} */ (this.#database.get(id, rev));
-    const { atts } = this.#database.docs.get(id).tree.get(rev).value;
+    const { atts } = this.#database.docs.get(id).tree.get(rev).content;
     const attachments = atts.map((attachment) => [
       attachment.name,
       [attachment.type, getUncompressedBytes(attachment)],

@@ -290,7 +290,7 @@ function copyState({ uuid, created, seqs, designIds, localDocs, docs }) {
   const copies = new Map();
   for (const [id, doc] of docs) {
     const tree = new RevTree();
-    for (const leaf of doc.tree.leaves()) tree.merge(getRevPath(leaf), leaf.value);
+    for (const leaf of doc.tree.leaves()) tree.merge(getRevPath(leaf), leaf.content);
     copies.set(id, { ...doc, tree });
   }
   return { ...structuredClone({ uuid, created, seqs, designIds, localDocs }), docs: copies };

@@ -158,7 +158,7 @@ export class Database {
   info() {
     let deletedCount = 0;
     for (const { tree } of this.docs.values()) {
-      if (tree.winner().value?.deleted) deletedCount += 1;
+      if (tree.winner().content?.deleted) deletedCount += 1;
     }
     return {
       instance_start_time: String(this.created),
@@ -241,7 +241,7 @@ export class Database {
       if (latest && node) {
         for (const leaf of tree.leavesFrom(rev)) results.add(leaf);
       } else {
-        results.add(node?.value ? node : rev);
+        results.add(node?.content ? node : rev);
       }
     }
     return [...results];
@@ -310,7 +310,7 @@ export class Database {
     }
     const tree = this.docs.get(id)?.tree;
     const node = rev ? tree?.get(rev) : tree?.winner();
-    return node?.value && documentToJson(id, node, { revs: true });
+    return node?.content && documentToJson(id, node, { revs: true });
   }
 
   /**
@@ -323,7 +323,7 @@ export class Database {
     const nodes = this.docs.get(id)?.tree.rankedLeaves() ?? [];
     return nodes.map((node) => ({
       rev: node.rev,
-      deleted: node.value?.deleted ?? false,
+      deleted: node.content?.deleted ?? false,
       doc: documentToJson(id, node, { revs: true }),
     }));
   }
@@ -346,7 +346,7 @@ export class Database {
 
   /** @param {RevNode} leaf */
   #dumpLeaf(leaf) {
-    const { deleted, body, atts } = leaf.value;
+    const { deleted, body, atts } = leaf.content;
     const attachments = atts.map((attachment) => [
       attachment.name,
       { content_type: attachment.type, bytes: getUncompressedBytes(attachment).toString('base64') },
@@ -399,6 +399,6 @@ export class Database {
 export function requireUndeletedWinner(doc) {
   const winner = doc?.tree.winner();
   if (!winner) throw notFound('missing');
-  if (winner.value?.deleted) throw notFound('deleted');
+  if (winner.content?.deleted) throw notFound('deleted');
   return winner;
 }

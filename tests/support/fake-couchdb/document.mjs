@@ -141,7 +141,7 @@ function rejectPart() {
  * @param {DocFormat} [format]
  */
 export function documentToJson(id, node, format = {}) {
-  const { body, deleted, atts } = node.value;
+  const { body, deleted, atts } = node.content;
   return {
     _id: id,
     _rev: node.rev,
@@ -213,7 +213,7 @@ export function getRequestedMeta(tree, query) {
 }
 
 /** @param {RevNode} node */
-function getRevStatus({ value }) {
-  if (!value) return 'missing';
-  return value.deleted ? 'deleted' : 'available';
+function getRevStatus({ content }) {
+  if (!content) return 'missing';
+  return content.deleted ? 'deleted' : 'available';
 }

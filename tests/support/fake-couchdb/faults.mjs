@@ -108,7 +108,7 @@ function matchesCondition(condition, entry) {
  * @param {string} text
  * @returns {(entry: LogEntry) => boolean}
  */
-export function containing(text) {
+export function requestContains(text) {
   const escapedText = JSON.stringify(text).slice(1, -1);
   return ({ url, bodyJSON }) =>
     `${decodeURIComponent(url)} ${JSON.stringify(bodyJSON)}`.includes(escapedText);

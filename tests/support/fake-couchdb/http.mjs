@@ -183,7 +183,7 @@ export async function readBody(req, maxBytes) {
  *
  * @param {FakeResponse['body']} body
  */
-export function bytesOf(body) {
+export function serializeBody(body) {
   if (Buffer.isBuffer(body)) return body;
   return Buffer.from(typeof body === 'string' ? body : `${JSON.stringify(body)}\n`);
 }
@@ -227,9 +227,9 @@ async function sendStreamed(res, response, { entry, signal, waitOneWayLatency })
     const isFirstChunk = entry.bytesOut === 0;
     entry.bytesOut += Buffer.byteLength(text);
     // The first chunk is sent with the headers, which have already been delayed.
-    const latency = isFirstChunk ? Promise.resolve() : waitOneWayLatency();
+    const arrival = isFirstChunk ? Promise.resolve() : waitOneWayLatency();
     pendingWrites = pendingWrites
-      .then(() => latency)
+      .then(() => arrival)
       .then(() => {
         if (!signal.aborted) res.write(text);
       });
@@ -246,7 +246,7 @@ async function sendStreamed(res, response, { entry, signal, waitOneWayLatency })
 async function sendBuffered(res, response, { entry, signal, waitOneWayLatency }) {
   let fullBody = response.stream
     ? await bufferStream(response.stream, signal)
-    : bytesOf(response.body ?? '');
+    : serializeBody(response.body ?? '');
   if (response.transformBody) fullBody = Buffer.from(response.transformBody(fullBody.toString()));
   await waitOneWayLatency();
   if (signal.aborted) return;

@@ -26,7 +26,7 @@ export * as faults from './faults.mjs';
 
 /**
  * @typedef {object} FakeCouchDBOptions
- * @property {number} [latency] Round-trip time in milliseconds, added to every request.
+ * @property {number} [roundTripMs] Round-trip time in milliseconds, added to every request.
  * @property {boolean} [connectionLatency] Whether a new connection costs an extra round trip.
  * @property {number} [idleTimeout] Milliseconds after which an idle connection is closed. The
  *   default, 0, keeps it open.
@@ -99,7 +99,7 @@ export class FakeCouchDB {
 
   /** @param {FakeCouchDBOptions} options */
   constructor(options) {
-    this.latency = options.latency ?? 0;
+    this.roundTripMs = options.roundTripMs ?? 0;
     this.connectionLatency = options.connectionLatency ?? false;
     this.idleTimeout = options.idleTimeout ?? 0;
     this.version = options.version ?? '3.5.2-ad30249';
@@ -254,7 +254,7 @@ export class FakeCouchDB {
     try {
       if (this.connectionLatency && !connection.isEstablished) {
         connection.isEstablished = true;
-        await sleep(Math.max(0, connection.openedAt + this.latency - performance.now()));
+        await sleep(Math.max(0, connection.openedAt + this.roundTripMs - performance.now()));
       }
       const body = await readBody(req, this.limits.maxRequestSize);
       entry.bytesIn = body?.length ?? 0;
@@ -358,7 +358,7 @@ export class FakeCouchDB {
   }
 
   async #waitOneWayLatency() {
-    if (this.latency > 0) await sleep(this.latency / 2);
+    if (this.roundTripMs > 0) await sleep(this.roundTripMs / 2);
   }
 
   /** @param {Socket} socket */

@@ -128,7 +128,7 @@ function encodeRevision(id, node, requestedFormat, boundary) {
     includeEncodingInfo: true,
   };
   const json = JSON.stringify(documentToJson(id, node, format));
-  const attachments = node.value.atts.filter((attachment) => !isSentAsStub(attachment, format));
+  const attachments = node.content.atts.filter((attachment) => !isSentAsStub(attachment, format));
   if (attachments.length === 0) {
     return { body: Buffer.from(json), contentType: 'application/json', isMultipart: false };
   }

@@ -19,7 +19,7 @@ import { compareRevIds, compareRevs } from './revs.mjs';
  * @property {string} id The revision ID, such as `cafe`.
  * @property {RevNode | null} parent `null` for a root.
  * @property {RevNode[] | null} children `null` for a leaf.
- * @property {RevContent | undefined} value `undefined` if the body was never received, or was
+ * @property {RevContent | undefined} content `undefined` if the body was never received, or was
  *   removed by compaction. CouchDB reports such a revision as `missing`.
  */
 
@@ -76,12 +76,12 @@ export class RevTree {
       const rev = `${pos}-${id}`;
       let node = this.#nodes.get(rev);
       if (!node) {
-        node = { rev, pos, id, parent: null, children: null, value: undefined };
+        node = { rev, pos, id, parent: null, children: null, content: undefined };
         this.#nodes.set(rev, node);
         hasChanged = true;
       }
-      if (index === 0 && !node.value) {
-        node.value = content;
+      if (index === 0 && !node.content) {
+        node.content = content;
         hasChanged = true;
       }
       if (unlinkedChild) {
@@ -122,7 +122,7 @@ export class RevTree {
   conflictRevs({ deleted }) {
     return this.rankedLeaves()
       .slice(1)
-      .filter((leaf) => leaf.value?.deleted === deleted)
+      .filter((leaf) => leaf.content?.deleted === deleted)
       .map((leaf) => leaf.rev);
   }
 
@@ -158,7 +158,7 @@ export class RevTree {
   /** Discards the content of all non-leaf revisions. */
   compact() {
     for (const node of this.#nodes.values()) {
-      if (node.children) node.value = undefined;
+      if (node.children) node.content = undefined;
     }
   }
 }
@@ -181,8 +181,8 @@ function collectLeaves(subtreeRoot) {
  * @param {RevNode} b
  */
 function compareLeafRanks(a, b) {
-  const isADeleted = a.value?.deleted ?? false;
-  const isBDeleted = b.value?.deleted ?? false;
+  const isADeleted = a.content?.deleted ?? false;
+  const isBDeleted = b.content?.deleted ?? false;
   if (isADeleted !== isBDeleted) return isADeleted ? 1 : -1;
   return -compareRevs(a, b);
 }

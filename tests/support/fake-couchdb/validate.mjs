@@ -50,7 +50,7 @@ export function compileFunction(source) {
 export function getValidators(db) {
   const validators = [];
   for (const id of db.designIds) {
-    const content = db.docs.get(id)?.tree.winner().value;
+    const content = db.docs.get(id)?.tree.winner().content;
     const source = content?.body.validate_doc_update;
     if (typeof source === 'string' && !content.deleted) validators.push(compileFunction(source));
   }

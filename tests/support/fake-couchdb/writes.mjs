@@ -92,10 +92,10 @@ function prepareEdit(db, validators, user, doc) {
       if (!tree) resolveStubs(doc.id, doc.atts, []);
       return conflict();
     }
-  } else if (tree && !tree.winner().value?.deleted) {
+  } else if (tree && !tree.winner().content?.deleted) {
     return conflict();
   }
-  doc.atts = resolveStubs(doc.id, doc.atts, parent?.value?.atts ?? [], doc.revs.start + 1);
+  doc.atts = resolveStubs(doc.id, doc.atts, parent?.content?.atts ?? [], doc.revs.start + 1);
   return findValidationError(db, validators, user, doc, parent);
 }
 
@@ -114,7 +114,7 @@ function applyEdit(db, doc) {
   if (tree.size === 0) {
     // If validation was skipped, CouchDB accepts a new document with an unknown `_rev`.
     if (hasRev(doc)) parent = { pos: doc.revs.start, id: doc.revs.ids[0] };
-  } else if (tree.winner().value?.deleted) {
+  } else if (tree.winner().content?.deleted) {
     // A deleted document can only be recreated without a `_rev`. It extends the winning branch.
     if (hasRev(doc) || doc.deleted) return toErrorResult(doc, conflict());
     parent = tree.winner();
@@ -159,7 +159,7 @@ export function writeReplicatedDocs(db, docs, user) {
     const acceptedDocs = [];
     for (const doc of selectNewLeaves(tree, group)) {
       const ancestor = findStoredAncestor(tree, doc.revs);
-      doc.atts = resolveStubs(id, doc.atts, ancestor?.value.atts ?? []);
+      doc.atts = resolveStubs(id, doc.atts, ancestor?.content.atts ?? []);
       const error = findValidationError(db, validators, user, doc, ancestor);
       if (error) rejections.push({ id, rev: getNewestRev(doc.revs), ...toErrorResult(doc, error) });
       else acceptedDocs.push(doc);
@@ -223,7 +223,7 @@ function findStoredAncestor(tree, path) {
   const knownRev = getAncestorRevs(path).find((rev) => tree.get(rev));
   if (!knownRev) return null;
   for (const node of walkToRoot(tree.get(knownRev))) {
-    if (node.value) return node;
+    if (node.content) return node;
   }
   return null;
 }
@@ -242,7 +242,7 @@ function mergeRevisions(db, group) {
   }
   const storedDoc = db.openForWrite(group[0].id);
   const { tree } = storedDoc;
-  const oldContents = new Map(tree.nodes().map(({ rev, value }) => [rev, value]));
+  const oldContents = new Map(tree.nodes().map(({ rev, content }) => [rev, content]));
   let hasMerged = false;
   for (const doc of group) {
     if (tree.merge(doc.revs, toRevContent(doc))) hasMerged = true;
@@ -252,7 +252,9 @@ function mergeRevisions(db, group) {
   // Stemming may have removed everything that was merged. The document then keeps its sequence.
   const isUnchanged =
     oldContents.size === tree.size &&
-    tree.nodes().every(({ rev, value }) => oldContents.has(rev) && oldContents.get(rev) === value);
+    tree
+      .nodes()
+      .every(({ rev, content }) => oldContents.has(rev) && oldContents.get(rev) === content);
   if (!isUnchanged) db.recordUpdate(storedDoc);
 }
 

@@ -40,7 +40,7 @@ export function handleAttachment(db, request, id, name) {
  */
 function readAttachment(db, request, id, name) {
   const node = requireRevision(db, id, request.query.rev);
-  const attachment = node.value.atts.find((candidate) => candidate.name === name);
+  const attachment = node.content.atts.find((candidate) => candidate.name === name);
   if (!attachment) throw notFound('Document is missing attachment');
   const isStoredGzipped = attachment.encoding === 'gzip';
   const acceptsGzip = /\bgzip\b/.test(String(request.headers['accept-encoding'] ?? ''));
@@ -72,7 +72,7 @@ function updateAttachment(db, request, id, name) {
   const isUpload = request.method === 'PUT';
   const rev = getRequestedRev(request);
   const parent = isUpload && rev === undefined ? null : requireRevision(db, id, rev);
-  const oldAttachments = parent?.value.atts ?? [];
+  const oldAttachments = parent?.content.atts ?? [];
   /** @type {IncomingDoc['atts']} */
   const attachments = oldAttachments
     .filter((attachment) => attachment.name !== name)
@@ -96,8 +96,8 @@ function updateAttachment(db, request, id, name) {
   const doc = {
     id,
     revs: parent ? { start: parent.pos, ids: [parent.id] } : { start: 0, ids: [] },
-    deleted: parent?.value.deleted ?? false,
-    body: parent?.value.body ?? {},
+    deleted: parent?.content.deleted ?? false,
+    body: parent?.content.body ?? {},
     atts: attachments,
   };
   const result = writeEditOrThrow(db, doc, request.user);
@@ -116,6 +116,6 @@ function updateAttachment(db, request, id, name) {
 function requireRevision(db, id, rev) {
   const doc = db.docs.get(id);
   const node = rev === undefined ? requireUndeletedWinner(doc) : doc?.tree.get(parseRev(rev).rev);
-  if (!node?.value) throw notFound('missing');
+  if (!node?.content) throw notFound('missing');
   return node;
 }

@@ -221,7 +221,7 @@ export function handleAllDocs(db, request) {
   const limit = Number(query.limit ?? body.limit ?? Infinity);
 
   const undeletedIds = [...db.docs.values()]
-    .filter(({ tree }) => !tree.winner().value?.deleted)
+    .filter(({ tree }) => !tree.winner().content?.deleted)
     .map(({ id }) => id)
     .sort();
   if (descending) undeletedIds.reverse();
@@ -257,7 +257,7 @@ function buildAllDocsRow(db, id, includeDoc, query) {
   const tree = db.docs.get(id)?.tree;
   const winner = tree?.winner();
   if (!winner) return { key: id, error: 'not_found' };
-  const deleted = winner.value?.deleted;
+  const deleted = winner.content?.deleted;
   const row = { id, key: id, value: { rev: winner.rev, ...(deleted && { deleted }) } };
   if (!includeDoc) return row;
   if (deleted) return { ...row, doc: null };

@@ -203,7 +203,7 @@ function buildRow({ id, tree }, leaves, seq, options) {
     seq,
     id,
     changes: leaves.map(({ rev }) => ({ rev })),
-    ...(winner.value?.deleted && { deleted: true }),
+    ...(winner.content?.deleted && { deleted: true }),
   };
   if (!options.includeDocs) return row;
   const conflicts = tree.conflictRevs({ deleted: false });

@@ -72,7 +72,7 @@ function readDocument(db, request, id) {
   if (exactRev) node = doc?.tree.get(exactRev.rev);
   else if (query.deleted === 'true') node = doc?.tree.winner();
   else node = requireUndeletedWinner(doc);
-  if (!node?.value) throw notFound('missing');
+  if (!node?.content) throw notFound('missing');
 
   const meta = exactRev ? {} : getRequestedMeta(doc.tree, query);
   const format = { ...getRequestedFormat(db, query, node, attsSince), meta };
@@ -81,7 +81,7 @@ function readDocument(db, request, id) {
   if (headers.ETag && request.headers['if-none-match'] === headers.ETag) {
     return { status: 304, headers };
   }
-  if (format.includeData && node.value.atts.length > 0 && request.accepts('multipart/related')) {
+  if (format.includeData && node.content.atts.length > 0 && request.accepts('multipart/related')) {
     const response = buildDocumentMultipart(id, node, format);
     return { ...response, headers: { ...response.headers, ...headers } };
   }
