@@ -239,18 +239,22 @@ test('accepts _bulk_get results that are reversed or sorted by ID', async (t) =>
 
 test('never writes a document that it did not request', TIMEOUT, async (t) => {
   for (const isFirstResult of [false, true]) {
-    const { db, error, writtenIds } = await pullWithFaults(t, withWasm, {
+    /** @type {{ hits: number }} */
+    let fault;
+    const { db, error, docs } = await pullWithFaults(t, withWasm, {
       prepare({ couch }) {
-        couch.faults.add({
+        fault = couch.faults.add({
           when: { path: BULK_GET },
           times: Infinity,
-          action: faults.unexpectedResult({ first: isFirstResult }),
+          action: faults.unexpectedResult({ id: 'unexpected', first: isFirstResult }),
         });
       },
     });
 
-    assert.ok(!writtenIds.has('unexpected'), 'the unrequested document is not written');
+    assert.ok(fault.hits > 0, 'the server has sent the unrequested document');
     if (error) assert.equal(error.code, 'fast_sync_bad_shape');
+    const isEmitted = docs.some((idAndRev) => idAndRev.startsWith('unexpected '));
+    assert.ok(!isEmitted, 'no `change` event has the unrequested document');
     const { rows } = await db.allDocs({ keys: ['unexpected'] });
     assert.equal(rows[0].error, 'not_found');
   }

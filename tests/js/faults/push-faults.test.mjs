@@ -22,7 +22,7 @@ const BULK_DOCS = { path: /_bulk_docs/ };
  * stores each of the 601 revisions exactly once.
  *
  * @param {string} faultDescription - Completes the title of the test.
- * @param {(couch: FakeCouchDB) => void} injectFaults
+ * @param {(couch: FakeCouchDB, t: import('node:test').TestContext) => void} injectFaults
  * @param {object} [options] - Replication options.
  */
 function testPushDespite(faultDescription, injectFaults, options = {}) {
@@ -33,7 +33,7 @@ function testPushDespite(faultDescription, injectFaults, options = {}) {
     const firstDoc = await db.get('note-00000');
     const conflictingLeaf = { ...firstDoc, _rev: '1-b0b', _revisions: { start: 1, ids: ['b0b'] } };
     await db.bulkDocs([conflictingLeaf], { new_edits: false });
-    injectFaults(couch);
+    injectFaults(couch, t);
 
     const { result, error } = await recordEvents(db.replicate.to(url, options)).ended;
 
@@ -109,7 +109,7 @@ testPushDespite(
   { fastSync: { stallTimeout: 1000 } },
 );
 
-testPushDespite('several kinds of faults in one push', (couch) => {
+testPushDespite('several kinds of faults in one push', (couch, t) => {
   const writeFailures = [
     faults.resetAfterHandling(),
     faults.status(503),
@@ -124,6 +124,11 @@ testPushDespite('several kinds of faults in one push', (couch) => {
     times: 2,
     action: faults.resetBeforeHandling(),
   });
+  const checkpointFault = couch.faults.add({
+    when: { method: 'PUT', path: /_local/ },
+    action: faults.status(503),
+  });
+  t.after(() => assert.equal(checkpointFault.hits, 1, 'a checkpoint write has failed'));
 });
 
 testPushDespite('a request size limit of 5 kB', (couch) => {
