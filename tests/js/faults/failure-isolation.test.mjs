@@ -250,7 +250,7 @@ test(
 );
 
 test('pushes everything again if the target is recreated after cancel()', TIMEOUT, async (t) => {
-  const { couch, url } = await setupServer(t, { latency: 30 });
+  const { couch, url } = await setupServer(t, { roundTripMs: 30 });
   const db = createLocalDb(t, withWasm);
   await db.put({ _id: 'first' });
   await db.sync(url);
@@ -353,7 +353,7 @@ test('withoutWasm: isolates an attachment that is always truncated', TIMEOUT, as
   });
   const db = createLocalDb(t, withoutWasm);
 
-  await assert.rejects(db.replicate.from(url), /photo at 1-.*cut short/);
+  await assert.rejects(db.replicate.from(url), /photo at 1-.*the response is not valid JSON/);
 
   assert.equal((await db.info()).doc_count, 25);
 });
