@@ -157,6 +157,12 @@ export function inspectError(error: unknown): ErrorFields {
   };
 }
 
+/** Throws an error that was stored earlier, if there is one. */
+export function throwIfSet(error: unknown): void {
+  const isSet = Boolean(error);
+  if (isSet) throw error;
+}
+
 export function hasStatus(error: unknown, status: number): boolean {
   return getNumber(error, 'status') === status;
 }

@@ -40,7 +40,7 @@ export class Log {
     const logger = this.#logger;
     if (!logger) return;
     const suffix = cause === undefined ? '' : ` (${describeError(cause)})`;
-    callListener(logger[level], logger, [`${this.#prefix}: ${message}${suffix}`]);
+    callListener(() => logger[level](`${this.#prefix}: ${message}${suffix}`), undefined, []);
   }
 }
 

@@ -133,13 +133,14 @@ function validateVerifyOptions(options: unknown): asserts options is VerifyOptio
 /** Runs `task`, but rejects with the signal's reason as soon as it aborts. */
 function rejectOnAbort<T>(signal: AbortSignal, task: () => Promise<T>): Promise<T> {
   return new Promise((resolve, reject) => {
-    // React Native's signals have no `reason`.
-    const removeListener = onAbort(signal, () => reject(signal.reason ?? createAbortError()));
+    const removeListener = onAbort(signal, () => reject(abortReasonOf(signal)));
     if (!signal.aborted) void task().then(resolve, reject).finally(removeListener);
   });
 }
 
-function createAbortError(): Error {
+/** React Native's signals have no `reason`. */
+function abortReasonOf(signal: AbortSignal): unknown {
+  if (signal.reason !== undefined) return signal.reason;
   const error = new Error('The operation was aborted');
   error.name = 'AbortError';
   return error;

@@ -5,6 +5,7 @@
 // instance. The app's instance is not modified.
 import type { AdapterInit, HttpResponse } from '../http/types.js';
 import { deriveInstance, type Adapter, type PouchInstance } from '../pouchdb/internals.js';
+import { whenSettled } from '../util/async.js';
 
 export type AdapterFetch = (url: string, init: AdapterInit) => Promise<HttpResponse>;
 
@@ -42,6 +43,6 @@ export function resolveEndpoint(
       return Promise.reject(new Error('The request was intercepted'));
     };
     const request = createPrivateAdapter(db, adapter, intercept).fetch?.('', {});
-    void Promise.allSettled([request]).then(() => resolve(undefined));
+    void whenSettled(request).then(() => resolve(undefined));
   });
 }

@@ -38,9 +38,10 @@ export class BufferedResponse implements HttpResponse {
     return isBytes(data) ? data : data.arrayBuffer();
   }
 
-  async blob(): Promise<BinaryData> {
-    if (typeof this.#content !== 'string') return this.#content;
-    return new Blob([this.#content], { type: getHeader(this, 'content-type') ?? '' });
+  blob(): Promise<BinaryData> {
+    if (typeof this.#content !== 'string') return Promise.resolve(this.#content);
+    const type = getHeader(this, 'content-type') ?? '';
+    return Promise.resolve(new Blob([this.#content], { type }));
   }
 
   /**

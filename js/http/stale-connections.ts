@@ -6,6 +6,7 @@
 // close one when its request is aborted. So the next GET is sent as a probe with short timeouts,
 // and other requests to that origin wait for it.
 import { isNodeBuild } from '../platform/environment.js';
+import { whenSettled } from '../util/async.js';
 import { originOf } from '../util/url.js';
 import { closeIdleConnections } from './node-agent.js';
 
@@ -99,6 +100,6 @@ function clearPreflightPool(url: string): void {
     cache: 'no-store',
     signal: controller.signal,
   };
-  void Promise.allSettled(Array.from({ length: BROWSER_POOL_SIZE }, () => fetch(url, init)));
+  for (let count = 0; count < BROWSER_POOL_SIZE; count++) void whenSettled(fetch(url, init));
   setTimeout(() => controller.abort(), PREFLIGHT_POOL_TIMEOUT_MS);
 }

@@ -13,7 +13,13 @@ import { createChangeFilter, toChangesOptions } from '../protocol/changes.js';
 import { missingRevisionsOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RevisionRef, Seq } from '../protocol/types.js';
-import { awaitLater, createDeferred, Notifier, throwIfAborted } from '../util/async.js';
+import {
+  awaitLater,
+  createDeferred,
+  Notifier,
+  throwIfAborted,
+  whenSettled,
+} from '../util/async.js';
 import { Batch } from './batch.js';
 import type { TransferContext } from './context.js';
 import { DiffShortcuts, type DiffHints } from './diff-shortcuts.js';
@@ -233,7 +239,7 @@ export class Pipeline {
       this.#waitForBatchesWith(changes).then(() => this.#shortcuts.diff(changes, this.#signal)),
     );
     const fetchJob = this.#lastEnqueue.then(async () => this.#enqueueMissing(await diff, changes));
-    this.#lastEnqueue = Promise.allSettled([fetchJob]);
+    this.#lastEnqueue = whenSettled(fetchJob);
 
     const finished = createDeferred();
     for (const { id } of changes) this.#unfinishedById.set(id, finished.promise);

@@ -2,7 +2,7 @@
 // See https://docs.couchdb.org/en/stable/api/database/misc.html#db-revs-diff
 import type { Database } from '../database/database.js';
 import type { HttpDatabase } from '../database/http-database.js';
-import { badShapeError } from '../errors.js';
+import { badShapeError, throwIfSet } from '../errors.js';
 import { AdaptiveBatcher, type BatchLimits } from '../http/adaptive-batcher.js';
 import { toErrorResult } from '../protocol/bulk-docs.js';
 import { createDictionary, toRevsDiffRequest } from '../protocol/revisions.js';
@@ -57,7 +57,7 @@ export class RevsDiffer {
       send: (batch, timeoutMs) => postRevsDiff(target, batch, request, timeoutMs),
       signal,
     });
-    if (fatalError) throw fatalError;
+    throwIfSet(fatalError);
     const missing = createDictionary<RevsDiff[string]>();
     for (const response of responses) Object.assign(missing, response);
     return {

@@ -5,7 +5,7 @@ import type { ErrorCode } from '../public-types.js';
 import { sleep } from '../util/async.js';
 import { assertSameDatabase, isKnownToBeDeleted } from './idb-identity.js';
 import { usesIndexedDb } from './indexed-db.js';
-import type { PouchInstance } from './internals.js';
+import { fromCallback, type PouchInstance } from './internals.js';
 import { repairSeqCounter } from './multi-tab.js';
 import { isStorageFull } from './quota-probe.js';
 
@@ -102,18 +102,17 @@ async function reopen(db: PouchInstance): Promise<void> {
 }
 
 /** Runs the constructor of the `idb` adapter again, which opens a new connection. */
-function reconnect(db: PouchInstance): Promise<void> {
+async function reconnect(db: PouchInstance): Promise<void> {
   // The constructor clears `_meta`. Calls would then throw outside of any promise, and never settle.
   const previousMeta = db._meta;
   const restoreMeta = () => {
     db._meta ??= previousMeta;
   };
-  return new Promise((resolve, reject) => {
+  await fromCallback((callback) => {
     const open = () => {
       db.constructor.adapters?.idb?.call(db, db.__opts ?? {}, (error) => {
         restoreMeta();
-        if (error) reject(error);
-        else resolve();
+        callback(error);
       });
       restoreMeta();
     };

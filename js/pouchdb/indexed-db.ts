@@ -52,7 +52,7 @@ export function resultOf<T>(request: IDBRequest<T>): Promise<T> {
     request.onerror = (event) => {
       // Firefox would otherwise also report the error to `window.onerror`.
       event.preventDefault();
-      reject(request.error);
+      reject(request.error ?? new Error('The IndexedDB request failed'));
     };
   });
 }

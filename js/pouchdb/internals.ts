@@ -362,6 +362,10 @@ export function deriveInstance(db: PouchInstance): PouchInstance {
 /** Calls a private method that only takes a callback, and returns a promise of its result. */
 export function fromCallback<T>(call: (callback: Callback<T>) => void): Promise<T | undefined> {
   return new Promise((resolve, reject) => {
-    call((error, result) => (error ? reject(error) : resolve(result)));
+    call((error, result) => {
+      const hasFailed = Boolean(error);
+      if (hasFailed) reject(error);
+      else resolve(result);
+    });
   });
 }

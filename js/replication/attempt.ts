@@ -2,7 +2,7 @@
 // fails or is cancelled. It runs the tasks of the state machine. attempt-startup.ts creates it.
 import type { ChangesPage } from '../changes/types.js';
 import { httpDatabasesOf } from '../database/database.js';
-import { RestartRequiredError } from '../errors.js';
+import { RestartRequiredError, throwIfSet } from '../errors.js';
 import type { Batch, BatchWriteResult } from '../pipeline/batch.js';
 import type { Pipeline } from '../pipeline/pipeline.js';
 import { failedWrite } from '../pipeline/writer.js';
@@ -195,8 +195,7 @@ export class Attempt implements PushAttempt {
     if (isEnd || isPutReplaced) await this.#checkpointer.flush();
     if (isEnd) {
       this.tracker?.markCaughtUp();
-      if (!isLive(options) && this.#checkpointer.localSourceError)
-        throw this.#checkpointer.localSourceError;
+      if (!isLive(options)) throwIfSet(this.#checkpointer.localSourceError);
     }
     return { type: 'batchFinished' };
   }

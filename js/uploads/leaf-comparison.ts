@@ -1,6 +1,6 @@
 // Compares all leaves of a source with a target, regardless of checkpoints. `verify()` uses this, and
 // so does the status for changes that the ledger does not cover. The findings go into the ledger.
-import { isDenial } from '../errors.js';
+import { isDenial, throwIfSet } from '../errors.js';
 import type { Batch } from '../pipeline/batch.js';
 import type { TransferContext } from '../pipeline/context.js';
 import { Pipeline } from '../pipeline/pipeline.js';
@@ -148,7 +148,7 @@ async function transferMissing(batch: Batch): Promise<void> {
       const { fatalError, results } = await batch.write(docs);
       // Rejected documents are reported as still missing, and must not end the comparison.
       const isRejection = isDenial(fatalError) || results.some((result) => result === fatalError);
-      if (fatalError && !isRejection) throw fatalError;
+      if (!isRejection) throwIfSet(fatalError);
     }
     if (!hasMore) return;
   }

@@ -23,7 +23,7 @@ const ENTRY_FILE = join(root, 'js', 'index.ts');
 /** Matches pkg/engine-bytes.js, which contains the WebAssembly module as base64. */
 const ENGINE_BYTES_PATTERN = /[\\/]pkg[\\/]engine-bytes\.js$/;
 
-/** Matches js/fetcher/engine-entry.ts, which imports all code that needs WebAssembly. */
+/** Matches the only module that imports the WebAssembly and its bindings. */
 const ENGINE_LOADER_PATTERN = /[\\/]js[\\/]engine[\\/]load-engine\.ts$/;
 
 /** @satisfies {import('esbuild').BuildOptions} */
@@ -212,7 +212,9 @@ function omitEngineBytesFromSourceMap() {
     const sourceMap = JSON.stringify({
       version: 3,
       sources: ['engine-bytes.js'],
-      sourcesContent: ['// The content of engine.wasm, gzipped and in base64. It is omitted from source maps.'],
+      sourcesContent: [
+        '// The content of engine.wasm, gzipped and in base64. It is omitted from source maps.',
+      ],
       // Maps every line to the start of the placeholder. esbuild ignores a map without mappings.
       mappings: Array(lineCount).fill('AAAA').join(';'),
     });

@@ -58,15 +58,17 @@ export async function pullWithFaults(
   await prepare({ couch, database, db });
   const sourceIds = [...database.docs.keys()];
 
-  let debugOutput = '';
-  /** @param {unknown[]} args */
-  function onDebug(args) {
-    // Ignore PouchDB's own debug messages, which contain database URLs with their credentials.
-    if (args[0] === 'fast-sync') debugOutput += `${format(...args)}\n`;
+  let logOutput = '';
+  /** @param {string} message */
+  function appendToLog(message) {
+    logOutput += `${message}\n`;
   }
-  PouchDB.on('debug', onDebug);
+  const logger = { debug: appendToLog, warn: appendToLog };
 
-  const replication = db.replicate.from(url, { ...options });
+  const replication = db.replicate.from(url, {
+    ...options,
+    fastSync: { ...options.fastSync, logger },
+  });
   let maxCheckpointSeq = 0;
   replication.on('checkpoint', ({ checkpoint }) => {
     maxCheckpointSeq = Math.max(maxCheckpointSeq, seqNumber(checkpoint) || 0);
@@ -80,12 +82,11 @@ export async function pullWithFaults(
     seqNumber(body.last_seq),
   );
   const requestCount = couch.log.length;
-  PouchDB.removeListener('debug', onDebug);
 
   const { error } = firstPull;
   assertNoPasswordIn([
     consoleOutput,
-    debugOutput,
+    logOutput,
     inspect(error),
     JSON.stringify(error),
     error?.stack,

@@ -13,7 +13,7 @@ const { withWasm } = createPouchVariants();
 /**
  * Wraps an object, and every object that is read from it, in a proxy.
  *
- * @template {object} T
+ * @template {Record<string, any>} T
  * @param {T} target
  * @returns {T}
  */

@@ -7,7 +7,7 @@ import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { openDatabase } from '../../../js/database/database.js';
 import { DocumentFetcher } from '../../../js/fetcher/document-fetcher.js';
-import { loadEngine } from '../../../js/fetcher/load-engine.js';
+import { loadEngine } from '../../../js/engine/load-engine.js';
 import { PouchFetcher } from '../../../js/fetcher/pouch-fetcher.js';
 import { createReadBatcher } from '../../../js/fetcher/revision-reader.js';
 import { LockoutGuard } from '../../../js/http/lockout-guard.js';
