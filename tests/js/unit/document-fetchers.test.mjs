@@ -8,6 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { openDatabase } from '../../../js/database/database.js';
 import { DocumentFetcher } from '../../../js/fetcher/document-fetcher.js';
 import { loadEngine } from '../../../js/engine/load-engine.js';
+import { WasmFetcher } from '../../../js/fetcher/wasm-fetcher.js';
 import { PouchFetcher } from '../../../js/fetcher/pouch-fetcher.js';
 import { createReadBatcher } from '../../../js/fetcher/revision-reader.js';
 import { LockoutGuard } from '../../../js/http/lockout-guard.js';
@@ -29,7 +30,7 @@ import '../../support/virtual-time.mjs';
 
 /** @typedef {FetcherContext & { source: HttpDatabase, signal: AbortSignal }} FetcherOptions */
 
-const { WasmFetcher } = await loadEngine();
+const engineClass = await loadEngine();
 const PouchDB = loadFreshPouchDB();
 const TEST_OPTIONS = { timeout: 60_000 };
 const BULK_GET = { path: /_bulk_get/ };
@@ -64,7 +65,12 @@ async function setupDatabases(t, { settings = {}, user, ...serverOptions } = {})
 
 /** @param {FetcherOptions} options */
 function createWasmFetcher(options) {
-  return new WasmFetcher({ ...options, isTargetEmpty: () => false, needsAllData: false });
+  return new WasmFetcher({
+    ...options,
+    engineClass,
+    isTargetEmpty: () => false,
+    needsAllData: false,
+  });
 }
 
 /** @param {FetcherOptions} options */
