@@ -179,7 +179,11 @@ export class HttpClient {
     const releaseSlot = await this.#acquireSlot(url, init, signal);
     const outcome: RequestOutcome = {};
     try {
-      await this.#waitUntilSendable(url, init, signal);
+      if (this.#lockoutGuard.isExhausted) await sleep(LOCKOUT_DELAY_MS, this.signal);
+      // Nothing may be awaited between this check and sending. Another request could start a probe
+      // in the meantime, and this one would then be sent over a connection that may be dead.
+      while (runningProbe(url)) await runningProbe(url);
+      this.#assertSendable(url, init, signal);
       idleTimer?.reset();
       const response = await this.#send(url, init, signal);
       idleTimer?.reset();
@@ -215,9 +219,7 @@ export class HttpClient {
     }
   }
 
-  async #waitUntilSendable(url: string, init: AdapterInit, signal: AbortSignal): Promise<void> {
-    if (this.#lockoutGuard.isExhausted) await sleep(LOCKOUT_DELAY_MS, this.signal);
-    while (runningProbe(url)) await runningProbe(url);
+  #assertSendable(url: string, init: AdapterInit, signal: AbortSignal): void {
     // The final checkpoint is not worth the risk of a locked account.
     const risksLockout = this.signal.aborted && this.#lockoutGuard.isExhausted;
     if (signal.aborted || risksLockout) throw abortedError(contextOf(url, init));
