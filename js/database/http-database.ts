@@ -20,18 +20,12 @@ import { whyUnreachable } from '../http/why-unreachable.js';
 import type { Log } from '../log.js';
 import { globals, isNodeBuild, preconnect } from '../platform/environment.js';
 import { HttpSetup, runSetupOnly } from '../pouchdb/http-setup.js';
-import {
-  fromCallback,
-  type Adapter,
-  type Method,
-  type PouchConstructor,
-  type PouchInstance,
-} from '../pouchdb/internals.js';
+import type { Adapter, Method, PouchConstructor, PouchInstance } from '../pouchdb/internals.js';
 import { isBuiltinMethod, withWrappers } from '../pouchdb/wrappers.js';
 import { parseDatabaseInfo, parseServerInfo, type ServerInfo } from '../protocol/database-info.js';
 import type { DatabaseInfo, Doc, NewDoc, RevsDiff, RevsDiffRequest } from '../protocol/types.js';
 import type { RequestKind, StatsCollector } from '../stats.js';
-import { createChildController, sleep } from '../util/async.js';
+import { createChildController, fromCallback, sleep } from '../util/async.js';
 import { getProperty, isRecord } from '../util/guards.js';
 import { canonicalUrl, hasMalformedCredentials, originOf } from '../util/url.js';
 import { Capabilities } from './capabilities.js';

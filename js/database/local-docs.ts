@@ -1,9 +1,10 @@
 // Reads and writes the plugin's own `_local` documents in a local database. They are never
 // replicated, and bypass the app's wrappers, which are meant for the app's documents.
 import { hasStatus } from '../errors.js';
-import { fromCallback, type PouchInstance } from '../pouchdb/internals.js';
+import type { PouchInstance } from '../pouchdb/internals.js';
 import { withoutWrappers } from '../pouchdb/wrappers.js';
 import type { NewDoc } from '../protocol/types.js';
+import { fromCallback } from '../util/async.js';
 import { MAX_LOCAL_DOC_IDLE_MS, type PouchDatabase } from './pouch-database.js';
 
 /** Tries of an update. Conflicts are rare, and only occur if two writers overlap. */

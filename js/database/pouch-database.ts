@@ -6,14 +6,13 @@ import type { Log } from '../log.js';
 import { assertSameDatabase, isKnownToBeDeleted } from '../pouchdb/idb-identity.js';
 import { recoverFromStorageError, runningReopen } from '../pouchdb/idb-recovery.js';
 import { usesIndexedDb } from '../pouchdb/indexed-db.js';
-import {
-  fromCallback,
-  type BulkDocsRequest,
-  type ChangesQuery,
-  type ChangesResult,
-  type PouchInstance,
-  type RevisionRoot,
-  type WriteOptions,
+import type {
+  BulkDocsRequest,
+  ChangesQuery,
+  ChangesResult,
+  PouchInstance,
+  RevisionRoot,
+  WriteOptions,
 } from '../pouchdb/internals.js';
 import { guardLevelChanges } from '../pouchdb/level-changes.js';
 import { rejectIfLost } from '../pouchdb/lost-calls.js';
@@ -30,6 +29,7 @@ import type {
   RevsDiffRequest,
   Seq,
 } from '../protocol/types.js';
+import { fromCallback } from '../util/async.js';
 
 /** A call is lost if it is still pending after the database has been idle for this long. */
 const MAX_IDLE_MS = 60_000;

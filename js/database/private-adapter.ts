@@ -4,7 +4,7 @@
 // reimplementing them, the adapter's constructor is run again, on an object derived from the app's
 // instance. The app's instance is not modified.
 import type { AdapterInit, HttpResponse } from '../http/types.js';
-import { deriveInstance, type Adapter, type PouchInstance } from '../pouchdb/internals.js';
+import { isPouchInstance, type Adapter, type PouchInstance } from '../pouchdb/internals.js';
 import { whenSettled } from '../util/async.js';
 
 export type AdapterFetch = (url: string, init: AdapterInit) => Promise<HttpResponse>;
@@ -23,7 +23,9 @@ export function createPrivateAdapter(
   adapter: Adapter,
   fetch: AdapterFetch,
 ): PouchInstance {
-  const instance = deriveInstance(db);
+  // The adapter adds its methods to this object, which leaves `db` unchanged.
+  const instance: unknown = Object.create(db);
+  if (!isPouchInstance(instance)) throw new TypeError('fastSync: expected a PouchDB instance');
   adapter.call(instance, { ...db.__opts, fetch, skip_setup: true }, () => {});
   return instance;
 }

@@ -2,10 +2,10 @@
 import { DatabaseDeletedError, FastSyncError, hasPluginCode, inspectError } from '../errors.js';
 import type { Log } from '../log.js';
 import type { ErrorCode } from '../public-types.js';
-import { sleep } from '../util/async.js';
+import { fromCallback, sleep } from '../util/async.js';
 import { assertSameDatabase, isKnownToBeDeleted } from './idb-identity.js';
 import { usesIndexedDb } from './indexed-db.js';
-import { fromCallback, type PouchInstance } from './internals.js';
+import type { PouchInstance } from './internals.js';
 import { repairSeqCounter } from './multi-tab.js';
 import { isStorageFull } from './quota-probe.js';
 

@@ -351,21 +351,3 @@ export function getEventEmitterClass(PouchDB: PouchConstructor): EventEmitterCla
 function isEmitterClass(value: unknown): value is EventEmitterClass {
   return typeof value === 'function';
 }
-
-/** Creates an object that inherits from `db`. Methods that are added to it do not affect `db`. */
-export function deriveInstance(db: PouchInstance): PouchInstance {
-  const derived: unknown = Object.create(db);
-  if (!isPouchInstance(derived)) throw new TypeError('fastSync: expected a PouchDB instance');
-  return derived;
-}
-
-/** Calls a private method that only takes a callback, and returns a promise of its result. */
-export function fromCallback<T>(call: (callback: Callback<T>) => void): Promise<T | undefined> {
-  return new Promise((resolve, reject) => {
-    call((error, result) => {
-      const hasFailed = Boolean(error);
-      if (hasFailed) reject(error);
-      else resolve(result);
-    });
-  });
-}

@@ -106,3 +106,16 @@ export function whenSettled(promise: Promise<unknown> | undefined): Promise<void
   const ignoreOutcome = () => {};
   return Promise.resolve(promise).then(ignoreOutcome, ignoreOutcome);
 }
+
+/** Calls a function that takes a Node-style callback, and returns a promise of its result. */
+export function fromCallback<T>(
+  call: (callback: (error: unknown, result?: T) => void) => void,
+): Promise<T | undefined> {
+  return new Promise((resolve, reject) => {
+    call((error, result) => {
+      const hasFailed = Boolean(error);
+      if (hasFailed) reject(error);
+      else resolve(result);
+    });
+  });
+}
