@@ -178,7 +178,8 @@ export function messageOf(error: unknown): string {
 
 /**
  * Summarizes an error, an error row or a response for use in another message. It includes CouchDB's
- * `error` because `reason` alone can be meaningless: for `document_too_large`, it is the document ID.
+ * `error` because `reason` alone can be meaningless: for `document_too_large`, it is the document
+ * ID.
  */
 export function summarizeError(error: unknown): string {
   const fields = inspectError(error);

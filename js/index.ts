@@ -1,7 +1,8 @@
 // The package's entry point: the plugin, and the functions that also work without installing it.
 //
 // Functions that return the app's documents have two signatures. The first is the public one, with
-// PouchDB's generic types. The second is the implementation's, which does not know the document type.
+// PouchDB's generic types. The second is the implementation's, which does not know the document
+// type.
 import { setWasmSource } from './engine/wasm-source.js';
 import { loadRuntime } from './load-runtime.js';
 import { validateOptions } from './options.js';
@@ -59,12 +60,15 @@ export default fastSync;
  *
  * It has the same signature as the internal `getDocs` of pouchdb-replication.
  *
- * @param src - The database to read from. For a remote one, the WebAssembly engine plans the requests.
- * @param target - The database that the documents are for. Attachments that it has are not downloaded.
- * @param diffs - The result of `target.revsDiff()`, such as `{ 'note-1': { missing: ['2-7c4e'] } }`.
+ * @param src - The database to read from. For a remote one, the WebAssembly engine plans the
+ *   requests.
+ * @param target - The database that the documents are for. Attachments that it has are not
+ *   downloaded.
+ * @param diffs - The result of `target.revsDiff()`, such as
+ *   `{ 'note-1': { missing: ['2-7c4e'] } }`.
  * @param state - Set `cancelled` to reject the call when the next documents arrive.
- * @throws {@link FastSyncError} if the source is unavailable, or a revision fails before any document
- *   has arrived.
+ * @throws {@link FastSyncError} if the source is unavailable, or a revision fails before any
+ *   document has arrived.
  * @throws `Error` with the message `cancelled` if `state.cancelled` was set.
  */
 export function getDocs<Content extends object = object>(
@@ -84,8 +88,9 @@ export async function getDocs(
 }
 
 /**
- * Returns the same result as `db.bulkGet(options)`. If `db` is remote, the WebAssembly engine divides
- * the list into parallel requests, and retries those that fail. It works without installing the plugin.
+ * Returns the same result as `db.bulkGet(options)`. If `db` is remote, the WebAssembly engine
+ * divides the list into parallel requests, and retries those that fail. It works without installing
+ * the plugin.
  *
  * @param db - Any database.
  * @param options - The same as for `db.bulkGet()`.
@@ -113,7 +118,8 @@ export async function bulkGet(
  * A document is pending unless the server has confirmed all of its leaves. That includes denied
  * documents. It also includes those that were synced without the plugin, until {@link verify} or a
  * sync whose status is observed has compared them. Pulled documents do not count unless they were
- * edited since. Only {@link verify} can find documents that the server has lost since the last sync.
+ * edited since. Only {@link verify} can find documents that the server has lost since the last
+ * sync.
  *
  * @param db - A local database.
  * @param remote - The remote database, or its URL as it is passed to the replication.
@@ -132,12 +138,14 @@ export async function pendingUploads(
 /**
  * Compares all leaves of two databases in both directions, including conflicts and deletions,
  * regardless of checkpoints. It reads both changes feeds in pages, and updates the records of
- * {@link pendingUploads}. It never creates the remote database, and works without installing the plugin.
+ * {@link pendingUploads}. It never creates the remote database, and works without installing the
+ * plugin.
  *
  * @param db - A local database.
  * @param remote - The remote database, or its URL.
  * @param options - The filter of the sync, and the {@link VerifyOptions}.
- * @returns The documents that are missing on each side. With `repair`, those that are still missing.
+ * @returns The documents that are missing on each side. With `repair`, those that are still
+ *   missing.
  * @throws `TypeError` if an argument is invalid.
  * @throws {@link FastSyncError} if a database fails.
  * @throws The signal's reason if it aborts.
@@ -152,9 +160,9 @@ export async function verify(
 }
 
 /**
- * Finds out why a page cannot reach a server. A browser does not say whether the server is down or its
- * CORS settings are wrong, but one to three small requests reveal it. They never make the browser ask
- * for a password. It works without installing the plugin.
+ * Finds out why a page cannot reach a server. A browser does not say whether the server is down or
+ * its CORS settings are wrong, but one to three small requests reveal it. They never make the
+ * browser ask for a password. It works without installing the plugin.
  *
  * @param url - The URL of the database, without credentials.
  * @param options - The headers of the failed request, and a signal.

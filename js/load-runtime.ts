@@ -1,4 +1,5 @@
-// Loads the larger part of the package when it is first needed, so that it does not delay an app's start.
+// Loads the larger part of the package when it is first needed, so that it does not delay an app's
+// start.
 
 type Runtime = typeof import('./runtime.js');
 

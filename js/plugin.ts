@@ -1,5 +1,6 @@
-// Installs the plugin by replacing `PouchDB.replicate`, `PouchDB.sync` and the instance methods that
-// call them. No module of PouchDB is patched. With `fastSync: false`, the built-in functions run.
+// Installs the plugin by replacing `PouchDB.replicate`, `PouchDB.sync` and the instance methods
+// that call them. No module of PouchDB is patched. With `fastSync: false`, the built-in functions
+// run.
 import { loadRuntime } from './load-runtime.js';
 import { Log } from './log.js';
 import {
@@ -70,7 +71,8 @@ function installInstanceMethods(PouchDB: PouchConstructor, functions: PluginFunc
     return { from, to };
   };
 
-  // PouchDB's `replicate` getter cannot be redefined, but it returns `replicateMethods` if that exists.
+  // PouchDB's `replicate` getter cannot be redefined, but it returns `replicateMethods` if that
+  // exists.
   Object.defineProperty(PouchDB.prototype, 'replicateMethods', {
     configurable: true,
     get(this: PouchInstance) {
@@ -93,8 +95,8 @@ function installInstanceMethods(PouchDB: PouchConstructor, functions: PluginFunc
 
 /**
  * Returns the function that an instance method should call. A constructor that `PouchDB.defaults()`
- * created before the installation still has the built-in functions, so the plugin's are used instead.
- * Any other function was put there by the app, and is respected.
+ * created before the installation still has the built-in functions, so the plugin's are used
+ * instead. Any other function was put there by the app, and is respected.
  */
 function selectFunction(
   constructor: PouchConstructor,

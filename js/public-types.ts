@@ -1,8 +1,8 @@
 /// <reference types="pouchdb-core" preserve="true" />
 /// <reference types="pouchdb-replication" preserve="true" />
 
-// The types of the public API. The package's declarations and docs/api.md are generated from this file
-// and from index.ts.
+// The types of the public API. The package's declarations and docs/api.md are generated from this
+// file and from index.ts.
 
 /** The plugin, as `PouchDB.plugin()` takes it. */
 export interface FastSync {
@@ -24,16 +24,17 @@ export interface FastSync {
  */
 export interface Options {
   /**
-   * The maximum number of parallel requests for documents: a whole number from 1 to 6. The plugin uses
-   * fewer while the server is overloaded. Fallback requests after repeated failures have the same
-   * limit, and are counted separately.
+   * The maximum number of parallel requests for documents: a whole number from 1 to 6. The plugin
+   * uses fewer while the server is overloaded. Fallback requests after repeated failures have the
+   * same limit, and are counted separately.
    *
    * @defaultValue 3
    */
   concurrency?: number | undefined;
   /**
-   * The maximum size of prefetched documents and attachments in bytes, including requests in flight:
-   * at least 65536. One batch takes up at most half of it. A larger document is fetched alone.
+   * The maximum size of prefetched documents and attachments in bytes, including requests in
+   * flight: at least 65536. One batch takes up at most half of it. A larger document is fetched
+   * alone.
    *
    * @defaultValue 16777216 (16 MiB)
    */
@@ -46,28 +47,29 @@ export interface Options {
    */
   stallTimeout?: number | undefined;
   /**
-   * Documents that are fetched before all others when an empty database is filled from a server. The
-   * `first` event is emitted when they can be read. It is ignored if the database is not empty, and for
-   * uploads.
+   * Documents that are fetched before all others when an empty database is filled from a server.
+   * The `first` event is emitted when they can be read. It is ignored if the database is not empty,
+   * and for uploads.
    */
   first?: First | undefined;
   /**
-   * The number of revisions that the history of each fetched document keeps locally: a whole number,
-   * at least 20. PouchDB takes 10 ms to write a document with 1,000 revisions, and less than 1 ms for 20.
+   * The number of revisions that the history of each fetched document keeps locally: a whole
+   * number, at least 20. PouchDB takes 10 ms to write a document with 1,000 revisions, and less
+   * than 1 ms for 20.
    *
    * @defaultValue all that the server sends
    */
   revsLimit?: number | undefined;
   /**
-   * Receives diagnostic messages, for example `console`. `debug` gets state changes, retries and errors
-   * that the replication can ignore. `warn` gets fallbacks, restarts and failed attempts.
+   * Receives diagnostic messages, for example `console`. `debug` gets state changes, retries and
+   * errors that the replication can ignore. `warn` gets fallbacks, restarts and failed attempts.
    *
    * @defaultValue no logging
    */
   logger?: Logger | undefined;
   /**
-   * The engine (`pouchdb-fast-sync/engine.wasm`). It is required with `pouchdb-fast-sync/slim`, and is
-   * only allowed in `fastSync.with()`.
+   * The engine (`pouchdb-fast-sync/engine.wasm`). It is required with `pouchdb-fast-sync/slim`, and
+   * is only allowed in `fastSync.with()`.
    *
    * @defaultValue embedded in the package
    */
@@ -80,7 +82,9 @@ export type ReplicationOptions = Omit<Options, 'wasm'>;
 /** The engine's WebAssembly as bytes, as a URL, or as a compiled module. */
 export type WasmSource = BufferSource | string | URL | WebAssembly.Module;
 
-/** Selects the documents of the `first` option. `limit` can be combined with either of the others. */
+/**
+ * Selects the documents of the `first` option. `limit` can be combined with either of the others.
+ */
 export interface First {
   /** The number of most recently changed documents. */
   limit?: number | undefined;
@@ -91,8 +95,8 @@ export interface First {
 }
 
 /**
- * The part of `console` that the `logger` option uses. Each call has one string argument. Messages may
- * contain document IDs, but never credentials. Their wording is not part of the API.
+ * The part of `console` that the `logger` option uses. Each call has one string argument. Messages
+ * may contain document IDs, but never credentials. Their wording is not part of the API.
  */
 export interface Logger {
   /** Receives routine events. There are several for each batch. */
@@ -115,9 +119,9 @@ export interface Progress {
   /** The bytes of documents and attachments sent to a server so far, counted the same way. */
   bytes_sent: number;
   /**
-   * The number of changes in this replication, including those still to come, or `null` if the source
-   * does not report it. It is exact for CouchDB, and an estimate for a local database. A change can
-   * result in no document, or in several.
+   * The number of changes in this replication, including those still to come, or `null` if the
+   * source does not report it. It is exact for CouchDB, and an estimate for a local database. A
+   * change can result in no document, or in several.
    */
   total: number | null;
   /** The number of changes that are not written yet, or `null` if the source does not report it. */
@@ -134,13 +138,15 @@ export interface SyncProgress extends Progress {
   direction: 'push' | 'pull';
 }
 
-/** A summary of a replication for an app's status line. For `db.sync()`, it covers both directions. */
+/**
+ * A summary of a replication for an app's status line. For `db.sync()`, it covers both directions.
+ */
 export interface Status {
   /**
    * - `connecting`: the server has not responded yet.
    * - `syncing`: documents are being transferred.
-   * - `up-to-date`: no transfer is outstanding, and `pendingUploads` has just been counted. That count
-   *   includes denied documents.
+   * - `up-to-date`: no transfer is outstanding, and `pendingUploads` has just been counted. That
+   *   count includes denied documents.
    * - `offline`: the server cannot be reached.
    * - `error`: something else has failed; see `error`.
    * - `stopped`: the replication was cancelled, or has ended without being known to be up to date.
@@ -150,13 +156,15 @@ export interface Status {
   state: 'connecting' | 'syncing' | 'up-to-date' | 'offline' | 'error' | 'stopped';
   /** The progress from 0 to 1. It only decreases if new changes arrive after it has reached 1. */
   done: number;
-  /** When the replication was last up to date, even in an earlier run of the app. `null` if never. */
+  /**
+   * When the replication was last up to date, even in an earlier run of the app. `null` if never.
+   */
   lastSync: Date | null;
   /**
-   * The number of documents that are waiting for their upload; see {@link pendingUploads}. It is `null`
-   * until the first count, and if the replication does not upload to a server. It is updated after each
-   * edit, and every ten seconds during a download. Before you delete data, call {@link pendingUploads}
-   * or {@link verify} instead.
+   * The number of documents that are waiting for their upload; see {@link pendingUploads}. It is
+   * `null` until the first count, and if the replication does not upload to a server. It is updated
+   * after each edit, and every ten seconds during a download. Before you delete data, call
+   * {@link pendingUploads} or {@link verify} instead.
    */
   pendingUploads: number | null;
   /** The error in the states `offline` and `error`. Otherwise `null`. */
@@ -178,11 +186,14 @@ export interface Inspector<Statistics> {
 /** The statistics of one direction. They never contain credentials. */
 export interface Stats {
   /**
-   * Why the engine was not used, or `null` if it was, or if the source is local. Without the engine,
-   * the plugin fetches documents with the same requests as PouchDB, but in parallel.
+   * Why the engine was not used, or `null` if it was, or if the source is local. Without the
+   * engine, the plugin fetches documents with the same requests as PouchDB, but in parallel.
    */
   withoutEngine: string | null;
-  /** The number of requests by purpose. With `db.sync()`, only `feed` and the engine's requests count under `pull`. */
+  /**
+   * The number of requests by purpose. With `db.sync()`, only `feed` and the engine's requests
+   * count under `pull`.
+   */
   requests: Requests;
   /** The sum of `requests`. Redirects and CORS preflights are not counted. */
   requestsTotal: number;
@@ -198,7 +209,10 @@ export interface Stats {
   failures: number;
   /** The peak size of the engine's prefetched documents in bytes, including requests in flight. */
   peakBufferBytes: number;
-  /** The number of revisions that were skipped because the feed listed them but the source no longer had them. */
+  /**
+   * The number of revisions that were skipped because the feed listed them but the source no longer
+   * had them.
+   */
   gone: number;
   /** Those revisions, as `id@rev`. */
   goneRevisions: string[];
@@ -272,9 +286,9 @@ export interface GetDocsResult<Content extends object> {
   /** `false` if a revision could not be fetched, or if a remote source no longer has it. */
   ok: boolean;
   /**
-   * The documents with `_revisions`, ready for `bulkDocs(docs, { new_edits: false })`. Attachment data
-   * is a `Buffer` in Node, and a `Blob` in browsers. A revision that was edited in the meantime may be
-   * replaced by the leaves that descend from it.
+   * The documents with `_revisions`, ready for `bulkDocs(docs, { new_edits: false })`. Attachment
+   * data is a `Buffer` in Node, and a `Blob` in browsers. A revision that was edited in the
+   * meantime may be replaced by the leaves that descend from it.
    */
   docs: Array<PouchDB.Core.Document<Content> & PouchDB.Core.GetMeta>;
 }
@@ -361,9 +375,9 @@ declare global {
     namespace Replication {
       interface ReplicateOptions {
         /**
-         * `false` selects PouchDB's built-in replicator. An object sets the plugin's options, and takes
-         * precedence over those of `fastSync.with()`. With `db.sync()`, put it next to `push` and `pull`,
-         * not inside them.
+         * `false` selects PouchDB's built-in replicator. An object sets the plugin's options, and
+         * takes precedence over those of `fastSync.with()`. With `db.sync()`, put it next to `push`
+         * and `pull`, not inside them.
          *
          * @defaultValue true
          */
@@ -388,7 +402,10 @@ declare global {
       }
 
       interface Sync<Content extends {}> {
-        /** The status and statistics of both directions. It is absent with PouchDB's built-in replicator. */
+        /**
+         * The status and statistics of both directions. It is absent with PouchDB's built-in
+         * replicator.
+         */
         readonly fastSync?: Inspector<SyncStats> | undefined;
       }
     }

@@ -21,7 +21,10 @@ import { StatsCollector } from './stats.js';
 import { explain } from './status/explain.js';
 import { StatusStore } from './status/status-store.js';
 
-/** The delay before a replication with `retry` tries again to load the code, for example while offline. */
+/**
+ * The delay before a replication with `retry` tries again to load the code, for example while
+ * offline.
+ */
 const LOAD_RETRY_DELAY_MS = 5_000;
 
 export type PluginFunctions = Record<keyof ReplicateFunctions, ReplicateFunction>;
@@ -123,7 +126,9 @@ function splitSyncOptions({ push, pull, ...shared }: SyncOptions) {
   return { pushOptions: { ...shared, ...push }, pullOptions: { ...shared, ...pull } };
 }
 
-/** Invalid `doc_ids` are passed to the built-in function, which throws the error that apps expect. */
+/**
+ * Invalid `doc_ids` are passed to the built-in function, which throws the error that apps expect.
+ */
 function hasValidDocIds({ doc_ids }: ReplicateOptions): boolean {
   return !doc_ids || Array.isArray(doc_ids);
 }

@@ -61,7 +61,8 @@ export async function verify(
       { ...params, direction: 'pull', options: { ...shared, ...pull } },
       onProgress,
     ),
-    // Local changes come last, so that the result includes the edits that were made in the meantime.
+    // Local changes come last, so that the result includes the edits that were made in the
+    // meantime.
     missingOnRemote: await findMissing(
       { ...params, direction: 'push', options: { ...shared, ...push } },
       onProgress,

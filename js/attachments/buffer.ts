@@ -52,7 +52,8 @@ export class AttachmentBuffer {
   }
 
   /**
-   * Whether the bytes are known to have another digest. Always false if this platform computes none.
+   * Whether the bytes are known to have another digest. Always false if this platform computes
+   * none.
    *
    * @param expected - A digest in CouchDB's format, such as `md5-rL0Y20zC+Fzt72VPzMSk2A==`.
    */

@@ -78,7 +78,8 @@ export class AttachmentDownload {
     } catch (error) {
       const isConclusive = this.#isRevisionMissing || isLoginFailure(error) || isThrottled(error);
       if (isConclusive || !hasAttachmentPath(id, name)) throw error;
-      // The JSON may be too large for the connection, and most servers do receive the path unchanged.
+      // The JSON may be too large for the connection, and most servers do receive the path
+      // unchanged.
       const data = await this.#fetchByPath(name, stub);
       if (!data) throw error;
       return data;
@@ -97,7 +98,8 @@ export class AttachmentDownload {
         if (mayBeWrongPath) return undefined;
         throw responseError(response, text, this.#context);
       }
-      // Without a signal, the client has already buffered the body, and allocating again is wasteful.
+      // Without a signal, the client has already buffered the body, and allocating again is
+      // wasteful.
       const buffer = new AttachmentBuffer(this.#options.signal ? stub.length : undefined);
       const data = await this.#readBody(response, buffer, stub);
       if (contradictsContentMd5(response, buffer)) return undefined;
@@ -107,8 +109,8 @@ export class AttachmentDownload {
   }
 
   /**
-   * Returns `undefined` if the length differs from the stub's. Either a proxy has truncated the body,
-   * or a client uploaded it gzipped, in which case CouchDB reports the compressed length.
+   * Returns `undefined` if the length differs from the stub's. Either a proxy has truncated the
+   * body, or a client uploaded it gzipped, in which case CouchDB reports the compressed length.
    */
   async #readBody(
     response: HttpResponse,
@@ -139,7 +141,8 @@ export class AttachmentDownload {
     try {
       return decodeBase64(attachment.data, attachment.content_type);
     } catch {
-      // React Native cannot build a `Blob` from bytes. `bulkDocs` also accepts and validates base64.
+      // React Native cannot build a `Blob` from bytes. `bulkDocs` also accepts and validates
+      // base64.
       return attachment.data;
     }
   }

@@ -12,7 +12,9 @@ import { AttachmentDownload } from './download.js';
 import { isTransient, type AttachmentScheduler } from './scheduler.js';
 import { readAttachment } from './stubs.js';
 
-/** If more documents in a row use up their retries, the server is assumed to fail for all of them. */
+/**
+ * If more documents in a row use up their retries, the server is assumed to fail for all of them.
+ */
 const MAX_CONSECUTIVE_FAILURES = 10;
 
 export interface IndividualFetchOptions {
@@ -32,8 +34,8 @@ export interface IndividualFetchResult {
 }
 
 /**
- * Replaces the attachment stubs of `docs` with data, in place. A document whose attachments cannot be
- * read does not affect the others.
+ * Replaces the attachment stubs of `docs` with data, in place. A document whose attachments cannot
+ * be read does not affect the others.
  *
  * @throws if the source is down, throttles or rejects the credentials, or the scheduler is aborted.
  */

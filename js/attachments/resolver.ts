@@ -17,7 +17,10 @@ import { AttachmentDownload } from './download.js';
 import { isTransient, type AttachmentScheduler } from './scheduler.js';
 import { readAttachment, removeTransferFields, setAttachmentData } from './stubs.js';
 
-/** Documents that are completed at once. It bounds reads of the target; the scheduler limits requests. */
+/**
+ * Documents that are completed at once. It bounds reads of the target; the scheduler limits
+ * requests.
+ */
 const MAX_CONCURRENT_DOCS = 20;
 
 export interface ResolverOptions {
@@ -80,8 +83,8 @@ export class AttachmentResolver {
   }
 
   /**
-   * Resolves the remaining stubs of a response, in place. Never rejects: use {@link isIncomplete} to
-   * find the documents for which that has failed.
+   * Resolves the remaining stubs of a response, in place. Never rejects: use {@link isIncomplete}
+   * to find the documents for which that has failed.
    *
    * @param entries - The entries of the request.
    * @param onActivity - Is called at intervals while downloads make progress.
@@ -119,7 +122,8 @@ export class AttachmentResolver {
   }
 
   /**
-   * Downloads the attachments that were left as stubs, because the target has lost their data since.
+   * Downloads the attachments that were left as stubs, because the target has lost their data
+   * since.
    *
    * @returns Whether there were any stubs.
    * @throws {FastSyncError} with the code `fast_sync_attachment` if a download fails.

@@ -161,7 +161,9 @@ function totalByteLength(chunks: BinaryData[]): number {
   return chunks.reduce((sum, chunk) => sum + byteLengthOf(chunk), 0);
 }
 
-/** The digest is left out because it may be that of another encoding. The server computes its own. */
+/**
+ * The digest is left out because it may be that of another encoding. The server computes its own.
+ */
 function toFollowsStub({ content_type, revpos, data }: Attachment): Attachment {
   return { content_type, revpos, follows: true, length: isBinary(data) ? byteLengthOf(data) : 0 };
 }

@@ -1,4 +1,5 @@
-// Reads the changes feed of a server: page by page until it has caught up, and then with long polls.
+// Reads the changes feed of a server: page by page until it has caught up, and then with long
+// polls.
 //
 // A long poll can die without being closed, for example if a phone changes networks. The reader
 // therefore asks for heartbeats. If they stop, or a long poll fails in any other way, it sends a
@@ -45,7 +46,9 @@ import type { ChangesPage, ChangesReader } from './types.js';
 /** Tries of a page before the feed fails. The last ones use PouchDB's request. */
 const MAX_TRIES = 4;
 
-/** Tries of a page before the fallback to PouchDB's request. One failure may be a closed connection. */
+/**
+ * Tries of a page before the fallback to PouchDB's request. One failure may be a closed connection.
+ */
 const TRIES_BEFORE_FALLBACK = 2;
 
 /** The same for a server that throttles. It gets more, because small pages mean more requests. */
@@ -54,7 +57,9 @@ const THROTTLED_TRIES_BEFORE_FALLBACK = 5;
 /** The delay before the second retry of a page. The first retry is immediate. */
 const RETRY_DELAY_MS = 300;
 
-/** Limit on the extension of a page's timeout: about five minutes with the default `stallTimeout`. */
+/**
+ * Limit on the extension of a page's timeout: about five minutes with the default `stallTimeout`.
+ */
 const MAX_TIMEOUT_FACTOR = 16;
 
 /** The default heartbeat interval of PouchDB's live feeds. */
@@ -75,7 +80,9 @@ const SERVER_TIMEOUT_SHARE = 0.8;
 /** The minimum time between two long polls, in case the server ends each one immediately. */
 const MIN_LONG_POLL_INTERVAL_MS = 1_000;
 
-/** If a response takes longer than this from its first to its last byte, it is not being buffered. */
+/**
+ * If a response takes longer than this from its first to its last byte, it is not being buffered.
+ */
 const MIN_STREAMING_MS = 1_000;
 
 /**
@@ -134,7 +141,8 @@ export class HttpChangesReader implements ChangesReader {
   #interruption: Interruption | undefined;
   /**
    * How far the server has searched without finding a change that matches the filter. No checkpoint
-   * covers it, so it is dropped after an interruption: a restored server would reuse those sequences.
+   * covers it, so it is dropped after an interruption: a restored server would reuse those
+   * sequences.
    */
   #scannedSeq: Seq | undefined;
 

@@ -13,7 +13,9 @@ const MAX_LONG_POLLS = 3;
 /** The poll interval of a reader without a slot, which bounds how late it sees a change. */
 const MIN_POLL_INTERVAL_MS = 4_000;
 
-/** Lengthens the interval if many readers poll, so that a server gets about three polls a second. */
+/**
+ * Lengthens the interval if many readers poll, so that a server gets about three polls a second.
+ */
 const POLL_SPACING_MS = 330;
 
 /** The names of the slots that this page holds. */
@@ -22,8 +24,8 @@ const heldSlots = new Set<string>();
 const pollingReaders = new Set<object>();
 
 /**
- * Tries to reserve a connection for a long poll. If that fails, `reader` is counted as polling until
- * it calls this again, or calls {@link stopPolling}.
+ * Tries to reserve a connection for a long poll. If that fails, `reader` is counted as polling
+ * until it calls this again, or calls {@link stopPolling}.
  *
  * @returns A function that releases the slot, or `undefined` if all slots are in use.
  */
@@ -74,8 +76,8 @@ async function tryAcquireNamedSlot(name: string): Promise<(() => void) | undefin
 }
 
 /**
- * Holds a Web Lock until `released` resolves, so that other tabs see the slot as taken. Returns false
- * if another tab has it. Without Web Locks, slots are only counted within this page.
+ * Holds a Web Lock until `released` resolves, so that other tabs see the slot as taken. Returns
+ * false if another tab has it. Without Web Locks, slots are only counted within this page.
  */
 function tryHoldLock(name: string, released: Promise<void>): Promise<boolean> {
   const locks = globals.navigator?.locks;

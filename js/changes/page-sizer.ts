@@ -57,8 +57,8 @@ export class PageSizer {
    * Returns the parameters of the next page.
    *
    * The last row of each batch needs a sequence. CouchDB computes one whenever the number of rows
-   * left until `limit` is a multiple of `seq_interval` (fabric_view_changes), so the limit is aligned
-   * with the batches.
+   * left until `limit` is a multiple of `seq_interval` (fabric_view_changes), so the limit is
+   * aligned with the batches.
    *
    * @param rowsRead - The number of rows so far. Batches are counted from the first one.
    */

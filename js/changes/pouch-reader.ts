@@ -14,7 +14,9 @@ import type { ChangesPage, ChangesReader } from './types.js';
 /** Rows of a page unless the app sets `batch_size`. Enough for several parallel uploads. */
 const DEFAULT_PAGE_ROWS = 1_000;
 
-/** How often a live feed checks for this tab's writes at earlier sequences. It bounds their delay. */
+/**
+ * How often a live feed checks for this tab's writes at earlier sequences. It bounds their delay.
+ */
 const OWN_WRITES_INTERVAL_MS = 1_000;
 
 export interface PouchReaderOptions {
@@ -111,7 +113,8 @@ export class PouchChangesReader implements ChangesReader {
     feed.on?.('change', (_change, remaining) => {
       pending = remaining ?? null;
     });
-    // There is no idle limit, because a filter may read for a long time without blocking the database.
+    // There is no idle limit, because a filter may read for a long time without blocking the
+    // database.
     const result = await (source.isHttp || source.isRemote
       ? feed
       : source.call(() => feed, Infinity));
@@ -119,7 +122,10 @@ export class PouchChangesReader implements ChangesReader {
     return { results: result.results, last_seq: result.last_seq, pending };
   }
 
-  /** LevelDB omits a document that is edited during a read, so even an empty page may have missed it. */
+  /**
+   * LevelDB omits a document that is edited during a read, so even an empty page may have missed
+   * it.
+   */
   async #mayHaveSkippedRows(): Promise<boolean> {
     const { source } = this.#options;
     if (source.isRemote) return false;

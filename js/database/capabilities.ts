@@ -1,7 +1,10 @@
-// Remembers which optimized requests a server does not support, so that not every replication has to
-// find out again. Entries expire, because the server may be upgraded or a proxy reconfigured.
+// Remembers which optimized requests a server does not support, so that not every replication has
+// to find out again. Entries expire, because the server may be upgraded or a proxy reconfigured.
 
-/** How long a feature is avoided after the server has rejected it. One failed request in ten minutes is cheap. */
+/**
+ * How long a feature is avoided after the server has rejected it. One failed request in ten minutes
+ * is cheap.
+ */
 export const UNSUPPORTED_FEATURE_TTL_MS = 600_000;
 
 export type Feature = 'bulkGet' | 'multipartDownload';

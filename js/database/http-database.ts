@@ -131,7 +131,10 @@ export class HttpDatabase {
     return this.#transport;
   }
 
-  /** The app's `fetch` may transform JSON bodies, for example to encrypt them. Multipart would bypass that. */
+  /**
+   * The app's `fetch` may transform JSON bodies, for example to encrypt them. Multipart would
+   * bypass that.
+   */
   get allowsMultipart(): boolean {
     return !this.#transport.usesAppFetch;
   }
@@ -158,7 +161,9 @@ export class HttpDatabase {
     return isBuiltinMethod(this.pouch, name, this.#adapter);
   }
 
-  /** @throws The same error as PouchDB's methods (`adapterFun` in pouchdb-utils) after `close()`. */
+  /**
+   * @throws The same error as PouchDB's methods (`adapterFun` in pouchdb-utils) after `close()`.
+   */
   assertOpen(): void {
     if (this.pouch._closed) throw new Error('database is closed');
   }
@@ -322,8 +327,8 @@ export class HttpDatabase {
   }
 
   /**
-   * Checks that the database exists, and creates it if PouchDB would. With `skip_setup`, PouchDB does
-   * not send this request and a gateway may forbid it, so errors are ignored.
+   * Checks that the database exists, and creates it if PouchDB would. With `skip_setup`, PouchDB
+   * does not send this request and a gateway may forbid it, so errors are ignored.
    */
   async ensureExists(): Promise<void> {
     try {

@@ -48,7 +48,9 @@ export async function removeLocalDoc(database: PouchDatabase, id: string): Promi
   await upsertLocalDoc(database, id, (doc) => (doc._rev ? { _deleted: true } : undefined));
 }
 
-/** Calls the adapter directly, so that a `put` that the app has replaced does not see the document. */
+/**
+ * Calls the adapter directly, so that a `put` that the app has replaced does not see the document.
+ */
 function put(db: PouchInstance, doc: NewDoc): Promise<unknown> {
   const write = doc._deleted ? db._removeLocal?.bind(db) : db._putLocal?.bind(db);
   // Only the public method rejects if the instance was closed or destroyed.

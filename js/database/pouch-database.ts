@@ -85,9 +85,9 @@ export class PouchDatabase {
   }
 
   /**
-   * Like {@link call}, but writes to the `indexeddb` adapter run one at a time. That adapter updates
-   * its document count before it commits. If a full disk aborts one write, an overlapping write
-   * would store the wrong count.
+   * Like {@link call}, but writes to the `indexeddb` adapter run one at a time. That adapter
+   * updates its document count before it commits. If a full disk aborts one write, an overlapping
+   * write would store the wrong count.
    */
   callWrite<T>(operation: () => Promise<T>, maxIdleMs?: number): Promise<T> {
     const write = () => this.call(operation, maxIdleMs);

@@ -116,7 +116,8 @@ export class EngineSession {
       this.#source.capabilities.disableUntil('multipartDownload', multipartDisabledUntil);
     }
     this.#engine.cancel();
-    // The engine refers to its host, and the garbage collector cannot see cycles through WebAssembly.
+    // The engine refers to its host, and the garbage collector cannot see cycles through
+    // WebAssembly.
     this.#engine.free();
   }
 }

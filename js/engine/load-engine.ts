@@ -1,5 +1,5 @@
-// Loads, compiles and instantiates the WebAssembly module, once per process or page. This is the only
-// module that imports the engine's code, and the React Native build replaces it.
+// Loads, compiles and instantiates the WebAssembly module, once per process or page. This is the
+// only module that imports the engine's code, and the React Native build replaces it.
 import type { Engine } from '../../pkg/engine.js';
 import { decodeBase64, isBytes } from '../platform/binary.js';
 import { hasWebAssembly, isNodeBuild } from '../platform/environment.js';

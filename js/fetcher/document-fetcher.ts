@@ -14,7 +14,9 @@ import { applyBulkGetWrappers } from './transforms.js';
 import type { FetcherContext, FetchResult } from './types.js';
 import { WasmFetcher } from './wasm-fetcher.js';
 
-/** The methods of the source that the engine bypasses. If the app replaces one, it must be called. */
+/**
+ * The methods of the source that the engine bypasses. If the app replaces one, it must be called.
+ */
 const BYPASSED_METHODS = ['bulkGet', 'getAttachment', 'get'] as const;
 
 export interface DocumentFetcherOptions {

@@ -154,7 +154,9 @@ export class PouchFetcher {
     return result;
   }
 
-  /** If a local source lacks a revision, it was edited, and the edit has its own row in the feed. */
+  /**
+   * If a local source lacks a revision, it was edited, and the edit has its own row in the feed.
+   */
   get #reportsMissing(): boolean {
     return this.#options.source.isHttp;
   }

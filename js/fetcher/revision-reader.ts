@@ -15,7 +15,9 @@ import type { ErrorCode } from '../public-types.js';
 import { getOpenRevs, postBulkGet, type DocumentRequest } from './requests.js';
 import type { FetcherContext } from './types.js';
 
-/** The limits of one `bulkGet`. Sizes are numbers of revisions. The fetcher adds the concurrency. */
+/**
+ * The limits of one `bulkGet`. Sizes are numbers of revisions. The fetcher adds the concurrency.
+ */
 const BULK_GET_LIMITS: BatchLimits = {
   maxItems: 500,
   initialSize: 200,
@@ -28,10 +30,15 @@ const BULK_GET_LIMITS: BatchLimits = {
 /** Parallel GETs of single documents. Browsers have this many connections to a server. */
 const DEFAULT_GET_CONCURRENCY = 6;
 
-/** After this many revisions in a row have failed alone too, row errors are accepted without that check. */
+/**
+ * After this many revisions in a row have failed alone too, row errors are accepted without that
+ * check.
+ */
 const MAX_CONFIRMED_ERRORS = 10;
 
-/** Unconfirmed revisions are requested again in this many groups, which isolates them in few rounds. */
+/**
+ * Unconfirmed revisions are requested again in this many groups, which isolates them in few rounds.
+ */
 const CONFIRMATION_GROUPS = 4;
 
 /** How long `_bulk_get` is avoided after failures that may be temporary. */
@@ -44,7 +51,10 @@ export interface RevisionRead {
 
 type ReadResult = BatchResult<RevisionRef, RevisionRead[]>;
 
-/** Creates the batcher for reads from `source`. Share it between attempts, so that it keeps its sizes. */
+/**
+ * Creates the batcher for reads from `source`. Share it between attempts, so that it keeps its
+ * sizes.
+ */
 export function createReadBatcher({ source, stats, log }: FetcherContext): AdaptiveBatcher {
   return new AdaptiveBatcher({
     limits: BULK_GET_LIMITS,
@@ -227,7 +237,8 @@ async function callBulkGet(source: Database, revisions: RevisionRef[]): Promise<
   }
   // With `latest`, a local PouchDB throws an uncatchable error for a revision that it has stemmed.
   const read = () => bulkGetWithHistories(pouch, { docs: revisions, revs: true });
-  // `bulkGet` never settles if the database is closed meanwhile, and the app's wrappers may be slow.
+  // `bulkGet` never settles if the database is closed meanwhile, and the app's wrappers may be
+  // slow.
   const results = await source.call(read, Infinity);
   for (const result of results) {
     result.docs = await Promise.all(
@@ -261,8 +272,8 @@ function toFailedRead({ item, error }: { item: RevisionRef; error: unknown }): R
 }
 
 /**
- * Adds the operation and the URL to an error that only has the server's message. A 401 or 403 is left
- * as it is, because apps react to its name.
+ * Adds the operation and the URL to an error that only has the server's message. A 401 or 403 is
+ * left as it is, because apps react to its name.
  */
 function withRequestContext(error: unknown): unknown {
   const { code, status, url, name } = inspectError(error);

@@ -43,7 +43,9 @@ function replaceDataWithStubs(doc: Doc): DataByName {
   return dataByName;
 }
 
-/** If a wrapper has renamed the document or an attachment, the data is read again, as by PouchDB. */
+/**
+ * If a wrapper has renamed the document or an attachment, the data is read again, as by PouchDB.
+ */
 async function restoreData(
   source: PouchInstance,
   doc: Doc,

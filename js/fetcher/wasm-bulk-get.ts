@@ -1,8 +1,8 @@
 // Runs one `bulkGet` call through the engine.
 //
 // The engine decides the size, concurrency and retries of the requests, and restores their order.
-// Unlike in a replication, the caller's options fix the query, and the server's results are returned
-// as they are, including those for missing revisions.
+// Unlike in a replication, the caller's options fix the query, and the server's results are
+// returned as they are, including those for missing revisions.
 import type { RevisionResult } from '../../pkg/engine.js';
 import type { HttpDatabase } from '../database/http-database.js';
 import { EngineSession } from '../engine/engine-session.js';
@@ -89,7 +89,9 @@ function createEngineRequest(
   return { entries: indexes.flatMap((index) => query.docs[index] ?? []), storeResults };
 }
 
-/** Replaces base64 with binary data, like `readAttachmentsAsBlobOrBuffer` in pouchdb-adapter-http. */
+/**
+ * Replaces base64 with binary data, like `readAttachmentsAsBlobOrBuffer` in pouchdb-adapter-http.
+ */
 function decodeAttachments(result: BulkGetResult): void {
   const attachments = docsOf(result.docs).flatMap((doc) => Object.values(doc._attachments ?? {}));
   for (const attachment of attachments) {

@@ -30,7 +30,9 @@ export interface WasmFetcherOptions extends FetcherContext {
 }
 
 export interface WasmFetchResult extends FetchResult {
-  /** Revisions that the engine has given up on. They are not included in `count`, which may be 0. */
+  /**
+   * Revisions that the engine has given up on. They are not included in `count`, which may be 0.
+   */
   abandoned: RevisionRef[];
 }
 

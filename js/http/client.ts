@@ -18,13 +18,17 @@ import { runningProbe } from './stale-connections.js';
 import { isLocalDocUrl, type Transport } from './transport.js';
 import { createHeadersLike, getHeader, type AdapterInit, type HttpResponse } from './types.js';
 
-/** CouchDB's reason for a failed login (couch_httpd_auth). Only this 401 counts toward a lockout. */
+/**
+ * CouchDB's reason for a failed login (couch_httpd_auth). Only this 401 counts toward a lockout.
+ */
 export const WRONG_PASSWORD_REASON = 'Name or password is incorrect.';
 
 /** Multiplies the timeout of a filtered feed, which sends nothing while no document matches. */
 export const FILTERED_FEED_TIMEOUT_FACTOR = 15;
 
-/** Delays a request beyond the lockout limit, so that a replication that is failing can end first. */
+/**
+ * Delays a request beyond the lockout limit, so that a replication that is failing can end first.
+ */
 const LOCKOUT_DELAY_MS = 500;
 
 /** The grace period of a request that has timed out, as a multiple of the idle timeout. */
@@ -152,8 +156,8 @@ export class HttpClient {
   }
 
   /**
-   * The app's `fetch` may renew its token when it sees a 401. PouchDB's later requests would use the
-   * new token, but ours were sent in parallel with the old one, so each read gets a second try.
+   * The app's `fetch` may renew its token when it sees a 401. PouchDB's later requests would use
+   * the new token, but ours were sent in parallel with the old one, so each read gets a second try.
    */
   async #sendWithReauth(
     url: string,

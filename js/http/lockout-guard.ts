@@ -68,7 +68,9 @@ export class LockoutGuard {
     return this.#trackRequest(release, signal);
   }
 
-  /** Frees the slot when the request ends, is aborted, or has taken too long to be a failed login. */
+  /**
+   * Frees the slot when the request ends, is aborted, or has taken too long to be a failed login.
+   */
   #trackRequest(release: Release, signal: AbortSignal): ReleaseSlot {
     const rejectionsBefore = this.#totalRejections;
     let removeAbortListener = () => {};

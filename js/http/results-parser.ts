@@ -5,7 +5,9 @@
 // A body that arrives quickly is never scanned, and goes to `JSON.parse` in one piece.
 import { createTextDecoder, type Bytes, type Utf8Decoder } from '../platform/binary.js';
 
-/** How often complete elements are delivered. A filtered feed may send one row every few seconds. */
+/**
+ * How often complete elements are delivered. A filtered feed may send one row every few seconds.
+ */
 const FLUSH_INTERVAL_MS = 300;
 
 /** How many characters at the end of a body are checked for its closing brace. */

@@ -128,7 +128,9 @@ export interface BackoffOptions {
   jitter?: number;
 }
 
-/** Returns the delay in milliseconds after `failures` consecutive failures. It doubles each time. */
+/**
+ * Returns the delay in milliseconds after `failures` consecutive failures. It doubles each time.
+ */
 export function backoffDelay(failures: number, options: BackoffOptions): number {
   const { initialMs, maxMs = MAX_RETRY_DELAY_MS, jitter = 0 } = options;
   if (failures < 1) return 0;

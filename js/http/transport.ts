@@ -19,8 +19,8 @@ export class Transport {
 
   /**
    * @param appFetch - The `fetch` option of the PouchDB instance.
-   * @param nodeFetch - `PouchDB.fetch` in Node. It holds the session cookies, and is already loaded,
-   *   whereas the first use of Node's global `fetch` takes 60 to 100 ms.
+   * @param nodeFetch - `PouchDB.fetch` in Node. It holds the session cookies, and is already
+   *   loaded, whereas the first use of Node's global `fetch` takes 60 to 100 ms.
    */
   constructor(appFetch: Fetch | undefined, nodeFetch: Fetch | undefined) {
     this.#appFetch = appFetch;
@@ -100,8 +100,8 @@ export class Transport {
   }
 
   /**
-   * Repeats a GET at once if the server has just closed the keep-alive connection. Other methods are
-   * retried by their callers: the server may have been restored, so a checkpoint has to be read
+   * Repeats a GET at once if the server has just closed the keep-alive connection. Other methods
+   * are retried by their callers: the server may have been restored, so a checkpoint has to be read
    * again before it is written.
    */
   async #sendWithNodeFetch(

@@ -1,5 +1,5 @@
-// One page of changes on its way to the target. Its diff and its documents are requested in advance,
-// so `diff()` and `fetch()` usually return at once.
+// One page of changes on its way to the target. Its diff and its documents are requested in
+// advance, so `diff()` and `fetch()` usually return at once.
 import type { ChangesPage } from '../changes/types.js';
 import { isDenial } from '../errors.js';
 import type { DocumentFetcher, FetchJob } from '../fetcher/document-fetcher.js';
@@ -12,7 +12,9 @@ import type { DiffResult } from './revs-diff.js';
 import type { Stages } from './stages.js';
 import type { WriteResult } from './writer.js';
 
-/** If a write of more documents than this rejects all of them, the cause is not in the documents. */
+/**
+ * If a write of more documents than this rejects all of them, the cause is not in the documents.
+ */
 const MAX_ISOLATED_REJECTIONS = 10;
 
 export interface BatchParams {
@@ -133,8 +135,8 @@ export class Batch {
   }
 
   /**
-   * An upload without a diff may include revisions that the server already has. PouchDB would not have
-   * sent those, so their rejection must not be reported.
+   * An upload without a diff may include revisions that the server already has. PouchDB would not
+   * have sent those, so their rejection must not be reported.
    */
   async #ignoreErrorsOfPresentDocs(docs: Doc[], result: WriteResult): Promise<BatchWriteResult> {
     const { context, stages, signal } = this.#params;

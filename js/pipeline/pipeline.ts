@@ -1,6 +1,6 @@
 // Prepares the batches of one attempt in advance. It reads pages of the changes feed, compares them
-// with the target and prefetches their documents, while earlier batches are still being written. The
-// caller takes one batch after the other, so documents are written in the order of the feed.
+// with the target and prefetches their documents, while earlier batches are still being written.
+// The caller takes one batch after the other, so documents are written in the order of the feed.
 import { HttpChangesReader, type Interruption } from '../changes/http-reader.js';
 import { PouchChangesReader } from '../changes/pouch-reader.js';
 import type { ChangesPage, ChangesReader } from '../changes/types.js';
@@ -55,7 +55,8 @@ export interface NextBatchCallbacks {
    */
   onIdle?: (error: unknown) => void;
   /**
-   * Is called if the changes up to `seq` need no work, because they were filtered out or are echoes.
+   * Is called if the changes up to `seq` need no work, because they were filtered out or are
+   * echoes.
    *
    * @param echoes - The newest of the changes that came from the target.
    */
@@ -181,7 +182,8 @@ export class Pipeline {
       const earlierBatches = this.#waitForBatchesWith(page.changes);
       this.#queue.push(this.#prepareBatch(page, this.#echoes.splice(0)));
       this.#produced.notifyAll();
-      // Batches of the same document run in sequence. Waiting lets further edits merge into one page.
+      // Batches of the same document run in sequence. Waiting lets further edits merge into one
+      // page.
       if (isCaughtUp) await earlierBatches;
 
       if (!page.isEnd) continue;
@@ -297,7 +299,8 @@ export class Pipeline {
     const { retryQueue } = this.#options.stages;
     // The filter may have hidden the change that replaced a revision.
     await this.#removeSupersededRetries(retryQueue.due().changes);
-    // Documents are delivered in the order of queueing, so batches that have arrived meanwhile go first.
+    // Documents are delivered in the order of queueing, so batches that have arrived meanwhile go
+    // first.
     if (this.#signal.aborted || this.#queue.some(({ page }) => !page.isEnd)) return;
     const changes = retryQueue.isEmpty ? [] : retryQueue.due().changes;
     if (changes.length > 0) {
@@ -310,8 +313,8 @@ export class Pipeline {
   }
 
   /**
-   * A revision needs no retry if the local database has a descendant. As the target, it does not need
-   * the revision. As the source, it lists the descendant in its feed.
+   * A revision needs no retry if the local database has a descendant. As the target, it does not
+   * need the revision. As the source, it lists the descendant in its feed.
    */
   async #removeSupersededRetries(changes: Change[]): Promise<void> {
     const { retryQueue } = this.#options.stages;
@@ -347,7 +350,9 @@ function hasBuiltinHttpFeed(source: Database): source is HttpDatabase {
   return source.isHttp && source.isUnmodified('changes') && source.isUnmodified('_changes');
 }
 
-/** A live local feed has one row for each edit. The last row of a document lists its current leaves. */
+/**
+ * A live local feed has one row for each edit. The last row of a document lists its current leaves.
+ */
 function withoutSuperseded(changes: Change[]): Change[] {
   const lastSeqById = new Map(changes.map(({ id, seq }) => [id, seqNumber(seq)]));
   const isSuperseded = ({ id, seq }: Change) => seqNumber(seq) < (lastSeqById.get(id) ?? 0);

@@ -38,7 +38,10 @@ export class RetryQueue {
   #keysInBatch = new Set<string>();
   #resumePoint: { seq: Seq; fingerprint: string } | undefined;
 
-  /** @param retriesInBackground - If false, each attempt tries a failing revision once, and then fails. */
+  /**
+   * @param retriesInBackground - If false, each attempt tries a failing revision once, and then
+   *   fails.
+   */
   constructor(retriesInBackground: boolean) {
     this.#retriesInBackground = retriesInBackground;
   }
@@ -69,7 +72,10 @@ export class RetryQueue {
     });
   }
 
-  /** Returns `skipped`, and does not queue the revision, once it has been missing for the grace period. */
+  /**
+   * Returns `skipped`, and does not queue the revision, once it has been missing for the grace
+   * period.
+   */
   addMissing(revision: RevisionRef, seq: Seq): 'queued' | 'skipped' {
     const now = performance.now();
     const previous = this.#entries.get(revisionKey(revision))?.cause;

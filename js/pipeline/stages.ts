@@ -1,4 +1,5 @@
-// The parts of a pipeline that outlive an attempt, so that the next one keeps what they have learned.
+// The parts of a pipeline that outlive an attempt, so that the next one keeps what they have
+// learned.
 import { createReadBatcher } from '../fetcher/revision-reader.js';
 import type { AdaptiveBatcher } from '../http/adaptive-batcher.js';
 import type { TransferContext } from './context.js';

@@ -1,12 +1,13 @@
-// Implements the `revsLimit` option. PouchDB takes about 10 ms to merge a history of 1,000 revisions,
-// and less than 1 ms for one of 20.
+// Implements the `revsLimit` option. PouchDB takes about 10 ms to merge a history of 1,000
+// revisions, and less than 1 ms for one of 20.
 import type { PouchDatabase } from '../database/pouch-database.js';
 import { historyOf } from '../protocol/revisions.js';
 import type { Doc } from '../protocol/types.js';
 
 /**
- * Shortens each history to its newest `limit` revisions, in place. A history always keeps the newest
- * revision that the target has, because the document would otherwise conflict with its own ancestor.
+ * Shortens each history to its newest `limit` revisions, in place. A history always keeps the
+ * newest revision that the target has, because the document would otherwise conflict with its own
+ * ancestor.
  */
 export async function stemRevisions(
   target: PouchDatabase,

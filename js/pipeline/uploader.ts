@@ -117,7 +117,8 @@ export class Uploader {
   }
 
   async #mayJsonSucceed(multipartError: unknown, signal: AbortSignal): Promise<boolean> {
-    // This includes a 401 from `validate_doc_update`, which `_bulk_docs` reports for the one document.
+    // This includes a 401 from `validate_doc_update`, which `_bulk_docs` reports for the one
+    // document.
     if (isPermanent(multipartError)) return true;
     if (signal.aborted || retryAfterOf(multipartError) !== undefined) return false;
     return this.#target.isResponding();

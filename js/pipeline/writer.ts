@@ -1,4 +1,5 @@
-// Writes documents to the target with `new_edits: false`, which keeps their revisions and histories.
+// Writes documents to the target with `new_edits: false`, which keeps their revisions and
+// histories.
 import type { PouchDatabase } from '../database/pouch-database.js';
 import { hasStatus } from '../errors.js';
 import { AdaptiveBatcher, type BatchLimits } from '../http/adaptive-batcher.js';
@@ -53,7 +54,9 @@ export interface WriteResult {
   samples: Sample[];
 }
 
-/** Writes the unresolved documents of a tally. Returns the error that has ended it early, if any. */
+/**
+ * Writes the unresolved documents of a tally. Returns the error that has ended it early, if any.
+ */
 type WriteFunction = (tally: WriteTally, request: WriteRequest) => Promise<unknown>;
 
 export class DocumentWriter {
@@ -75,7 +78,8 @@ export class DocumentWriter {
   }
 
   /**
-   * Resolves even if the write fails or the signal aborts, because completed writes must be reported.
+   * Resolves even if the write fails or the signal aborts, because completed writes must be
+   * reported.
    *
    * The documents are divided into requests below the wrappers of `bulkDocs`. Otherwise, a wrapper
    * would transform or encrypt a document again each time that it is retried.
@@ -142,7 +146,8 @@ function createLocalWrite(
     const send = async (docs: Doc[]) => {
       await yieldToEventLoop();
       const results = await bulkDocs(docs).catch(async (error: unknown) => {
-        // 412 is `missing_stub`: the revision that had the attachment may have been compacted since.
+        // 412 is `missing_stub`: the revision that had the attachment may have been compacted
+        // since.
         if (!hasStatus(error, 412) || !(await downloadStubs?.(docs))) throw error;
         return bulkDocs(docs);
       });
@@ -158,7 +163,8 @@ function createLocalWrite(
 /**
  * Returns those of `docs` that the target has responded for.
  *
- * @param sentDocs - The documents after the wrappers, which may have copied, reordered or dropped some.
+ * @param sentDocs - The documents after the wrappers, which may have copied, reordered or dropped
+ *   some.
  */
 function resolvedDocs(docs: Doc[], sentDocs: Doc[], tally: WriteTally): Doc[] {
   const resolved = sentDocs.filter((doc) => !tally.isUnresolved(doc));

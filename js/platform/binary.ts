@@ -16,7 +16,9 @@ interface NodeBuffer extends Bytes {
   toString(encoding?: 'base64'): string;
 }
 
-/** The part of Node's `Buffer` that is used here. PouchDB's type definitions corrupt the real type. */
+/**
+ * The part of Node's `Buffer` that is used here. PouchDB's type definitions corrupt the real type.
+ */
 interface BufferClass {
   allocUnsafe(byteLength: number): NodeBuffer;
   concat(chunks: Bytes[]): NodeBuffer;
@@ -50,8 +52,8 @@ export function allocateBuffer(byteLength: number): Bytes | undefined {
 }
 
 /**
- * Joins chunks into attachment data for PouchDB: a `Buffer` with a `type` property in Node, a `Blob`
- * elsewhere. In Node, a single `Buffer` is returned without a copy.
+ * Joins chunks into attachment data for PouchDB: a `Buffer` with a `type` property in Node, a
+ * `Blob` elsewhere. In Node, a single `Buffer` is returned without a copy.
  *
  * @throws {TypeError} if a chunk is a `Blob` in Node.
  */

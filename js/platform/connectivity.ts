@@ -1,5 +1,6 @@
 // Reports browser events after which a waiting replication should retry at once: the network has
-// changed, the page has become visible, or the device has woken from sleep. Node has no such events.
+// changed, the page has become visible, or the device has woken from sleep. Node has no such
+// events.
 import { globals, isNodeBuild } from './environment.js';
 
 /** Interval of the timer that detects sleep. Long enough not to affect battery life. */

@@ -1,5 +1,5 @@
-// Ties a PouchDB instance to the IndexedDB database that it first opened. Opening a database by name
-// creates it, and after a logout the same name may belong to the next user's database.
+// Ties a PouchDB instance to the IndexedDB database that it first opened. Opening a database by
+// name creates it, and after a logout the same name may belong to the next user's database.
 import { DatabaseDeletedError, inspectError } from '../errors.js';
 import { unrefTimer } from '../platform/environment.js';
 import { getString } from '../util/guards.js';

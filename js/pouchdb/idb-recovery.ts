@@ -1,4 +1,5 @@
-// Recovers from failures of local storage: the disk is full, or the browser has closed the database.
+// Recovers from failures of local storage: the disk is full, or the browser has closed the
+// database.
 import { DatabaseDeletedError, FastSyncError, hasPluginCode, inspectError } from '../errors.js';
 import type { Log } from '../log.js';
 import type { ErrorCode } from '../public-types.js';
@@ -11,7 +12,8 @@ import { isStorageFull } from './quota-probe.js';
 
 /**
  * The delay before a closed database is reopened. If the browser closed it in order to delete it,
- * the deletion has to finish first: PouchDB hangs if a database is deleted while it is being opened.
+ * the deletion has to finish first: PouchDB hangs if a database is deleted while it is being
+ * opened.
  */
 const REOPEN_DELAY_MS = 500;
 
@@ -73,7 +75,9 @@ export function isConnectionClosed(db: PouchInstance): boolean {
   return isClosed;
 }
 
-/** Resolves with the error if the database cannot be reopened. Concurrent calls share one reopen. */
+/**
+ * Resolves with the error if the database cannot be reopened. Concurrent calls share one reopen.
+ */
 async function reopenIfClosed(db: PouchInstance, log: Log): Promise<unknown> {
   if (!reopenings.has(db) && !isKnownToBeDeleted(db) && isConnectionClosed(db)) {
     log.warn('The connection to the local database was closed; reopening it');
@@ -103,7 +107,8 @@ async function reopen(db: PouchInstance): Promise<void> {
 
 /** Runs the constructor of the `idb` adapter again, which opens a new connection. */
 async function reconnect(db: PouchInstance): Promise<void> {
-  // The constructor clears `_meta`. Calls would then throw outside of any promise, and never settle.
+  // The constructor clears `_meta`. Calls would then throw outside of any promise, and never
+  // settle.
   const previousMeta = db._meta;
   const restoreMeta = () => {
     db._meta ??= previousMeta;

@@ -336,7 +336,9 @@ export function isSyncOptions(value: unknown): value is SyncOptions {
   return isRecord(value);
 }
 
-/** Returns the `EventEmitter` class that PouchDB extends, so that the plugin need not bundle one. */
+/**
+ * Returns the `EventEmitter` class that PouchDB extends, so that the plugin need not bundle one.
+ */
 export function getEventEmitterClass(PouchDB: PouchConstructor): EventEmitterClass {
   let prototype: object | null = PouchDB.prototype;
   while (prototype && !Object.hasOwn(prototype, 'emit')) {

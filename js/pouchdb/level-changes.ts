@@ -10,9 +10,9 @@ const LEVEL_ADAPTERS = ['leveldb', 'memory', 'localstorage'];
 const guardedInstances = new WeakSet<PouchInstance>();
 
 /**
- * Wraps `_changes` of a LevelDB-based instance whose writes delete recent revisions. Other instances
- * are not modified. The wrapper has to be on the instance, because a live feed calls the instance's
- * `changes()` for every read.
+ * Wraps `_changes` of a LevelDB-based instance whose writes delete recent revisions. Other
+ * instances are not modified. The wrapper has to be on the instance, because a live feed calls the
+ * instance's `changes()` for every read.
  */
 export function guardLevelChanges(db: PouchInstance): void {
   const compactsOnWrite = db.auto_compaction || db.__opts?.revs_limit;

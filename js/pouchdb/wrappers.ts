@@ -1,6 +1,6 @@
-// Supports plugins that wrap a database's methods with pouchdb-wrappers, such as transform-pouch and
-// crypto-pouch. Each of their handlers receives the method below it, so the same handlers can be
-// applied around this plugin's implementation of a method.
+// Supports plugins that wrap a database's methods with pouchdb-wrappers, such as transform-pouch
+// and crypto-pouch. Each of their handlers receives the method below it, so the same handlers can
+// be applied around this plugin's implementation of a method.
 import { docsOf } from '../protocol/bulk-get.js';
 import { revisionKey, revisionOf } from '../protocol/revisions.js';
 import type { BulkGetResult, BulkGetRow, Change, Doc } from '../protocol/types.js';
@@ -28,7 +28,9 @@ interface UnwrappedMethod<Name extends WrappableName> {
   layers: Layer<Name>[];
 }
 
-/** pouchdb-wrappers 4 passes arguments to its handlers by name. These convert in both directions. */
+/**
+ * pouchdb-wrappers 4 passes arguments to its handlers by name. These convert in both directions.
+ */
 const V4_ARGUMENTS: {
   [Name in WrappableName]: {
     toNamed: (...args: ArgsOf<Name>) => NamedArgsOf<Name>;
@@ -202,8 +204,8 @@ function unwrap<Name extends WrappableName>(db: PouchInstance, name: Name): Unwr
 }
 
 /**
- * Distinguishes the wrapper of pouchdb-wrappers 5 from a function that the app has put in its place.
- * Hermes does not keep source text, so there every function is assumed to be the wrapper.
+ * Distinguishes the wrapper of pouchdb-wrappers 5 from a function that the app has put in its
+ * place. Hermes does not keep source text, so there every function is assumed to be the wrapper.
  */
 function isV5Wrapper(method: unknown): boolean {
   return /\b_originals\b|\[bytecode\]/.test(String(method));

@@ -28,7 +28,8 @@ export function splitAtDesignDocs(docs: Doc[], batchSize: number): Doc[][] {
 
 /**
  * Returns an error result for each revision that the response does not confirm. With
- * `new_edits: false`, CouchDB only lists the documents that it has rejected. Other servers list all.
+ * `new_edits: false`, CouchDB only lists the documents that it has rejected. Other servers list
+ * all.
  *
  * @throws {FastSyncError} if the response is not about these documents.
  */

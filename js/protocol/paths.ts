@@ -26,7 +26,9 @@ export function hasSafeAttachmentPath(id: string, name: string): boolean {
   return hasSafeDocumentPath(id) && name.split('/').every(isSafeSegment);
 }
 
-/** Whether the attachment has a path at all. Clients and servers drop `.`, `..` and empty segments. */
+/**
+ * Whether the attachment has a path at all. Clients and servers drop `.`, `..` and empty segments.
+ */
 export function hasAttachmentPath(id: string, name: string): boolean {
   const segments = [id, ...name.split('/')];
   return segments.every((segment) => !/^\.{0,2}$/.test(segment) && isWellFormed(segment));

@@ -1,9 +1,9 @@
 // Starts an attempt: it identifies the databases, reads the checkpoints and starts the pipeline.
 //
 // Done one after the other, these steps cost several round trips each time an app is opened. So the
-// first attempt guesses its starting point from the local checkpoint, and starts the pipeline at once.
-// Nothing is written until the server's checkpoint has confirmed the guess. If the guess was wrong,
-// that pipeline is discarded.
+// first attempt guesses its starting point from the local checkpoint, and starts the pipeline at
+// once. Nothing is written until the server's checkpoint has confirmed the guess. If the guess was
+// wrong, that pipeline is discarded.
 import type { Interruption } from '../changes/http-reader.js';
 import { httpDatabasesOf, isEmpty } from '../database/database.js';
 import type { HttpDatabase } from '../database/http-database.js';
@@ -168,8 +168,8 @@ export class AttemptStartup {
   // Connecting
 
   /**
-   * Returns the replication ID to read the checkpoints with. For a known server that is the cached ID,
-   * and `actualId` resolves once the server has identified itself.
+   * Returns the replication ID to read the checkpoints with. For a known server that is the cached
+   * ID, and `actualId` resolves once the server has identified itself.
    */
   async #connect(
     guess: Guess | undefined,
@@ -179,8 +179,8 @@ export class AttemptStartup {
       return { replicationId: guess.knownServer.replicationId, actualId: this.#identify() };
 
     const databasesExist = this.#ensureDatabasesExist();
-    // Until the password is confirmed, only two requests may be in flight (see http/lockout-guard.ts).
-    // The feed is one of them, so the server is identified afterwards.
+    // Until the password is confirmed, only two requests may be in flight (see
+    // http/lockout-guard.ts). The feed is one of them, so the server is identified afterwards.
     if (guess) await databasesExist;
     const actualId = this.#identify();
     this.#direction.hooks.onFirstRequestsSent();
@@ -203,19 +203,24 @@ export class AttemptStartup {
     return awaitLater(Promise.all([replicationId, remoteState?.ledger()]).then(([id]) => id));
   }
 
-  /** A new device has nothing to push. Starting later would mean reading all that the pull writes. */
+  /**
+   * A new device has nothing to push. Starting later would mean reading all that the pull writes.
+   */
   async #startPushOfEmptyDatabase(): Promise<void> {
     const { context, isPush, remoteState } = this.#direction;
     if (!this.#mayGuess || !isPush || !remoteState || !(await isEmpty(context.source))) return;
     this.#startSpeculatively({ since: 0, isTargetEmpty: false, hasRunBefore: false });
   }
 
-  /** @param isResuming - The checkpoints have confirmed that an earlier session is being continued. */
+  /**
+   * @param isResuming - The checkpoints have confirmed that an earlier session is being continued.
+   */
   async #waitForDatabases(guess: Guess | undefined, isResuming: boolean): Promise<void> {
     const { source, target } = this.#direction.context;
     // If a known server has lost its checkpoint, the database may be gone too.
     if (guess?.knownServer && !isResuming) await this.#ensureDatabasesExist();
-    // Apps may delete the remote database once the replication is active. A late setup would recreate it.
+    // Apps may delete the remote database once the replication is active. A late setup would
+    // recreate it.
     await Promise.all(httpDatabasesOf(source, target).map((database) => database.waitForSetup()));
   }
 
@@ -267,7 +272,8 @@ export class AttemptStartup {
       return;
     }
     if (isSourceAhead) await remoteState?.handleRestore();
-    // With `since`, or with only one checkpoint, nothing shows that the server still has earlier uploads.
+    // With `since`, or with only one checkpoint, nothing shows that the server still has earlier
+    // uploads.
     const skipsUncheckedChanges =
       since !== 0 && (context.options.since !== undefined || !sharesSession);
     if (skipsUncheckedChanges) await remoteState?.checkForRestore(context.options);

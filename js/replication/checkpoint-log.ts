@@ -21,7 +21,9 @@ export interface CheckpointLogOptions {
   database: Database;
   replicationId: string;
   sessionId: string;
-  /** Ends retries. Requests are still sent after it aborts, so that a final checkpoint is written. */
+  /**
+   * Ends retries. Requests are still sent after it aborts, so that a final checkpoint is written.
+   */
   signal: AbortSignal;
 }
 
@@ -97,7 +99,9 @@ export class CheckpointLog {
     return false;
   }
 
-  /** Whether the stored document lacks the last known entry, and has not advanced past it either. */
+  /**
+   * Whether the stored document lacks the last known entry, and has not advanced past it either.
+   */
   isBehind(stored: CheckpointDoc | undefined): boolean {
     if (!stored) return this.#lastKnown !== undefined;
     const [expected] = entriesOf(this.#lastKnown);
@@ -107,7 +111,9 @@ export class CheckpointLog {
     return Boolean(expected.writes_ahead) || isEarlier(stored, expected);
   }
 
-  /** Whether another replication with the same ID has written the document since it was last known. */
+  /**
+   * Whether another replication with the same ID has written the document since it was last known.
+   */
   wasOverwritten(stored: CheckpointDoc | undefined): boolean {
     const [newest] = entriesOf(stored);
     const known = newest && findSession(this.#lastKnown, newest.session_id);

@@ -1,5 +1,6 @@
-// Writes the position of one attempt to both databases, in the background. A checkpoint may lag behind
-// the documents, but is never ahead of them. Each write also checks that the database was not restored.
+// Writes the position of one attempt to both databases, in the background. A checkpoint may lag
+// behind the documents, but is never ahead of them. Each write also checks that the database was
+// not restored.
 import type { Database } from '../database/database.js';
 import { inspectError, RestartRequiredError } from '../errors.js';
 import { isThrottled } from '../http/retry-policy.js';
@@ -20,7 +21,9 @@ import { awaitLater, Notifier, onAbort } from '../util/async.js';
 import { CheckpointLog } from './checkpoint-log.js';
 import type { RestoreDetector } from './restore-detector.js';
 
-/** The minimum time between two checkpoints of a bulk transfer. Each one costs up to four requests. */
+/**
+ * The minimum time between two checkpoints of a bulk transfer. Each one costs up to four requests.
+ */
 const WRITE_INTERVAL_MS = 1_000;
 
 /** The minimum delay of a checkpoint. It lets the last batches of a short transfer share one. */
@@ -29,7 +32,9 @@ const MIN_WRITE_DELAY_MS = 200;
 /** For each replication ID, the final writes of attempts that have ended. These never reject. */
 const finalWrites = new Map<string, Promise<void>>();
 
-/** Waits until the earlier attempts with this replication ID have written their final checkpoints. */
+/**
+ * Waits until the earlier attempts with this replication ID have written their final checkpoints.
+ */
 export async function waitForFinalCheckpoint(replicationId: string): Promise<void> {
   await finalWrites.get(replicationId);
 }
@@ -44,7 +49,10 @@ export interface CheckpointerOptions {
   /** Is called if a write or a check in the background fails. */
   onError: (error: unknown) => void;
   log: Log;
-  /** When this aborts, a scheduled checkpoint is written without retries, and no further one is accepted. */
+  /**
+   * When this aborts, a scheduled checkpoint is written without retries, and no further one is
+   * accepted.
+   */
   signal: AbortSignal;
 }
 
@@ -78,7 +86,9 @@ export class Checkpointer {
   #position: CheckpointPosition = { last_seq: 0 };
   /** Both documents have `#position`, or a write of it is scheduled. */
   #isPositionSaved = false;
-  /** The position that is being written is the app's `since`, which may be ahead of the documents. */
+  /**
+   * The position that is being written is the app's `since`, which may be ahead of the documents.
+   */
   #isOverwriting = false;
   /** Samples of the revisions that no checkpoint covers yet. */
   readonly #samples: Sample[] = [];
@@ -86,7 +96,10 @@ export class Checkpointer {
   #scheduled: ScheduledWrite | undefined;
   readonly #rescheduled = new Notifier();
   #lastWriteAt = -Infinity;
-  /** The chain of writes. If it rejects, it stays rejected, so nothing is written after a failed check. */
+  /**
+   * The chain of writes. If it rejects, it stays rejected, so nothing is written after a failed
+   * check.
+   */
   #pendingWrites: Promise<void> | undefined;
 
   constructor(options: CheckpointerOptions) {
@@ -109,7 +122,9 @@ export class Checkpointer {
     return this.#localSourceError;
   }
 
-  /** Identifies the state of the checkpoint documents. `undefined` if one of them has no session. */
+  /**
+   * Identifies the state of the checkpoint documents. `undefined` if one of them has no session.
+   */
   get fingerprint(): string | undefined {
     const logs = [this.#writableSourceLog, this.#targetLog].filter((log) => log !== undefined);
     const newestEntries = logs.flatMap((log) => entriesOf(log.lastKnown).slice(0, 1));
@@ -130,8 +145,8 @@ export class Checkpointer {
     const sourceDoc = isFirstPull ? undefined : await sourceRead;
 
     const sharedSeq = await this.#findSharedSeq(sourceDoc, targetDoc);
-    // PouchDB stores `since: 'now'` literally until its first batch. Resuming there would skip every
-    // change that was made in the meantime.
+    // PouchDB stores `since: 'now'` literally until its first batch. Resuming there would skip
+    // every change that was made in the meantime.
     const since = !sharedSeq || isRelativeSeq(sharedSeq) ? 0 : sharedSeq;
     this.#position = { last_seq: since };
     this.#isPositionSaved =
@@ -185,7 +200,9 @@ export class Checkpointer {
     this.#schedule(isUrgent ? 'now' : dueAt);
   }
 
-  /** Schedules a change of both documents that keeps `last_seq`, so that a later restore is noticed. */
+  /**
+   * Schedules a change of both documents that keeps `last_seq`, so that a later restore is noticed.
+   */
   touch({
     isUrgent,
     onWritten,
@@ -200,8 +217,8 @@ export class Checkpointer {
 
   /**
    * Checks in the background that the source still has its last checkpoint, and calls `onError` if
-   * not. PouchDB reads its checkpoints again after every failure of the feed, and so detects a restore
-   * even while it is idle.
+   * not. PouchDB reads its checkpoints again after every failure of the feed, and so detects a
+   * restore even while it is idle.
    */
   checkSource(): void {
     const sourceLog = this.#sourceLog;
@@ -314,9 +331,9 @@ export class Checkpointer {
   /**
    * Writes the target's document, and checks the samples.
    *
-   * A replication resumes at the earlier of the two checkpoints. So if a local source keeps one, it is
-   * safe to check the samples after the write, which also covers a restore just before the write.
-   * Otherwise, the samples have to be checked first.
+   * A replication resumes at the earlier of the two checkpoints. So if a local source keeps one, it
+   * is safe to check the samples after the write, which also covers a restore just before the
+   * write. Otherwise, the samples have to be checked first.
    *
    * @returns False if conflicts prevented the write.
    */
@@ -374,7 +391,9 @@ export class Checkpointer {
     log.warn("Writing the source's checkpoint failed; continuing with the target's", error);
   }
 
-  /** @throws {RestartRequiredError} if the new checkpoint could cover changes that were not written. */
+  /**
+   * @throws {RestartRequiredError} if the new checkpoint could cover changes that were not written.
+   */
   #checkDocument(log: CheckpointLog, stored: CheckpointDoc | undefined): void {
     // The app's `since` must not make later replications skip changes if this one never started.
     if (this.#isOverwriting && this.#options.signal.aborted) {

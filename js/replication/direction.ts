@@ -18,7 +18,9 @@ export interface DirectionHooks {
   computeReplicationId(sourceId: string, targetId: string): Promise<string>;
   /** Resolves when this direction may send its first requests. */
   waitForTurn(): Promise<void>;
-  /** Is called when the first requests have been sent, or will not be. It may be called repeatedly. */
+  /**
+   * Is called when the first requests have been sent, or will not be. It may be called repeatedly.
+   */
   onFirstRequestsSent(): void;
   /** Is called if the server's checkpoint is older than expected, so it may have been restored. */
   onRemoteBehind(): Promise<void>;
@@ -80,7 +82,9 @@ export class Direction {
     this.replication.emit('progress', this.#progressMeter.measure(phase));
   }
 
-  /** Stores the app's `since` as the checkpoint, as PouchDB does. Later attempts resume from there. */
+  /**
+   * Stores the app's `since` as the checkpoint, as PouchDB does. Later attempts resume from there.
+   */
   async saveSince(checkpointer: Checkpointer): Promise<void> {
     if (this.#unsavedSince === undefined) return;
     if (isRelativeSeq(this.#unsavedSince)) {
@@ -94,8 +98,8 @@ export class Direction {
   }
 
   /**
-   * Records whether the source's sequences are stable, which they are not while another tab can write
-   * at earlier ones. Returns true if they have just become stable again.
+   * Records whether the source's sequences are stable, which they are not while another tab can
+   * write at earlier ones. Returns true if they have just become stable again.
    */
   updateSeqStability(isStable: boolean): boolean {
     const hasBecomeStable = isStable && this.#wasSeqUnstable;

@@ -1,5 +1,6 @@
-// The objects that `replicate()` and `sync()` return. They behave like PouchDB's classes of the same
-// names (pouchdb-replication). They are created synchronously, before the replicator is loaded.
+// The objects that `replicate()` and `sync()` return. They behave like PouchDB's classes of the
+// same names (pouchdb-replication). They are created synchronously, before the replicator is
+// loaded.
 import type {
   Callback,
   EventEmitter,
@@ -15,7 +16,9 @@ export interface Replication extends EventEmitter, Thenable {
   /** One of PouchDB's values: `pending`, `active`, `stopped` or `cancelled`. */
   state: string;
   cancel(): void;
-  /** Lets the replicator handle `cancel()`. Until then, `cancel()` completes the replication itself. */
+  /**
+   * Lets the replicator handle `cancel()`. Until then, `cancel()` completes the replication itself.
+   */
   setCancelHandler(handler: () => void): void;
   /** Emits the final event, and removes all listeners. */
   end(event: 'complete' | 'error', value: unknown): void;
@@ -171,7 +174,9 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
       return result;
     }
 
-    /** As in PouchDB, the promise only rejects if there is a callback, or no listener for `error`. */
+    /**
+     * As in PouchDB, the promise only rejects if there is a callback, or no listener for `error`.
+     */
     #fail(error: unknown, callback: Callback | undefined): void {
       this.cancel();
       if (callback) callback(error);

@@ -1,5 +1,5 @@
-// Runs one direction of a replication. It passes inputs to the state machine, runs the effects that it
-// returns, and emits the events. It also owns the abort signal of the current attempt.
+// Runs one direction of a replication. It passes inputs to the state machine, runs the effects that
+// it returns, and emits the events. It also owns the abort signal of the current attempt.
 import { httpDatabasesOf } from '../database/database.js';
 import {
   DatabaseDeletedError,
@@ -35,7 +35,10 @@ import {
 /** If this many restarts do not reach the end of the feed, the next one counts as a failure. */
 const MAX_CONSECUTIVE_RESTARTS = 6;
 
-/** The delay before the second restart in a row. The first is immediate, as it is usually the only one. */
+/**
+ * The delay before the second restart in a row. The first is immediate, as it is usually the only
+ * one.
+ */
 const INITIAL_RESTART_DELAY_MS = 100;
 
 /** The effects whose result is the next input of the state machine. */
@@ -121,7 +124,9 @@ export class Replicator {
     }
   }
 
-  /** Stops all work of the attempt, except for writing the checkpoint of what it has transferred. */
+  /**
+   * Stops all work of the attempt, except for writing the checkpoint of what it has transferred.
+   */
   #abortAttempt(): void {
     const { hooks, activeTask } = this.#direction;
     const controller = this.#controller;

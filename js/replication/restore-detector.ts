@@ -1,8 +1,8 @@
 // Detects that a database has lost writes, because it was restored from a backup or recreated.
 //
 // There are two checks. A checkpoint document that is older than the last known one reveals most
-// restores. It does not reveal a backup that was taken after the last checkpoint, so a sample of the
-// revisions since then is looked up on the target too.
+// restores. It does not reveal a backup that was taken after the last checkpoint, so a sample of
+// the revisions since then is looked up on the target too.
 import { lacksAny, type Database } from '../database/database.js';
 import { RestartRequiredError } from '../errors.js';
 import { withRetries } from '../http/retry.js';
@@ -11,7 +11,10 @@ import type { CheckpointDoc } from '../protocol/checkpoint.js';
 import { canonicalUrl } from '../util/url.js';
 import { MAX_RESPONSE_AGE_MS, type CheckpointLog } from './checkpoint-log.js';
 
-/** Of the revisions that needed no upload, one in this many is looked up: two per batch of PouchDB's. */
+/**
+ * Of the revisions that needed no upload, one in this many is looked up: two per batch of
+ * PouchDB's.
+ */
 const SAMPLE_INTERVAL = 50;
 
 /** The size of PouchDB's own `_revs_diff` requests, which every usable server accepts. */
@@ -51,15 +54,17 @@ export class RestoreDetector {
     throw new RollbackError(log.database);
   }
 
-  /** After a successful write, trusts the document check again if reads turn out not to be cached. */
+  /**
+   * After a successful write, trusts the document check again if reads turn out not to be cached.
+   */
   async resetIfReadsAreFresh(log: CheckpointLog): Promise<void> {
     if (!this.#failuresByCheck.has(log.database)) return;
     if (await log.readsOwnWrite()) this.#failuresByCheck.delete(log.database);
   }
 
   /**
-   * Whether the samples are not worth a request, because they are a single change that the checkpoint
-   * follows promptly.
+   * Whether the samples are not worth a request, because they are a single change that the
+   * checkpoint follows promptly.
    *
    * @param isImmediate - The checkpoint was not delayed.
    */

@@ -25,9 +25,9 @@
 // |               | restart             | startAttempt, keeping the counters     | starting            |
 // |               | cancel              | complete, as cancelled                 | ended               |
 //
-// An input that names an earlier attempt is ignored. That cannot lose a document: whatever the attempt
-// read but did not write is read again from the checkpoint. A write is the exception. Its documents
-// are already in the target, so a failure waits until they have been reported.
+// An input that names an earlier attempt is ignored. That cannot lose a document: whatever the
+// attempt read but did not write is read again from the checkpoint. A write is the exception. Its
+// documents are already in the target, so a failure waits until they have been reported.
 import type { ChangesPage } from '../changes/types.js';
 import { DatabaseDeletedError, isDenial } from '../errors.js';
 import type { WriteResult } from '../pipeline/writer.js';
@@ -70,7 +70,9 @@ export type Task =
   | { type: 'diff' }
   | { type: 'fetch' }
   | { type: 'write'; docs: Doc[]; hasMore: boolean }
-  /** `isUrgent`: a live replication has written documents, so the checkpoint should not be delayed. */
+  /**
+   * `isUrgent`: a live replication has written documents, so the checkpoint should not be delayed.
+   */
   | { type: 'finishBatch'; isUrgent: boolean };
 
 export type Effect =
@@ -94,7 +96,9 @@ export type TaskResult =
 
 type Interruption = { type: 'failed'; error: unknown } | { type: 'restart' };
 
-/** `attempt` names the attempt that the input belongs to. Without it, it applies to the current one. */
+/**
+ * `attempt` names the attempt that the input belongs to. Without it, it applies to the current one.
+ */
 export type Input = { attempt?: number } & (
   | TaskResult
   | Interruption
@@ -325,7 +329,10 @@ interface WriteReport {
   deferred?: Interruption;
 }
 
-/** Emits the events of a write. Its checkpoint is only scheduled after their listeners have returned. */
+/**
+ * Emits the events of a write. Its checkpoint is only scheduled after their listeners have
+ * returned.
+ */
 function report(
   state: MachineState,
   batch: BatchState,

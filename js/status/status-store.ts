@@ -1,5 +1,5 @@
-// Holds the value of `fastSync.status`. It exists before the rest of the plugin is loaded, so that an
-// app can read the status at once.
+// Holds the value of `fastSync.status`. It exists before the rest of the plugin is loaded, so that
+// an app can read the status at once.
 import type { Status } from '../public-types.js';
 
 export class StatusStore {
@@ -17,7 +17,9 @@ export class StatusStore {
     return this.#current;
   }
 
-  /** Whether the status is in use. Until then, pending uploads are not counted, which saves reads. */
+  /**
+   * Whether the status is in use. Until then, pending uploads are not counted, which saves reads.
+   */
   get isObserved(): boolean {
     return this.#isObserved;
   }

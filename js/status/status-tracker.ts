@@ -1,5 +1,5 @@
-// Derives `fastSync.status` from the events of a replication, or of both directions of a `sync`. The
-// local database is only read and written once the app observes the status.
+// Derives `fastSync.status` from the events of a replication, or of both directions of a `sync`.
+// The local database is only read and written once the app observes the status.
 import { hasErrorClass } from '../http/retry-policy.js';
 import { globals } from '../platform/environment.js';
 import { isLive, type EventEmitter, type ReplicateOptions } from '../pouchdb/internals.js';
@@ -106,13 +106,18 @@ export class StatusTracker {
     store.whenObserved(() => this.#activate());
   }
 
-  /** Resolves once the status reflects all events so far. A replication awaits this before it completes. */
+  /**
+   * Resolves once the status reflects all events so far. A replication awaits this before it
+   * completes.
+   */
   async settled(): Promise<void> {
     await this.#loading;
     if (this.#transferState === 'up-to-date') await this.#counter?.settled();
   }
 
-  /** Call this when the push has passed changes that needed no upload. It emits no event for them. */
+  /**
+   * Call this when the push has passed changes that needed no upload. It emits no event for them.
+   */
   onPushAdvanced(): void {
     if (this.#store.isObserved && this.#transferState === 'up-to-date') this.#counter?.count();
   }
@@ -123,7 +128,8 @@ export class StatusTracker {
     const onError = (error: Error) =>
       this.#setState(direction, isOffline(error) ? 'offline' : 'error', error);
 
-    // The listeners are prepended, so that the app's listeners see the status that their event causes.
+    // The listeners are prepended, so that the app's listeners see the status that their event
+    // causes.
     replication.prependListener('active', () => {
       // A live pull also becomes active for changes that the push has just uploaded.
       if (isPush || direction.state !== 'up-to-date') this.#setState(direction, 'syncing');
@@ -158,7 +164,8 @@ export class StatusTracker {
     // After a restore, the records of earlier uploads have to be rebuilt even if the app never
     // reads the status.
     if (this.#remoteState?.wasRestoreDetected) this.#store.markObserved();
-    // A push that has restarted pauses again without having been active, so the state does not change.
+    // A push that has restarted pauses again without having been active, so the state does not
+    // change.
     const isRepeated = direction.isPush && this.#transferState === 'up-to-date';
     if (isRepeated && this.#store.isObserved) this.#counter?.confirm();
     this.#setState(direction, 'up-to-date');

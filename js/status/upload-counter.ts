@@ -1,4 +1,5 @@
-// Counts pending uploads for the status, and decides whether a push that has caught up is up to date.
+// Counts pending uploads for the status, and decides whether a push that has caught up is up to
+// date.
 import type { ReplicateOptions } from '../pouchdb/internals.js';
 import type { Options } from '../public-types.js';
 import { compareLeaves } from '../uploads/leaf-comparison.js';
@@ -79,7 +80,10 @@ export class UploadCounter {
     this.#version += 1;
   }
 
-  /** Completes the records of uploads, and then counts. Call this when both directions have caught up. */
+  /**
+   * Completes the records of uploads, and then counts. Call this when both directions have caught
+   * up.
+   */
   confirm(): void {
     const version = this.#version;
     const { log } = this.#options.remoteState.local;
@@ -145,7 +149,8 @@ export class UploadCounter {
   async #completeRecords(version: number): Promise<void> {
     const attempt = this.#options.getPushAttempt();
     if (!attempt || version !== this.#version) return;
-    // Writing the checkpoint checks that the server still has the uploads. If not, the push restarts.
+    // Writing the checkpoint checks that the server still has the uploads. If not, the push
+    // restarts.
     await attempt.flushUploads();
     try {
       if (attempt.tracker) await this.#compareUnrecordedChanges(attempt.tracker);

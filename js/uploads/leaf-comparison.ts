@@ -1,5 +1,6 @@
-// Compares all leaves of a source with a target, regardless of checkpoints. `verify()` uses this, and
-// so does the status for changes that the ledger does not cover. The findings go into the ledger.
+// Compares all leaves of a source with a target, regardless of checkpoints. `verify()` uses this,
+// and so does the status for changes that the ledger does not cover. The findings go into the
+// ledger.
 import { isDenial, throwIfSet } from '../errors.js';
 import type { Batch } from '../pipeline/batch.js';
 import type { TransferContext } from '../pipeline/context.js';
@@ -14,7 +15,9 @@ import { createChildController } from '../util/async.js';
 import { PushTracker, unconfirmedLeaves } from './push-tracker.js';
 import type { RemoteState } from './remote-state.js';
 
-/** An app that writes continuously would otherwise keep the comparison from reaching the feed's end. */
+/**
+ * An app that writes continuously would otherwise keep the comparison from reaching the feed's end.
+ */
 const MAX_TAIL_READS = 10;
 
 export interface ComparisonParams {
@@ -87,7 +90,8 @@ class LeafComparison {
 
   async run(): Promise<ComparisonResult> {
     const { range, remoteState, onBatch } = this.#params;
-    // Once another tab may have written at earlier sequences, this pass cannot advance the watermark.
+    // Once another tab may have written at earlier sequences, this pass cannot advance the
+    // watermark.
     let canAdvance = (await remoteState.local.stableSeq(0)) !== undefined;
     while (true) {
       const batch = await this.#pipeline.nextBatch();
@@ -121,8 +125,8 @@ class LeafComparison {
     if (unconfirmedIds.size === 0) return [];
     if (this.#params.repair) await transferMissing(batch);
 
-    // Ask again even without a repair. A running sync may have uploaded some of these revisions just
-    // before they were recorded as missing.
+    // Ask again even without a repair. A running sync may have uploaded some of these revisions
+    // just before they were recorded as missing.
     const unconfirmed = changes.filter(({ id }) => unconfirmedIds.has(id));
     const secondDiff = await this.#stages.differ.diff(unconfirmed, this.#params.signal);
     const missing = unconfirmedLeaves(unconfirmed, secondDiff);

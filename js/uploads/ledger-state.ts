@@ -9,15 +9,19 @@ import { hash } from '../util/hash.js';
 import { isDocIdsScope, UNFILTERED_SCOPE } from './scope.js';
 
 /**
- * This many hashes are kept after the watermark has passed them. A conflict that is pulled during an
- * upload moves the uploaded leaf past the watermark again, where it would count as pending.
+ * This many hashes are kept after the watermark has passed them. A conflict that is pulled during
+ * an upload moves the uploaded leaf past the watermark again, where it would count as pending.
  */
 const RETAINED_HASHES = 200;
 
-/** Bounds the size of the document. Beyond it the watermark stops, which keeps revisions pending. */
+/**
+ * Bounds the size of the document. Beyond it the watermark stops, which keeps revisions pending.
+ */
 const MAX_MISSING_REVISIONS = 10_000;
 
-/** Bounds the size of the document if an app uses many filters. The least recently used is dropped. */
+/**
+ * Bounds the size of the document if an app uses many filters. The least recently used is dropped.
+ */
 const MAX_FILTERED_WATERMARKS = 20;
 
 export interface MissingRevision extends RevisionRef {
@@ -38,7 +42,9 @@ export interface LedgerState {
   firstChunk: number;
   /** For each chunk, the watermark at which it can be deleted. */
   chunkSeqs: number[];
-  /** A random number that changes whenever evidence is discarded. It is 0 while nothing is stored. */
+  /**
+   * A random number that changes whenever evidence is discarded. It is 0 while nothing is stored.
+   */
   epoch: number;
 }
 
@@ -54,7 +60,9 @@ export function createEmptyState(): LedgerState {
   };
 }
 
-/** Returns the empty state if the document is new or damaged, so that everything counts as pending. */
+/**
+ * Returns the empty state if the document is new or damaged, so that everything counts as pending.
+ */
 export function parseLedgerState(doc: Record<string, unknown>): LedgerState {
   const { watermarks, missing, hashes, chunkSeqs } = doc;
   const isValid =

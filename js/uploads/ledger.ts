@@ -1,15 +1,16 @@
-// Records which local revisions one remote database is known to have, in `_local` documents. This is
-// the basis of `pendingUploads`. A checkpoint is not enough, because it also passes denied documents.
+// Records which local revisions one remote database is known to have, in `_local` documents. This
+// is the basis of `pendingUploads`. A checkpoint is not enough, because it also passes denied
+// documents.
 //
 // - A watermark is a local sequence. Every leaf up to it is on the server, or is listed as missing.
-// - Missing revisions are those that the server has denied, or that a comparison did not find there.
-//   They take precedence over all other evidence.
+// - Missing revisions are those that the server has denied, or that a comparison did not find
+//   there. They take precedence over all other evidence.
 // - Hashes identify revisions after the watermark that the server has, mostly pulled ones. They are
 //   deleted once the watermark has passed them. Older hashes are moved to separate chunk documents.
 //
 // Watermarks and missing revisions share one document, so they change atomically. If new evidence
-// cannot be stored, documents stay pending. If a denial or a restore cannot be stored, the ledger is
-// deleted.
+// cannot be stored, documents stay pending. If a denial or a restore cannot be stored, the ledger
+// is deleted.
 import pLimit from 'p-limit';
 import { readLocalDoc, removeLocalDoc, upsertLocalDoc } from '../database/local-docs.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
@@ -55,7 +56,9 @@ type StateChange = (state: LedgerState) => void | Promise<void>;
 
 const listenersByInstance = new WeakMap<PouchInstance, Set<() => void>>();
 
-/** The keys of ledgers that are out of date but could not be deleted yet. They are read as empty. */
+/**
+ * The keys of ledgers that are out of date but could not be deleted yet. They are read as empty.
+ */
 const invalidLedgerKeys = new Set<string>();
 
 /**
@@ -130,7 +133,8 @@ export class Ledger {
   /**
    * Advances a watermark over changes that are covered by earlier records.
    *
-   * @param epoch - The epoch when those records were read. If they were discarded since, nothing changes.
+   * @param epoch - The epoch when those records were read. If they were discarded since, nothing
+   *   changes.
    */
   compact(scope: string, seq: number, epoch: number): Promise<void> {
     return this.#update((state) => {
@@ -144,8 +148,9 @@ export class Ledger {
   }
 
   /**
-   * Discards all evidence, because the server has lost documents. Its checkpoint does not show which
-   * ones: a repair or another push may have uploaded earlier changes after the backup was taken.
+   * Discards all evidence, because the server has lost documents. Its checkpoint does not show
+   * which ones: a repair or another push may have uploaded earlier changes after the backup was
+   * taken.
    */
   discardEvidence(): Promise<void> {
     return this.#update((state) => discardEvidence(state), { revokesEvidence: true });

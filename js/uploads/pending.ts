@@ -17,13 +17,17 @@ import { readAllChanges } from './read-changes.js';
 import { findLedger } from './remote-state.js';
 import { scopeOf } from './scope.js';
 
-/** After this many confirmed changes, advancing the watermark is cheaper than reading them again. */
+/**
+ * After this many confirmed changes, advancing the watermark is cheaper than reading them again.
+ */
 const MIN_CHANGES_TO_COMPACT = 1_000;
 
 export interface PendingScan {
   /** The IDs of the documents with a leaf that is not known to be on the server. */
   ids: Set<string>;
-  /** The sequence of the last pending change that no push has processed yet, or 0 if there is none. */
+  /**
+   * The sequence of the last pending change that no push has processed yet, or 0 if there is none.
+   */
   lastUnprocessedSeq: number;
 }
 

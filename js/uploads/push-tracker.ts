@@ -58,7 +58,9 @@ export class PushTracker implements UploadHints {
     return watermarkOf(await ledger.read(), this.#scope);
   }
 
-  /** Lets {@link recordDiff} notice if the server has lost a revision, until {@link markCaughtUp}. */
+  /**
+   * Lets {@link recordDiff} notice if the server has lost a revision, until {@link markCaughtUp}.
+   */
   async loadEarlierEvidence(): Promise<void> {
     this.#earlierEvidence = await this.#loadEvidence(Infinity);
   }

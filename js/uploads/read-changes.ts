@@ -1,7 +1,7 @@
 // Reads the local changes feed completely, even while the app keeps writing.
 //
-// An edit moves a document to the end of the feed, so a reader that stops at a fixed sequence misses
-// it. The LevelDB adapters also omit a document that is edited while a page is being read.
+// An edit moves a document to the end of the feed, so a reader that stops at a fixed sequence
+// misses it. The LevelDB adapters also omit a document that is edited while a page is being read.
 import type { PouchDatabase } from '../database/pouch-database.js';
 import {
   createChangeFilter,
@@ -23,8 +23,9 @@ const MAX_PASSES = 5;
 type Visitor<Row> = (rows: Row[]) => void | Promise<void>;
 
 /**
- * Visits, at least once, every document that had changed after `since` when the call began. A document
- * that is edited continuously is visited regardless of the filter, with the sequence `Infinity`.
+ * Visits, at least once, every document that had changed after `since` when the call began. A
+ * document that is edited continuously is visited regardless of the filter, with the sequence
+ * `Infinity`.
  */
 export async function readAllChanges(
   local: PouchDatabase,
@@ -51,7 +52,8 @@ export async function readAllChanges(
     if (pass > 1 && (await hasEverySeq(local, from, position))) return;
   }
 
-  // `allDocs` never omits a document that exists. Comparing it around a pass finds those that moved.
+  // `allDocs` never omits a document that exists. Comparing it around a pass finds those that
+  // moved.
   const hashesBefore = new Set<number>();
   await readWinners(local, (winners) => {
     for (const winner of winners) hashesBefore.add(hashRevision(winner));

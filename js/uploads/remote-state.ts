@@ -12,13 +12,17 @@ import { Evidence } from './evidence.js';
 import { Ledger } from './ledger.js';
 import { scopeOf } from './scope.js';
 
-/** Bounds the memory for recently pulled revisions. A push that lags further compares them instead. */
+/**
+ * Bounds the memory for recently pulled revisions. A push that lags further compares them instead.
+ */
 const MAX_RECENT_REVISIONS = 20_000;
 
 /** The number of changes that a check for a restore looks up. It equals one batch of PouchDB's. */
 const RESTORE_SAMPLE_ROWS = 100;
 
-/** If a range of sequences has no recorded change, the next one reaches back this many times as far. */
+/**
+ * If a range of sequences has no recorded change, the next one reaches back this many times as far.
+ */
 const SAMPLE_RANGE_GROWTH = 4;
 
 /**
@@ -79,8 +83,8 @@ export class RemoteState {
   }
 
   /**
-   * Records that the server has the leaves of these rows. Call this before they are written, so that
-   * they never count as pending. Never rejects.
+   * Records that the server has the leaves of these rows. Call this before they are written, so
+   * that they never count as pending. Never rejects.
    */
   async recordPulled(rows: DocLeaves[]): Promise<void> {
     const present = rows.filter((row) => !this.wasPulled(row)).flatMap(leavesOf);
@@ -89,7 +93,8 @@ export class RemoteState {
     for (const leaf of present) this.#recentlyPulledKeys.add(revisionKey(leaf));
     try {
       const [ledger, updateSeq] = await Promise.all([this.ledger(), this.local.updateSeq()]);
-      // Each revision will take one sequence. The estimate only affects when the hashes are deleted.
+      // Each revision will take one sequence. The estimate only affects when the hashes are
+      // deleted.
       await ledger.record({ present, presentSeq: updateSeq + present.length });
     } catch (error) {
       this.local.log.warn(

@@ -101,7 +101,9 @@ export function awaitLater<T>(promise: Promise<T>): Promise<T> {
   return promise;
 }
 
-/** Resolves when `promise` settles, whatever its outcome. Older Hermes has no `Promise.allSettled`. */
+/**
+ * Resolves when `promise` settles, whatever its outcome. Older Hermes has no `Promise.allSettled`.
+ */
 export function whenSettled(promise: Promise<unknown> | undefined): Promise<void> {
   const ignoreOutcome = () => {};
   return Promise.resolve(promise).then(ignoreOutcome, ignoreOutcome);

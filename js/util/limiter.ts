@@ -30,7 +30,8 @@ export class Limiter {
   }
 
   /**
-   * Waits until the task fits into the capacity. Tasks start in the order in which they were queued.
+   * Waits until the task fits into the capacity. Tasks start in the order in which they were
+   * queued.
    *
    * @throws if `signal` aborts before the task has started.
    */
