@@ -46,10 +46,10 @@ export class Log {
 
 /**
  * Describes an error without anything that may contain credentials. Errors of PouchDB and of the
- * app's `fetch` can quote a URL with a password, so the error object itself is never logged.
+ * app's `fetch` can quote a URL or an `Authorization` header, so the error object itself is never logged.
  */
 function describeError(error: unknown): string {
-  if (typeof error === 'string') return redactUrls(error);
+  if (typeof error === 'string') return redact(error);
   const code = getString(error, 'code');
   // The message of a network error names the host, which contains part of the password if PouchDB
   // has misparsed the URL.
@@ -59,9 +59,11 @@ function describeError(error: unknown): string {
   if (code && !code.startsWith('fast_sync_')) return code;
   const status = getNumber(error, 'status');
   const message = getString(error, 'message') ?? getString(error, 'reason') ?? `status ${status}`;
-  return `${code ?? getString(error, 'name') ?? 'error'}: ${redactUrls(message)}`;
+  return `${code ?? getString(error, 'name') ?? 'error'}: ${redact(message)}`;
 }
 
-function redactUrls(text: string): string {
-  return text.replace(/[a-z]+:\/\/\S*/gi, '<url>');
+function redact(text: string): string {
+  return text
+    .replace(/[a-z]+:\/\/\S*/gi, '<url>')
+    .replace(/\b(Basic|Bearer) \S+/g, '$1 <redacted>');
 }

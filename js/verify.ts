@@ -20,7 +20,7 @@ import { RemoteState } from './uploads/remote-state.js';
 import { onAbort } from './util/async.js';
 import { getProperty, hasMethod, isArray, isRecord } from './util/guards.js';
 import { callListener } from './util/listeners.js';
-import { canonicalUrl } from './util/url.js';
+import { canonicalUrl, redactedUrl } from './util/url.js';
 
 export async function verify(
   db: unknown,
@@ -44,7 +44,7 @@ export async function verify(
   detectBuildOf(PouchDB);
 
   const remotePouch = openRemote(PouchDB, remote, shared);
-  const log = new Log(settings.logger).child(`${canonicalUrl(remotePouch)} verify`);
+  const log = new Log(settings.logger).child(`${redactedUrl(remotePouch)} verify`);
   const openOptions = {
     PouchDB,
     stats: new StatsCollector(),

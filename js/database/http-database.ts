@@ -27,7 +27,7 @@ import type { DatabaseInfo, Doc, NewDoc, RevsDiff, RevsDiffRequest } from '../pr
 import type { RequestKind, StatsCollector } from '../stats.js';
 import { createChildController, fromCallback, sleep } from '../util/async.js';
 import { getProperty, isRecord } from '../util/guards.js';
-import { canonicalUrl, hasMalformedCredentials, originOf } from '../util/url.js';
+import { canonicalUrl, hasMalformedCredentials, originOf, redactedUrl } from '../util/url.js';
 import { Capabilities } from './capabilities.js';
 import { createPrivateAdapter, type Endpoint } from './private-adapter.js';
 
@@ -438,14 +438,15 @@ export class HttpDatabase {
    */
   async explainError(error: unknown): Promise<void> {
     if (!isRecord(error)) return;
-    if (this.#hasMalformedCredentials && error.url) {
-      const url = canonicalUrl(this.pouch);
+    const { usesGlobalFetch, hasResponded } = this.#transport;
+    const url = redactedUrl(this.pouch);
+    const mayBeMisparsed = url !== canonicalUrl(this.pouch) && !hasResponded;
+    if ((this.#hasMalformedCredentials || mayBeMisparsed) && error.url) {
       const message = `A request to ${url} failed. Percent-encode ":" and "@" in the user name and password`;
       Object.assign(error, { message, reason: message, stack: message, url, cause: undefined });
       return;
     }
     // If the server has responded before, the CORS settings are correct.
-    const { usesGlobalFetch, hasResponded } = this.#transport;
     if (error.code !== 'fast_sync_network' || hasResponded || !usesGlobalFetch) return;
     const options = { headers: [...this.headers], signal: this.#client.signal };
     const reason = await whyUnreachable(this.baseUrl, options);

@@ -25,7 +25,7 @@ import type { StatusStore } from '../status/status-store.js';
 import { StatusTracker } from '../status/status-tracker.js';
 import { RemoteState } from '../uploads/remote-state.js';
 import { createDeferred } from '../util/async.js';
-import { canonicalUrl } from '../util/url.js';
+import { redactedUrl } from '../util/url.js';
 import type { DirectionHooks } from './direction.js';
 import type { Replication } from './emitters.js';
 import { Replicator } from './replicator.js';
@@ -59,7 +59,7 @@ export async function startReplication(params: StartParams): Promise<void> {
   const { PouchDB, settings, databaseArgs } = params;
   const [{ source, target, stats }] = params.directions;
   detectBuildOf(PouchDB);
-  const log = new Log(settings.logger).child(canonicalUrl(target._remote ? target : source));
+  const log = new Log(settings.logger).child(redactedUrl(target._remote ? target : source));
   const options = { PouchDB, stats, log, stallTimeoutMs: settings.stallTimeout };
   const openingFirst = openDatabase(source, options);
   const [first, second] = await Promise.all([

@@ -33,6 +33,16 @@ export function canonicalUrl(
   return normalizeUrl(`${serverUrl}/${encodeURIComponent(normalizeUrl(name))}`);
 }
 
+/**
+ * Returns {@link canonicalUrl} without anything that may be part of a password. In
+ * `https://anna:p@ss/word@host/db`, PouchDB takes `ss` for the host and `word@host` for a path.
+ */
+export function redactedUrl(database: NamedDatabase): string {
+  const url = canonicalUrl(database);
+  const hasLiteralAtSign = `${database.__opts?.prefix ?? ''}${database.name}`.includes('@');
+  return hasLiteralAtSign ? url.replace(/:\/\/.*%40/s, '://<redacted>@') : url;
+}
+
 /** Returns the scheme, host and port of a URL that has no credentials. */
 export function originOf(url: string): string {
   return /^[a-z]+:\/\/[^/]*/i.exec(url)?.[0] ?? '';

@@ -107,6 +107,19 @@ test("does not log a password that an error of the app's fetch contains", async 
   assert.doesNotMatch(logger.text, /top-secret/);
 });
 
+test("does not log a token that an error of the app's fetch contains", async (t) => {
+  const { url } = await setupServer(t, { docs: 5 });
+  const fetch = () => Promise.reject(new TypeError('Bearer top-secret is not a legal value'));
+  const logger = new RecordingLogger();
+
+  const remote = new withWasm(url, { fetch });
+  const pull = createLocalDb(t, withWasm).replicate.from(remote, { fastSync: { logger } });
+  await assert.rejects(pull.then());
+
+  assert.match(logger.text, /not a legal value/);
+  assert.doesNotMatch(logger.text, /top-secret/);
+});
+
 test('completes if the logger throws', async (t) => {
   const { url } = await setupServer(t, { docs: 5 });
   const consoleError = t.mock.method(console, 'error', () => {});

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { canonicalUrl } from '../../../js/util/url.js';
+import { canonicalUrl, redactedUrl } from '../../../js/util/url.js';
 import { escapePassword } from '../../../tools/doctor/diagnose/url.js';
 
 /** Characters that have a special meaning in a URL, or that must be encoded there. */
@@ -34,6 +34,13 @@ test('canonicalUrl() differs between different databases', () => {
     'http://u:p@a/y@db',
   ];
   assert.equal(new Set(urls.map((url) => canonicalUrl(url))).size, urls.length);
+});
+
+test('redactedUrl() contains no part of a password that PouchDB takes for a host or path', () => {
+  for (const userInfo of ['me@example.com:sec/ret', 'anna:p@sec/ret', 'anna:12/sec:ret']) {
+    assert.equal(redactedUrl({ name: `http://${userInfo}@host/db` }), 'http://<redacted>@host/db');
+  }
+  assert.equal(redactedUrl({ name: 'http://anna:secret@host/db' }), 'http://host/db');
 });
 
 test("pouchdb-doctor's escapePassword() keeps a password out of the URL's path", () => {
