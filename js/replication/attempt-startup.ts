@@ -77,7 +77,7 @@ export class AttemptStartup {
     if (this.#options.isRetry) remoteState?.reset();
 
     const guess = await this.#guessStart();
-    if (guess) this.#startSpeculatively(guess);
+    throwIfAborted(this.#options.signal);
     const { replicationId, actualId } = await this.#connect(guess);
 
     const checkpointer = this.#createCheckpointer(replicationId);
@@ -168,17 +168,22 @@ export class AttemptStartup {
   // Connecting
 
   /**
-   * Returns the replication ID to read the checkpoints with. For a known server that is the cached
-   * ID, and `actualId` resolves once the server has identified itself.
+   * Sends the first requests, including those of the speculative pipeline, and returns the
+   * replication ID to read the checkpoints with. For a known server that is the cached ID, and
+   * `actualId` resolves once the server has identified itself.
    */
   async #connect(
     guess: Guess | undefined,
   ): Promise<{ replicationId: string; actualId: Promise<string> }> {
     // The responses of a known server show that the database exists, so that is not checked first.
-    if (guess?.knownServer)
+    if (guess?.knownServer) {
+      this.#startSpeculatively(guess);
       return { replicationId: guess.knownServer.replicationId, actualId: this.#identify() };
+    }
 
-    const databasesExist = this.#ensureDatabasesExist();
+    // This comes first, because the feed reader learns the server's type from the same response.
+    const databasesExist = awaitLater(this.#ensureDatabasesExist());
+    if (guess) this.#startSpeculatively(guess);
     // Until the password is confirmed, only two requests may be in flight (see
     // http/lockout-guard.ts). The feed is one of them, so the server is identified afterwards.
     if (guess) await databasesExist;
