@@ -66,7 +66,7 @@ export function toChangesOptions(options: FeedOptions): ChangesOptions {
     style,
     ...(doc_ids !== undefined && { doc_ids }),
     ...(selector !== undefined && { selector }),
-    ...(filter !== undefined && typeof filter !== 'function' && { filter }),
+    ...(isString(filter) && { filter }),
     ...(view !== undefined && { view }),
     ...(query_params !== undefined && { query_params }),
     ...(heartbeat !== undefined && { heartbeat }),
@@ -104,8 +104,8 @@ export function buildChangesRequest(options: ChangesOptions): ChangesRequest {
   if (options.style) params.style = options.style;
   if (options.include_docs) params.include_docs = true;
   if (options.heartbeat) params.heartbeat = options.heartbeat;
-  if (isString(options.filter)) params.filter = options.filter;
-  if (isString(options.view)) {
+  if (options.filter) params.filter = options.filter;
+  if (options.view && isString(options.view)) {
     params.filter = '_view';
     params.view = options.view;
   }
