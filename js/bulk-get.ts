@@ -1,10 +1,12 @@
 // Implements `bulkGet()`, which returns the same result as `db.bulkGet()`. index.ts documents it.
 //
-// For a server, the engine plans the requests. If it cannot be used, or gives up on any entry, the
-// call is made with `db.bulkGet()` instead, so that errors and their handling are PouchDB's own.
+// For a server, the engine plans the requests. If it gives up on any entry, the call is repeated
+// with `db.bulkGet()`, so that errors and their handling are PouchDB's own. Without the engine, a
+// long list is divided among parallel calls of `db.bulkGet()`.
 import pMap from 'p-map';
 import { closeDatabase, openDatabase } from './database/database.js';
 import type { HttpDatabase } from './database/http-database.js';
+import { loadEngine } from './engine/load-engine.js';
 import { bulkGetWithEngine } from './fetcher/wasm-bulk-get.js';
 import { Log } from './log.js';
 import { detectBuildOf } from './pouchdb/detect-build.js';
@@ -12,7 +14,7 @@ import { isPouchInstance, type BulkGetQuery, type PouchInstance } from './pouchd
 import { isWrapped } from './pouchdb/wrappers.js';
 import type { BulkGetResponse } from './protocol/types.js';
 import { StatsCollector } from './stats.js';
-import { isArray } from './util/guards.js';
+import { isArray, isString } from './util/guards.js';
 
 /** The entries of one call of `db.bulkGet()`. A server takes about 0.3 s for them. */
 const ENTRIES_PER_CALL = 250;
@@ -25,25 +27,23 @@ type Entries = BulkGetQuery['docs'];
 export async function bulkGet(db: unknown, query: BulkGetQuery): Promise<BulkGetResponse> {
   if (!isPouchInstance(db)) throw new TypeError('bulkGet: the first argument must be a database');
   if (!isArray(query?.docs)) throw new TypeError('bulkGet: "docs" must be an array');
-  if (!db._remote || query.docs.length === 0) return db.bulkGet(query);
-  return (await tryEngine(db, query)) ?? callInParallel(db, query);
+  const hasOnlyValidIds = query.docs.every((entry) => isString(entry?.id));
+  if (!db._remote || query.docs.length === 0 || !hasOnlyValidIds) return db.bulkGet(query);
+  return bulkGetRemote(db, query);
 }
 
-/** Returns `undefined` if PouchDB has to make the call instead. */
-async function tryEngine(
-  db: PouchInstance,
-  query: BulkGetQuery,
-): Promise<BulkGetResponse | undefined> {
+async function bulkGetRemote(db: PouchInstance, query: BulkGetQuery): Promise<BulkGetResponse> {
   const PouchDB = db.constructor;
   const stats = new StatsCollector();
   detectBuildOf(PouchDB);
   const source = await openDatabase(db, { PouchDB, stats, log: new Log() });
   try {
-    if (!source.isHttp || !(await canUseEngine(source, query.docs))) return undefined;
-    return await bulkGetWithEngine(source, query, stats);
-  } catch {
-    // WebAssembly is not available, or the password is wrong. PouchDB reports the latter.
-    return undefined;
+    if (!source.isHttp || !(await canUseEngine(source, query.docs))) {
+      return await callInParallel(db, query);
+    }
+    const response = await bulkGetWithEngine(source, query, stats).catch(() => undefined);
+    // One call only, because CouchDB locks a user out after five requests with a wrong password.
+    return response ?? (await db.bulkGet(query));
   } finally {
     closeDatabase(source);
   }
@@ -55,7 +55,11 @@ async function canUseEngine(source: HttpDatabase, entries: Entries): Promise<boo
   if (!source.isUnmodified('bulkGet') || isWrapped(pouch, 'bulkGet')) return false;
   // Other servers merge the results of one document, which only works within a single request.
   const hasRepeatedIds = new Set(entries.map(({ id }) => id)).size < entries.length;
-  return !hasRepeatedIds || source.isCouchDB();
+  if (hasRepeatedIds && !(await source.isCouchDB())) return false;
+  return loadEngine().then(
+    () => true,
+    () => false,
+  );
 }
 
 async function callInParallel(db: PouchInstance, query: BulkGetQuery): Promise<BulkGetResponse> {

@@ -106,8 +106,10 @@ export async function bulkGet(
   db: unknown,
   options: BulkGetOptions,
 ): Promise<{ results: object[] }> {
+  // Like PouchDB, read the list at once. The app may reuse its array while the runtime loads.
+  const query = Array.isArray(options?.docs) ? { ...options, docs: [...options.docs] } : options;
   const runtime = await loadRuntime();
-  return runtime.bulkGet(db, options);
+  return runtime.bulkGet(db, query);
 }
 
 /**
