@@ -263,6 +263,38 @@ test('the getDocs(), options and progress examples work in Node', async (t) => {
   assert.deepEqual(Object.keys(lastProgress), Object.keys(documentedProgress));
 });
 
+test("the README's example of bulkGet() and getDocs() copies a revision", async (t) => {
+  const couch = await startSeededServer(t);
+  const output = await runInNode(
+    t,
+    `import PouchDB from 'pouchdb';
+    const remote = new PouchDB('${couch.url}/notes');
+    const local = new PouchDB('local');
+    const { rows } = await remote.allDocs();
+    const id = rows[0].id;
+    const rev = rows[0].value.rev;
+    ${readme.extract('import { bulkGet')}
+    console.log(results[0].docs[0].ok._rev === rev, (await local.get(id))._rev === rev);
+    process.exit();`,
+  );
+  assert.equal(output, 'true true\n');
+});
+
+test('the example of the "logger" option writes to the console', async (t) => {
+  const couch = await startSeededServer(t);
+  const output = await runInNode(
+    t,
+    `import PouchDB from 'pouchdb';
+    import fastSync from 'pouchdb-fast-sync';
+    PouchDB.plugin(fastSync);
+    const db = new PouchDB('notes');
+    const url = '${couch.url}/notes';
+    await ${usage.extract('logger: console')}
+    process.exit();`,
+  );
+  assert.match(output, /^pouchdb-fast-sync .*\/notes pull: /m);
+});
+
 test('the example of the "first" option can read the documents that its event lists', async (t) => {
   const couch = await startSeededServer(t);
   const output = await runInNode(
