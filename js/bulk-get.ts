@@ -7,7 +7,7 @@ import { closeDatabase, openDatabase } from './database/database.js';
 import type { HttpDatabase } from './database/http-database.js';
 import { bulkGetWithEngine } from './fetcher/wasm-bulk-get.js';
 import { Log } from './log.js';
-import { detectBuildOf } from './pouchdb/detect-build.js';
+import { detectBuild } from './pouchdb/detect-build.js';
 import { isPouchInstance, type BulkGetQuery, type PouchInstance } from './pouchdb/internals.js';
 import { isWrapped } from './pouchdb/wrappers.js';
 import type { BulkGetResponse } from './protocol/types.js';
@@ -36,7 +36,7 @@ async function tryEngine(
 ): Promise<BulkGetResponse | undefined> {
   const PouchDB = db.constructor;
   const stats = new StatsCollector();
-  detectBuildOf(PouchDB);
+  detectBuild(PouchDB);
   const source = await openDatabase(db, { PouchDB, stats, log: new Log() });
   try {
     if (!source.isHttp || !(await canUseEngine(source, query.docs))) return undefined;

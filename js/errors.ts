@@ -90,8 +90,8 @@ export function requestError(
  * Creates the error for an unsuccessful response. If the body is a CouchDB error, its `error` and
  * `reason` become the name and message, as in `generateErrorFromResponse` of pouchdb-errors.
  *
- * Any other body gets the generic name. A proxy's 401 or 403 is therefore not taken for a denial,
- * and does not end a replication that has `retry` set.
+ * Any other body gets the generic name. A proxy's 401 or 403 is therefore not mistaken for a
+ * denial, and does not end a replication that has `retry` set.
  *
  * @param body - The parsed response body, or `undefined` if it is not JSON.
  */

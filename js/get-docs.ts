@@ -5,7 +5,7 @@ import { DocumentFetcher } from './fetcher/document-fetcher.js';
 import { createReadBatcher } from './fetcher/revision-reader.js';
 import type { FetcherContext } from './fetcher/types.js';
 import { Log } from './log.js';
-import { detectBuildOf } from './pouchdb/detect-build.js';
+import { detectBuild } from './pouchdb/detect-build.js';
 import { isPouchInstance, type PouchInstance } from './pouchdb/internals.js';
 import { missingRevisionsOf } from './protocol/revisions.js';
 import type { Doc, RevisionRef, RevsDiff } from './protocol/types.js';
@@ -30,12 +30,12 @@ export async function getDocs(
   if (!isPouchInstance(sourceDb) || !isPouchInstance(targetDb)) {
     throw new TypeError('getDocs: the first two arguments must be databases');
   }
-  detectBuildOf(sourceDb.constructor);
+  detectBuild(sourceDb.constructor);
   const stats = new StatsCollector();
   const log = new Log();
   const open = (db: PouchInstance) => openDatabase(db, { PouchDB: db.constructor, stats, log });
   const [source, target] = await Promise.all([open(sourceDb), open(targetDb)]);
-  const context = { source, target, settings: {}, stats, log };
+  const context = { source, target, pluginOptions: {}, stats, log };
   const revisions = missingRevisionsOf(diffs);
   try {
     return await fetchAll(context, revisions, state);

@@ -30,7 +30,7 @@ export function install(PouchDB: unknown, defaults: Options): void {
       'fastSync: this PouchDB has no replication; install pouchdb-replication before the plugin',
     );
   }
-  // If the plugin is installed a second time, the current functions are already the plugin's.
+  // If the plugin is installed a second time, the current functions already belong to the plugin.
   const builtin = PouchDB.replicate.builtin ?? { replicate: PouchDB.replicate, sync: PouchDB.sync };
   const functions = createReplicateFunctions(PouchDB, builtin, defaults);
   Object.assign(PouchDB, functions);
@@ -47,7 +47,7 @@ async function preloadCode(): Promise<void> {
   await preloadEngine();
 }
 
-/** With the `indexeddb` adapter, a push has to know about every tab that has its database open. */
+/** With the `indexeddb` adapter, a push has to detect every tab that has its database open. */
 function registerTabOnOpen(PouchDB: PouchConstructor, log: Log): void {
   PouchDB.on('created', (name) => {
     if (!PouchDB.adapters?.indexeddb) return;
@@ -95,8 +95,8 @@ function installInstanceMethods(PouchDB: PouchConstructor, functions: PluginFunc
 
 /**
  * Returns the function that an instance method should call. A constructor that `PouchDB.defaults()`
- * created before the installation still has the built-in functions, so the plugin's are used
- * instead. Any other function was put there by the app, and is respected.
+ * created before the installation still has the built-in functions, so the plugin's functions are
+ * used instead. Any other function was put there by the app, and is respected.
  */
 function selectFunction(
   constructor: PouchConstructor,

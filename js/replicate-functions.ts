@@ -1,5 +1,5 @@
-// The plugin's `PouchDB.replicate` and `PouchDB.sync`. Like PouchDB's, they return their emitter
-// synchronously. The replication itself starts once the rest of the code is loaded.
+// The plugin's `PouchDB.replicate` and `PouchDB.sync`. Like the built-in functions, they return
+// their emitter synchronously. The replication itself starts once the rest of the code is loaded.
 import { loadRuntime } from './load-runtime.js';
 import { Log } from './log.js';
 import { resolveOptions } from './options.js';
@@ -33,7 +33,7 @@ interface ParsedArguments {
   /** PouchDB's options, without `fastSync`. */
   options: SyncOptions & { PouchConstructor: PouchConstructor };
   /** The plugin's options, or `undefined` if the app has asked for the built-in replicator. */
-  settings: Options | undefined;
+  pluginOptions: Options | undefined;
   callback: Callback | undefined;
 }
 
@@ -57,19 +57,19 @@ export function createReplicateFunctions(
   }
 
   const replicate: ReplicateFunction = function (source, target, ...args) {
-    const { options, settings, callback } = parseArguments(this, args, defaults);
-    if (!settings || !hasValidDocIds(options))
+    const { options, pluginOptions, callback } = parseArguments(this, args, defaults);
+    if (!pluginOptions || !hasValidDocIds(options))
       return builtin.replicate.call(this, source, target, options, callback);
     const direction = createDirection(
-      open(source, options),
-      open(target, options),
+      resolveDatabase(source, options),
+      resolveDatabase(target, options),
       options,
       callback,
     );
     const emitter = direction.replication;
-    launch({
+    attachInspectorAndStart({
       ...common,
-      settings,
+      pluginOptions,
       databaseArgs: [source, target],
       directions: [direction],
       emitter,
@@ -78,19 +78,19 @@ export function createReplicateFunctions(
   };
 
   const sync: ReplicateFunction = function (first, second, ...args) {
-    const { options, settings, callback } = parseArguments(this, args, defaults);
+    const { options, pluginOptions, callback } = parseArguments(this, args, defaults);
     const { pushOptions, pullOptions } = splitSyncOptions(options);
-    if (!settings || !hasValidDocIds(pushOptions) || !hasValidDocIds(pullOptions)) {
+    if (!pluginOptions || !hasValidDocIds(pushOptions) || !hasValidDocIds(pullOptions)) {
       return builtin.sync.call(this, first, second, options, callback);
     }
-    const firstDb = open(first, options);
-    const secondDb = open(second, options);
+    const firstDb = resolveDatabase(first, options);
+    const secondDb = resolveDatabase(second, options);
     const push = createDirection(firstDb, secondDb, pushOptions);
     const pull = createDirection(secondDb, firstDb, pullOptions);
     const emitter = new Sync(push.replication, pull.replication, Boolean(options.live), callback);
-    launch({
+    attachInspectorAndStart({
       ...common,
-      settings,
+      pluginOptions,
       databaseArgs: [first, second],
       directions: [push, pull],
       emitter,
@@ -113,7 +113,7 @@ function parseArguments(
   const { fastSync, ...options } = isCallback ? {} : (optionsOrCallback ?? {});
   return {
     options: { ...options, PouchConstructor: options.PouchConstructor || constructor },
-    settings: resolveOptions(fastSync, defaults),
+    pluginOptions: resolveOptions(fastSync, defaults),
     callback: isCallback ? optionsOrCallback : callback,
   };
 }
@@ -133,12 +133,15 @@ function hasValidDocIds({ doc_ids }: ReplicateOptions): boolean {
   return !doc_ids || Array.isArray(doc_ids);
 }
 
-function open(database: DatabaseArgument, options: ParsedArguments['options']): PouchInstance {
+function resolveDatabase(
+  database: DatabaseArgument,
+  options: ParsedArguments['options'],
+): PouchInstance {
   return typeof database === 'string' ? new options.PouchConstructor(database, options) : database;
 }
 
 /** Adds the `fastSync` property to the emitter, and starts the replication in the background. */
-function launch(params: Omit<StartParams, 'statusStore'>): void {
+function attachInspectorAndStart(params: Omit<StartParams, 'statusStore'>): void {
   const { emitter, directions } = params;
   const statusStore = new StatusStore();
   emitter.on('newListener', (event: string) => {
@@ -155,7 +158,7 @@ async function startWhenLoaded(params: StartParams): Promise<void> {
     const { startReplication } = await loadRuntime();
     await startReplication(params);
   } catch (error) {
-    new Log(params.settings.logger).warn('Starting the replication failed', error);
+    new Log(params.pluginOptions.logger).warn('Starting the replication failed', error);
     const remaining = params.directions.filter(({ replication }) => !replication.cancelled);
     if (remaining.some(({ options }) => options.retry)) {
       setTimeout(() => void startWhenLoaded(params), LOAD_RETRY_DELAY_MS);

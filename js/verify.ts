@@ -4,7 +4,7 @@ import { closeDatabase, openDatabase } from './database/database.js';
 import { PouchDatabase } from './database/pouch-database.js';
 import { Log } from './log.js';
 import { resolveOptions } from './options.js';
-import { detectBuildOf } from './pouchdb/detect-build.js';
+import { detectBuild } from './pouchdb/detect-build.js';
 import type {
   DatabaseArgument,
   DatabaseOptions,
@@ -39,23 +39,23 @@ export async function verify(
     pull,
     ...shared
   } = options;
-  const settings = resolveOptions(fastSync, {}) ?? {};
+  const pluginOptions = resolveOptions(fastSync, {}) ?? {};
   const PouchDB = db.constructor;
-  detectBuildOf(PouchDB);
+  detectBuild(PouchDB);
 
   const remotePouch = openRemote(PouchDB, remote, shared);
-  const log = new Log(settings.logger).child(`${canonicalUrl(remotePouch)} verify`);
+  const log = new Log(pluginOptions.logger).child(`${canonicalUrl(remotePouch)} verify`);
   const openOptions = {
     PouchDB,
     stats: new StatsCollector(),
     log,
-    stallTimeoutMs: settings.stallTimeout,
+    stallTimeoutMs: pluginOptions.stallTimeout,
   };
   const remoteState = new RemoteState(
     new PouchDatabase(db, log),
     await openDatabase(remotePouch, openOptions),
   );
-  const params = { remoteState, settings, signal, repair };
+  const params = { remoteState, pluginOptions, signal, repair };
   const compareBothWays = async () => ({
     missingOnLocal: await findMissing(
       { ...params, direction: 'pull', options: { ...shared, ...pull } },
@@ -108,7 +108,8 @@ async function findMissing(
     },
   });
   if (isTruncated) {
-    // The latest local changes were not compared. Without evidence, they count as missing.
+    // The latest local changes were not compared. Unless confirmed as uploaded, they count as
+    // missing.
     const pending = await scanPending(remoteState.local, remoteState.remote.pouch, options, signal);
     for (const id of pending.ids) ids.add(id);
   }

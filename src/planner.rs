@@ -40,9 +40,8 @@ use crate::error::FetchError;
 use crate::stats::Stats;
 use crate::time::Timestamp;
 
-/// Number of requests that may be in flight at the start. A new connection costs a round trip, so
-/// this is the number of idle connections: the host has opened four while starting the
-/// replication, and uses one of them to read the checkpoint.
+/// Initial concurrency. JavaScript opens four connections at startup and uses one for the
+/// checkpoint, so three can be reused.
 const INITIAL_CONCURRENCY: u32 = 3;
 
 /// Schedules the `_bulk_get` requests for one source database.

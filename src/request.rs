@@ -3,7 +3,7 @@
 //! See `POST /{db}/_bulk_get` in <https://docs.couchdb.org/en/stable/api/database/bulk-api.html>.
 
 /// Identifies a revision by its zero-based position among all revisions ever enqueued. Only the
-/// host knows which document ID and revision ID it stands for.
+/// host stores the corresponding document ID and revision ID.
 pub type RevisionIndex = u32;
 
 /// Identifies a request among those of one planner.

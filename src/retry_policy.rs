@@ -118,7 +118,7 @@ fn parse_seconds(text: &str) -> Option<Duration> {
 
 /// Returns the error kind for an error status whose body is not in CouchDB's JSON format.
 ///
-/// Such a response comes from a proxy. Its status is trusted only if it concerns authorization,
+/// Such a response comes from a proxy. Its status is used only if it concerns authorization,
 /// load, size or a server failure. Any other, such as a 404 while the proxy cannot reach CouchDB,
 /// may not recur, and is treated as an invalid response.
 pub fn error_kind_for_proxy_status(status: u16) -> FetchErrorKind {

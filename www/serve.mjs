@@ -44,7 +44,7 @@ const CONTENT_TYPES = {
  */
 
 /**
- * What the page needs to know about the sample database.
+ * The details of the sample database that the page uses.
  *
  * @typedef {object} EmbeddedConfig
  * @property {number} noteCount
@@ -59,7 +59,8 @@ const CONTENT_TYPES = {
 /**
  * Serves the built page together with the sample database.
  *
- * @param {{ maxNotes?: number, rttMs?: number, port?: number, log?: (line: string) => void }} [options]
+ * @param {{ maxNotes?: number, rttMs?: number, port?: number, log?: (line: string) => void }}
+ *   [options]
  * @returns {Promise<Site>}
  */
 export async function serveDemo({ maxNotes, rttMs = DEFAULT_RTT_MS, port, log } = {}) {
@@ -114,8 +115,8 @@ export async function serveDemo({ maxNotes, rttMs = DEFAULT_RTT_MS, port, log } 
  * @param {number} [options.port] - Default: a free port.
  * @param {Record<string, string>} [options.headers] - Added to every response.
  * @param {EmbeddedConfig} [options.config] - Inserted into index.html.
- * @param {(request: import('node:http').IncomingMessage) => Promise<ApiResponse | undefined>} [options.handleApi]
- *   Handles a request, or returns `undefined` to serve a file.
+ * @param {(request: import('node:http').IncomingMessage) => Promise<ApiResponse | undefined>}
+ *   [options.handleApi] Handles a request, or returns `undefined` to serve a file.
  * @returns {Promise<Site>}
  */
 export async function serveStatic({ port = 0, headers = {}, config, handleApi } = {}) {

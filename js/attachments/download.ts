@@ -86,7 +86,7 @@ export class AttachmentDownload {
     }
   }
 
-  /** Returns `undefined` if the path does not lead to this attachment. */
+  /** Returns `undefined` if the path does not identify this attachment. */
   #fetchByPath(name: string, stub: Attachment): Promise<BinaryData | undefined> {
     const { _id: id, _rev: rev } = this.#doc;
     // Without `rev`, the server would return the winning revision's attachment.
@@ -109,8 +109,9 @@ export class AttachmentDownload {
   }
 
   /**
-   * Returns `undefined` if the length differs from the stub's. Either a proxy has truncated the
-   * body, or a client uploaded it gzipped, in which case CouchDB reports the compressed length.
+   * Returns `undefined` if the length differs from the length in the stub. Either a proxy has
+   * truncated the body, or a client uploaded it gzipped, in which case CouchDB reports the
+   * compressed length.
    */
   async #readBody(
     response: HttpResponse,

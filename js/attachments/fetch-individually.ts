@@ -114,7 +114,7 @@ async function readUnchanged(target: Database, doc: Doc): Promise<Map<string, Bi
 }
 
 async function isRevisionMissing(source: Database, doc: Doc): Promise<boolean> {
-  // A 404 for a path that a proxy may have altered proves nothing.
+  // If a proxy may have altered the path, a 404 does not mean that the revision is missing.
   if (source.isRemote && !hasSafeDocumentPath(doc._id)) return false;
   return source.pouch.get(doc._id, { rev: doc._rev }).then(() => false, isMissingRevision);
 }

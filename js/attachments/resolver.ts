@@ -171,7 +171,7 @@ export class AttachmentResolver {
     const download = this.#createDownload(doc, signal);
     const resolveStub = async ([name, stub]: [string, Attachment]) => {
       const existing = existingByName.get(name);
-      // Only the digest proves that the bytes are equal. PouchDB keeps `revpos` after a rename.
+      // Only the digest shows that the bytes are equal. PouchDB keeps `revpos` after a rename.
       if (!targetDoc || !existing || existing.digest !== stub.digest) {
         setAttachmentData(stub, await download.fetch(name, stub));
       } else if (this.#options.needsAllData) {

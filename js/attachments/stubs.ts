@@ -18,7 +18,10 @@ export function removeTransferFields(attachment: Attachment): void {
   delete attachment.encoded_length;
 }
 
-/** Reads an attachment of this exact revision. Without `rev`, PouchDB would return the winner's. */
+/**
+ * Reads an attachment of this exact revision. Without `rev`, PouchDB would read it from the winning
+ * revision.
+ */
 export function readAttachment(db: PouchInstance, doc: Doc, name: string): Promise<BinaryData> {
   return db.getAttachment(doc._id, name, { rev: doc._rev });
 }

@@ -37,7 +37,8 @@ export class ChangeBuffer {
    * Adds rows. A row without a sequence gets the last one before it, so that a checkpoint is never
    * ahead of the documents.
    *
-   * @param seqOfLastRow - The `last_seq` of the response, if that is known to be the last row's.
+   * @param seqOfLastRow - The `last_seq` of the response, if that is known to be the sequence of
+   *   the last row.
    * @returns False, without adding anything, if the rows do not advance the sequence although the
    *   response has one. The same page would otherwise be read forever.
    */

@@ -1,5 +1,5 @@
 // A database that is only accessed through the methods of its PouchDB instance. That is every local
-// database, and a remote one whose adapter the plugin does not know.
+// database, and a remote one whose adapter the plugin does not recognize.
 import pLimit, { type LimitFunction } from 'p-limit';
 import { hasStatus } from '../errors.js';
 import type { Log } from '../log.js';

@@ -1,6 +1,6 @@
 // A second copy of PouchDB's HTTP adapter that sends its requests through the plugin's client.
 //
-// URLs, credentials, headers and error objects have to be exactly PouchDB's. Instead of
+// URLs, credentials, headers and error objects have to match those of PouchDB exactly. Instead of
 // reimplementing them, the adapter's constructor is run again, on an object derived from the app's
 // instance. The app's instance is not modified.
 import type { AdapterInit, HttpResponse } from '../http/types.js';

@@ -22,7 +22,7 @@ export interface EngineSessionOptions {
   host: EngineHost;
   /** See `EngineConfig`. By default, the engine chooses the parameters of each request. */
   fixedQuery?: string;
-  settings: Options;
+  pluginOptions: Options;
   stats: StatsCollector;
   /** Aborts all requests, and frees the engine. */
   signal: AbortSignal;
@@ -34,10 +34,10 @@ export class EngineSession {
   readonly #engine: Engine;
 
   constructor(options: EngineSessionOptions) {
-    const { engineClass, source, host, fixedQuery, settings, stats, signal } = options;
+    const { engineClass, source, host, fixedQuery, pluginOptions, stats, signal } = options;
     this.#source = source;
     this.#signal = signal;
-    this.#engine = new engineClass({ ...createConfig(source, settings), fixedQuery }, host);
+    this.#engine = new engineClass({ ...createConfig(source, pluginOptions), fixedQuery }, host);
     const stopTracking = stats.trackEngine(() => this.#readStats());
     onAbort(signal, () => {
       stopTracking();
@@ -127,13 +127,13 @@ function allowsMultipart(source: HttpDatabase): boolean {
   return canGunzip() && source.allowsMultipart;
 }
 
-function createConfig(source: HttpDatabase, settings: Options): EngineConfig {
+function createConfig(source: HttpDatabase, pluginOptions: Options): EngineConfig {
   return {
     baseUrl: source.baseUrl,
     headers: [...source.headers],
     useHostFetch: !source.transport.usesGlobalFetch,
-    maxConcurrency: settings.concurrency ?? DEFAULT_CONCURRENCY,
-    maxBufferBytes: settings.maxBufferBytes,
+    maxConcurrency: pluginOptions.concurrency ?? DEFAULT_CONCURRENCY,
+    maxBufferBytes: pluginOptions.maxBufferBytes,
     stallTimeoutMs: source.stallTimeoutMs,
     abortGracePeriodMs: source.abortGraceMs || undefined,
     bulkGetDisabledUntil: source.capabilities.disabledUntil('bulkGet'),

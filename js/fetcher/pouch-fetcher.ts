@@ -52,13 +52,13 @@ export class PouchFetcher {
   #estimatedDocBytes = INITIAL_DOC_BYTES;
 
   constructor(options: PouchFetcherOptions) {
-    const { source, settings, stats, log, batcher, signal } = options;
+    const { source, pluginOptions, stats, log, batcher, signal } = options;
     this.#options = options;
     this.#reader = new RevisionReader(options, batcher, signal);
-    this.#maxBufferBytes = settings.maxBufferBytes ?? DEFAULT_MAX_BUFFER_BYTES;
+    this.#maxBufferBytes = pluginOptions.maxBufferBytes ?? DEFAULT_MAX_BUFFER_BYTES;
     this.#scheduler = new AttachmentScheduler({
-      maxConcurrency: settings.concurrency ?? DEFAULT_ATTACHMENT_CONCURRENCY,
-      allowsSharing: shouldShareSlots(source, settings),
+      maxConcurrency: pluginOptions.concurrency ?? DEFAULT_ATTACHMENT_CONCURRENCY,
+      allowsSharing: shouldShareSlots(source, pluginOptions),
       signal,
       stats,
       log,
@@ -85,8 +85,10 @@ export class PouchFetcher {
 
   /** Starts reads until the concurrency or the buffer limit is reached. */
   #prefetch(): void {
-    const { settings, signal } = this.#options;
-    const concurrency = this.#reader.isDegraded ? 1 : (settings.concurrency ?? DEFAULT_CONCURRENCY);
+    const { pluginOptions, signal } = this.#options;
+    const concurrency = this.#reader.isDegraded
+      ? 1
+      : (pluginOptions.concurrency ?? DEFAULT_CONCURRENCY);
     while (!signal.aborted && this.#activeReadCount < concurrency && !this.#isBufferFull) {
       const [group] = this.#queue;
       if (!group) return;

@@ -71,7 +71,7 @@ function validateResults(
     for (const doc of docsOf(rows)) {
       if (doc._id !== id) throw invalid(`the result for ${id} holds another document`);
       if (!doc._revisions && generationOf(doc._rev) !== 1)
-        throw invalid(`${id} came without its history`);
+        throw invalid(`${id} has no \`_revisions\``);
     }
   }
   // A revision that is omitted when it is requested alone counts as missing. That must not happen

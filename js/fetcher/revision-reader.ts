@@ -157,8 +157,8 @@ export class RevisionReader {
   }
 
   async #readSingly(revisions: RevisionRef[]): Promise<RevisionRead[]> {
-    const { settings, stats, log } = this.#context;
-    const maxConcurrency = settings.concurrency ?? DEFAULT_GET_CONCURRENCY;
+    const { pluginOptions, stats, log } = this.#context;
+    const maxConcurrency = pluginOptions.concurrency ?? DEFAULT_GET_CONCURRENCY;
     const batcher = new AdaptiveBatcher({
       limits: { ...BULK_GET_LIMITS, maxItems: 1, maxConcurrency },
       server: this.#server,
@@ -178,7 +178,7 @@ export class RevisionReader {
   }
 
   /**
-   * An error or an omission only counts once the revision was requested alone. One damaged document
+   * An error or an omission only counts once the revision was requested alone. One corrupt document
    * makes CouchDB report an error in every row, and a gateway may limit the number of results.
    *
    * @param reads - The outcomes of one response.
@@ -248,7 +248,10 @@ async function callBulkGet(source: Database, revisions: RevisionRef[]): Promise<
   return results;
 }
 
-/** A local `bulkGet` reports every failed read as `missing`. Only a 404 from `get` proves that. */
+/**
+ * A local `bulkGet` reports every failed read as `missing`. This confirms with `get`, which fails
+ * with a 404 only if the revision is missing.
+ */
 async function confirmMissing(db: PouchInstance, id: string, row: BulkGetRow): Promise<BulkGetRow> {
   if (!row.missing) return row;
   try {

@@ -10,7 +10,7 @@ export interface FetcherContext {
   /** The database that the documents are for. Attachments that it has are not downloaded. */
   target: Database;
   /** The plugin's options. */
-  settings: Options;
+  pluginOptions: Options;
   stats: StatsCollector;
   log: Log;
 }
@@ -24,7 +24,7 @@ export interface FetchResult {
    * A revision that was edited in the meantime may be replaced by the leaves that descend from it.
    */
   docs: Doc[];
-  /** Revisions that a remote source no longer has, and from which no leaf descends. */
+  /** Revisions that a remote source no longer has, and that have no descendant. */
   missing: RevisionRef[];
   /** Revisions that could not be fetched although the source responds. */
   failed: { revision: RevisionRef; error: Error }[];

@@ -36,7 +36,7 @@ export async function bulkGetWithEngine(
       source,
       host: createHost({ source, stats, createRequest }),
       fixedQuery: toQueryString(query),
-      settings: {},
+      pluginOptions: {},
       stats,
       signal: controller.signal,
     });
@@ -72,7 +72,7 @@ function createEngineRequest(
       results.length > pendingIndexes.length ||
       (isComplete && results.length < pendingIndexes.length)
     ) {
-      throw new TypeError(`${results.length} results for ${pendingIndexes.length} entries`);
+      throw new TypeError(`expected ${pendingIndexes.length} results, got ${results.length}`);
     }
     const matchedIndexes = pendingIndexes.slice(0, results.length);
     for (const [position, index] of matchedIndexes.entries()) {

@@ -46,10 +46,10 @@ export class WasmFetcher {
   readonly #docsByIndex = new Map<number, Doc[]>();
 
   constructor(options: WasmFetcherOptions) {
-    const { engineClass, source, settings, stats, log, signal } = options;
+    const { engineClass, source, pluginOptions, stats, log, signal } = options;
     const scheduler = new AttachmentScheduler({
-      maxConcurrency: settings.concurrency ?? DEFAULT_CONCURRENCY,
-      allowsSharing: shouldShareSlots(source, settings),
+      maxConcurrency: pluginOptions.concurrency ?? DEFAULT_CONCURRENCY,
+      allowsSharing: shouldShareSlots(source, pluginOptions),
       signal,
       stats,
       log,
@@ -61,7 +61,7 @@ export class WasmFetcher {
       attachments: this.#attachments,
       createRequest: (indexes, params) => this.#createRequest(indexes, params),
     });
-    this.#session = new EngineSession({ engineClass, source, host, settings, stats, signal });
+    this.#session = new EngineSession({ engineClass, source, host, pluginOptions, stats, signal });
   }
 
   /** Queues revisions, and starts to prefetch them. */

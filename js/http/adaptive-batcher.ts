@@ -1,5 +1,5 @@
 // Divides a list into requests for `_revs_diff`, `_bulk_get` or `_bulk_docs`, adapts their size to
-// the connection, and handles their failures. It knows the size of each item, but not its content.
+// the connection, and handles their failures. It uses only the size of each item, not its content.
 //
 // An error rarely reveals its cause: a browser reports a 413 without CORS headers like an outage.
 // So whatever the error, requests that keep failing are reduced to what PouchDB sends, which is 100
@@ -68,7 +68,7 @@ export interface BatchLimits {
   maxConcurrency: number;
 }
 
-/** What the batcher needs to know about the server that it sends requests to. */
+/** The properties of the server that the batcher sends requests to. */
 export interface BatchServer {
   readonly stallTimeoutMs: number;
   /** Sends a small request, and returns whether the server responded without a 5xx status. */

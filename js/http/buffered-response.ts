@@ -58,7 +58,7 @@ export class BufferedResponse implements HttpResponse {
 
     const context = { operation: 'Reading a response', url: this.url || 'the server' };
     const reason = 'the response is not valid JSON';
-    // A gateway's error page must not be taken for a missing document (404) or a conflict (409).
+    // A gateway's error page must not be mistaken for a missing document (404) or a conflict (409).
     if (this.ok || this.status === 404 || this.status === 409) {
       throw requestError(context, reason, { code: 'fast_sync_bad_json', retryAfterMs });
     }

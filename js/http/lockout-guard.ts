@@ -3,7 +3,10 @@
 import { onAbort } from '../util/async.js';
 import { Limiter, type Release } from '../util/limiter.js';
 
-/** Limit on consecutive 401 responses plus requests that may still get one. One below CouchDB's. */
+/**
+ * Limit on consecutive 401 responses plus requests that may still get one. It is one below
+ * CouchDB's lockout threshold.
+ */
 const MAX_UNCONFIRMED_REQUESTS = 4;
 
 /** The same limit while this device has never reached the database, when a typo is most likely. */

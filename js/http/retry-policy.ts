@@ -28,7 +28,8 @@ export type ErrorClass =
 /** Statuses that are not listed here are `permanent` (4xx) or `serverError` (5xx). */
 const CLASS_BY_STATUS: Record<number, ErrorClass> = {
   400: 'rejected',
-  // CouchDB's own 403 is a denial, which is classified by its name. This is a firewall's.
+  // CouchDB's own 403 is a denial, which is classified by its name. Any other 403 comes from a
+  // firewall.
   403: 'rejected',
   404: 'unsupported',
   405: 'unsupported',

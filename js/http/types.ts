@@ -10,7 +10,7 @@ export interface RequestSettings {
   operation?: string;
   /** The URL to name in error messages. Defaults to the URL of the request. */
   reportedUrl?: string;
-  /** Headers that replace the adapter's. */
+  /** Headers that replace the adapter's headers. */
   headers?: Record<string, string>;
   /** The idle timeout of a request without a signal. Defaults to the `stallTimeout` option. */
   timeoutMs?: number;
@@ -33,7 +33,7 @@ export interface FetchInit {
   agent?: (url: URL) => unknown;
 }
 
-/** What the adapter passes to its `fetch`. It copies properties that it does not know. */
+/** What the adapter passes to its `fetch`. The adapter passes unknown properties through. */
 export interface AdapterInit extends FetchInit {
   settings?: RequestSettings;
 }

@@ -8,7 +8,7 @@ import type { DiffResult, RevsDiffer } from './revs-diff.js';
 /** Up to this many changes look like edits by a person, rather than like an import. */
 const MAX_SMALL_BATCH_CHANGES = 50;
 
-/** What a push knows about the server from its records of earlier transfers. */
+/** Hints about which revisions the server has, based on the records of earlier transfers. */
 export interface UploadHints {
   /** Whether the pull of the same `sync` has just fetched this change from the server. */
   isEcho(change: Change): boolean;

@@ -94,7 +94,7 @@ async function postRevsDiff(
 }
 
 /**
- * CouchDB normalizes some revisions, such as those in upper case, which would then be taken for
+ * CouchDB normalizes some revisions, such as those in upper case, which would then appear to be
  * present. If the response names a revision that was not requested, all requested ones are missing.
  */
 function toRequestedRevs(missing: unknown[], requested: string[] | undefined): string[] {

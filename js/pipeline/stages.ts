@@ -1,5 +1,5 @@
-// The parts of a pipeline that outlive an attempt, so that the next one keeps what they have
-// learned.
+// The parts of a pipeline that outlive an attempt, so that the next attempt keeps their state, such
+// as the adapted request sizes.
 import { createReadBatcher } from '../fetcher/revision-reader.js';
 import type { AdaptiveBatcher } from '../http/adaptive-batcher.js';
 import type { TransferContext } from './context.js';

@@ -86,7 +86,7 @@ export class DocumentWriter {
    */
   async write(request: WriteRequest): Promise<WriteResult> {
     const { docs } = request;
-    const { target, options, settings } = this.#context;
+    const { target, options, pluginOptions } = this.#context;
     // The app's replacement for `bulkDocs` may never call this, and then there is no tally.
     let attempt: { sentDocs: Doc[]; tally: WriteTally; fatalError?: unknown } | undefined;
     const bulkDocs: Method<'bulkDocs'> = async ({ docs: sentDocs }) => {
@@ -95,8 +95,8 @@ export class DocumentWriter {
       return tally.results;
     };
     try {
-      if (settings.revsLimit && !target.isHttp)
-        await stemRevisions(target, docs, settings.revsLimit);
+      if (pluginOptions.revsLimit && !target.isHttp)
+        await stemRevisions(target, docs, pluginOptions.revsLimit);
       // Some wrappers change the documents in place.
       const input = isWrapped(target.pouch, 'bulkDocs')
         ? docs.map((doc) => ({ ...doc }))

@@ -3,6 +3,6 @@ import { detectPouchBuild } from '../platform/environment.js';
 import { getEventEmitterClass, type PouchConstructor } from './internals.js';
 
 /** Records whether `PouchDB` is the Node or the browser build. Call this before any request. */
-export function detectBuildOf(PouchDB: PouchConstructor): void {
+export function detectBuild(PouchDB: PouchConstructor): void {
   detectPouchBuild(getEventEmitterClass(PouchDB), Boolean(PouchDB.adapters?.idb));
 }

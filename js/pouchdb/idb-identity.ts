@@ -3,7 +3,7 @@
 import { DatabaseDeletedError, inspectError } from '../errors.js';
 import { unrefTimer } from '../platform/environment.js';
 import { getString } from '../util/guards.js';
-import { indexedDbNameOf, openExisting, resultOf } from './indexed-db.js';
+import { getIndexedDbName, openExisting, promisifyRequest } from './indexed-db.js';
 import type { PouchInstance } from './internals.js';
 
 /**
@@ -81,10 +81,10 @@ async function readStoredId(
 ): Promise<string | undefined> {
   const { storeName, field } =
     db.adapter === 'idb'
-      ? { storeName: 'meta-store', field: `${indexedDbNameOf(db)}_id` }
+      ? { storeName: 'meta-store', field: `${getIndexedDbName(db)}_id` }
       : { storeName: 'meta', field: 'db_uuid' };
   if (!connection.objectStoreNames.contains(storeName)) return undefined;
   // Both adapters use the name of the store as the key of the metadata.
   const request = connection.transaction(storeName).objectStore(storeName).get(storeName);
-  return getString(await resultOf<unknown>(request), field);
+  return getString(await promisifyRequest<unknown>(request), field);
 }

@@ -7,7 +7,7 @@ export function usesIndexedDb(db: PouchInstance): boolean {
 }
 
 /** The name of the IndexedDB database, which includes PouchDB's prefix. */
-export function indexedDbNameOf(db: PouchInstance): string {
+export function getIndexedDbName(db: PouchInstance): string {
   return db.__opts?.name ?? db.name;
 }
 
@@ -17,14 +17,14 @@ export function indexedDbNameOf(db: PouchInstance): string {
  * @returns `undefined` if the database does not exist.
  */
 export async function openExisting(db: PouchInstance): Promise<IDBDatabase | undefined> {
-  const request = indexedDB.open(indexedDbNameOf(db));
+  const request = indexedDB.open(getIndexedDbName(db));
   let isMissing = false;
   request.onupgradeneeded = () => {
     isMissing = true;
     request.transaction?.abort();
   };
   try {
-    return await resultOf(request);
+    return await promisifyRequest(request);
   } catch (error) {
     if (isMissing) return undefined;
     throw error;
@@ -40,13 +40,13 @@ export async function waitForWrites(db: PouchInstance): Promise<void> {
     const [firstStoreName] = storeNames;
     if (firstStoreName === undefined) return;
     // A transaction over all stores starts after every earlier write transaction.
-    await resultOf(connection.transaction(storeNames).objectStore(firstStoreName).get(''));
+    await promisifyRequest(connection.transaction(storeNames).objectStore(firstStoreName).get(''));
   } finally {
     connection.close();
   }
 }
 
-export function resultOf<T>(request: IDBRequest<T>): Promise<T> {
+export function promisifyRequest<T>(request: IDBRequest<T>): Promise<T> {
   return new Promise((resolve, reject) => {
     request.onsuccess = () => resolve(request.result);
     request.onerror = (event) => {

@@ -70,7 +70,7 @@ export function matchOneToOne(
   isLatest: boolean,
 ): RevisionOutcome[] {
   if (results.length !== revisions.length) {
-    throw new TypeError(`${results.length} results for ${revisions.length} requested revisions`);
+    throw new TypeError(`expected ${revisions.length} results, got ${results.length}`);
   }
   const unmatched: (RawBulkGetResult | undefined)[] = [...results];
   return revisions.map((revision, expectedIndex) => {
@@ -133,7 +133,7 @@ function toOutcome(rows: readonly BulkGetRow[], { id, rev }: RevisionRef): Revis
   for (const row of rows) {
     if (row.ok) {
       if (row.ok._id !== id) throw new TypeError(`the result for ${id} is another document`);
-      if (!row.ok._revisions) throw new TypeError(`${id} at ${rev} came without its history`);
+      if (!row.ok._revisions) throw new TypeError(`${id} at ${rev} has no \`_revisions\``);
       docs.push(row.ok);
     } else if (isErrorRow(row)) {
       return { type: 'error', error: row.error };

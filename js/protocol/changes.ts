@@ -6,7 +6,7 @@ import type { Change, Doc, RawChange, Seq } from './types.js';
 
 type QueryValue = string | number | boolean;
 
-/** The options of a replication that select and shape the changes. The names are PouchDB's. */
+/** The options of a replication that select and shape the changes. They are named as in PouchDB. */
 export interface FeedOptions {
   style?: string;
   doc_ids?: string[];
@@ -110,7 +110,7 @@ export function buildChangesRequest(options: ChangesOptions): ChangesRequest {
     params.view = options.view;
   }
   Object.assign(params, options.query_params);
-  // The reader sets this for each page, because it knows which rows need a sequence.
+  // The reader sets this for each page, depending on which rows need a sequence.
   delete params.seq_interval;
 
   let body: string | undefined;

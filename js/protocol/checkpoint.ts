@@ -34,7 +34,7 @@ export interface CheckpointDoc extends NewDoc {
 export function entriesOf(doc: CheckpointDoc | undefined): CheckpointEntry[] {
   if (!doc?.session_id) return [];
   const { session_id, last_seq } = doc;
-  const history = historyOf(doc);
+  const history = sessionHistoryOf(doc);
   const newest = {
     ...history.find((entry) => entry.session_id === session_id),
     session_id,
@@ -79,12 +79,12 @@ export function findSharedSeq(sourceDoc: CheckpointDoc, targetDoc: CheckpointDoc
 /** Returns the document with `entry` as its newest session. */
 export function withEntry(doc: CheckpointDoc, entry: CheckpointEntry): CheckpointDoc {
   const { session_id, last_seq } = entry;
-  const otherSessions = historyOf(doc).filter((other) => other.session_id !== session_id);
+  const otherSessions = sessionHistoryOf(doc).filter((other) => other.session_id !== session_id);
   const history = [entry, ...otherSessions].slice(0, MAX_HISTORY_LENGTH);
   return { ...doc, session_id, history, replicator: 'pouchdb', version: 1, last_seq };
 }
 
-function historyOf({ history }: CheckpointDoc): CheckpointEntry[] {
+function sessionHistoryOf({ history }: CheckpointDoc): CheckpointEntry[] {
   return isArray(history) ? history.filter(isCheckpointEntry) : [];
 }
 

@@ -2,7 +2,8 @@
 //
 // A proxy may decode or normalize a path; nginx does whenever it rewrites one. CouchDB then reads
 // `visit%2F17` as the attachment `17` of the document `visit`, and `a%2Bb` as the document `a b`.
-// The response to such a path may describe another document, and a 404 proves nothing.
+// The response to such a path may describe another document, and a 404 does not mean that the
+// requested document is missing.
 
 const DESIGN_PREFIX = '_design/';
 

@@ -1,4 +1,5 @@
-// The data types of CouchDB's replication protocol. Field names in snake case are CouchDB's.
+// The data types of CouchDB's replication protocol. Field names in snake case are defined by
+// CouchDB.
 // See https://docs.couchdb.org/en/stable/replication/protocol.html
 import type { BinaryData } from '../platform/binary.js';
 

@@ -194,13 +194,13 @@ export class AttemptStartup {
     await Promise.all(httpDatabasesOf(source, target).map((database) => database.ensureExists()));
   }
 
-  /** Computes the replication ID from the databases' current IDs, and opens the ledger. */
+  /** Computes the replication ID from the databases' current IDs, and opens the record store. */
   #identify(): Promise<string> {
     const { context, hooks, remoteState } = this.#direction;
     const replicationId = Promise.all([context.source.id(), context.target.id()]).then(
       ([sourceId, targetId]) => hooks.computeReplicationId(sourceId, targetId),
     );
-    return awaitLater(Promise.all([replicationId, remoteState?.ledger()]).then(([id]) => id));
+    return awaitLater(Promise.all([replicationId, remoteState?.recordStore()]).then(([id]) => id));
   }
 
   /**
@@ -255,7 +255,7 @@ export class AttemptStartup {
     this.#direction.hooks.onFirstRequestsSent();
     const startingPoint = await reading;
     if ((await actualId) !== this.#replicationId) {
-      throw new RestartRequiredError('The URL leads to a different server than before');
+      throw new RestartRequiredError('The server at this URL has been replaced');
     }
     return startingPoint;
   }
@@ -301,9 +301,9 @@ export class AttemptStartup {
   #startPipeline(start: PipelineStart): RunningPipeline {
     const { since, isTargetEmpty, hasRunBefore } = start;
     const { context, stages, isPush, remoteState } = this.#direction;
-    const { source, target, settings } = context;
-    if (settings.first && isTargetEmpty && source.isHttp && !target.isHttp) {
-      this.#priorityRevisions ??= this.#replicatePriorityDocs(source, settings.first);
+    const { source, target, pluginOptions } = context;
+    if (pluginOptions.first && isTargetEmpty && source.isHttp && !target.isHttp) {
+      this.#priorityRevisions ??= this.#replicatePriorityDocs(source, pluginOptions.first);
     }
     const tracker =
       isPush && remoteState ? new PushTracker(remoteState, context.options, since) : undefined;
@@ -368,7 +368,7 @@ export class AttemptStartup {
   ): Promise<Attempt> {
     const { direction, onIdle, signal } = this.#options;
     direction.activeTask.start(since);
-    await tracker?.loadEarlierEvidence();
+    await tracker?.loadEarlierRecords();
     return new Attempt({ direction, since, pipeline, checkpointer, tracker, onIdle, signal });
   }
 }

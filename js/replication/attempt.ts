@@ -40,7 +40,7 @@ export class Attempt implements PushAttempt {
   readonly #onIdle: (error: unknown) => void;
   readonly #signal: AbortSignal;
   #batch: Batch | undefined;
-  /** Resolves when the ledger lists the revisions that a pull is about to write. */
+  /** Resolves when the upload records list the revisions that a pull is about to write. */
   #pulledRecorded: Promise<void> | undefined;
 
   constructor(parts: AttemptParts) {

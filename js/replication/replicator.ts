@@ -230,7 +230,7 @@ export class Replicator {
     const { remoteState, isPush, hooks } = this.#direction;
     if (error === this.#lastRollback || error.database !== remoteState?.remote) return;
     this.#lastRollback = error;
-    // Responses from before the restore must not be recorded after the evidence was discarded.
+    // Responses from before the restore must not be recorded after the upload records were cleared.
     if (attempt === this.#state.attempt) this.#attempt?.tracker?.markStale();
     await Promise.all([isPush ? remoteState.handleRestore() : undefined, hooks.onRemoteBehind()]);
   }

@@ -12,8 +12,8 @@ import { canonicalUrl } from '../util/url.js';
 import { MAX_RESPONSE_AGE_MS, type CheckpointLog } from './checkpoint-log.js';
 
 /**
- * Of the revisions that needed no upload, one in this many is looked up: two per batch of
- * PouchDB's.
+ * Of the revisions that needed no upload, one in this many is looked up: two per batch at PouchDB's
+ * default batch size.
  */
 const SAMPLE_INTERVAL = 50;
 
@@ -55,7 +55,7 @@ export class RestoreDetector {
   }
 
   /**
-   * After a successful write, trusts the document check again if reads turn out not to be cached.
+   * After a successful write, re-enables the document check if reads turn out not to be cached.
    */
   async resetIfReadsAreFresh(log: CheckpointLog): Promise<void> {
     if (!this.#failuresByCheck.has(log.database)) return;

@@ -8,7 +8,7 @@ import {
 } from '../database/database.js';
 import { Log } from '../log.js';
 import { onConnectivityChange, type ConnectivityChange } from '../platform/connectivity.js';
-import { detectBuildOf } from '../pouchdb/detect-build.js';
+import { detectBuild } from '../pouchdb/detect-build.js';
 import {
   isLive,
   type BuiltinReplicate,
@@ -45,7 +45,7 @@ export interface StartParams {
   PouchDB: PouchConstructor;
   builtinReplicate: BuiltinReplicate;
   /** The plugin's options. */
-  settings: Options;
+  pluginOptions: Options;
   /** The instances or names that the app has passed. */
   databaseArgs: DatabaseArgument[];
   /** A `sync` has a second direction, with the same databases in reverse. */
@@ -56,11 +56,11 @@ export interface StartParams {
 }
 
 export async function startReplication(params: StartParams): Promise<void> {
-  const { PouchDB, settings, databaseArgs } = params;
+  const { PouchDB, pluginOptions, databaseArgs } = params;
   const [{ source, target, stats }] = params.directions;
-  detectBuildOf(PouchDB);
-  const log = new Log(settings.logger).child(canonicalUrl(target._remote ? target : source));
-  const options = { PouchDB, stats, log, stallTimeoutMs: settings.stallTimeout };
+  detectBuild(PouchDB);
+  const log = new Log(pluginOptions.logger).child(canonicalUrl(target._remote ? target : source));
+  const options = { PouchDB, stats, log, stallTimeoutMs: pluginOptions.stallTimeout };
   const openingFirst = openDatabase(source, options);
   const [first, second] = await Promise.all([
     openingFirst,
@@ -87,7 +87,7 @@ class ReplicationGroup {
   #stopWatchingConnectivity: (() => void) | undefined;
 
   constructor(params: StartParams, databases: [Database, Database], log: Log) {
-    const { directions, emitter, statusStore, settings } = params;
+    const { directions, emitter, statusStore, pluginOptions } = params;
     const push = directions.find(({ target }) => target._remote);
     this.#params = params;
     this.#databases = databases;
@@ -102,7 +102,7 @@ class ReplicationGroup {
       push,
       getPushAttempt: () => push && this.#replicators.get(push)?.attempt,
       remoteState: this.#remoteState,
-      settings,
+      pluginOptions,
     });
   }
 
@@ -140,7 +140,7 @@ class ReplicationGroup {
         ...direction.options,
         batch_size: normalizeBatchSize(direction.options.batch_size),
       },
-      settings: this.#params.settings,
+      pluginOptions: this.#params.pluginOptions,
       stats: direction.stats,
       log: this.#log.child(target.isRemote ? 'push' : 'pull'),
     };

@@ -1,4 +1,5 @@
-// Computes the argument of the `progress` event, which the plugin emits in addition to PouchDB's.
+// Computes the argument of the `progress` event, which the plugin emits in addition to the built-in
+// events.
 import type { Progress } from '../public-types.js';
 import type { StatsCollector } from '../stats.js';
 

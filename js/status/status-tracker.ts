@@ -46,7 +46,7 @@ export interface StatusTrackerOptions {
   /** `undefined` unless exactly one of the databases is remote. */
   remoteState: RemoteState | undefined;
   /** The plugin's options. */
-  settings: Options;
+  pluginOptions: Options;
 }
 
 interface DirectionStatus {
@@ -83,7 +83,8 @@ export class StatusTracker {
   #finalListeners: Listener[] = [];
 
   constructor(options: StatusTrackerOptions) {
-    const { emitter, store, directions, push, remoteState, settings, getPushAttempt } = options;
+    const { emitter, store, directions, push, remoteState, pluginOptions, getPushAttempt } =
+      options;
     this.#emitter = emitter;
     this.#store = store;
     this.#remoteState = remoteState;
@@ -95,7 +96,7 @@ export class StatusTracker {
       this.#counter = new UploadCounter({
         remoteState,
         pushOptions: push.options,
-        settings,
+        pluginOptions,
         getPushAttempt,
         onCount,
       });
@@ -116,7 +117,8 @@ export class StatusTracker {
   }
 
   /**
-   * Call this when the push has passed changes that needed no upload. It emits no event for them.
+   * Call this when the push has advanced past changes that needed no upload. It emits no event for
+   * them.
    */
   onPushAdvanced(): void {
     if (this.#store.isObserved && this.#transferState === 'up-to-date') this.#counter?.count();

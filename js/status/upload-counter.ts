@@ -3,7 +3,7 @@
 import type { ReplicateOptions } from '../pouchdb/internals.js';
 import type { Options } from '../public-types.js';
 import { compareLeaves } from '../uploads/leaf-comparison.js';
-import { onLedgerChange } from '../uploads/ledger.js';
+import { onRecordsChange } from '../uploads/record-store.js';
 import { scanPending } from '../uploads/pending.js';
 import type { PushTracker } from '../uploads/push-tracker.js';
 import type { RemoteState } from '../uploads/remote-state.js';
@@ -29,7 +29,7 @@ export interface UploadCounterOptions {
   remoteState: RemoteState;
   pushOptions: ReplicateOptions;
   /** The plugin's options. */
-  settings: Options;
+  pluginOptions: Options;
   /** Returns the latest attempt of the push that has started. */
   getPushAttempt: () => PushAttempt | undefined;
   /** Is called after each count. */
@@ -75,7 +75,7 @@ export class UploadCounter {
     return this.#countedVersion === this.#version && !this.#hasUnprocessedChanges;
   }
 
-  /** Records that earlier counts no longer prove that the push is up to date. */
+  /** Marks earlier counts as stale, so that they do not report the push as up to date. */
   invalidate(): void {
     this.#version += 1;
   }
@@ -136,13 +136,14 @@ export class UploadCounter {
     const feed = pouch.changes({ since: 'now', live: true, return_docs: false });
     feed.on?.('change', () => this.count());
     feed.on?.('error', log.ignoreFailureOf('Watching local edits'));
-    // While this sync is idle, a change of the ledger comes from `verify()` or another replication.
-    const removeLedgerListener = onLedgerChange(pouch, () => {
+    // While this sync is idle, the upload records only change through `verify()` or another
+    // replication.
+    const removeRecordsListener = onRecordsChange(pouch, () => {
       if (this.#confirmedVersion === this.#version) this.count();
     });
     return () => {
       feed.cancel?.();
-      removeLedgerListener();
+      removeRecordsListener();
     };
   }
 
@@ -178,13 +179,13 @@ export class UploadCounter {
     const to = tracker.position;
     const from = await tracker.readWatermark();
     if (from >= to) return;
-    const { remoteState, pushOptions: options, settings } = this.#options;
+    const { remoteState, pushOptions: options, pluginOptions } = this.#options;
     const { signal } = this.#controller;
     await compareLeaves({
       remoteState,
       direction: 'push',
       options,
-      settings,
+      pluginOptions,
       signal,
       range: { from, to },
     });

@@ -1,6 +1,6 @@
 // Compares all leaves of a source with a target, regardless of checkpoints. `verify()` uses this,
-// and so does the status for changes that the ledger does not cover. The findings go into the
-// ledger.
+// and so does the sync status, for changes that the upload records do not cover. The results are
+// stored in the upload records.
 import { isDenial, throwIfSet } from '../errors.js';
 import type { Batch } from '../pipeline/batch.js';
 import type { TransferContext } from '../pipeline/context.js';
@@ -16,7 +16,8 @@ import { PushTracker, unconfirmedLeaves } from './push-tracker.js';
 import type { RemoteState } from './remote-state.js';
 
 /**
- * An app that writes continuously would otherwise keep the comparison from reaching the feed's end.
+ * Limits the extra reads at the end of the feed, so that a comparison finishes even if the app
+ * writes continuously.
  */
 const MAX_TAIL_READS = 10;
 
@@ -26,8 +27,7 @@ export interface ComparisonParams {
   direction: 'push' | 'pull';
   /** The options of a replication. Only its filter is used. */
   options: ReplicateOptions;
-  /** The plugin's options. */
-  settings: Options;
+  pluginOptions: Options;
   /** For a push: only compare the changes after `from` and up to `to`. */
   range?: { from: number; to: number };
   /** Transfer the revisions that are missing. */
@@ -59,18 +59,18 @@ class LeafComparison {
   readonly #params: ComparisonParams;
   readonly #stages: Stages;
   readonly #pipeline: Pipeline;
-  /** Only for a push. */
+  /** `undefined` unless the direction is `push`. */
   readonly #tracker: PushTracker | undefined;
 
   constructor(params: ComparisonParams) {
-    const { remoteState, settings, range, repair, signal } = params;
+    const { remoteState, pluginOptions, range, repair, signal } = params;
     const { local, remote } = remoteState;
     const isPush = params.direction === 'push';
     const context: TransferContext = {
       source: isPush ? local : remote,
       target: isPush ? remote : local,
       options: { ...params.options, live: false, continuous: false, batch_size: undefined },
-      settings,
+      pluginOptions,
       stats: new StatsCollector(),
       log: local.log.child('comparison'),
     };
@@ -106,7 +106,7 @@ class LeafComparison {
       const missing = await this.#compareBatch(batch, changes, canAdvance ? stableSeq : undefined);
       onBatch?.({ changeCount: changes.length, missing, pending: page.isEnd ? 0 : page.pending });
       if (page.isEnd || lastSeq === range?.to) return { isTruncated: page.isTruncated ?? false };
-      // What is still missing has been reported, and is not retried.
+      // Revisions that are still missing were reported to `onBatch`, and are not retried.
       this.#stages.retryQueue.clear();
       await batch.finish();
     }
@@ -125,8 +125,8 @@ class LeafComparison {
     if (unconfirmedIds.size === 0) return [];
     if (this.#params.repair) await transferMissing(batch);
 
-    // Ask again even without a repair. A running sync may have uploaded some of these revisions
-    // just before they were recorded as missing.
+    // Repeat the diff even without a repair. A running sync may have uploaded some of these
+    // revisions just before they were recorded as missing.
     const unconfirmed = changes.filter(({ id }) => unconfirmedIds.has(id));
     const secondDiff = await this.#stages.differ.diff(unconfirmed, this.#params.signal);
     const missing = unconfirmedLeaves(unconfirmed, secondDiff);

@@ -1,4 +1,4 @@
-// Finds the documents that are not known to be on the server. It sends no request.
+// Finds the documents that are not confirmed to be on the server, without sending a request.
 import { PouchDatabase } from '../database/pouch-database.js';
 import { Log } from '../log.js';
 import {
@@ -12,9 +12,9 @@ import { leavesOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import { throwIfAborted } from '../util/async.js';
 import { canonicalUrl } from '../util/url.js';
-import { Evidence } from './evidence.js';
+import { UploadRecordView } from './record-view.js';
 import { readAllChanges } from './read-changes.js';
-import { findLedger } from './remote-state.js';
+import { findRecordStore } from './remote-state.js';
 import { scopeOf } from './scope.js';
 
 /**
@@ -23,7 +23,7 @@ import { scopeOf } from './scope.js';
 const MIN_CHANGES_TO_COMPACT = 1_000;
 
 export interface PendingScan {
-  /** The IDs of the documents with a leaf that is not known to be on the server. */
+  /** The IDs of the documents with a leaf that is not confirmed to be on the server. */
   ids: Set<string>;
   /**
    * The sequence of the last pending change that no push has processed yet, or 0 if there is none.
@@ -78,11 +78,11 @@ export async function scanPending(
   signal?: AbortSignal,
 ): Promise<PendingScan> {
   const scope = scopeOf(pushOptions);
-  const ledger = await findLedger(local, remote);
-  // This comes before the scan, so that the scan finds the revisions that have replaced them.
-  await ledger?.removeObsolete();
-  const evidence = await new Evidence(ledger, scope).load();
-  const { watermark, epoch } = evidence;
+  const recordStore = await findRecordStore(local, remote);
+  // Remove obsolete missing revisions first, so that the scan finds the leaves that replaced them.
+  await recordStore?.removeObsolete();
+  const records = await new UploadRecordView(recordStore, scope).load();
+  const { watermark, epoch } = records;
 
   const ids = new Set<string>();
   let lastUnprocessedSeq = 0;
@@ -90,26 +90,26 @@ export async function scanPending(
   await readAllChanges(local, pushOptions, watermark, async (changes) => {
     throwIfAborted(signal);
     // A pull records revisions before it writes them, so load the records after the changes.
-    await evidence.load();
+    await records.load();
     for (const change of changes) {
       const seq = seqNumber(change.seq);
-      const pendingLeaves = leavesOf(change).filter((leaf) => !evidence.isOnServer(leaf, seq));
+      const pendingLeaves = leavesOf(change).filter((leaf) => !records.isOnServer(leaf, seq));
       if (pendingLeaves.length > 0) ids.add(change.id);
-      const isUnprocessed = pendingLeaves.some((leaf) => !evidence.isRecordedMissing(leaf));
+      const isUnprocessed = pendingLeaves.some((leaf) => !records.isRecordedMissing(leaf));
       if (isUnprocessed) lastUnprocessedSeq = Math.max(lastUnprocessedSeq, seq);
       if (ids.size === 0 && seq !== Infinity) confirmedSeq = seq;
     }
   });
 
-  const wasLedgerReplaced = ledger
-    ? evidence.epoch !== epoch
-    : (await findLedger(local, remote)) !== undefined;
-  if (wasLedgerReplaced) return scanPending(local, remote, pushOptions, signal);
+  const wereRecordsReplaced = recordStore
+    ? records.epoch !== epoch
+    : (await findRecordStore(local, remote)) !== undefined;
+  if (wereRecordsReplaced) return scanPending(local, remote, pushOptions, signal);
 
-  for (const { id } of evidence.missing) ids.add(id);
+  for (const { id } of records.missing) ids.add(id);
   // With per-tab sequences, another tab may still write before `confirmedSeq`.
   const shouldCompact =
     confirmedSeq - watermark >= MIN_CHANGES_TO_COMPACT && !local.hasPerTabSequences;
-  if (shouldCompact) await ledger?.compact(scope, confirmedSeq, epoch);
+  if (shouldCompact) await recordStore?.compact(scope, confirmedSeq, epoch);
   return { ids, lastUnprocessedSeq };
 }

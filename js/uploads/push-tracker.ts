@@ -1,4 +1,5 @@
-// Records in the ledger what one pass over the local changes feed finds out about the server.
+// Updates the upload records with the server's responses during one pass over the local changes
+// feed.
 import type { BatchWriteResult } from '../pipeline/batch.js';
 import type { UploadHints } from '../pipeline/diff-shortcuts.js';
 import type { DiffResult } from '../pipeline/revs-diff.js';
@@ -13,9 +14,9 @@ import {
 } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, RevisionRef, RevsDiff, Seq } from '../protocol/types.js';
-import { Evidence } from './evidence.js';
-import { watermarkOf } from './ledger-state.js';
-import type { Findings } from './ledger.js';
+import { UploadRecordView } from './record-view.js';
+import { watermarkOf } from './records.js';
+import type { RecordUpdate } from './record-store.js';
 import type { RemoteState } from './remote-state.js';
 import { scopeOf } from './scope.js';
 
@@ -36,8 +37,8 @@ export class PushTracker implements UploadHints {
   readonly #scope: string;
   #position: number;
   #isStale = false;
-  /** The ledger as it was before the pass. It is only kept until the pass has caught up. */
-  #earlierEvidence: Evidence | undefined;
+  /** The upload records from before the pass. They are only kept until the pass has caught up. */
+  #earlierRecords: UploadRecordView | undefined;
   /** The leaves of the current batch that the server has not confirmed, by key. */
   #unconfirmed = new Map<string, RevisionRef>();
 
@@ -54,19 +55,20 @@ export class PushTracker implements UploadHints {
   }
 
   async readWatermark(): Promise<number> {
-    const ledger = await this.#remoteState.ledger();
-    return watermarkOf(await ledger.read(), this.#scope);
+    const recordStore = await this.#remoteState.recordStore();
+    return watermarkOf(await recordStore.read(), this.#scope);
   }
 
   /**
-   * Lets {@link recordDiff} notice if the server has lost a revision, until {@link markCaughtUp}.
+   * Loads the existing upload records. Until {@link markCaughtUp} is called, {@link recordDiff}
+   * uses them to detect that the server has lost a revision.
    */
-  async loadEarlierEvidence(): Promise<void> {
-    this.#earlierEvidence = await this.#loadEvidence(Infinity);
+  async loadEarlierRecords(): Promise<void> {
+    this.#earlierRecords = await this.#loadRecords(Infinity);
   }
 
   markCaughtUp(): void {
-    this.#earlierEvidence = undefined;
+    this.#earlierRecords = undefined;
   }
 
   /** Stops recording, because the responses of this pass may be from before a restore. */
@@ -81,24 +83,24 @@ export class PushTracker implements UploadHints {
   async areNewEdits(changes: Change[]): Promise<boolean> {
     const hasConflicts = changes.some((change) => change.changes.length > 1);
     if (hasConflicts) return false;
-    // Another replication or tab may just have transferred them.
-    const evidence = await this.#loadEvidence(1);
-    return changes.every((change) => leavesOnServer(change, evidence).length === 0);
+    // Another replication or tab may just have transferred these changes.
+    const records = await this.#loadRecords(1);
+    return changes.every((change) => leavesOnServer(change, records).length === 0);
   }
 
-  /** Starts a batch. */
+  /** Starts a batch by noting which of its leaves the diff did not confirm. */
   async recordDiff(changes: Change[], diff: DiffResult): Promise<void> {
     this.#unconfirmed = new Map(
       unconfirmedLeaves(changes, diff).map((leaf) => [revisionKey(leaf), leaf]),
     );
-    const evidence = this.#earlierEvidence;
-    if (!evidence) return;
-    const recordedLeaves = changes.flatMap((change) => leavesOnServer(change, evidence));
+    const records = this.#earlierRecords;
+    if (!records) return;
+    const recordedLeaves = changes.flatMap((change) => leavesOnServer(change, records));
     const hasLostRevisions = recordedLeaves.some((leaf) =>
       this.#unconfirmed.has(revisionKey(leaf)),
     );
     if (!hasLostRevisions) return;
-    this.#earlierEvidence = undefined;
+    this.#earlierRecords = undefined;
     await this.#remoteState.handleRestore();
   }
 
@@ -119,12 +121,13 @@ export class PushTracker implements UploadHints {
     );
     for (const revision of revisions) this.#unconfirmed.delete(revisionKey(revision));
     for (const revision of missing) this.#unconfirmed.set(revisionKey(revision), revision);
-    // Store a denial now: the batch may never finish, and older evidence must not stay valid.
+    // Store a denial now: the batch may never finish, and an earlier confirmation must not stay
+    // valid.
     if (missing.length > 0) await this.#record({ missing }, this.#position);
   }
 
   /**
-   * Finishes a batch, or passes changes that needed no work.
+   * Finishes a batch, or advances past changes that needed no work.
    *
    * @param seq - `undefined` while another tab may still write at earlier sequences.
    */
@@ -132,9 +135,9 @@ export class PushTracker implements UploadHints {
     const missing = [...this.#unconfirmed.values()];
     this.#unconfirmed.clear();
     // While the watermark cannot advance, every push reads the same rows. Store their hashes once.
-    const evidence = seq === undefined ? this.#earlierEvidence : undefined;
+    const records = seq === undefined ? this.#earlierRecords : undefined;
     const isRecorded = (change: Change) =>
-      evidence !== undefined && leavesOnServer(change, evidence).length === change.changes.length;
+      records !== undefined && leavesOnServer(change, records).length === change.changes.length;
     const newChanges = changes.filter((change) => !isRecorded(change));
     const position = seq === undefined ? this.#position : seqNumber(seq);
     await this.#record({ ...presentLeaves(newChanges, missing), missing }, position);
@@ -145,32 +148,32 @@ export class PushTracker implements UploadHints {
     await this.#record(presentLeaves(changes, missing), this.#position);
   }
 
-  async #loadEvidence(maxChunks: number): Promise<Evidence> {
-    const ledger = await this.#remoteState.ledger();
-    return new Evidence(ledger, this.#scope).load(maxChunks);
+  async #loadRecords(maxChunks: number): Promise<UploadRecordView> {
+    const recordStore = await this.#remoteState.recordStore();
+    return new UploadRecordView(recordStore, this.#scope).load(maxChunks);
   }
 
-  /** If the app has replaced `bulkDocs`, its result is not the server's, so ask the server. */
+  /** If the app has replaced `bulkDocs`, its result may be inaccurate, so query the server. */
   async #findDropped(docs: Doc[]): Promise<RevsDiff> {
     const { remote } = this.#remoteState;
     if (docs.length === 0 || !remote.isHttp || remote.isUnmodified('bulkDocs')) return {};
     return remote.revsDiff(toRevsDiffRequest(docsToLeaves(docs)));
   }
 
-  async #record(findings: Findings, newPosition: number): Promise<void> {
-    const ledger = await this.#remoteState.ledger();
+  async #record(update: RecordUpdate, newPosition: number): Promise<void> {
+    const recordStore = await this.#remoteState.recordStore();
     if (this.#isStale) return;
     const range = { from: this.#position, to: newPosition };
-    await ledger.record({ ...findings, scope: this.#scope, range });
+    await recordStore.record({ ...update, scope: this.#scope, range });
     this.#position = newPosition;
   }
 }
 
-function leavesOnServer(change: Change, evidence: Evidence): RevisionRef[] {
-  return leavesOf(change).filter((leaf) => evidence.isOnServer(leaf, change.seq));
+function leavesOnServer(change: Change, records: UploadRecordView): RevisionRef[] {
+  return leavesOf(change).filter((leaf) => records.isOnServer(leaf, change.seq));
 }
 
-function presentLeaves(changes: Change[], missing: RevisionRef[]): Findings {
+function presentLeaves(changes: Change[], missing: RevisionRef[]): RecordUpdate {
   const missingKeys = new Set(missing.map(revisionKey));
   const leaves = changes.flatMap(leavesOf);
   return {

@@ -12,12 +12,15 @@ import {
 import { toDocLeaves } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RevisionRef } from '../protocol/types.js';
-import { hashRevision } from './ledger-state.js';
+import { hashRevision } from './records.js';
 
-/** Rows of one read. It bounds the memory, however large the database is. */
+/** The number of rows per read. It bounds memory use, however large the database is. */
 const PAGE_ROWS = 1_000;
 
-/** If documents move during this many passes in a row, some are being edited continuously. */
+/**
+ * The number of passes over the feed before falling back to `allDocs`. If documents are edited
+ * during every pass, the app is editing them continuously.
+ */
 const MAX_PASSES = 5;
 
 type Visitor<Row> = (rows: Row[]) => void | Promise<void>;
@@ -52,8 +55,8 @@ export async function readAllChanges(
     if (pass > 1 && (await hasEverySeq(local, from, position))) return;
   }
 
-  // `allDocs` never omits a document that exists. Comparing it around a pass finds those that
-  // moved.
+  // `allDocs` never omits a document that exists. Comparing its results from before and after a
+  // pass finds the documents that were edited during the pass.
   const hashesBefore = new Set<number>();
   await readWinners(local, (winners) => {
     for (const winner of winners) hashesBefore.add(hashRevision(winner));

@@ -1,4 +1,4 @@
-// What a running replication knows about the contents of its remote database. Both directions of a
+// Tracks which revisions the remote database of a running replication has. Both directions of a
 // `sync` share one instance.
 import { lacksAny, type Database } from '../database/database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
@@ -8,39 +8,41 @@ import { createChangeFilter, toChangesOptions, type FeedOptions } from '../proto
 import { leavesOf, revisionKey } from '../protocol/revisions.js';
 import type { DocLeaves, RevisionRef } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
-import { Evidence } from './evidence.js';
-import { Ledger } from './ledger.js';
+import { UploadRecordView } from './record-view.js';
+import { UploadRecordStore } from './record-store.js';
 import { scopeOf } from './scope.js';
 
 /**
- * Bounds the memory for recently pulled revisions. A push that lags further compares them instead.
+ * Bounds the memory for recently pulled revisions. If more are pulled before the push reads their
+ * changes, the push checks them with `_revs_diff` instead of skipping them.
  */
 const MAX_RECENT_REVISIONS = 20_000;
 
-/** The number of changes that a check for a restore looks up. It equals one batch of PouchDB's. */
+/** The number of changes that a restore check looks up. It equals PouchDB's default batch size. */
 const RESTORE_SAMPLE_ROWS = 100;
 
 /**
- * If a range of sequences has no recorded change, the next one reaches back this many times as far.
+ * A restore check samples the most recent local sequences. If they contain no confirmed revision,
+ * the number of sequences to look back is multiplied by this factor.
  */
 const SAMPLE_RANGE_GROWTH = 4;
 
 /**
- * Returns the ledger of the database that was last reached under this name, or `undefined` if none
- * was. Sends no request.
+ * Returns the record store for `remote`, using the server ID that was cached at the last connection
+ * to it. Returns `undefined` if no ID is cached. Sends no request.
  */
-export async function findLedger(
+export async function findRecordStore(
   local: PouchDatabase,
   remote: DatabaseArgument,
-): Promise<Ledger | undefined> {
+): Promise<UploadRecordStore | undefined> {
   const server = await loadCachedServer(local, remote);
-  return server && new Ledger(local, canonicalUrl(remote), server.id);
+  return server && new UploadRecordStore(local, canonicalUrl(remote), server.id);
 }
 
 export class RemoteState {
   readonly local: PouchDatabase;
   readonly remote: Database;
-  #ledger: Promise<Ledger> | undefined;
+  #recordStore: Promise<UploadRecordStore> | undefined;
   readonly #recentlyPulledKeys = new Set<string>();
   #wasRestoreDetected = false;
 
@@ -61,18 +63,18 @@ export class RemoteState {
     return this.#wasRestoreDetected;
   }
 
-  /** Returns the ledger. The first call identifies the server, which takes a request. */
-  ledger(): Promise<Ledger> {
-    this.#ledger ??= this.#openLedger().catch((error: unknown) => {
-      this.#ledger = undefined;
+  /** Returns the record store. The first call identifies the server, which takes a request. */
+  recordStore(): Promise<UploadRecordStore> {
+    this.#recordStore ??= this.#openRecordStore().catch((error: unknown) => {
+      this.#recordStore = undefined;
       throw error;
     });
-    return this.#ledger;
+    return this.#recordStore;
   }
 
   /** Call this after a failure, during which the server may have been restored or replaced. */
   reset(): void {
-    this.#ledger = undefined;
+    this.#recordStore = undefined;
     this.#recentlyPulledKeys.clear();
   }
 
@@ -92,10 +94,13 @@ export class RemoteState {
     if (this.#recentlyPulledKeys.size > MAX_RECENT_REVISIONS) this.#recentlyPulledKeys.clear();
     for (const leaf of present) this.#recentlyPulledKeys.add(revisionKey(leaf));
     try {
-      const [ledger, updateSeq] = await Promise.all([this.ledger(), this.local.updateSeq()]);
-      // Each revision will take one sequence. The estimate only affects when the hashes are
-      // deleted.
-      await ledger.record({ present, presentSeq: updateSeq + present.length });
+      const [recordStore, updateSeq] = await Promise.all([
+        this.recordStore(),
+        this.local.updateSeq(),
+      ]);
+      // Estimate the local sequence after the write, at one sequence per revision. The hashes of
+      // these revisions are kept until the watermark reaches it, so it need not be exact.
+      await recordStore.record({ present, presentSeq: updateSeq + present.length });
     } catch (error) {
       this.local.log.warn(
         'Recording pulled revisions failed; they are pending until the next push',
@@ -104,20 +109,23 @@ export class RemoteState {
     }
   }
 
-  /** Records that both databases have the leaves of these rows, which ends any earlier denial. */
+  /**
+   * Records that both databases have the leaves of these rows. Leaves that the server denied
+   * earlier are removed from the list of missing revisions.
+   */
   async recordShared(rows: DocLeaves[]): Promise<void> {
     if (rows.length === 0) return;
-    const ledger = await this.ledger();
-    await ledger.record({ present: rows.flatMap(leavesOf) });
+    const recordStore = await this.recordStore();
+    await recordStore.record({ present: rows.flatMap(leavesOf) });
   }
 
-  /** Discards all evidence, because the server has lost documents. */
+  /** Clears the upload records, because the server has lost documents. */
   async handleRestore(): Promise<void> {
     this.local.log.warn('The server may have lost documents; discarding the upload records');
     this.#wasRestoreDetected = true;
     this.#recentlyPulledKeys.clear();
-    const ledger = await this.ledger();
-    await ledger.discardEvidence();
+    const recordStore = await this.recordStore();
+    await recordStore.clear();
   }
 
   /**
@@ -139,39 +147,46 @@ export class RemoteState {
     return sample.length > 0 && lacksAny(this.remote, sample);
   }
 
-  /** The newest revisions are the ones that a restore loses. */
+  /** Samples the newest confirmed revisions, because those are the ones that a restore loses. */
   async #sampleNewestRecorded(pushOptions: FeedOptions): Promise<RevisionRef[]> {
-    const evidence = await new Evidence(await this.ledger(), scopeOf(pushOptions)).load();
-    if (evidence.lastSeq === 0) return [];
+    const records = await new UploadRecordView(
+      await this.recordStore(),
+      scopeOf(pushOptions),
+    ).load();
+    if (records.lastSeq === 0) return [];
     for (let rangeLength = RESTORE_SAMPLE_ROWS; ; rangeLength *= SAMPLE_RANGE_GROWTH) {
-      const since = Math.max(0, evidence.lastSeq - rangeLength);
+      const since = Math.max(0, records.lastSeq - rangeLength);
       const query = { ...toChangesOptions(pushOptions), since, limit: RESTORE_SAMPLE_ROWS };
       const { results } = await this.local.changes(query);
       const sample = results
         .filter(createChangeFilter(pushOptions))
         .flatMap((change) =>
-          leavesOf(change).filter((leaf) => evidence.isOnServer(leaf, change.seq)),
+          leavesOf(change).filter((leaf) => records.isOnServer(leaf, change.seq)),
         );
       if (sample.length > 0 || since === 0) return sample;
     }
   }
 
-  async #openLedger(): Promise<Ledger> {
+  async #openRecordStore(): Promise<UploadRecordStore> {
     const { local, remote } = this;
     const id = await remote.id();
     const isCouch = remote.isHttp && (await remote.isCouchDB());
     const url = canonicalUrl(remote.pouch);
     try {
-      return new Ledger(local, url, await cacheServer(local, remote.pouch, { id, isCouch }));
+      return new UploadRecordStore(
+        local,
+        url,
+        await cacheServer(local, remote.pouch, { id, isCouch }),
+      );
     } catch (error) {
-      // A full disk must not stop a push. But offline, the URL would still lead to the previous
-      // server's ledger, so that must no longer vouch for any revision.
+      // A full disk must not stop a push. But `findRecordStore` would still use the cached ID of
+      // the previous server, so clear that server's upload records.
       local.log.warn("Storing the server's ID failed", error);
-      const previous = await findLedger(local, url).catch(
+      const previous = await findRecordStore(local, url).catch(
         local.log.ignoreFailureOf("Reading the server's ID"),
       );
-      await previous?.discardEvidence();
-      return new Ledger(local, url, id);
+      await previous?.clear();
+      return new UploadRecordStore(local, url, id);
     }
   }
 }

@@ -80,7 +80,7 @@ function describePouchDbInterfaces(project) {
 
 /**
  * Makes a link to an exported name refer to that export. TypeDoc prefers a member of the same name,
- * so the links to the function `pendingUploads` would lead to `Status.pendingUploads`.
+ * so the links to the function `pendingUploads` would point to `Status.pendingUploads`.
  *
  * @param {ProjectReflection} project
  */

@@ -1,7 +1,7 @@
 // File system helpers for the build: atomic writes, recursive listing and content hashes.
 //
 // The `any` casts are needed because PouchDB's type declarations define a global `Buffer` that
-// conflicts with Node's in programs that load both.
+// conflicts with Node's definition in programs that load both.
 import { createHash } from 'node:crypto';
 import {
   existsSync,

@@ -11,7 +11,7 @@ use std::ops::Range;
 
 use super::{CRLF, MultipartError};
 
-/// Maximum length of a boundary in bytes, from RFC 2046, section 5.1.1. CouchDB's are 34 bytes.
+/// Maximum length of a boundary in bytes, from RFC 2046, section 5.1.1. CouchDB uses 34 bytes.
 const MAX_BOUNDARY_BYTES: usize = 70;
 
 /// An incremental matcher for one delimiter.

@@ -27,7 +27,7 @@ const SLOW_LINK_BATCH_INTERVAL: Duration = Duration::from_millis(500);
 pub struct CompletedBatch {
     /// Number of revisions, including the missing and failed ones. At least 1.
     pub count: u32,
-    /// Revisions that the source no longer has, and from which no leaf descends.
+    /// Revisions that the source no longer has, and that have no descendant.
     pub missing: Vec<RevisionIndex>,
     /// Revisions that the planner has given up on. The host's fallback must fetch them.
     pub failed: Vec<RevisionIndex>,

@@ -13,8 +13,9 @@ export interface EngineConfig {
   /** Whether to send requests through {@link Host.fetch} instead of the global `fetch`. */
   useHostFetch: boolean;
   /**
-   * The query of every `_bulk_get` request, including its `?`, or an empty string. The host must
-   * then report every result as `found`. Default: the engine chooses the parameters.
+   * The query of every `_bulk_get` request, including its `?`, or an empty string. If it is set,
+   * the {@link Host} must report every {@link RevisionResult} as `found`. Default: the engine
+   * chooses the parameters.
    */
   fixedQuery?: string | undefined;
   /** Maximum number of requests in flight. Default: 3. */
@@ -56,7 +57,7 @@ export interface EngineStats {
 export interface CompletedBatch {
   /** Number of revisions, including the missing and failed ones. At least 1. */
   count: number;
-  /** Revisions that the source no longer has, and from which no leaf descends. */
+  /** Revisions that the source no longer has, and that have no descendant. */
   missing: RevisionIndex[];
   /** Revisions that the engine has given up on. The caller must fetch them in another way. */
   failed: RevisionIndex[];
@@ -117,7 +118,8 @@ export interface ResponseLike {
  *
  * The type parameters are objects that the host creates and the engine only passes back to it.
  * Methods that return a promise, `storeResults` and `openBody` may throw or reject, which fails the
- * request. An exception from any other method leaves the engine unusable.
+ * request. The exception is `readChunk`, which may only reject. If it or any other method throws,
+ * the engine becomes unusable.
  */
 export interface Host<TRequest = unknown, TBodyReader = unknown, TAttachmentBuffer = unknown> {
   /** Creates the host's state for a `_bulk_get` request. */
@@ -134,7 +136,7 @@ export interface Host<TRequest = unknown, TBodyReader = unknown, TAttachmentBuff
    *
    * @param path - Relative to the database URL.
    * @param accept - The value of the `Accept` header.
-   * @param onQueued - Call with `true` while the request is held back, which suspends its timeout,
+   * @param onQueued - Call with `true` while the request is queued, which suspends its timeout,
    *   and with `false` to restart the timeout.
    */
   fetch(

@@ -3,7 +3,7 @@
 //
 //   const proxy = await startFaultProxy(couch.dbUrl('db'), { bytesPerSecond: 100_000 });
 //   const replication = db.replicate.from(proxy.url);
-//   proxy.conditions.blockedDirection = 'down'; // Requests arrive, but responses are held back.
+//   proxy.conditions.blockedDirection = 'down'; // Requests arrive, but responses are queued.
 //   proxy.conditions.blockedDirection = null; // The held responses are delivered.
 //   await replication;
 //   await proxy.stop();
@@ -36,7 +36,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
  * @property {number} [bytesPerSecond] The bandwidth in each direction, shared by all connections.
  * @property {number} [oneWayDelayMs] The one-way delay in milliseconds.
  * @property {number} [resetEveryMs] The interval at which all connections are reset.
- * @property {Direction | 'both' | null} [blockedDirection] Data in this direction is held back on
+ * @property {Direction | 'both' | null} [blockedDirection] Data in this direction is queued on
  *   all connections, until the direction is unblocked.
  * @property {(request: { method: string, path: string }) => ResponseFault | undefined}
  *   [responseFault] Chooses a fault for each request.
@@ -106,7 +106,7 @@ export class FaultProxy {
     this.server.on('connection', (socket) => this.#trackConnection(socket));
   }
 
-  /** The target URL, with the proxy's address in place of the server's. */
+  /** The target URL, with the proxy's address in place of the server's address. */
   get url() {
     const url = new URL(this.#target);
     url.host = `127.0.0.1:${/** @type {AddressInfo} */ (this.server.address()).port}`;

@@ -18,7 +18,7 @@ import { pipeline } from 'node:stream/promises';
 
 /**
  * Starts a proxy that stops when the test ends. Its `url` is `targetUrl` with the proxy's address
- * in place of the server's.
+ * in place of the server's address.
  *
  * @param {import('node:test').TestContext} t
  * @param {string} targetUrl

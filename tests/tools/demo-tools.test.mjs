@@ -135,7 +135,7 @@ test('the embedded server reports unknown revisions in _bulk_get as not_found', 
   }
 });
 
-test('explains a bad database URL without creating the database or showing the password', async () => {
+test('fetchRemoteInfo rejects invalid URLs without creating the database or showing the password', async () => {
   const { origin, url } = server;
   /** @type {[input: string, message: RegExp][]} */
   const cases = [
@@ -158,13 +158,13 @@ test('explains a bad database URL without creating the database or showing the p
   assert.equal(redactPassword('p@ss/w%rd and p%40ss%2Fw%25rd', `${url}x`), '… and …');
 });
 
-test('the benchmark rejects invalid options', () => {
+test('parseOptions rejects invalid options', () => {
   assert.throws(() => parseOptions(['--direction', 'sideways']), /"sideways" is not one of pull/);
   assert.throws(() => parseOptions(['--rtt', '1.5']), /not a whole number/);
   assert.throws(() => parseOptions(['--quickly']), /quickly/);
 });
 
-test('the benchmark runs every combination of the listed options', () => {
+test('parseOptions expands lists of values into one scenario per combination', () => {
   const { scenarios } = parseOptions(['--direction', 'pull,push', '--rtt', '0,45', '--docs', '10']);
   assert.deepEqual(
     scenarios.map(({ direction, rttMs, docs }) => [direction, rttMs, docs]),

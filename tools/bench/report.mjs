@@ -16,7 +16,8 @@ export const BOTTLENECK_FRACTION = 0.5;
  * @typedef {object} Summary
  * @property {import('./scenarios.mjs').Scenario} scenario
  * @property {Partial<Record<import('./workload.mjs').Method, MethodSummary>>} byMethod
- * @property {number} [speedupOverBuiltin] - The built-in replicator's time divided by the plugin's.
+ * @property {number} [speedupOverBuiltin] - The built-in replicator's time divided by the plugin's
+ *   time.
  * @property {number} [speedupOverTuned]
  */
 

@@ -267,7 +267,7 @@ const CORRUPT_ATTACHMENT_IN_MULTIPART = {
  * @type {Record<string, Fault[]>}
  */
 const PERMANENT_FAULTS = {
-  'is damaged in every kind of response': [
+  'is corrupt in every kind of response': [
     {
       when: { path: /note-00005\?.*attachments=true/ },
       times: Infinity,

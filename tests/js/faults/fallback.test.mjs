@@ -260,16 +260,16 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
 
   test(`${variant}: isolates an attachment that the server cannot read`, TIMEOUT, async (t) => {
     const { couch, url } = await setupServer(t, {
-      docs: [makePhotoDoc('damaged', 10), makePhotoDoc('intact', 10)],
+      docs: [makePhotoDoc('corrupt', 10), makePhotoDoc('intact', 10)],
     });
     couch.faults.add({
-      when: { path: /attachments=true|damaged/ },
+      when: { path: /attachments=true|corrupt/ },
       times: Infinity,
       action: faults.status(500, { error: 'error', reason: 'badarg' }),
     });
     const db = createLocalDb(t, PouchDB);
 
-    await assert.rejects(db.replicate.from(url), /damaged at 1-.*badarg/);
+    await assert.rejects(db.replicate.from(url), /corrupt at 1-.*badarg/);
 
     // Rejects if the document was not pulled.
     await db.get('intact');

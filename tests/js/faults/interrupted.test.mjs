@@ -46,7 +46,8 @@ async function setupSourceServer(t) {
 }
 
 /**
- * Asserts that the target has every revision up to its own checkpoint and up to the source's.
+ * Asserts that the target has every revision up to its own checkpoint and up to the source's
+ * checkpoint.
  *
  * @param {PouchDB.Database} target
  * @param {import('../../support/fake-couchdb/database.mjs').Database} source

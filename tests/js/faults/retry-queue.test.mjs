@@ -81,7 +81,7 @@ test(
   },
 );
 
-test('does not count server errors as evidence that a revision is missing', TIMEOUT, async (t) => {
+test('does not treat a revision as missing because of server errors', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: 20 });
   let attempt = 1;
   let recoveryTime = Infinity;

@@ -249,7 +249,8 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       const sync = db.sync(url, LIVE_OPTIONS);
       await waitForEvent(sync, 'paused');
       database.put({ _id: 'purged' });
-      // Wait until the push checkpoint has passed the pulled document, which has local sequence 1.
+      // Wait until the push checkpoint has advanced past the pulled document, which has local
+      // sequence 1.
       await waitFor(t, () => getCheckpoints(database).some(({ last_seq }) => last_seq === 1));
       sync.cancel();
 
@@ -511,7 +512,7 @@ test(
     const { url } = await setupServer(t);
     const db = createLocalDb(t, withWasm);
     await db.put({ _id: 'note' });
-    // After the first push, the plugin already knows the database when `remote` is first used.
+    // After the first push, the plugin has cached the server's ID when `remote` is first used.
     await db.replicate.to(url);
     const remote = new withWasm(url);
     await db.replicate.to(remote);

@@ -83,7 +83,7 @@ function interceptEngine(trapAtCall) {
 
 /**
  * The operations that use the engine (a push does not). Each one leaves the local database equal to
- * the server's, and returns the statistics of its pull, if it has any.
+ * the remote one, and returns the statistics of its pull, if it has any.
  */
 const OPERATIONS = {
   async pull({ db, database, url }) {

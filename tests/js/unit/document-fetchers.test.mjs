@@ -41,15 +41,15 @@ const ANY_REQUEST = { path: /./ };
  * which to create a fetcher between the two, and `abort` stops that fetcher.
  *
  * @param {import('node:test').TestContext} t
- * @param {FakeCouchDBOptions & { docs?: number | object[], settings?: Options, user?: string }} [setup]
- *   `settings` holds the plugin's options, and `user` is the user to log in as.
+ * @param {FakeCouchDBOptions & { docs?: number | object[], pluginOptions?: Options, user?: string
+ *   }} [setup] `user` is the user to log in as.
  */
-async function setupDatabases(t, { settings = {}, user, ...serverOptions } = {}) {
+async function setupDatabases(t, { pluginOptions = {}, user, ...serverOptions } = {}) {
   const { couch, database } = await setupServer(t, serverOptions);
   const db = createLocalDb(t, PouchDB);
   const stats = new StatsCollector();
   const log = new Log();
-  const openOptions = { PouchDB, stats, log, stallTimeoutMs: settings.stallTimeout };
+  const openOptions = { PouchDB, stats, log, stallTimeoutMs: pluginOptions.stallTimeout };
   const remote = new PouchDB(couch.dbUrl('db', { user }));
   const source = /** @type {HttpDatabase} */ (await openDatabase(remote, openOptions));
   const target = await openDatabase(db, openOptions);
@@ -59,7 +59,7 @@ async function setupDatabases(t, { settings = {}, user, ...serverOptions } = {})
     source.close();
   });
   /** @type {FetcherOptions} */
-  const options = { source, target, settings, stats, log, signal: controller.signal };
+  const options = { source, target, pluginOptions, stats, log, signal: controller.signal };
   return { couch, database, db, options, abort: () => controller.abort() };
 }
 
@@ -204,7 +204,7 @@ for (const [variant, startJob] of Object.entries({
     test('fetches every revision despite a series of transient faults', async (t) => {
       const { couch, database, options } = await setupDatabases(t, {
         docs: 700,
-        settings: { stallTimeout: 1000 },
+        pluginOptions: { stallTimeout: 1000 },
       });
       const actions = [
         faults.resetBeforeHandling(),
@@ -360,7 +360,7 @@ for (const [variant, startJob] of Object.entries({
       for (const waitForAll of [true, false]) {
         const { database, options } = await setupDatabases(t, {
           docs: sourceDocs,
-          settings: { maxBufferBytes: 65_536 },
+          pluginOptions: { maxBufferBytes: 65_536 },
         });
         const revisions = listLeaves(database);
 
@@ -400,7 +400,7 @@ for (const [variant, startJob] of Object.entries({
     test('extends the timeout for a document that always exceeds stallTimeout', async (t) => {
       const { couch, database, options } = await setupDatabases(t, {
         docs: 3,
-        settings: { stallTimeout: 1000 },
+        pluginOptions: { stallTimeout: 1000 },
       });
       couch.faults.add({
         when: faults.requestContains('note-00001'),
@@ -463,7 +463,7 @@ test('WasmFetcher allows next() to be called before enqueue()', TEST_OPTIONS, as
 test('WasmFetcher does not time out a request that is still queued', TEST_OPTIONS, async (t) => {
   const { database, options } = await setupDatabases(t, {
     docs: 1,
-    settings: { stallTimeout: 1000 },
+    pluginOptions: { stallTimeout: 1000 },
   });
   // Every request waits in the lockout guard's queue for longer than `stallTimeout`.
   const { acquire } = LockoutGuard.prototype;

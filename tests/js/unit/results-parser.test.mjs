@@ -48,7 +48,7 @@ function makeRows(count, hasSeq = () => true) {
 }
 
 /**
- * Formats the body of a `_changes` response. The default separator is CouchDB's.
+ * Formats the body of a `_changes` response. The default separator is the one that CouchDB uses.
  *
  * @param {object[]} rows
  * @param {string} [separator]

@@ -46,7 +46,7 @@ export class App {
      */
     this.plugin = config.replicator === 'builtin' ? undefined : loadIsolated(pluginPath);
     if (this.plugin) {
-      const wasmOptions = config.replicator === 'no-wasm' ? { wasm: new Uint8Array(8) } : {};
+      const wasmOptions = config.replicator === 'withoutWasm' ? { wasm: new Uint8Array(8) } : {};
       this.#PouchDB.plugin(this.plugin.with({ ...config.fastSync, ...wasmOptions }));
     }
     /** @readonly */

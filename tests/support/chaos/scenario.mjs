@@ -41,8 +41,6 @@ const LARGE_THRESHOLDS = [
   16 * 1024 * 1024, // The default `maxBufferBytes`.
 ];
 
-const oneOf = fc.constantFrom;
-
 /** @param {...[weight: number, arbitrary: fc.Arbitrary<any>]} choices */
 function weighted(...choices) {
   return fc.oneof(
@@ -57,8 +55,8 @@ function weighted(...choices) {
  * @param {number} percent
  * @param {...any} values
  */
-function sometimes(percent, ...values) {
-  return weighted([100 - percent, fc.constant(undefined)], [percent, oneOf(...values)]);
+function optional(percent, ...values) {
+  return weighted([100 - percent, fc.constant(undefined)], [percent, fc.constantFrom(...values)]);
 }
 
 /**
@@ -70,74 +68,77 @@ function sometimes(percent, ...values) {
 function step(type, fields) {
   return fc.record({
     type: fc.constant(type),
-    delayMs: oneOf(5000, 1, 1, 10, 40, 150, 600, 2000, 20_000),
+    delayMs: fc.constantFrom(5000, 1, 1, 10, 40, 150, 600, 2000, 20_000),
     ...fields,
   });
 }
 
 const deployment = fc.record({
-  version: sometimes(20, '3.2.2'),
-  shards: oneOf(1, 2, 4),
-  roundTripMs: oneOf(2, 20, 80, 300),
-  bytesPerMs: oneOf(100_000, 5000, 1000),
+  version: optional(20, '3.2.2'),
+  shards: fc.constantFrom(1, 2, 4),
+  roundTripMs: fc.constantFrom(2, 20, 80, 300),
+  bytesPerMs: fc.constantFrom(100_000, 5000, 1000),
   // The gateway decodes and normalizes paths, as nginx can.
-  decodesUrls: sometimes(30, true),
-  maxBodyBytes: sometimes(25, 1024 * 1024, 256 * 1024, 64 * 1024),
+  decodesUrls: optional(30, true),
+  maxBodyBytes: optional(25, 1024 * 1024, 256 * 1024, 64 * 1024),
   // The status with which the gateway rejects `GET /`.
-  rootStatus: sometimes(20, 401, 403, 404),
+  rootStatus: optional(20, 401, 403, 404),
   // The status with which the gateway rejects all requests to the second database.
-  secondDatabaseStatus: sometimes(10, 401, 403),
+  secondDatabaseStatus: optional(10, 401, 403),
   // The layer that rejects writes from the second device.
-  readOnly: sometimes(15, 'validation', 'gateway', 'database'),
+  readOnly: optional(15, 'validation', 'gateway', 'database'),
   // A validation function rejects documents that have `invalid: true`.
-  validates: sometimes(40, true),
-  rateLimit: sometimes(
+  hasValidationFunction: optional(40, true),
+  rateLimit: optional(
     15,
     { perSecond: 20, status: 429 },
     { perSecond: 5, status: 429 },
     { perSecond: 5, status: 503 },
   ),
   // The status with which the gateway redirects every request.
-  redirectStatus: sometimes(15, 307, 308),
+  redirectStatus: optional(15, 307, 308),
 });
 
 const app = fc.record({
   replicator: weighted(
     [5, fc.constant('wasm')],
-    [3, fc.constant('no-wasm')],
+    [3, fc.constant('withoutWasm')],
     [2, fc.constant('builtin')],
   ),
   // A custom `fetch` function. See app.mjs.
-  fetch: sometimes(30, 'buffering', 'throwing'),
+  fetch: optional(30, 'buffering', 'throwing'),
   // The duration of each local write.
-  writeMs: oneOf(1, 5, 40),
+  writeMs: fc.constantFrom(1, 5, 40),
   fastSync: fc.record({
-    concurrency: sometimes(25, 1, 2, 6),
-    maxBufferBytes: sometimes(25, 4_000_000, 500_000, 65_536),
-    stallTimeout: sometimes(25, 5000, 2000),
-    first: sometimes(
+    concurrency: optional(25, 1, 2, 6),
+    maxBufferBytes: optional(25, 4_000_000, 500_000, 65_536),
+    stallTimeout: optional(25, 5000, 2000),
+    first: optional(
       20,
       { limit: 3 },
       { limit: 200 },
       { doc_ids: DOC_IDS.slice(0, 4) },
       { selector: { text: 'original' } },
     ),
-    revsLimit: sometimes(15, 20),
+    revsLimit: optional(15, 20),
   }),
 });
 
-const device = oneOf(0, 0, 1);
-const writer = oneOf(0, 0, 1, 'server');
+const device = fc.constantFrom(0, 0, 1);
+const writer = fc.constantFrom(0, 0, 1, 'server');
 const database = weighted([6, fc.constant(DATABASE_NAMES[0])], [1, fc.constant(DATABASE_NAMES[1])]);
 // Most edits go to a few documents, so that they conflict.
-const id = weighted([1, oneOf(...DOC_IDS.slice(0, 4))], [1, oneOf(...DOC_IDS)]);
-const durationMs = oneOf(100, 1500, 8000, 45_000);
-const threshold = weighted([40, oneOf(...SMALL_THRESHOLDS)], [1, oneOf(...LARGE_THRESHOLDS)]);
+const id = weighted([1, fc.constantFrom(...DOC_IDS.slice(0, 4))], [1, fc.constantFrom(...DOC_IDS)]);
+const durationMs = fc.constantFrom(100, 1500, 8000, 45_000);
+const threshold = weighted(
+  [40, fc.constantFrom(...SMALL_THRESHOLDS)],
+  [1, fc.constantFrom(...LARGE_THRESHOLDS)],
+);
 
 const edit = step('edit', {
   writer,
   id,
-  operation: oneOf(
+  operation: fc.constantFrom(
     'update',
     'update',
     'delete',
@@ -145,43 +146,47 @@ const edit = step('edit', {
     'conflict',
     'deletedConflict',
     'longHistory',
-    'detach',
-    'invalid',
-    'oversize',
+    'removeAttachments',
+    'makeInvalid',
+    'makeOversized',
   ),
 });
 
 const attach = step('attach', {
   writer,
   id,
-  name: oneOf(...ATTACHMENT_NAMES),
-  contentType: oneOf('image/jpeg', 'image/jpeg', 'text/plain'),
-  bytes: fc.tuple(threshold, oneOf(0, -1, 1)).map(([bytes, offset]) => bytes + offset),
+  name: fc.constantFrom(...ATTACHMENT_NAMES),
+  contentType: fc.constantFrom('image/jpeg', 'image/jpeg', 'text/plain'),
+  bytes: fc.tuple(threshold, fc.constantFrom(0, -1, 1)).map(([bytes, offset]) => bytes + offset),
 });
 
 const importDocs = step('import', {
   writer,
   // The counts from 120 up exceed, in turn, one batch of the built-in replicator, one `_bulk_get`
   // request, one batch of the plugin, and one `_revs_diff` request.
-  count: weighted([24, oneOf(3, 20, 120)], [3, oneOf(520, 1100)], [1, fc.constant(2300)]),
-  textBytes: oneOf(10, 10, 300, 3000),
+  count: weighted(
+    [24, fc.constantFrom(3, 20, 120)],
+    [3, fc.constantFrom(520, 1100)],
+    [1, fc.constant(2300)],
+  ),
+  textBytes: fc.constantFrom(10, 10, 300, 3000),
 });
 
 const replicate = step('replicate', {
   device,
   database,
-  direction: oneOf('sync', 'sync', 'sync', 'push', 'pull'),
-  mode: oneOf('once', 'retry', 'live', 'live'),
+  direction: fc.constantFrom('sync', 'sync', 'sync', 'push', 'pull'),
+  mode: fc.constantFrom('once', 'retry', 'live', 'live'),
   // The app listens for `status` events.
-  observesStatus: sometimes(60, true),
-  backoffMs: sometimes(50, 3000, 500),
+  observesStatus: optional(60, true),
+  backoffMs: optional(50, 3000, 500),
   options: fc.record({
-    batch_size: sometimes(30, 1000, 100, 20),
-    batches_limit: sometimes(10, 1, 3),
-    heartbeat: sometimes(10, 2000),
-    doc_ids: sometimes(7, DOC_IDS.slice(0, 4)),
-    since: sometimes(4, 'now'),
-    checkpoint: sometimes(4, false),
+    batch_size: optional(30, 1000, 100, 20),
+    batches_limit: optional(10, 1, 3),
+    heartbeat: optional(10, 2000),
+    doc_ids: optional(7, DOC_IDS.slice(0, 4)),
+    since: optional(4, 'now'),
+    checkpoint: optional(4, false),
   }),
 });
 
@@ -189,10 +194,10 @@ const fault = weighted(
   [
     6,
     step('failRequests', {
-      fault: oneOf(...Object.keys(REQUEST_FAULTS)),
-      endpoint: sometimes(65, '_changes', '_bulk_get', '_bulk_docs', '_revs_diff', '_local'),
+      fault: fc.constantFrom(...Object.keys(REQUEST_FAULTS)),
+      endpoint: optional(65, '_changes', '_bulk_get', '_bulk_docs', '_revs_diff', '_local'),
       // The fault affects every nth matching request.
-      every: oneOf(1, 2, 3, 7),
+      every: fc.constantFrom(1, 2, 3, 7),
       durationMs,
     }),
   ],
@@ -200,7 +205,7 @@ const fault = weighted(
   [1, step('busyShard', { durationMs })],
   [1, step('failWrites', { device, durationMs })],
   [1, step('failFetch', { device, durationMs })],
-  [1, step('damage', { id, failsAllRows: sometimes(50, true) })],
+  [1, step('corruptDocument', { id, failsAllRows: optional(50, true) })],
 );
 
 const write = weighted([5, edit], [3, attach], [2, importDocs]);
@@ -212,9 +217,9 @@ const anyStep = weighted(
   [3, step('cancel', { device })],
   [7, step('restart', { device, app })],
   [4, step('checkPending', { device, database })],
-  [2, step('verify', { device, database, repair: sometimes(50, true) })],
+  [2, step('verify', { device, database, repair: optional(50, true) })],
   [4, step('backUp')],
-  [2, step('restore', { isEmpty: sometimes(20, true) })],
+  [2, step('restore', { isEmpty: optional(20, true) })],
   [1, step('compact')],
 );
 

@@ -150,7 +150,7 @@ export class Server {
     return Boolean(
       this.readOnlyMode(user) ||
       doc._id.startsWith('_design/') ||
-      (this.#deployment.validates && doc.invalid),
+      (this.#deployment.hasValidationFunction && doc.invalid),
     );
   }
 
@@ -263,7 +263,7 @@ export class Server {
     const database = this.#couch.db(name);
     database.setSecurity({ members: { names: USERS } });
     const conditions = [];
-    if (this.#deployment.validates) conditions.push('doc.invalid');
+    if (this.#deployment.hasValidationFunction) conditions.push('doc.invalid');
     if (this.#deployment.readOnly === 'validation')
       conditions.push(`user.name === '${READ_ONLY_USER}'`);
     if (conditions.length > 0) {

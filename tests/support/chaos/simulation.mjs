@@ -15,7 +15,8 @@ const DRAIN_MS = 60_000;
  *
  * @typedef {object} Options
  * @property {string} pluginPath The path of the CommonJS build under test.
- * @property {'wasm' | 'no-wasm' | 'builtin'} [replicator] Overrides the replicator of every app.
+ * @property {'wasm' | 'withoutWasm' | 'builtin'} [replicator] Overrides the replicator of every
+ *   app.
  *
  * @typedef {object} Output
  * @property {Violation[]} violations
@@ -136,7 +137,7 @@ class Simulation {
         return server.interrupt(step.durationMs);
       case 'busyShard':
         return server.makeShardBusy(step.durationMs);
-      case 'damage':
+      case 'corruptDocument':
         return server.corruptDocument(step);
       case 'compact':
         return server.database().compact();

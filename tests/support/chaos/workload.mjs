@@ -15,9 +15,10 @@ const LONG_HISTORY_REVISIONS = 30;
 const OPERATIONS = {
   update: (db, doc, tag) => put(db, { ...doc, text: tag, invalid: false }),
   delete: (db, { _id, _rev }) => put(db, { _id, ...(_rev && { _rev }), _deleted: true }),
-  detach: (db, { _attachments, ...doc }) => put(db, doc),
-  invalid: (db, doc, tag) => put(db, { ...doc, text: tag, invalid: true }),
-  oversize: (db, doc, tag) => put(db, { ...doc, text: tag.padEnd(MAX_DOCUMENT_BYTES * 1.2, '.') }),
+  removeAttachments: (db, { _attachments, ...doc }) => put(db, doc),
+  makeInvalid: (db, doc, tag) => put(db, { ...doc, text: tag, invalid: true }),
+  makeOversized: (db, doc, tag) =>
+    put(db, { ...doc, text: tag.padEnd(MAX_DOCUMENT_BYTES * 1.2, '.') }),
   conflict: (db, doc, tag) => putBranch(db, doc._id, getHistory(doc).slice(1), 1, { text: tag }),
   deletedConflict: (db, doc, tag) =>
     putBranch(db, doc._id, getHistory(doc).slice(1), 2, { text: tag, _deleted: true }),

@@ -154,7 +154,7 @@ export function documentToJson(id, node, format = {}) {
 }
 
 /**
- * Returns the format in which a request wants a revision.
+ * Returns the format of the revision that a request asks for.
  *
  * @param {import('./database.mjs').Database} db
  * @param {Record<string, string>} query

@@ -189,7 +189,7 @@ export function serializeBody(body) {
 }
 
 /**
- * Returns a quoted ETag that resembles CouchDB's.
+ * Returns a quoted ETag that resembles a CouchDB ETag.
  *
  * @param {string} content
  */

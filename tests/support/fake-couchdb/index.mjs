@@ -58,8 +58,8 @@ const LISTEN_RETRY_DELAY_MS = 20;
 const MAX_RECENT_PORTS = 4_000;
 
 /**
- * The ports of earlier servers in this process. They are not reused, because clients cache what
- * they learn about a URL and may still send requests to it.
+ * The ports of earlier servers in this process. They are not reused, because clients cache
+ * information about a URL and may still send requests to it.
  *
  * @type {Set<number>}
  */

@@ -1,5 +1,5 @@
-// Syncs in an environment like Jest's jsdom: there is a `document`, `Blob` is not Node's, and there
-// is no `fetch`, but PouchDB is still its Node build. It prints the outcome as JSON.
+// Syncs in an environment like Jest's jsdom: there is a `document`, `Blob` is not Node's `Blob`,
+// and there is no `fetch`, but PouchDB is still its Node build. It prints the outcome as JSON.
 //
 //   node jsdom.mjs URL
 

@@ -108,7 +108,7 @@ async function openLocal(directory) {
 
 /**
  * Throws unless the directory is missing, empty or a LevelDB database. LevelDB would otherwise mix
- * its files with the user's.
+ * its files with the user's files.
  *
  * @param {string} directory
  */

@@ -1,13 +1,14 @@
-// An in-memory view of a ledger for one scope. It tells whether a local leaf is on the server.
+// An in-memory view of the upload records for one scope, used to check whether a local leaf is on
+// the server.
 import { revisionKey } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { RevisionRef, Seq } from '../protocol/types.js';
-import { createEmptyState, hashRevision, nextChunkNumber, watermarkOf } from './ledger-state.js';
-import type { Ledger } from './ledger.js';
+import { createEmptyState, hashRevision, nextChunkNumber, watermarkOf } from './records.js';
+import type { UploadRecordStore } from './record-store.js';
 import { UNFILTERED_SCOPE } from './scope.js';
 
-export class Evidence {
-  readonly #ledger: Ledger | undefined;
+export class UploadRecordView {
+  readonly #recordStore: UploadRecordStore | undefined;
   readonly #scope: string;
   #state = createEmptyState();
   #missingKeys = new Set<string>();
@@ -17,10 +18,10 @@ export class Evidence {
   /**
    * The view is empty until {@link load} is called.
    *
-   * @param ledger - `undefined` if the remote database was never reached.
+   * @param recordStore - `undefined` if no replication has connected to the remote database yet.
    */
-  constructor(ledger: Ledger | undefined, scope: string) {
-    this.#ledger = ledger;
+  constructor(recordStore: UploadRecordStore | undefined, scope: string) {
+    this.#recordStore = recordStore;
     this.#scope = scope;
   }
 
@@ -28,12 +29,12 @@ export class Evidence {
     return watermarkOf(this.#state, this.#scope);
   }
 
-  /** Approximately the last local sequence for which there is evidence. */
+  /** Approximately the last local sequence that the records confirm as uploaded. */
   get lastSeq(): number {
     return Math.max(this.watermark, this.#state.hashesSeq);
   }
 
-  /** If this changes between two loads, evidence was discarded, and the view is invalid. */
+  /** If this changes between two loads, the records were cleared, and this view is out of date. */
   get epoch(): number {
     return this.#state.epoch;
   }
@@ -47,11 +48,11 @@ export class Evidence {
   /**
    * Reads what was recorded since the last call.
    *
-   * @param maxChunks - Read only this many of the newest chunks.
+   * @param maxChunks - The maximum number of hash chunks to read. The newest ones are read.
    */
   async load(maxChunks = Infinity): Promise<this> {
-    if (!this.#ledger) return this;
-    const state = await this.#ledger.read();
+    if (!this.#recordStore) return this;
+    const state = await this.#recordStore.read();
     this.#state = state;
     this.#missingKeys = new Set(state.missing.map(revisionKey));
     for (const hash of state.hashes) this.#hashes.add(hash);
@@ -59,9 +60,9 @@ export class Evidence {
     const end = nextChunkNumber(state);
     this.#nextChunkToRead = Math.max(this.#nextChunkToRead, state.firstChunk, end - maxChunks);
     while (this.#nextChunkToRead < end) {
-      const hashes = await this.#ledger.readChunk(this.#nextChunkToRead);
+      const hashes = await this.#recordStore.readChunk(this.#nextChunkToRead);
       this.#nextChunkToRead += 1;
-      // The watermark has passed the chunk in the meantime, so the state is out of date.
+      // The chunk was deleted after `state` was read, so read the records again.
       if (!hashes) return this.load(maxChunks);
       for (const hash of hashes) this.#hashes.add(hash);
     }

@@ -1,16 +1,17 @@
-// Records which local revisions one remote database is known to have, in `_local` documents. This
-// is the basis of `pendingUploads`. A checkpoint is not enough, because it also passes denied
-// documents.
+// Stores the upload records: `_local` documents that list which local revisions are confirmed to be
+// in one remote database. `pendingUploads` is computed from them. A checkpoint is not enough,
+// because it also advances past denied documents.
 //
 // - A watermark is a local sequence. Every leaf up to it is on the server, or is listed as missing.
 // - Missing revisions are those that the server has denied, or that a comparison did not find
-//   there. They take precedence over all other evidence.
+//   there. They take precedence over watermarks and hashes.
 // - Hashes identify revisions after the watermark that the server has, mostly pulled ones. They are
-//   deleted once the watermark has passed them. Older hashes are moved to separate chunk documents.
+//   deleted once the watermark advances past their revisions. Older hashes are moved to separate
+//   chunk documents.
 //
-// Watermarks and missing revisions share one document, so they change atomically. If new evidence
-// cannot be stored, documents stay pending. If a denial or a restore cannot be stored, the ledger
-// is deleted.
+// Watermarks and missing revisions share one document, so they change atomically. If a confirmed
+// upload cannot be stored, its document stays pending. If a denial or a restore cannot be stored,
+// the records are deleted.
 import pLimit from 'p-limit';
 import { readLocalDoc, removeLocalDoc, upsertLocalDoc } from '../database/local-docs.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
@@ -22,69 +23,76 @@ import {
   advanceWatermark,
   createEmptyState,
   createEpoch,
-  discardEvidence,
+  clearRecords,
   dropOldestChunks,
   hashRevision,
   nextChunkNumber,
-  parseLedgerState,
+  parseUploadRecords,
   removeMissing,
   trimHashes,
   watermarkOf,
-  type LedgerState,
-} from './ledger-state.js';
+  type UploadRecords,
+} from './records.js';
 import { UNFILTERED_SCOPE } from './scope.js';
 
 /** Hashes move to a chunk at this count, because the main document is rewritten often. */
 const HASHES_PER_CHUNK = 1_000;
 
-/** About 70 MB. Only a database that never pushes reaches it, and then drops its oldest chunk. */
+/**
+ * Limits the hash chunks to about 70 MB. Only a database that never pushes reaches this limit. Its
+ * oldest chunk is then dropped.
+ */
 const MAX_CHUNKS = 4_096;
 
-/** What a replication or a comparison has found out about the server. */
-export interface Findings {
+/** The revisions that a replication or a comparison found present or missing on the server. */
+export interface RecordUpdate {
   scope?: string;
   /** Revisions that the server has. */
   present?: RevisionRef[];
   /** The highest local sequence of `present`. Without it, no hashes are stored. */
   presentSeq?: number;
   missing?: RevisionRef[];
-  /** Every leaf of the scope after `from` and up to `to` is accounted for. */
+  /** Every leaf of the scope after `from` and up to `to` is on the server or listed as missing. */
   range?: { from: number; to: number };
 }
 
-type StateChange = (state: LedgerState) => void | Promise<void>;
+type StateChange = (state: UploadRecords) => void | Promise<void>;
 
 const listenersByInstance = new WeakMap<PouchInstance, Set<() => void>>();
 
 /**
- * The keys of ledgers that are out of date but could not be deleted yet. They are read as empty.
+ * The keys of stores whose records are out of date but not deleted yet. They are read as empty.
  */
-const invalidLedgerKeys = new Set<string>();
+const invalidStoreKeys = new Set<string>();
 
 /**
- * Calls `listener` whenever a ledger is changed through this PouchDB instance.
+ * Calls `listener` whenever upload records are changed through this PouchDB instance.
  *
  * @returns A function that removes the listener.
  */
-export function onLedgerChange(db: PouchInstance, listener: () => void): () => void {
+export function onRecordsChange(db: PouchInstance, listener: () => void): () => void {
   const listeners = listenersByInstance.get(db) ?? new Set();
   listenersByInstance.set(db, listeners);
   listeners.add(listener);
   return () => listeners.delete(listener);
 }
 
-/** Updates never reject, because a full disk must not stop a push. */
-export class Ledger {
+/**
+ * Reads and updates the upload records for one remote database. Updates never reject, because a
+ * full disk must not stop a push.
+ */
+export class UploadRecordStore {
   readonly #local: PouchDatabase;
   readonly #docId: string;
-  /** The same for all PouchDB instances of one local database. */
+  /** Identifies the records across all PouchDB instances of one local database. */
   readonly #key: string;
   /** Runs the updates of both directions of a `sync` one after the other. */
   readonly #enqueueUpdate = pLimit(1);
 
   /**
    * @param remoteUrl - The canonical URL of the remote database.
-   * @param remoteId - What its `id()` returns. It changes if the server is replaced.
+   * @param remoteId - The result of the remote database's `id()`. It changes if the server is
+   *   replaced.
    */
   constructor(local: PouchDatabase, remoteUrl: string, remoteId: string) {
     this.#local = local;
@@ -92,9 +100,9 @@ export class Ledger {
     this.#key = `${this.#docId} ${local.pouch.adapter} ${local.pouch.name}`;
   }
 
-  async read(): Promise<LedgerState> {
-    if (invalidLedgerKeys.has(this.#key)) return createEmptyState();
-    return parseLedgerState(await readLocalDoc(this.#local, this.#docId));
+  async read(): Promise<UploadRecords> {
+    if (invalidStoreKeys.has(this.#key)) return createEmptyState();
+    return parseUploadRecords(await readLocalDoc(this.#local, this.#docId));
   }
 
   /** Returns the hashes of a chunk, or `undefined` if it was deleted. */
@@ -103,9 +111,9 @@ export class Ledger {
     return number === chunkNumber && isArrayOf(hashes, isNumber) ? hashes : undefined;
   }
 
-  /** Stores findings. The watermark only advances if `range` starts at or before it. */
-  record(findings: Findings): Promise<void> {
-    const { scope = UNFILTERED_SCOPE, present = [], presentSeq, missing = [], range } = findings;
+  /** Applies an update. The watermark only advances if `range` starts at or before it. */
+  record(update: RecordUpdate): Promise<void> {
+    const { scope = UNFILTERED_SCOPE, present = [], presentSeq, missing = [], range } = update;
     const rangeStart = range?.from ?? 0;
     const change: StateChange = async (state) => {
       const previousWatermark = watermarkOf(state, scope);
@@ -118,7 +126,7 @@ export class Ledger {
 
       const hasRoom = addMissing(state, missing, scope, rangeStart);
       if (!hasRoom) {
-        discardEvidence(state, { [scope]: Math.min(previousWatermark, rangeStart) });
+        clearRecords(state, { [scope]: Math.min(previousWatermark, rangeStart) });
       } else if (range && range.from <= watermarkOf(state, scope)) {
         advanceWatermark(state, scope, range.to);
       }
@@ -127,13 +135,13 @@ export class Ledger {
         await this.#addHashes(state, present, presentSeq);
       }
     };
-    return this.#update(change, { revokesEvidence: missing.length > 0 });
+    return this.#update(change, { revokesConfirmations: missing.length > 0 });
   }
 
   /**
    * Advances a watermark over changes that are covered by earlier records.
    *
-   * @param epoch - The epoch when those records were read. If they were discarded since, nothing
+   * @param epoch - The epoch when those records were read. If they were cleared since, nothing
    *   changes.
    */
   compact(scope: string, seq: number, epoch: number): Promise<void> {
@@ -148,34 +156,37 @@ export class Ledger {
   }
 
   /**
-   * Discards all evidence, because the server has lost documents. Its checkpoint does not show
-   * which ones: a repair or another push may have uploaded earlier changes after the backup was
-   * taken.
+   * Clears all confirmed uploads, because the server has lost documents. The server's checkpoint
+   * does not show which ones: a repair or another push may have uploaded earlier changes after the
+   * backup was taken.
    */
-  discardEvidence(): Promise<void> {
-    return this.#update((state) => discardEvidence(state), { revokesEvidence: true });
+  clear(): Promise<void> {
+    return this.#update((state) => clearRecords(state), { revokesConfirmations: true });
   }
 
-  /** @param revokesEvidence - The stored state would be wrong without this change. */
-  async #update(change: StateChange, { revokesEvidence = false } = {}): Promise<void> {
+  /**
+   * @param revokesConfirmations - Whether the change marks confirmed revisions as unconfirmed. If
+   *   such a change cannot be stored, the records are deleted.
+   */
+  async #update(change: StateChange, { revokesConfirmations = false } = {}): Promise<void> {
     const { log } = this.#local;
-    const update = async () => {
-      if (invalidLedgerKeys.has(this.#key)) await this.#delete();
+    const runUpdate = async () => {
+      if (invalidStoreKeys.has(this.#key)) await this.#delete();
       try {
         await this.#apply(change);
       } catch (error) {
         log.warn('Recording uploads failed; documents may be reported as pending', error);
-        if (revokesEvidence) await this.#invalidate();
+        if (revokesConfirmations) await this.#invalidate();
       }
     };
-    await this.#enqueueUpdate(update).catch(log.ignoreFailureOf('Deleting the upload records'));
+    await this.#enqueueUpdate(runUpdate).catch(log.ignoreFailureOf('Deleting the upload records'));
   }
 
   async #apply(change: StateChange): Promise<void> {
     let hasChanged = false;
     let droppedChunks = { from: 0, to: 0 };
     await upsertLocalDoc(this.#local, this.#docId, async (doc) => {
-      const before = parseLedgerState(doc);
+      const before = parseUploadRecords(doc);
       const state = { ...before };
       await change(state);
       droppedChunks = { from: before.firstChunk, to: state.firstChunk };
@@ -188,17 +199,20 @@ export class Ledger {
     await this.#deleteChunks(droppedChunks.from, droppedChunks.to);
   }
 
-  /** A full disk usually still allows a deletion. If it does not, the next update tries again. */
+  /**
+   * Deletes the records, which usually works even on a full disk. If it fails, the next update
+   * tries again.
+   */
   async #invalidate(): Promise<void> {
-    invalidLedgerKeys.add(this.#key);
+    invalidStoreKeys.add(this.#key);
     this.#emitChange();
     await this.#delete();
   }
 
   async #delete(): Promise<void> {
-    const state = parseLedgerState(await readLocalDoc(this.#local, this.#docId));
+    const state = parseUploadRecords(await readLocalDoc(this.#local, this.#docId));
     await removeLocalDoc(this.#local, this.#docId);
-    invalidLedgerKeys.delete(this.#key);
+    invalidStoreKeys.delete(this.#key);
     await this.#deleteChunks(state.firstChunk, nextChunkNumber(state));
   }
 
@@ -209,7 +223,7 @@ export class Ledger {
     }
   }
 
-  async #removeNonLeaves(state: LedgerState, records: RevisionRef[]): Promise<void> {
+  async #removeNonLeaves(state: UploadRecords, records: RevisionRef[]): Promise<void> {
     const trees = await Promise.all(records.map(({ id }) => this.#local.readRevisionTree(id)));
     removeMissing(
       state,
@@ -217,7 +231,7 @@ export class Ledger {
     );
   }
 
-  async #addHashes(state: LedgerState, revisions: RevisionRef[], seq: number): Promise<void> {
+  async #addHashes(state: UploadRecords, revisions: RevisionRef[], seq: number): Promise<void> {
     if (revisions.length === 0) return;
     state.hashes = [...state.hashes, ...revisions.map(hashRevision)];
     state.hashesSeq = Math.max(state.hashesSeq, seq);
@@ -231,7 +245,7 @@ export class Ledger {
     if (state.chunkSeqs.length === MAX_CHUNKS) dropOldestChunks(state, 1);
   }
 
-  /** The IDs are reused, so that chunks that a crash has left over cannot accumulate. */
+  /** Chunk IDs are reused, so that chunks left over from a crash cannot accumulate. */
   #chunkId(chunkNumber: number): string {
     return `${this.#docId}/${chunkNumber % MAX_CHUNKS}`;
   }

@@ -1,4 +1,4 @@
-// The contents of a ledger document, and the operations on them. ledger.ts explains the concepts.
+// The stored upload records, and the operations on them. record-store.ts explains the concepts.
 //
 // An operation assigns new values to the fields of a state, and never changes a value in place. A
 // shallow copy is therefore enough to keep the previous state.
@@ -9,18 +9,21 @@ import { hash } from '../util/hash.js';
 import { isDocIdsScope, UNFILTERED_SCOPE } from './scope.js';
 
 /**
- * This many hashes are kept after the watermark has passed them. A conflict that is pulled during
- * an upload moves the uploaded leaf past the watermark again, where it would count as pending.
+ * The number of hashes to keep after the watermark has advanced past their revisions. Pulling a
+ * conflict during an upload gives the document a new sequence after the watermark. Without its
+ * hash, the uploaded leaf would then count as pending.
  */
 const RETAINED_HASHES = 200;
 
 /**
- * Bounds the size of the document. Beyond it the watermark stops, which keeps revisions pending.
+ * Bounds the size of the records document. If more revisions are missing, the watermark stops
+ * advancing, so that they still count as pending.
  */
 const MAX_MISSING_REVISIONS = 10_000;
 
 /**
- * Bounds the size of the document if an app uses many filters. The least recently used is dropped.
+ * Bounds the size of the records document if an app uses many filters. The watermark that was least
+ * recently advanced is dropped.
  */
 const MAX_FILTERED_WATERMARKS = 20;
 
@@ -29,8 +32,8 @@ export interface MissingRevision extends RevisionRef {
   scopes: string[];
 }
 
-/** The field names are stored. */
-export interface LedgerState {
+/** The contents of the records document. Its field names are stored, so they must not change. */
+export interface UploadRecords {
   /** The watermark of each scope, least recently advanced first. */
   watermarks: Record<string, number>;
   missing: MissingRevision[];
@@ -43,12 +46,13 @@ export interface LedgerState {
   /** For each chunk, the watermark at which it can be deleted. */
   chunkSeqs: number[];
   /**
-   * A random number that changes whenever evidence is discarded. It is 0 while nothing is stored.
+   * A random number that changes whenever records are cleared or a watermark is moved back. It is 0
+   * while nothing is stored.
    */
   epoch: number;
 }
 
-export function createEmptyState(): LedgerState {
+export function createEmptyState(): UploadRecords {
   return {
     watermarks: {},
     missing: [],
@@ -61,9 +65,10 @@ export function createEmptyState(): LedgerState {
 }
 
 /**
- * Returns the empty state if the document is new or damaged, so that everything counts as pending.
+ * Returns the empty state if the document is new or corrupt, so that every revision counts as
+ * pending.
  */
-export function parseLedgerState(doc: Record<string, unknown>): LedgerState {
+export function parseUploadRecords(doc: Record<string, unknown>): UploadRecords {
   const { watermarks, missing, hashes, chunkSeqs } = doc;
   const isValid =
     isWatermarkTable(watermarks) &&
@@ -86,17 +91,17 @@ export function hashRevision({ id, rev }: RevisionRef): number {
   return hash(`${rev} ${id}`);
 }
 
-export function watermarkOf(state: LedgerState, scope: string): number {
+export function watermarkOf(state: UploadRecords, scope: string): number {
   return state.watermarks[scope] ?? 0;
 }
 
 /** Returns the number that the next chunk will get. */
-export function nextChunkNumber(state: LedgerState): number {
+export function nextChunkNumber(state: UploadRecords): number {
   return state.firstChunk + state.chunkSeqs.length;
 }
 
 /** Returns whether any of the revisions was listed as missing. */
-export function removeMissing(state: LedgerState, revisions: RevisionRef[]): boolean {
+export function removeMissing(state: UploadRecords, revisions: RevisionRef[]): boolean {
   const { missing } = state;
   if (missing.length === 0) return false;
   const keys = new Set(revisions.map(revisionKey));
@@ -109,7 +114,7 @@ export function removeMissing(state: LedgerState, revisions: RevisionRef[]): boo
  * @returns False, without changing the state, if the list would become too long.
  */
 export function addMissing(
-  state: LedgerState,
+  state: UploadRecords,
   revisions: RevisionRef[],
   scope: string,
   afterSeq: number,
@@ -129,7 +134,7 @@ export function addMissing(
 }
 
 /** Moves a watermark forward, and deletes the hashes that are no longer needed. */
-export function advanceWatermark(state: LedgerState, scope: string, seq: number): void {
+export function advanceWatermark(state: UploadRecords, scope: string, seq: number): void {
   if (seq <= watermarkOf(state, scope)) return;
   const others = Object.entries(state.watermarks).filter(([other]) => other !== scope);
   const kept = others.filter(
@@ -139,14 +144,19 @@ export function advanceWatermark(state: LedgerState, scope: string, seq: number)
   state.watermarks = { ...Object.fromEntries(kept), [scope]: seq };
 
   trimHashes(state);
-  // An occasional push of a few IDs must not delete what the regular sync still needs.
+  // An occasional push of a few IDs with `doc_ids` must not delete chunks that the regular sync
+  // still needs.
   if (isDocIdsScope(scope)) return;
   dropOldestChunks(state, state.chunkSeqs.filter((chunkSeq) => chunkSeq <= seq).length);
 }
 
-/** @param validWatermarks - The watermarks that remain valid. */
-export function discardEvidence(
-  state: LedgerState,
+/**
+ * Deletes all watermarks and hashes, and starts a new epoch. Missing revisions stay listed.
+ *
+ * @param validWatermarks - The watermarks to keep.
+ */
+export function clearRecords(
+  state: UploadRecords,
   validWatermarks: Record<string, number> = {},
 ): void {
   state.watermarks = validWatermarks;
@@ -155,23 +165,26 @@ export function discardEvidence(
   state.epoch = createEpoch();
 }
 
-export function dropOldestChunks(state: LedgerState, count: number): void {
+export function dropOldestChunks(state: UploadRecords, count: number): void {
   state.firstChunk += count;
   state.chunkSeqs = state.chunkSeqs.slice(count);
 }
 
-export function trimHashes(state: LedgerState): void {
+export function trimHashes(state: UploadRecords): void {
   if (state.hashesSeq > watermarkOf(state, UNFILTERED_SCOPE)) return;
   state.hashes = state.hashes.slice(-RETAINED_HASHES);
 }
 
-/** The epoch is random because a counter would repeat its values after the ledger was deleted. */
+/** The epoch is random because a counter would repeat its values after the records are deleted. */
 export function createEpoch(): number {
   return Math.ceil(Math.random() * Number.MAX_SAFE_INTEGER);
 }
 
-/** Other filters may match a newly missing revision too. They have to read its change again. */
-function rewindOtherFilters(state: LedgerState, scope: string, seq: number): void {
+/**
+ * Moves the watermarks of other filters back to `seq`. Those filters may also match a newly missing
+ * revision, so its change has to be read again.
+ */
+function rewindOtherFilters(state: UploadRecords, scope: string, seq: number): void {
   for (const [other, watermark] of Object.entries(state.watermarks)) {
     if (other === scope || other === UNFILTERED_SCOPE || watermark <= seq) continue;
     state.watermarks = { ...state.watermarks, [other]: seq };
