@@ -9,7 +9,7 @@ import type { HttpDatabase } from './database/http-database.js';
 import { loadEngine } from './engine/load-engine.js';
 import { bulkGetWithEngine } from './fetcher/wasm-bulk-get.js';
 import { Log } from './log.js';
-import { detectBuildOf } from './pouchdb/detect-build.js';
+import { detectBuild } from './pouchdb/detect-build.js';
 import { isPouchInstance, type BulkGetQuery, type PouchInstance } from './pouchdb/internals.js';
 import { isWrapped } from './pouchdb/wrappers.js';
 import type { BulkGetResponse } from './protocol/types.js';
@@ -35,7 +35,7 @@ export async function bulkGet(db: unknown, query: BulkGetQuery): Promise<BulkGet
 async function bulkGetRemote(db: PouchInstance, query: BulkGetQuery): Promise<BulkGetResponse> {
   const PouchDB = db.constructor;
   const stats = new StatsCollector();
-  detectBuildOf(PouchDB);
+  detectBuild(PouchDB);
   const source = await openDatabase(db, { PouchDB, stats, log: new Log() });
   try {
     if (!source.isHttp || !(await canUseEngine(source, query.docs))) {

@@ -1,8 +1,7 @@
 // The package's entry point: the plugin, and the functions that also work without installing it.
 //
 // Functions that return the app's documents have two signatures. The first is the public one, with
-// PouchDB's generic types. The second is the implementation's, which does not know the document
-// type.
+// PouchDB's generic types. The second is the implementation signature, which is not generic.
 import { setWasmSource } from './engine/wasm-source.js';
 import { loadRuntime } from './load-runtime.js';
 import { validateOptions } from './options.js';

@@ -46,7 +46,8 @@ export class Log {
 
 /**
  * Describes an error without anything that may contain credentials. Errors of PouchDB and of the
- * app's `fetch` can quote a URL or an `Authorization` header, so the error object itself is never logged.
+ * app's `fetch` can quote a URL or an `Authorization` header, so the error object itself is never
+ * logged.
  */
 function describeError(error: unknown): string {
   if (typeof error === 'string') return redact(error);

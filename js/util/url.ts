@@ -11,7 +11,7 @@ interface NamedDatabase {
 
 /**
  * Returns the URL of a database without credentials, query, fragment or trailing slash, such as
- * `https://example.com/couch/notes`. All spellings of one database give the same string. A name
+ * `https://example.com/couch/notes`. Equivalent URLs give the same string. A name
  * that is not a URL is returned with its prefix.
  *
  * Use this for everything that is stored, logged or reported. `db.name` may contain a password, and
