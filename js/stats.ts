@@ -3,7 +3,7 @@ import type { Requests, Stats } from './public-types.js';
 
 export type RequestKind = keyof Requests;
 
-/** What the WebAssembly engine counts itself. Each attempt has its own engine. */
+/** The counters of one `EngineSession`. Each attempt starts a new session. */
 export interface EngineStats {
   retries: number;
   failures: number;
@@ -28,7 +28,7 @@ export class StatsCollector {
   readonly #skippedRevisions: string[] = [];
 
   #engineFallbackReason: string | null = null;
-  /** The totals of engines that have stopped. */
+  /** The totals of engine sessions that have ended. */
   #pastEngineStats: EngineStats = {
     retries: 0,
     failures: 0,
@@ -118,6 +118,7 @@ export class StatsCollector {
     this.#skippedRevisions.push(`${id}@${rev}`);
   }
 
+  /** Records that documents were fetched with one GET each, instead of with `_bulk_get`. */
   recordSingleGets(): void {
     this.#usedSingleGets = true;
   }
@@ -159,7 +160,7 @@ export class StatsCollector {
     this.#docsDoneInBatch = 0;
   }
 
-  /** Updates the number of remaining changes after a page that needed no batch. */
+  /** Updates the number of remaining changes after a page that had nothing to replicate. */
   setChangesAfterBatch(count: number): void {
     this.#changesAfterBatch = count;
   }

@@ -1,4 +1,4 @@
-// A second copy of PouchDB's HTTP adapter that sends its requests through the plugin's client.
+// A second instance of PouchDB's HTTP adapter that sends its requests through the plugin's client.
 //
 // URLs, credentials, headers and error objects have to match those of PouchDB exactly. Instead of
 // reimplementing them, the adapter's constructor is run again, on an object derived from the app's

@@ -1,4 +1,4 @@
-// Contains WebAssembly traps, such as a Rust panic or running out of memory.
+// Catches WebAssembly traps, such as a Rust panic or running out of memory.
 //
 // After a trap, the instance's memory may be in any state, so it is never called again. Every
 // replication that uses it restarts from its checkpoint, and continues without the engine.

@@ -1,7 +1,8 @@
 // Implements the `first` option: it writes a few documents before all others when an empty database
-// is filled, so that an app can show recent notes without waiting for the whole sync.
+// is filled, so that an app can show recent documents without waiting for the whole sync.
 //
-// These documents do not move the checkpoint. If anything fails here, they arrive with the others.
+// These documents do not advance the checkpoint. If anything fails here, they arrive with the
+// others.
 import type { HttpDatabase } from '../database/http-database.js';
 import { badShapeError } from '../errors.js';
 import { DocumentFetcher } from '../fetcher/document-fetcher.js';
@@ -26,8 +27,8 @@ import { createChildController } from '../util/async.js';
 import type { TransferContext } from './context.js';
 import type { Stages } from './stages.js';
 
-/** The `limit` of a request that should return every match. */
-const UNLIMITED_ROWS = 1_000_000;
+/** The `limit` if the option sets none. Further matches arrive with the other documents. */
+const MAX_ROWS = 1_000_000;
 
 export interface PriorityDocsParams {
   context: TransferContext & { source: HttpDatabase };
@@ -38,7 +39,7 @@ export interface PriorityDocsParams {
   signal: AbortSignal;
 }
 
-/** Fetches and writes the documents, and returns the revisions that were written. */
+/** Fetches and writes the documents, and returns the revisions of batches that had no errors. */
 export async function replicatePriorityDocs(params: PriorityDocsParams): Promise<RevisionRef[]> {
   const rows = await findPriorityDocs(params);
   if (!rows || params.signal.aborted) return [];
@@ -84,7 +85,7 @@ async function readChanges(
   });
   // In a cluster, the order is only approximate, because the shards are merged as they respond.
   const orderedQuery = limit ? `${query}&descending=true` : query;
-  const path = buildChangesPath(orderedQuery, { since: 0, limit: limit ?? UNLIMITED_ROWS });
+  const path = buildChangesPath(orderedQuery, { since: 0, limit: limit ?? MAX_ROWS });
   const request = body ? { method: 'POST', body, headers: JSON_HEADERS } : { headers: ACCEPT_JSON };
   const response = parseChangesResponse(
     await source.requestJson(path, { ...request, operation, kind: 'feed' }),
@@ -111,6 +112,7 @@ async function transfer(rows: DocLeaves[], params: PriorityDocsParams): Promise<
     // The source may have sent newer revisions than its feed listed.
     await recordPulled(docsToLeaves(docs));
     const result = await stages.writer.write({ docs, signal });
+    // With `new_edits: false`, `bulkDocs` reports only failures.
     if (result.results.length === 0) written.push(...result.docs.map(revisionOf));
   }
   return written;

@@ -8,9 +8,10 @@ const MAX_FIRST_DELAY_MS = 2_000;
 const MAX_DELAY_MS = 600_000;
 
 /**
- * Returns a random delay of one to two times the previous one, in milliseconds.
+ * Returns a random delay of one to two times the previous one, in milliseconds. The first delay is
+ * below 2 seconds. At the maximum, delays are between 5 and 10 minutes.
  *
- * @param previousDelayMs - 0 after a success.
+ * @param previousDelayMs - The previous delay, or 0 for the first retry after a success.
  */
 export function nextAttemptDelay(previousDelayMs: number): number {
   const doubledMs = previousDelayMs ? previousDelayMs * 2 : MAX_FIRST_DELAY_MS;

@@ -103,7 +103,7 @@ impl RequestTask {
         self.finish(parsed)
     }
 
-    /// Has the host store the documents of `response`, and emits their results.
+    /// Passes the documents of `response` to the host, and emits their results.
     fn finish(&self, response: ParsedResponse) -> Result<(), FetchError> {
         self.host
             .record_response(self.params.is_multipart(), self.bytes_received.get() as f64);

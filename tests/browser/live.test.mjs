@@ -81,6 +81,7 @@ inEachBrowser((browser) => {
       );
 
       const peakLongPolls = couch.peakConcurrency(/longpoll/);
+      // Long polls may use half of the browser's six connections to a server.
       assert.ok(peakLongPolls <= 3, `${peakLongPolls} long polls were open at the same time`);
       assert.deepEqual(tab.consoleErrors, []);
     },

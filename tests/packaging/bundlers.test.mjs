@@ -1,4 +1,4 @@
-// Bundles an app that uses the tarball with each common bundler, and runs the result in Chromium.
+// Bundles an app that uses the package with each common bundler, and runs the result in Chromium.
 // Between them, the tests also cover the different packages that an app can get PouchDB from.
 
 import assert from 'node:assert/strict';

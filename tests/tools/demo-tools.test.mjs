@@ -93,6 +93,7 @@ test('the proxy delays a request by at least the configured round-trip time', as
   const startedAt = performance.now();
   const response = await fetch(`http://127.0.0.1:${proxy.port}/_up`);
   await response.text();
+  // Timers can fire up to 2 ms early.
   assert.ok(performance.now() - startedAt > 58);
   await proxy.setRtt(0);
 });

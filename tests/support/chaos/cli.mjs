@@ -19,7 +19,7 @@ replicator. The same seed always produces the same run.
   --scenario FILE    run a scenario from a JSON file instead of a seed
   --shrink           reduce each failing seed to a minimal scenario, and print it
   --trace            print every step, request and event
-  --replicator NAME  wasm, withoutWasm or builtin for every app (default: generated)
+  --replicator NAME  withWasm, withoutWasm or builtin for every app (default: generated)
   --dist FOLDER      the build to test (default: dist)
   --parallel K       the number of threads (default: one per core)`;
 
@@ -47,8 +47,8 @@ function parseOptions() {
     if (!/^[1-9]\d*$/.test(values[name] ?? '1'))
       throw new TypeError(`--${name} must be a positive integer`);
   }
-  if (![undefined, 'wasm', 'withoutWasm', 'builtin'].includes(values.replicator))
-    throw new TypeError('--replicator must be wasm, withoutWasm or builtin');
+  if (![undefined, 'withWasm', 'withoutWasm', 'builtin'].includes(values.replicator))
+    throw new TypeError('--replicator must be withWasm, withoutWasm or builtin');
   if (values.dist && !existsSync(join(values.dist, 'index.cjs')))
     throw new TypeError('--dist must be a folder with index.cjs');
   const from = Number(values.seed ?? values.from ?? 1);

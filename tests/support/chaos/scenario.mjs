@@ -68,6 +68,7 @@ function optional(percent, ...values) {
 function step(type, fields) {
   return fc.record({
     type: fc.constant(type),
+    // Shrinking prefers the first value. With a long delay, steps rarely overlap.
     delayMs: fc.constantFrom(5000, 1, 1, 10, 40, 150, 600, 2000, 20_000),
     ...fields,
   });
@@ -101,7 +102,7 @@ const deployment = fc.record({
 
 const app = fc.record({
   replicator: weighted(
-    [5, fc.constant('wasm')],
+    [5, fc.constant('withWasm')],
     [3, fc.constant('withoutWasm')],
     [2, fc.constant('builtin')],
   ),
@@ -205,7 +206,7 @@ const fault = weighted(
   [1, step('busyShard', { durationMs })],
   [1, step('failWrites', { device, durationMs })],
   [1, step('failFetch', { device, durationMs })],
-  [1, step('corruptDocument', { id, failsAllRows: optional(50, true) })],
+  [1, step('corruptDocument', { id, failsAllResults: optional(50, true) })],
 );
 
 const write = weighted([5, edit], [3, attach], [2, importDocs]);
@@ -235,6 +236,7 @@ export const scenarios = fc
     steps: fc
       .tuple(
         fc.array(write, { maxLength: 8 }),
+        // With two lists, scenarios of medium length are more likely than very short or long ones.
         fc.array(anyStep, { maxLength: 20, size: 'max' }),
         fc.array(anyStep, { maxLength: 20, size: 'max' }),
       )

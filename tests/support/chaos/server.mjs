@@ -205,10 +205,10 @@ export class Server {
   /**
    * Makes a document permanently unreadable.
    *
-   * @param {{ id: string, failsAllRows?: boolean }} step With `failsAllRows`, every result of a
-   *   `_bulk_get` request that includes the document is an error.
+   * @param {{ id: string, failsAllResults?: boolean }} step With `failsAllResults`, every result of
+   *   a `_bulk_get` request that includes the document is an error.
    */
-  corruptDocument({ id, failsAllRows }) {
+  corruptDocument({ id, failsAllResults }) {
     this.#corruptIds.add(id);
     const isInBulkGet = ({ path, bodyJSON }) =>
       path === `/${MAIN_DATABASE}/_bulk_get` && bodyJSON.docs.some((doc) => doc.id === id);
@@ -216,7 +216,7 @@ export class Server {
       method === 'GET' && path === `/${MAIN_DATABASE}/${encodeURIComponent(id)}`;
     const failRows = faults.mapJson(({ results }, { bodyJSON }) => ({
       results: bodyJSON.docs.map((doc, index) =>
-        failsAllRows || doc.id === id ? makeErrorRow(doc) : results[index],
+        failsAllResults || doc.id === id ? makeErrorRow(doc) : results[index],
       ),
     }));
     // A restore may remove the document.

@@ -15,7 +15,7 @@ const DRAIN_MS = 60_000;
  *
  * @typedef {object} Options
  * @property {string} pluginPath The path of the CommonJS build under test.
- * @property {'wasm' | 'withoutWasm' | 'builtin'} [replicator] Overrides the replicator of every
+ * @property {'withWasm' | 'withoutWasm' | 'builtin'} [replicator] Overrides the replicator of every
  *   app.
  *
  * @typedef {object} Output
@@ -183,7 +183,7 @@ class Simulation {
     for (const device of this.#devices) {
       const isUnderTest = device.app.plugin || this.#replicator === 'builtin';
       if (isUnderTest) await device.waitUntilCaughtUp();
-      else await this.#launch(device, { replicator: 'wasm', writeMs: 1 });
+      else await this.#launch(device, { replicator: 'withWasm', writeMs: 1 });
     }
     for (const device of this.#devices) await device.cancel();
     await sleep(DRAIN_MS);
