@@ -38,9 +38,9 @@ async function bulkGetRemote(db: PouchInstance, query: BulkGetQuery): Promise<Bu
   detectBuild(PouchDB);
   const source = await openDatabase(db, { PouchDB, stats, log: new Log() });
   try {
-    if (!source.isHttp || !(await canUseEngine(source, query.docs))) {
-      return await callInParallel(db, query);
-    }
+    if (!source.isHttp || !(await canUseEngine(source))) return await callInParallel(db, query);
+    // Other servers merge the results of one document, which only works within a single request.
+    if (hasRepeatedIds(query.docs) && !(await source.isCouchDB())) return await db.bulkGet(query);
     const response = await bulkGetWithEngine(source, query, stats).catch(() => undefined);
     // One call only, because CouchDB locks a user out after five requests with a wrong password.
     return response ?? (await db.bulkGet(query));
@@ -49,17 +49,18 @@ async function bulkGetRemote(db: PouchInstance, query: BulkGetQuery): Promise<Bu
   }
 }
 
-async function canUseEngine(source: HttpDatabase, entries: Entries): Promise<boolean> {
+async function canUseEngine(source: HttpDatabase): Promise<boolean> {
   const { pouch } = source;
   if (pouch._closed || pouch._destroyed) return false;
   if (!source.isUnmodified('bulkGet') || isWrapped(pouch, 'bulkGet')) return false;
-  // Other servers merge the results of one document, which only works within a single request.
-  const hasRepeatedIds = new Set(entries.map(({ id }) => id)).size < entries.length;
-  if (hasRepeatedIds && !(await source.isCouchDB())) return false;
   return loadEngine().then(
     () => true,
     () => false,
   );
+}
+
+function hasRepeatedIds(entries: Entries): boolean {
+  return new Set(entries.map(({ id }) => id)).size < entries.length;
 }
 
 async function callInParallel(db: PouchInstance, query: BulkGetQuery): Promise<BulkGetResponse> {
