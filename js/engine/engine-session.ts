@@ -1,7 +1,8 @@
 // Owns one `Engine` object: configures it for a source database, converts its errors, and frees it.
 import type { CompletedBatch, Engine, EngineConfig } from '../../pkg/engine.js';
 import type { HttpDatabase } from '../database/http-database.js';
-import { inspectError, messageOf, RestartRequiredError, statusError } from '../errors.js';
+import { inspectError, messageOf, RestartRequiredError } from '../errors.js';
+import { WRONG_PASSWORD_REASON, wrongPasswordError } from '../http/client.js';
 import { DEFAULT_CONCURRENCY } from '../options.js';
 import { canGunzip } from '../platform/gzip.js';
 import { averageDocBytes } from '../protocol/database-info.js';
@@ -89,10 +90,8 @@ export class EngineSession {
     // If the app's `fetch` has thrown, the app expects that error, as it would from PouchDB.
     const { lastAppError } = this.#source.transport;
     if (lastAppError) return lastAppError;
-    const { status, reason = '' } = inspectError(error);
-    const [, name, serverReason] = /^(\w+): (.*)$/s.exec(reason) ?? [];
-    const context = { operation: 'Fetching documents', url: this.#source.baseUrl };
-    return statusError(context, { error: name, reason: serverReason }, { status });
+    const isWrongPassword = inspectError(error).reason?.endsWith(WRONG_PASSWORD_REASON);
+    return isWrongPassword ? wrongPasswordError(this.#source.baseUrl) : error;
   }
 
   #readStats(): EngineStats | undefined {

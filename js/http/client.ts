@@ -269,7 +269,8 @@ async function reportsWrongPassword(response: HttpResponse): Promise<boolean> {
   return text.includes(WRONG_PASSWORD_REASON);
 }
 
-function wrongPasswordError(url: string): Error {
+/** Creates the error that PouchDB reports if CouchDB rejects the password. */
+export function wrongPasswordError(url: string): Error {
   const body = { error: 'unauthorized', reason: WRONG_PASSWORD_REASON };
   return statusError({ operation: 'Logging in', url }, body, { status: 401 });
 }
