@@ -88,13 +88,14 @@ export async function getDocs(
 
 /**
  * Returns the same result as `db.bulkGet(options)`. If `db` is remote, the WebAssembly engine
- * divides the list into parallel requests, and retries those that fail. It works without installing
- * the plugin.
+ * divides the list into parallel requests, and retries those that fail. Without WebAssembly, it
+ * calls `db.bulkGet()`. It works without installing the plugin.
  *
  * @param db - Any database.
  * @param options - The same as for `db.bulkGet()`.
  * @throws `TypeError` if `db` is not a database, or `options.docs` is not an array.
- * @throws The same errors as `db.bulkGet()`.
+ * @throws The same errors as `db.bulkGet()`. If the engine finds that the password is wrong, the
+ *   call rejects with status 401, even where `db.bulkGet()` would report it for each entry.
  * @see https://docs.couchdb.org/en/stable/api/database/bulk-api.html#db-bulk-get
  */
 export function bulkGet<Content extends object = object>(
