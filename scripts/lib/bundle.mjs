@@ -153,6 +153,9 @@ async function buildReactNative() {
     ...COMMON_OPTIONS,
     entryPoints: { 'react-native': ENTRY_FILE },
     format: 'esm',
+    // Metro minifies release builds itself. esbuild may name a function `of`, and Hermes cannot
+    // parse the `yield of()` that Babel makes of `await of()`.
+    minify: false,
     plugins: [replaceModule(ENGINE_LOADER_PATTERN, stub)],
   });
   return outputFiles;
