@@ -3,8 +3,9 @@
 // The main entry point is split into eager code, which loads when an app imports the package, and
 // lazy chunks, which load when the first replication starts. Every other entry point is one file.
 import { readFileSync, rmSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { build } from 'esbuild';
+import { minify } from 'terser';
 import { listFiles, writeFileIfChanged } from './files.mjs';
 import { root } from './run.mjs';
 import { createThirdPartyNotices } from './third-party-notices.mjs';
@@ -75,7 +76,8 @@ globalThis.PouchDB?.plugin(fastSync);
  * @returns {Promise<{ eager: string[] }>} The absolute paths of the eager ES modules.
  */
 export async function bundle() {
-  const { outputFiles: esModuleFiles, metafile } = await buildEsModules();
+  const { outputFiles, metafile } = await buildEsModules();
+  const esModuleFiles = await minifyWithTerser(outputFiles);
   // The CommonJS build reads these files and their source maps from disk.
   writeFiles(esModuleFiles);
 
@@ -106,6 +108,27 @@ function buildEsModules() {
     metafile: true,
     plugins: [omitEngineBytesFromSourceMap()],
   });
+}
+
+/**
+ * Minifies ES modules a second time. After gzip, Terser's output is 3 kB smaller than esbuild's.
+ *
+ * @param {import('esbuild').OutputFile[]} files The modules and their source maps.
+ * @returns {Promise<OutputFile[]>}
+ */
+async function minifyWithTerser(files) {
+  const minifiedFiles = [];
+  for (const { path, text } of files.filter((file) => file.path.endsWith('.js'))) {
+    const mapPath = `${path}.map`;
+    const inputMap = files.find((file) => file.path === mapPath).text;
+    const { code, map } = await minify(text, {
+      module: true,
+      ecma: 2020,
+      sourceMap: { content: inputMap, includeSources: true, url: basename(mapPath) },
+    });
+    minifiedFiles.push({ path, contents: `${code}\n` }, { path: mapPath, contents: String(map) });
+  }
+  return minifiedFiles;
 }
 
 /**

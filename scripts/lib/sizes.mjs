@@ -16,10 +16,10 @@ const MAX_LAZY_BYTES = 115_000;
 /** Budget for the WebAssembly module alone, in gzipped bytes. It bounds the largest lazy file. */
 const MAX_WASM_BYTES = 55_000;
 
-/** Matches static imports of relative paths in esbuild's minified output. */
+/** Matches static imports of relative paths in minified code. */
 const STATIC_IMPORT_PATTERN = /\b(?:from|import) ?"(\.[^"]+)"/g;
 
-/** Matches static and dynamic imports of relative paths in esbuild's minified output. */
+/** Matches static and dynamic imports of relative paths in minified code. */
 const ANY_IMPORT_PATTERN = /\b(?:from|import) ?\(?"(\.[^"]+)"/g;
 
 /**
