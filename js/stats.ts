@@ -13,6 +13,9 @@ export interface EngineStats {
   wasMultipartDisabled: boolean;
 }
 
+/** Error responses are much smaller than this, so retries do not count as activity. */
+const BYTES_PER_ACTIVITY = 10_000;
+
 export class StatsCollector {
   readonly #startedAt = performance.now();
   #endedAt: number | undefined;
@@ -75,6 +78,12 @@ export class StatsCollector {
     // A change with conflicts results in several documents.
     const changesDone = Math.min(this.#changesInBatch, this.#docsDoneInBatch);
     return this.#changesInBatch - changesDone + this.#changesAfterBatch;
+  }
+
+  /** A number without a unit that changes while data is transferred or changes are processed. */
+  get activity(): number {
+    const processedCount = this.#changesBeforeBatch + this.#docsDoneInBatch;
+    return processedCount + Math.floor(this.#bytesReceived / BYTES_PER_ACTIVITY);
   }
 
   recordRequest(kind: RequestKind, bytesReceived: number): void {

@@ -4,8 +4,8 @@
 // each long poll occupies one. Six live replications would block every other request. So only a few
 // readers get a slot, and the others poll at intervals. HTTP/2 and Node have no such limit.
 import { globals, isNodeBuild } from '../platform/environment.js';
-import { createDeferred } from '../util/async.js';
 import { getString } from '../util/guards.js';
+import { holdLock } from '../util/web-locks.js';
 
 /** Half of the browser's connections. The others remain for documents and for the app. */
 const MAX_LONG_POLLS = 3;
@@ -62,32 +62,16 @@ function isMultiplexed(origin: string): boolean {
   });
 }
 
+/** A Web Lock shows other tabs that the slot is taken. */
 async function tryAcquireNamedSlot(name: string): Promise<(() => void) | undefined> {
   if (heldSlots.has(name)) return undefined;
   heldSlots.add(name);
-  const released = createDeferred();
+  const controller = new AbortController();
   const release = () => {
     heldSlots.delete(name);
-    released.resolve();
+    controller.abort();
   };
-  if (await tryHoldLock(name, released.promise)) return release;
+  if (await holdLock(name, { ifAvailable: true }, controller)) return release;
   release();
   return undefined;
-}
-
-/**
- * Holds a Web Lock until `released` resolves, so that other tabs see the slot as taken. Returns
- * false if another tab has it. Without Web Locks, slots are only counted within this page.
- */
-function tryHoldLock(name: string, released: Promise<void>): Promise<boolean> {
-  const locks = globals.navigator?.locks;
-  if (!locks) return Promise.resolve(true);
-  return new Promise((resolve) => {
-    const hold = (lock: Lock | null) => {
-      resolve(lock !== null);
-      return lock && released;
-    };
-    // Browsers deny locks to pages with an opaque origin.
-    locks.request(name, { ifAvailable: true }, hold).catch(() => resolve(true));
-  });
 }

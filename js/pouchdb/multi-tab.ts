@@ -11,20 +11,21 @@
 import { globals } from '../platform/environment.js';
 import { getNumber, isRecord } from '../util/guards.js';
 import { canonicalUrl } from '../util/url.js';
+import { holdLock } from '../util/web-locks.js';
 import { openExisting } from './indexed-db.js';
 import type { PouchInstance } from './internals.js';
 
 /** For each database name, a promise that resolves once this tab holds the lock. */
-const registrations = new Map<string, Promise<void>>();
+const registrations = new Map<string, Promise<unknown>>();
 
 /**
  * Acquires a shared lock for a local database, and holds it until the tab is closed. Does nothing
  * without Web Locks, which also require a secure context.
  */
 export async function registerTab(databaseName: string): Promise<void> {
-  const locks = globals.navigator?.locks;
-  if (!locks || /^https?:\/\//.test(databaseName)) return;
-  const registration = registrations.get(databaseName) ?? holdLockForever(locks, databaseName);
+  if (!globals.navigator?.locks || /^https?:\/\//.test(databaseName)) return;
+  const registration =
+    registrations.get(databaseName) ?? holdLock(lockNameOf(databaseName), { mode: 'shared' });
   registrations.set(databaseName, registration);
   await registration;
 }
@@ -72,15 +73,4 @@ function raiseSavedSeq(metaStore: IDBObjectStore, highestSeq: number): void {
 
 function lockNameOf(databaseName: string): string {
   return `pouchdb-fast-sync ${canonicalUrl(databaseName)}`;
-}
-
-/** Resolves when the lock is acquired, or if the browser denies it. */
-function holdLockForever(locks: LockManager, databaseName: string): Promise<void> {
-  return new Promise((resolve) => {
-    const hold = () => {
-      resolve();
-      return new Promise(() => {});
-    };
-    locks.request(lockNameOf(databaseName), { mode: 'shared' }, hold).catch(() => resolve());
-  });
 }

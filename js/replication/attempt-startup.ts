@@ -3,7 +3,7 @@
 // Done one after the other, these steps cost several round trips each time an app is opened. So the
 // first attempt guesses its starting point from the local checkpoint, and starts the pipeline at
 // once. Nothing is written until the server's checkpoint has confirmed the guess. If the guess was
-// wrong, that pipeline is discarded.
+// wrong, that pipeline is discarded. An attempt that has to wait for another tab makes no guess.
 import type { Interruption } from '../changes/http-reader.js';
 import { httpDatabasesOf, isEmpty } from '../database/database.js';
 import type { HttpDatabase } from '../database/http-database.js';
@@ -19,6 +19,7 @@ import type { First } from '../public-types.js';
 import { PushTracker } from '../uploads/push-tracker.js';
 import { awaitLater, createChildController, throwIfAborted } from '../util/async.js';
 import { Attempt } from './attempt.js';
+import type { CatchUpWait } from './catch-up-lock.js';
 import { Checkpointer, waitForFinalCheckpoint, type StartingPoint } from './checkpointer.js';
 import type { Direction } from './direction.js';
 
@@ -30,8 +31,8 @@ export interface StartupOptions {
   onIdle: (error: unknown) => void;
   /** Is called if work in the background fails. */
   onError: (error: unknown) => void;
-  /** Asks for a new attempt. */
-  requestRestart: () => void;
+  /** Asks for a new attempt. The reason is logged. */
+  requestRestart: (reason: string) => void;
   /** Aborts when the attempt ends. */
   signal: AbortSignal;
 }
@@ -49,6 +50,11 @@ interface Guess extends PipelineStart {
   knownServer?: CachedServer & { replicationId: string };
 }
 
+interface Checkpoints {
+  checkpointer: Checkpointer;
+  startingPoint: StartingPoint;
+}
+
 interface RunningPipeline {
   start: PipelineStart;
   pipeline: Pipeline;
@@ -64,6 +70,8 @@ export class AttemptStartup {
   #priorityRevisions: Promise<Set<string>> | undefined;
   #checkpointer: Checkpointer | undefined;
   #replicationId: string | undefined;
+  /** Set if another tab was catching up when the attempt started. */
+  #catchUpWait: CatchUpWait | undefined;
 
   constructor(options: StartupOptions) {
     this.#options = options;
@@ -72,16 +80,17 @@ export class AttemptStartup {
 
   /** @throws if a database fails, or the signal aborts. */
   async run(): Promise<Attempt> {
-    const { hooks, remoteState } = this.#direction;
+    const { hooks, remoteState, catchUpLock, name } = this.#direction;
     await hooks.waitForTurn();
     if (this.#options.isRetry) remoteState?.reset();
+    if (catchUpLock) this.#catchUpWait = await catchUpLock.startAttempt(name, this.#options.signal);
 
     const guess = await this.#guessStart();
     throwIfAborted(this.#options.signal);
     const { replicationId, actualId } = await this.#connect(guess);
 
-    const checkpointer = this.#createCheckpointer(replicationId);
-    const startingPoint = await this.#readCheckpoints(checkpointer, actualId);
+    const { checkpointer, startingPoint } = await this.#findStart(replicationId, actualId);
+    this.#checkpointer = checkpointer;
     const isTargetEmpty = await this.#isTargetEmpty();
     await this.#checkForRestore(startingPoint);
     const confirmed = this.#confirmGuess(startingPoint);
@@ -106,9 +115,8 @@ export class AttemptStartup {
   /** A guess is only possible if both checkpoints are used, and nothing overrides them. */
   get #mayGuess(): boolean {
     const { context, hasUnsavedSince } = this.#direction;
-    return (
-      !this.#options.isRetry && !hasUnsavedSince && (context.options.checkpoint ?? true) === true
-    );
+    if (this.#options.isRetry || this.#catchUpWait) return false;
+    return !hasUnsavedSince && (context.options.checkpoint ?? true) === true;
   }
 
   /** Returns where the attempt most likely starts, without sending a request. */
@@ -231,6 +239,13 @@ export class AttemptStartup {
 
   // Checkpoints
 
+  /** Reads the checkpoints, and waits if another tab is catching up. */
+  async #findStart(replicationId: string, actualId: Promise<string>): Promise<Checkpoints> {
+    const checkpoints = await this.#readCheckpoints(replicationId, actualId);
+    const continuesFromOtherTab = await this.#catchUpWait?.finished;
+    return continuesFromOtherTab ? this.#readCheckpoints(replicationId, actualId) : checkpoints;
+  }
+
   #createCheckpointer(replicationId: string): Checkpointer {
     const { onError, signal } = this.#options;
     const { context, restoreDetector } = this.#direction;
@@ -238,7 +253,7 @@ export class AttemptStartup {
     throwIfAborted(signal);
     this.#replicationId = replicationId;
     const mode = options.checkpoint;
-    this.#checkpointer = new Checkpointer({
+    return new Checkpointer({
       source,
       target,
       replicationId,
@@ -248,21 +263,18 @@ export class AttemptStartup {
       log,
       signal,
     });
-    return this.#checkpointer;
   }
 
-  async #readCheckpoints(
-    checkpointer: Checkpointer,
-    actualId: Promise<string>,
-  ): Promise<StartingPoint> {
+  async #readCheckpoints(replicationId: string, actualId: Promise<string>): Promise<Checkpoints> {
+    const checkpointer = this.#createCheckpointer(replicationId);
     await this.#direction.saveSince(checkpointer);
     const reading = checkpointer.read();
     this.#direction.hooks.onFirstRequestsSent();
     const startingPoint = await reading;
-    if ((await actualId) !== this.#replicationId) {
+    if ((await actualId) !== replicationId) {
       throw new RestartRequiredError('The server at this URL has been replaced');
     }
-    return startingPoint;
+    return { checkpointer, startingPoint };
   }
 
   async #checkForRestore({
@@ -289,8 +301,8 @@ export class AttemptStartup {
   async #isTargetEmpty(): Promise<boolean> {
     const { target, stats } = this.#direction.context;
     if (this.#speculative) return this.#speculative.start.isTargetEmpty;
-    // A server's information is cached, so it is out of date once documents were written.
-    return stats.docsWritten === 0 && isEmpty(target);
+    // A server's information is cached, so it is out of date once any tab has written documents.
+    return stats.docsWritten === 0 && !this.#catchUpWait && isEmpty(target);
   }
 
   #replacePipeline(start: PipelineStart): RunningPipeline {
@@ -334,8 +346,11 @@ export class AttemptStartup {
   #onReconnect({ wasOutage }: Interruption): void {
     // Without checkpoints nothing reveals a restore, so the feed is read again, as by PouchDB.
     const hasNoCheckpoints = this.#direction.context.options.checkpoint === false;
-    if (hasNoCheckpoints && wasOutage) this.#options.requestRestart();
-    else this.#checkpointer?.checkSource();
+    if (hasNoCheckpoints && wasOutage) {
+      this.#options.requestRestart('the feed was interrupted, and there are no checkpoints');
+    } else {
+      this.#checkpointer?.checkSource();
+    }
   }
 
   /** Implements the `first` option, and returns the keys of the revisions that were written. */
@@ -371,10 +386,19 @@ export class AttemptStartup {
     checkpointer: Checkpointer,
     since: Seq,
   ): Promise<Attempt> {
-    const { direction, onIdle, signal } = this.#options;
+    const { direction, onIdle, requestRestart, signal } = this.#options;
     direction.activeTask.start(since);
     await tracker?.loadEarlierRecords();
-    return new Attempt({ direction, since, pipeline, checkpointer, tracker, onIdle, signal });
+    return new Attempt({
+      direction,
+      since,
+      pipeline,
+      checkpointer,
+      tracker,
+      onIdle,
+      requestRestart,
+      signal,
+    });
   }
 }
 

@@ -2,7 +2,7 @@
 // fails or is cancelled. It runs the tasks of the state machine. attempt-startup.ts creates it.
 import type { ChangesPage } from '../changes/types.js';
 import { httpDatabasesOf } from '../database/database.js';
-import { RestartRequiredError, throwIfSet } from '../errors.js';
+import { isDenial, RestartRequiredError, throwIfSet } from '../errors.js';
 import type { Batch, BatchWriteResult } from '../pipeline/batch.js';
 import type { Pipeline } from '../pipeline/pipeline.js';
 import { failedWrite } from '../pipeline/writer.js';
@@ -17,6 +17,12 @@ import type { Checkpointer } from './checkpointer.js';
 import type { Direction } from './direction.js';
 import type { Task, TaskResult } from './state-machine.js';
 
+/**
+ * A page with this many changes is a backlog, which only one tab should download. For fewer,
+ * the requests of a restart would cost more than they save.
+ */
+const MIN_BACKLOG_CHANGES = 200;
+
 export interface AttemptParts {
   direction: Direction;
   /** The sequence of the checkpoint. */
@@ -27,6 +33,8 @@ export interface AttemptParts {
   tracker: PushTracker | undefined;
   /** Is called when a live replication starts to wait. See `NextBatchCallbacks`. */
   onIdle: (error: unknown) => void;
+  /** Asks for a new attempt. The reason is logged. */
+  requestRestart: (reason: string) => void;
   /** Aborts when the attempt ends. */
   signal: AbortSignal;
 }
@@ -38,8 +46,10 @@ export class Attempt implements PushAttempt {
   readonly #pipeline: Pipeline;
   readonly #checkpointer: Checkpointer;
   readonly #onIdle: (error: unknown) => void;
+  readonly #requestRestart: (reason: string) => void;
   readonly #signal: AbortSignal;
   #batch: Batch | undefined;
+  #hasReachedEnd = false;
   /** Resolves when the upload records list the revisions that a pull is about to write. */
   #pulledRecorded: Promise<void> | undefined;
 
@@ -50,6 +60,7 @@ export class Attempt implements PushAttempt {
     this.#pipeline = parts.pipeline;
     this.#checkpointer = parts.checkpointer;
     this.#onIdle = parts.onIdle;
+    this.#requestRestart = parts.requestRestart;
     this.#signal = parts.signal;
   }
 
@@ -99,12 +110,21 @@ export class Attempt implements PushAttempt {
       onSkipped: (seq, echoes) => this.#skipChanges(seq, echoes),
     });
     const { page } = this.#batch;
+    if (page.changes.length >= MIN_BACKLOG_CHANGES) await this.#startBacklog();
     this.#direction.context.stats.startBatch(
       page.changes.length,
       await this.#countChangesAfter(page),
     );
     if (!page.isEnd) this.#direction.emitProgress('reading');
     return { type: 'page', page, isCheckpointBlocked: this.#isCheckpointBlocked };
+  }
+
+  /** @throws if another tab is already downloading the changes, which ends this attempt. */
+  async #startBacklog(): Promise<void> {
+    const { catchUpLock, isPush } = this.#direction;
+    if (!catchUpLock || isPush || (await catchUpLock.startBacklog())) return;
+    if (!this.#signal.aborted) this.#requestRestart('another tab is catching up');
+    throwIfAborted(this.#signal);
   }
 
   async #skipChanges(seq: Seq, echoes: Change[]): Promise<void> {
@@ -155,7 +175,7 @@ export class Attempt implements PushAttempt {
 
   /** The state machine defers failures during a write, so they have to be part of the result. */
   async #write(docs: Doc[], hasMore: boolean): Promise<TaskResult> {
-    const { remoteState, isPush, context } = this.#direction;
+    const { remoteState, isPush, context, catchUpLock, name } = this.#direction;
     await this.#pulledRecorded;
     // The source may have sent newer revisions than its feed listed.
     if (!isPush) await remoteState?.recordPulled(docsToLeaves(docs));
@@ -164,6 +184,7 @@ export class Attempt implements PushAttempt {
     const result: BatchWriteResult = await this.#currentBatch().write(docs).catch(failedWrite);
     context.stats.recordWait('write', startedAt);
     this.#checkpointer.addSamples(result.samples);
+    if (result.results.some(isDenial)) catchUpLock?.markDenied(name);
     // `last_seq` cannot advance in the middle of a batch, but a restore has to be detectable.
     if (hasMore) this.#checkpointer.touch({ isUrgent: false });
 
@@ -183,7 +204,7 @@ export class Attempt implements PushAttempt {
   async #finishBatch(isUrgent: boolean): Promise<TaskResult> {
     const { source, target, options } = this.#direction.context;
     const batch = this.#currentBatch();
-    const { changes, lastSeq, isEnd } = batch.page;
+    const { changes, lastSeq, isEnd, pending } = batch.page;
     this.#direction.activeTask.advance(changes.length);
     const presentChanges = await batch.finish();
     if (this.#signal.aborted) return { type: 'batchFinished' };
@@ -193,11 +214,21 @@ export class Attempt implements PushAttempt {
     // An app that has replaced `put` expects to see a checkpoint for every batch.
     const isPutReplaced = !source.isUnmodified('put') || !target.isUnmodified('put');
     if (isEnd || isPutReplaced) await this.#checkpointer.flush();
+    if (isEnd || (this.#hasReachedEnd && !pending)) await this.#finishCatchingUp();
     if (isEnd) {
+      this.#hasReachedEnd = true;
       this.tracker?.markCaughtUp();
       if (!isLive(options)) throwIfSet(this.#checkpointer.localSourceError);
     }
     return { type: 'batchFinished' };
+  }
+
+  /** Lets the tabs that wait for this one continue from its checkpoint. */
+  async #finishCatchingUp(): Promise<void> {
+    const { catchUpLock, name } = this.#direction;
+    if (!catchUpLock?.isCatchingUp(name)) return;
+    await this.#checkpointer.flush();
+    if (!this.#signal.aborted) catchUpLock.markCaughtUp(name);
   }
 
   /**

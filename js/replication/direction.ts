@@ -8,6 +8,7 @@ import type { Progress } from '../public-types.js';
 import { ActiveTask } from '../status/active-task.js';
 import { ProgressMeter } from '../status/progress.js';
 import type { RemoteState } from '../uploads/remote-state.js';
+import type { CatchUpLock, DirectionName } from './catch-up-lock.js';
 import type { Checkpointer } from './checkpointer.js';
 import type { Replication } from './emitters.js';
 import { RestoreDetector } from './restore-detector.js';
@@ -37,6 +38,8 @@ export interface DirectionOptions {
   replication: Replication;
   /** `undefined` unless exactly one of the databases is remote. */
   remoteState: RemoteState | undefined;
+  /** `undefined` unless other tabs can run the same replication. */
+  catchUpLock: CatchUpLock | undefined;
   hooks: DirectionHooks;
 }
 
@@ -44,6 +47,7 @@ export class Direction {
   readonly context: TransferContext;
   readonly replication: Replication;
   readonly remoteState: RemoteState | undefined;
+  readonly catchUpLock: CatchUpLock | undefined;
   readonly hooks: DirectionHooks;
   readonly stages: Stages;
   readonly restoreDetector: RestoreDetector;
@@ -53,11 +57,12 @@ export class Direction {
   #unsavedSince: Seq | undefined;
   #wasSeqUnstable = false;
 
-  constructor({ context, replication, remoteState, hooks }: DirectionOptions) {
+  constructor({ context, replication, remoteState, catchUpLock, hooks }: DirectionOptions) {
     const { source, target, options, stats } = context;
     this.context = context;
     this.replication = replication;
     this.remoteState = remoteState;
+    this.catchUpLock = catchUpLock;
     this.hooks = hooks;
     this.stages = createStages(context, {
       retriesInBackground: isLive(options) && Boolean(options.retry),
@@ -71,6 +76,10 @@ export class Direction {
 
   get isPush(): boolean {
     return this.context.target.isRemote;
+  }
+
+  get name(): DirectionName {
+    return this.isPush ? 'push' : 'pull';
   }
 
   /** Whether the app has passed `since`, and it has not been stored as the checkpoint yet. */

@@ -175,7 +175,7 @@ export class Replicator {
       isRetry: attempt > 1,
       onIdle: (error) => this.#dispatch({ type: 'idle', error, attempt }),
       onError: (error) => void this.#handleError(error, attempt),
-      requestRestart: () => this.restart('the feed was interrupted, and there are no checkpoints'),
+      requestRestart: (reason) => this.restart(reason),
       signal,
     });
     const started = await this.#startup.run();

@@ -26,9 +26,11 @@ import { StatusTracker } from '../status/status-tracker.js';
 import { RemoteState } from '../uploads/remote-state.js';
 import { createDeferred } from '../util/async.js';
 import { redactedUrl } from '../util/url.js';
+import type { CatchUpLock, DirectionName } from './catch-up-lock.js';
 import type { DirectionHooks } from './direction.js';
 import type { Replication } from './emitters.js';
 import { Replicator } from './replicator.js';
+import { createCatchUpLock } from './tab-coordination.js';
 
 /** Limit on `batch_size`. It keeps counts of revisions well within the engine's 32 bits. */
 const MAX_BATCH_SIZE = 1_000_000;
@@ -82,6 +84,7 @@ class ReplicationGroup {
   /** The direction that uploads to a server, if there is one. */
   readonly #push: DirectionParams | undefined;
   readonly #status: StatusTracker;
+  readonly #catchUpLock: CatchUpLock | undefined;
   readonly #replicators = new Map<DirectionParams, Replicator>();
   readonly #runningDirections: Set<DirectionParams>;
   #stopWatchingConnectivity: (() => void) | undefined;
@@ -104,6 +107,7 @@ class ReplicationGroup {
       remoteState: this.#remoteState,
       pluginOptions,
     });
+    this.#catchUpLock = this.#remoteState && this.#createCatchUpLock(this.#remoteState);
   }
 
   start(): void {
@@ -130,6 +134,22 @@ class ReplicationGroup {
     }
   }
 
+  #createCatchUpLock(remoteState: RemoteState): CatchUpLock | undefined {
+    const directions = this.#params.directions.filter(({ replication }) => !replication.cancelled);
+    const nameOf = (direction: DirectionParams): DirectionName =>
+      direction === this.#push ? 'push' : 'pull';
+    return createCatchUpLock({
+      remoteState,
+      directions: directions.map((direction) => ({ ...direction, name: nameOf(direction) })),
+      getProgress: () => ({
+        done: this.#status.doneIfSyncing,
+        activity: directions.reduce((sum, { stats }) => sum + stats.activity, 0),
+      }),
+      onHolderProgress: (name, done) => this.#status.showOtherTab(name === 'push', done),
+      log: this.#log,
+    });
+  }
+
   #startDirection(direction: DirectionParams, hooks: DirectionHooks): void {
     const [first, second] = this.#databases;
     const [source, target] = direction.source === first.pouch ? [first, second] : [second, first];
@@ -149,6 +169,7 @@ class ReplicationGroup {
       context,
       replication,
       remoteState: this.#remoteState,
+      catchUpLock: this.#catchUpLock,
       hooks,
     });
     this.#replicators.set(direction, replicator);

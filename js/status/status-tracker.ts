@@ -74,6 +74,8 @@ export class StatusTracker {
   #transferStateSince = new Date();
   /** The progress of an earlier run of the app that was interrupted. */
   #resumedDone = 0;
+  /** The progress of the tab that this replication waits for, or has waited for. */
+  #otherTabDone = 0;
   /** Everything was exchanged, so the progress of the next transfer starts at 0. */
   #wasComplete = false;
   #lastSync: Date | null = null;
@@ -105,6 +107,18 @@ export class StatusTracker {
     this.#runningCount = directions.filter(({ replication }) => !replication.cancelled).length;
     this.#directions = directions.map((direction) => this.#track(direction, direction === push));
     store.whenObserved(() => this.#activate());
+  }
+
+  /** The progress from 0 to 1, or `undefined` if nothing is being transferred. */
+  get doneIfSyncing(): number | undefined {
+    return this.#transferState === 'syncing' ? this.#store.current.done : undefined;
+  }
+
+  /** Shows the progress of another tab, while one direction waits for it. */
+  showOtherTab(isPush: boolean, done: number): void {
+    const direction = this.#directions.find((candidate) => candidate.isPush === isPush);
+    this.#otherTabDone = done;
+    if (direction) this.#setState(direction, 'syncing');
   }
 
   /**
@@ -257,9 +271,11 @@ export class StatusTracker {
       this.#transferState === 'up-to-date' || (this.#wasComplete && !isNewTransfer);
     if (this.#wasComplete) {
       this.#resumedDone = 0;
+      this.#otherTabDone = 0;
       return 1;
     }
-    const done = this.#resumedDone + (1 - this.#resumedDone) * fractionDone(this.#directions);
+    const ownDone = this.#resumedDone + (1 - this.#resumedDone) * fractionDone(this.#directions);
+    const done = Math.max(ownDone, this.#otherTabDone);
     return isNewTransfer ? done : Math.max(this.#store.current.done, done);
   }
 

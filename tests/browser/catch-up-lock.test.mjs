@@ -1,0 +1,325 @@
+// Tests several tabs that run the same replication (see js/replication/catch-up-lock.ts). Each tab
+// logs in as another user, so that the server can tell their requests apart.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { hang, status } from '../support/fake-couchdb/faults.mjs';
+import { makeDocs, setupServer } from '../support/fixtures.mjs';
+import { inEachBrowser, requiresIdb } from './support/browsers.mjs';
+import { openDevTools, openSite, waitUntil } from './support/harness.mjs';
+
+const DB_NAME = 'plugin';
+const USERS = ['anna', 'ben', 'cleo'];
+const DOC_COUNT = 600;
+
+/** Small batches let a test stop the download after a part of the documents. */
+const BATCH_OPTIONS = { batch_size: 200, fastSync: { concurrency: 1 } };
+const LIVE_OPTIONS = { ...BATCH_OPTIONS, live: true, retry: true };
+
+/**
+ * Starts a server, and opens the same local database in one tab for each user.
+ *
+ * @param {import('node:test').TestContext} t
+ * @param {import('./support/browsers.mjs').BrowserSpec} browser
+ * @param {{ adapter: string, docs?: number | object[], canSteal?: boolean }} options - Unless
+ *   `canSteal` is set, a waiting tab never takes over. On a busy machine it otherwise could.
+ */
+async function setupTabs(t, browser, { adapter, docs = DOC_COUNT, canSteal = false }) {
+  const users = Object.fromEntries(USERS.map((user) => [user, 'secret']));
+  const { couch, database } = await setupServer(t, { docs, users });
+  database.setSecurity({ members: { names: USERS } });
+  const site = await openSite(t, browser);
+  const clients = [];
+  for (const user of USERS) {
+    const tab = await site.newTab();
+    if (!canSteal) await tab.page.evaluate(disableLockStealing);
+    await tab.call('open', DB_NAME, adapter);
+    clients.push(new Client(tab, couch, user));
+  }
+  const assertSynced = async ({ tab }) => {
+    const expected = [...database.docs.keys()].map((id) => `${id} ${database.get(id)._rev}`);
+    assert.deepEqual(await tab.call('listWinners', DB_NAME), expected.sort());
+  };
+  return { couch, database, clients, assertSynced };
+}
+
+/** Runs in a page. */
+function disableLockStealing() {
+  const request = navigator.locks.request.bind(navigator.locks);
+  const replacement = (name, options, callback) =>
+    request(name, options.steal ? { ifAvailable: true } : options, callback);
+  Object.defineProperty(LockManager.prototype, 'request', { value: replacement });
+}
+
+/** A tab, and the requests that it has sent. */
+class Client {
+  #couch;
+  #user;
+
+  constructor(tab, couch, user) {
+    this.tab = tab;
+    this.#couch = couch;
+    this.#user = user;
+  }
+
+  start(direction, options) {
+    const url = this.#couch.dbUrl('db', { user: this.#user });
+    return this.tab.call('startReplication', DB_NAME, direction, url, options);
+  }
+
+  /** @param {RegExp} pattern */
+  findRequests(pattern) {
+    return this.#couch.findRequests(pattern).filter((entry) => this.#isSender(entry));
+  }
+
+  get downloadedCount() {
+    return this.findRequests(/_bulk_get/).flatMap(({ bodyJSON }) => bodyJSON?.docs ?? []).length;
+  }
+
+  /** Applies an action to the tab's requests for documents, except for the first `after` ones. */
+  affectDownloads(action, after = 1) {
+    const when = (entry) => this.#isSender(entry) && entry.path.endsWith('/_bulk_get');
+    return this.#couch.faults.add({ when, after, times: Infinity, action });
+  }
+
+  /** Delays the tab's requests for documents until `resume` is called. */
+  pauseDownloads(after = 1) {
+    let resume = () => {};
+    const resumed = new Promise((resolve) => {
+      resume = () => resolve(undefined);
+    });
+    const fault = this.affectDownloads({ name: 'paused', before: () => resumed }, after);
+    return { resume, isPaused: () => fault.hits > 0 };
+  }
+
+  waitForProgress() {
+    return waitUntil(`${this.#user}'s tab to show progress`, async () => {
+      const state = await this.tab.call('syncState', DB_NAME);
+      return state === 'syncing' && (await this.tab.call('syncProgress', DB_NAME)) > 0;
+    });
+  }
+
+  waitUntilUpToDate() {
+    return waitUntil(
+      `${this.#user}'s tab to be up to date`,
+      async () => (await this.tab.call('syncState', DB_NAME)) === 'up-to-date',
+    );
+  }
+
+  /** Waits until the tab has read the checkpoints of its pull and its push. */
+  waitForCheckpointReads() {
+    return waitUntil(
+      `${this.#user}'s tab to read its checkpoints`,
+      () => this.findRequests(/^GET .*_local/).length >= 2,
+    );
+  }
+
+  #isSender({ headers }) {
+    return headers.authorization === `Basic ${btoa(`${this.#user}:secret`)}`;
+  }
+}
+
+/** Starts a live sync in all tabs. The first one holds the lock, and stops in its download. */
+async function startAndPause(clients, options = LIVE_OPTIONS) {
+  const [holder, ...waiters] = clients;
+  const download = holder.pauseDownloads();
+  await holder.start('sync', options);
+  await holder.waitForProgress();
+  for (const waiter of waiters) await waiter.start('sync', options);
+  for (const waiter of waiters) await waiter.waitForProgress();
+  return download;
+}
+
+inEachBrowser((browser) => {
+  for (const adapter of browser.adapters) {
+    const title = `${browser.name}, ${adapter}`;
+
+    test(`${title}: one tab downloads, and the others show its progress`, async (t) => {
+      const { couch, clients, assertSynced } = await setupTabs(t, browser, { adapter });
+      const [holder, ...waiters] = clients;
+      const download = await startAndPause(clients);
+      download.resume();
+      for (const client of clients) await client.waitUntilUpToDate();
+
+      assert.equal(holder.downloadedCount, DOC_COUNT);
+      for (const waiter of waiters) {
+        assert.equal(waiter.downloadedCount, 0);
+        const feedStarts = waiter.findRequests(/_changes/).map(({ query }) => query.since);
+        assert.ok(!feedStarts.includes('0'), 'a waiting tab has read the whole feed');
+      }
+      assert.equal(couch.countRequests(/_bulk_docs/), 0);
+      await assertSynced(waiters[0]);
+    });
+
+    test(`${title}: an edit in a waiting tab is uploaded during the download`, async (t) => {
+      const { database, clients } = await setupTabs(t, browser, { adapter });
+      await startAndPause(clients);
+      await clients[1].tab.call('updateDocs', DB_NAME, [{ _id: 'edit', text: 'new' }]);
+      await waitUntil('the edit to be uploaded', () => database.docs.has('edit'));
+    });
+
+    test(`${title}: one other tab continues if the downloading tab is closed`, async (t) => {
+      const { clients, assertSynced } = await setupTabs(t, browser, { adapter });
+      const [holder, ...waiters] = clients;
+      await startAndPause(clients);
+      await holder.tab.page.close();
+      for (const waiter of waiters) await waiter.waitUntilUpToDate();
+
+      assert.equal(waiters.filter(({ downloadedCount }) => downloadedCount > 0).length, 1);
+      await assertSynced(waiters[0]);
+    });
+
+    test(`${title}: a live sync downloads a later backlog in one tab`, async (t) => {
+      const { database, clients } = await setupTabs(t, browser, { adapter, docs: 0 });
+      for (const client of clients) await client.start('sync', LIVE_OPTIONS);
+      for (const client of clients) await client.waitUntilUpToDate();
+      const downloads = clients.map((client) => client.pauseDownloads(0));
+      const countReads = (client) => client.findRequests(/^GET .*_local/).length;
+      const readsBefore = clients.map(countReads);
+      database.bulkDocs(makeDocs(DOC_COUNT));
+      await waitUntil('two tabs to restart their pulls', () => {
+        const restarted = clients.filter((client, i) => countReads(client) > readsBefore[i]);
+        return restarted.length >= 2;
+      });
+      for (const download of downloads) download.resume();
+
+      await waitUntil('the backlog to be written', async () => {
+        const winners = await clients[0].tab.call('listWinners', DB_NAME);
+        return winners.length === DOC_COUNT;
+      });
+      for (const client of clients) await client.waitUntilUpToDate();
+      const records = [];
+      for (const { tab } of clients) records.push(await tab.call('replicationRecord', DB_NAME));
+      assert.equal(records.filter(({ docs }) => docs.length > 0).length, 1);
+    });
+  }
+
+  const [adapter] = browser.adapters.slice(-1);
+
+  for (const action of [hang(), status(500)]) {
+    test(`${browser.name}: another tab takes over after "${action.name}"`, async (t) => {
+      const { clients, assertSynced } = await setupTabs(t, browser, { adapter, canSteal: true });
+      const [holder, waiter] = clients;
+      holder.affectDownloads(action);
+      // Without this, the failing tab would succeed with one GET for each document.
+      await holder.tab.page.evaluate(blockSingleGets);
+      await holder.start('sync', { ...LIVE_OPTIONS, fastSync: { stallTimeout: 3_600_000 } });
+      await waitUntil('the download to start', () => holder.downloadedCount > 0);
+      await waiter.start('sync', LIVE_OPTIONS);
+      await waiter.waitUntilUpToDate();
+      await assertSynced(waiter);
+    });
+  }
+
+  test(
+    `${browser.name}: another tab takes over from a frozen one`,
+    { skip: browser.name !== 'Chromium' && 'only Chromium can freeze a tab on request' },
+    async (t) => {
+      const { clients, assertSynced } = await setupTabs(t, browser, { adapter, canSteal: true });
+      const [holder, waiter] = clients;
+      const download = holder.pauseDownloads(0);
+      // A pull alone writes nothing until documents arrive. An open transaction of a frozen tab
+      // would block IndexedDB for all tabs.
+      await holder.start('pull', BATCH_OPTIONS);
+      await waitUntil('the download to start', download.isPaused);
+      await holder.tab.call('updateDocs', DB_NAME, [{ _id: '_local/barrier', text: '' }]);
+      const devTools = await openDevTools(t, holder.tab.page);
+      await devTools.send('Page.setWebLifecycleState', { state: 'frozen' });
+      try {
+        await waiter.start('pull', BATCH_OPTIONS);
+        const { result } = await waiter.tab.call('awaitReplication', DB_NAME);
+        assert.equal(result.docs_written, DOC_COUNT);
+      } finally {
+        await devTools.send('Page.setWebLifecycleState', { state: 'active' });
+      }
+
+      download.resume();
+      assert.equal((await holder.tab.call('awaitReplication', DB_NAME)).error, undefined);
+      await assertSynced(waiter);
+    },
+  );
+
+  test(`${browser.name}: a waiting replication can be cancelled`, async (t) => {
+    const { clients } = await setupTabs(t, browser, { adapter });
+    const [holder, waiter] = clients;
+    const download = await startAndPause([holder, waiter]);
+    await waiter.tab.call('cancel', DB_NAME);
+    const { result } = await waiter.tab.call('awaitReplication', DB_NAME);
+    assert.equal(result.status, 'cancelled');
+
+    download.resume();
+    await holder.waitUntilUpToDate();
+    assert.deepEqual(waiter.findRequests(/_changes|_bulk_get/), []);
+    await waitUntil('the lock to be released', async () => {
+      const { held } = await waiter.tab.page.evaluate(() => navigator.locks.query());
+      return !held.some(({ name }) => name.includes('catch-up'));
+    });
+  });
+
+  test(`${browser.name}: the name of the lock contains no credentials`, async (t) => {
+    const { clients } = await setupTabs(t, browser, { adapter });
+    await startAndPause(clients.slice(0, 1));
+    const { held } = await clients[0].tab.page.evaluate(() => navigator.locks.query());
+    const names = held.map(({ name }) => name).join('\n');
+    assert.match(names, /catch-up/);
+    assert.doesNotMatch(names, /anna|secret/);
+  });
+
+  test(`${browser.name}: tabs do not wait without Web Locks`, async (t) => {
+    const { clients, assertSynced } = await setupTabs(t, browser, { adapter });
+    const [first, second] = clients;
+    for (const { tab } of clients) {
+      await tab.page.evaluate(() => Reflect.deleteProperty(Navigator.prototype, 'locks'));
+    }
+    await startAndPause([first]);
+    await second.start('sync', LIVE_OPTIONS);
+    await second.waitUntilUpToDate();
+    await assertSynced(second);
+  });
+
+  test(`${browser.name}: filters with the same source text get their own documents`, async (t) => {
+    const { clients } = await setupTabs(t, browser, { adapter });
+    const [holder, waiter] = clients;
+    const download = holder.pauseDownloads(0);
+    await holder.start('sync', { idSuffix: '1' });
+    await waitUntil('the download to start', download.isPaused);
+    await waiter.start('sync', { idSuffix: '2' });
+    await waiter.waitForCheckpointReads();
+    download.resume();
+
+    for (const { tab } of [holder, waiter]) await tab.call('awaitReplication', DB_NAME);
+    const winners = await waiter.tab.call('listWinners', DB_NAME);
+    assert.equal(winners.length, DOC_COUNT / 5);
+  });
+
+  test(
+    `${browser.name}: a waiting tab uploads an edit that the other tab is denied`,
+    requiresIdb(browser),
+    async (t) => {
+      const validator = {
+        _id: '_design/validator',
+        validate_doc_update: `function (doc, previous, user) {
+          if (doc._id === 'edit' && user.name !== 'ben') throw { forbidden: 'only ben' };
+        }`,
+      };
+      const docs = [...makeDocs(DOC_COUNT), validator];
+      const { database, clients } = await setupTabs(t, browser, { adapter: 'idb', docs });
+      const [holder, waiter] = clients;
+      await startAndPause([holder, waiter]);
+      await waiter.waitForCheckpointReads();
+      await waiter.tab.call('updateDocs', DB_NAME, [{ _id: 'edit', text: 'new' }]);
+
+      await waitUntil('the edit to be uploaded', () => database.docs.has('edit'));
+      assert.equal(waiter.downloadedCount, 0);
+    },
+  );
+});
+
+/** Runs in a page. */
+function blockSingleGets() {
+  const { fetch } = globalThis;
+  globalThis.fetch = (resource, init) =>
+    /\/note-\d+/.test(resource.url ?? resource)
+      ? Promise.reject(new TypeError('blocked'))
+      : fetch(resource, init);
+}
