@@ -46,6 +46,10 @@ const REPLICATION_RULES: Record<string, OptionRule> = {
     isValid: (value) => isIntegerInRange(value, 20, Infinity),
     expected: 'a whole number, 20 or more',
   },
+  compressUploads: {
+    isValid: (value) => typeof value === 'boolean',
+    expected: 'true or false',
+  },
   logger: {
     isValid: (value) => hasMethod(value, 'debug') && hasMethod(value, 'warn'),
     expected: 'an object with the methods debug and warn, such as console',

@@ -61,6 +61,15 @@ export interface Options {
    */
   revsLimit?: number | undefined;
   /**
+   * Whether to gzip the documents that are uploaded with `_bulk_docs`. Across origins, the server's
+   * CORS `headers` must include `content-encoding`. If the server, a proxy or the platform does not
+   * support it, or the remote database has a custom `fetch`, uploads are sent uncompressed, and the
+   * `logger` is told why.
+   *
+   * @defaultValue false
+   */
+  compressUploads?: boolean | undefined;
+  /**
    * Receives diagnostic messages, for example `console`. `debug` gets state changes, retries and
    * errors that the replication can ignore. `warn` gets fallbacks, restarts and failed attempts.
    *
@@ -116,7 +125,10 @@ export interface Progress {
   docs_written: number;
   /** The bytes received so far. For JSON, this is the length of the text in UTF-16 code units. */
   bytes: number;
-  /** The bytes of documents and attachments sent to a server so far, counted the same way. */
+  /**
+   * The bytes of documents and attachments sent to a server so far, counted the same way. A
+   * compressed upload counts with its compressed size.
+   */
   bytes_sent: number;
   /**
    * The number of changes in this replication, including those still to come, or `null` if the
@@ -199,7 +211,10 @@ export interface Stats {
   requestsTotal: number;
   /** The bytes received. For JSON, this is the length of the text in UTF-16 code units. */
   bytes: number;
-  /** The bytes of documents and attachments sent to a server, counted the same way. */
+  /**
+   * The bytes of documents and attachments sent to a server, counted the same way. A compressed
+   * upload counts with its compressed size.
+   */
   bytesSent: number;
   /** The number of documents (leaves) written to the target. */
   docsWritten: number;

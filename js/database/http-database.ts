@@ -217,9 +217,14 @@ export class HttpDatabase {
     }
   }
 
-  /** Like {@link requestJson}, for a POST whose body is JSON text. */
-  postJson(path: string, body: string, request: JsonRequest): Promise<Record<string, unknown>> {
-    return this.requestJson(path, { ...request, method: 'POST', body, headers: JSON_HEADERS });
+  /** Like {@link requestJson}, for a POST whose body is JSON. */
+  postJson(
+    path: string,
+    body: RequestBody,
+    request: JsonRequest,
+  ): Promise<Record<string, unknown>> {
+    const headers = { ...JSON_HEADERS, ...request.headers };
+    return this.requestJson(path, { ...request, method: 'POST', body, headers });
   }
 
   /** Sends one small request, and returns whether the server responded without a 5xx status. */

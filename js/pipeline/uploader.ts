@@ -16,6 +16,7 @@ import type { StatsCollector } from '../stats.js';
 import { utf8Length } from '../util/json.js';
 import { HTTP_LIMITS, type TransferContext } from './context.js';
 import type { RevsDiffer } from './revs-diff.js';
+import { UploadCompressor, type BulkDocsRequest } from './upload-compressor.js';
 import type { WriteTally } from './write-tally.js';
 
 const OPERATION = 'Writing documents';
@@ -39,14 +40,17 @@ interface Upload {
 export class Uploader {
   readonly #target: HttpDatabase;
   readonly #differ: RevsDiffer;
+  readonly #compressor: UploadCompressor;
   readonly #stats: StatsCollector;
   readonly #builtinBatchSize: number;
   readonly #jsonBatcher: AdaptiveBatcher;
   readonly #multipartBatcher: AdaptiveBatcher;
 
-  constructor(target: HttpDatabase, { options, stats, log }: TransferContext, differ: RevsDiffer) {
+  constructor(target: HttpDatabase, context: TransferContext, differ: RevsDiffer) {
+    const { options, stats, log } = context;
     this.#target = target;
     this.#differ = differ;
+    this.#compressor = new UploadCompressor(target, context, differ);
     this.#stats = stats;
     this.#builtinBatchSize = options.batch_size ?? BUILTIN_BATCH_SIZE;
     this.#jsonBatcher = new AdaptiveBatcher({ limits: HTTP_LIMITS, server: target, stats, log });
@@ -140,21 +144,22 @@ export class Uploader {
 
   async #postBulkDocs(batch: EncodedDoc[], timeoutMs: number, upload: Upload): Promise<void> {
     const target = this.#target;
-    const body = `{"new_edits":false,"docs":[${batch.map(({ json }) => json).join(',')}]}`;
-    const response = await target.postJson('_bulk_docs', body, {
-      operation: OPERATION,
-      kind: 'write',
-      timeoutMs,
-    });
     const docs = batch.map(({ doc }) => doc);
-    const rejections = findRejections(response, docs, {
-      operation: OPERATION,
-      url: target.baseUrl,
-    });
+    const post: BulkDocsRequest['post'] = async (body, headers) => {
+      const response = await target.postJson('_bulk_docs', body, {
+        operation: OPERATION,
+        kind: 'write',
+        timeoutMs,
+        headers,
+      });
+      this.#stats.recordBytesSent(body.length);
+      return findRejections(response, docs, { operation: OPERATION, url: target.baseUrl });
+    };
+    const json = `{"new_edits":false,"docs":[${batch.map(({ json }) => json).join(',')}]}`;
+    const rejections = await this.#compressor.send({ docs, json, signal: upload.signal, post });
     const onlyWorksAsJson = (doc: Doc) =>
       upload.multipartFailures.has(doc) && !rejections.some(({ id }) => id === doc._id);
     if (docs.some(onlyWorksAsJson)) suspendMultipartUploads(target);
-    this.#stats.recordBytesSent(body.length);
     upload.tally.recordUpload(docs, rejections);
   }
 }

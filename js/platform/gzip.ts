@@ -1,9 +1,20 @@
-// Decompresses gzip data with Node's zlib, or with `DecompressionStream` elsewhere.
-import { isBytes, type BinaryData } from './binary.js';
+// Compresses and decompresses gzip data.
+import { isBytes, type BinaryData, type Bytes } from './binary.js';
 import { getNodeModule, isNodeBuild } from './environment.js';
 
 /** Up to this size, decompressing synchronously is faster than using Node's thread pool. */
 const MAX_SYNC_BYTES = 256 * 1024;
+
+/**
+ * Compresses the UTF-8 encoding of `text`.
+ *
+ * @throws without `CompressionStream`, as in React Native and in Safari before 16.4.
+ */
+export async function gzip(text: string): Promise<Bytes> {
+  const compressor = new CompressionStream('gzip');
+  const stream = new Blob([text]).stream().pipeThrough(compressor);
+  return new Uint8Array(await new Response(stream).arrayBuffer());
+}
 
 /** False in React Native, and in Safari before 16.4. */
 export function canGunzip(): boolean {

@@ -36,6 +36,19 @@ export function makeDocs(count, firstNumber = 0) {
 }
 
 /**
+ * Like {@link makeDocs}, but each document has about 1 kB of compressible Unicode text.
+ *
+ * @param {number} count
+ * @param {number} [firstNumber]
+ */
+export function makeLongDocs(count, firstNumber = 0) {
+  return makeDocs(count, firstNumber).map(({ _id, text }) => ({
+    _id,
+    text: `${text} ü😀 `.repeat(60),
+  }));
+}
+
+/**
  * Returns a document with a revision history, for writing with `new_edits: false`.
  *
  * @param {string} id

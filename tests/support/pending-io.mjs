@@ -3,7 +3,7 @@
 
 import { createHook } from 'node:async_hooks';
 import { subscribe } from 'node:diagnostics_channel';
-import { Gunzip } from 'node:zlib';
+import { Gunzip, Gzip } from 'node:zlib';
 
 /** @typedef {import('node:net').Socket} Socket */
 
@@ -93,20 +93,22 @@ createHook({
   },
 }).enable();
 
-// Track gzip decompression, which also runs on the thread pool.
-const { _transform: inflate } = Gunzip.prototype;
-Gunzip.prototype._transform = function (chunk, encoding, callback) {
-  const job = Symbol('inflate');
-  const finish = () => backgroundJobs.delete(job);
-  backgroundJobs.add(job);
-  // Invalid input closes the stream without calling back.
-  this.once('close', finish);
-  inflate.call(this, chunk, encoding, (...result) => {
-    this.off('close', finish);
-    finish();
-    callback(...result);
-  });
-};
+// Track gzip compression and decompression, which also run on the thread pool.
+for (const { prototype } of [Gzip, Gunzip]) {
+  const { _transform: transform } = prototype;
+  prototype._transform = function (chunk, encoding, callback) {
+    const job = Symbol('zlib');
+    const finish = () => backgroundJobs.delete(job);
+    backgroundJobs.add(job);
+    // Invalid input closes the stream without calling back.
+    this.once('close', finish);
+    transform.call(this, chunk, encoding, (...result) => {
+      this.off('close', finish);
+      finish();
+      callback(...result);
+    });
+  };
+}
 
 // Track WebAssembly compilation, which the global `fetch` uses to load its HTTP parser.
 for (const name of ['compile', 'instantiate']) {

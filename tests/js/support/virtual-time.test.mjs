@@ -20,6 +20,8 @@ const LARGE_TEXT = 'x'.repeat(5_000_000);
 const IO_OPERATIONS = {
   'a file read': () => readFile(new URL(import.meta.url)),
   'a child process': () => promisify(execFile)(process.execPath, ['--version']),
+  compression: () =>
+    new Response(new Blob([LARGE_TEXT]).stream().pipeThrough(new CompressionStream('gzip'))).blob(),
   decompression: () => promisify(gunzip)(new Uint8Array(gzipSync(LARGE_TEXT))),
   'a LevelDB write': (t) => createLocalDb(t, getPouchVariants(8).builtin).bulkDocs(makeDocs(20)),
   async 'a response that exceeds the socket buffers'(t) {

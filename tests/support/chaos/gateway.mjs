@@ -30,6 +30,33 @@ export const REQUEST_FAULTS = {
 };
 
 /**
+ * The ways in which a gateway mishandles every compressed request, by name. Each either changes the
+ * request and calls `forward`, or handles the request itself.
+ *
+ * @type {Record<string, (request: Request, response: Response, forward: () => unknown) => unknown>}
+ */
+export const GZIP_FAULTS = {
+  unsupported: (request, response) => respond(request, response, 415),
+  badRequest: (request, response) => respond(request, response, 400),
+  forbidden: (request, response) => respond(request, response, 403),
+  internalError: (request, response) => respond(request, response, 500),
+  unavailable: (request, response) => respond(request, response, 503),
+  stripHeader(request, _response, forward) {
+    delete request.headers['content-encoding'];
+    return forward();
+  },
+  corruptBody(request, _response, forward) {
+    request.unshift('x');
+    return forward();
+  },
+  // This is also what a failed CORS preflight looks like to a page.
+  reset: (request) => request.socket.destroy(),
+  hang: (request) => request.resume(),
+  nonsense: (request, response) => pretendToStore(request, response, { ok: true }),
+  discardDocs: (request, response) => pretendToStore(request, response, []),
+};
+
+/**
  * If the deployment has a `redirectStatus`, apps use this path prefix, and the gateway redirects
  * every request to the path without it.
  */
@@ -42,6 +69,7 @@ const BURST_REQUESTS = 10;
 const ERROR_NAMES = { 401: 'unauthorized', 403: 'forbidden', 404: 'not_found' };
 
 /** @typedef {import('node:http').IncomingMessage} Request */
+/** @typedef {import('node:http').ServerResponse} Response */
 
 export class Gateway {
   #deployment;
@@ -60,7 +88,7 @@ export class Gateway {
 
   /**
    * @param {Request} request
-   * @param {import('node:http').ServerResponse} response
+   * @param {Response} response
    */
   async handle(request, response) {
     if (request.url.startsWith(REDIRECTED_PREFIX)) {
@@ -76,7 +104,9 @@ export class Gateway {
     if (this.#deployment.decodesUrls) request.url = rewriteLikeNginx(request.url);
     // Disable gzip, because Node decompresses on its thread pool and simulated time would not wait.
     delete request.headers['accept-encoding'];
-    await this.#couch.serve(request, response);
+    const forward = () => this.#couch.serve(request, response);
+    const fault = request.headers['content-encoding'] && GZIP_FAULTS[this.#deployment.gzipFault];
+    await (fault ? fault(request, response, forward) : forward());
   }
 
   /**
@@ -130,7 +160,7 @@ export function getUserName({ headers }) {
 
 /**
  * @param {Request} request
- * @param {import('node:http').ServerResponse} response
+ * @param {Response} response
  * @param {number} status
  */
 async function respond(request, response, status) {
@@ -142,6 +172,19 @@ async function respond(request, response, status) {
   response.end(
     error ? JSON.stringify({ error, reason: 'Rejected by the gateway.' }) : `<h1>${status}</h1>`,
   );
+}
+
+/**
+ * Responds with 201, without forwarding the request.
+ *
+ * @param {Request} request
+ * @param {Response} response
+ * @param {unknown} body
+ */
+async function pretendToStore(request, response, body) {
+  await finished(request.resume()).catch(() => {});
+  response.writeHead(201, { 'Content-Type': 'application/json' });
+  response.end(JSON.stringify(body));
 }
 
 /**

@@ -1,11 +1,12 @@
-// Makes a thread deterministic: simulated time, seeded `Math.random`, synchronous compilation of
-// WebAssembly. Time advances only while no callback is runnable, so the outcome does not depend on
-// the speed of the machine. Code that runs this way must not wait for real I/O.
+// Makes a thread deterministic: simulated time, seeded `Math.random`, synchronous compression and
+// compilation of WebAssembly. Time advances only while no callback is runnable, so the outcome does
+// not depend on the speed of the machine. Code that runs this way must not wait for real I/O.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import FakeTimers from '@sinonjs/fake-timers';
 import { uniformFloat64 } from 'pure-rand/distribution/uniformFloat64';
 import { mersenne } from 'pure-rand/generator/mersenne';
+import { concat, gzip } from '../fake-couchdb/bytes.mjs';
 
 /**
  * The number of event loop turns without a timer after which a busy loop is assumed. Reading 10,000
@@ -14,6 +15,23 @@ import { mersenne } from 'pure-rand/generator/mersenne';
 const MAX_TURNS_PER_TIMER = 300_000;
 /** Aborts a scenario that sends requests endlessly. Most scenarios need a few thousand timers. */
 const MAX_TIMERS = 200_000;
+/** zlib's default, which `CompressionStream` uses. */
+const COMPRESSION_LEVEL = 6;
+
+/** Replaces `CompressionStream`, which runs on Node's thread pool. */
+class SynchronousGzipStream extends TransformStream {
+  constructor() {
+    const chunks = [];
+    super({
+      transform(chunk) {
+        chunks.push(chunk);
+      },
+      flush(controller) {
+        controller.enqueue(gzip(concat(chunks), COMPRESSION_LEVEL));
+      },
+    });
+  }
+}
 
 /**
  * Waits in simulated time.
@@ -53,12 +71,14 @@ export async function eventually(condition, timeoutMs) {
 export async function runDeterministically(task) {
   const { random } = Math;
   const { compile, instantiate } = WebAssembly;
+  const { CompressionStream } = globalThis;
   const generator = mersenne(1);
   Math.random = () => uniformFloat64(generator);
   Object.assign(WebAssembly, {
     compile: compileSynchronously,
     instantiate: instantiateSynchronously,
   });
+  Object.assign(globalThis, { CompressionStream: SynchronousGzipStream });
   const clock = FakeTimers.install({
     now: Date.UTC(2026, 0, 1),
     toFake: ['setTimeout', 'clearTimeout', 'setInterval', 'clearInterval', 'Date', 'performance'],
@@ -74,6 +94,7 @@ export async function runDeterministically(task) {
   } finally {
     clock.uninstall();
     Object.assign(WebAssembly, { compile, instantiate });
+    Object.assign(globalThis, { CompressionStream });
     Math.random = random;
   }
 }

@@ -5,7 +5,7 @@
 // The first value of every choice is the simplest, because fast-check shrinks toward it.
 
 import fc from 'fast-check';
-import { REQUEST_FAULTS } from './gateway.mjs';
+import { GZIP_FAULTS, REQUEST_FAULTS } from './gateway.mjs';
 
 /** One name is a prefix of the other, to catch state that is looked up by URL prefix. */
 export const DATABASE_NAMES = ['notes', 'notes-1'];
@@ -224,6 +224,31 @@ const anyStep = weighted(
   [1, step('compact')],
 );
 
+const compression = fc.record({
+  // The `compressUploads` option of all apps on each device.
+  byDevice: fc.tuple(optional(60, true), optional(60, true)),
+  gzipFault: optional(55, ...Object.keys(GZIP_FAULTS)),
+});
+
+/**
+ * Moves the generated `compression` settings into the deployment and the apps.
+ *
+ * @param {any} generated
+ */
+function applyCompression({ deployment, apps, steps, compression: { byDevice, gzipFault } }) {
+  const configure = (config, index) => ({
+    ...config,
+    fastSync: { ...config.fastSync, compressUploads: byDevice[index] },
+  });
+  return {
+    deployment: { ...deployment, gzipFault },
+    apps: apps.map(configure),
+    steps: steps.map((each) =>
+      each.app ? { ...each, app: configure(each.app, each.device) } : each,
+    ),
+  };
+}
+
 /**
  * The fast-check arbitrary for entire scenarios.
  *
@@ -241,7 +266,10 @@ export const scenarios = fc
         fc.array(anyStep, { maxLength: 20, size: 'max' }),
       )
       .map((parts) => parts.flat()),
+    // Values are drawn in order, so a field at the end leaves the others unchanged for each seed.
+    compression,
   })
+  .map(applyCompression)
   .map((scenario) => JSON.parse(JSON.stringify(scenario)));
 
 /**

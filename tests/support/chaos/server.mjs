@@ -304,10 +304,12 @@ function copyState({ uuid, created, seqs, designIds, localDocs, docs }) {
 function logRequest(request, response, log) {
   const receivedAt = Date.now();
   const { url } = request;
+  const isCompressed = 'content-encoding' in request.headers;
   response.on('close', () => {
     const status = response.writableEnded ? response.statusCode : 'closed';
     const requestBytes = request.headers['content-length'] ?? 0;
     const requestLine = `${getUserName(request)} ${request.method} ${url}`;
-    log(`${requestLine} (${requestBytes} bytes): ${status} after ${Date.now() - receivedAt} ms`);
+    const size = `${requestBytes} bytes${isCompressed ? ', gzip' : ''}`;
+    log(`${requestLine} (${size}): ${status} after ${Date.now() - receivedAt} ms`);
   });
 }

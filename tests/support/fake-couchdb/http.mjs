@@ -41,6 +41,26 @@ import { badRequest, CouchError } from './errors.mjs';
  * @property {() => Promise<void>} waitOneWayLatency Waits for half of the round-trip time.
  */
 
+/**
+ * Removes the content encoding of a request body. CouchDB does that only for JSON.
+ *
+ * @param {Buffer} body
+ * @param {IncomingMessage['headers']} headers
+ * @throws 415 if the encoding is not supported, or 400 if the body does not have that encoding.
+ */
+export function decodeBody(body, { 'content-encoding': encoding = 'identity' }) {
+  if (encoding === 'identity') return body;
+  if (encoding !== 'gzip') {
+    const reason = `${encoding} is not a supported content encoding.`;
+    throw new CouchError(415, 'bad_content_type', reason);
+  }
+  try {
+    return gunzip(body);
+  } catch {
+    throw badRequest('Request body is not properly gzipped.');
+  }
+}
+
 /** A parsed request, as the handlers receive it. `HEAD` requests appear as `GET`. */
 export class Request {
   #body;
@@ -85,11 +105,10 @@ export class Request {
   /**
    * Parses the body as JSON, regardless of its content type.
    *
-   * @throws 400 if it is not valid JSON.
+   * @throws 400 if it is not valid JSON, or an error of {@link decodeBody}.
    */
   json() {
-    const isGzipped = this.headers['content-encoding'] === 'gzip';
-    const text = (isGzipped ? gunzip(this.bytes()) : this.bytes()).toString();
+    const text = decodeBody(this.bytes(), this.headers).toString();
     try {
       return JSON.parse(text);
     } catch {

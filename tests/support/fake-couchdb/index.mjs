@@ -11,7 +11,7 @@ import { DEFAULT_CORS, getCorsHeaders, handlePreflight } from './cors.mjs';
 import { Database } from './database.mjs';
 import { CouchError, tooLarge } from './errors.mjs';
 import { FaultInjector } from './faults.mjs';
-import { parseRequestUrl, readBody, Request, sendResponse } from './http.mjs';
+import { decodeBody, parseRequestUrl, readBody, Request, sendResponse } from './http.mjs';
 import { RequestLog } from './request-log.mjs';
 import { routeRequest } from './router.mjs';
 
@@ -321,7 +321,7 @@ export class FakeCouchDB {
     }
     if (body && /json/.test(req.headers['content-type'] ?? '')) {
       try {
-        entry.bodyJSON = JSON.parse(body.toString());
+        entry.bodyJSON = JSON.parse(decodeBody(body, req.headers).toString());
       } catch {
         // The body is empty or not valid JSON, so it is not logged.
       }

@@ -1,0 +1,95 @@
+// Implements the `compressUploads` option: gzips `_bulk_docs` requests, and repeats them
+// uncompressed if that fails.
+//
+// Other requests are never compressed. CouchDB 3.3 responds to a gzipped multipart request with
+// 500. A gateway that cannot read a `_revs_diff` request could report that nothing is missing, and
+// those documents would never be uploaded.
+import type { HttpDatabase } from '../database/http-database.js';
+import { hasStatus } from '../errors.js';
+import { hasErrorClass } from '../http/retry-policy.js';
+import type { Log } from '../log.js';
+import type { Bytes } from '../platform/binary.js';
+import { gzip } from '../platform/gzip.js';
+import { docsToLeaves } from '../protocol/revisions.js';
+import type { BulkDocsResult, Doc } from '../protocol/types.js';
+import { cancelledError } from '../util/async.js';
+import type { TransferContext } from './context.js';
+import type { RevsDiffer } from './revs-diff.js';
+
+/** A shorter body takes only a packet or two, and is not worth the request that confirms it. */
+const MIN_BODY_CHARS = 2_000;
+
+/** Documents that are looked up after an upload. Few, because that request is not compressed. */
+const SAMPLE_DOCS = 10;
+
+/**
+ * How long uploads stay uncompressed after a failure that may have another cause, such as an
+ * outage. It outlasts the retries of a request, so that compression cannot make them all fail.
+ */
+const PAUSE_MS = 60_000;
+
+export interface BulkDocsRequest {
+  docs: Doc[];
+  json: string;
+  signal: AbortSignal;
+  /** Sends `json` or its compressed form, and returns the results of the rejected documents. */
+  post: (body: string | Bytes, headers?: Record<string, string>) => Promise<BulkDocsResult[]>;
+}
+
+export class UploadCompressor {
+  readonly #target: HttpDatabase;
+  readonly #differ: RevsDiffer;
+  readonly #log: Log;
+  readonly #isEnabled: boolean;
+
+  constructor(target: HttpDatabase, { pluginOptions, log }: TransferContext, differ: RevsDiffer) {
+    this.#target = target;
+    this.#differ = differ;
+    this.#log = log;
+    // The app's `fetch` may encrypt string bodies, and pass any other body on as plaintext.
+    const { usesAppFetch } = target.transport;
+    this.#isEnabled = Boolean(pluginOptions.compressUploads) && !usesAppFetch;
+    if (pluginOptions.compressUploads && usesAppFetch) {
+      log.warn('Uploads are not compressed, because a custom fetch may transform them');
+    }
+  }
+
+  /** Sends the request, compressed if possible, and returns the result of its `post`. */
+  async send(request: BulkDocsRequest): Promise<BulkDocsResult[]> {
+    const { json, signal, post } = request;
+    const { capabilities } = this.#target;
+    const isAvailable = this.#isEnabled && !capabilities.isDisabled('compressedUpload');
+    if (!isAvailable || json.length < MIN_BODY_CHARS) return post(json);
+    try {
+      return await this.#sendCompressed(request);
+    } catch (error) {
+      // Another request would be another failed login, or would exceed the rate limit too.
+      if (signal.aborted || hasStatus(error, 401) || hasStatus(error, 429)) throw error;
+      if (!capabilities.isDisabled('compressedUpload')) {
+        this.#log.warn('A compressed upload failed; continuing without compression', error);
+        capabilities.disable('compressedUpload', PAUSE_MS);
+      }
+      // These call for a smaller request or a delay, which the caller's retry provides.
+      if (hasErrorClass(error, 'timeout', 'throttled')) throw error;
+    }
+    const rejections = await post(json);
+    this.#log.warn('Only uncompressed uploads work. CORS or a proxy may block content-encoding');
+    capabilities.disable('compressedUpload');
+    return rejections;
+  }
+
+  async #sendCompressed({ docs, json, signal, post }: BulkDocsRequest): Promise<BulkDocsResult[]> {
+    const body = await gzip(json);
+    if (signal.aborted) throw cancelledError();
+    const rejections = await post(body, { 'content-encoding': 'gzip' });
+    // A response that names a document shows that the body was read. An empty list does not: it
+    // means success, but is also the response if a gateway has found no documents in the body.
+    if (rejections.length > 0) return rejections;
+    const sample = docsToLeaves(docs.slice(-SAMPLE_DOCS));
+    const { missing, failed } = await this.#differ.diff(sample, signal);
+    if (failed.length > 0 || Object.keys(missing).length > 0) {
+      throw new Error('The server did not store the documents');
+    }
+    return rejections;
+  }
+}

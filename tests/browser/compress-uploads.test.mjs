@@ -1,0 +1,40 @@
+// Tests the `compressUploads` option across origins, where CORS has to allow `content-encoding`.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { DEFAULT_CORS } from '../support/fake-couchdb/cors.mjs';
+import { makeLongDocs, setupServer } from '../support/fixtures.mjs';
+import { inEachBrowser } from './support/browsers.mjs';
+import { openTab } from './support/harness.mjs';
+
+const DOCS = makeLongDocs(30);
+
+const CASES = [
+  { name: 'allows', headers: [...DEFAULT_CORS.headers, 'content-encoding'], encoding: 'gzip' },
+  { name: 'does not allow', headers: DEFAULT_CORS.headers, encoding: undefined },
+];
+
+inEachBrowser((browser) => {
+  for (const { name, headers, encoding } of CASES) {
+    test(`${browser.name}: pushes with compressUploads if CORS ${name} the header`, async (t) => {
+      const { couch, database, url } = await setupServer(t, { cors: { headers } });
+      const tab = await openTab(t, browser);
+      await tab.call('open', 'plugin', 'idb');
+      await tab.call('bulkDocs', 'plugin', DOCS);
+
+      const options = { fastSync: { compressUploads: true } };
+      const { events, result } = await tab.call('replicate', 'plugin', 'push', url, options);
+
+      assert.deepEqual(events, ['active', 'change', 'paused', 'complete']);
+      assert.equal(result.docs_written, DOCS.length);
+      for (const { _id, text } of DOCS) assert.equal(database.get(_id).text, text);
+      const requests = couch.log.filter(({ path }) => path.endsWith('/_bulk_docs'));
+      assert.match(requests[0].headers['access-control-request-headers'], /content-encoding/);
+      const uploads = requests.filter(({ preflight }) => !preflight);
+      assert.deepEqual(
+        uploads.map((upload) => upload.headers['content-encoding']),
+        [encoding],
+      );
+    });
+  }
+});
