@@ -19,7 +19,7 @@ inEachBrowser((browser) => {
     test(`${browser.name}: pushes with compressUploads if CORS ${name} the header`, async (t) => {
       const { couch, database, url } = await setupServer(t, { cors: { headers } });
       const tab = await openTab(t, browser);
-      await tab.call('open', 'plugin', 'idb');
+      await tab.call('open', 'plugin', 'indexeddb');
       await tab.call('bulkDocs', 'plugin', DOCS);
 
       const options = { fastSync: { compressUploads: true } };

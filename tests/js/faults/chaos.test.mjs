@@ -30,3 +30,13 @@ test('replays a scenario with the same requests at the same times', async () => 
   assert.ok(firstRun.trace.length > scenario.steps.length);
   assert.deepEqual(secondRun.trace, firstRun.trace);
 });
+
+test('replays a scenario with compressed uploads in the same way', async () => {
+  const scenario = generateScenario(16);
+
+  const firstRun = await simulator.run(scenario);
+  const secondRun = await simulator.run(scenario);
+
+  assert.ok(firstRun.trace.some((line) => line.includes('gzip): 201')));
+  assert.deepEqual(secondRun.trace, firstRun.trace);
+});

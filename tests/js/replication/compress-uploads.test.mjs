@@ -21,7 +21,12 @@ const MINUTE_MS = 60_000;
 
 const isCompressed = ({ headers }) => headers['content-encoding'] === 'gzip';
 
-/** Creates a server, and a local database with `docs` that `push()` uploads with compression. */
+/**
+ * Creates a server, and a local database with `docs` that `push()` uploads with compression.
+ *
+ * @param {import('node:test').TestContext} t
+ * @param {{ docs?: object[], PouchDB?: any, limits?: object }} [options]
+ */
 async function setup(t, { docs = makeLongDocs(50), PouchDB = withWasm, ...serverOptions } = {}) {
   const { couch, database, url } = await setupServer(t, serverOptions);
   const db = createLocalDb(t, PouchDB);
