@@ -1,5 +1,6 @@
 // Runs the code examples of docs/recipes.md against the tarball and a fake CouchDB. Most examples
-// are complete files, and have their file name in a comment on the first line.
+// are complete files, and have their file name in a comment on the first line. The recipes
+// that need a real CouchDB are tested in account-recipes.test.mjs.
 
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
@@ -7,6 +8,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { startChromium } from '../browser/support/browsers.mjs';
 import { startFakeCouchDB } from '../support/fake-couchdb/index.mjs';
+import { ACCOUNT_RECIPE_FILES } from './support/account-app.mjs';
 import { Examples } from './support/examples.mjs';
 import { makeHtml, openIndexPage, openPage, serveDirectory } from './support/pages.mjs';
 import { SEEDED_DOC_COUNT, SEEDED_LEAF_COUNT, startSeededServer } from './support/sync.mjs';
@@ -133,21 +135,22 @@ test('the login recipe works with the documented CORS settings, and detects an e
   database.setSecurity({ members: { names: ['anna'] } });
 
   const script = `
-    import { logIn, start } from './account.js';
+    import { endSession, logIn, openNotes } from './account.js';
+    import { keepSyncing } from './cookie.js';
     const loginError = await logIn('anna', 'wrong').catch(({ message }) => message);
     await logIn('anna', 'her password');
     window.outcome = new Promise((resolve) => {
-      const { notes, sync } = start('anna', () => resolve({ loginError, sessionExpired: true }));
-      sync.on('paused', async () => {
-        const { rows } = await notes.allDocs();
-        if (rows.length === 0) return;
-        // Simulate the session's expiry, which takes ten minutes by default.
-        await fetch('${couch.url}/_session', { method: 'DELETE', credentials: 'include' });
-        notes.put({ _id: 'after-expiry' });
+      const notes = openNotes('anna');
+      keepSyncing('anna', notes, {
+        askForPassword: () => new Promise(() => resolve({ loginError, sessionExpired: true })),
+        onStart: (sync) => sync.once('change', async () => {
+          await endSession();
+          notes.put({ _id: 'after-expiry' });
+        }),
       });
     });`;
   await writeFiles(projectDir, {
-    ...extractFiles(couch, ['account.js', 'vite.config.js']),
+    ...extractFiles(couch, ['account.js', 'cookie.js', 'vite.config.js']),
     'index.html': makeHtml(moduleScript(script)),
   });
   await buildWithVite(projectDir);
@@ -284,6 +287,8 @@ test('the recipe for denied documents pushes them again once the server allows i
 
 // This test must come last, because it checks which examples the others have used.
 test('every recipe is covered by a test, except those for Angular and React Native', () => {
+  const testedElsewhere = ACCOUNT_RECIPE_FILES.map((name) => `// ${name}`);
+  const untested = recipes.unused.filter((firstLine) => !testedElsewhere.includes(firstLine));
   // docs/recipes.md says how these two were tested.
-  assert.deepEqual(recipes.unused, ['"define": { "global": "globalThis" },', '// notes.native.js']);
+  assert.deepEqual(untested, ['"define": { "global": "globalThis" },', '// notes.native.js']);
 });

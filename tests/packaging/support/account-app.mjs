@@ -1,0 +1,129 @@
+// An app made of the account recipes in docs/recipes.md, and a gateway that serves it from the same
+// origin as a real CouchDB. The server therefore needs no CORS or cookie settings.
+
+import { once } from 'node:events';
+import { readFile } from 'node:fs/promises';
+import { createServer, request as sendRequest } from 'node:http';
+import { request as sendSecureRequest } from 'node:https';
+import { join } from 'node:path';
+import { pipeline } from 'node:stream/promises';
+import { Examples } from './examples.mjs';
+import { makeHtml } from './pages.mjs';
+import { createTempProject } from './temp-projects.mjs';
+import { buildWithVite } from './vite.mjs';
+
+/** The files of docs/recipes.md that make up the app. */
+export const ACCOUNT_RECIPE_FILES = [
+  'account.js',
+  'cookie.js',
+  'resend.js',
+  'token.js',
+  'logout.js',
+];
+
+/** The path under which the gateway forwards requests to CouchDB. */
+const SERVER_PATH = '/couch';
+
+/**
+ * Builds a page whose `window.app` has all exports of the recipes, and returns its directory.
+ *
+ * @param {import('node:test').TestContext} t
+ */
+export async function buildAccountApp(t) {
+  const recipes = await Examples.load('docs/recipes.md');
+  const files = Object.fromEntries(
+    [...ACCOUNT_RECIPE_FILES, 'vite.config.js'].map((name) => [
+      name,
+      recipes
+        .extract(`// ${name}`)
+        .replace("'https://couch.example.com'", `location.origin + '${SERVER_PATH}'`),
+    ]),
+  );
+  const projectDir = await createTempProject(t, {
+    ...files,
+    'app.js': `
+      export { pendingUploads } from 'pouchdb-fast-sync';
+      ${ACCOUNT_RECIPE_FILES.map((name) => `export * from './${name}';`).join('\n')}`,
+    'index.html': makeHtml(
+      `<script type="module">import * as app from './app.js'; window.app = app;</script>`,
+    ),
+  });
+  return buildWithVite(projectDir);
+}
+
+/**
+ * @typedef {object} Gateway
+ * @property {string} origin
+ * @property {string[]} requests - The method and path of each request for CouchDB.
+ * @property {(request: import('node:http').IncomingMessage) => 'forward' | 'drop' | 'reject'} route
+ *   Decides whether a request is forwarded, loses its connection, or gets a 401. It may change the
+ *   request's headers. Tests can replace it at any time.
+ */
+
+/**
+ * Starts a gateway that stops when the test ends.
+ *
+ * @param {import('node:test').TestContext} t
+ * @param {string} appDir
+ * @param {string} databaseUrl - The database that the app sees as `notes`.
+ * @returns {Promise<Gateway>}
+ */
+export async function startGateway(t, appDir, databaseUrl) {
+  const database = new URL(databaseUrl);
+  const send = database.protocol === 'https:' ? sendSecureRequest : sendRequest;
+  /** @type {Gateway} */
+  const gateway = { origin: '', requests: [], route: () => 'forward' };
+
+  /**
+   * @param {import('node:http').IncomingMessage} request
+   * @param {import('node:http').ServerResponse} response
+   */
+  async function serveFile({ url = '' }, response) {
+    const content = await readFile(join(appDir, url));
+    response.setHeader('content-type', url.endsWith('.js') ? 'text/javascript' : 'text/html');
+    response.end(content);
+  }
+
+  /**
+   * @param {import('node:http').IncomingMessage} request
+   * @param {import('node:http').ServerResponse} response
+   */
+  async function serveCouchDB(request, response) {
+    const path = request.url.slice(SERVER_PATH.length);
+    gateway.requests.push(`${request.method} ${path}`);
+    const action = gateway.route(request);
+    if (action === 'drop') {
+      response.destroy();
+      return;
+    }
+    if (action === 'reject') {
+      response.writeHead(401, { 'content-type': 'application/json' });
+      response.end(JSON.stringify({ error: 'unauthorized', reason: 'The token has expired.' }));
+      return;
+    }
+    const upstream = send(database.origin, {
+      method: request.method,
+      path: path.replace(/^\/notes/, database.pathname),
+      headers: { ...request.headers, host: database.host },
+    });
+    upstream.on('error', () => response.destroy());
+    response.on('close', () => upstream.destroy());
+    request.pipe(upstream);
+    const [upstreamResponse] = await once(upstream, 'response');
+    response.writeHead(upstreamResponse.statusCode, upstreamResponse.headers);
+    await pipeline(upstreamResponse, response);
+  }
+
+  const server = createServer((request, response) => {
+    const serve = request.url.startsWith(SERVER_PATH) ? serveCouchDB : serveFile;
+    serve(request, response).catch(() => response.destroy());
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => {
+    server.close();
+    server.closeAllConnections();
+  });
+  const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
+  gateway.origin = `http://127.0.0.1:${port}`;
+  return gateway;
+}
