@@ -106,6 +106,21 @@ for (const mode of ['production', 'development']) {
   });
 }
 
+test("the README's first example syncs with the plugin", async (t) => {
+  const couch = await startSeededServer(t);
+  // The example extends an app that already has `PouchDB` and `db`.
+  const example = readme.extract('import fastSync', couch).replace('db.sync', 'const sync = $&');
+  const output = await runInNode(
+    t,
+    `import PouchDB from 'pouchdb';
+    const db = new PouchDB('notes');
+    ${example}
+    await sync;
+    console.log(sync.fastSync.stats.pull.withoutEngine, (await db.allDocs()).rows.length);`,
+  );
+  assert.equal(output, `null ${SEEDED_DOC_COUNT}\n`);
+});
+
 test('the README example syncs in Node', async (t) => {
   const couch = await startSeededServer(t);
   const output = await runInNode(
