@@ -1,11 +1,10 @@
 // Tests the building blocks of the demos and the benchmark: traffic counting, the latency proxy,
-// the sample notes, the embedded server and argument checking.
+// the sample notes and the embedded server.
 import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { after, before, test } from 'node:test';
 import fc from 'fast-check';
-import { parseOptions } from '../../tools/bench/options.mjs';
-import { getLeafRevs } from '../../tools/bench/workload.mjs';
+import { getLeafRevs } from '../../tools/bench/client.mjs';
 import { startLatencyProxy } from '../../tools/demo/latency-proxy.mjs';
 import { fetchRemoteInfo, redactPassword } from '../../tools/demo/remote.mjs';
 import { RequestParser } from '../../tools/demo/request-parser.mjs';
@@ -157,23 +156,4 @@ test('fetchRemoteInfo rejects invalid URLs without creating the database or show
   }
   await assert.rejects(fetchRemoteInfo(`${url}nowhere`), /404/);
   assert.equal(redactPassword('p@ss/w%rd and p%40ss%2Fw%25rd', `${url}x`), '… and …');
-});
-
-test('parseOptions rejects invalid options', () => {
-  assert.throws(() => parseOptions(['--direction', 'sideways']), /"sideways" is not one of pull/);
-  assert.throws(() => parseOptions(['--rtt', '1.5']), /not a whole number/);
-  assert.throws(() => parseOptions(['--quickly']), /quickly/);
-});
-
-test('parseOptions expands lists of values into one scenario per combination', () => {
-  const { scenarios } = parseOptions(['--direction', 'pull,push', '--rtt', '0,45', '--docs', '10']);
-  assert.deepEqual(
-    scenarios.map(({ direction, rttMs, docs }) => [direction, rttMs, docs]),
-    [
-      ['pull', 0, 10],
-      ['pull', 45, 10],
-      ['push', 0, 10],
-      ['push', 45, 10],
-    ],
-  );
 });

@@ -1,143 +1,108 @@
-// The benchmark's datasets. They are deterministic: the same dataset and size always produce the
-// same documents and revisions.
+// The benchmark's documents. The same dependencies always produce the same documents and revisions.
 import { createHash } from 'node:crypto';
 import { readSampleText, sliceText } from '../demo/sample-notes.mjs';
 
 /** @typedef {import('../demo/sample-notes.mjs').Leaf} Leaf */
-/** @typedef {{ size: number, type: string, data?: Buffer }} AttachmentSpec Default data: random. */
-
-/**
- * @typedef {object} Dataset
- * @property {number} defaultDocs - The default number of documents.
- * @property {string} label - Follows the number of documents in reports.
- * @property {(docCount: number) => Leaf[] | Promise<Leaf[]>} generate - Returns leaf revisions for
- *   `_bulk_docs` with `new_edits: false`.
- */
 
 /** Characters of text in a note. */
 const NOTE_LENGTH = 1000;
 
-/** Offset between consecutive notes in the sample text. A prime, so that notes do not repeat. */
-const NOTE_STRIDE = 977;
+/** Characters of text in a small document, which make its JSON about 300 bytes long. */
+const SMALL_TEXT_LENGTH = 220;
 
-/** @type {Record<string, Dataset>} */
-export const DATASETS = {
-  small: { defaultDocs: 1000, label: 'small documents', generate: generateSmallDocs },
-  notes: { defaultDocs: 10_000, label: 'notes of 1 kB', generate: generateNotes },
-  attachments: {
-    defaultDocs: 400,
-    label: 'documents with attachments',
-    generate: generateMixedAttachments,
-  },
-  'attachments-1mb': {
-    defaultDocs: 50,
-    label: 'documents with 1 MB attached',
-    generate: (docCount) =>
-      generateUniformAttachments(docCount, 'large', {
-        size: 1e6,
-        type: 'application/octet-stream',
-      }),
-  },
-  'attachments-2kb': {
-    defaultDocs: 5000,
-    label: 'documents with 2 kB attached',
-    generate: (docCount) =>
-      generateUniformAttachments(docCount, 'tiny', { size: 2000, type: 'image/png' }),
-  },
-};
+/** Matches a paragraph of sentences, as opposed to a heading, a list, a table or code. */
+const PROSE_PATTERN = /^[A-Z][^|{}<>=]{80,}[.:]$/;
 
 /**
- * Returns incompressible bytes that depend only on the seed.
+ * Each function returns the leaves of one document, for `_bulk_docs` with `new_edits: false`.
  *
- * @param {number} size
- * @param {string} seed
+ * @satisfies {Record<string, (index: number, prose: string) => Leaf[]>}
  */
-export function generateRandomBytes(size, seed) {
-  return createHash('shake256', { outputLength: size }).update(seed).digest();
-}
+export const DATASETS = { small: createSmallDoc, notes: createNote, attachments: createFileDoc };
 
-/** @param {number} docCount */
-function generateSmallDocs(docCount) {
-  return range(docCount).map((index) => {
-    const body = {
-      type: 'small',
-      number: index,
-      name: `name ${index % 97}`,
-      done: index % 3 === 0,
-    };
-    return createLeaf(createId('small', index), body);
-  });
-}
+/** @type {Promise<string> | undefined} */
+let prosePromise;
 
 /**
- * Notes with about 1 kB of real text. One in five has two to nine revisions, and one in fifty has
- * a conflict.
+ * Returns the leaves of the documents from `start` up to, but not including, `end`.
  *
- * @param {number} docCount
+ * @param {keyof typeof DATASETS} dataset
+ * @param {number} start
+ * @param {number} end
  */
-async function generateNotes(docCount) {
+export async function createLeaves(dataset, start, end) {
+  prosePromise ??= readProse();
+  const prose = await prosePromise;
+  return range(end - start).flatMap((offset) => DATASETS[dataset](start + offset, prose));
+}
+
+/** Returns English text without repeated paragraphs, so that it compresses like real notes. */
+async function readProse() {
   const text = await readSampleText();
-  return range(docCount).flatMap((index) => {
-    const offset = (index * NOTE_STRIDE) % (text.length - NOTE_LENGTH);
-    const body = {
-      type: 'note',
-      title: sliceText(text, offset, offset + 40).trim(),
-      text: sliceText(text, offset, offset + NOTE_LENGTH),
-      tags: [`t${index % 13}`, `t${index % 7}`],
-    };
-    const id = createId('note', index);
-    const generation = index % 5 === 0 ? 2 + (index % 8) : 1;
-    const leaves = [createLeaf(id, body, generation)];
-    if (index % 50 === 0)
-      leaves.push(createLeaf(id, { ...body, by: 'another device' }, generation));
-    return leaves;
-  });
+  const paragraphs = text.split(/\n\s*\n/).map((lines) => lines.replace(/\s+/g, ' ').trim());
+  return [...new Set(paragraphs)].filter((paragraph) => PROSE_PATTERN.test(paragraph)).join('\n\n');
 }
 
 /**
- * Documents with one attachment each, and a third of them with two. Attachments average 14 kB, so
- * 400 documents have 530 attachments totaling 7.5 MB. Half of the attachments are text, which
- * CouchDB stores compressed.
+ * Returns the nth of consecutive excerpts. They start again after several hundred kilobytes, which
+ * is far beyond the 32 kB within which gzip finds repetitions.
  *
- * @param {number} docCount
+ * @param {string} prose
+ * @param {number} index
+ * @param {number} length
  */
-async function generateMixedAttachments(docCount) {
-  const text = Buffer.from(await readSampleText());
-  return range(docCount).map((docIndex) => {
-    const attachmentCount = docIndex % 40 < 13 ? 2 : 1;
-    const attachments = range(attachmentCount).map((attachmentIndex) => {
-      // The multipliers are arbitrary primes that scatter the sizes and offsets.
-      const size = 300 + ((docIndex * 7919 + attachmentIndex * 104_729) % 27_900);
-      if ((docIndex + attachmentIndex) % 2 === 1) return { size, type: 'image/jpeg' };
-      const offset = (docIndex * 8191) % (text.length - size);
-      return { size, type: 'text/plain', data: text.subarray(offset, offset + size) };
-    });
-    return createDocWithAttachments(createId('file', docIndex), attachments);
-  });
+function getExcerpt(prose, index, length) {
+  const start = (index * length) % (prose.length - length);
+  return sliceText(prose, start, start + length);
 }
 
 /**
- * @param {number} docCount
- * @param {string} idPrefix
- * @param {AttachmentSpec} attachment
+ * @param {number} index
+ * @param {string} prose
  */
-function generateUniformAttachments(docCount, idPrefix, attachment) {
-  return range(docCount).map((index) =>
-    createDocWithAttachments(createId(idPrefix, index), [attachment]),
-  );
+function createSmallDoc(index, prose) {
+  const body = { number: index, text: getExcerpt(prose, index, SMALL_TEXT_LENGTH) };
+  return [createLeaf(createId('doc', index), body)];
 }
 
 /**
- * @param {string} id
- * @param {AttachmentSpec[]} attachments
+ * One note in five has two to nine revisions, and one in fifty has a conflict.
+ *
+ * @param {number} index
+ * @param {string} prose
  */
-function createDocWithAttachments(id, attachments) {
-  const entries = attachments.map(({ size, type, data }, index) => {
-    const [, extension] = type.split('/');
-    const bytes = data ?? generateRandomBytes(size, `${id}/${index}`);
-    return [`${index}.${extension}`, { content_type: type, data: bytes.toString('base64') }];
+function createNote(index, prose) {
+  const id = createId('note', index);
+  const body = {
+    type: 'note',
+    text: getExcerpt(prose, index, NOTE_LENGTH),
+    tags: [`t${index % 13}`, `t${index % 7}`],
+  };
+  const generation = index % 5 === 0 ? 2 + (index % 8) : 1;
+  const bodies = index % 50 === 0 ? [body, { ...body, by: 'another device' }] : [body];
+  return bodies.map((leafBody) => createLeaf(id, leafBody, generation));
+}
+
+/**
+ * A document has one attachment, and every third has two. They average 14 kB. Half of them are
+ * text, which CouchDB stores compressed, and the others are incompressible.
+ *
+ * @param {number} index
+ * @param {string} prose
+ */
+function createFileDoc(index, prose) {
+  const id = createId('file', index);
+  const entries = range(index % 3 === 0 ? 2 : 1).map((position) => {
+    // The multipliers are arbitrary primes that scatter the sizes.
+    const size = 300 + ((index * 7919 + position * 104_729) % 27_900);
+    if ((index + position) % 2 === 0) {
+      const data = Buffer.from(getExcerpt(prose, index, size)).toString('base64');
+      return [`${position}.txt`, { content_type: 'text/plain', data }];
+    }
+    const data = createHash('shake256', { outputLength: size }).update(id).digest('base64');
+    return [`${position}.jpeg`, { content_type: 'image/jpeg', data }];
   });
-  return createLeaf(id, { type: 'file', _attachments: Object.fromEntries(entries) });
+  return [createLeaf(id, { type: 'file', _attachments: Object.fromEntries(entries) })];
 }
 
 /**
@@ -165,7 +130,7 @@ function createLeaf(id, body, generation = 1) {
  * @param {number} index
  */
 function createId(prefix, index) {
-  return `${prefix}-${String(index).padStart(6, '0')}`;
+  return `${prefix}-${String(index).padStart(7, '0')}`;
 }
 
 /** @param {string} text */

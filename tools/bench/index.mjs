@@ -1,151 +1,77 @@
-// Entry point of `npm run bench`. Runs one of three suites: the main benchmark (benchmark.mjs),
-// bad connections (network.mjs) or app startup (startup.mjs).
-import { existsSync } from 'node:fs';
-import { cp, writeFile } from 'node:fs/promises';
-import path from 'node:path';
+// The benchmark's command line. It needs a build, which `npm run bench` makes first.
+import { statfsSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { CliError, runScript } from '../../scripts/lib/run.mjs';
+import { loadedBy } from '../../scripts/lib/sizes.mjs';
 import { PLUGIN_PATH } from '../demo/load-pouchdb.mjs';
-import { CliError, ExitCode } from '../doctor/lib/errors.js';
-import { withTempDir } from '../doctor/lib/temp-dir.js';
-import { pluralize } from '../doctor/runner/format.js';
-import { Benchmark } from './benchmark.mjs';
-import { Environment, EnvironmentError } from './environment.mjs';
-import { runNetworkSuite } from './network.mjs';
-import { parseOptions, USAGE } from './options.mjs';
-import { formatResults, summarizeScenario } from './report.mjs';
-import { formatScenario } from './scenarios.mjs';
-import { formatStartupResults, runStartupSuite } from './startup.mjs';
-import { writeMainResults, writeNetworkResults, writeStartupResults } from './write-docs.mjs';
+import { ExitCode } from '../doctor/lib/errors.js';
+import { writeDocs } from './docs.mjs';
+import { measureScenario } from './measure.mjs';
+import { HELP, parseOptions } from './options.mjs';
+import { describeEnvironment, readResults, saveResults } from './results.mjs';
+import { readChromiumVersion } from './runtimes.mjs';
+import { Server } from './server.mjs';
+import { formatDetails, formatScale, formatTargets } from './tables.mjs';
 
-/** @typedef {import('./options.mjs').BenchOptions} BenchOptions */
+/** The type that statfs(2) reports for a file system in memory. */
+const TMPFS_MAGIC = 0x01021994;
 
-const args = process.argv.slice(2);
-
-/**
- * @param {string} tempDir
- * @returns {Promise<number>} The exit code.
- */
-async function main(tempDir) {
-  // The first Ctrl-C lets the current run finish. A second one exits immediately, which leaves the
-  // databases on the server.
-  const controller = new AbortController();
-  process.once('SIGINT', () => controller.abort());
-
-  const options = parseOptions(args);
-  if (!options) {
-    console.log(USAGE);
-    return ExitCode.SUCCESS;
-  }
-  if (options.methods.includes('plugin')) {
-    options.pluginPath = await resolvePluginPath(options.pluginPath, tempDir);
-  }
-  const environment = await Environment.start();
-  try {
-    if (options.suite === 'network') {
-      const table = await runNetworkSuite(environment, options);
-      console.log(`\nAgainst ${environment.serverName}:\n\n${table}`);
-      if (options.writeDocs) await writeNetworkResults(table);
-      return ExitCode.SUCCESS;
-    }
-    if (options.suite === 'startup') {
-      const results = await runStartupSuite(environment, options);
-      console.log(`\nAgainst ${environment.serverName}:\n\n${formatStartupResults(results)}`);
-      if (options.writeDocs) await writeStartupResults(results);
-      return ExitCode.SUCCESS;
-    }
-    return await runMainSuite(environment, options, tempDir, controller.signal);
-  } finally {
-    await environment.close();
-  }
-}
-
-/**
- * Returns the build of the plugin to measure. The default build is copied, so that rebuilding
- * during the benchmark cannot change what is measured.
- *
- * @param {string | undefined} customPath - The value of `--plugin`.
- * @param {string} tempDir
- */
-async function resolvePluginPath(customPath, tempDir) {
-  if (customPath) {
-    if (existsSync(customPath)) return customPath;
-    throw new CliError(`--plugin: ${customPath} does not exist`, ExitCode.USAGE);
-  }
-  if (!existsSync(PLUGIN_PATH)) {
-    throw new CliError(
-      'The plugin is not built. Run `npm run build`, or skip it with --only builtin,tuned',
-      ExitCode.USAGE,
-    );
-  }
-  await writeFile(path.join(tempDir, 'package.json'), '{"type":"module"}');
-  await cp(path.dirname(PLUGIN_PATH), path.join(tempDir, 'dist'), { recursive: true });
-  return path.join(tempDir, 'dist', path.basename(PLUGIN_PATH));
-}
-
-/**
- * @param {Environment} environment
- * @param {BenchOptions} options
- * @param {string} tempDir
- * @param {AbortSignal} signal
- * @returns {Promise<number>} The exit code.
- */
-async function runMainSuite(environment, options, tempDir, signal) {
-  const { serverName } = environment;
-  const { scenarios, rounds, warmupRuns } = options;
-  const plan = `${pluralize(scenarios.length, 'scenario')}, ${pluralize(rounds, 'round')} each`;
-  console.error(`${serverName}, Node ${process.versions.node}, ${plan}`);
-
-  const benchmark = new Benchmark(environment, options, tempDir, signal);
-  const results = [];
-  const setupFailures = [];
-  for (const scenario of scenarios) {
-    if (signal.aborted) break;
-    console.error(`\n${formatScenario(scenario)}`);
-    try {
-      results.push(await benchmark.runScenario(scenario));
-    } catch (error) {
-      if (!(error instanceof EnvironmentError)) throw error;
-      setupFailures.push(`${formatScenario(scenario)}: ${error.message}`);
-      console.error(`  ${error.message}`);
-    }
+await runScript(async () => {
+  const options = parseOptions(process.argv.slice(2));
+  if (options.help) return console.log(HELP);
+  if (options.docs) return writeDocs(readResults());
+  if (options.write && statfsSync(tmpdir()).type === TMPFS_MAGIC) {
+    throw new CliError('The temporary directory is in memory. Set TMPDIR to one on a disk.');
   }
 
-  const summaries = results.map(summarizeScenario);
-  const warmup = warmupRuns ? `, each after ${pluralize(warmupRuns, 'warm-up run')}` : '';
-  console.log(`\nAgainst ${serverName}, medians of ${pluralize(rounds, 'run')}${warmup}:\n`);
-  console.log(formatResults(summaries));
-  for (const failure of setupFailures) console.log(`- not measured: ${failure}`);
-  if (options.jsonPath) await saveJson(results, serverName, options);
-
-  const allRunsEqual = results.every(({ runs }) => runs.every(({ equal }) => equal));
-  if (setupFailures.length > 0 || !allRunsEqual) {
-    if (options.writeDocs) console.log('Nothing was written: a run failed or produced wrong data.');
-    return ExitCode.FAILURE;
-  }
-  if (options.writeDocs)
-    await writeMainResults(summaries, { serverName, rounds, warmupRuns, args });
-  return ExitCode.SUCCESS;
-}
-
-/**
- * @param {import('./benchmark.mjs').ScenarioResult[]} results
- * @param {string} serverName
- * @param {BenchOptions} options
- */
-async function saveJson(results, serverName, { jsonPath, rounds, warmupRuns }) {
-  const date = new Date().toISOString();
-  const report = {
-    metadata: { server: serverName, node: process.versions.node, date, rounds, warmupRuns },
-    results: results.map((result) => ({ ...summarizeScenario(result), runs: result.runs })),
+  const server = await Server.start();
+  const interruption = new AbortController();
+  const interrupt = async () => {
+    interruption.abort();
+    await server.close();
+    process.exit(ExitCode.INTERRUPTED);
   };
-  await writeFile(jsonPath, JSON.stringify(report, null, 1));
-}
+  process.once('SIGINT', interrupt).once('SIGTERM', interrupt);
+  try {
+    await measureAll(server, options, interruption.signal);
+  } finally {
+    await server.close();
+  }
+});
 
-try {
-  process.exitCode = await withTempDir(main);
-} catch (error) {
-  if (!(error instanceof CliError)) throw error;
-  console.error(error.message);
-  process.exitCode = error.exitCode;
+/**
+ * Measures the scenarios and prints the results. A scenario that fails does not stop the others.
+ *
+ * @param {Server} server
+ * @param {import('./options.mjs').Options} options
+ * @param {AbortSignal} signal - Once aborted, the next failure ends the loop.
+ */
+async function measureAll(server, { scenarios, runs, size, write }, signal) {
+  const versions = { CouchDB: await server.readVersion() };
+  if (scenarios.some(({ group }) => group === 'browser')) {
+    versions.Chromium = await readChromiumVersion();
+  }
+
+  /** @type {import('./results.mjs').Results} */
+  const results = { sizes: loadedBy(PLUGIN_PATH), scenarios: {} };
+  const failedIds = [];
+  for (const scenario of scenarios) {
+    const docCount = Math.ceil(scenario.docCount * size);
+    try {
+      const cells = await measureScenario(server, { ...scenario, docCount }, runs);
+      results.scenarios[scenario.id] = { ...describeEnvironment(versions), cells };
+    } catch (error) {
+      if (signal.aborted) return;
+      console.error(error instanceof CliError ? error.message : error);
+      failedIds.push(scenario.id);
+      continue;
+    }
+    if (write) await saveResults(results);
+  }
+
+  if (size !== 1) console.log(`The numbers of documents were ${size} times those shown.\n`);
+  const tables = [formatDetails(results), formatScale(results), formatTargets(results)];
+  console.log(tables.filter(Boolean).join('\n\n'));
+  if (write) writeDocs(readResults());
+  if (failedIds.length > 0) throw new CliError(`These scenarios failed: ${failedIds.join(' ')}`);
 }
-// Node 20 does not exit on its own if the fault proxy has reset a connection during a write.
-process.exit();

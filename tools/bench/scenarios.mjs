@@ -1,116 +1,292 @@
-// The scenarios of the main benchmark. A scenario is one row of the results: a direction, a
-// dataset, a latency and a platform.
+// What the benchmark measures: its variants, scenarios and targets.
+//
+// A scenario has one or more rows, and a row has one cell per variant. All cells of a scenario are
+// measured in turn, so only ratios within a scenario are free from changes in the machine's speed.
 import { formatCount } from '../doctor/runner/format.js';
-import { DATASETS } from './datasets.mjs';
+import { VARIANTS as SHARED_VARIANTS } from '../doctor/runner/variants.js';
 
-/** The directions, each with the suffix that it adds to a scenario's title. */
-export const DIRECTIONS = {
-  // From a remote database into an empty local one.
-  pull: '',
-  // A second pull, when there are no new changes.
-  resync: ', already up to date',
-  // From a local database into an empty remote one.
-  push: ', to the server',
-  // From a remote database into an empty remote one.
-  remote: ', from server to server',
-  // In both directions between a remote database and an empty local one.
-  sync: ', both ways',
+/** Runs per cell. The median of five is not affected by two outliers. */
+export const DEFAULT_RUNS = 5;
+
+/** From this size on, a scale scenario runs only once, because a run takes minutes. */
+const SINGLE_RUN_MIN_DOCS = 100_000;
+
+/** The largest size at which the scale scenarios also run the built-in replicator. */
+const TUNED_MAX_DOCS = 100_000;
+
+/**
+ * @typedef {object} Variant
+ * @property {string} label - In Markdown.
+ * @property {boolean} usesPlugin
+ * @property {object} options - Replication options.
+ * @property {boolean} [withoutWasm] - Remove the global `WebAssembly` before loading the plugin.
+ */
+
+/** @type {Record<string, Variant>} */
+export const VARIANTS = {
+  builtin: { ...SHARED_VARIANTS.builtin, label: 'PouchDB' },
+  tuned: { ...SHARED_VARIANTS.tuned, label: '`batch_size: 1000`' },
+  plugin: { ...SHARED_VARIANTS.plugin, label: 'Plugin' },
+  noWasm: { ...SHARED_VARIANTS.plugin, label: 'Plugin without WebAssembly', withoutWasm: true },
+  compressed: {
+    label: 'Plugin with `compressUploads`',
+    usesPlugin: true,
+    options: { fastSync: { compressUploads: true } },
+  },
+  storage: { label: '`bulkDocs` alone', usesPlugin: false, options: {} },
 };
 
-/** The combinations of runtime and local adapter, with their labels in Markdown. */
-export const PLATFORMS = {
-  'node-memory': 'Node, in memory',
-  'node-leveldb': 'Node, LevelDB',
-  'chromium-indexeddb': 'Chromium, `indexeddb`',
-  'chromium-idb': 'Chromium, `idb`',
-};
+/**
+ * @typedef {object} Row
+ * @property {string} title - In Markdown.
+ * @property {string[]} variants - Keys of `VARIANTS`.
+ * @property {'pull' | 'push' | 'live' | 'reopen'} [task] - Unset in the scale scenarios.
+ * @property {number} [tabs] - Default: 1.
+ * @property {string[]} [mayFail] - Variants whose failure is a result rather than an error.
+ */
 
 /**
  * @typedef {object} Scenario
- * @property {keyof typeof DIRECTIONS} direction
- * @property {string} dataset - A key of `DATASETS`.
- * @property {number} docs
- * @property {number} rttMs - Round-trip time to the server.
- * @property {number} clusterRttMs - Round-trip time between cluster nodes. 0 for a single node.
- * @property {keyof typeof PLATFORMS} platform
+ * @property {string} id
+ * @property {'browser' | 'node' | 'scale'} group
+ * @property {keyof typeof import('./datasets.mjs').DATASETS} dataset
+ * @property {number} docCount
+ * @property {string} [adapter] - The local adapter in Chromium. Node uses LevelDB.
+ * @property {number} [rttMs] - The round-trip time to the server. Default: 0.
+ * @property {number} [bytesPerSecond] - The bandwidth in each direction. Default: unlimited.
+ * @property {boolean} [isSingleRun]
+ * @property {Record<string, Row>} rows
  */
 
-/**
- * The scenarios of `--quick`: the three in the README, of which the first is also its chart, and a
- * cluster.
- */
-export const QUICK_SCENARIOS = [
-  createScenario({ dataset: 'notes', platform: 'chromium-idb' }),
-  createScenario({ dataset: 'notes' }),
-  createScenario({ dataset: 'attachments', platform: 'chromium-indexeddb' }),
-  createScenario({ rttMs: 0, clusterRttMs: 166 }),
+const MAIN_VARIANTS = ['builtin', 'tuned', 'plugin', 'noWasm'];
+
+/** For rows in which the default batch size would take long, and show nothing new. */
+const TUNED_VARIANTS = ['tuned', 'plugin', 'noWasm'];
+
+/** @type {Scenario[]} */
+export const SCENARIOS = [
+  {
+    id: 'notes-browser',
+    group: 'browser',
+    adapter: 'idb',
+    dataset: 'notes',
+    docCount: 10_000,
+    rttMs: 45,
+    rows: {
+      pull: { title: 'First pull of 10,000 notes of 1 kB', task: 'pull', variants: MAIN_VARIANTS },
+    },
+  },
+  {
+    id: 'notes-node',
+    group: 'node',
+    dataset: 'notes',
+    docCount: 10_000,
+    rttMs: 45,
+    rows: {
+      pull: { title: 'First pull of 10,000 notes of 1 kB', task: 'pull', variants: TUNED_VARIANTS },
+    },
+  },
+  {
+    id: 'attachments-browser',
+    group: 'browser',
+    adapter: 'idb',
+    dataset: 'attachments',
+    docCount: 400,
+    rttMs: 45,
+    rows: {
+      pull: {
+        title: 'First pull of 400 documents with attachments',
+        task: 'pull',
+        variants: TUNED_VARIANTS,
+      },
+    },
+  },
+  {
+    id: 'attachments-node',
+    group: 'node',
+    dataset: 'attachments',
+    docCount: 400,
+    rttMs: 45,
+    rows: {
+      pull: {
+        title: 'First pull of 400 documents with attachments',
+        task: 'pull',
+        variants: MAIN_VARIANTS,
+      },
+    },
+  },
+  {
+    id: 'reopen',
+    group: 'node',
+    dataset: 'notes',
+    docCount: 1000,
+    rttMs: 166,
+    rows: {
+      sync: { title: 'Reopened app with 12 new notes', task: 'reopen', variants: MAIN_VARIANTS },
+    },
+  },
+  {
+    id: 'tabs-idb',
+    group: 'browser',
+    adapter: 'idb',
+    dataset: 'small',
+    docCount: 10_000,
+    rows: {
+      pull: {
+        title: 'First pull of 10,000 documents',
+        task: 'pull',
+        variants: ['tuned', 'plugin', 'storage'],
+      },
+      oneTab: {
+        title: 'Live sync of 10,000 documents, one tab',
+        task: 'live',
+        variants: ['tuned', 'plugin'],
+      },
+      fourTabs: {
+        title: 'Live sync of 10,000 documents, four tabs',
+        task: 'live',
+        tabs: 4,
+        variants: ['tuned', 'plugin'],
+      },
+    },
+  },
+  {
+    id: 'tabs-indexeddb',
+    group: 'browser',
+    adapter: 'indexeddb',
+    dataset: 'small',
+    docCount: 10_000,
+    rows: {
+      fourTabs: {
+        title: 'Live sync of 10,000 documents, four tabs',
+        task: 'live',
+        tabs: 4,
+        variants: ['tuned', 'plugin'],
+        // This adapter can assign the same sequence to the writes of two tabs.
+        mayFail: ['tuned'],
+      },
+    },
+  },
+  {
+    id: 'upload',
+    group: 'node',
+    dataset: 'notes',
+    docCount: 2000,
+    bytesPerSecond: 250_000,
+    rows: {
+      push: {
+        title: 'Push of 2,000 notes of 1 kB',
+        task: 'push',
+        variants: ['tuned', 'plugin', 'compressed'],
+      },
+    },
+  },
+  ...[1000, 10_000, 100_000, 1_000_000].map(createScaleScenario),
 ];
 
-/** The scenarios in docs/benchmarks.md. */
-export const ALL_SCENARIOS = [
-  ...QUICK_SCENARIOS,
-  ...[0, 45, 166].map((rttMs) => createScenario({ rttMs })),
-  createScenario({ docs: 10_000 }),
-  ...[0, 166].map((rttMs) => createScenario({ dataset: 'notes', rttMs })),
-  createScenario({ platform: 'node-leveldb' }),
-  createScenario({ dataset: 'notes', platform: 'node-leveldb' }),
-  createScenario({ platform: 'chromium-idb' }),
-  createScenario({ platform: 'chromium-indexeddb' }),
-  createScenario({ dataset: 'notes', platform: 'chromium-indexeddb' }),
-  createScenario({ direction: 'resync' }),
-  createScenario({ dataset: 'attachments-1mb' }),
-  createScenario({ dataset: 'attachments-2kb' }),
-  createScenario({ dataset: 'attachments' }),
-  createScenario({ direction: 'push' }),
-  createScenario({ direction: 'push', dataset: 'notes' }),
-  createScenario({ direction: 'remote' }),
-  createScenario({ direction: 'remote', dataset: 'notes' }),
-  createScenario({ direction: 'sync', dataset: 'notes' }),
-];
-
 /**
- * Fills in the defaults for the fields that are not specified.
+ * A limit for the ratio of two cells in the same scenario.
  *
- * @param {Partial<Scenario>} fields
+ * @typedef {object} Target
+ * @property {string} title
+ * @property {string} scenario - An ID.
+ * @property {[row: string, variant: string]} numerator
+ * @property {[row: string, variant: string]} denominator
+ * @property {'ms' | 'bytesDown'} [metric] - Default: `ms`.
+ * @property {number} [atMost]
+ * @property {number} [atLeast]
+ */
+
+/** @type {Target[]} */
+export const TARGETS = [
+  {
+    title: 'Time of four tabs / one tab',
+    scenario: 'tabs-idb',
+    numerator: ['fourTabs', 'plugin'],
+    denominator: ['oneTab', 'plugin'],
+    atMost: 1.3,
+  },
+  {
+    title: 'Download of four tabs / one tab',
+    scenario: 'tabs-idb',
+    numerator: ['fourTabs', 'plugin'],
+    denominator: ['oneTab', 'plugin'],
+    metric: 'bytesDown',
+    atMost: 1.2,
+  },
+  {
+    title: 'Time of a live sync with a `status` listener / a pull',
+    scenario: 'tabs-idb',
+    numerator: ['oneTab', 'plugin'],
+    denominator: ['pull', 'plugin'],
+    atMost: 1.1,
+  },
+  {
+    title: 'Time of a pull / `bulkDocs` alone',
+    scenario: 'tabs-idb',
+    numerator: ['pull', 'plugin'],
+    denominator: ['pull', 'storage'],
+    atMost: 1.2,
+  },
+  {
+    title: 'Time for attachments without WebAssembly / `batch_size: 1000`, in Chromium',
+    scenario: 'attachments-browser',
+    numerator: ['pull', 'noWasm'],
+    denominator: ['pull', 'tuned'],
+    atMost: 1,
+  },
+  {
+    title: 'Time for attachments without WebAssembly / `batch_size: 1000`, in Node',
+    scenario: 'attachments-node',
+    numerator: ['pull', 'noWasm'],
+    denominator: ['pull', 'tuned'],
+    atMost: 1,
+  },
+  {
+    title: 'Time of a push without / with `compressUploads`',
+    scenario: 'upload',
+    numerator: ['push', 'plugin'],
+    denominator: ['push', 'compressed'],
+    atLeast: 2.5,
+  },
+];
+
+/** The limit for the peak memory of every operation in the largest scale scenario, in bytes. */
+export const MEMORY_TARGET_BYTES = 400e6;
+
+/**
+ * Describes a scenario's connection and platform: "45 ms latency, Chromium with `idb`".
+ *
+ * @param {Scenario} scenario
+ */
+export function describeSetup({ group, docCount, adapter, rttMs, bytesPerSecond }) {
+  if (group === 'scale') return `${formatCount(docCount)} documents, Node`;
+  const limits = [];
+  if (rttMs) limits.push(`${rttMs} ms latency`);
+  if (bytesPerSecond) limits.push(`${bytesPerSecond / 1000} kB/s`);
+  const platform = group === 'browser' ? `Chromium with \`${adapter}\`` : 'Node';
+  return `${limits.join(', ') || 'local server'}, ${platform}`;
+}
+
+/**
+ * @param {number} docCount
  * @returns {Scenario}
  */
-export function createScenario({
-  direction = 'pull',
-  dataset = 'small',
-  docs = DATASETS[dataset].defaultDocs,
-  rttMs = 45,
-  clusterRttMs = 0,
-  platform = 'node-memory',
-}) {
-  return { direction, dataset, docs, rttMs, clusterRttMs, platform };
-}
-
-/** @param {Scenario} scenario */
-export function runsInBrowser({ platform }) {
-  return platform.startsWith('chromium');
-}
-
-/**
- * Returns the Markdown table cells that identify a scenario.
- *
- * @param {Scenario} scenario
- */
-export function describeScenario({ direction, dataset, docs, rttMs, clusterRttMs, platform }) {
-  const latencies = [];
-  if (rttMs) latencies.push(`${rttMs} ms`);
-  if (clusterRttMs) latencies.push(`${clusterRttMs} ms between nodes`);
+function createScaleScenario(docCount) {
   return {
-    title: `${formatCount(docs)} ${DATASETS[dataset].label}${DIRECTIONS[direction]}`,
-    latency: latencies.join(', ') || 'none',
-    localDatabase: direction === 'remote' ? '–' : PLATFORMS[platform],
+    id: `scale-${docCount}`,
+    group: 'scale',
+    dataset: 'small',
+    docCount,
+    isSingleRun: docCount >= SINGLE_RUN_MIN_DOCS,
+    rows: {
+      firstSync: {
+        title: 'First sync',
+        variants: docCount <= TUNED_MAX_DOCS ? ['tuned', 'plugin'] : ['plugin'],
+      },
+      secondSync: { title: 'Second sync', variants: ['plugin'] },
+      pendingUploads: { title: '`pendingUploads()`', variants: ['plugin'] },
+      verify: { title: '`verify()`', variants: ['plugin'] },
+    },
   };
-}
-
-/**
- * Describes a scenario in one line of plain text.
- *
- * @param {Scenario} scenario
- */
-export function formatScenario(scenario) {
-  return Object.values(describeScenario(scenario)).join('; ').replaceAll('`', '');
 }

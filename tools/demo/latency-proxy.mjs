@@ -4,11 +4,6 @@
 // chunks, so throughput is not reduced. A new connection costs one more round trip, like a TCP
 // handshake. The proxy also counts connections, bytes and requests, including the CORS preflights
 // that browsers hide from pages. It does not modify the data, and supports only plain HTTP.
-//
-// It can also make a single CouchDB behave like a cluster with latency between its nodes. Every
-// database request then waits for one round trip between nodes, or for two if it needs a quorum:
-// writes, and document reads without `r=1`. This matches a real cluster with 166 ms between nodes,
-// where `_bulk_get` took 0.36 s (0.18 s with `r=1`) and a GET of a `_local` document took 0.34 s.
 import { once } from 'node:events';
 import net from 'node:net';
 import { fileURLToPath } from 'node:url';
@@ -31,15 +26,12 @@ const LISTEN_BACKLOG = 1024;
  * @property {number} bytesDown - From the server to clients.
  * @property {number} requests - Including preflights.
  * @property {number} preflights
- * @property {Record<string, number>} byEndpoint - Requests by keys such as "GET _changes".
  */
 
 /**
  * @typedef {object} LatencyProxy
  * @property {number} port - The proxy's port on 127.0.0.1.
  * @property {(ms: number) => Promise<void>} setRtt - Sets the round-trip time. Initially 0.
- * @property {(ms: number) => Promise<void>} setClusterRtt - Sets the round-trip time between the
- *   simulated nodes. Initially 0, which means a single node.
  * @property {() => Promise<Counters>} getCounters - Returns the totals since the last reset.
  * @property {() => Promise<void>} resetCounters
  * @property {() => Promise<void>} stop
@@ -54,7 +46,6 @@ export async function startLatencyProxy({ host = '127.0.0.1', port }) {
   return {
     port: await child.call('listen', { host, port }),
     setRtt: (ms) => child.call('setRtt', ms),
-    setClusterRtt: (ms) => child.call('setClusterRtt', ms),
     getCounters: () => child.call('getCounters'),
     resetCounters: () => child.call('resetCounters'),
     stop: child.stop,
@@ -64,7 +55,6 @@ export async function startLatencyProxy({ host = '127.0.0.1', port }) {
 /** The child process's side of {@link startLatencyProxy}. */
 function serveProxy() {
   let rttMs = 0;
-  let clusterRttMs = 0;
   let counters = createCounters();
 
   /**
@@ -75,10 +65,9 @@ function serveProxy() {
     const handshakeDoneAt = performance.now() + rttMs;
     const server = net.connect({ ...target, allowHalfOpen: true }).setNoDelay();
     counters.connections++;
-    let clusterDelayMs = 0;
-    const parser = new RequestParser((method, path) => {
-      countRequest(counters, method, path);
-      clusterDelayMs = clusterRttMs * countClusterRoundTrips(method, path);
+    const parser = new RequestParser((method) => {
+      counters.requests++;
+      if (method === 'OPTIONS') counters.preflights++;
     });
     client.on('data', (chunk) => {
       counters.bytesUp += chunk.length;
@@ -87,11 +76,7 @@ function serveProxy() {
     server.on('data', (chunk) => {
       counters.bytesDown += chunk.length;
     });
-    pipeWithDelay(
-      client,
-      server,
-      () => Math.max(performance.now(), handshakeDoneAt) + rttMs / 2 + clusterDelayMs,
-    );
+    pipeWithDelay(client, server, () => Math.max(performance.now(), handshakeDoneAt) + rttMs / 2);
     pipeWithDelay(server, client, () => Math.max(performance.now() + rttMs / 2, handshakeDoneAt));
   }
 
@@ -104,9 +89,6 @@ function serveProxy() {
     },
     setRtt(ms) {
       rttMs = ms;
-    },
-    setClusterRtt(ms) {
-      clusterRttMs = ms;
     },
     getCounters: () => counters,
     resetCounters() {
@@ -189,50 +171,9 @@ function pipeWithDelay(source, destination, getDueTime) {
   });
 }
 
-/**
- * Returns how many round trips between nodes a cluster needs for this request.
- *
- * @param {string} method
- * @param {string} url
- */
-function countClusterRoundTrips(method, url) {
-  const [path, query = ''] = url.split('?');
-  const [, dbName, resource] = path.split('/');
-  if (method === 'OPTIONS' || !dbName || dbName.startsWith('_')) return 0;
-  if (!resource || ['_changes', '_revs_diff', '_all_docs'].includes(resource)) return 1;
-  return /(^|&)r=1(&|$)/.test(query) ? 1 : 2;
-}
-
 /** @returns {Counters} */
 function createCounters() {
-  return { connections: 0, bytesUp: 0, bytesDown: 0, requests: 0, preflights: 0, byEndpoint: {} };
-}
-
-/**
- * @param {Counters} counters
- * @param {string} method
- * @param {string} url
- */
-function countRequest(counters, method, url) {
-  counters.requests++;
-  if (method === 'OPTIONS') counters.preflights++;
-  const key = `${method} ${getEndpoint(url)}`;
-  counters.byEndpoint[key] = (counters.byEndpoint[key] ?? 0) + 1;
-}
-
-/**
- * Classifies a URL, for example as "/db", "_changes", "_local", "document" or "attachment".
- *
- * @param {string} url
- */
-function getEndpoint(url) {
-  const [path] = url.split('?');
-  const [, dbName, resource, subresource] = path.split('/');
-  if (!dbName || dbName.startsWith('_')) return `/${dbName}`;
-  if (!resource) return '/db';
-  if (resource === '_design') return 'document';
-  if (resource.startsWith('_')) return resource;
-  return subresource ? 'attachment' : 'document';
+  return { connections: 0, bytesUp: 0, bytesDown: 0, requests: 0, preflights: 0 };
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {

@@ -1,0 +1,145 @@
+// Tests the benchmark: its arguments, its checks, the generated docs, and a run with few documents.
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, test } from 'node:test';
+import { promisify } from 'node:util';
+import { CouchDBUnavailableError } from '../../scripts/lib/couchdb.mjs';
+import { root } from '../../scripts/lib/run.mjs';
+import { generateDocs } from '../../tools/bench/docs.mjs';
+import { assertSameLeaves, measureScenario } from '../../tools/bench/measure.mjs';
+import { parseOptions } from '../../tools/bench/options.mjs';
+import { readResults, saveResults } from '../../tools/bench/results.mjs';
+import { SCENARIOS } from '../../tools/bench/scenarios.mjs';
+import { Server } from '../../tools/bench/server.mjs';
+import { formatDetails, formatTargets } from '../../tools/bench/tables.mjs';
+import { withTempDir } from '../../tools/doctor/lib/temp-dir.js';
+
+/** @param {string} id */
+function getScenario(id) {
+  return SCENARIOS.find((scenario) => scenario.id === id);
+}
+
+/**
+ * Creates the results of one scenario, in which every run took a second unless specified.
+ *
+ * @param {string} id
+ * @param {Record<string, number[]>} [msByVariant]
+ * @returns {import('../../tools/bench/results.mjs').Results}
+ */
+function makeResults(id, msByVariant = {}) {
+  const metrics = { requests: 9, bytesDown: 1e6, bytesUp: 1e5, rssBytes: 5e8, allocatedBytes: 2e8 };
+  const makeCell = (variant) => ({
+    runs: (msByVariant[variant] ?? [1000, 1000, 1000]).map((ms) => ({ ms, ...metrics })),
+  });
+  const rows = Object.entries(getScenario(id).rows).map(([rowId, { variants }]) => [
+    rowId,
+    Object.fromEntries(variants.map((variant) => [variant, makeCell(variant)])),
+  ]);
+  const environment = { date: '2000-01-01', hardware: '1 core', versions: { Node: '20' } };
+  return { scenarios: { [id]: { ...environment, cells: Object.fromEntries(rows) } } };
+}
+
+describe('the arguments of the benchmark', () => {
+  test('select groups and scenarios, each once', () => {
+    const { scenarios } = parseOptions(['scale', 'upload', 'scale-1000']);
+    assert.deepEqual(
+      scenarios.map(({ id }) => id),
+      ['scale-1000', 'scale-10000', 'scale-100000', 'scale-1000000', 'upload'],
+    );
+    assert.deepEqual(parseOptions([]).scenarios, SCENARIOS);
+  });
+
+  test('are rejected if they are invalid, or would publish a reduced run', () => {
+    assert.throws(() => parseOptions(['sideways']), /Unknown scenario "sideways"/);
+    assert.throws(() => parseOptions(['--runs', '1.5']), /positive integer/);
+    assert.throws(() => parseOptions(['--size', '0']), /positive number/);
+    assert.throws(() => parseOptions(['--docs', 'node']), /no other arguments/);
+    assert.throws(() => parseOptions(['--write', '--size', '0.1']), /cannot be used with --write/);
+    assert.throws(() => parseOptions(['--write', '--runs', '4']), /at least 5 runs/);
+  });
+});
+
+describe('the results of the benchmark', () => {
+  test('match the README, docs/benchmarks.md and the charts', () => {
+    for (const [path, content] of Object.entries(generateDocs(readResults()))) {
+      const message = `${path} is out of date: run \`npm run bench -- --docs\``;
+      assert.equal(readFileSync(join(root, path), 'utf8'), content, message);
+    }
+  });
+
+  test('can be published for any single scenario', () => {
+    for (const { id } of SCENARIOS) {
+      const files = generateDocs(makeResults(id));
+      assert.match(files['docs/benchmarks.md'], /\| 1\.00 s \(1\.00–1\.00\) \|/);
+      for (const content of Object.values(files)) assert.doesNotMatch(content, /NaN|undefined s/);
+    }
+  });
+
+  test('are merged with those that were saved earlier', () =>
+    withTempDir(async (directory) => {
+      const file = join(directory, 'results.json');
+      const newer = makeResults('upload', { plugin: [5, 6, 7] });
+      await saveResults(makeResults('upload'), file);
+      await saveResults(makeResults('reopen'), file);
+      await saveResults(newer, file);
+      const expected = { ...makeResults('reopen').scenarios, ...newer.scenarios };
+      assert.deepEqual(readResults(file).scenarios, expected);
+    }));
+
+  test('meet or miss a target by the median of the ratios within each round', () => {
+    const table = formatTargets(
+      makeResults('upload', {
+        tuned: [2000, 4000, 6000],
+        plugin: [3000, 6000, 4000],
+        compressed: [1000, 1500, 2000],
+      }),
+    );
+    assert.match(table, /`compressUploads` \| at least 2\.5 \| 3\.00 \(2\.00–4\.00\) \| met/);
+    assert.match(table, /Plugin \/ `batch_size: 1000` \| at most 1 \| 1\.50 .* \*\*missed/);
+  });
+
+  test('show a failure instead of the times of earlier runs', () => {
+    const results = makeResults('tabs-indexeddb', { tuned: [7000] });
+    results.scenarios['tabs-indexeddb'].cells.fourTabs.tuned.failure = 'aborted';
+    assert.match(formatDetails(results), /\| failed \|[^]*run 2 of .* failed: aborted/);
+    assert.doesNotMatch(formatDetails(results), /7\.00/);
+    assert.equal(formatTargets(results), '');
+  });
+
+  test('are rejected if a leaf or a document is missing', () => {
+    assertSameLeaves({ a: '1-x' }, { a: '1-x' }, 1);
+    assert.throws(() => assertSameLeaves({ a: '1-x' }, { a: '1-x 1-y' }, 1), /differ/);
+    assert.throws(() => assertSameLeaves({}, { a: '1-x' }, 1), /differ/);
+    assert.throws(() => assertSameLeaves({}, {}, 1), /found 0 of 1/);
+  });
+});
+
+test('the benchmark runs against CouchDB', async (t) => {
+  const server = await Server.start().catch((error) => {
+    if (process.env.CI || !(error instanceof CouchDBUnavailableError)) throw error;
+    t.skip(error.message);
+  });
+  if (!server) return;
+  t.after(() => server.close());
+
+  await t.test('in Node, from the command line', async () => {
+    const ids = process.platform === 'linux' ? ['reopen', 'scale-1000'] : ['reopen'];
+    const { stdout } = await promisify(execFile)(
+      process.execPath,
+      ['tools/bench/index.mjs', '--runs', '1', '--size', '0.01', ...ids],
+      { cwd: root, env: { ...process.env, COUCH_URL: server.getUrl('') } },
+    );
+    assert.match(stdout, /\| Plugin without WebAssembly \| [\d.]+ s \|/);
+    if (ids.includes('scale-1000')) assert.match(stdout, /`verify\(\)` \| 1 \|.* \d+ MB \|/);
+  });
+
+  await t.test('with a live sync in two tabs', async () => {
+    const scenario = getScenario('tabs-idb');
+    const rows = { twoTabs: { ...scenario.rows.fourTabs, tabs: 2, variants: ['plugin'] } };
+    const cells = await measureScenario(server, { ...scenario, docCount: 20, rows }, 1);
+    const [run] = cells.twoTabs.plugin.runs;
+    assert.ok(run.bytesDown > 20 * 220, 'the proxy should have counted the documents');
+  });
+});

@@ -1,0 +1,170 @@
+// The app's side of a run. This module runs in a Node child process or in a browser tab.
+
+/** Documents per call of `bulkDocs`. Other sizes are no faster. */
+const STORE_BATCH_DOCS = 1000;
+
+/**
+ * How long a paused sync may take to report `up-to-date`, in ms. The count of pending uploads can
+ * be ten seconds old.
+ */
+const STATUS_TIMEOUT_MS = 12_000;
+
+/**
+ * Times are in milliseconds since the epoch, so that those of several tabs can be compared.
+ *
+ * @typedef {object} Timing
+ * @property {number} startedAt
+ * @property {number} endedAt
+ * @property {number | null} [idleAt] - When a live sync had nothing left to do, or `null` if it
+ *   paused, but its status did not become `up-to-date`.
+ */
+
+/**
+ * @typedef {object} ClientOptions
+ * @property {import('./scenarios.mjs').Variant} variant
+ * @property {string} name - The local database.
+ * @property {string} [adapter]
+ */
+
+/**
+ * Collects the leaf revisions from a changes feed that was read with `style: 'all_docs'`.
+ *
+ * @param {{ results: { id: string, changes: { rev: string }[] }[] }} feed
+ * @returns {Record<string, string>} Sorted, space-separated revisions by document ID.
+ */
+export function getLeafRevs({ results }) {
+  const entries = results.map(({ id, changes }) => {
+    const revs = changes.map(({ rev }) => rev);
+    return [id, revs.sort().join(' ')];
+  });
+  return Object.fromEntries(entries);
+}
+
+/**
+ * Returns the methods that the benchmark calls remotely. `open` must be called first.
+ *
+ * @param {any} PouchDB
+ */
+export function createClientMethods(PouchDB) {
+  /** @type {import('./scenarios.mjs').Variant} */
+  let variant;
+  let plugin;
+  let db;
+
+  return {
+    /** @param {ClientOptions} options */
+    async open(options) {
+      ({ variant } = options);
+      if (variant.withoutWasm) delete globalThis.WebAssembly;
+      if (variant.usesPlugin) {
+        plugin = await import(new URL('../../dist/index.js', import.meta.url).href);
+        PouchDB.plugin(plugin.default);
+      }
+      db = new PouchDB(options.name, { adapter: options.adapter });
+      await db.info();
+    },
+
+    store: (/** @type {object[]} */ leaves) =>
+      time(async () => {
+        for (let start = 0; start < leaves.length; start += STORE_BATCH_DOCS) {
+          await db.bulkDocs(leaves.slice(start, start + STORE_BATCH_DOCS), { new_edits: false });
+        }
+      }),
+
+    pull: (/** @type {string} */ url) =>
+      time(async () => {
+        const replication = db.replicate.from(url, variant.options);
+        await replication;
+        if (!variant.usesPlugin) return;
+        const { withoutEngine } = replication.fastSync.stats;
+        if (Boolean(withoutEngine) !== Boolean(variant.withoutWasm)) {
+          throw new Error(`stats.withoutEngine does not match the variant: ${withoutEngine}`);
+        }
+      }),
+
+    push: (/** @type {string} */ url) => time(() => db.replicate.to(url, variant.options)),
+
+    sync: (/** @type {string} */ url) => time(() => db.sync(url, variant.options)),
+
+    live: (/** @type {string} */ url) => timeLiveSync(db, url, variant),
+
+    pendingUploads: (/** @type {string} */ url) =>
+      time(async () => {
+        const ids = await plugin.pendingUploads(db, url);
+        if (ids.length > 0) throw new Error(`pendingUploads() lists ${ids.length} documents`);
+      }),
+
+    verify: (/** @type {string} */ url) =>
+      time(async () => {
+        const { missingOnLocal, missingOnRemote } = await plugin.verify(db, url);
+        const count = missingOnLocal.length + missingOnRemote.length;
+        if (count > 0) throw new Error(`verify() lists ${count} documents`);
+      }),
+
+    countDocs: async () => (await db.info()).doc_count,
+
+    readLeafRevs: async () => getLeafRevs(await db.changes({ style: 'all_docs' })),
+
+    close: () => db.close(),
+  };
+}
+
+/**
+ * @param {() => Promise<unknown>} operation
+ * @returns {Promise<Timing>}
+ */
+async function time(operation) {
+  const startedAt = now();
+  await operation();
+  return { startedAt, endedAt: now() };
+}
+
+/**
+ * Runs the README's live sync until it is idle. `endedAt` is when its pull caught up.
+ *
+ * @param {any} db
+ * @param {string} url
+ * @param {import('./scenarios.mjs').Variant} variant
+ * @returns {Promise<Timing>}
+ */
+function timeLiveSync(db, url, { options, usesPlugin }) {
+  const bar = document.body.appendChild(document.createElement('progress'));
+  const startedAt = now();
+  const sync = db.sync(url, { ...options, live: true, retry: true });
+  /** @type {{ pull?: number, push?: number }} */
+  const pausedAt = {};
+  // The built-in replicator has no status.
+  let isUpToDate = !usesPlugin;
+  let statusTimer;
+
+  return new Promise((resolve, reject) => {
+    function resolveIfIdle() {
+      clearTimeout(statusTimer);
+      if (!pausedAt.pull || !pausedAt.push) return;
+      const timing = { startedAt, endedAt: pausedAt.pull };
+      if (isUpToDate) resolve({ ...timing, idleAt: now() });
+      else statusTimer = setTimeout(() => resolve({ ...timing, idleAt: null }), STATUS_TIMEOUT_MS);
+    }
+    for (const direction of ['pull', 'push']) {
+      sync[direction].on('active', () => {
+        delete pausedAt[direction];
+        clearTimeout(statusTimer);
+      });
+      sync[direction].on('paused', (error) => {
+        if (error) delete pausedAt[direction];
+        else pausedAt[direction] ??= now();
+        resolveIfIdle();
+      });
+    }
+    sync.on('status', ({ state, done }) => {
+      bar.value = done;
+      isUpToDate = state === 'up-to-date';
+      resolveIfIdle();
+    });
+    sync.on('error', reject);
+  });
+}
+
+function now() {
+  return performance.timeOrigin + performance.now();
+}

@@ -1,0 +1,307 @@
+// Measures a scenario, and checks the result of every run against the server.
+import { CliError } from '../../scripts/lib/run.mjs';
+import { startFaultProxy } from '../../tests/support/fault-proxy.mjs';
+import { startLatencyProxy } from '../demo/latency-proxy.mjs';
+import { withTempDir } from '../doctor/lib/temp-dir.js';
+import { formatSeconds } from '../doctor/runner/format.js';
+import { runVariants } from '../doctor/runner/variants.js';
+import { createLeaves } from './datasets.mjs';
+import { withPeakMemory } from './memory.mjs';
+import { withBrowserClients, withNodeClient } from './runtimes.mjs';
+import { VARIANTS } from './scenarios.mjs';
+
+/** The notes that are new when an app is reopened. */
+const NEW_NOTES = { onServer: 10, onDevice: 2 };
+
+/** The client's method for each row of a scale scenario. */
+const SCALE_METHODS = {
+  firstSync: 'sync',
+  secondSync: 'sync',
+  pendingUploads: 'pendingUploads',
+  verify: 'verify',
+};
+
+/** @typedef {import('./client.mjs').Timing} Timing */
+/** @typedef {import('./results.mjs').Cells} Cells */
+/** @typedef {import('./results.mjs').Run} Run */
+/** @typedef {import('./runtimes.mjs').Client} Client */
+/** @typedef {import('./scenarios.mjs').Scenario} Scenario */
+/** @typedef {import('./server.mjs').Server} Server */
+
+/**
+ * @typedef {object} RunContext
+ * @property {Server} server
+ * @property {import('../demo/latency-proxy.mjs').LatencyProxy} proxy
+ * @property {Scenario} scenario
+ * @property {string} source - The name of a database that contains the scenario's documents.
+ * @property {import('./scenarios.mjs').Row} row
+ * @property {import('./scenarios.mjs').Variant} variant
+ */
+
+/** @type {Record<string, (context: RunContext) => Promise<Run>>} */
+const TASKS = { pull: runDownload, live: runDownload, push: runPush, reopen: runReopen };
+
+/**
+ * Runs all cells of a scenario in turn, `runs` times. Each round starts with another cell.
+ *
+ * @param {Server} server
+ * @param {Scenario} scenario
+ * @param {number} runs
+ * @returns {Promise<Cells>}
+ * @throws If a run fails or leaves the wrong documents, unless its row allows that.
+ */
+export function measureScenario(server, scenario, runs) {
+  return server.withDatabase(async (source) => {
+    await server.seed(source, scenario);
+    if (scenario.group === 'scale') return measureScale({ server, scenario, source }, runs);
+    return withProxy(server, scenario, (proxy) =>
+      measureRows({ server, proxy, scenario, source }, runs),
+    );
+  });
+}
+
+/**
+ * @param {Record<string, string>} local - Leaf revisions by document ID.
+ * @param {Record<string, string>} remote
+ * @param {number} docCount - How many documents both should have.
+ * @throws If the databases differ.
+ */
+export function assertSameLeaves(local, remote, docCount) {
+  const ids = Object.keys({ ...local, ...remote });
+  const differing = ids.filter((id) => local[id] !== remote[id]);
+  if (differing.length > 0) throw new Error(`${differing.length} documents differ from the server`);
+  if (ids.length !== docCount) throw new Error(`found ${ids.length} of ${docCount} documents`);
+}
+
+/**
+ * @param {Omit<RunContext, 'row' | 'variant'>} context
+ * @param {number} runs
+ */
+async function measureRows(context, runs) {
+  const { id, rows } = context.scenario;
+  const cells = createCells(context.scenario);
+  const names = Object.entries(rows).flatMap(([rowId, { variants }]) =>
+    variants.map((variantId) => `${rowId} ${variantId}`),
+  );
+
+  /** @param {string} name */
+  async function runCell(name) {
+    const [rowId, variantId] = name.split(' ');
+    const row = rows[rowId];
+    const cell = cells[rowId][variantId];
+    if (cell.failure) return;
+    try {
+      const run = await TASKS[row.task]({ ...context, row, variant: VARIANTS[variantId] });
+      cell.runs.push(run);
+      console.error(`${id} ${name}: ${formatSeconds(run.ms)}`);
+    } catch (error) {
+      const message = `${id} ${name} failed: ${error.message}`;
+      if (!row.mayFail?.includes(variantId)) throw new CliError(message, { cause: error });
+      cell.failure = error.message;
+      console.error(message);
+    }
+  }
+
+  for (let round = 0; round < runs; round++) await runVariants(runCell, { names, rotateBy: round });
+  return cells;
+}
+
+/**
+ * Runs the rows of each variant on one local database, each in a new process.
+ *
+ * @param {Pick<RunContext, 'server' | 'scenario' | 'source'>} context
+ * @param {number} runs
+ */
+async function measureScale({ server, scenario, source }, runs) {
+  if (process.platform !== 'linux') throw new CliError('Measuring memory needs Linux.');
+  const cells = createCells(scenario);
+
+  /**
+   * @param {Client} client
+   * @param {string} method
+   * @returns {Promise<Run>}
+   */
+  async function runOperation(client, method) {
+    const pid = await client.call('getPid');
+    const run = await withPeakMemory(pid, async () =>
+      toDurations([await client.call(method, server.getUrl(source))]),
+    );
+    // The list of a million leaves would take minutes. The last row, `verify()`, compares them.
+    const counts = await Promise.all([client.call('countDocs'), server.countDocs(source)]);
+    if (counts.some((count) => count !== scenario.docCount)) {
+      throw new CliError(`${scenario.id}: found ${counts.join(' and ')} documents after ${method}`);
+    }
+    return run;
+  }
+
+  const runVariant = (/** @type {string} */ variantId) =>
+    withTempDir(async (directory) => {
+      for (const [rowId, { variants }] of Object.entries(scenario.rows)) {
+        if (!variants.includes(variantId)) continue;
+        const run = await withNodeClient({ variant: VARIANTS[variantId], directory }, (client) =>
+          runOperation(client, SCALE_METHODS[rowId]),
+        );
+        cells[rowId][variantId].runs.push(run);
+        console.error(`${scenario.id} ${rowId} ${variantId}: ${formatSeconds(run.ms)}`);
+      }
+    });
+
+  const names = scenario.rows.firstSync.variants;
+  for (let round = 0; round < (scenario.isSingleRun ? 1 : runs); round++) {
+    await runVariants(runVariant, { names, rotateBy: round });
+  }
+  return cells;
+}
+
+/**
+ * Fills an empty local database: with a pull, with a live sync, or with `bulkDocs` alone.
+ *
+ * @param {RunContext} context
+ */
+function runDownload(context) {
+  const { server, proxy, scenario, source, row, variant } = context;
+  return withClients(context, async (clients) => {
+    const [method, params] =
+      variant === VARIANTS.storage
+        ? ['store', await createLeaves(scenario.dataset, 0, scenario.docCount)]
+        : [row.task, server.getUrl(source, proxy.port)];
+    const run = await timeCall(context, clients, method, params);
+    await checkResult(server, clients[0], source, scenario.docCount);
+    return run;
+  });
+}
+
+/** @param {RunContext} context */
+function runPush(context) {
+  const { server, proxy, scenario } = context;
+  return server.withDatabase((target) =>
+    withClients(context, async ([client]) => {
+      await client.call('store', await createLeaves(scenario.dataset, 0, scenario.docCount));
+      const run = await timeCall(context, [client], 'push', server.getUrl(target, proxy.port));
+      await checkResult(server, client, target, scenario.docCount);
+      return run;
+    }),
+  );
+}
+
+/**
+ * Syncs, adds notes on both sides, and times the next sync in a new process.
+ *
+ * @param {RunContext} context
+ */
+function runReopen(context) {
+  const { server, proxy, scenario, variant } = context;
+  const { dataset, docCount } = scenario;
+  const serverCount = docCount + NEW_NOTES.onServer;
+  const totalCount = serverCount + NEW_NOTES.onDevice;
+  return server.withDatabase((name) =>
+    withTempDir(async (directory) => {
+      const url = server.getUrl(name, proxy.port);
+      await server.seed(name, scenario);
+      await proxy.setRtt(0);
+      await withNodeClient({ variant, directory }, async (client) => {
+        await client.call('sync', url);
+        // Only the second sync moves the push's checkpoint past the pulled notes.
+        await client.call('sync', url);
+        await client.call('store', await createLeaves(dataset, serverCount, totalCount));
+      });
+      await server.write(name, await createLeaves(dataset, docCount, serverCount));
+      return withNodeClient({ variant, directory }, async (client) => {
+        const run = await timeCall(context, [client], 'sync', url);
+        await checkResult(server, client, name, totalCount);
+        return run;
+      });
+    }),
+  );
+}
+
+/**
+ * @param {RunContext} context
+ * @param {(clients: Client[]) => Promise<Run>} use
+ */
+function withClients({ scenario: { group, adapter }, row: { tabs = 1 }, variant }, use) {
+  if (group === 'browser') return withBrowserClients({ variant, adapter, tabs }, use);
+  return withTempDir((directory) =>
+    withNodeClient({ variant, directory }, (client) => use([client])),
+  );
+}
+
+/**
+ * Calls a method in all clients at once, and measures the time and the traffic.
+ *
+ * @param {RunContext} context
+ * @param {Client[]} clients
+ * @param {string} method
+ * @param {unknown} params
+ * @returns {Promise<Run>}
+ */
+async function timeCall({ proxy, scenario }, clients, method, params) {
+  await proxy.setRtt(scenario.rttMs ?? 0);
+  await proxy.resetCounters();
+  const timings = await Promise.all(clients.map((client) => client.call(method, params)));
+  const { requests, bytesDown, bytesUp } = await proxy.getCounters();
+  return { ...toDurations(timings), requests, bytesDown, bytesUp };
+}
+
+/**
+ * Returns the durations from the start of the first client to the end of the last.
+ *
+ * @param {Timing[]} timings
+ * @returns {Run}
+ */
+function toDurations(timings) {
+  const startedAt = Math.min(...timings.map((timing) => timing.startedAt));
+  const getMsUntil = (/** @type {keyof Timing} */ event) =>
+    Math.ceil(Math.max(...timings.map((timing) => timing[event])) - startedAt);
+  const ms = getMsUntil('endedAt');
+  if (timings.some(({ idleAt }) => idleAt === null)) return { ms, idleMs: null };
+  return timings[0].idleAt ? { ms, idleMs: getMsUntil('idleAt') } : { ms };
+}
+
+/**
+ * @param {Server} server
+ * @param {Client} client
+ * @param {string} name - The database on the server.
+ * @param {number} docCount
+ */
+async function checkResult(server, client, name, docCount) {
+  const [local, remote] = await Promise.all([
+    client.call('readLeafRevs'),
+    server.readLeafRevs(name),
+  ]);
+  assertSameLeaves(local, remote, docCount);
+}
+
+/**
+ * Starts the proxy that adds latency and counts traffic, and behind it, if the scenario needs it,
+ * the proxy that limits the bandwidth.
+ *
+ * @template T
+ * @param {Server} server
+ * @param {Scenario} scenario
+ * @param {(proxy: RunContext['proxy']) => Promise<T>} use
+ */
+async function withProxy(server, { bytesPerSecond }, use) {
+  const serverUrl = server.getUrl('');
+  const throttle = bytesPerSecond ? await startFaultProxy(serverUrl, { bytesPerSecond }) : null;
+  const { hostname, port } = new URL(throttle?.url ?? serverUrl);
+  const proxy = await startLatencyProxy({ host: hostname, port: Number(port || 80) });
+  try {
+    return await use(proxy);
+  } finally {
+    await proxy.stop();
+    await throttle?.stop();
+  }
+}
+
+/**
+ * @param {Scenario} scenario
+ * @returns {Cells}
+ */
+function createCells({ rows }) {
+  const entries = Object.entries(rows).map(([rowId, { variants }]) => [
+    rowId,
+    Object.fromEntries(variants.map((variantId) => [variantId, { runs: [] }])),
+  ]);
+  return Object.fromEntries(entries);
+}

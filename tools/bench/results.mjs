@@ -1,0 +1,87 @@
+// Reads and writes results.json, which holds every run behind the published figures.
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
+import { join } from 'node:path';
+import { format, resolveConfig } from 'prettier';
+import { root } from '../../scripts/lib/run.mjs';
+import { SCENARIOS } from './scenarios.mjs';
+
+const RESULTS_FILE = join(root, 'tools', 'bench', 'results.json');
+
+/**
+ * @typedef {object} Run
+ * @property {number} ms
+ * @property {number | null} [idleMs] - For a live sync: the time until both directions were idle,
+ *   or `null` if the status of a tab did not become `up-to-date`.
+ * @property {number} [requests] - Including CORS preflights.
+ * @property {number} [bytesDown]
+ * @property {number} [bytesUp]
+ * @property {number} [rssBytes] - The peak resident set size.
+ * @property {number} [allocatedBytes] - The peak of the part that is not mapped from files.
+ */
+
+/**
+ * @typedef {object} Cell
+ * @property {Run[]} runs - One per round.
+ * @property {string} [failure] - Why the next run failed. The cell was not run again.
+ */
+
+/** @typedef {Record<string, Record<string, Cell>>} Cells By row and variant. */
+
+/**
+ * @typedef {object} ScenarioResult
+ * @property {string} date
+ * @property {string} hardware
+ * @property {Record<string, string>} versions - By product.
+ * @property {Cells} cells
+ */
+
+/**
+ * @typedef {object} Results
+ * @property {{ eager: number, lazy: number }} [sizes] - Of the plugin, in gzipped bytes.
+ * @property {Record<string, ScenarioResult>} scenarios - By ID.
+ */
+
+/** @returns {Results} */
+export function readResults(file = RESULTS_FILE) {
+  return existsSync(file) ? readJson(file) : { scenarios: {} };
+}
+
+/**
+ * Merges new results into the file, and drops those of scenarios that no longer exist.
+ *
+ * @param {Results} update
+ */
+export async function saveResults(update, file = RESULTS_FILE) {
+  const stored = readResults(file);
+  const merged = { ...stored.scenarios, ...update.scenarios };
+  const scenarios = Object.fromEntries(SCENARIOS.map(({ id }) => [id, merged[id]]));
+  const json = JSON.stringify({ sizes: update.sizes ?? stored.sizes, scenarios });
+  const config = await resolveConfig(RESULTS_FILE);
+  writeFileSync(file, await format(json, { ...config, parser: 'json' }));
+}
+
+/**
+ * Describes when, where and with what a scenario is measured.
+ *
+ * @param {Record<string, string>} versions - Those of the server and the browser.
+ * @returns {Omit<ScenarioResult, 'cells'>}
+ */
+export function describeEnvironment(versions) {
+  const processor = `${os.availableParallelism()} cores (${os.cpus()[0].model.trim()})`;
+  return {
+    date: new Date().toISOString().slice(0, 10),
+    hardware: `${processor}, ${Math.round(os.totalmem() / 2 ** 30)} GB of memory, ${os.type()}`,
+    versions: {
+      'pouchdb-fast-sync': readJson(join(root, 'package.json')).version,
+      PouchDB: readJson(join(root, 'node_modules', 'pouchdb', 'package.json')).version,
+      Node: process.versions.node,
+      ...versions,
+    },
+  };
+}
+
+/** @param {string} file */
+function readJson(file) {
+  return JSON.parse(readFileSync(file, 'utf8'));
+}

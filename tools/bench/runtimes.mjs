@@ -1,0 +1,177 @@
+// Starts the client of a run (client.mjs) in a new Node process or a new Chromium.
+import { once } from 'node:events';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import express from 'express';
+import { launch } from 'puppeteer-core';
+import { missingBrowserMessage } from '../../scripts/lib/browsers.mjs';
+import { CliError, root } from '../../scripts/lib/run.mjs';
+import { findOrInstallChromium } from '../../scripts/lib/setup.mjs';
+import { withTempDir } from '../doctor/lib/temp-dir.js';
+import { withChild } from '../doctor/runner/child-process.js';
+
+const NODE_CHILD_SCRIPT = new URL('./node-child.mjs', import.meta.url);
+
+/** How long to wait before timing, in ms. A new browser is busy starting its own processes. */
+const BROWSER_STARTUP_MS = 1500;
+
+/** The limit for one call in a tab, in ms. The slowest takes about half a minute. */
+const BROWSER_TIMEOUT_MS = 120_000;
+
+/** The limit for a Node process, in ms. A million documents take a few minutes. */
+const NODE_TIMEOUT_MS = 1_200_000;
+
+const CHROMIUM_FLAGS = [
+  '--no-sandbox',
+  '--disable-gpu',
+  '--disable-quic',
+  '--disable-component-update',
+];
+
+const PAGE_HTML = `<!doctype html>
+<meta charset="utf-8">
+<title>Benchmark</title>
+<link rel="icon" href="data:,">
+<script src="/node_modules/pouchdb/dist/pouchdb.min.js"></script>
+<script src="/node_modules/pouchdb/dist/pouchdb.indexeddb.min.js"></script>
+<script type="module">
+  import { createClientMethods } from '/tools/bench/client.mjs';
+  globalThis.client = createClientMethods(PouchDB);
+</script>`;
+
+/** @typedef {import('./scenarios.mjs').Variant} Variant */
+
+/**
+ * @typedef {object} Client
+ * @property {(method: string, params?: any) => Promise<any>} call - Calls a method of client.mjs.
+ */
+
+/**
+ * Opens a LevelDB database in a new process, and stops the process when `use` settles.
+ *
+ * @template T
+ * @param {{ variant: Variant, directory: string }} options
+ * @param {(client: Client) => Promise<T>} use
+ */
+export function withNodeClient({ variant, directory }, use) {
+  const openAndUse = async (/** @type {Client} */ client) => {
+    await client.call('open', { variant, name: join(directory, 'local') });
+    const result = await use(client);
+    await client.call('close');
+    return result;
+  };
+  return withChild(NODE_CHILD_SCRIPT, openAndUse, { signal: AbortSignal.timeout(NODE_TIMEOUT_MS) });
+}
+
+/**
+ * Opens the same empty database in each tab of a new browser with a new profile. An incognito
+ * window would keep IndexedDB in memory, and a reused profile would cache preflights.
+ *
+ * @template T
+ * @param {{ variant: Variant, adapter: string, tabs: number }} options
+ * @param {(clients: Client[]) => Promise<T>} use
+ */
+export function withBrowserClients({ variant, adapter, tabs }, use) {
+  return withPageServer((pageUrl) =>
+    withBrowser(async (browser) => {
+      const clients = [];
+      while (clients.length < tabs) {
+        const client = await openTab(browser, pageUrl);
+        await client.call('open', { variant, name: 'local', adapter });
+        clients.push(client);
+      }
+      await sleep(BROWSER_STARTUP_MS);
+      return use(clients);
+    }),
+  );
+}
+
+/** Returns a version such as "156.0.8078.149". */
+export async function readChromiumVersion() {
+  const product = await withBrowser((browser) => browser.version());
+  return product.split('/').at(-1);
+}
+
+/**
+ * @template T
+ * @param {(browser: import('puppeteer-core').Browser) => Promise<T>} use
+ */
+async function withBrowser(use) {
+  const executablePath = await findOrInstallChromium();
+  if (!executablePath) throw new CliError(missingBrowserMessage('chromium'));
+  return withTempDir(async (userDataDir) => {
+    const browser = await launch({
+      executablePath,
+      userDataDir,
+      args: CHROMIUM_FLAGS,
+      // Each call has its own timeout, with a clearer message.
+      protocolTimeout: 2 * BROWSER_TIMEOUT_MS,
+      // The benchmark deletes its databases before it exits.
+      handleSIGINT: false,
+      handleSIGTERM: false,
+    });
+    try {
+      return await use(browser);
+    } finally {
+      await browser.close();
+    }
+  });
+}
+
+/**
+ * @param {import('puppeteer-core').Browser} browser
+ * @param {string} pageUrl
+ * @returns {Promise<Client>}
+ */
+async function openTab(browser, pageUrl) {
+  const page = await browser.newPage();
+  await page.goto(pageUrl);
+  return {
+    async call(method, params) {
+      const reply = await page.evaluate(callInPage, method, params, BROWSER_TIMEOUT_MS);
+      if (reply.error) throw new Error(reply.error);
+      return reply.result;
+    },
+  };
+}
+
+/**
+ * Runs in the page. It returns errors as text, because Puppeteer loses the details of PouchDB's.
+ *
+ * @param {string} method
+ * @param {unknown} params
+ * @param {number} timeoutMs
+ * @returns {Promise<{ result?: any, error?: string }>}
+ */
+function callInPage(method, params, timeoutMs) {
+  return new Promise((resolve) => {
+    setTimeout(() => resolve({ error: `not finished after ${timeoutMs / 1000} s` }), timeoutMs);
+    globalThis.client[method](params).then(
+      (result) => resolve({ result }),
+      (error) => resolve({ error: String(error.reason || error.message || error) }),
+    );
+  });
+}
+
+/**
+ * Serves the page. As in most apps, its origin differs from the database's, so requests need
+ * preflights.
+ *
+ * @template T
+ * @param {(pageUrl: string) => Promise<T>} use
+ */
+async function withPageServer(use) {
+  const app = express();
+  app.get('/', (_request, response) => response.send(PAGE_HTML));
+  for (const directory of ['/dist', '/tools/bench', '/node_modules/pouchdb/dist']) {
+    app.use(directory, express.static(join(root, directory)));
+  }
+  const server = app.listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  try {
+    const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
+    return await use(`http://127.0.0.1:${port}`);
+  } finally {
+    server.close();
+  }
+}

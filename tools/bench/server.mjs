@@ -1,0 +1,139 @@
+// The benchmark's CouchDB and its temporary databases. These requests are never timed.
+import { randomUUID } from 'node:crypto';
+import pMap from 'p-map';
+import { basicAuthorization, startCouchDB } from '../../scripts/lib/couchdb.mjs';
+import { CliError } from '../../scripts/lib/run.mjs';
+import { getLeafRevs } from './client.mjs';
+import { createLeaves } from './datasets.mjs';
+
+/** Documents per request when seeding. Larger requests are hardly faster. */
+const SEED_BATCH_DOCS = 5000;
+
+/** Concurrent requests when seeding, so that the server need not wait for the next batch. */
+const SEED_CONCURRENCY = 2;
+
+export class Server {
+  #couchdb;
+  #url;
+  /** @type {Set<string>} */
+  #databases = new Set();
+
+  /** Connects to the server at `COUCH_URL`, or starts one. */
+  static async start() {
+    const couchdb = await startCouchDB();
+    if (!couchdb.url.startsWith('http:')) {
+      throw new CliError('COUCH_URL must use http, because the proxy does not support TLS.');
+    }
+    return new Server(couchdb);
+  }
+
+  /** @param {import('../../scripts/lib/couchdb.mjs').CouchDB} couchdb */
+  constructor(couchdb) {
+    this.#couchdb = couchdb;
+    this.#url = new URL(couchdb.url);
+  }
+
+  /**
+   * Returns a database's URL, including credentials.
+   *
+   * @param {string} name
+   * @param {number} [proxyPort] - The port of a local proxy to go through.
+   */
+  getUrl(name, proxyPort) {
+    const url = new URL(name, this.#url);
+    if (proxyPort) url.host = `127.0.0.1:${proxyPort}`;
+    return url.href;
+  }
+
+  /** @returns {Promise<string>} */
+  async readVersion() {
+    const { version } = await this.#request('GET', '');
+    return version;
+  }
+
+  /**
+   * Creates an empty database, passes its name to `use`, and deletes it afterwards.
+   *
+   * @template T
+   * @param {(name: string) => Promise<T>} use
+   */
+  async withDatabase(use) {
+    const name = `fast-sync-bench-${randomUUID()}`;
+    await this.#request('PUT', name);
+    this.#databases.add(name);
+    try {
+      return await use(name);
+    } finally {
+      await this.#deleteDatabase(name);
+    }
+  }
+
+  /**
+   * @param {string} name
+   * @param {import('./scenarios.mjs').Scenario} scenario
+   */
+  async seed(name, { dataset, docCount }) {
+    const batchCount = Math.ceil(docCount / SEED_BATCH_DOCS);
+    const starts = Array.from({ length: batchCount }, (_, index) => index * SEED_BATCH_DOCS);
+    const writeBatch = async (/** @type {number} */ start) => {
+      const end = Math.min(start + SEED_BATCH_DOCS, docCount);
+      await this.write(name, await createLeaves(dataset, start, end));
+    };
+    await pMap(starts, writeBatch, { concurrency: SEED_CONCURRENCY });
+  }
+
+  /**
+   * @param {string} name
+   * @param {object[]} leaves
+   */
+  async write(name, leaves) {
+    const body = { new_edits: false, docs: leaves };
+    const results = await this.#request('POST', `${name}/_bulk_docs`, body);
+    const failure = results.find(({ error }) => error);
+    if (failure) throw new CliError(`The server rejected a document: ${JSON.stringify(failure)}`);
+  }
+
+  /**
+   * @param {string} name
+   * @returns {Promise<number>}
+   */
+  async countDocs(name) {
+    const info = await this.#request('GET', name);
+    return info.doc_count;
+  }
+
+  /** @param {string} name */
+  async readLeafRevs(name) {
+    // Computing a sequence for every row would take most of the time.
+    const feed = await this.#request('GET', `${name}/_changes?style=all_docs&seq_interval=10000`);
+    return getLeafRevs(feed);
+  }
+
+  /** Deletes the databases that are still in use, and stops the server if it was started here. */
+  async close() {
+    for (const name of this.#databases) await this.#deleteDatabase(name);
+    await this.#couchdb.stop();
+  }
+
+  /** @param {string} name */
+  async #deleteDatabase(name) {
+    if (this.#databases.delete(name)) await this.#request('DELETE', name);
+  }
+
+  /**
+   * @param {string} method
+   * @param {string} path
+   * @param {object} [body]
+   */
+  async #request(method, path, body) {
+    const response = await fetch(`${this.#url.origin}/${path}`, {
+      method,
+      headers: { 'content-type': 'application/json', authorization: basicAuthorization(this.#url) },
+      body: body && JSON.stringify(body),
+    });
+    if (!response.ok) {
+      throw new CliError(`${method} /${path} failed: ${response.status} ${await response.text()}`);
+    }
+    return response.json();
+  }
+}
