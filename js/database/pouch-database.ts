@@ -5,7 +5,7 @@ import { hasStatus } from '../errors.js';
 import type { Log } from '../log.js';
 import { assertSameDatabase, isKnownToBeDeleted } from '../pouchdb/idb-identity.js';
 import { recoverFromStorageError, runningReopen } from '../pouchdb/idb-recovery.js';
-import { usesIndexedDb } from '../pouchdb/indexed-db.js';
+import { getIndexedDbName, usesIndexedDb } from '../pouchdb/indexed-db.js';
 import type {
   BulkDocsRequest,
   ChangesQuery,
@@ -30,6 +30,7 @@ import type {
   Seq,
 } from '../protocol/types.js';
 import { fromCallback } from '../util/async.js';
+import { withLock } from '../util/web-locks.js';
 
 /** A call is lost if it is still pending after the database has been idle for this long. */
 const MAX_IDLE_MS = 60_000;
@@ -95,6 +96,12 @@ export class PouchDatabase {
     const enqueue = writeQueues.get(this.pouch) ?? pLimit(1);
     writeQueues.set(this.pouch, enqueue);
     return enqueue(write);
+  }
+
+  /** Keeps other tabs from changing a `_local` document while `task` reads or updates it. */
+  withLock<T>(docId: string, mode: LockMode, task: () => Promise<T>): Promise<T> {
+    if (!usesIndexedDb(this.pouch)) return task();
+    return withLock(`pouchdb-fast-sync ${getIndexedDbName(this.pouch)} ${docId}`, mode, task);
   }
 
   /** Reopens the database if an error has closed it, and returns the error to report. */

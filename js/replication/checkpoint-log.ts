@@ -58,6 +58,16 @@ export class CheckpointLog {
     return this.#lastKnown;
   }
 
+  /** Whether the first write would be based on a document that has been replaced. */
+  async isReadOutdated(): Promise<boolean> {
+    return this.#readAt !== undefined && (await this.#get())?._rev !== this.#lastKnown?._rev;
+  }
+
+  /** Makes the first write read the document again, because another tab may have changed it. */
+  expireRead(): void {
+    this.#readAt = undefined;
+  }
+
   /** Reads the stored document without changing {@link lastKnown}. */
   peek(): Promise<CheckpointDoc | undefined> {
     return this.#withRetries('get', () => this.#get());

@@ -2,10 +2,12 @@
 // behind the documents, but is never ahead of them. Each write also checks that the database was
 // not restored.
 import type { Database } from '../database/database.js';
+import type { PouchDatabase } from '../database/pouch-database.js';
 import { inspectError, RestartRequiredError } from '../errors.js';
 import { isThrottled } from '../http/retry-policy.js';
 import type { Log } from '../log.js';
 import type { Sample } from '../pipeline/write-tally.js';
+import { usesIndexedDb } from '../pouchdb/indexed-db.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
 import {
   entriesOf,
@@ -80,6 +82,8 @@ export class Checkpointer {
   /** These are `undefined` if the `checkpoint` option excludes the database. */
   readonly #sourceLog: CheckpointLog | undefined;
   readonly #targetLog: CheckpointLog | undefined;
+  /** The database that other tabs may use too. `undefined` between two servers. */
+  readonly #local: PouchDatabase | undefined;
   #isSourceReadOnly = false;
   #localSourceError: unknown;
 
@@ -108,6 +112,7 @@ export class Checkpointer {
     const createLog = (database: Database) =>
       new CheckpointLog({ database, replicationId, sessionId, signal });
     this.#options = options;
+    this.#local = [source, target].find((database) => !database.isHttp);
     this.#sourceLog = mode === false || mode === 'target' ? undefined : createLog(source);
     this.#targetLog = mode === false || mode === 'source' ? undefined : createLog(target);
     onAbort(signal, () => this.#writeFinalCheckpoint());
@@ -136,8 +141,12 @@ export class Checkpointer {
 
   /** Reads both documents, and returns where the attempt has to start. */
   async read(): Promise<StartingPoint> {
-    const { source, replicationId } = this.#options;
-    await waitForFinalCheckpoint(replicationId);
+    await waitForFinalCheckpoint(this.#options.replicationId);
+    return this.#withLock('shared', () => this.#readDocuments());
+  }
+
+  async #readDocuments(): Promise<StartingPoint> {
+    const { source } = this.#options;
     const sourceRead = this.#sourceLog && awaitLater(this.#sourceLog.read());
     const targetDoc = await this.#targetLog?.read();
     // Without a local checkpoint, a pull starts at 0 whatever the server's document says.
@@ -259,6 +268,14 @@ export class Checkpointer {
     return this.#isSourceReadOnly ? undefined : this.#sourceLog;
   }
 
+  /**
+   * Tabs take turns with both documents. A tab that saw only half of another tab's write, or that
+   * overwrote it, would mistake that for a restore.
+   */
+  #withLock<T>(mode: LockMode, task: () => Promise<T>): Promise<T> {
+    return this.#local ? this.#local.withLock(this.#options.replicationId, mode, task) : task();
+  }
+
   async #findSharedSeq(
     sourceDoc: CheckpointDoc | undefined,
     targetDoc: CheckpointDoc | undefined,
@@ -305,14 +322,20 @@ export class Checkpointer {
   }
 
   async #writeWhenDue(scheduled: ScheduledWrite): Promise<void> {
-    const { restoreDetector, signal } = this.#options;
+    const { signal } = this.#options;
     while (scheduled.dueAt !== 'now' && scheduled.dueAt > performance.now()) {
       await this.#rescheduled.wait(signal, scheduled.dueAt - performance.now());
     }
+    await this.#withLock('exclusive', () => this.#write(scheduled));
+  }
+
+  async #write(scheduled: ScheduledWrite): Promise<void> {
+    const { restoreDetector } = this.#options;
     this.#scheduled = undefined;
     this.#lastWriteAt = performance.now();
     const position = this.#position;
     const samples = [...this.#samples];
+    await this.#expireOutdatedReads();
 
     // The target comes first, so that the source's document can only be ahead after a restore.
     const isTargetWritten = await this.#writeTarget(position, samples, scheduled);
@@ -326,6 +349,14 @@ export class Checkpointer {
     for (const log of [this.#targetLog, this.#sourceLog]) {
       if (log) await restoreDetector.resetIfReadsAreFresh(log);
     }
+  }
+
+  /** If another tab has written the local document, it has written the server's too. */
+  async #expireOutdatedReads(): Promise<void> {
+    const logs = [this.#targetLog, this.#sourceLog];
+    const localLog = logs.find((log) => log && usesIndexedDb(log.database.pouch));
+    if (!(await localLog?.isReadOutdated())) return;
+    for (const log of logs) log?.expireRead();
   }
 
   /**

@@ -3,7 +3,7 @@
 import type { ReplicateOptions } from '../pouchdb/internals.js';
 import type { Options } from '../public-types.js';
 import { compareLeaves } from '../uploads/leaf-comparison.js';
-import { onRecordsChange } from '../uploads/record-store.js';
+import { onRecordsChange } from '../uploads/record-events.js';
 import { scanPending } from '../uploads/pending.js';
 import type { PushTracker } from '../uploads/push-tracker.js';
 import type { RemoteState } from '../uploads/remote-state.js';
@@ -136,8 +136,8 @@ export class UploadCounter {
     const feed = pouch.changes({ since: 'now', live: true, return_docs: false });
     feed.on?.('change', () => this.count());
     feed.on?.('error', log.ignoreFailureOf('Watching local edits'));
-    // While this sync is idle, the upload records only change through `verify()` or another
-    // replication.
+    // While this sync is idle, the upload records only change through `verify()`, another
+    // replication or another tab.
     const removeRecordsListener = onRecordsChange(pouch, () => {
       if (this.#confirmedVersion === this.#version) this.count();
     });

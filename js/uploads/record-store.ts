@@ -15,9 +15,9 @@
 import pLimit from 'p-limit';
 import { readLocalDoc, removeLocalDoc, upsertLocalDoc } from '../database/local-docs.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
-import type { PouchInstance } from '../pouchdb/internals.js';
 import type { RevisionRef } from '../protocol/types.js';
 import { isArrayOf, isNumber } from '../util/guards.js';
+import { emitRecordsChange } from './record-events.js';
 import {
   addMissing,
   advanceWatermark,
@@ -58,24 +58,10 @@ export interface RecordUpdate {
 
 type StateChange = (state: UploadRecords) => void | Promise<void>;
 
-const listenersByInstance = new WeakMap<PouchInstance, Set<() => void>>();
-
 /**
  * The keys of stores whose records are out of date but not deleted yet. They are read as empty.
  */
 const invalidStoreKeys = new Set<string>();
-
-/**
- * Calls `listener` whenever upload records are changed through this PouchDB instance.
- *
- * @returns A function that removes the listener.
- */
-export function onRecordsChange(db: PouchInstance, listener: () => void): () => void {
-  const listeners = listenersByInstance.get(db) ?? new Set();
-  listenersByInstance.set(db, listeners);
-  listeners.add(listener);
-  return () => listeners.delete(listener);
-}
 
 /**
  * Reads and updates the upload records for one remote database. Updates never reject, because a
@@ -179,7 +165,8 @@ export class UploadRecordStore {
         if (revokesConfirmations) await this.#invalidate();
       }
     };
-    await this.#enqueueUpdate(runUpdate).catch(log.ignoreFailureOf('Deleting the upload records'));
+    const runLocked = () => this.#local.withLock(this.#docId, 'exclusive', runUpdate);
+    await this.#enqueueUpdate(runLocked).catch(log.ignoreFailureOf('Deleting the upload records'));
   }
 
   async #apply(change: StateChange): Promise<void> {
@@ -195,7 +182,7 @@ export class UploadRecordStore {
       return hasChanged ? state : undefined;
     });
     if (!hasChanged) return;
-    this.#emitChange();
+    emitRecordsChange(this.#local.pouch);
     await this.#deleteChunks(droppedChunks.from, droppedChunks.to);
   }
 
@@ -205,7 +192,7 @@ export class UploadRecordStore {
    */
   async #invalidate(): Promise<void> {
     invalidStoreKeys.add(this.#key);
-    this.#emitChange();
+    emitRecordsChange(this.#local.pouch);
     await this.#delete();
   }
 
@@ -248,9 +235,5 @@ export class UploadRecordStore {
   /** Chunk IDs are reused, so that chunks left over from a crash cannot accumulate. */
   #chunkId(chunkNumber: number): string {
     return `${this.#docId}/${chunkNumber % MAX_CHUNKS}`;
-  }
-
-  #emitChange(): void {
-    for (const listener of listenersByInstance.get(this.#local.pouch) ?? []) listener();
   }
 }

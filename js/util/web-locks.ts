@@ -1,7 +1,10 @@
 // Holds Web Locks, which all tabs and workers of an origin share.
 // See https://www.w3.org/TR/web-locks/
 import { globals } from '../platform/environment.js';
-import { onAbort } from './async.js';
+import { onAbort, sleep } from './async.js';
+
+/** A lock that stays taken for this long is stolen, because its holder may be frozen. */
+const MAX_LOCK_WAIT_MS = 5_000;
 
 /**
  * Requests a lock, and holds it until `controller` aborts or the tab is closed. The controller is
@@ -27,4 +30,21 @@ export function holdLock(
     const onStolenOrDenied = () => (isHeld ? controller.abort() : resolve(true));
     locks.request(name, options, hold).catch(onStolenOrDenied);
   });
+}
+
+/** Runs `task` while holding a lock. The lock may be stolen, so `task` must be safe without it. */
+export async function withLock<T>(
+  name: string,
+  mode: LockMode,
+  task: () => Promise<T>,
+): Promise<T> {
+  const controller = new AbortController();
+  const timeout = sleep(MAX_LOCK_WAIT_MS, controller.signal);
+  const isAcquired = await Promise.race([holdLock(name, { mode }, controller), timeout]);
+  if (!isAcquired) await holdLock(name, { steal: true }, controller);
+  try {
+    return await task();
+  } finally {
+    controller.abort();
+  }
 }

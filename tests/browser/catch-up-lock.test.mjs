@@ -194,7 +194,8 @@ inEachBrowser((browser) => {
     });
   }
 
-  const [adapter] = browser.adapters.slice(-1);
+  // The remaining tests do not depend on the adapter.
+  const adapter = browser.adapters.at(-1);
 
   for (const action of [hang(), status(500)]) {
     test(`${browser.name}: another tab takes over after "${action.name}"`, async (t) => {
