@@ -1,16 +1,17 @@
 // Adds the attachment data to documents that were fetched without the engine. As in PouchDB, each
-// attachment is read with a request or call of its own.
+// attachment is read with a request or call of its own, unless the target has it or it arrives in
+// bulk.
 import type { Database } from '../database/database.js';
 import { isLoginFailure, isMissingRevision } from '../errors.js';
 import { isThrottled } from '../http/retry-policy.js';
-import type { BinaryData } from '../platform/binary.js';
 import { hasSafeDocumentPath } from '../protocol/paths.js';
 import { attachmentsOf } from '../protocol/revisions.js';
 import type { Doc } from '../protocol/types.js';
 import type { StatsCollector } from '../stats.js';
+import type { BulkDownloader } from './bulk-download.js';
 import { AttachmentDownload } from './download.js';
 import { isTransient, type AttachmentScheduler } from './scheduler.js';
-import { readAttachment } from './stubs.js';
+import { readAttachment, type DataByStub } from './stubs.js';
 
 /**
  * If more documents in a row use up their retries, the server is assumed to fail for all of them.
@@ -21,6 +22,8 @@ export interface IndividualFetchOptions {
   source: Database;
   /** A local target. Attachments that it already has are copied instead of downloaded. */
   reuseFrom: Database | undefined;
+  /** Is tried before GETs, unless the app has replaced `getAttachment`. */
+  bulkDownloader: BulkDownloader | undefined;
   scheduler: AttachmentScheduler;
   stats: StatsCollector;
 }
@@ -43,8 +46,9 @@ export async function fetchAttachmentsIndividually(
   docs: Doc[],
   options: IndividualFetchOptions,
 ): Promise<IndividualFetchResult> {
-  const { source, scheduler, stats } = options;
+  const { source, reuseFrom, bulkDownloader, scheduler, stats } = options;
   const server = source.isHttp && source.isUnmodified('getAttachment') ? source : undefined;
+  const available: DataByStub = new Map();
   const missing: Doc[] = [];
   const failed: IndividualFetchResult['failed'] = [];
   let consecutiveFailures = 0;
@@ -60,7 +64,7 @@ export async function fetchAttachmentsIndividually(
     if (attachmentsOf(doc).length === 0) return true;
     const download = server && new AttachmentDownload(doc, { source: server, scheduler, stats });
     try {
-      await fillStubs(doc, download, options);
+      await fillStubs(doc, available, download, options);
       consecutiveFailures = 0;
       return true;
     } catch (error) {
@@ -74,23 +78,31 @@ export async function fetchAttachmentsIndividually(
     }
   }
 
+  const docsWithStubs = docs.filter((doc) => attachmentsOf(doc).length > 0);
+  if (server && reuseFrom) {
+    await Promise.all(docsWithStubs.map((doc) => readUnchanged(reuseFrom, doc, available)));
+  }
+  if (server) await bulkDownloader?.download(docsWithStubs, available);
   const isComplete = await Promise.all(docs.map(tryToComplete));
   return { complete: docs.filter((_, index) => isComplete[index]), missing, failed };
 }
 
-/** @param download - If absent, the source's `getAttachment` method is used. */
+/**
+ * @param available - Data that does not have to be fetched.
+ * @param download - If absent, the source's `getAttachment` method is used.
+ */
 async function fillStubs(
   doc: Doc,
+  available: DataByStub,
   download: AttachmentDownload | undefined,
-  { source, reuseFrom, scheduler }: IndividualFetchOptions,
+  { source, scheduler }: IndividualFetchOptions,
 ): Promise<void> {
-  const reusable = download && reuseFrom ? await readUnchanged(reuseFrom, doc) : undefined;
   await Promise.all(
     attachmentsOf(doc).map(async ([name, attachment]) => {
       const fetchData = () =>
         download?.fetch(name, attachment) ??
         scheduler.run(() => readAttachment(source.pouch, doc, name));
-      attachment.data = reusable?.get(name) ?? (await fetchData());
+      attachment.data = available.get(attachment) ?? (await fetchData());
       delete attachment.stub;
       delete attachment.length;
     }),
@@ -98,19 +110,17 @@ async function fillStubs(
 }
 
 /** Reads the attachments that the target's winning revision has with the same name and digest. */
-async function readUnchanged(target: Database, doc: Doc): Promise<Map<string, BinaryData>> {
-  const dataByName = new Map<string, BinaryData>();
+async function readUnchanged(target: Database, doc: Doc, available: DataByStub): Promise<void> {
   try {
     const winner = await target.pouch.get(doc._id);
-    for (const [name, { digest }] of attachmentsOf(doc)) {
-      if (!digest || winner._attachments?.[name]?.digest !== digest) continue;
-      dataByName.set(name, await readAttachment(target.pouch, winner, name));
+    for (const [name, stub] of attachmentsOf(doc)) {
+      if (!stub.digest || winner._attachments?.[name]?.digest !== stub.digest) continue;
+      available.set(stub, await readAttachment(target.pouch, winner, name));
     }
   } catch (error) {
     // Whatever was not read is downloaded. Usually the target simply does not have the document.
     if (!isMissingRevision(error)) target.log.debug('Reading local attachments failed', error);
   }
-  return dataByName;
 }
 
 async function isRevisionMissing(source: Database, doc: Doc): Promise<boolean> {

@@ -167,9 +167,9 @@ export class AttachmentScheduler {
 }
 
 /**
- * Whether small attachments should share slots. With the app's `fetch` there is no multipart, so
- * each attachment needs a request. PouchDB sends those of a whole batch at once, and three at a
- * time would be several times slower. An explicit `concurrency` is always respected.
+ * Whether the engine's small attachments should share slots. With the app's `fetch` there is no
+ * multipart, so each attachment needs a request. PouchDB sends those of a whole batch at once, and
+ * three at a time would be several times slower. An explicit `concurrency` is always respected.
  */
 export function shouldShareSlots(source: Database, { concurrency }: Options): boolean {
   return concurrency === undefined && source.isHttp && !source.allowsMultipart;

@@ -7,7 +7,7 @@
  */
 export const UNSUPPORTED_FEATURE_TTL_MS = 600_000;
 
-export type Feature = 'bulkGet' | 'multipartDownload' | 'compressedUpload';
+export type Feature = 'bulkGet' | 'bulkAttachments' | 'multipartDownload' | 'compressedUpload';
 
 export class Capabilities {
   /** Times are values of `performance.now()`. */

@@ -1,9 +1,11 @@
 // Fetches documents without the engine. It is used for local sources, on platforms without
 // WebAssembly, and for revisions that the engine has given up on.
+import { BulkDownloader } from '../attachments/bulk-download.js';
 import { fetchAttachmentsIndividually } from '../attachments/fetch-individually.js';
-import { AttachmentScheduler, shouldShareSlots } from '../attachments/scheduler.js';
+import { AttachmentScheduler } from '../attachments/scheduler.js';
 import type { AdaptiveBatcher } from '../http/adaptive-batcher.js';
 import { DEFAULT_CONCURRENCY, DEFAULT_MAX_BUFFER_BYTES } from '../options.js';
+import { isWrapped } from '../pouchdb/wrappers.js';
 import { attachmentsOf, revisionOf } from '../protocol/revisions.js';
 import type { Doc, RevisionRef } from '../protocol/types.js';
 import { awaitLater, throwIfAborted } from '../util/async.js';
@@ -44,6 +46,7 @@ export class PouchFetcher {
   readonly #options: PouchFetcherOptions;
   readonly #reader: RevisionReader;
   readonly #scheduler: AttachmentScheduler;
+  readonly #bulkDownloader: BulkDownloader | undefined;
   readonly #maxBufferBytes: number;
   /** Revisions that are not requested yet. Each call of `enqueue` adds one group. */
   readonly #queue: RevisionRef[][] = [];
@@ -56,13 +59,19 @@ export class PouchFetcher {
     this.#options = options;
     this.#reader = new RevisionReader(options, batcher, signal);
     this.#maxBufferBytes = pluginOptions.maxBufferBytes ?? DEFAULT_MAX_BUFFER_BYTES;
-    this.#scheduler = new AttachmentScheduler({
-      maxConcurrency: pluginOptions.concurrency ?? DEFAULT_ATTACHMENT_CONCURRENCY,
-      allowsSharing: shouldShareSlots(source, pluginOptions),
+    const concurrency = pluginOptions.concurrency ?? DEFAULT_ATTACHMENT_CONCURRENCY;
+    const scheduler = new AttachmentScheduler({
+      maxConcurrency: concurrency,
+      // PouchDB sends the GETs of a whole batch at once. Four at a time would be much slower.
+      allowsSharing: pluginOptions.concurrency === undefined,
       signal,
       stats,
       log,
     });
+    this.#scheduler = scheduler;
+    this.#bulkDownloader = source.isHttp
+      ? new BulkDownloader({ source, scheduler, concurrency, maxBufferBytes: this.#maxBufferBytes })
+      : undefined;
   }
 
   /** Queues revisions, and starts to prefetch them. */
@@ -163,10 +172,23 @@ export class PouchFetcher {
     return this.#options.source.isHttp;
   }
 
+  /** The app's `fetch`, methods and wrappers, and a failing source, get PouchDB's requests. */
+  get #allowsBulkDownload(): boolean {
+    const { source } = this.#options;
+    return (
+      source.isHttp &&
+      !source.transport.usesAppFetch &&
+      source.isUnmodified('bulkGet') &&
+      !isWrapped(source.pouch, 'bulkGet') &&
+      !this.#reader.isDegraded
+    );
+  }
+
   async #addAttachments(result: FetchResult): Promise<FetchResult> {
     const { source, target, stats, isTargetEmpty } = this.#options;
     const reuseFrom = target.isRemote || isTargetEmpty() ? undefined : target;
-    const options = { source, reuseFrom, scheduler: this.#scheduler, stats };
+    const bulkDownloader = this.#allowsBulkDownload ? this.#bulkDownloader : undefined;
+    const options = { source, reuseFrom, bulkDownloader, scheduler: this.#scheduler, stats };
     const { complete, missing, failed } = await fetchAttachmentsIndividually(result.docs, options);
     const failedRevisions = failed.map(({ doc, error }) => {
       const revision = revisionOf(doc);

@@ -196,9 +196,9 @@ test("withoutWasm: does not treat a gateway's 404 as a missing attachment", TIME
   const { couch, url } = await setupServer(t, {
     docs: makeDocs(10).map((doc) => ({ ...doc, _attachments })),
   });
-  // Matches requests for the attachment and for its document.
+  // Matches requests for the attachment, for its document, and for attachments in bulk.
   const gatewayFault = couch.faults.add({
-    when: { path: /note-00003/ },
+    when: { path: /note-00003|attachments=true/ },
     times: Infinity,
     action: faults.status(404, { message: 'no route' }),
   });
