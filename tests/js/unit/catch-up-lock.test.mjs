@@ -84,7 +84,10 @@ async function startTab(t, { isAdvancing = true } = {}) {
       () => (outcomes[direction] = 'aborted'),
     );
   }
-  const catchUp = () => directions.forEach((direction) => lock.markCaughtUp(direction));
+  const catchUp = () => {
+    lock.markCaughtUp('push');
+    lock.markCaughtUp('pull');
+  };
   return { lock, controllers, outcomes, catchUp };
 }
 
