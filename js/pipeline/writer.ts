@@ -15,15 +15,16 @@ import { Uploader } from './uploader.js';
 import { WriteTally, type Sample } from './write-tally.js';
 
 /**
- * The limits of a local write on a page's main thread, in documents. Each write is one task, and
- * people notice a task that takes more than 50 ms. A write of 1,000 documents took 156 ms.
+ * The limits of a local write on a page's main thread, in documents. About a third of its duration
+ * is one task, and people notice a task that takes more than 50 ms. Smaller writes are slower,
+ * because each one makes every live changes feed query the database.
  */
 const MAIN_THREAD_LIMITS: BatchLimits = {
   maxItems: Infinity,
-  initialSize: 50,
+  initialSize: 100,
   minSize: 25,
-  maxSize: 100,
-  targetDurationMs: 40,
+  maxSize: 250,
+  targetDurationMs: 150,
   maxConcurrency: 1,
 };
 
