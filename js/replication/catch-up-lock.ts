@@ -218,11 +218,13 @@ export class CatchUpLock {
       while (!isOver) {
         const isStalled = pollsWithoutProgress >= MAX_POLLS_WITHOUT_PROGRESS;
         if (isStalled) log.warn('The other tab makes no progress; taking over');
-        if (await this.#tryAcquire(isStalled ? { steal: true } : undefined)) return false;
+        const isAcquired = await this.#tryAcquire(isStalled ? { steal: true } : undefined);
+        if (isOver) break;
+        if (isAcquired) return false;
         channel.postMessage(POLL_MESSAGE);
         pollsWithoutProgress += 1;
         // Jitter keeps tabs that started together from stealing the lock at the same moment.
-        if (!isOver) await ended.wait(signal, POLL_INTERVAL_MS * (0.75 + Math.random() / 2));
+        await ended.wait(signal, POLL_INTERVAL_MS * (0.75 + Math.random() / 2));
         throwIfAborted(signal);
       }
       const isReleased = lastReport?.catchingUp.length === 0;

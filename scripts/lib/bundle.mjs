@@ -120,7 +120,7 @@ async function minifyWithTerser(files) {
   const minifiedFiles = [];
   for (const { path, text } of files.filter((file) => file.path.endsWith('.js'))) {
     const mapPath = `${path}.map`;
-    const inputMap = files.find((file) => file.path === mapPath).text;
+    const inputMap = files.find((file) => file.path === mapPath)?.text;
     const { code, map } = await minify(text, {
       module: true,
       ecma: 2020,

@@ -171,6 +171,8 @@ inEachBrowser((browser) => {
 
     test(`${title}: a live sync downloads a later backlog in one tab`, async (t) => {
       const { database, clients } = await setupTabs(t, browser, { adapter, docs: 0 });
+      // Rows are used as they arrive, so the first page could be too small to count as a backlog.
+      for (const { tab } of clients) await tab.page.evaluate(bufferResponses);
       for (const client of clients) await client.start('sync', LIVE_OPTIONS);
       for (const client of clients) await client.waitUntilUpToDate();
       const downloads = clients.map((client) => client.pauseDownloads(0));
@@ -315,6 +317,15 @@ inEachBrowser((browser) => {
     },
   );
 });
+
+/** Runs in a page. */
+function bufferResponses() {
+  const { fetch } = globalThis;
+  globalThis.fetch = async (resource, init) => {
+    const response = await fetch(resource, init);
+    return new Response(await response.arrayBuffer(), response);
+  };
+}
 
 /** Runs in a page. */
 function blockSingleGets() {
