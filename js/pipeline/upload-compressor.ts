@@ -5,7 +5,7 @@
 // 500. A gateway that cannot read a `_revs_diff` request could report that nothing is missing, and
 // those documents would never be uploaded.
 import type { HttpDatabase } from '../database/http-database.js';
-import { hasStatus } from '../errors.js';
+import { hasStatus, isLoginFailure } from '../errors.js';
 import { hasErrorClass } from '../http/retry-policy.js';
 import type { Log } from '../log.js';
 import type { Bytes } from '../platform/binary.js';
@@ -41,6 +41,8 @@ export class UploadCompressor {
   readonly #differ: RevsDiffer;
   readonly #log: Log;
   readonly #isEnabled: boolean;
+  /** A compressed upload has stored a document that the server did not have. */
+  #hasWorked = false;
 
   constructor(target: HttpDatabase, { pluginOptions, log }: TransferContext, differ: RevsDiffer) {
     this.#target = target;
@@ -60,11 +62,13 @@ export class UploadCompressor {
     const { capabilities } = this.#target;
     const isAvailable = this.#isEnabled && !capabilities.isDisabled('compressedUpload');
     if (!isAvailable || json.length < MIN_BODY_CHARS) return post(json);
+    // Documents that the server already has cannot show whether compression works.
+    if (!this.#hasWorked && !(await this.#lacksSample(request))) return post(json);
     try {
       return await this.#sendCompressed(request);
     } catch (error) {
       // Another request would be another failed login, or would exceed the rate limit too.
-      if (signal.aborted || hasStatus(error, 401) || hasStatus(error, 429)) throw error;
+      if (signal.aborted || isLoginFailure(error) || hasStatus(error, 429)) throw error;
       if (!capabilities.isDisabled('compressedUpload')) {
         this.#log.warn('A compressed upload failed; continuing without compression', error);
         capabilities.disable('compressedUpload', PAUSE_MS);
@@ -78,18 +82,23 @@ export class UploadCompressor {
     return rejections;
   }
 
-  async #sendCompressed({ docs, json, signal, post }: BulkDocsRequest): Promise<BulkDocsResult[]> {
+  async #sendCompressed(request: BulkDocsRequest): Promise<BulkDocsResult[]> {
+    const { json, signal, post } = request;
     const body = await gzip(json);
     if (signal.aborted) throw cancelledError();
     const rejections = await post(body, { 'content-encoding': 'gzip' });
     // A response that names a document shows that the body was read. An empty list does not: it
     // means success, but is also the response if a gateway has found no documents in the body.
     if (rejections.length > 0) return rejections;
+    if (await this.#lacksSample(request)) throw new Error('The server did not store the documents');
+    this.#hasWorked = true;
+    return rejections;
+  }
+
+  /** Whether the server fails to confirm that it has the last documents of the request. */
+  async #lacksSample({ docs, signal }: BulkDocsRequest): Promise<boolean> {
     const sample = docsToLeaves(docs.slice(-SAMPLE_DOCS));
     const { missing, failed } = await this.#differ.diff(sample, signal);
-    if (failed.length > 0 || Object.keys(missing).length > 0) {
-      throw new Error('The server did not store the documents');
-    }
-    return rejections;
+    return failed.length > 0 || Object.keys(missing).length > 0;
   }
 }

@@ -113,7 +113,7 @@ test('does not compress small or multipart requests', async (t) => {
 
 /** @type {[problem: string, action: any, reason: RegExp][]} */
 const FAULTS = [
-  ...[400, 403, 413, 415, 500, 502].map(
+  ...[400, 401, 403, 413, 415, 500, 502].map(
     (status) => /** @type {any} */ ([`gets ${status}`, faults.html(status), RegExp(`${status}`)]),
   ),
   ['gets no response', faults.resetBeforeHandling(), /fast_sync_network/],
@@ -195,7 +195,26 @@ test('resumes compression soon after an outage', async (t) => {
   assert.deepEqual(uploads().map(isCompressed), [true, false, false, true]);
 });
 
-test('does not repeat a request after a 401', async (t) => {
+test('does not trust a lookup of documents that the server already had', async (t) => {
+  const docs = makeLongDocs(60);
+  const context = await setup(t, { docs });
+  const { couch, database, db, push } = context;
+  const { rows } = await db.allDocs({ include_docs: true, skip: 40 });
+  // The server was empty when the push started, so all documents are sent without a diff.
+  const addLastDocs = () =>
+    void database.bulkDocs(
+      rows.map(({ doc }) => doc),
+      { new_edits: false },
+    );
+  couch.faults.add({ when: { method: 'POST' }, action: { name: 'add', before: addLastDocs } });
+  couch.faults.add({ when: isCompressed, times: Infinity, action: faults.status(201, []) });
+
+  await assertUneventful(push(), context);
+
+  assert.deepEqual(context.uploads().map(isCompressed), [false]);
+});
+
+test('does not repeat a request after a failed login', async (t) => {
   const { couch, push, uploads } = await setup(t);
   const body = { error: 'unauthorized', reason: 'Name or password is incorrect.' };
   const action = faults.status(401, body);
