@@ -131,6 +131,8 @@ export class Attempt implements PushAttempt {
     this.#checkpointer.addSamples(echoes.flatMap(leavesOf));
     await this.#advance(seq, [], { isUrgent: false });
     this.#direction.hooks.onChangesSkipped();
+    // A backlog may end with changes that are filtered out.
+    if (this.#hasReachedEnd) await this.#finishCatchingUp();
   }
 
   /** Servers report this number. For a local database, it is estimated from the sequences. */

@@ -5,15 +5,15 @@
 //
 // - A pull waits until the holder's pull has caught up.
 // - A push only waits while the holder's push uploads the edits of all tabs.
-// - If the holder is closed or its pull fails, a waiting tab acquires the lock. If the holder makes
-//   no progress, a waiting tab steals the lock.
+// - If the holder is closed or its pull fails, a waiting tab acquires the lock.
+// - A direction stops waiting if the same direction of the holder makes no progress.
 //
 // Afterwards, the replication continues from the holder's checkpoint, but only if that covers every
 // change that it would have transferred itself. Otherwise it continues from its own starting point.
 // Nothing else depends on the lock, so a lost message or a stolen lock only costs time.
 import type { Log } from '../log.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted } from '../util/async.js';
-import { getProperty, isArray } from '../util/guards.js';
+import { getProperty, isRecord } from '../util/guards.js';
 import { holdLock } from '../util/web-locks.js';
 
 /**
@@ -23,7 +23,7 @@ import { holdLock } from '../util/web-locks.js';
 const POLL_INTERVAL_MS = 500;
 
 /**
- * The lock is stolen after this many polls without progress. Requests aim at one second, so that is
+ * A wait ends after this many polls without progress. Requests aim at one second, so that is
  * several times the usual gap. Polls are counted, because a clock also runs during system sleep.
  */
 const MAX_POLLS_WITHOUT_PROGRESS = 8;
@@ -35,8 +35,8 @@ export type DirectionName = 'pull' | 'push';
 export interface CatchUpProgress {
   /** The `done` of the status, if its state is `syncing`. */
   done: number | undefined;
-  /** Changes whenever the replication advances. */
-  activity: number;
+  /** For each direction, a number that changes whenever it advances. */
+  activity: Partial<Record<DirectionName, number>>;
 }
 
 interface Report extends CatchUpProgress {
@@ -105,7 +105,7 @@ export class CatchUpLock {
     this.#running.add(direction);
     this.#catchingUp.add(direction);
     if (direction === 'pull') this.#needsLockForBacklog = false;
-    onAbort(signal, () => this.#endAttempt(direction));
+    onAbort(signal, () => this.markStopped(direction));
     const mayWait = direction === 'pull' || this.#shareable.has(direction);
     if ((await this.#tryAcquire()) || !mayWait) return undefined;
     return { finished: awaitLater(this.#wait(direction, signal)) };
@@ -140,15 +140,16 @@ export class CatchUpLock {
     this.#publish();
   }
 
-  // Holding the lock
-
-  #endAttempt(direction: DirectionName): void {
+  /** Call this when a direction ends, because it may not have started an attempt. */
+  markStopped(direction: DirectionName): void {
     this.#running.delete(direction);
     const wasCatchingUp = this.#catchingUp.delete(direction);
     // Without a last report, only one of the waiting tabs continues the download.
     if (wasCatchingUp && direction === 'pull') this.#hold?.controller.abort();
     this.#publish();
   }
+
+  // Holding the lock
 
   async #tryAcquire(options: LockOptions = { ifAvailable: true }): Promise<boolean> {
     // If both directions made a request, the second one would find the lock taken.
@@ -193,7 +194,7 @@ export class CatchUpLock {
   // Waiting for the lock
 
   async #wait(direction: DirectionName, signal: AbortSignal): Promise<boolean> {
-    const { name, onHolderProgress, log } = this.#options;
+    const { name, directions, onHolderProgress, log } = this.#options;
     const channel = new BroadcastChannel(name);
     const ended = new Notifier();
     let lastReport: Report | undefined;
@@ -202,11 +203,12 @@ export class CatchUpLock {
     let isOver = false;
 
     channel.onmessage = ({ data: report }: MessageEvent<unknown>) => {
-      if (!isReport(report) || isOver) return;
+      if (!isReport(report) || isOver || signal.aborted) return;
       // A later holder may have started after changes that this tab still has to transfer.
       const isSameHolder = !lastReport || report.holderId === lastReport.holderId;
       isCovered &&= isSameHolder && report.shared.includes(direction);
-      if (!isSameHolder || report.activity !== lastReport?.activity) pollsWithoutProgress = 0;
+      const hasAdvanced = report.activity[direction] !== lastReport?.activity[direction];
+      if (hasAdvanced || !isSameHolder) pollsWithoutProgress = 0;
       lastReport = report;
       isOver = !hasToWait(direction, report);
       if (isOver) ended.notifyAll();
@@ -217,7 +219,9 @@ export class CatchUpLock {
     try {
       while (!isOver) {
         const isStalled = pollsWithoutProgress >= MAX_POLLS_WITHOUT_PROGRESS;
-        if (isStalled) log.warn('The other tab makes no progress; taking over');
+        if (isStalled) log.debug(`The ${direction} of the other tab makes no progress`);
+        // The holder's pull may still be downloading, so a push leaves the lock to it.
+        if (isStalled && direction === 'push' && directions.includes('pull')) return false;
         const isAcquired = await this.#tryAcquire(isStalled ? { steal: true } : undefined);
         if (isOver) break;
         if (isAcquired) return false;
@@ -242,6 +246,7 @@ function hasToWait(direction: DirectionName, { catchingUp, shared }: Report): bo
   return catchingUp.length > 0 && shared.includes('push');
 }
 
+/** The only other message is a poll. */
 function isReport(message: unknown): message is Report {
-  return isArray(getProperty(message, 'catchingUp')) && isArray(getProperty(message, 'shared'));
+  return isRecord(getProperty(message, 'activity'));
 }

@@ -19,7 +19,7 @@ import {
 } from '../protocol/checkpoint.js';
 import { isRelativeSeq } from '../protocol/sequences.js';
 import type { Seq } from '../protocol/types.js';
-import { awaitLater, Notifier, onAbort } from '../util/async.js';
+import { awaitLater, Notifier, onAbort, throwIfAborted } from '../util/async.js';
 import { CheckpointLog } from './checkpoint-log.js';
 import type { RestoreDetector } from './restore-detector.js';
 
@@ -146,7 +146,8 @@ export class Checkpointer {
   }
 
   async #readDocuments(): Promise<StartingPoint> {
-    const { source } = this.#options;
+    const { source, signal } = this.#options;
+    throwIfAborted(signal);
     const sourceRead = this.#sourceLog && awaitLater(this.#sourceLog.read());
     const targetDoc = await this.#targetLog?.read();
     // Without a local checkpoint, a pull starts at 0 whatever the server's document says.

@@ -136,18 +136,28 @@ class ReplicationGroup {
 
   #createCatchUpLock(remoteState: RemoteState): CatchUpLock | undefined {
     const directions = this.#params.directions.filter(({ replication }) => !replication.cancelled);
-    const nameOf = (direction: DirectionParams): DirectionName =>
-      direction === this.#push ? 'push' : 'pull';
     return createCatchUpLock({
       remoteState,
-      directions: directions.map((direction) => ({ ...direction, name: nameOf(direction) })),
+      directions: directions.map((direction) => ({ ...direction, name: this.#nameOf(direction) })),
       getProgress: () => ({
         done: this.#status.doneIfSyncing,
-        activity: directions.reduce((sum, { stats }) => sum + stats.activity, 0),
+        activity: Object.fromEntries(
+          directions.map((direction) => [this.#nameOf(direction), this.#activityOf(direction)]),
+        ),
       }),
       onHolderProgress: (name, done) => this.#status.showOtherTab(name === 'push', done),
       log: this.#log,
     });
+  }
+
+  #nameOf(direction: DirectionParams): DirectionName {
+    return direction === this.#push ? 'push' : 'pull';
+  }
+
+  /** The statistics of a push omit the pulled changes that it passes, but its position does not. */
+  #activityOf(direction: DirectionParams): number {
+    const pushPosition = this.#replicators.get(direction)?.attempt?.tracker?.position ?? 0;
+    return direction.stats.activity + pushPosition;
   }
 
   #startDirection(direction: DirectionParams, hooks: DirectionHooks): void {
@@ -218,6 +228,7 @@ class ReplicationGroup {
 
   #onStopped(direction: DirectionParams): void {
     this.#runningDirections.delete(direction);
+    this.#catchUpLock?.markStopped(this.#nameOf(direction));
     if (this.#runningDirections.size > 0) return;
     this.#stopWatchingConnectivity?.();
     this.#databases.forEach(closeDatabase);

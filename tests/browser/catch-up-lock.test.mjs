@@ -106,6 +106,13 @@ class Client {
     );
   }
 
+  waitForRelease() {
+    return waitUntil('the lock to be released', async () => {
+      const { held } = await this.tab.page.evaluate(() => navigator.locks.query());
+      return !held.some(({ name }) => name.includes('catch-up'));
+    });
+  }
+
   /** Waits until the tab has read the checkpoints of its pull and its push. */
   waitForCheckpointReads() {
     return waitUntil(
@@ -253,10 +260,28 @@ inEachBrowser((browser) => {
     download.resume();
     await holder.waitUntilUpToDate();
     assert.deepEqual(waiter.findRequests(/_changes|_bulk_get/), []);
-    await waitUntil('the lock to be released', async () => {
-      const { held } = await waiter.tab.page.evaluate(() => navigator.locks.query());
-      return !held.some(({ name }) => name.includes('catch-up'));
-    });
+    await waiter.waitForRelease();
+  });
+
+  test(`${browser.name}: releases the lock if a sync is cancelled before its push starts`, async (t) => {
+    const { clients } = await setupTabs(t, browser, { adapter });
+    const [client] = clients;
+    await client.tab.page.evaluate(cancelAtLockRequest, DB_NAME);
+    await client.start('sync', LIVE_OPTIONS);
+    await client.tab.call('awaitReplication', DB_NAME);
+    await client.waitForRelease();
+  });
+
+  test(`${browser.name}: releases the lock if a backlog ends with filtered changes`, async (t) => {
+    const { database, clients } = await setupTabs(t, browser, { adapter, docs: 0 });
+    const [client] = clients;
+    await client.tab.page.evaluate(bufferResponses);
+    await client.start('sync', { live: true, idSuffix: '-match' });
+    await client.waitUntilUpToDate();
+    const matching = makeDocs(400).map(({ _id }) => ({ _id: `a-${_id}-match` }));
+    database.bulkDocs([...matching, ...makeDocs(2_500)]);
+    await client.tab.waitForDocCount(DB_NAME, matching.length);
+    await client.waitForRelease();
   });
 
   test(`${browser.name}: the name of the lock contains no credentials`, async (t) => {
@@ -317,6 +342,16 @@ inEachBrowser((browser) => {
     },
   );
 });
+
+/** Runs in a page. */
+function cancelAtLockRequest(dbName) {
+  const request = navigator.locks.request.bind(navigator.locks);
+  const replacement = (name, options, callback) => {
+    if (name.includes('catch-up')) void globalThis.runCommand('cancel', JSON.stringify([dbName]));
+    return request(name, options, callback);
+  };
+  Object.defineProperty(LockManager.prototype, 'request', { value: replacement });
+}
 
 /** Runs in a page. */
 function bufferResponses() {

@@ -61,7 +61,7 @@ Object.defineProperty(globalThis, 'BroadcastChannel', { value: FakeBroadcastChan
  *
  * @param {import('node:test').TestContext} t
  */
-async function startTab(t, { isAdvancing = true } = {}) {
+async function startTab(t, { advancing = ['pull', 'push'] } = {}) {
   /** @type {('pull' | 'push')[]} */
   const directions = ['pull', 'push'];
   const log = /** @type {any} */ ({ debug() {}, warn() {} });
@@ -69,7 +69,10 @@ async function startTab(t, { isAdvancing = true } = {}) {
     name: t.name,
     directions,
     shareableDirections: directions,
-    getProgress: () => ({ done: 0.5, activity: isAdvancing ? performance.now() : 0 }),
+    getProgress: () => ({
+      done: 0.5,
+      activity: Object.fromEntries(advancing.map((direction) => [direction, performance.now()])),
+    }),
     onHolderProgress() {},
     log,
   });
@@ -105,8 +108,15 @@ test('tabs wait as long as the holder advances, and then use its checkpoint', as
   }
 });
 
-test('a tab steals the lock from a holder that responds but does not advance', async (t) => {
-  await startTab(t, { isAdvancing: false });
+test("only the push stops waiting if the holder's push does not advance", async (t) => {
+  await startTab(t, { advancing: ['pull'] });
+  const waiter = await startTab(t);
+  await sleep(MINUTE_MS);
+  assert.deepEqual(waiter.outcomes, { push: 'own checkpoint' });
+});
+
+test('a tab steals the lock from a holder whose pull does not advance', async (t) => {
+  await startTab(t, { advancing: ['push'] });
   const waiter = await startTab(t);
   await sleep(MINUTE_MS);
   assert.deepEqual(waiter.outcomes, { pull: 'own checkpoint', push: 'own checkpoint' });
