@@ -27,10 +27,9 @@ test('a compressed push stores the same documents and attachments', async (t) =>
   await db.replicate.to(proxy.url, { fastSync: { compressUploads: true } });
 
   const uploads = proxy.requests(/_bulk_docs/);
-  assert.deepEqual(
-    uploads.map(({ headers, status }) => [headers['content-encoding'], status]),
-    [['gzip', 201]],
-  );
+  // Before CouchDB 3.3, the large attachment is sent as JSON too, in a second request.
+  const outcomes = uploads.map(({ headers, status }) => `${headers['content-encoding']} ${status}`);
+  assert.deepEqual(new Set(outcomes), new Set(['gzip 201']));
   const copy = createLocalDb(t, builtin);
   await copy.replicate.from(database.url);
   assertSameDatabase(await takeSnapshot(copy), await takeSnapshot(db));
