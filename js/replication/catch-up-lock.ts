@@ -12,7 +12,7 @@
 // change that it would have transferred itself. Otherwise it continues from its own starting point.
 // Nothing else depends on the lock, so a lost message or a stolen lock only costs time.
 import type { Log } from '../log.js';
-import { awaitLater, Notifier, onAbort, throwIfAborted } from '../util/async.js';
+import { awaitLater, Notifier, onAbort, sleep, throwIfAborted } from '../util/async.js';
 import { getProperty, isRecord } from '../util/guards.js';
 import { holdLock } from '../util/web-locks.js';
 
@@ -27,6 +27,9 @@ const POLL_INTERVAL_MS = 500;
  * several times the usual gap. Polls are counted, because a clock also runs during system sleep.
  */
 const MAX_POLLS_WITHOUT_PROGRESS = 8;
+
+/** After a failure, the time that waiting tabs get to acquire the lock with their next poll. */
+const HANDOVER_DELAY_MS = 2 * POLL_INTERVAL_MS;
 
 const POLL_MESSAGE = 'poll';
 
@@ -69,14 +72,24 @@ export interface CatchUpWait {
   finished: Promise<boolean>;
 }
 
+interface Hold {
+  id: number;
+  /** Releases the lock. */
+  controller: AbortController;
+  channel: BroadcastChannel;
+  hasWaiters: boolean;
+}
+
 /** Both directions of a `sync` share one instance, so the same tab catches up in both. */
 export class CatchUpLock {
   readonly #options: CatchUpLockOptions;
   readonly #shareable: Set<DirectionName>;
   readonly #running: Set<DirectionName>;
   readonly #catchingUp: Set<DirectionName>;
-  /** Set while this tab holds the lock. Aborting the controller releases it. */
-  #hold: { id: number; controller: AbortController; channel: BroadcastChannel } | undefined;
+  /** Set while this tab holds the lock. */
+  #hold: Hold | undefined;
+  /** The pull has ended early while other tabs were waiting, and has not started again. */
+  #isHandingOver = false;
   #request: Promise<void> | undefined;
   /**
    * Whether the pull needs the lock for its next backlog. It is only set once some tab has caught
@@ -101,6 +114,11 @@ export class CatchUpLock {
     direction: DirectionName,
     signal: AbortSignal,
   ): Promise<CatchUpWait | undefined> {
+    if (direction === 'pull' && this.#isHandingOver) {
+      // Otherwise, a tab that keeps failing could acquire the lock again each time.
+      this.#isHandingOver = false;
+      await sleep(HANDOVER_DELAY_MS, signal);
+    }
     throwIfAborted(signal);
     this.#running.add(direction);
     this.#catchingUp.add(direction);
@@ -144,8 +162,11 @@ export class CatchUpLock {
   markStopped(direction: DirectionName): void {
     this.#running.delete(direction);
     const wasCatchingUp = this.#catchingUp.delete(direction);
-    // Without a last report, only one of the waiting tabs continues the download.
-    if (wasCatchingUp && direction === 'pull') this.#hold?.controller.abort();
+    if (this.#hold && wasCatchingUp && direction === 'pull') {
+      this.#isHandingOver = this.#hold.hasWaiters;
+      // Without a last report, only one of the waiting tabs continues the download.
+      this.#hold.controller.abort();
+    }
     this.#publish();
   }
 
@@ -166,10 +187,13 @@ export class CatchUpLock {
     if (!isAcquired) return;
 
     const channel = new BroadcastChannel(name);
+    const hold = { id: Math.random(), controller, channel, hasWaiters: false };
     channel.onmessage = ({ data }) => {
-      if (data === POLL_MESSAGE) this.#publish();
+      if (data !== POLL_MESSAGE) return;
+      hold.hasWaiters = true;
+      this.#publish();
     };
-    this.#hold = { id: Math.random(), controller, channel };
+    this.#hold = hold;
     onAbort(controller.signal, () => {
       channel.close();
       this.#hold = undefined;

@@ -136,6 +136,21 @@ test("a tab does not use the checkpoint of the first holder's successor", async 
   assert.deepEqual(waiter.outcomes, { pull: 'own checkpoint', push: 'own checkpoint' });
 });
 
+test('a holder that fails and retries at once lets a waiting tab go first', async (t) => {
+  const holder = await startTab(t);
+  const waiter = await startTab(t);
+  await sleep(MINUTE_MS);
+  const retry = new AbortController();
+  t.after(() => retry.abort());
+
+  holder.controllers.pull.abort();
+  await sleep(1);
+  const wait = await holder.lock.startAttempt('pull', retry.signal);
+
+  assert.notEqual(wait, undefined);
+  assert.equal(waiter.outcomes.pull, 'own checkpoint');
+});
+
 for (const event of ['is denied', 'ends']) {
   test(`only the push stops waiting if the holder's push ${event}`, async (t) => {
     const holder = await startTab(t);
