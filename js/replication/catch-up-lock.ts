@@ -28,8 +28,8 @@ const POLL_INTERVAL_MS = 500;
  */
 const MAX_POLLS_WITHOUT_PROGRESS = 8;
 
-/** After a failure, the time that waiting tabs get to acquire the lock with their next poll. */
-const HANDOVER_DELAY_MS = 2 * POLL_INTERVAL_MS;
+/** After a failure, the time that waiting tabs get to acquire the lock. They need two polls. */
+const HANDOVER_DELAY_MS = 3 * POLL_INTERVAL_MS;
 
 const POLL_MESSAGE = 'poll';
 
@@ -222,6 +222,7 @@ export class CatchUpLock {
     const channel = new BroadcastChannel(name);
     const ended = new Notifier();
     let lastReport: Report | undefined;
+    let wasPollAnswered = false;
     let pollsWithoutProgress = 0;
     let isCovered = this.#shareable.has(direction);
     let isOver = false;
@@ -234,6 +235,7 @@ export class CatchUpLock {
       const hasAdvanced = report.activity[direction] !== lastReport?.activity[direction];
       if (hasAdvanced || !isSameHolder) pollsWithoutProgress = 0;
       lastReport = report;
+      wasPollAnswered = true;
       isOver = !hasToWait(direction, report);
       if (isOver) ended.notifyAll();
       else if (report.done !== undefined) onHolderProgress(direction, report.done);
@@ -246,9 +248,12 @@ export class CatchUpLock {
         if (isStalled) log.debug(`The ${direction} of the other tab makes no progress`);
         // The holder's pull may still be downloading, so a push leaves the lock to it.
         if (isStalled && direction === 'push' && directions.includes('pull')) return false;
-        const isAcquired = await this.#tryAcquire(isStalled ? { steal: true } : undefined);
+        if (isStalled) await this.#tryAcquire({ steal: true });
+        // A holder that has just answered may have released the lock, with its report on the way.
+        else if (!wasPollAnswered) await this.#tryAcquire();
         if (isOver) break;
-        if (isAcquired) return false;
+        if (this.#hold) return false;
+        wasPollAnswered = false;
         channel.postMessage(POLL_MESSAGE);
         pollsWithoutProgress += 1;
         // Jitter keeps tabs that started together from stealing the lock at the same moment.
