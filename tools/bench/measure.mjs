@@ -1,4 +1,5 @@
 // Measures a scenario, and checks the result of every run against the server.
+import { cp } from 'node:fs/promises';
 import { CliError } from '../../scripts/lib/run.mjs';
 import { startFaultProxy } from '../../tests/support/fault-proxy.mjs';
 import { startLatencyProxy } from '../demo/latency-proxy.mjs';
@@ -138,9 +139,14 @@ async function measureScale({ server, scenario, source }, runs) {
     withTempDir(async (directory) => {
       for (const [rowId, { variants }] of Object.entries(scenario.rows)) {
         if (!variants.includes(variantId)) continue;
-        const run = await withNodeClient({ variant: VARIANTS[variantId], directory }, (client) =>
-          runOperation(client, SCALE_METHODS[rowId]),
-        );
+        const runIn = (/** @type {string} */ path) =>
+          withNodeClient({ variant: VARIANTS[variantId], directory: path }, (client) =>
+            runOperation(client, SCALE_METHODS[rowId]),
+          );
+        // This call compacts the upload records, which would leave less work for the second sync.
+        const run = await (rowId === 'pendingUploads'
+          ? withCopy(directory, runIn)
+          : runIn(directory));
         cells[rowId][variantId].runs.push(run);
         console.error(`${scenario.id} ${rowId} ${variantId}: ${formatSeconds(run.ms)}`);
       }
@@ -151,6 +157,17 @@ async function measureScale({ server, scenario, source }, runs) {
     await runVariants(runVariant, { names, rotateBy: round });
   }
   return cells;
+}
+
+/**
+ * @param {string} directory
+ * @param {(copy: string) => Promise<Run>} use
+ */
+function withCopy(directory, use) {
+  return withTempDir(async (copy) => {
+    await cp(directory, copy, { recursive: true });
+    return use(copy);
+  });
 }
 
 /**

@@ -284,8 +284,8 @@ function createScaleScenario(docCount) {
         title: 'First sync',
         variants: docCount <= TUNED_MAX_DOCS ? ['tuned', 'plugin'] : ['plugin'],
       },
-      secondSync: { title: 'Second sync', variants: ['plugin'] },
       pendingUploads: { title: '`pendingUploads()`', variants: ['plugin'] },
+      secondSync: { title: 'Second sync', variants: ['plugin'] },
       verify: { title: '`verify()`', variants: ['plugin'] },
     },
   };
