@@ -83,7 +83,7 @@ export class BulkDownloader {
       .filter(({ responseBytes }) => responseBytes <= Math.min(MIN_BATCH_BYTES, this.#maxBytes))
       .sort((a, b) => a.extraBytes - b.extraBytes);
     // A few parallel GETs take one round trip too.
-    if (queue.length <= concurrency || !canDecodeBase64()) return;
+    if (queue.length <= concurrency) return;
 
     // After a failure, the scheduler's retry sends nothing, but its backoff delays the GETs.
     const requestNext = () =>
@@ -161,7 +161,7 @@ function toCandidate(doc: Doc): Candidate {
   return { doc, responseBytes, extraBytes: (responseBytes - getBytes) / stubs.length };
 }
 
-/** False in React Native, where only a GET yields the `Blob` that adapters and apps expect. */
+/** False in React Native. The data then stays in base64, which `bulkDocs` accepts too. */
 function canDecodeBase64(): boolean {
   try {
     decodeBase64('AA==');
@@ -179,14 +179,16 @@ function canDecodeBase64(): boolean {
 function acceptResponse(response: unknown, docs: Doc[], available: DataByStub): void {
   const receivedDocs = parseBulkGetResults(response).flatMap((result) => docsOf(result.docs));
   const sizeBefore = available.size;
+  const canDecode = canDecodeBase64();
   for (const doc of docs) {
     const received = receivedDocs.find(({ _id, _rev }) => _id === doc._id && _rev === doc._rev);
     for (const [name, stub] of attachmentsOf(doc)) {
       const { data: base64, digest, encoding } = received?._attachments?.[name] ?? {};
       if (typeof base64 !== 'string' || digest !== stub.digest) continue;
-      const data = decodeBase64(base64, stub.content_type);
+      const data = canDecode ? decodeBase64(base64, stub.content_type) : base64;
+      const byteLength = typeof data === 'string' ? atob(data).length : byteLengthOf(data);
       const isCorrupt = !encoding && contradictsDigest(data, digest);
-      if (byteLengthOf(data) === stub.length && !isCorrupt) available.set(stub, data);
+      if (byteLength === stub.length && !isCorrupt) available.set(stub, data);
     }
   }
   if (available.size - sizeBefore < docs.flatMap(attachmentsOf).length / 2) {
@@ -194,7 +196,7 @@ function acceptResponse(response: unknown, docs: Doc[], available: DataByStub): 
   }
 }
 
-function contradictsDigest(data: BinaryData, digest: string | undefined): boolean {
+function contradictsDigest(data: BinaryData | string, digest: string | undefined): boolean {
   if (!isBytes(data)) return false;
   const buffer = new AttachmentBuffer();
   buffer.push(data);

@@ -80,7 +80,7 @@ test('syncs and cancels a live sync in Hermes, from a Metro bundle without WebAs
   const output = await runCommand(hermes, args, projectDir);
   const lastLine = output.trim().split('\n').at(-1);
   assert.match(lastLine, /^\{/, `the app printed no outcome:\n${output}`);
-  const { oneShot, live } = JSON.parse(lastLine);
+  const { oneShot, live, attachments } = JSON.parse(lastLine);
   assert.deepEqual(oneShot, {
     docsPushed: 1,
     docsPulled: 1500,
@@ -95,4 +95,7 @@ test('syncs and cancels a live sync in Hermes, from a Metro bundle without WebAs
     pullStatus: 'cancelled',
     completeEvents: 1,
   });
+  assert.equal(attachments.docsPulled, 20);
+  assert.deepEqual(attachments.local, attachments.remote);
+  assert.equal(attachments.local.data, btoa('\x89PNG 19'));
 });

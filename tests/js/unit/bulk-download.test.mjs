@@ -20,12 +20,13 @@ const PouchDB = loadFreshPouchDB();
  * Downloads the attachments of ten documents as PouchDB's browser build would.
  *
  * @param {import('node:test').TestContext} t
+ * @param {object} [remoteOptions]
  */
-async function downloadInBrowserBuild(t) {
+async function downloadInBrowserBuild(t, remoteOptions) {
   const file = { content_type: 'text/plain', data: btoa('content') };
   const docs = makeDocs(10).map((doc) => ({ ...doc, _attachments: { file } }));
   const { couch, url } = await setupServer(t, { docs });
-  const remote = new PouchDB(url);
+  const remote = new PouchDB(url, remoteOptions);
   const { rows } = await remote.allDocs({ include_docs: true });
   const context = { stats: new StatsCollector(), log: new Log() };
   const source = /** @type {HttpDatabase} */ (await openDatabase(remote, { PouchDB, ...context }));
@@ -54,7 +55,7 @@ test('returns Blobs with the content type in browsers', async (t) => {
   assert.deepEqual([data[0].type, await data[0].text()], ['text/plain', 'content']);
 });
 
-test('sends no request in React Native, which cannot build a Blob from bytes', async (t) => {
+test('keeps base64 in React Native, which cannot build a Blob from bytes', async (t) => {
   const OriginalBlob = Blob;
   globalThis.Blob = class extends OriginalBlob {
     constructor(parts = [], options = {}) {
@@ -66,5 +67,13 @@ test('sends no request in React Native, which cannot build a Blob from bytes', a
     globalThis.Blob = OriginalBlob;
   });
 
-  assert.deepEqual(await downloadInBrowserBuild(t), { data: [], requestCount: 0 });
+  // React Native's responses have no body stream.
+  const fetch = async (url, options) => {
+    const response = await PouchDB.fetch(url, options);
+    const { ok, status, headers } = response;
+    return { ok, status, headers, text: () => response.text(), json: () => response.json() };
+  };
+
+  const data = Array(10).fill(btoa('content'));
+  assert.deepEqual(await downloadInBrowserBuild(t, { fetch }), { data, requestCount: 1 });
 });
