@@ -51,6 +51,15 @@ function disableLockStealing() {
   Object.defineProperty(LockManager.prototype, 'request', { value: replacement });
 }
 
+/** Returns an action that delays requests until `resume` is called. */
+function createPause() {
+  let resume = () => {};
+  const resumed = new Promise((resolve) => {
+    resume = () => resolve(undefined);
+  });
+  return { action: { name: 'paused', before: () => resumed }, resume };
+}
+
 /** A tab, and the requests that it has sent. */
 class Client {
   #couch;
@@ -84,11 +93,8 @@ class Client {
 
   /** Delays the tab's requests for documents until `resume` is called. */
   pauseDownloads(after = 1) {
-    let resume = () => {};
-    const resumed = new Promise((resolve) => {
-      resume = () => resolve(undefined);
-    });
-    const fault = this.affectDownloads({ name: 'paused', before: () => resumed }, after);
+    const { action, resume } = createPause();
+    const fault = this.affectDownloads(action, after);
     return { resume, isPaused: () => fault.hits > 0 };
   }
 
@@ -225,14 +231,21 @@ inEachBrowser((browser) => {
     `${browser.name}: another tab takes over from a frozen one`,
     { skip: browser.name !== 'Chromium' && 'only Chromium can freeze a tab on request' },
     async (t) => {
-      const { clients, assertSynced } = await setupTabs(t, browser, { adapter, canSteal: true });
+      const { couch, clients, assertSynced } = await setupTabs(t, browser, {
+        adapter,
+        canSteal: true,
+      });
       const [holder, waiter] = clients;
-      const download = holder.pauseDownloads(0);
-      // A pull alone writes nothing until documents arrive. An open transaction of a frozen tab
-      // would block IndexedDB for all tabs.
-      await holder.start('pull', BATCH_OPTIONS);
-      await waitUntil('the download to start', download.isPaused);
-      await holder.tab.call('updateDocs', DB_NAME, [{ _id: '_local/barrier', text: '' }]);
+      // A tab that is frozen during a transaction blocks IndexedDB for all tabs, even without the
+      // plugin. A pull that waits for its first changes has no transaction.
+      const feed = createPause();
+      couch.faults.add({ when: { path: /_changes/ }, action: feed.action });
+      await holder.tab.page.evaluate(
+        pullUntilReading,
+        DB_NAME,
+        couch.dbUrl('db', { user: 'anna' }),
+      );
+      await waitUntil('the feed to be requested', () => holder.findRequests(/_changes/).length > 0);
       const devTools = await openDevTools(t, holder.tab.page);
       await devTools.send('Page.setWebLifecycleState', { state: 'frozen' });
       try {
@@ -243,8 +256,8 @@ inEachBrowser((browser) => {
         await devTools.send('Page.setWebLifecycleState', { state: 'active' });
       }
 
-      download.resume();
-      assert.equal((await holder.tab.call('awaitReplication', DB_NAME)).error, undefined);
+      feed.resume();
+      assert.equal(await holder.tab.page.evaluate(() => globalThis.pullStatus), 'complete');
       await assertSynced(waiter);
     },
   );
@@ -342,6 +355,16 @@ inEachBrowser((browser) => {
     },
   );
 });
+
+/** Runs in a page. Starts a pull, and resolves once its attempt has started. */
+function pullUntilReading(dbName, url) {
+  return new Promise((resolve) => {
+    const debug = (message) => message.includes('starting -> reading') && resolve(undefined);
+    const db = new globalThis.PouchDB(dbName, { adapter: 'idb' });
+    const pull = db.replicate.from(url, { fastSync: { logger: { debug, warn() {} } } });
+    globalThis.pullStatus = pull.then(({ status }) => status);
+  });
+}
 
 /** Runs in a page. */
 function cancelAtLockRequest(dbName) {
