@@ -249,7 +249,8 @@ inEachBrowser((browser) => {
       const devTools = await openDevTools(t, holder.tab.page);
       await devTools.send('Page.setWebLifecycleState', { state: 'frozen' });
       try {
-        await waiter.start('pull', BATCH_OPTIONS);
+        // This changes the URL of the feed. Chromium's cache would delay an identical GET for 20 s.
+        await waiter.start('pull', { batch_size: 2_000 });
         const { result } = await waiter.tab.call('awaitReplication', DB_NAME);
         assert.equal(result.docs_written, DOC_COUNT);
       } finally {
