@@ -99,6 +99,7 @@ export class HttpDatabase {
     this.#stats = stats;
     this.#transport = new Transport(pouch.__opts?.fetch, isNodeBuild() ? PouchDB.fetch : undefined);
     this.#client = new HttpClient({
+      databaseUrl: this.baseUrl,
       transport: this.#transport,
       stats,
       stallTimeoutMs,

@@ -9,12 +9,12 @@
 import { abortedError, statusError, type RequestContext } from '../errors.js';
 import { unrefTimer } from '../platform/environment.js';
 import type { StatsCollector } from '../stats.js';
-import { awaitLater, createAbortController, onAbort, sleep } from '../util/async.js';
+import { awaitLater, createAbortController, onAbort, sleep, whenSettled } from '../util/async.js';
 import { BufferedResponse, bufferResponse } from './buffered-response.js';
 import { withIdleTimeout } from './idle-timeout.js';
 import { LockoutGuard, type ReleaseSlot, type RequestOutcome } from './lockout-guard.js';
 import { closeIdleConnections } from './node-agent.js';
-import { runningProbe } from './stale-connections.js';
+import { canBeProbe, runningProbe } from './stale-connections.js';
 import { isLocalDocUrl, type Transport } from './transport.js';
 import { createHeadersLike, getHeader, type AdapterInit, type HttpResponse } from './types.js';
 
@@ -38,6 +38,7 @@ const ABORT_GRACE_FACTOR = 8;
 const FINAL_CHECKPOINT_TIMEOUT_MS = 5_000;
 
 export interface HttpClientOptions {
+  databaseUrl: string;
   transport: Transport;
   stats: StatsCollector;
   stallTimeoutMs: number;
@@ -47,6 +48,7 @@ export interface HttpClientOptions {
 
 export class HttpClient {
   readonly stallTimeoutMs: number;
+  readonly #databaseUrl: string;
   readonly #transport: Transport;
   readonly #stats: StatsCollector;
   readonly #onSuccess: (url: string) => void;
@@ -57,9 +59,12 @@ export class HttpClient {
   /** Aborts later than `#requestController`, so that the final checkpoint can be written. */
   #checkpointController = createAbortController();
   #hasFailed = false;
+  /** The network has changed, and no request has been sent since. */
+  #needsProbe = false;
 
-  constructor({ transport, stats, stallTimeoutMs, onSuccess }: HttpClientOptions) {
+  constructor({ databaseUrl, transport, stats, stallTimeoutMs, onSuccess }: HttpClientOptions) {
     this.stallTimeoutMs = stallTimeoutMs;
+    this.#databaseUrl = databaseUrl;
     this.#transport = transport;
     this.#stats = stats;
     this.#onSuccess = onSuccess;
@@ -144,6 +149,7 @@ export class HttpClient {
     this.#requestController.abort();
     this.#checkpointController.abort();
     this.#primedResponses.clear();
+    this.#needsProbe = this.#transport.usesGlobalFetch;
     this.#requestController = createAbortController();
     this.#checkpointController = createAbortController();
   }
@@ -180,6 +186,10 @@ export class HttpClient {
     const { idleTimer, isOptional, isCountedByCaller } = init.settings ?? {};
     // Time in the queue must not count as a stall.
     idleTimer?.pause();
+    if (this.#needsProbe) {
+      this.#needsProbe = false;
+      if (!canBeProbe(url, init.method)) await this.#sendProbe(init);
+    }
     const releaseSlot = await this.#acquireSlot(url, init, signal);
     const outcome: RequestOutcome = {};
     try {
@@ -205,6 +215,16 @@ export class HttpClient {
       this.#hasFailed ||= outcome.status === undefined || outcome.status >= 500;
       releaseSlot?.(outcome);
     }
+  }
+
+  /** Sends a GET with the same credentials, which closes dead connections. Never rejects. */
+  #sendProbe({ headers, credentials }: AdapterInit): Promise<void> {
+    const init = {
+      headers: new Headers([...headers]),
+      credentials,
+      settings: { isOptional: true },
+    };
+    return whenSettled(this.fetchBuffered(this.#databaseUrl, init));
   }
 
   /** Returns `undefined` if the request does not need a slot. */

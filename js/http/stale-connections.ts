@@ -17,10 +17,10 @@ const BROWSER_POOL_SIZE = 6;
 const PREFLIGHT_POOL_TIMEOUT_MS = 500;
 
 /**
- * The timeouts of a probe's tries. Together with the final request there are four, which is fewer
- * than the five failed logins after which CouchDB 3.5 locks an account.
+ * The timeouts of a probe's tries, one for each connection of the pool. A wrong password is
+ * rejected by the third try (see lockout-guard.ts), so the tries do not lock the account.
  */
-const PROBE_TIMEOUTS_MS = [500, 1_000, 2_000];
+const PROBE_TIMEOUTS_MS = [500, 1_000, 2_000, 500, 500, 500];
 
 type OriginState = { type: 'stale' } | { type: 'probing'; done: Promise<unknown> };
 
@@ -45,22 +45,30 @@ export function runningProbe(url: string): Promise<unknown> | undefined {
   return state?.type === 'probing' ? state.done : undefined;
 }
 
+/** Whether the request is safe to repeat, and should return quickly. */
+export function canBeProbe(url: string, method = 'GET'): boolean {
+  return method === 'GET' && !url.includes('feed=');
+}
+
 /**
- * Sends a request, and uses it as the probe if the server's connections are stale and the request
- * is a GET that should return quickly. Other requests only wait for the short tries, so that a slow
- * database cannot delay other databases on the same server.
+ * Sends a request, and uses it as the probe if the server's connections are stale. Other requests
+ * only wait for the short tries, so that a slow database cannot delay other databases on the same
+ * server.
  */
 export async function sendWithProbe<T>(
   url: string,
-  { method = 'GET', signal }: { method?: string; signal: AbortSignal },
+  { method, signal }: { method?: string; signal: AbortSignal },
   send: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const origin = originOf(url);
-  const isSuitable = method === 'GET' && !url.includes('feed=');
-  if (!isSuitable || stateByOrigin.get(origin)?.type !== 'stale') return send(signal);
+  const isStale = stateByOrigin.get(origin)?.type === 'stale';
+  if (!isStale || !canBeProbe(url, method)) return send(signal);
   const probe = tryWithShortTimeouts(signal, send);
-  const clearState = () => stateByOrigin.delete(origin);
-  stateByOrigin.set(origin, { type: 'probing', done: probe.then(clearState, clearState) });
+  const done = whenSettled(probe).then(() => {
+    if (signal.aborted) stateByOrigin.set(origin, { type: 'stale' });
+    else stateByOrigin.delete(origin);
+  });
+  stateByOrigin.set(origin, { type: 'probing', done });
   return (await probe) ?? send(signal);
 }
 

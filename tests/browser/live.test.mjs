@@ -122,4 +122,39 @@ inEachBrowser((browser) => {
       }
     },
   );
+
+  test(
+    `${browser.name}: an idle push abandons a whole pool of stalled connections`,
+    requiresIdb(browser),
+    async (t) => {
+      const { couch, database, url } = await setupServer(t, { docs: 0 });
+      const proxy = await startFaultProxy(url);
+      t.after(() => proxy.stop());
+      const tab = await openTab(t, browser);
+      await tab.call('open', 'plugin', 'idb');
+      await tab.call('bulkDocs', 'plugin', makeDocs(1));
+      await tab.call('startReplication', 'plugin', 'push', proxy.url, {
+        ...LIVE_OPTIONS,
+        fastSync: { stallTimeout: HOUR_MS },
+      });
+      await waitUntil('the checkpoint', () => couch.countRequests(/^PUT .*_local/) > 0);
+      // The delay makes the requests overlap.
+      proxy.conditions.oneWayDelayMs = 200;
+      await tab.page.evaluate(fillConnectionPool, proxy.url);
+      proxy.conditions.oneWayDelayMs = 0;
+
+      proxy.stallConnections();
+      await tab.dispatchOnlineEvent();
+      await tab.call('bulkDocs', 'plugin', makeDocs(1, 100));
+
+      await waitUntil('the edit to be pushed', () => database.docs.size === 2);
+    },
+  );
 });
+
+/** Runs in a page. Opens the six connections that browsers keep for requests with credentials. */
+async function fillConnectionPool(url) {
+  const init = /** @type {const} */ ({ credentials: 'include', cache: 'no-store' });
+  const send = async (_, index) => (await fetch(`${url}?request=${index}`, init)).text();
+  await Promise.all(Array.from({ length: 6 }, send));
+}
