@@ -31,8 +31,8 @@ const BULK_GET_LIMITS: BatchLimits = {
 const DEFAULT_GET_CONCURRENCY = 6;
 
 /**
- * After this many revisions in a row have failed alone too, row errors are accepted without that
- * check.
+ * After this many revisions in a row have failed alone too, the other row errors of the same read
+ * are accepted without that check. This limits the requests to a server that fails every row.
  */
 const MAX_CONFIRMED_ERRORS = 10;
 
@@ -99,9 +99,8 @@ export class RevisionReader {
    * @throws if the source fails for all revisions, or the signal aborts.
    */
   async read(revisions: RevisionRef[]): Promise<RevisionRead[]> {
-    const reads = await (this.#avoidsBulkGet
-      ? this.#readSingly(revisions)
-      : this.#readInBulk(revisions));
+    this.#consecutiveConfirmedErrors = 0;
+    const reads = await this.#readUnordered(revisions);
     const positions = new Map(revisions.map((revision, index) => [revision, index]));
     return reads.sort(
       (a, b) => (positions.get(a.revision) ?? 0) - (positions.get(b.revision) ?? 0),
@@ -116,6 +115,10 @@ export class RevisionReader {
 
   get #avoidsBulkGet(): boolean {
     return this.#server?.capabilities.isDisabled('bulkGet') ?? false;
+  }
+
+  #readUnordered(revisions: RevisionRef[]): Promise<RevisionRead[]> {
+    return this.#avoidsBulkGet ? this.#readSingly(revisions) : this.#readInBulk(revisions);
   }
 
   async #readInBulk(revisions: RevisionRef[]): Promise<RevisionRead[]> {
@@ -192,11 +195,14 @@ export class RevisionReader {
     const confirmsErrors = this.#consecutiveConfirmedErrors < MAX_CONFIRMED_ERRORS;
     const needsConfirmation = ({ outcome }: RevisionRead) =>
       outcome.type === 'omitted' || (outcome.type === 'error' && confirmsErrors);
-    const unconfirmed = reads.filter(needsConfirmation).map(({ revision }) => revision);
+    // In a fixed order, the same corrupt documents could use up the checks of every retry.
+    const unconfirmed = rotateRandomly(reads.filter(needsConfirmation)).map(
+      ({ revision }) => revision,
+    );
     const confirmed = reads.filter((read) => !needsConfirmation(read));
     const groupSize = Math.ceil(unconfirmed.length / CONFIRMATION_GROUPS);
     while (unconfirmed.length > 0) {
-      confirmed.push(...(await this.read(unconfirmed.splice(0, groupSize))));
+      confirmed.push(...(await this.#readUnordered(unconfirmed.splice(0, groupSize))));
     }
     return confirmed;
   }
@@ -260,6 +266,11 @@ async function confirmMissing(db: PouchInstance, id: string, row: BulkGetRow): P
     if (!hasStatus(error, 404)) throw error;
     return row;
   }
+}
+
+function rotateRandomly<T>(items: T[]): T[] {
+  const start = Math.floor(Math.random() * items.length);
+  return [...items.slice(start), ...items.slice(0, start)];
 }
 
 function hasRev(entry: BulkGetEntry): entry is RevisionRef {

@@ -33,6 +33,14 @@ const THROTTLED_REQUESTS = [
   { requestName: 'an attachment', direction: 'from', path: /\/file|attachments=true/ },
 ];
 
+/** CouchDB's response to a `_bulk_get` request that includes a corrupt document. */
+const failAllResults = faults.mapJson((_json, { bodyJSON }) => ({
+  results: bodyJSON.docs.map((requestedDoc) => ({
+    id: requestedDoc.id,
+    docs: [{ error: { ...requestedDoc, error: 'internal_fabric_error', reason: 'badarg' } }],
+  })),
+}));
+
 /**
  * @param {number} sizeBytes
  * @param {number} [fillByte]
@@ -280,12 +288,6 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     TIMEOUT,
     async (t) => {
       const { couch, url } = await setupServer(t, { docs: 60 });
-      const failAllResults = faults.mapJson((_json, { bodyJSON }) => ({
-        results: bodyJSON.docs.map((requestedDoc) => ({
-          id: requestedDoc.id,
-          docs: [{ error: { ...requestedDoc, error: 'internal_fabric_error', reason: 'badarg' } }],
-        })),
-      }));
       couch.faults.add({
         when: faults.requestContains('note-00030'),
         times: Infinity,
@@ -296,6 +298,32 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       await assert.rejects(db.replicate.from(url), /note-00030.*internal_fabric_error: badarg/);
 
       assert.equal((await db.info()).doc_count, 59);
+    },
+  );
+
+  test(
+    `${variant}: a live pull isolates healthy documents among many corrupt ones`,
+    TIMEOUT,
+    async (t) => {
+      const docs = makeDocs(40);
+      const healthyIds = [docs[25]._id, docs[38]._id];
+      const { couch, url } = await setupServer(t, { docs });
+      couch.faults.add({
+        when: ({ path, bodyJSON }) =>
+          path.endsWith('/_bulk_get') && bodyJSON.docs.some(({ id }) => !healthyIds.includes(id)),
+        times: Infinity,
+        action: failAllResults,
+      });
+      const db = createLocalDb(t, PouchDB);
+      const replication = db.replicate.from(url, { live: true, retry: true });
+      t.after(() => replication.cancel());
+
+      const countDocs = async () => (await db.info()).doc_count;
+      for (let minute = 0; minute < 120 && (await countDocs()) < healthyIds.length; minute += 1) {
+        await sleep(60_000);
+      }
+
+      assert.equal(await countDocs(), healthyIds.length);
     },
   );
 
