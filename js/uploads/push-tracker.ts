@@ -20,6 +20,9 @@ import type { RecordUpdate } from './record-store.js';
 import type { RemoteState } from './remote-state.js';
 import { scopeOf } from './scope.js';
 
+/** With more chunks of hashes than this, asking the server is cheaper than reading them. */
+const MAX_CHUNKS_PER_EDIT = 1;
+
 /** Returns the leaves that a diff did not find on the target, or could not compare. */
 export function unconfirmedLeaves(
   changes: Change[],
@@ -64,7 +67,7 @@ export class PushTracker implements UploadHints {
    * uses them to detect that the server has lost a revision.
    */
   async loadEarlierRecords(): Promise<void> {
-    this.#earlierRecords = await this.#loadRecords(Infinity);
+    this.#earlierRecords = await this.#loadRecords();
   }
 
   markCaughtUp(): void {
@@ -84,7 +87,10 @@ export class PushTracker implements UploadHints {
     const hasConflicts = changes.some((change) => change.changes.length > 1);
     if (hasConflicts) return false;
     // Another replication or tab may just have transferred these changes.
-    const records = await this.#loadRecords(1);
+    const recordStore = await this.#remoteState.recordStore();
+    const { chunkSeqs } = await recordStore.read();
+    if (chunkSeqs.length > MAX_CHUNKS_PER_EDIT) return false;
+    const records = await this.#loadRecords();
     return changes.every((change) => leavesOnServer(change, records).length === 0);
   }
 
@@ -148,9 +154,9 @@ export class PushTracker implements UploadHints {
     await this.#record(presentLeaves(changes, missing), this.#position);
   }
 
-  async #loadRecords(maxChunks: number): Promise<UploadRecordView> {
+  async #loadRecords(): Promise<UploadRecordView> {
     const recordStore = await this.#remoteState.recordStore();
-    return new UploadRecordView(recordStore, this.#scope).load(maxChunks);
+    return new UploadRecordView(recordStore, this.#scope).load();
   }
 
   /** If the app has replaced `bulkDocs`, its result may be inaccurate, so query the server. */

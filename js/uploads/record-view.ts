@@ -45,12 +45,8 @@ export class UploadRecordView {
     return this.#state.missing.filter(({ scopes }) => isUnfiltered || scopes.includes(this.#scope));
   }
 
-  /**
-   * Reads what was recorded since the last call.
-   *
-   * @param maxChunks - The maximum number of hash chunks to read. The newest ones are read.
-   */
-  async load(maxChunks = Infinity): Promise<this> {
+  /** Reads what was recorded since the last call. */
+  async load(): Promise<this> {
     if (!this.#recordStore) return this;
     const state = await this.#recordStore.read();
     this.#state = state;
@@ -58,12 +54,12 @@ export class UploadRecordView {
     for (const hash of state.hashes) this.#hashes.add(hash);
 
     const end = nextChunkNumber(state);
-    this.#nextChunkToRead = Math.max(this.#nextChunkToRead, state.firstChunk, end - maxChunks);
+    this.#nextChunkToRead = Math.max(this.#nextChunkToRead, state.firstChunk);
     while (this.#nextChunkToRead < end) {
       const hashes = await this.#recordStore.readChunk(this.#nextChunkToRead);
       this.#nextChunkToRead += 1;
       // The chunk was deleted after `state` was read, so read the records again.
-      if (!hashes) return this.load(maxChunks);
+      if (!hashes) return this.load();
       for (const hash of hashes) this.#hashes.add(hash);
     }
     return this;
