@@ -274,7 +274,8 @@ export class AttemptStartup {
     if ((await actualId) !== replicationId) {
       throw new RestartRequiredError('The server at this URL has been replaced');
     }
-    return { checkpointer, startingPoint };
+    const since = this.#direction.resumeFrom(startingPoint.since);
+    return { checkpointer, startingPoint: { ...startingPoint, since } };
   }
 
   async #checkForRestore({

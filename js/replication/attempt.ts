@@ -257,6 +257,7 @@ export class Attempt implements PushAttempt {
       this.#checkpointer.touch({ isUrgent, onWritten });
     } else {
       this.#checkpointer.save(stableSeq, { isUrgent });
+      if (!this.#signal.aborted) this.#direction.advance(stableSeq);
     }
     await this.tracker?.advance(changes, stableSeq);
   }

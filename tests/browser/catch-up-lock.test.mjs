@@ -98,6 +98,14 @@ class Client {
     return { resume, isPaused: () => fault.hits > 0 };
   }
 
+  /** Delays the tab's next request for changes until `resume` is called. */
+  pauseFeed() {
+    const { action, resume } = createPause();
+    const when = (entry) => this.#isSender(entry) && entry.path.endsWith('/_changes');
+    const fault = this.#couch.faults.add({ when, action });
+    return { resume, isPaused: () => fault.hits > 0 };
+  }
+
   waitForProgress() {
     return waitUntil(`${this.#user}'s tab to show progress`, async () => {
       const state = await this.tab.call('syncState', DB_NAME);
@@ -332,6 +340,25 @@ inEachBrowser((browser) => {
     for (const { tab } of [holder, waiter]) await tab.call('awaitReplication', DB_NAME);
     const winners = await waiter.tab.call('listWinners', DB_NAME);
     assert.equal(winners.length, DOC_COUNT / 5);
+  });
+
+  test(`${browser.name}: a tab with a filter keeps its position if it restarts after waiting`, async (t) => {
+    const { clients } = await setupTabs(t, browser, { adapter });
+    const [holder, waiter] = clients;
+    const holderDownload = holder.pauseDownloads(0);
+    const waiterFeed = waiter.pauseFeed();
+    await holder.start('sync', { idSuffix: '1' });
+    await waitUntil('the download to start', holderDownload.isPaused);
+    await waiter.start('sync', { idSuffix: '2', live: true, retry: true });
+    await waiter.waitForCheckpointReads();
+    holderDownload.resume();
+    await holder.tab.call('awaitReplication', DB_NAME);
+    await waitUntil("the waiting tab's pull to start", waiterFeed.isPaused);
+
+    await waiter.tab.dispatchOnlineEvent();
+    waiterFeed.resume();
+
+    await waiter.tab.waitForDocCount(DB_NAME, DOC_COUNT / 5);
   });
 
   test(
