@@ -64,7 +64,7 @@ export interface Options {
    * Whether to gzip the documents that are uploaded with `_bulk_docs`. Across origins, the server's
    * CORS `headers` must include `content-encoding`. If the server, a proxy or the platform does not
    * support it, or the remote database has a custom `fetch`, uploads are sent uncompressed, and the
-   * `logger` is told why.
+   * reason is logged to `logger`.
    *
    * @defaultValue false
    */

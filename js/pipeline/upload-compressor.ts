@@ -16,11 +16,11 @@ import { cancelledError } from '../util/async.js';
 import type { TransferContext } from './context.js';
 import type { RevsDiffer } from './revs-diff.js';
 
-/** A shorter body takes only a packet or two, and is not worth the request that confirms it. */
+/** A shorter body takes only a packet or two, and is not worth the requests that confirm it. */
 const MIN_BODY_CHARS = 2_000;
 
-/** Documents that are looked up after an upload. Few, because that request is not compressed. */
-const SAMPLE_DOCS = 10;
+/** Documents that are looked up before and after an upload. Few, as lookups are not compressed. */
+const SAMPLE_DOCS = 5;
 
 /**
  * How long uploads stay uncompressed after a failure that may have another cause, such as an
@@ -41,8 +41,6 @@ export class UploadCompressor {
   readonly #differ: RevsDiffer;
   readonly #log: Log;
   readonly #isEnabled: boolean;
-  /** A compressed upload has stored a document that the server did not have. */
-  #hasWorked = false;
 
   constructor(target: HttpDatabase, { pluginOptions, log }: TransferContext, differ: RevsDiffer) {
     this.#target = target;
@@ -63,7 +61,7 @@ export class UploadCompressor {
     const isAvailable = this.#isEnabled && !capabilities.isDisabled('compressedUpload');
     if (!isAvailable || json.length < MIN_BODY_CHARS) return post(json);
     // Documents that the server already has cannot show whether compression works.
-    if (!this.#hasWorked && !(await this.#lacksSample(request))) return post(json);
+    if ((await this.#lookUpSample(request)) !== 'missing') return post(json);
     try {
       return await this.#sendCompressed(request);
     } catch (error) {
@@ -90,15 +88,18 @@ export class UploadCompressor {
     // A response that names a document shows that the body was read. An empty list does not: it
     // means success, but is also the response if a gateway has found no documents in the body.
     if (rejections.length > 0) return rejections;
-    if (await this.#lacksSample(request)) throw new Error('The server did not store the documents');
-    this.#hasWorked = true;
-    return rejections;
+    if ((await this.#lookUpSample(request)) === 'present') return rejections;
+    throw new Error('The server did not store the documents');
   }
 
-  /** Whether the server fails to confirm that it has the last documents of the request. */
-  async #lacksSample({ docs, signal }: BulkDocsRequest): Promise<boolean> {
+  /** Asks the server for the last documents of the request. `missing` means at least one. */
+  async #lookUpSample({
+    docs,
+    signal,
+  }: BulkDocsRequest): Promise<'present' | 'missing' | 'unknown'> {
     const sample = docsToLeaves(docs.slice(-SAMPLE_DOCS));
     const { missing, failed } = await this.#differ.diff(sample, signal);
-    return failed.length > 0 || Object.keys(missing).length > 0;
+    if (failed.length > 0) return 'unknown';
+    return Object.keys(missing).length > 0 ? 'missing' : 'present';
   }
 }

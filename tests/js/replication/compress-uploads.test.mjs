@@ -214,6 +214,21 @@ test('does not trust a lookup of documents that the server already had', async (
   assert.deepEqual(context.uploads().map(isCompressed), [false]);
 });
 
+test('does not trust such a lookup after compression has worked', async (t) => {
+  const { couch, database, db, push, uploads } = await setup(t, { docs: makeLongDocs(120) });
+  const { rows } = await db.allDocs({ include_docs: true, skip: 100 });
+  const lastDocs = rows.map(({ doc }) => doc);
+  const addLastDocs = () => void database.bulkDocs(lastDocs, { new_edits: false });
+  couch.faults.add({ when: { method: 'POST' }, action: { name: 'add', before: addLastDocs } });
+  const discard = faults.status(201, []);
+  couch.faults.add({ when: isCompressed, after: 1, times: Infinity, action: discard });
+
+  await push({ batch_size: 60 }).ended;
+
+  assert.deepEqual(uploads().map(isCompressed), [true, false]);
+  assert.deepEqual(await findIdsMissingOnServer(db, database), []);
+});
+
 test('does not repeat a request after a failed login', async (t) => {
   const { couch, push, uploads } = await setup(t);
   const body = { error: 'unauthorized', reason: 'Name or password is incorrect.' };
