@@ -274,8 +274,7 @@ export class AttemptStartup {
     if ((await actualId) !== replicationId) {
       throw new RestartRequiredError('The server at this URL has been replaced');
     }
-    const since = this.#direction.resumeFrom(startingPoint.since);
-    return { checkpointer, startingPoint: { ...startingPoint, since } };
+    return { checkpointer, startingPoint };
   }
 
   async #checkForRestore({

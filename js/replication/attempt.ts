@@ -257,7 +257,6 @@ export class Attempt implements PushAttempt {
       this.#checkpointer.touch({ isUrgent, onWritten });
     } else {
       this.#checkpointer.save(stableSeq, { isUrgent });
-      if (!this.#signal.aborted) this.#direction.advance(stableSeq);
     }
     await this.tracker?.advance(changes, stableSeq);
   }

@@ -141,11 +141,6 @@ export class CatchUpLock {
     return (await this.#tryAcquire()) || !this.#shareable.has('pull');
   }
 
-  /** Whether the direction selects the same changes in every tab. */
-  isShareable(direction: DirectionName): boolean {
-    return this.#shareable.has(direction);
-  }
-
   isCatchingUp(direction: DirectionName): boolean {
     return this.#catchingUp.has(direction);
   }

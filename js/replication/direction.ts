@@ -2,7 +2,7 @@
 import type { TransferContext } from '../pipeline/context.js';
 import { createStages, type Stages } from '../pipeline/stages.js';
 import { isLive } from '../pouchdb/internals.js';
-import { isRelativeSeq, seqNumber } from '../protocol/sequences.js';
+import { isRelativeSeq } from '../protocol/sequences.js';
 import type { Seq } from '../protocol/types.js';
 import type { Progress } from '../public-types.js';
 import { ActiveTask } from '../status/active-task.js';
@@ -56,8 +56,6 @@ export class Direction {
   /** The app's `since` option, until it has been stored as the checkpoint. */
   #unsavedSince: Seq | undefined;
   #wasSeqUnstable = false;
-  /** How far this direction has come. Other tabs may have advanced the checkpoint further. */
-  #ownSeq: Seq | undefined;
 
   constructor({ context, replication, remoteState, catchUpLock, hooks }: DirectionOptions) {
     const { source, target, options, stats } = context;
@@ -106,23 +104,6 @@ export class Direction {
     }
     await checkpointer.overwrite(this.#unsavedSince);
     this.#unsavedSince = undefined;
-  }
-
-  /**
-   * Returns where an attempt starts. Filters with the same source text share a checkpoint, so a
-   * pull that may select other changes than another tab never starts after its own position.
-   */
-  resumeFrom(checkpointSeq: Seq): Seq {
-    const hasOwnChanges = !this.isPush && this.catchUpLock?.isShareable('pull') === false;
-    const ownSeq = this.#ownSeq ?? checkpointSeq;
-    const isBehind = seqNumber(ownSeq) < seqNumber(checkpointSeq);
-    this.#ownSeq = hasOwnChanges && isBehind ? ownSeq : checkpointSeq;
-    return this.#ownSeq;
-  }
-
-  /** Records that every change up to `seq` is confirmed. */
-  advance(seq: Seq): void {
-    this.#ownSeq = seq;
   }
 
   /**

@@ -124,6 +124,7 @@ async function minifyWithTerser(files) {
     const { code, map } = await minify(text, {
       module: true,
       ecma: 2020,
+      compress: { passes: 2 },
       sourceMap: { content: inputMap, includeSources: true, url: basename(mapPath) },
     });
     minifiedFiles.push({ path, contents: `${code}\n` }, { path: mapPath, contents: String(map) });
