@@ -12,7 +12,12 @@ import type { StatsCollector } from '../stats.js';
 import { awaitLater, createAbortController, onAbort, sleep, whenSettled } from '../util/async.js';
 import { BufferedResponse, bufferResponse } from './buffered-response.js';
 import { withIdleTimeout } from './idle-timeout.js';
-import { LockoutGuard, type ReleaseSlot, type RequestOutcome } from './lockout-guard.js';
+import {
+  LockoutGuard,
+  usesBasicAuth,
+  type ReleaseSlot,
+  type RequestOutcome,
+} from './lockout-guard.js';
 import { closeIdleConnections } from './node-agent.js';
 import { canBeProbe, runningProbe } from './stale-connections.js';
 import { isLocalDocUrl, type Transport } from './transport.js';
@@ -177,8 +182,7 @@ export class HttpClient {
     const headers = createHeadersLike(init.headers, [...init.headers]);
     const response = await this.#sendGuarded(url, { ...init, headers }, signal);
     if (response.status !== 401) return response;
-    const usesBasicAuth = /^basic /i.test(headers.get('authorization') ?? '');
-    if (usesBasicAuth || (await reportsWrongPassword(response))) return response;
+    if (usesBasicAuth(headers) || (await reportsWrongPassword(response))) return response;
     return this.#sendGuarded(url, init, signal);
   }
 
@@ -219,11 +223,7 @@ export class HttpClient {
 
   /** Sends a GET with the same credentials, which closes dead connections. Never rejects. */
   #sendProbe({ headers, credentials }: AdapterInit): Promise<void> {
-    const init = {
-      headers: new Headers([...headers]),
-      credentials,
-      settings: { isOptional: true },
-    };
+    const init = { headers: new Headers([...headers]), credentials };
     return whenSettled(this.fetchBuffered(this.#databaseUrl, init));
   }
 
@@ -258,7 +258,7 @@ export class HttpClient {
       // The request may have been aborted because its connection is dead. Others may be dead too.
       signal.addEventListener('abort', () => closeIdleConnections(url), { once: true });
     }
-    const details = { context: contextOf(url, init), isOptional: Boolean(settings.isOptional) };
+    const details = { ...settings, context: contextOf(url, init) };
     return this.#transport.send(url, { ...fetchInit, signal }, details);
   }
 

@@ -28,6 +28,11 @@ export interface RequestOutcome {
 /** Reports the outcome of a request, and frees its slot. */
 export type ReleaseSlot = (outcome: RequestOutcome) => void;
 
+/** Whether a request sends a password, so that it can count as a failed login. */
+export function usesBasicAuth(headers: Headers): boolean {
+  return /^basic /i.test(headers.get('authorization') ?? '');
+}
+
 export class LockoutGuard {
   readonly #stallTimeoutMs: number;
   #limit = MAX_UNCONFIRMED_FIRST_REQUESTS;

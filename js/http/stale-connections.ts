@@ -8,6 +8,7 @@
 import { isNodeBuild } from '../platform/environment.js';
 import { whenSettled } from '../util/async.js';
 import { originOf } from '../util/url.js';
+import { usesBasicAuth } from './lockout-guard.js';
 import { closeIdleConnections } from './node-agent.js';
 
 /** The number of HTTP/1.1 connections that browsers keep for each origin and credentials mode. */
@@ -16,11 +17,14 @@ const BROWSER_POOL_SIZE = 6;
 /** The timeout of the requests that clear the pool for preflights. Enough for most round trips. */
 const PREFLIGHT_POOL_TIMEOUT_MS = 500;
 
-/**
- * The timeouts of a probe's tries, one for each connection of the pool. A wrong password is
- * rejected by the third try (see lockout-guard.ts), so the tries do not lock the account.
- */
+/** The timeouts of a probe's tries, one for each connection of the pool. */
 const PROBE_TIMEOUTS_MS = [500, 1_000, 2_000, 500, 500, 500];
+
+/**
+ * Every try may reach a slow server. Together with the final request there are four, which is fewer
+ * than the five failed logins after which CouchDB 3.5 locks an account.
+ */
+const MAX_TRIES_WITH_PASSWORD = 3;
 
 type OriginState = { type: 'stale' } | { type: 'probing'; done: Promise<unknown> };
 
@@ -57,13 +61,14 @@ export function canBeProbe(url: string, method = 'GET'): boolean {
  */
 export async function sendWithProbe<T>(
   url: string,
-  { method, signal }: { method?: string; signal: AbortSignal },
+  { method, headers, signal }: { method?: string; headers: Headers; signal: AbortSignal },
   send: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const origin = originOf(url);
   const isStale = stateByOrigin.get(origin)?.type === 'stale';
   if (!isStale || !canBeProbe(url, method)) return send(signal);
-  const probe = tryWithShortTimeouts(signal, send);
+  const maxTries = usesBasicAuth(headers) ? MAX_TRIES_WITH_PASSWORD : BROWSER_POOL_SIZE;
+  const probe = tryWithShortTimeouts(maxTries, signal, send);
   const done = whenSettled(probe).then(() => {
     if (signal.aborted) stateByOrigin.set(origin, { type: 'stale' });
     else stateByOrigin.delete(origin);
@@ -74,10 +79,11 @@ export async function sendWithProbe<T>(
 
 /** Returns `undefined` if every try timed out. */
 async function tryWithShortTimeouts<T>(
+  maxTries: number,
   signal: AbortSignal,
   send: (signal: AbortSignal) => Promise<T>,
 ): Promise<T | undefined> {
-  for (const timeoutMs of PROBE_TIMEOUTS_MS) {
+  for (const timeoutMs of PROBE_TIMEOUTS_MS.slice(0, maxTries)) {
     const controller = new AbortController();
     const abort = () => controller.abort();
     // This listener stays after a success, because the caller may abort while reading the body.

@@ -3,12 +3,17 @@
 import { inspectError, networkError, type RequestContext } from '../errors.js';
 import { isBytes } from '../platform/binary.js';
 import { isNodeBuild } from '../platform/environment.js';
+import type { IdleTimer } from './idle-timeout.js';
 import { closeIdleConnections, getAgentSelector } from './node-agent.js';
 import { markAsNetworkError } from './retry-policy.js';
 import { sendWithProbe } from './stale-connections.js';
-import type { Fetch, FetchInit, HttpResponse, RequestBody } from './types.js';
+import type { Fetch, FetchInit, HttpResponse, RequestBody, RequestSettings } from './types.js';
 
 type AbortableInit = FetchInit & { signal: AbortSignal };
+
+interface RequestDetails extends Pick<RequestSettings, 'isOptional' | 'idleTimer'> {
+  context: RequestContext;
+}
 
 export class Transport {
   readonly #appFetch: Fetch | undefined;
@@ -53,14 +58,10 @@ export class Transport {
   }
 
   /** @throws A network error, or whatever the app's `fetch` throws. */
-  async send(
-    url: string,
-    init: AbortableInit,
-    { context, isOptional }: { context: RequestContext; isOptional: boolean },
-  ): Promise<HttpResponse> {
+  async send(url: string, init: AbortableInit, details: RequestDetails): Promise<HttpResponse> {
     const response = this.#appFetch
-      ? await this.#sendWithAppFetch(this.#appFetch, url, init, isOptional)
-      : await this.#sendWithPlatformFetch(url, init, context);
+      ? await this.#sendWithAppFetch(this.#appFetch, url, init, details)
+      : await this.#sendWithPlatformFetch(url, init, details);
     this.#hasResponded = true;
     return response;
   }
@@ -69,7 +70,7 @@ export class Transport {
     appFetch: Fetch,
     url: string,
     init: AbortableInit,
-    isOptional: boolean,
+    { isOptional }: RequestDetails,
   ): Promise<HttpResponse> {
     try {
       return await appFetch(url, init);
@@ -85,7 +86,7 @@ export class Transport {
   async #sendWithPlatformFetch(
     url: string,
     init: AbortableInit,
-    context: RequestContext,
+    { context, idleTimer }: RequestDetails,
   ): Promise<HttpResponse> {
     // Without a body, this header would only force a CORS preflight. Browsers keep it for reading a
     // checkpoint, because the cached preflight then also serves the PUT that follows.
@@ -93,7 +94,7 @@ export class Transport {
     if (!init.body && !primesPreflight) init.headers.delete('content-type');
     try {
       if (this.#nodeFetch) return await this.#sendWithNodeFetch(this.#nodeFetch, url, init);
-      return await sendWithGlobalFetch(url, init);
+      return await sendWithGlobalFetch(url, init, idleTimer);
     } catch (error) {
       throw networkError(context, error);
     }
@@ -129,11 +130,20 @@ export function isLocalDocUrl(url: string): boolean {
   return url.includes('/_local/');
 }
 
-function sendWithGlobalFetch(url: string, init: AbortableInit): Promise<HttpResponse> {
+function sendWithGlobalFetch(
+  url: string,
+  init: AbortableInit,
+  idleTimer: IdleTimer | undefined,
+): Promise<HttpResponse> {
   // PouchDB may use a polyfill of `Headers` that the global `fetch` does not accept.
   const headers = new Headers([...init.headers]);
   const body = toGlobalFetchBody(init.body);
-  return sendWithProbe(url, init, (signal) => fetch(url, { ...init, headers, body, signal }));
+  return sendWithProbe(url, init, (signal) => {
+    // The tries of a probe have their own signals and timeouts.
+    if (signal === init.signal) idleTimer?.reset();
+    else idleTimer?.pause();
+    return fetch(url, { ...init, headers, body, signal });
+  });
 }
 
 function toGlobalFetchBody(body: RequestBody | undefined): BodyInit | undefined {

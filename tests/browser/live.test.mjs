@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { faults } from '../support/fake-couchdb/index.mjs';
 import { startFaultProxy } from '../support/fault-proxy.mjs';
 import { makeDocs, setupServer } from '../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot } from '../support/snapshot.mjs';
@@ -148,6 +149,34 @@ inEachBrowser((browser) => {
       await tab.call('bulkDocs', 'plugin', makeDocs(1, 100));
 
       await waitUntil('the edit to be pushed', () => database.docs.size === 2);
+    },
+  );
+
+  test(
+    `${browser.name}: the probe of a slow server neither times out nor risks a lockout`,
+    requiresIdb(browser),
+    async (t) => {
+      const users = { anna: { password: 'secret', roles: ['_admin'] } };
+      const { couch, database } = await setupServer(t, { docs: 0, users });
+      const url = couch.dbUrl('db', { user: 'anna' });
+      const tab = await openTab(t, browser);
+      await tab.call('open', 'plugin', 'idb');
+      // The timeout is shorter than the probe's tries and one response together.
+      const options = { ...LIVE_OPTIONS, fastSync: { stallTimeout: 5_000 } };
+      await tab.call('startReplication', 'plugin', 'pull', url, options);
+      await waitUntil('the long poll', () => couch.countRequests(/longpoll/) > 0);
+      const isShortRequest = (request) =>
+        request.method !== 'OPTIONS' && !request.url.includes('longpoll');
+      couch.faults.add({ when: isShortRequest, times: Infinity, action: faults.delay(2_200) });
+      const countPolls = () => couch.countRequests(/^GET .*_changes(?!.*longpoll)/);
+      const pollsBefore = countPolls();
+
+      await tab.dispatchOnlineEvent();
+      database.bulkDocs(makeDocs(1));
+      await tab.waitForDocCount('plugin', 1);
+
+      const tries = countPolls() - pollsBefore;
+      assert.ok(tries <= 4, `the request was sent ${tries} times`);
     },
   );
 });
