@@ -248,7 +248,7 @@ export class AttemptStartup {
 
   #createCheckpointer(replicationId: string): Checkpointer {
     const { onError, signal } = this.#options;
-    const { context, restoreDetector } = this.#direction;
+    const { context, restoreDetector, ownCheckpoint } = this.#direction;
     const { source, target, options, log } = context;
     throwIfAborted(signal);
     this.#replicationId = replicationId;
@@ -259,6 +259,7 @@ export class AttemptStartup {
       replicationId,
       mode,
       restoreDetector,
+      ownCheckpoint,
       onError,
       log,
       signal,

@@ -21,6 +21,7 @@ import { isRelativeSeq } from '../protocol/sequences.js';
 import type { Seq } from '../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted } from '../util/async.js';
 import { CheckpointLog } from './checkpoint-log.js';
+import type { OwnCheckpoint } from './own-checkpoint.js';
 import type { RestoreDetector } from './restore-detector.js';
 
 /**
@@ -48,6 +49,8 @@ export interface CheckpointerOptions {
   /** PouchDB's `checkpoint` option. */
   mode: ReplicateOptions['checkpoint'];
   restoreDetector: RestoreDetector;
+  /** Only for a replication with a filter. */
+  ownCheckpoint: OwnCheckpoint | undefined;
   /** Is called if a write or a check in the background fails. */
   onError: (error: unknown) => void;
   log: Log;
@@ -79,6 +82,7 @@ interface ScheduledWrite {
 
 export class Checkpointer {
   readonly #options: CheckpointerOptions;
+  readonly #sessionId = `${Date.now().toString(36)}-${Math.random().toString(36).slice(2)}`;
   /** These are `undefined` if the `checkpoint` option excludes the database. */
   readonly #sourceLog: CheckpointLog | undefined;
   readonly #targetLog: CheckpointLog | undefined;
@@ -108,9 +112,8 @@ export class Checkpointer {
 
   constructor(options: CheckpointerOptions) {
     const { source, target, replicationId, mode, signal } = options;
-    const sessionId = `${Date.now().toString(36)}-${Math.random().toString(36).slice(2)}`;
     const createLog = (database: Database) =>
-      new CheckpointLog({ database, replicationId, sessionId, signal });
+      new CheckpointLog({ database, replicationId, sessionId: this.#sessionId, signal });
     this.#options = options;
     this.#local = [source, target].find((database) => !database.isHttp);
     this.#sourceLog = mode === false || mode === 'target' ? undefined : createLog(source);
@@ -131,9 +134,9 @@ export class Checkpointer {
    * Identifies the state of the checkpoint documents. `undefined` if one of them has no session.
    */
   get fingerprint(): string | undefined {
-    const logs = [this.#writableSourceLog, this.#targetLog].filter((log) => log !== undefined);
-    const newestEntries = logs.flatMap((log) => entriesOf(log.lastKnown).slice(0, 1));
-    if (logs.length === 0 || newestEntries.length < logs.length) return undefined;
+    const docs = this.#lastKnownDocs;
+    const newestEntries = docs.flatMap((doc) => entriesOf(doc).slice(0, 1));
+    if (docs.length === 0 || newestEntries.length < docs.length) return undefined;
     return JSON.stringify(
       newestEntries.map((entry) => [entry.session_id, entry.last_seq, entry.writes_ahead]),
     );
@@ -146,7 +149,7 @@ export class Checkpointer {
   }
 
   async #readDocuments(): Promise<StartingPoint> {
-    const { source, signal } = this.#options;
+    const { source, ownCheckpoint, signal } = this.#options;
     throwIfAborted(signal);
     const sourceRead = this.#sourceLog && awaitLater(this.#sourceLog.read());
     const targetDoc = await this.#targetLog?.read();
@@ -157,15 +160,21 @@ export class Checkpointer {
     const sharedSeq = await this.#findSharedSeq(sourceDoc, targetDoc);
     // PouchDB stores `since: 'now'` literally until its first batch. Resuming there would skip
     // every change that was made in the meantime.
-    const since = !sharedSeq || isRelativeSeq(sharedSeq) ? 0 : sharedSeq;
+    const storedSeq = !sharedSeq || isRelativeSeq(sharedSeq) ? 0 : sharedSeq;
+    const sharedEntry = findSharedEntry(sourceDoc, targetDoc);
+    const docs = this.#lastKnownDocs;
+    const ownSeq = ownCheckpoint?.findEarlierSeq(storedSeq, docs);
+    if (ownSeq === undefined)
+      ownCheckpoint?.record((sharedEntry ?? docs[0])?.session_id, storedSeq);
+    const since = ownSeq ?? storedSeq;
     this.#position = { last_seq: since };
     this.#isPositionSaved =
       since !== 0 && [sourceDoc, targetDoc].every((doc) => !doc || doc.last_seq === since);
     const isAhead = (doc: CheckpointDoc | undefined) =>
-      doc !== undefined && isEarlier(this.#position, doc);
+      doc !== undefined && isEarlier({ last_seq: storedSeq }, doc);
     return {
       since,
-      sharesSession: findSharedEntry(sourceDoc, targetDoc) !== undefined,
+      sharesSession: sharedEntry !== undefined,
       isSourceAhead: isAhead(sourceDoc),
       isTargetAhead: isAhead(targetDoc),
     };
@@ -269,6 +278,12 @@ export class Checkpointer {
     return this.#isSourceReadOnly ? undefined : this.#sourceLog;
   }
 
+  /** The documents that this replication writes. */
+  get #lastKnownDocs(): (CheckpointDoc | undefined)[] {
+    const logs = [this.#writableSourceLog, this.#targetLog].filter((log) => log !== undefined);
+    return logs.map((log) => log.lastKnown);
+  }
+
   /**
    * Tabs take turns with both documents. A tab that saw only half of another tab's write, or that
    * overwrote it, would mistake that for a restore.
@@ -331,7 +346,7 @@ export class Checkpointer {
   }
 
   async #write(scheduled: ScheduledWrite): Promise<void> {
-    const { restoreDetector } = this.#options;
+    const { restoreDetector, ownCheckpoint } = this.#options;
     this.#scheduled = undefined;
     this.#lastWriteAt = performance.now();
     const position = this.#position;
@@ -346,6 +361,7 @@ export class Checkpointer {
       return;
     }
     await this.#writeSource(position);
+    ownCheckpoint?.record(this.#sessionId, position.last_seq);
     scheduled.onWritten?.(this.fingerprint);
     for (const log of [this.#targetLog, this.#sourceLog]) {
       if (log) await restoreDetector.resetIfReadsAreFresh(log);

@@ -11,6 +11,7 @@ import type { RemoteState } from '../uploads/remote-state.js';
 import type { CatchUpLock, DirectionName } from './catch-up-lock.js';
 import type { Checkpointer } from './checkpointer.js';
 import type { Replication } from './emitters.js';
+import { OwnCheckpoint } from './own-checkpoint.js';
 import { RestoreDetector } from './restore-detector.js';
 
 /** Connects a direction with the other direction of a `sync`, and with the status. */
@@ -51,6 +52,8 @@ export class Direction {
   readonly hooks: DirectionHooks;
   readonly stages: Stages;
   readonly restoreDetector: RestoreDetector;
+  /** `undefined` unless the replication has a filter. */
+  readonly ownCheckpoint: OwnCheckpoint | undefined;
   readonly activeTask: ActiveTask;
   readonly #progressMeter: ProgressMeter;
   /** The app's `since` option, until it has been stored as the checkpoint. */
@@ -69,6 +72,7 @@ export class Direction {
       onWrite: () => this.emitProgress('writing'),
     });
     this.restoreDetector = new RestoreDetector(target);
+    this.ownCheckpoint = options.filter ? new OwnCheckpoint() : undefined;
     this.activeTask = new ActiveTask(source, isLive(options));
     this.#progressMeter = new ProgressMeter(stats);
     this.#unsavedSince = options.since;

@@ -362,6 +362,28 @@ inEachBrowser((browser) => {
   });
 
   test(
+    `${browser.name}: a push with a filter keeps its position across a restart`,
+    requiresIdb(browser),
+    async (t) => {
+      const { couch, database, clients } = await setupTabs(t, browser, { adapter: 'idb', docs: 0 });
+      const [slow, fast] = clients;
+      const when = ({ path, bodyJSON }) =>
+        path.endsWith('/_bulk_docs') && bodyJSON?.docs[0]._id === 'edit-1';
+      // The first upload never reaches the database.
+      const fault = couch.faults.add({ when, action: hang() });
+      await slow.tab.call('updateDocs', DB_NAME, [{ _id: 'edit-1' }, { _id: 'edit-2' }]);
+      await slow.start('push', { idSuffix: '1', live: true, retry: true });
+      await waitUntil('the upload to start', () => fault.hits > 0);
+      await fast.start('push', { idSuffix: '2' });
+      await fast.tab.call('awaitReplication', DB_NAME);
+
+      await slow.tab.dispatchOnlineEvent();
+
+      await waitUntil('both edits to be uploaded', () => database.docs.size === 2);
+    },
+  );
+
+  test(
     `${browser.name}: a waiting tab uploads an edit that the other tab is denied`,
     requiresIdb(browser),
     async (t) => {
