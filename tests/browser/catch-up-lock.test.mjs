@@ -358,7 +358,11 @@ inEachBrowser((browser) => {
     await waiter.tab.dispatchOnlineEvent();
     waiterFeed.resume();
 
-    await waiter.tab.waitForDocCount(DB_NAME, DOC_COUNT / 5);
+    // With the indexeddb adapter, `doc_count` omits the writes of other tabs.
+    await waitUntil('the documents of both filters', async () => {
+      const winners = await waiter.tab.call('listWinners', DB_NAME);
+      return winners.length === DOC_COUNT / 5;
+    });
   });
 
   test(
