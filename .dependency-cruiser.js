@@ -5,16 +5,7 @@
  * module may import only from its own layer and from lower ones.
  */
 const LAYERS = [
-  [
-    'index',
-    'plugin',
-    'replicate-functions',
-    'load-runtime',
-    'runtime',
-    'verify',
-    'get-docs',
-    'bulk-get',
-  ],
+  ['index', 'plugin', 'replicate-functions', 'verify', 'get-docs', 'bulk-get'],
   ['replication'],
   ['status'],
   ['uploads'],

@@ -2,8 +2,10 @@
 //
 // Functions that return the app's documents have two signatures. The first is the public one, with
 // PouchDB's generic types. The second is the implementation signature, which is not generic.
+import { bulkGet as runBulkGet } from './bulk-get.js';
 import { setWasmSource } from './engine/wasm-source.js';
-import { loadRuntime } from './load-runtime.js';
+import { getDocs as runGetDocs } from './get-docs.js';
+import { whyUnreachable as runWhyUnreachable } from './http/why-unreachable.js';
 import { validateOptions } from './options.js';
 import { install } from './plugin.js';
 import { isSyncOptions } from './pouchdb/internals.js';
@@ -17,6 +19,8 @@ import type {
   VerifyResult,
   WhyUnreachableOptions,
 } from './public-types.js';
+import { pendingUploads as runPendingUploads } from './uploads/pending.js';
+import { verify as runVerify } from './verify.js';
 
 export type { FastSyncError } from './errors.js';
 export type * from './public-types.js';
@@ -82,8 +86,7 @@ export async function getDocs(
   diffs: Record<string, { missing?: string[] }>,
   state: { cancelled?: boolean },
 ): Promise<{ ok: boolean; docs: object[] }> {
-  const runtime = await loadRuntime();
-  return runtime.getDocs(src, target, diffs, state);
+  return runGetDocs(src, target, diffs, state);
 }
 
 /**
@@ -106,10 +109,9 @@ export async function bulkGet(
   db: unknown,
   options: BulkGetOptions,
 ): Promise<{ results: object[] }> {
-  // Like PouchDB, read the list at once. The app may reuse its array while the runtime loads.
+  // Like PouchDB, read the list at once. The app may reuse its array while the engine loads.
   const query = Array.isArray(options?.docs) ? { ...options, docs: [...options.docs] } : options;
-  const runtime = await loadRuntime();
-  return runtime.bulkGet(db, query);
+  return runBulkGet(db, query);
 }
 
 /**
@@ -133,8 +135,7 @@ export async function pendingUploads(
   remote: string | PouchDB.Database<object>,
   options?: PouchDB.Replication.ReplicateOptions,
 ): Promise<string[]> {
-  const runtime = await loadRuntime();
-  return runtime.pendingUploads(db, remote, isSyncOptions(options) ? options : {});
+  return runPendingUploads(db, remote, isSyncOptions(options) ? options : {});
 }
 
 /**
@@ -157,8 +158,7 @@ export async function verify(
   remote: string | PouchDB.Database<object>,
   options?: VerifyOptions & PouchDB.Replication.SyncOptions,
 ): Promise<VerifyResult> {
-  const runtime = await loadRuntime();
-  return runtime.verify(db, remote, options);
+  return runVerify(db, remote, options);
 }
 
 /**
@@ -175,6 +175,5 @@ export async function whyUnreachable(
   url: string,
   options?: WhyUnreachableOptions,
 ): Promise<UnreachableReason | null> {
-  const runtime = await loadRuntime();
-  return runtime.whyUnreachable(url, options);
+  return runWhyUnreachable(url, options);
 }

@@ -1,7 +1,6 @@
 // Installs the plugin by replacing `PouchDB.replicate`, `PouchDB.sync` and the instance methods
 // that call them. No module of PouchDB is patched. With `fastSync: false`, the built-in functions
 // run.
-import { loadRuntime } from './load-runtime.js';
 import { Log } from './log.js';
 import {
   isPouchConstructor,
@@ -12,6 +11,7 @@ import {
   type ReplicateFunction,
   type SyncOptions,
 } from './pouchdb/internals.js';
+import { registerTab } from './pouchdb/multi-tab.js';
 import type { Options } from './public-types.js';
 import { createReplicateFunctions, type PluginFunctions } from './replicate-functions.js';
 
@@ -36,24 +36,14 @@ export function install(PouchDB: unknown, defaults: Options): void {
   Object.assign(PouchDB, functions);
   installInstanceMethods(PouchDB, functions);
 
-  const log = new Log(defaults.logger);
-  registerTabOnOpen(PouchDB, log);
-  setTimeout(() => void preloadCode().catch(log.ignoreFailureOf('Preloading the code')));
-}
-
-/** Loads the JavaScript, so that the first replication does not have to wait for it. */
-async function preloadCode(): Promise<void> {
-  const { preloadEngine } = await loadRuntime();
-  await preloadEngine();
+  registerTabOnOpen(PouchDB, new Log(defaults.logger));
 }
 
 /** With the `indexeddb` adapter, a push has to detect every tab that has its database open. */
 function registerTabOnOpen(PouchDB: PouchConstructor, log: Log): void {
   PouchDB.on('created', (name) => {
     if (!PouchDB.adapters?.indexeddb) return;
-    loadRuntime()
-      .then(({ registerTab }) => registerTab(name))
-      .catch(log.ignoreFailureOf('Registering this tab'));
+    registerTab(name).catch(log.ignoreFailureOf('Registering this tab'));
   });
 }
 

@@ -1,6 +1,5 @@
 // The plugin's `PouchDB.replicate` and `PouchDB.sync`. Like the built-in functions, they return
-// their emitter synchronously. The replication itself starts once the rest of the code is loaded.
-import { loadRuntime } from './load-runtime.js';
+// their emitter synchronously. The replication itself starts afterwards.
 import { Log } from './log.js';
 import { resolveOptions } from './options.js';
 import {
@@ -16,16 +15,11 @@ import {
 } from './pouchdb/internals.js';
 import type { Options } from './public-types.js';
 import { defineEmitterClasses } from './replication/emitters.js';
-import type { DirectionParams, StartParams } from './replication/start.js';
+import { startReplication, type DirectionParams, type StartParams } from './replication/start.js';
 import { StatsCollector } from './stats.js';
 import { explain } from './status/explain.js';
 import { StatusStore } from './status/status-store.js';
-
-/**
- * The delay before a replication with `retry` tries again to load the code, for example while
- * offline.
- */
-const LOAD_RETRY_DELAY_MS = 5_000;
+import { pendingUploadsOf } from './uploads/pending.js';
 
 export type PluginFunctions = Record<keyof ReplicateFunctions, ReplicateFunction>;
 
@@ -150,20 +144,17 @@ function attachInspectorAndStart(params: Omit<StartParams, 'statusStore'>): void
   // A reactive proxy, as in Vue, can only wrap the value of a configurable property.
   const value = createInspector(directions, statusStore);
   Object.defineProperty(emitter, 'fastSync', { value, configurable: true });
-  void startWhenLoaded({ ...params, statusStore });
+  void startAfterReturn({ ...params, statusStore });
 }
 
-async function startWhenLoaded(params: StartParams): Promise<void> {
+async function startAfterReturn(params: StartParams): Promise<void> {
+  // The app attaches its listeners after the call has returned, and they must see every event.
+  await Promise.resolve();
   try {
-    const { startReplication } = await loadRuntime();
     await startReplication(params);
   } catch (error) {
     new Log(params.pluginOptions.logger).warn('Starting the replication failed', error);
     const remaining = params.directions.filter(({ replication }) => !replication.cancelled);
-    if (remaining.some(({ options }) => options.retry)) {
-      setTimeout(() => void startWhenLoaded(params), LOAD_RETRY_DELAY_MS);
-      return;
-    }
     for (const { replication } of remaining) replication.end('error', error);
   }
 }
@@ -180,8 +171,7 @@ function createInspector(directions: StartParams['directions'], statusStore: Sta
       if (!second) return first.stats.snapshot();
       return { push: first.stats.snapshot(), pull: second.stats.snapshot() };
     },
-    async pendingUploads() {
-      const { pendingUploadsOf } = await loadRuntime();
+    pendingUploads() {
       return pendingUploadsOf(directions);
     },
     explain() {

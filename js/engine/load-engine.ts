@@ -2,7 +2,7 @@
 // only module that imports the engine's code, and the React Native build replaces it.
 import type { Engine } from '../../pkg/engine.js';
 import { decodeBase64, isBytes } from '../platform/binary.js';
-import { hasWebAssembly, isNodeBuild } from '../platform/environment.js';
+import { isNodeBuild } from '../platform/environment.js';
 import { gunzip } from '../platform/gzip.js';
 import type { WasmSource } from '../public-types.js';
 import { hasTrapped } from './trap-guard.js';
@@ -11,11 +11,6 @@ import { getWasmSource } from './wasm-source.js';
 export type EngineClass = typeof Engine;
 
 let instantiation: Promise<unknown> | undefined;
-
-/** Loads the engine's JavaScript bindings in advance, without compiling the WebAssembly. */
-export async function preloadEngine(): Promise<void> {
-  if (hasWebAssembly) await importBindings();
-}
 
 /** @throws if the code cannot be loaded, WebAssembly is blocked, or the engine has trapped. */
 export async function loadEngine(): Promise<EngineClass> {

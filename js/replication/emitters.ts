@@ -1,6 +1,6 @@
 // The objects that `replicate()` and `sync()` return. They behave like PouchDB's classes of the
-// same names (pouchdb-replication). They are created synchronously, before the replicator is
-// loaded.
+// same names (pouchdb-replication). They are created synchronously, before the replicator
+// starts.
 import type {
   Callback,
   EventEmitter,

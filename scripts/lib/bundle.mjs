@@ -171,7 +171,6 @@ async function buildSlim() {
  */
 async function buildReactNative() {
   const stub = `
-    export function preloadEngine() {}
     export function loadEngine() { throw new Error('there is no WebAssembly'); }`;
   const { outputFiles } = await build({
     ...COMMON_OPTIONS,

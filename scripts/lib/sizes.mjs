@@ -7,11 +7,11 @@ import { dirname, join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { root, CliError } from './run.mjs';
 
-/** Budget for the eager code, in gzipped bytes. It is small because it delays every app start. */
-const MAX_EAGER_BYTES = 5_500;
+/** Budget for the eager code, in gzipped bytes. */
+const MAX_EAGER_BYTES = 66_000;
 
 /** Budget for all lazy code, in gzipped bytes. It bounds the delay of the first replication. */
-const MAX_LAZY_BYTES = 115_000;
+const MAX_LAZY_BYTES = 66_000;
 
 /** Budget for the WebAssembly module alone, in gzipped bytes. It bounds the largest lazy file. */
 const MAX_WASM_BYTES = 55_000;
