@@ -38,8 +38,8 @@ const SUCCESSES_BEFORE_SHARING = 50;
 
 export interface SchedulerOptions {
   maxConcurrency: number;
-  /** Small attachments may share a slot. */
-  allowsSharing: boolean;
+  /** While this returns true, small attachments may share a slot. */
+  allowsSharing: () => boolean;
   /** Ends backoffs, and rejects queued requests. */
   signal: AbortSignal;
   stats: StatsCollector;
@@ -129,7 +129,7 @@ export class AttachmentScheduler {
 
   #sharesFor(expectedBytes: number): number {
     const isStable = this.#successesSinceFailure >= SUCCESSES_BEFORE_SHARING;
-    if (!this.#options.allowsSharing || !isStable) return SHARES_PER_SLOT;
+    if (!this.#options.allowsSharing() || !isStable) return SHARES_PER_SLOT;
     return Math.min(Math.ceil(expectedBytes / BYTES_PER_SHARE) || 1, SHARES_PER_SLOT);
   }
 
@@ -167,12 +167,12 @@ export class AttachmentScheduler {
 }
 
 /**
- * Whether the engine's small attachments should share slots. With the app's `fetch` there is no
+ * Whether the engine's small attachments should share slots. With a custom `fetch` there is no
  * multipart, so each attachment needs a request. PouchDB sends those of a whole batch at once, and
  * three at a time would be several times slower. An explicit `concurrency` is always respected.
  */
 export function shouldShareSlots(source: Database, { concurrency }: Options): boolean {
-  return concurrency === undefined && source.isHttp && !source.allowsMultipart;
+  return concurrency === undefined && source.isHttp && source.transport.mayTransformResponses;
 }
 
 /** Whether another try of an attachment request may succeed. */

@@ -132,14 +132,6 @@ export class HttpDatabase {
     return this.#transport;
   }
 
-  /**
-   * The app's `fetch` may transform JSON bodies, for example to encrypt them. Multipart would
-   * bypass that.
-   */
-  get allowsMultipart(): boolean {
-    return !this.#transport.usesAppFetch;
-  }
-
   /** Aborts all requests and forgets their results, because the network has changed. */
   resetConnections(): void {
     markConnectionsStale(this.baseUrl);

@@ -33,11 +33,13 @@ export class EngineSession {
   readonly #source: HttpDatabase;
   readonly #signal: AbortSignal;
   readonly #engine: Engine;
+  readonly #startedWithMultipart: boolean;
 
   constructor(options: EngineSessionOptions) {
     const { engineClass, source, host, fixedQuery, pluginOptions, stats, signal } = options;
     this.#source = source;
     this.#signal = signal;
+    this.#startedWithMultipart = allowsMultipart(source);
     this.#engine = new engineClass({ ...createConfig(source, pluginOptions), fixedQuery }, host);
     const stopTracking = stats.trackEngine(() => this.#readStats());
     onAbort(signal, () => {
@@ -52,6 +54,15 @@ export class EngineSession {
   /** Queues the next `count` revisions. The engine starts to request them at once. */
   enqueue(count: number): void {
     if (!this.#signal.aborted) this.#engine.enqueue(count);
+  }
+
+  /**
+   * Stops multipart requests if a response has shown that `fetch` may damage their bodies. That is
+   * known in time, because the engine first requests each document as JSON.
+   */
+  updateMultipartSupport(): void {
+    const hasLostSupport = this.#startedWithMultipart && !allowsMultipart(this.#source);
+    if (hasLostSupport && !this.#signal.aborted) this.#engine.setServerType('other');
   }
 
   /**
@@ -123,14 +134,14 @@ export class EngineSession {
 
 /** Multipart responses hold attachments as CouchDB stores them, which may be gzipped. */
 function allowsMultipart(source: HttpDatabase): boolean {
-  return canGunzip() && source.allowsMultipart;
+  return canGunzip() && !source.transport.mayTransformResponses;
 }
 
 function createConfig(source: HttpDatabase, pluginOptions: Options): EngineConfig {
   return {
     baseUrl: source.baseUrl,
     headers: [...source.headers],
-    useHostFetch: !source.transport.usesGlobalFetch,
+    useHostFetch: !source.transport.usesNativeFetch,
     maxConcurrency: pluginOptions.concurrency ?? DEFAULT_CONCURRENCY,
     maxBufferBytes: pluginOptions.maxBufferBytes,
     stallTimeoutMs: source.stallTimeoutMs,

@@ -40,6 +40,8 @@ export interface HostOptions {
   /** Not needed with a fixed query, for which the engine does not handle attachments. */
   attachments?: AttachmentResolver;
   createRequest(indexes: number[], params: BulkGetParams): EngineRequest;
+  /** Is called before the engine sees a response to {@link Host.fetch}. */
+  onResponse?: () => void;
 }
 
 interface HostRequest {
@@ -59,14 +61,16 @@ export function createHost(options: HostOptions): EngineHost {
 
     serializeRequest: ({ request }) => JSON.stringify({ docs: request.entries }),
 
-    fetch(path, init, accept, onQueued) {
+    async fetch(path, init, accept, onQueued) {
       const settings = {
         operation: 'Fetching documents',
         headers: { accept, 'content-type': 'application/json' },
         idleTimer: { pause: () => onQueued(true), reset: () => onQueued(false) },
         isCountedByCaller: true,
       };
-      return source.fetch(path, { ...init, settings });
+      const response = await source.fetch(path, { ...init, settings });
+      options.onResponse?.();
+      return response;
     },
 
     readText(response, { request, params }, onProgress, onResults) {

@@ -63,7 +63,7 @@ export class PouchFetcher {
     const scheduler = new AttachmentScheduler({
       maxConcurrency: concurrency,
       // PouchDB sends the GETs of a whole batch at once. Four at a time would be much slower.
-      allowsSharing: pluginOptions.concurrency === undefined,
+      allowsSharing: () => pluginOptions.concurrency === undefined,
       signal,
       stats,
       log,
@@ -172,12 +172,12 @@ export class PouchFetcher {
     return this.#options.source.isHttp;
   }
 
-  /** The app's `fetch`, methods and wrappers, and a failing source, get PouchDB's requests. */
+  /** A custom `fetch`, methods and wrappers, and a failing source, get PouchDB's requests. */
   get #allowsBulkDownload(): boolean {
     const { source } = this.#options;
     return (
       source.isHttp &&
-      !source.transport.usesAppFetch &&
+      !source.transport.mayTransformResponses &&
       source.isUnmodified('bulkGet') &&
       !isWrapped(source.pouch, 'bulkGet') &&
       !this.#reader.isDegraded

@@ -49,7 +49,7 @@ export class WasmFetcher {
     const { engineClass, source, pluginOptions, stats, log, signal } = options;
     const scheduler = new AttachmentScheduler({
       maxConcurrency: pluginOptions.concurrency ?? DEFAULT_CONCURRENCY,
-      allowsSharing: shouldShareSlots(source, pluginOptions),
+      allowsSharing: () => shouldShareSlots(source, pluginOptions),
       signal,
       stats,
       log,
@@ -60,6 +60,7 @@ export class WasmFetcher {
       stats,
       attachments: this.#attachments,
       createRequest: (indexes, params) => this.#createRequest(indexes, params),
+      onResponse: () => this.#session.updateMultipartSupport(),
     });
     this.#session = new EngineSession({ engineClass, source, host, pluginOptions, stats, signal });
   }

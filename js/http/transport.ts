@@ -5,6 +5,7 @@ import { isBytes } from '../platform/binary.js';
 import { isNodeBuild } from '../platform/environment.js';
 import type { IdleTimer } from './idle-timeout.js';
 import { closeIdleConnections, getAgentSelector } from './node-agent.js';
+import { isGlobalFetchReplaced, isRebuiltResponse } from './replaced-fetch.js';
 import { markAsNetworkError } from './retry-policy.js';
 import { sendWithProbe } from './stale-connections.js';
 import type { Fetch, FetchInit, HttpResponse, RequestBody, RequestSettings } from './types.js';
@@ -20,6 +21,7 @@ export class Transport {
   readonly #nodeFetch: Fetch | undefined;
   readonly #agentSelector: FetchInit['agent'];
   #hasResponded = false;
+  #hasRebuiltResponse = false;
   #lastAppError: unknown;
 
   /**
@@ -37,9 +39,29 @@ export class Transport {
     return Boolean(this.#appFetch);
   }
 
-  /** If true, the engine may call the global `fetch` itself. */
   get usesGlobalFetch(): boolean {
     return !this.#appFetch && !this.#nodeFetch;
+  }
+
+  /** If true, the engine may call the global `fetch` itself. */
+  get usesNativeFetch(): boolean {
+    return this.usesGlobalFetch && !isGlobalFetchReplaced();
+  }
+
+  /**
+   * Whether `fetch` may change request bodies, for example to encrypt them. No response could rule
+   * that out, so uploads then have to be JSON strings, as in PouchDB.
+   */
+  get mayTransformRequests(): boolean {
+    return this.usesAppFetch || (this.usesGlobalFetch && isGlobalFetchReplaced());
+  }
+
+  /**
+   * Whether `fetch` may change response bodies. Each attachment then needs a GET, as in PouchDB. A
+   * replaced global `fetch` is trusted as long as it returns the platform's own responses.
+   */
+  get mayTransformResponses(): boolean {
+    return this.usesAppFetch || this.#hasRebuiltResponse;
   }
 
   /** Whether a request body may be a Node stream. */
@@ -63,6 +85,7 @@ export class Transport {
       ? await this.#sendWithAppFetch(this.#appFetch, url, init, details)
       : await this.#sendWithPlatformFetch(url, init, details);
     this.#hasResponded = true;
+    this.#hasRebuiltResponse ||= this.usesGlobalFetch && isRebuiltResponse(response);
     return response;
   }
 

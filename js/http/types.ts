@@ -46,6 +46,7 @@ export interface HttpResponse {
   readonly ok: boolean;
   readonly status: number;
   readonly url?: string;
+  readonly type?: string;
   readonly headers?: { get?(name: string): string | null };
   /** A web stream, a Node stream, or absent. */
   readonly body?: unknown;

@@ -46,10 +46,10 @@ export class UploadCompressor {
     this.#target = target;
     this.#differ = differ;
     this.#log = log;
-    // The app's `fetch` may encrypt string bodies, and pass any other body on as plaintext.
-    const { usesAppFetch } = target.transport;
-    this.#isEnabled = Boolean(pluginOptions.compressUploads) && !usesAppFetch;
-    if (pluginOptions.compressUploads && usesAppFetch) {
+    // A custom `fetch` may encrypt string bodies, and pass any other body on as plaintext.
+    const { mayTransformRequests } = target.transport;
+    this.#isEnabled = Boolean(pluginOptions.compressUploads) && !mayTransformRequests;
+    if (pluginOptions.compressUploads && mayTransformRequests) {
       log.warn('Uploads are not compressed, because a custom fetch may transform them');
     }
   }

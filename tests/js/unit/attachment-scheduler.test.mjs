@@ -32,7 +32,7 @@ async function measurePeakConcurrency(scheduler, requestCount) {
 test('small attachments stop sharing a slot after a failure, until enough succeed', async (t) => {
   const scheduler = new AttachmentScheduler({
     maxConcurrency: 1,
-    allowsSharing: true,
+    allowsSharing: () => true,
     signal: t.signal,
     stats: new StatsCollector(),
     log: new Log(),

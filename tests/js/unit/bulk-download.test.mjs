@@ -34,7 +34,7 @@ async function downloadInBrowserBuild(t, remoteOptions) {
   const scheduler = new AttachmentScheduler({
     ...context,
     maxConcurrency: 4,
-    allowsSharing: false,
+    allowsSharing: () => false,
     signal: t.signal,
   });
   const options = { source, scheduler, concurrency: 4, maxBufferBytes: 1_000_000 };

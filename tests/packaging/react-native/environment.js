@@ -54,7 +54,7 @@ async function fetch(url, { method = 'GET', body, signal } = {}) {
   const request = { method, url, body: body && JSON.parse(body), signal };
   const { status, json } = await globalThis.server.handleRequest(request);
   if (signal?.aborted) throw new DOMException('Aborted', 'AbortError');
-  return new Response(JSON.stringify(json), { status });
+  return new Response(JSON.stringify(json), { status, url });
 }
 
 /** @param {Uint8Array} bytes */
