@@ -52,6 +52,19 @@ export default defineConfig(
     },
   },
   {
+    files: ['js/**/*.ts'],
+    ignores: ['js/platform/timers.ts'],
+    rules: {
+      'no-restricted-syntax': [
+        'error',
+        {
+          selector: 'CallExpression[callee.name=/^set(Timeout|Interval)$/]',
+          message: 'A timer would keep an Angular app unstable. Use js/platform/timers.ts.',
+        },
+      ],
+    },
+  },
+  {
     // This file extends the global namespace of @types/pouchdb-replication. TypeScript merges the
     // interfaces only if their type parameters are identical, including unused ones and `{}`.
     files: ['js/public-types.ts'],

@@ -148,10 +148,10 @@ function attachInspectorAndStart(params: Omit<StartParams, 'statusStore'>): void
 }
 
 async function startAfterReturn(params: StartParams): Promise<void> {
-  // The app attaches its listeners after the call has returned, and they must see every event.
-  await Promise.resolve();
   try {
-    await startReplication(params);
+    // The app attaches its listeners after the call has returned, and they must see every event.
+    // Unlike `await`, `then` keeps the zone of zone.js.
+    await Promise.resolve().then(() => startReplication(params));
   } catch (error) {
     new Log(params.pluginOptions.logger).warn('Starting the replication failed', error);
     const remaining = params.directions.filter(({ replication }) => !replication.cancelled);

@@ -10,6 +10,7 @@ import {
   retryAfterOf,
 } from '../http/retry-policy.js';
 import type { Log } from '../log.js';
+import { startInterval } from '../platform/timers.js';
 import type { Options } from '../public-types.js';
 import type { StatsCollector } from '../stats.js';
 import { cancelledError, sleep } from '../util/async.js';
@@ -81,7 +82,7 @@ export class AttachmentScheduler {
    */
   async reportActivityDuring<T>(work: Promise<T>, onActivity: () => void): Promise<T> {
     let reportedAt = 0;
-    const timer = setInterval(() => {
+    const timer = startInterval(() => {
       if (this.isAborted) clearInterval(timer);
       else if (this.#lastActivityAt > reportedAt) onActivity();
       reportedAt = this.#lastActivityAt;

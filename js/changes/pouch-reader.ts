@@ -3,6 +3,7 @@
 import type { Database } from '../database/database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import { RestartRequiredError } from '../errors.js';
+import { startInterval } from '../platform/timers.js';
 import type { ChangesFeed, ChangesResult } from '../pouchdb/internals.js';
 import { repairSeqCounter } from '../pouchdb/multi-tab.js';
 import type { ChangesOptions } from '../protocol/changes.js';
@@ -180,7 +181,7 @@ export class PouchChangesReader implements ChangesReader {
 
     const multiTabSource = this.#multiTabSource;
     if (!multiTabSource) return;
-    const timer = setInterval(
+    const timer = startInterval(
       () => void this.#readOwnWrites(multiTabSource).catch(fail),
       OWN_WRITES_INTERVAL_MS,
     );

@@ -3,6 +3,7 @@
 import pLimit, { type LimitFunction } from 'p-limit';
 import { hasStatus } from '../errors.js';
 import type { Log } from '../log.js';
+import { captureZone } from '../platform/timers.js';
 import { assertSameDatabase, isKnownToBeDeleted } from '../pouchdb/idb-identity.js';
 import { recoverFromStorageError, runningReopen } from '../pouchdb/idb-recovery.js';
 import { getIndexedDbName, usesIndexedDb } from '../pouchdb/indexed-db.js';
@@ -45,6 +46,8 @@ export class PouchDatabase {
   readonly isHttp = false;
   readonly pouch: PouchInstance;
   readonly log: Log;
+  /** The listeners of the app's own `db.changes()` run in the zone of a write. */
+  readonly #runInZone = captureZone();
 
   constructor(pouch: PouchInstance, log: Log) {
     guardLevelChanges(pouch);
@@ -91,7 +94,7 @@ export class PouchDatabase {
    * write would store the wrong count.
    */
   callWrite<T>(operation: () => Promise<T>, maxIdleMs?: number): Promise<T> {
-    const write = () => this.call(operation, maxIdleMs);
+    const write = () => this.call(() => this.#runInZone(operation), maxIdleMs);
     if (this.pouch.adapter !== 'indexeddb') return write();
     const enqueue = writeQueues.get(this.pouch) ?? pLimit(1);
     writeQueues.set(this.pouch, enqueue);

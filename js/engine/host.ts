@@ -10,6 +10,7 @@ import { readChunks, streamText } from '../http/body.js';
 import type { HttpResponse } from '../http/types.js';
 import { isBytes, type Bytes } from '../platform/binary.js';
 import { yieldToEventLoop } from '../platform/environment.js';
+import { startTimeout } from '../platform/timers.js';
 import {
   docsOf,
   isRawBulkGetResult,
@@ -135,7 +136,7 @@ export function createHost(options: HostOptions): EngineHost {
 
 /** Like `setTimeout`, but a trap clears the timer, which would otherwise keep Node running. */
 function setTimer(callback: () => void, delayMs: number): () => void {
-  const timer = setTimeout(() => {
+  const timer = startTimeout(() => {
     removeTrapListener();
     callback();
   }, delayMs);

@@ -215,7 +215,8 @@ export class AdaptiveBatcher {
       release();
       if (requests.size === 0) return;
       // A request in flight may fail, and put its items back into the queue.
-      await Promise.race(requests);
+      // The UMD build of zone.js replaces `Promise.race` with one that only accepts arrays.
+      await Promise.race([...requests]);
     }
   }
 

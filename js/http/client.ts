@@ -8,6 +8,7 @@
 //   Transport.send   calls the app's, PouchDB's or the global `fetch`
 import { abortedError, statusError, type RequestContext } from '../errors.js';
 import { unrefTimer } from '../platform/environment.js';
+import { startTimeout } from '../platform/timers.js';
 import type { StatsCollector } from '../stats.js';
 import { awaitLater, createAbortController, onAbort, sleep, whenSettled } from '../util/async.js';
 import { BufferedResponse, bufferResponse } from './buffered-response.js';
@@ -163,7 +164,7 @@ export class HttpClient {
   close(): void {
     if (this.signal.aborted) return;
     this.#requestController.abort();
-    unrefTimer(setTimeout(() => this.#checkpointController.abort(), FINAL_CHECKPOINT_TIMEOUT_MS));
+    unrefTimer(startTimeout(() => this.#checkpointController.abort(), FINAL_CHECKPOINT_TIMEOUT_MS));
   }
 
   /**

@@ -1,6 +1,7 @@
 // Aborts a request if no data arrives for too long.
 import { abortedError, requestError, type RequestContext } from '../errors.js';
 import { unrefTimer } from '../platform/environment.js';
+import { startTimeout, type Timer } from '../platform/timers.js';
 import { markConnectionsStale } from './stale-connections.js';
 
 export interface IdleTimer {
@@ -31,7 +32,7 @@ export function withIdleTimeout<T>(
   request: (timer: IdleTimer) => Promise<T>,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
-    let timer: ReturnType<typeof setTimeout> | undefined;
+    let timer: Timer | undefined;
     let isSettled = false;
     let timeoutError: Error | undefined;
 
@@ -56,7 +57,7 @@ export function withIdleTimeout<T>(
       timeoutError = requestError(context, reason, { code: 'fast_sync_stalled' });
       if (graceMs) {
         controller?.signal.removeEventListener('abort', onAbort);
-        timer = setTimeout(() => fail(timeoutError), graceMs);
+        timer = startTimeout(() => fail(timeoutError), graceMs);
         unrefTimer(timer);
       } else {
         fail(timeoutError);
@@ -68,7 +69,7 @@ export function withIdleTimeout<T>(
     const idleTimer: IdleTimer = {
       reset() {
         clearTimeout(timer);
-        if (!isSettled && timeoutMs !== Infinity) timer = setTimeout(onTimeout, timeoutMs);
+        if (!isSettled && timeoutMs !== Infinity) timer = startTimeout(onTimeout, timeoutMs);
       },
       pause() {
         clearTimeout(timer);

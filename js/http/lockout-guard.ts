@@ -1,5 +1,6 @@
 // Keeps the requests of one `sync` or `replicate` call from locking the account. CouchDB 3.5 locks
 // an account after five failed logins, and every request with a wrong password counts as one.
+import { startTimeout } from '../platform/timers.js';
 import { onAbort } from '../util/async.js';
 import { Limiter, type Release } from '../util/limiter.js';
 
@@ -88,7 +89,7 @@ export class LockoutGuard {
       // Deferred, so that requests that are aborted together do not make room for each other.
       void Promise.resolve().then(release);
     };
-    const timer = setTimeout(free, this.#maxSlotTimeMs);
+    const timer = startTimeout(free, this.#maxSlotTimeMs);
     removeAbortListener = onAbort(signal, () => {
       // The server has probably rejected this request too.
       if (this.#consecutiveRejections > 0) this.#consecutiveRejections += 1;

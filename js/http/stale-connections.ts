@@ -6,6 +6,7 @@
 // close one when its request is aborted. So the next GET is sent as a probe with short timeouts,
 // and other requests to that origin wait for it.
 import { isNodeBuild } from '../platform/environment.js';
+import { startTimeout } from '../platform/timers.js';
 import { whenSettled } from '../util/async.js';
 import { originOf } from '../util/url.js';
 import { usesBasicAuth } from './lockout-guard.js';
@@ -88,7 +89,7 @@ async function tryWithShortTimeouts<T>(
     const abort = () => controller.abort();
     // This listener stays after a success, because the caller may abort while reading the body.
     signal.addEventListener('abort', abort, { once: true });
-    const timer = setTimeout(abort, timeoutMs);
+    const timer = startTimeout(abort, timeoutMs);
     try {
       return await send(controller.signal);
     } catch (error) {
@@ -115,5 +116,5 @@ function clearPreflightPool(url: string): void {
     signal: controller.signal,
   };
   for (let count = 0; count < BROWSER_POOL_SIZE; count++) void whenSettled(fetch(url, init));
-  setTimeout(() => controller.abort(), PREFLIGHT_POOL_TIMEOUT_MS);
+  startTimeout(() => controller.abort(), PREFLIGHT_POOL_TIMEOUT_MS);
 }

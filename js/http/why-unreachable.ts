@@ -5,6 +5,7 @@
 // login dialog. Such a request is therefore only sent after the same one without credentials has
 // been accepted.
 import { globals } from '../platform/environment.js';
+import { startTimeout } from '../platform/timers.js';
 import type { UnreachableReason, WhyUnreachableOptions } from '../public-types.js';
 import { onAbort, sleep } from '../util/async.js';
 
@@ -22,7 +23,7 @@ export async function whyUnreachable(
   if (!globals.location || signal?.aborted) return null;
   const serverUrl = new URL(url);
   const controller = new AbortController();
-  const timer = setTimeout(() => controller.abort(), TIMEOUT_MS);
+  const timer = startTimeout(() => controller.abort(), TIMEOUT_MS);
   const unlink = signal && onAbort(signal, () => controller.abort());
   const defaults: RequestInit = {
     credentials: 'omit',

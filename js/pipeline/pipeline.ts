@@ -276,7 +276,8 @@ export class Pipeline {
   /** Resolves once all batches so far that have one of these documents are finished. */
   #waitForBatchesWith(changes: Change[]): Promise<unknown> {
     const batches = new Set(changes.flatMap(({ id }) => this.#unfinishedById.get(id) ?? []));
-    return Promise.all(batches);
+    // The UMD build of zone.js replaces `Promise.all` with one that only accepts arrays.
+    return Promise.all([...batches]);
   }
 
   #dequeue(batch: Batch): Batch {

@@ -2,6 +2,7 @@
 // changed, the page has become visible, or the device has woken from sleep. Node has no such
 // events.
 import { globals, isNodeBuild } from './environment.js';
+import { captureZone, startInterval } from './timers.js';
 
 /** Interval of the timer that detects sleep. Long enough not to affect battery life. */
 const SLEEP_CHECK_INTERVAL_MS = 30_000;
@@ -22,13 +23,18 @@ type ConnectivityListener = (change: ConnectivityChange) => void;
 const listeners = new Set<ConnectivityListener>();
 let stopMonitoring: (() => void) | undefined;
 
-/** Adds a listener for connectivity changes, and returns a function that removes it. */
+/**
+ * Adds a listener for connectivity changes, and returns a function that removes it. The listener
+ * runs in the current zone.
+ */
 export function onConnectivityChange(listener: ConnectivityListener): () => void {
   if (isNodeBuild() || !globals.addEventListener) return () => {};
   stopMonitoring ??= startMonitoring();
-  listeners.add(listener);
+  const runInZone = captureZone();
+  const boundListener: ConnectivityListener = (change) => runInZone(() => listener(change));
+  listeners.add(boundListener);
   return () => {
-    listeners.delete(listener);
+    listeners.delete(boundListener);
     if (listeners.size > 0) return;
     stopMonitoring?.();
     stopMonitoring = undefined;
@@ -51,7 +57,7 @@ function startMonitoring(): () => void {
   document?.addEventListener('visibilitychange', onVisibilityChange);
 
   let checkedAt = Date.now();
-  const sleepCheck = setInterval(() => {
+  const sleepCheck = startInterval(() => {
     const gapMs = Date.now() - checkedAt;
     checkedAt = Date.now();
     if (gapMs > MIN_SLEEP_MS) emit({ isNewNetwork: true });

@@ -2,6 +2,7 @@
 // name creates it, and after a logout the same name may belong to the next user's database.
 import { DatabaseDeletedError, inspectError } from '../errors.js';
 import { unrefTimer } from '../platform/environment.js';
+import { startTimeout } from '../platform/timers.js';
 import { getString } from '../util/guards.js';
 import { getIndexedDbName, openExisting, promisifyRequest } from './indexed-db.js';
 import type { PouchInstance } from './internals.js';
@@ -55,7 +56,7 @@ async function checkAndWatch(db: PouchInstance, invalidate: () => void): Promise
     };
     connection.onversionchange = stopWatching;
     connection.onclose = stopWatching;
-    unrefTimer(setTimeout(stopWatching, WATCH_DURATION_MS));
+    unrefTimer(startTimeout(stopWatching, WATCH_DURATION_MS));
     const storedId = await readStoredId(db, connection);
     if (storedId && storedId === originalIds.get(db)) return;
   }

@@ -1,6 +1,7 @@
 // The objects that `replicate()` and `sync()` return. They behave like PouchDB's classes of the
 // same names (pouchdb-replication). They are created synchronously, before the replicator
 // starts.
+import { captureZone } from '../platform/timers.js';
 import type {
   Callback,
   EventEmitter,
@@ -44,13 +45,21 @@ type Activity = { type: 'starting' | 'active' } | { type: 'paused'; error: unkno
 
 /** Defines the classes on top of PouchDB's own `EventEmitter`. */
 export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses {
-  /** A listener that throws affects neither the replication nor other listeners. */
+  /**
+   * A listener that throws affects neither the replication nor other listeners. As in PouchDB,
+   * listeners run in the zone in which the replication was started.
+   */
   class SafeEmitter extends Emitter {
+    // Not a private field, because Vue calls methods through a proxy.
+    protected readonly runInZone = captureZone();
+
     override emit(event: string, ...args: unknown[]): boolean {
       const listeners = this.rawListeners(event);
       // An `error` event without a listener is thrown as usual.
       if (listeners.length === 0) return super.emit(event, ...args);
-      for (const listener of listeners) callListener(listener, this, args);
+      this.runInZone(() => {
+        for (const listener of listeners) callListener(listener, this, args);
+      });
       return true;
     }
   }

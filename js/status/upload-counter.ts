@@ -1,5 +1,6 @@
 // Counts pending uploads for the status, and decides whether a push that has caught up is up to
 // date.
+import { startInterval, startTimeout, type Timer } from '../platform/timers.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
 import type { Options } from '../public-types.js';
 import { compareLeaves } from '../uploads/leaf-comparison.js';
@@ -55,7 +56,7 @@ export class UploadCounter {
   #canAdvanceWatermark = true;
   #tracking: EditTracking = 'off';
   #stopTracking: (() => void) | undefined;
-  #retryTimer: ReturnType<typeof setTimeout> | undefined;
+  #retryTimer: Timer | undefined;
 
   constructor(options: UploadCounterOptions) {
     this.#options = options;
@@ -126,7 +127,7 @@ export class UploadCounter {
 
   /** Returns a function that stops it. */
   #countAtIntervals(): () => void {
-    const timer = setInterval(() => this.count(), POLL_INTERVAL_MS);
+    const timer = startInterval(() => this.count(), POLL_INTERVAL_MS);
     return () => clearInterval(timer);
   }
 
@@ -168,7 +169,7 @@ export class UploadCounter {
   #scheduleRetry(version: number): void {
     clearTimeout(this.#retryTimer);
     if (this.#tracking !== 'feed') return;
-    this.#retryTimer = setTimeout(() => {
+    this.#retryTimer = startTimeout(() => {
       if (version === this.#version) this.confirm();
     }, RETRY_DELAY_MS);
   }

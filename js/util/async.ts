@@ -3,6 +3,7 @@
 // React Native lacks `AbortSignal.any`, `signal.reason` and `signal.throwIfAborted`, so the plugin
 // uses these helpers instead.
 import { allowManyListeners } from '../platform/environment.js';
+import { startTimeout } from '../platform/timers.js';
 
 /** Creates a controller whose signal can have any number of listeners without a warning in Node. */
 export function createAbortController(): AbortController {
@@ -48,7 +49,7 @@ export function sleep(delayMs: number, signal?: AbortSignal): Promise<void> {
       signal?.removeEventListener('abort', finish);
       resolve();
     };
-    const timer = setTimeout(finish, delayMs);
+    const timer = startTimeout(finish, delayMs);
     signal?.addEventListener('abort', finish);
   });
 }
@@ -67,7 +68,7 @@ export class Notifier {
         this.#waiters.delete(finish);
         resolve();
       };
-      const timer = timeoutMs === undefined ? undefined : setTimeout(finish, timeoutMs);
+      const timer = timeoutMs === undefined ? undefined : startTimeout(finish, timeoutMs);
       signal.addEventListener('abort', finish);
       this.#waiters.add(finish);
     });
