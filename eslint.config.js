@@ -14,6 +14,9 @@ const UNUSED_VARIABLE_OPTIONS = {
 /** The globals that Node has and browsers lack, such as `process` and `Buffer`. */
 const NODE_ONLY_GLOBALS = Object.keys(globals.node).filter((name) => !(name in globals.browser));
 
+/** Globals that Jest's jsdom environment, older Electron or React Native lacks. */
+const UNRELIABLE_GLOBALS = ['crypto', 'structuredClone'];
+
 /** Caught errors have the type `unknown`, and must be passed on to the app unchanged. */
 const ALLOW_UNKNOWN_ERRORS = { allowThrowingAny: false, allowThrowingUnknown: true };
 
@@ -47,6 +50,10 @@ export default defineConfig(
         ...NODE_ONLY_GLOBALS.map((name) => ({
           name,
           message: 'The plugin also runs in browsers. Use the functions in js/platform/.',
+        })),
+        ...UNRELIABLE_GLOBALS.map((name) => ({
+          name,
+          message: 'Some supported environments lack this global.',
         })),
       ],
     },

@@ -15,7 +15,12 @@ import {
   isBytes,
 } from '../platform/binary.js';
 import type { BinaryData } from '../platform/binary.js';
-import { getNodeModule, isNodeBuild } from '../platform/environment.js';
+import {
+  getNodeModule,
+  getRandomSource,
+  isNodeBuild,
+  type RandomSource,
+} from '../platform/environment.js';
 import { documentPath, hasSafeDocumentPath } from '../protocol/paths.js';
 import { attachmentsOf } from '../protocol/revisions.js';
 import type { Attachment, Doc } from '../protocol/types.js';
@@ -40,8 +45,9 @@ export async function prepareUploads(
 ): Promise<MultipartUpload[]> {
   docs.forEach(cleanAttachments);
   const largeDocs = docs.filter(isWorthMultipart);
-  if (largeDocs.length === 0 || !(await acceptsMultipart(target))) return [];
-  return largeDocs.map((doc) => new MultipartUpload(doc));
+  const randomSource = getRandomSource();
+  if (largeDocs.length === 0 || !randomSource || !(await acceptsMultipart(target))) return [];
+  return largeDocs.map((doc) => new MultipartUpload(doc, createBoundary(randomSource)));
 }
 
 /** Returns the JSON of a document. As in PouchDB, its attachment data is replaced with base64. */
@@ -69,17 +75,18 @@ export class MultipartUpload {
   readonly doc: Doc;
   /** The size of the whole request body. */
   readonly byteLength: number;
-  readonly #boundary = createBoundary();
+  readonly #boundary: string;
   readonly #chunks: BinaryData[];
 
   /** @param doc - All its attachments must have binary data. */
-  constructor(doc: Doc) {
+  constructor(doc: Doc, boundary: string) {
     const stubs = attachmentsOf(doc).map(
       ([name, attachment]) => [name, toFollowsStub(attachment)] as const,
     );
     const json = JSON.stringify({ ...doc, _attachments: Object.fromEntries(stubs) });
-    const delimiter = `--${this.#boundary}`;
+    const delimiter = `--${boundary}`;
     this.doc = doc;
+    this.#boundary = boundary;
     this.#chunks = [
       encodeUtf8(`${delimiter}\r\nContent-Type: application/json\r\n\r\n${json}`),
       ...binaryDataOf(doc).flatMap((data) => [encodeUtf8(`\r\n${delimiter}\r\n\r\n`), data]),
@@ -169,7 +176,7 @@ function toFollowsStub({ content_type, revpos, data }: Attachment): Attachment {
 }
 
 /** Returns 128 random bits in hexadecimal, which will not occur in any attachment. */
-function createBoundary(): string {
-  const bytes = crypto.getRandomValues(new Uint8Array(16));
+function createBoundary(randomSource: RandomSource): string {
+  const bytes = randomSource.getRandomValues(new Uint8Array(16));
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
 }

@@ -224,7 +224,7 @@ export class HttpClient {
 
   /** Sends a GET with the same credentials, which closes dead connections. Never rejects. */
   #sendProbe({ headers, credentials }: AdapterInit): Promise<void> {
-    const init = { headers: new Headers([...headers]), credentials };
+    const init = { headers: createHeadersLike(headers, [...headers]), credentials };
     return whenSettled(this.fetchBuffered(this.#databaseUrl, init));
   }
 

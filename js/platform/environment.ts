@@ -60,6 +60,15 @@ export function getNodeModule(name: string): object | undefined {
   return usesNodeBuild ? nodeProcess?.getBuiltinModule?.(name) : undefined;
 }
 
+export interface RandomSource {
+  getRandomValues(bytes: Uint8Array<ArrayBuffer>): Uint8Array;
+}
+
+/** Returns a secure source of random numbers, if there is one. Older Electron has no global one. */
+export function getRandomSource(): RandomSource | undefined {
+  return globals.crypto ?? getNodeModule('crypto')?.webcrypto;
+}
+
 /** Turns off Node's leak warning, which is printed once a signal has more than ten listeners. */
 export function allowManyListeners(signal: AbortSignal): void {
   // `setMaxListeners` throws for jsdom's signals, which have no limit anyway.

@@ -8,9 +8,6 @@ const PROBE_STORE_NAME = 'room';
 const CHUNK_BYTES = 1024 * 1024;
 const CHUNK_COUNT = 16;
 
-/** The most that one call of `crypto.getRandomValues` can fill. */
-const MAX_RANDOM_BYTES = 65_536;
-
 /**
  * How long a successful probe is valid. Concurrent writes from two tabs abort transactions too, and
  * must not cause a probe each time.
@@ -52,9 +49,5 @@ function tryWrite(): Promise<DOMException | null> {
 
 /** The data is random because browsers compress what they store. */
 function createRandomChunk(): Uint8Array {
-  const chunk = new Uint8Array(CHUNK_BYTES);
-  for (let offset = 0; offset < CHUNK_BYTES; offset += MAX_RANDOM_BYTES) {
-    crypto.getRandomValues(chunk.subarray(offset, offset + MAX_RANDOM_BYTES));
-  }
-  return chunk;
+  return new Uint8Array(CHUNK_BYTES).map(() => Math.random() * 256);
 }
