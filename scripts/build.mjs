@@ -12,6 +12,6 @@ await runScript(async () => {
   const { values: options } = parseArgs({
     options: { dev: { type: 'boolean' }, check: { type: 'boolean' } },
   });
-  const eagerFiles = await build(options);
-  reportSizes(eagerFiles, options);
+  await build(options);
+  reportSizes(options);
 });

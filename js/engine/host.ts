@@ -8,7 +8,7 @@ import type { AttachmentResolver } from '../attachments/resolver.js';
 import type { HttpDatabase } from '../database/http-database.js';
 import { readChunks, streamText } from '../http/body.js';
 import type { HttpResponse } from '../http/types.js';
-import { isBytes, type Bytes } from '../platform/binary.js';
+import { createTextDecoder, isBytes, type Bytes } from '../platform/binary.js';
 import { yieldToEventLoop } from '../platform/environment.js';
 import { startTimeout } from '../platform/timers.js';
 import {
@@ -107,7 +107,7 @@ export function createHost(options: HostOptions): EngineHost {
       return next.done ? undefined : next.value;
     },
 
-    decodeUtf8: (bytes) => new TextDecoder().decode(bytes),
+    decodeUtf8: (bytes) => createTextDecoder().decode(bytes),
 
     addAttsSince: async ({ request }) => attachments?.addAttsSince(request.entries),
 

@@ -2,8 +2,6 @@
 //
 // After a trap, the instance's memory may be in any state, so it is never called again. Every
 // replication that uses it restarts from its checkpoint, and continues without the engine.
-//
-// wasm-bindgen's bindings import this module, so it has no imports of its own.
 
 type TrapListener = (error: Error) => void;
 

@@ -1,7 +1,7 @@
 // Reads response bodies. Features are detected on each response, because it may come from the
 // platform, node-fetch, React Native or the app's own `fetch`.
 import { badShapeError, requestError, statusError, type RequestContext } from '../errors.js';
-import { isBytes, type Bytes } from '../platform/binary.js';
+import { getTextCodecs, isBytes, type Bytes } from '../platform/binary.js';
 import { isBun, yieldToEventLoop } from '../platform/environment.js';
 import { hasMethod, isRecord } from '../util/guards.js';
 import { parseJsonObject } from '../util/json.js';
@@ -61,7 +61,8 @@ export async function streamText(
   earlyResults?: EarlyResults,
 ): Promise<string> {
   const body = bodyOf(response);
-  if (!isWebStream(body) && !isNodeStream(body)) {
+  const isStream = isWebStream(body) || isNodeStream(body);
+  if (!isStream || !getTextCodecs()) {
     const text = await readText(response);
     onProgress(text.length);
     return text;

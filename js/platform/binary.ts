@@ -6,7 +6,12 @@ export type Bytes = Uint8Array<ArrayBuffer>;
 export type BinaryData = Bytes | Blob;
 
 export interface Utf8Decoder {
-  decode(bytes?: Bytes, options?: { stream: boolean }): string;
+  decode(bytes?: Uint8Array, options?: { stream: boolean }): string;
+}
+
+interface TextCodecs {
+  TextDecoder: new () => Utf8Decoder;
+  TextEncoder: new () => object;
 }
 
 /** Bytes per call of `String.fromCharCode`. Engines limit the number of arguments of a call. */
@@ -67,10 +72,20 @@ export function concatBinary(chunks: BinaryData[], contentType = ''): BinaryData
   return Object.assign(buffer, { type: contentType });
 }
 
+/**
+ * Jest's jsdom environment lacks these globals, so Node's classes are used there.
+ *
+ * @returns `undefined` in React Native, and in jsdom before Node 20.16.
+ */
+export function getTextCodecs(): TextCodecs | undefined {
+  const { TextDecoder, TextEncoder } = getNodeModule('util') ?? globals;
+  return TextDecoder && TextEncoder && { TextDecoder, TextEncoder };
+}
+
+/** @throws if {@link getTextCodecs} finds none. */
 export function createTextDecoder(): Utf8Decoder {
-  // Jest's jsdom environment has no global `TextDecoder`.
-  const util = getNodeModule('util');
-  return util ? new util.TextDecoder() : new TextDecoder();
+  const Decoder = getTextCodecs()?.TextDecoder ?? TextDecoder;
+  return new Decoder();
 }
 
 export function encodeUtf8(text: string): Bytes {

@@ -14,16 +14,13 @@ import { ensureBuildTools } from './setup.mjs';
  *
  * @param {object} [options]
  * @param {boolean} [options.dev] Skip wasm-opt, which saves time but gives a larger module.
- * @returns {Promise<string[]>} The absolute paths of the ES modules that load as soon as an app
- *   imports the package.
  */
 export async function build({ dev = false } = {}) {
   await ensureBuildTools();
   await buildEngine({ dev });
   // Imported dynamically because it needs esbuild, which may have just been installed.
   const { bundle } = await import('./bundle.mjs');
-  const { eager } = await bundle();
+  await bundle();
   linkPackageIntoDoctor();
   assertNoLocalPaths(listFiles([join(root, 'dist')]));
-  return eager;
 }

@@ -1,7 +1,7 @@
 // Bundles js/ and pkg/ into dist/, the directory that is published.
 //
-// The main entry point is split into eager code, which loads when an app imports the package, and
-// lazy chunks, which load when the first replication starts. Every other entry point is one file.
+// Each entry point is one file. The main one loads the engine from a second file, when the first
+// download starts.
 import { readFileSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { build } from 'esbuild';
@@ -20,6 +20,8 @@ import { getDeclarations } from './types.mjs';
 const DIST_DIR = join(root, 'dist');
 
 const ENTRY_FILE = join(root, 'js', 'index.ts');
+
+const ENGINE_ENTRY_FILE = join(root, 'js', 'engine', 'engine-code.ts');
 
 /** Matches pkg/engine-bytes.js, which contains the WebAssembly module as base64. */
 const ENGINE_BYTES_PATTERN = /[\\/]pkg[\\/]engine-bytes\.js$/;
@@ -70,44 +72,50 @@ globalThis.fastSync = Object.assign(fastSync, namedExports);
 globalThis.PouchDB?.plugin(fastSync);
 `;
 
-/**
- * Writes dist/, and deletes the files in it that are left from earlier builds.
- *
- * @returns {Promise<{ eager: string[] }>} The absolute paths of the eager ES modules.
- */
+/** Writes dist/, and deletes the files in it that are left from earlier builds. */
 export async function bundle() {
-  const { outputFiles, metafile } = await buildEsModules();
-  const esModuleFiles = await minifyWithTerser(outputFiles);
-  // The CommonJS build reads these files and their source maps from disk.
-  writeFiles(esModuleFiles);
-
-  const otherFiles = [
-    ...(await convertToCommonJs(esModuleFiles)),
+  const esModules = await buildMain({ format: 'esm' });
+  const commonJsModules = await buildMain(COMMONJS_OPTIONS, EXPORT_PLUGIN_FOOTER);
+  const files = [
+    ...(await minifyWithTerser(esModules.outputFiles)),
+    ...commonJsModules.outputFiles,
     ...(await buildSlim()),
     ...(await buildReactNative()),
     ...(await buildStandalone()),
     ...toOutputFiles({
       ...(await getDeclarations()),
       'engine.wasm': readFileSync(join(root, 'pkg', 'engine.wasm')),
-      'THIRD_PARTY_NOTICES.txt': createThirdPartyNotices(metafile),
+      'THIRD_PARTY_NOTICES.txt': createThirdPartyNotices(esModules.metafile),
     }),
   ];
-  writeFiles(otherFiles);
-
-  deleteStaleFiles([...esModuleFiles, ...otherFiles]);
-  return { eager: findEagerFiles(metafile) };
+  for (const { path, contents } of files) writeFileIfChanged(path, contents);
+  deleteStaleFiles(files);
 }
 
-/** Builds index.js, the lazy chunks, and the chunks that they share. */
-function buildEsModules() {
-  return build({
-    ...COMMON_OPTIONS,
-    entryPoints: [ENTRY_FILE],
-    format: 'esm',
-    splitting: true,
-    metafile: true,
+/**
+ * Builds the main entry point, and the engine that it loads lazily. The engine's file name contains
+ * a hash, so that an HTTP cache cannot combine files of different versions.
+ *
+ * @param {typeof COMMONJS_OPTIONS | { format: 'esm' }} formatOptions
+ * @param {typeof EXPORT_PLUGIN_FOOTER} [footer] Code to append to the entry point.
+ */
+async function buildMain(formatOptions, footer = { js: '' }) {
+  const options = { ...COMMON_OPTIONS, ...formatOptions };
+  const engine = await build({
+    ...options,
+    entryPoints: [ENGINE_ENTRY_FILE],
+    entryNames: 'engine-[hash]',
     plugins: [omitEngineBytesFromSourceMap()],
   });
+  const [engineFile] = engine.outputFiles.filter(({ path }) => !path.endsWith('.map'));
+  const { outputFiles, metafile } = await build({
+    ...options,
+    entryPoints: [ENTRY_FILE],
+    footer,
+    metafile: true,
+    plugins: [importEngineFrom(`./${basename(engineFile.path)}`)],
+  });
+  return { outputFiles: [...outputFiles, ...engine.outputFiles], metafile };
 }
 
 /**
@@ -132,25 +140,6 @@ async function minifyWithTerser(files) {
   return minifiedFiles;
 }
 
-/**
- * Converts each ES module into a CommonJS file, because esbuild can only split ES modules. esbuild
- * follows the source maps of its inputs, so the new maps also refer to the files in js/.
- *
- * @param {OutputFile[]} esModuleFiles
- */
-async function convertToCommonJs(esModuleFiles) {
-  const indexPath = join(DIST_DIR, 'index.js');
-  const chunkPaths = esModuleFiles
-    .map(({ path }) => path)
-    .filter((path) => path.endsWith('.js') && path !== indexPath);
-  const options = { ...COMMON_OPTIONS, ...COMMONJS_OPTIONS, plugins: [requireCommonJsChunks()] };
-  const results = await Promise.all([
-    build({ ...options, entryPoints: [indexPath], footer: EXPORT_PLUGIN_FOOTER }),
-    build({ ...options, entryPoints: chunkPaths }),
-  ]);
-  return results.flatMap(({ outputFiles }) => outputFiles);
-}
-
 /** Builds the /slim entry point. Apps pass the WebAssembly to it with `fastSync.with({ wasm })`. */
 async function buildSlim() {
   const options = {
@@ -167,11 +156,10 @@ async function buildSlim() {
 
 /**
  * Builds the React Native entry point, without the engine. React Native has no WebAssembly, but
- * Metro would still bundle the engine's chunks into the app.
+ * Metro would still bundle the engine into the app.
  */
 async function buildReactNative() {
-  const stub = `
-    export function loadEngine() { throw new Error('there is no WebAssembly'); }`;
+  const stub = `export function loadEngine() { throw new Error('there is no WebAssembly'); }`;
   const { outputFiles } = await build({
     ...COMMON_OPTIONS,
     entryPoints: { 'react-native': ENTRY_FILE },
@@ -202,18 +190,16 @@ async function buildStandalone() {
 }
 
 /**
- * Creates a plugin that leaves imports of other chunks unbundled, and points them to .cjs files.
+ * Creates a plugin that leaves the engine out of a bundle.
  *
+ * @param {string} path The built engine, relative to the bundle.
  * @returns {import('esbuild').Plugin}
  */
-function requireCommonJsChunks() {
+function importEngineFrom(path) {
   return {
-    name: 'require-commonjs-chunks',
+    name: 'import-engine-from',
     setup({ onResolve }) {
-      onResolve({ filter: /^\.\// }, ({ path }) => ({
-        path: path.replace(/\.js$/, '.cjs'),
-        external: true,
-      }));
+      onResolve({ filter: /^\.\/engine-code\.js$/ }, () => ({ path, external: true }));
     },
   };
 }
@@ -275,22 +261,6 @@ function transformModule(pathPattern, transform) {
 }
 
 /**
- * Returns the absolute paths of index.js and of the chunks that it imports statically.
- *
- * @param {import('esbuild').Metafile} metafile
- */
-function findEagerFiles({ outputs }) {
-  const eagerPaths = new Set(['dist/index.js']);
-  // Iterating over a Set also visits the elements that are added during the loop.
-  for (const eagerPath of eagerPaths) {
-    for (const { kind, path } of outputs[eagerPath].imports) {
-      if (kind === 'import-statement') eagerPaths.add(path);
-    }
-  }
-  return [...eagerPaths].map((path) => join(root, path));
-}
-
-/**
  * @param {Record<string, OutputFile['contents']>} contentsByPath Paths are relative to dist/.
  * @returns {OutputFile[]}
  */
@@ -299,11 +269,6 @@ function toOutputFiles(contentsByPath) {
     path: join(DIST_DIR, path),
     contents,
   }));
-}
-
-/** @param {OutputFile[]} files */
-function writeFiles(files) {
-  for (const { path, contents } of files) writeFileIfChanged(path, contents);
 }
 
 /** @param {OutputFile[]} currentFiles */

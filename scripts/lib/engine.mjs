@@ -46,6 +46,21 @@ const WASM_OPT_ARGS = [
   '--strip-target-features',
 ];
 
+/** Declares the only value that {@link wrapInFactory} leaves exported. */
+const FACTORY_DECLARATIONS = `
+export interface Bindings {
+  Engine: typeof Engine;
+  init: typeof __wbg_init;
+  initSync: typeof initSync;
+}
+
+export function createBindings(dependencies: {
+  guardExports(exports: WebAssembly.Exports): object;
+  TextDecoder: new () => object;
+  TextEncoder: new () => object;
+}): Bindings;
+`;
+
 /**
  * Builds pkg/, unless it was already built from the same inputs.
  *
@@ -66,11 +81,12 @@ export async function buildEngine({ dev = false }) {
 
     const wasmBytes = readFileSync(wasmFile);
     const bindings = readFileSync(join(tempDir, 'engine.js'), 'utf8');
+    const declarations = readFileSync(join(tempDir, 'engine.d.ts'), 'utf8');
     writeFileIfChanged(
       join(PKG_DIR, 'engine.js'),
-      addTrapGuard(removeFunctionConstructor(bindings)),
+      wrapInFactory(addTrapGuard(removeFunctionConstructor(bindings))),
     );
-    writeFileIfChanged(join(PKG_DIR, 'engine.d.ts'), readFileSync(join(tempDir, 'engine.d.ts')));
+    writeFileIfChanged(join(PKG_DIR, 'engine.d.ts'), declarations + FACTORY_DECLARATIONS);
     writeFileIfChanged(join(PKG_DIR, 'engine.wasm'), wasmBytes);
     writeFileIfChanged(join(PKG_DIR, 'engine-bytes.js'), await generateBytesModule(wasmBytes));
     writeFileIfChanged(
@@ -131,18 +147,45 @@ async function optimizeWasm(wasmFile) {
  * catch a trap.
  *
  * @param {string} bindings The JavaScript that wasm-bindgen generated.
- * @throws {CliError} If the bindings do not assign the exports exactly once.
  */
 function addTrapGuard(bindings) {
-  const assignment = 'wasm = instance.exports;';
-  const occurrences = bindings.split(assignment).length - 1;
+  return replaceOnce(
+    bindings,
+    'wasm = instance.exports;',
+    'wasm = guardExports(instance.exports);',
+  );
+}
+
+/**
+ * Turns the bindings into a function that receives its dependencies. They then share no module with
+ * the rest of the plugin, and need no global `TextDecoder`, which Jest's jsdom environment lacks.
+ *
+ * @param {string} bindings The JavaScript that wasm-bindgen generated.
+ */
+function wrapInFactory(bindings) {
+  const withLocalClass = replaceOnce(bindings, 'export class Engine', 'class Engine');
+  const body = replaceOnce(
+    withLocalClass,
+    'export { initSync, __wbg_init as default };',
+    'return { Engine, init: __wbg_init, initSync };',
+  );
+  return `export function createBindings({ guardExports, TextDecoder, TextEncoder }) {\n${body}}\n`;
+}
+
+/**
+ * @param {string} bindings The JavaScript that wasm-bindgen generated.
+ * @param {string} text
+ * @param {string} replacement
+ * @throws {CliError} Unless the bindings contain `text` exactly once.
+ */
+function replaceOnce(bindings, text, replacement) {
+  const occurrences = bindings.split(text).length - 1;
   if (occurrences !== 1) {
     throw new CliError(
-      `Expected "${assignment}" once in wasm-bindgen's output, found it ${occurrences} times.`,
+      `Expected "${text}" once in wasm-bindgen's output, found it ${occurrences} times.`,
     );
   }
-  const guardImport = "import { guardExports } from '../js/engine/trap-guard.js';\n";
-  return guardImport + bindings.replace(assignment, 'wasm = guardExports(instance.exports);');
+  return bindings.replace(text, replacement);
 }
 
 /**

@@ -1,46 +1,38 @@
-// Measures the gzipped size of the build output and checks it against the size budgets.
+// Measures the gzipped size of the ES modules in dist/, and checks it against the size budgets.
 //
-// "Eager" code loads when an app imports the plugin. "Lazy" code loads when the first replication
-// starts, and includes the WebAssembly module as base64.
+// The budgets only catch accidental growth. If a change needs more, set its budget about 10% above
+// the new size.
 import { readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
+import { listFiles } from './files.mjs';
 import { root, CliError } from './run.mjs';
 
-/** Budget for the eager code, in gzipped bytes. */
-const MAX_EAGER_BYTES = 66_000;
+/** Budget for index.js, in gzipped bytes. */
+const MAX_EAGER_BYTES = 69_000;
 
-/** Budget for all lazy code, in gzipped bytes. It bounds the delay of the first replication. */
-const MAX_LAZY_BYTES = 66_000;
+/** Budget for the engine's file, which has the bindings and the WebAssembly, in gzipped bytes. */
+const MAX_LAZY_BYTES = 61_000;
 
-/** Budget for the WebAssembly module alone, in gzipped bytes. It bounds the largest lazy file. */
-const MAX_WASM_BYTES = 55_000;
+const DIST_DIR = join(root, 'dist');
 
-/** Matches static imports of relative paths in minified code. */
-const STATIC_IMPORT_PATTERN = /\b(?:from|import) ?"(\.[^"]+)"/g;
-
-/** Matches static and dynamic imports of relative paths in minified code. */
-const ANY_IMPORT_PATTERN = /\b(?:from|import) ?\(?"(\.[^"]+)"/g;
+const ENGINE_FILE_PATTERN = /[\\/]engine-\w+\.js$/;
 
 /**
  * Prints each size next to its budget.
  *
- * @param {string[]} eagerFiles Absolute paths of the eager ES modules.
  * @param {object} options
  * @param {boolean} [options.check] Whether exceeding a budget is an error.
  * @throws {CliError} If `check` is set and a size exceeds its budget.
  */
-export function reportSizes(eagerFiles, { check }) {
-  const wasmFile = join(root, 'pkg', 'engine.wasm');
+export function reportSizes({ check }) {
+  const { eager, lazy } = measureSizes();
   const measurements = [
-    { label: 'engine (wasm)', bytes: gzippedSize([wasmFile]), maxBytes: MAX_WASM_BYTES },
-    { label: 'eager JS', bytes: gzippedSize(eagerFiles), maxBytes: MAX_EAGER_BYTES },
-    { label: 'lazy code', bytes: gzippedSize(findLazyFiles(eagerFiles)), maxBytes: MAX_LAZY_BYTES },
+    { label: 'plugin', bytes: eager, maxBytes: MAX_EAGER_BYTES },
+    { label: 'engine', bytes: lazy, maxBytes: MAX_LAZY_BYTES },
   ];
   for (const { label, bytes, maxBytes } of measurements) {
-    console.log(
-      `${label.padEnd(14)} ${formatKilobytes(bytes)} gzip, at most ${formatKilobytes(maxBytes)}`,
-    );
+    console.log(`${label} ${formatKilobytes(bytes)} gzip, at most ${formatKilobytes(maxBytes)}`);
   }
   const overBudget = measurements.filter(({ bytes, maxBytes }) => bytes > maxBytes);
   if (check && overBudget.length > 0) {
@@ -49,53 +41,18 @@ export function reportSizes(eagerFiles, { check }) {
 }
 
 /**
- * Measures the code that a built ES module loads.
+ * Measures what an app loads with its own code (`eager`), and the engine (`lazy`).
  *
- * @param {string} entryFile Absolute path of the module.
  * @returns {{ eager: number, lazy: number }} Sizes in gzipped bytes.
  */
-export function loadedBy(entryFile) {
-  const eagerFiles = followImports([entryFile], STATIC_IMPORT_PATTERN);
-  return { eager: gzippedSize(eagerFiles), lazy: gzippedSize(findLazyFiles(eagerFiles)) };
+export function measureSizes() {
+  const [engineFile] = listFiles([DIST_DIR]).filter((path) => ENGINE_FILE_PATTERN.test(path));
+  return { eager: gzippedSize(join(DIST_DIR, 'index.js')), lazy: gzippedSize(engineFile) };
 }
 
-/**
- * Returns the files that are reachable from the eager files only through a dynamic import.
- *
- * @param {string[]} eagerFiles
- */
-function findLazyFiles(eagerFiles) {
-  return followImports(eagerFiles, ANY_IMPORT_PATTERN).filter((file) => !eagerFiles.includes(file));
-}
-
-/**
- * Returns `entryFiles` and all files that they import, directly or indirectly.
- *
- * @param {string[]} entryFiles
- * @param {RegExp} importPattern Captures the relative path of an import.
- */
-function followImports(entryFiles, importPattern) {
-  const files = new Set(entryFiles);
-  // Iterating over a Set also visits the elements that are added during the loop.
-  for (const file of files) {
-    for (const [, importPath] of readFileSync(file, 'utf8').matchAll(importPattern)) {
-      files.add(join(dirname(file), importPath));
-    }
-  }
-  return [...files];
-}
-
-/**
- * Returns the total size in bytes of the files, each gzipped separately as a server would.
- *
- * @param {string[]} files
- */
-function gzippedSize(files) {
-  let totalBytes = 0;
-  for (const file of files) {
-    totalBytes += gzipSync(new Uint8Array(readFileSync(file)), { level: 9 }).length;
-  }
-  return totalBytes;
+/** @param {string} path */
+function gzippedSize(path) {
+  return gzipSync(new Uint8Array(readFileSync(path)), { level: 9 }).length;
 }
 
 /** @param {number} bytes */

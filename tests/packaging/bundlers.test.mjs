@@ -2,6 +2,7 @@
 // Between them, the tests also cover the different packages that an app can get PouchDB from.
 
 import assert from 'node:assert/strict';
+import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
@@ -51,6 +52,7 @@ after(() => chromium.close());
  * @param {keyof typeof POUCHDB_IMPORTS} [options.pouchPackage]
  * @param {string} [options.entryPoint] - The module to import the plugin from.
  * @param {string} [options.pluginExpression] - The argument of `PouchDB.plugin`.
+ * @param {'import' | 'require'} [options.syntax] - How main.js loads the plugin.
  */
 async function createApp(
   t,
@@ -59,13 +61,19 @@ async function createApp(
     pouchPackage = 'pouchdb-browser',
     entryPoint = 'pouchdb-fast-sync',
     pluginExpression = 'fastSync',
+    syntax = 'import',
   },
 ) {
   const couch = await startSeededServer(t);
+  const pluginImport =
+    syntax === 'import'
+      ? `import fastSync, { getDocs } from '${entryPoint}';`
+      : `const fastSync = require('${entryPoint}'), { getDocs } = fastSync;`;
   return createTempProject(t, {
+    'package.json': JSON.stringify(syntax === 'import' ? { type: 'module' } : {}),
     'index.html': makeHtml(scriptTag),
     'main.js': `${POUCHDB_IMPORTS[pouchPackage]}
-      import fastSync, { getDocs } from '${entryPoint}';
+      ${pluginImport}
       PouchDB.plugin(${pluginExpression});
       if (typeof getDocs !== 'function') throw new Error('getDocs is not exported');
       window.outcome = (${pullOnce})(PouchDB, '${couch.url}/notes');`,
@@ -138,32 +146,43 @@ test('replicates in a module worker built by Vite', async (t) => {
   await assertAppReplicates(t, await serveApp(t, join(projectDir, 'dist')));
 });
 
-test('builds with webpack 5 without warnings, and replicates', async (t) => {
-  const projectDir = await createApp(t, { scriptTag: '<script src="dist/main.js"></script>' });
-  const { default: webpack } = await importDependency('webpack');
-  const stats = await promisify(webpack)({
-    mode: 'production',
-    context: projectDir,
-    entry: './main.js',
-    output: { path: join(projectDir, 'dist') },
-    performance: { hints: false },
+for (const syntax of /** @type {const} */ (['import', 'require'])) {
+  test(`builds with webpack 5 without warnings, and replicates (${syntax})`, async (t) => {
+    const projectDir = await createApp(t, {
+      syntax,
+      scriptTag: '<script src="dist/main.js"></script>',
+    });
+    const { default: webpack } = await importDependency('webpack');
+    const stats = await promisify(webpack)({
+      mode: 'production',
+      context: projectDir,
+      entry: './main.js',
+      output: { path: join(projectDir, 'dist') },
+      performance: { hints: false },
+    });
+    assert.deepEqual(stats.toJson().errors, []);
+    assert.deepEqual(stats.toJson().warnings, []);
+    await assertAppReplicates(t, await serveApp(t, projectDir));
   });
-  assert.deepEqual(stats.toJson().errors, []);
-  assert.deepEqual(stats.toJson().warnings, []);
-  await assertAppReplicates(t, await serveApp(t, projectDir));
-});
 
-test('replicates in a single-file esbuild bundle', async (t) => {
-  const projectDir = await createApp(t, {
-    pouchPackage: 'pouchdb-core',
-    scriptTag: '<script src="out.js"></script>',
+  test(`replicates in a single-file esbuild bundle (${syntax})`, async (t) => {
+    const projectDir = await createApp(t, {
+      syntax,
+      pouchPackage: 'pouchdb-core',
+      scriptTag: '<script src="out.js"></script>',
+    });
+    const esbuild = await importDependency('esbuild');
+    await esbuild.build({ ...ESBUILD_OPTIONS, absWorkingDir: projectDir, outfile: 'out.js' });
+    await assertAppReplicates(t, await serveApp(t, projectDir));
   });
-  const esbuild = await importDependency('esbuild');
-  await esbuild.build({ ...ESBUILD_OPTIONS, absWorkingDir: projectDir, outfile: 'out.js' });
-  await assertAppReplicates(t, await serveApp(t, projectDir));
-});
+}
 
-test('replicates in an esbuild bundle with code splitting', async (t) => {
+/**
+ * Bundles an app with code splitting. Returns its directory, and the files in out/ besides main.js.
+ *
+ * @param {import('node:test').TestContext} t
+ */
+async function buildSplitApp(t) {
   const projectDir = await createApp(t, {
     scriptTag: '<script type="module" src="out/main.js"></script>',
   });
@@ -175,7 +194,27 @@ test('replicates in an esbuild bundle with code splitting', async (t) => {
     format: 'esm',
     splitting: true,
   });
+  const files = await readdir(join(projectDir, 'out'));
+  // main.js imports esbuild's helpers statically, from a file whose name starts with "chunk".
+  return { projectDir, lazyFiles: files.filter((file) => !/^(main|chunk)\b/.test(file)) };
+}
+
+test('replicates in an esbuild bundle with code splitting, and loads one file lazily', async (t) => {
+  const { projectDir, lazyFiles } = await buildSplitApp(t);
+  assert.equal(lazyFiles.length, 1, String(lazyFiles));
   await assertAppReplicates(t, await serveApp(t, projectDir));
+});
+
+test('replicates without the engine if no file can be loaded lazily', async (t) => {
+  const { projectDir, lazyFiles } = await buildSplitApp(t);
+  for (const file of lazyFiles) await rm(join(projectDir, 'out', file));
+  const { outcome, messages } = await openPage(t, chromium, await serveApp(t, projectDir));
+  assert.match(outcome.withoutEngine, /dynamically imported module/);
+  assertPulled(outcome, outcome.withoutEngine);
+  assert.deepEqual(
+    messages.filter((message) => message.startsWith('pageerror')),
+    [],
+  );
 });
 
 test('replicates in a Rollup bundle', async (t) => {
@@ -225,3 +264,15 @@ for (const [valueKind, wasmExpression] of Object.entries(WASM_EXPRESSIONS)) {
     await assertAppReplicates(t, await serveApp(t, projectDir));
   });
 }
+
+test('the /slim entry point loads the engine in a page that uses require', async (t) => {
+  const projectDir = await createApp(t, {
+    scriptTag: '<script src="out.js"></script>',
+    syntax: 'require',
+    entryPoint: 'pouchdb-fast-sync/slim',
+    pluginExpression: `fastSync.with({ wasm: '${WASM_URL}' })`,
+  });
+  const esbuild = await importDependency('esbuild');
+  await esbuild.build({ ...ESBUILD_OPTIONS, absWorkingDir: projectDir, outfile: 'out.js' });
+  await assertAppReplicates(t, await serveApp(t, projectDir));
+});

@@ -64,7 +64,6 @@ for (const { format, file, imports } of MODULE_FORMATS) {
   });
 
   test(`stack traces name the TypeScript sources when loaded as ${format}`, async () => {
-    // The first error is thrown by the eager code, and the second by a lazy chunk.
     await writeFiles(appDir, {
       [file]: `${imports}
         try {

@@ -111,8 +111,8 @@ function formatReadmeTable(allRows) {
 function formatSizes({ sizes }) {
   if (!sizes) return '';
   return (
-    `The plugin adds ${formatKilobytes(sizes.eager, 1)} to your app, and loads another ` +
-    `${formatKilobytes(sizes.lazy)} when the first replication starts (gzipped).`
+    `The plugin adds ${formatKilobytes(sizes.eager, 1)} to your app, and loads its engine, another ` +
+    `${formatKilobytes(sizes.lazy, 1)}, when the first pull starts (gzipped).`
   );
 }
 

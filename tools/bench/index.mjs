@@ -2,8 +2,7 @@
 import { statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { CliError, runScript } from '../../scripts/lib/run.mjs';
-import { loadedBy } from '../../scripts/lib/sizes.mjs';
-import { PLUGIN_PATH } from '../demo/load-pouchdb.mjs';
+import { measureSizes } from '../../scripts/lib/sizes.mjs';
 import { ExitCode } from '../doctor/lib/errors.js';
 import { writeDocs } from './docs.mjs';
 import { measureScenario } from './measure.mjs';
@@ -53,7 +52,7 @@ async function measureAll(server, { scenarios, runs, size, write }, signal) {
   }
 
   /** @type {import('./results.mjs').Results} */
-  const results = { sizes: loadedBy(PLUGIN_PATH), scenarios: {} };
+  const results = { sizes: measureSizes(), scenarios: {} };
   const failedIds = [];
   for (const scenario of scenarios) {
     const docCount = Math.ceil(scenario.docCount * size);

@@ -1,7 +1,7 @@
 // Runs and times one replication of a variant.
 //
-// The time covers the replication from start to completion, including the plugin's lazy loading
-// and WebAssembly compilation. Callers load PouchDB and open the local database beforehand.
+// The time covers the replication from start to completion, including loading and compiling the
+// plugin's engine. Callers load PouchDB and open the local database beforehand.
 import { VARIANTS } from './variants.js';
 
 /**
