@@ -5,12 +5,11 @@
 // base64 and never compressed. The measured speed decides for which documents that pays off.
 import type { HttpDatabase } from '../database/http-database.js';
 import { BUILTIN_BATCH_SIZE } from '../http/adaptive-batcher.js';
-import { byteLengthOf, decodeBase64, isBytes, type BinaryData } from '../platform/binary.js';
 import { isNodeBuild } from '../platform/environment.js';
 import { docsOf, parseBulkGetResults } from '../protocol/bulk-get.js';
 import { attachmentsOf, revisionOf } from '../protocol/revisions.js';
 import type { Doc } from '../protocol/types.js';
-import { AttachmentBuffer } from './buffer.js';
+import { receiveBase64 } from './integrity.js';
 import type { AttachmentScheduler } from './scheduler.js';
 import type { DataByStub } from './stubs.js';
 
@@ -161,44 +160,25 @@ function toCandidate(doc: Doc): Candidate {
   return { doc, responseBytes, extraBytes: (responseBytes - getBytes) / stubs.length };
 }
 
-/** False in React Native. The data then stays in base64, which `bulkDocs` accepts too. */
-function canDecodeBase64(): boolean {
-  try {
-    decodeBase64('AA==');
-    return true;
-  } catch {
-    return false;
-  }
-}
-
 /**
- * Adds the intact attachments of a response to `available`.
+ * Adds the attachments of a response to `available`.
  *
- * @throws if the response is invalid, or most attachments are not intact.
+ * @throws if the response is invalid, or most attachments do not match their stubs.
  */
 function acceptResponse(response: unknown, docs: Doc[], available: DataByStub): void {
   const receivedDocs = parseBulkGetResults(response).flatMap((result) => docsOf(result.docs));
-  const sizeBefore = available.size;
-  const canDecode = canDecodeBase64();
+  let intactCount = 0;
   for (const doc of docs) {
-    const received = receivedDocs.find(({ _id, _rev }) => _id === doc._id && _rev === doc._rev);
+    const receivedDoc = receivedDocs.find(({ _id, _rev }) => _id === doc._id && _rev === doc._rev);
     for (const [name, stub] of attachmentsOf(doc)) {
-      const { data: base64, digest, encoding } = received?._attachments?.[name] ?? {};
-      if (typeof base64 !== 'string' || digest !== stub.digest) continue;
-      const data = canDecode ? decodeBase64(base64, stub.content_type) : base64;
-      const byteLength = typeof data === 'string' ? atob(data).length : byteLengthOf(data);
-      const isCorrupt = !encoding && contradictsDigest(data, digest);
-      if (byteLength === stub.length && !isCorrupt) available.set(stub, data);
+      const { data, digest, encoding, encoded_length } = receivedDoc?._attachments?.[name] ?? {};
+      if (typeof data !== 'string' || digest !== stub.digest) continue;
+      const received = receiveBase64(data, { ...stub, encoding, encoded_length });
+      available.set(stub, received);
+      if (!received.mismatch) intactCount += 1;
     }
   }
-  if (available.size - sizeBefore < docs.flatMap(attachmentsOf).length / 2) {
-    throw new TypeError('the response lacks attachments');
+  if (intactCount < docs.flatMap(attachmentsOf).length / 2) {
+    throw new TypeError('the response lacks intact attachments');
   }
-}
-
-function contradictsDigest(data: BinaryData | string, digest: string | undefined): boolean {
-  if (!isBytes(data)) return false;
-  const buffer = new AttachmentBuffer();
-  buffer.push(data);
-  return buffer.contradictsDigest(digest);
 }

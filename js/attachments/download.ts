@@ -1,7 +1,7 @@
 // Downloads the attachments of one revision from a server, without multipart.
 //
-// Each attachment has its own GET, as in PouchDB. If a proxy may have altered its path, or the GET
-// returns the wrong bytes, the revision is requested as JSON with all attachments inline.
+// Each attachment has its own GET, as in PouchDB. If a proxy may have altered its path, or has
+// altered the response, the revision is requested as JSON with all attachments inline.
 import type { HttpDatabase } from '../database/http-database.js';
 import { isLoginFailure, isMissingRevision, requestError, type RequestContext } from '../errors.js';
 import {
@@ -12,9 +12,10 @@ import {
   responseError,
   streamText,
 } from '../http/body.js';
+import { isRebuiltResponse } from '../http/replaced-fetch.js';
 import { isThrottled, MIN_BYTES_PER_MS } from '../http/retry-policy.js';
 import { getHeader, JSON_HEADERS, type HttpResponse, type RequestSettings } from '../http/types.js';
-import { byteLengthOf, decodeBase64, isBytes, type BinaryData } from '../platform/binary.js';
+import { byteLengthOf, isBytes, type BinaryData } from '../platform/binary.js';
 import { isNodeBuild } from '../platform/environment.js';
 import { isDoc, isRawBulkGetResult } from '../protocol/bulk-get.js';
 import {
@@ -29,9 +30,20 @@ import type { Attachment, BulkGetRow, Doc } from '../protocol/types.js';
 import type { StatsCollector } from '../stats.js';
 import { getString, isArray } from '../util/guards.js';
 import { AttachmentBuffer } from './buffer.js';
+import {
+  computeDigest,
+  contradictsDigest,
+  findMismatch,
+  integrityCheckerOf,
+  receiveBase64,
+  type ReceivedData,
+} from './integrity.js';
 import type { AttachmentScheduler } from './scheduler.js';
 
 const OPERATION = 'Fetching attachments';
+
+/** With `att_encoding_info`, the response shows which digests are those of compressed data. */
+const INLINE_QUERY = 'attachments=true&att_encoding_info=true';
 
 export interface DownloadOptions {
   source: HttpDatabase;
@@ -46,6 +58,13 @@ interface DownloadRequest {
   body?: string;
   settings?: RequestSettings;
   expectedBytes?: number;
+}
+
+/** The body of a response to a GET, which `fetch` has already decompressed. */
+interface ResponseBody {
+  data: BinaryData;
+  /** `undefined` if the platform cannot read the data. */
+  digest: string | undefined;
 }
 
 export class AttachmentDownload {
@@ -67,100 +86,118 @@ export class AttachmentDownload {
     return this.#isRevisionMissing;
   }
 
-  /** Returns the attachment's data in a form that `bulkDocs` accepts. */
-  async fetch(name: string, stub: Attachment): Promise<BinaryData | string> {
+  /**
+   * Returns the attachment's data in a form that `bulkDocs` accepts. Data that does not match the
+   * stub is downloaded again.
+   *
+   * @param received - Data that has arrived in another way, and is used if it is intact.
+   */
+  async fetch(
+    name: string,
+    stub: Attachment,
+    received?: ReceivedData,
+  ): Promise<BinaryData | string> {
+    const { source } = this.#options;
+    const first = received ?? (await this.#download(name, stub));
+    const downloadAgain = (previous: ReceivedData) =>
+      previous.isAlteredByProxy
+        ? this.#fetchInline(name, stub)
+        : this.#download(name, stub, createCacheBuster());
+    const checker = integrityCheckerOf(source);
+    const intact = await checker.selectIntact(stub, first, downloadAgain, source.log);
+    if (!intact) throw this.#permanentError(`every download of ${JSON.stringify(name)} is damaged`);
+    return intact.data;
+  }
+
+  /** @param cacheBuster - Is appended to the query. */
+  async #download(name: string, stub: Attachment, cacheBuster = ''): Promise<ReceivedData> {
     const id = this.#doc._id;
     if (hasSafeAttachmentPath(id, name)) {
-      return (await this.#fetchByPath(name, stub)) ?? this.#fetchInline(name);
+      const received = await this.#fetchByPath(name, stub, cacheBuster);
+      return received ?? this.#fetchInline(name, stub, cacheBuster);
     }
     try {
-      return await this.#fetchInline(name);
+      return await this.#fetchInline(name, stub, cacheBuster);
     } catch (error) {
       const isConclusive = this.#isRevisionMissing || isLoginFailure(error) || isThrottled(error);
       if (isConclusive || !hasAttachmentPath(id, name)) throw error;
       // The JSON may be too large for the connection, and most servers do receive the path
       // unchanged.
-      const data = await this.#fetchByPath(name, stub);
-      if (!data) throw error;
-      return data;
+      const received = await this.#fetchByPath(name, stub, cacheBuster);
+      if (!received) throw error;
+      return received;
     }
   }
 
   /** Returns `undefined` if the path does not identify this attachment. */
-  #fetchByPath(name: string, stub: Attachment): Promise<BinaryData | undefined> {
+  #fetchByPath(
+    name: string,
+    stub: Attachment,
+    cacheBuster: string,
+  ): Promise<ReceivedData | undefined> {
     const { _id: id, _rev: rev } = this.#doc;
     // Without `rev`, the server would return the winning revision's attachment.
-    const path = `${attachmentPath(id, name)}?rev=${encodeURIComponent(rev)}`;
-    return this.#request(path, { expectedBytes: stub.length }, async (response) => {
+    const path = `${attachmentPath(id, name)}?rev=${encodeURIComponent(rev)}${cacheBuster}`;
+    const request = { expectedBytes: stub.length, settings: { isBinary: true } };
+    return this.#request(path, request, async (response) => {
       if (!response.ok) {
         const text = await readText(response);
         const mayBeWrongPath = response.status === 400 || response.status === 404;
         if (mayBeWrongPath) return undefined;
         throw responseError(response, text, this.#context);
       }
-      // Without a signal, the client has already buffered the body, and allocating again is
-      // wasteful.
-      const buffer = new AttachmentBuffer(this.#options.signal ? stub.length : undefined);
-      const data = await this.#readBody(response, buffer, stub);
-      if (contradictsContentMd5(response, buffer)) return undefined;
-      const isVerified = hasSafeAttachmentPath(id, name) || matchesDigest(response, buffer, stub);
-      return isVerified ? data : undefined;
+      const body = await this.#readBody(response, stub);
+      const isVerified = hasSafeAttachmentPath(id, name) || matchesDigest(response, body, stub);
+      return isVerified ? checkBody(response, body, stub) : undefined;
     });
   }
 
-  /**
-   * Returns `undefined` if the length differs from the length in the stub. Either a proxy has
-   * truncated the body, or a client uploaded it gzipped, in which case CouchDB reports the
-   * compressed length.
-   */
-  async #readBody(
-    response: HttpResponse,
-    buffer: AttachmentBuffer,
-    stub: Attachment,
-  ): Promise<BinaryData | undefined> {
+  async #readBody(response: HttpResponse, stub: Attachment): Promise<ResponseBody> {
+    const { source, scheduler, signal } = this.#options;
     // React Native cannot build a `Blob` from bytes.
     if (!isNodeBuild() && !bodyOf(response) && response.blob) {
-      const blob = await response.blob();
-      const size = byteLengthOf(blob);
-      return size === (stub.length ?? size) ? blob : undefined;
+      const data = await response.blob();
+      const digest = await computeDigest(data).catch(source.log.ignoreFailureOf('Reading a Blob'));
+      return { data, digest };
     }
+    // Without a signal, the client has already buffered the body, and allocating again is wasteful.
+    const buffer = new AttachmentBuffer(signal ? stub.length : undefined);
     // PouchDB's Node build only requires `buffer()` of the app's response.
     const wholeBody = bodyOf(response) ? undefined : await response.buffer?.();
     for await (const chunk of isBytes(wholeBody) ? [wholeBody] : readChunks(response)) {
       buffer.push(chunk);
-      this.#options.scheduler.recordActivity();
+      scheduler.recordActivity();
     }
-    return buffer.finishDecoded(stub);
+    return buffer.finish(stub.content_type);
   }
 
-  async #fetchInline(name: string): Promise<BinaryData | string> {
-    this.#inlineAttachments ??= this.#fetchInlineAttachments();
-    const attachment = (await this.#inlineAttachments)?.[name];
-    if (typeof attachment?.data !== 'string') {
+  /** The attachments of the revision share one request, unless there is a `cacheBuster`. */
+  async #fetchInline(name: string, stub: Attachment, cacheBuster = ''): Promise<ReceivedData> {
+    if (!this.#inlineAttachments || cacheBuster) {
+      this.#inlineAttachments = this.#fetchInlineAttachments(cacheBuster);
+    }
+    const { data, encoding, encoded_length } = (await this.#inlineAttachments)?.[name] ?? {};
+    if (typeof data !== 'string') {
       throw this.#permanentError(`the response lacks the attachment ${JSON.stringify(name)}`);
     }
-    try {
-      return decodeBase64(attachment.data, attachment.content_type);
-    } catch {
-      // React Native cannot build a `Blob` from bytes. `bulkDocs` also accepts and validates
-      // base64.
-      return attachment.data;
-    }
+    return receiveBase64(data, { ...stub, encoding, encoded_length });
   }
 
-  async #fetchInlineAttachments(): Promise<Doc['_attachments']> {
+  async #fetchInlineAttachments(cacheBuster: string): Promise<Doc['_attachments']> {
     const { _id: id, _rev: rev } = this.#doc;
-    const row = hasSafeDocumentPath(id) ? await this.#getRevision() : await this.#bulkGetRevision();
+    const row = hasSafeDocumentPath(id)
+      ? await this.#getRevision(cacheBuster)
+      : await this.#bulkGetRevision();
     if (row.ok?._id === id && row.ok._rev === rev) return row.ok._attachments;
     this.#isRevisionMissing = row.missing === rev || isMissingRevision(row.error);
     throw this.#permanentError(getString(row.error, 'reason') ?? 'the response lacks the revision');
   }
 
-  async #getRevision(): Promise<BulkGetRow> {
+  async #getRevision(cacheBuster: string): Promise<BulkGetRow> {
     const { _id: id, _rev: rev } = this.#doc;
     try {
-      const path = `${documentPath(id)}?rev=${encodeURIComponent(rev)}&attachments=true`;
-      const body = await this.#requestJson(path, {});
+      const query = `rev=${encodeURIComponent(rev)}&${INLINE_QUERY}${cacheBuster}`;
+      const body = await this.#requestJson(`${documentPath(id)}?${query}`, {});
       return isDoc(body) ? { ok: body } : {};
     } catch (error) {
       if (isMissingRevision(error)) return { error };
@@ -171,7 +208,7 @@ export class AttachmentDownload {
   /** Sends the ID in the body, where a proxy does not alter it. */
   async #bulkGetRevision(): Promise<BulkGetRow> {
     const body = JSON.stringify({ docs: [{ id: this.#doc._id, rev: this.#doc._rev }] });
-    const { results } = await this.#requestJson('_bulk_get?attachments=true', {
+    const { results } = await this.#requestJson(`_bulk_get?${INLINE_QUERY}`, {
       method: 'POST',
       body,
     });
@@ -216,22 +253,44 @@ export class AttachmentDownload {
   }
 }
 
-/** CouchDB sends `Content-MD5` for attachments that it stores uncompressed. */
-function contradictsContentMd5(response: HttpResponse, buffer: AttachmentBuffer): boolean {
+/** Returns a query parameter that keeps a cache from returning its damaged copy again. */
+function createCacheBuster(): string {
+  return `&_=${Math.random().toString(36).slice(2)}`;
+}
+
+/** Compares the response to a GET with the stub. */
+function checkBody(response: HttpResponse, body: ResponseBody, stub: Attachment): ReceivedData {
+  const { data, digest } = body;
+  const byteLength = byteLengthOf(data);
+  // Across origins, CouchDB only exposes `Accept-Ranges`, which is `none` for compressed data.
+  const isStoredEncoded = Boolean(stub.encoding) || getHeader(response, 'accept-ranges') === 'none';
+  // Only a compressed body has fewer bytes on the network than it yields.
+  const contentLength = Number(getHeader(response, 'content-length'));
+  const encodedLength =
+    isStoredEncoded && contentLength > 0 && contentLength < byteLength ? contentLength : undefined;
+  const described = { encoded_length: encodedLength, ...stub };
+  const mismatch = findMismatch(described, { byteLength, digest }, isStoredEncoded);
+  if (!mismatch || isRebuiltResponse(response)) return { data, digest, mismatch };
+  const isAlteredByProxy = mismatch === 'length' || contradictsContentMd5(response, body);
+  return { data, digest, mismatch, isAlteredByProxy };
+}
+
+/** CouchDB sends `Content-MD5`, the hash of the body before it is decompressed. */
+function contradictsContentMd5(response: HttpResponse, { digest }: ResponseBody): boolean {
   const md5 = getHeader(response, 'content-md5');
   if (!md5 || getHeader(response, 'content-encoding')) return false;
-  return buffer.contradictsDigest(`md5-${md5}`);
+  return contradictsDigest(digest, `md5-${md5}`);
 }
 
 /**
  * Returns false if the response is known to hold another attachment. CouchDB's ETag is the stub's
- * digest, so this also works for compressed attachments, and in browsers, which compute no MD5.
+ * digest, so this also works for compressed attachments.
  */
 function matchesDigest(
   response: HttpResponse,
-  buffer: AttachmentBuffer,
+  { digest }: ResponseBody,
   stub: Attachment,
 ): boolean {
   const md5 = /"([\w+/]{22}==)"/.exec(getHeader(response, 'etag') ?? '')?.[1];
-  return md5 ? stub.digest === `md5-${md5}` : !buffer.contradictsDigest(stub.digest);
+  return md5 ? stub.digest === `md5-${md5}` : !contradictsDigest(digest, stub.digest);
 }

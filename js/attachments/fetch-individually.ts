@@ -99,10 +99,9 @@ async function fillStubs(
 ): Promise<void> {
   await Promise.all(
     attachmentsOf(doc).map(async ([name, attachment]) => {
-      const fetchData = () =>
-        download?.fetch(name, attachment) ??
-        scheduler.run(() => readAttachment(source.pouch, doc, name));
-      attachment.data = available.get(attachment) ?? (await fetchData());
+      attachment.data = download
+        ? await download.fetch(name, attachment, available.get(attachment))
+        : await scheduler.run(() => readAttachment(source.pouch, doc, name));
       delete attachment.stub;
       delete attachment.length;
     }),
@@ -115,7 +114,7 @@ async function readUnchanged(target: Database, doc: Doc, available: DataByStub):
     const winner = await target.pouch.get(doc._id);
     for (const [name, stub] of attachmentsOf(doc)) {
       if (!stub.digest || winner._attachments?.[name]?.digest !== stub.digest) continue;
-      available.set(stub, await readAttachment(target.pouch, winner, name));
+      available.set(stub, { data: await readAttachment(target.pouch, winner, name) });
     }
   } catch (error) {
     // Whatever was not read is downloaded. Usually the target simply does not have the document.

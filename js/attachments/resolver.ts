@@ -7,13 +7,13 @@ import type { Database } from '../database/database.js';
 import type { HttpDatabase } from '../database/http-database.js';
 import { inspectError, isMissingRevision, requestError, summarizeError } from '../errors.js';
 import type { Log } from '../log.js';
-import { decodeBase64 } from '../platform/binary.js';
 import { attachmentsOf, generationOf } from '../protocol/revisions.js';
 import type { Attachment, BulkGetEntry, Doc } from '../protocol/types.js';
 import type { StatsCollector } from '../stats.js';
 import { createAbortController, onAbort } from '../util/async.js';
 import type { AttachmentBuffer } from './buffer.js';
 import { AttachmentDownload } from './download.js';
+import { receiveBase64, type ReceivedData } from './integrity.js';
 import { isTransient, type AttachmentScheduler } from './scheduler.js';
 import { readAttachment, removeTransferFields, setAttachmentData } from './stubs.js';
 
@@ -37,8 +37,8 @@ export interface ResolverOptions {
 
 export class AttachmentResolver {
   readonly #options: ResolverOptions;
-  /** Attachments whose multipart part did not match their stub. */
-  readonly #corruptAttachments = new WeakSet<Attachment>();
+  /** The data of multipart parts, until {@link resolveStubs} stores it in the stubs. */
+  readonly #parts = new WeakMap<Attachment, ReceivedData>();
   /** Documents that lack the data of an attachment, and must not be written. */
   readonly #incompleteDocs = new WeakSet<Doc>();
 
@@ -69,16 +69,12 @@ export class AttachmentResolver {
     }
   }
 
-  /**
-   * Stores the data of a multipart part in its stub. Never rejects: invalid data only makes its own
-   * document fail, in {@link resolveStubs}.
-   */
+  /** Keeps a multipart part for {@link resolveStubs}, unless it is invalid. Never rejects. */
   async acceptPart(stub: Attachment, buffer: AttachmentBuffer, encoding: string): Promise<void> {
     try {
-      setAttachmentData(stub, await buffer.finishStored(stub, encoding));
+      this.#parts.set(stub, await buffer.finishStored(stub, encoding));
     } catch (error) {
       this.#options.log.warn('An attachment in a multipart response is invalid', error);
-      this.#corruptAttachments.add(stub);
     }
   }
 
@@ -102,10 +98,6 @@ export class AttachmentResolver {
     const attsSinceById = new Map(entries.map(({ id, atts_since }) => [id, atts_since?.[0]]));
 
     const resolveOrMark = async (doc: Doc) => {
-      if (attachmentsOf(doc).some(([, attachment]) => this.#corruptAttachments.has(attachment))) {
-        this.#incompleteDocs.add(doc);
-        return;
-      }
       try {
         await this.#resolveDoc(doc, attsSinceById.get(doc._id), downloads.signal);
       } catch (error) {
@@ -159,16 +151,17 @@ export class AttachmentResolver {
 
   /** @param attsSince - The revision of the target that the request named. */
   async #resolveDoc(doc: Doc, attsSince: string | undefined, signal: AbortSignal): Promise<void> {
-    for (const [, attachment] of attachmentsOf(doc)) {
-      if (typeof attachment.data !== 'string') continue;
-      attachment.data = decodeBase64(attachment.data, attachment.content_type);
-    }
+    const download = this.#createDownload(doc, signal);
+    const storeReceived = async ([name, attachment]: [string, Attachment]) => {
+      const received = this.#receivedDataOf(attachment);
+      if (received) setAttachmentData(attachment, await download.fetch(name, attachment, received));
+    };
+    await Promise.all(attachmentsOf(doc).map(storeReceived));
     const stubs = attachmentsOf(doc).filter(([, { data }]) => data === undefined);
     if (stubs.length === 0) return;
 
     const targetDoc = await this.#readFromTarget(doc._id, attsSince);
     const existingByName = new Map(targetDoc ? attachmentsOf(targetDoc) : []);
-    const download = this.#createDownload(doc, signal);
     const resolveStub = async ([name, stub]: [string, Attachment]) => {
       const existing = existingByName.get(name);
       // Only the digest shows that the bytes are equal. PouchDB keeps `revpos` after a rename.
@@ -181,6 +174,12 @@ export class AttachmentResolver {
       }
     };
     await Promise.all(stubs.map(resolveStub));
+  }
+
+  /** A server may respond to a multipart request with JSON, which holds the data as base64. */
+  #receivedDataOf(attachment: Attachment): ReceivedData | undefined {
+    const { data } = attachment;
+    return typeof data === 'string' ? receiveBase64(data, attachment) : this.#parts.get(attachment);
   }
 
   async #readFromTarget(id: string, rev: string | undefined): Promise<Doc | undefined> {

@@ -2,9 +2,10 @@
 import type { PouchInstance } from '../pouchdb/internals.js';
 import type { BinaryData } from '../platform/binary.js';
 import type { Attachment, Doc } from '../protocol/types.js';
+import type { ReceivedData } from './integrity.js';
 
-/** Data that was read for stubs, and is not yet stored in them. A string is base64. */
-export type DataByStub = Map<Attachment, BinaryData | string>;
+/** Data that was read for stubs, and is not yet stored in them. */
+export type DataByStub = Map<Attachment, ReceivedData>;
 
 /** Replaces a stub with its data, in the form that `bulkDocs` accepts. */
 export function setAttachmentData(attachment: Attachment, data: BinaryData | string): void {

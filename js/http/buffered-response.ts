@@ -73,14 +73,8 @@ export async function bufferResponse(
   onProgress?: ProgressCallback,
 ): Promise<HttpResponse> {
   if (response instanceof BufferedResponse) return response;
+  if (!bodyOf(response)) return new BufferedResponse(response, await readText(response));
   const contentType = getHeader(response, 'content-type') ?? '';
-  if (!bodyOf(response)) {
-    // React Native only responds once the body is complete, and can only return binary data as the
-    // `Blob` that it has created itself.
-    const isBinary = contentType !== '' && !/json|^text/.test(contentType);
-    if (isBinary && response.blob) return response;
-    return new BufferedResponse(response, await readText(response));
-  }
   const chunks: Bytes[] = [];
   for await (const chunk of readChunks(response)) {
     chunks.push(chunk);

@@ -11,6 +11,7 @@ import { unrefTimer } from '../platform/environment.js';
 import { startTimeout } from '../platform/timers.js';
 import type { StatsCollector } from '../stats.js';
 import { awaitLater, createAbortController, onAbort, sleep, whenSettled } from '../util/async.js';
+import { bodyOf } from './body.js';
 import { BufferedResponse, bufferResponse } from './buffered-response.js';
 import { withIdleTimeout } from './idle-timeout.js';
 import {
@@ -142,6 +143,9 @@ export class HttpClient {
       return await withIdleTimeout(timeoutOptions, async (idleTimer) => {
         const timedInit = { ...init, settings: { ...settings, idleTimer } };
         const response = await this.#sendWithReauth(url, timedInit, controller.signal);
+        // React Native only responds once the body is complete, and can only return binary data as
+        // the `Blob` that it has created itself.
+        if (settings.isBinary && response.ok && !bodyOf(response)) return response;
         return bufferResponse(response, () => idleTimer.reset());
       });
     } finally {

@@ -18,6 +18,8 @@ export interface RequestSettings {
   idleTimer?: IdleTimer;
   /** The replication can continue without this request, so a 401 does not block later ones. */
   isOptional?: boolean;
+  /** A successful response holds an attachment, and must not be read as text. */
+  isBinary?: boolean;
   /** The caller records the request in the statistics. Otherwise it is counted as `other`. */
   isCountedByCaller?: boolean;
 }

@@ -97,8 +97,22 @@ export async function decodeUtf8(data: BinaryData): Promise<string> {
   return viewAsBuffer(data)?.toString() ?? createTextDecoder().decode(data);
 }
 
+export async function readBytes(data: BinaryData): Promise<Bytes> {
+  if (isBytes(data)) return data;
+  if (typeof data.arrayBuffer === 'function') return new Uint8Array(await data.arrayBuffer());
+  // React Native's `Blob` can only be read in this way.
+  const reader = new FileReader();
+  await new Promise((resolve) => {
+    reader.onloadend = resolve;
+    reader.readAsArrayBuffer(data);
+  });
+  const { result, error } = reader;
+  if (!result || typeof result === 'string') throw error ?? new Error('Reading a Blob failed');
+  return new Uint8Array(result);
+}
+
 export async function encodeBase64(data: BinaryData): Promise<string> {
-  const bytes = isBytes(data) ? data : new Uint8Array(await data.arrayBuffer());
+  const bytes = await readBytes(data);
   const buffer = viewAsBuffer(bytes);
   if (buffer) return buffer.toString('base64');
   let binaryString = '';
@@ -110,14 +124,18 @@ export async function encodeBase64(data: BinaryData): Promise<string> {
 
 /** @throws in React Native, which cannot build a `Blob` from bytes. */
 export function decodeBase64(base64: string, contentType?: string): BinaryData {
+  return concatBinary([base64ToBytes(base64)], contentType);
+}
+
+export function base64ToBytes(base64: string): Bytes {
   const bufferClass = getBufferClass();
-  if (bufferClass) return concatBinary([bufferClass.from(base64, 'base64')], contentType);
+  if (bufferClass) return bufferClass.from(base64, 'base64');
   const binaryString = atob(base64);
   const bytes = new Uint8Array(binaryString.length);
   for (let index = 0; index < binaryString.length; index++) {
     bytes[index] = binaryString.charCodeAt(index);
   }
-  return concatBinary([bytes], contentType);
+  return bytes;
 }
 
 /** Returns a `Buffer` that shares memory with `bytes`, or `undefined` outside Node. */

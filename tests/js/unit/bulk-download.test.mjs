@@ -44,7 +44,8 @@ async function downloadInBrowserBuild(t, remoteOptions) {
   detectPouchBuild({}, true);
   await new BulkDownloader(options).download(docsWithStubs, available);
 
-  return { data: [...available.values()], requestCount: couch.countRequests(/_bulk_get/) };
+  const data = [...available.values()].map((received) => received.data);
+  return { data, requestCount: couch.countRequests(/_bulk_get/) };
 }
 
 test('returns Blobs with the content type in browsers', async (t) => {
