@@ -2,16 +2,17 @@
 // attachment is read with a request or call of its own, unless the target has it or it arrives in
 // bulk.
 import type { Database } from '../database/database.js';
-import { isLoginFailure, isMissingRevision } from '../errors.js';
+import { FastSyncError, isLoginFailure, isMissingRevision } from '../errors.js';
 import { isThrottled } from '../http/retry-policy.js';
+import type { BinaryData } from '../platform/binary.js';
 import { hasSafeDocumentPath } from '../protocol/paths.js';
 import { attachmentsOf } from '../protocol/revisions.js';
-import type { Doc } from '../protocol/types.js';
+import type { Attachment, Doc } from '../protocol/types.js';
 import type { StatsCollector } from '../stats.js';
 import type { BulkDownloader } from './bulk-download.js';
 import { AttachmentDownload } from './download.js';
 import { isTransient, type AttachmentScheduler } from './scheduler.js';
-import { readAttachment, type DataByStub } from './stubs.js';
+import { findUnreadable, readAttachment, tryToReuse, type DataByStub } from './stubs.js';
 
 /**
  * If more documents in a row use up their retries, the server is assumed to fail for all of them.
@@ -48,6 +49,8 @@ export async function fetchAttachmentsIndividually(
 ): Promise<IndividualFetchResult> {
   const { source, reuseFrom, bulkDownloader, scheduler, stats } = options;
   const server = source.isHttp && source.isUnmodified('getAttachment') ? source : undefined;
+  const docsWithStubs = docs.filter((doc) => attachmentsOf(doc).length > 0);
+  const unreadable = await findUnreadable(source, docsWithStubs);
   const available: DataByStub = new Map();
   const missing: Doc[] = [];
   const failed: IndividualFetchResult['failed'] = [];
@@ -60,11 +63,28 @@ export async function fetchAttachmentsIndividually(
     return consecutiveFailures > MAX_CONSECUTIVE_FAILURES || !(await server?.isResponding());
   }
 
+  async function readFromSource(
+    doc: Doc,
+    name: string,
+    stub: Attachment,
+  ): Promise<BinaryData | string> {
+    if (!unreadable.includes(stub))
+      return scheduler.run(() => readAttachment(source.pouch, doc, name));
+    // The `indexeddb` adapter returns the data of a revision that has never won with its stub.
+    if (stub.data !== undefined) return stub.data;
+    const message = `The database has lost the data of ${JSON.stringify(name)}`;
+    throw new FastSyncError(message, { code: 'fast_sync_attachment', status: 404 });
+  }
+
   async function tryToComplete(doc: Doc): Promise<boolean> {
     if (attachmentsOf(doc).length === 0) return true;
     const download = server && new AttachmentDownload(doc, { source: server, scheduler, stats });
     try {
-      await fillStubs(doc, available, download, options);
+      await fillStubs(doc, (name, stub) =>
+        download
+          ? download.fetch(name, stub, available.get(stub))
+          : readFromSource(doc, name, stub),
+      );
       consecutiveFailures = 0;
       return true;
     } catch (error) {
@@ -78,7 +98,6 @@ export async function fetchAttachmentsIndividually(
     }
   }
 
-  const docsWithStubs = docs.filter((doc) => attachmentsOf(doc).length > 0);
   if (server && reuseFrom) {
     await Promise.all(docsWithStubs.map((doc) => readUnchanged(reuseFrom, doc, available)));
   }
@@ -87,21 +106,13 @@ export async function fetchAttachmentsIndividually(
   return { complete: docs.filter((_, index) => isComplete[index]), missing, failed };
 }
 
-/**
- * @param available - Data that does not have to be fetched.
- * @param download - If absent, the source's `getAttachment` method is used.
- */
 async function fillStubs(
   doc: Doc,
-  available: DataByStub,
-  download: AttachmentDownload | undefined,
-  { source, scheduler }: IndividualFetchOptions,
+  fetchData: (name: string, stub: Attachment) => Promise<BinaryData | string>,
 ): Promise<void> {
   await Promise.all(
     attachmentsOf(doc).map(async ([name, attachment]) => {
-      attachment.data = download
-        ? await download.fetch(name, attachment, available.get(attachment))
-        : await scheduler.run(() => readAttachment(source.pouch, doc, name));
+      attachment.data = await fetchData(name, attachment);
       delete attachment.stub;
       delete attachment.length;
     }),
@@ -114,7 +125,8 @@ async function readUnchanged(target: Database, doc: Doc, available: DataByStub):
     const winner = await target.pouch.get(doc._id);
     for (const [name, stub] of attachmentsOf(doc)) {
       if (!stub.digest || winner._attachments?.[name]?.digest !== stub.digest) continue;
-      available.set(stub, { data: await readAttachment(target.pouch, winner, name) });
+      const data = await tryToReuse(target, winner, name);
+      if (data) available.set(stub, { data });
     }
   } catch (error) {
     // Whatever was not read is downloaded. Usually the target simply does not have the document.

@@ -15,7 +15,7 @@ import type { AttachmentBuffer } from './buffer.js';
 import { AttachmentDownload } from './download.js';
 import { receiveBase64, type ReceivedData } from './integrity.js';
 import { isTransient, type AttachmentScheduler } from './scheduler.js';
-import { readAttachment, removeTransferFields, setAttachmentData } from './stubs.js';
+import { removeTransferFields, setAttachmentData, tryToReuse } from './stubs.js';
 
 /**
  * Documents that are completed at once. It bounds reads of the target; the scheduler limits
@@ -165,13 +165,15 @@ export class AttachmentResolver {
     const resolveStub = async ([name, stub]: [string, Attachment]) => {
       const existing = existingByName.get(name);
       // Only the digest shows that the bytes are equal. PouchDB keeps `revpos` after a rename.
-      if (!targetDoc || !existing || existing.digest !== stub.digest) {
-        setAttachmentData(stub, await download.fetch(name, stub));
-      } else if (this.#options.needsAllData) {
-        setAttachmentData(stub, await readAttachment(this.#options.target.pouch, targetDoc, name));
-      } else {
+      const isUnchanged = targetDoc && existing?.digest && existing.digest === stub.digest;
+      if (isUnchanged && !this.#options.needsAllData) {
         keepAsStub(stub, existing, doc._rev);
+        return;
       }
+      const data = isUnchanged
+        ? await tryToReuse(this.#options.target, targetDoc, name)
+        : undefined;
+      setAttachmentData(stub, data ?? (await download.fetch(name, stub)));
     };
     await Promise.all(stubs.map(resolveStub));
   }

@@ -6,6 +6,7 @@ import { loadEngine } from '../engine/load-engine.js';
 import { messageOf, RestartRequiredError } from '../errors.js';
 import type { AdaptiveBatcher } from '../http/adaptive-batcher.js';
 import { hasWebAssembly } from '../platform/environment.js';
+import { keepsDataOfStubs } from '../pouchdb/attachment-storage.js';
 import { isWrapped } from '../pouchdb/wrappers.js';
 import type { Doc, RevisionRef } from '../protocol/types.js';
 import { throwIfAborted } from '../util/async.js';
@@ -94,13 +95,15 @@ export class DocumentFetcher {
   }
 
   /**
-   * Downloads the attachments that were left as stubs because the target had their data.
+   * Downloads the data of stubs for which the target has rejected `docs`. These are stubs in `docs`,
+   * or in other revisions of the same documents that the target has stored.
    *
    * @returns Whether there were any.
    */
   async downloadStubs(docs: Doc[]): Promise<boolean> {
     const wasmFetcher = await this.#wasmFetcher;
-    return wasmFetcher ? wasmFetcher.downloadStubs(docs) : false;
+    if (await wasmFetcher?.downloadStubs(docs)) return true;
+    return this.#pouchFetcher.restoreLostAttachments(docs);
   }
 
   /** Never rejects. It resolves with `undefined` if the engine cannot be used. */
@@ -125,12 +128,14 @@ export class DocumentFetcher {
     // Wrappers expect to see the data of all attachments.
     const hasWrappers =
       isWrapped(source.pouch, 'bulkGet') || isWrapped(this.#context.target.pouch, 'bulkDocs');
+    const { target } = this.#context;
+    const acceptsStubs = keepsDataOfStubs(target.pouch) && target.isUnmodified('bulkDocs');
     return new WasmFetcher({
       ...this.#context,
       engineClass,
       source,
       isTargetEmpty: () => this.#isTargetEmpty,
-      needsAllData: needsAllData || hasWrappers,
+      needsAllData: needsAllData || hasWrappers || !acceptsStubs,
       signal,
     });
   }

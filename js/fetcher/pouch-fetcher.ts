@@ -2,6 +2,7 @@
 // WebAssembly, and for revisions that the engine has given up on.
 import { BulkDownloader } from '../attachments/bulk-download.js';
 import { fetchAttachmentsIndividually } from '../attachments/fetch-individually.js';
+import { restoreLostAttachments } from '../attachments/restore.js';
 import { AttachmentScheduler } from '../attachments/scheduler.js';
 import type { AdaptiveBatcher } from '../http/adaptive-batcher.js';
 import { DEFAULT_CONCURRENCY, DEFAULT_MAX_BUFFER_BYTES } from '../options.js';
@@ -90,6 +91,12 @@ export class PouchFetcher {
   async next(maxCount: number, waitForAll: boolean): Promise<FetchResult> {
     const result = this.#toResult(await this.#dequeue(maxCount, waitForAll));
     return this.#addAttachments(result);
+  }
+
+  /** See {@link restoreLostAttachments}. */
+  restoreLostAttachments(docs: Doc[]): Promise<boolean> {
+    const { source, target, stats } = this.#options;
+    return restoreLostAttachments(target, docs, { source, scheduler: this.#scheduler, stats });
   }
 
   /** Starts reads until the concurrency or the buffer limit is reached. */

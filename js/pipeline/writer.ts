@@ -4,6 +4,7 @@ import type { PouchDatabase } from '../database/pouch-database.js';
 import { hasStatus } from '../errors.js';
 import { AdaptiveBatcher, type BatchLimits } from '../http/adaptive-batcher.js';
 import { isMainThread, yieldToEventLoop } from '../platform/environment.js';
+import { splitIntoSafeWrites } from '../pouchdb/attachment-storage.js';
 import type { Method } from '../pouchdb/internals.js';
 import { isWrapped, withWrappers } from '../pouchdb/wrappers.js';
 import { revisionKey, revisionOf } from '../protocol/revisions.js';
@@ -144,15 +145,19 @@ function createLocalWrite(
     target.bulkDocsUnwrapped({ docs, new_edits: false }, { timeout: options.timeout });
 
   return async (tally, { signal, downloadStubs }) => {
-    const send = async (docs: Doc[]) => {
-      await yieldToEventLoop();
-      const results = await bulkDocs(docs).catch(async (error: unknown) => {
+    const writeGroup = (docs: Doc[]) =>
+      bulkDocs(docs).catch(async (error: unknown) => {
         // 412 is `missing_stub`: the revision that had the attachment may have been compacted
         // since.
         if (!hasStatus(error, 412) || !(await downloadStubs?.(docs))) throw error;
         return bulkDocs(docs);
       });
-      tally.recordResponse(docs, results);
+    const send = async (docs: Doc[]) => {
+      await yieldToEventLoop();
+      const results: BulkDocsResult[][] = [];
+      for (const group of splitIntoSafeWrites(target.pouch, docs))
+        results.push(await writeGroup(group));
+      tally.recordResponse(docs, results.flat());
     };
     const items = tally.unresolvedDocs;
     const { failedItems, fatalError } = await batcher.run({ items, sizeOf: () => 1, send, signal });

@@ -5,9 +5,14 @@
 // throws an uncaught TypeError.
 import type { AdapterChanges, AdapterChangesOptions, PouchInstance } from './internals.js';
 
-const LEVEL_ADAPTERS = ['leveldb', 'memory', 'localstorage'];
+export const LEVEL_ADAPTERS = ['leveldb', 'memory', 'localstorage'];
 
 const guardedInstances = new WeakSet<PouchInstance>();
+
+/** Whether a write can delete the bodies of recent revisions. */
+export function compactsOnWrite(db: PouchInstance): boolean {
+  return Boolean(db.auto_compaction) || Boolean(db.__opts?.revs_limit);
+}
 
 /**
  * Wraps `_changes` of a LevelDB-based instance whose writes delete recent revisions. Other
@@ -15,8 +20,8 @@ const guardedInstances = new WeakSet<PouchInstance>();
  * instance's `changes()` for every read.
  */
 export function guardLevelChanges(db: PouchInstance): void {
-  const compactsOnWrite = db.auto_compaction || db.__opts?.revs_limit;
-  if (!compactsOnWrite || !LEVEL_ADAPTERS.includes(db.adapter) || guardedInstances.has(db)) return;
+  if (!compactsOnWrite(db) || !LEVEL_ADAPTERS.includes(db.adapter) || guardedInstances.has(db))
+    return;
   guardedInstances.add(db);
   const read = db._changes.bind(db);
   db._changes = (options) =>

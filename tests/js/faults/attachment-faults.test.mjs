@@ -370,14 +370,13 @@ test('downloads an unchanged attachment if the target drops its copy before the 
   couch.clearLog();
 
   // Just before the batch is written, another tab removes the attachment from the document.
-  const { bulkDocs } = db;
-  let hasEdited = false;
-  db.bulkDocs = async function (request, ...args) {
-    if (!hasEdited && request.docs?.some((doc) => doc._id === 'doc')) {
-      hasEdited = true;
-      await bulkDocs.call(db, { docs: [{ _id: 'doc', _rev: rev1, editedLocally: true }] });
+  const write = db._bulkDocs;
+  db._bulkDocs = async (request, ...args) => {
+    if (request.docs.some((doc) => doc._id === 'doc')) {
+      db._bulkDocs = write;
+      await db.put({ _id: 'doc', _rev: rev1, editedLocally: true });
     }
-    return bulkDocs.call(db, request, ...args);
+    write.call(db, request, ...args);
   };
 
   const { result, error } = await recordEvents(db.replicate.from(url)).ended;
@@ -388,6 +387,40 @@ test('downloads an unchanged attachment if the target drops its copy before the 
   const storedDoc = await db.get('doc', { rev: rev2, attachments: true });
   assert.equal(storedDoc._attachments.a.data, _attachments.a.data);
 });
+
+/** @type {Record<string, (t: import('node:test').TestContext) => any>} */
+const TARGETS_THAT_NEED_DATA = {
+  'an unknown adapter': (t) => {
+    withWasm.adapter('third-party', withWasm.adapters.memory, false);
+    return createLocalDb(t, withWasm, { adapter: 'third-party' });
+  },
+  'a replaced bulkDocs': (t) => {
+    const db = createLocalDb(t, withWasm);
+    const { bulkDocs } = db;
+    return Object.assign(db, { bulkDocs: (...args) => bulkDocs.apply(db, args) });
+  },
+};
+
+for (const [description, createTarget] of Object.entries(TARGETS_THAT_NEED_DATA)) {
+  test(`passes the data of an unchanged attachment to ${description}, without a download`, async (t) => {
+    const { couch, database, url } = await setupServer(t, { docs: makeDocsWithAttachments(2) });
+    const db = createTarget(t);
+    await db.replicate.from(url);
+    database.bulkDocs([{ ...(await db.get('note-00001')), edited: true }]);
+    const writtenStubs = [];
+    const write = db._bulkDocs;
+    db._bulkDocs = (request, ...args) => {
+      writtenStubs.push(...request.docs.filter((doc) => doc._attachments?.a.stub));
+      write.call(db, request, ...args);
+    };
+
+    await db.replicate.from(url);
+
+    assert.deepEqual(writtenStubs, []);
+    assert.equal(couch.countRequests(/GET \/db\/note-\d+\/a/), 0);
+    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+  });
+}
 
 test('does not reuse a different attachment of the same name from a local edit', async (t) => {
   const { couch, database, url } = await setupServer(t);
