@@ -32,9 +32,10 @@ export interface Options {
    */
   concurrency?: number | undefined;
   /**
-   * The maximum size of prefetched documents and attachments in bytes, including requests in
-   * flight: at least 65536. One batch takes up at most half of it. A larger document is fetched
-   * alone.
+   * The maximum size of the documents and attachments that one direction holds in memory, in bytes:
+   * at least 65536. It covers the batch that is being written, which takes up about half of it at
+   * most, prefetched documents, requests in flight, and a changes feed that includes documents. A
+   * larger document is fetched alone.
    *
    * @defaultValue 16777216 (16 MiB)
    */

@@ -9,8 +9,8 @@ use crate::time::Timestamp;
 pub struct Config {
     /// Maximum number of requests in flight. Default: 3.
     pub max_concurrency: u32,
-    /// Maximum size of the documents that are prefetched but not yet delivered, including the
-    /// expected size of the responses in flight. Default: 16 MiB.
+    /// Maximum size of the documents that the host holds: the batch that it is writing, the
+    /// prefetched documents, and the expected size of the responses in flight. Default: 16 MiB.
     ///
     /// The planner exceeds this limit only to fetch the next revisions to deliver.
     pub max_buffer_bytes: u64,

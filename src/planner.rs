@@ -4,7 +4,8 @@
 //! each event collects the output from the `poll_*` methods:
 //!
 //! 1. [`Planner::poll_request`] until it returns `None`, sending each request.
-//! 2. [`Planner::poll_batch`]. A delivered batch frees buffer space, so go back to step 1.
+//! 2. [`Planner::poll_batch`]. Once the batch is written, [`Planner::handle_batch_written`] frees
+//!    its buffer space.
 //! 3. [`Planner::poll_timeout`], setting a timer for [`Planner::handle_timeout`].
 //!
 //! See the [crate documentation](crate) for an example.
@@ -52,6 +53,8 @@ const INITIAL_CONCURRENCY: u32 = 3;
 pub struct Planner {
     config: Config,
     queue: RevisionQueue,
+    /// Size of the latest batch, until [`Self::handle_batch_written`] is called.
+    delivered_bytes: u64,
     in_flight: InFlightRequests,
     batch_sizer: BatchSizer,
     bandwidth: BandwidthEstimator,
@@ -73,6 +76,7 @@ impl Planner {
     pub fn new(config: Config) -> Self {
         Self {
             queue: RevisionQueue::default(),
+            delivered_bytes: 0,
             in_flight: InFlightRequests::default(),
             batch_sizer: BatchSizer::new(),
             bandwidth: BandwidthEstimator::default(),

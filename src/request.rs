@@ -19,6 +19,10 @@ pub struct Request {
     pub revisions: Vec<RevisionIndex>,
     /// The parameters, which apply to all of the revisions.
     pub params: BulkGetParams,
+    /// A JSON response of this size holds much larger documents than expected. The caller should
+    /// then report its complete results, if there are any, and fail the request. The planner
+    /// requests the other revisions again, and does not count that as a failure.
+    pub max_response_bytes: u64,
 }
 
 /// The parameters of a `_bulk_get` request.

@@ -24,7 +24,6 @@ import {
 import { documentPath, hasSafeDocumentPath } from '../protocol/paths.js';
 import { attachmentsOf } from '../protocol/revisions.js';
 import type { Attachment, Doc } from '../protocol/types.js';
-import { invalidateCachedJson, stringifyCached } from '../util/json.js';
 
 /** Above this total size, a document's attachments are worth a request of their own. */
 const MULTIPART_THRESHOLD_BYTES = 256 * 1024;
@@ -37,7 +36,7 @@ const multipartFailedAt = new Map<string, number>();
 
 /**
  * Removes the fields that PouchDB does not upload from `docs`, in place, and selects the documents
- * that should be sent as multipart. Use {@link encodeAsJson} for the others.
+ * that should be sent as multipart. Use {@link inlineAttachments} for the others.
  */
 export async function prepareUploads(
   docs: Doc[],
@@ -50,14 +49,12 @@ export async function prepareUploads(
   return largeDocs.map((doc) => new MultipartUpload(doc, createBoundary(randomSource)));
 }
 
-/** Returns the JSON of a document. As in PouchDB, its attachment data is replaced with base64. */
-export async function encodeAsJson(doc: Doc): Promise<string> {
-  if (!doc._attachments) return stringifyCached(doc);
-  for (const attachment of Object.values(doc._attachments)) {
+/** Prepares a document for `JSON.stringify`. As in PouchDB, attachment data becomes base64. */
+export async function inlineAttachments(doc: Doc): Promise<void> {
+  for (const [, attachment] of attachmentsOf(doc)) {
     if (attachment.data === undefined || typeof attachment.data === 'string') continue;
     attachment.data = await encodeBase64(attachment.data);
   }
-  return JSON.stringify(doc);
 }
 
 /** Makes uploads to this database use JSON for a while. */
@@ -124,7 +121,6 @@ export class MultipartUpload {
 
 function cleanAttachments(doc: Doc): void {
   if (!doc._attachments) return;
-  invalidateCachedJson(doc);
   if (doc._deleted) {
     delete doc._attachments;
     return;

@@ -68,9 +68,13 @@ export class ChangeBuffer {
     this.#endPage = { changes: [], lastSeq, pending: 0, isEnd: true };
   }
 
-  /** Returns `undefined` if more rows have to be read first. */
-  takePage(): ChangesPage | undefined {
-    const minCount = this.#hasReachedEnd ? 1 : (this.#batchSize ?? 1);
+  /**
+   * Returns `undefined` if more rows have to be read first.
+   *
+   * @param fittingRows - How many rows fit into memory. If a batch does not, pages are smaller.
+   */
+  takePage(fittingRows = Infinity): ChangesPage | undefined {
+    const minCount = this.#hasReachedEnd ? 1 : Math.min(this.#batchSize ?? 1, fittingRows);
     const isReady = this.#changes.length >= minCount;
     const changes = isReady ? this.#changes.splice(0, this.#batchSize ?? FIRST_PAGE_ROWS) : [];
     const lastChange = changes[changes.length - 1];

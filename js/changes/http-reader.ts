@@ -6,7 +6,9 @@
 // normal request, which the server responds to at once. The feed only fails if that fails too.
 import type { HttpDatabase } from '../database/http-database.js';
 import { badShapeError, hasStatus, type RequestContext } from '../errors.js';
-import { parseJsonResponse, streamText } from '../http/body.js';
+import { ReadSizer } from '../fetcher/read-sizer.js';
+import { builtinReadSize } from '../http/adaptive-batcher.js';
+import { CutoffError, parseJsonResponse, streamText } from '../http/body.js';
 import { FILTERED_FEED_TIMEOUT_FACTOR } from '../http/client.js';
 import { withIdleTimeout, type IdleTimer } from '../http/idle-timeout.js';
 import type { EarlyResults } from '../http/results-parser.js';
@@ -25,6 +27,7 @@ import type { Log } from '../log.js';
 import {
   buildChangesPath,
   buildChangesRequest,
+  includesDocs,
   isRawChange,
   parseChangesResponse,
   type ChangesOptions,
@@ -37,6 +40,7 @@ import type { RawChange, Seq } from '../protocol/types.js';
 import type { StatsCollector } from '../stats.js';
 import { Notifier, onAbort, throwIfAborted } from '../util/async.js';
 import { getProperty } from '../util/guards.js';
+import { totalJsonLength } from '../util/json.js';
 import { originOf } from '../util/url.js';
 import { ChangeBuffer } from './change-buffer.js';
 import { nextPollDelayMs, stopPolling, tryAcquireSlot } from './longpoll-slots.js';
@@ -108,6 +112,8 @@ export interface HttpReaderOptions {
   since: Seq;
   /** The app's `batch_size`, if it has set one. */
   batchSize: number | undefined;
+  /** The target size of a page whose rows include documents. */
+  targetPageBytes: number;
   /** Is called when a live feed resumes waiting for changes after a failed or aborted request. */
   onReconnect?: (interruption: Interruption) => void;
   stats: StatsCollector;
@@ -121,6 +127,10 @@ export class HttpChangesReader implements ChangesReader {
   readonly #origin: string;
   readonly #buffer: ChangeBuffer;
   readonly #sizer: PageSizer;
+  /** `undefined` unless the rows include documents. */
+  readonly #bodySizer: ReadSizer | undefined;
+  /** How many rows fit into a page, judging by the latest ones. */
+  #fittingRows = Infinity;
   readonly #longPollTimeoutMs: number;
   readonly #requests: {
     withHeartbeat: ChangesRequest;
@@ -161,14 +171,19 @@ export class HttpChangesReader implements ChangesReader {
       withServerTimeout: buildChangesRequest({ ...changesOptions, heartbeat: false, timeout }),
       builtin: buildChangesRequest(changesOptions),
     };
-    if (!this.#isFiltered) void this.#detectSeqInterval();
+    if (includesDocs(changesOptions)) {
+      this.#bodySizer = new ReadSizer(options.targetPageBytes, builtinReadSize(batchSize));
+      this.#sizer.setMaxRows(this.#bodySizer.fittingCount);
+    }
+    // A page with documents may be cut off after any row, so each row needs a sequence.
+    if (!this.#isFiltered && !this.#bodySizer) void this.#detectSeqInterval();
     onAbort(signal, () => stopPolling(this));
   }
 
   async next(): Promise<ChangesPage> {
     while (true) {
       throwIfAborted(this.#options.signal);
-      const page = this.#buffer.takePage();
+      const page = this.#buffer.takePage(this.#fittingRows);
       if (page) return page;
       if (this.#failure) throw this.#failure.error;
       // The read continues in the background, so that its first rows can be returned early.
@@ -306,7 +321,7 @@ export class HttpChangesReader implements ChangesReader {
       this.#sizer.grow(rowCount);
       if (rowCount === 0) this.#scannedSeq = lastSeq;
       const hasEndedEarly = performance.now() - startedAt < MIN_LONG_POLL_INTERVAL_MS;
-      if (results.length === 0 && hasEndedEarly) await this.#sleep(MIN_LONG_POLL_INTERVAL_MS);
+      if (rowCount === 0 && hasEndedEarly) await this.#sleep(MIN_LONG_POLL_INTERVAL_MS);
     }
   }
 
@@ -377,6 +392,11 @@ export class HttpChangesReader implements ChangesReader {
         this.#fetchPage(request, page, controller.signal, idleTimer),
       );
     } catch (error) {
+      if (error instanceof CutoffError) {
+        controller.abort();
+        this.#options.stats.recordRequest('feed', 0);
+        return { results: [] };
+      }
       const wasOutage = !this.#longPoll?.isReplaced && mayBeOutage(error);
       this.#interruption = { wasOutage: wasOutage || Boolean(this.#interruption?.wasOutage) };
       this.#scannedSeq = undefined;
@@ -435,6 +455,8 @@ export class HttpChangesReader implements ChangesReader {
     return {
       // A retry continues after the last sequence, so rows after it would be read twice.
       canEndWith: (row) => isSeq(getProperty(row, 'seq')),
+      maxBytes: this.#bodySizer?.maxBytes,
+      cutsOff: true,
       onResults: (rows, textLength) => {
         // A `fetch` that ignores the signal keeps delivering rows that have been requested again.
         if (signal.aborted) return;
@@ -455,7 +477,18 @@ export class HttpChangesReader implements ChangesReader {
     const hasAdvanced = this.#buffer.add(rows, seqOfLastRow);
     if (!hasAdvanced) throw badShapeError(this.#context, 'the page does not advance the sequence');
     if (rows.length > 0) this.#scannedSeq = undefined;
+    this.#adaptToBodies(rows);
     this.#updated.notifyAll();
+  }
+
+  #adaptToBodies(rows: RawChange[]): void {
+    if (!this.#bodySizer || rows.length === 0) return;
+    const { source, batchSize } = this.#options;
+    this.#bodySizer.record(rows.length, totalJsonLength(rows));
+    this.#fittingRows = this.#bodySizer.fittingCount;
+    // A page that cannot be cut off is no larger than one of PouchDB.
+    const ownLimit = source.transport.streamsResponses ? Infinity : builtinReadSize(batchSize);
+    this.#sizer.setMaxRows(Math.min(this.#fittingRows, batchSize ?? ownLimit));
   }
 
   /** Waits for `delayMs`, or until {@link pollNow} is called. */

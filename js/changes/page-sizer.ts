@@ -1,6 +1,6 @@
 // Chooses the number of rows to request from a server's changes feed. Pages grow while requests
 // succeed. After repeated failures, they fall back to the request that PouchDB sends.
-import { BUILTIN_BATCH_SIZE } from '../http/adaptive-batcher.js';
+import { builtinReadSize } from '../http/adaptive-batcher.js';
 import type { PageParams } from '../protocol/changes.js';
 
 /** Rows of the first page. It is small, because nothing else can start before it has arrived. */
@@ -26,17 +26,18 @@ export class PageSizer {
   readonly #batchSize: number | undefined;
   readonly #builtinRows: number;
   #rows: number;
+  #maxRows = Infinity;
   #hasFallenBack = false;
   #supportsSeqInterval = false;
 
   constructor(batchSize: number | undefined) {
     this.#batchSize = batchSize;
-    this.#builtinRows = Math.min(batchSize ?? BUILTIN_BATCH_SIZE, BUILTIN_BATCH_SIZE);
+    this.#builtinRows = builtinReadSize(batchSize);
     this.#rows = Math.max(FIRST_PAGE_ROWS, batchSize ?? 0);
   }
 
   get rows(): number {
-    return this.#rows;
+    return Math.min(this.#rows, this.#maxRows);
   }
 
   /** Whether requests should only have the parameters that PouchDB sends. */
@@ -45,12 +46,17 @@ export class PageSizer {
   }
 
   get isLargerThanBuiltin(): boolean {
-    return this.#rows > this.#builtinRows;
+    return this.rows > this.#builtinRows;
   }
 
   /** Only CouchDB supports `seq_interval`, and a filtered feed needs the sequence of every row. */
   enableSeqInterval(): void {
     this.#supportsSeqInterval = true;
+  }
+
+  /** Limits pages to the rows that fit into memory, until it is called again. */
+  setMaxRows(maxRows: number): void {
+    this.#maxRows = maxRows;
   }
 
   /**
@@ -63,7 +69,7 @@ export class PageSizer {
    * @param rowsRead - The number of rows so far. Batches are counted from the first one.
    */
   nextPage(rowsRead: number): Pick<PageParams, 'limit' | 'seqInterval'> {
-    const rows = this.#rows;
+    const { rows } = this;
     const seqInterval = this.#batchSize ?? DEFAULT_SEQ_INTERVAL;
     const isUseful = seqInterval >= 2 && seqInterval <= rows;
     if (!this.#supportsSeqInterval || this.#hasFallenBack || !isUseful) return { limit: rows };
@@ -75,19 +81,19 @@ export class PageSizer {
   /** @param receivedRows - The number of rows in the page that has just arrived. */
   grow(receivedRows: number): void {
     // A page that was not full does not show that the current size works.
-    if (this.#hasFallenBack && receivedRows < this.#rows) return;
+    if (this.#hasFallenBack && receivedRows < this.rows) return;
     const factor = this.#hasFallenBack ? CAUTIOUS_GROWTH_FACTOR : GROWTH_FACTOR;
     this.#rows = Math.max(this.#rows, Math.min(MAX_PAGE_ROWS, Math.ceil(this.#rows * factor)));
   }
 
   /** Undoes one step of growth, but stays at or above PouchDB's page size. */
   shrink(): void {
-    this.#rows = Math.max(this.#builtinRows, Math.ceil(this.#rows / GROWTH_FACTOR));
+    this.#rows = Math.max(this.#builtinRows, Math.ceil(this.rows / GROWTH_FACTOR));
   }
 
   /** Goes below PouchDB's page size, because even that has failed. */
   halve(): void {
-    this.#rows = Math.ceil(this.#rows / 2);
+    this.#rows = Math.ceil(this.rows / 2);
   }
 
   fallBack(): void {

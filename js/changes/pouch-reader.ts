@@ -4,12 +4,13 @@ import type { Database } from '../database/database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import { RestartRequiredError } from '../errors.js';
 import { startInterval } from '../platform/timers.js';
-import type { ChangesFeed, ChangesResult } from '../pouchdb/internals.js';
+import type { ChangesFeed, ChangesQuery, ChangesResult } from '../pouchdb/internals.js';
 import { repairSeqCounter } from '../pouchdb/multi-tab.js';
-import type { ChangesOptions } from '../protocol/changes.js';
+import { includesDocs, type ChangesOptions } from '../protocol/changes.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Seq } from '../protocol/types.js';
 import { Notifier, onAbort, throwIfAborted } from '../util/async.js';
+import { PageQuery } from './page-query.js';
 import type { ChangesPage, ChangesReader } from './types.js';
 
 /** Rows of a page unless the app sets `batch_size`. Enough for several parallel uploads. */
@@ -26,13 +27,18 @@ export interface PouchReaderOptions {
   since: Seq;
   /** The app's `batch_size`, if it has set one. */
   batchSize: number | undefined;
+  /** The most rows that one query may return if it holds their bodies. */
+  maxQueryRows: number;
+  /** From `createChangeFilter`. It is applied as soon as rows arrive, to release their bodies. */
+  filter: (change: Change) => boolean;
   /** End after this many pages that were not full, even if the app keeps adding changes. */
   maxTailReads?: number;
   signal: AbortSignal;
 }
 
 interface LiveChange {
-  change: Change;
+  /** `undefined` if the filter has excluded it. */
+  change: Change | undefined;
   pending: number | null;
   /** The position of the feed after this change. */
   lastSeq: Seq;
@@ -41,12 +47,15 @@ interface LiveChange {
 export class PouchChangesReader implements ChangesReader {
   readonly #options: PouchReaderOptions;
   readonly #pageRows: number;
+  readonly #pageQuery: PageQuery;
   /** The source, if each tab has its own sequence counter. See pouchdb/multi-tab.ts. */
   readonly #multiTabSource: PouchDatabase | undefined;
   #since: Seq;
   #phase: 'catchingUp' | 'caughtUp' | 'listening' = 'catchingUp';
   #tailReadsLeft: number;
   #currentFeed: ChangesFeed | undefined;
+  /** The number of changes after the latest query, if the source reports it. */
+  #pending: number | null = null;
   /** The database's sequence after the previous empty page. */
   #seqAfterEmptyPage: Seq | undefined;
   /** This tab's sequence counter at the last check. */
@@ -57,9 +66,17 @@ export class PouchChangesReader implements ChangesReader {
   #failure: { error: unknown } | undefined;
 
   constructor(options: PouchReaderOptions) {
-    const { source } = options;
+    const { source, changesOptions, batchSize, maxQueryRows, filter } = options;
+    const isRemoteWithDocs = source.isRemote && includesDocs(changesOptions);
     this.#options = options;
-    this.#pageRows = options.batchSize ?? DEFAULT_PAGE_ROWS;
+    // Each query of a server is a round trip, so a page does not wait for many of them.
+    this.#pageRows = batchSize ?? (isRemoteWithDocs ? maxQueryRows : DEFAULT_PAGE_ROWS);
+    this.#pageQuery = new PageQuery({
+      changesOptions,
+      maxQueryRows: source.isRemote ? this.#pageRows : maxQueryRows,
+      filter,
+      query: (query) => this.#query(query),
+    });
     this.#multiTabSource = !source.isHttp && source.hasPerTabSequences ? source : undefined;
     this.#since = options.since;
     this.#tailReadsLeft = options.maxTailReads ?? Infinity;
@@ -80,14 +97,14 @@ export class PouchChangesReader implements ChangesReader {
     if (this.#multiTabSource && this.#tabSeq === undefined)
       await this.#startAtTabSeq(this.#multiTabSource);
 
-    const { results: changes, last_seq: lastSeq, pending } = await this.#queryPage();
-    if (changes.length < this.#pageRows) this.#tailReadsLeft -= 1;
-    // The `last_seq` of a filtered page may lie after matching rows that were not returned.
-    this.#since = changes[changes.length - 1]?.seq ?? lastSeq;
-    const isEnd = changes.length === 0;
+    this.#pending = null;
+    const { changes, rowCount, lastSeq } = await this.#pageQuery.read(this.#since, this.#pageRows);
+    if (rowCount < this.#pageRows) this.#tailReadsLeft -= 1;
+    this.#since = lastSeq;
+    const isEnd = rowCount === 0;
     if (isEnd && (await this.#mayHaveSkippedRows())) return this.#readPage();
     if (isEnd) this.#phase = 'caughtUp';
-    return { changes, lastSeq: this.#since, pending, isEnd };
+    return { changes, lastSeq, pending: this.#pending, isEnd };
   }
 
   /** This tab's next write may have a lower sequence than the checkpoint. */
@@ -97,22 +114,13 @@ export class PouchChangesReader implements ChangesReader {
     await repairSeqCounter(source.pouch);
   }
 
-  async #queryPage(): Promise<ChangesResult & { pending: number | null }> {
-    const { source, changesOptions, signal } = this.#options;
+  async #query(query: ChangesQuery): Promise<ChangesResult> {
+    const { source, signal } = this.#options;
     throwIfAborted(signal);
-    const limit = this.#pageRows;
-    const query = {
-      ...changesOptions,
-      since: this.#since,
-      limit,
-      batch_size: limit,
-      return_docs: true,
-    };
     const feed = source.pouch.changes(query);
     this.#currentFeed = feed;
-    let pending: number | null = null;
     feed.on?.('change', (_change, remaining) => {
-      pending = remaining ?? null;
+      this.#pending = remaining ?? null;
     });
     // There is no idle limit, because a filter may read for a long time without blocking the
     // database.
@@ -120,7 +128,7 @@ export class PouchChangesReader implements ChangesReader {
       ? feed
       : source.call(() => feed, Infinity));
     throwIfAborted(signal);
-    return { results: result.results, last_seq: result.last_seq, pending };
+    return result;
   }
 
   /**
@@ -145,7 +153,7 @@ export class PouchChangesReader implements ChangesReader {
       const taken = this.#liveChanges.splice(0, this.#pageRows);
       const last = taken[taken.length - 1];
       if (last) {
-        const changes = taken.map(({ change }) => change);
+        const changes = taken.flatMap(({ change }) => change ?? []);
         return { changes, lastSeq: last.lastSeq, pending: last.pending, isEnd: false };
       }
       if (this.#failure) throw this.#failure.error;
@@ -155,7 +163,7 @@ export class PouchChangesReader implements ChangesReader {
   }
 
   #listen(): void {
-    const { source, changesOptions, signal } = this.#options;
+    const { source, changesOptions, filter, signal } = this.#options;
     const fail = (error: unknown) => {
       this.#failure = { error };
       this.#updated.notifyAll();
@@ -173,7 +181,8 @@ export class PouchChangesReader implements ChangesReader {
     this.#currentFeed = feed;
     feed.on('change', (row, pending, lastSeq) => {
       this.#since = row.seq ?? lastSeq ?? this.#since;
-      const change = Object.assign(row, { seq: this.#since });
+      const candidate = Object.assign(row, { seq: this.#since });
+      const change = filter(candidate) ? candidate : undefined;
       this.#liveChanges.push({ change, pending: pending ?? null, lastSeq: this.#since });
       this.#updated.notifyAll();
     });
@@ -200,9 +209,11 @@ export class PouchChangesReader implements ChangesReader {
     if (currentSeq < feedSeq) await repairSeqCounter(source.pouch);
     if (currentSeq === previousSeq || previousSeq >= feedSeq) return;
 
-    const range = { since: previousSeq, limit: currentSeq - previousSeq, return_docs: true };
-    const { results } = await source.pouch.changes({ ...this.#options.changesOptions, ...range });
-    for (const change of results.filter(({ seq }) => seqNumber(seq) <= currentSeq)) {
+    const { changesOptions, maxQueryRows, filter } = this.#options;
+    const query = (range: ChangesQuery) => source.changes(range);
+    const pageQuery = new PageQuery({ changesOptions, maxQueryRows, filter, query });
+    const { changes } = await pageQuery.read(previousSeq, currentSeq - previousSeq);
+    for (const change of changes.filter(({ seq }) => seqNumber(seq) <= currentSeq)) {
       this.#liveChanges.push({ change, pending: null, lastSeq: feedSeq });
     }
     this.#updated.notifyAll();

@@ -1,12 +1,13 @@
 // A database on a server that PouchDB's own HTTP adapter is used for. The plugin sends the requests
 // itself, except for methods that the app has replaced.
 import { inspectError, requestError, statusError } from '../errors.js';
-import { parseJsonResponse, readText, responseError } from '../http/body.js';
+import { CutoffError, parseJsonResponse, readText, responseError } from '../http/body.js';
 import { HttpClient } from '../http/client.js';
 import { withIdleTimeout } from '../http/idle-timeout.js';
 import { isThrottled } from '../http/retry-policy.js';
 import { withRetries } from '../http/retry.js';
 import { markConnectionsStale } from '../http/stale-connections.js';
+import type { EarlyResults } from '../http/results-parser.js';
 import { Transport } from '../http/transport.js';
 import {
   createHeadersLike,
@@ -53,7 +54,10 @@ export interface HttpDatabaseOptions {
 }
 
 /** A request whose response is JSON. */
-export interface JsonRequest extends Pick<RequestSettings, 'headers' | 'timeoutMs' | 'isOptional'> {
+export interface JsonRequest extends Pick<
+  RequestSettings,
+  'headers' | 'timeoutMs' | 'isOptional' | 'earlyResults'
+> {
   /** What the request is for, such as `Fetching documents`. Used in error messages. */
   operation: string;
   kind: RequestKind;
@@ -194,10 +198,11 @@ export class HttpDatabase {
    */
   async requestJson(path: string, request: JsonRequest): Promise<Record<string, unknown>> {
     const { kind, method, body, ...settings } = request;
+    const earlyResults = request.earlyResults && this.#withByteCount(request.earlyResults);
     try {
       const response = await this.fetch(path, {
         ...(method && { method, body }),
-        settings: { ...settings, isCountedByCaller: true },
+        settings: { ...settings, earlyResults, isCountedByCaller: true },
       });
       const text = await readText(response);
       const context = { operation: request.operation, url: this.baseUrl };
@@ -205,9 +210,19 @@ export class HttpDatabase {
       this.#stats.recordRequest(kind, text.length);
       return json;
     } catch (error) {
-      this.#stats.recordFailedRequest(kind);
+      if (error instanceof CutoffError) this.#stats.recordRequest(kind, 0);
+      else this.#stats.recordFailedRequest(kind);
       throw error;
     }
+  }
+
+  /** Adds early results to the statistics, because the text of the response omits them. */
+  #withByteCount(earlyResults: EarlyResults): EarlyResults {
+    const onResults = (results: unknown[], textLength: number) => {
+      earlyResults.onResults(results, textLength);
+      this.#stats.recordBytesReceived(textLength);
+    };
+    return { ...earlyResults, onResults };
   }
 
   /** Like {@link requestJson}, for a POST whose body is JSON. */

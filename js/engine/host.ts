@@ -40,6 +40,8 @@ export interface HostOptions {
   stats: StatsCollector;
   /** Not needed with a fixed query, for which the engine does not handle attachments. */
   attachments?: AttachmentResolver;
+  /** The caller keeps all documents, so cutting off a large response would save no memory. */
+  keepsAllResults?: boolean;
   createRequest(indexes: number[], params: BulkGetParams): EngineRequest;
   /** Is called before the engine sees a response to {@link Host.fetch}. */
   onResponse?: () => void;
@@ -74,13 +76,14 @@ export function createHost(options: HostOptions): EngineHost {
       return response;
     },
 
-    readText(response, { request, params }, onProgress, onResults) {
+    readText(response, { request, params }, onProgress, onResults, maxBytes) {
       // Documents whose attachments are still to be resolved cannot be delivered early.
       const allowsEarlyResults = response.status === 200 && params.attachments === 'stubs';
       const earlyResults = {
         onResults(results: unknown[]) {
           onResults(request.storeResults(parseBulkGetResults({ results }), false));
         },
+        ...(request.entries.length > 1 && !options.keepsAllResults && { maxBytes, cutsOff: true }),
       };
       return streamText(
         toHttpResponse(response),

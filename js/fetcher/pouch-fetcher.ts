@@ -5,12 +5,12 @@ import { fetchAttachmentsIndividually } from '../attachments/fetch-individually.
 import { restoreLostAttachments } from '../attachments/restore.js';
 import { AttachmentScheduler } from '../attachments/scheduler.js';
 import type { AdaptiveBatcher } from '../http/adaptive-batcher.js';
-import { DEFAULT_CONCURRENCY, DEFAULT_MAX_BUFFER_BYTES } from '../options.js';
+import { DEFAULT_CONCURRENCY } from '../options.js';
 import { isWrapped } from '../pouchdb/wrappers.js';
 import { attachmentsOf, revisionOf } from '../protocol/revisions.js';
 import type { Doc, RevisionRef } from '../protocol/types.js';
 import { awaitLater, throwIfAborted } from '../util/async.js';
-import { stringifyCached } from '../util/json.js';
+import { maxBufferBytesOf, maxReadTargetOf, ReadSizer } from './read-sizer.js';
 import { revisionError, RevisionReader, type RevisionRead } from './revision-reader.js';
 import type { FetcherContext, FetchResult } from './types.js';
 
@@ -19,9 +19,6 @@ const MAX_REVISIONS_PER_READ = 250;
 
 /** The target size of one read. It hides a round trip, and little is lost if the request fails. */
 const TARGET_READ_BYTES = 1_000_000;
-
-/** The assumed size of a document until the first one has arrived. */
-const INITIAL_DOC_BYTES = 2_000;
 
 /** Limit on the attachments of one result, which are all in memory until they are written. */
 const MAX_ATTACHMENT_BYTES_PER_RESULT = 5_000_000;
@@ -36,11 +33,14 @@ export interface PouchFetcherOptions extends FetcherContext {
   signal: AbortSignal;
 }
 
-/** A read that has started, and whose outcomes are not all delivered. */
-interface PrefetchedRead {
-  revisionCount: number;
+/** Consecutive revisions that are not delivered yet. */
+interface Segment {
+  /** Those that have no outcome yet. */
+  revisions: RevisionRef[];
+  /** Is set once a read has started, and resolves when `outcomes` is set. */
+  reading?: Promise<void>;
   /** Delivered outcomes are removed from this array. */
-  outcomes: Promise<RevisionRead[]>;
+  outcomes?: RevisionRead[];
 }
 
 export class PouchFetcher {
@@ -49,17 +49,21 @@ export class PouchFetcher {
   readonly #scheduler: AttachmentScheduler;
   readonly #bulkDownloader: BulkDownloader | undefined;
   readonly #maxBufferBytes: number;
-  /** Revisions that are not requested yet. Each call of `enqueue` adds one group. */
-  readonly #queue: RevisionRef[][] = [];
-  readonly #prefetched: PrefetchedRead[] = [];
-  #activeReadCount = 0;
-  #estimatedDocBytes = INITIAL_DOC_BYTES;
+  readonly #sizer: ReadSizer;
+  /** In the order of delivery. Each call of `enqueue` adds one segment, and reads divide it. */
+  readonly #queue: Segment[] = [];
+  /** The size of the documents that are read or being read. The latter is an estimate. */
+  #prefetchedBytes = 0;
+  /** The size of the result that is being collected or written, including its attachments. */
+  #deliveredBytes = 0;
 
   constructor(options: PouchFetcherOptions) {
     const { source, pluginOptions, stats, log, batcher, signal } = options;
     this.#options = options;
     this.#reader = new RevisionReader(options, batcher, signal);
-    this.#maxBufferBytes = pluginOptions.maxBufferBytes ?? DEFAULT_MAX_BUFFER_BYTES;
+    this.#maxBufferBytes = maxBufferBytesOf(pluginOptions);
+    const targetBytes = Math.min(TARGET_READ_BYTES, maxReadTargetOf(pluginOptions));
+    this.#sizer = new ReadSizer(targetBytes, MAX_REVISIONS_PER_READ);
     const concurrency = pluginOptions.concurrency ?? DEFAULT_ATTACHMENT_CONCURRENCY;
     const scheduler = new AttachmentScheduler({
       maxConcurrency: concurrency,
@@ -77,18 +81,21 @@ export class PouchFetcher {
 
   /** Queues revisions, and starts to prefetch them. */
   enqueue(revisions: readonly RevisionRef[]): void {
-    this.#queue.push([...revisions]);
+    this.#queue.push({ revisions: [...revisions] });
     this.#prefetch();
   }
 
   /**
-   * Returns the next revisions, at most `maxCount`. Only one call may be pending.
+   * Returns the next revisions, at most `maxCount`. Only one call may be pending. The result counts
+   * toward the buffer limit until the next call.
    *
    * @param waitForAll - Wait for all of them, or for as many as fit into the buffer. Otherwise, the
    *   result of the next read is returned.
    * @throws if the source fails for all revisions, or the signal aborts.
    */
   async next(maxCount: number, waitForAll: boolean): Promise<FetchResult> {
+    this.#deliveredBytes = 0;
+    this.#prefetch();
     const result = this.#toResult(await this.#dequeue(maxCount, waitForAll));
     return this.#addAttachments(result);
   }
@@ -102,63 +109,90 @@ export class PouchFetcher {
   /** Starts reads until the concurrency or the buffer limit is reached. */
   #prefetch(): void {
     const { pluginOptions, signal } = this.#options;
-    const concurrency = this.#reader.isDegraded
-      ? 1
-      : (pluginOptions.concurrency ?? DEFAULT_CONCURRENCY);
-    while (!signal.aborted && this.#activeReadCount < concurrency && !this.#isBufferFull) {
-      const [group] = this.#queue;
-      if (!group) return;
-      const fittingCount = Math.floor(TARGET_READ_BYTES / this.#estimatedDocBytes);
-      const revisions = group.splice(
-        0,
-        Math.max(1, Math.min(MAX_REVISIONS_PER_READ, fittingCount)),
-      );
-      if (group.length === 0) this.#queue.shift();
-      this.#activeReadCount += 1;
-      this.#prefetched.push({
-        revisionCount: revisions.length,
-        outcomes: awaitLater(this.#read(revisions)),
-      });
+    const concurrency = this.#reader.allowsParallelReads
+      ? (pluginOptions.concurrency ?? DEFAULT_CONCURRENCY)
+      : 1;
+    while (!signal.aborted && this.#activeReads.length < concurrency) {
+      const segment = this.#queue.find(({ reading }) => !reading);
+      // Later documents may have filled the buffer, but cannot be delivered before the first.
+      if (!segment || (this.#isBufferFull && segment !== this.#queue[0])) return;
+      this.#startRead(segment);
     }
   }
 
   get #isBufferFull(): boolean {
-    const revisionCount = this.#prefetched.reduce((sum, read) => sum + read.revisionCount, 0);
-    return revisionCount * this.#estimatedDocBytes >= this.#maxBufferBytes;
+    const freeBytes = this.#maxBufferBytes - this.#prefetchedBytes - this.#deliveredBytes;
+    return freeBytes < this.#sizer.targetBytes;
+  }
+
+  #startRead(segment: Segment): void {
+    const count = Math.min(MAX_REVISIONS_PER_READ, this.#sizer.fittingCount);
+    this.#insertAfter(segment, segment.revisions.splice(count));
+    segment.reading = awaitLater(this.#read(segment));
   }
 
   /** A failed read keeps its slot: the failure ends the attempt, so no further read is needed. */
-  async #read(revisions: RevisionRef[]): Promise<RevisionRead[]> {
-    const reads = await this.#reader.read(revisions);
-    const [sampleDoc] = reads.flatMap(docsOfRead);
-    if (sampleDoc) this.#estimatedDocBytes = stringifyCached(sampleDoc).length;
-    this.#activeReadCount -= 1;
+  async #read(segment: Segment): Promise<void> {
+    const expectedBytes = this.#sizer.expectedBytes(segment.revisions.length);
+    this.#prefetchedBytes += expectedBytes;
+    const reads = await this.#reader.read(segment.revisions, this.#sizer.maxBytes);
+    const byteCount = reads.reduce((sum, read) => sum + read.byteCount, 0);
+    this.#prefetchedBytes += byteCount - expectedBytes;
+    this.#sizer.record(reads.length, byteCount);
+
+    const finished = new Set(reads.map(({ revision }) => revision));
+    const unread = segment.revisions.splice(0).filter((revision) => !finished.has(revision));
+    this.#insertAfter(segment, unread);
+    segment.outcomes = reads;
     this.#prefetch();
-    return reads;
+  }
+
+  #insertAfter(segment: Segment, revisions: RevisionRef[]): void {
+    if (revisions.length === 0) return;
+    this.#queue.splice(this.#queue.indexOf(segment) + 1, 0, { revisions });
   }
 
   async #dequeue(maxCount: number, waitForAll: boolean): Promise<RevisionRead[]> {
     const { signal } = this.#options;
-    const maxAttachmentBytes = Math.min(MAX_ATTACHMENT_BYTES_PER_RESULT, this.#maxBufferBytes / 2);
     const delivered: RevisionRead[] = [];
     let attachmentBytes = 0;
-    const hasRoom = () => delivered.length < maxCount && attachmentBytes < maxAttachmentBytes;
+    // The other half of the buffer holds what is prefetched while this result is written.
+    const hasRoom = () =>
+      delivered.length < maxCount &&
+      this.#deliveredBytes < this.#maxBufferBytes / 2 &&
+      attachmentBytes < MAX_ATTACHMENT_BYTES_PER_RESULT;
     do {
       throwIfAborted(signal);
-      const outcomes = await this.#prefetched[0]?.outcomes;
-      throwIfAborted(signal);
-      if (!outcomes) throw new RangeError('No revisions are queued');
+      const outcomes = await this.#waitForFirstSegment();
       const countBefore = delivered.length;
       for (const read of outcomes) {
         if (!hasRoom()) break;
+        const stubBytes = totalAttachmentBytes(docsOfRead(read));
         delivered.push(read);
-        attachmentBytes += totalAttachmentBytes(docsOfRead(read));
+        attachmentBytes += stubBytes;
+        this.#prefetchedBytes -= read.byteCount;
+        this.#deliveredBytes += read.byteCount + stubBytes;
       }
       outcomes.splice(0, delivered.length - countBefore);
-      if (outcomes.length === 0) this.#prefetched.shift();
+      if (outcomes.length === 0) this.#queue.shift();
       this.#prefetch();
-    } while (waitForAll && this.#prefetched.length > 0 && hasRoom());
+    } while (waitForAll && this.#queue.length > 0 && hasRoom());
     return delivered;
+  }
+
+  async #waitForFirstSegment(): Promise<RevisionRead[]> {
+    const [segment] = this.#queue;
+    if (!segment) throw new RangeError('No revisions are queued');
+    while (!segment.outcomes) {
+      // If the segment is the rest of a read that ended early, later ones may occupy all slots.
+      await (segment.reading ?? Promise.race(this.#activeReads));
+      throwIfAborted(this.#options.signal);
+    }
+    return segment.outcomes;
+  }
+
+  get #activeReads(): Promise<void>[] {
+    return this.#queue.flatMap(({ reading, outcomes }) => (reading && !outcomes ? [reading] : []));
   }
 
   #toResult(reads: RevisionRead[]): FetchResult {

@@ -1,6 +1,7 @@
 // The two requests with which PouchDB's built-in replicator fetches documents from a server.
 import type { HttpDatabase } from '../database/http-database.js';
 import { badShapeError, isMissingRevision, requestError } from '../errors.js';
+import { CutoffError } from '../http/body.js';
 import { ACCEPT_JSON } from '../http/types.js';
 import { docsOf, isBulkGetResult } from '../protocol/bulk-get.js';
 import { documentPath, hasSafeDocumentPath } from '../protocol/paths.js';
@@ -10,6 +11,13 @@ import { isArray, isArrayOf } from '../util/guards.js';
 
 const OPERATION = 'Fetching documents';
 
+export interface RequestLimits {
+  timeoutMs: number;
+  /** A larger response may be cut off. It then omits the remaining revisions. */
+  maxBytes: number;
+  onCutoff: () => void;
+}
+
 /**
  * Fetches revisions with their histories and attachment stubs, without retries.
  *
@@ -18,18 +26,30 @@ const OPERATION = 'Fetching documents';
 export type DocumentRequest = (
   source: HttpDatabase,
   revisions: RevisionRef[],
-  timeoutMs: number,
+  limits: RequestLimits,
 ) => Promise<BulkGetResponse>;
 
-export const postBulkGet: DocumentRequest = async (source, revisions, timeoutMs) => {
+export const postBulkGet: DocumentRequest = async (source, revisions, limits) => {
+  const { timeoutMs, maxBytes, onCutoff } = limits;
   const body = JSON.stringify({ docs: revisions });
-  const request = { operation: OPERATION, kind: 'docs', timeoutMs } as const;
-  const { results } = await source.postJson('_bulk_get?revs=true&latest=true', body, request);
-  return { results: validateResults(source, revisions, results) };
+  const results: BulkGetResult[] = [];
+  const onResults = (next: unknown) => {
+    results.push(...validateResults(source, revisions, next));
+  };
+  const earlyResults = revisions.length > 1 ? { onResults, maxBytes, cutsOff: true } : undefined;
+  const request = { operation: OPERATION, kind: 'docs', timeoutMs, earlyResults } as const;
+  try {
+    const response = await source.postJson('_bulk_get?revs=true&latest=true', body, request);
+    onResults(response.results);
+  } catch (error) {
+    if (!(error instanceof CutoffError)) throw error;
+    onCutoff();
+  }
+  return { results };
 };
 
 /** Sends one `GET /db/doc?open_revs=...` for each revision, for servers without `_bulk_get`. */
-export const getOpenRevs: DocumentRequest = async (source, revisions, timeoutMs) => {
+export const getOpenRevs: DocumentRequest = async (source, revisions, { timeoutMs }) => {
   const results = await Promise.all(
     revisions.map((revision) => getRevision(source, revision, timeoutMs)),
   );

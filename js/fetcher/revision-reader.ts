@@ -4,7 +4,12 @@ import { UNSUPPORTED_FEATURE_TTL_MS } from '../database/capabilities.js';
 import type { Database } from '../database/database.js';
 import type { HttpDatabase } from '../database/http-database.js';
 import { FastSyncError, hasStatus, inspectError, requestError, summarizeError } from '../errors.js';
-import { AdaptiveBatcher, type BatchLimits, type BatchResult } from '../http/adaptive-batcher.js';
+import {
+  AdaptiveBatcher,
+  BUILTIN_BATCH_SIZE,
+  type BatchLimits,
+  type BatchResult,
+} from '../http/adaptive-batcher.js';
 import { WRONG_PASSWORD_REASON } from '../http/client.js';
 import { isPermanent, isTimeout, responseStatusOf, retryAfterOf } from '../http/retry-policy.js';
 import type { PouchInstance } from '../pouchdb/internals.js';
@@ -12,6 +17,7 @@ import { bulkGetWithHistories } from '../pouchdb/wrappers.js';
 import { matchByDocument, type RevisionOutcome } from '../protocol/bulk-get.js';
 import type { BulkGetEntry, BulkGetResult, BulkGetRow, RevisionRef } from '../protocol/types.js';
 import type { ErrorCode } from '../public-types.js';
+import { totalJsonLength } from '../util/json.js';
 import { getOpenRevs, postBulkGet, type DocumentRequest } from './requests.js';
 import type { FetcherContext } from './types.js';
 
@@ -26,6 +32,12 @@ const BULK_GET_LIMITS: BatchLimits = {
   targetDurationMs: 1_000,
   maxConcurrency: 1,
 };
+
+/**
+ * Revisions in one `bulkGet` of a local database. PouchDB reads only five at a time, so larger
+ * calls are no faster. Three parallel calls hold fewer documents than a batch of PouchDB.
+ */
+const MAX_LOCAL_CALL_REVISIONS = 20;
 
 /** Parallel GETs of single documents. Browsers have this many connections to a server. */
 const DEFAULT_GET_CONCURRENCY = 6;
@@ -47,6 +59,16 @@ const BULK_GET_RETRY_MS = 60_000;
 export interface RevisionRead {
   revision: RevisionRef;
   outcome: RevisionOutcome;
+  /** The size of the documents, without attachment data. */
+  byteCount: number;
+}
+
+/** How much one call of {@link RevisionReader.read} may read, and has read. */
+interface Allowance {
+  readonly maxBytes: number;
+  usedBytes: number;
+  /** A response was cut off. Its documents are a little smaller than the bytes that had arrived. */
+  isCutOff: boolean;
 }
 
 type ReadResult = BatchResult<RevisionRef, RevisionRead[]>;
@@ -94,13 +116,22 @@ export class RevisionReader {
   }
 
   /**
-   * Returns one outcome for each revision, in order.
+   * Whether reads may overlap. The size of a call to a remote instance is unknown until it returns,
+   * so it must be the only one, as in PouchDB.
+   */
+  get allowsParallelReads(): boolean {
+    return !this.isDegraded && (this.#server !== undefined || !this.#context.source.isRemote);
+  }
+
+  /**
+   * Returns the outcomes of the revisions, in order. Once the documents have reached `maxBytes`,
+   * the remaining revisions are left out.
    *
    * @throws if the source fails for all revisions, or the signal aborts.
    */
-  async read(revisions: RevisionRef[]): Promise<RevisionRead[]> {
+  async read(revisions: RevisionRef[], maxBytes: number): Promise<RevisionRead[]> {
     this.#consecutiveConfirmedErrors = 0;
-    const reads = await this.#readUnordered(revisions);
+    const reads = await this.#readUnordered(revisions, { maxBytes, usedBytes: 0, isCutOff: false });
     const positions = new Map(revisions.map((revision, index) => [revision, index]));
     return reads.sort(
       (a, b) => (positions.get(a.revision) ?? 0) - (positions.get(b.revision) ?? 0),
@@ -117,20 +148,30 @@ export class RevisionReader {
     return this.#server?.capabilities.isDisabled('bulkGet') ?? false;
   }
 
-  #readUnordered(revisions: RevisionRef[]): Promise<RevisionRead[]> {
-    return this.#avoidsBulkGet ? this.#readSingly(revisions) : this.#readInBulk(revisions);
+  /** A request or call that cannot be cut off is no larger than one of PouchDB. */
+  get #maxRevisionsPerCall(): number {
+    if (!this.#context.source.isRemote) return MAX_LOCAL_CALL_REVISIONS;
+    return this.#server?.transport.streamsResponses ? Infinity : BUILTIN_BATCH_SIZE;
   }
 
-  async #readInBulk(revisions: RevisionRef[]): Promise<RevisionRead[]> {
+  #readUnordered(revisions: RevisionRef[], allowance: Allowance): Promise<RevisionRead[]> {
+    return this.#avoidsBulkGet
+      ? this.#readSingly(revisions, allowance)
+      : this.#readInBulk(revisions, allowance);
+  }
+
+  async #readInBulk(revisions: RevisionRef[], allowance: Allowance): Promise<RevisionRead[]> {
     const { responses, failedItems, fatalError } = await this.#send(
       this.#batcher,
       revisions,
       postBulkGet,
+      allowance,
     );
     if (fatalError && !(await this.#mayGetsSucceed(fatalError)))
       throw withRequestContext(fatalError);
     const reads: RevisionRead[] = [];
-    for (const response of responses) reads.push(...(await this.#confirmFailures(response)));
+    for (const response of responses)
+      reads.push(...(await this.#confirmFailures(response, allowance)));
     const server = this.#server;
     if (!server) return [...reads, ...failedItems.map(toFailedRead)];
 
@@ -139,6 +180,7 @@ export class RevisionReader {
     const finished = new Set(reads.map(({ revision }) => revision));
     const singleReads = await this.#readSingly(
       revisions.filter((revision) => !finished.has(revision)),
+      allowance,
     );
     if (fatalError && singleReads.some(isFound)) {
       this.#context.log.warn('_bulk_get failed; fetching documents one by one', fatalError);
@@ -159,7 +201,7 @@ export class RevisionReader {
     return isPermanent(bulkGetError) || server.isResponding();
   }
 
-  async #readSingly(revisions: RevisionRef[]): Promise<RevisionRead[]> {
+  async #readSingly(revisions: RevisionRef[], allowance: Allowance): Promise<RevisionRead[]> {
     const { pluginOptions, stats, log } = this.#context;
     const maxConcurrency = pluginOptions.concurrency ?? DEFAULT_GET_CONCURRENCY;
     const batcher = new AdaptiveBatcher({
@@ -174,6 +216,7 @@ export class RevisionReader {
       batcher,
       revisions,
       getOpenRevs,
+      allowance,
     );
     if (fatalError) throw withRequestContext(fatalError);
     if (responses.length > 0) stats.recordSingleGets();
@@ -186,7 +229,7 @@ export class RevisionReader {
    *
    * @param reads - The outcomes of one response.
    */
-  async #confirmFailures(reads: RevisionRead[]): Promise<RevisionRead[]> {
+  async #confirmFailures(reads: RevisionRead[], allowance: Allowance): Promise<RevisionRead[]> {
     if (reads.some(isFound)) this.#consecutiveConfirmedErrors = 0;
     if (reads.length === 1) {
       if (reads[0]?.outcome.type === 'error') this.#consecutiveConfirmedErrors += 1;
@@ -202,7 +245,7 @@ export class RevisionReader {
     const confirmed = reads.filter((read) => !needsConfirmation(read));
     const groupSize = Math.ceil(unconfirmed.length / CONFIRMATION_GROUPS);
     while (unconfirmed.length > 0) {
-      confirmed.push(...(await this.#readUnordered(unconfirmed.splice(0, groupSize))));
+      confirmed.push(...(await this.#readUnordered(unconfirmed.splice(0, groupSize), allowance)));
     }
     return confirmed;
   }
@@ -212,27 +255,42 @@ export class RevisionReader {
     batcher: AdaptiveBatcher,
     revisions: RevisionRef[],
     request: DocumentRequest,
+    allowance: Allowance,
   ): Promise<ReadResult> {
+    const onCutoff = () => {
+      allowance.isCutOff = true;
+    };
     const send = async (batch: RevisionRef[], timeoutMs: number) => {
       const server = this.#server;
+      const limits = { timeoutMs, maxBytes: allowance.maxBytes, onCutoff };
       const results = server
         ? await bulkGetWithHistories(
             server.pouch,
             { docs: batch, revs: true, latest: true },
-            ({ docs }) => request(server, docs.filter(hasRev), timeoutMs),
+            ({ docs }) => request(server, docs.filter(hasRev), limits),
           )
         : await callBulkGet(this.#context.source, batch);
       const outcomeOf = matchByDocument(results);
       return batch.map((revision): RevisionRead => {
         const outcome = outcomeOf(revision);
+        const byteCount = outcome.type === 'found' ? totalJsonLength(outcome.docs) : 0;
+        allowance.usedBytes += byteCount;
         // If the app's own `bulkGet` omits a revision, it does so on purpose.
         return {
           revision,
           outcome: outcome.type === 'omitted' && !server ? { type: 'missing' } : outcome,
+          byteCount,
         };
       });
     };
-    return batcher.run({ items: revisions, sizeOf: () => 1, send, signal: this.#signal });
+    return batcher.run({
+      items: revisions,
+      sizeOf: () => 1,
+      send,
+      maxItems: this.#maxRevisionsPerCall,
+      shouldStop: () => isUsedUp(allowance),
+      signal: this.#signal,
+    });
   }
 }
 
@@ -268,6 +326,11 @@ async function confirmMissing(db: PouchInstance, id: string, row: BulkGetRow): P
   }
 }
 
+/** It is never used up before a document was found, so that each read makes progress. */
+function isUsedUp({ maxBytes, usedBytes, isCutOff }: Allowance): boolean {
+  return usedBytes >= maxBytes || (usedBytes > 0 && isCutOff);
+}
+
 function rotateRandomly<T>(items: T[]): T[] {
   const start = Math.floor(Math.random() * items.length);
   return [...items.slice(start), ...items.slice(0, start)];
@@ -282,7 +345,7 @@ function isFound({ outcome }: RevisionRead): boolean {
 }
 
 function toFailedRead({ item, error }: { item: RevisionRef; error: unknown }): RevisionRead {
-  return { revision: item, outcome: { type: 'error', error } };
+  return { revision: item, outcome: { type: 'error', error }, byteCount: 0 };
 }
 
 /**

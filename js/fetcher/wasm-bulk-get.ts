@@ -34,7 +34,7 @@ export async function bulkGetWithEngine(
     const session = new EngineSession({
       engineClass: await loadEngine(),
       source,
-      host: createHost({ source, stats, createRequest }),
+      host: createHost({ source, stats, keepsAllResults: true, createRequest }),
       fixedQuery: toQueryString(query),
       pluginOptions: {},
       stats,

@@ -29,6 +29,11 @@ import {
 /** The default `batch_size` of PouchDB's built-in replicator. */
 export const BUILTIN_BATCH_SIZE = 100;
 
+/** Returns the most documents that PouchDB's replicator would read at once, up to its default. */
+export function builtinReadSize(batchSize: number | undefined): number {
+  return Math.min(batchSize ?? BUILTIN_BATCH_SIZE, BUILTIN_BATCH_SIZE);
+}
+
 /** Tries of a single item before it is reported as failed. Few, because it is retried later. */
 const MAX_ITEM_TRIES = 3;
 
@@ -92,6 +97,10 @@ export interface BatchOperation<Item, Response> {
   sizeOf: (item: Item) => number;
   /** Sends one request. It should fail if no data arrives for `timeoutMs`. */
   send: (items: Item[], timeoutMs: number) => Promise<Response>;
+  /** Lowers `maxItems` of the batcher's limits. */
+  maxItems?: number;
+  /** Once this returns true, no further request is made. The result omits the remaining items. */
+  shouldStop?: () => boolean;
   /** Ends backoffs and prevents further requests. */
   signal: AbortSignal;
 }
@@ -203,7 +212,10 @@ export class AdaptiveBatcher {
     const requests = new Set<Promise<void>>();
     while (true) {
       const release = await limiter.acquire();
-      const range = state.fatalError ? undefined : this.#dequeue(state.queue, state.sizes);
+      const hasEnded = state.fatalError || operation.shouldStop?.();
+      const range = hasEnded
+        ? undefined
+        : this.#dequeue(state.queue, state.sizes, operation.maxItems);
       if (range) {
         const request = this.#sendRange(operation, state, range).finally(() => {
           requests.delete(request);
@@ -221,12 +233,17 @@ export class AdaptiveBatcher {
   }
 
   /** Removes as many items from the front of the queue as fit into one request, at least one. */
-  #dequeue(queue: ItemRange[], sizes: readonly number[]): ItemRange | undefined {
+  #dequeue(
+    queue: ItemRange[],
+    sizes: readonly number[],
+    itemLimit = Infinity,
+  ): ItemRange | undefined {
     const range = queue.shift();
     if (!range) return undefined;
     const maxSize = Math.min(this.#targetSize, this.#sizeLimit);
     const maxItems = Math.min(
       this.#limits.maxItems,
+      itemLimit,
       this.isDegraded ? BUILTIN_BATCH_SIZE : Infinity,
     );
     let end = range.start;

@@ -3,6 +3,7 @@
 import { badShapeError, requestError, statusError, type RequestContext } from '../errors.js';
 import { getTextCodecs, isBytes, type Bytes } from '../platform/binary.js';
 import { isBun, yieldToEventLoop } from '../platform/environment.js';
+import { whenSettled } from '../util/async.js';
 import { hasMethod, isRecord } from '../util/guards.js';
 import { parseJsonObject } from '../util/json.js';
 import { ResultsParser, type EarlyResults } from './results-parser.js';
@@ -11,6 +12,13 @@ import type { HttpResponse } from './types.js';
 
 /** Is called whenever part of a body arrives. */
 export type ProgressCallback = (byteCount: number) => void;
+
+/** Ends the reading of a body that has reached `maxBytes` of its `EarlyResults`. */
+export class CutoffError extends Error {
+  constructor() {
+    super('The response was cut off at its size limit');
+  }
+}
 
 /** Returns the `body` property, or `undefined` on platforms that only provide complete bodies. */
 export function bodyOf(response: HttpResponse): unknown {
@@ -21,6 +29,12 @@ export function bodyOf(response: HttpResponse): unknown {
     if (webStream && !webStream.locked) return webStream;
   }
   return response.body;
+}
+
+/** Whether {@link streamText} can read the body in parts. */
+export function canStreamText(response: HttpResponse): boolean {
+  const body = bodyOf(response);
+  return (isWebStream(body) || isNodeStream(body)) && getTextCodecs() !== undefined;
 }
 
 /** Yields the body in chunks. A body that is not a stream is yielded as one chunk. */
@@ -54,28 +68,35 @@ export async function readText(response: HttpResponse): Promise<string> {
  *
  * @param earlyResults - Receives the complete elements of `results` while a slow body is arriving,
  *   and if the body is truncated. They are removed from the returned text.
+ * @throws {CutoffError} if `earlyResults` asks for it. The caller has to abort the request.
  */
 export async function streamText(
   response: HttpResponse,
   onProgress: ProgressCallback,
   earlyResults?: EarlyResults,
 ): Promise<string> {
-  const body = bodyOf(response);
-  const isStream = isWebStream(body) || isNodeStream(body);
-  if (!isStream || !getTextCodecs()) {
+  if (!canStreamText(response)) {
     const text = await readText(response);
     onProgress(text.length);
     return text;
   }
   const parser = new ResultsParser(earlyResults);
+  const chunks = readChunks(response);
   try {
-    for await (const chunk of readChunks(response)) {
+    while (!parser.isCutOff) {
+      const { done, value: chunk } = await chunks.next();
+      if (done) break;
       onProgress(chunk.length);
       parser.push(chunk);
     }
   } catch (error) {
     parser.flush();
     throw error;
+  }
+  if (parser.isCutOff) {
+    // If the app's `fetch` ignores the abort, an unread body would keep its connection open.
+    void whenSettled(discard(chunks));
+    throw new CutoffError();
   }
   // A proxy may truncate a body without reporting an error.
   if (!parser.looksComplete) parser.flush();
@@ -113,6 +134,11 @@ export function responseError(
 ): Error {
   const details = { status: response.status, retryAfterMs: retryAfterOf(response) };
   return statusError(context, parseJsonObject(text), details);
+}
+
+async function discard(chunks: AsyncIterator<Bytes>): Promise<void> {
+  let isDone = false;
+  while (!isDone) isDone = Boolean((await chunks.next()).done);
 }
 
 function isWebStream(body: unknown): body is ReadableStream<Bytes> {

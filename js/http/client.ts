@@ -11,7 +11,7 @@ import { unrefTimer } from '../platform/environment.js';
 import { startTimeout } from '../platform/timers.js';
 import type { StatsCollector } from '../stats.js';
 import { awaitLater, createAbortController, onAbort, sleep, whenSettled } from '../util/async.js';
-import { bodyOf } from './body.js';
+import { bodyOf, CutoffError, streamText } from './body.js';
 import { BufferedResponse, bufferResponse } from './buffered-response.js';
 import { withIdleTimeout } from './idle-timeout.js';
 import {
@@ -146,8 +146,14 @@ export class HttpClient {
         // React Native only responds once the body is complete, and can only return binary data as
         // the `Blob` that it has created itself.
         if (settings.isBinary && response.ok && !bodyOf(response)) return response;
-        return bufferResponse(response, () => idleTimer.reset());
+        const { earlyResults } = settings;
+        const onProgress = () => idleTimer.reset();
+        if (!earlyResults || !response.ok) return bufferResponse(response, onProgress);
+        return new BufferedResponse(response, await streamText(response, onProgress, earlyResults));
       });
+    } catch (error) {
+      if (error instanceof CutoffError) controller.abort();
+      throw error;
     } finally {
       unlink();
     }

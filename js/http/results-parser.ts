@@ -2,7 +2,8 @@
 // replication make progress over a slow connection, or over one that breaks every few seconds.
 //
 // Elements are found by counting brackets, because line breaks differ between servers and versions.
-// A body that arrives quickly is never scanned, and goes to `JSON.parse` in one piece.
+// A body that arrives quickly and is not too large is never scanned, and goes to `JSON.parse` in
+// one piece.
 import { createTextDecoder, type Bytes, type Utf8Decoder } from '../platform/binary.js';
 
 /**
@@ -12,6 +13,12 @@ const FLUSH_INTERVAL_MS = 300;
 
 /** How many characters at the end of a body are checked for its closing brace. */
 const TAIL_LENGTH = 8;
+
+/**
+ * If no element is complete at the size limit, the text has to grow by this factor before it is
+ * scanned again. Scanning a large document after every chunk would take quadratic time.
+ */
+const RESCAN_GROWTH_FACTOR = 1.25;
 
 const RESULTS_START = /^\s*\{\s*"results"\s*:\s*\[/;
 
@@ -25,6 +32,10 @@ export interface EarlyResults {
   onResults(results: unknown[], textLength: number): void;
   /** Whether a delivery may end with this element. By default, any element may. */
   canEndWith?(result: unknown): boolean;
+  /** Elements are also delivered whenever this many bytes have arrived. Default: no limit. */
+  maxBytes?: number;
+  /** Stop reading after the first delivery at `maxBytes`. */
+  cutsOff?: boolean;
 }
 
 export class ResultsParser {
@@ -33,9 +44,14 @@ export class ResultsParser {
   #decoder: Utf8Decoder | undefined;
   #text = '';
   #flushedAt = performance.now();
+  /** The bytes that have arrived since the last delivery at the size limit. */
+  #byteCount = 0;
+  /** The value of `#byteCount` at which the text is scanned next. */
+  #scanAtBytes: number;
+  #isCutOff = false;
 
-  /** The index at which the undelivered elements start, or 0 until the array has been found. */
-  #deliveredIndex = 0;
+  /** Whether the start of the array was found, and removed from the text. */
+  #isInResults = false;
   #scanIndex = 0;
   /** The number of open brackets inside the array at `#scanIndex`. It is -1 after the array. */
   #depth = 0;
@@ -45,6 +61,12 @@ export class ResultsParser {
   /** @param consumer - Without it, the parser only collects the text. */
   constructor(consumer?: EarlyResults) {
     this.#consumer = consumer;
+    this.#scanAtBytes = consumer?.maxBytes ?? Infinity;
+  }
+
+  /** Whether the consumer has received all that it wants, although the array continues. */
+  get isCutOff(): boolean {
+    return this.#isCutOff;
   }
 
   /** Whether the text so far ends like a JSON object. */
@@ -55,48 +77,69 @@ export class ResultsParser {
   push(chunk: Bytes): void {
     this.#decoder ??= createTextDecoder();
     this.#text += this.#decoder.decode(chunk, { stream: true });
-    if (performance.now() - this.#flushedAt >= FLUSH_INTERVAL_MS) this.flush();
+    this.#byteCount += chunk.length;
+    if (this.#byteCount >= this.#scanAtBytes) this.#flushAtSizeLimit();
+    else if (performance.now() - this.#flushedAt >= FLUSH_INTERVAL_MS) this.flush();
   }
 
-  /** Delivers the elements that are complete. Never throws. */
-  flush(): void {
-    if (!this.#consumer) return;
+  /** Delivers the elements that are complete, and returns whether there were any. Never throws. */
+  flush(): boolean {
+    if (!this.#consumer) return false;
     this.#flushedAt = performance.now();
     try {
       this.#scan();
-      this.#deliver(this.#consumer);
+      return this.#deliver(this.#consumer);
     } catch {
       // The caller finds the same problem when it parses the remaining text.
       this.#consumer = undefined;
+      return false;
     }
   }
 
   /** Returns the body without the elements that were delivered. */
   finish(): string {
     this.#text += this.#decoder?.decode() ?? '';
-    if (this.#deliveredIndex === 0) return this.#text;
-    const remainder = this.#text.slice(this.#deliveredIndex).replace(/^\s*,/, '');
-    return `{"results":[${remainder}`;
+    if (!this.#isInResults) return this.#text;
+    return `{"results":[${this.#text.replace(/^\s*,/, '')}`;
   }
 
-  #deliver(consumer: EarlyResults): void {
+  #flushAtSizeLimit(): void {
+    if (!this.flush()) {
+      this.#scanAtBytes = this.#byteCount * RESCAN_GROWTH_FACTOR;
+      return;
+    }
+    const { maxBytes = Infinity, cutsOff = false } = this.#consumer ?? {};
+    this.#isCutOff = cutsOff && this.#depth >= 0;
+    this.#byteCount = 0;
+    this.#scanAtBytes = maxBytes;
+  }
+
+  #deliver(consumer: EarlyResults): boolean {
     const isBoundary = this.#undelivered.map(({ result }) => consumer.canEndWith?.(result) ?? true);
     const elements = this.#undelivered.splice(0, isBoundary.lastIndexOf(true) + 1);
     const lastElement = elements[elements.length - 1];
-    if (!lastElement) return;
+    if (!lastElement) return false;
     const results = elements.map(({ result }) => result);
-    consumer.onResults(results, lastElement.endIndex - this.#deliveredIndex);
-    this.#deliveredIndex = lastElement.endIndex;
+    consumer.onResults(results, lastElement.endIndex);
+    this.#discardText(lastElement.endIndex);
+    return true;
+  }
+
+  #discardText(length: number): void {
+    this.#text = this.#text.slice(length);
+    this.#scanIndex -= length;
+    this.#elementStartIndex -= length;
+    for (const element of this.#undelivered) element.endIndex -= length;
   }
 
   #scan(): void {
-    const text = this.#text;
-    if (this.#deliveredIndex === 0) {
-      const start = RESULTS_START.exec(text);
+    if (!this.#isInResults) {
+      const start = RESULTS_START.exec(this.#text);
       if (!start) return;
-      this.#deliveredIndex = start[0].length;
-      this.#scanIndex = start[0].length;
+      this.#isInResults = true;
+      this.#text = this.#text.slice(start[0].length);
     }
+    const text = this.#text;
     for (; this.#scanIndex < text.length && this.#depth >= 0; this.#scanIndex++) {
       const character = text[this.#scanIndex];
       if (character === '"') {

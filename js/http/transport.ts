@@ -3,6 +3,7 @@
 import { inspectError, networkError, type RequestContext } from '../errors.js';
 import { isBytes } from '../platform/binary.js';
 import { isNodeBuild } from '../platform/environment.js';
+import { canStreamText } from './body.js';
 import type { IdleTimer } from './idle-timeout.js';
 import { closeIdleConnections, getAgentSelector } from './node-agent.js';
 import { isGlobalFetchReplaced, isRebuiltResponse } from './replaced-fetch.js';
@@ -22,6 +23,7 @@ export class Transport {
   readonly #agentSelector: FetchInit['agent'];
   #hasResponded = false;
   #hasRebuiltResponse = false;
+  #streamsResponses = true;
   #lastAppError: unknown;
 
   /**
@@ -74,6 +76,11 @@ export class Transport {
     return this.#hasResponded;
   }
 
+  /** Whether responses can be cut off. React Native and Capacitor only return complete bodies. */
+  get streamsResponses(): boolean {
+    return this.#streamsResponses && !this.#hasRebuiltResponse;
+  }
+
   /** What the app's `fetch` last threw for a request that was not optional. */
   get lastAppError(): unknown {
     return this.#lastAppError;
@@ -86,6 +93,7 @@ export class Transport {
       : await this.#sendWithPlatformFetch(url, init, details);
     this.#hasResponded = true;
     this.#hasRebuiltResponse ||= this.usesGlobalFetch && isRebuiltResponse(response);
+    if (response.status === 200) this.#streamsResponses = canStreamText(response);
     return response;
   }
 

@@ -1,6 +1,7 @@
 // Requests and responses as they pass between PouchDB's HTTP adapter, the plugin and `fetch`.
 import type { BinaryData, Bytes } from '../platform/binary.js';
 import type { IdleTimer } from './idle-timeout.js';
+import type { EarlyResults } from './results-parser.js';
 
 export type RequestBody = string | BinaryData | NodeJS.ReadableStream;
 
@@ -22,6 +23,8 @@ export interface RequestSettings {
   isBinary?: boolean;
   /** The caller records the request in the statistics. Otherwise it is counted as `other`. */
   isCountedByCaller?: boolean;
+  /** For a request without a signal: receives `results` while they arrive. See `streamText`. */
+  earlyResults?: EarlyResults;
 }
 
 /** The second argument of `fetch`. `headers` is an instance of the class that PouchDB uses. */

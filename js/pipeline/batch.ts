@@ -8,6 +8,7 @@ import { yieldToEventLoop } from '../platform/environment.js';
 import { docsToLeaves, leavesOf, revisionOf } from '../protocol/revisions.js';
 import type { BulkDocsResult, Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
 import type { TransferContext } from './context.js';
+import { batchSizeOf } from './read-ahead.js';
 import type { DiffResult } from './revs-diff.js';
 import type { Stages } from './stages.js';
 import type { WriteResult } from './writer.js';
@@ -62,7 +63,7 @@ export class Batch {
     const { target, options, stats, log } = this.#params.context;
     const { retryQueue } = this.#params.stages;
     // Each write to a server is a round trip, and with `batch_size` apps expect whole batches.
-    const waitForAll = target.isHttp || options.batch_size !== undefined;
+    const waitForAll = target.isHttp || batchSizeOf(options) !== undefined;
     const { docs, missing, failed } = await job.next(waitForAll);
     for (const { revision, error } of failed) {
       log.warn('A revision could not be fetched, and is queued for a retry', error);

@@ -5,7 +5,7 @@ import type { ReplicateOptions } from '../pouchdb/internals.js';
 
 /** One direction of a replication. It is the same for all attempts. */
 export interface TransferContext extends FetcherContext {
-  /** The app's options. `batch_size` is a positive integer or `undefined`. */
+  /** The app's options. `batch_size` and `batches_limit` are positive integers, if set. */
   options: ReplicateOptions;
 }
 

@@ -7,9 +7,11 @@ import type { ChangesPage, ChangesReader } from '../changes/types.js';
 import type { Database } from '../database/database.js';
 import type { HttpDatabase } from '../database/http-database.js';
 import { DocumentFetcher, type FetchJob } from '../fetcher/document-fetcher.js';
+import { maxBufferBytesOf, maxReadTargetOf } from '../fetcher/read-sizer.js';
+import { builtinReadSize } from '../http/adaptive-batcher.js';
 import { isLive } from '../pouchdb/internals.js';
 import { applyChangesWrappers, isWrapped } from '../pouchdb/wrappers.js';
-import { createChangeFilter, toChangesOptions } from '../protocol/changes.js';
+import { createChangeFilter, includesDocs, toChangesOptions } from '../protocol/changes.js';
 import { missingRevisionsOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RevisionRef, Seq } from '../protocol/types.js';
@@ -23,11 +25,12 @@ import {
 import { Batch } from './batch.js';
 import type { TransferContext } from './context.js';
 import { DiffShortcuts, type DiffHints } from './diff-shortcuts.js';
+import { batchSizeOf, MAX_QUEUED_CHANGES, maxQueuedChangesOf } from './read-ahead.js';
 import type { DiffResult } from './revs-diff.js';
 import type { Stages } from './stages.js';
 
-/** Limit on changes that are read but not yet taken. It is one full page of a server's feed. */
-const MAX_QUEUED_CHANGES = 4_000;
+/** The share of `maxBufferBytes` that is left for fetching if the feed includes documents. */
+const FETCH_BUFFER_SHARE = 3 / 4;
 
 /** A live local feed delivers changes one by one. While this many batches wait, they accumulate. */
 const MAX_QUEUED_LIVE_BATCHES = 2;
@@ -69,6 +72,7 @@ export class Pipeline {
   readonly #signal: AbortSignal;
   readonly #isLive: boolean;
   readonly #fetcher: DocumentFetcher;
+  readonly #filter: (change: Change) => boolean;
   readonly #reader: ChangesReader;
   readonly #shortcuts: DiffShortcuts;
 
@@ -97,12 +101,15 @@ export class Pipeline {
     this.#isLive = isLive(context.options);
     this.#processedSeq = options.since;
     const { isTargetEmpty } = hints;
-    this.#fetcher = new DocumentFetcher(context, {
+    this.#fetcher = new DocumentFetcher(withoutFeedShare(context), {
       batcher: stages.readBatcher,
       isTargetEmpty,
       signal,
     });
-    this.#reader = createReader(options);
+    this.#filter = createChangeFilter(context.options, (error) =>
+      context.log.warn('The filter threw; the change passes', error),
+    );
+    this.#reader = createReader(options, this.#filter);
     this.#shortcuts = new DiffShortcuts(context, stages.differ, hints);
     this.#readFeed().catch((error: unknown) => {
       this.#failure = { error };
@@ -172,7 +179,7 @@ export class Pipeline {
       while (this.#isQueueFull(isCaughtUp) && !this.#signal.aborted)
         await this.#consumed.wait(this.#signal);
       if (this.#signal.aborted) return;
-      const page = await this.#readRelevantChanges(isCaughtUp);
+      const page = await this.#readRelevantChanges();
       if (page.changes.length === 0 && !page.isEnd) {
         this.#skip(page);
         continue;
@@ -197,30 +204,34 @@ export class Pipeline {
   #isQueueFull(isCaughtUp: boolean): boolean {
     const changeCount = this.#queue.reduce((sum, { page }) => sum + page.changes.length, 0);
     return (
-      changeCount >= MAX_QUEUED_CHANGES ||
+      changeCount >= maxQueuedChangesOf(this.#context.options) ||
       (isCaughtUp && this.#queue.length >= MAX_QUEUED_LIVE_BATCHES)
     );
   }
 
   /** Reads a page, and removes the changes that are filtered out, superseded or echoes. */
-  async #readRelevantChanges(isCaughtUp: boolean): Promise<ChangesPage> {
-    const { source, options, log } = this.#context;
+  async #readRelevantChanges(): Promise<ChangesPage> {
     const page = await this.#reader.next();
-    // If the feed is read with `db.changes()`, its wrappers have already run.
-    const needsWrappers =
-      this.#reader instanceof HttpChangesReader && isWrapped(source.pouch, 'changes');
-    const transformed = needsWrappers
-      ? await applyChangesWrappers(source.pouch, toChangesOptions(options), page.changes)
-      : page.changes;
+    // If the feed is read with `db.changes()`, its wrappers and the filter have already run.
+    const matching =
+      this.#reader instanceof HttpChangesReader
+        ? await this.#applyWrappersAndFilter(page.changes)
+        : page.changes;
     throwIfAborted(this.#signal);
 
-    const onFilterError = (error: unknown) =>
-      log.warn('The filter threw; the change passes', error);
-    const matching = transformed.filter(createChangeFilter(options, onFilterError));
-    const current = isCaughtUp && !source.isRemote ? withoutSuperseded(matching) : matching;
+    const current = this.#context.source.isRemote ? matching : withoutSuperseded(matching);
     const echoes = new Set(current.filter((change) => this.#shortcuts.isEcho(change)));
     this.#echoes = [...this.#echoes, ...echoes].slice(-MAX_QUEUED_CHANGES);
     return { ...page, changes: current.filter((change) => !echoes.has(change)) };
+  }
+
+  async #applyWrappersAndFilter(changes: Change[]): Promise<Change[]> {
+    const { source, options } = this.#context;
+    const transformed = isWrapped(source.pouch, 'changes')
+      ? await applyChangesWrappers(source.pouch, toChangesOptions(options), changes)
+      : changes;
+    throwIfAborted(this.#signal);
+    return transformed.filter(this.#filter);
   }
 
   #skip({ lastSeq, pending }: ChangesPage): void {
@@ -328,23 +339,28 @@ export class Pipeline {
   }
 }
 
-function createReader({
-  context,
-  since,
-  maxTailReads,
-  onReconnect,
-  signal,
-}: PipelineOptions): ChangesReader {
-  const { source, options, stats, log } = context;
-  const common = {
-    changesOptions: toChangesOptions(options),
-    since,
-    batchSize: options.batch_size,
-    signal,
-  };
-  if (hasBuiltinHttpFeed(source))
-    return new HttpChangesReader({ ...common, source, onReconnect, stats, log });
-  return new PouchChangesReader({ ...common, source, maxTailReads });
+function createReader(
+  { context, since, isDiffOnly, maxTailReads, onReconnect, signal }: PipelineOptions,
+  filter: (change: Change) => boolean,
+): ChangesReader {
+  const { source, options, pluginOptions, stats, log } = context;
+  // Without documents, small batches would only cost requests.
+  const batchSize = isDiffOnly ? undefined : batchSizeOf(options);
+  const common = { changesOptions: toChangesOptions(options), since, batchSize, signal };
+  if (hasBuiltinHttpFeed(source)) {
+    const targetPageBytes = maxReadTargetOf(pluginOptions);
+    return new HttpChangesReader({ ...common, source, targetPageBytes, onReconnect, stats, log });
+  }
+  const maxQueryRows = builtinReadSize(options.batch_size);
+  return new PouchChangesReader({ ...common, source, maxQueryRows, filter, maxTailReads });
+}
+
+/** Returns the context for fetching, whose buffer leaves room for a page of the feed. */
+function withoutFeedShare(context: TransferContext): TransferContext {
+  const { options, pluginOptions } = context;
+  if (!includesDocs(toChangesOptions(options))) return context;
+  const maxBufferBytes = Math.floor(maxBufferBytesOf(pluginOptions) * FETCH_BUFFER_SHARE);
+  return { ...context, pluginOptions: { ...pluginOptions, maxBufferBytes } };
 }
 
 function hasBuiltinHttpFeed(source: Database): source is HttpDatabase {
@@ -352,7 +368,7 @@ function hasBuiltinHttpFeed(source: Database): source is HttpDatabase {
 }
 
 /**
- * A live local feed has one row for each edit. The last row of a document lists its current leaves.
+ * A local feed may have one row for each edit. The last row of a document lists its current leaves.
  */
 function withoutSuperseded(changes: Change[]): Change[] {
   const lastSeqById = new Map(changes.map(({ id, seq }) => [id, seqNumber(seq)]));

@@ -6,12 +6,13 @@
 import type { HttpDatabase } from '../database/http-database.js';
 import { badShapeError } from '../errors.js';
 import { DocumentFetcher } from '../fetcher/document-fetcher.js';
+import { maxReadTargetOf } from '../fetcher/read-sizer.js';
 import { ACCEPT_JSON, JSON_HEADERS } from '../http/types.js';
 import {
   buildChangesPath,
   buildChangesRequest,
   createChangeFilter,
-  parseChangesResponse,
+  isRawChange,
   toChangesOptions,
   type ChangesOptions,
 } from '../protocol/changes.js';
@@ -24,6 +25,7 @@ import {
 import type { DocLeaves, RevisionRef } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { createChildController } from '../util/async.js';
+import { isArrayOf } from '../util/guards.js';
 import type { TransferContext } from './context.js';
 import type { Stages } from './stages.js';
 
@@ -73,7 +75,7 @@ async function findPriorityDocs({
 
 /** Returns the rows of documents that are not deleted. With a limit, these are the newest ones. */
 async function readChanges(
-  { source, options }: PriorityDocsParams['context'],
+  { source, options, pluginOptions }: PriorityDocsParams['context'],
   filter: ChangesOptions,
   limit?: number,
 ): Promise<DocLeaves[]> {
@@ -87,12 +89,26 @@ async function readChanges(
   const orderedQuery = limit ? `${query}&descending=true` : query;
   const path = buildChangesPath(orderedQuery, { since: 0, limit: limit ?? MAX_ROWS });
   const request = body ? { method: 'POST', body, headers: JSON_HEADERS } : { headers: ACCEPT_JSON };
-  const response = parseChangesResponse(
-    await source.requestJson(path, { ...request, operation, kind: 'feed' }),
-  );
-  if (!response)
-    throw badShapeError({ operation, url: source.baseUrl }, 'the response has no valid `results`');
-  return response.results.filter(createChangeFilter(options)).filter(({ deleted }) => !deleted);
+  const matchesFilter = createChangeFilter(options);
+  const matches: DocLeaves[] = [];
+  // The filter removes the documents from the rows, so it runs while they arrive.
+  const onResults = (rows: unknown) => {
+    if (!isArrayOf(rows, isRawChange))
+      throw badShapeError(
+        { operation, url: source.baseUrl },
+        'the response has no valid `results`',
+      );
+    for (const row of rows) if (matchesFilter(row) && !row.deleted) matches.push(row);
+  };
+  const earlyResults = { onResults, maxBytes: maxReadTargetOf(pluginOptions) };
+  const response = await source.requestJson(path, {
+    ...request,
+    operation,
+    kind: 'feed',
+    earlyResults,
+  });
+  onResults(response.results);
+  return matches;
 }
 
 async function transfer(rows: DocLeaves[], params: PriorityDocsParams): Promise<RevisionRef[]> {

@@ -1,7 +1,7 @@
 // Uploads documents to a server: those with large attachments as multipart, the others with
 // `_bulk_docs`.
 import {
-  encodeAsJson,
+  inlineAttachments,
   prepareUploads,
   suspendMultipartUploads,
   type MultipartUpload,
@@ -23,11 +23,6 @@ const OPERATION = 'Writing documents';
 
 /** Each request is one large document. Two at a time keep the uplink busy between requests. */
 const MULTIPART_LIMITS: BatchLimits = { ...HTTP_LIMITS, maxItems: 1, maxConcurrency: 2 };
-
-interface EncodedDoc {
-  doc: Doc;
-  json: string;
-}
 
 /** One call of {@link Uploader.upload}. */
 interface Upload {
@@ -129,22 +124,20 @@ export class Uploader {
   }
 
   async #sendJson(docs: Doc[], upload: Upload): Promise<unknown> {
-    const encodedDocs: EncodedDoc[] = [];
-    for (const doc of docs) encodedDocs.push({ doc, json: await encodeAsJson(doc) });
+    for (const doc of docs) await inlineAttachments(doc);
     const { failedItems, fatalError } = await this.#jsonBatcher.run({
-      items: encodedDocs,
-      // The extra byte is the comma.
-      sizeOf: ({ json }) => utf8Length(json) + 1,
+      items: docs,
+      // The JSON is not kept, because it would double the batch in memory. One byte is the comma.
+      sizeOf: (doc) => utf8Length(JSON.stringify(doc)) + 1,
       send: (batch, timeoutMs) => this.#postBulkDocs(batch, timeoutMs, upload),
       signal: upload.signal,
     });
-    for (const { item, error } of failedItems) upload.tally.recordFailure(item.doc, error);
+    for (const { item, error } of failedItems) upload.tally.recordFailure(item, error);
     return fatalError;
   }
 
-  async #postBulkDocs(batch: EncodedDoc[], timeoutMs: number, upload: Upload): Promise<void> {
+  async #postBulkDocs(docs: Doc[], timeoutMs: number, upload: Upload): Promise<void> {
     const target = this.#target;
-    const docs = batch.map(({ doc }) => doc);
     const post: BulkDocsRequest['post'] = async (body, headers) => {
       const response = await target.postJson('_bulk_docs', body, {
         operation: OPERATION,
@@ -155,7 +148,7 @@ export class Uploader {
       this.#stats.recordBytesSent(body.length);
       return findRejections(response, docs, { operation: OPERATION, url: target.baseUrl });
     };
-    const json = `{"new_edits":false,"docs":[${batch.map(({ json }) => json).join(',')}]}`;
+    const json = JSON.stringify({ new_edits: false, docs });
     const rejections = await this.#compressor.send({ docs, json, signal: upload.signal, post });
     const onlyWorksAsJson = (doc: Doc) =>
       upload.multipartFailures.has(doc) && !rejections.some(({ id }) => id === doc._id);

@@ -58,6 +58,8 @@ export interface ReplicateOptions extends FeedOptions, DatabaseOptions {
   back_off_function?: (previousDelayMs: number) => number;
   since?: Seq;
   batch_size?: number;
+  /** How many batches may wait behind the one that is being written. */
+  batches_limit?: number;
   /** Which databases store a checkpoint. By default, both do. */
   checkpoint?: boolean | 'source' | 'target';
   /** The constructor with which names are opened. */

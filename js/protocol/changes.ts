@@ -75,6 +75,11 @@ export function toChangesOptions(options: FeedOptions): ChangesOptions {
   };
 }
 
+/** Whether the rows of the feed may include their documents. */
+export function includesDocs(options: ChangesOptions): boolean {
+  return Boolean(options.include_docs || options.query_params?.include_docs);
+}
+
 /**
  * Returns a predicate that applies the app's filter function, if there is one, and then removes
  * `doc` from the change. As in PouchDB, a change passes if the filter throws.
@@ -84,10 +89,10 @@ export function createChangeFilter(
   onError?: (error: unknown) => void,
 ): (change: Pick<Change, 'doc'>) => boolean {
   const { filter, query_params: query } = options;
-  if (typeof filter !== 'function') return () => true;
   return (change) => {
     const { doc = {} } = change;
     delete change.doc;
+    if (typeof filter !== 'function') return true;
     try {
       return Boolean(filter(doc, { query }));
     } catch (error) {

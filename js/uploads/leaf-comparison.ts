@@ -25,7 +25,7 @@ export interface ComparisonParams {
   remoteState: RemoteState;
   /** `push` looks up local leaves on the server, and `pull` does the opposite. */
   direction: 'push' | 'pull';
-  /** The options of a replication. Only its filter is used. */
+  /** The options of a replication. Only its filter and its batch limits are used. */
   options: ReplicateOptions;
   pluginOptions: Options;
   /** For a push: only compare the changes after `from` and up to `to`. */
@@ -69,7 +69,7 @@ class LeafComparison {
     const context: TransferContext = {
       source: isPush ? local : remote,
       target: isPush ? remote : local,
-      options: { ...params.options, live: false, continuous: false, batch_size: undefined },
+      options: { ...params.options, live: false, continuous: false },
       pluginOptions,
       stats: new StatsCollector(),
       log: local.log.child('comparison'),

@@ -5,9 +5,9 @@ import {
   isPouchInstance,
   type DatabaseArgument,
   type PouchInstance,
+  type ReplicateOptions,
   type SyncOptions,
 } from '../pouchdb/internals.js';
-import type { FeedOptions } from '../protocol/changes.js';
 import { leavesOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import { throwIfAborted } from '../util/async.js';
@@ -74,7 +74,7 @@ export function assertRemote(caller: string, remote: unknown): asserts remote is
 export async function scanPending(
   local: PouchDatabase,
   remote: DatabaseArgument,
-  pushOptions: FeedOptions,
+  pushOptions: ReplicateOptions,
   signal?: AbortSignal,
 ): Promise<PendingScan> {
   const scope = scopeOf(pushOptions);

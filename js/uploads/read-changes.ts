@@ -2,13 +2,11 @@
 //
 // An edit moves a document to the end of the feed, so a reader that stops at a fixed sequence
 // misses it. The LevelDB adapters also omit a document that is edited while a page is being read.
+import { PageQuery } from '../changes/page-query.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
-import {
-  createChangeFilter,
-  toChangesOptions,
-  type ChangesOptions,
-  type FeedOptions,
-} from '../protocol/changes.js';
+import { builtinReadSize } from '../http/adaptive-batcher.js';
+import type { ReplicateOptions } from '../pouchdb/internals.js';
+import { createChangeFilter, toChangesOptions } from '../protocol/changes.js';
 import { toDocLeaves } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RevisionRef } from '../protocol/types.js';
@@ -32,27 +30,24 @@ type Visitor<Row> = (rows: Row[]) => void | Promise<void>;
  */
 export async function readAllChanges(
   local: PouchDatabase,
-  options: FeedOptions,
+  options: ReplicateOptions,
   since: number,
   visit: Visitor<Change>,
 ): Promise<void> {
-  const filter = createChangeFilter(options);
   let position = since;
   const readPass = async () => {
     const from = position;
     position = await local.updateSeq();
     // The `update_seq` of the `indexeddb` adapter does not include what other tabs have written.
     const to = local.hasPerTabSequences ? Infinity : position;
-    await readRange(local, toChangesOptions(options), { from, to }, (changes) =>
-      visit(changes.filter(filter)),
-    );
+    await readRange(local, options, { from, to }, visit);
   };
 
   for (let pass = 1; pass <= MAX_PASSES; pass++) {
     const from = position;
     await readPass();
     if ((await local.updateSeq()) === position) return;
-    if (pass > 1 && (await hasEverySeq(local, from, position))) return;
+    if (pass > 1 && (await hasEverySeq(local, options, from, position))) return;
   }
 
   // `allDocs` never omits a document that exists. Comparing its results from before and after a
@@ -73,23 +68,34 @@ export async function readAllChanges(
 /** Reads the feed in pages, at least up to `to`. */
 async function readRange(
   local: PouchDatabase,
-  options: ChangesOptions,
+  options: ReplicateOptions,
   { from, to }: { from: number; to: number },
   visit: Visitor<Change>,
 ): Promise<void> {
+  const pageQuery = new PageQuery({
+    changesOptions: toChangesOptions(options),
+    maxQueryRows: builtinReadSize(options.batch_size),
+    filter: createChangeFilter(options),
+    query: (query) => local.changes(query),
+  });
   let since = from;
   do {
-    const { results } = await local.changes({ ...options, since, limit: PAGE_ROWS });
-    await visit(results);
-    if (results.length < PAGE_ROWS) return;
-    since = seqNumber(results[results.length - 1]?.seq);
+    const { changes, rowCount, lastSeq } = await pageQuery.read(since, PAGE_ROWS);
+    await visit(changes);
+    if (rowCount < PAGE_ROWS) return;
+    since = seqNumber(lastSeq);
   } while (since < to);
 }
 
 /** Whether no document has moved out of this part of the feed. */
-async function hasEverySeq(local: PouchDatabase, from: number, to: number): Promise<boolean> {
+async function hasEverySeq(
+  local: PouchDatabase,
+  { batch_size }: ReplicateOptions,
+  from: number,
+  to: number,
+): Promise<boolean> {
   let count = 0;
-  await readRange(local, {}, { from, to }, (changes) => {
+  await readRange(local, { batch_size }, { from, to }, (changes) => {
     count += changes.filter(({ seq }) => seqNumber(seq) <= to).length;
   });
   return count === to - from;

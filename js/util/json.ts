@@ -1,8 +1,6 @@
 // Parsing, serializing and measuring JSON.
 import { isRecord } from './guards.js';
 
-const jsonByValue = new WeakMap<object, string>();
-
 /** Parses a JSON object or array. Returns `undefined` for invalid JSON and for other values. */
 export function parseJsonObject(text: string): Record<string, unknown> | undefined {
   try {
@@ -13,18 +11,9 @@ export function parseJsonObject(text: string): Record<string, unknown> | undefin
   }
 }
 
-/**
- * `JSON.stringify` with a cache, for documents that are measured when they are read and serialized
- * again when they are uploaded. Call {@link invalidateCachedJson} after changing the value.
- */
-export function stringifyCached(value: object): string {
-  const json = jsonByValue.get(value) ?? JSON.stringify(value);
-  jsonByValue.set(value, json);
-  return json;
-}
-
-export function invalidateCachedJson(value: object): void {
-  jsonByValue.delete(value);
+/** Returns the total length of the values as JSON, which approximates their size in bytes. */
+export function totalJsonLength(values: readonly object[]): number {
+  return values.reduce((sum, value) => sum + JSON.stringify(value).length, 0);
 }
 
 /** Returns the size of a string in UTF-8 bytes, without encoding it. */

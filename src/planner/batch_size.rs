@@ -108,6 +108,11 @@ impl BatchSizer {
         };
     }
 
+    /// Discards the estimate, because the documents have turned out to be much larger.
+    pub(super) fn discard_estimate(&mut self) {
+        self.estimate = DocEstimate::Unknown;
+    }
+
     /// Raises the size limit after a successful request.
     pub(super) fn grow(&mut self) {
         let increase = self.size_limit / LIMIT_GROWTH_DIVISOR + 1;

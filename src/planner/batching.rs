@@ -15,6 +15,12 @@ const MAX_ATTACHMENT_BATCH_BYTES: u64 = 4_000_000;
 /// whose attachments are too small to reach [`MAX_ATTACHMENT_BATCH_BYTES`].
 const MAX_ATTACHMENT_BATCH_DOCS: usize = 200;
 
+/// A response may be this many times larger than expected. Cutting it off costs a connection.
+const RESPONSE_SIZE_TOLERANCE: u64 = 2;
+
+/// However little was expected, a response may take up the buffer size divided by this number.
+const RESPONSE_BUFFER_DIVISOR: u64 = 8;
+
 /// The revisions for one request.
 #[derive(Default)]
 pub(super) struct RequestBatch {
@@ -81,11 +87,19 @@ impl Planner {
         (!batch.revisions.is_empty()).then_some(batch)
     }
 
+    /// Returns the value of [`crate::request::Request::max_response_bytes`] for `batch`.
+    pub(super) fn max_response_bytes(&self, batch: &RequestBatch) -> u64 {
+        batch
+            .expected_bytes
+            .saturating_mul(RESPONSE_SIZE_TOLERANCE)
+            .max(self.config.max_buffer_bytes / RESPONSE_BUFFER_DIVISOR)
+    }
+
     /// Returns how many bytes the next request may add to the buffer. `blocks_delivery` says
     /// whether that request includes the next revision to deliver.
     fn available_buffer_bytes(&self, blocks_delivery: bool) -> u64 {
         let capacity = self.config.max_buffer_bytes;
-        let free_bytes = capacity.saturating_sub(self.buffered_bytes());
+        let free_bytes = capacity.saturating_sub(self.buffered_bytes() + self.delivered_bytes);
         if free_bytes >= capacity / 4 {
             free_bytes
         } else if blocks_delivery && self.in_flight.is_empty() {

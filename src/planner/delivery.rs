@@ -75,6 +75,11 @@ impl Planner {
         }
     }
 
+    /// Reports that the host no longer holds the latest batch, which frees its buffer space.
+    pub fn handle_batch_written(&mut self) {
+        self.delivered_bytes = 0;
+    }
+
     /// Returns how many revisions at the front of the queue could be delivered now, and whether
     /// the size limit of a batch has capped that number.
     fn count_deliverable(&self, max_revisions: usize) -> (usize, bool) {
@@ -116,6 +121,7 @@ impl Planner {
 
     fn dequeue_batch(&mut self, count: usize) -> CompletedBatch {
         let mut batch = CompletedBatch::default();
+        let ready_bytes = self.queue.ready_bytes();
         for (index, state) in std::iter::from_fn(|| self.queue.dequeue()).take(count) {
             match state {
                 RevisionState::Missing => batch.missing.push(index),
@@ -124,6 +130,7 @@ impl Planner {
             }
             batch.count += 1;
         }
+        self.delivered_bytes = ready_bytes - self.queue.ready_bytes();
         batch
     }
 }

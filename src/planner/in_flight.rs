@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::batching::RequestBatch;
 use crate::request::{BulkGetParams, Request, RequestId, RevisionIndex, RevisionResult};
 use crate::time::Timestamp;
 
@@ -14,6 +15,8 @@ pub(super) struct InFlightRequest {
     pending_revisions: Vec<RevisionIndex>,
     /// Expected size of the documents of `pending_revisions`.
     expected_bytes: u64,
+    /// See [`Request::max_response_bytes`].
+    max_response_bytes: u64,
     /// Number of results so far that held a document.
     docs_received: usize,
     /// Size of the part of the response for which results have been reported.
@@ -65,6 +68,13 @@ impl InFlightRequest {
 
     pub(super) fn is_in_grace_period(&self) -> bool {
         self.is_in_grace_period
+    }
+
+    /// Returns `true` if the documents so far have reached [`Request::max_response_bytes`].
+    pub(super) fn has_reached_size_limit(&self) -> bool {
+        !self.params.includes_attachments()
+            && self.docs_received > 0
+            && self.bytes_received >= self.max_response_bytes
     }
 
     /// Records whether the host is holding the request back, and restarts the timeout.
@@ -127,9 +137,9 @@ impl InFlightRequests {
     /// Starts tracking a request that is sent at `now`, and returns it with a new ID.
     pub(super) fn insert(
         &mut self,
-        revisions: Vec<RevisionIndex>,
+        batch: RequestBatch,
         params: BulkGetParams,
-        expected_bytes: u64,
+        max_response_bytes: u64,
         timeout: Duration,
         now: Timestamp,
     ) -> Request {
@@ -138,8 +148,9 @@ impl InFlightRequests {
         self.requests.push(InFlightRequest {
             id,
             params,
-            pending_revisions: revisions.clone(),
-            expected_bytes,
+            pending_revisions: batch.revisions.clone(),
+            expected_bytes: batch.expected_bytes,
+            max_response_bytes,
             docs_received: 0,
             bytes_received: 0,
             bytes_since_last_results: 0,
@@ -152,8 +163,9 @@ impl InFlightRequests {
         });
         Request {
             id,
-            revisions,
+            revisions: batch.revisions,
             params,
+            max_response_bytes,
         }
     }
 

@@ -34,9 +34,28 @@ impl Planner {
     /// Results that were reported before the failure remain valid. The other revisions are retried
     /// or delivered as [failed](super::CompletedBatch::failed).
     pub fn handle_failure(&mut self, id: RequestId, error: FetchError, now: Timestamp) {
-        if let Some(request) = self.finish_request(id, now) {
+        let Some(request) = self.finish_request(id, now) else {
+            return;
+        };
+        if request.has_reached_size_limit() {
+            self.process_cutoff(&request, now);
+        } else {
             self.process_failure(&request, error, now);
         }
+    }
+
+    /// Requeues the rest of a response that was too large, and sizes later requests by its
+    /// documents.
+    fn process_cutoff(&mut self, request: &InFlightRequest, now: Timestamp) {
+        for &index in request.pending_revisions() {
+            self.queue.requeue(index);
+        }
+        self.batch_sizer.discard_estimate();
+        self.batch_sizer.record_response(
+            request.docs_received(),
+            request.bytes_received(),
+            now.saturating_duration_since(request.sent_at()),
+        );
     }
 
     /// Updates all components after `request`, which is no longer in flight, has failed.

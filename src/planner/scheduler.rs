@@ -43,9 +43,10 @@ impl Planner {
         }
         self.congestion.on_sent(now);
         let timeout = self.config.stall_timeout;
+        let max_response_bytes = self.max_response_bytes(&batch);
         Some(
             self.in_flight
-                .insert(batch.revisions, params, batch.expected_bytes, timeout, now),
+                .insert(batch, params, max_response_bytes, timeout, now),
         )
     }
 

@@ -77,9 +77,11 @@ impl Driver {
         self.poll_planner();
     }
 
-    /// Returns a promise for the result of [`Planner::poll_batch`].
+    /// Returns a promise for the result of [`Planner::poll_batch`]. The host must have written the
+    /// previous batch.
     pub(super) fn next_batch(&self, max_revisions: usize, wait_for_all: bool) -> Promise {
         let (promise, deferred) = Deferred::new();
+        self.state().planner.handle_batch_written();
         self.state().batch_waiter = Some(BatchWaiter {
             max_revisions,
             wait_for_all,
@@ -113,7 +115,7 @@ impl Driver {
         }
         self.start_requests();
         if self.try_deliver_batch() {
-            // The delivery has freed buffer space.
+            // Another revision is now the next to deliver, and may exceed the buffer limit.
             self.start_requests();
         }
         self.update_timer();

@@ -53,6 +53,7 @@ extern "C" {
         request: &HostRequest,
         on_progress: &Closure<dyn Fn(f64)>,
         on_results: &Closure<dyn Fn(JsValue)>,
+        max_bytes: f64,
     ) -> Result<Promise, JsValue>;
 
     #[wasm_bindgen(method, catch, js_name = resolveAttachments)]

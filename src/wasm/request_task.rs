@@ -29,6 +29,7 @@ pub(super) struct RequestTask {
     host: Host,
     host_request: HostRequest,
     params: BulkGetParams,
+    max_response_bytes: u64,
     signal: AbortSignal,
     on_event: Box<dyn Fn(ResponseEvent)>,
     bytes_received: Cell<u64>,
@@ -47,6 +48,7 @@ impl RequestTask {
             host_request: host.create_request(request.revisions, &convert::params_to_js(params)),
             host,
             params,
+            max_response_bytes: request.max_response_bytes,
             signal,
             on_event: Box::new(on_event),
             bytes_received: Cell::new(0),
@@ -88,8 +90,13 @@ impl RequestTask {
                 .await?
             }
             _ => {
-                let promise =
-                    host.read_text(response.as_js(), host_request, &on_progress, &on_results);
+                let promise = host.read_text(
+                    response.as_js(),
+                    host_request,
+                    &on_progress,
+                    &on_results,
+                    self.max_response_bytes as f64,
+                );
                 response.parse(&await_host(promise).await?)?
             }
         };

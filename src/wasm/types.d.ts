@@ -152,12 +152,15 @@ export interface Host<TRequest = unknown, TBodyReader = unknown, TAttachmentBuff
    * @param onProgress - Call with the size in bytes of each chunk that arrives.
    * @param onResults - Call with the next results if they were stored before the response ended.
    *   The returned text must omit them.
+   * @param maxBytes - If more than this arrives, call `onResults` as soon as there are any, and
+   *   reject. The engine requests the other revisions again.
    */
   readText(
     response: ResponseLike,
     request: TRequest,
     onProgress: (bytes: number) => void,
     onResults: (results: RevisionResult[]) => void,
+    maxBytes: number,
   ): Promise<string>;
 
   /**

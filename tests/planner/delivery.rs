@@ -1,6 +1,7 @@
 //! Tests of when the planner delivers a batch, and of the limit on buffered bytes.
 
 use pouchdb_fast_sync::config::Config;
+use pouchdb_fast_sync::request::RevisionResult;
 
 use crate::support::{Harness, network_error};
 
@@ -50,6 +51,34 @@ fn limits_requests_to_the_available_buffer_space() {
         .map(|request| request.revisions.len())
         .sum();
     assert!((15..=20).contains(&requested_count), "{requested_count}");
+}
+
+#[test]
+fn counts_a_batch_toward_the_buffer_until_it_is_written() {
+    let mut harness = Harness::new(config_with_buffer_for(20), 100);
+    let request = harness.expect_one_request();
+    harness.respond(&request, 2_000);
+    assert_eq!(harness.poll_batch_size(100, true), Some(10));
+    assert_eq!(harness.poll_requests(), []);
+    harness.planner.handle_batch_written();
+    assert_eq!(harness.expect_one_request().revisions.len(), 10);
+}
+
+#[test]
+fn continues_with_smaller_requests_after_a_response_was_cut_off() {
+    let mut harness = Harness::new(Config::default(), 100);
+    let request = harness.expect_one_request();
+    let doc_bytes = request.max_response_bytes / 4;
+    harness.respond_partially(&request, doc_bytes, 4, |_| RevisionResult::Found);
+    harness.fail(&request, network_error());
+
+    let revisions: Vec<_> = harness
+        .poll_requests()
+        .into_iter()
+        .map(|request| request.revisions)
+        .collect();
+    assert_eq!(revisions, [[4], [5], [6]]);
+    assert_eq!(harness.planner.stats().failures, 0);
 }
 
 #[test]

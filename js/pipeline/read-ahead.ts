@@ -1,0 +1,26 @@
+// Translates PouchDB's `batch_size` and `batches_limit`, with which apps limit its memory use. Its
+// replicator stops reading the feed while `batches_limit` batches are waiting (`getChanges` in
+// pouchdb-replication).
+import { BUILTIN_BATCH_SIZE } from '../http/adaptive-batcher.js';
+import type { ReplicateOptions } from '../pouchdb/internals.js';
+
+/** Limit on changes that are read but not yet taken. It is one full page of a server's feed. */
+export const MAX_QUEUED_CHANGES = 4_000;
+
+/** The default `batches_limit` of PouchDB's built-in replicator. */
+const BUILTIN_BATCHES_LIMIT = 10;
+
+/** Returns the number of changes in a batch, or `undefined` if the plugin may choose it. */
+export function batchSizeOf(options: ReplicateOptions): number | undefined {
+  const { batch_size: batchSize, batches_limit: batchesLimit = BUILTIN_BATCHES_LIMIT } = options;
+  // A batch of the plugin's own size would be larger than all that the app allows.
+  return batchSize ?? (batchesLimit < BUILTIN_BATCHES_LIMIT ? BUILTIN_BATCH_SIZE : undefined);
+}
+
+/** Returns how many changes may wait behind the current batch. Their documents are prefetched. */
+export function maxQueuedChangesOf(options: ReplicateOptions): number {
+  const { batch_size: batchSize, batches_limit: batchesLimit } = options;
+  if (batchSize === undefined && batchesLimit === undefined) return MAX_QUEUED_CHANGES;
+  const changeCount = (batchSize ?? BUILTIN_BATCH_SIZE) * (batchesLimit ?? BUILTIN_BATCHES_LIMIT);
+  return Math.min(changeCount, MAX_QUEUED_CHANGES);
+}
