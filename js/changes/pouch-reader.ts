@@ -4,12 +4,13 @@ import type { Database } from '../database/database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import { RestartRequiredError } from '../errors.js';
 import { startInterval } from '../platform/timers.js';
-import type { ChangesFeed, ChangesQuery, ChangesResult } from '../pouchdb/internals.js';
+import type { ChangesQuery, ChangesResult } from '../pouchdb/internals.js';
 import { repairSeqCounter } from '../pouchdb/multi-tab.js';
 import { includesDocs, type ChangesOptions } from '../protocol/changes.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Seq } from '../protocol/types.js';
 import { Notifier, onAbort, throwIfAborted } from '../util/async.js';
+import { openLiveFeed, type LiveFeed } from './live-feeds.js';
 import { PageQuery } from './page-query.js';
 import type { ChangesPage, ChangesReader } from './types.js';
 
@@ -53,7 +54,7 @@ export class PouchChangesReader implements ChangesReader {
   #since: Seq;
   #phase: 'catchingUp' | 'caughtUp' | 'listening' = 'catchingUp';
   #tailReadsLeft: number;
-  #currentFeed: ChangesFeed | undefined;
+  #currentFeed: LiveFeed | undefined;
   /** The number of changes after the latest query, if the source reports it. */
   #pending: number | null = null;
   /** The database's sequence after the previous empty page. */
@@ -175,7 +176,7 @@ export class PouchChangesReader implements ChangesReader {
       continuous: true,
       return_docs: false,
     };
-    const feed = source.pouch.changes(query);
+    const feed = openLiveFeed(source, query, signal);
     if (!feed.on) throw new TypeError('db.changes() did not return an event emitter');
     this.#phase = 'listening';
     this.#currentFeed = feed;
@@ -207,6 +208,7 @@ export class PouchChangesReader implements ChangesReader {
     if (currentSeq < previousSeq)
       throw new RestartRequiredError('The local sequence counter went back');
     if (currentSeq < feedSeq) await repairSeqCounter(source.pouch);
+    if (currentSeq !== previousSeq) this.#currentFeed?.poll?.();
     if (currentSeq === previousSeq || previousSeq >= feedSeq) return;
 
     const { changesOptions, maxQueryRows, filter } = this.#options;

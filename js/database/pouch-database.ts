@@ -16,6 +16,7 @@ import type {
   WriteOptions,
 } from '../pouchdb/internals.js';
 import { guardLevelChanges } from '../pouchdb/level-changes.js';
+import { reserveListeners } from '../pouchdb/listener-limit.js';
 import { rejectIfLost } from '../pouchdb/lost-calls.js';
 import { isOpenInOtherTab } from '../pouchdb/multi-tab.js';
 import { isBuiltinMethod, withoutWrappers } from '../pouchdb/wrappers.js';
@@ -138,7 +139,8 @@ export class PouchDatabase {
 
   /** Reads one page of the changes feed. */
   changes(query: ChangesQuery): Promise<ChangesResult> {
-    return this.call(() => this.pouch.changes(query), Infinity);
+    const endReservation = reserveListeners(this.pouch, 1);
+    return this.call(() => this.pouch.changes(query), Infinity).finally(endReservation);
   }
 
   revsDiff(request: RevsDiffRequest): Promise<RevsDiff> {

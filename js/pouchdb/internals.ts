@@ -30,6 +30,9 @@ export interface EventEmitter {
   removeAllListeners(): this;
   rawListeners(event: string): Listener[];
   listenerCount(event: string): number;
+  /** PouchDB's replicator does not need these two, so a database object may lack them. */
+  getMaxListeners?(): number;
+  setMaxListeners?(limit: number): unknown;
   emit(event: string, ...args: unknown[]): boolean;
 }
 

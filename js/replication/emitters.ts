@@ -1,6 +1,7 @@
 // The objects that `replicate()` and `sync()` return. They behave like PouchDB's classes of the
 // same names (pouchdb-replication). They are created synchronously, before the replicator
 // starts.
+import { LISTENERS_PER_FEED } from '../changes/live-feeds.js';
 import { captureZone } from '../platform/timers.js';
 import type {
   Callback,
@@ -8,6 +9,7 @@ import type {
   EventEmitterClass,
   PouchInstance,
 } from '../pouchdb/internals.js';
+import { reserveListeners } from '../pouchdb/listener-limit.js';
 import { callListener } from '../util/listeners.js';
 
 type Thenable = Pick<Promise<unknown>, 'then' | 'catch'>;
@@ -70,6 +72,7 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
     readonly then: Thenable['then'];
     readonly catch: Thenable['catch'];
     readonly #databases: PouchInstance[];
+    readonly #endReservations: (() => void)[];
     #cancelHandler: (() => void) | undefined;
 
     constructor(databases: PouchInstance[], callback?: Callback) {
@@ -87,6 +90,7 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
         this.once('complete', (result: unknown) => callback(null, result));
       }
       this.#databases = databases;
+      this.#endReservations = databases.map((db) => reserveListeners(db, 1 + LISTENERS_PER_FEED));
       for (const db of databases) db.once('destroyed', this.cancel);
     }
 
@@ -109,6 +113,7 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
 
     end(event: 'complete' | 'error', value: unknown): void {
       for (const db of this.#databases) db.removeListener('destroyed', this.cancel);
+      for (const endReservation of this.#endReservations) endReservation();
       this.emit(event, value);
       this.removeAllListeners();
     }

@@ -1,5 +1,6 @@
 // Counts pending uploads for the status, and decides whether a push that has caught up is up to
 // date.
+import { watchLocalChanges } from '../changes/live-feeds.js';
 import { startInterval, startTimeout, type Timer } from '../platform/timers.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
 import type { Options } from '../public-types.js';
@@ -133,17 +134,17 @@ export class UploadCounter {
 
   /** Returns a function that stops it. */
   #countAfterEachEdit(): () => void {
-    const { pouch, log } = this.#options.remoteState.local;
-    const feed = pouch.changes({ since: 'now', live: true, return_docs: false });
-    feed.on?.('change', () => this.count());
-    feed.on?.('error', log.ignoreFailureOf('Watching local edits'));
+    const { local } = this.#options.remoteState;
+    const controller = new AbortController();
+    const onError = local.log.ignoreFailureOf('Watching local edits');
+    void watchLocalChanges(local, { onChange: () => this.count(), onError }, controller.signal);
     // While this sync is idle, the upload records only change through `verify()`, another
     // replication or another tab.
-    const removeRecordsListener = onRecordsChange(pouch, () => {
+    const removeRecordsListener = onRecordsChange(local.pouch, () => {
       if (this.#confirmedVersion === this.#version) this.count();
     });
     return () => {
-      feed.cancel?.();
+      controller.abort();
       removeRecordsListener();
     };
   }
