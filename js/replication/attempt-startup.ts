@@ -17,6 +17,7 @@ import { revisionKey } from '../protocol/revisions.js';
 import type { DocLeaves, Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { PushTracker } from '../uploads/push-tracker.js';
+import { scopeOf, UNFILTERED_SCOPE } from '../uploads/scope.js';
 import { awaitLater, createChildController, throwIfAborted } from '../util/async.js';
 import { Attempt } from './attempt.js';
 import type { CatchUpWait } from './catch-up-lock.js';
@@ -92,9 +93,10 @@ export class AttemptStartup {
     const { checkpointer, startingPoint } = await this.#findStart(replicationId, actualId);
     this.#checkpointer = checkpointer;
     const isTargetEmpty = await this.#isTargetEmpty();
-    await this.#checkForRestore(startingPoint);
-    const confirmed = this.#confirmGuess(startingPoint);
+    const wasServerBehind = await this.#handleServerBehind(startingPoint);
+    const confirmed = this.#confirmGuess(guess, startingPoint);
     await this.#waitForDatabases(guess, Boolean(confirmed?.start.hasRunBefore));
+    if (!wasServerBehind) await this.#checkUploadRecords(startingPoint);
 
     throwIfAborted(this.#options.signal);
     const { since, sharesSession: hasRunBefore } = startingPoint;
@@ -165,9 +167,14 @@ export class AttemptStartup {
   }
 
   /** Returns the speculative pipeline if the checkpoints agree with its guess. */
-  #confirmGuess({ since, sharesSession }: StartingPoint): RunningPipeline | undefined {
+  #confirmGuess(
+    guess: Guess | undefined,
+    { since, sharesSession }: StartingPoint,
+  ): RunningPipeline | undefined {
     const speculative = this.#speculative;
     if (!speculative || speculative.pipeline.hasFailed) return undefined;
+    // The database may have been deleted, and then the pipeline's first requests get a 404.
+    if (guess?.knownServer && !sharesSession) return undefined;
     const isCorrect =
       speculative.start.since === since && speculative.start.hasRunBefore === sharesSession;
     return isCorrect ? speculative : undefined;
@@ -278,23 +285,24 @@ export class AttemptStartup {
     return { checkpointer, startingPoint };
   }
 
-  async #checkForRestore({
-    since,
-    sharesSession,
-    isSourceAhead,
-    isTargetAhead,
-  }: StartingPoint): Promise<void> {
-    const { context, isPush, remoteState, hooks } = this.#direction;
-    if (!isPush) {
-      if (isTargetAhead) await hooks.onRemoteBehind();
-      return;
-    }
-    if (isSourceAhead) await remoteState?.handleRestore();
-    // With `since`, or with only one checkpoint, nothing shows that the server still has earlier
-    // uploads.
-    const skipsUncheckedChanges =
-      since !== 0 && (context.options.since !== undefined || !sharesSession);
-    if (skipsUncheckedChanges) await remoteState?.checkForRestore(context.options);
+  /** Returns whether the server's checkpoint is behind the local one, as it is after a restore. */
+  async #handleServerBehind({ isSourceAhead, isTargetAhead }: StartingPoint): Promise<boolean> {
+    const { isPush, remoteState, hooks } = this.#direction;
+    const isServerBehind = isPush ? isSourceAhead : isTargetAhead;
+    if (isServerBehind) await (isPush ? remoteState?.handleRestore() : hooks.onRemoteBehind());
+    return isServerBehind;
+  }
+
+  /** The database must exist by now, or its 404 would hide that it was deleted. */
+  async #checkUploadRecords({ since, sharesSession }: StartingPoint): Promise<void> {
+    const { context, isPush, remoteState } = this.#direction;
+    const { options } = context;
+    // With `since`, or without a session in both checkpoints, nothing shows that the server still
+    // has what was recorded earlier.
+    if (sharesSession && options.since === undefined) return;
+    // A push that compares every change notices by itself which ones the server has lost.
+    if (isPush && since === 0 && scopeOf(options) === UNFILTERED_SCOPE) return;
+    await remoteState?.checkForRestore(isPush && since !== 0 ? options : {});
   }
 
   // The pipeline

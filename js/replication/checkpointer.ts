@@ -298,8 +298,13 @@ export class Checkpointer {
   ): Promise<Seq | undefined> {
     if (!this.#targetLog) return sourceDoc?.last_seq;
     if (!targetDoc?.last_seq) return undefined;
-    // Either the source has lost its document, or it is read-only. A write shows which.
-    if (!sourceDoc) await this.#writeSource({ last_seq: 0 });
+    if (!sourceDoc) {
+      // Either the source has lost its document, or it is read-only. A write shows which, but only
+      // once PouchDB has recreated a database that was deleted.
+      const { source } = this.#options;
+      if (source.isHttp) await source.ensureExists();
+      await this.#writeSource({ last_seq: 0 });
+    }
     if (!this.#writableSourceLog) return targetDoc.last_seq;
     return sourceDoc && findSharedSeq(sourceDoc, targetDoc);
   }

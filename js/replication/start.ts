@@ -223,7 +223,7 @@ class ReplicationGroup {
         this.#replicators.get(direction)?.restart('the server may have been restored');
     }
     // The push's checkpoint may not reveal the restore, if it has been written again since.
-    await this.#remoteState.checkForRestore(this.#push?.options ?? {});
+    await this.#remoteState.checkForRestore(this.#push?.options ?? {}, { isSuspected: true });
   }
 
   #onStopped(direction: DirectionParams): void {

@@ -3,6 +3,8 @@
 import { lacksAny, type Database } from '../database/database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import { cacheServer, loadCachedServer } from '../database/server-cache.js';
+import { hasStatus } from '../errors.js';
+import { mayBeOutage } from '../http/retry-policy.js';
 import type { DatabaseArgument } from '../pouchdb/internals.js';
 import { createChangeFilter, toChangesOptions, type FeedOptions } from '../protocol/changes.js';
 import { leavesOf, revisionKey } from '../protocol/revisions.js';
@@ -134,10 +136,15 @@ export class RemoteState {
    * lookup is ignored, because a gateway may deny the request to a read-only user.
    *
    * @param pushOptions - The filter of the push.
+   * @param isSuspected - A checkpoint points to a restore, and the next one will erase that sign. A
+   *   lookup that gets a 404, a 5xx status or no response then counts as a restore.
    */
-  async checkForRestore(pushOptions: FeedOptions): Promise<void> {
+  async checkForRestore(pushOptions: FeedOptions, { isSuspected = false } = {}): Promise<void> {
     const hasLostRevisions = await this.#lacksRecordedRevisions(pushOptions).catch(
-      this.local.log.ignoreFailureOf('Checking for a restore'),
+      (error: unknown) => {
+        this.local.log.debug('Checking for a restore failed', error);
+        return isSuspected && (hasStatus(error, 404) || mayBeOutage(error));
+      },
     );
     if (hasLostRevisions) await this.handleRestore();
   }

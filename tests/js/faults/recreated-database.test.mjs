@@ -1,0 +1,91 @@
+// Tests that documents are pending again after the server's database was deleted and recreated,
+// whichever replication comes next.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { pendingUploads } from '../../../dist/index.js';
+import { faults } from '../../support/fake-couchdb/index.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
+import '../../support/virtual-time.mjs';
+
+const { withWasm } = getPouchVariants(9);
+const DOCS = makeDocs(5);
+const IDS = DOCS.map(({ _id }) => _id);
+
+/** The ways in which both databases got the documents. */
+const HISTORIES = {
+  async 'two syncs'(db, url) {
+    await db.bulkDocs(DOCS);
+    await db.sync(url);
+    await db.sync(url);
+  },
+  async 'a push'(db, url) {
+    await db.bulkDocs(DOCS);
+    await db.replicate.to(url);
+  },
+  async 'a pull'(db, url, database) {
+    database.bulkDocs(DOCS);
+    await db.replicate.from(url);
+  },
+};
+
+const NEXT_REPLICATIONS = {
+  'a pull': (db, url) => db.replicate.from(url),
+  'a pull without checkpoints': (db, url) => db.replicate.from(url, { checkpoint: false }),
+  'a pull with a local checkpoint': (db, url) => db.replicate.from(url, { checkpoint: 'target' }),
+  'a pull with `since`': (db, url) => db.replicate.from(url, { since: 'now' }),
+  'a push of other documents': (db, url) => db.replicate.to(url, { doc_ids: ['other'] }),
+};
+
+/** @param {import('../../support/fake-couchdb/index.mjs').FakeCouchDB} couch */
+function deleteServerDatabase(couch) {
+  couch.db('db').destroy();
+  couch.databases.delete('db');
+}
+
+for (const [history, prepare] of Object.entries(HISTORIES)) {
+  for (const [next, replicate] of Object.entries(NEXT_REPLICATIONS)) {
+    for (const creator of ['it', 'another client']) {
+      test(`after ${history}, ${next} notices a database that ${creator} has recreated`, async (t) => {
+        const { couch, database, url } = await setupServer(t);
+        const db = createLocalDb(t, withWasm);
+        await prepare(db, url, database);
+        assert.deepEqual(await pendingUploads(db, url), []);
+        deleteServerDatabase(couch);
+        if (creator === 'another client') await new withWasm(url).info();
+
+        await replicate(db, url);
+
+        assert.deepEqual((await pendingUploads(db, url)).sort(), IDS);
+        couch.db('db').bulkDocs([{ _id: 'later' }]);
+        await db.sync(url);
+        assertSameDatabase(takeServerSnapshot(couch.db('db')), await takeSnapshot(db));
+      });
+    }
+  }
+}
+
+test('documents are pending if the check of a recreated database fails', async (t) => {
+  const { couch, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
+  await HISTORIES['two syncs'](db, url);
+  deleteServerDatabase(couch);
+  couch.faults.add({ when: { path: /_revs_diff/ }, times: Infinity, action: faults.html(502) });
+
+  await db.replicate.from(url);
+
+  assert.deepEqual((await pendingUploads(db, url)).sort(), IDS);
+});
+
+test('a first pull from a database that still has the uploads leaves nothing pending', async (t) => {
+  const { url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
+  await HISTORIES['a push'](db, url);
+
+  await db.replicate.from(url);
+
+  assert.deepEqual(await pendingUploads(db, url), []);
+});
