@@ -42,7 +42,8 @@ export interface Options {
   maxBufferBytes?: number | undefined;
   /**
    * The time in milliseconds after which a request that receives no data is aborted and retried: at
-   * least 1000. Filtered feeds, which may send nothing for minutes, get 15 times as long.
+   * least 1000. Filtered feeds, which may send nothing for minutes, get 15 times as long. Until
+   * a server first responds, requests are retried for 15 times as long, in case it is starting.
    *
    * @defaultValue 20000
    */
@@ -167,7 +168,10 @@ export interface Status {
    * With `retry`, the replication continues by itself after `offline` and `error`.
    */
   state: 'connecting' | 'syncing' | 'up-to-date' | 'offline' | 'error' | 'stopped';
-  /** The progress from 0 to 1. It only decreases if new changes arrive after it has reached 1. */
+  /**
+   * The progress from 0 to 1. It only decreases if more than ten new changes arrive after it has
+   * reached 1, so use `state` to find out whether a transfer is running.
+   */
   done: number;
   /**
    * When the replication was last up to date, even in an earlier run of the app. `null` if never.

@@ -74,10 +74,14 @@ export class StatsCollector {
 
   /** Changes that are not processed yet. `null` if unknown. */
   get pendingChanges(): number | null {
-    if (this.#changesAfterBatch === null) return null;
+    return this.#changesAfterBatch === null ? null : this.knownPendingChanges;
+  }
+
+  /** Like {@link pendingChanges}, but without the changes that the source does not report. */
+  get knownPendingChanges(): number {
     // A change with conflicts results in several documents.
     const changesDone = Math.min(this.#changesInBatch, this.#docsDoneInBatch);
-    return this.#changesInBatch - changesDone + this.#changesAfterBatch;
+    return this.#changesInBatch - changesDone + (this.#changesAfterBatch ?? 0);
   }
 
   /** A number without a unit that changes while data is transferred or changes are processed. */

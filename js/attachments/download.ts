@@ -167,6 +167,7 @@ export class AttachmentDownload {
     for await (const chunk of isBytes(wholeBody) ? [wholeBody] : readChunks(response)) {
       buffer.push(chunk);
       scheduler.recordActivity();
+      this.#options.source.outages.recordData();
     }
     return buffer.finish(stub.content_type);
   }

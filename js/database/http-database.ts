@@ -4,7 +4,8 @@ import { inspectError, requestError, statusError } from '../errors.js';
 import { CutoffError, parseJsonResponse, readText, responseError } from '../http/body.js';
 import { HttpClient } from '../http/client.js';
 import { withIdleTimeout } from '../http/idle-timeout.js';
-import { isThrottled } from '../http/retry-policy.js';
+import type { OutageDetector } from '../http/outage-detector.js';
+import { isThrottled, markAsNetworkError } from '../http/retry-policy.js';
 import { withRetries } from '../http/retry.js';
 import { markConnectionsStale } from '../http/stale-connections.js';
 import type { EarlyResults } from '../http/results-parser.js';
@@ -131,6 +132,10 @@ export class HttpDatabase {
     return this.#client.hasFailed;
   }
 
+  get outages(): OutageDetector {
+    return this.#client.outages;
+  }
+
   /** Which `fetch` sends the requests, and what it supports. */
   get transport(): Omit<Transport, 'send'> {
     return this.#transport;
@@ -243,6 +248,28 @@ export class HttpDatabase {
     } catch (error) {
       this.log.debug('The server does not respond', error);
       return false;
+    }
+  }
+
+  /**
+   * Settles like `download`, unless the server is found to be down first.
+   *
+   * @param signal - Stops watching the server.
+   */
+  async rejectOnOutage<T>(download: Promise<T>, signal: AbortSignal): Promise<T> {
+    const settings = { operation: 'Checking the server', isOptional: true };
+    const probe = async () => {
+      const response = await this.#get(this.baseUrl, settings);
+      if (response.status < 500) return;
+      const context = { operation: settings.operation, url: this.baseUrl };
+      throw responseError(response, await readText(response), context);
+    };
+    const controller = createChildController(signal);
+    try {
+      const watching = this.outages.watch(probe, controller.signal);
+      return await Promise.race([download, watching.then(() => download)]);
+    } finally {
+      controller.abort();
     }
   }
 
@@ -451,7 +478,9 @@ export class HttpDatabase {
    */
   async explainError(error: unknown): Promise<void> {
     if (!isRecord(error)) return;
-    const { usesGlobalFetch, hasResponded } = this.#transport;
+    const { usesGlobalFetch, hasResponded, isUnreachable } = this.#transport;
+    // Neither an error of the app's `fetch` nor that of a broken body says what it is.
+    if (isUnreachable) markAsNetworkError(error);
     const url = redactedUrl(this.pouch);
     const mayBeMisparsed = url !== canonicalUrl(this.pouch) && !hasResponded;
     if ((this.#hasMalformedCredentials || mayBeMisparsed) && error.url) {

@@ -85,9 +85,14 @@ export function createHost(options: HostOptions): EngineHost {
         },
         ...(request.entries.length > 1 && !options.keepsAllResults && { maxBytes, cutsOff: true }),
       };
+      const httpResponse = toHttpResponse(response);
+      source.outages.recordResponse(httpResponse);
       return streamText(
-        toHttpResponse(response),
-        onProgress,
+        httpResponse,
+        (byteCount) => {
+          source.outages.recordResponse(httpResponse);
+          onProgress(byteCount);
+        },
         allowsEarlyResults ? earlyResults : undefined,
       );
     },
@@ -100,6 +105,7 @@ export function createHost(options: HostOptions): EngineHost {
     },
 
     logFailure(error, wasAborted) {
+      if (error.kind === 'network' && !wasAborted) source.outages.recordFailure();
       source.log.debug('A request of the engine failed', wasAborted ? 'it timed out' : error);
     },
 
@@ -107,6 +113,7 @@ export function createHost(options: HostOptions): EngineHost {
 
     async readChunk(reader) {
       const next = await reader.next();
+      source.outages.recordData();
       return next.done ? undefined : next.value;
     },
 

@@ -3,6 +3,7 @@
 //
 //   fetch            returns a primed response, if there is one
 //   fetchBuffered    reads the body under an idle timeout, unless the caller passed a signal
+//   FirstContact     repeats a GET while the server may be starting
 //   #sendWithReauth  repeats a read once after a 401, because the app may have renewed its token
 //   #sendGuarded     waits for the lockout guard, and records statistics
 //   Transport.send   calls the app's, PouchDB's or the global `fetch`
@@ -13,6 +14,7 @@ import type { StatsCollector } from '../stats.js';
 import { awaitLater, createAbortController, onAbort, sleep, whenSettled } from '../util/async.js';
 import { bodyOf, CutoffError, streamText } from './body.js';
 import { BufferedResponse, bufferResponse } from './buffered-response.js';
+import { FirstContact } from './first-contact.js';
 import { withIdleTimeout } from './idle-timeout.js';
 import {
   LockoutGuard,
@@ -21,6 +23,7 @@ import {
   type RequestOutcome,
 } from './lockout-guard.js';
 import { closeIdleConnections } from './node-agent.js';
+import { OutageDetector } from './outage-detector.js';
 import { canBeProbe, runningProbe } from './stale-connections.js';
 import { isLocalDocUrl, type Transport } from './transport.js';
 import { createHeadersLike, getHeader, type AdapterInit, type HttpResponse } from './types.js';
@@ -55,6 +58,8 @@ export interface HttpClientOptions {
 
 export class HttpClient {
   readonly stallTimeoutMs: number;
+  readonly outages: OutageDetector;
+  readonly #firstContact: FirstContact;
   readonly #databaseUrl: string;
   readonly #transport: Transport;
   readonly #stats: StatsCollector;
@@ -76,6 +81,8 @@ export class HttpClient {
     this.#stats = stats;
     this.#onSuccess = onSuccess;
     this.#lockoutGuard = new LockoutGuard(stallTimeoutMs);
+    this.outages = new OutageDetector(databaseUrl, stallTimeoutMs);
+    this.#firstContact = new FirstContact(databaseUrl, stallTimeoutMs, this.outages);
   }
 
   /** Aborts when the client is closed or its connections are reset. */
@@ -118,7 +125,7 @@ export class HttpClient {
       return primedResponse;
     }
     if (!init.signal) return this.fetchBuffered(url, init);
-    return this.#sendWithReauth(url, init, init.signal);
+    return this.#sendWhenStarted(url, init, init.signal);
   }
 
   /**
@@ -142,12 +149,15 @@ export class HttpClient {
     try {
       return await withIdleTimeout(timeoutOptions, async (idleTimer) => {
         const timedInit = { ...init, settings: { ...settings, idleTimer } };
-        const response = await this.#sendWithReauth(url, timedInit, controller.signal);
+        const response = await this.#sendWhenStarted(url, timedInit, controller.signal);
         // React Native only responds once the body is complete, and can only return binary data as
         // the `Blob` that it has created itself.
         if (settings.isBinary && response.ok && !bodyOf(response)) return response;
         const { earlyResults } = settings;
-        const onProgress = () => idleTimer.reset();
+        const onProgress = () => {
+          idleTimer.reset();
+          if (response.ok) this.outages.recordData();
+        };
         if (!earlyResults || !response.ok) return bufferResponse(response, onProgress);
         return new BufferedResponse(response, await streamText(response, onProgress, earlyResults));
       });
@@ -175,6 +185,12 @@ export class HttpClient {
     if (this.signal.aborted) return;
     this.#requestController.abort();
     unrefTimer(startTimeout(() => this.#checkpointController.abort(), FINAL_CHECKPOINT_TIMEOUT_MS));
+  }
+
+  #sendWhenStarted(url: string, init: AdapterInit, signal: AbortSignal): Promise<HttpResponse> {
+    return this.#firstContact.send(url, init, signal, (...args) =>
+      this.#sendWithReauth(url, ...args),
+    );
   }
 
   /**
@@ -217,6 +233,7 @@ export class HttpClient {
       const response = await this.#send(url, init, signal);
       idleTimer?.reset();
       outcome.status = response.status;
+      if (!isOptional || response.status < 500) this.outages.recordResponse(response);
       if (response.ok) this.#onSuccess(url);
       if (!isCountedByCaller) this.#recordRequest(url, init, response);
       // A 401 for a write may come from `validate_doc_update`, and says nothing about the password.
@@ -227,6 +244,8 @@ export class HttpClient {
       }
       return rejection;
     } finally {
+      const isUnanswered = outcome.status === undefined && !signal.aborted;
+      if (isUnanswered && !isOptional) this.outages.recordFailure();
       this.#hasFailed ||= outcome.status === undefined || outcome.status >= 500;
       releaseSlot?.(outcome);
     }

@@ -9,6 +9,8 @@ export interface IdleTimer {
   reset(): void;
   /** Stops the timeout until the next `reset()`, for example while the request is queued. */
   pause(): void;
+  /** Calls `handler` at a timeout. If it returns true, the timer is paused instead of failing. */
+  interceptTimeout?(handler: () => boolean): void;
 }
 
 export interface IdleTimeoutOptions {
@@ -35,6 +37,7 @@ export function withIdleTimeout<T>(
     let timer: Timer | undefined;
     let isSettled = false;
     let timeoutError: Error | undefined;
+    let interceptor: (() => boolean) | undefined;
 
     function cleanUp() {
       isSettled = true;
@@ -53,6 +56,7 @@ export function withIdleTimeout<T>(
     }
 
     function onTimeout() {
+      if (interceptor?.()) return;
       const reason = `no response for ${timeoutMs / 1000} s`;
       timeoutError = requestError(context, reason, { code: 'fast_sync_stalled' });
       if (graceMs) {
@@ -73,6 +77,9 @@ export function withIdleTimeout<T>(
       },
       pause() {
         clearTimeout(timer);
+      },
+      interceptTimeout(handler) {
+        interceptor = handler;
       },
     };
 

@@ -22,6 +22,7 @@ export class Transport {
   readonly #nodeFetch: Fetch | undefined;
   readonly #agentSelector: FetchInit['agent'];
   #hasResponded = false;
+  #isUnreachable = false;
   #hasRebuiltResponse = false;
   #streamsResponses = true;
   #lastAppError: unknown;
@@ -81,6 +82,11 @@ export class Transport {
     return this.#streamsResponses && !this.#hasRebuiltResponse;
   }
 
+  /** Whether `fetch` has thrown for the latest request that has ended and was not aborted. */
+  get isUnreachable(): boolean {
+    return this.#isUnreachable;
+  }
+
   /** What the app's `fetch` last threw for a request that was not optional. */
   get lastAppError(): unknown {
     return this.#lastAppError;
@@ -88,10 +94,15 @@ export class Transport {
 
   /** @throws A network error, or whatever the app's `fetch` throws. */
   async send(url: string, init: AbortableInit, details: RequestDetails): Promise<HttpResponse> {
-    const response = this.#appFetch
-      ? await this.#sendWithAppFetch(this.#appFetch, url, init, details)
-      : await this.#sendWithPlatformFetch(url, init, details);
+    const request = this.#appFetch
+      ? this.#sendWithAppFetch(this.#appFetch, url, init, details)
+      : this.#sendWithPlatformFetch(url, init, details);
+    const response = await request.catch((error: unknown) => {
+      this.#isUnreachable ||= !init.signal.aborted;
+      throw error;
+    });
     this.#hasResponded = true;
+    this.#isUnreachable = false;
     this.#hasRebuiltResponse ||= this.usesGlobalFetch && isRebuiltResponse(response);
     if (response.status === 200) this.#streamsResponses = canStreamText(response);
     return response;

@@ -33,6 +33,7 @@ export interface FetchInit {
   headers: Headers;
   body?: RequestBody;
   credentials?: RequestCredentials;
+  cache?: RequestCache;
   signal?: AbortSignal;
   /** Selects the connection pool in node-fetch. */
   agent?: (url: URL) => unknown;

@@ -151,7 +151,9 @@ export class Attempt implements PushAttempt {
     const batch = this.#currentBatch();
     const { changes } = batch.page;
     const diff = await batch.diff();
-    stats.recordDocsPresent(changes.length - Object.keys(diff.missing).length);
+    const missingCount = Object.keys(diff.missing).length;
+    stats.recordDocsPresent(changes.length - missingCount);
+    if (missingCount > 0 && !this.#signal.aborted) this.#direction.hooks.onRevisionsMissing();
     await this.tracker?.recordDiff(changes, diff);
     if (!this.#direction.isPush) await this.#recordPull(changes, diff.missing);
     return {
@@ -171,7 +173,11 @@ export class Attempt implements PushAttempt {
   }
 
   async #fetch(): Promise<TaskResult> {
-    const { docs, hasMore } = await this.#currentBatch().fetch();
+    const { source } = this.#direction.context;
+    const fetching = this.#currentBatch().fetch();
+    const { docs, hasMore } = await (source.isHttp
+      ? source.rejectOnOutage(fetching, this.#signal)
+      : fetching);
     return { type: 'fetched', docs, hasMore, isCheckpointBlocked: this.#isCheckpointBlocked };
   }
 

@@ -26,6 +26,8 @@ export interface DirectionHooks {
   onFirstRequestsSent(): void;
   /** Is called if the server's checkpoint is older than expected, so it may have been restored. */
   onRemoteBehind(): Promise<void>;
+  /** Is called when a diff has found revisions to transfer. */
+  onRevisionsMissing(): void;
   /** Is called when changes that needed no work were passed without an event. */
   onChangesSkipped(): void;
   /** A one-shot replication awaits this before it completes. */

@@ -7,7 +7,7 @@ import {
   requestError,
   RestartRequiredError,
 } from '../errors.js';
-import { backoffDelay } from '../http/retry-policy.js';
+import { backoffDelay, isNetworkError, markAsNetworkError } from '../http/retry-policy.js';
 import { isKnownToBeDeleted } from '../pouchdb/idb-identity.js';
 import { isLive } from '../pouchdb/internals.js';
 import { formatSeq } from '../protocol/sequences.js';
@@ -355,5 +355,6 @@ function toPublicError({ error, result }: Failure): object {
   const copy = { ...inherited, ...Object.fromEntries(ownProperties), result };
   // Unlike with `new Error()`, the properties stay enumerable, as they are in PouchDB's errors.
   Object.setPrototypeOf(copy, Error.prototype);
+  if (isNetworkError(error)) markAsNetworkError(copy);
   return copy;
 }

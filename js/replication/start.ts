@@ -112,6 +112,9 @@ class ReplicationGroup {
 
   start(): void {
     const { directions } = this.#params;
+    for (const database of httpDatabasesOf(...this.#databases)) {
+      database.outages.setListener((error) => this.#status.setOutage(error));
+    }
     if (directions.some(({ options }) => isLive(options) || options.retry)) {
       this.#stopWatchingConnectivity = onConnectivityChange((change) =>
         this.#onConnectivityChange(change),
@@ -199,6 +202,7 @@ class ReplicationGroup {
       waitForTurn: () => turn,
       onFirstRequestsSent,
       onRemoteBehind: () => this.#onRemoteBehind(direction),
+      onRevisionsMissing: () => this.#status.onTransferStarted(direction),
       onChangesSkipped: () => {
         if (direction === this.#push) this.#status.onPushAdvanced();
       },

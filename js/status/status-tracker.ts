@@ -19,6 +19,12 @@ type State = Status['state'];
 /** The minimum time between two saves of the progress. A change of state is always saved. */
 const SAVE_INTERVAL_MS = 1_000;
 
+/**
+ * Up to this many changes after a complete sync do not restart the progress. They are written at
+ * once, so it would only jump to 0 and back.
+ */
+const MAX_CHANGES_WITHOUT_PROGRESS = 10;
+
 /** If the two directions differ, the state that comes first in this list is shown. */
 const STATE_PRIORITY: State[] = [
   'error',
@@ -75,8 +81,10 @@ export class StatusTracker {
   /** The progress of an earlier run of the app that was interrupted. */
   #resumedDone = 0;
   /** The progress of the tab that this replication waits for, or has waited for. */
-  #otherTabDone = 0;
-  /** Everything was exchanged, so the progress of the next transfer starts at 0. */
+  #otherTabDone: number | undefined;
+  /** Set while the server does not respond, but the replication still waits for it. */
+  #outage: Error | undefined;
+  /** Everything was exchanged, so the progress of the next backlog starts at 0. */
   #wasComplete = false;
   #lastSync: Date | null = null;
   #loading: Promise<void> | undefined;
@@ -119,6 +127,18 @@ export class StatusTracker {
     const direction = this.#directions.find((candidate) => candidate.isPush === isPush);
     this.#otherTabDone = done;
     if (direction) this.#setState(direction, 'syncing');
+  }
+
+  /** Call this as soon as a direction knows of revisions that its target lacks. */
+  onTransferStarted({ stats }: TrackedDirection): void {
+    const direction = this.#directions.find((candidate) => candidate.stats === stats);
+    if (direction) this.#setState(direction, 'syncing');
+  }
+
+  /** Shows `offline` before any direction has failed. `undefined` ends that. */
+  setOutage(error: Error | undefined): void {
+    this.#outage = error;
+    if (this.#runningCount > 0) this.#publish();
   }
 
   /**
@@ -264,32 +284,42 @@ export class StatusTracker {
     return isFirstCount && !counter.hasUnprocessedChanges ? 'connecting' : 'syncing';
   }
 
-  /** Returns the next value of `done`. It only decreases when a new transfer starts. */
+  /** Whether a transfer is running that is large enough to show its progress. */
+  get #hasBacklog(): boolean {
+    if (this.#transferState !== 'syncing') return false;
+    const isLarge = ({ state, stats }: DirectionStatus) =>
+      state === 'syncing' && stats.knownPendingChanges > MAX_CHANGES_WITHOUT_PROGRESS;
+    return this.#directions.some(isLarge) || (this.#otherTabDone ?? 1) < 1;
+  }
+
+  /** Returns the next value of `done`. It only decreases when a new backlog starts. */
   #advanceProgress(): number {
-    const isNewTransfer = this.#wasComplete && this.#transferState === 'syncing';
+    const isNewTransfer = this.#wasComplete && this.#hasBacklog;
     this.#wasComplete =
       this.#transferState === 'up-to-date' || (this.#wasComplete && !isNewTransfer);
     if (this.#wasComplete) {
       this.#resumedDone = 0;
-      this.#otherTabDone = 0;
+      this.#otherTabDone = undefined;
       return 1;
     }
     const ownDone = this.#resumedDone + (1 - this.#resumedDone) * fractionDone(this.#directions);
-    const done = Math.max(ownDone, this.#otherTabDone);
+    const done = Math.max(ownDone, this.#otherTabDone ?? 0);
     return isNewTransfer ? done : Math.max(this.#store.current.done, done);
   }
 
   #publish(): void {
     if (this.#loading) return;
     const previous = this.#store.current;
-    const state = this.#visibleState();
+    const isWaiting = this.#transferState === 'connecting' || this.#transferState === 'syncing';
+    const outage = isWaiting ? this.#outage : undefined;
+    const state = outage ? 'offline' : this.#visibleState();
     if (state === 'up-to-date') this.#lastSync = this.#transferStateSince;
     const status: Status = {
       state,
       done: this.#advanceProgress(),
       lastSync: this.#lastSync,
       pendingUploads: this.#counter?.pendingCount ?? null,
-      error: this.#dominantDirection.error,
+      error: outage ?? this.#dominantDirection.error,
     };
     if (isSameStatus(status, previous)) return;
     this.#store.set(status);

@@ -1,7 +1,7 @@
 // An app with zone.js, for zones.test.mjs. Like Angular's `NgZone`, its zone observes which timers
-// are pending in it. The bundle loads zone.js, PouchDB and the plugin before this module.
+// are pending in it. The page loads zone.js, PouchDB and the plugin before this script.
 
-const { Zone, PouchDB } = /** @type {any} */ (globalThis);
+const { Zone, PouchDB: Database } = /** @type {any} */ (globalThis);
 
 const BACKOFF_MS = 50;
 
@@ -39,7 +39,7 @@ const commands = {
    */
   async startSync(adapter, url) {
     // The `indexeddb` adapter starts a timer of its own while it opens the database.
-    db = new PouchDB('notes', { adapter });
+    db = new Database('notes', { adapter });
     await db.info();
     appZone.run(() => {
       recordZones(db.changes({ live: true }), 'change', 'db.changes');

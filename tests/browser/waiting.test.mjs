@@ -1,0 +1,83 @@
+// Tests how a replication in a browser waits for a server that is starting, or is down.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { faults } from '../support/fake-couchdb/index.mjs';
+import { makeDocs, setupServer } from '../support/fixtures.mjs';
+import { assertSameDatabase, takeServerSnapshot } from '../support/snapshot.mjs';
+import { inEachBrowser } from './support/browsers.mjs';
+import { openTab, waitUntil } from './support/harness.mjs';
+
+/** With this timeout, a server gets 30 seconds to start. */
+const OPTIONS = { fastSync: { stallTimeout: 2_000 } };
+
+/** More than the two timeouts after which a request to a running server fails. */
+const START_DURATION_MS = 7_000;
+
+inEachBrowser((browser) => {
+  for (const [kind, othersGet] of Object.entries({
+    'holds all requests': faults.delay(START_DURATION_MS),
+    'holds the first request, and rejects others': faults.status(503),
+  })) {
+    test(`${browser.name}: waits for a host that ${kind} while it starts`, async (t) => {
+      const { couch, database, url } = await setupServer(t, { docs: 5 });
+      const tab = await openTab(t, browser);
+      let state = 'asleep';
+      /** @type {import('../support/fake-couchdb/faults.mjs').BeforeHook} */
+      const before = async (entry, signal) => {
+        if (state === 'starting') return othersGet.before(entry, signal);
+        state = 'starting';
+        await faults.delay(START_DURATION_MS).before(entry, signal);
+        state = signal.aborted ? 'asleep' : 'awake';
+        return undefined;
+      };
+      const action = { name: 'asleep', before };
+      couch.faults.add({ when: () => state !== 'awake', times: Infinity, action });
+
+      const { error } = await tab.openAndReplicate('plugin', 'indexeddb', [], 'sync', url, OPTIONS);
+
+      assert.equal(error, undefined);
+      assertSameDatabase(takeServerSnapshot(database), await tab.snapshot('plugin'));
+    });
+  }
+
+  test(`${browser.name}: is "offline" if the server hangs during attachment downloads`, async (t) => {
+    const photo = { content_type: 'image/jpeg', data: btoa('photo') };
+    const docs = makeDocs(20).map((doc) => ({ ...doc, _attachments: { photo } }));
+    const { couch, url } = await setupServer(t, { docs });
+    let isDown = false;
+    const when = (request) => (isDown ||= request.url.includes('attachments=true'));
+    couch.faults.add({ when, times: Infinity, action: faults.hang() });
+    const tab = await openTab(t, browser);
+    await tab.call('open', 'plugin', 'indexeddb');
+
+    await tab.call('startReplication', 'plugin', 'sync', url, { ...OPTIONS, retry: true });
+
+    await waitUntil(
+      'the outage',
+      async () => (await tab.call('syncState', 'plugin')) === 'offline',
+    );
+    couch.faults.clear();
+    await tab.waitForDocCount('plugin', 20);
+  });
+
+  for (const adapter of browser.adapters) {
+    test(`${browser.name}: runs twelve live pushes of one database (${adapter})`, async (t) => {
+      const { couch } = await setupServer(t);
+      const names = Array.from({ length: 12 }, (_, index) => `db${index}`);
+      const servers = names.map((name) => couch.db(name));
+      const tab = await openTab(t, browser);
+      await tab.call('open', 'plugin', adapter);
+      for (const name of names) {
+        await tab.call('startReplication', 'plugin', 'push', couch.dbUrl(name), { live: true });
+      }
+
+      for (const _id of ['first', 'second']) {
+        await tab.call('bulkDocs', 'plugin', [{ _id }]);
+        await waitUntil('the uploads', () => servers.every(({ docs }) => docs.has(_id)));
+      }
+
+      assert.deepEqual(tab.consoleErrors, []);
+    });
+  }
+});

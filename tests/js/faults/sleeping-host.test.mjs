@@ -1,0 +1,121 @@
+// Tests hosts that shut an idle server down, and start it again for the next request. PouchDB's
+// built-in replicator has no timeout, so it waits for them.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { faults } from '../../support/fake-couchdb/index.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
+import '../../support/virtual-time.mjs';
+
+/** @typedef {import('../../support/fake-couchdb/faults.mjs').BeforeHook} BeforeHook */
+
+const { withWasm, withoutWasm } = getPouchVariants(9);
+const TEST_OPTIONS = { timeout: 60_000 };
+const START_DURATION_MS = 130_000;
+
+/**
+ * Holds the first request while the server starts, and lets `reject` handle the others. If the
+ * client aborts the first request, the start is abandoned.
+ *
+ * @param {BeforeHook} reject
+ * @returns {BeforeHook}
+ */
+function holdFirstRequest(reject) {
+  let state = 'asleep';
+  return async (entry, signal) => {
+    if (state === 'awake') return undefined;
+    if (state === 'starting') return reject(entry, signal);
+    state = 'starting';
+    await faults.delay(START_DURATION_MS).before(entry, signal);
+    state = signal.aborted ? 'asleep' : 'awake';
+    return undefined;
+  };
+}
+
+/** @type {Record<string, () => BeforeHook>} */
+const HOSTS = {
+  'holds all requests until it has started'() {
+    let started;
+    return () => (started ??= sleep(START_DURATION_MS));
+  },
+  'holds each request for the whole time': () =>
+    holdFirstRequest(faults.delay(START_DURATION_MS).before),
+  'holds the first request, and sends 503 for others': () =>
+    holdFirstRequest(faults.status(503).before),
+  'holds the first request, and closes other connections': () =>
+    holdFirstRequest(faults.resetBeforeHandling().before),
+};
+
+const REMOTE_OPTIONS = {
+  'default options': {},
+  skip_setup: { skip_setup: true },
+  'a custom fetch': { fetch: (url, init) => withWasm.fetch(url, init) },
+};
+
+for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+  for (const [host, createHook] of Object.entries(HOSTS)) {
+    for (const [optionsName, remoteOptions] of Object.entries(REMOTE_OPTIONS)) {
+      test(
+        `waits for a host that ${host} (${variant}, ${optionsName})`,
+        TEST_OPTIONS,
+        async (t) => {
+          const { couch, database, url } = await setupServer(t, { docs: 5 });
+          const db = createLocalDb(t, PouchDB);
+
+          // The second sync knows the server, and starts with other requests.
+          for (const firstNumber of [100, 200]) {
+            await db.bulkDocs(makeDocs(2, firstNumber));
+            database.bulkDocs(makeDocs(2, firstNumber + 50));
+            const action = { name: 'asleep', before: createHook() };
+            const fault = couch.faults.add({ when: {}, times: Infinity, action });
+            const sync = db.sync(new PouchDB(url, remoteOptions));
+
+            await sync;
+
+            assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+            assert.equal(sync.fastSync.status.error, null);
+            fault.remove();
+          }
+          // A lost response to `GET /` would have changed the IDs of the checkpoints.
+          await db.sync(url, { fastSync: false });
+          const checkpointWrites = couch.findRequests(/PUT .*_local/);
+          assert.equal(new Set(checkpointWrites.map((request) => request.url)).size, 2);
+        },
+      );
+    }
+  }
+}
+
+test(
+  'is "offline" while a host does not respond, and fails in the end',
+  TEST_OPTIONS,
+  async (t) => {
+    const { couch, url } = await setupServer(t);
+    couch.faults.add({ when: {}, times: Infinity, action: faults.hang() });
+    const sync = createLocalDb(t, withWasm).sync(url);
+    const ended = sync.catch((error) => error);
+
+    await sleep(41_000);
+
+    assert.equal(sync.fastSync.status.state, 'offline');
+    assert.equal((await ended).code, 'fast_sync_stalled');
+  },
+);
+
+test('replaces dead connections after one timeout', TEST_OPTIONS, async (t) => {
+  const { couch, url } = await setupServer(t, { docs: 5 });
+  const fault = couch.faults.add({ when: {}, times: Infinity, action: faults.hang() });
+  const db = createLocalDb(t, withWasm);
+  const sync = db.sync(url);
+  await sleep(1_000);
+  fault.remove();
+
+  await sleep(21_000);
+
+  assert.equal((await db.info()).doc_count, 5);
+  await sync;
+});
