@@ -25,10 +25,10 @@ function replaceFetch(kind) {
   const nativeFetch = globalThis.fetch.bind(globalThis);
 
   /** Like CapacitorHttp, which passes everything except a GET to native code as text. */
-  async function fetchAsText(url, init) {
-    if ((init.method ?? 'GET') === 'GET') return nativeFetch(url, init);
-    const body = await new Response(init.body).text();
-    const response = await nativeFetch(url, { ...init, body });
+  async function fetchAsText(resource, init) {
+    const request = new Request(resource, init);
+    if (request.method === 'GET') return nativeFetch(request);
+    const response = await nativeFetch(new Request(request, { body: await request.text() }));
     const rebuilt = new Response(await response.text(), response);
     return Object.defineProperty(rebuilt, 'url', { value: response.url });
   }
