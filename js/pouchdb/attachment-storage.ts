@@ -8,7 +8,7 @@
 //   data of another leaf. It then rejects every write after which that leaf would win.
 // - Both IndexedDB adapters throw in an event handler if they cannot find the data, so that
 //   `getAttachment` never settles.
-import { byteLengthOf, type BinaryData } from '../platform/binary.js';
+import { byteLengthOf, encodeBase64, type BinaryData } from '../platform/binary.js';
 import { attachmentsOf } from '../protocol/revisions.js';
 import type { Attachment, Doc } from '../protocol/types.js';
 import { getProperty, isRecord } from '../util/guards.js';
@@ -21,6 +21,9 @@ const IDB_ATTACHMENT_STORE = 'attach-store';
 
 /** The object store of `indexeddb` that holds a {@link DocRecord} for each ID. */
 const INDEXEDDB_DOC_STORE = 'docs';
+
+/** The object store of `indexeddb` that holds its settings, under the same key. */
+const INDEXEDDB_META_STORE = 'meta';
 
 interface DocRecord {
   revs: Record<string, { data: Pick<Doc, '_attachments'> }>;
@@ -109,17 +112,26 @@ export async function restoreAttachment(
   id: string,
   { data, digest }: { data: BinaryData; digest: string },
 ): Promise<boolean> {
+  const storedData = (await storesBase64(db)) ? await encodeBase64(data) : data;
   const restored = await withStore(db, INDEXEDDB_DOC_STORE, 'readwrite', async (store) => {
     const record = await readRecord(store, id);
     if (!record || !lacksData(record, { digest })) return false;
     const references = findReferences(record, digest);
     if (references.length === 0) return false;
     const revs = Object.fromEntries(references.map((rev) => [rev, true]));
-    record.attachments[digest] = { data, digest, length: byteLengthOf(data), revs };
+    record.attachments[digest] = { data: storedData, digest, length: byteLengthOf(data), revs };
     await promisifyRequest(store.put(record));
     return true;
   });
   return restored ?? false;
+}
+
+/** Since PouchDB 9, the adapter does that if IndexedDB rejects a `Blob`, as WebKit can. */
+async function storesBase64(db: PouchInstance): Promise<boolean> {
+  const meta = await withStore(db, INDEXEDDB_META_STORE, 'readonly', (store) =>
+    promisifyRequest<unknown>(store.get(INDEXEDDB_META_STORE)),
+  );
+  return getProperty(meta, 'idb_attachment_format') === 'base64';
 }
 
 /** Returns the revisions that have an attachment with the digest. */
