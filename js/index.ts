@@ -6,9 +6,8 @@ import { bulkGet as runBulkGet } from './bulk-get.js';
 import { setWasmSource } from './engine/wasm-source.js';
 import { getDocs as runGetDocs } from './get-docs.js';
 import { whyUnreachable as runWhyUnreachable } from './http/why-unreachable.js';
-import { validateOptions } from './options.js';
+import { copyOptions, validateOptions } from './options.js';
 import { install } from './plugin.js';
-import { isSyncOptions } from './pouchdb/internals.js';
 import type {
   BulkGetOptions,
   FastSync,
@@ -20,6 +19,7 @@ import type {
   WhyUnreachableOptions,
 } from './public-types.js';
 import { pendingUploads as runPendingUploads } from './uploads/pending.js';
+import { clone } from './util/clone.js';
 import { verify as runVerify } from './verify.js';
 
 export type { FastSyncError } from './errors.js';
@@ -31,15 +31,17 @@ function installWithDefaults(PouchDB: unknown): void {
 
 function withOptions(options: Options): (PouchDB: unknown) => void {
   validateOptions(options, 'fastSync.with');
-  const { wasm, ...defaults } = options;
+  const { wasm, ...defaults } = copyOptions(options);
   setWasmSource(wasm);
   return (PouchDB) => install(PouchDB, defaults);
 }
 
 /**
  * Makes PouchDB's replication with a remote CouchDB faster. The resulting database is the same as
- * with PouchDB alone. Install the plugin once, before the first replication starts. It also applies
- * to constructors that `PouchDB.defaults()` creates.
+ * with PouchDB alone. It also applies to constructors that `PouchDB.defaults()` creates.
+ *
+ * Install it before other plugins, and before you open a database. Their code runs in any order,
+ * but in another one the plugin is slower, or PouchDB's built-in replicator runs. A warning says so.
  *
  * @throws `TypeError` from `PouchDB.plugin(fastSync)` if this PouchDB has no replication. Install
  *   `pouchdb-replication` first.
@@ -59,12 +61,12 @@ export default fastSync;
 
 /**
  * Fetches the revisions that a `revsDiff` result lists, with their histories and attachments. It
- * writes no documents, and works without installing the plugin. The whole result is held in memory.
+ * writes no documents. The whole result is held in memory.
  *
  * It has the same signature as the internal `getDocs` of pouchdb-replication.
  *
- * @param src - The database to read from. For a remote one, the WebAssembly engine plans the
- *   requests.
+ * @param src - The database to read from. For a remote one that was opened after the plugin was
+ *   installed, the WebAssembly engine plans the requests.
  * @param target - The database that the documents are for. Attachments that it has are not
  *   downloaded.
  * @param diffs - The result of `target.revsDiff()`, such as
@@ -86,13 +88,13 @@ export async function getDocs(
   diffs: Record<string, { missing?: string[] }>,
   state: { cancelled?: boolean },
 ): Promise<{ ok: boolean; docs: object[] }> {
-  return runGetDocs(src, target, diffs, state);
+  return runGetDocs(src, target, clone(diffs), state);
 }
 
 /**
- * Returns the same result as `db.bulkGet(options)`. If `db` is remote, the WebAssembly engine
- * divides the list into parallel requests, and retries those that fail. Without WebAssembly, it
- * calls `db.bulkGet()`. It works without installing the plugin.
+ * Returns the same result as `db.bulkGet(options)`. If `db` is remote, and was opened after the
+ * plugin was installed, the WebAssembly engine divides the list into parallel requests, and retries
+ * those that fail. Otherwise, and without WebAssembly, it calls `db.bulkGet()`.
  *
  * @param db - Any database.
  * @param options - The same as for `db.bulkGet()`.
@@ -109,9 +111,7 @@ export async function bulkGet(
   db: unknown,
   options: BulkGetOptions,
 ): Promise<{ results: object[] }> {
-  // Like PouchDB, read the list at once. The app may reuse its array while the engine loads.
-  const query = Array.isArray(options?.docs) ? { ...options, docs: [...options.docs] } : options;
-  return runBulkGet(db, query);
+  return runBulkGet(db, clone(options));
 }
 
 /**
@@ -135,7 +135,7 @@ export async function pendingUploads(
   remote: string | PouchDB.Database<object>,
   options?: PouchDB.Replication.ReplicateOptions,
 ): Promise<string[]> {
-  return runPendingUploads(db, remote, isSyncOptions(options) ? options : {});
+  return runPendingUploads(db, remote, options);
 }
 
 /**

@@ -1,4 +1,5 @@
-// Writes diagnostic messages to the app's `logger`. Without that option, nothing is written.
+// Writes diagnostic messages to the app's `logger`. Without that option, only warnings about the
+// app's setup are written, to the console.
 import type { Logger } from './public-types.js';
 import { getNumber, getProperty, getString } from './util/guards.js';
 import { callListener } from './util/listeners.js';
@@ -26,6 +27,11 @@ export class Log {
   /** Logs an event that makes the replication slower or less precise, such as a fallback. */
   warn(message: string, cause?: unknown): void {
     this.#write('warn', message, cause);
+  }
+
+  /** Logs what the developer should change. Without a logger, it goes to the console. */
+  warnAboutSetup(message: string): void {
+    new Log(this.#logger ?? console, this.#prefix).warn(message);
   }
 
   /** Returns a `catch` handler for an operation that the replication can do without. */

@@ -1,5 +1,6 @@
 // Validation and defaults of the plugin's options. public-types.ts documents them.
 import type { Options } from './public-types.js';
+import { clone, withoutUndefined } from './util/clone.js';
 import { hasMethod, isArray, isNumber, isRecord, isString } from './util/guards.js';
 
 /**
@@ -100,7 +101,12 @@ export function resolveOptions(fastSync: unknown, defaults: Options): Options | 
   if (fastSync === undefined || fastSync === true) return defaults;
   if (fastSync === false) return undefined;
   validateOptions(fastSync, 'fastSync');
-  return { ...defaults, ...fastSync };
+  return { ...defaults, ...copyOptions(fastSync) };
+}
+
+/** Returns a copy that later changes by the app do not affect. `undefined` means "not set". */
+export function copyOptions(options: Options): Options {
+  return withoutUndefined({ ...options, first: clone(options.first) });
 }
 
 function isValidFirst(first: unknown): boolean {

@@ -1,7 +1,6 @@
 // The plugin's `PouchDB.replicate` and `PouchDB.sync`. Like the built-in functions, they return
 // their emitter synchronously. The replication itself starts afterwards.
 import { Log } from './log.js';
-import { resolveOptions } from './options.js';
 import {
   getEventEmitterClass,
   type Callback,
@@ -13,6 +12,11 @@ import {
   type ReplicateOptions,
   type SyncOptions,
 } from './pouchdb/internals.js';
+import {
+  normalizeOptions,
+  whyInvalid,
+  type NormalizedOptions,
+} from './pouchdb/replication-options.js';
 import type { Options } from './public-types.js';
 import { defineEmitterClasses } from './replication/emitters.js';
 import { startReplication, type DirectionParams, type StartParams } from './replication/start.js';
@@ -24,10 +28,7 @@ import { pendingUploadsOf } from './uploads/pending.js';
 export type PluginFunctions = Record<keyof ReplicateFunctions, ReplicateFunction>;
 
 interface ParsedArguments {
-  /** PouchDB's options, without `fastSync`. */
-  options: SyncOptions & { PouchConstructor: PouchConstructor };
-  /** The plugin's options, or `undefined` if the app has asked for the built-in replicator. */
-  pluginOptions: Options | undefined;
+  options: NormalizedOptions;
   callback: Callback | undefined;
 }
 
@@ -51,19 +52,20 @@ export function createReplicateFunctions(
   }
 
   const replicate: ReplicateFunction = function (source, target, ...args) {
-    const { options, pluginOptions, callback } = parseArguments(this, args, defaults);
-    if (!pluginOptions || !hasValidDocIds(options))
-      return builtin.replicate.call(this, source, target, options, callback);
+    const { options, callback } = parseArguments(args, defaults);
+    if (!options.plugin || !areValid([options.oneWay], options.plugin)) {
+      return builtin.replicate.call(this, source, target, options.copy, callback);
+    }
     const direction = createDirection(
-      resolveDatabase(source, options),
-      resolveDatabase(target, options),
-      options,
+      resolveDatabase(source, this, options.copy),
+      resolveDatabase(target, this, options.copy),
+      options.oneWay,
       callback,
     );
     const emitter = direction.replication;
     attachInspectorAndStart({
       ...common,
-      pluginOptions,
+      pluginOptions: options.plugin,
       databaseArgs: [source, target],
       directions: [direction],
       emitter,
@@ -72,19 +74,19 @@ export function createReplicateFunctions(
   };
 
   const sync: ReplicateFunction = function (first, second, ...args) {
-    const { options, pluginOptions, callback } = parseArguments(this, args, defaults);
-    const { pushOptions, pullOptions } = splitSyncOptions(options);
-    if (!pluginOptions || !hasValidDocIds(pushOptions) || !hasValidDocIds(pullOptions)) {
-      return builtin.sync.call(this, first, second, options, callback);
+    const { options, callback } = parseArguments(args, defaults);
+    if (!options.plugin || !areValid([options.push, options.pull], options.plugin)) {
+      return builtin.sync.call(this, first, second, options.copy, callback);
     }
-    const firstDb = resolveDatabase(first, options);
-    const secondDb = resolveDatabase(second, options);
-    const push = createDirection(firstDb, secondDb, pushOptions);
-    const pull = createDirection(secondDb, firstDb, pullOptions);
-    const emitter = new Sync(push.replication, pull.replication, Boolean(options.live), callback);
+    const firstDb = resolveDatabase(first, this, options.copy);
+    const secondDb = resolveDatabase(second, this, options.copy);
+    const push = createDirection(firstDb, secondDb, options.push);
+    const pull = createDirection(secondDb, firstDb, options.pull);
+    const isLive = Boolean(options.copy.live);
+    const emitter = new Sync(push.replication, pull.replication, isLive, callback);
     attachInspectorAndStart({
       ...common,
-      pluginOptions,
+      pluginOptions: options.plugin,
       databaseArgs: [first, second],
       directions: [push, pull],
       emitter,
@@ -99,39 +101,32 @@ export function createReplicateFunctions(
 
 /** @throws {TypeError} if the `fastSync` option is invalid. */
 function parseArguments(
-  constructor: PouchConstructor,
   [optionsOrCallback, callback]: [(SyncOptions | Callback | null)?, Callback?],
   defaults: Options,
 ): ParsedArguments {
-  const isCallback = typeof optionsOrCallback === 'function';
-  const { fastSync, ...options } = isCallback ? {} : (optionsOrCallback ?? {});
   return {
-    options: { ...options, PouchConstructor: options.PouchConstructor || constructor },
-    pluginOptions: resolveOptions(fastSync, defaults),
-    callback: isCallback ? optionsOrCallback : callback,
+    options: normalizeOptions(optionsOrCallback, defaults),
+    callback: typeof optionsOrCallback === 'function' ? optionsOrCallback : callback,
   };
 }
 
-/** @throws {TypeError} if `fastSync` is set for only one direction. */
-function splitSyncOptions({ push, pull, ...shared }: SyncOptions) {
-  if (push?.fastSync !== undefined || pull?.fastSync !== undefined) {
-    throw new TypeError('fastSync: put it next to "push" and "pull", not inside them');
-  }
-  return { pushOptions: { ...shared, ...push }, pullOptions: { ...shared, ...pull } };
+/** Invalid options go to the built-in functions, which react to them as the app expects. */
+function areValid(directions: ReplicateOptions[], { logger }: Options): boolean {
+  const reason = directions.map(whyInvalid).find(Boolean);
+  if (reason)
+    new Log(logger).warnAboutSetup(`PouchDB's built-in replicator runs, because ${reason}.`);
+  return !reason;
 }
 
-/**
- * Invalid `doc_ids` are passed to the built-in function, which throws the error that apps expect.
- */
-function hasValidDocIds({ doc_ids }: ReplicateOptions): boolean {
-  return !doc_ids || Array.isArray(doc_ids);
-}
-
+/** @param constructor - Opens a name, unless the options have a `PouchConstructor`. */
 function resolveDatabase(
   database: DatabaseArgument,
-  options: ParsedArguments['options'],
+  constructor: PouchConstructor,
+  options: SyncOptions,
 ): PouchInstance {
-  return typeof database === 'string' ? new options.PouchConstructor(database, options) : database;
+  if (typeof database !== 'string') return database;
+  const PouchConstructor = options.PouchConstructor || constructor;
+  return new PouchConstructor(database, { ...options });
 }
 
 /** Adds the `fastSync` property to the emitter, and starts the replication in the background. */

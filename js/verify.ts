@@ -3,22 +3,21 @@
 import { closeDatabase, openDatabase } from './database/database.js';
 import { PouchDatabase } from './database/pouch-database.js';
 import { Log } from './log.js';
-import { resolveOptions } from './options.js';
 import { detectBuild } from './pouchdb/detect-build.js';
 import type {
   DatabaseArgument,
   DatabaseOptions,
   PouchConstructor,
   PouchInstance,
-  SyncOptions,
 } from './pouchdb/internals.js';
+import { normalizeOptions } from './pouchdb/replication-options.js';
 import type { VerifyOptions, VerifyResult } from './public-types.js';
 import { StatsCollector } from './stats.js';
 import { compareLeaves, type ComparisonParams } from './uploads/leaf-comparison.js';
-import { assertLocal, assertRemote, scanPending } from './uploads/pending.js';
+import { assertLocal, assertRemote, assertValid, scanPending } from './uploads/pending.js';
 import { RemoteState } from './uploads/remote-state.js';
 import { onAbort } from './util/async.js';
-import { getProperty, hasMethod, isArray, isRecord } from './util/guards.js';
+import { hasMethod, isRecord } from './util/guards.js';
 import { callListener } from './util/listeners.js';
 import { canonicalUrl, redactedUrl } from './util/url.js';
 
@@ -30,20 +29,14 @@ export async function verify(
   assertLocal('verify', db);
   assertRemote('verify', remote);
   validateVerifyOptions(options);
-  const {
-    signal = new AbortController().signal,
-    repair,
-    onProgress,
-    fastSync,
-    push,
-    pull,
-    ...shared
-  } = options;
-  const pluginOptions = resolveOptions(fastSync, {}) ?? {};
+  const { signal = new AbortController().signal, repair, onProgress } = options;
+  const { plugin: pluginOptions = {}, copy, push, pull } = normalizeOptions(options);
+  assertValid('verify', push);
+  assertValid('verify', pull);
   const PouchDB = db.constructor;
   detectBuild(PouchDB);
 
-  const remotePouch = openRemote(PouchDB, remote, shared);
+  const remotePouch = openRemote(PouchDB, remote, copy);
   const log = new Log(pluginOptions.logger).child(`${redactedUrl(remotePouch)} verify`);
   const openOptions = {
     PouchDB,
@@ -57,16 +50,10 @@ export async function verify(
   );
   const params = { remoteState, pluginOptions, signal, repair };
   const compareBothWays = async () => ({
-    missingOnLocal: await findMissing(
-      { ...params, direction: 'pull', options: { ...shared, ...pull } },
-      onProgress,
-    ),
+    missingOnLocal: await findMissing({ ...params, direction: 'pull', options: pull }, onProgress),
     // Local changes come last, so that the result includes the edits that were made in the
     // meantime.
-    missingOnRemote: await findMissing(
-      { ...params, direction: 'push', options: { ...shared, ...push } },
-      onProgress,
-    ),
+    missingOnRemote: await findMissing({ ...params, direction: 'push', options: push }, onProgress),
   });
   try {
     return await rejectOnAbort(signal, compareBothWays);
@@ -117,9 +104,9 @@ async function findMissing(
 }
 
 /** @throws {TypeError} */
-function validateVerifyOptions(options: unknown): asserts options is VerifyOptions & SyncOptions {
+function validateVerifyOptions(options: unknown): asserts options is VerifyOptions {
   if (!isRecord(options)) throw new TypeError('verify: the options must be an object');
-  const { repair = false, onProgress, signal, push, pull } = options;
+  const { repair = false, onProgress, signal } = options;
   if (typeof repair !== 'boolean') throw new TypeError('verify: "repair" must be true or false');
   if (onProgress !== undefined && typeof onProgress !== 'function') {
     throw new TypeError('verify: "onProgress" must be a function');
@@ -127,9 +114,6 @@ function validateVerifyOptions(options: unknown): asserts options is VerifyOptio
   if (signal !== undefined && !hasMethod(signal, 'addEventListener')) {
     throw new TypeError('verify: "signal" must be an AbortSignal');
   }
-  const hasValidDocIds = (filter: unknown) => isArray(getProperty(filter, 'doc_ids') ?? []);
-  if (![options, push, pull].every(hasValidDocIds))
-    throw new TypeError('verify: "doc_ids" must be an array');
 }
 
 /** Runs `task`, but rejects with the signal's reason as soon as it aborts. */

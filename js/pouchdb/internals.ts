@@ -16,7 +16,7 @@ import type {
   RevsDiffRequest,
   Seq,
 } from '../protocol/types.js';
-import { hasMethod, isRecord } from '../util/guards.js';
+import { hasMethod } from '../util/guards.js';
 import type { Listener } from '../util/listeners.js';
 
 export type Callback<T = unknown> = (error: unknown, result?: T) => void;
@@ -334,11 +334,6 @@ export function isPouchConstructor(value: unknown): value is PouchConstructor {
 
 export function isPouchInstance(value: unknown): value is PouchInstance {
   return hasMethod(value, 'changes');
-}
-
-/** PouchDB does not validate replication options, so any object is accepted. */
-export function isSyncOptions(value: unknown): value is SyncOptions {
-  return isRecord(value);
 }
 
 /**

@@ -1,5 +1,6 @@
 // Builds requests for a changes feed the way PouchDB does, and validates the responses.
 // See https://docs.couchdb.org/en/stable/api/database/changes.html
+import { clone } from '../util/clone.js';
 import { getNumber, getProperty, isArray, isArrayOf, isRecord, isString } from '../util/guards.js';
 import { formatSeq, isSeq } from './sequences.js';
 import type { Change, Doc, RawChange, Seq } from './types.js';
@@ -61,18 +62,19 @@ export interface ChangesResponse {
 export function toChangesOptions(options: FeedOptions): ChangesOptions {
   const { style = 'all_docs', doc_ids, selector, filter, view, query_params } = options;
   const { heartbeat, timeout } = options;
-  // PouchDB tests some options with `in`, so undefined ones must not be copied.
-  return {
+  // `db.changes()` copies its options too. That leaves out the undefined ones, which it tests with
+  // `in`.
+  return clone({
     style,
-    ...(doc_ids !== undefined && { doc_ids }),
-    ...(selector !== undefined && { selector }),
-    ...(isString(filter) && { filter }),
-    ...(view !== undefined && { view }),
-    ...(query_params !== undefined && { query_params }),
-    ...(heartbeat !== undefined && { heartbeat }),
-    ...(timeout !== undefined && { timeout }),
-    ...(typeof filter === 'function' && { include_docs: true }),
-  };
+    doc_ids,
+    selector,
+    filter: isString(filter) ? filter : undefined,
+    view,
+    query_params,
+    heartbeat,
+    timeout,
+    include_docs: typeof filter === 'function' ? true : undefined,
+  });
 }
 
 /** Whether the rows of the feed may include their documents. */
@@ -102,20 +104,26 @@ export function createChangeFilter(
   };
 }
 
-/** @see `_changes` in pouchdb-adapter-http, which builds the same query and body. */
+/**
+ * @throws {Error} with PouchDB's message if the options have both a selector and a named filter.
+ * @see `_changes` in pouchdb-adapter-http, which builds the same query and body.
+ */
 export function buildChangesRequest(options: ChangesOptions): ChangesRequest {
+  const { filter, view } = resolveFilterNames(options);
   const params: Record<string, QueryValue> = {};
   if (options.timeout) params.timeout = options.timeout;
   if (options.style) params.style = options.style;
   if (options.include_docs) params.include_docs = true;
   if (options.heartbeat) params.heartbeat = options.heartbeat;
-  if (options.filter) params.filter = options.filter;
-  if (options.view && isString(options.view)) {
+  if (filter) params.filter = filter;
+  if (view && isString(view)) {
     params.filter = '_view';
-    params.view = options.view;
+    params.view = view;
   }
-  Object.assign(params, options.query_params);
-  // The reader sets this for each page, depending on which rows need a sequence.
+  if (isRecord(options.query_params)) Object.assign(params, options.query_params);
+  // The reader sets these for each page.
+  delete params.since;
+  delete params.limit;
   delete params.seq_interval;
 
   let body: string | undefined;
@@ -130,6 +138,22 @@ export function buildChangesRequest(options: ChangesOptions): ChangesRequest {
     .map(([name, value]) => `${name}=${encodeURIComponent(value)}`)
     .join('&');
   return { query, body, isFiltered: 'filter' in params };
+}
+
+/** @see `validate` and `normalize` in pouchdb-changes-filter, which `db.changes()` calls. */
+function resolveFilterNames(options: ChangesOptions): Pick<ChangesOptions, 'filter' | 'view'> {
+  const { selector, view } = options;
+  if (selector && options.filter && options.filter !== '_selector') {
+    throw new Error(`selector invalid for filter "${options.filter}"`);
+  }
+  const filter = options.filter ?? (view && '_view');
+  if (filter === '_view') return { filter, view: toFunctionPath(view) };
+  return { filter: toFunctionPath(filter), view };
+}
+
+/** `app` is short for `app/app`. */
+function toFunctionPath(name: string | undefined): string | undefined {
+  return name && !name.includes('/') ? `${name}/${name}` : name;
 }
 
 /** Returns the path of one page, relative to the database. */

@@ -32,9 +32,6 @@ import type { Replication } from './emitters.js';
 import { Replicator } from './replicator.js';
 import { createCatchUpLock } from './tab-coordination.js';
 
-/** Limit on `batch_size`. It keeps counts of revisions well within the engine's 32 bits. */
-const MAX_BATCH_SIZE = 1_000_000;
-
 export interface DirectionParams {
   source: PouchInstance;
   target: PouchInstance;
@@ -169,10 +166,7 @@ class ReplicationGroup {
     const context = {
       source,
       target,
-      options: {
-        ...direction.options,
-        batch_size: normalizeBatchSize(direction.options.batch_size),
-      },
+      options: direction.options,
       pluginOptions: this.#params.pluginOptions,
       stats: direction.stats,
       log: this.#log.child(target.isRemote ? 'push' : 'pull'),
@@ -237,9 +231,4 @@ class ReplicationGroup {
     this.#stopWatchingConnectivity?.();
     this.#databases.forEach(closeDatabase);
   }
-}
-
-/** Returns a positive integer, or `undefined` for any value that is not a positive number. */
-function normalizeBatchSize(batchSize: number | undefined): number | undefined {
-  return batchSize && batchSize > 0 ? Math.min(Math.ceil(batchSize), MAX_BATCH_SIZE) : undefined;
 }

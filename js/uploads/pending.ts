@@ -6,8 +6,8 @@ import {
   type DatabaseArgument,
   type PouchInstance,
   type ReplicateOptions,
-  type SyncOptions,
 } from '../pouchdb/internals.js';
+import { normalizeOptions, whyInvalid } from '../pouchdb/replication-options.js';
 import { leavesOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import { throwIfAborted } from '../util/async.js';
@@ -35,27 +35,42 @@ export interface PendingScan {
 export async function pendingUploads(
   db: unknown,
   remote: unknown,
-  options: SyncOptions = {},
+  options: unknown,
 ): Promise<string[]> {
   assertLocal('pendingUploads', db);
   assertRemote('pendingUploads', remote);
+  const { copy, push } = normalizeOptions(options);
+  assertValid('pendingUploads', push);
   const resolvedRemote =
     typeof remote === 'string'
-      ? canonicalUrl(remote, { ...db.constructor.__defaults, ...options })
+      ? canonicalUrl(remote, { ...db.constructor.__defaults, ...copy })
       : remote;
-  const local = new PouchDatabase(db, new Log());
-  const { ids } = await scanPending(local, resolvedRemote, { ...options, ...options.push });
-  return [...ids];
+  return listPending(db, resolvedRemote, push);
 }
 
 /** Implements `fastSync.pendingUploads()` of a replication, or of both directions of a `sync`. */
 export async function pendingUploadsOf(
-  directions: { source: PouchInstance; target: PouchInstance; options: SyncOptions }[],
+  directions: { source: PouchInstance; target: PouchInstance; options: ReplicateOptions }[],
 ): Promise<string[]> {
   const push = directions.find(({ source, target }) => target._remote && !source._remote);
-  if (push) return pendingUploads(push.source, push.target, push.options);
+  if (push) return listPending(push.source, push.target, push.options);
   const pull = directions.find(({ source, target }) => source._remote && !target._remote);
-  return pull ? pendingUploads(pull.target, pull.source) : [];
+  return pull ? listPending(pull.target, pull.source, {}) : [];
+}
+
+async function listPending(
+  db: PouchInstance,
+  remote: DatabaseArgument,
+  pushOptions: ReplicateOptions,
+): Promise<string[]> {
+  const { ids } = await scanPending(new PouchDatabase(db, new Log()), remote, pushOptions);
+  return [...ids];
+}
+
+/** @throws {TypeError} if PouchDB cannot replicate with these options. */
+export function assertValid(caller: string, options: ReplicateOptions): void {
+  const reason = whyInvalid(options);
+  if (reason) throw new TypeError(`${caller}: ${reason}`);
 }
 
 /** @throws {TypeError} unless the first argument of `caller` is a local database. */
