@@ -33,10 +33,9 @@ async function tryEngine(
   db: PouchInstance,
   query: BulkGetQuery,
 ): Promise<BulkGetResponse | undefined> {
-  const PouchDB = db.constructor;
   const stats = new StatsCollector();
-  detectBuild(PouchDB);
-  const source = await openDatabase(db, { PouchDB, stats, log: new Log() });
+  detectBuild(db.constructor);
+  const source = await openDatabase(db, { stats, log: new Log() });
   try {
     if (!source.isHttp || !(await canUseEngine(source))) return undefined;
     if (await needsSingleRequest(source, query)) return undefined;

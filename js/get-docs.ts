@@ -33,7 +33,7 @@ export async function getDocs(
   detectBuild(sourceDb.constructor);
   const stats = new StatsCollector();
   const log = new Log();
-  const open = (db: PouchInstance) => openDatabase(db, { PouchDB: db.constructor, stats, log });
+  const open = (db: PouchInstance) => openDatabase(db, { stats, log });
   const [source, target] = await Promise.all([open(sourceDb), open(targetDb)]);
   const context = { source, target, pluginOptions: {}, stats, log };
   const revisions = missingRevisionsOf(diffs);

@@ -1,26 +1,34 @@
-// Installs the plugin by replacing `PouchDB.replicate`, `PouchDB.sync` and the instance methods
-// that call them. No module of PouchDB is patched. With `fastSync: false`, the built-in functions
+// Installs the plugin by replacing `PouchDB.replicate` and `PouchDB.sync`, which the methods of a
+// database call. No module of PouchDB is patched. With `fastSync: false`, the built-in functions
 // run.
 import { Log } from './log.js';
+import { isBuiltinFunction, recordNewDatabases } from './pouchdb/builtin-code.js';
 import {
   isPouchConstructor,
-  type Callback,
-  type DatabaseArgument,
   type PouchConstructor,
   type PouchInstance,
   type ReplicateFunction,
-  type SyncOptions,
+  type ReplicateFunctions,
 } from './pouchdb/internals.js';
 import { registerTab } from './pouchdb/multi-tab.js';
 import type { Options } from './public-types.js';
 import { createReplicateFunctions, type PluginFunctions } from './replicate-functions.js';
 
-/** The optional arguments of `db.sync()`, `db.replicate.from()` and `db.replicate.to()`. */
-type TrailingArgs = [options?: SyncOptions | Callback, callback?: Callback];
+const FUNCTION_NAMES = ['replicate', 'sync'] as const;
 
-type InstanceMethod = (other: DatabaseArgument, ...args: TrailingArgs) => unknown;
+/** The key of the {@link Installation} on PouchDB's prototype. All builds of the plugin share it. */
+const INSTALLATION_KEY = Symbol.for('pouchdb-fast-sync installation');
+
+interface Installation {
+  builtin: ReplicateFunctions;
+  /** Installing the plugin again only replaces these, so wrappers that were added since remain. */
+  functions: PluginFunctions;
+}
 
 /**
+ * If other code has already replaced one of PouchDB's two functions, this only logs a warning. That
+ * code would either be lost, or would keep calling the built-in replicator.
+ *
  * @param defaults - The options for every replication.
  * @throws {TypeError} if this PouchDB has no replication.
  */
@@ -30,13 +38,71 @@ export function install(PouchDB: unknown, defaults: Options): void {
       'fastSync: this PouchDB has no replication; install pouchdb-replication before the plugin',
     );
   }
-  // If the plugin is installed a second time, the current functions already belong to the plugin.
-  const builtin = PouchDB.replicate.builtin ?? { replicate: PouchDB.replicate, sync: PouchDB.sync };
-  const functions = createReplicateFunctions(PouchDB, builtin, defaults);
-  Object.assign(PouchDB, functions);
-  installInstanceMethods(PouchDB, functions);
+  const prototype: object & { [INSTALLATION_KEY]?: Installation } = PouchDB.prototype;
+  const existing = prototype[INSTALLATION_KEY];
+  if (existing) {
+    existing.functions = createReplicateFunctions(PouchDB, existing.builtin, defaults);
+    return;
+  }
 
-  registerTabOnOpen(PouchDB, new Log(defaults.logger));
+  const log = new Log(defaults.logger);
+  const builtin = { replicate: PouchDB.replicate, sync: PouchDB.sync };
+  const replaced = FUNCTION_NAMES.find((name) => !isBuiltinFunction(builtin[name], name));
+  if (replaced) {
+    log.warnAboutSetup(
+      `Other code has replaced PouchDB.${replaced}, so PouchDB's built-in replicator runs instead ` +
+        'of this plugin. Call PouchDB.plugin(fastSync) before you install other plugins.',
+    );
+    return;
+  }
+
+  const installation = { builtin, functions: createReplicateFunctions(PouchDB, builtin, defaults) };
+  Object.defineProperty(prototype, INSTALLATION_KEY, { value: installation });
+  replaceFunctions(PouchDB, installation);
+  recordNewDatabases(PouchDB);
+  registerTabOnOpen(PouchDB, log);
+}
+
+function replaceFunctions(PouchDB: PouchConstructor, installation: Installation): void {
+  const forwardTo = (name: keyof PluginFunctions): ReplicateFunction =>
+    function (...args) {
+      return installation.functions[name].apply(this, args);
+    };
+  const replacements = { replicate: forwardTo('replicate'), sync: forwardTo('sync') };
+  const replaceOn = (constructor: PouchConstructor) => {
+    for (const name of FUNCTION_NAMES) {
+      if (constructor[name] !== installation.builtin[name]) continue;
+      Object.assign(constructor, { [name]: replacements[name] });
+    }
+  };
+  replaceOn(PouchDB);
+  // A constructor that `PouchDB.defaults()` has created earlier has copies of the built-in
+  // functions. It can only be found through its databases.
+  beforeReplicating(PouchDB, (db) => replaceOn(db.constructor));
+}
+
+/** Calls `listener` before `db.sync()` runs, and whenever `db.replicate` is read. */
+function beforeReplicating(PouchDB: PouchConstructor, listener: (db: PouchInstance) => void): void {
+  const { prototype } = PouchDB;
+  const { sync } = prototype;
+  prototype.sync = function (...args) {
+    listener(this);
+    return sync.apply(this, args);
+  };
+
+  // PouchDB's `replicate` getter cannot be redefined, but it keeps its result in this property.
+  if ('replicateMethods' in prototype) return;
+  const methodsByDatabase = new WeakMap<PouchInstance, unknown>();
+  Object.defineProperty(prototype, 'replicateMethods', {
+    configurable: true,
+    get(this: PouchInstance) {
+      listener(this);
+      return methodsByDatabase.get(this);
+    },
+    set(this: PouchInstance, methods: unknown) {
+      methodsByDatabase.set(this, methods);
+    },
+  });
 }
 
 /** With the `indexeddb` adapter, a push has to detect every tab that has its database open. */
@@ -45,56 +111,4 @@ function registerTabOnOpen(PouchDB: PouchConstructor, log: Log): void {
     if (!PouchDB.adapters?.indexeddb) return;
     registerTab(name).catch(log.ignoreFailureOf('Registering this tab'));
   });
-}
-
-function installInstanceMethods(PouchDB: PouchConstructor, functions: PluginFunctions): void {
-  const methodsByInstance = new WeakMap<
-    PouchInstance,
-    { from: InstanceMethod; to: InstanceMethod }
-  >();
-  const createMethods = (db: PouchInstance) => {
-    const replicate = () => selectFunction(db.constructor, 'replicate', functions);
-    const from: InstanceMethod = (source, ...args) =>
-      replicate().call(db.constructor, source, db, ...args);
-    const to: InstanceMethod = (target, ...args) =>
-      replicate().call(db.constructor, db, target, ...args);
-    return { from, to };
-  };
-
-  // PouchDB's `replicate` getter cannot be redefined, but it returns `replicateMethods` if that
-  // exists.
-  Object.defineProperty(PouchDB.prototype, 'replicateMethods', {
-    configurable: true,
-    get(this: PouchInstance) {
-      const methods = methodsByInstance.get(this) ?? createMethods(this);
-      methodsByInstance.set(this, methods);
-      return methods;
-    },
-  });
-  Object.assign(PouchDB.prototype, {
-    sync(this: PouchInstance, other: DatabaseArgument, ...args: TrailingArgs) {
-      return selectFunction(this.constructor, 'sync', functions).call(
-        this.constructor,
-        this,
-        other,
-        ...args,
-      );
-    },
-  });
-}
-
-/**
- * Returns the function that an instance method should call. A constructor that `PouchDB.defaults()`
- * created before the installation still has the built-in functions, so the plugin's functions are
- * used instead. Any other function was put there by the app, and is respected.
- */
-function selectFunction(
-  constructor: PouchConstructor,
-  name: keyof PluginFunctions,
-  functions: PluginFunctions,
-): ReplicateFunction {
-  const current = constructor[name];
-  const pluginFunction = functions[name];
-  const isAppFunction = current && current !== pluginFunction.builtin?.[name] && !current.builtin;
-  return isAppFunction ? current : pluginFunction;
 }

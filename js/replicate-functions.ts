@@ -94,8 +94,6 @@ export function createReplicateFunctions(
     return emitter;
   };
 
-  replicate.builtin = builtin;
-  sync.builtin = builtin;
   return { replicate, sync };
 }
 

@@ -39,7 +39,6 @@ export async function verify(
   const remotePouch = openRemote(PouchDB, remote, copy);
   const log = new Log(pluginOptions.logger).child(`${redactedUrl(remotePouch)} verify`);
   const openOptions = {
-    PouchDB,
     stats: new StatsCollector(),
     log,
     stallTimeoutMs: pluginOptions.stallTimeout,

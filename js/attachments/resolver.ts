@@ -141,7 +141,7 @@ export class AttachmentResolver {
   }
 
   get #mayTargetHaveAttachments(): boolean {
-    return !this.#options.target.isHttp && !this.#options.isTargetEmpty();
+    return !this.#options.target.isRemote && !this.#options.isTargetEmpty();
   }
 
   #createDownload(doc: Doc, signal?: AbortSignal): AttachmentDownload {

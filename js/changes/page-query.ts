@@ -19,7 +19,12 @@ export interface PageQueryOptions {
   /** From `createChangeFilter`, which also removes the bodies. */
   filter: (change: Change) => boolean;
   /** Calls `db.changes()`. */
-  query: (query: ChangesQuery) => Promise<ChangesResult>;
+  query: (query: ChangesQuery) => Promise<QueryResult>;
+}
+
+export interface QueryResult extends ChangesResult {
+  /** The rows of the `change` events, if they were collected. A wrapper may have left some out. */
+  emitted?: Change[];
 }
 
 export interface QueriedPage {
@@ -51,9 +56,13 @@ export class PageQuery {
       const fittingRows = this.#sizer?.fittingCount ?? Infinity;
       const limit = Math.min(maxRows - page.rowCount, maxQueryRows, fittingRows);
       const range = { since: page.lastSeq, limit, batch_size: limit, return_docs: true };
-      const { results, last_seq: lastSeq } = await query({ ...changesOptions, ...range });
-      this.#sizer?.record(results.length, totalJsonLength(results));
-      for (const change of results.filter(filter)) page.changes.push(change);
+      const {
+        results,
+        last_seq: lastSeq,
+        emitted = results,
+      } = await query({ ...changesOptions, ...range });
+      this.#sizer?.record(emitted.length, totalJsonLength(emitted));
+      for (const change of emitted.filter(filter)) page.changes.push(change);
       page.rowCount += results.length;
 
       // The `last_seq` of a filtered query may lie after matching rows that were not returned.

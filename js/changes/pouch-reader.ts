@@ -1,17 +1,18 @@
 // Reads a changes feed with `db.changes()`. It is used for local databases, for remote ones with an
 // unknown adapter, and if the app has replaced that method.
-import type { Database } from '../database/database.js';
+import { isLocal, type Database } from '../database/database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import { RestartRequiredError } from '../errors.js';
 import { startInterval } from '../platform/timers.js';
-import type { ChangesQuery, ChangesResult } from '../pouchdb/internals.js';
+import type { ChangesQuery } from '../pouchdb/internals.js';
 import { repairSeqCounter } from '../pouchdb/multi-tab.js';
-import { includesDocs, type ChangesOptions } from '../protocol/changes.js';
+import type { ChangesOptions } from '../protocol/changes.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { Change, Seq } from '../protocol/types.js';
-import { Notifier, onAbort, throwIfAborted } from '../util/async.js';
+import type { Change, RawChange, Seq } from '../protocol/types.js';
+import { awaitLater, Notifier, onAbort, throwIfAborted } from '../util/async.js';
 import { openLiveFeed, type LiveFeed } from './live-feeds.js';
-import { PageQuery } from './page-query.js';
+import { PageQuery, type QueryResult } from './page-query.js';
+import { readFeed } from './read-feed.js';
 import type { ChangesPage, ChangesReader } from './types.js';
 
 /** Rows of a page unless the app sets `batch_size`. Enough for several parallel uploads. */
@@ -68,10 +69,9 @@ export class PouchChangesReader implements ChangesReader {
 
   constructor(options: PouchReaderOptions) {
     const { source, changesOptions, batchSize, maxQueryRows, filter } = options;
-    const isRemoteWithDocs = source.isRemote && includesDocs(changesOptions);
     this.#options = options;
     // Each query of a server is a round trip, so a page does not wait for many of them.
-    this.#pageRows = batchSize ?? (isRemoteWithDocs ? maxQueryRows : DEFAULT_PAGE_ROWS);
+    this.#pageRows = batchSize ?? (source.isRemote ? maxQueryRows : DEFAULT_PAGE_ROWS);
     this.#pageQuery = new PageQuery({
       changesOptions,
       maxQueryRows: source.isRemote ? this.#pageRows : maxQueryRows,
@@ -115,21 +115,22 @@ export class PouchChangesReader implements ChangesReader {
     await repairSeqCounter(source.pouch);
   }
 
-  async #query(query: ChangesQuery): Promise<ChangesResult> {
+  async #query(query: ChangesQuery): Promise<QueryResult> {
     const { source, signal } = this.#options;
     throwIfAborted(signal);
     const feed = source.pouch.changes(query);
     this.#currentFeed = feed;
-    feed.on?.('change', (_change, remaining) => {
-      this.#pending = remaining ?? null;
-    });
+    const emitted: Change[] = [];
+    const onRow = (row: RawChange, pending?: number) => {
+      emitted.push({ ...row, seq: row.seq ?? this.#since });
+      delete row.doc;
+      this.#pending = pending ?? null;
+    };
+    const reading = awaitLater(readFeed(feed, onRow, signal));
     // There is no idle limit, because a filter may read for a long time without blocking the
     // database.
-    const result = await (source.isHttp || source.isRemote
-      ? feed
-      : source.call(() => feed, Infinity));
-    throwIfAborted(signal);
-    return result;
+    const result = await (isLocal(source) ? source.call(() => reading, Infinity) : reading);
+    return { ...result, emitted };
   }
 
   /**

@@ -7,7 +7,9 @@
  */
 export const UNSUPPORTED_FEATURE_TTL_MS = 600_000;
 
-export type Feature = 'bulkGet' | 'bulkAttachments' | 'multipartDownload' | 'compressedUpload';
+/** `ownFeed` is disabled if a wrapper of `db.changes` changes its options. */
+export type Feature =
+  'ownFeed' | 'bulkGet' | 'bulkAttachments' | 'multipartDownload' | 'compressedUpload';
 
 export class Capabilities {
   /** Times are values of `performance.now()`. */

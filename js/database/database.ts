@@ -1,7 +1,8 @@
 // Opens a PouchDB instance as one of the two kinds of database that the plugin works with.
 import type { Log } from '../log.js';
 import { DEFAULT_STALL_TIMEOUT_MS } from '../options.js';
-import type { PouchConstructor, PouchInstance } from '../pouchdb/internals.js';
+import { getHttpOrigin } from '../pouchdb/builtin-code.js';
+import type { PouchInstance } from '../pouchdb/internals.js';
 import { isEmptyDatabase } from '../protocol/database-info.js';
 import { toDocLeaves, toRevsDiffRequest } from '../protocol/revisions.js';
 import type { RevisionRef } from '../protocol/types.js';
@@ -13,12 +14,11 @@ import { resolveEndpoint } from './private-adapter.js';
 
 /**
  * `isHttp` distinguishes the two classes. `isRemote` is also true for a {@link PouchDatabase} with
- * a third-party remote adapter.
+ * a remote adapter that is not known to be PouchDB's own.
  */
 export type Database = HttpDatabase | PouchDatabase;
 
 export interface OpenOptions {
-  PouchDB: PouchConstructor;
   /** Counts the requests to a remote database. */
   stats: StatsCollector;
   log: Log;
@@ -27,19 +27,21 @@ export interface OpenOptions {
 
 /** Sends no request. Pass the result to {@link closeDatabase} when it is no longer needed. */
 export async function openDatabase(pouch: PouchInstance, options: OpenOptions): Promise<Database> {
-  const { PouchDB, stats, log, stallTimeoutMs = DEFAULT_STALL_TIMEOUT_MS } = options;
-  const adapter = PouchDB.adapters?.[pouch.adapter];
-  if (pouch._remote !== true || typeof pouch.fetch !== 'function' || !adapter) {
-    return new PouchDatabase(pouch, log);
-  }
-  const endpoint = await resolveEndpoint(pouch, adapter);
+  const { stats, log, stallTimeoutMs = DEFAULT_STALL_TIMEOUT_MS } = options;
+  const origin = getHttpOrigin(pouch);
+  const endpoint = origin && (await resolveEndpoint(pouch, origin));
   if (!endpoint) return new PouchDatabase(pouch, log);
-  return new HttpDatabase({ pouch, PouchDB, adapter, endpoint, stallTimeoutMs, stats, log });
+  return new HttpDatabase({ pouch, origin, endpoint, stallTimeoutMs, stats, log });
 }
 
 /** Aborts the plugin's requests to a database. The app's instance stays open. */
 export function closeDatabase(database: Database): void {
   if (database.isHttp) database.close();
+}
+
+/** A {@link PouchDatabase} may be remote too, so `isHttp` does not answer this. */
+export function isLocal(database: Database): database is PouchDatabase & { isRemote: false } {
+  return !database.isRemote;
 }
 
 /** Narrows a list of databases to those that the plugin sends requests to. */

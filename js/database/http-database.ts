@@ -21,9 +21,10 @@ import {
 import { whyUnreachable } from '../http/why-unreachable.js';
 import type { Log } from '../log.js';
 import { globals, isNodeBuild, preconnect } from '../platform/environment.js';
+import type { HttpOrigin, MethodName } from '../pouchdb/builtin-code.js';
 import { HttpSetup, runSetupOnly } from '../pouchdb/http-setup.js';
-import type { Adapter, Method, PouchConstructor, PouchInstance } from '../pouchdb/internals.js';
-import { isBuiltinMethod, withWrappers } from '../pouchdb/wrappers.js';
+import type { DatabaseOptions, Method, PouchInstance } from '../pouchdb/internals.js';
+import { isBuiltinMethod, isWrapped, withWrappers } from '../pouchdb/wrappers.js';
 import { parseDatabaseInfo, parseServerInfo, type ServerInfo } from '../protocol/database-info.js';
 import type { DatabaseInfo, Doc, NewDoc, RevsDiff, RevsDiffRequest } from '../protocol/types.js';
 import type { RequestKind, StatsCollector } from '../stats.js';
@@ -39,6 +40,15 @@ const OPTIONAL_RETRY_MS = 2_000;
 /** The first request of the engine to CouchDB (src/wasm/request_task.rs). */
 const FIRST_BULK_GET_PATH = '_bulk_get?revs=true&r=1';
 
+/** The method that each of PouchDB's methods calls. `bulkGet` only does if `_bulk_get` fails. */
+const CALLED_METHODS: Partial<Record<MethodName, MethodName>> = {
+  bulkDocs: '_bulkDocs',
+  bulkGet: 'get',
+  changes: '_changes',
+  info: '_info',
+  put: '_put',
+};
+
 const capabilitiesByInstance = new WeakMap<PouchInstance, Capabilities>();
 
 /** Instances whose database has existed. As in PouchDB, they never create it again. */
@@ -46,8 +56,7 @@ const reachedInstances = new WeakSet<PouchInstance>();
 
 export interface HttpDatabaseOptions {
   pouch: PouchInstance;
-  PouchDB: PouchConstructor;
-  adapter: Adapter;
+  origin: HttpOrigin;
   endpoint: Endpoint;
   stallTimeoutMs: number;
   stats: StatsCollector;
@@ -81,6 +90,7 @@ export class HttpDatabase {
   readonly #transport: Transport;
   readonly #client: HttpClient;
   readonly #adapter: PouchInstance;
+  readonly #adapterOptions: DatabaseOptions;
   readonly #adapterHeaders: Headers;
   readonly #stats: StatsCollector;
   #setup: HttpSetup | undefined;
@@ -93,16 +103,18 @@ export class HttpDatabase {
   #cachedId: string | undefined;
 
   constructor(options: HttpDatabaseOptions) {
-    const { pouch, PouchDB, adapter, endpoint, stallTimeoutMs, stats, log } = options;
+    const { pouch, origin, endpoint, stallTimeoutMs, stats, log } = options;
     this.pouch = pouch;
     this.baseUrl = endpoint.baseUrl;
     this.headers = [...endpoint.headers].filter(([name]) => !/^(accept|content-type)$/i.test(name));
     this.capabilities = capabilitiesByInstance.get(pouch) ?? new Capabilities();
     capabilitiesByInstance.set(pouch, this.capabilities);
     this.log = log;
+    this.#adapterOptions = origin.options;
     this.#adapterHeaders = endpoint.headers;
     this.#stats = stats;
-    this.#transport = new Transport(pouch.__opts?.fetch, isNodeBuild() ? PouchDB.fetch : undefined);
+    const nodeFetch = isNodeBuild() ? pouch.constructor.fetch : undefined;
+    this.#transport = new Transport(origin.options.fetch, nodeFetch);
     this.#client = new HttpClient({
       databaseUrl: this.baseUrl,
       transport: this.#transport,
@@ -110,7 +122,7 @@ export class HttpDatabase {
       stallTimeoutMs,
       onSuccess: (url) => this.#onSuccess(url),
     });
-    this.#adapter = createPrivateAdapter(pouch, adapter, (url, init) =>
+    this.#adapter = createPrivateAdapter(pouch, origin, (url, init) =>
       this.#client.fetch(url, init),
     );
     preconnect(this.baseUrl);
@@ -158,9 +170,15 @@ export class HttpDatabase {
 
   // The app's instance
 
-  /** Whether the method is PouchDB's own, with or without wrappers. */
-  isUnmodified(name: keyof PouchInstance): boolean {
-    return isBuiltinMethod(this.pouch, name, this.#adapter);
+  /** Whether the method and the one that it calls are PouchDB's own, with or without wrappers. */
+  isUnmodified(name: MethodName): boolean {
+    const calledMethod = CALLED_METHODS[name] ?? name;
+    return isBuiltinMethod(this.pouch, name) && isBuiltinMethod(this.pouch, calledMethod);
+  }
+
+  /** Whether the app has replaced or wrapped `changes`, and so may hide or transform rows. */
+  get hasCustomFeed(): boolean {
+    return !this.isUnmodified('changes') || isWrapped(this.pouch, 'changes');
   }
 
   /**
@@ -380,7 +398,7 @@ export class HttpDatabase {
   }
 
   get #skipsSetup(): boolean {
-    return Boolean(this.pouch.__opts?.skip_setup);
+    return Boolean(this.#adapterOptions.skip_setup);
   }
 
   async #fetchInfo(): Promise<DatabaseInfo> {
@@ -469,7 +487,7 @@ export class HttpDatabase {
   // Errors
 
   get #hasMalformedCredentials(): boolean {
-    return hasMalformedCredentials(this.pouch.__opts?.name ?? '');
+    return hasMalformedCredentials(this.#adapterOptions.name ?? '');
   }
 
   /**

@@ -2,7 +2,7 @@
 // replicated, and bypass the app's wrappers, which are meant for the app's documents.
 import { hasStatus } from '../errors.js';
 import type { PouchInstance } from '../pouchdb/internals.js';
-import { withoutWrappers } from '../pouchdb/wrappers.js';
+import { getRawReader, withoutWrappers } from '../pouchdb/wrappers.js';
 import type { NewDoc } from '../protocol/types.js';
 import { fromCallback } from '../util/async.js';
 import { MAX_LOCAL_DOC_IDLE_MS, type PouchDatabase } from './pouch-database.js';
@@ -15,7 +15,7 @@ type Update = object | undefined;
 
 /** Returns a document that only has an `_id` if none is stored. */
 export async function readLocalDoc(database: PouchDatabase, id: string): Promise<NewDoc> {
-  const get = withoutWrappers(database.pouch, 'get');
+  const get = getRawReader(database.pouch);
   try {
     return await database.call(() => get(id), MAX_LOCAL_DOC_IDLE_MS);
   } catch (error) {

@@ -1,9 +1,10 @@
 // A database that is only accessed through the methods of its PouchDB instance. That is every local
-// database, and a remote one whose adapter the plugin does not recognize.
+// database, and a remote one whose adapter is not known to be PouchDB's own.
 import pLimit, { type LimitFunction } from 'p-limit';
 import { hasStatus } from '../errors.js';
 import type { Log } from '../log.js';
 import { captureZone } from '../platform/timers.js';
+import type { MethodName } from '../pouchdb/builtin-code.js';
 import { assertSameDatabase, isKnownToBeDeleted } from '../pouchdb/idb-identity.js';
 import { recoverFromStorageError, runningReopen } from '../pouchdb/idb-recovery.js';
 import { getIndexedDbName, usesIndexedDb } from '../pouchdb/indexed-db.js';
@@ -66,7 +67,7 @@ export class PouchDatabase {
   }
 
   /** Whether the method is PouchDB's own, with or without wrappers. */
-  isUnmodified(name: keyof PouchInstance): boolean {
+  isUnmodified(name: MethodName): boolean {
     return isBuiltinMethod(this.pouch, name);
   }
 

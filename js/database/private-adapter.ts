@@ -4,7 +4,8 @@
 // reimplementing them, the adapter's constructor is run again, on an object derived from the app's
 // instance. The app's instance is not modified.
 import type { AdapterInit, HttpResponse } from '../http/types.js';
-import { isPouchInstance, type Adapter, type PouchInstance } from '../pouchdb/internals.js';
+import type { HttpOrigin } from '../pouchdb/builtin-code.js';
+import { isPouchInstance, type PouchInstance } from '../pouchdb/internals.js';
 import { whenSettled } from '../util/async.js';
 
 export type AdapterFetch = (url: string, init: AdapterInit) => Promise<HttpResponse>;
@@ -20,31 +21,32 @@ export interface Endpoint {
 /** Returns an instance like `db` whose requests go to `fetch`. It never creates the database. */
 export function createPrivateAdapter(
   db: PouchInstance,
-  adapter: Adapter,
+  { adapter, options }: HttpOrigin,
   fetch: AdapterFetch,
 ): PouchInstance {
   // The adapter adds its methods to this object, which leaves `db` unchanged.
   const instance: unknown = Object.create(db);
   if (!isPouchInstance(instance)) throw new TypeError('fastSync: expected a PouchDB instance');
-  adapter.call(instance, { ...db.__opts, fetch, skip_setup: true }, () => {});
+  adapter.call(instance, { ...options, fetch, skip_setup: true }, () => {});
   return instance;
 }
 
 /**
- * Finds the adapter's URL and headers by intercepting a request. Nothing is sent.
+ * Finds the adapter's URL and headers by intercepting a request. Nothing is sent, and only
+ * PouchDB's own code runs.
  *
- * @returns `undefined` if the adapter ignores the `fetch` option, and so is not PouchDB's own.
+ * @returns `undefined` if the adapter cannot build a request, for example with an invalid header.
  */
 export function resolveEndpoint(
   db: PouchInstance,
-  adapter: Adapter,
+  origin: HttpOrigin,
 ): Promise<Endpoint | undefined> {
   return new Promise((resolve) => {
     const intercept: AdapterFetch = (baseUrl, { headers }) => {
       resolve({ baseUrl, headers });
       return Promise.reject(new Error('The request was intercepted'));
     };
-    const request = createPrivateAdapter(db, adapter, intercept).fetch?.('', {});
+    const request = createPrivateAdapter(db, origin, intercept).fetch?.('', {});
     void whenSettled(request).then(() => resolve(undefined));
   });
 }

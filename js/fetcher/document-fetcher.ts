@@ -18,7 +18,7 @@ import { WasmFetcher } from './wasm-fetcher.js';
 /**
  * The methods of the source that the engine bypasses. If the app replaces one, it must be called.
  */
-const BYPASSED_METHODS = ['bulkGet', 'getAttachment', 'get'] as const;
+const BYPASSED_METHODS = ['get', 'bulkGet', 'getAttachment'] as const;
 
 export interface DocumentFetcherOptions {
   /** From `createReadBatcher`. */
@@ -64,6 +64,9 @@ export class DocumentFetcher {
     this.#isTargetEmpty = options.isTargetEmpty ?? false;
     const isTargetEmpty = () => this.#isTargetEmpty;
     this.#pouchFetcher = new PouchFetcher({ ...context, batcher, signal, isTargetEmpty });
+    if (source.isRemote && !source.isHttp) {
+      context.stats.recordEngineFallback("the adapter is not known to be PouchDB's own");
+    }
     this.#wasmFetcher = source.isHttp
       ? this.#tryCreateWasmFetcher(source)
       : Promise.resolve(undefined);
@@ -125,10 +128,9 @@ export class DocumentFetcher {
     if (reason) throw new Error(reason);
     const engineClass = await loadEngine();
     if (signal.aborted) return undefined;
-    // Wrappers expect to see the data of all attachments.
-    const hasWrappers =
-      isWrapped(source.pouch, 'bulkGet') || isWrapped(this.#context.target.pouch, 'bulkDocs');
     const { target } = this.#context;
+    // Wrappers expect to see the data of all attachments.
+    const hasWrappers = isWrapped(source.pouch, 'bulkGet') || isWrapped(target.pouch, 'bulkDocs');
     const acceptsStubs = keepsDataOfStubs(target.pouch) && target.isUnmodified('bulkDocs');
     return new WasmFetcher({
       ...this.#context,

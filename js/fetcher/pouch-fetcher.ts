@@ -210,7 +210,7 @@ export class PouchFetcher {
    * If a local source lacks a revision, it was edited, and the edit has its own row in the feed.
    */
   get #reportsMissing(): boolean {
-    return this.#options.source.isHttp;
+    return this.#options.source.isRemote;
   }
 
   /** A custom `fetch`, methods and wrappers, and a failing source, get PouchDB's requests. */

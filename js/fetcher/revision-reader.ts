@@ -13,7 +13,7 @@ import {
 import { WRONG_PASSWORD_REASON } from '../http/client.js';
 import { isPermanent, isTimeout, responseStatusOf, retryAfterOf } from '../http/retry-policy.js';
 import type { PouchInstance } from '../pouchdb/internals.js';
-import { bulkGetWithHistories } from '../pouchdb/wrappers.js';
+import { bulkGetWithHistories, isWrapped } from '../pouchdb/wrappers.js';
 import { matchByDocument, type RevisionOutcome } from '../protocol/bulk-get.js';
 import type { BulkGetEntry, BulkGetResult, BulkGetRow, RevisionRef } from '../protocol/types.js';
 import type { ErrorCode } from '../public-types.js';
@@ -141,7 +141,10 @@ export class RevisionReader {
   /** The source, if the plugin sends the requests for documents itself. */
   get #server(): HttpDatabase | undefined {
     const { source } = this.#context;
-    return source.isHttp && source.isUnmodified('bulkGet') ? source : undefined;
+    // The plugin's GETs pass through the wrappers of `bulkGet`, and PouchDB's through those of `get`.
+    const needsGetWrappers = isWrapped(source.pouch, 'get') && !isWrapped(source.pouch, 'bulkGet');
+    const canSend = source.isHttp && source.isUnmodified('bulkGet') && !needsGetWrappers;
+    return canSend ? source : undefined;
   }
 
   get #avoidsBulkGet(): boolean {

@@ -2,8 +2,8 @@
 // transform-pouch. As with PouchDB's replicator, the wrappers see attachments as stubs.
 import { readAttachment } from '../attachments/stubs.js';
 import { byteLengthOf } from '../platform/binary.js';
-import type { PouchInstance } from '../pouchdb/internals.js';
-import { bulkGetWithHistories } from '../pouchdb/wrappers.js';
+import type { Method, PouchInstance } from '../pouchdb/internals.js';
+import { bulkGetWithHistories, withoutWrappers } from '../pouchdb/wrappers.js';
 import { docsOf } from '../protocol/bulk-get.js';
 import { attachmentsOf, revisionKey, revisionOf } from '../protocol/revisions.js';
 import type { Attachment, Doc } from '../protocol/types.js';
@@ -17,8 +17,18 @@ export async function applyBulkGetWrappers(source: PouchInstance, docs: Doc[]): 
     dataByRevision.set(revisionKey(revisionOf(doc)), replaceDataWithStubs(doc));
 
   const query = { docs: docs.map(revisionOf), revs: true, latest: true };
-  const response = { results: docs.map((doc) => ({ id: doc._id, docs: [{ ok: doc }] })) };
-  const results = await bulkGetWithHistories(source, query, () => Promise.resolve(response));
+  const docsByRevision = new Map(docs.map((doc) => [revisionKey(revisionOf(doc)), doc]));
+  // A wrapper may change which revisions are requested.
+  const respond: Method<'bulkGet'> = async (wrappedQuery) => {
+    const found = wrappedQuery.docs.flatMap(
+      ({ id, rev = '' }) => docsByRevision.get(revisionKey({ id, rev })) ?? [],
+    );
+    if (found.length < wrappedQuery.docs.length) {
+      return withoutWrappers(source, 'bulkGet')(wrappedQuery);
+    }
+    return { results: found.map((doc) => ({ id: doc._id, docs: [{ ok: doc }] })) };
+  };
+  const results = await bulkGetWithHistories(source, query, respond);
 
   const transformedDocs = results.flatMap((result) => docsOf(result.docs));
   await Promise.all(

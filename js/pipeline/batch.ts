@@ -60,10 +60,10 @@ export class Batch {
     await yieldToEventLoop();
     const job = await this.#params.fetchJob;
     if (!job) return { docs: [], hasMore: false };
-    const { target, options, stats, log } = this.#params.context;
+    const { target, stats, log } = this.#params.context;
     const { retryQueue } = this.#params.stages;
     // Each write to a server is a round trip, and with `batch_size` apps expect whole batches.
-    const waitForAll = target.isHttp || batchSizeOf(options) !== undefined;
+    const waitForAll = target.isHttp || batchSizeOf(this.#params.context) !== undefined;
     const { docs, missing, failed } = await job.next(waitForAll);
     for (const { revision, error } of failed) {
       log.warn('A revision could not be fetched, and is queued for a retry', error);

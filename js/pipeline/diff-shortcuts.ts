@@ -41,6 +41,11 @@ export class DiffShortcuts {
     this.#hints = hints;
   }
 
+  /** The app's own `revsDiff` may exclude documents, so it has to see every change. */
+  get #canSkipDiff(): boolean {
+    return this.#context.target.isUnmodified('revsDiff');
+  }
+
   /** Call this at the end of the feed, when the two databases have been compared up to there. */
   markCaughtUp(): void {
     this.#hints = { uploads: this.#hints.uploads, hasRunBefore: true };
@@ -49,19 +54,20 @@ export class DiffShortcuts {
   /** Whether the change came from the target, and so need not be compared at all. */
   isEcho(change: Change): boolean {
     const { uploads, isRetry } = this.#hints;
-    return Boolean(!isRetry && uploads?.isEcho(change));
+    return Boolean(!isRetry && uploads?.isEcho(change) && this.#canSkipDiff);
   }
 
   async diff(changes: Change[], signal: AbortSignal): Promise<DiffResult> {
-    const { target, stats } = this.#context;
+    const { stats } = this.#context;
     const { isTargetEmpty, hasRunBefore, isRetry, uploads, priorityRevisions } = this.#hints;
     const alreadyWritten = await priorityRevisions;
     const isSmall = changes.length <= MAX_SMALL_BATCH_CHANGES;
     // A few changes may have been written a moment ago, and transferred by another replication.
-    if (isTargetEmpty && !isSmall && target.isUnmodified('revsDiff')) {
+    if (isTargetEmpty && !isSmall && this.#canSkipDiff) {
       return { missing: diffForEmptyTarget(changes, alreadyWritten), failed: [] };
     }
-    if (isSmall && hasRunBefore && !isRetry && (await uploads?.areNewEdits(changes))) {
+    const mayBeNewEdits = isSmall && hasRunBefore && !isRetry && this.#canSkipDiff;
+    if (mayBeNewEdits && (await uploads?.areNewEdits(changes))) {
       return { missing: diffWithAllMissing(changes), failed: [], isAssumed: true };
     }
     const startedAt = performance.now();

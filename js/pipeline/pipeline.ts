@@ -4,13 +4,15 @@
 import { HttpChangesReader, type Interruption } from '../changes/http-reader.js';
 import { PouchChangesReader } from '../changes/pouch-reader.js';
 import type { ChangesPage, ChangesReader } from '../changes/types.js';
+import { WrappedChangesReader } from '../changes/wrapped-reader.js';
 import type { Database } from '../database/database.js';
 import type { HttpDatabase } from '../database/http-database.js';
+import { RestartRequiredError } from '../errors.js';
 import { DocumentFetcher, type FetchJob } from '../fetcher/document-fetcher.js';
 import { maxBufferBytesOf, maxReadTargetOf } from '../fetcher/read-sizer.js';
 import { builtinReadSize } from '../http/adaptive-batcher.js';
 import { isLive } from '../pouchdb/internals.js';
-import { applyChangesWrappers, isWrapped } from '../pouchdb/wrappers.js';
+import { isWrapped } from '../pouchdb/wrappers.js';
 import { createChangeFilter, includesDocs, toChangesOptions } from '../protocol/changes.js';
 import { missingRevisionsOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
@@ -211,27 +213,20 @@ export class Pipeline {
 
   /** Reads a page, and removes the changes that are filtered out, superseded or echoes. */
   async #readRelevantChanges(): Promise<ChangesPage> {
+    const { source } = this.#context;
     const page = await this.#reader.next();
-    // If the feed is read with `db.changes()`, its wrappers and the filter have already run.
-    const matching =
-      this.#reader instanceof HttpChangesReader
-        ? await this.#applyWrappersAndFilter(page.changes)
-        : page.changes;
     throwIfAborted(this.#signal);
+    const isUnwrapped = this.#reader instanceof HttpChangesReader;
+    if (isUnwrapped && source.isHttp && source.hasCustomFeed) {
+      throw new RestartRequiredError('the method changes was replaced');
+    }
 
-    const current = this.#context.source.isRemote ? matching : withoutSuperseded(matching);
+    // The other readers apply the filter themselves, after the app's wrappers.
+    const matching = isUnwrapped ? page.changes.filter(this.#filter) : page.changes;
+    const current = source.isRemote ? matching : withoutSuperseded(matching);
     const echoes = new Set(current.filter((change) => this.#shortcuts.isEcho(change)));
     this.#echoes = [...this.#echoes, ...echoes].slice(-MAX_QUEUED_CHANGES);
     return { ...page, changes: current.filter((change) => !echoes.has(change)) };
-  }
-
-  async #applyWrappersAndFilter(changes: Change[]): Promise<Change[]> {
-    const { source, options } = this.#context;
-    const transformed = isWrapped(source.pouch, 'changes')
-      ? await applyChangesWrappers(source.pouch, toChangesOptions(options), changes)
-      : changes;
-    throwIfAborted(this.#signal);
-    return transformed.filter(this.#filter);
   }
 
   #skip({ lastSeq, pending }: ChangesPage): void {
@@ -345,11 +340,20 @@ function createReader(
 ): ChangesReader {
   const { source, options, pluginOptions, stats, log } = context;
   // Without documents, small batches would only cost requests.
-  const batchSize = isDiffOnly ? undefined : batchSizeOf(options);
+  const batchSize = isDiffOnly ? undefined : batchSizeOf(context);
   const common = { changesOptions: toChangesOptions(options), since, batchSize, signal };
   if (hasBuiltinHttpFeed(source)) {
     const targetPageBytes = maxReadTargetOf(pluginOptions);
-    return new HttpChangesReader({ ...common, source, targetPageBytes, onReconnect, stats, log });
+    const reader = new HttpChangesReader({
+      ...common,
+      source,
+      targetPageBytes,
+      onReconnect,
+      stats,
+      log,
+    });
+    if (!isWrapped(source.pouch, 'changes')) return reader;
+    return new WrappedChangesReader({ ...common, source, reader, filter });
   }
   const maxQueryRows = builtinReadSize(options.batch_size);
   return new PouchChangesReader({ ...common, source, maxQueryRows, filter, maxTailReads });
@@ -363,8 +367,10 @@ function withoutFeedShare(context: TransferContext): TransferContext {
   return { ...context, pluginOptions: { ...pluginOptions, maxBufferBytes } };
 }
 
+/** Whether the plugin can send the requests for the feed, below any wrappers. */
 function hasBuiltinHttpFeed(source: Database): source is HttpDatabase {
-  return source.isHttp && source.isUnmodified('changes') && source.isUnmodified('_changes');
+  const isUnmodified = source.isHttp && source.isUnmodified('changes');
+  return isUnmodified && !source.capabilities.isDisabled('ownFeed');
 }
 
 /**

@@ -62,7 +62,7 @@ async function findPriorityDocs({
   const { isFiltered } = buildChangesRequest(toChangesOptions(context.options));
   // A server applies only one filter, and documents that the replication excludes must not arrive.
   const hasTwoFilters = isFiltered && Boolean(doc_ids || selector);
-  if (hasTwoFilters || !context.source.isUnmodified('changes')) return undefined;
+  if (hasTwoFilters || context.source.hasCustomFeed) return undefined;
 
   if (doc_ids && !selector) return readChanges(context, { doc_ids }, limit);
   if (isFiltered) return readChanges(context, {}, limit);

@@ -1,8 +1,11 @@
 // Translates PouchDB's `batch_size` and `batches_limit`, with which apps limit its memory use. Its
 // replicator stops reading the feed while `batches_limit` batches are waiting (`getChanges` in
 // pouchdb-replication).
+import type { Database } from '../database/database.js';
 import { BUILTIN_BATCH_SIZE } from '../http/adaptive-batcher.js';
+import type { MethodName } from '../pouchdb/builtin-code.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
+import type { TransferContext } from './context.js';
 
 /** Limit on changes that are read but not yet taken. It is one full page of a server's feed. */
 export const MAX_QUEUED_CHANGES = 4_000;
@@ -11,10 +14,21 @@ export const MAX_QUEUED_CHANGES = 4_000;
 const BUILTIN_BATCHES_LIMIT = 10;
 
 /** Returns the number of changes in a batch, or `undefined` if the plugin may choose it. */
-export function batchSizeOf(options: ReplicateOptions): number | undefined {
+export function batchSizeOf({ source, target, options }: TransferContext): number | undefined {
   const { batch_size: batchSize, batches_limit: batchesLimit = BUILTIN_BATCHES_LIMIT } = options;
+  if (batchSize !== undefined) return batchSize;
   // A batch of the plugin's own size would be larger than all that the app allows.
-  return batchSize ?? (batchesLimit < BUILTIN_BATCHES_LIMIT ? BUILTIN_BATCH_SIZE : undefined);
+  if (batchesLimit < BUILTIN_BATCHES_LIMIT) return BUILTIN_BATCH_SIZE;
+  // The plugin cannot split a request that it does not send, and the server may have limits.
+  const canSplit =
+    sendsRequestsFor(source, ['changes']) && sendsRequestsFor(target, ['revsDiff', 'bulkDocs']);
+  return canSplit ? undefined : BUILTIN_BATCH_SIZE;
+}
+
+/** Whether these methods need no requests, or the plugin sends them. */
+function sendsRequestsFor(database: Database, methods: MethodName[]): boolean {
+  if (!database.isRemote) return true;
+  return database.isHttp && methods.every((name) => database.isUnmodified(name));
 }
 
 /** Returns how many changes may wait behind the current batch. Their documents are prefetched. */

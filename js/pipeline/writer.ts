@@ -1,14 +1,16 @@
 // Writes documents to the target with `new_edits: false`, which keeps their revisions and
 // histories.
+import { isLocal } from '../database/database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import { hasStatus } from '../errors.js';
 import { AdaptiveBatcher, type BatchLimits } from '../http/adaptive-batcher.js';
 import { isMainThread, yieldToEventLoop } from '../platform/environment.js';
 import { splitIntoSafeWrites } from '../pouchdb/attachment-storage.js';
-import type { Method } from '../pouchdb/internals.js';
+import type { ArgsOf, Method } from '../pouchdb/internals.js';
 import { isWrapped, withWrappers } from '../pouchdb/wrappers.js';
 import { revisionKey, revisionOf } from '../protocol/revisions.js';
 import type { BulkDocsResult, Doc } from '../protocol/types.js';
+import { getProperty } from '../util/guards.js';
 import type { TransferContext } from './context.js';
 import type { RevsDiffer } from './revs-diff.js';
 import { stemRevisions } from './stem-revisions.js';
@@ -56,6 +58,14 @@ export interface WriteResult {
   samples: Sample[];
 }
 
+/** A call of `bulkDocs` that has passed the wrappers. */
+interface Call {
+  /** The documents after the wrappers, which may have copied, reordered or dropped some. */
+  sentDocs: Doc[];
+  tally: WriteTally;
+  fatalError: unknown;
+}
+
 /**
  * Writes the unresolved documents of a tally. Returns the error that has ended it early, if any.
  */
@@ -89,15 +99,15 @@ export class DocumentWriter {
   async write(request: WriteRequest): Promise<WriteResult> {
     const { docs } = request;
     const { target, options, pluginOptions } = this.#context;
-    // The app's replacement for `bulkDocs` may never call this, and then there is no tally.
-    let attempt: { sentDocs: Doc[]; tally: WriteTally; fatalError?: unknown } | undefined;
+    // A wrapper may divide the documents into several calls, and a replacement makes none.
+    const calls: Call[] = [];
     const bulkDocs: Method<'bulkDocs'> = async ({ docs: sentDocs }) => {
       const tally = new WriteTally(sentDocs, (count) => this.#recordProgress(count));
-      attempt = { sentDocs, tally, fatalError: await this.#writeUnwrapped(tally, request) };
+      calls.push({ sentDocs, tally, fatalError: await this.#writeUnwrapped(tally, request) });
       return tally.results;
     };
     try {
-      if (pluginOptions.revsLimit && !target.isHttp)
+      if (pluginOptions.revsLimit && isLocal(target))
         await stemRevisions(target, docs, pluginOptions.revsLimit);
       // Some wrappers change the documents in place.
       const input = isWrapped(target.pouch, 'bulkDocs')
@@ -106,10 +116,10 @@ export class DocumentWriter {
       const write = this.#selectBulkDocs(bulkDocs);
       const results = await write({ docs: input, new_edits: false }, { timeout: options.timeout });
       return {
-        docs: attempt ? resolvedDocs(docs, attempt.sentDocs, attempt.tally) : docs,
+        docs: calls.length > 0 ? resolvedDocs(docs, calls) : docs,
         results,
-        fatalError: attempt?.fatalError,
-        samples: attempt?.tally.samples ?? [],
+        fatalError: calls.find(({ fatalError }) => fatalError)?.fatalError,
+        samples: calls.flatMap(({ tally }) => tally.samples),
       };
     } catch (error) {
       return failedWrite(error);
@@ -121,7 +131,7 @@ export class DocumentWriter {
     const { target } = this.#context;
     const isReplaced = target.isHttp && !target.isUnmodified('bulkDocs');
     if (isReplaced) return (...args) => target.pouch.bulkDocs(...args);
-    return withWrappers(target.pouch, 'bulkDocs', implementation);
+    return withWrappers(target.pouch, 'bulkDocs', implementation, isReplicatedWrite);
   }
 
   #recordProgress(writtenCount: number): void {
@@ -166,15 +176,18 @@ function createLocalWrite(
   };
 }
 
-/**
- * Returns those of `docs` that the target has responded for.
- *
- * @param sentDocs - The documents after the wrappers, which may have copied, reordered or dropped
- *   some.
- */
-function resolvedDocs(docs: Doc[], sentDocs: Doc[], tally: WriteTally): Doc[] {
-  const resolved = sentDocs.filter((doc) => !tally.isUnresolved(doc));
-  if (resolved.length === sentDocs.length && sentDocs.length === docs.length) return docs;
+/** Whether the wrappers have left the call as it was, apart from its documents. */
+function isReplicatedWrite(...[request, options]: ArgsOf<'bulkDocs'>): boolean {
+  return request.new_edits === false && !getProperty(options, 'new_edits');
+}
+
+/** Returns those of `docs` that the target has responded for. */
+function resolvedDocs(docs: Doc[], calls: Call[]): Doc[] {
+  const sentCount = calls.reduce((sum, { sentDocs }) => sum + sentDocs.length, 0);
+  const resolved = calls.flatMap(({ sentDocs, tally }) =>
+    sentDocs.filter((doc) => !tally.isUnresolved(doc)),
+  );
+  if (resolved.length === sentCount && sentCount === docs.length) return docs;
   const resolvedKeys = new Set(resolved.map(revisionOf).map(revisionKey));
   return docs.filter((doc) => resolvedKeys.has(revisionKey(revisionOf(doc))));
 }

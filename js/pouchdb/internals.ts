@@ -263,6 +263,7 @@ export interface PouchInstance extends EventEmitter, WrappableMethods {
   /** The metadata of the `idb` adapter. It is replaced whenever a connection is opened. */
   _meta?: object | null;
   _changes: AdapterChanges;
+  _bulkDocs(request: BulkDocsRequest, options: WriteOptions, callback: Callback): void;
   _info(callback: Callback): void;
   _close(callback: () => void): void;
   /** Only on remote databases. */
@@ -303,8 +304,6 @@ export interface ReplicateFunction<Database = DatabaseArgument> {
     options?: SyncOptions | Callback | null,
     callback?: Callback,
   ): Pick<Promise<unknown>, 'catch'>;
-  /** Set on the plugin's functions: the functions that they replaced. */
-  builtin?: ReplicateFunctions;
 }
 
 export interface ReplicateFunctions {
@@ -317,8 +316,10 @@ export type BuiltinReplicate = ReplicateFunction<DatabaseArgument | ReplicationS
 /** `replicate` and `sync` are absent unless pouchdb-replication is installed. */
 export interface PouchConstructor extends Partial<ReplicateFunctions> {
   new (name: string, options?: DatabaseOptions): PouchInstance;
-  readonly prototype: object;
+  readonly prototype: object & { sync: (this: PouchInstance, ...args: unknown[]) => unknown };
   readonly adapters?: Record<string, Adapter | undefined>;
+  /** Adds an adapter to `adapters`. */
+  adapter: (this: unknown, name: string, adapter: Adapter, isPreferred?: boolean) => void;
   /** The `fetch` of pouchdb-fetch. In Node it is node-fetch with a cookie jar. */
   readonly fetch?: Fetch;
   /** The options of `PouchDB.defaults()`. */
@@ -340,14 +341,21 @@ export function isPouchInstance(value: unknown): value is PouchInstance {
  * Returns the `EventEmitter` class that PouchDB extends, so that the plugin need not bundle one.
  */
 export function getEventEmitterClass(PouchDB: PouchConstructor): EventEmitterClass {
-  let prototype: object | null = PouchDB.prototype;
-  while (prototype && !Object.hasOwn(prototype, 'emit')) {
-    prototype = Reflect.getPrototypeOf(prototype);
-  }
-  const emitterClass: unknown = prototype?.constructor;
+  const corePrototype = getCorePrototype(PouchDB.prototype);
+  const emitterClass: unknown = corePrototype && Reflect.getPrototypeOf(corePrototype)?.constructor;
   if (!isEmitterClass(emitterClass))
     throw new TypeError('fastSync: expected a PouchDB constructor');
   return emitterClass;
+}
+
+/**
+ * Returns the prototype of `AbstractPouchDB` in pouchdb-core, which extends `EventEmitter`. Plugins
+ * and subclasses put their methods on prototypes that inherit from it.
+ */
+export function getCorePrototype(object: object): object | undefined {
+  const parent = Reflect.getPrototypeOf(object);
+  if (!parent) return undefined;
+  return Object.hasOwn(parent, 'setMaxListeners') ? object : getCorePrototype(parent);
 }
 
 function isEmitterClass(value: unknown): value is EventEmitterClass {

@@ -1,15 +1,15 @@
 // Supports plugins that wrap a database's methods with pouchdb-wrappers, such as transform-pouch
 // and crypto-pouch. Each of their handlers receives the method below it, so the same handlers can
-// be applied around this plugin's implementation of a method.
+// be applied around this plugin's implementation of a method. Any other wrapper counts as a
+// replacement, and is called as it is.
 import { docsOf } from '../protocol/bulk-get.js';
 import { revisionKey, revisionOf } from '../protocol/revisions.js';
-import type { BulkGetResult, BulkGetRow, Change, Doc } from '../protocol/types.js';
+import type { BulkGetResult, BulkGetRow, Doc } from '../protocol/types.js';
 import { getProperty } from '../util/guards.js';
+import { getBuiltinMethod, type MethodName } from './builtin-code.js';
 import type {
   ArgsOf,
   BulkGetQuery,
-  ChangesFeed,
-  ChangesQuery,
   Method,
   NamedArgsOf,
   PouchInstance,
@@ -72,67 +72,46 @@ export function withoutWrappers<Name extends WrappableName>(
   return (...args) => method.apply(db, args);
 }
 
-/** Returns `implementation` with the wrappers of the method `name` around it. */
+/**
+ * Returns `implementation` with the wrappers of the method `name` around it.
+ *
+ * @param accepts - Whether `implementation` supports the arguments that the wrappers pass on. Other
+ *   calls, and those with a callback, go to the method below the wrappers.
+ */
 export function withWrappers<Name extends WrappableName>(
   db: PouchInstance,
   name: Name,
   implementation: Method<Name>,
+  accepts: (...args: ArgsOf<Name>) => boolean = () => true,
 ): Method<Name> {
-  return unwrap(db, name).layers.reduceRight((inner, layer) => layer(inner), implementation);
+  const { method, layers } = unwrap(db, name);
+  const innermost: Method<Name> = (...args) => {
+    const hasCallback = args.some((argument) => typeof argument === 'function');
+    return !hasCallback && accepts(...args) ? implementation(...args) : method.apply(db, args);
+  };
+  return layers.reduceRight((inner, layer) => layer(inner), innermost);
 }
 
 /**
- * Whether a method is PouchDB's own, apart from wrappers. If the app has replaced a method, the
- * plugin calls the replacement instead of using its own implementation.
- *
- * @param reference - An instance on which the adapter has just installed its methods. It is needed
- *   for methods that the adapter defines instead of inheriting them.
+ * Whether a method is PouchDB's own, apart from wrappers. If it is not known to be, the plugin calls
+ * it instead of using its own implementation.
  */
-export function isBuiltinMethod(
-  db: PouchInstance,
-  name: keyof PouchInstance,
-  reference?: PouchInstance,
-): boolean {
+export function isBuiltinMethod(db: PouchInstance, name: MethodName): boolean {
   const method = isWrappableName(name) ? unwrap(db, name).method : getProperty(db, name);
-  if (typeof method !== 'function') return false;
-  const adapterMethod = reference && Object.hasOwn(reference, name) && getProperty(reference, name);
-  // Functions that the same constructor created have the same source text.
-  if (adapterMethod)
-    return hasSameSignature(method, adapterMethod) && hasSameSource(method, adapterMethod);
-
-  const inheritedMethod = getProperty(Reflect.getPrototypeOf(db), name);
-  if (method === inheritedMethod) return true;
-  // PouchDB 8 and later bind their methods, as does pouchdb-wrappers. A bound function hides its
-  // source, so it can only be recognized by its name and number of parameters.
-  if (!method.name.startsWith('bound ')) return false;
-  const unbound = { name: method.name.replace(/^(bound )+/, ''), length: method.length };
-  // Methods that are not on the prototype come from `adapterFun` in pouchdb-utils.
-  return hasSameSignature(unbound, inheritedMethod ?? { name: '', length: 0 });
+  return method !== undefined && method === getBuiltinMethod(db, name);
 }
 
-/** Passes changes that the plugin has read itself through the wrappers of `db.changes`. */
-export async function applyChangesWrappers(
-  db: PouchInstance,
-  query: ChangesQuery,
-  changes: Change[],
-): Promise<Change[]> {
-  const lastSeq = changes[changes.length - 1]?.seq ?? 0;
-  const result = Promise.resolve({ results: changes, last_seq: lastSeq });
-  const feed: ChangesFeed = {
-    on: () => feed,
-    cancel() {},
-    then: result.then.bind(result),
-    catch: result.catch.bind(result),
-  };
-  const { results } = await withWrappers(db, 'changes', () => feed)(query);
-  return results;
+/** Returns a `get` that no code of the app sees, as far as the plugin can reach PouchDB's own. */
+export function getRawReader(db: PouchInstance): Method<'get'> {
+  return getBuiltinMethod(db, 'get') ?? withoutWrappers(db, 'get');
 }
 
 /**
  * Calls `bulkGet` with its wrappers, and restores the `_revisions` that a wrapper has dropped, as
  * crypto-pouch does. Without its history, each edit would conflict with the previous revision.
  *
- * @param implementation - Replaces PouchDB's own `bulkGet` below the wrappers.
+ * @param implementation - Replaces PouchDB's own `bulkGet` below the wrappers, unless they ask for
+ *   something else than the revisions' histories and attachment stubs.
  */
 export async function bulkGetWithHistories(
   db: PouchInstance,
@@ -155,7 +134,9 @@ export async function bulkGetWithHistories(
     doc._revisions ??= histories.get(revisionKey(revisionOf(doc))) ?? (await readHistory(db, doc));
   };
 
-  const { results } = await withWrappers(db, 'bulkGet', readAndSaveHistories)(query);
+  const isPlainRead = ({ docs, attachments }: BulkGetQuery) =>
+    !attachments && docs.every(({ rev }) => rev);
+  const { results } = await withWrappers(db, 'bulkGet', readAndSaveHistories, isPlainRead)(query);
   const incompleteRows = rowsOf(results).filter(({ ok }) => ok && !ok._revisions);
   await Promise.all(incompleteRows.map(restoreHistory));
   return results;
@@ -163,7 +144,7 @@ export async function bulkGetWithHistories(
 
 /** A local `bulkGet` calls `get`, whose wrappers may have dropped the history even earlier. */
 async function readHistory(db: PouchInstance, doc: Doc): Promise<Doc['_revisions']> {
-  const stored = await withoutWrappers(db, 'get')(doc._id, { rev: doc._rev, revs: true });
+  const stored = await getRawReader(db)(doc._id, { rev: doc._rev, revs: true });
   return stored._revisions;
 }
 
@@ -175,14 +156,6 @@ function isWrappableName(name: string): name is WrappableName {
   return Object.hasOwn(V4_ARGUMENTS, name);
 }
 
-function hasSameSignature(a: { name: string; length: number }, b: object): boolean {
-  return a.name === Reflect.get(b, 'name') && a.length === Reflect.get(b, 'length');
-}
-
-function hasSameSource(a: unknown, b: unknown): boolean {
-  return String(a) === String(b);
-}
-
 function unwrap<Name extends WrappableName>(db: PouchInstance, name: Name): UnwrappedMethod<Name> {
   const methods: WrappableMethods = db;
   const v5Handlers: V5Handler<Name>[] | undefined = db._handlers?.[name];
@@ -191,7 +164,7 @@ function unwrap<Name extends WrappableName>(db: PouchInstance, name: Name): Unwr
   let method: Method<Name> = methods[name];
   while (true) {
     const v4Handlers = method._handlers;
-    if (method._original && Array.isArray(v4Handlers)) {
+    if (method._original && Array.isArray(v4Handlers) && isV4Wrapper(method)) {
       layers.push((inner) => applyV4Handlers(db, name, v4Handlers, inner));
       method = method._original;
     } else if (v5Handlers && v5Original && method !== v5Original && isV5Wrapper(method)) {
@@ -203,12 +176,17 @@ function unwrap<Name extends WrappableName>(db: PouchInstance, name: Name): Unwr
   }
 }
 
-/**
- * Distinguishes the wrapper of pouchdb-wrappers 5 from a function that the app has put in its
- * place. Hermes does not keep source text, so there every function is assumed to be the wrapper.
- */
+/** A proxy or a spy around a wrapper has the same properties, but not the same source text. */
+function isV4Wrapper(method: unknown): boolean {
+  return /\breturn callHandlers\(handlers,/.test(String(method));
+}
+
+/** Distinguishes the wrapper from a function that the app has put in its place. */
 function isV5Wrapper(method: unknown): boolean {
-  return /\b_originals\b|\[bytecode\]/.test(String(method));
+  const source = String(method);
+  return ['._originals[', '._handlers[', '.taskqueue.addTask('].every((part) =>
+    source.includes(part),
+  );
 }
 
 /** In version 4, the first handler is the outermost. */

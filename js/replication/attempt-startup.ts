@@ -5,7 +5,7 @@
 // once. Nothing is written until the server's checkpoint has confirmed the guess. If the guess was
 // wrong, that pipeline is discarded. An attempt that has to wait for another tab makes no guess.
 import type { Interruption } from '../changes/http-reader.js';
-import { httpDatabasesOf, isEmpty } from '../database/database.js';
+import { httpDatabasesOf, isEmpty, isLocal } from '../database/database.js';
 import type { HttpDatabase } from '../database/http-database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import { loadCachedServer, type CachedServer } from '../database/server-cache.js';
@@ -125,8 +125,8 @@ export class AttemptStartup {
   async #guessStart(): Promise<Guess | undefined> {
     const { source, target } = this.#direction.context;
     if (!this.#mayGuess) return undefined;
-    if (source.isHttp && !target.isHttp) return this.#guessFromLocalState(target, source);
-    if (target.isHttp && !source.isHttp) return this.#guessFromLocalState(source, target);
+    if (source.isHttp && isLocal(target)) return this.#guessFromLocalState(target, source);
+    if (target.isHttp && isLocal(source)) return this.#guessFromLocalState(source, target);
     return undefined;
   }
 
@@ -328,7 +328,7 @@ export class AttemptStartup {
     const { since, isTargetEmpty, hasRunBefore } = start;
     const { context, stages, isPush, remoteState } = this.#direction;
     const { source, target, pluginOptions } = context;
-    if (pluginOptions.first && isTargetEmpty && source.isHttp && !target.isHttp) {
+    if (pluginOptions.first && isTargetEmpty && source.isHttp && !target.isRemote) {
       this.#priorityRevisions ??= this.#replicatePriorityDocs(source, pluginOptions.first);
     }
     const tracker =

@@ -1,7 +1,7 @@
 // Writes the position of one attempt to both databases, in the background. A checkpoint may lag
 // behind the documents, but is never ahead of them. Each write also checks that the database was
 // not restored.
-import type { Database } from '../database/database.js';
+import { isLocal, type Database } from '../database/database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import { inspectError, RestartRequiredError } from '../errors.js';
 import { isThrottled } from '../http/retry-policy.js';
@@ -115,7 +115,7 @@ export class Checkpointer {
     const createLog = (database: Database) =>
       new CheckpointLog({ database, replicationId, sessionId: this.#sessionId, signal });
     this.#options = options;
-    this.#local = [source, target].find((database) => !database.isHttp);
+    this.#local = [source, target].find(isLocal);
     this.#sourceLog = mode === false || mode === 'target' ? undefined : createLog(source);
     this.#targetLog = mode === false || mode === 'source' ? undefined : createLog(target);
     onAbort(signal, () => this.#writeFinalCheckpoint());
@@ -199,7 +199,7 @@ export class Checkpointer {
 
   /** Makes the next checkpoint check that a remote target still has these revisions. */
   addSamples(samples: Sample[]): void {
-    if (!this.#targetLog?.database.isHttp) return;
+    if (!this.#targetLog?.database.isRemote) return;
     for (const sample of samples) this.#samples.push(sample);
   }
 
@@ -398,7 +398,7 @@ export class Checkpointer {
     const targetLog = this.#targetLog;
     if (!targetLog) return true;
     const { restoreDetector, signal } = this.#options;
-    const hasLocalCheckpoint = this.#writableSourceLog?.database.isHttp === false;
+    const hasLocalCheckpoint = this.#writableSourceLog?.database.isRemote === false;
     let canSkipSamples =
       !position.writes_ahead && restoreDetector.canSkipSamples(samples, dueAt === 'now');
     let earlyCheck: Promise<void> | undefined;
@@ -435,7 +435,7 @@ export class Checkpointer {
     if (status >= 400 && status < 500) {
       // As in PouchDB, a client error means that the user may not write to the source.
       this.#isSourceReadOnly = !isThrottled(error);
-    } else if (source.isHttp || error instanceof RestartRequiredError) {
+    } else if (source.isRemote || error instanceof RestartRequiredError) {
       throw error;
     } else {
       // A full disk must not stop a push. A one-shot replication reports the error at its end.

@@ -1,6 +1,6 @@
 // Runs one direction of a replication. It passes inputs to the state machine, runs the effects that
 // it returns, and emits the events. It also owns the abort signal of the current attempt.
-import { httpDatabasesOf } from '../database/database.js';
+import { httpDatabasesOf, isLocal } from '../database/database.js';
 import {
   DatabaseDeletedError,
   inspectError,
@@ -238,7 +238,7 @@ export class Replicator {
   /** Reopens a local database that the error has closed, and returns the error to report. */
   async #recoverAndExplain(thrown: unknown): Promise<unknown> {
     const { source, target } = this.#direction.context;
-    const local = [source, target].find((database) => !database.isHttp);
+    const local = [source, target].find(isLocal);
     // An error without a code may come from a direct call to the local database.
     let error =
       local && inspectError(thrown).code === undefined ? await local.recoverFrom(thrown) : thrown;

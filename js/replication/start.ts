@@ -8,6 +8,7 @@ import {
 } from '../database/database.js';
 import { Log } from '../log.js';
 import { onConnectivityChange, type ConnectivityChange } from '../platform/connectivity.js';
+import { getHttpOrigin } from '../pouchdb/builtin-code.js';
 import { detectBuild } from '../pouchdb/detect-build.js';
 import {
   isLive,
@@ -31,6 +32,9 @@ import type { DirectionHooks } from './direction.js';
 import type { Replication } from './emitters.js';
 import { Replicator } from './replicator.js';
 import { createCatchUpLock } from './tab-coordination.js';
+
+/** The adapter registries of the PouchDB modules for which the warning below has been logged. */
+const warnedModules = new WeakSet<object>();
 
 export interface DirectionParams {
   source: PouchInstance;
@@ -59,17 +63,31 @@ export async function startReplication(params: StartParams): Promise<void> {
   const [{ source, target, stats }] = params.directions;
   detectBuild(PouchDB);
   const log = new Log(pluginOptions.logger).child(redactedUrl(target._remote ? target : source));
-  const options = { PouchDB, stats, log, stallTimeoutMs: pluginOptions.stallTimeout };
+  const options = { stats, log, stallTimeoutMs: pluginOptions.stallTimeout };
   const openingFirst = openDatabase(source, options);
   const [first, second] = await Promise.all([
     openingFirst,
     target === source ? openingFirst : openDatabase(target, options),
   ]);
+  for (const pouch of [source, target]) warnIfOpenedUnseen(pouch, log);
   for (const database of new Set(httpDatabasesOf(first, second))) {
     // An instance that was opened from a URL needs no setup, because the app cannot use it.
     if (databaseArgs.includes(database.pouch)) database.scheduleSetup();
   }
   new ReplicationGroup(params, [first, second], log).start();
+}
+
+/** Warns once if the plugin cannot send the requests to a server itself, and the app can fix it. */
+function warnIfOpenedUnseen(pouch: PouchInstance, log: Log): void {
+  const { adapters } = pouch.constructor;
+  const isHttp = pouch.adapter === 'http' || pouch.adapter === 'https';
+  if (!isHttp || getHttpOrigin(pouch) || !adapters || warnedModules.has(adapters)) return;
+  warnedModules.add(adapters);
+  log.warnAboutSetup(
+    "The database was opened, or PouchDB's HTTP adapter was replaced, before this plugin was " +
+      "installed. So the sync uses PouchDB's own requests, which are slower. Call " +
+      'PouchDB.plugin(fastSync) before you install other plugins or open a database.',
+  );
 }
 
 class ReplicationGroup {

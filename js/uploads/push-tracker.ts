@@ -162,7 +162,7 @@ export class PushTracker implements UploadHints {
   /** If the app has replaced `bulkDocs`, its result may be inaccurate, so query the server. */
   async #findDropped(docs: Doc[]): Promise<RevsDiff> {
     const { remote } = this.#remoteState;
-    if (docs.length === 0 || !remote.isHttp || remote.isUnmodified('bulkDocs')) return {};
+    if (docs.length === 0 || remote.isUnmodified('bulkDocs')) return {};
     return remote.revsDiff(toRevsDiffRequest(docsToLeaves(docs)));
   }
 

@@ -8,7 +8,7 @@ import { getPouchVariants } from '../support/parity.mjs';
 import { createTestDatabase } from '../support/server-database.mjs';
 import { server } from './support/server.mjs';
 
-const { builtin } = getPouchVariants(9);
+const { withWasm: PouchDB } = getPouchVariants(9);
 
 /** Enough documents for the engine to send several requests. */
 const PLAIN_DOC_COUNT = 600;
@@ -26,7 +26,7 @@ const SPECIAL_DOCS = [
 
 test('bulkGet() returns the same as db.bulkGet() for every combination of options', async (t) => {
   const database = await createTestDatabase(t, server);
-  const remote = new builtin(database.url);
+  const remote = new PouchDB(database.url);
   const plainRevisions = await remote.bulkDocs(makeDocs(PLAIN_DOC_COUNT));
   await remote.bulkDocs(SPECIAL_DOCS, { new_edits: false });
   const docs = [

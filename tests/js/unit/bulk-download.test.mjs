@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { BulkDownloader } from '../../../js/attachments/bulk-download.js';
 import { AttachmentScheduler } from '../../../js/attachments/scheduler.js';
 import { openDatabase } from '../../../js/database/database.js';
+import fastSync from '../../../js/index.js';
 import { Log } from '../../../js/log.js';
 import { detectPouchBuild } from '../../../js/platform/environment.js';
 import { StatsCollector } from '../../../js/stats.js';
@@ -14,7 +15,7 @@ import { loadFreshPouchDB } from '../../support/pouchdb.mjs';
 
 /** @import { HttpDatabase } from '../../../js/database/http-database.js' */
 
-const PouchDB = loadFreshPouchDB();
+const PouchDB = loadFreshPouchDB().plugin(fastSync);
 
 /**
  * Downloads the attachments of ten documents as PouchDB's browser build would.
@@ -29,7 +30,7 @@ async function downloadInBrowserBuild(t, remoteOptions) {
   const remote = new PouchDB(url, remoteOptions);
   const { rows } = await remote.allDocs({ include_docs: true });
   const context = { stats: new StatsCollector(), log: new Log() };
-  const source = /** @type {HttpDatabase} */ (await openDatabase(remote, { PouchDB, ...context }));
+  const source = /** @type {HttpDatabase} */ (await openDatabase(remote, context));
   t.after(() => source.close());
   const scheduler = new AttachmentScheduler({
     ...context,

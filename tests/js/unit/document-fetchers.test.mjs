@@ -12,6 +12,7 @@ import { WasmFetcher } from '../../../js/fetcher/wasm-fetcher.js';
 import { PouchFetcher } from '../../../js/fetcher/pouch-fetcher.js';
 import { createReadBatcher } from '../../../js/fetcher/revision-reader.js';
 import { LockoutGuard } from '../../../js/http/lockout-guard.js';
+import fastSync from '../../../js/index.js';
 import { Log } from '../../../js/log.js';
 import { StatsCollector } from '../../../js/stats.js';
 import { faults } from '../../support/fake-couchdb/index.mjs';
@@ -31,7 +32,7 @@ import '../../support/virtual-time.mjs';
 /** @typedef {FetcherContext & { source: HttpDatabase, signal: AbortSignal }} FetcherOptions */
 
 const engineClass = await loadEngine();
-const PouchDB = loadFreshPouchDB();
+const PouchDB = loadFreshPouchDB().plugin(fastSync);
 const TEST_OPTIONS = { timeout: 60_000 };
 const BULK_GET = { path: /_bulk_get/ };
 const ANY_REQUEST = { path: /./ };
@@ -49,7 +50,7 @@ async function setupDatabases(t, { pluginOptions = {}, user, ...serverOptions } 
   const db = createLocalDb(t, PouchDB);
   const stats = new StatsCollector();
   const log = new Log();
-  const openOptions = { PouchDB, stats, log, stallTimeoutMs: pluginOptions.stallTimeout };
+  const openOptions = { stats, log, stallTimeoutMs: pluginOptions.stallTimeout };
   const remote = new PouchDB(couch.dbUrl('db', { user }));
   const source = /** @type {HttpDatabase} */ (await openDatabase(remote, openOptions));
   const target = await openDatabase(db, openOptions);

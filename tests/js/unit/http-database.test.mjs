@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { openDatabase } from '../../../js/database/database.js';
 import { LockoutGuard } from '../../../js/http/lockout-guard.js';
+import fastSync from '../../../js/index.js';
 import { Log } from '../../../js/log.js';
 import { StatsCollector } from '../../../js/stats.js';
 import { faults } from '../../support/fake-couchdb/index.mjs';
@@ -14,7 +15,7 @@ import '../../support/virtual-time.mjs';
 
 /** @import { HttpDatabase, JsonRequest } from '../../../js/database/http-database.js' */
 
-const PouchDB = loadFreshPouchDB();
+const PouchDB = loadFreshPouchDB().plugin(fastSync);
 
 /**
  * Opens a remote database that is closed when the test ends.
@@ -24,7 +25,7 @@ const PouchDB = loadFreshPouchDB();
  * @param {number} [stallTimeoutMs]
  */
 async function openRemote(t, url, stallTimeoutMs) {
-  const options = { PouchDB, stats: new StatsCollector(), log: new Log(), stallTimeoutMs };
+  const options = { stats: new StatsCollector(), log: new Log(), stallTimeoutMs };
   const remote = /** @type {HttpDatabase} */ (await openDatabase(new PouchDB(url), options));
   t.after(() => remote.close());
   return remote;

@@ -1,0 +1,427 @@
+// Whatever the order of installation and the way of wrapping, code that the built-in replicator
+// would call must run with the plugin too. Most wrappers here keep a note's text off the server.
+
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import comdb from 'comdb';
+import wrappers4 from 'pouchdb-wrappers';
+import transformPouch from 'transform-pouch';
+import transformPouch1 from 'transform-pouch1';
+import fastSync from '../../../dist/index.js';
+import { faults } from '../../support/fake-couchdb/index.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { testParity } from '../../support/parity.mjs';
+import { createLocalDb, loadFreshPouchDB } from '../../support/pouchdb.mjs';
+import { waitForEvent } from '../../support/record-events.mjs';
+import '../../support/virtual-time.mjs';
+
+const SECRET_NOTE = { _id: 'diary', text: 'private words' };
+
+/** Installs the plugin, and returns the array to which its warnings about the setup are added. */
+function installPlugin(PouchDB) {
+  const warnings = [];
+  const warn = (message) => {
+    if (message.includes('PouchDB.plugin(fastSync)')) warnings.push(message);
+  };
+  PouchDB.plugin(fastSync.with({ logger: { debug() {}, warn } }));
+  return warnings;
+}
+
+/** Returns the arguments of `bulkDocs`, with the texts hidden. */
+function hideTexts([request, ...rest]) {
+  const docs = request.docs.map((doc) => ({ ...doc, text: 'hidden' }));
+  return [{ ...request, docs }, ...rest];
+}
+
+/** Wraps `bulkDocs` or `_bulkDocs`, so that it hides the texts that go to a server. */
+function hidingMethod(original) {
+  return function (...args) {
+    return original.apply(this, this._remote ? hideTexts(args) : args);
+  };
+}
+
+const hidingProxy = (original) =>
+  new Proxy(original, { apply: (method, db, args) => method.apply(db, hideTexts(args)) });
+
+/** Ways to hide the texts by changing an open database. */
+const INSTANCE_WRAPPERS = {
+  'a proxy around bulkDocs'(db) {
+    db.bulkDocs = hidingProxy(db.bulkDocs);
+  },
+  'an anonymous bound function'(db) {
+    db.bulkDocs = hidingMethod(db.bulkDocs).bind(db);
+  },
+  "the adapter's _bulkDocs"(db) {
+    db._bulkDocs = hidingMethod(db._bulkDocs);
+  },
+  'a proxy around the wrapper of transform-pouch 2'(db) {
+    transformPouch.transform.call(db, {});
+    db.bulkDocs = hidingProxy(db.bulkDocs);
+  },
+  'a spy with the properties of the wrapper of transform-pouch 1'(db) {
+    transformPouch1.transform.call(db, {});
+    db.bulkDocs = Object.assign(hidingMethod(db.bulkDocs), db.bulkDocs);
+  },
+  'a proxy around the database': (db) =>
+    new Proxy(db, {
+      get: (target, name) => (name === 'bulkDocs' ? hidingProxy(db.bulkDocs) : target[name]),
+    }),
+};
+
+for (const version of /** @type {const} */ ([7, 8, 9])) {
+  describe(`PouchDB ${version}`, () => {
+    for (const [name, wrap] of Object.entries(INSTANCE_WRAPPERS)) {
+      for (const order of ['before', 'after']) {
+        test(`${name} runs if the plugin is installed ${order} it`, async (t) => {
+          const { url, database } = await setupServer(t);
+          const PouchDB = loadFreshPouchDB(version);
+          if (order === 'before') installPlugin(PouchDB);
+          const db = createLocalDb(t, PouchDB);
+          const remote = new PouchDB(url);
+          const wrapped = wrap(remote) ?? remote;
+          if (order === 'after') installPlugin(PouchDB);
+          await db.put(SECRET_NOTE);
+
+          await db.replicate.to(wrapped);
+
+          assert.equal(database.get('diary').text, 'hidden');
+        });
+      }
+    }
+  });
+}
+
+/** Ways to hide the texts for all databases. They only have an effect in PouchDB 7. */
+const PROTOTYPE_WRAPPERS = {
+  'a plugin'(PouchDB) {
+    return PouchDB.plugin({ bulkDocs: hidingMethod(PouchDB.prototype.bulkDocs) });
+  },
+  'a subclass': (PouchDB) =>
+    class extends PouchDB {
+      bulkDocs(...args) {
+        return super.bulkDocs(...hideTexts(args));
+      }
+    },
+  "a change to PouchDB's base class"(PouchDB) {
+    const base = Object.getPrototypeOf(PouchDB.prototype);
+    base.bulkDocs = hidingMethod(base.bulkDocs);
+    return PouchDB;
+  },
+};
+
+for (const [name, wrap] of Object.entries(PROTOTYPE_WRAPPERS)) {
+  for (const order of ['before', 'after']) {
+    test(`PouchDB 7: bulkDocs of ${name} runs if the plugin is installed ${order} it`, async (t) => {
+      const { url, database } = await setupServer(t);
+      const PouchDB = loadFreshPouchDB(7);
+      if (order === 'before') installPlugin(PouchDB);
+      const Wrapped = wrap(PouchDB);
+      if (order === 'after') installPlugin(PouchDB);
+      const db = createLocalDb(t, PouchDB);
+      await db.put(SECRET_NOTE);
+
+      await db.replicate.to(new Wrapped(url));
+
+      assert.equal(database.get('diary').text, 'hidden');
+    });
+  }
+}
+
+describe('wrappers of replicate() and sync()', () => {
+  for (const order of ['before', 'after', 'before and after']) {
+    test(`comdb encrypts if the plugin is installed ${order} it`, async (t) => {
+      const { url, database } = await setupServer(t);
+      const PouchDB = loadFreshPouchDB();
+      const warnings = order === 'after' ? [] : [installPlugin(PouchDB)];
+      PouchDB.plugin(comdb);
+      if (order !== 'before') warnings.push(installPlugin(PouchDB));
+      const db = createLocalDb(t, PouchDB);
+      await db.setPassword('a long passphrase', { opts: { adapter: 'memory' } });
+      await db.put(SECRET_NOTE);
+
+      const push = db.replicate.to(url);
+      await push;
+
+      const stored = [...database.docs.keys()].map((id) => database.get(id));
+      assert.deepEqual(
+        stored.map(({ isEncrypted, text }) => ({ isEncrypted, text })),
+        [{ isEncrypted: true, text: undefined }],
+      );
+      assert.equal(Boolean(push.fastSync), order !== 'after');
+      assert.equal(warnings.flat().length, order === 'after' ? 1 : 0);
+    });
+  }
+
+  for (const owner of ['PouchDB', 'PouchDB.prototype']) {
+    test(`a wrapper of ${owner}.sync from before the plugin runs`, async (t) => {
+      const { url, database } = await setupServer(t);
+      const PouchDB = loadFreshPouchDB();
+      const holder = owner === 'PouchDB' ? PouchDB : PouchDB.prototype;
+      holder.sync = new Proxy(holder.sync, {
+        apply(sync, self, args) {
+          const options = args.find((argument) => argument?.retry === false);
+          options.doc_ids = ['public'];
+          return sync.apply(self, args);
+        },
+      });
+      installPlugin(PouchDB);
+      const db = createLocalDb(t, PouchDB);
+      await db.bulkDocs([SECRET_NOTE, { _id: 'public' }]);
+
+      await db.sync(url, { retry: false });
+
+      assert.deepEqual([...database.docs.keys()], ['public']);
+    });
+  }
+
+  test('without a logger, the warning goes to the console', (t) => {
+    const warn = t.mock.method(console, 'warn', () => {});
+
+    loadFreshPouchDB().plugin(comdb).plugin(fastSync);
+
+    assert.equal(warn.mock.callCount(), 1);
+    assert.match(warn.mock.calls[0].arguments[0], /PouchDB\.replicate.*before you install other/);
+  });
+});
+
+describe('a wrapped HTTP adapter', () => {
+  /** Logs in before the first request, and keeps the outcome even if it is a failure. */
+  function sessionPlugin(PouchDB) {
+    const { http: adapter } = PouchDB.adapters;
+    let login;
+    function SessionAdapter(options, callback) {
+      const send = options.fetch ?? PouchDB.fetch;
+      const fetch = async (url, init = {}) => {
+        login ??= send(new URL('/_session', url).href, { headers: new Headers() });
+        await login;
+        init.headers.set('x-session', 'token');
+        return send(url, init);
+      };
+      adapter.call(this, { ...options, fetch }, callback);
+    }
+    PouchDB.adapters.http = Object.assign(SessionAdapter, { valid: () => true });
+  }
+
+  for (const order of ['before', 'after']) {
+    test(`sees only real requests, and all of them, if the plugin is installed ${order} it`, async (t) => {
+      const { url, couch, database } = await setupServer(t, { docs: 20 });
+      const PouchDB = loadFreshPouchDB();
+      if (order === 'after') PouchDB.plugin(sessionPlugin);
+      const warnings = installPlugin(PouchDB);
+      if (order === 'before') PouchDB.plugin(sessionPlugin);
+      const db = createLocalDb(t, PouchDB);
+      const remote = new PouchDB(url);
+      await db.put(SECRET_NOTE);
+
+      const sync = db.sync(remote);
+      await sync;
+      await db.sync(remote);
+
+      assert.equal((await db.info()).doc_count, 21);
+      assert.equal((await remote.allDocs()).rows.length, database.docs.size);
+      const withoutSession = couch.findRequests().filter(({ headers }) => !headers['x-session']);
+      assert.deepEqual(
+        withoutSession.map(({ path }) => path),
+        ['/_session'],
+      );
+      assert.equal(sync.fastSync.stats.pull.withoutEngine === null, order === 'before');
+      assert.equal(warnings.length, order === 'before' ? 0 : 1);
+    });
+  }
+
+  test('is used if the database belongs to another copy of PouchDB', async (t) => {
+    const { url, couch } = await setupServer(t, { docs: 3 });
+    const PouchDB = loadFreshPouchDB();
+    installPlugin(PouchDB);
+    const OtherPouchDB = loadFreshPouchDB().plugin(sessionPlugin);
+
+    await createLocalDb(t, PouchDB).replicate.from(new OtherPouchDB(url));
+
+    assert.ok(couch.findRequests(/\/db/).every(({ headers }) => headers['x-session']));
+  });
+});
+
+describe('a remote database that was opened before the plugin was installed', () => {
+  async function setup(t, serverOptions) {
+    const server = await setupServer(t, serverOptions);
+    const PouchDB = loadFreshPouchDB();
+    const remote = new PouchDB(server.url);
+    installPlugin(PouchDB);
+    return { ...server, remote, db: createLocalDb(t, PouchDB) };
+  }
+
+  test('gets no larger requests than from the built-in replicator', async (t) => {
+    const { db, remote, couch, database } = await setup(t, { docs: 250 });
+    await db.bulkDocs(makeDocs(250, 250));
+
+    await db.sync(remote);
+
+    assert.deepEqual([(await db.info()).doc_count, database.docs.size], [500, 500]);
+    const sizes = [
+      ...couch.findRequests(/_changes/).map(({ query }) => Number(query.limit)),
+      ...couch.findRequests(/_bulk_docs|_bulk_get/).map(({ bodyJSON }) => bodyJSON.docs.length),
+      ...couch.findRequests(/_revs_diff/).map(({ bodyJSON }) => Object.keys(bodyJSON).length),
+    ];
+    assert.equal(Math.max(...sizes), 100);
+  });
+
+  test('is asked again for a revision that it has reported as missing', async (t) => {
+    const { db, remote, couch } = await setup(t, { docs: 1 });
+    const toMissing = ({ id, rev }) => ({
+      id,
+      docs: [{ error: { id, rev, error: 'not_found', reason: 'missing' } }],
+    });
+    couch.faults.add({
+      when: { path: /_bulk_get/ },
+      action: faults.mapJson((_body, { bodyJSON }) => ({ results: bodyJSON.docs.map(toMissing) })),
+    });
+
+    const { docs_written: writtenCount } = await db.replicate.from(remote);
+
+    assert.equal(writtenCount, 1);
+  });
+});
+
+describe('handlers of pouchdb-wrappers that change a call', () => {
+  const listIds = async (db) => (await db.allDocs()).rows.map(({ id }) => id);
+
+  /** Adds a handler to version 5 of pouchdb-wrappers, which transform-pouch 2 installs. */
+  function addHandler(db, name, handler) {
+    transformPouch.transform.call(db, {});
+    db._handlers[name].unshift(handler);
+  }
+
+  testParity(
+    'a filter that is added to the options of changes()',
+    async ({ PouchDB, db, url }) => {
+      const remote = new PouchDB(url);
+      wrappers4.installWrapperMethods(remote, {
+        changes(next, { options }) {
+          options.doc_ids = ['note-00001'];
+          return next();
+        },
+      });
+      await db.replicate.from(remote);
+      return listIds(db);
+    },
+    { docs: 3, check: (ids) => assert.deepEqual(ids, ['note-00001']) },
+  );
+
+  for (const direction of ['from', 'to']) {
+    testParity(
+      `a change event that is withheld from replicate.${direction}()`,
+      async ({ PouchDB, db, url, database }) => {
+        const remote = new PouchDB(url);
+        const source = direction === 'from' ? remote : db;
+        await source.bulkDocs([SECRET_NOTE, { _id: 'public' }]);
+        addHandler(source, 'changes', (next, options) => {
+          const feed = next(options);
+          const { on } = feed;
+          feed.on = (event, listener) =>
+            on.call(feed, event, (row) => row.id === SECRET_NOTE._id || listener(row));
+          return feed;
+        });
+        await db.replicate[direction](remote, { batch_size: 1 });
+        return direction === 'from' ? listIds(db) : [...database.docs.keys()];
+      },
+      { check: (ids) => assert.deepEqual(ids, ['public']) },
+    );
+  }
+
+  testParity(
+    'a revision that is removed from the options of bulkGet()',
+    async ({ PouchDB, db, url }) => {
+      const remote = new PouchDB(url);
+      addHandler(remote, 'bulkGet', (next, query) =>
+        next({ ...query, docs: query.docs.filter(({ id }) => id !== 'note-00001') }),
+      );
+      await db.replicate.from(remote);
+      return listIds(db);
+    },
+    { docs: 3, check: (ids) => assert.deepEqual(ids, ['note-00000', 'note-00002']) },
+  );
+
+  const BULK_DOCS_HANDLERS = {
+    'an array instead of a request': (next, { docs }) => next(docs, { new_edits: false }),
+    'one call for each document': async (next, { docs }) => {
+      const calls = docs.map((doc) => next({ docs: [doc], new_edits: false }));
+      return (await Promise.all(calls)).flat();
+    },
+    'a callback': (next, request) =>
+      new Promise((resolve, reject) => {
+        next(request, (error, results) => (error ? reject(error) : resolve(results)));
+      }),
+  };
+  for (const [name, handler] of Object.entries(BULK_DOCS_HANDLERS)) {
+    testParity(
+      `bulkDocs() with ${name}`,
+      async ({ PouchDB, db, url, database }) => {
+        const remote = new PouchDB(url);
+        transformPouch.transform.call(remote, {});
+        remote._handlers.bulkDocs = [handler];
+        await db.bulkDocs(makeDocs(3));
+        const { docs_written: writtenCount } = await db.replicate.to(remote);
+        return [writtenCount, database.docs.size];
+      },
+      { check: (counts) => assert.deepEqual(counts, [3, 3]) },
+    );
+  }
+
+  testParity(
+    'get() on a server without _bulk_get',
+    async ({ PouchDB, db, url, couch }) => {
+      couch.faults.add({
+        when: { path: /_bulk_get/ },
+        times: Infinity,
+        action: faults.status(405, { error: 'method_not_allowed', reason: 'Only GET allowed' }),
+      });
+      const remote = new PouchDB(url);
+      wrappers4.installWrapperMethods(remote, {
+        async get(next) {
+          const result = await next();
+          for (const row of Array.isArray(result) ? result : []) row.ok.text = 'decrypted';
+          return result;
+        },
+      });
+      await db.replicate.from(remote);
+      return (await db.get('note-00000')).text;
+    },
+    { docs: 1, check: (text) => assert.equal(text, 'decrypted') },
+  );
+});
+
+describe("the plugin's shortcuts", () => {
+  /** Makes `revsDiff` claim that the database already has the secret note. */
+  function excludeSecretNote(db) {
+    db.revsDiff = new Proxy(db.revsDiff, {
+      apply: (revsDiff, self, [{ diary: _diary, ...request }]) => revsDiff.call(self, request),
+    });
+  }
+
+  test('a first pull calls a proxy around the local revsDiff()', async (t) => {
+    const { url } = await setupServer(t, { docs: [SECRET_NOTE, ...makeDocs(100)] });
+    const db = createLocalDb(t, loadFreshPouchDB().plugin(fastSync));
+    excludeSecretNote(db);
+
+    const { docs_written: writtenCount } = await db.replicate.from(url);
+
+    assert.equal(writtenCount, 100);
+  });
+
+  test("a live push of a new edit calls the app's remote revsDiff()", async (t) => {
+    const { url, database } = await setupServer(t);
+    const PouchDB = loadFreshPouchDB().plugin(fastSync);
+    const db = createLocalDb(t, PouchDB);
+    const remote = new PouchDB(url);
+    excludeSecretNote(remote);
+    const push = db.replicate.to(remote, { live: true });
+    t.after(() => push.cancel());
+    await waitForEvent(push, 'paused');
+
+    const pushed = waitForEvent(push, 'change');
+    await db.bulkDocs([SECRET_NOTE, { _id: 'public' }]);
+    await pushed;
+
+    assert.deepEqual([...database.docs.keys()], ['public']);
+  });
+});
