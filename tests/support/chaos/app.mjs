@@ -19,6 +19,7 @@ const compiledModules = new Map();
 export class App {
   #config;
   #PouchDB;
+  #wrapper;
   #isKilled = false;
   #writesFailUntil = 0;
   #fetchFailsUntil = 0;
@@ -28,10 +29,12 @@ export class App {
    * @param {object} params
    * @param {string} params.databaseName
    * @param {string} params.pluginPath The path of the CommonJS build.
+   * @param {import('./wrappers.mjs').Wrapper} [params.wrapper]
    * @param {(doc: any) => void} params.onStore Called before a replicated or `_local` document is
    *   stored.
    */
-  constructor(config, { databaseName, pluginPath, onStore }) {
+  constructor(config, { databaseName, pluginPath, wrapper, onStore }) {
+    this.#wrapper = wrapper;
     this.#config = config;
     const fetch = (url, init) => (this.#isKilled ? new Promise(() => {}) : nodeFetch(url, init));
     this.#PouchDB = loadIsolated(
@@ -49,12 +52,14 @@ export class App {
       const wasmOptions = config.replicator === 'withoutWasm' ? { wasm: new Uint8Array(8) } : {};
       this.#PouchDB.plugin(this.plugin.with({ ...config.fastSync, ...wasmOptions }));
     }
+    wrapper?.wrapConstructor(this.#PouchDB);
     /** @readonly */
     this.db = new this.#PouchDB(databaseName, { adapter: 'memory' });
     // Disable Node's warning, because the built-in replicator leaks a listener on every retry.
     // Leaks in the plugin are detected with `leakedListeners`.
     this.db.setMaxListeners(0);
     this.#interceptWrites(onStore);
+    wrapper?.wrapLocal(this.db);
   }
 
   /** Whether the app's `fetch` makes the gateway's error pages look like an outage. */
@@ -75,14 +80,18 @@ export class App {
   }
 
   /**
-   * Returns what the app passes to `sync()`: the URL, or a PouchDB instance with a custom `fetch`.
+   * Returns what the app passes to `sync()`: the URL, or a PouchDB instance with a custom `fetch`
+   * or a wrapper.
    *
    * @param {string} url
    * @returns {any}
    */
   remote(url) {
-    if (!this.#config.fetch) return url;
-    return new this.#PouchDB(url, { fetch: (input, init) => this.#fetch(input, init) });
+    if (!this.#config.fetch && !this.#wrapper?.needsRemoteInstance) return url;
+    const fetch = this.#config.fetch && ((input, init) => this.#fetch(input, init));
+    const remote = new this.#PouchDB(url, { fetch });
+    this.#wrapper?.wrapRemote(remote);
+    return remote;
   }
 
   /**

@@ -8,6 +8,7 @@ import { sleep } from './runtime.mjs';
 import { DATABASE_NAMES } from './scenario.mjs';
 import { SECRET } from './server.mjs';
 import { Session, TIMEOUT_MS } from './session.mjs';
+import { Wrapper } from './wrappers.mjs';
 
 /** Under a rate limit, a replication without `retry` may need several calls. */
 const MAX_FINAL_ATTEMPTS = 5;
@@ -26,6 +27,8 @@ const ATTEMPT_DELAY_MS = 5000;
 export class Device {
   #user;
   #context;
+  /** @type {Wrapper | undefined} */
+  #wrapper;
   #databaseName = randomUUID();
   #local = new LocalReplica(this.#databaseName);
   /** @type {App} */
@@ -52,11 +55,16 @@ export class Device {
   /**
    * @param {string} user
    * @param {Context} context
+   * @param {string} [wrapperKind] How the device's apps wrap PouchDB. See wrappers.mjs.
    */
-  constructor(user, context) {
+  constructor(user, context, wrapperKind) {
     this.#user = user;
     this.#context = context;
     const { server, onViolation } = context;
+    if (wrapperKind) {
+      this.#wrapper = new Wrapper(wrapperKind);
+      server.onUpload(user, (id) => this.#checkWrapper('push', id));
+    }
     for (const databaseName of DATABASE_NAMES) {
       this.#oracles.set(
         databaseName,
@@ -92,17 +100,29 @@ export class Device {
     this.#app = new App(config, {
       databaseName: this.#databaseName,
       pluginPath,
+      wrapper: this.#wrapper,
       onStore: (doc) => this.#onStore(doc),
     });
   }
 
   /** @param {any} doc */
   #onStore(doc) {
+    if (!doc._id.startsWith('_local/')) this.#checkWrapper('pull', doc._id);
     if (!this.#app.plugin) {
       this.#context.idsPulledByBuiltin.add(doc._id);
     } else if (doc._id.startsWith('_local/') && JSON.stringify(doc).includes(SECRET)) {
       this.#context.onViolation({ kind: 'password-leak', detail: `stored in ${doc._id}` });
     }
+  }
+
+  /**
+   * @param {'push' | 'pull'} direction
+   * @param {string} id A document that has arrived at the target.
+   */
+  #checkWrapper(direction, id) {
+    if (!this.#wrapper || this.#wrapper.hasSeen(direction, id)) return;
+    const detail = `${this.#user}: ${direction} ${id}`;
+    this.#context.onViolation({ kind: 'wrapper-bypassed', detail });
   }
 
   /** @param {(db: any) => Promise<void>} write */

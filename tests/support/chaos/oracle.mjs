@@ -11,7 +11,7 @@ import { keyOf, RemoteReplica } from './replicas.mjs';
 /**
  * What a replication covers. The default is both directions and all documents.
  *
- * @typedef {{ directions?: Direction[], docIds?: string[] }} Scope
+ * @typedef {{ directions?: Direction[], covers?: (id: string) => boolean }} Scope
  */
 
 /**
@@ -91,7 +91,7 @@ export class Oracle {
    * @param {Scope} [scope]
    * @returns {Promise<MissingLeaf[]>}
    */
-  async findMissing({ directions = ['push', 'pull'], docIds } = {}) {
+  async findMissing({ directions = ['push', 'pull'], covers = () => true } = {}) {
     const missing = [];
     for (const direction of directions) {
       const [source, target] =
@@ -99,7 +99,7 @@ export class Oracle {
       for (const leaf of await target.findMissing(await source.leaves()))
         missing.push({ ...leaf, direction });
     }
-    return missing.filter(({ id }) => !docIds || docIds.includes(id));
+    return missing.filter(({ id }) => covers(id));
   }
 
   /**

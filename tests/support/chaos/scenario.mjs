@@ -1,11 +1,13 @@
 // Generates the scenarios of the chaos test. A scenario is plain JSON: a `deployment` (the
-// configuration of the server and its gateway), the `apps` of two devices, and a list of `steps`.
-// Times are in simulated milliseconds, and sizes are in bytes.
+// configuration of the server and its gateway), the `apps` and `wrappers` of two devices, and a
+// list of `steps`. Times are in simulated milliseconds, and sizes are in bytes.
 //
 // The first value of every choice is the simplest, because fast-check shrinks toward it.
 
 import fc from 'fast-check';
+import { FILTERS } from './filters.mjs';
 import { GZIP_FAULTS, REQUEST_FAULTS } from './gateway.mjs';
+import { WRAPPER_KINDS } from './wrappers.mjs';
 
 /** One name is a prefix of the other, to catch state that is looked up by URL prefix. */
 export const DATABASE_NAMES = ['notes', 'notes-1'];
@@ -235,12 +237,14 @@ const compression = fc.record({
  *
  * @param {any} generated
  */
-function applyCompression({ deployment, apps, steps, compression: { byDevice, gzipFault } }) {
+function applyCompression({ deployment, apps, steps, compression, ...rest }) {
+  const { byDevice, gzipFault } = compression;
   const configure = (config, index) => ({
     ...config,
     fastSync: { ...config.fastSync, compressUploads: byDevice[index] },
   });
   return {
+    ...rest,
     deployment: { ...deployment, gzipFault },
     apps: apps.map(configure),
     steps: steps.map((each) =>
@@ -248,6 +252,35 @@ function applyCompression({ deployment, apps, steps, compression: { byDevice, gz
     ),
   };
 }
+
+const filter = fc.record({
+  kind: fc.constantFrom(...Object.keys(FILTERS)),
+  // A few of the edited documents, or those and half of each import.
+  pattern: fc.constantFrom('^(note|visit)', '^visit|[02468]$'),
+});
+
+/** The filters of the first `replicate` steps. Later ones start again with the first. */
+const filters = fc.array(weighted([3, fc.constant(undefined)], [1, filter]), {
+  minLength: 6,
+  maxLength: 6,
+});
+
+/**
+ * Moves the generated `filters` into the `replicate` steps that have no `doc_ids`.
+ *
+ * @param {any} generated
+ */
+function applyFilters({ deployment, steps, filters, ...rest }) {
+  const unfiltered = steps.filter(({ type, options }) => type === 'replicate' && !options.doc_ids);
+  const filteredSteps = steps.map((each) => {
+    const index = unfiltered.indexOf(each);
+    return index < 0 ? each : { ...each, filter: filters[index % filters.length] };
+  });
+  const hasServerFilter = filteredSteps.some((each) => each.filter?.kind === 'server');
+  return { ...rest, deployment: { ...deployment, hasServerFilter }, steps: filteredSteps };
+}
+
+const wrapper = optional(30, ...WRAPPER_KINDS);
 
 /**
  * The fast-check arbitrary for entire scenarios.
@@ -268,8 +301,11 @@ export const scenarios = fc
       .map((parts) => parts.flat()),
     // Values are drawn in order, so a field at the end leaves the others unchanged for each seed.
     compression,
+    filters,
+    wrappers: fc.tuple(wrapper, wrapper),
   })
   .map(applyCompression)
+  .map(applyFilters)
   .map((scenario) => JSON.parse(JSON.stringify(scenario)));
 
 /**

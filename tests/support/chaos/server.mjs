@@ -3,6 +3,7 @@
 import { createServer } from 'node:http';
 import { FakeCouchDB, faults } from '../fake-couchdb/index.mjs';
 import { getRevPath, RevTree } from '../fake-couchdb/rev-tree.mjs';
+import { FILTER_DESIGN_DOC } from './filters.mjs';
 import {
   Gateway,
   READ_ONLY_USER,
@@ -186,6 +187,25 @@ export class Server {
     setTimeout(remove, durationMs);
   }
 
+  /**
+   * Calls `listener` with the ID of each document that a user sends to the server.
+   *
+   * @param {string} user
+   * @param {(id: string) => void} listener
+   */
+  onUpload(user, listener) {
+    const observe = (request) => {
+      if (getUserName(request) !== user) return false;
+      const { method, path, query, bodyJSON } = request;
+      if (path.endsWith('/_bulk_docs')) bodyJSON?.docs?.forEach(({ _id }) => listener(_id));
+      if (method === 'PUT' && query.new_edits) {
+        listener(decodeURIComponent(path.split('/').slice(2).join('/')));
+      }
+      return false;
+    };
+    this.#couch.faults.add({ when: observe, times: Infinity, action: faults.hang() });
+  }
+
   /** @param {number} durationMs */
   interrupt(durationMs) {
     this.#network.interrupt(durationMs);
@@ -262,6 +282,7 @@ export class Server {
   #createDatabase(name) {
     const database = this.#couch.db(name);
     database.setSecurity({ members: { names: USERS } });
+    if (this.#deployment.hasServerFilter) database.put(FILTER_DESIGN_DOC);
     const conditions = [];
     if (this.#deployment.hasValidationFunction) conditions.push('doc.invalid');
     if (this.#deployment.readOnly === 'validation')

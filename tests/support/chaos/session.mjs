@@ -1,6 +1,7 @@
 // A session is one call of `sync()` or `replicate()`. It reports the events that the app observes
 // to the oracle, which checks them.
 
+import { FILTERS } from './filters.mjs';
 import { eventually } from './runtime.mjs';
 import { SECRET } from './server.mjs';
 
@@ -20,6 +21,15 @@ const STATUS_DELAY_MS = 1000;
  * change.
  */
 const DOWNLOAD_STATUS_DELAY_MS = 10_000 + STATUS_DELAY_MS;
+
+/**
+ * @param {any} step A step of the type `replicate`.
+ * @returns {Scope['covers']} `undefined` if the replication covers all documents.
+ */
+function createIdFilter({ options, filter }) {
+  if (options.doc_ids) return (id) => options.doc_ids.includes(id);
+  return filter && ((id) => new RegExp(filter.pattern).test(id));
+}
 
 export class Session {
   #app;
@@ -58,7 +68,7 @@ export class Session {
     this.#step = { options: {}, ...step };
     this.#log = log;
     const directions = step.direction === 'sync' ? ['push', 'pull'] : [step.direction];
-    this.#scope = { directions, docIds: step.options?.doc_ids };
+    this.#scope = { directions, covers: createIdFilter(this.#step) };
   }
 
   get scope() {
@@ -99,8 +109,14 @@ export class Session {
 
   /** @param {string} url */
   #replicate(url) {
-    const { direction, mode, backoffMs, options } = this.#step;
-    const allOptions = { ...options, live: mode === 'live', retry: mode !== 'once' };
+    const { direction, mode, backoffMs, options, filter } = this.#step;
+    const filterOptions = filter && FILTERS[filter.kind](filter.pattern, direction);
+    const allOptions = {
+      ...options,
+      ...filterOptions,
+      live: mode === 'live',
+      retry: mode !== 'once',
+    };
     if (backoffMs)
       allOptions.back_off_function = (/** @type {number} */ previousMs) => previousMs + backoffMs;
     const { db } = this.#app;
@@ -177,7 +193,7 @@ export class Session {
       this.#oracle.report({ kind: 'gave-up', detail: 'a live replication completed' });
     if (options.since) return;
     await this.#oracle.checkComplete(this.#missingAtStart);
-    if (direction === 'sync' && !options.doc_ids && options.checkpoint !== false)
+    if (direction === 'sync' && !this.#scope.covers && options.checkpoint !== false)
       this.#oracle.recordFullSync(this.#startedAt);
   }
 

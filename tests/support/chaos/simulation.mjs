@@ -73,7 +73,9 @@ class Simulation {
       onViolation: (/** @type {Violation} */ violation) => this.#report(violation),
       log,
     };
-    this.#devices = [new Device('device0', context), new Device('device1', context)];
+    this.#devices = ['device0', 'device1'].map(
+      (user, index) => new Device(user, context, scenario.wrappers?.[index]),
+    );
   }
 
   async run() {
