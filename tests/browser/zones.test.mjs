@@ -14,7 +14,6 @@ const SCRIPT_PATHS = [
   '../../node_modules/pouchdb/dist/pouchdb.min.js',
   '../../node_modules/pouchdb/dist/pouchdb.indexeddb.min.js',
   '../../dist/pouchdb-fast-sync.min.js',
-  'support/page/zone-app.js',
 ];
 
 /** Angular's build turns async functions into promises, because zone.js cannot follow `await`. */
@@ -33,7 +32,9 @@ async function buildApp(supported) {
     const { code } = await transform(source, { supported });
     return `(function () {\n${code}\n}).call(globalThis);`;
   });
-  return (await Promise.all(scripts)).join('\n');
+  // This keeps its async functions, because Firefox's driver only awaits native promises.
+  const app = await readFile(new URL('support/page/zone-app.js', import.meta.url), 'utf8');
+  return [...(await Promise.all(scripts)), `{\n${app}\n}`].join('\n');
 }
 
 inEachBrowser((browser) => {
