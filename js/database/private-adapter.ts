@@ -44,7 +44,8 @@ export function resolveEndpoint(
   return new Promise((resolve) => {
     const intercept: AdapterFetch = (baseUrl, { headers }) => {
       resolve({ baseUrl, headers });
-      return Promise.reject(new Error('The request was intercepted'));
+      // This never settles, because zone.js would report a rejection as unhandled.
+      return new Promise(() => {});
     };
     const request = createPrivateAdapter(db, origin, intercept).fetch?.('', {});
     void whenSettled(request).then(() => resolve(undefined));
