@@ -153,15 +153,21 @@ async function listLocalIds(db) {
   return rows.map(({ id }) => id);
 }
 
-/** Replicates between two new databases, and returns everything that should not differ. */
-function replicate(PouchDB, call, inspect = async () => {}) {
+/**
+ * Replicates between two new databases, and returns everything that should not differ.
+ *
+ * @param {any} PouchDB
+ * @param {any} call
+ * @param {(db: any, url: string) => Promise<any[]>} [inspect] Runs before the replication.
+ */
+function replicate(PouchDB, call, inspect) {
   return withServers([makeNotes('server')], ([couch]) =>
     withLocalDb(PouchDB, makeNotes('local'), async (db) => {
       // The replication ID depends on the IDs of the databases.
       couch.uuid = 'server';
       db.id = async () => 'local';
       const url = couch.dbUrl('db');
-      const expectations = await inspect(db, url);
+      const expectations = await inspect?.(db, url);
       couch.clearLog();
       const start = (options) =>
         call.method === 'sync' ? db.sync(url, options) : db.replicate[call.method](url, options);
@@ -201,7 +207,8 @@ test('pendingUploads() and verify() list the documents that the built-in sync th
   const { builtin } = getPouchVariants(9);
   const hasInvalidFilter = ({ shared, push, pull }) =>
     [shared, push, pull].some((options) => options?.filter?.create() === 'a/b/c');
-  const withoutSince = ({ since: _since, ...options } = {}) => options;
+  const withoutSince = (options) =>
+    Object.fromEntries(Object.entries(options).filter(([name]) => name !== 'since'));
   const property = fc.asyncProperty(callArbitrary, async ({ shared, push, pull, ...rest }) => {
     const call = {
       ...rest,
@@ -215,7 +222,7 @@ test('pendingUploads() and verify() list the documents that the built-in sync th
         callWithOptions(call, (options) => pendingUploads(db, url, options)),
         callWithOptions(call, (options) => verify(db, url, options)),
       ]);
-      return results.map(({ value, reason }) => value ?? reason);
+      return results.map((result) => ('value' in result ? result.value : result.reason));
     };
     const { outcome, expectations } = await replicate(builtin, call, inspect);
     fc.pre(!outcome.error && !hasInvalidFilter(call));

@@ -27,7 +27,11 @@ function installPlugin(PouchDB) {
   return warnings;
 }
 
-/** Returns the arguments of `bulkDocs`, with the texts hidden. */
+/**
+ * Returns the arguments of `bulkDocs`, with the texts hidden.
+ *
+ * @param {any[]} args
+ */
 function hideTexts([request, ...rest]) {
   const docs = request.docs.map((doc) => ({ ...doc, text: 'hidden' }));
   return [{ ...request, docs }, ...rest];
