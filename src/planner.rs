@@ -115,6 +115,12 @@ impl Planner {
         self.batch_sizer.set_reported_doc_size(bytes_per_doc);
     }
 
+    /// Puts at most `doc_count` documents into each further request. This is for a host that cannot
+    /// cut off a response that is larger than expected.
+    pub fn limit_docs_per_request(&mut self, doc_count: u32) {
+        self.batch_sizer.set_host_limit(doc_count as usize);
+    }
+
     /// Appends `count` revisions to the queue. They get the next `count`
     /// [indices](crate::request::RevisionIndex).
     pub fn enqueue(&mut self, count: u32) {

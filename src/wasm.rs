@@ -77,6 +77,13 @@ impl Engine {
             .update(|planner| planner.handle_average_doc_size(bytes));
     }
 
+    /// Puts at most `count` documents into each further request.
+    #[wasm_bindgen(js_name = limitDocsPerRequest)]
+    pub fn limit_docs_per_request(&self, count: u32) {
+        self.driver
+            .update(|planner| planner.limit_docs_per_request(count));
+    }
+
     /// Appends `count` revisions to the queue and starts fetching them. Revisions are identified
     /// by consecutive indices, starting at 0 for the first revision ever enqueued.
     pub fn enqueue(&self, count: u32) {

@@ -2,6 +2,7 @@
 import type { CompletedBatch, Engine, EngineConfig } from '../../pkg/engine.js';
 import type { HttpDatabase } from '../database/http-database.js';
 import { inspectError, messageOf, RestartRequiredError } from '../errors.js';
+import { BUILTIN_BATCH_SIZE } from '../http/adaptive-batcher.js';
 import { WRONG_PASSWORD_REASON, wrongPasswordError } from '../http/client.js';
 import { DEFAULT_CONCURRENCY } from '../options.js';
 import { canGunzip } from '../platform/gzip.js';
@@ -53,7 +54,11 @@ export class EngineSession {
 
   /** Queues the next `count` revisions. The engine starts to request them at once. */
   enqueue(count: number): void {
-    if (!this.#signal.aborted) this.#engine.enqueue(count);
+    if (this.#signal.aborted) return;
+    // A response that cannot be cut off may be far larger than expected.
+    if (!this.#source.transport.streamsResponses)
+      this.#engine.limitDocsPerRequest(BUILTIN_BATCH_SIZE);
+    this.#engine.enqueue(count);
   }
 
   /**

@@ -77,7 +77,10 @@ export class Transport {
     return this.#hasResponded;
   }
 
-  /** Whether responses can be cut off. React Native and Capacitor only return complete bodies. */
+  /**
+   * Whether responses can be cut off. React Native only returns complete bodies, and a `fetch` that
+   * builds its own responses has usually read them completely.
+   */
   get streamsResponses(): boolean {
     return this.#streamsResponses && !this.#hasRebuiltResponse;
   }
@@ -103,7 +106,7 @@ export class Transport {
     });
     this.#hasResponded = true;
     this.#isUnreachable = false;
-    this.#hasRebuiltResponse ||= this.usesGlobalFetch && isRebuiltResponse(response);
+    this.#hasRebuiltResponse ||= isRebuiltResponse(response);
     if (response.status === 200) this.#streamsResponses = canStreamText(response);
     return response;
   }

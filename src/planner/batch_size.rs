@@ -65,6 +65,8 @@ pub(super) struct BatchSizer {
     estimate: DocEstimate,
     /// Maximum number of documents per request. Failures lower it, and successes raise it again.
     size_limit: usize,
+    /// Maximum number of documents per request that the host has asked for.
+    host_limit: usize,
 }
 
 impl BatchSizer {
@@ -72,7 +74,12 @@ impl BatchSizer {
         Self {
             estimate: DocEstimate::Unknown,
             size_limit: MAX_DOCS_PER_REQUEST,
+            host_limit: MAX_DOCS_PER_REQUEST,
         }
+    }
+
+    pub(super) fn set_host_limit(&mut self, doc_count: usize) {
+        self.host_limit = doc_count;
     }
 
     /// Uses the average document size that the server reports, unless one has been measured.
@@ -157,7 +164,7 @@ impl BatchSizer {
         if let Some(link_bytes) = link_bytes {
             max_docs = max_docs.min(self.docs_within(link_bytes));
         }
-        max_docs.min(self.size_limit).max(1)
+        max_docs.min(self.size_limit).min(self.host_limit).max(1)
     }
 
     /// Returns the preferred number of documents for a request without attachments. The

@@ -243,22 +243,38 @@ test('calls a replaced `bulkGet` for one batch of PouchDB at a time', async (t) 
   assert.deepEqual([result.docs_written, peak], [600, 100]);
 });
 
-test("keeps PouchDB's sizes if responses cannot be cut off", async (t) => {
-  const { couch, url } = await setupServer(t, { docs: 600 });
-  const fetch = async (requestUrl, init) => {
-    const response = await builtin.fetch(requestUrl, init);
-    const { ok, status, headers } = response;
-    const body = await response.json();
-    return { ok, status, headers, json: async () => body };
-  };
+/** Ways in which an app's `fetch` returns a response that it has read completely. */
+const REBUILDERS = {
+  'an object': ({ ok, status, headers }, text) => ({
+    ok,
+    status,
+    headers,
+    json: async () => JSON.parse(text),
+  }),
+  'a new Response': ({ status }, text) => new Response(text, { status }),
+};
 
-  const remote = new withoutWasm(url, { fetch });
-  const result = await createLocalDb(t, withoutWasm).replicate.from(remote, { filter: () => true });
+for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+  for (const [name, rebuild] of Object.entries(REBUILDERS)) {
+    test(`keeps PouchDB's sizes if fetch returns ${name} (${variant})`, async (t) => {
+      const { couch, url } = await setupServer(t, { docs: 600 });
+      const fetch = async (requestUrl, init) => {
+        const response = await builtin.fetch(requestUrl, init);
+        return rebuild(response, await response.text());
+      };
+      const pull = (options) =>
+        createLocalDb(t, PouchDB).replicate.from(new PouchDB(url, { fetch }), options);
 
-  assert.equal(result.docs_written, 600);
-  const sizes = couch.log.map(({ query, bodyJSON }) => query.limit ?? bodyJSON?.docs?.length ?? 0);
-  assert.equal(Math.max(...sizes), 100);
-});
+      assert.equal((await pull({ filter: () => true })).docs_written, 600);
+      const pageSizes = couch.findRequests(/_changes/).map(({ query }) => query.limit);
+      assert.equal(Math.max(...pageSizes), 100);
+
+      assert.equal((await pull({})).docs_written, 600);
+      const readSizes = couch.findRequests(/_bulk_get/).map(({ bodyJSON }) => bodyJSON.docs.length);
+      assert.equal(Math.max(...readSizes), 100);
+    });
+  }
+}
 
 test('reads a feed with ordinary documents in large pages', async (t) => {
   const { couch, url } = await setupServer(t, { docs: makeLongDocs(2_000) });
