@@ -12,7 +12,6 @@ import {
   responseError,
   streamText,
 } from '../http/body.js';
-import { isRebuiltResponse } from '../http/replaced-fetch.js';
 import { isThrottled, MIN_BYTES_PER_MS } from '../http/retry-policy.js';
 import { getHeader, JSON_HEADERS, type HttpResponse, type RequestSettings } from '../http/types.js';
 import { byteLengthOf, isBytes, type BinaryData } from '../platform/binary.js';
@@ -148,7 +147,11 @@ export class AttachmentDownload {
       }
       const body = await this.#readBody(response, stub);
       const isVerified = hasSafeAttachmentPath(id, name) || matchesDigest(response, body, stub);
-      return isVerified ? checkBody(response, body, stub) : undefined;
+      if (!isVerified) return undefined;
+      const received = checkBody(response, body, stub);
+      // What the app's `fetch` returns for this request is what PouchDB would store.
+      const isFromApp = this.#options.source.transport.mayTransformBodies;
+      return isFromApp ? { ...received, isAlteredByProxy: false } : received;
     });
   }
 
@@ -271,7 +274,7 @@ function checkBody(response: HttpResponse, body: ResponseBody, stub: Attachment)
     isStoredEncoded && contentLength > 0 && contentLength < byteLength ? contentLength : undefined;
   const described = { encoded_length: encodedLength, ...stub };
   const mismatch = findMismatch(described, { byteLength, digest }, isStoredEncoded);
-  if (!mismatch || isRebuiltResponse(response)) return { data, digest, mismatch };
+  if (!mismatch) return { data, digest, mismatch };
   const isAlteredByProxy = mismatch === 'length' || contradictsContentMd5(response, body);
   return { data, digest, mismatch, isAlteredByProxy };
 }

@@ -100,7 +100,7 @@ class IntegrityChecker {
       earlierDownloads.push(latest);
       if (earlierDownloads.length === MAX_DOWNLOADS) return undefined;
       latest = await downloadAgain(latest);
-      const equal = earlierDownloads.find(({ digest }) => digest && digest === latest.digest);
+      const equal = earlierDownloads.find((earlier) => areEqual(earlier, latest));
       if (equal?.mismatch) {
         this.#normalMismatches.add(keyOf(stub, equal.mismatch));
         break;
@@ -108,6 +108,12 @@ class IntegrityChecker {
     }
     return latest;
   }
+}
+
+/** If the platform cannot read the data, only the lengths can be compared. */
+function areEqual(a: ReceivedData, b: ReceivedData): boolean {
+  if (typeof a.data === 'string' || typeof b.data === 'string') return a.digest === b.digest;
+  return a.digest === b.digest && byteLengthOf(a.data) === byteLengthOf(b.data);
 }
 
 function keyOf({ content_type = '' }: Attachment, mismatch: Mismatch): string {

@@ -173,7 +173,7 @@ export class AttachmentScheduler {
  * three at a time would be several times slower. An explicit `concurrency` is always respected.
  */
 export function shouldShareSlots(source: Database, { concurrency }: Options): boolean {
-  return concurrency === undefined && source.isHttp && source.transport.mayTransformResponses;
+  return concurrency === undefined && source.isHttp && source.transport.mayTransformBodies;
 }
 
 /** Whether another try of an attachment request may succeed. */

@@ -132,7 +132,7 @@ function cleanAttachments(doc: Doc): void {
 }
 
 async function acceptsMultipart(target: HttpDatabase): Promise<boolean> {
-  if (target.transport.mayTransformRequests) return false;
+  if (target.transport.mayTransformBodies) return false;
   const failedAt = multipartFailedAt.get(target.baseUrl) ?? -Infinity;
   if (performance.now() - failedAt < UNSUPPORTED_FEATURE_TTL_MS) return false;
   if (!(await target.isCouchDB())) return false;

@@ -34,13 +34,11 @@ export class EngineSession {
   readonly #source: HttpDatabase;
   readonly #signal: AbortSignal;
   readonly #engine: Engine;
-  readonly #startedWithMultipart: boolean;
 
   constructor(options: EngineSessionOptions) {
     const { engineClass, source, host, fixedQuery, pluginOptions, stats, signal } = options;
     this.#source = source;
     this.#signal = signal;
-    this.#startedWithMultipart = allowsMultipart(source);
     this.#engine = new engineClass({ ...createConfig(source, pluginOptions), fixedQuery }, host);
     const stopTracking = stats.trackEngine(() => this.#readStats());
     onAbort(signal, () => {
@@ -59,15 +57,6 @@ export class EngineSession {
     if (!this.#source.transport.streamsResponses)
       this.#engine.limitDocsPerRequest(BUILTIN_BATCH_SIZE);
     this.#engine.enqueue(count);
-  }
-
-  /**
-   * Stops multipart requests if a response has shown that `fetch` may damage their bodies. That is
-   * known in time, because the engine first requests each document as JSON.
-   */
-  updateMultipartSupport(): void {
-    const hasLostSupport = this.#startedWithMultipart && !allowsMultipart(this.#source);
-    if (hasLostSupport && !this.#signal.aborted) this.#engine.setServerType('other');
   }
 
   /**
@@ -139,7 +128,7 @@ export class EngineSession {
 
 /** Multipart responses hold attachments as CouchDB stores them, which may be gzipped. */
 function allowsMultipart(source: HttpDatabase): boolean {
-  return canGunzip() && !source.transport.mayTransformResponses;
+  return canGunzip() && !source.transport.mayTransformBodies;
 }
 
 function createConfig(source: HttpDatabase, pluginOptions: Options): EngineConfig {

@@ -43,8 +43,6 @@ export interface HostOptions {
   /** The caller keeps all documents, so cutting off a large response would save no memory. */
   keepsAllResults?: boolean;
   createRequest(indexes: number[], params: BulkGetParams): EngineRequest;
-  /** Is called before the engine sees a response to {@link Host.fetch}. */
-  onResponse?: () => void;
 }
 
 interface HostRequest {
@@ -71,9 +69,7 @@ export function createHost(options: HostOptions): EngineHost {
         idleTimer: { pause: () => onQueued(true), reset: () => onQueued(false) },
         isCountedByCaller: true,
       };
-      const response = await source.fetch(path, { ...init, settings });
-      options.onResponse?.();
-      return response;
+      return source.fetch(path, { ...init, settings });
     },
 
     readText(response, { request, params }, onProgress, onResults, maxBytes) {

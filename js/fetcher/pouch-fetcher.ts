@@ -218,7 +218,7 @@ export class PouchFetcher {
     const { source } = this.#options;
     return (
       source.isHttp &&
-      !source.transport.mayTransformResponses &&
+      !source.transport.mayTransformBodies &&
       source.isUnmodified('bulkGet') &&
       !isWrapped(source.pouch, 'bulkGet') &&
       !this.#reader.isDegraded

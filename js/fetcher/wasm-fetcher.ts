@@ -60,7 +60,6 @@ export class WasmFetcher {
       stats,
       attachments: this.#attachments,
       createRequest: (indexes, params) => this.#createRequest(indexes, params),
-      onResponse: () => this.#session.updateMultipartSupport(),
     });
     this.#session = new EngineSession({ engineClass, source, host, pluginOptions, stats, signal });
   }

@@ -4,7 +4,7 @@ import { badShapeError, requestError, statusError, type RequestContext } from '.
 import { getTextCodecs, isBytes, type Bytes } from '../platform/binary.js';
 import { isBun, yieldToEventLoop } from '../platform/environment.js';
 import { whenSettled } from '../util/async.js';
-import { hasMethod, isRecord } from '../util/guards.js';
+import { getProperty, hasMethod, isRecord } from '../util/guards.js';
 import { parseJsonObject } from '../util/json.js';
 import { ResultsParser, type EarlyResults } from './results-parser.js';
 import { retryAfterOf } from './retry-policy.js';
@@ -20,8 +20,15 @@ export class CutoffError extends Error {
   }
 }
 
-/** Returns the `body` property, or `undefined` on platforms that only provide complete bodies. */
+/** The methods with which PouchDB's adapter reads a response. */
+const READ_METHODS = ['json', 'blob', 'buffer'] as const;
+
+/**
+ * Returns the `body` property. It is `undefined` on platforms that only provide complete bodies, and
+ * if the app has replaced a method that reads the body, for example to decrypt it.
+ */
 export function bodyOf(response: HttpResponse): unknown {
+  if (READ_METHODS.some((name) => isReplaced(response, name))) return undefined;
   // Bun's node-fetch wraps the body in a Node stream that causes an unhandled rejection on abort
   // (Bun 1.2 and 1.3). Use the web stream underneath instead.
   if (isBun && response instanceof Response) {
@@ -29,6 +36,17 @@ export function bodyOf(response: HttpResponse): unknown {
     if (webStream && !webStream.locked) return webStream;
   }
   return response.body;
+}
+
+/** Whether a method differs from that of the class that first defined it. */
+function isReplaced(response: HttpResponse, name: (typeof READ_METHODS)[number]): boolean {
+  let original: unknown;
+  let prototype = Reflect.getPrototypeOf(response);
+  while (prototype) {
+    if (Object.hasOwn(prototype, name)) original = getProperty(prototype, name);
+    prototype = Reflect.getPrototypeOf(prototype);
+  }
+  return getProperty(response, name) !== original;
 }
 
 /** Whether {@link streamText} can read the body in parts. */
@@ -60,7 +78,10 @@ export async function* readChunks(response: HttpResponse): AsyncGenerator<Bytes,
 
 /** Reads the complete body as text, without reporting progress. */
 export async function readText(response: HttpResponse): Promise<string> {
-  return response.text ? response.text() : JSON.stringify(await response.json());
+  // An error page may not be JSON.
+  const needsJsonMethod = response.ok && isReplaced(response, 'json');
+  if (response.text && !needsJsonMethod) return response.text();
+  return JSON.stringify(await response.json());
 }
 
 /**

@@ -7,10 +7,13 @@ import type { HttpResponse } from './types.js';
 
 /**
  * Whether the global `fetch` is implemented in JavaScript. Sentry and zone.js make their wrappers
- * show the source text of the function that they observe, so they count as that function.
+ * show the source text of the function that they observe, so they count as that function. React
+ * Native's own is whatwg-fetch, which marks itself as a polyfill.
  */
 export function isGlobalFetchReplaced(): boolean {
-  return !isNativeFunction(globals.fetch, 'fetch');
+  const { fetch } = globals;
+  const isPolyfill = fetch !== undefined && Reflect.get(fetch, 'polyfill') === true;
+  return !isPolyfill && !isNativeFunction(fetch, 'fetch');
 }
 
 /** Whether a function has created the response, instead of passing on that of the platform. */

@@ -23,7 +23,6 @@ export class Transport {
   readonly #agentSelector: FetchInit['agent'];
   #hasResponded = false;
   #isUnreachable = false;
-  #hasRebuiltResponse = false;
   #streamsResponses = true;
   #lastAppError: unknown;
 
@@ -52,19 +51,11 @@ export class Transport {
   }
 
   /**
-   * Whether `fetch` may change request bodies, for example to encrypt them. No response could rule
-   * that out, so uploads then have to be JSON strings, as in PouchDB.
+   * Whether `fetch` may change bodies, for example to encrypt them. No response could rule that out.
+   * So, as in PouchDB, uploads then have to be JSON strings, and each attachment needs a GET.
    */
-  get mayTransformRequests(): boolean {
+  get mayTransformBodies(): boolean {
     return this.usesAppFetch || (this.usesGlobalFetch && isGlobalFetchReplaced());
-  }
-
-  /**
-   * Whether `fetch` may change response bodies. Each attachment then needs a GET, as in PouchDB. A
-   * replaced global `fetch` is trusted as long as it returns the platform's own responses.
-   */
-  get mayTransformResponses(): boolean {
-    return this.usesAppFetch || this.#hasRebuiltResponse;
   }
 
   /** Whether a request body may be a Node stream. */
@@ -82,7 +73,7 @@ export class Transport {
    * builds its own responses has usually read them completely.
    */
   get streamsResponses(): boolean {
-    return this.#streamsResponses && !this.#hasRebuiltResponse;
+    return this.#streamsResponses;
   }
 
   /** Whether `fetch` has thrown for the latest request that has ended and was not aborted. */
@@ -106,8 +97,9 @@ export class Transport {
     });
     this.#hasResponded = true;
     this.#isUnreachable = false;
-    this.#hasRebuiltResponse ||= isRebuiltResponse(response);
-    if (response.status === 200) this.#streamsResponses = canStreamText(response);
+    if (response.status === 200) {
+      this.#streamsResponses &&= canStreamText(response) && !isRebuiltResponse(response);
+    }
     return response;
   }
 

@@ -47,9 +47,9 @@ export class UploadCompressor {
     this.#differ = differ;
     this.#log = log;
     // A custom `fetch` may encrypt string bodies, and pass any other body on as plaintext.
-    const { mayTransformRequests } = target.transport;
-    this.#isEnabled = Boolean(pluginOptions.compressUploads) && !mayTransformRequests;
-    if (pluginOptions.compressUploads && mayTransformRequests) {
+    const { mayTransformBodies } = target.transport;
+    this.#isEnabled = Boolean(pluginOptions.compressUploads) && !mayTransformBodies;
+    if (pluginOptions.compressUploads && mayTransformBodies) {
       log.warn('Uploads are not compressed, because a custom fetch may transform them');
     }
   }

@@ -1,6 +1,6 @@
 // Tests pages whose global `fetch` was replaced. One that may damage or transform bodies must get
-// PouchDB's requests, without a failed or repeated transfer. One that only observes should not make
-// downloads slower.
+// PouchDB's requests, without a failed or repeated transfer. One that presents itself as the
+// original should not make transfers slower.
 
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
@@ -67,7 +67,11 @@ function makeDocsWithPhoto(count, bytes) {
 
 inEachBrowser((browser) => {
   for (const [mode, siteOptions] of Object.entries(SITE_OPTIONS_BY_MODE)) {
-    for (const [kind, expectedGets] of Object.entries({ text: PHOTO_COUNT, observer: 0 })) {
+    for (const [kind, expectedGets] of Object.entries({
+      text: PHOTO_COUNT,
+      observer: PHOTO_COUNT,
+      disguisedObserver: 0,
+    })) {
       test(`${browser.name}, ${mode}: downloads each attachment once with the "${kind}" fetch`, async (t) => {
         const docs = makeDocsWithPhoto(PHOTO_COUNT, 2000);
         const { couch, database, url } = await setupServer(t, { docs, cors: DEFAULT_CORS });

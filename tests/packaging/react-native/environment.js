@@ -82,7 +82,7 @@ Object.assign(globalThis, {
   AbortController,
   AbortSignal,
   Headers,
-  fetch,
+  fetch: Object.assign(fetch, { polyfill: true }),
 });
 
 // PouchDB also needs these. A real app gets them from the packages `buffer`, `process` and
