@@ -486,8 +486,11 @@ export class HttpChangesReader implements ChangesReader {
     const { source, batchSize } = this.#options;
     this.#bodySizer.record(rows.length, totalJsonLength(rows));
     this.#fittingRows = this.#bodySizer.fittingCount;
-    // A page that cannot be cut off is no larger than one of PouchDB.
-    const ownLimit = source.transport.streamsResponses ? Infinity : builtinReadSize(batchSize);
+    // A page that cannot be cut off is no larger than one of PouchDB. The app's `fetch` may ignore
+    // the signal, and would then download the rest of the page in vain.
+    const { streamsResponses, mayTransformBodies } = source.transport;
+    const ownLimit =
+      streamsResponses && !mayTransformBodies ? Infinity : builtinReadSize(batchSize);
     this.#sizer.setMaxRows(Math.min(this.#fittingRows, batchSize ?? ownLimit));
   }
 

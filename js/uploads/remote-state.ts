@@ -1,12 +1,14 @@
 // Tracks which revisions the remote database of a running replication has. Both directions of a
 // `sync` share one instance.
+import { PageQuery } from '../changes/page-query.js';
 import { lacksAny, type Database } from '../database/database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import { cacheServer, loadCachedServer } from '../database/server-cache.js';
 import { hasStatus } from '../errors.js';
+import { builtinReadSize } from '../http/adaptive-batcher.js';
 import { mayBeOutage } from '../http/retry-policy.js';
-import type { DatabaseArgument } from '../pouchdb/internals.js';
-import { createChangeFilter, toChangesOptions, type FeedOptions } from '../protocol/changes.js';
+import type { DatabaseArgument, ReplicateOptions } from '../pouchdb/internals.js';
+import { createChangeFilter, toChangesOptions } from '../protocol/changes.js';
 import { leavesOf, revisionKey } from '../protocol/revisions.js';
 import type { DocLeaves, RevisionRef } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
@@ -139,7 +141,10 @@ export class RemoteState {
    * @param isSuspected - A checkpoint points to a restore, and the next one will erase that sign. A
    *   lookup that gets a 404, a 5xx status or no response then counts as a restore.
    */
-  async checkForRestore(pushOptions: FeedOptions, { isSuspected = false } = {}): Promise<void> {
+  async checkForRestore(
+    pushOptions: ReplicateOptions,
+    { isSuspected = false } = {},
+  ): Promise<void> {
     const hasLostRevisions = await this.#lacksRecordedRevisions(pushOptions).catch(
       (error: unknown) => {
         this.local.log.debug('Checking for a restore failed', error);
@@ -149,27 +154,30 @@ export class RemoteState {
     if (hasLostRevisions) await this.handleRestore();
   }
 
-  async #lacksRecordedRevisions(pushOptions: FeedOptions): Promise<boolean> {
+  async #lacksRecordedRevisions(pushOptions: ReplicateOptions): Promise<boolean> {
     const sample = await this.#sampleNewestRecorded(pushOptions);
     return sample.length > 0 && lacksAny(this.remote, sample);
   }
 
   /** Samples the newest confirmed revisions, because those are the ones that a restore loses. */
-  async #sampleNewestRecorded(pushOptions: FeedOptions): Promise<RevisionRef[]> {
+  async #sampleNewestRecorded(pushOptions: ReplicateOptions): Promise<RevisionRef[]> {
     const records = await new UploadRecordView(
       await this.recordStore(),
       scopeOf(pushOptions),
     ).load();
     if (records.lastSeq === 0) return [];
+    const pageQuery = new PageQuery({
+      changesOptions: toChangesOptions(pushOptions),
+      maxQueryRows: builtinReadSize(pushOptions.batch_size),
+      filter: createChangeFilter(pushOptions),
+      query: (query) => this.local.changes(query),
+    });
     for (let rangeLength = RESTORE_SAMPLE_ROWS; ; rangeLength *= SAMPLE_RANGE_GROWTH) {
       const since = Math.max(0, records.lastSeq - rangeLength);
-      const query = { ...toChangesOptions(pushOptions), since, limit: RESTORE_SAMPLE_ROWS };
-      const { results } = await this.local.changes(query);
-      const sample = results
-        .filter(createChangeFilter(pushOptions))
-        .flatMap((change) =>
-          leavesOf(change).filter((leaf) => records.isOnServer(leaf, change.seq)),
-        );
+      const { changes } = await pageQuery.read(since, RESTORE_SAMPLE_ROWS);
+      const sample = changes.flatMap((change) =>
+        leavesOf(change).filter((leaf) => records.isOnServer(leaf, change.seq)),
+      );
       if (sample.length > 0 || since === 0) return sample;
     }
   }

@@ -203,6 +203,31 @@ test('limits the reads of a local source', async (t) => {
   assert.equal(Math.max(...feedLimits), 100);
 });
 
+test('checks for a restore with reads of `batch_size`', async (t) => {
+  const { url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
+  await db.bulkDocs(makeDocs(30));
+  const options = { filter: () => true, batch_size: 2 };
+  const { last_seq: since } = await db.replicate.to(url, options);
+  const changes = t.mock.method(db, 'changes');
+
+  await db.replicate.to(url, { ...options, since });
+
+  const queries = changes.mock.calls.map((call) => call.arguments[0]);
+  const limits = queries.filter((query) => query.include_docs).map(({ limit }) => limit);
+  assert.equal(Math.max(...limits), 2);
+});
+
+test("reads a feed with documents in PouchDB's pages if fetch may ignore the signal", async (t) => {
+  const { couch, url } = await setupServer(t, { docs: 600 });
+  const fetch = (requestUrl, init) => builtin.fetch(requestUrl, { ...init, signal: undefined });
+
+  await createLocalDb(t, withWasm).replicate.from(url, { fetch, filter: () => true });
+
+  const pageSizes = couch.findRequests(/_changes/).map(({ query }) => query.limit);
+  assert.equal(Math.max(...pageSizes), 100);
+});
+
 test("filters a live local feed's backlog while a write is pending", async (t) => {
   const source = createLocalDb(t, withWasm);
   const target = createLocalDb(t, withWasm);
