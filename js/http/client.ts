@@ -106,6 +106,7 @@ export class HttpClient {
   /** Allows more parallel requests from the start, because the database was reached before. */
   trustCredentials(): void {
     this.#lockoutGuard.raiseLimit();
+    this.#firstContact.trustPassword();
   }
 
   /** Lets the adapter's next GET of `url` use a response that was already requested. */

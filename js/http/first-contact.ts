@@ -14,6 +14,7 @@ import {
   type Deferred,
 } from '../util/async.js';
 import { originOf } from '../util/url.js';
+import { usesBasicAuth } from './lockout-guard.js';
 import type { OutageDetector } from './outage-detector.js';
 import { markConnectionsStale } from './stale-connections.js';
 import { createHeadersLike, type AdapterInit, type HttpResponse } from './types.js';
@@ -27,6 +28,12 @@ const MAX_WAIT_FACTOR = 15;
 /** After this many tries, an outage is reported. The first one may have used a dead connection. */
 const TRIES_BEFORE_OUTAGE = 2;
 
+/**
+ * A host may pass on every try once the server runs, and CouchDB 3.5 locks an account after five
+ * failed logins. The lockout guard allows two requests at a time.
+ */
+const MAX_TRIES_WITH_NEW_PASSWORD = 2;
+
 /** A request that gets no response for this long is taken to be held by the host. */
 const MIN_HOLD_MS = 1_000;
 
@@ -39,6 +46,7 @@ export class FirstContact {
   readonly #databaseUrl: string;
   readonly #stallTimeoutMs: number;
   readonly #outages: OutageDetector;
+  #isPasswordTrusted = false;
   #hasResponded = false;
   /** When the first request was sent, as a value of `performance.now()`. */
   #startedAt: number | undefined;
@@ -54,6 +62,11 @@ export class FirstContact {
     this.#outages = outages;
   }
 
+  /** Call this if the credentials have worked before, so that a typo is unlikely. */
+  trustPassword(): void {
+    this.#isPasswordTrusted = true;
+  }
+
   /** Calls `send`, and for a GET calls it again for as long as the server may be starting. */
   async send(
     url: string,
@@ -66,7 +79,9 @@ export class FirstContact {
     let tries = 0;
     for (; isGet && this.#isWaiting && !signal.aborted; tries++) {
       if (tries >= TRIES_BEFORE_OUTAGE) this.#outages.reportSilence();
-      const response = await this.#try(url, copyForTry(init, tries), signal, send);
+      const mayBeWrongPassword = !this.#isPasswordTrusted && usesBasicAuth(init.headers);
+      const isLast = mayBeWrongPassword && tries + 1 >= MAX_TRIES_WITH_NEW_PASSWORD;
+      const response = await this.#try(url, copyForTry(init, tries), signal, send, isLast);
       if (response) return response;
     }
     const request = send(tries > 0 ? copyForTry(init, tries) : init, signal);
@@ -78,12 +93,17 @@ export class FirstContact {
     return !this.#hasResponded && elapsedMs < this.#stallTimeoutMs * MAX_WAIT_FACTOR;
   }
 
-  /** Returns `undefined` if the request has to be sent again. */
+  /**
+   * Returns `undefined` if the request has to be sent again.
+   *
+   * @param isLast - Wait for as long as the server may be starting, instead of for one timeout.
+   */
   async #try(
     url: string,
     init: AdapterInit,
     signal: AbortSignal,
     send: Send,
+    isLast: boolean,
   ): Promise<HttpResponse | undefined> {
     const { idleTimer } = init.settings ?? {};
     const controller = createChildController(signal);
@@ -91,7 +111,8 @@ export class FirstContact {
     this.#resendTriggers.add(trigger);
     idleTimer?.interceptTimeout?.(() => {
       if (!this.#isWaiting || !this.#resendTriggers.has(trigger)) return false;
-      trigger.resolve();
+      if (isLast) void this.#waitForStart(controller.signal).then(() => idleTimer.reset());
+      else trigger.resolve();
       return true;
     });
     const request = this.#track(url, send(init, controller.signal));
@@ -114,6 +135,13 @@ export class FirstContact {
     }
     controller.abort();
     return undefined;
+  }
+
+  /** Resolves when the database has responded, or can no longer be starting. */
+  async #waitForStart(signal: AbortSignal): Promise<void> {
+    this.#outages.reportSilence();
+    while (this.#isHeld && !signal.aborted)
+      await this.#holdEnded.wait(signal, this.#stallTimeoutMs);
   }
 
   /** Whether the host may be holding a request. */

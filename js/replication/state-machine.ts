@@ -30,6 +30,7 @@
 // documents are already in the target, so a failure waits until they have been reported.
 import type { ChangesPage } from '../changes/types.js';
 import { DatabaseDeletedError, isDenial } from '../errors.js';
+import { isTimeout } from '../http/retry-policy.js';
 import type { WriteResult } from '../pipeline/writer.js';
 import type { BulkDocsResult, Change, Doc, RevsDiff, Seq } from '../protocol/types.js';
 
@@ -371,8 +372,10 @@ function complete(state: MachineState, status: 'complete' | 'cancelled'): Transi
 
 function fail(state: MachineState, error: unknown): Transition {
   const failure = failureOf(state, error);
+  // PouchDB has no timeouts, so its live replications outlast a host that has fallen asleep.
+  const mayRetry = state.retries || (state.isLive && isTimeout(error));
   // As in PouchDB, `retry` does not apply to a denial.
-  const isFinal = !state.retries || isDenial(error) || error instanceof DatabaseDeletedError;
+  const isFinal = !mayRetry || isDenial(error) || error instanceof DatabaseDeletedError;
   if (isFinal) return [{ ...state, phase: { name: 'ended' } }, [{ type: 'fail', failure }]];
   const effects: Effect[] = [
     emit({ name: 'requestError', failure }),

@@ -8,6 +8,7 @@ import { faults } from '../../support/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
+import { waitForEvent } from '../../support/record-events.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
@@ -119,3 +120,35 @@ test('replaces dead connections after one timeout', TEST_OPTIONS, async (t) => {
   assert.equal((await db.info()).doc_count, 5);
   await sync;
 });
+
+test('a live push without `retry` outlasts a host that falls asleep', TEST_OPTIONS, async (t) => {
+  const { couch, database, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
+  const push = db.replicate.to(url, { live: true });
+  t.after(() => push.cancel());
+  await waitForEvent(push, 'paused');
+  const action = { name: 'asleep', before: HOSTS['holds all requests until it has started']() };
+  couch.faults.add({ when: {}, times: Infinity, action });
+
+  await db.put({ _id: 'while asleep' });
+  await sleep(START_DURATION_MS);
+  await db.put({ _id: 'afterwards' });
+
+  await sleep(START_DURATION_MS);
+  assert.deepEqual([...database.docs.keys()].sort(), ['afterwards', 'while asleep']);
+});
+
+test(
+  'sends a mistyped password at most four times while a host starts',
+  TEST_OPTIONS,
+  async (t) => {
+    const { couch, url } = await setupServer(t, { users: { anna: 'right' } });
+    const action = { name: 'asleep', before: HOSTS['holds all requests until it has started']() };
+    couch.faults.add({ when: {}, times: Infinity, action });
+
+    const sync = createLocalDb(t, withWasm).sync(url.replace('://', '://anna:wrong@'));
+
+    await assert.rejects(Promise.resolve(sync), { status: 401 });
+    assert.ok(couch.countRequests() <= 4, `${couch.countRequests()} requests`);
+  },
+);
