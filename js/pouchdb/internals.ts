@@ -23,6 +23,8 @@ export type Callback<T = unknown> = (error: unknown, result?: T) => void;
 
 /** Node's `EventEmitter`, or the polyfill that PouchDB's browser build contains. */
 export interface EventEmitter {
+  /** The listeners of each event. Those of `once` are stored with the function that removes them. */
+  readonly _events?: Record<string, Listener | Listener[] | undefined>;
   on(event: string, listener: Listener): this;
   once(event: string, listener: Listener): this;
   prependListener(event: string, listener: Listener): this;

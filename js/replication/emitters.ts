@@ -10,7 +10,7 @@ import type {
   PouchInstance,
 } from '../pouchdb/internals.js';
 import { reserveListeners } from '../pouchdb/listener-limit.js';
-import { callListener } from '../util/listeners.js';
+import { callListener, type Listener } from '../util/listeners.js';
 
 type Thenable = Pick<Promise<unknown>, 'then' | 'catch'>;
 
@@ -54,6 +54,18 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
   class SafeEmitter extends Emitter {
     // Not a private field, because Vue calls methods through a proxy.
     protected readonly runInZone = captureZone();
+
+    // Version 1 of the `events` polyfill lacks these two methods, and PouchDB does not need them.
+    override rawListeners(event: string): Listener[] {
+      return [this._events?.[event] ?? []].flat();
+    }
+
+    override prependListener(event: string, listener: Listener): this {
+      this.on(event, listener);
+      const listeners = this._events?.[event];
+      if (Array.isArray(listeners)) listeners.unshift(...listeners.splice(-1));
+      return this;
+    }
 
     override emit(event: string, ...args: unknown[]): boolean {
       const listeners = this.rawListeners(event);
