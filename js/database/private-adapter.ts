@@ -24,8 +24,10 @@ export function createPrivateAdapter(
   { adapter, options }: HttpOrigin,
   fetch: AdapterFetch,
 ): PouchInstance {
-  // The adapter adds its methods to this object, which leaves `db` unchanged.
-  const instance: unknown = Object.create(db);
+  // The adapter assigns its methods to this object. It gets its own properties first, because an
+  // inherited setter, such as those of Vue 2, would change `db`.
+  const ownProperties = Object.getOwnPropertyDescriptors({ ...db });
+  const instance: unknown = Object.create(db, ownProperties);
   if (!isPouchInstance(instance)) throw new TypeError('fastSync: expected a PouchDB instance');
   adapter.call(instance, { ...options, fetch, skip_setup: true }, () => {});
   return instance;

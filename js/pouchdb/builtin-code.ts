@@ -135,9 +135,15 @@ function withRecording(adapter: Adapter): Adapter {
       const isOpening = db.taskqueue?.isReady === false;
       const record = isOpening ? (readRecord(db) ?? createRecord(db)) : undefined;
       adapter.call(db, options, callback);
-      if (!record || !isHttpAdapter) return;
-      record.httpOrigin = { adapter, options: clone(options) };
-      Object.assign(record.methods, pickMethods(db, HTTP_METHODS));
+      if (!record) return;
+      if (isHttpAdapter) {
+        record.httpOrigin = { adapter, options: clone(options) };
+        Object.assign(record.methods, pickMethods(db, HTTP_METHODS));
+      }
+      // An adapter that replaces a method of pouchdb-core need not support the original.
+      for (const name of CORE_METHODS) {
+        if (record.methods[name] !== db[name]) delete record.methods[name];
+      }
     },
   });
 }

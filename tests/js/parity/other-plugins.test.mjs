@@ -7,7 +7,7 @@ import comdb from 'comdb';
 import wrappers4 from 'pouchdb-wrappers';
 import transformPouch from 'transform-pouch';
 import transformPouch1 from 'transform-pouch1';
-import fastSync from '../../../dist/index.js';
+import fastSync, { pendingUploads } from '../../../dist/index.js';
 import { faults } from '../../support/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { testParity } from '../../support/parity.mjs';
@@ -428,4 +428,43 @@ describe("the plugin's shortcuts", () => {
 
     assert.deepEqual([...database.docs.keys()], ['public']);
   });
+});
+
+testParity(
+  'leaves a remote database intact whose properties are accessors, as in Vue 2',
+  async ({ PouchDB, db, url }) => {
+    const remote = new PouchDB(url);
+    const values = { ...remote };
+    for (const name of Object.keys(values)) {
+      Object.defineProperty(remote, name, {
+        get: () => values[name],
+        set: (value) => (values[name] = value),
+      });
+    }
+    await db.sync(remote);
+    return (await remote.get('note-00000')).text;
+  },
+  { docs: 1, check: (text) => assert.equal(text, 'number 0') },
+);
+
+test("never calls pouchdb-core's get() if the adapter has its own, as worker-pouch does", async (t) => {
+  const { url, database } = await setupServer(t, { docs: 2 });
+  const PouchDB = loadFreshPouchDB().plugin(fastSync);
+  const storage = createLocalDb(t, PouchDB);
+  function ForwardingAdapter(_options, callback) {
+    for (const name of ['bulkDocs', 'bulkGet', 'changes', 'get', 'id', 'info', 'put', 'revsDiff']) {
+      this[name] = (...args) => storage[name](...args);
+    }
+    this._get = () => assert.fail('the adapter does not support this');
+    this._remote = false;
+    queueMicrotask(callback);
+  }
+  PouchDB.adapter('forwarding', Object.assign(ForwardingAdapter, { valid: () => true }));
+  const db = new PouchDB('forwarded', { adapter: 'forwarding' });
+  await db.put(SECRET_NOTE);
+
+  await db.sync(url);
+
+  assert.equal(database.docs.size, 3);
+  assert.deepEqual(await pendingUploads(db, url), []);
 });
