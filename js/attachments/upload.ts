@@ -24,6 +24,7 @@ import {
 import { documentPath, hasSafeDocumentPath } from '../protocol/paths.js';
 import { attachmentsOf } from '../protocol/revisions.js';
 import type { Attachment, Doc } from '../protocol/types.js';
+import { isPlainObject } from '../util/clone.js';
 
 /** Above this total size, a document's attachments are worth a request of their own. */
 const MULTIPART_THRESHOLD_BYTES = 256 * 1024;
@@ -146,7 +147,9 @@ function isWorthMultipart(doc: Doc): boolean {
   const binaryData = binaryDataOf(doc);
   const isAllBinary = binaryData.length === attachmentsOf(doc).length;
   const isLarge = totalByteLength(binaryData) > MULTIPART_THRESHOLD_BYTES;
-  return isAllBinary && isLarge && hasSafeDocumentPath(doc._id);
+  // The multipart body is built from a copy, which would not be serialized in the same way.
+  const isPlain = isPlainObject(doc) && !('toJSON' in doc);
+  return isAllBinary && isLarge && isPlain && hasSafeDocumentPath(doc._id);
 }
 
 function isBinary(data: Attachment['data']): data is BinaryData {

@@ -15,7 +15,13 @@ import { isPermanent, isTimeout, responseStatusOf, retryAfterOf } from '../http/
 import type { PouchInstance } from '../pouchdb/internals.js';
 import { bulkGetWithHistories, isWrapped } from '../pouchdb/wrappers.js';
 import { matchByDocument, type RevisionOutcome } from '../protocol/bulk-get.js';
-import type { BulkGetEntry, BulkGetResult, BulkGetRow, RevisionRef } from '../protocol/types.js';
+import type {
+  BulkGetEntry,
+  BulkGetResult,
+  BulkGetRow,
+  Doc,
+  RevisionRef,
+} from '../protocol/types.js';
 import type { ErrorCode } from '../public-types.js';
 import { totalJsonLength } from '../util/json.js';
 import { getOpenRevs, postBulkGet, type DocumentRequest } from './requests.js';
@@ -303,29 +309,38 @@ async function callBulkGet(source: Database, revisions: RevisionRef[]): Promise<
     return bulkGetWithHistories(pouch, { docs: revisions, revs: true, latest: true });
   }
   // With `latest`, a local PouchDB throws an uncatchable error for a revision that it has stemmed.
-  const read = () => bulkGetWithHistories(pouch, { docs: revisions, revs: true });
   // `bulkGet` never settles if the database is closed meanwhile, and the app's wrappers may be
   // slow.
-  const results = await source.call(read, Infinity);
+  const read = (docs: RevisionRef[]) =>
+    source.call(() => bulkGetWithHistories(pouch, { docs, revs: true }), Infinity);
+  const isPlain = source.isUnmodified('bulkGet') && !isWrapped(pouch, 'bulkGet');
+
+  // A local `bulkGet` reports every failed read as `missing`, whereas `get` fails with a 404 only
+  // if the revision is missing.
+  const confirmMissing = async (id: string, row: BulkGetRow): Promise<BulkGetRow[]> => {
+    if (!row.missing) return [row];
+    const doc = await getIfExists(pouch, { id, rev: row.missing });
+    if (!doc) return [row];
+    if (isPlain) return [{ ok: doc }];
+    // The app's `bulkGet` may transform the document, or withhold it on purpose.
+    const results = await read([{ id, rev: row.missing }]);
+    return results.flatMap(({ docs }) => docs);
+  };
+
+  const results = await read(revisions);
   for (const result of results) {
-    result.docs = await Promise.all(
-      result.docs.map((row) => confirmMissing(pouch, result.id, row)),
-    );
+    const rows = await Promise.all(result.docs.map((row) => confirmMissing(result.id, row)));
+    result.docs = rows.flat();
   }
   return results;
 }
 
-/**
- * A local `bulkGet` reports every failed read as `missing`. This confirms with `get`, which fails
- * with a 404 only if the revision is missing.
- */
-async function confirmMissing(db: PouchInstance, id: string, row: BulkGetRow): Promise<BulkGetRow> {
-  if (!row.missing) return row;
+async function getIfExists(db: PouchInstance, { id, rev }: RevisionRef): Promise<Doc | undefined> {
   try {
-    return { ok: await db.get(id, { rev: row.missing, revs: true }) };
+    return await db.get(id, { rev, revs: true });
   } catch (error) {
     if (!hasStatus(error, 404)) throw error;
-    return row;
+    return undefined;
   }
 }
 

@@ -10,6 +10,7 @@ import type { ArgsOf, Method } from '../pouchdb/internals.js';
 import { isWrapped, withWrappers } from '../pouchdb/wrappers.js';
 import { revisionKey, revisionOf } from '../protocol/revisions.js';
 import type { BulkDocsResult, Doc } from '../protocol/types.js';
+import { isPlainObject } from '../util/clone.js';
 import { getProperty } from '../util/guards.js';
 import type { TransferContext } from './context.js';
 import type { RevsDiffer } from './revs-diff.js';
@@ -110,13 +111,11 @@ export class DocumentWriter {
       if (pluginOptions.revsLimit && isLocal(target))
         await stemRevisions(target, docs, pluginOptions.revsLimit);
       // Some wrappers change the documents in place.
-      const input = isWrapped(target.pouch, 'bulkDocs')
-        ? docs.map((doc) => ({ ...doc }))
-        : [...docs];
+      const input = isWrapped(target.pouch, 'bulkDocs') ? docs.map(copyIfPlain) : [...docs];
       const write = this.#selectBulkDocs(bulkDocs);
       const results = await write({ docs: input, new_edits: false }, { timeout: options.timeout });
       return {
-        docs: calls.length > 0 ? resolvedDocs(docs, calls) : docs,
+        docs: calls.length > 0 ? resolvedDocs(docs, calls, results) : docs,
         results,
         fatalError: calls.find(({ fatalError }) => fatalError)?.fatalError,
         samples: calls.flatMap(({ tally }) => tally.samples),
@@ -181,13 +180,25 @@ function isReplicatedWrite(...[request, options]: ArgsOf<'bulkDocs'>): boolean {
   return request.new_edits === false && !getProperty(options, 'new_edits');
 }
 
-/** Returns those of `docs` that the target has responded for. */
-function resolvedDocs(docs: Doc[], calls: Call[]): Doc[] {
+/** An instance of a class would lose its `toJSON`, which may leave out private fields. */
+function copyIfPlain(doc: Doc): Doc {
+  return isPlainObject(doc) ? { ...doc } : doc;
+}
+
+/**
+ * Returns those of `docs` that the target has responded for.
+ *
+ * @param results - What the wrappers have returned. They may have rejected documents themselves.
+ */
+function resolvedDocs(docs: Doc[], calls: Call[], results: BulkDocsResult[]): Doc[] {
   const sentCount = calls.reduce((sum, { sentDocs }) => sum + sentDocs.length, 0);
   const resolved = calls.flatMap(({ sentDocs, tally }) =>
     sentDocs.filter((doc) => !tally.isUnresolved(doc)),
   );
   if (resolved.length === sentCount && sentCount === docs.length) return docs;
   const resolvedKeys = new Set(resolved.map(revisionOf).map(revisionKey));
-  return docs.filter((doc) => resolvedKeys.has(revisionKey(revisionOf(doc))));
+  const rejectedIds = new Set(results.filter(({ error }) => error).map(({ id }) => id));
+  return docs.filter(
+    (doc) => rejectedIds.has(doc._id) || resolvedKeys.has(revisionKey(revisionOf(doc))),
+  );
 }

@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import comdb from 'comdb';
+import validation from 'pouchdb-validation';
 import wrappers4 from 'pouchdb-wrappers';
 import transformPouch from 'transform-pouch';
 import transformPouch1 from 'transform-pouch1';
@@ -467,4 +468,58 @@ test("never calls pouchdb-core's get() if the adapter has its own, as worker-pou
 
   assert.equal(database.docs.size, 3);
   assert.deepEqual(await pendingUploads(db, url), []);
+});
+
+describe('documents that a wrapper holds back', () => {
+  testParity(
+    'a revision that the local bulkGet() reports as missing is not uploaded',
+    async ({ db, url, database }) => {
+      await db.bulkDocs([SECRET_NOTE, { _id: 'public' }]);
+      const { bulkGet } = db;
+      db.bulkGet = async (query) => {
+        const response = await bulkGet(query);
+        const secret = response.results.find(({ id }) => id === SECRET_NOTE._id);
+        if (secret) secret.docs = [{ missing: secret.docs[0].ok._rev }];
+        return response;
+      };
+      await db.replicate.to(url);
+      return [...database.docs.keys()];
+    },
+    { check: (ids) => assert.deepEqual(ids, ['public']) },
+  );
+
+  testParity(
+    'a field that toJSON() leaves out is not uploaded with a large attachment',
+    async ({ PouchDB, db, url, database }) => {
+      class Note {
+        toJSON() {
+          return { ...this, text: 'hidden' };
+        }
+      }
+      const scan = { content_type: 'image/png', data: Buffer.alloc(300_000) };
+      await db.put({ ...SECRET_NOTE, _attachments: { scan } });
+      const remote = new PouchDB(url);
+      transformPouch.transform.call(remote, { incoming: (doc) => Object.assign(new Note(), doc) });
+      await db.replicate.to(remote);
+      return database.get('diary').text;
+    },
+    { check: (text) => assert.equal(text, 'hidden') },
+  );
+
+  testParity(
+    'a document that pouchdb-validation rejects is reported as denied',
+    async ({ db, url }) => {
+      const validate = 'function (doc) { if (doc.text) throw { forbidden: "no text" }; }';
+      await db.put({ _id: '_design/rules', validate_doc_update: validate });
+      validation.installValidationMethods.call(db);
+      const deniedIds = [];
+      const pull = db.replicate.from(url).on('denied', ({ id }) => deniedIds.push(id));
+      const { docs_written: writtenCount, errors } = await pull;
+      return [deniedIds, writtenCount, errors.length];
+    },
+    {
+      docs: [SECRET_NOTE, { _id: 'public' }],
+      check: (outcome) => assert.deepEqual(outcome, [['diary'], 1, 1]),
+    },
+  );
 });
