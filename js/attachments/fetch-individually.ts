@@ -68,6 +68,8 @@ export async function fetchAttachmentsIndividually(
     name: string,
     stub: Attachment,
   ): Promise<BinaryData | string> {
+    const reused = available.get(stub);
+    if (reused) return reused.data;
     if (!unreadable.includes(stub))
       return scheduler.run(() => readAttachment(source.pouch, doc, name));
     // The `indexeddb` adapter returns the data of a revision that has never won with its stub.
@@ -98,7 +100,7 @@ export async function fetchAttachmentsIndividually(
     }
   }
 
-  if (server && reuseFrom) {
+  if (source.isRemote && reuseFrom) {
     await Promise.all(docsWithStubs.map((doc) => readUnchanged(reuseFrom, doc, available)));
   }
   if (server) await bulkDownloader?.download(docsWithStubs, available);
