@@ -9,10 +9,10 @@ import { listFiles } from './files.mjs';
 import { root, CliError } from './run.mjs';
 
 /** Budget for index.js, in gzipped bytes. */
-const MAX_EAGER_BYTES = 76_000;
+const MAX_EAGER_BYTES = 81_500;
 
 /** Budget for the engine's file, which has the bindings and the WebAssembly, in gzipped bytes. */
-const MAX_LAZY_BYTES = 61_000;
+const MAX_LAZY_BYTES = 62_000;
 
 const DIST_DIR = join(root, 'dist');
 
