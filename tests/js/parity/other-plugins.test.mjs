@@ -439,7 +439,9 @@ testParity(
     for (const name of Object.keys(values)) {
       Object.defineProperty(remote, name, {
         get: () => values[name],
-        set: (value) => (values[name] = value),
+        set(value) {
+          values[name] = value;
+        },
       });
     }
     await db.sync(remote);

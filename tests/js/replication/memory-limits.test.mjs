@@ -224,7 +224,7 @@ test("reads a feed with documents in PouchDB's pages if fetch may ignore the sig
 
   await createLocalDb(t, withWasm).replicate.from(url, { fetch, filter: () => true });
 
-  const pageSizes = couch.findRequests(/_changes/).map(({ query }) => query.limit);
+  const pageSizes = couch.findRequests(/_changes/).map(({ query }) => Number(query.limit));
   assert.equal(Math.max(...pageSizes), 100);
 });
 
@@ -291,7 +291,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
         createLocalDb(t, PouchDB).replicate.from(new PouchDB(url, { fetch }), options);
 
       assert.equal((await pull({ filter: () => true })).docs_written, 600);
-      const pageSizes = couch.findRequests(/_changes/).map(({ query }) => query.limit);
+      const pageSizes = couch.findRequests(/_changes/).map(({ query }) => Number(query.limit));
       assert.equal(Math.max(...pageSizes), 100);
 
       assert.equal((await pull({})).docs_written, 600);
