@@ -54,7 +54,7 @@ export function createReplicateFunctions(
   const replicate: ReplicateFunction = function (source, target, ...args) {
     const { options, callback } = parseArguments(args, defaults);
     if (!options.plugin || !areValid([options.oneWay], options.plugin)) {
-      return builtin.replicate.call(this, source, target, options.copy, callback);
+      return builtin.replicate.call(this, source, target, ...args);
     }
     const direction = createDirection(
       resolveDatabase(source, this, options.copy),
@@ -76,7 +76,7 @@ export function createReplicateFunctions(
   const sync: ReplicateFunction = function (first, second, ...args) {
     const { options, callback } = parseArguments(args, defaults);
     if (!options.plugin || !areValid([options.push, options.pull], options.plugin)) {
-      return builtin.sync.call(this, first, second, options.copy, callback);
+      return builtin.sync.call(this, first, second, ...args);
     }
     const firstDb = resolveDatabase(first, this, options.copy);
     const secondDb = resolveDatabase(second, this, options.copy);
