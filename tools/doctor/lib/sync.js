@@ -30,8 +30,8 @@ const RESUME_HINT = 'Run the same command again to continue.';
 export async function runSync([url, directory], flags) {
   const options = toReplicationOptions(flags);
   await checkDirectory(directory);
-  const { db: source } = await connect(url);
   PouchDB.plugin(fastSync);
+  const { db: source } = await connect(url);
   const target = await openLocal(directory);
   try {
     const result = await pull(source, target, options);
