@@ -351,7 +351,7 @@ export class HttpDatabase {
         url,
       });
     };
-    return withRetries(request, { signal, log: this.log });
+    return withRetries(request, { signal, log: this.log, outages: this.outages });
   }
 
   /** Sends a GET that the replication can do without, and retries it for at most `retryMs`. */

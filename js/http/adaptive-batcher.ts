@@ -349,12 +349,14 @@ export class AdaptiveBatcher {
 
     if (!isTimeout(error)) this.#unresponsiveSince = performance.now();
     else if (lengthOf(range) > 1 && this.#isUnresponsive) return FAIL_OPERATION;
-    // The first network error usually means that a keep-alive connection was closed.
-    if (isNetworkError(error) && range.failures === 0) return this.#backOff(range, 0);
+    // The first network error usually means a closed keep-alive connection, or a rate limit.
+    if (isNetworkError(error) && range.failures === 0) return this.#backOff(range);
     // Only another request can distinguish an outage from a rejection without CORS headers.
     if (isOwnRequest && mayBeOutage(error) && !(await this.#probeServer(server))) {
       return this.#decideDuringOutage(error, range);
     }
+    // It may still be a 429 without CORS headers. The items must not be blamed for that.
+    if (isNetworkError(error)) this.#delayRequests(backoffAfter(range.failures + 1));
     return this.#isolateFailure(error, range, size);
   }
 
@@ -417,11 +419,15 @@ export class AdaptiveBatcher {
   /** Delays all requests, and retries the range unchanged. */
   #backOff(range: ItemRange, requestedDelayMs?: number): RetryDecision {
     const failures = range.failures + 1;
-    const delayMs = requestedDelayMs ?? backoffDelay(failures, { initialMs: INITIAL_BACKOFF_MS });
+    const delayMs = requestedDelayMs ?? backoffAfter(failures);
     this.#concurrency = 1;
     if (failures > MAX_BACKOFF_RETRIES || delayMs > MAX_RETRY_DELAY_MS) return FAIL_OPERATION;
-    this.#backoffUntil = Math.max(this.#backoffUntil, performance.now() + delayMs);
+    this.#delayRequests(delayMs);
     return { type: 'retry', ranges: [{ ...range, failures }] };
+  }
+
+  #delayRequests(delayMs: number): void {
+    this.#backoffUntil = Math.max(this.#backoffUntil, performance.now() + delayMs);
   }
 
   #split(range: ItemRange, cause: unknown): ItemRange[] {
@@ -446,6 +452,10 @@ export class AdaptiveBatcher {
     this.#consecutiveItemFailures = 0;
     return FAIL_OPERATION;
   }
+}
+
+function backoffAfter(failures: number): number {
+  return backoffDelay(failures, { initialMs: INITIAL_BACKOFF_MS });
 }
 
 function lengthOf({ start, end }: ItemRange): number {

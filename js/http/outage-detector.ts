@@ -36,6 +36,11 @@ export class OutageDetector {
     this.#listener = listener;
   }
 
+  /** @param time - A value of `performance.now()`. */
+  hasRespondedSince(time: number): boolean {
+    return this.#lastDataAt > time;
+  }
+
   /** Call this when the headers or a part of the body of a response have arrived. */
   recordResponse(response: Pick<HttpResponse, 'status' | 'headers'>): void {
     if (response.status < 500) this.recordData();

@@ -2,6 +2,7 @@
 import { hasStatus } from '../errors.js';
 import type { Log } from '../log.js';
 import { sleep } from '../util/async.js';
+import type { OutageDetector } from './outage-detector.js';
 import { backoffDelay, classifyError, MAX_RETRY_DELAY_MS, retryAfterOf } from './retry-policy.js';
 
 /** Tries of a request that the server throttles. The delays between them add up to about 16 s. */
@@ -20,6 +21,8 @@ export interface RetryOptions {
   /** Prevents further tries. It does not abort a request in flight. */
   signal: AbortSignal;
   log: Log;
+  /** That of the server which receives the request. `undefined` for other databases. */
+  outages: OutageDetector | undefined;
   /** Treat a proxy's 403 as throttling. Some proxies use it to limit parallel connections. */
   competesWithUploads?: boolean;
 }
@@ -33,12 +36,15 @@ export async function withRetries<T>(
   request: (isRetry: boolean) => Promise<T>,
   options: RetryOptions,
 ): Promise<T> {
+  let firstFailureAt: number | undefined;
   for (let tries = 1; ; tries++) {
     try {
       return await request(tries > 1);
     } catch (error) {
+      firstFailureAt ??= performance.now();
+      const maxTries = maxTriesFor(error, firstFailureAt, options);
       const delayMs = retryDelay(error, tries);
-      if (tries >= maxTriesFor(error, options) || delayMs > MAX_RETRY_DELAY_MS) throw error;
+      if (tries >= maxTries || delayMs > MAX_RETRY_DELAY_MS) throw error;
       options.log.debug(`Retrying a request in ${delayMs} ms`, error);
       await sleep(delayMs, options.signal);
       if (options.signal.aborted) throw error;
@@ -51,7 +57,11 @@ export function retryDelay(error: unknown, failures: number): number {
   return retryAfterOf(error) ?? backoffDelay(failures, { initialMs: INITIAL_DELAY_MS });
 }
 
-function maxTriesFor(error: unknown, { competesWithUploads }: RetryOptions): number {
+function maxTriesFor(
+  error: unknown,
+  firstFailureAt: number,
+  { outages, competesWithUploads }: RetryOptions,
+): number {
   switch (classifyError(error)) {
     case 'throttled':
       return MAX_THROTTLED_TRIES;
@@ -60,6 +70,8 @@ function maxTriesFor(error: unknown, { competesWithUploads }: RetryOptions): num
     case 'timeout':
       return MAX_TIMEOUT_TRIES;
     case 'network':
+      // If other requests get responses, this may be a 429 without CORS headers.
+      return outages?.hasRespondedSince(firstFailureAt) ? MAX_THROTTLED_TRIES : MAX_TRIES;
     case 'invalidResponse':
     case 'serverError':
     case 'gatewayError':

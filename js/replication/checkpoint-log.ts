@@ -169,6 +169,7 @@ export class CheckpointLog {
   ): Promise<T> {
     const { database } = this;
     if (!database.isHttp || !database.isUnmodified(method)) return request(false);
-    return withRetries(request, { ...options, signal: this.#options.signal, log: database.log });
+    const { log, outages } = database;
+    return withRetries(request, { ...options, signal: this.#options.signal, log, outages });
   }
 }

@@ -103,7 +103,8 @@ export class RestoreDetector {
   }
 
   async #lacksAnySample(samples: Sample[], signal: AbortSignal): Promise<boolean> {
-    const retryOptions = { signal, log: this.#target.log, competesWithUploads: true };
+    const outages = this.#target.isHttp ? this.#target.outages : undefined;
+    const retryOptions = { signal, log: this.#target.log, outages, competesWithUploads: true };
     for (let start = 0; start < samples.length; start += SAMPLES_PER_REQUEST) {
       const batch = samples.slice(start, start + SAMPLES_PER_REQUEST);
       if (await withRetries(() => lacksAny(this.#target, batch), retryOptions)) return true;

@@ -2,12 +2,12 @@
 // or stops accepting the password.
 
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { describe, test } from 'node:test';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
 import { waitForEvent } from '../../support/record-events.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
-import { setupServer } from '../../support/fixtures.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
@@ -52,6 +52,57 @@ for (const [description, headers] of Object.entries({
     assert.ok(fault.hits <= 30, `${fault.hits} of ${couch.countRequests()} requests were rejected`);
   });
 }
+
+describe('a rate limit whose responses have no CORS headers', () => {
+  /**
+   * Opens a database whose `fetch` rejects, as a browser's does, if `isLimited` matches.
+   *
+   * @param {string} url
+   * @param {(url: string, init: any) => boolean} isLimited
+   */
+  function openBehindLimit(url, isLimited) {
+    const fetch = async (requestUrl, init) => {
+      if (isLimited(requestUrl, init)) throw new TypeError('Failed to fetch');
+      return withWasm.fetch(requestUrl, init);
+    };
+    return new withWasm(url, { fetch });
+  }
+
+  test('does not make a push split its uploads into single documents', TIMEOUT, async (t) => {
+    const { couch, database, url } = await setupServer(t);
+    const db = createLocalDb(t, withWasm);
+    await db.bulkDocs(makeDocs(500));
+    let nextUploadAt;
+    const remote = openBehindLimit(url, (requestUrl) => {
+      if (!requestUrl.endsWith('_bulk_docs')) return false;
+      nextUploadAt ??= performance.now() + 200;
+      if (performance.now() < nextUploadAt) return true;
+      nextUploadAt = performance.now() + 200;
+      return false;
+    });
+
+    await db.replicate.to(remote);
+
+    assert.equal(database.docs.size, 500);
+    assert.ok(couch.countRequests() <= 30, `${couch.countRequests()} requests`);
+  });
+
+  test('is waited out by a checkpoint while other requests succeed', TIMEOUT, async (t) => {
+    const { url } = await setupServer(t, { docs: 5 });
+    const db = createLocalDb(t, withWasm);
+    let limitEnd;
+    const remote = openBehindLimit(url, (_requestUrl, { method }) => {
+      if (method !== 'PUT') return false;
+      limitEnd ??= performance.now() + 3_000;
+      return performance.now() < limitEnd;
+    });
+
+    const result = await db.replicate.from(remote);
+
+    assert.ok(limitEnd, 'the limit was reached');
+    assert.equal(result.docs_written, 5);
+  });
+});
 
 test('sends no new requests once the credentials have expired', TIMEOUT, async (t) => {
   const { couch, url } = await setupServer(t, { docs: DOC_COUNT, roundTripMs: 60 });
