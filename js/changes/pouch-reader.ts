@@ -33,6 +33,8 @@ export interface PouchReaderOptions {
   maxQueryRows: number;
   /** From `createChangeFilter`. It is applied as soon as rows arrive, to release their bodies. */
   filter: (change: Change) => boolean;
+  /** See `RowListeners`. The row has not been filtered. */
+  onLateRow: (row: RawChange) => void;
   /** End after this many pages that were not full, even if the app keeps adding changes. */
   maxTailReads?: number;
   signal: AbortSignal;
@@ -116,7 +118,7 @@ export class PouchChangesReader implements ChangesReader {
   }
 
   async #query(query: ChangesQuery): Promise<QueryResult> {
-    const { source, signal } = this.#options;
+    const { source, onLateRow, signal } = this.#options;
     throwIfAborted(signal);
     const feed = source.pouch.changes(query);
     this.#currentFeed = feed;
@@ -126,7 +128,7 @@ export class PouchChangesReader implements ChangesReader {
       delete row.doc;
       this.#pending = pending ?? null;
     };
-    const reading = awaitLater(readFeed(feed, onRow, signal));
+    const reading = awaitLater(readFeed(feed, { onRow, onLateRow }, signal));
     // There is no idle limit, because a filter may read for a long time without blocking the
     // database.
     const result = await (isLocal(source) ? source.call(() => reading, Infinity) : reading);

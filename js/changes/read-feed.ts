@@ -6,26 +6,33 @@ import { Notifier, throwIfAborted } from '../util/async.js';
 
 /**
  * How long to wait for the next event if the result has more rows. An asynchronous wrapper may pass
- * it on later. PouchDB only waits for the rest of the replication, which is usually shorter.
+ * it on later, or never. PouchDB does not wait, but accepts an event until the replication ends.
  */
 const LATE_EVENT_MS = 1_000;
 
 /**
- * Resolves with the result of the feed, after all events.
- *
- * @param onRow - Should remove `doc` from the row, as PouchDB's replicator does. Otherwise,
- *   transform-pouch transforms it again for the result.
+ * Both should remove `doc` from the row, as PouchDB's replicator does. Otherwise, transform-pouch
+ * transforms it again for the result.
  */
+export interface RowListeners {
+  onRow: (row: RawChange, pending?: number) => void;
+  /** Receives the events that arrive after {@link readFeed} has stopped waiting for them. */
+  onLateRow: (row: RawChange) => void;
+}
+
+/** Resolves with the result of the feed, after its events. */
 export async function readFeed(
   feed: ChangesFeed,
-  onRow: (row: RawChange, pending?: number) => void,
+  { onRow, onLateRow }: RowListeners,
   signal: AbortSignal,
 ): Promise<ChangesResult> {
   const received = new Notifier();
   let rowCount = 0;
+  let isWaiting = true;
   const receive = (row: RawChange, pending?: number) => {
     rowCount += 1;
-    onRow(row, pending);
+    if (isWaiting) onRow(row, pending);
+    else onLateRow(row);
     received.notifyAll();
   };
   feed.on?.('change', receive);
@@ -39,6 +46,7 @@ export async function readFeed(
     previousCount = rowCount;
     await received.wait(signal, LATE_EVENT_MS);
   }
+  isWaiting = false;
   throwIfAborted(signal);
   return result;
 }

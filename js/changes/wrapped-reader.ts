@@ -20,6 +20,8 @@ export interface WrappedReaderOptions {
   since: Seq;
   /** From `createChangeFilter`. It sees the documents as the wrappers have transformed them. */
   filter: (change: Change) => boolean;
+  /** See `RowListeners`. The row has not been filtered. */
+  onLateRow: (row: RawChange) => void;
   signal: AbortSignal;
 }
 
@@ -34,7 +36,7 @@ export class WrappedChangesReader implements ChangesReader {
 
   /** @throws {RestartRequiredError} if the wrappers have changed the call. */
   async next(): Promise<ChangesPage> {
-    const { source, reader, changesOptions, filter, signal } = this.#options;
+    const { source, reader, changesOptions, filter, onLateRow, signal } = this.#options;
     const query = { ...changesOptions, since: this.#since, return_docs: true };
     let reading: Promise<ChangesPage> | undefined;
     const readPage = () => {
@@ -54,7 +56,7 @@ export class WrappedChangesReader implements ChangesReader {
       const change = Object.assign(row, { seq: row.seq ?? this.#since });
       if (filter(change)) changes.push(change);
     };
-    await readFeed(feed, onRow, signal);
+    await readFeed(feed, { onRow, onLateRow }, signal);
     const page = await reading;
     this.#since = page.lastSeq;
     return { ...page, changes };

@@ -14,9 +14,9 @@ import { builtinReadSize } from '../http/adaptive-batcher.js';
 import { isLive } from '../pouchdb/internals.js';
 import { isWrapped } from '../pouchdb/wrappers.js';
 import { createChangeFilter, includesDocs, toChangesOptions } from '../protocol/changes.js';
-import { missingRevisionsOf } from '../protocol/revisions.js';
+import { leavesOf, missingRevisionsOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { Change, RevisionRef, Seq } from '../protocol/types.js';
+import type { Change, RawChange, RevisionRef, Seq } from '../protocol/types.js';
 import {
   awaitLater,
   createDeferred,
@@ -111,7 +111,7 @@ export class Pipeline {
     this.#filter = createChangeFilter(context.options, (error) =>
       context.log.warn('The filter threw; the change passes', error),
     );
-    this.#reader = createReader(options, this.#filter);
+    this.#reader = createReader(options, this.#filter, (row) => this.#queueLateRow(row));
     this.#shortcuts = new DiffShortcuts(context, stages.differ, hints);
     this.#readFeed().catch((error: unknown) => {
       this.#failure = { error };
@@ -301,6 +301,15 @@ export class Pipeline {
 
   // Retries
 
+  /** Queues a row that a wrapper of the feed has passed on after its page. */
+  #queueLateRow(row: RawChange): void {
+    const change = Object.assign(row, { seq: row.seq ?? this.#processedSeq });
+    if (this.#signal.aborted || !this.#filter(change)) return;
+    const { retryQueue } = this.#options.stages;
+    for (const revision of leavesOf(change)) retryQueue.addLate(revision, change.seq);
+    this.#produced.notifyAll();
+  }
+
   /** Puts the revisions that are due at the front of the queue, as one batch. */
   async #queueRetries(): Promise<void> {
     const { retryQueue } = this.#options.stages;
@@ -337,6 +346,7 @@ export class Pipeline {
 function createReader(
   { context, since, isDiffOnly, maxTailReads, onReconnect, signal }: PipelineOptions,
   filter: (change: Change) => boolean,
+  onLateRow: (row: RawChange) => void,
 ): ChangesReader {
   const { source, options, pluginOptions, stats, log } = context;
   // Without documents, small batches would only cost requests.
@@ -353,10 +363,17 @@ function createReader(
       log,
     });
     if (!isWrapped(source.pouch, 'changes')) return reader;
-    return new WrappedChangesReader({ ...common, source, reader, filter });
+    return new WrappedChangesReader({ ...common, source, reader, filter, onLateRow });
   }
   const maxQueryRows = builtinReadSize(options.batch_size);
-  return new PouchChangesReader({ ...common, source, maxQueryRows, filter, maxTailReads });
+  return new PouchChangesReader({
+    ...common,
+    source,
+    maxQueryRows,
+    filter,
+    onLateRow,
+    maxTailReads,
+  });
 }
 
 /** Returns the context for fetching, whose buffer leaves room for a page of the feed. */

@@ -1,5 +1,6 @@
-// Holds the revisions that could not be read or written while others could. They are retried at the
-// end of the feed, and by later attempts. The checkpoint does not advance while there are any.
+// Holds the revisions that could not be read or written while others could, or that the feed has
+// listed too late. They are retried at the end of the feed, and by later attempts. The checkpoint
+// does not advance while there are any.
 import { backoffDelay } from '../http/retry-policy.js';
 import { leavesOf, revisionKey, toDocLeaves } from '../protocol/revisions.js';
 import type { Change, RevisionRef, Seq } from '../protocol/types.js';
@@ -18,7 +19,10 @@ interface RetryEntry {
   revision: RevisionRef;
   /** The sequence of the change that listed the revision. */
   seq: Seq;
-  cause: { type: 'failed'; error: unknown; failures: number } | { type: 'missing'; since: number };
+  cause:
+    | { type: 'failed'; error: unknown; failures: number }
+    | { type: 'missing'; since: number }
+    | { type: 'late' };
   dueAt: number;
   wasTriedInAttempt: boolean;
 }
@@ -50,7 +54,7 @@ export class RetryQueue {
     return this.#entries.size === 0;
   }
 
-  /** The error of the first entry that has failed, or `undefined` if all are only missing. */
+  /** The error of the first entry that has failed, or `undefined` if none has. */
   get firstError(): unknown {
     for (const { cause } of this.#entries.values()) {
       if (cause.type === 'failed') return cause.error;
@@ -86,6 +90,11 @@ export class RetryQueue {
     if (now - previous.since >= MISSING_GRACE_MS) return 'skipped';
     this.#add({ revision, seq, cause: previous, dueAt: previous.since + MISSING_GRACE_MS });
     return 'queued';
+  }
+
+  /** Adds a revision whose change has arrived after the rest of its page. */
+  addLate(revision: RevisionRef, seq: Seq): void {
+    this.#add({ revision, seq, cause: { type: 'late' }, dueAt: performance.now() });
   }
 
   /**
@@ -160,7 +169,7 @@ export class RetryQueue {
   }
 
   #mayRetry({ cause, wasTriedInAttempt }: RetryEntry): boolean {
-    return this.#retriesInBackground || cause.type === 'missing' || !wasTriedInAttempt;
+    return this.#retriesInBackground || cause.type !== 'failed' || !wasTriedInAttempt;
   }
 
   #add(entry: Omit<RetryEntry, 'wasTriedInAttempt'>): void {

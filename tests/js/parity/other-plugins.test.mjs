@@ -3,6 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import comdb from 'comdb';
 import validation from 'pouchdb-validation';
 import wrappers4 from 'pouchdb-wrappers';
@@ -312,6 +313,21 @@ describe('handlers of pouchdb-wrappers that change a call', () => {
     { docs: 3, check: (ids) => assert.deepEqual(ids, ['note-00001']) },
   );
 
+  /** Makes the feeds of `db` pass on the `change` events of some rows after a delay. */
+  function delayEvents(db, delayMs, isDelayed) {
+    addHandler(db, 'changes', (next, options) => {
+      const feed = next(options);
+      const { on } = feed;
+      const delay = (listener) => async (row) => {
+        if (isDelayed(row)) await sleep(delayMs);
+        listener(row);
+      };
+      feed.on = (event, listener) =>
+        on.call(feed, event, event === 'change' ? delay(listener) : listener);
+      return feed;
+    });
+  }
+
   for (const direction of ['from', 'to']) {
     testParity(
       `a change event that is withheld from replicate.${direction}()`,
@@ -330,6 +346,40 @@ describe('handlers of pouchdb-wrappers that change a call', () => {
         return direction === 'from' ? listIds(db) : [...database.docs.keys()];
       },
       { check: (ids) => assert.deepEqual(ids, ['public']) },
+    );
+
+    testParity(
+      `a change event that reaches a live replicate.${direction}() five seconds late`,
+      async ({ PouchDB, db, url, database }) => {
+        const remote = new PouchDB(url);
+        const source = direction === 'from' ? remote : db;
+        await source.bulkDocs([{ _id: 'slow' }, { _id: 'slow-secret' }, { _id: 'quick' }]);
+        delayEvents(source, 5_000, ({ id }) => id.startsWith('slow'));
+        const filter = (doc) => doc._id !== 'slow-secret';
+        const replication = db.replicate[direction](remote, { live: true, filter });
+        await sleep(20_000);
+        replication.cancel();
+        await replication;
+        return direction === 'from' ? listIds(db) : [...database.docs.keys()].sort();
+      },
+      { check: (ids) => assert.deepEqual(ids, ['quick', 'slow']) },
+    );
+
+    testParity(
+      `a late change event that reaches replicate.${direction}() while it is still writing`,
+      async ({ PouchDB, db, url, database }) => {
+        const remote = new PouchDB(url);
+        const [source, target] = direction === 'from' ? [remote, db] : [db, remote];
+        await source.bulkDocs([{ _id: 'slow' }, { _id: 'quick' }]);
+        delayEvents(source, 5_000, ({ id }) => id === 'slow');
+        addHandler(target, 'bulkDocs', async (next, ...args) => {
+          await sleep(10_000);
+          return next(...args);
+        });
+        await db.replicate[direction](remote);
+        return direction === 'from' ? listIds(db) : [...database.docs.keys()].sort();
+      },
+      { check: (ids) => assert.deepEqual(ids, ['quick', 'slow']) },
     );
   }
 
