@@ -41,7 +41,8 @@ function withOptions(options: Options): (PouchDB: unknown) => void {
  * with PouchDB alone. It also applies to constructors that `PouchDB.defaults()` creates.
  *
  * Install it before other plugins, and before you open a database. Their code runs in any order,
- * but in another one the plugin is slower, or PouchDB's built-in replicator runs. A warning says so.
+ * but in another one the plugin may be slower, or PouchDB's built-in replicator runs. A warning says
+ * so if the replication functions were already wrapped, or the remote database was already open.
  *
  * @throws `TypeError` from `PouchDB.plugin(fastSync)` if this PouchDB has no replication. Install
  *   `pouchdb-replication` first.
