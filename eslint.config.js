@@ -20,6 +20,24 @@ const UNRELIABLE_GLOBALS = ['crypto', 'structuredClone'];
 /** Caught errors have the type `unknown`, and must be passed on to the app unchanged. */
 const ALLOW_UNKNOWN_ERRORS = { allowThrowingAny: false, allowThrowingUnknown: true };
 
+/**
+ * Apps may compile their dependencies with the `loose` mode of Babel or SWC. It turns `[...set]`
+ * into `[].concat(set)`, which fails silently.
+ */
+const spreadOnlyArrays = {
+  meta: { messages: { notArray: 'Use Array.from(). In loose mode, only arrays can be spread.' } },
+  create(context) {
+    const services = context.sourceCode.parserServices;
+    const checker = services.program.getTypeChecker();
+    return {
+      ':not(ObjectExpression) > SpreadElement'(node) {
+        const isArray = checker.isArrayLikeType(services.getTypeAtLocation(node.argument));
+        if (!isArray) context.report({ node, messageId: 'notArray' });
+      },
+    };
+  },
+};
+
 export default defineConfig(
   globalIgnores(['.tools', 'dist', 'pkg', 'target', 'www/dist']),
   js.configs.recommended,
@@ -29,6 +47,7 @@ export default defineConfig(
   {
     files: ['js/**/*.ts'],
     extends: [tseslint.configs.recommendedTypeChecked],
+    plugins: { local: { rules: { 'spread-only-arrays': spreadOnlyArrays } } },
     languageOptions: {
       parserOptions: { projectService: true, tsconfigRootDir: import.meta.dirname },
     },
@@ -44,6 +63,7 @@ export default defineConfig(
       '@typescript-eslint/only-throw-error': ['error', ALLOW_UNKNOWN_ERRORS],
       '@typescript-eslint/prefer-promise-reject-errors': ['error', ALLOW_UNKNOWN_ERRORS],
       '@typescript-eslint/switch-exhaustiveness-check': 'error',
+      'local/spread-only-arrays': 'error',
       'no-nested-ternary': 'error',
       'no-restricted-globals': [
         'error',

@@ -99,7 +99,7 @@ async function findMissing(
     const pending = await scanPending(remoteState.local, remoteState.remote.pouch, options, signal);
     for (const id of pending.ids) ids.add(id);
   }
-  return [...ids].sort();
+  return Array.from(ids).sort();
 }
 
 /** @throws {TypeError} */

@@ -22,7 +22,7 @@ export async function restoreLostAttachments(
   const fetchOptions = { ...options, reuseFrom: undefined, bulkDownloader: undefined };
   let hasRestored = false;
   // One revision at a time, so that little data is in memory.
-  for (const revision of await findLostAttachments(target.pouch, [...ids])) {
+  for (const revision of await findLostAttachments(target.pouch, Array.from(ids))) {
     const { complete } = await fetchAttachmentsIndividually([revision], fetchOptions);
     for (const [name, { data }] of complete.flatMap(attachmentsOf)) {
       if (data === undefined || typeof data === 'string') continue;

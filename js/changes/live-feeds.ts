@@ -103,7 +103,7 @@ class SharedFeed {
     const feed = local.pouch.changes({ since, live: true, return_docs: false });
     onAbort(this.#controller.signal, () => feed.cancel?.());
     feed.on?.('change', () => {
-      for (const listener of [...this.#listeners]) listener.onChange();
+      for (const listener of Array.from(this.#listeners)) listener.onChange();
     });
     const fail = (error: unknown) => this.#fail(error);
     void feed.then(() => fail(new Error('the feed was closed')), fail);
@@ -111,7 +111,7 @@ class SharedFeed {
 
   #fail(error: unknown): void {
     this.#controller.abort();
-    for (const listener of [...this.#listeners]) listener.onError(error);
+    for (const listener of Array.from(this.#listeners)) listener.onError(error);
   }
 }
 

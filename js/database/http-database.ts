@@ -106,7 +106,9 @@ export class HttpDatabase {
     const { pouch, origin, endpoint, stallTimeoutMs, stats, log } = options;
     this.pouch = pouch;
     this.baseUrl = endpoint.baseUrl;
-    this.headers = [...endpoint.headers].filter(([name]) => !/^(accept|content-type)$/i.test(name));
+    this.headers = Array.from(endpoint.headers).filter(
+      ([name]) => !/^(accept|content-type)$/i.test(name),
+    );
     this.capabilities = capabilitiesByInstance.get(pouch) ?? new Capabilities();
     capabilitiesByInstance.set(pouch, this.capabilities);
     this.log = log;

@@ -228,7 +228,7 @@ export class AdaptiveBatcher {
       if (requests.size === 0) return;
       // A request in flight may fail, and put its items back into the queue.
       // The UMD build of zone.js replaces `Promise.race` with one that only accepts arrays.
-      await Promise.race([...requests]);
+      await Promise.race(Array.from(requests));
     }
   }
 

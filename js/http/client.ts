@@ -207,7 +207,7 @@ export class HttpClient {
       return this.#sendGuarded(url, init, signal);
     }
     // The app's `fetch` may append to the headers, so the first try gets a copy.
-    const headers = createHeadersLike(init.headers, [...init.headers]);
+    const headers = createHeadersLike(init.headers, Array.from(init.headers));
     const response = await this.#sendGuarded(url, { ...init, headers }, signal);
     if (response.status !== 401) return response;
     if (usesBasicAuth(headers) || (await reportsWrongPassword(response))) return response;
@@ -254,7 +254,7 @@ export class HttpClient {
 
   /** Sends a GET with the same credentials, which closes dead connections. Never rejects. */
   #sendProbe({ headers, credentials }: AdapterInit): Promise<void> {
-    const init = { headers: createHeadersLike(headers, [...headers]), credentials };
+    const init = { headers: createHeadersLike(headers, Array.from(headers)), credentials };
     return whenSettled(this.fetchBuffered(this.#databaseUrl, init));
   }
 

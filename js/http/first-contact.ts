@@ -189,7 +189,7 @@ function isFromServer({ status }: HttpResponse): boolean {
 /** @param earlierTries - How often the request was sent before. */
 function copyForTry(init: AdapterInit, earlierTries: number): AdapterInit {
   // The app's `fetch` may append to the headers.
-  const copy = { ...init, headers: createHeadersLike(init.headers, [...init.headers]) };
+  const copy = { ...init, headers: createHeadersLike(init.headers, Array.from(init.headers)) };
   // Chromium's cache makes a request wait for an open one with the same URL.
   return earlierTries > 0 ? { ...copy, cache: 'no-store' } : copy;
 }

@@ -173,7 +173,7 @@ function sendWithGlobalFetch(
   idleTimer: IdleTimer | undefined,
 ): Promise<HttpResponse> {
   // PouchDB may use a polyfill of `Headers` that the global `fetch` does not accept.
-  const headers = new Headers([...init.headers]);
+  const headers = new Headers(Array.from(init.headers));
   const body = toGlobalFetchBody(init.body);
   return sendWithProbe(url, init, (signal) => {
     // The tries of a probe have their own signals and timeouts.

@@ -225,7 +225,7 @@ export class Pipeline {
     const matching = isUnwrapped ? page.changes.filter(this.#filter) : page.changes;
     const current = source.isRemote ? matching : withoutSuperseded(matching);
     const echoes = new Set(current.filter((change) => this.#shortcuts.isEcho(change)));
-    this.#echoes = [...this.#echoes, ...echoes].slice(-MAX_QUEUED_CHANGES);
+    this.#echoes = [...this.#echoes, ...Array.from(echoes)].slice(-MAX_QUEUED_CHANGES);
     return { ...page, changes: current.filter((change) => !echoes.has(change)) };
   }
 
@@ -283,7 +283,7 @@ export class Pipeline {
   #waitForBatchesWith(changes: Change[]): Promise<unknown> {
     const batches = new Set(changes.flatMap(({ id }) => this.#unfinishedById.get(id) ?? []));
     // The UMD build of zone.js replaces `Promise.all` with one that only accepts arrays.
-    return Promise.all([...batches]);
+    return Promise.all(Array.from(batches));
   }
 
   #dequeue(batch: Batch): Batch {

@@ -103,7 +103,7 @@ export class RetryQueue {
    * @throws The error of an entry, if the current attempt has no tries left.
    */
   due(): DueRetries {
-    const eligible = [...this.#entries.values()].filter((entry) => this.#mayRetry(entry));
+    const eligible = Array.from(this.#entries.values()).filter((entry) => this.#mayRetry(entry));
     if (eligible.length === 0) throw this.firstError;
     const now = performance.now();
     const dueEntries = eligible.filter(({ dueAt }) => dueAt <= now);

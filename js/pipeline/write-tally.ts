@@ -23,7 +23,7 @@ export class WriteTally {
 
   /** The documents that are neither written nor rejected yet, in their original order. */
   get unresolvedDocs(): Doc[] {
-    return [...this.#unresolved];
+    return Array.from(this.#unresolved);
   }
 
   /** The results in the format of `bulkDocs`. */

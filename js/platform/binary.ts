@@ -117,7 +117,8 @@ export async function encodeBase64(data: BinaryData): Promise<string> {
   if (buffer) return buffer.toString('base64');
   let binaryString = '';
   for (let offset = 0; offset < bytes.length; offset += BASE64_CHUNK_BYTES) {
-    binaryString += String.fromCharCode(...bytes.subarray(offset, offset + BASE64_CHUNK_BYTES));
+    const chunk = bytes.subarray(offset, offset + BASE64_CHUNK_BYTES);
+    binaryString += Reflect.apply(String.fromCharCode, undefined, chunk);
   }
   return btoa(binaryString);
 }

@@ -42,7 +42,7 @@ export function onConnectivityChange(listener: ConnectivityListener): () => void
 }
 
 function emit(change: ConnectivityChange): void {
-  for (const listener of [...listeners]) listener(change);
+  for (const listener of Array.from(listeners)) listener(change);
 }
 
 function startMonitoring(): () => void {

@@ -13,7 +13,7 @@ export class Md5 {
 
   /** Returns the hash in base64. No method may be called afterwards. */
   finish(): string {
-    return btoa(String.fromCharCode(...this.#hash.digest()));
+    return btoa(String.fromCharCode(...Array.from(this.#hash.digest())));
   }
 }
 

@@ -58,7 +58,7 @@ export function findRejections(
         rejections.set(doc, toErrorResult({ id: doc._id, rev: doc._rev }, error));
     }
   }
-  return [...rejections.values()];
+  return Array.from(rejections.values());
 }
 
 /** Converts the error of a request for a single document to the format of a `bulkDocs` result. */

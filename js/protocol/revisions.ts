@@ -61,7 +61,7 @@ export function toRevsDiffRequest(rows: readonly DocLeaves[]): RevsDiffRequest {
     if (id === '_user/') continue;
     // A lagging replica can repeat a document with different leaves.
     const earlierRevs = request[id] ?? [];
-    request[id] = [...new Set([...earlierRevs, ...changes.map(({ rev }) => rev)])];
+    request[id] = Array.from(new Set([...earlierRevs, ...changes.map(({ rev }) => rev)]));
   }
   return request;
 }

@@ -379,7 +379,7 @@ export class AttemptStartup {
       source.primeBulkGetPreflight();
       const written = await transfer;
       if (!signal.aborted)
-        replication.emit('first', { ids: [...new Set(written.map(({ id }) => id))] });
+        replication.emit('first', { ids: Array.from(new Set(written.map(({ id }) => id))) });
       return new Set(written.map(revisionKey));
     } catch (error) {
       context.log.warn(

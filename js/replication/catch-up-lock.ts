@@ -208,8 +208,8 @@ export class CatchUpLock {
     const report: Report = {
       ...this.#options.getProgress(),
       holderId: id,
-      catchingUp: [...this.#catchingUp],
-      shared: [...this.#shareable].filter((direction) => this.#running.has(direction)),
+      catchingUp: Array.from(this.#catchingUp),
+      shared: Array.from(this.#shareable).filter((direction) => this.#running.has(direction)),
     };
     channel.postMessage(report);
     if (this.#catchingUp.size === 0) controller.abort();

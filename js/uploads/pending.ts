@@ -64,7 +64,7 @@ async function listPending(
   pushOptions: ReplicateOptions,
 ): Promise<string[]> {
   const { ids } = await scanPending(new PouchDatabase(db, new Log()), remote, pushOptions);
-  return [...ids];
+  return Array.from(ids);
 }
 
 /** @throws {TypeError} if PouchDB cannot replicate with these options. */

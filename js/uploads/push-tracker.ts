@@ -138,7 +138,7 @@ export class PushTracker implements UploadHints {
    * @param seq - `undefined` while another tab may still write at earlier sequences.
    */
   async advance(changes: Change[], seq: Seq | undefined): Promise<void> {
-    const missing = [...this.#unconfirmed.values()];
+    const missing = Array.from(this.#unconfirmed.values());
     this.#unconfirmed.clear();
     // While the watermark cannot advance, every push reads the same rows. Store their hashes once.
     const records = seq === undefined ? this.#earlierRecords : undefined;

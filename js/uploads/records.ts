@@ -129,7 +129,7 @@ export function addMissing(
   }
   if (records.size > MAX_MISSING_REVISIONS) return false;
   if (records.size > state.missing.length) rewindOtherFilters(state, scope, afterSeq);
-  state.missing = [...records.values()];
+  state.missing = Array.from(records.values());
   return true;
 }
 

@@ -75,7 +75,7 @@ export class Notifier {
   }
 
   notifyAll(): void {
-    for (const finish of [...this.#waiters]) finish();
+    for (const finish of Array.from(this.#waiters)) finish();
   }
 }
 

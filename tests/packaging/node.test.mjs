@@ -10,6 +10,7 @@ import { assertPulled, pullOnce, startSeededServer } from './support/sync.mjs';
 import {
   INSTALLED_DIST_DIR,
   createTempProject,
+  importDependency,
   packTarball,
   runCommand,
   writeFiles,
@@ -101,6 +102,30 @@ for (const { pouchPackage, plugins, localOptions } of POUCHDB_SETUPS) {
     }
   }
 }
+
+test('replicates after Babel has compiled its spreads in loose mode', async (t) => {
+  const couch = await startSeededServer(t);
+  const source = generateCommonJs({
+    pouchImports: { PouchDB: 'pouchdb' },
+    entryPoint: 'pouchdb-fast-sync',
+    body: `
+      PouchDB.plugin(fastSync);
+      const outcome = await (${pullOnce})(PouchDB, '${couch.url}/notes', { prefix: './' });
+      console.log(JSON.stringify(outcome));`,
+  });
+  const projectDir = await createTempProject(t, { 'main.cjs': source });
+  const babel = await importDependency('@babel/core');
+  const entryFile = join(INSTALLED_DIST_DIR, 'index.cjs');
+  const { code } = await babel.transformFileAsync(join(projectDir, entryFile), {
+    cwd: projectDir,
+    plugins: [['@babel/plugin-transform-spread', { loose: true }]],
+  });
+  await writeFiles(projectDir, { [entryFile]: code });
+
+  const output = await runCommand(process.execPath, ['main.cjs'], projectDir);
+
+  assertPulled(JSON.parse(output));
+});
 
 test('npm installs the tarball without conflicts, and without its optional peer dependencies', async (t) => {
   const projectDir = await mkdtemp(join(tmpdir(), 'pouchdb-fast-sync-install-'));
