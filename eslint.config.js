@@ -23,6 +23,8 @@ const ALLOW_UNKNOWN_ERRORS = { allowThrowingAny: false, allowThrowingUnknown: tr
 /**
  * Apps may compile their dependencies with the `loose` mode of Babel or SWC. It turns `[...set]`
  * into `[].concat(set)`, which fails silently.
+ *
+ * @type {import('eslint').Rule.RuleModule}
  */
 const spreadOnlyArrays = {
   meta: { messages: { notArray: 'Use Array.from(). In loose mode, only arrays can be spread.' } },
@@ -30,7 +32,8 @@ const spreadOnlyArrays = {
     const services = context.sourceCode.parserServices;
     const checker = services.program.getTypeChecker();
     return {
-      ':not(ObjectExpression) > SpreadElement'(node) {
+      SpreadElement(node) {
+        if (node.parent.type === 'ObjectExpression') return;
         const isArray = checker.isArrayLikeType(services.getTypeAtLocation(node.argument));
         if (!isArray) context.report({ node, messageId: 'notArray' });
       },
