@@ -33,6 +33,7 @@ import type {
   Seq,
 } from '../protocol/types.js';
 import { fromCallback } from '../util/async.js';
+import { clone } from '../util/clone.js';
 import { withLock } from '../util/web-locks.js';
 
 /** A call is lost if it is still pending after the database has been idle for this long. */
@@ -148,10 +149,14 @@ export class PouchDatabase {
     return this.call(() => this.pouch.revsDiff(request));
   }
 
-  /** Calls `bulkDocs` without its wrappers. */
+  /**
+   * Calls `bulkDocs` without its wrappers. The request is left as it is, so it can be retried. A
+   * replacement gets a copy, because it may transform the documents in place.
+   */
   bulkDocsUnwrapped(request: BulkDocsRequest, options: WriteOptions): Promise<BulkDocsResult[]> {
     const bulkDocs = withoutWrappers(this.pouch, 'bulkDocs');
-    return this.callWrite(() => bulkDocs(request, options));
+    const isOwnMethod = this.isUnmodified('bulkDocs');
+    return this.callWrite(() => bulkDocs(isOwnMethod ? request : clone(request), options));
   }
 
   /** Reads a checkpoint document. As with PouchDB's replicator, the app's wrappers see the call. */

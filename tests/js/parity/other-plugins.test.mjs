@@ -575,3 +575,45 @@ describe('documents that a wrapper holds back', () => {
     },
   );
 });
+
+describe('a local bulkDocs() that changes its argument', () => {
+  testParity(
+    'does not hide the documents from the change events',
+    async ({ db, url }) => {
+      const { bulkDocs } = db;
+      db.bulkDocs = (request, ...rest) => {
+        request.docs.forEach((doc, index) => (request.docs[index] = { ...doc, text: 'hidden' }));
+        return bulkDocs.call(db, request, ...rest);
+      };
+      const ids = [];
+      const result = await db.replicate
+        .from(url)
+        .on('change', ({ docs }) => ids.push(...docs.map(({ _id }) => _id)));
+      return { ids: ids.sort(), docsWritten: result.docs_written };
+    },
+    {
+      docs: 3,
+      check: ({ ids, docsWritten }) => assert.deepEqual([ids.length, docsWritten], [3, 3]),
+    },
+  );
+
+  testParity(
+    'transforms a document once, even if its first write fails',
+    async ({ db, url }) => {
+      const { bulkDocs } = db;
+      const failures = [Object.assign(new Error('The disk is busy'), { status: 500 })];
+      db.bulkDocs = (request, ...rest) => {
+        if (request.new_edits !== false) return bulkDocs.call(db, request, ...rest);
+        for (const { content } of request.docs) content.text = `encrypted(${content.text})`;
+        const failure = failures.pop();
+        return failure ? Promise.reject(failure) : bulkDocs.call(db, request, ...rest);
+      };
+      await db.replicate.from(url).catch(() => db.replicate.from(url));
+      return (await db.get('note')).content.text;
+    },
+    {
+      docs: [{ _id: 'note', content: { text: 'words' } }],
+      check: (text) => assert.equal(text, 'encrypted(words)'),
+    },
+  );
+});
