@@ -32,7 +32,7 @@ import { createChildController, fromCallback, sleep } from '../util/async.js';
 import { getProperty, isRecord } from '../util/guards.js';
 import { canonicalUrl, hasMalformedCredentials, originOf, redactedUrl } from '../util/url.js';
 import { Capabilities } from './capabilities.js';
-import { createPrivateAdapter, type Endpoint } from './private-adapter.js';
+import { createDefaultFetch, createPrivateAdapter, type Endpoint } from './private-adapter.js';
 
 /** How long a request is retried if the replication can continue without it. */
 const OPTIONAL_RETRY_MS = 2_000;
@@ -115,7 +115,7 @@ export class HttpDatabase {
     this.#adapterOptions = origin.options;
     this.#adapterHeaders = endpoint.headers;
     this.#stats = stats;
-    const nodeFetch = isNodeBuild() ? pouch.constructor.fetch : undefined;
+    const nodeFetch = isNodeBuild() ? createDefaultFetch(pouch, origin, this.baseUrl) : undefined;
     this.#transport = new Transport(origin.options.fetch, nodeFetch);
     this.#client = new HttpClient({
       databaseUrl: this.baseUrl,

@@ -3,10 +3,11 @@
 // URLs, credentials, headers and error objects have to match those of PouchDB exactly. Instead of
 // reimplementing them, the adapter's constructor is run again, on an object derived from the app's
 // instance. The app's instance is not modified.
-import type { AdapterInit, HttpResponse } from '../http/types.js';
+import type { AdapterInit, Fetch, HttpResponse } from '../http/types.js';
 import type { HttpOrigin } from '../pouchdb/builtin-code.js';
 import { isPouchInstance, type PouchInstance } from '../pouchdb/internals.js';
 import { whenSettled } from '../util/async.js';
+import { originOf } from '../util/url.js';
 
 export type AdapterFetch = (url: string, init: AdapterInit) => Promise<HttpResponse>;
 
@@ -18,11 +19,15 @@ export interface Endpoint {
   headers: Headers;
 }
 
-/** Returns an instance like `db` whose requests go to `fetch`. It never creates the database. */
+/**
+ * Returns an instance like `db` that never creates the database.
+ *
+ * @param fetch - Receives its requests. Defaults to the adapter's own `fetch`.
+ */
 export function createPrivateAdapter(
   db: PouchInstance,
   { adapter, options }: HttpOrigin,
-  fetch: AdapterFetch,
+  fetch?: AdapterFetch,
 ): PouchInstance {
   // The adapter assigns its methods to this object. It gets its own properties first, because an
   // inherited setter, such as those of Vue 2, would change `db`.
@@ -31,6 +36,25 @@ export function createPrivateAdapter(
   if (!isPouchInstance(instance)) throw new TypeError('fastSync: expected a PouchDB instance');
   adapter.call(instance, { ...options, fetch, skip_setup: true }, () => {});
   return instance;
+}
+
+/**
+ * Returns the `fetch` that the adapter uses by default, for URLs with the origin of `baseUrl`. In
+ * Node it holds the session cookies. `PouchDB.fetch` has other cookies if the adapter comes with
+ * its own copy of pouchdb-fetch.
+ */
+export function createDefaultFetch(
+  db: PouchInstance,
+  { adapter }: HttpOrigin,
+  baseUrl: string,
+): Fetch {
+  const server = originOf(baseUrl);
+  // Without credentials, headers or a path prefix, the adapter leaves each request as it is.
+  const instance = createPrivateAdapter(db, { adapter, options: { name: `${server}/db` } });
+  return (url, init) => {
+    if (!instance.fetch) throw new TypeError('The adapter has no fetch method');
+    return instance.fetch(url.slice(server.length), init);
+  };
 }
 
 /**

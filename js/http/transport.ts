@@ -28,7 +28,7 @@ export class Transport {
 
   /**
    * @param appFetch - The `fetch` option of the PouchDB instance.
-   * @param nodeFetch - `PouchDB.fetch` in Node. It holds the session cookies, and is already
+   * @param nodeFetch - The adapter's default in Node. It holds the session cookies, and is already
    *   loaded, whereas the first use of Node's global `fetch` takes 60 to 100 ms.
    */
   constructor(appFetch: Fetch | undefined, nodeFetch: Fetch | undefined) {

@@ -322,8 +322,6 @@ export interface PouchConstructor extends Partial<ReplicateFunctions> {
   readonly adapters?: Record<string, Adapter | undefined>;
   /** Adds an adapter to `adapters`. */
   adapter: (this: unknown, name: string, adapter: Adapter, isPreferred?: boolean) => void;
-  /** The `fetch` of pouchdb-fetch. In Node it is node-fetch with a cookie jar. */
-  readonly fetch?: Fetch;
   /** The options of `PouchDB.defaults()`. */
   readonly __defaults?: DatabaseOptions;
   on(event: 'created', listener: (name: string) => void): void;
