@@ -26,6 +26,7 @@ import { HttpSetup, runSetupOnly } from '../pouchdb/http-setup.js';
 import type { DatabaseOptions, Method, PouchInstance } from '../pouchdb/internals.js';
 import { isBuiltinMethod, isWrapped, withWrappers } from '../pouchdb/wrappers.js';
 import { parseDatabaseInfo, parseServerInfo, type ServerInfo } from '../protocol/database-info.js';
+import { seqNumber } from '../protocol/sequences.js';
 import type { DatabaseInfo, Doc, NewDoc, RevsDiff, RevsDiffRequest } from '../protocol/types.js';
 import type { RequestKind, StatsCollector } from '../stats.js';
 import { createChildController, fromCallback, sleep } from '../util/async.js';
@@ -384,6 +385,19 @@ export class HttpDatabase {
   /** Returns the result of an earlier {@link info} call, if it succeeds. Sends no request. */
   async cachedInfo(): Promise<DatabaseInfo | undefined> {
     return this.#info?.catch(() => undefined);
+  }
+
+  /**
+   * Whether `update_seq` is now lower than in the cached information, which is then replaced. Sends
+   * no request if nothing is cached.
+   */
+  async hasSeqDecreased(): Promise<boolean> {
+    const earlier = await this.cachedInfo();
+    if (!earlier) return false;
+    const current = await this.#fetchInfo();
+    const hasDecreased = seqNumber(current.update_seq) < seqNumber(earlier.update_seq);
+    if (hasDecreased) this.#info = Promise.resolve(current);
+    return hasDecreased;
   }
 
   /**

@@ -18,7 +18,7 @@ export function seqNumber(seq: Seq | undefined): number {
 }
 
 /** Whether a value of the `since` option means "the current end of the feed". */
-export function isRelativeSeq(seq: Seq): boolean {
+export function isRelativeSeq(seq: Seq | undefined): boolean {
   return seq === 'now' || seq === 'latest';
 }
 

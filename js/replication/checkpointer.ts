@@ -419,8 +419,13 @@ export class Checkpointer {
   async #writeSource(position: CheckpointPosition): Promise<void> {
     const sourceLog = this.#writableSourceLog;
     if (!sourceLog) return;
+    const { restoreDetector, signal } = this.#options;
+    const check = async (stored: CheckpointDoc | undefined, isRetry: boolean) => {
+      // Once the attempt has ended, only requests for checkpoints are sent.
+      if (!signal.aborted) await restoreDetector.checkFirstWrite(sourceLog, isRetry);
+      this.#checkDocument(sourceLog, stored);
+    };
     try {
-      const check = (stored: CheckpointDoc | undefined) => this.#checkDocument(sourceLog, stored);
       if (!(await sourceLog.write(position, { check }))) this.#isPositionSaved = false;
       this.#localSourceError = undefined;
     } catch (error) {

@@ -2,7 +2,7 @@
 import type { TransferContext } from '../pipeline/context.js';
 import { createStages, type Stages } from '../pipeline/stages.js';
 import { isLive } from '../pouchdb/internals.js';
-import { isRelativeSeq } from '../protocol/sequences.js';
+import { isRelativeSeq, seqNumber } from '../protocol/sequences.js';
 import type { Seq } from '../protocol/types.js';
 import type { Progress } from '../public-types.js';
 import { ActiveTask } from '../status/active-task.js';
@@ -102,11 +102,13 @@ export class Direction {
    */
   async saveSince(checkpointer: Checkpointer): Promise<void> {
     if (this.#unsavedSince === undefined) return;
-    if (isRelativeSeq(this.#unsavedSince)) {
-      const { update_seq: currentSeq } = await this.context.source.info();
+    const { source, options } = this.context;
+    if (isRelativeSeq(options.since)) {
+      const { update_seq: currentSeq } = await source.info();
       if (currentSeq === undefined) throw new Error('The source does not report its update_seq');
-      // Keep the result, so that a restart does not resolve `now` to a later sequence.
-      this.#unsavedSince = currentSeq;
+      // A restart must not resolve `now` to a later sequence. After a restore, it is an earlier one.
+      const hasGoneBack = seqNumber(currentSeq) < seqNumber(this.#unsavedSince);
+      if (isRelativeSeq(this.#unsavedSince) || hasGoneBack) this.#unsavedSince = currentSeq;
     }
     await checkpointer.overwrite(this.#unsavedSince);
     this.#unsavedSince = undefined;

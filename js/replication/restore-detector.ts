@@ -1,8 +1,9 @@
 // Detects that a database has lost writes, because it was restored from a backup or recreated.
 //
-// There are two checks. A checkpoint document that is older than the last known one reveals most
+// There are three checks. A checkpoint document that is older than the last known one reveals most
 // restores. It does not reveal a backup that was taken after the last checkpoint, so a sample of
-// the revisions since then is looked up on the target too.
+// the revisions since then is looked up on the target too. And before a source has a checkpoint,
+// only its `update_seq` can show that it has gone back.
 import { lacksAny, type Database } from '../database/database.js';
 import { RestartRequiredError } from '../errors.js';
 import { withRetries } from '../http/retry.js';
@@ -52,6 +53,19 @@ export class RestoreDetector {
     if (log.wasOverwritten(stored))
       throw new RestartRequiredError('Another replication overwrote the checkpoint');
     throw new RollbackError(log.database);
+  }
+
+  /**
+   * Checks a source before its first checkpoint, if requests to it have failed. PouchDB would have
+   * stopped at that failure, whereas retries may have continued across a restore.
+   *
+   * @param isRetry - An earlier try to write this checkpoint has failed.
+   * @throws {RollbackError} if the source's sequence has gone back.
+   */
+  async checkFirstWrite({ database, lastKnown }: CheckpointLog, isRetry: boolean): Promise<void> {
+    if (lastKnown || !database.isHttp) return;
+    if (!isRetry && !database.hasFailed) return;
+    if (await database.hasSeqDecreased()) throw new RollbackError(database);
   }
 
   /**

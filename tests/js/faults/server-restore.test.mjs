@@ -523,3 +523,33 @@ test(
     assert.equal((await fetch(url)).status, 404);
   },
 );
+
+for (const [description, options, failingRequest] of /** @type {const} */ ([
+  ['its first checkpoint', {}, { method: 'PUT', path: /_local/ }],
+  ['its checkpoint for `since: now`', { since: 'now' }, { method: 'PUT', path: /_local/ }],
+  ['its first download', {}, { path: /_bulk_get/ }],
+])) {
+  test(`detects a restore while a pull retries ${description}`, TIMEOUT, async (t) => {
+    const { couch, database, url } = await setupServer(t, { docs: 2 });
+    const restore = backUpDatabase(database);
+    const seqsAtBackup = [...database.seqs];
+    database.bulkDocs(makeDocs(10, 100));
+    const db = createLocalDb(t, withoutWasm);
+    const { before: reject } = faults.status(503);
+    const restoreAndReject = (...args) => {
+      restore();
+      database.seqs = seqsAtBackup;
+      return reject(...args);
+    };
+    couch.faults.add({
+      when: failingRequest,
+      action: { name: 'restore', before: restoreAndReject },
+    });
+    await db.replicate.from(url, options);
+
+    database.bulkDocs([{ _id: 'after-restore' }]);
+    await db.replicate.from(url);
+
+    assert.equal((await db.get('after-restore'))._id, 'after-restore');
+  });
+}
