@@ -14,6 +14,7 @@ import { withIdleTimeout, type IdleTimer } from '../http/idle-timeout.js';
 import type { EarlyResults } from '../http/results-parser.js';
 import {
   backoffDelay,
+  isNetworkError,
   isPermanent,
   isThrottled,
   isTimeout,
@@ -21,7 +22,7 @@ import {
   mayBeOutage,
   retryAfterOf,
 } from '../http/retry-policy.js';
-import { MAX_THROTTLED_TRIES, retryDelay } from '../http/retry.js';
+import { MAX_THROTTLED_TRIES, mayBeRateLimited, retryDelay } from '../http/retry.js';
 import { ACCEPT_JSON, JSON_HEADERS } from '../http/types.js';
 import type { Log } from '../log.js';
 import {
@@ -57,6 +58,12 @@ const TRIES_BEFORE_FALLBACK = 2;
 
 /** The same for a server that throttles. It gets more, because small pages mean more requests. */
 const THROTTLED_TRIES_BEFORE_FALLBACK = 5;
+
+/**
+ * Tries that end in a network error before PouchDB's page size is halved. The error may be a 429
+ * without CORS headers, which smaller pages would make worse, so a delayed retry comes first.
+ */
+const TRIES_BEFORE_HALVING = 3;
 
 /** The delay before the second retry of a page. The first retry is immediate. */
 const RETRY_DELAY_MS = 300;
@@ -227,13 +234,15 @@ export class HttpChangesReader implements ChangesReader {
 
   /** The rows of a truncated response are kept, and the next try continues after them. */
   async #readPageWithRetries(): Promise<void> {
+    let firstFailureAt: number | undefined;
     for (let tries = 1; ; tries++) {
       const countBefore = this.#buffer.totalCount;
       try {
         return await this.#readPage();
       } catch (error) {
         if (this.#buffer.totalCount > countBefore) tries = 1;
-        await this.#prepareRetry(error, tries);
+        firstFailureAt ??= performance.now();
+        await this.#prepareRetry(error, tries, firstFailureAt);
       }
     }
   }
@@ -261,9 +270,10 @@ export class HttpChangesReader implements ChangesReader {
   /**
    * Makes the next request for a page smaller, and waits until it may be sent.
    *
+   * @param firstFailureAt - A value of `performance.now()`.
    * @throws `error`, if the page should not be retried.
    */
-  async #prepareRetry(error: unknown, tries: number): Promise<void> {
+  async #prepareRetry(error: unknown, tries: number, firstFailureAt: number): Promise<void> {
     const { source, signal, log } = this.#options;
     const wasBuiltinRequest = this.#sizer.hasFallenBack && !this.#sizer.isLargerThanBuiltin;
     // A gateway may reject a large `limit` or an unknown parameter with any status but 401.
@@ -278,12 +288,17 @@ export class HttpChangesReader implements ChangesReader {
       timeoutFactors.set(source, Math.min(MAX_TIMEOUT_FACTOR, this.#timeoutFactor * 2));
     }
     const delayMs = retryAfterOf(error) ?? backoffDelay(tries - 1, { initialMs: RETRY_DELAY_MS });
-    if ((tries >= MAX_TRIES && wasBuiltinRequest) || delayMs > MAX_RETRY_DELAY_MS) throw error;
+    const isLimited = mayBeRateLimited(error, firstFailureAt, source.outages);
+    const maxTries = isLimited ? MAX_THROTTLED_TRIES : MAX_TRIES;
+    if ((tries >= maxTries && wasBuiltinRequest) || delayMs > MAX_RETRY_DELAY_MS) throw error;
 
-    if (wasBuiltinRequest) this.#sizer.halve();
-    else if (isTimeout(error) || isPermanent(error) || tries >= TRIES_BEFORE_FALLBACK)
+    if (wasBuiltinRequest) {
+      if (!isNetworkError(error) || tries >= TRIES_BEFORE_HALVING) this.#sizer.halve();
+    } else if (isTimeout(error) || isPermanent(error) || tries >= TRIES_BEFORE_FALLBACK) {
       this.#fallBack(error);
-    else this.#sizer.shrink();
+    } else {
+      this.#sizer.shrink();
+    }
     log.debug(`Retrying a page of changes in ${delayMs} ms`, error);
     await this.#sleep(delayMs);
   }

@@ -3,7 +3,13 @@ import { hasStatus } from '../errors.js';
 import type { Log } from '../log.js';
 import { sleep } from '../util/async.js';
 import type { OutageDetector } from './outage-detector.js';
-import { backoffDelay, classifyError, MAX_RETRY_DELAY_MS, retryAfterOf } from './retry-policy.js';
+import {
+  backoffDelay,
+  classifyError,
+  isNetworkError,
+  MAX_RETRY_DELAY_MS,
+  retryAfterOf,
+} from './retry-policy.js';
 
 /** Tries of a request that the server throttles. The delays between them add up to about 16 s. */
 export const MAX_THROTTLED_TRIES = 7;
@@ -57,6 +63,20 @@ export function retryDelay(error: unknown, failures: number): number {
   return retryAfterOf(error) ?? backoffDelay(failures, { initialMs: INITIAL_DELAY_MS });
 }
 
+/**
+ * Whether an error may be a 429 without CORS headers, which a browser reports as a network error.
+ * Unlike in an outage, some requests still get responses.
+ *
+ * @param firstFailureAt - When the request first failed, as a value of `performance.now()`.
+ */
+export function mayBeRateLimited(
+  error: unknown,
+  firstFailureAt: number,
+  outages: OutageDetector | undefined,
+): boolean {
+  return isNetworkError(error) && Boolean(outages?.hasRespondedSince(firstFailureAt));
+}
+
 function maxTriesFor(
   error: unknown,
   firstFailureAt: number,
@@ -70,8 +90,7 @@ function maxTriesFor(
     case 'timeout':
       return MAX_TIMEOUT_TRIES;
     case 'network':
-      // If other requests get responses, this may be a 429 without CORS headers.
-      return outages?.hasRespondedSince(firstFailureAt) ? MAX_THROTTLED_TRIES : MAX_TRIES;
+      return mayBeRateLimited(error, firstFailureAt, outages) ? MAX_THROTTLED_TRIES : MAX_TRIES;
     case 'invalidResponse':
     case 'serverError':
     case 'gatewayError':

@@ -68,23 +68,45 @@ describe('a rate limit whose responses have no CORS headers', () => {
     return new withWasm(url, { fetch });
   }
 
+  /**
+   * Matches the requests to an endpoint that come too soon, including the first one.
+   *
+   * @param {string} endpoint
+   * @param {number} intervalMs
+   */
+  function exceedsOnePerInterval(endpoint, intervalMs) {
+    let allowedAt;
+    return (requestUrl) => {
+      if (!requestUrl.includes(endpoint)) return false;
+      allowedAt ??= performance.now() + intervalMs;
+      if (performance.now() < allowedAt) return true;
+      allowedAt = performance.now() + intervalMs;
+      return false;
+    };
+  }
+
   test('does not make a push split its uploads into single documents', TIMEOUT, async (t) => {
     const { couch, database, url } = await setupServer(t);
     const db = createLocalDb(t, withWasm);
     await db.bulkDocs(makeDocs(500));
-    let nextUploadAt;
-    const remote = openBehindLimit(url, (requestUrl) => {
-      if (!requestUrl.endsWith('_bulk_docs')) return false;
-      nextUploadAt ??= performance.now() + 200;
-      if (performance.now() < nextUploadAt) return true;
-      nextUploadAt = performance.now() + 200;
-      return false;
-    });
+    const remote = openBehindLimit(url, exceedsOnePerInterval('_bulk_docs', 200));
 
     await db.replicate.to(remote);
 
     assert.equal(database.docs.size, 500);
     assert.ok(couch.countRequests() <= 30, `${couch.countRequests()} requests`);
+  });
+
+  test('does not make the pages of the feed shrink to single rows', TIMEOUT, async (t) => {
+    const { couch, url } = await setupServer(t, { docs: 2_000 });
+    const db = createLocalDb(t, withWasm);
+    const remote = openBehindLimit(url, exceedsOnePerInterval('_changes', 200));
+
+    const result = await db.replicate.from(remote);
+
+    assert.equal(result.docs_written, 2_000);
+    const pageCount = couch.log.filter(({ path }) => path.endsWith('_changes')).length;
+    assert.ok(pageCount <= 21, `${pageCount} pages`);
   });
 
   test('is waited out by a checkpoint while other requests succeed', TIMEOUT, async (t) => {
