@@ -535,11 +535,10 @@ for (const [description, options, failingRequest] of /** @type {const} */ ([
     const seqsAtBackup = [...database.seqs];
     database.bulkDocs(makeDocs(10, 100));
     const db = createLocalDb(t, withoutWasm);
-    const { before: reject } = faults.status(503);
-    const restoreAndReject = (...args) => {
+    const restoreAndReject = () => {
       restore();
       database.seqs = seqsAtBackup;
-      return reject(...args);
+      return { status: 503, headers: {}, body: { error: 'unavailable' } };
     };
     couch.faults.add({
       when: failingRequest,
