@@ -25,6 +25,8 @@ export class StatsCollector {
   #bytesSent = 0;
   #failures = 0;
   #retries = 0;
+  /** Failures that are not part of the public statistics. */
+  #otherFailures = 0;
   #docsWritten = 0;
   #usedSingleGets = false;
   /** Revisions that the feed listed but the source no longer has, as `id@rev`. */
@@ -90,6 +92,12 @@ export class StatsCollector {
     return processedCount + Math.floor(this.#bytesReceived / BYTES_PER_ACTIVITY);
   }
 
+  /** A number that grows with every failure. One failure may be counted more than once. */
+  get failureCount(): number {
+    const { failures, retries } = this.snapshot();
+    return failures + retries + this.#otherFailures;
+  }
+
   recordRequest(kind: RequestKind, bytesReceived: number): void {
     this.#requests[kind] = (this.#requests[kind] ?? 0) + 1;
     this.#bytesReceived += bytesReceived;
@@ -98,6 +106,11 @@ export class StatsCollector {
   recordFailedRequest(kind: RequestKind): void {
     this.recordRequest(kind, 0);
     this.#failures += 1;
+  }
+
+  /** Counts an interrupted feed, or a response that lacks a requested revision. */
+  recordOtherFailure(): void {
+    this.#otherFailures += 1;
   }
 
   recordBytesReceived(byteCount: number): void {

@@ -121,6 +121,8 @@ export interface HttpReaderOptions {
   batchSize: number | undefined;
   /** The target size of a page whose rows include documents. */
   targetPageBytes: number;
+  /** See `PipelineOptions`. */
+  onPosition?: (seq: Seq) => void;
   /** Is called when a live feed resumes waiting for changes after a failed or aborted request. */
   onReconnect?: (interruption: Interruption) => void;
   stats: StatsCollector;
@@ -265,6 +267,7 @@ export class HttpChangesReader implements ChangesReader {
     this.#sizer.grow(rowCount);
     if (rowCount === 0) this.#buffer.markEnd(lastSeq);
     else if (seqOfLastRow !== undefined && pending === 0) this.#buffer.markEnd();
+    this.#options.onPosition?.(this.#buffer.lastSeq);
   }
 
   /**
@@ -415,6 +418,7 @@ export class HttpChangesReader implements ChangesReader {
       const wasOutage = !this.#longPoll?.isReplaced && mayBeOutage(error);
       this.#interruption = { wasOutage: wasOutage || Boolean(this.#interruption?.wasOutage) };
       this.#scannedSeq = undefined;
+      this.#options.stats.recordOtherFailure();
       throw error;
     } finally {
       unlink();
@@ -492,6 +496,7 @@ export class HttpChangesReader implements ChangesReader {
     const hasAdvanced = this.#buffer.add(rows, seqOfLastRow);
     if (!hasAdvanced) throw badShapeError(this.#context, 'the page does not advance the sequence');
     if (rows.length > 0) this.#scannedSeq = undefined;
+    this.#options.onPosition?.(this.#buffer.lastSeq);
     this.#adaptToBodies(rows);
     this.#updated.notifyAll();
   }

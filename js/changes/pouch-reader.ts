@@ -35,6 +35,8 @@ export interface PouchReaderOptions {
   filter: (change: Change) => boolean;
   /** See `RowListeners`. The row has not been filtered. */
   onLateRow: (row: RawChange) => void;
+  /** See `PipelineOptions`. */
+  onPosition?: (seq: Seq) => void;
   /** End after this many pages that were not full, even if the app keeps adding changes. */
   maxTailReads?: number;
   signal: AbortSignal;
@@ -86,8 +88,10 @@ export class PouchChangesReader implements ChangesReader {
     onAbort(options.signal, () => this.#currentFeed?.cancel?.());
   }
 
-  next(): Promise<ChangesPage> {
-    return this.#phase === 'catchingUp' ? this.#readPage() : this.#waitForChanges();
+  async next(): Promise<ChangesPage> {
+    const page = await (this.#phase === 'catchingUp' ? this.#readPage() : this.#waitForChanges());
+    this.#options.onPosition?.(page.lastSeq);
+    return page;
   }
 
   /** Does nothing, because PouchDB's live feed cannot be asked to check. */

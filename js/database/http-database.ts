@@ -26,7 +26,6 @@ import { HttpSetup, runSetupOnly } from '../pouchdb/http-setup.js';
 import type { DatabaseOptions, Method, PouchInstance } from '../pouchdb/internals.js';
 import { isBuiltinMethod, isWrapped, withWrappers } from '../pouchdb/wrappers.js';
 import { parseDatabaseInfo, parseServerInfo, type ServerInfo } from '../protocol/database-info.js';
-import { seqNumber } from '../protocol/sequences.js';
 import type { DatabaseInfo, Doc, NewDoc, RevsDiff, RevsDiffRequest } from '../protocol/types.js';
 import type { RequestKind, StatsCollector } from '../stats.js';
 import { createChildController, fromCallback, sleep } from '../util/async.js';
@@ -142,9 +141,9 @@ export class HttpDatabase {
     return this.#client.abortGraceMs;
   }
 
-  /** Whether any request has got no response, or a 5xx status. */
-  get hasFailed(): boolean {
-    return this.#client.hasFailed;
+  /** See {@link HttpClient.failureCount}. */
+  get failureCount(): number {
+    return this.#client.failureCount;
   }
 
   get outages(): OutageDetector {
@@ -374,9 +373,7 @@ export class HttpDatabase {
   info(): Promise<DatabaseInfo> {
     if (!this.isUnmodified('info')) return this.pouch.info();
     const info = (this.#info ??= this.#fetchInfo());
-    const forget = () => {
-      this.#info = undefined;
-    };
+    const forget = () => this.forgetInfo();
     // A response without `update_seq` comes from a proxy, not from the database.
     info.then(({ update_seq }) => update_seq ?? forget(), forget);
     return info;
@@ -387,17 +384,9 @@ export class HttpDatabase {
     return this.#info?.catch(() => undefined);
   }
 
-  /**
-   * Whether `update_seq` is now lower than in the cached information, which is then replaced. Sends
-   * no request if nothing is cached.
-   */
-  async hasSeqDecreased(): Promise<boolean> {
-    const earlier = await this.cachedInfo();
-    if (!earlier) return false;
-    const current = await this.#fetchInfo();
-    const hasDecreased = seqNumber(current.update_seq) < seqNumber(earlier.update_seq);
-    if (hasDecreased) this.#info = Promise.resolve(current);
-    return hasDecreased;
+  /** Makes the next {@link info} call send a request. */
+  forgetInfo(): void {
+    this.#info = undefined;
   }
 
   /**

@@ -70,7 +70,7 @@ export class HttpClient {
   #requestController = createAbortController();
   /** Aborts later than `#requestController`, so that the final checkpoint can be written. */
   #checkpointController = createAbortController();
-  #hasFailed = false;
+  #failureCount = 0;
   /** The network has changed, and no request has been sent since. */
   #needsProbe = false;
 
@@ -90,9 +90,11 @@ export class HttpClient {
     return this.#requestController.signal;
   }
 
-  /** Whether any request has got no response, or a 5xx status. */
-  get hasFailed(): boolean {
-    return this.#hasFailed;
+  /**
+   * Grows whenever a request that is not optional gets no response, a broken one, or a 5xx status.
+   */
+  get failureCount(): number {
+    return this.#failureCount;
   }
 
   /**
@@ -164,6 +166,7 @@ export class HttpClient {
       });
     } catch (error) {
       if (error instanceof CutoffError) controller.abort();
+      else if (!settings.isOptional) this.#failureCount += 1;
       throw error;
     } finally {
       unlink();
@@ -247,7 +250,8 @@ export class HttpClient {
     } finally {
       const isUnanswered = outcome.status === undefined && !signal.aborted;
       if (isUnanswered && !isOptional) this.outages.recordFailure();
-      this.#hasFailed ||= outcome.status === undefined || outcome.status >= 500;
+      const hasFailed = outcome.status === undefined || outcome.status >= 500;
+      if (hasFailed && !isOptional) this.#failureCount += 1;
       releaseSlot?.(outcome);
     }
   }

@@ -46,6 +46,8 @@ export interface PipelineOptions {
   isDiffOnly?: boolean;
   /** See `PouchReaderOptions`. */
   maxTailReads?: number;
+  /** Is called as soon as the source has named a position, even if its page has to wait. */
+  onPosition?: (seq: Seq) => void;
   /** See `HttpReaderOptions`. */
   onReconnect?: (interruption: Interruption) => void;
   /** Stops all work. The pipeline holds connections and WebAssembly memory until it aborts. */
@@ -113,10 +115,7 @@ export class Pipeline {
     );
     this.#reader = createReader(options, this.#filter, (row) => this.#queueLateRow(row));
     this.#shortcuts = new DiffShortcuts(context, stages.differ, hints);
-    this.#readFeed().catch((error: unknown) => {
-      this.#failure = { error };
-      this.#produced.notifyAll();
-    });
+    this.#readFeed().catch((error: unknown) => this.stopReading(error));
   }
 
   /** Whether reading the feed has failed. */
@@ -166,6 +165,12 @@ export class Pipeline {
     }
   }
 
+  /** Makes {@link nextBatch} throw `error` after the batches that are already prepared. */
+  stopReading(error: unknown): void {
+    this.#failure ??= { error };
+    this.#produced.notifyAll();
+  }
+
   /** Ends all backoffs, and checks the feed for changes at once. */
   pollNow(): void {
     this.#options.stages.retryQueue.retryNow();
@@ -180,7 +185,7 @@ export class Pipeline {
     while (true) {
       while (this.#isQueueFull(isCaughtUp) && !this.#signal.aborted)
         await this.#consumed.wait(this.#signal);
-      if (this.#signal.aborted) return;
+      if (this.#signal.aborted || this.#failure) return;
       const page = await this.#readRelevantChanges();
       if (page.changes.length === 0 && !page.isEnd) {
         this.#skip(page);
@@ -344,14 +349,20 @@ export class Pipeline {
 }
 
 function createReader(
-  { context, since, isDiffOnly, maxTailReads, onReconnect, signal }: PipelineOptions,
+  { context, since, isDiffOnly, maxTailReads, onPosition, onReconnect, signal }: PipelineOptions,
   filter: (change: Change) => boolean,
   onLateRow: (row: RawChange) => void,
 ): ChangesReader {
   const { source, options, pluginOptions, stats, log } = context;
   // Without documents, small batches would only cost requests.
   const batchSize = isDiffOnly ? undefined : batchSizeOf(context);
-  const common = { changesOptions: toChangesOptions(options), since, batchSize, signal };
+  const common = {
+    changesOptions: toChangesOptions(options),
+    since,
+    batchSize,
+    onPosition,
+    signal,
+  };
   if (hasBuiltinHttpFeed(source)) {
     const targetPageBytes = maxReadTargetOf(pluginOptions);
     const reader = new HttpChangesReader({

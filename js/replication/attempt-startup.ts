@@ -23,6 +23,7 @@ import { Attempt } from './attempt.js';
 import type { CatchUpWait } from './catch-up-lock.js';
 import { Checkpointer, waitForFinalCheckpoint, type StartingPoint } from './checkpointer.js';
 import type { Direction } from './direction.js';
+import { UnconfirmedFeedError, type FeedGuard } from './feed-guard.js';
 
 export interface StartupOptions {
   direction: Direction;
@@ -66,10 +67,13 @@ interface RunningPipeline {
 export class AttemptStartup {
   readonly #options: StartupOptions;
   readonly #direction: Direction;
+  readonly #feedGuard: FeedGuard;
   /** The pipeline that was started from a guess. */
   #speculative: RunningPipeline | undefined;
   #priorityRevisions: Promise<Set<string>> | undefined;
   #checkpointer: Checkpointer | undefined;
+  /** The pipeline that the attempt uses, once that is decided. */
+  #pipeline: Pipeline | undefined;
   #replicationId: string | undefined;
   /** Set if another tab was catching up when the attempt started. */
   #catchUpWait: CatchUpWait | undefined;
@@ -77,13 +81,16 @@ export class AttemptStartup {
   constructor(options: StartupOptions) {
     this.#options = options;
     this.#direction = options.direction;
+    this.#feedGuard = options.direction.createFeedGuard(options.signal);
   }
 
   /** @throws if a database fails, or the signal aborts. */
   async run(): Promise<Attempt> {
-    const { hooks, remoteState, catchUpLock, name } = this.#direction;
+    const { context, hooks, remoteState, catchUpLock, name } = this.#direction;
+    const { needsEarlyCheckpoint } = this.#feedGuard;
     await hooks.waitForTurn();
     if (this.#options.isRetry) remoteState?.reset();
+    if (needsEarlyCheckpoint && context.source.isHttp) context.source.forgetInfo();
     if (catchUpLock) this.#catchUpWait = await catchUpLock.startAttempt(name, this.#options.signal);
 
     const guess = await this.#guessStart();
@@ -101,9 +108,11 @@ export class AttemptStartup {
     throwIfAborted(this.#options.signal);
     const { since, sharesSession: hasRunBefore } = startingPoint;
     const resumeSeq = this.#direction.stages.retryQueue.resume(checkpointer.fingerprint);
+    if (needsEarlyCheckpoint) await this.#writeEarlyCheckpoint(checkpointer);
     const running =
       confirmed ??
       this.#replacePipeline({ since: resumeSeq ?? since, isTargetEmpty, hasRunBefore });
+    this.#pipeline = running.pipeline;
     return this.#createAttempt(running, checkpointer, since);
   }
 
@@ -254,7 +263,7 @@ export class AttemptStartup {
   }
 
   #createCheckpointer(replicationId: string): Checkpointer {
-    const { onError, signal } = this.#options;
+    const { signal } = this.#options;
     const { context, restoreDetector, ownCheckpoint } = this.#direction;
     const { source, target, options, log } = context;
     throwIfAborted(signal);
@@ -266,16 +275,33 @@ export class AttemptStartup {
       replicationId,
       mode,
       restoreDetector,
+      feedGuard: this.#feedGuard,
       ownCheckpoint,
-      onError,
+      onError: (error) => this.#onCheckpointError(error),
       log,
       signal,
     });
   }
 
+  #onCheckpointError(error: unknown): void {
+    // The documents that are on their way are valid either way, and would be downloaded again.
+    if (error instanceof UnconfirmedFeedError && this.#pipeline) this.#pipeline.stopReading(error);
+    else this.#options.onError(error);
+  }
+
+  /** See {@link FeedGuard.needsEarlyCheckpoint}. */
+  async #writeEarlyCheckpoint(checkpointer: Checkpointer): Promise<void> {
+    const { source, log } = this.#direction.context;
+    const info = await source.info().catch(log.ignoreFailureOf("Reading the source's sequence"));
+    checkpointer.touch({ isUrgent: true });
+    await checkpointer.flush();
+    throwIfAborted(this.#options.signal);
+    this.#feedGuard.confirmUpTo(info?.update_seq);
+  }
+
   async #readCheckpoints(replicationId: string, actualId: Promise<string>): Promise<Checkpoints> {
     const checkpointer = this.#createCheckpointer(replicationId);
-    await this.#direction.saveSince(checkpointer);
+    await this.#direction.saveSince(checkpointer, this.#feedGuard);
     const reading = checkpointer.read();
     this.#direction.hooks.onFirstRequestsSent();
     const startingPoint = await reading;
@@ -334,6 +360,7 @@ export class AttemptStartup {
     const tracker =
       isPush && remoteState ? new PushTracker(remoteState, context.options, since) : undefined;
     const controller = createChildController(this.#options.signal);
+    this.#feedGuard.startAt(since);
     const pipeline = new Pipeline({
       context,
       stages,
@@ -345,6 +372,7 @@ export class AttemptStartup {
         uploads: tracker,
         priorityRevisions: this.#priorityRevisions,
       },
+      onPosition: (seq) => this.#feedGuard.recordPosition(seq),
       onReconnect: (interruption) => this.#onReconnect(interruption),
       signal: controller.signal,
     });
@@ -403,6 +431,7 @@ export class AttemptStartup {
       since,
       pipeline,
       checkpointer,
+      feedGuard: this.#feedGuard,
       tracker,
       onIdle,
       requestRestart,

@@ -15,6 +15,7 @@ import type { PushTracker } from '../uploads/push-tracker.js';
 import { throwIfAborted } from '../util/async.js';
 import type { Checkpointer } from './checkpointer.js';
 import type { Direction } from './direction.js';
+import type { FeedGuard } from './feed-guard.js';
 import type { Task, TaskResult } from './state-machine.js';
 
 /**
@@ -29,6 +30,7 @@ export interface AttemptParts {
   since: Seq;
   pipeline: Pipeline;
   checkpointer: Checkpointer;
+  feedGuard: FeedGuard;
   /** Only for a push to a server. */
   tracker: PushTracker | undefined;
   /** Is called when a live replication starts to wait. See `NextBatchCallbacks`. */
@@ -45,6 +47,7 @@ export class Attempt implements PushAttempt {
   readonly #direction: Direction;
   readonly #pipeline: Pipeline;
   readonly #checkpointer: Checkpointer;
+  readonly #feedGuard: FeedGuard;
   readonly #onIdle: (error: unknown) => void;
   readonly #requestRestart: (reason: string) => void;
   readonly #signal: AbortSignal;
@@ -59,6 +62,7 @@ export class Attempt implements PushAttempt {
     this.#direction = parts.direction;
     this.#pipeline = parts.pipeline;
     this.#checkpointer = parts.checkpointer;
+    this.#feedGuard = parts.feedGuard;
     this.#onIdle = parts.onIdle;
     this.#requestRestart = parts.requestRestart;
     this.#signal = parts.signal;
@@ -225,6 +229,7 @@ export class Attempt implements PushAttempt {
     if (isEnd || (this.#hasReachedEnd && !pending)) await this.#finishCatchingUp();
     if (isEnd) {
       this.#hasReachedEnd = true;
+      this.#feedGuard.markCaughtUp();
       this.tracker?.markCaughtUp();
       if (!isLive(options)) throwIfSet(this.#checkpointer.localSourceError);
     }

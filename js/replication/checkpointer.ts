@@ -21,6 +21,7 @@ import { isRelativeSeq } from '../protocol/sequences.js';
 import type { Seq } from '../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted } from '../util/async.js';
 import { CheckpointLog } from './checkpoint-log.js';
+import type { FeedGuard } from './feed-guard.js';
 import type { OwnCheckpoint } from './own-checkpoint.js';
 import type { RestoreDetector } from './restore-detector.js';
 
@@ -49,6 +50,7 @@ export interface CheckpointerOptions {
   /** PouchDB's `checkpoint` option. */
   mode: ReplicateOptions['checkpoint'];
   restoreDetector: RestoreDetector;
+  feedGuard: FeedGuard;
   /** Only for a replication with a filter. */
   ownCheckpoint: OwnCheckpoint | undefined;
   /** Is called if a write or a check in the background fails. */
@@ -243,12 +245,13 @@ export class Checkpointer {
     const sourceLog = this.#sourceLog;
     const expected = sourceLog?.lastKnown;
     if (!sourceLog || !expected) return;
+    const { restoreDetector, onError, signal } = this.#options;
     const check = (stored: CheckpointDoc | undefined) => {
       // A write in the meantime has made the same check, and `stored` may be from before it.
-      if (sourceLog.lastKnown === expected && !this.#options.signal.aborted)
-        this.#checkDocument(sourceLog, stored);
+      if (sourceLog.lastKnown === expected && !signal.aborted)
+        restoreDetector.checkDocument(sourceLog, stored);
     };
-    sourceLog.peek().then(check).catch(this.#options.onError);
+    sourceLog.peek().then(check).catch(onError);
   }
 
   /**
@@ -404,7 +407,7 @@ export class Checkpointer {
     let earlyCheck: Promise<void> | undefined;
 
     const check = async (stored: CheckpointDoc | undefined, isRetry: boolean) => {
-      this.#checkDocument(targetLog, stored);
+      this.#checkWrite(targetLog, stored);
       canSkipSamples &&= !isRetry && this.#samples.length === 1;
       if (canSkipSamples || (hasLocalCheckpoint && !isAwaited)) return;
       // If the replication is waiting, checking alongside the write saves it a round trip.
@@ -419,14 +422,11 @@ export class Checkpointer {
   async #writeSource(position: CheckpointPosition): Promise<void> {
     const sourceLog = this.#writableSourceLog;
     if (!sourceLog) return;
-    const { restoreDetector, signal } = this.#options;
-    const check = async (stored: CheckpointDoc | undefined, isRetry: boolean) => {
-      // Once the attempt has ended, only requests for checkpoints are sent.
-      if (!signal.aborted) await restoreDetector.checkFirstWrite(sourceLog, isRetry);
-      this.#checkDocument(sourceLog, stored);
-    };
+    const check = (stored: CheckpointDoc | undefined) => this.#checkWrite(sourceLog, stored);
+    const confirmFeed = this.#options.feedGuard.prepareConfirmation();
     try {
-      if (!(await sourceLog.write(position, { check }))) this.#isPositionSaved = false;
+      if (await sourceLog.write(position, { check })) confirmFeed();
+      else this.#isPositionSaved = false;
       this.#localSourceError = undefined;
     } catch (error) {
       this.#handleSourceError(error);
@@ -452,12 +452,13 @@ export class Checkpointer {
   /**
    * @throws {RestartRequiredError} if the new checkpoint could cover changes that were not written.
    */
-  #checkDocument(log: CheckpointLog, stored: CheckpointDoc | undefined): void {
+  #checkWrite(log: CheckpointLog, stored: CheckpointDoc | undefined): void {
     // The app's `since` must not make later replications skip changes if this one never started.
     if (this.#isOverwriting && this.#options.signal.aborted) {
       throw new RestartRequiredError('The replication ended before `since` was stored');
     }
     this.#options.restoreDetector.checkDocument(log, stored);
+    this.#options.feedGuard.check();
   }
 }
 

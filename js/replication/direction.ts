@@ -11,6 +11,7 @@ import type { RemoteState } from '../uploads/remote-state.js';
 import type { CatchUpLock, DirectionName } from './catch-up-lock.js';
 import type { Checkpointer } from './checkpointer.js';
 import type { Replication } from './emitters.js';
+import { FeedGuard } from './feed-guard.js';
 import { OwnCheckpoint } from './own-checkpoint.js';
 import { RestoreDetector } from './restore-detector.js';
 
@@ -61,6 +62,7 @@ export class Direction {
   /** The app's `since` option, until it has been stored as the checkpoint. */
   #unsavedSince: Seq | undefined;
   #wasSeqUnstable = false;
+  #latestFeedGuard: FeedGuard | undefined;
 
   constructor({ context, replication, remoteState, catchUpLock, hooks }: DirectionOptions) {
     const { source, target, options, stats } = context;
@@ -97,15 +99,23 @@ export class Direction {
     this.replication.emit('progress', this.#progressMeter.measure(phase));
   }
 
+  /** @param signal - Aborts when the new attempt ends. */
+  createFeedGuard(signal: AbortSignal): FeedGuard {
+    const previous = this.#latestFeedGuard;
+    this.#latestFeedGuard = new FeedGuard({ context: this.context, previous, signal });
+    return this.#latestFeedGuard;
+  }
+
   /**
    * Stores the app's `since` as the checkpoint, as PouchDB does. Later attempts resume from there.
    */
-  async saveSince(checkpointer: Checkpointer): Promise<void> {
+  async saveSince(checkpointer: Checkpointer, feedGuard: FeedGuard): Promise<void> {
     if (this.#unsavedSince === undefined) return;
     const { source, options } = this.context;
     if (isRelativeSeq(options.since)) {
       const { update_seq: currentSeq } = await source.info();
       if (currentSeq === undefined) throw new Error('The source does not report its update_seq');
+      feedGuard.recordPosition(currentSeq);
       // A restart must not resolve `now` to a later sequence. After a restore, it is an earlier one.
       const hasGoneBack = seqNumber(currentSeq) < seqNumber(this.#unsavedSince);
       if (isRelativeSeq(this.#unsavedSince) || hasGoneBack) this.#unsavedSince = currentSeq;

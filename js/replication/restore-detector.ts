@@ -1,9 +1,9 @@
 // Detects that a database has lost writes, because it was restored from a backup or recreated.
 //
-// There are three checks. A checkpoint document that is older than the last known one reveals most
+// There are two checks. A checkpoint document that is older than the last known one reveals most
 // restores. It does not reveal a backup that was taken after the last checkpoint, so a sample of
-// the revisions since then is looked up on the target too. And before a source has a checkpoint,
-// only its `update_seq` can show that it has gone back.
+// the revisions since then is looked up on the target too. For such a backup of the source,
+// see feed-guard.ts.
 import { lacksAny, type Database } from '../database/database.js';
 import { RestartRequiredError } from '../errors.js';
 import { withRetries } from '../http/retry.js';
@@ -56,19 +56,6 @@ export class RestoreDetector {
   }
 
   /**
-   * Checks a source before its first checkpoint, if requests to it have failed. PouchDB would have
-   * stopped at that failure, whereas retries may have continued across a restore.
-   *
-   * @param isRetry - An earlier try to write this checkpoint has failed.
-   * @throws {RollbackError} if the source's sequence has gone back.
-   */
-  async checkFirstWrite({ database, lastKnown }: CheckpointLog, isRetry: boolean): Promise<void> {
-    if (lastKnown || !database.isHttp) return;
-    if (!isRetry && !database.hasFailed) return;
-    if (await database.hasSeqDecreased()) throw new RollbackError(database);
-  }
-
-  /**
    * After a successful write, re-enables the document check if reads turn out not to be cached.
    */
   async resetIfReadsAreFresh(log: CheckpointLog): Promise<void> {
@@ -104,7 +91,7 @@ export class RestoreDetector {
 
   /** A restore usually comes with an outage, which retries may have hidden. */
   get #hasTargetFailed(): boolean {
-    return this.#target.isHttp && this.#target.hasFailed;
+    return this.#target.isHttp && this.#target.failureCount > 0;
   }
 
   #selectSamples(samples: Sample[]): Sample[] {

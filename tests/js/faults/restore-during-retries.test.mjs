@@ -1,0 +1,139 @@
+// Tests a source that is restored while a pull retries a request. The restored server reuses its
+// sequences, so a checkpoint from the feed that was read before would skip new documents for good.
+// The built-in replicator avoids that by stopping at the failure.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { backUpDatabase } from '../../support/backup.mjs';
+import { faults } from '../../support/fake-couchdb/index.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { waitForEvent } from '../../support/record-events.mjs';
+import '../../support/virtual-time.mjs';
+
+const { withWasm, withoutWasm } = getPouchVariants(9);
+const TIMEOUT = { timeout: 30_000 };
+const DOWNLOAD = { path: /_bulk_get/ };
+const CHECKPOINT_WRITE = { method: 'PUT', path: /_local/ };
+
+/**
+ * Takes a backup, adds ten documents, and restores the backup at the next matching request. The
+ * server then gets 15 other documents, so that its sequence does not reveal the restore.
+ */
+function restoreAt({ couch, database }, fault, { isRejected = true } = {}) {
+  const restore = backUpDatabase(database);
+  const seqsAtBackup = [...database.seqs];
+  database.bulkDocs(makeDocs(10, 100));
+  const before = () => {
+    restore();
+    database.seqs = seqsAtBackup;
+    database.bulkDocs(makeDocs(15, 200));
+    return isRejected ? { status: 503, headers: {}, body: { error: 'unavailable' } } : undefined;
+  };
+  return couch.faults.add({ ...fault, action: { name: 'restore', before } });
+}
+
+async function listMissing(db, database) {
+  const { rows } = await db.allDocs();
+  return [...database.docs.keys()].filter((id) => !rows.some((row) => row.id === id));
+}
+
+const CASES = {
+  'a download': { fault: { when: DOWNLOAD } },
+  'a download that finds nothing': { fault: { when: DOWNLOAD }, isRejected: false },
+  'a download with only a local checkpoint': {
+    fault: { when: DOWNLOAD },
+    options: { checkpoint: 'target' },
+  },
+  'a download after a backup that has the checkpoint': {
+    fault: { when: DOWNLOAD },
+    hasPulledBefore: true,
+  },
+  'the first checkpoint': { fault: { when: CHECKPOINT_WRITE } },
+  'a later checkpoint': { fault: { when: CHECKPOINT_WRITE }, hasPulledBefore: true },
+};
+
+for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+  for (const [name, { fault, options, hasPulledBefore, isRejected }] of Object.entries(CASES)) {
+    test(`${variant}: skips nothing after a restore during ${name}`, TIMEOUT, async (t) => {
+      const server = await setupServer(t, { docs: 2 });
+      const db = createLocalDb(t, PouchDB);
+      if (hasPulledBefore) await db.replicate.from(server.url, options);
+      const restore = restoreAt(server, fault, { isRejected });
+
+      await db.replicate.from(server.url, options);
+
+      assert.equal(restore.hits, 1);
+      assert.deepEqual(await listMissing(db, server.database), []);
+    });
+  }
+
+  test(`${variant}: skips nothing after a restore during a live pull`, TIMEOUT, async (t) => {
+    const server = await setupServer(t, { docs: 2 });
+    const db = createLocalDb(t, PouchDB);
+    const pull = db.replicate.from(server.url, { live: true });
+    await waitForEvent(pull, 'paused');
+
+    restoreAt(server, { when: DOWNLOAD });
+    await sleep(30_000);
+
+    assert.deepEqual(await listMissing(db, server.database), []);
+    pull.cancel();
+  });
+
+  test(`${variant}: a cancelled pull does not store a doubtful position`, TIMEOUT, async (t) => {
+    const server = await setupServer(t, { docs: 2 });
+    const db = createLocalDb(t, PouchDB);
+    restoreAt(server, { when: DOWNLOAD, after: 3 });
+    const pull = db.replicate.from(server.url, { batch_size: 3, fastSync: { concurrency: 1 } });
+    pull.on('checkpoint', ({ checkpoint }) => {
+      if (parseInt(checkpoint, 10) >= 9) pull.cancel();
+    });
+    await pull;
+
+    await db.replicate.from(server.url);
+
+    assert.deepEqual(await listMissing(db, server.database), []);
+  });
+
+  test(`${variant}: restarts only once if every third download fails`, TIMEOUT, async (t) => {
+    const { couch, database, url } = await setupServer(t, { docs: 1_000 });
+    let downloadCount = 0;
+    couch.faults.add({
+      when: ({ path }) => path.endsWith('_bulk_get') && ++downloadCount % 3 === 0,
+      times: Infinity,
+      action: faults.html(502),
+    });
+    const db = createLocalDb(t, PouchDB);
+    const warnings = [];
+    const logger = { debug() {}, warn: (message) => warnings.push(message) };
+
+    const result = await db.replicate.from(url, { batch_size: 20, fastSync: { logger } });
+
+    assert.equal(result.docs_written, 1_000);
+    assert.deepEqual(await listMissing(db, database), []);
+    assert.equal(warnings.filter((message) => message.includes('Restarting')).length, 1);
+  });
+}
+
+test('an outage of an idle live pull causes no restart', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t, { docs: 2 });
+  const db = createLocalDb(t, withWasm);
+  const warnings = [];
+  const logger = { debug() {}, warn: (message) => warnings.push(message) };
+  const pull = db.replicate.from(url, { live: true, retry: true, fastSync: { logger } });
+  await waitForEvent(pull, 'paused');
+  await sleep(5_000);
+  couch.goOffline();
+  await couch.goOnline();
+  await sleep(5_000);
+
+  database.put({ _id: 'after' });
+  await sleep(5_000);
+
+  assert.deepEqual(await listMissing(db, database), []);
+  assert.ok(!warnings.some((message) => message.includes('Restarting')), warnings.join('\n'));
+  pull.cancel();
+});
