@@ -66,6 +66,17 @@ export class RestartRequiredError extends FastSyncError {
   }
 }
 
+/**
+ * A wrapper of `db.changes()` has not emitted all rows of its result, so it is unknown which ones
+ * may be transferred. A replication continues with the built-in replicator, and `verify()` rejects.
+ */
+export class WithheldEventsError extends FastSyncError {
+  constructor() {
+    const message = 'A wrapper of db.changes() withholds or delays `change` events';
+    super(message, { code: 'fast_sync_events_withheld' });
+  }
+}
+
 /** Describes a request for error messages. */
 export interface RequestContext {
   /** What the request is for, such as `Fetching documents`. */

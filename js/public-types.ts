@@ -179,8 +179,8 @@ export interface Status {
   lastSync: Date | null;
   /**
    * The number of documents that are waiting for their upload; see {@link pendingUploads}. It is
-   * `null` until the first count, and if the replication does not upload to a server. It is updated
-   * after each edit, and every ten seconds during a download. Before you delete data, call
+   * `null` until the first count, and if the plugin does not upload to a server. It is updated after
+   * each edit, and every ten seconds during a download. Before you delete data, call
    * {@link pendingUploads} or {@link verify} instead.
    */
   pendingUploads: number | null;
@@ -296,6 +296,7 @@ export type ErrorCode =
   | 'fast_sync_bad_shape'
   | 'fast_sync_row'
   | 'fast_sync_restarts'
+  | 'fast_sync_events_withheld'
   | 'fast_sync_attachment'
   | 'fast_sync_storage_full'
   | 'fast_sync_database_closed'

@@ -1,13 +1,11 @@
 // Takes the rows of a `db.changes()` call from its `change` events, as PouchDB's replicator does. A
 // wrapper may hide or transform rows there, and leave the call's result as it is.
+import { WithheldEventsError } from '../errors.js';
 import type { ChangesFeed, ChangesResult } from '../pouchdb/internals.js';
 import type { RawChange } from '../protocol/types.js';
 import { Notifier, throwIfAborted } from '../util/async.js';
 
-/**
- * How long to wait for the next event if the result has more rows. An asynchronous wrapper may pass
- * it on later, or never. PouchDB does not wait, but accepts an event until the replication ends.
- */
+/** How long an asynchronous wrapper may take for the next event, if the result has more rows. */
 const LATE_EVENT_MS = 1_000;
 
 /**
@@ -16,11 +14,15 @@ const LATE_EVENT_MS = 1_000;
  */
 export interface RowListeners {
   onRow: (row: RawChange, pending?: number) => void;
-  /** Receives the events that arrive after {@link readFeed} has stopped waiting for them. */
+  /** Receives further events after {@link readFeed} has resolved. The result lacks their rows. */
   onLateRow: (row: RawChange) => void;
 }
 
-/** Resolves with the result of the feed, after its events. */
+/**
+ * Resolves with the result of the feed, after its events.
+ *
+ * @throws {WithheldEventsError} if there are fewer events than rows.
+ */
 export async function readFeed(
   feed: ChangesFeed,
   { onRow, onLateRow }: RowListeners,
@@ -46,7 +48,8 @@ export async function readFeed(
     previousCount = rowCount;
     await received.wait(signal, LATE_EVENT_MS);
   }
-  isWaiting = false;
   throwIfAborted(signal);
+  if (rowCount < result.results.length) throw new WithheldEventsError();
+  isWaiting = false;
   return result;
 }

@@ -54,6 +54,7 @@ const CLASS_BY_CODE = new Map<string | undefined, ErrorClass>([
   ['fast_sync_bad_json', 'invalidResponse'],
   ['fast_sync_bad_shape', 'invalidResponse'],
   ['fast_sync_restarts', 'permanent'],
+  ['fast_sync_events_withheld', 'permanent'],
   ['fast_sync_storage_full', 'permanent'],
   ['fast_sync_database_closed', 'permanent'],
 ]);

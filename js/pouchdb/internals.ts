@@ -297,15 +297,21 @@ export interface ReplicationStub {
   activeTasks: Pick<ActiveTasks, 'remove'>;
 }
 
+/** What the built-in `PouchDB.replicate` returns. */
+export interface BuiltinReplication extends EventEmitter, Pick<Promise<unknown>, 'catch'> {
+  state: string;
+  cancel(): void;
+}
+
 /** `PouchDB.replicate` or `PouchDB.sync`. */
-export interface ReplicateFunction<Database = DatabaseArgument> {
+export interface ReplicateFunction<Database = DatabaseArgument, Result = unknown> {
   (
     this: PouchConstructor,
     source: Database,
     target: Database,
     options?: SyncOptions | Callback | null,
     callback?: Callback,
-  ): Pick<Promise<unknown>, 'catch'>;
+  ): Result;
 }
 
 export interface ReplicateFunctions {
@@ -313,7 +319,10 @@ export interface ReplicateFunctions {
   sync: ReplicateFunction;
 }
 
-export type BuiltinReplicate = ReplicateFunction<DatabaseArgument | ReplicationStub>;
+export type BuiltinReplicate = ReplicateFunction<
+  DatabaseArgument | ReplicationStub,
+  BuiltinReplication
+>;
 
 /** `replicate` and `sync` are absent unless pouchdb-replication is installed. */
 export interface PouchConstructor extends Partial<ReplicateFunctions> {

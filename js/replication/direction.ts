@@ -1,7 +1,7 @@
 // The state of one direction of a replication that outlives its attempts.
 import type { TransferContext } from '../pipeline/context.js';
 import { createStages, type Stages } from '../pipeline/stages.js';
-import { isLive } from '../pouchdb/internals.js';
+import { isLive, type BuiltinReplication, type ReplicateOptions } from '../pouchdb/internals.js';
 import { isRelativeSeq, seqNumber } from '../protocol/sequences.js';
 import type { Seq } from '../protocol/types.js';
 import type { Progress } from '../public-types.js';
@@ -31,6 +31,8 @@ export interface DirectionHooks {
   onRevisionsMissing(): void;
   /** Is called when changes that needed no work were passed without an event. */
   onChangesSkipped(): void;
+  /** Calls the built-in `PouchDB.replicate` with the databases of this direction. */
+  startBuiltinReplicator(options: ReplicateOptions): BuiltinReplication;
   /** A one-shot replication awaits this before it completes. */
   beforeComplete(): Promise<void>;
   /** Is called when this direction no longer needs the databases. It may be called repeatedly. */

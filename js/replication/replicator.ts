@@ -6,6 +6,7 @@ import {
   inspectError,
   requestError,
   RestartRequiredError,
+  WithheldEventsError,
 } from '../errors.js';
 import { backoffDelay, isNetworkError, markAsNetworkError } from '../http/retry-policy.js';
 import { isKnownToBeDeleted } from '../pouchdb/idb-identity.js';
@@ -18,11 +19,13 @@ import { AttemptStartup } from './attempt-startup.js';
 import type { Attempt } from './attempt.js';
 import { nextAttemptDelay } from './backoff.js';
 import { Direction, type DirectionOptions } from './direction.js';
+import { handOver } from './hand-over.js';
 import { RollbackError } from './restore-detector.js';
 import {
   createMachine,
   isStopping,
   step,
+  type Counters,
   type Effect,
   type Failure,
   type Input,
@@ -42,7 +45,7 @@ const MAX_CONSECUTIVE_RESTARTS = 6;
 const INITIAL_RESTART_DELAY_MS = 100;
 
 /** The effects whose result is the next input of the state machine. */
-type AsyncEffect = Exclude<Effect, { type: 'emit' | 'complete' | 'fail' }>;
+type AsyncEffect = Exclude<Effect, { type: 'emit' | 'handOver' | 'complete' | 'fail' }>;
 
 export class Replicator {
   readonly #direction: Direction;
@@ -140,6 +143,7 @@ export class Replicator {
 
   #runEffect(effect: Effect, attempt: number): void {
     if (effect.type === 'emit') this.#emit(effect.event);
+    else if (effect.type === 'handOver') void this.#handOver(effect.counters);
     else if (effect.type === 'complete') this.#complete(effect.result);
     else if (effect.type === 'fail') void this.#fail(effect.failure);
     else void this.#runAndDispatch(effect, attempt);
@@ -215,7 +219,7 @@ export class Replicator {
 
   // Errors
 
-  /** Turns an error of an attempt into a `failed` or `restart` input. Never rejects. */
+  /** Turns an error of an attempt into an input. Never rejects. */
   async #handleError(thrown: unknown, attempt: number): Promise<void> {
     const { log } = this.#direction.context;
     if (thrown instanceof RollbackError) {
@@ -223,6 +227,8 @@ export class Replicator {
     }
     const error = await this.#recoverAndExplain(thrown);
     if (error instanceof RestartRequiredError) this.#restartAfter(error, attempt);
+    else if (error instanceof WithheldEventsError)
+      this.#dispatch({ type: 'eventsWithheld', attempt });
     else this.#dispatch({ type: 'failed', error, attempt });
   }
 
@@ -312,6 +318,11 @@ export class Replicator {
   #setPublicState(publicState: MachineState['publicState']): void {
     const { replication } = this.#direction;
     if (!replication.cancelled) replication.state = publicState;
+  }
+
+  #handOver(counters: Counters): Promise<void> {
+    const checkpointWritten = this.#startup?.waitForFinalCheckpoint();
+    return handOver({ direction: this.#direction, counters, checkpointWritten });
   }
 
   #complete(result: ReplicationResult): void {

@@ -207,7 +207,7 @@ class ReplicationGroup {
     onFirstRequestsSent: () => void,
   ): DirectionHooks {
     const { PouchDB, builtinReplicate } = this.#params;
-    const { options } = direction;
+    const { source, target, options } = direction;
     return {
       computeReplicationId: (sourceId, targetId) =>
         computeReplicationId({ PouchDB, builtinReplicate, sourceId, targetId, options }),
@@ -217,6 +217,10 @@ class ReplicationGroup {
       onRevisionsMissing: () => this.#status.onTransferStarted(direction),
       onChangesSkipped: () => {
         if (direction === this.#push) this.#status.onPushAdvanced();
+      },
+      startBuiltinReplicator: (builtinOptions) => {
+        if (direction === this.#push) this.#status.stopCountingUploads();
+        return builtinReplicate.call(PouchDB, source, target, builtinOptions);
       },
       beforeComplete: () => this.#status.settled(),
       onStopped: () => this.#onStopped(direction),

@@ -9,6 +9,7 @@
 // | reading       | page with changes   | emit `active`, diff                    | diffing             |
 // |               | page at the end     | finishBatch                            | checkpointing       |
 // |               | idle                | emit `paused`                          | reading             |
+// |               | eventsWithheld      | handOver                               | ended               |
 // | diffing       | diffed              | fetch, if anything is missing          | fetching, emitting  |
 // | fetching      | fetched             | write, if there are documents          | writing, emitting   |
 // | writing       | written             | emit `denied` and `change`             | emitting            |
@@ -84,6 +85,8 @@ export type Effect =
   /** Results in `start` after a delay. */
   | { type: 'backOff' }
   | { type: 'emit'; event: ReplicationEvent }
+  /** The built-in replicator continues the replication. */
+  | { type: 'handOver'; counters: Counters }
   | { type: 'complete'; result: ReplicationResult }
   | { type: 'fail'; failure: Failure };
 
@@ -107,6 +110,7 @@ export type Input = { attempt?: number } & (
   | { type: 'started'; since: Seq }
   /** A live replication has nothing to do. `error` is set if a revision is waiting for a retry. */
   | { type: 'idle'; error?: unknown }
+  | { type: 'eventsWithheld' }
   | { type: 'emitted' }
   | { type: 'cancel' }
 );
@@ -179,6 +183,7 @@ function onProgress(state: MachineState, input: Input): Transition | undefined {
       return input.type === 'started' ? read(withLastSeq(state, input.since)) : undefined;
     case 'reading':
       if (input.type === 'idle') return onIdle(state, input.error);
+      if (input.type === 'eventsWithheld') return handOver(state);
       return input.type === 'page' ? onPage(state, input) : undefined;
     case 'diffing':
       return input.type === 'diffed' ? onDiffed(state, phase.batch, input) : undefined;
@@ -363,6 +368,10 @@ function finishBatch(state: MachineState, batch: BatchState): Transition {
     { ...state, phase: { name: 'checkpointing', batch } },
     [{ type: 'finishBatch', isUrgent }],
   ];
+}
+
+function handOver(state: MachineState): Transition {
+  return [{ ...state, phase: { name: 'ended' } }, [{ type: 'handOver', counters: state.counters }]];
 }
 
 function complete(state: MachineState, status: 'complete' | 'cancelled'): Transition {

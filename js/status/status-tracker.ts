@@ -70,7 +70,7 @@ export class StatusTracker {
   readonly #remoteState: RemoteState | undefined;
   /** Identifies this replication in the saved status. */
   readonly #key: number;
-  readonly #counter: UploadCounter | undefined;
+  #counter: UploadCounter | undefined;
   readonly #directions: DirectionStatus[];
   readonly #isLive: boolean;
   #runningCount: number;
@@ -156,6 +156,13 @@ export class StatusTracker {
    */
   onPushAdvanced(): void {
     if (this.#store.isObserved && this.#transferState === 'up-to-date') this.#counter?.count();
+  }
+
+  /** Makes the number of pending uploads unknown, because the push no longer records them. */
+  stopCountingUploads(): void {
+    this.#counter?.stop();
+    this.#counter = undefined;
+    this.#publish();
   }
 
   #track({ replication, stats }: TrackedDirection, isPush: boolean): DirectionStatus {

@@ -9,7 +9,7 @@ import validation from 'pouchdb-validation';
 import wrappers4 from 'pouchdb-wrappers';
 import transformPouch from 'transform-pouch';
 import transformPouch1 from 'transform-pouch1';
-import fastSync, { pendingUploads } from '../../../dist/index.js';
+import fastSync, { pendingUploads, verify } from '../../../dist/index.js';
 import { faults } from '../../support/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { testParity } from '../../support/parity.mjs';
@@ -319,11 +319,25 @@ describe('handlers of pouchdb-wrappers that change a call', () => {
       const feed = next(options);
       const { on } = feed;
       const delay = (listener) => async (row) => {
-        if (isDelayed(row)) await sleep(delayMs);
+        if (isDelayed(row)) await sleep(delayMs, undefined, { ref: false });
         listener(row);
       };
       feed.on = (event, listener) =>
         on.call(feed, event, event === 'change' ? delay(listener) : listener);
+      return feed;
+    });
+  }
+
+  /** Removes a document from the results of the feeds of `db`, but not from their events. */
+  function hideFromResults(db, hiddenId) {
+    addHandler(db, 'changes', (next, options) => {
+      const feed = next(options);
+      const { then } = feed;
+      const hide = (result) => ({
+        ...result,
+        results: result.results?.filter(({ id }) => id !== hiddenId),
+      });
+      feed.then = (...callbacks) => then.call(feed, hide).then(...callbacks);
       return feed;
     });
   }
@@ -366,6 +380,39 @@ describe('handlers of pouchdb-wrappers that change a call', () => {
     );
 
     testParity(
+      `a change event that reaches a long replicate.${direction}() ten seconds late`,
+      async ({ PouchDB, db, url, couch, database }) => {
+        const remote = new PouchDB(url);
+        const source = direction === 'from' ? remote : db;
+        await source.bulkDocs(makeDocs(3_000));
+        couch.faults.add({ when: {}, times: Infinity, action: faults.delay(200) });
+        delayEvents(source, 10_000, ({ id }) => id === 'note-01200');
+        const { docs_written: writtenCount } = await db.replicate[direction](remote);
+        const docCount = direction === 'from' ? (await db.info()).doc_count : database.docs.size;
+        return { writtenCount, docCount };
+      },
+      { check: (counts) => assert.deepEqual(counts, { writtenCount: 3_000, docCount: 3_000 }) },
+    );
+
+    testParity(
+      `a late change event of a live replicate.${direction}() whose row is not in the result`,
+      async ({ PouchDB, db, url, database }) => {
+        const remote = new PouchDB(url);
+        const source = direction === 'from' ? remote : db;
+        await source.bulkDocs([{ _id: 'slow' }]);
+        await source.bulkDocs([{ _id: 'quick' }]);
+        delayEvents(source, 5_000, ({ id }) => id === 'slow');
+        hideFromResults(source, 'slow');
+        const replication = db.replicate[direction](remote, { live: true });
+        await sleep(20_000);
+        replication.cancel();
+        await replication;
+        return direction === 'from' ? listIds(db) : [...database.docs.keys()].sort();
+      },
+      { check: (ids) => assert.deepEqual(ids, ['quick', 'slow']) },
+    );
+
+    testParity(
       `a late change event that reaches replicate.${direction}() while it is still writing`,
       async ({ PouchDB, db, url, database }) => {
         const remote = new PouchDB(url);
@@ -382,6 +429,55 @@ describe('handlers of pouchdb-wrappers that change a call', () => {
       { check: (ids) => assert.deepEqual(ids, ['quick', 'slow']) },
     );
   }
+
+  /** Returns a local database whose feeds never emit one of its two documents. */
+  async function createWithholdingDb(t, warn = (_message) => {}) {
+    const PouchDB = loadFreshPouchDB(9);
+    PouchDB.plugin(fastSync.with({ logger: { debug() {}, warn } }));
+    const db = createLocalDb(t, PouchDB);
+    await db.bulkDocs([SECRET_NOTE, { _id: 'public' }]);
+    delayEvents(db, 1_000_000, ({ id }) => id === SECRET_NOTE._id);
+    return db;
+  }
+
+  test('a live sync keeps its status, and warns once, if events are withheld', async (t) => {
+    const { database, url } = await setupServer(t);
+    const warnings = [];
+    const db = await createWithholdingDb(t, (message) => warnings.push(message));
+    await db.replicate.to(url, { checkpoint: false });
+
+    const sync = db.sync(url, { live: true });
+    const status = await waitForEvent(sync, 'status', ({ state }) => state === 'up-to-date');
+    const changed = waitForEvent(sync, 'change');
+    await db.put({ _id: 'later' });
+    await changed;
+    sync.cancel();
+
+    assert.equal((await sync).push.status, 'cancelled');
+    assert.equal(status.pendingUploads, null);
+    assert.deepEqual([...database.docs.keys()], ['public', 'later']);
+    assert.equal(warnings.filter((message) => message.includes('built-in')).length, 1);
+  });
+
+  test('cancel() works while the built-in replicator takes over', async (t) => {
+    const { database, url } = await setupServer(t);
+    const db = await createWithholdingDb(t, () => queueMicrotask(() => push.cancel()));
+
+    const push = db.replicate.to(url, { live: true });
+
+    assert.equal((await push).status, 'cancelled');
+    assert.equal(database.docs.size, 0);
+  });
+
+  test('a document whose event is withheld never counts as uploaded', async (t) => {
+    const { url } = await setupServer(t);
+    const db = await createWithholdingDb(t);
+
+    await db.replicate.to(url).on('status', () => {});
+
+    await assert.rejects(verify(db, url), { code: 'fast_sync_events_withheld' });
+    assert.ok((await pendingUploads(db, url)).includes(SECRET_NOTE._id));
+  });
 
   testParity(
     'a revision that is removed from the options of bulkGet()',
