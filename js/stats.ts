@@ -25,12 +25,10 @@ export class StatsCollector {
   #bytesSent = 0;
   #failures = 0;
   #retries = 0;
-  /** Failures that are not part of the public statistics. */
-  #otherFailures = 0;
   #docsWritten = 0;
   #usedSingleGets = false;
   /** Revisions that the feed listed but the source no longer has, as `id@rev`. */
-  readonly #skippedRevisions: string[] = [];
+  readonly #skippedRevisions = new Set<string>();
 
   #engineFallbackReason: string | null = null;
   /** The totals of engine sessions that have ended. */
@@ -92,12 +90,6 @@ export class StatsCollector {
     return processedCount + Math.floor(this.#bytesReceived / BYTES_PER_ACTIVITY);
   }
 
-  /** A number that grows with every failure. One failure may be counted more than once. */
-  get failureCount(): number {
-    const { failures, retries } = this.snapshot();
-    return failures + retries + this.#otherFailures;
-  }
-
   recordRequest(kind: RequestKind, bytesReceived: number): void {
     this.#requests[kind] = (this.#requests[kind] ?? 0) + 1;
     this.#bytesReceived += bytesReceived;
@@ -106,11 +98,6 @@ export class StatsCollector {
   recordFailedRequest(kind: RequestKind): void {
     this.recordRequest(kind, 0);
     this.#failures += 1;
-  }
-
-  /** Counts an interrupted feed, or a response that lacks a requested revision. */
-  recordOtherFailure(): void {
-    this.#otherFailures += 1;
   }
 
   recordBytesReceived(byteCount: number): void {
@@ -141,7 +128,7 @@ export class StatsCollector {
   }
 
   recordSkippedRevision(id: string, rev: string): void {
-    this.#skippedRevisions.push(`${id}@${rev}`);
+    this.#skippedRevisions.add(`${id}@${rev}`);
   }
 
   /** Records that documents were fetched with one GET each, instead of with `_bulk_get`. */
@@ -209,8 +196,8 @@ export class StatsCollector {
       retries: engine.retries + this.#retries,
       failures: engine.failures + this.#failures,
       peakBufferBytes: engine.peakBufferBytes,
-      gone: this.#skippedRevisions.length,
-      goneRevisions: [...this.#skippedRevisions],
+      gone: this.#skippedRevisions.size,
+      goneRevisions: Array.from(this.#skippedRevisions),
       singleGets: this.#usedSingleGets,
       attachmentsOneByOne: engine.wasMultipartDisabled,
       ms: { total: this.elapsedMs, documents: engine.documentsMs, ...this.#waitMs },

@@ -121,7 +121,7 @@ export interface HttpReaderOptions {
   batchSize: number | undefined;
   /** The target size of a page whose rows include documents. */
   targetPageBytes: number;
-  /** See `PipelineOptions`. */
+  /** Is called as soon as a response has named a position, even if its page has to wait. */
   onPosition?: (seq: Seq) => void;
   /** Is called when a live feed resumes waiting for changes after a failed or aborted request. */
   onReconnect?: (interruption: Interruption) => void;
@@ -418,7 +418,7 @@ export class HttpChangesReader implements ChangesReader {
       const wasOutage = !this.#longPoll?.isReplaced && mayBeOutage(error);
       this.#interruption = { wasOutage: wasOutage || Boolean(this.#interruption?.wasOutage) };
       this.#scannedSeq = undefined;
-      this.#options.stats.recordOtherFailure();
+      if (wasOutage) this.#options.source.outages.recordInterruption();
       throw error;
     } finally {
       unlink();

@@ -35,7 +35,7 @@ export interface PouchReaderOptions {
   filter: (change: Change) => boolean;
   /** See `RowListeners`. The row has not been filtered. */
   onLateRow: (row: RawChange) => void;
-  /** See `PipelineOptions`. */
+  /** Is called with the `lastSeq` of each page. */
   onPosition?: (seq: Seq) => void;
   /** End after this many pages that were not full, even if the app keeps adding changes. */
   maxTailReads?: number;

@@ -141,11 +141,6 @@ export class HttpDatabase {
     return this.#client.abortGraceMs;
   }
 
-  /** See {@link HttpClient.failureCount}. */
-  get failureCount(): number {
-    return this.#client.failureCount;
-  }
-
   get outages(): OutageDetector {
     return this.#client.outages;
   }

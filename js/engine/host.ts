@@ -101,7 +101,8 @@ export function createHost(options: HostOptions): EngineHost {
     },
 
     logFailure(error, wasAborted) {
-      if (error.kind === 'network' && !wasAborted) source.outages.recordFailure();
+      if (wasAborted) source.outages.recordInterruption();
+      else if (error.kind === 'network') source.outages.recordFailure();
       source.log.debug('A request of the engine failed', wasAborted ? 'it timed out' : error);
     },
 

@@ -70,7 +70,6 @@ export class HttpClient {
   #requestController = createAbortController();
   /** Aborts later than `#requestController`, so that the final checkpoint can be written. */
   #checkpointController = createAbortController();
-  #failureCount = 0;
   /** The network has changed, and no request has been sent since. */
   #needsProbe = false;
 
@@ -88,13 +87,6 @@ export class HttpClient {
   /** Aborts when the client is closed or its connections are reset. */
   get signal(): AbortSignal {
     return this.#requestController.signal;
-  }
-
-  /**
-   * Grows whenever a request that is not optional gets no response, a broken one, or a 5xx status.
-   */
-  get failureCount(): number {
-    return this.#failureCount;
   }
 
   /**
@@ -166,7 +158,6 @@ export class HttpClient {
       });
     } catch (error) {
       if (error instanceof CutoffError) controller.abort();
-      else if (!settings.isOptional) this.#failureCount += 1;
       throw error;
     } finally {
       unlink();
@@ -248,10 +239,10 @@ export class HttpClient {
       }
       return rejection;
     } finally {
-      const isUnanswered = outcome.status === undefined && !signal.aborted;
-      if (isUnanswered && !isOptional) this.outages.recordFailure();
-      const hasFailed = outcome.status === undefined || outcome.status >= 500;
-      if (hasFailed && !isOptional) this.#failureCount += 1;
+      if (outcome.status === undefined && !isOptional) {
+        if (signal.aborted) this.outages.recordInterruption();
+        else this.outages.recordFailure();
+      }
       releaseSlot?.(outcome);
     }
   }

@@ -26,10 +26,16 @@ export class OutageDetector {
   #retryAt = -Infinity;
   /** A request has failed, and no data has arrived since. */
   #isFailing = false;
+  #failureCount = 0;
 
   constructor(databaseUrl: string, stallTimeoutMs: number) {
     this.#context = { operation: 'Waiting for the server', url: databaseUrl };
     this.#stallTimeoutMs = stallTimeoutMs;
+  }
+
+  /** Grows whenever the server may have been down. One request may count more than once. */
+  get failureCount(): number {
+    return this.#failureCount;
   }
 
   setListener(listener: OutageListener): void {
@@ -61,6 +67,12 @@ export class OutageDetector {
   /** Call this when a request has failed without a response, unless it was aborted. */
   recordFailure(): void {
     this.#isFailing = true;
+    this.#failureCount += 1;
+  }
+
+  /** Call this for a failure that does not prove an outage, but may hide one, such as a timeout. */
+  recordInterruption(): void {
+    this.#failureCount += 1;
   }
 
   /** Tells the listener that the server does not respond. That holds until data arrives. */

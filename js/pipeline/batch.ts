@@ -65,7 +65,6 @@ export class Batch {
     // Each write to a server is a round trip, and with `batch_size` apps expect whole batches.
     const waitForAll = target.isHttp || batchSizeOf(this.#params.context) !== undefined;
     const { docs, missing, failed } = await job.next(waitForAll);
-    if (failed.length > 0 || missing.length > 0) stats.recordOtherFailure();
     for (const { revision, error } of failed) {
       log.warn('A revision could not be fetched, and is queued for a retry', error);
       retryQueue.addFailed(revision, this.#seqOf(revision), error);

@@ -1,6 +1,7 @@
 // Holds the revisions that could not be read or written while others could, or that the feed has
 // listed too late. They are retried at the end of the feed, and by later attempts. The checkpoint
 // does not advance while there are any.
+import { RestartRequiredError } from '../errors.js';
 import { backoffDelay } from '../http/retry-policy.js';
 import { leavesOf, revisionKey, toDocLeaves } from '../protocol/revisions.js';
 import type { Change, RevisionRef, Seq } from '../protocol/types.js';
@@ -40,6 +41,9 @@ export class RetryQueue {
   readonly #entries = new Map<string, RetryEntry>();
   /** The keys of the entries that the current batch is retrying. */
   #keysInBatch = new Set<string>();
+  /** When each revision was first reported as missing, if the feed has been read again since. */
+  readonly #missingInEarlierPass = new Map<string, number>();
+  #needsNewPass = false;
   #resumePoint: { seq: Seq; fingerprint: string } | undefined;
 
   /**
@@ -78,17 +82,21 @@ export class RetryQueue {
 
   /**
    * Returns `skipped`, and does not queue the revision, once it has been missing for the grace
-   * period.
+   * period, and the feed has listed it again. If the source was restored, it does not, and other
+   * changes have taken its sequence.
    */
   addMissing(revision: RevisionRef, seq: Seq): 'queued' | 'skipped' {
+    const key = revisionKey(revision);
     const now = performance.now();
-    const previous = this.#entries.get(revisionKey(revision))?.cause;
-    if (previous?.type !== 'missing') {
-      this.#add({ revision, seq, cause: { type: 'missing', since: now }, dueAt: now });
-      return 'queued';
+    const previous = this.#entries.get(key)?.cause;
+    const isRepeated = previous?.type === 'missing';
+    const since = isRepeated ? previous.since : (this.#missingInEarlierPass.get(key) ?? now);
+    if (now - since >= MISSING_GRACE_MS) {
+      if (this.#missingInEarlierPass.has(key)) return 'skipped';
+      this.#needsNewPass = true;
     }
-    if (now - previous.since >= MISSING_GRACE_MS) return 'skipped';
-    this.#add({ revision, seq, cause: previous, dueAt: previous.since + MISSING_GRACE_MS });
+    const dueAt = isRepeated ? since + MISSING_GRACE_MS : now;
+    this.#add({ revision, seq, cause: { type: 'missing', since }, dueAt });
     return 'queued';
   }
 
@@ -101,8 +109,10 @@ export class RetryQueue {
    * Returns the entries that are due. The queue must not be empty.
    *
    * @throws The error of an entry, if the current attempt has no tries left.
+   * @throws {RestartRequiredError} if the feed has to be read again.
    */
   due(): DueRetries {
+    if (this.#needsNewPass) throw new RestartRequiredError('A revision is missing on the source');
     const eligible = Array.from(this.#entries.values()).filter((entry) => this.#mayRetry(entry));
     if (eligible.length === 0) throw this.firstError;
     const now = performance.now();
@@ -157,12 +167,18 @@ export class RetryQueue {
    * @returns The sequence to resume at, or `undefined` to read the feed from the checkpoint.
    */
   resume(fingerprint: string | undefined): Seq | undefined {
-    if (!fingerprint || this.#resumePoint?.fingerprint !== fingerprint) this.clear();
+    const isUnchanged = Boolean(fingerprint) && this.#resumePoint?.fingerprint === fingerprint;
+    if (!isUnchanged || this.#needsNewPass) this.clear();
     for (const entry of this.#entries.values()) entry.wasTriedInAttempt = false;
     return this.#resumePoint?.seq;
   }
 
+  /** Call this before the feed is read again from the checkpoint. */
   clear(): void {
+    for (const [key, { cause }] of this.#entries) {
+      if (cause.type === 'missing') this.#missingInEarlierPass.set(key, cause.since);
+    }
+    this.#needsNewPass = false;
     this.#entries.clear();
     this.#keysInBatch.clear();
     this.#resumePoint = undefined;

@@ -86,11 +86,9 @@ export class AttemptStartup {
 
   /** @throws if a database fails, or the signal aborts. */
   async run(): Promise<Attempt> {
-    const { context, hooks, remoteState, catchUpLock, name } = this.#direction;
-    const { needsEarlyCheckpoint } = this.#feedGuard;
+    const { hooks, remoteState, catchUpLock, name } = this.#direction;
     await hooks.waitForTurn();
     if (this.#options.isRetry) remoteState?.reset();
-    if (needsEarlyCheckpoint && context.source.isHttp) context.source.forgetInfo();
     if (catchUpLock) this.#catchUpWait = await catchUpLock.startAttempt(name, this.#options.signal);
 
     const guess = await this.#guessStart();
@@ -108,7 +106,7 @@ export class AttemptStartup {
     throwIfAborted(this.#options.signal);
     const { since, sharesSession: hasRunBefore } = startingPoint;
     const resumeSeq = this.#direction.stages.retryQueue.resume(checkpointer.fingerprint);
-    if (needsEarlyCheckpoint) await this.#writeEarlyCheckpoint(checkpointer);
+    if (this.#feedGuard.needsEarlyCheckpoint) await this.#writeEarlyCheckpoint(checkpointer);
     const running =
       confirmed ??
       this.#replacePipeline({ since: resumeSeq ?? since, isTargetEmpty, hasRunBefore });
@@ -291,12 +289,10 @@ export class AttemptStartup {
 
   /** See {@link FeedGuard.needsEarlyCheckpoint}. */
   async #writeEarlyCheckpoint(checkpointer: Checkpointer): Promise<void> {
-    const { source, log } = this.#direction.context;
-    const info = await source.info().catch(log.ignoreFailureOf("Reading the source's sequence"));
     checkpointer.touch({ isUrgent: true });
     await checkpointer.flush();
     throwIfAborted(this.#options.signal);
-    this.#feedGuard.confirmUpTo(info?.update_seq);
+    this.#feedGuard.confirmBacklog();
   }
 
   async #readCheckpoints(replicationId: string, actualId: Promise<string>): Promise<Checkpoints> {

@@ -170,6 +170,11 @@ export class CheckpointLog {
     const { database } = this;
     if (!database.isHttp || !database.isUnmodified(method)) return request(false);
     const { log, outages } = database;
-    return withRetries(request, { ...options, signal: this.#options.signal, log, outages });
+    const tryRequest = (isRetry: boolean) => {
+      // Whatever its status, this failure would have stopped PouchDB. See feed-guard.ts.
+      if (isRetry) outages.recordInterruption();
+      return request(isRetry);
+    };
+    return withRetries(tryRequest, { ...options, signal: this.#options.signal, log, outages });
   }
 }

@@ -103,8 +103,9 @@ export class Direction {
 
   /** @param signal - Aborts when the new attempt ends. */
   createFeedGuard(signal: AbortSignal): FeedGuard {
+    const { source } = this.context;
     const previous = this.#latestFeedGuard;
-    this.#latestFeedGuard = new FeedGuard({ context: this.context, previous, signal });
+    this.#latestFeedGuard = new FeedGuard({ source, previous, signal });
     return this.#latestFeedGuard;
   }
 
@@ -115,6 +116,7 @@ export class Direction {
     if (this.#unsavedSince === undefined) return;
     const { source, options } = this.context;
     if (isRelativeSeq(options.since)) {
+      if (feedGuard.needsEarlyCheckpoint && source.isHttp) source.forgetInfo();
       const { update_seq: currentSeq } = await source.info();
       if (currentSeq === undefined) throw new Error('The source does not report its update_seq');
       feedGuard.recordPosition(currentSeq);

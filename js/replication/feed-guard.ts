@@ -2,14 +2,14 @@
 //
 // A restored server reuses its sequences, so such a checkpoint would skip changes for good. PouchDB
 // is protected by stopping at the first failed request. The plugin retries instead, and has also
-// read far ahead. So if a request fails after a position was read, no checkpoint is written, and
-// the feed is read again.
+// read far ahead. So if the server may have been down since a position was read, no checkpoint is
+// written, and the feed is read again.
 //
 // A position is confirmed, and no longer affected by failures, once the source has stored a
 // checkpoint after reaching it. Any backup then has that position, or lacks that checkpoint.
+import type { Database } from '../database/database.js';
 import { RestartRequiredError } from '../errors.js';
-import type { TransferContext } from '../pipeline/context.js';
-import { formatSeq, seqNumber } from '../protocol/sequences.js';
+import { formatSeq } from '../protocol/sequences.js';
 import type { Seq } from '../protocol/types.js';
 import { onAbort } from '../util/async.js';
 
@@ -20,27 +20,26 @@ export class UnconfirmedFeedError extends RestartRequiredError {
 }
 
 export interface FeedGuardOptions {
-  context: TransferContext;
+  source: Database;
   /** The guard of the previous attempt, if there was one. */
   previous: FeedGuard | undefined;
   /** Aborts when the attempt ends. */
   signal: AbortSignal;
 }
 
-/** Belongs to one attempt. It has no effect if the source is local. */
+/** Belongs to one attempt. It only has an effect if the plugin sends the source's requests. */
 export class FeedGuard {
-  readonly #context: TransferContext;
+  readonly #source: Database;
   #latestPosition: string | undefined;
   /** The number of failures before the first unconfirmed position, if there is such a position. */
   #earlierFailureCount: number | undefined;
   /** The requests that are aborted at the end of the attempt do not count. */
   #finalFailureCount: number | undefined;
-  /** The `seqNumber` up to which an early checkpoint has confirmed all positions. */
-  #confirmedSeq: number | undefined;
   #needsEarlyCheckpoint: boolean;
+  #isBacklogConfirmed = false;
 
-  constructor({ context, previous, signal }: FeedGuardOptions) {
-    this.#context = context;
+  constructor({ source, previous, signal }: FeedGuardOptions) {
+    this.#source = source;
     this.#needsEarlyCheckpoint =
       previous !== undefined && (previous.#isInDoubt || previous.#needsEarlyCheckpoint);
     onAbort(signal, () => {
@@ -50,24 +49,20 @@ export class FeedGuard {
 
   /**
    * Whether the attempt has to write a checkpoint before it reads the feed, and then call
-   * {@link confirmUpTo}. Otherwise, a document that keeps failing would restart every attempt.
+   * {@link confirmBacklog}. Otherwise, a request that keeps failing would restart every attempt.
    */
   get needsEarlyCheckpoint(): boolean {
     return this.#needsEarlyCheckpoint;
   }
 
-  /**
-   * @param updateSeq - The source's sequence before the early checkpoint. If it is unknown or has no
-   *   number, all positions count as confirmed until {@link markCaughtUp}.
-   */
-  confirmUpTo(updateSeq: Seq | undefined): void {
-    const number = seqNumber(updateSeq);
-    this.#confirmedSeq = Number.isNaN(number) ? Infinity : number;
+  /** Treats all positions as confirmed until {@link markCaughtUp} is called. */
+  confirmBacklog(): void {
+    this.#isBacklogConfirmed = true;
   }
 
   /** Call this when the attempt has stored the end of the feed. */
   markCaughtUp(): void {
-    this.#confirmedSeq = undefined;
+    this.#isBacklogConfirmed = false;
     this.#needsEarlyCheckpoint = false;
   }
 
@@ -80,9 +75,9 @@ export class FeedGuard {
   /** Call this as soon as a response of the source has named a position. */
   recordPosition(seq: Seq): void {
     const position = formatSeq(seq);
-    if (!this.#context.source.isRemote || position === this.#latestPosition) return;
+    if (position === this.#latestPosition) return;
     this.#latestPosition = position;
-    if (!this.#isConfirmedEarly(seq)) this.#earlierFailureCount ??= this.#failureCount;
+    if (!this.#isBacklogConfirmed) this.#earlierFailureCount ??= this.#failureCount;
   }
 
   /**
@@ -103,18 +98,11 @@ export class FeedGuard {
   }
 
   get #failureCount(): number {
-    const { source, stats } = this.#context;
-    return (
-      this.#finalFailureCount ?? stats.failureCount + (source.isHttp ? source.failureCount : 0)
-    );
+    if (!this.#source.isHttp) return 0;
+    return this.#finalFailureCount ?? this.#source.outages.failureCount;
   }
 
   get #isInDoubt(): boolean {
     return this.#failureCount > (this.#earlierFailureCount ?? Infinity);
-  }
-
-  #isConfirmedEarly(seq: Seq): boolean {
-    if (this.#confirmedSeq === undefined) return false;
-    return this.#confirmedSeq === Infinity || seqNumber(seq) <= this.#confirmedSeq;
   }
 }

@@ -91,7 +91,7 @@ export class RestoreDetector {
 
   /** A restore usually comes with an outage, which retries may have hidden. */
   get #hasTargetFailed(): boolean {
-    return this.#target.isHttp && this.#target.failureCount > 0;
+    return this.#target.isHttp && this.#target.outages.failureCount > 0;
   }
 
   #selectSamples(samples: Sample[]): Sample[] {

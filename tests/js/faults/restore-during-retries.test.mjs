@@ -17,12 +17,24 @@ const { withWasm, withoutWasm } = getPouchVariants(9);
 const TIMEOUT = { timeout: 30_000 };
 const DOWNLOAD = { path: /_bulk_get/ };
 const CHECKPOINT_WRITE = { method: 'PUT', path: /_local/ };
+const UNAVAILABLE = { status: 503, headers: {}, body: { error: 'unavailable' } };
+
+/** Returns a logger for the plugin, and a function that counts the restarts that it has seen. */
+function watchRestarts() {
+  const warnings = [];
+  return {
+    logger: { debug() {}, warn: (message) => warnings.push(message) },
+    countRestarts: () => warnings.filter((message) => message.includes('Restarting')).length,
+  };
+}
 
 /**
  * Takes a backup, adds ten documents, and restores the backup at the next matching request. The
  * server then gets 15 other documents, so that its sequence does not reveal the restore.
+ *
+ * @param {any} response - The response to that request, or `null` to handle it as usual.
  */
-function restoreAt({ couch, database }, fault, { isRejected = true } = {}) {
+function restoreAt({ couch, database }, fault, response = UNAVAILABLE) {
   const restore = backUpDatabase(database);
   const seqsAtBackup = [...database.seqs];
   database.bulkDocs(makeDocs(10, 100));
@@ -30,7 +42,7 @@ function restoreAt({ couch, database }, fault, { isRejected = true } = {}) {
     restore();
     database.seqs = seqsAtBackup;
     database.bulkDocs(makeDocs(15, 200));
-    return isRejected ? { status: 503, headers: {}, body: { error: 'unavailable' } } : undefined;
+    return response ?? undefined;
   };
   return couch.faults.add({ ...fault, action: { name: 'restore', before } });
 }
@@ -42,7 +54,7 @@ async function listMissing(db, database) {
 
 const CASES = {
   'a download': { fault: { when: DOWNLOAD } },
-  'a download that finds nothing': { fault: { when: DOWNLOAD }, isRejected: false },
+  'a download that finds nothing': { fault: { when: DOWNLOAD }, response: null },
   'a download with only a local checkpoint': {
     fault: { when: DOWNLOAD },
     options: { checkpoint: 'target' },
@@ -53,15 +65,23 @@ const CASES = {
   },
   'the first checkpoint': { fault: { when: CHECKPOINT_WRITE } },
   'a later checkpoint': { fault: { when: CHECKPOINT_WRITE }, hasPulledBefore: true },
+  'a throttled checkpoint': {
+    fault: { when: CHECKPOINT_WRITE },
+    response: { status: 429, headers: {}, body: { error: 'too_many_requests' } },
+  },
+  'a checkpoint that gets a maintenance page': {
+    fault: { when: CHECKPOINT_WRITE },
+    response: { status: 200, headers: { 'content-type': 'text/html' }, body: '<html></html>' },
+  },
 };
 
 for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
-  for (const [name, { fault, options, hasPulledBefore, isRejected }] of Object.entries(CASES)) {
+  for (const [name, { fault, options, hasPulledBefore, response }] of Object.entries(CASES)) {
     test(`${variant}: skips nothing after a restore during ${name}`, TIMEOUT, async (t) => {
       const server = await setupServer(t, { docs: 2 });
       const db = createLocalDb(t, PouchDB);
       if (hasPulledBefore) await db.replicate.from(server.url, options);
-      const restore = restoreAt(server, fault, { isRejected });
+      const restore = restoreAt(server, fault, response);
 
       await db.replicate.from(server.url, options);
 
@@ -107,22 +127,20 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       action: faults.html(502),
     });
     const db = createLocalDb(t, PouchDB);
-    const warnings = [];
-    const logger = { debug() {}, warn: (message) => warnings.push(message) };
+    const { logger, countRestarts } = watchRestarts();
 
     const result = await db.replicate.from(url, { batch_size: 20, fastSync: { logger } });
 
     assert.equal(result.docs_written, 1_000);
     assert.deepEqual(await listMissing(db, database), []);
-    assert.equal(warnings.filter((message) => message.includes('Restarting')).length, 1);
+    assert.equal(countRestarts(), 1);
   });
 }
 
 test('an outage of an idle live pull causes no restart', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: 2 });
   const db = createLocalDb(t, withWasm);
-  const warnings = [];
-  const logger = { debug() {}, warn: (message) => warnings.push(message) };
+  const { logger, countRestarts } = watchRestarts();
   const pull = db.replicate.from(url, { live: true, retry: true, fastSync: { logger } });
   await waitForEvent(pull, 'paused');
   await sleep(5_000);
@@ -134,6 +152,55 @@ test('an outage of an idle live pull causes no restart', TIMEOUT, async (t) => {
   await sleep(5_000);
 
   assert.deepEqual(await listMissing(db, database), []);
-  assert.ok(!warnings.some((message) => message.includes('Restarting')), warnings.join('\n'));
+  assert.equal(countRestarts(), 0);
   pull.cancel();
+});
+
+test('a read-only pull skips nothing if a restore ends a long outage', TIMEOUT, async (t) => {
+  const server = await setupServer(t, { docs: 2 });
+  const { couch, database, url } = server;
+  const db = createLocalDb(t, withWasm);
+  const forbidden = faults.status(403, { error: 'forbidden', reason: 'read-only' });
+  couch.faults.add({ when: CHECKPOINT_WRITE, times: Infinity, action: forbidden });
+  await db.replicate.from(url);
+  const outage = couch.faults.add({
+    when: { path: /_bulk_get|note-/ },
+    times: Infinity,
+    action: faults.html(502),
+  });
+  restoreAt(server, { when: DOWNLOAD }, null);
+
+  const pull = db.replicate.from(url, { retry: true });
+  await waitForEvent(pull, 'requestError');
+  await waitForEvent(pull, 'active');
+  outage.remove();
+  await pull;
+
+  assert.deepEqual(await listMissing(db, database), []);
+});
+
+test('completes on a busy source that lacks one revision', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t, { docs: 400, roundTripMs: 100 });
+  const action = faults.reportMissing(['note-00005']);
+  couch.faults.add({ when: DOWNLOAD, times: Infinity, action });
+  let writeCount = 0;
+  const timer = setInterval(() => database.put({ _id: `busy-${writeCount++}` }), 250);
+  t.after(() => clearInterval(timer));
+  const { logger, countRestarts } = watchRestarts();
+
+  const pull = createLocalDb(t, withWasm).replicate.from(url, { fastSync: { logger } });
+  await pull;
+
+  assert.equal(pull.fastSync.stats.gone, 1);
+  assert.equal(countRestarts(), 1);
+});
+
+test('a server without _bulk_get causes no restart', TIMEOUT, async (t) => {
+  const { couch, url } = await setupServer(t, { docs: 20 });
+  couch.faults.add({ when: DOWNLOAD, times: Infinity, action: faults.status(404) });
+  const { logger, countRestarts } = watchRestarts();
+
+  await createLocalDb(t, withWasm).replicate.from(url, { fastSync: { logger } });
+
+  assert.equal(countRestarts(), 0);
 });
