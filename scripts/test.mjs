@@ -1,5 +1,5 @@
 // Builds the package and runs the selected test suites. Each suite consists of jobs (child
-// processes), and the jobs of all suites run in parallel from one queue.
+// processes), which run in parallel. The browser suites run after all others.
 //
 // Usage: npm test [-- SUITE_OR_GROUP...]
 import { existsSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
@@ -18,6 +18,14 @@ import { TestReport } from './lib/test-report.mjs';
  * timers and sockets. The upper limit bounds the memory that the browsers use.
  */
 const MAX_CONCURRENT_JOBS = Math.min(2 * availableParallelism(), 8);
+
+/**
+ * The same limit for the browser suites. One such job keeps several processes busy, and beside
+ * three other jobs on two cores its tests take seven times as long and exceed their time limits.
+ */
+const MAX_CONCURRENT_BROWSER_JOBS = MAX_CONCURRENT_JOBS / 2;
+
+const BROWSER_SUITES = ['chromium', 'firefox', 'webkit'];
 
 /** The directories of the `js` suite, relative to tests/. */
 const JS_TEST_DIRS = ['js/faults', 'js/parity', 'js/replication', 'js/support', 'js/unit'];
@@ -51,9 +59,9 @@ class BrowserUnavailableError extends Error {}
 let couchDBPromise;
 
 /**
- * Maps each suite's name to a function that sets up the suite and returns its jobs. Jobs start in
- * this order. Suites that spend much of their time waiting come first, so that the cores stay busy
- * until the end of the run.
+ * Maps each suite's name to a function that sets up the suite and returns its jobs. Except for the
+ * browser suites, jobs start in this order. Suites that spend much of their time waiting come first,
+ * so that the cores stay busy until the end.
  *
  * @type {Record<string, () => Promise<Job[]>>}
  */
@@ -188,13 +196,29 @@ async function setUpSuites(suites, signal) {
 }
 
 /**
- * Runs the jobs in order, at most `MAX_CONCURRENT_JOBS` at a time.
+ * Runs the jobs, those of the browser suites last.
  *
  * @param {SuiteJob[]} jobs
  * @param {AbortSignal} signal
  */
 async function runJobs(jobs, signal) {
   const report = new TestReport(jobs.length);
+  const browserJobs = jobs.filter(({ suite }) => BROWSER_SUITES.includes(suite));
+  const otherJobs = jobs.filter((job) => !browserJobs.includes(job));
+  await runConcurrently(otherJobs, MAX_CONCURRENT_JOBS, report, signal);
+  await runConcurrently(browserJobs, MAX_CONCURRENT_BROWSER_JOBS, report, signal);
+  return report;
+}
+
+/**
+ * Starts the jobs in order, at most `limit` at a time, and adds their results to the report.
+ *
+ * @param {SuiteJob[]} jobs
+ * @param {number} limit
+ * @param {TestReport} report
+ * @param {AbortSignal} signal
+ */
+async function runConcurrently(jobs, limit, report, signal) {
   // The workers share one iterator, so each job runs exactly once.
   const queue = jobs.values();
   const runWorker = async () => {
@@ -204,9 +228,8 @@ async function runJobs(jobs, signal) {
       report.addResult({ ...result, suite: job.suite, name: job.name });
     }
   };
-  await Promise.all(Array.from({ length: MAX_CONCURRENT_JOBS }, runWorker));
+  await Promise.all(Array.from({ length: limit }, runWorker));
   signal.throwIfAborted();
-  return report;
 }
 
 /**
