@@ -3,6 +3,7 @@
 // Each one adds a listener to an emitter that PouchDB's adapters keep private (`Changes` in
 // pouchdb-utils), and that warns about more than ten. So only a few replications get a feed of
 // their own. The others, and the status, share one that only signals that something has changed.
+// If the adapter cannot close a live feed, the shared one stays open for the next use.
 import type { Database } from '../database/database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import type {
@@ -49,7 +50,8 @@ export function openLiveFeed(source: Database, query: ChangesQuery, signal: Abor
     return pouch.changes(query);
   const { name } = pouch;
   const countOwnFeeds = () => ownFeedCounts.get(name) ?? 0;
-  if (countOwnFeeds() >= MAX_OWN_FEEDS) return followSharedFeed(source, query, signal);
+  const shouldShare = countOwnFeeds() >= MAX_OWN_FEEDS && canFollowSharedFeed(source, query);
+  if (shouldShare) return followSharedFeed(source, query, signal);
   ownFeedCounts.set(name, countOwnFeeds() + 1);
   onAbort(signal, () => {
     if (countOwnFeeds() > 1) ownFeedCounts.set(name, countOwnFeeds() - 1);
@@ -75,13 +77,16 @@ export function watchLocalChanges(
 }
 
 class SharedFeed {
+  readonly #local: PouchDatabase;
   readonly #listeners = new Set<LocalChangeListener>();
   readonly #controller = createAbortController();
   readonly #opened: Promise<void>;
+  /** Is set while the feed has listeners. */
+  #endReservation: (() => void) | undefined;
 
   constructor(local: PouchDatabase) {
-    onAbort(this.#controller.signal, reserveListeners(local.pouch, LISTENERS_PER_FEED));
-    this.#opened = this.#open(local).catch((error: unknown) => this.#fail(error));
+    this.#local = local;
+    this.#opened = this.#open().catch((error: unknown) => this.#fail(error));
   }
 
   get isOpen(): boolean {
@@ -89,18 +94,24 @@ class SharedFeed {
   }
 
   add(listener: LocalChangeListener, signal: AbortSignal): Promise<void> {
+    this.#endReservation ??= reserveListeners(this.#local.pouch, LISTENERS_PER_FEED);
     this.#listeners.add(listener);
-    onAbort(signal, () => {
-      this.#listeners.delete(listener);
-      if (this.#listeners.size === 0) this.#controller.abort();
-    });
+    onAbort(signal, () => this.#remove(listener));
     return this.#opened;
   }
 
-  async #open(local: PouchDatabase): Promise<void> {
-    const since = await local.updateSeq();
+  #remove(listener: LocalChangeListener): void {
+    this.#listeners.delete(listener);
+    if (this.#listeners.size > 0) return;
+    if (this.#local.canCloseLiveFeeds) this.#controller.abort();
+    this.#endReservation?.();
+    this.#endReservation = undefined;
+  }
+
+  async #open(): Promise<void> {
+    const since = await this.#local.updateSeq();
     if (!this.isOpen) return;
-    const feed = local.pouch.changes({ since, live: true, return_docs: false });
+    const feed = this.#local.pouch.changes({ since, live: true, return_docs: false });
     onAbort(this.#controller.signal, () => feed.cancel?.());
     feed.on?.('change', () => {
       for (const listener of Array.from(this.#listeners)) listener.onChange();
@@ -113,6 +124,15 @@ class SharedFeed {
     this.#controller.abort();
     for (const listener of Array.from(this.#listeners)) listener.onError(error);
   }
+}
+
+/** Whether {@link followSharedFeed} yields the same rows as a live feed. */
+function canFollowSharedFeed(local: PouchDatabase, query: ChangesQuery): boolean {
+  // A live feed reads the design document once, and keeps its filter if that document changes.
+  if (query.filter || query.view) return false;
+  // Per-tab sequences need polling, and each poll would read the excluded rows again.
+  const excludesRows = Boolean(query.doc_ids ?? query.selector);
+  return !(local.hasPerTabSequences && excludesRows);
 }
 
 /** Runs the query without `live` after each change, as PouchDB does for a live feed. */

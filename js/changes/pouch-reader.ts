@@ -215,7 +215,7 @@ export class PouchChangesReader implements ChangesReader {
     if (currentSeq < previousSeq)
       throw new RestartRequiredError('The local sequence counter went back');
     if (currentSeq < feedSeq) await repairSeqCounter(source.pouch);
-    if (currentSeq !== previousSeq) this.#currentFeed?.poll?.();
+    this.#currentFeed?.poll?.();
     if (currentSeq === previousSeq || previousSeq >= feedSeq) return;
 
     const { changesOptions, maxQueryRows, filter } = this.#options;

@@ -67,6 +67,14 @@ export class PouchDatabase {
     return this.pouch.adapter === 'indexeddb';
   }
 
+  /**
+   * False for the `indexeddb` adapter (7.3 to 9.0), whose `_changes` does not return the feed's
+   * `cancel`. A cancelled live feed emits nothing, but still queries the database after each write.
+   */
+  get canCloseLiveFeeds(): boolean {
+    return this.pouch.adapter !== 'indexeddb';
+  }
+
   /** Whether the method is PouchDB's own, with or without wrappers. */
   isUnmodified(name: MethodName): boolean {
     return isBuiltinMethod(this.pouch, name);

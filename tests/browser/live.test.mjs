@@ -1,5 +1,5 @@
 // Tests live replication in a browser: tabs that close at random times, many databases on one
-// server, and recovery after the `online` event.
+// server, recovery after the `online` event, and the cost of a sync that has run for a while.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -14,10 +14,67 @@ import { openSite, openTab, waitUntil } from './support/harness.mjs';
 /** Number of tabs to close at a random time. Set `CLOSED_TABS=30` for a longer run. */
 const CLOSED_TAB_COUNT = Number(process.env.CLOSED_TABS ?? 3);
 
+/** More than the ten listeners that an emitter accepts without a warning. */
+const ROUND_COUNT = 12;
+
 const HOUR_MS = 3_600_000;
 const LIVE_OPTIONS = { live: true, retry: true };
 
 inEachBrowser((browser) => {
+  for (const adapter of browser.adapters) {
+    test(`${browser.name}, ${adapter}: live feeds do not accumulate with edits`, async (t) => {
+      const { database, url } = await setupServer(t, { docs: 0 });
+      const tab = await openTab(t, browser);
+      await tab.call('open', 'plugin', adapter);
+      const waitUntilSynced = (docCount) =>
+        waitUntil(`${docCount} documents on both sides`, async () => {
+          const isUpToDate = (await tab.call('syncState', 'plugin')) === 'up-to-date';
+          const localCount = await tab.call('docCount', 'plugin');
+          return isUpToDate && localCount === docCount && database.docs.size === docCount;
+        });
+
+      await tab.call('startReplication', 'plugin', 'sync', url, LIVE_OPTIONS);
+      for (let round = 0; round < ROUND_COUNT; round += 1) {
+        database.bulkDocs([{ _id: `remote-${round}` }]);
+        await waitUntilSynced(2 * round + 1);
+        await tab.call('bulkDocs', 'plugin', [{ _id: `local-${round}` }]);
+        await waitUntilSynced(2 * round + 2);
+      }
+      await tab.call('cancel', 'plugin');
+      await tab.call('awaitReplication', 'plugin');
+
+      // The indexeddb adapter keeps the feeds of the push and of the status.
+      const feedCount = await tab.call('countLiveFeeds', 'plugin');
+      assert.ok(feedCount <= 2, `${feedCount} live feeds are open`);
+      assert.deepEqual(tab.consoleErrors, []);
+    });
+  }
+
+  test(`${browser.name}: one of many pushes uploads another tab's write at an earlier sequence`, async (t) => {
+    const { couch } = await setupServer(t, { docs: 0 });
+    const site = await openSite(t, browser);
+    const syncingTab = await site.newTab();
+    const writingTab = await site.newTab();
+    for (const tab of [syncingTab, writingTab]) await tab.call('open', 'plugin', 'indexeddb');
+    const names = ['db1', 'db2', 'db3', 'db4'];
+    const servers = names.map((name) => couch.db(name));
+    const options = { ...LIVE_OPTIONS, doc_ids: ['note'] };
+    for (const name of names) {
+      await syncingTab.call('startReplication', 'plugin', 'sync', couch.dbUrl(name), options);
+      await waitUntil(
+        `the sync with ${name} to be up to date`,
+        async () => (await syncingTab.call('syncState', 'plugin')) === 'up-to-date',
+      );
+    }
+
+    // The second edit frees the sequence that the other tab uses next.
+    const edits = ['first', 'second'].map((text) => ({ _id: 'draft', text }));
+    await syncingTab.call('updateDocs', 'plugin', edits);
+    await writingTab.call('bulkDocs', 'plugin', [{ _id: 'note' }]);
+
+    await waitUntil('all uploads', () => servers.every(({ docs }) => docs.has('note')));
+  });
+
   test(
     `${browser.name}: loses no documents when ${CLOSED_TAB_COUNT} tabs close during a live sync`,
     requiresIdb(browser),

@@ -59,6 +59,33 @@ for (const version of /** @type {const} */ ([7, 9])) {
   });
 }
 
+for (const variant of ['builtin', 'withWasm']) {
+  test(`many pushes keep the filter of a design document that changes (${variant})`, async (t) => {
+    const { couch } = await setupServer(t);
+    const db = createLocalDb(t, getPouchVariants(9)[variant]);
+    // This filter throws for a document without tags.
+    const isShared = "function (doc) { return doc._id[0] !== '_' && doc.tags.includes('shared'); }";
+    const { rev } = await db.put({ _id: '_design/app', filters: { notes: isShared } });
+    const names = ['db1', 'db2', 'db3', 'db4', 'db5'];
+    const servers = names.map((name) => couch.db(name));
+    const pushes = names.map((name) =>
+      db.replicate.to(couch.dbUrl(name), { live: true, filter: 'app/notes' }),
+    );
+    t.after(() => pushes.forEach((push) => push.cancel()));
+    await sleep(5_000);
+
+    const untagged = await db.put({ _id: 'a' });
+    await sleep(5_000);
+    await db.put({ _id: 'a', _rev: untagged.rev, tags: ['shared'] });
+    await db.put({ _id: '_design/app', _rev: rev, filters: { notes: '(doc) => doc.tags' } });
+    await db.put({ _id: 'secret', tags: [] });
+    await db.put({ _id: 'z', tags: ['shared'] });
+    await sleep(5_000);
+
+    for (const { docs } of servers) assert.deepEqual([...docs.keys()].sort(), ['a', 'z']);
+  });
+}
+
 test('keeps a limit on listeners that the app sets during a sync', async (t) => {
   const { url } = await setupServer(t);
   const db = createLocalDb(t, getPouchVariants(9).withWasm);
