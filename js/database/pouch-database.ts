@@ -35,6 +35,7 @@ import type {
 import { fromCallback } from '../util/async.js';
 import { clone } from '../util/clone.js';
 import { withLock } from '../util/web-locks.js';
+import { PendingWrites } from './pending-writes.js';
 
 /** A call is lost if it is still pending after the database has been idle for this long. */
 const MAX_IDLE_MS = 60_000;
@@ -49,6 +50,7 @@ export class PouchDatabase {
   readonly isHttp = false;
   readonly pouch: PouchInstance;
   readonly log: Log;
+  readonly pendingWrites = new PendingWrites();
   /** The listeners of the app's own `db.changes()` run in the zone of a write. */
   readonly #runInZone = captureZone();
 
@@ -103,13 +105,19 @@ export class PouchDatabase {
    * Like {@link call}, but writes to the `indexeddb` adapter run one at a time. That adapter
    * updates its document count before it commits. If a full disk aborts one write, an overlapping
    * write would store the wrong count.
+   *
+   * @throws if {@link pendingWrites} was closed.
    */
   callWrite<T>(operation: () => Promise<T>, maxIdleMs?: number): Promise<T> {
-    const write = () => this.call(() => this.#runInZone(operation), maxIdleMs);
-    if (this.pouch.adapter !== 'indexeddb') return write();
+    const start = () => {
+      this.pendingWrites.assertOpen();
+      return this.#runInZone(operation);
+    };
+    const write = () => this.call(start, maxIdleMs);
+    if (this.pouch.adapter !== 'indexeddb') return this.pendingWrites.add(write());
     const enqueue = writeQueues.get(this.pouch) ?? pLimit(1);
     writeQueues.set(this.pouch, enqueue);
-    return enqueue(write);
+    return this.pendingWrites.add(enqueue(write));
   }
 
   /** Keeps other tabs from changing a `_local` document while `task` reads or updates it. */

@@ -229,6 +229,7 @@ export class Attempt implements PushAttempt {
     if (isEnd || (this.#hasReachedEnd && !pending)) await this.#finishCatchingUp();
     if (isEnd) {
       this.#hasReachedEnd = true;
+      this.#checkpointer.markCaughtUp();
       this.#feedGuard.markCaughtUp();
       this.tracker?.markCaughtUp();
       if (!isLive(options)) throwIfSet(this.#checkpointer.localSourceError);

@@ -100,6 +100,7 @@ export class Checkpointer {
    * The position that is being written is the app's `since`, which may be ahead of the documents.
    */
   #isOverwriting = false;
+  #hasCaughtUp = false;
   /** Samples of the revisions that no checkpoint covers yet. */
   readonly #samples: Sample[] = [];
 
@@ -197,6 +198,11 @@ export class Checkpointer {
     throw new RestartRequiredError(
       'The checkpoint for `since` could not be written because of repeated conflicts',
     );
+  }
+
+  /** Call this at the end of the feed. From then on, a checkpoint after a transfer is urgent. */
+  markCaughtUp(): void {
+    this.#hasCaughtUp = true;
   }
 
   /** Makes the next checkpoint check that a remote target still has these revisions. */
@@ -314,11 +320,21 @@ export class Checkpointer {
 
   #writeFinalCheckpoint(): void {
     const { replicationId, log } = this.#options;
+    if (!this.isWriting) return;
+    // Apps expect an idle replication to end at once. Its delayed checkpoint covers no transfer.
+    const isIdle = this.#hasCaughtUp && this.#scheduled?.dueAt !== 'now';
     const ownWrite = this.flush().catch(log.ignoreFailureOf('Writing the final checkpoint'));
+    if (!isIdle) this.#delayEndUntil(ownWrite);
     const allWrites = Promise.all([finalWrites.get(replicationId), ownWrite]).then(() => {
       if (finalWrites.get(replicationId) === allWrites) finalWrites.delete(replicationId);
     });
     finalWrites.set(replicationId, allWrites);
+  }
+
+  /** Makes the last event of the replication wait, because later local writes are refused. */
+  #delayEndUntil(write: Promise<void>): void {
+    const { source, target } = this.#options;
+    for (const local of [source, target].filter(isLocal)) void local.pendingWrites.add(write);
   }
 
   #schedule(dueAt: ScheduledWrite['dueAt'], onWritten?: ScheduledWrite['onWritten']): void {
@@ -350,7 +366,9 @@ export class Checkpointer {
     while (scheduled.dueAt !== 'now' && scheduled.dueAt > performance.now()) {
       await this.#rescheduled.wait(signal, scheduled.dueAt - performance.now());
     }
-    await this.#withLock('exclusive', () => this.#write(scheduled));
+    const write = this.#withLock('exclusive', () => this.#write(scheduled));
+    if (!signal.aborted) this.#delayEndUntil(write);
+    await write;
   }
 
   async #write(scheduled: ScheduledWrite): Promise<void> {

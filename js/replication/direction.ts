@@ -7,6 +7,7 @@ import type { Seq } from '../protocol/types.js';
 import type { Progress } from '../public-types.js';
 import { ActiveTask } from '../status/active-task.js';
 import { ProgressMeter } from '../status/progress.js';
+import type { Outcome } from '../status/status-tracker.js';
 import type { RemoteState } from '../uploads/remote-state.js';
 import type { CatchUpLock, DirectionName } from './catch-up-lock.js';
 import type { Checkpointer } from './checkpointer.js';
@@ -37,6 +38,11 @@ export interface DirectionHooks {
   beforeComplete(): Promise<void>;
   /** Is called when this direction no longer needs the databases. It may be called repeatedly. */
   onStopped(): void;
+  /**
+   * Is called before the last event. Returns a promise if that event has to wait, which never
+   * rejects.
+   */
+  beforeEnd(outcome: Outcome): Promise<void> | undefined;
 }
 
 export interface DirectionOptions {
@@ -65,6 +71,7 @@ export class Direction {
   #unsavedSince: Seq | undefined;
   #wasSeqUnstable = false;
   #latestFeedGuard: FeedGuard | undefined;
+  #hasEnded = false;
 
   constructor({ context, replication, remoteState, catchUpLock, hooks }: DirectionOptions) {
     const { source, target, options, stats } = context;
@@ -98,7 +105,16 @@ export class Direction {
   }
 
   emitProgress(phase: Progress['phase']): void {
-    this.replication.emit('progress', this.#progressMeter.measure(phase));
+    if (!this.#hasEnded) this.replication.emit('progress', this.#progressMeter.measure(phase));
+  }
+
+  /** Emits the last event: at once as in PouchDB, unless local writes are pending. */
+  end(outcome: Outcome): void {
+    this.#hasEnded = true;
+    const emit = () => this.replication.end(outcome.event, outcome.value);
+    const writing = this.hooks.beforeEnd(outcome);
+    if (writing) void writing.then(emit);
+    else emit();
   }
 
   /** @param signal - Aborts when the new attempt ends. */

@@ -86,11 +86,13 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
     readonly #databases: PouchInstance[];
     readonly #endReservations: (() => void)[];
     #cancelHandler: (() => void) | undefined;
+    /** Not a listener, because an app may remove all of those right after `cancel()`. */
+    #resolve: ((result: unknown) => void) | undefined;
 
     constructor(databases: PouchInstance[], callback?: Callback) {
       super();
       const promise = new Promise((resolve, reject) => {
-        this.once('complete', resolve);
+        this.#resolve = resolve;
         this.once('error', reject);
       });
       // An app that listens for `error` need not handle the rejection too.
@@ -126,6 +128,7 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
     end(event: 'complete' | 'error', value: unknown): void {
       for (const db of this.#databases) db.removeListener('destroyed', this.cancel);
       for (const endReservation of this.#endReservations) endReservation();
+      if (event === 'complete') this.#resolve?.(value);
       this.emit(event, value);
       this.removeAllListeners();
     }

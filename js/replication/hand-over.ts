@@ -5,7 +5,7 @@
 // cannot tell a late event from one that never comes, so it could only lose a document or expose it.
 import type { BuiltinReplication, ReplicateOptions } from '../pouchdb/internals.js';
 import type { Direction } from './direction.js';
-import type { Counters } from './state-machine.js';
+import type { Counters, ReplicationResult } from './state-machine.js';
 
 /** The events of pouchdb-replication that have no counters. */
 const PLAIN_EVENTS = ['active', 'paused', 'denied', 'checkpoint'];
@@ -55,11 +55,13 @@ function toBuiltinOptions(options: ReplicateOptions): ReplicateOptions {
 
 function forwardEvents(
   builtin: BuiltinReplication,
-  { replication, hooks }: Direction,
+  direction: Direction,
   counters: Counters,
 ): void {
+  const { replication, hooks } = direction;
   let earlier: Counters | undefined = counters;
-  const withEarlier = (result: Counters) => (earlier ? addCounters(result, earlier) : result);
+  const withEarlier = <Result extends Counters>(result: Result) =>
+    earlier ? addCounters(result, earlier) : result;
   const emit = (event: string, value: unknown) => {
     if (!replication.cancelled) replication.state = builtin.state;
     replication.emit(event, value);
@@ -74,14 +76,16 @@ function forwardEvents(
     earlier = undefined;
     emit('requestError', error);
   });
-  builtin.on('complete', (result: Counters) => replication.end('complete', withEarlier(result)));
-  builtin.on('error', (error: { result: Counters }) => {
+  builtin.on('complete', (result: ReplicationResult) =>
+    direction.end({ event: 'complete', value: withEarlier(result) }),
+  );
+  builtin.on('error', (error: Error & { result: Counters }) => {
     error.result = withEarlier(error.result);
-    replication.end('error', error);
+    direction.end({ event: 'error', value: error });
   });
 }
 
-function addCounters(result: Counters, earlier: Counters): Counters {
+function addCounters<Result extends Counters>(result: Result, earlier: Counters): Result {
   return {
     ...result,
     docs_read: earlier.docs_read + result.docs_read,

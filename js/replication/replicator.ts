@@ -326,21 +326,20 @@ export class Replicator {
   }
 
   #complete(result: ReplicationResult): void {
-    const { replication, context } = this.#direction;
-    context.stats.end();
+    this.#direction.context.stats.end();
     const resultWithTimes = this.#withTimes(result);
     this.#direction.emitProgress('complete');
-    replication.end('complete', resultWithTimes);
+    this.#direction.end({ event: 'complete', value: resultWithTimes });
   }
 
   async #fail({ error, result }: Failure): Promise<void> {
-    const { replication, context } = this.#direction;
+    const { context } = this.#direction;
     context.stats.end();
     context.log.warn('The replication has failed', error);
     const publicError = toPublicError({ error, result: this.#withTimes(result) });
     // If the app starts a new replication at once, that should continue where this one has ended.
     await this.#startup?.waitForFinalCheckpoint();
-    replication.end('error', publicError);
+    this.#direction.end({ event: 'error', value: publicError });
   }
 
   #withTimes(
@@ -354,7 +353,7 @@ export class Replicator {
  * Returns the error with the replication's `result` attached, as PouchDB reports it. It is a copy,
  * because the same error can be reported again with another result.
  */
-function toPublicError({ error, result }: Failure): object {
+function toPublicError({ error, result }: Failure): Error {
   const source = isRecord(error) ? error : { message: String(error) };
   // The `name` and `message` of a DOMException are inherited getters.
   const inherited = Object.hasOwn(source, 'message')
@@ -364,8 +363,12 @@ function toPublicError({ error, result }: Failure): object {
     (name) => [name, Reflect.get(source, name)] as const,
   );
   const copy = { ...inherited, ...Object.fromEntries(ownProperties), result };
-  // Unlike with `new Error()`, the properties stay enumerable, as they are in PouchDB's errors.
-  Object.setPrototypeOf(copy, Error.prototype);
+  inheritFromError(copy);
   if (isNetworkError(error)) markAsNetworkError(copy);
   return copy;
+}
+
+/** Unlike with `new Error()`, the properties stay enumerable, as they are in PouchDB's errors. */
+function inheritFromError(value: object): asserts value is Error {
+  Object.setPrototypeOf(value, Error.prototype);
 }

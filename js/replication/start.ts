@@ -3,6 +3,7 @@
 import {
   closeDatabase,
   httpDatabasesOf,
+  isLocal,
   openDatabase,
   type Database,
 } from '../database/database.js';
@@ -23,9 +24,9 @@ import { computeReplicationId } from '../pouchdb/replication-id.js';
 import type { Options } from '../public-types.js';
 import type { StatsCollector } from '../stats.js';
 import type { StatusStore } from '../status/status-store.js';
-import { StatusTracker } from '../status/status-tracker.js';
+import { StatusTracker, type Outcome } from '../status/status-tracker.js';
 import { RemoteState } from '../uploads/remote-state.js';
-import { createDeferred } from '../util/async.js';
+import { createDeferred, whenSettled } from '../util/async.js';
 import { redactedUrl } from '../util/url.js';
 import type { CatchUpLock, DirectionName } from './catch-up-lock.js';
 import type { DirectionHooks } from './direction.js';
@@ -224,6 +225,7 @@ class ReplicationGroup {
       },
       beforeComplete: () => this.#status.settled(),
       onStopped: () => this.#onStopped(direction),
+      beforeEnd: (outcome) => this.#beforeEnd(direction, outcome),
     };
   }
 
@@ -252,5 +254,14 @@ class ReplicationGroup {
     if (this.#runningDirections.size > 0) return;
     this.#stopWatchingConnectivity?.();
     this.#databases.forEach(closeDatabase);
+  }
+
+  /** The direction that ends last waits for the local writes of both. */
+  #beforeEnd(direction: DirectionParams, outcome: Outcome): Promise<void> | undefined {
+    this.#status.onEnded(direction, outcome);
+    if (!this.#status.hasEnded) return undefined;
+    const locals = this.#databases.filter(isLocal);
+    const closing = locals.flatMap((local) => local.pendingWrites.close() ?? []);
+    return closing.length > 0 ? whenSettled(Promise.all(closing)) : undefined;
   }
 }

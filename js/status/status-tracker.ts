@@ -10,7 +10,7 @@ import { scopeOf } from '../uploads/scope.js';
 import { hash } from '../util/hash.js';
 import { callListener, type Listener } from '../util/listeners.js';
 import { canonicalUrl } from '../util/url.js';
-import { loadStatus, saveStatus } from './saved-status.js';
+import { loadStatus, saveStatus, type SavedStatus } from './saved-status.js';
 import type { StatusStore } from './status-store.js';
 import { UploadCounter, type EditTracking, type PushAttempt } from './upload-counter.js';
 
@@ -34,6 +34,10 @@ const STATE_PRIORITY: State[] = [
   'stopped',
   'up-to-date',
 ];
+
+/** The last event of a replication, and its argument. */
+export type Outcome =
+  { event: 'complete'; value: { status: string } } | { event: 'error'; value: Error };
 
 export interface TrackedDirection {
   replication: EventEmitter & { readonly cancelled: boolean };
@@ -88,6 +92,7 @@ export class StatusTracker {
   #wasComplete = false;
   #lastSync: Date | null = null;
   #loading: Promise<void> | undefined;
+  #saved: SavedStatus | undefined;
   #savedAt = performance.now();
   /** A replication removes its listeners when it ends, but a last count may still follow. */
   #finalListeners: Listener[] = [];
@@ -122,6 +127,11 @@ export class StatusTracker {
     return this.#transferState === 'syncing' ? this.#store.current.done : undefined;
   }
 
+  /** Whether all directions have ended. */
+  get hasEnded(): boolean {
+    return this.#runningCount === 0;
+  }
+
   /** Shows the progress of another tab, while one direction waits for it. */
   showOtherTab(isPush: boolean, done: number): void {
     const direction = this.#directions.find((candidate) => candidate.isPush === isPush);
@@ -135,10 +145,21 @@ export class StatusTracker {
     if (direction) this.#setState(direction, 'syncing');
   }
 
+  /** Call this before a direction emits its last event. */
+  onEnded({ stats }: TrackedDirection, { event, value }: Outcome): void {
+    const direction = this.#directions.find((candidate) => candidate.stats === stats);
+    if (!direction) return;
+    if (event === 'error') this.#setError(direction, value);
+    else if (value.status === 'cancelled') this.#setState(direction, 'stopped');
+    this.#finalListeners = this.#emitter.rawListeners('status');
+    this.#runningCount -= 1;
+    this.#update();
+  }
+
   /** Shows `offline` before any direction has failed. `undefined` ends that. */
   setOutage(error: Error | undefined): void {
     this.#outage = error;
-    if (this.#runningCount > 0) this.#publish();
+    if (!this.hasEnded) this.#publish();
   }
 
   /**
@@ -168,8 +189,6 @@ export class StatusTracker {
   #track({ replication, stats }: TrackedDirection, isPush: boolean): DirectionStatus {
     const state = replication.cancelled ? 'stopped' : 'connecting';
     const direction: DirectionStatus = { state, error: null, stats, isPush, baselineChanges: 0 };
-    const onError = (error: Error) =>
-      this.#setState(direction, isOffline(error) ? 'offline' : 'error', error);
 
     // The listeners are prepended, so that the app's listeners see the status that their event
     // causes.
@@ -184,15 +203,7 @@ export class StatusTracker {
     replication.prependListener('paused', (error: Error | undefined) => {
       if (!error) this.#onCaughtUp(direction);
     });
-    replication.prependListener('requestError', onError);
-    replication.prependListener('error', (error: Error) => {
-      onError(error);
-      this.#onEnded();
-    });
-    replication.prependListener('complete', ({ status }: { status: string }) => {
-      if (status === 'cancelled') this.#setState(direction, 'stopped');
-      this.#onEnded();
-    });
+    replication.prependListener('requestError', (error: Error) => this.#setError(direction, error));
     return direction;
   }
 
@@ -200,6 +211,10 @@ export class StatusTracker {
     direction.state = state;
     direction.error = error;
     this.#update();
+  }
+
+  #setError(direction: DirectionStatus, error: Error): void {
+    this.#setState(direction, isOffline(error) ? 'offline' : 'error', error);
   }
 
   #onCaughtUp(direction: DirectionStatus): void {
@@ -212,12 +227,6 @@ export class StatusTracker {
     const isRepeated = direction.isPush && this.#transferState === 'up-to-date';
     if (isRepeated && this.#store.isObserved) this.#counter?.confirm();
     this.#setState(direction, 'up-to-date');
-  }
-
-  #onEnded(): void {
-    this.#finalListeners = this.#emitter.rawListeners('status');
-    this.#runningCount -= 1;
-    this.#update();
   }
 
   #activate(): void {
@@ -238,9 +247,12 @@ export class StatusTracker {
   }
 
   #save({ local }: RemoteState): void {
-    this.#savedAt = performance.now();
     const status = { done: this.#store.current.done, lastSync: this.#lastSync?.getTime() };
-    saveStatus(local, this.#key, status).catch(local.log.ignoreFailureOf('Saving the status'));
+    if (status.done === this.#saved?.done && status.lastSync === this.#saved.lastSync) return;
+    this.#saved = status;
+    this.#savedAt = performance.now();
+    const saving = local.pendingWrites.add(saveStatus(local, this.#key, status));
+    saving.catch(local.log.ignoreFailureOf('Saving the status'));
   }
 
   /** The direction whose state is shown. */
@@ -254,7 +266,7 @@ export class StatusTracker {
   get #editTracking(): EditTracking {
     // A one-shot replication waits for its last count, so further edits must not start new ones.
     const isCompleting = !this.#isLive && this.#transferState === 'up-to-date';
-    if (this.#runningCount === 0 || isCompleting) return 'off';
+    if (this.hasEnded || isCompleting) return 'off';
     const isPulling = this.#directions.some(({ isPush, state }) => !isPush && state === 'syncing');
     return isPulling ? 'poll' : 'feed';
   }
@@ -285,7 +297,7 @@ export class StatusTracker {
     const counter = this.#counter;
     if (this.#transferState !== 'up-to-date' || !counter || counter.isUpToDate)
       return this.#transferState;
-    if (this.#runningCount === 0) return 'stopped';
+    if (this.hasEnded) return 'stopped';
     // Do not show `syncing` for a moment if a sync starts with nothing to do.
     const isFirstCount = this.#store.current.state === 'connecting' && this.#store.isObserved;
     return isFirstCount && !counter.hasUnprocessedChanges ? 'connecting' : 'syncing';
@@ -338,8 +350,7 @@ export class StatusTracker {
 
   #emit(status: Status): void {
     const attached = this.#emitter.rawListeners('status');
-    const hasEnded = this.#runningCount === 0;
-    const removed = hasEnded
+    const removed = this.hasEnded
       ? this.#finalListeners.filter((listener) => !attached.includes(listener))
       : [];
     this.#emitter.emit('status', status);

@@ -155,7 +155,7 @@ export class UploadRecordStore {
    *   such a change cannot be stored, the records are deleted.
    */
   async #update(change: StateChange, { revokesConfirmations = false } = {}): Promise<void> {
-    const { log } = this.#local;
+    const { log, pendingWrites } = this.#local;
     const runUpdate = async () => {
       if (invalidStoreKeys.has(this.#key)) await this.#delete();
       try {
@@ -166,7 +166,8 @@ export class UploadRecordStore {
       }
     };
     const runLocked = () => this.#local.withLock(this.#docId, 'exclusive', runUpdate);
-    await this.#enqueueUpdate(runLocked).catch(log.ignoreFailureOf('Deleting the upload records'));
+    const update = pendingWrites.add(this.#enqueueUpdate(runLocked));
+    await update.catch(log.ignoreFailureOf('Deleting the upload records'));
   }
 
   async #apply(change: StateChange): Promise<void> {
