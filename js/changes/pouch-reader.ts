@@ -12,7 +12,7 @@ import type { Change, RawChange, Seq } from '../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted } from '../util/async.js';
 import { openLiveFeed, type LiveFeed } from './live-feeds.js';
 import { PageQuery, type QueryResult } from './page-query.js';
-import { readFeed } from './read-feed.js';
+import { lateEventWaitMs, readFeed } from './read-feed.js';
 import type { ChangesPage, ChangesReader } from './types.js';
 
 /** Rows of a page unless the app sets `batch_size`. Enough for several parallel uploads. */
@@ -59,6 +59,7 @@ export class PouchChangesReader implements ChangesReader {
   #since: Seq;
   #phase: 'catchingUp' | 'caughtUp' | 'listening' = 'catchingUp';
   #tailReadsLeft: number;
+  #returnedRows = 0;
   #currentFeed: LiveFeed | undefined;
   /** The number of changes after the latest query, if the source reports it. */
   #pending: number | null = null;
@@ -108,6 +109,7 @@ export class PouchChangesReader implements ChangesReader {
     const { changes, rowCount, lastSeq } = await this.#pageQuery.read(this.#since, this.#pageRows);
     if (rowCount < this.#pageRows) this.#tailReadsLeft -= 1;
     this.#since = lastSeq;
+    this.#returnedRows += changes.length;
     const isEnd = rowCount === 0;
     if (isEnd && (await this.#mayHaveSkippedRows())) return this.#readPage();
     if (isEnd) this.#phase = 'caughtUp';
@@ -122,7 +124,7 @@ export class PouchChangesReader implements ChangesReader {
   }
 
   async #query(query: ChangesQuery): Promise<QueryResult> {
-    const { source, onLateRow, signal } = this.#options;
+    const { source, batchSize, onLateRow, signal } = this.#options;
     throwIfAborted(signal);
     const feed = source.pouch.changes(query);
     this.#currentFeed = feed;
@@ -132,7 +134,8 @@ export class PouchChangesReader implements ChangesReader {
       delete row.doc;
       this.#pending = pending ?? null;
     };
-    const reading = awaitLater(readFeed(feed, { onRow, onLateRow }, signal));
+    const waitMs = lateEventWaitMs(this.#returnedRows, batchSize);
+    const reading = awaitLater(readFeed(feed, { onRow, onLateRow }, waitMs, signal));
     // There is no idle limit, because a filter may read for a long time without blocking the
     // database.
     const result = await (isLocal(source) ? source.call(() => reading, Infinity) : reading);

@@ -9,7 +9,7 @@ import type { ChangesOptions } from '../protocol/changes.js';
 import type { Change, RawChange, Seq } from '../protocol/types.js';
 import { awaitLater } from '../util/async.js';
 import { clone } from '../util/clone.js';
-import { readFeed } from './read-feed.js';
+import { lateEventWaitMs, readFeed } from './read-feed.js';
 import type { ChangesPage, ChangesReader } from './types.js';
 
 export interface WrappedReaderOptions {
@@ -18,6 +18,8 @@ export interface WrappedReaderOptions {
   reader: ChangesReader;
   changesOptions: ChangesOptions;
   since: Seq;
+  /** The app's `batch_size`, if it has set one. */
+  batchSize: number | undefined;
   /** From `createChangeFilter`. It sees the documents as the wrappers have transformed them. */
   filter: (change: Change) => boolean;
   /** See `RowListeners`. The row has not been filtered. */
@@ -28,6 +30,7 @@ export interface WrappedReaderOptions {
 export class WrappedChangesReader implements ChangesReader {
   readonly #options: WrappedReaderOptions;
   #since: Seq;
+  #returnedRows = 0;
 
   constructor(options: WrappedReaderOptions) {
     this.#options = options;
@@ -36,7 +39,7 @@ export class WrappedChangesReader implements ChangesReader {
 
   /** @throws {RestartRequiredError} if the wrappers have changed the call. */
   async next(): Promise<ChangesPage> {
-    const { source, reader, changesOptions, filter, onLateRow, signal } = this.#options;
+    const { source, reader, changesOptions, batchSize, filter, onLateRow, signal } = this.#options;
     const query = { ...changesOptions, since: this.#since, return_docs: true };
     let reading: Promise<ChangesPage> | undefined;
     const readPage = () => {
@@ -56,9 +59,11 @@ export class WrappedChangesReader implements ChangesReader {
       const change = Object.assign(row, { seq: row.seq ?? this.#since });
       if (filter(change)) changes.push(change);
     };
-    await readFeed(feed, { onRow, onLateRow }, signal);
+    const waitMs = lateEventWaitMs(this.#returnedRows, batchSize);
+    await readFeed(feed, { onRow, onLateRow }, waitMs, signal);
     const page = await reading;
     this.#since = page.lastSeq;
+    this.#returnedRows += changes.length;
     return { ...page, changes };
   }
 

@@ -395,6 +395,20 @@ describe('handlers of pouchdb-wrappers that change a call', () => {
     );
 
     testParity(
+      `a late change event near the end of replicate.${direction}()`,
+      async ({ PouchDB, db, url, couch, database }) => {
+        const remote = new PouchDB(url);
+        const source = direction === 'from' ? remote : db;
+        await source.bulkDocs(makeDocs(1_050));
+        couch.faults.add({ when: {}, times: Infinity, action: faults.delay(200) });
+        delayEvents(source, 4_000, ({ id }) => id === 'note-01040');
+        await db.replicate[direction](remote);
+        return direction === 'from' ? (await db.info()).doc_count : database.docs.size;
+      },
+      { check: (docCount) => assert.equal(docCount, 1_050) },
+    );
+
+    testParity(
       `a late change event of a live replicate.${direction}() whose row is not in the result`,
       async ({ PouchDB, db, url, database }) => {
         const remote = new PouchDB(url);
