@@ -6,16 +6,20 @@
 // If the adapter cannot close a live feed, the shared one stays open for the next use.
 import type { Database } from '../database/database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
-import type {
-  ChangeListener,
-  ChangesFeed,
-  ChangesQuery,
-  ChangesResult,
-  PouchInstance,
-} from '../pouchdb/internals.js';
+import { globals, unrefTimer } from '../platform/environment.js';
+import { startInterval } from '../platform/timers.js';
+import { getIndexedDbName } from '../pouchdb/indexed-db.js';
+import type { ChangesFeed, ChangesQuery, PouchInstance } from '../pouchdb/internals.js';
 import { reserveListeners } from '../pouchdb/listener-limit.js';
+import {
+  changesWithAdapter,
+  toRepeatedQuery,
+  type LiveAdapterOptions,
+} from '../pouchdb/live-changes.js';
+import { OWN_WRITES_INTERVAL_MS } from '../pouchdb/multi-tab.js';
+import { isWrapped, withWrappers } from '../pouchdb/wrappers.js';
 import { seqNumber } from '../protocol/sequences.js';
-import { createAbortController, Notifier, onAbort, throwIfAborted } from '../util/async.js';
+import { createAbortController, Notifier, onAbort } from '../util/async.js';
 
 /** Together with the shared feed, this leaves six for the app. */
 const MAX_OWN_FEEDS = 3;
@@ -28,11 +32,6 @@ const ownFeedCounts = new Map<string, number>();
 
 const sharedFeeds = new WeakMap<PouchInstance, SharedFeed>();
 
-export interface LiveFeed extends ChangesFeed {
-  /** Looks for changes at sequences that the shared feed has already passed. */
-  poll?(): void;
-}
-
 export interface LocalChangeListener {
   onChange(): void;
   /** No further change is reported after this. */
@@ -44,14 +43,17 @@ export interface LocalChangeListener {
  *
  * @param signal - Must abort when the feed is cancelled.
  */
-export function openLiveFeed(source: Database, query: ChangesQuery, signal: AbortSignal): LiveFeed {
+export function openLiveFeed(
+  source: Database,
+  query: ChangesQuery,
+  signal: AbortSignal,
+): ChangesFeed {
   const { pouch } = source;
   if (source.isHttp || source.isRemote || !source.isUnmodified('changes'))
     return pouch.changes(query);
   const { name } = pouch;
   const countOwnFeeds = () => ownFeedCounts.get(name) ?? 0;
-  const shouldShare = countOwnFeeds() >= MAX_OWN_FEEDS && canFollowSharedFeed(source, query);
-  if (shouldShare) return followSharedFeed(source, query, signal);
+  if (countOwnFeeds() >= MAX_OWN_FEEDS) return followSharedFeed(source, query, signal);
   ownFeedCounts.set(name, countOwnFeeds() + 1);
   onAbort(signal, () => {
     if (countOwnFeeds() > 1) ownFeedCounts.set(name, countOwnFeeds() - 1);
@@ -126,64 +128,93 @@ class SharedFeed {
   }
 }
 
-/** Whether {@link followSharedFeed} yields the same rows as a live feed. */
-function canFollowSharedFeed(local: PouchDatabase, query: ChangesQuery): boolean {
-  // A live feed reads the design document once, and keeps its filter if that document changes.
-  if (query.filter || query.view) return false;
-  // Per-tab sequences need polling, and each poll would read the excluded rows again.
-  const excludesRows = Boolean(query.doc_ids ?? query.selector);
-  return !(local.hasPerTabSequences && excludesRows);
-}
-
-/** Runs the query without `live` after each change, as PouchDB does for a live feed. */
+/**
+ * Returns a live feed that does not subscribe to the adapter. Everything above the adapter runs as
+ * for any other feed: the app's wrappers, and pouchdb-core, which compiles the filter once.
+ */
 function followSharedFeed(
   local: PouchDatabase,
   query: ChangesQuery,
   signal: AbortSignal,
-): LiveFeed {
+): ChangesFeed {
+  const { pouch } = local;
+  const follow = (options: LiveAdapterOptions) => void queryAfterEachChange(local, options, signal);
+  const openFeed = (passed: ChangesQuery) => changesWithAdapter(pouch, passed, follow);
+  const isLiveQuery = ({ continuous }: ChangesQuery) => continuous === true;
+  return withWrappers(pouch, 'changes', openFeed, isLiveQuery)(query);
+}
+
+/**
+ * Runs the query without `live` after each change, until `signal` aborts. As in PouchDB, a query
+ * that fails is repeated after the next change. Never rejects.
+ *
+ * @see `addListener` of `Changes` in pouchdb-utils.
+ */
+async function queryAfterEachChange(
+  local: PouchDatabase,
+  options: LiveAdapterOptions,
+  signal: AbortSignal,
+): Promise<void> {
   const changed = new Notifier();
   let hasChanged = true;
-  let failure: { error: unknown } | undefined;
-  let since = seqNumber(query.since);
-  let onRow: ChangeListener | undefined;
+  let { since } = options;
 
-  function poll(): void {
+  function onChange(): void {
     hasChanged = true;
     changed.notifyAll();
   }
 
-  function onError(error: unknown): void {
-    failure = { error };
-    changed.notifyAll();
-  }
-
   function readNewRows(): ChangesFeed {
-    const feed = local.pouch.changes({ ...query, since, live: false, continuous: false });
+    const feed = local.pouch.changes({ ...toRepeatedQuery(options), since });
     feed.on?.('change', (row) => {
-      since = Math.max(since, seqNumber(row.seq ?? since));
-      onRow?.(row);
+      const seq = seqNumber(row.seq ?? since);
+      if (seq <= since) return;
+      since = seq;
+      options.onChange(row);
     });
     return feed;
   }
 
-  async function run(): Promise<ChangesResult> {
-    await watchLocalChanges(local, { onChange: poll, onError }, signal);
-    while (true) {
-      throwIfAborted(signal);
-      if (failure) throw failure.error;
-      const shouldRead = hasChanged;
+  await watchLocalChanges(local, { onChange, onError: options.complete }, signal);
+  // The shared feed omits a write at a sequence that it has passed, or one that a wrapper hides.
+  const mayOmitWrites = local.hasPerTabSequences || isWrapped(local.pouch, 'changes');
+  if (mayOmitWrites) watchWritesOfAllTabs(local, onChange, signal);
+  while (!signal.aborted) {
+    if (hasChanged) {
       hasChanged = false;
-      await (shouldRead ? local.call(readNewRows, Infinity) : changed.wait(signal));
+      await local
+        .call(readNewRows, Infinity)
+        .catch(local.log.ignoreFailureOf('Reading new changes'));
+    } else {
+      await changed.wait(signal);
     }
   }
+}
 
-  const ended = run();
-  return {
-    then: ended.then.bind(ended),
-    catch: ended.catch.bind(ended),
-    on(event, listener) {
-      if (event === 'change') onRow = listener;
-    },
-    poll,
+/**
+ * Calls `onWrite` when another tab or this one has written, at whatever sequence. Other tabs announce
+ * that in `localStorage` (`notifyLocalWindows` in pouchdb-utils).
+ */
+function watchWritesOfAllTabs(
+  local: PouchDatabase,
+  onWrite: () => void,
+  signal: AbortSignal,
+): void {
+  const onStorage = ({ key }: StorageEvent) => {
+    if (key === getIndexedDbName(local.pouch)) onWrite();
   };
+  let tabSeq: number | undefined;
+  const checkTabSeq = async () => {
+    const previousSeq = tabSeq;
+    tabSeq = await local.updateSeq();
+    if (tabSeq !== previousSeq) onWrite();
+  };
+  const onError = local.log.ignoreFailureOf('Checking for writes');
+  const timer = startInterval(() => void checkTabSeq().catch(onError), OWN_WRITES_INTERVAL_MS);
+  unrefTimer(timer);
+  globals.addEventListener?.('storage', onStorage);
+  onAbort(signal, () => {
+    clearInterval(timer);
+    globals.removeEventListener?.('storage', onStorage);
+  });
 }

@@ -4,24 +4,19 @@ import { isLocal, type Database } from '../database/database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import { RestartRequiredError } from '../errors.js';
 import { startInterval } from '../platform/timers.js';
-import type { ChangesQuery } from '../pouchdb/internals.js';
-import { repairSeqCounter } from '../pouchdb/multi-tab.js';
+import type { ChangesFeed, ChangesQuery } from '../pouchdb/internals.js';
+import { OWN_WRITES_INTERVAL_MS, repairSeqCounter } from '../pouchdb/multi-tab.js';
 import type { ChangesOptions } from '../protocol/changes.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RawChange, Seq } from '../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted } from '../util/async.js';
-import { openLiveFeed, type LiveFeed } from './live-feeds.js';
+import { openLiveFeed } from './live-feeds.js';
 import { PageQuery, type QueryResult } from './page-query.js';
 import { lateEventWaitMs, readFeed } from './read-feed.js';
 import type { ChangesPage, ChangesReader } from './types.js';
 
 /** Rows of a page unless the app sets `batch_size`. Enough for several parallel uploads. */
 const DEFAULT_PAGE_ROWS = 1_000;
-
-/**
- * How often a live feed checks for this tab's writes at earlier sequences. It bounds their delay.
- */
-const OWN_WRITES_INTERVAL_MS = 1_000;
 
 export interface PouchReaderOptions {
   source: Database;
@@ -60,7 +55,7 @@ export class PouchChangesReader implements ChangesReader {
   #phase: 'catchingUp' | 'caughtUp' | 'listening' = 'catchingUp';
   #tailReadsLeft: number;
   #returnedRows = 0;
-  #currentFeed: LiveFeed | undefined;
+  #currentFeed: ChangesFeed | undefined;
   /** The number of changes after the latest query, if the source reports it. */
   #pending: number | null = null;
   /** The database's sequence after the previous empty page. */
@@ -218,7 +213,6 @@ export class PouchChangesReader implements ChangesReader {
     if (currentSeq < previousSeq)
       throw new RestartRequiredError('The local sequence counter went back');
     if (currentSeq < feedSeq) await repairSeqCounter(source.pouch);
-    this.#currentFeed?.poll?.();
     if (currentSeq === previousSeq || previousSeq >= feedSeq) return;
 
     const { changesOptions, maxQueryRows, filter } = this.#options;

@@ -15,6 +15,11 @@ import { holdLock } from '../util/web-locks.js';
 import { openExisting } from './indexed-db.js';
 import type { PouchInstance } from './internals.js';
 
+/**
+ * How often a live feed checks for this tab's writes at earlier sequences. It bounds their delay.
+ */
+export const OWN_WRITES_INTERVAL_MS = 1_000;
+
 /** For each database name, a promise that resolves once this tab holds the lock. */
 const registrations = new Map<string, Promise<unknown>>();
 

@@ -50,30 +50,34 @@ inEachBrowser((browser) => {
     });
   }
 
-  test(`${browser.name}: one of many pushes uploads another tab's write at an earlier sequence`, async (t) => {
-    const { couch } = await setupServer(t, { docs: 0 });
-    const site = await openSite(t, browser);
-    const syncingTab = await site.newTab();
-    const writingTab = await site.newTab();
-    for (const tab of [syncingTab, writingTab]) await tab.call('open', 'plugin', 'indexeddb');
-    const names = ['db1', 'db2', 'db3', 'db4'];
-    const servers = names.map((name) => couch.db(name));
-    const options = { ...LIVE_OPTIONS, doc_ids: ['note'] };
-    for (const name of names) {
-      await syncingTab.call('startReplication', 'plugin', 'sync', couch.dbUrl(name), options);
-      await waitUntil(
-        `the sync with ${name} to be up to date`,
-        async () => (await syncingTab.call('syncState', 'plugin')) === 'up-to-date',
-      );
-    }
+  for (const writer of ['another tab', 'its own tab']) {
+    test(`${browser.name}: one of many pushes uploads ${writer}'s write at an earlier sequence`, async (t) => {
+      const { couch } = await setupServer(t, { docs: 0 });
+      const site = await openSite(t, browser);
+      const syncingTab = await site.newTab();
+      const otherTab = await site.newTab();
+      for (const tab of [syncingTab, otherTab]) await tab.call('open', 'plugin', 'indexeddb');
+      const names = ['db1', 'db2', 'db3', 'db4'];
+      const servers = names.map((name) => couch.db(name));
+      const options = { ...LIVE_OPTIONS, doc_ids: ['note'] };
+      for (const name of names) {
+        await syncingTab.call('startReplication', 'plugin', 'sync', couch.dbUrl(name), options);
+        await waitUntil(
+          `the sync with ${name} to be up to date`,
+          async () => (await syncingTab.call('syncState', 'plugin')) === 'up-to-date',
+        );
+      }
 
-    // The second edit frees the sequence that the other tab uses next.
-    const edits = ['first', 'second'].map((text) => ({ _id: 'draft', text }));
-    await syncingTab.call('updateDocs', 'plugin', edits);
-    await writingTab.call('bulkDocs', 'plugin', [{ _id: 'note' }]);
+      const [writingTab, editingTab] =
+        writer === 'its own tab' ? [syncingTab, otherTab] : [otherTab, syncingTab];
+      // The second edit frees the sequence that the writing tab uses next.
+      const edits = ['first', 'second'].map((text) => ({ _id: 'draft', text }));
+      await editingTab.call('updateDocs', 'plugin', edits);
+      await writingTab.call('bulkDocs', 'plugin', [{ _id: 'note' }]);
 
-    await waitUntil('all uploads', () => servers.every(({ docs }) => docs.has('note')));
-  });
+      await waitUntil('all uploads', () => servers.every(({ docs }) => docs.has('note')));
+    });
+  }
 
   test(
     `${browser.name}: loses no documents when ${CLOSED_TAB_COUNT} tabs close during a live sync`,

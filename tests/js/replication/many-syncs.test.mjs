@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import wrappers4 from 'pouchdb-wrappers';
 import { setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
@@ -13,10 +14,32 @@ import '../../support/virtual-time.mjs';
 const SYNC_COUNT = 20;
 const LIVE = { live: true, retry: true };
 
-for (const version of /** @type {const} */ ([7, 9])) {
+const FILTERS = {
+  'a filter function': { filter: ({ _id }) => _id !== 'b' },
+  'a filter from a design document': { filter: 'app/notes' },
+  'a view': { filter: '_view', view: 'app/notes' },
+  'a selector': { selector: { _id: { $ne: 'b' } } },
+};
+
+const DESIGN_DOC = {
+  _id: '_design/app',
+  filters: { notes: "function (doc) { return doc._id !== 'b'; }" },
+  views: { notes: { map: "function (doc) { if (doc._id !== 'b') emit(doc._id); }" } },
+};
+
+const CASES = /** @type {const} */ ([
+  [7, 'a filter from a design document'],
+  [9, 'a filter from a design document'],
+  [9, 'a filter function'],
+  [9, 'a view'],
+  [9, 'a selector'],
+]);
+
+for (const [version, filterName] of CASES) {
+  const filter = FILTERS[filterName];
   const { withWasm: PouchDB } = getPouchVariants(version);
 
-  test(`${SYNC_COUNT} live syncs cause no warning (PouchDB ${version})`, async (t) => {
+  test(`${SYNC_COUNT} live syncs with ${filterName} cause no warning (PouchDB ${version})`, async (t) => {
     const warnings = [];
     const onWarning = ({ name, message }) => {
       if (name === 'MaxListenersExceededWarning') warnings.push(message);
@@ -25,17 +48,14 @@ for (const version of /** @type {const} */ ([7, 9])) {
     t.after(() => process.off('warning', onWarning));
     const { couch } = await setupServer(t);
     const db = createLocalDb(t, PouchDB);
-    await db.info();
+    await db.put(DESIGN_DOC);
     const describeListeners = () => [db.listenerCount('destroyed'), db.getMaxListeners()];
     const listenersBefore = describeListeners();
     const names = Array.from({ length: SYNC_COUNT }, (_, index) => `db${index}`);
     const servers = names.map((name) => couch.db(name));
-    // Every second sync has a filter.
+    // Every second sync has the filter.
     const syncs = names.map((name, index) =>
-      db.sync(couch.dbUrl(name), {
-        ...LIVE,
-        ...(index % 2 && { filter: ({ _id }) => _id !== 'b' }),
-      }),
+      db.sync(couch.dbUrl(name), { ...LIVE, push: index % 2 ? filter : {} }),
     );
     const isUpToDate = ({ fastSync }) => fastSync.status.state === 'up-to-date';
     await waitFor(t, () => syncs.every(isUpToDate));
@@ -52,8 +72,8 @@ for (const version of /** @type {const} */ ([7, 9])) {
     await Promise.all(syncs);
     await sleep(1);
 
-    const ids = servers.slice(-2).map(({ docs }) => [...docs.keys()].sort().join(''));
-    assert.deepEqual(ids, ['abcd', 'acd']);
+    const ids = servers.slice(-2).map(({ docs }) => [...docs.keys()].sort().join(' '));
+    assert.deepEqual(ids, ['_design/app a b c d', '_design/app a c d']);
     assert.deepEqual(warnings, []);
     assert.deepEqual(describeListeners(), listenersBefore);
   });
@@ -85,6 +105,50 @@ for (const variant of ['builtin', 'withWasm']) {
     for (const { docs } of servers) assert.deepEqual([...docs.keys()].sort(), ['a', 'z']);
   });
 }
+
+test('a wrapper of changes() applies to the live feed of each of many pushes', async (t) => {
+  const { couch } = await setupServer(t);
+  const db = createLocalDb(t, getPouchVariants(9).withWasm);
+  wrappers4.installWrapperMethods(db, {
+    changes(next, { options }) {
+      if (options.live) options.doc_ids = ['public'];
+      return next();
+    },
+  });
+  const names = ['db1', 'db2', 'db3', 'db4', 'db5'];
+  const servers = names.map((name) => couch.db(name));
+  const pushes = names.map((name) => db.replicate.to(couch.dbUrl(name), LIVE));
+  t.after(() => pushes.forEach((push) => push.cancel()));
+  await sleep(5_000);
+
+  await db.bulkDocs([{ _id: 'secret' }, { _id: 'public' }]);
+  await sleep(5_000);
+
+  for (const { docs } of servers) assert.deepEqual([...docs.keys()], ['public']);
+});
+
+test("a wrapper's default filter holds back none of many pushes", async (t) => {
+  const { couch } = await setupServer(t);
+  const db = createLocalDb(t, getPouchVariants(9).withWasm);
+  await db.put(DESIGN_DOC);
+  wrappers4.installWrapperMethods(db, {
+    changes(next, { options }) {
+      options.filter ??= (doc) => !doc.isArchived;
+      return next();
+    },
+  });
+  const names = ['db1', 'db2', 'db3', 'db4', 'db5'];
+  const servers = names.map((name) => couch.db(name));
+  const options = { ...LIVE, filter: 'app/notes' };
+  const pushes = names.map((name) => db.replicate.to(couch.dbUrl(name), options));
+  t.after(() => pushes.forEach((push) => push.cancel()));
+  await sleep(5_000);
+
+  await db.put({ _id: 'a', isArchived: true });
+  await sleep(5_000);
+
+  for (const { docs } of servers) assert.ok(docs.has('a'));
+});
 
 test('keeps a limit on listeners that the app sets during a sync', async (t) => {
   const { url } = await setupServer(t);
