@@ -44,7 +44,9 @@ export class PendingWrites {
       this.#isClosed = true;
     });
     while (this.#writes.size > 0 && !this.#isClosed) {
-      await Promise.race([Promise.all(this.#writes), timeout]);
+      // In older Hermes, `Promise.all` takes a set for an empty list.
+      const writes = Array.from(this.#writes);
+      await Promise.race([Promise.all(writes), timeout]);
     }
     this.#isClosed = true;
     timer.abort();
