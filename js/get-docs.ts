@@ -64,10 +64,10 @@ async function fetchAll(
   try {
     const job = await new DocumentFetcher(context, options).enqueue(revisions);
     while (job.hasMore) {
-      const { docs, missing, failed } = await job.next(true);
+      const { docs, missing, omitted, failed } = await job.next(true);
       if (state.cancelled) throw cancelledError();
       for (const doc of docs) result.docs.push(doc);
-      result.ok &&= missing.length === 0 && failed.length === 0;
+      result.ok &&= [missing, omitted, failed].every((list) => list.length === 0);
       const [firstFailure] = failed;
       if (firstFailure && result.docs.length === 0) throw firstFailure.error;
     }

@@ -230,8 +230,8 @@ export interface Stats {
   /** The peak size of the engine's prefetched documents in bytes, including requests in flight. */
   peakBufferBytes: number;
   /**
-   * The number of revisions that were skipped because the feed listed them but the source no longer
-   * had them.
+   * The number of revisions that were skipped because the feed listed them, but the source left them
+   * out of its responses without an error. PouchDB skips those too.
    */
   gone: number;
   /** Those revisions, as `id@rev`. */

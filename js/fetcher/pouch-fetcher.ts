@@ -196,12 +196,13 @@ export class PouchFetcher {
   }
 
   #toResult(reads: RevisionRead[]): FetchResult {
-    const result: FetchResult = { count: reads.length, docs: [], missing: [], failed: [] };
+    const count = reads.length;
+    const result: FetchResult = { count, docs: [], missing: [], omitted: [], failed: [] };
     for (const { revision, outcome } of reads) {
       if (outcome.type === 'found') result.docs.push(...outcome.docs);
       else if (outcome.type === 'error')
         result.failed.push({ revision, error: revisionError(revision, outcome.error) });
-      else if (this.#reportsMissing) result.missing.push(revision);
+      else if (this.#reportsMissing) result[outcome.type].push(revision);
     }
     return result;
   }
@@ -239,6 +240,7 @@ export class PouchFetcher {
       count: result.count,
       docs: complete,
       missing: [...result.missing, ...(this.#reportsMissing ? missing.map(revisionOf) : [])],
+      omitted: result.omitted,
       failed: [...result.failed, ...failedRevisions],
     };
   }

@@ -94,7 +94,7 @@ function validateResults(
         throw invalid(`${id} has no \`_revisions\``);
     }
   }
-  // A revision that is omitted when it is requested alone counts as missing. That must not happen
+  // A revision that is omitted when it is requested alone is skipped. That must not happen
   // because a proxy has returned the response to another request.
   const [revision] = revisions;
   if (revision && revisions.length === 1) {

@@ -245,8 +245,11 @@ export class RevisionReader {
       return reads;
     }
     const confirmsErrors = this.#consecutiveConfirmedErrors < MAX_CONFIRMED_ERRORS;
+    // If the app's own `bulkGet` omits a revision, it does so on purpose.
+    const confirmsOmissions = this.#server !== undefined;
     const needsConfirmation = ({ outcome }: RevisionRead) =>
-      outcome.type === 'omitted' || (outcome.type === 'error' && confirmsErrors);
+      (outcome.type === 'omitted' && confirmsOmissions) ||
+      (outcome.type === 'error' && confirmsErrors);
     // In a fixed order, the same corrupt documents could use up the checks of every retry.
     const unconfirmed = rotateRandomly(reads.filter(needsConfirmation)).map(
       ({ revision }) => revision,
@@ -284,12 +287,7 @@ export class RevisionReader {
         const outcome = outcomeOf(revision);
         const byteCount = outcome.type === 'found' ? totalJsonLength(outcome.docs) : 0;
         allowance.usedBytes += byteCount;
-        // If the app's own `bulkGet` omits a revision, it does so on purpose.
-        return {
-          revision,
-          outcome: outcome.type === 'omitted' && !server ? { type: 'missing' } : outcome,
-          byteCount,
-        };
+        return { revision, outcome, byteCount };
       });
     };
     return batcher.run({

@@ -44,6 +44,8 @@ export class WasmFetcher {
   /** The engine's index of the first element of `#revisions`. */
   #firstIndex = 0;
   readonly #docsByIndex = new Map<number, Doc[]>();
+  /** The revisions that a response has said nothing about. */
+  readonly #omittedIndexes = new Set<number>();
 
   constructor(options: WasmFetcherOptions) {
     const { engineClass, source, pluginOptions, stats, log, signal } = options;
@@ -79,12 +81,17 @@ export class WasmFetcher {
    */
   async next(maxCount: number, waitForAll: boolean): Promise<WasmFetchResult> {
     const batch = await this.#session.nextBatch(maxCount, waitForAll);
-    const missing = batch.missing.map((index) => this.#revisionAt(index));
-    const abandoned = batch.failed.map((index) => this.#revisionAt(index));
+    const isOmitted = (index: number) => this.#omittedIndexes.has(index);
+    const missingIndexes = batch.missing.filter((index) => !isOmitted(index));
+    // The fallback confirms an omission by requesting the revision alone.
+    const abandonedIndexes = [...batch.failed, ...batch.missing.filter(isOmitted)];
+    const missing = missingIndexes.map((index) => this.#revisionAt(index));
+    const abandoned = abandonedIndexes.map((index) => this.#revisionAt(index));
     // A response that arrived too late would duplicate what the fallback fetches.
     for (const index of batch.failed) this.#docsByIndex.delete(index);
     const docs = this.#dequeue(batch.count);
-    return { count: batch.count - abandoned.length, docs, missing, failed: [], abandoned };
+    const count = batch.count - abandoned.length;
+    return { count, docs, missing, omitted: [], failed: [], abandoned };
   }
 
   /** See {@link AttachmentResolver.downloadStubs}. */
@@ -104,6 +111,7 @@ export class WasmFetcher {
     for (let index = this.#firstIndex; index < this.#firstIndex + count; index++) {
       docs.push(...(this.#docsByIndex.get(index) ?? []));
       this.#docsByIndex.delete(index);
+      this.#omittedIndexes.delete(index);
     }
     this.#revisions.splice(0, count);
     this.#firstIndex += count;
@@ -132,7 +140,8 @@ export class WasmFetcher {
     outcome: RevisionOutcome | undefined,
     params: BulkGetParams,
   ): RevisionResult {
-    if (outcome?.type === 'missing') return 'missing';
+    if (outcome?.type === 'omitted') this.#omittedIndexes.add(index);
+    if (outcome?.type === 'missing' || outcome?.type === 'omitted') return 'missing';
     if (outcome?.type !== 'found') return 'error';
     const { docs } = outcome;
     if (docs.some((doc) => this.#attachments.isIncomplete(doc))) return 'attachmentError';

@@ -1,12 +1,14 @@
 // One page of changes on its way to the target. Its diff and its documents are requested in
 // advance, so `diff()` and `fetch()` usually return at once.
 import type { ChangesPage } from '../changes/types.js';
-import { isDenial } from '../errors.js';
+import type { Database } from '../database/database.js';
+import { FastSyncError, isDenial } from '../errors.js';
 import type { DocumentFetcher, FetchJob } from '../fetcher/document-fetcher.js';
 import { isPermanent } from '../http/retry-policy.js';
 import { yieldToEventLoop } from '../platform/environment.js';
 import { docsToLeaves, leavesOf, revisionOf } from '../protocol/revisions.js';
 import type { BulkDocsResult, Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
+import { canonicalUrl } from '../util/url.js';
 import type { TransferContext } from './context.js';
 import { batchSizeOf } from './read-ahead.js';
 import type { DiffResult } from './revs-diff.js';
@@ -60,18 +62,22 @@ export class Batch {
     await yieldToEventLoop();
     const job = await this.#params.fetchJob;
     if (!job) return { docs: [], hasMore: false };
-    const { target, stats, log } = this.#params.context;
+    const { source, target, stats, log } = this.#params.context;
     const { retryQueue } = this.#params.stages;
     // Each write to a server is a round trip, and with `batch_size` apps expect whole batches.
     const waitForAll = target.isHttp || batchSizeOf(this.#params.context) !== undefined;
-    const { docs, missing, failed } = await job.next(waitForAll);
+    const { docs, missing, omitted, failed } = await job.next(waitForAll);
     for (const { revision, error } of failed) {
       log.warn('A revision could not be fetched, and is queued for a retry', error);
       retryQueue.addFailed(revision, this.#seqOf(revision), error);
     }
     for (const revision of missing) {
-      if (retryQueue.addMissing(revision, this.#seqOf(revision)) === 'queued') continue;
-      log.warn(`Skipping ${revision.id} at ${revision.rev}, which the source no longer has`);
+      log.debug(`The source reports ${revision.id} as missing; it is queued for a retry`);
+      retryQueue.addMissing(revision, this.#seqOf(revision), missingError(revision, source));
+    }
+    // PouchDB skips these too. A gateway may hide documents that the user must not read.
+    for (const revision of omitted) {
+      log.warn(`Skipping ${revision.id} at ${revision.rev}, which the source has omitted`);
       stats.recordSkippedRevision(revision.id, revision.rev);
     }
     return { docs, hasMore: job.hasMore };
@@ -159,4 +165,9 @@ export class Batch {
       present: present.map(revisionOf),
     };
   }
+}
+
+function missingError({ id, rev }: RevisionRef, source: Database): Error {
+  const message = `${id} at ${rev}: the source lists this revision, but reports it as missing`;
+  return new FastSyncError(message, { code: 'fast_sync_row', url: canonicalUrl(source.pouch) });
 }

@@ -7,10 +7,10 @@ import { leavesOf, revisionKey, toDocLeaves } from '../protocol/revisions.js';
 import type { Change, RevisionRef, Seq } from '../protocol/types.js';
 
 /**
- * How long the source must report a revision as missing before it is skipped. A replica that is
- * starting reports everything as missing.
+ * A revision counts as failed once the source has reported it as missing this often. That is after
+ * one backoff and one new pass over the feed, which a replica that is starting or a purge need.
  */
-const MISSING_GRACE_MS = 4_000;
+const FAILING_MISS_COUNT = 3;
 
 /** The first delay before a failed revision is retried. Quick retries have already failed. */
 const INITIAL_BACKOFF_MS = 4_000;
@@ -20,10 +20,10 @@ interface RetryEntry {
   revision: RevisionRef;
   /** The sequence of the change that listed the revision. */
   seq: Seq;
-  cause:
-    | { type: 'failed'; error: unknown; failures: number }
-    | { type: 'missing'; since: number }
-    | { type: 'late' };
+  /** `undefined` while the next try is expected to succeed. */
+  failure: { error: unknown; count: number } | undefined;
+  /** The next try is to read the feed again from the checkpoint. */
+  needsNewPass?: boolean;
   dueAt: number;
   wasTriedInAttempt: boolean;
 }
@@ -41,9 +41,8 @@ export class RetryQueue {
   readonly #entries = new Map<string, RetryEntry>();
   /** The keys of the entries that the current batch is retrying. */
   #keysInBatch = new Set<string>();
-  /** When each revision was first reported as missing, if the feed has been read again since. */
-  readonly #missingInEarlierPass = new Map<string, number>();
-  #needsNewPass = false;
+  /** How often the source has reported each revision as missing. It outlasts a new pass. */
+  readonly #missCounts = new Map<string, number>();
   #resumePoint: { seq: Seq; fingerprint: string } | undefined;
 
   /**
@@ -60,49 +59,37 @@ export class RetryQueue {
 
   /** The error of the first entry that has failed, or `undefined` if none has. */
   get firstError(): unknown {
-    for (const { cause } of this.#entries.values()) {
-      if (cause.type === 'failed') return cause.error;
+    for (const { failure } of this.#entries.values()) {
+      if (failure) return failure.error;
     }
     return undefined;
   }
 
   addFailed(revision: RevisionRef, seq: Seq, error: unknown): void {
-    const previous = this.#entries.get(revisionKey(revision))?.cause;
-    const failures = previous?.type === 'failed' ? previous.failures + 1 : 1;
-    const delayMs = this.#retriesInBackground
-      ? backoffDelay(failures, { initialMs: INITIAL_BACKOFF_MS })
-      : 0;
-    this.#add({
-      revision,
-      seq,
-      cause: { type: 'failed', error, failures },
-      dueAt: performance.now() + delayMs,
-    });
+    const count = (this.#entries.get(revisionKey(revision))?.failure?.count ?? 0) + 1;
+    const dueAt = this.#retriesInBackground ? afterBackoff(count) : 0;
+    this.#add({ revision, seq, failure: { error, count }, dueAt });
   }
 
   /**
-   * Returns `skipped`, and does not queue the revision, once it has been missing for the grace
-   * period, and the feed has listed it again. If the source was restored, it does not, and other
-   * changes have taken its sequence.
+   * Adds a revision that the source reports as missing. A replica may lack it for any length of
+   * time, so it is never skipped. But it may also have been purged, or lost in a restore, which only
+   * the feed shows. That is read again from the checkpoint after 2, 4, 8, ... reports.
    */
-  addMissing(revision: RevisionRef, seq: Seq): 'queued' | 'skipped' {
+  addMissing(revision: RevisionRef, seq: Seq, error: unknown): void {
     const key = revisionKey(revision);
-    const now = performance.now();
-    const previous = this.#entries.get(key)?.cause;
-    const isRepeated = previous?.type === 'missing';
-    const since = isRepeated ? previous.since : (this.#missingInEarlierPass.get(key) ?? now);
-    if (now - since >= MISSING_GRACE_MS) {
-      if (this.#missingInEarlierPass.has(key)) return 'skipped';
-      this.#needsNewPass = true;
-    }
-    const dueAt = isRepeated ? since + MISSING_GRACE_MS : now;
-    this.#add({ revision, seq, cause: { type: 'missing', since }, dueAt });
-    return 'queued';
+    const count = (this.#missCounts.get(key) ?? 0) + 1;
+    this.#missCounts.set(key, count);
+    const failure = count >= FAILING_MISS_COUNT ? { error, count } : undefined;
+    const needsNewPass = count > 1 && Number.isInteger(Math.log2(count));
+    // The backoff between attempts applies to a failure that ends the attempt.
+    const dueAt = failure && !this.#retriesInBackground ? 0 : afterBackoff(count - 1);
+    this.#add({ revision, seq, failure, needsNewPass, dueAt });
   }
 
   /** Adds a revision whose change has arrived after the rest of its page. */
   addLate(revision: RevisionRef, seq: Seq): void {
-    this.#add({ revision, seq, cause: { type: 'late' }, dueAt: performance.now() });
+    this.#add({ revision, seq, failure: undefined, dueAt: 0 });
   }
 
   /**
@@ -112,11 +99,12 @@ export class RetryQueue {
    * @throws {RestartRequiredError} if the feed has to be read again.
    */
   due(): DueRetries {
-    if (this.#needsNewPass) throw new RestartRequiredError('A revision is missing on the source');
     const eligible = Array.from(this.#entries.values()).filter((entry) => this.#mayRetry(entry));
     if (eligible.length === 0) throw this.firstError;
     const now = performance.now();
     const dueEntries = eligible.filter(({ dueAt }) => dueAt <= now);
+    if (dueEntries.some(({ needsNewPass }) => needsNewPass))
+      throw new RestartRequiredError('A revision is missing on the source');
     const nextDueAt = eligible.reduce((earliest, { dueAt }) => Math.min(earliest, dueAt), Infinity);
     return {
       changes: dueEntries.map(({ revision, seq }) => ({ ...toDocLeaves(revision), seq })),
@@ -168,24 +156,24 @@ export class RetryQueue {
    */
   resume(fingerprint: string | undefined): Seq | undefined {
     const isUnchanged = Boolean(fingerprint) && this.#resumePoint?.fingerprint === fingerprint;
-    if (!isUnchanged || this.#needsNewPass) this.clear();
+    const needsNewPass = Array.from(this.#entries.values()).some((entry) => entry.needsNewPass);
+    if (!isUnchanged || needsNewPass) this.clear();
     for (const entry of this.#entries.values()) entry.wasTriedInAttempt = false;
     return this.#resumePoint?.seq;
   }
 
   /** Call this before the feed is read again from the checkpoint. */
   clear(): void {
-    for (const [key, { cause }] of this.#entries) {
-      if (cause.type === 'missing') this.#missingInEarlierPass.set(key, cause.since);
+    for (const key of this.#missCounts.keys()) {
+      if (!this.#entries.has(key)) this.#missCounts.delete(key);
     }
-    this.#needsNewPass = false;
     this.#entries.clear();
     this.#keysInBatch.clear();
     this.#resumePoint = undefined;
   }
 
-  #mayRetry({ cause, wasTriedInAttempt }: RetryEntry): boolean {
-    return this.#retriesInBackground || cause.type !== 'failed' || !wasTriedInAttempt;
+  #mayRetry({ failure, wasTriedInAttempt }: RetryEntry): boolean {
+    return this.#retriesInBackground || !failure || !wasTriedInAttempt;
   }
 
   #add(entry: Omit<RetryEntry, 'wasTriedInAttempt'>): void {
@@ -196,6 +184,12 @@ export class RetryQueue {
 
   #remove(key: string): void {
     this.#entries.delete(key);
+    this.#missCounts.delete(key);
     if (this.isEmpty) this.#resumePoint = undefined;
   }
+}
+
+/** Returns the time of the next try, as a value of `performance.now()`. */
+function afterBackoff(failureCount: number): number {
+  return performance.now() + backoffDelay(failureCount, { initialMs: INITIAL_BACKOFF_MS });
 }

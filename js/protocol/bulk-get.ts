@@ -9,9 +9,9 @@ import type { BulkGetResult, BulkGetRow, Doc, RevisionRef } from './types.js';
 export type RevisionOutcome =
   /** With `latest=true`, `docs` may be the leaves that descend from the revision. */
   | { type: 'found'; docs: Doc[] }
-  /** The source no longer has the revision. */
+  /** The source reports that it does not have the revision. A replica may just lack it for now. */
   | { type: 'missing' }
-  /** The response does not mention the revision. */
+  /** The response says nothing about the revision, as from a gateway that hides it. */
   | { type: 'omitted' }
   | { type: 'error'; error: unknown };
 
@@ -105,7 +105,7 @@ export function matchByDocument(
       for (const doc of docs) returnedDocs.add(doc);
       return { type: 'found', docs };
     }
-    const failedRow = rows.find((row) => !row.ok && (revOf(row) ?? rev) === rev);
+    const failedRow = rows.find((row) => isFailedRow(row) && (revOf(row) ?? rev) === rev);
     if (!failedRow) return { type: 'omitted' };
     return isErrorRow(failedRow) ? { type: 'error', error: failedRow.error } : { type: 'missing' };
   };
@@ -113,6 +113,10 @@ export function matchByDocument(
 
 function revOf(row: BulkGetRow): string | undefined {
   return row.ok?._rev ?? row.missing ?? getString(row.error, 'rev');
+}
+
+function isFailedRow({ ok, missing, error }: BulkGetRow): boolean {
+  return !ok && Boolean(missing ?? error);
 }
 
 function isErrorRow({ error }: BulkGetRow): boolean {
@@ -139,5 +143,6 @@ function toOutcome(rows: readonly BulkGetRow[], { id, rev }: RevisionRef): Revis
       return { type: 'error', error: row.error };
     }
   }
-  return docs.length > 0 ? { type: 'found', docs } : { type: 'missing' };
+  if (docs.length > 0) return { type: 'found', docs };
+  return { type: rows.some(isFailedRow) ? 'missing' : 'omitted' };
 }

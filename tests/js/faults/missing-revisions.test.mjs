@@ -3,15 +3,18 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
 import { assertCheckpointNotAhead, pullWithFaults } from '../../support/pull-with-faults.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
+import { waitForEvent } from '../../support/record-events.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-const { builtin, withWasm } = getPouchVariants(9);
+const { builtin, withWasm, withoutWasm } = getPouchVariants(9);
+const HOUR_MS = 3_600_000;
 const TIMEOUT = { timeout: 60_000 };
 const BULK_GET = /_bulk_get/;
 
@@ -107,7 +110,7 @@ test('pulls the current leaves of a revision that was edited and compacted away'
 });
 
 /**
- * The ways in which servers report a revision that does not exist.
+ * The ways in which servers report a revision that they do not have.
  *
  * @type {Record<string, ResultDocsFactory>}
  */
@@ -116,36 +119,116 @@ const MISSING_REVISION_FORMATS = {
     { error: { id, rev, error: 'not_found', reason: 'missing' } },
   ],
   "in PouchDB Server's format": (_id, rev) => [{ missing: rev }],
-  'as an empty object': () => [{}],
-  'as an empty list': () => [],
 };
 
-for (const [format, makeResultDocs] of Object.entries(MISSING_REVISION_FORMATS)) {
-  test(`skips and records a revision that is always reported missing ${format}`, async (t) => {
-    const { couch, database, db, url, error, result, stats } = await pullWithFaults(t, withWasm, {
-      options: { batch_size: 10 },
-      expectConvergence: false,
-      prepare({ couch }) {
-        couch.faults.add({
-          when: { path: BULK_GET },
-          times: Infinity,
-          action: replaceResult('note-00007', makeResultDocs),
-        });
-      },
+/**
+ * The ways in which gateways leave a revision out.
+ *
+ * @type {Record<string, ResultDocsFactory>}
+ */
+const OMISSION_FORMATS = { 'as an empty object': () => [{}], 'as an empty list': () => [] };
+
+/**
+ * Replaces the result of one document in all responses, until the returned fault is removed.
+ *
+ * @param {import('../../support/fake-couchdb/index.mjs').FakeCouchDB} couch
+ * @param {ResultDocsFactory} makeResultDocs
+ */
+function alwaysReplaceResult(couch, makeResultDocs) {
+  const action = replaceResult('note-00007', makeResultDocs);
+  return couch.faults.add({ when: { path: BULK_GET }, times: Infinity, action });
+}
+
+/**
+ * Starts a live pull, and returns once it has reported that `note-00007` is missing.
+ *
+ * @param {import('node:test').TestContext} t
+ * @param {any} PouchDB
+ */
+async function startBlockedPull(t, PouchDB) {
+  const server = await setupServer(t, { docs: 20 });
+  const fault = alwaysReplaceResult(server.couch, MISSING_REVISION_FORMATS["in CouchDB's format"]);
+  const db = createLocalDb(t, PouchDB);
+  const pull = db.replicate.from(server.url, { live: true, retry: true });
+  await waitForEvent(pull, 'paused', (error) => /note-00007/.test(error?.message));
+  return { ...server, fault, db, pull };
+}
+
+for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+  for (const [format, makeResultDocs] of Object.entries(MISSING_REVISION_FORMATS)) {
+    test(`${variant}: fails, and later pulls a revision that is missing ${format}`, async (t) => {
+      const { couch, database, url } = await setupServer(t, { docs: 60 });
+      const fault = alwaysReplaceResult(couch, makeResultDocs);
+      const db = createLocalDb(t, PouchDB);
+
+      const pull = db.replicate.from(url, { batch_size: 10 });
+      await assert.rejects(pull.then(), { code: 'fast_sync_row', message: /note-00007.*missing/ });
+      assert.equal((await db.info()).doc_count, 59);
+      assert.equal(pull.fastSync.stats.gone, 0);
+
+      fault.remove();
+      await db.replicate.from(url);
+      assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
     });
+  }
 
-    assert.equal(error, undefined);
-    assert.equal(result.docs_written, 59);
-    assert.equal(result.last_seq, database.updateSeq);
-    assert.equal(stats.gone, 1);
-    assert.equal(stats.goneRevisions.length, 1);
-    const [{ rev: missingRev }] = database.leaves('note-00007');
-    assert.match(JSON.stringify(stats.goneRevisions), new RegExp(`note-00007.*${missingRev}`));
+  for (const [format, makeResultDocs] of Object.entries(OMISSION_FORMATS)) {
+    test(`${variant}: skips and reports a revision that is omitted ${format}`, async (t) => {
+      const { couch, database, url } = await setupServer(t, { docs: 60 });
+      alwaysReplaceResult(couch, makeResultDocs);
+      const db = createLocalDb(t, PouchDB);
 
-    // The checkpoint has advanced past the missing revision, so the next pull reads nothing.
-    couch.clearLog();
+      const pull = db.replicate.from(url, { batch_size: 10 });
+      const result = await pull;
+
+      const builtinResult = await createLocalDb(t, builtin).replicate.from(url);
+      assert.equal(result.docs_written, builtinResult.docs_written);
+      assert.equal(result.last_seq, database.updateSeq);
+      const [{ rev }] = database.leaves('note-00007');
+      assert.deepEqual(pull.fastSync.stats.goneRevisions, [`note-00007@${rev}`]);
+      // The checkpoint has advanced past the revision, so the next pull reads nothing.
+      assert.equal((await db.replicate.from(url)).docs_read, 0);
+    });
+  }
+
+  test(`${variant}: a live pull waits an hour for a missing revision`, TIMEOUT, async (t) => {
+    const { couch, database, fault, db, pull } = await startBlockedPull(t, PouchDB);
+
+    database.put({ _id: 'later' });
+    await waitForEvent(pull, 'change', ({ docs }) => docs[0]._id === 'later');
+    await sleep(HOUR_MS);
+    const passes = couch.findRequests(/_changes/).filter(({ query }) => query.since === '0');
+    assert.ok(passes.length <= 7, `the feed was read ${passes.length} times`);
+    assert.ok(couch.countRequests(BULK_GET) < 200, 'the retries have a backoff');
+
+    fault.remove();
+    await waitForEvent(pull, 'change');
+    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+    pull.cancel();
+  });
+
+  test(`${variant}: a live pull stops waiting for a purged revision`, TIMEOUT, async (t) => {
+    const { database, db, url, pull } = await startBlockedPull(t, PouchDB);
+
+    database.docs.delete('note-00007');
+    await waitForEvent(pull, 'paused', (error) => !error);
+    pull.cancel();
+    await pull;
+
     const nextResult = await db.replicate.from(url);
     assert.equal(nextResult.docs_read, 0);
+    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+  });
+
+  test(`${variant}: completes if a revision is purged after the feed has listed it`, async (t) => {
+    const { database, url } = await setupServer(t, { docs: 20 });
+    database.onRequest = ({ url: path }) => {
+      if (BULK_GET.test(path)) database.docs.delete('note-00007');
+    };
+
+    const result = await createLocalDb(t, PouchDB).replicate.from(url);
+
+    assert.equal(result.docs_written, 19);
   });
 }
 

@@ -179,7 +179,7 @@ test('a read-only pull skips nothing if a restore ends a long outage', TIMEOUT, 
   assert.deepEqual(await listMissing(db, database), []);
 });
 
-test('completes on a busy source that lacks one revision', TIMEOUT, async (t) => {
+test('ends after one restart on a busy source that lacks one revision', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: 400, roundTripMs: 100 });
   const action = faults.reportMissing(['note-00005']);
   couch.faults.add({ when: DOWNLOAD, times: Infinity, action });
@@ -189,9 +189,8 @@ test('completes on a busy source that lacks one revision', TIMEOUT, async (t) =>
   const { logger, countRestarts } = watchRestarts();
 
   const pull = createLocalDb(t, withWasm).replicate.from(url, { fastSync: { logger } });
-  await pull;
 
-  assert.equal(pull.fastSync.stats.gone, 1);
+  await assert.rejects(pull.then(), /note-00005/);
   assert.equal(countRestarts(), 1);
 });
 
