@@ -104,6 +104,13 @@ export class Database {
   isShardBusy = null;
 
   /**
+   * A cluster node that answers some requests from an earlier state.
+   *
+   * @type {import('./stale-node.mjs').StaleNode | null}
+   */
+  staleNode = null;
+
+  /**
    * The shards that have loaded the validation functions. See `findShardsToValidate` in writes.mjs.
    *
    * @type {Set<number>}
@@ -358,6 +365,19 @@ export class Database {
       body,
       attachments: Object.fromEntries(attachments.sort()),
     };
+  }
+
+  /** Returns an independent database with what a compacted copy of the files would contain. */
+  copy() {
+    const { name, revsLimit, limits, uuid, created, seqs, designIds, localDocs, security } = this;
+    const copy = new Database(name, { revsLimit, limits });
+    Object.assign(copy, structuredClone({ uuid, created, seqs, designIds, localDocs, security }));
+    for (const [id, doc] of this.docs) {
+      const tree = new RevTree();
+      for (const leaf of doc.tree.leaves()) tree.merge(getRevPath(leaf), leaf.content);
+      copy.docs.set(id, { ...doc, tree });
+    }
+    return copy;
   }
 
   /** Discards the bodies of all non-leaf revisions. Reading them then results in `missing`. */

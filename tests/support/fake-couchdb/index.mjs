@@ -16,6 +16,7 @@ import { RequestLog } from './request-log.mjs';
 import { routeRequest } from './router.mjs';
 
 export * as faults from './faults.mjs';
+export { StaleNode, STALENESS_KINDS } from './stale-node.mjs';
 
 /** @import { IncomingMessage, ServerResponse } from 'node:http' */
 /** @import { AddressInfo, Socket } from 'node:net' */
@@ -287,10 +288,14 @@ export class FakeCouchDB {
   async handle(request, isTooLarge, entry) {
     try {
       if (isTooLarge) throw tooLarge();
-      const db = this.databases.get(request.segments[0]);
-      await db?.onRequest?.(entry, db);
+      const [name] = request.segments;
+      const requested = this.databases.get(name);
+      await requested?.onRequest?.(entry, requested);
       request.user = this.auth.authenticate(request.headers);
-      return routeRequest(this, request);
+      // `onRequest` may have replaced the database.
+      const db = this.databases.get(name);
+      const route = (/** @type {Database} */ replica) => routeRequest(this, request, replica);
+      return db?.staleNode ? db.staleNode.handle(request, entry, route) : route(db);
     } catch (error) {
       if (!(error instanceof CouchError)) {
         // This is probably a bug in the fake. Respond as CouchDB does after a crash.

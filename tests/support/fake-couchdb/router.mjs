@@ -79,10 +79,11 @@ const DATABASE_ENDPOINTS = {
  *
  * @param {FakeCouchDB} couch
  * @param {Request} request
+ * @param {Database | undefined} db The database that the path names, or a replica of it.
  * @returns {FakeResponse}
  * @throws {CouchError} For every error response.
  */
-export function routeRequest(couch, request) {
+export function routeRequest(couch, request, db) {
   const [name, ...subpath] = request.segments;
   if (!name) return handleServerInfo(couch, request);
   if (name === '_session') return couch.auth.handleSession(request);
@@ -99,7 +100,6 @@ export function routeRequest(couch, request) {
   const isDatabaseRoot = subpath.length === 0 || (subpath.length === 1 && subpath[0] === '');
   if (isDatabaseRoot && request.method === 'PUT') return createDatabase(couch, request, name);
   if (isDatabaseRoot && request.method === 'DELETE') return deleteDatabase(couch, request, name);
-  const db = couch.databases.get(name);
   if (!db) throw databaseMissing();
   requireMember(db, request.user);
   return isDatabaseRoot ? handleDatabaseRoot(db, request) : routeInDatabase(db, request, subpath);

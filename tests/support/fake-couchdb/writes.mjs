@@ -10,7 +10,7 @@
 import { randomBytes } from 'node:crypto';
 import { resolveStubs } from './attachments.mjs';
 import { compareUtf8 } from './bytes.mjs';
-import { badRequest, conflict, CouchError, notFound } from './errors.mjs';
+import { badRequest, conflict, CouchError } from './errors.mjs';
 import { computeRevId } from './rev-hash.mjs';
 import { compareRevPaths, getAncestorRevs, getNewestRev, walkToRoot } from './rev-tree.mjs';
 import { findValidationError, getValidators } from './validate.mjs';
@@ -265,11 +265,11 @@ function mergeRevisions(db, group) {
  * @param {Database} db
  * @param {IncomingDoc} doc
  * @returns {WriteResult}
- * @throws 404 if the document to delete does not exist, or 500 if `_rev` is malformed.
+ * @throws 500 if `_rev` is malformed.
  */
 export function writeLocalDoc(db, doc) {
   if (doc.deleted) {
-    if (!db.localDocs.delete(doc.id)) throw notFound('missing');
+    db.localDocs.delete(doc.id);
     return { ok: true, id: doc.id, rev: '0-0' };
   }
   const oldRev = doc.revs.ids[0] ?? '0';

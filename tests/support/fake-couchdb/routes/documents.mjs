@@ -230,6 +230,7 @@ function handleLocalDocument(db, request, id) {
     return { status: 200, headers: { ETag: etagOf(json) }, body: json };
   }
   if (request.method === 'DELETE') {
+    if (!db.localDocs.has(id)) throw notFound('missing');
     const result = writeLocalDoc(db, documentFromJson({ _deleted: true }, { id }));
     return { status: 200, headers: { ETag: etagOf(null) }, body: result };
   }
