@@ -365,7 +365,10 @@ export interface VerifyProgress {
 export interface VerifyResult {
   /** The IDs of the documents with a leaf that the local database lacks. */
   missingOnLocal: string[];
-  /** The IDs of the documents with a leaf that the server lacks. */
+  /**
+   * The IDs of the documents with a leaf that the server lacks. While a cluster has no write quorum
+   * (status 202), also those of which one node may hold the only copy.
+   */
   missingOnRemote: string[];
 }
 

@@ -81,6 +81,7 @@ async function findMissing(
 ): Promise<string[]> {
   const { direction, remoteState, signal } = params;
   const options = { ...params.options, style: 'all_docs' };
+  if (direction === 'push') await updateQuorum(params);
   const ids = new Set<string>();
   let checked = 0;
   const { isTruncated } = await compareLeaves({
@@ -93,13 +94,18 @@ async function findMissing(
         callListener(onProgress, undefined, [{ direction, checked, pending, missing: ids.size }]);
     },
   });
-  if (isTruncated) {
-    // The latest local changes were not compared. Unless confirmed as uploaded, they count as
-    // missing.
+  if (isTruncated || (direction === 'push' && (await remoteState.lacksQuorum()))) {
+    // The latest local changes were not compared, or only with a node that is cut off. Unless
+    // confirmed as uploaded, they count as missing.
     const pending = await scanPending(remoteState.local, remoteState.remote.pouch, options, signal);
     for (const id of pending.ids) ids.add(id);
   }
   return Array.from(ids).sort();
+}
+
+/** The responses to a repair's uploads do not reveal a missing quorum, so a repair has to ask. */
+async function updateQuorum({ remoteState, repair, signal }: ComparisonParams): Promise<void> {
+  if (repair || (await remoteState.lacksQuorum())) await remoteState.checkQuorum(signal);
 }
 
 /** @throws {TypeError} */

@@ -4,10 +4,7 @@ import { DEFAULT_STALL_TIMEOUT_MS } from '../options.js';
 import { getHttpOrigin } from '../pouchdb/builtin-code.js';
 import type { PouchInstance } from '../pouchdb/internals.js';
 import { isEmptyDatabase } from '../protocol/database-info.js';
-import { toDocLeaves, toRevsDiffRequest } from '../protocol/revisions.js';
-import type { RevisionRef } from '../protocol/types.js';
 import type { StatsCollector } from '../stats.js';
-import { getProperty, isArray } from '../util/guards.js';
 import { HttpDatabase } from './http-database.js';
 import { PouchDatabase } from './pouch-database.js';
 import { resolveEndpoint } from './private-adapter.js';
@@ -57,18 +54,4 @@ export async function isEmpty(database: Database): Promise<boolean> {
     database.log.debug('Checking for an empty database failed; assuming that it is not', error);
     return false;
   }
-}
-
-/** Whether the database lacks any of a few revisions. Sends one request, without retries. */
-export async function lacksAny(database: Database, revisions: RevisionRef[]): Promise<boolean> {
-  const request = toRevsDiffRequest(revisions.map(toDocLeaves));
-  const details = { operation: 'Comparing revisions', kind: 'diff' } as const;
-  const diff: Record<string, unknown> =
-    database.isHttp && database.isUnmodified('revsDiff')
-      ? await database.postJson('_revs_diff', JSON.stringify(request), details)
-      : await database.pouch.revsDiff(request);
-  return Object.values(diff).some((entry) => {
-    const missing = getProperty(entry, 'missing');
-    return isArray(missing) && missing.length > 0;
-  });
 }

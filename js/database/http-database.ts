@@ -1,6 +1,6 @@
 // A database on a server that PouchDB's own HTTP adapter is used for. The plugin sends the requests
 // itself, except for methods that the app has replaced.
-import { inspectError, requestError, statusError } from '../errors.js';
+import { hasStatus, inspectError, requestError, statusError } from '../errors.js';
 import { CutoffError, parseJsonResponse, readText, responseError } from '../http/body.js';
 import { HttpClient } from '../http/client.js';
 import { withIdleTimeout } from '../http/idle-timeout.js';
@@ -94,6 +94,7 @@ export class HttpDatabase {
   readonly #adapterHeaders: Headers;
   readonly #stats: StatsCollector;
   #setup: HttpSetup | undefined;
+  #quorumMissCount = 0;
 
   #info: Promise<DatabaseInfo> | undefined;
   #serverInfo: Promise<ServerInfo | undefined> | undefined;
@@ -122,7 +123,7 @@ export class HttpDatabase {
       transport: this.#transport,
       stats,
       stallTimeoutMs,
-      onSuccess: (url) => this.#onSuccess(url),
+      onSuccess: (url, status) => this.#onSuccess(url, status),
     });
     this.#adapter = createPrivateAdapter(pouch, origin, (url, init) =>
       this.#client.fetch(url, init),
@@ -143,6 +144,11 @@ export class HttpDatabase {
 
   get outages(): OutageDetector {
     return this.#client.outages;
+  }
+
+  /** The number of responses with status 202. See write-quorum.ts. */
+  get quorumMissCount(): number {
+    return this.#quorumMissCount;
   }
 
   /** Which `fetch` sends the requests, and what it supports. */
@@ -197,8 +203,9 @@ export class HttpDatabase {
     await this.#setup?.settled();
   }
 
-  #onSuccess(url: string): void {
+  #onSuccess(url: string, status: number): void {
     if (!url.startsWith(this.baseUrl)) return;
+    if (status === 202) this.#quorumMissCount += 1;
     reachedInstances.add(this.pouch);
     this.#setup?.start();
   }
@@ -232,6 +239,8 @@ export class HttpDatabase {
     } catch (error) {
       if (error instanceof CutoffError) this.#stats.recordRequest(kind, 0);
       else this.#stats.recordFailedRequest(kind);
+      // The database may have been deleted, and may be restored before the request is retried.
+      if (kind === 'write' && hasStatus(error, 404)) this.outages.recordInterruption();
       throw error;
     }
   }

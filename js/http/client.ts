@@ -53,7 +53,7 @@ export interface HttpClientOptions {
   stats: StatsCollector;
   stallTimeoutMs: number;
   /** Is called for each 2xx response. */
-  onSuccess: (url: string) => void;
+  onSuccess: (url: string, status: number) => void;
 }
 
 export class HttpClient {
@@ -63,7 +63,7 @@ export class HttpClient {
   readonly #databaseUrl: string;
   readonly #transport: Transport;
   readonly #stats: StatsCollector;
-  readonly #onSuccess: (url: string) => void;
+  readonly #onSuccess: (url: string, status: number) => void;
   readonly #lockoutGuard: LockoutGuard;
   readonly #primedResponses = new Map<string, Promise<HttpResponse>>();
   /** Aborts all requests except those for checkpoints. */
@@ -229,7 +229,7 @@ export class HttpClient {
       idleTimer?.reset();
       outcome.status = response.status;
       if (!isOptional || response.status < 500) this.outages.recordResponse(response);
-      if (response.ok) this.#onSuccess(url);
+      if (response.ok) this.#onSuccess(url, response.status);
       if (!isCountedByCaller) this.#recordRequest(url, init, response);
       // A 401 for a write may come from `validate_doc_update`, and says nothing about the password.
       if (response.status !== 401 || isWrite(url, init)) return response;

@@ -86,10 +86,11 @@ export class Uploader {
     const send = async (batch: MultipartUpload[], timeoutMs: number) => {
       for (const request of batch) {
         multipartFailures.add(request.doc);
+        const { failureCount } = this.#target.outages;
         await request.send(this.#target, timeoutMs);
         multipartFailures.delete(request.doc);
         this.#stats.recordBytesSent(request.byteLength);
-        tally.recordUpload([request.doc], []);
+        tally.recordUpload([request.doc], [], failureCount);
       }
     };
     // The first request is sent alone, because it shows whether the server accepts multipart.
@@ -108,10 +109,11 @@ export class Uploader {
     { tally, signal }: Upload,
   ): Promise<MultipartUpload[]> {
     const docs = requests.map(({ doc }) => doc);
+    const { failureCount } = this.#target.outages;
     const { missing, failed } = await this.#differ.diff(docsToLeaves(docs), signal);
     const isPresent = (doc: Doc) =>
       !isMissingIn(missing, revisionOf(doc)) && !failed.some(({ id }) => id === doc._id);
-    tally.recordUpload(docs.filter(isPresent), []);
+    tally.recordUpload(docs.filter(isPresent), [], failureCount);
     return requests.filter(({ doc }) => !isPresent(doc));
   }
 
@@ -138,6 +140,7 @@ export class Uploader {
 
   async #postBulkDocs(docs: Doc[], timeoutMs: number, upload: Upload): Promise<void> {
     const target = this.#target;
+    const { failureCount } = target.outages;
     const post: BulkDocsRequest['post'] = async (body, headers) => {
       const response = await target.postJson('_bulk_docs', body, {
         operation: OPERATION,
@@ -153,6 +156,6 @@ export class Uploader {
     const onlyWorksAsJson = (doc: Doc) =>
       upload.multipartFailures.has(doc) && !rejections.some(({ id }) => id === doc._id);
     if (docs.some(onlyWorksAsJson)) suspendMultipartUploads(target);
-    upload.tally.recordUpload(docs, rejections);
+    upload.tally.recordUpload(docs, rejections, failureCount);
   }
 }

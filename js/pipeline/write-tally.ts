@@ -5,8 +5,8 @@ import type { BulkDocsResult, Doc, RevisionRef } from '../protocol/types.js';
 
 /** A revision that a server is known to have had. Checkpoints use samples to detect a restore. */
 export interface Sample extends RevisionRef {
-  /** When it was uploaded, as a value of `performance.now()`. Absent if it needed no upload. */
-  uploadedAt?: number;
+  /** The server's `failureCount` before it was uploaded. Absent if it needed no upload. */
+  failuresBeforeUpload?: number;
 }
 
 export class WriteTally {
@@ -47,10 +47,14 @@ export class WriteTally {
     this.#onResponse(docs.length - results.length);
   }
 
-  /** Like {@link recordResponse}, for a server. It also takes a sample. */
-  recordUpload(docs: Doc[], rejections: BulkDocsResult[]): void {
+  /**
+   * Like {@link recordResponse}, for a server. It also takes a sample.
+   *
+   * @param failuresBeforeUpload - The server's `failureCount` when the request was sent.
+   */
+  recordUpload(docs: Doc[], rejections: BulkDocsResult[], failuresBeforeUpload: number): void {
     const accepted = docs.find(({ _id }) => !rejections.some(({ id }) => id === _id));
-    if (accepted) this.#samples.push({ ...revisionOf(accepted), uploadedAt: performance.now() });
+    if (accepted) this.#samples.push({ ...revisionOf(accepted), failuresBeforeUpload });
     this.recordResponse(docs, rejections);
   }
 

@@ -14,6 +14,7 @@ import { Pipeline } from '../pipeline/pipeline.js';
 import { replicatePriorityDocs } from '../pipeline/priority-docs.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
 import { revisionKey } from '../protocol/revisions.js';
+import { seqNumber } from '../protocol/sequences.js';
 import type { DocLeaves, Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { PushTracker } from '../uploads/push-tracker.js';
@@ -262,7 +263,7 @@ export class AttemptStartup {
 
   #createCheckpointer(replicationId: string): Checkpointer {
     const { signal } = this.#options;
-    const { context, restoreDetector, ownCheckpoint } = this.#direction;
+    const { context, restoreDetector, ownCheckpoint, remoteState } = this.#direction;
     const { source, target, options, log } = context;
     throwIfAborted(signal);
     this.#replicationId = replicationId;
@@ -275,6 +276,7 @@ export class AttemptStartup {
       restoreDetector,
       feedGuard: this.#feedGuard,
       ownCheckpoint,
+      onQuorumLost: async (seq) => remoteState?.handleLostQuorum(seqNumber(seq)),
       onError: (error) => this.#onCheckpointError(error),
       log,
       signal,
@@ -309,10 +311,11 @@ export class AttemptStartup {
 
   /** Returns whether the server's checkpoint is behind the local one, as it is after a restore. */
   async #handleServerBehind({ isSourceAhead, isTargetAhead }: StartingPoint): Promise<boolean> {
-    const { isPush, remoteState, hooks } = this.#direction;
-    const isServerBehind = isPush ? isSourceAhead : isTargetAhead;
-    if (isServerBehind) await (isPush ? remoteState?.handleRestore() : hooks.onRemoteBehind());
-    return isServerBehind;
+    const { context, isPush, remoteState, hooks } = this.#direction;
+    if (!(isPush ? isSourceAhead : isTargetAhead)) return false;
+    if (isPush) await remoteState?.checkForRestore(context.options, { isSuspected: true });
+    else await hooks.onRemoteBehind();
+    return true;
   }
 
   /** The database must exist by now, or its 404 would hide that it was deleted. */

@@ -12,7 +12,7 @@ import {
 } from '../protocol/checkpoint.js';
 
 /** A response that is newer than this is still current enough to base a write on. */
-export const MAX_RESPONSE_AGE_MS = 500;
+const MAX_RESPONSE_AGE_MS = 500;
 
 /** Tries of a write. A conflict means that another tab is writing the same document. */
 const MAX_WRITE_CONFLICTS = 5;
@@ -29,7 +29,7 @@ export interface CheckpointLogOptions {
 
 export interface WriteOptions extends Pick<RetryOptions, 'competesWithUploads'> {
   /** Receives the stored document before each try, and throws to prevent the write. */
-  check: (stored: CheckpointDoc | undefined, isRetry: boolean) => Promise<void> | void;
+  check: (stored: CheckpointDoc | undefined) => Promise<void> | void;
 }
 
 export class CheckpointLog {
@@ -93,9 +93,9 @@ export class CheckpointLog {
     position: CheckpointPosition,
     { check, ...retryOptions }: WriteOptions,
   ): Promise<boolean> {
-    const tryWrite = async (isRetry: boolean) => {
+    const tryWrite = async () => {
       const stored = await this.#getForWrite();
-      await check(stored, isRetry);
+      await check(stored);
       await this.#put(stored, position);
     };
     for (let conflicts = 0; conflicts < MAX_WRITE_CONFLICTS; conflicts++) {
@@ -164,16 +164,16 @@ export class CheckpointLog {
   /** As in PouchDB, the error of a method that the app has replaced is passed on at once. */
   #withRetries<T>(
     method: 'get' | 'put',
-    request: (isRetry: boolean) => Promise<T>,
+    request: () => Promise<T>,
     options?: Pick<RetryOptions, 'competesWithUploads'>,
   ): Promise<T> {
     const { database } = this;
-    if (!database.isHttp || !database.isUnmodified(method)) return request(false);
+    if (!database.isHttp || !database.isUnmodified(method)) return request();
     const { log, outages } = database;
     const tryRequest = (isRetry: boolean) => {
       // Whatever its status, this failure would have stopped PouchDB. See feed-guard.ts.
       if (isRetry) outages.recordInterruption();
-      return request(isRetry);
+      return request();
     };
     return withRetries(tryRequest, { ...options, signal: this.#options.signal, log, outages });
   }

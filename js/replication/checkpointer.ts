@@ -3,6 +3,7 @@
 // not restored.
 import { isLocal, type Database } from '../database/database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
+import { countQuorumMisses } from '../database/write-quorum.js';
 import { inspectError, RestartRequiredError } from '../errors.js';
 import { isThrottled } from '../http/retry-policy.js';
 import type { Log } from '../log.js';
@@ -53,6 +54,12 @@ export interface CheckpointerOptions {
   feedGuard: FeedGuard;
   /** Only for a replication with a filter. */
   ownCheckpoint: OwnCheckpoint | undefined;
+  /**
+   * Is called if the target has stored a checkpoint without a quorum.
+   *
+   * @param seq - The checkpoint before it.
+   */
+  onQuorumLost: (seq: Seq) => Promise<void>;
   /** Is called if a write or a check in the background fails. */
   onError: (error: unknown) => void;
   log: Log;
@@ -94,6 +101,8 @@ export class Checkpointer {
   #localSourceError: unknown;
 
   #position: CheckpointPosition = { last_seq: 0 };
+  /** Where the attempt has started, or what the target has stored since. */
+  #storedSeq: Seq = 0;
   /** Both documents have `#position`, or a write of it is scheduled. */
   #isPositionSaved = false;
   /**
@@ -171,6 +180,7 @@ export class Checkpointer {
       ownCheckpoint?.record((sharedEntry ?? docs[0])?.session_id, storedSeq);
     const since = ownSeq ?? storedSeq;
     this.#position = { last_seq: since };
+    this.#storedSeq = since;
     this.#isPositionSaved =
       since !== 0 && [sourceDoc, targetDoc].every((doc) => !doc || doc.last_seq === since);
     const isAhead = (doc: CheckpointDoc | undefined) =>
@@ -205,7 +215,7 @@ export class Checkpointer {
     this.#hasCaughtUp = true;
   }
 
-  /** Makes the next checkpoint check that a remote target still has these revisions. */
+  /** Adds revisions that a remote target has, for the restore check of the next checkpoint. */
   addSamples(samples: Sample[]): void {
     if (!this.#targetLog?.database.isRemote) return;
     for (const sample of samples) this.#samples.push(sample);
@@ -274,8 +284,8 @@ export class Checkpointer {
     await this.#pendingWrites;
   }
 
-  /** Like {@link flush}, but only if there are uploads that no checkpoint covers yet. */
-  async flushUploads(): Promise<void> {
+  /** Like {@link flush}, but only if the target has revisions that no checkpoint covers yet. */
+  async flushSamples(): Promise<void> {
     if (this.#samples.length > 0) await this.flush();
   }
 
@@ -406,34 +416,32 @@ export class Checkpointer {
    * Writes the target's document, and checks the samples.
    *
    * A replication resumes at the earlier of the two checkpoints. So if a local source keeps one, it
-   * is safe to check the samples after the write, which also covers a restore just before the
-   * write. Otherwise, the samples have to be checked first.
+   * is safe to check the samples alongside the write, which saves a round trip. Otherwise, they
+   * have to be checked first.
    *
    * @returns False if conflicts prevented the write.
    */
   async #writeTarget(
     position: CheckpointPosition,
     samples: Sample[],
-    { dueAt, isAwaited }: ScheduledWrite,
+    { isAwaited }: ScheduledWrite,
   ): Promise<boolean> {
     const targetLog = this.#targetLog;
     if (!targetLog) return true;
-    const { restoreDetector, signal } = this.#options;
+    const { target, restoreDetector, onQuorumLost, signal } = this.#options;
     const hasLocalCheckpoint = this.#writableSourceLog?.database.isRemote === false;
-    let canSkipSamples =
-      !position.writes_ahead && restoreDetector.canSkipSamples(samples, dueAt === 'now');
-    let earlyCheck: Promise<void> | undefined;
-
-    const check = async (stored: CheckpointDoc | undefined, isRetry: boolean) => {
+    const checkSamples = restoreDetector.prepareSampleCheck(samples, signal);
+    const check = async (stored: CheckpointDoc | undefined) => {
       this.#checkWrite(targetLog, stored);
-      canSkipSamples &&= !isRetry && this.#samples.length === 1;
-      if (canSkipSamples || (hasLocalCheckpoint && !isAwaited)) return;
-      // If the replication is waiting, checking alongside the write saves it a round trip.
-      earlyCheck = awaitLater(restoreDetector.checkSamples(samples, signal));
-      if (!hasLocalCheckpoint) await earlyCheck;
+      const checking = checkSamples();
+      if (!hasLocalCheckpoint) await checking;
     };
+    const previousSeq = this.#storedSeq;
+    const quorumMisses = countQuorumMisses(target);
     const isWritten = await targetLog.write(position, { check, competesWithUploads: !isAwaited });
-    if (!canSkipSamples) await (earlyCheck ?? restoreDetector.checkSamples(samples, signal));
+    if (isWritten) this.#storedSeq = position.last_seq ?? 0;
+    if (countQuorumMisses(target) > quorumMisses) await onQuorumLost(previousSeq);
+    await checkSamples();
     return isWritten;
   }
 

@@ -233,12 +233,13 @@ export class Replicator {
   }
 
   async #handleRollback(error: RollbackError, attempt: number): Promise<void> {
-    const { remoteState, isPush, hooks } = this.#direction;
+    const { remoteState, hooks } = this.#direction;
     if (error === this.#lastRollback || error.database !== remoteState?.remote) return;
     this.#lastRollback = error;
     // Responses from before the restore must not be recorded after the upload records were cleared.
     if (attempt === this.#state.attempt) this.#attempt?.tracker?.markStale();
-    await Promise.all([isPush ? remoteState.handleRestore() : undefined, hooks.onRemoteBehind()]);
+    const clearing = error.isConfirmed ? remoteState.handleRestore() : undefined;
+    await Promise.all([clearing, hooks.onRemoteBehind()]);
   }
 
   /** Reopens a local database that the error has closed, and returns the error to report. */

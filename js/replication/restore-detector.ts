@@ -1,16 +1,20 @@
 // Detects that a database has lost writes, because it was restored from a backup or recreated.
 //
-// There are two checks. A checkpoint document that is older than the last known one reveals most
-// restores. It does not reveal a backup that was taken after the last checkpoint, so a sample of
-// the revisions since then is looked up on the target too. For such a backup of the source,
-// see feed-guard.ts.
-import { lacksAny, type Database } from '../database/database.js';
+// A checkpoint document that is older than the last known one reveals most restores. It does not
+// reveal a backup that was taken after the last checkpoint. PouchDB is protected from that because
+// it stops at the first failed request, and then compares its batch again. The plugin retries
+// instead, so after a failure it looks up a sample of the uploads that no checkpoint covers yet. It
+// also looks up a few of the revisions that needed no upload, because it does not compare those
+// that it has just pulled. For such a backup of the source, see feed-guard.ts.
+import type { Database } from '../database/database.js';
+import { hasLostAny } from '../database/lost-revisions.js';
 import { RestartRequiredError } from '../errors.js';
 import { withRetries } from '../http/retry.js';
 import type { Sample } from '../pipeline/write-tally.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
+import { awaitLater } from '../util/async.js';
 import { canonicalUrl } from '../util/url.js';
-import { MAX_RESPONSE_AGE_MS, type CheckpointLog } from './checkpoint-log.js';
+import type { CheckpointLog } from './checkpoint-log.js';
 
 /**
  * Of the revisions that needed no upload, one in this many is looked up: two per batch at PouchDB's
@@ -29,11 +33,14 @@ const MAX_CONSECUTIVE_ROLLBACKS = 2;
 
 export class RollbackError extends RestartRequiredError {
   readonly database: Database;
+  /** Revisions were found to be lost. An old checkpoint alone may come from a stale replica. */
+  readonly isConfirmed: boolean;
 
-  constructor(database: Database) {
+  constructor(database: Database, { isConfirmed }: { isConfirmed: boolean }) {
     const url = canonicalUrl(database.pouch);
-    super(`${url} has lost earlier writes. Was it restored, or deleted and created again?`);
+    super(`${url} seems to have lost earlier writes. Was it restored, or is a replica stale?`);
     this.database = database;
+    this.isConfirmed = isConfirmed;
   }
 }
 
@@ -52,7 +59,7 @@ export class RestoreDetector {
     if (!log.isBehind(stored) || !this.#countFailure(log.database)) return;
     if (log.wasOverwritten(stored))
       throw new RestartRequiredError('Another replication overwrote the checkpoint');
-    throw new RollbackError(log.database);
+    throw new RollbackError(log.database, { isConfirmed: false });
   }
 
   /**
@@ -64,51 +71,56 @@ export class RestoreDetector {
   }
 
   /**
-   * Whether the samples are not worth a request, because they are a single change that the
-   * checkpoint follows promptly.
+   * Returns a function that looks up those of the samples that are in doubt. Calling it again only
+   * sends requests if one has failed in the meantime. It rejects with a {@link RollbackError} if the
+   * target has lost a sample.
    *
-   * @param isImmediate - The checkpoint was not delayed.
+   * @param signal - Ends retries.
    */
-  canSkipSamples(samples: Sample[], isImmediate: boolean): boolean {
-    const [sample] = samples;
-    if (!sample || samples.length > 1) return false;
-    if (sample.uploadedAt === undefined) return !this.#hasTargetFailed;
-    return isImmediate && performance.now() - sample.uploadedAt < MAX_RESPONSE_AGE_MS;
+  prepareSampleCheck(samples: Sample[], signal: AbortSignal): () => Promise<unknown> {
+    let checkedFailureCount: number | undefined;
+    let checks: Promise<unknown> = Promise.resolve();
+    return () => {
+      if (checkedFailureCount === this.#failureCount) return checks;
+      checkedFailureCount = this.#failureCount;
+      checks = awaitLater(Promise.all([checks, this.#checkSamples(samples, signal)]));
+      return checks;
+    };
   }
 
-  /**
-   * @param signal - Ends retries.
-   * @throws {RollbackError} if the target has lost one of the samples.
-   */
-  async checkSamples(samples: Sample[], signal: AbortSignal): Promise<void> {
-    if (samples.length === 0) return;
-    if (!(await this.#lacksAnySample(this.#selectSamples(samples), signal))) {
+  /** A restore comes with an outage, which retries may have hidden. */
+  get #failureCount(): number {
+    return this.#target.isHttp ? this.#target.outages.failureCount : 0;
+  }
+
+  async #checkSamples(samples: Sample[], signal: AbortSignal): Promise<void> {
+    const selected = this.#selectSamples(samples);
+    if (selected.length === 0) return;
+    if (!(await this.#hasLostAnySample(selected, signal))) {
       this.#failuresByCheck.delete('samples');
     } else if (this.#countFailure('samples')) {
-      throw new RollbackError(this.#target);
+      throw new RollbackError(this.#target, { isConfirmed: true });
     }
   }
 
-  /** A restore usually comes with an outage, which retries may have hidden. */
-  get #hasTargetFailed(): boolean {
-    return this.#target.isHttp && this.#target.outages.failureCount > 0;
-  }
-
   #selectSamples(samples: Sample[]): Sample[] {
-    const uploaded = samples.filter(({ uploadedAt }) => uploadedAt !== undefined);
-    const presentNewestFirst = samples
-      .filter(({ uploadedAt }) => uploadedAt === undefined)
-      .reverse();
-    const interval = this.#hasTargetFailed ? 1 : SAMPLE_INTERVAL;
-    return [...uploaded, ...presentNewestFirst.filter((_, index) => index % interval === 0)];
+    const failureCount = this.#failureCount;
+    if (failureCount > 0)
+      return samples.filter(({ failuresBeforeUpload = 0 }) => failuresBeforeUpload < failureCount);
+    const present = samples.filter(
+      ({ failuresBeforeUpload }) => failuresBeforeUpload === undefined,
+    );
+    // A single change is not worth a request, because the checkpoint follows it promptly.
+    if (present.length === 1) return [];
+    return present.reverse().filter((_, index) => index % SAMPLE_INTERVAL === 0);
   }
 
-  async #lacksAnySample(samples: Sample[], signal: AbortSignal): Promise<boolean> {
+  async #hasLostAnySample(samples: Sample[], signal: AbortSignal): Promise<boolean> {
     const outages = this.#target.isHttp ? this.#target.outages : undefined;
     const retryOptions = { signal, log: this.#target.log, outages, competesWithUploads: true };
     for (let start = 0; start < samples.length; start += SAMPLES_PER_REQUEST) {
       const batch = samples.slice(start, start + SAMPLES_PER_REQUEST);
-      if (await withRetries(() => lacksAny(this.#target, batch), retryOptions)) return true;
+      if (await withRetries(() => hasLostAny(this.#target, batch), retryOptions)) return true;
     }
     return false;
   }

@@ -244,7 +244,6 @@ class ReplicationGroup {
       if (direction !== reporter)
         this.#replicators.get(direction)?.restart('the server may have been restored');
     }
-    // The push's checkpoint may not reveal the restore, if it has been written again since.
     await this.#remoteState.checkForRestore(this.#push?.options ?? {}, { isSuspected: true });
   }
 

@@ -1,5 +1,5 @@
 // Derives `fastSync.status` from the events of a replication, or of both directions of a `sync`.
-// The local database is only read and written once the app observes the status.
+// Pending uploads are only counted, and the status is only saved, once the app observes it.
 import { hasErrorClass } from '../http/retry-policy.js';
 import { globals } from '../platform/environment.js';
 import { isLive, type EventEmitter, type ReplicateOptions } from '../pouchdb/internals.js';
@@ -113,6 +113,7 @@ export class StatusTracker {
         pushOptions: push.options,
         pluginOptions,
         getPushAttempt,
+        isObserved: () => store.isObserved,
         onCount,
       });
     }
@@ -176,7 +177,7 @@ export class StatusTracker {
    * them.
    */
   onPushAdvanced(): void {
-    if (this.#store.isObserved && this.#transferState === 'up-to-date') this.#counter?.count();
+    if (this.#transferState === 'up-to-date') this.#counter?.confirm();
   }
 
   /** Makes the number of pending uploads unknown, because the push no longer records them. */
@@ -219,19 +220,17 @@ export class StatusTracker {
 
   #onCaughtUp(direction: DirectionStatus): void {
     direction.baselineChanges = direction.stats.totalChanges ?? 0;
-    // After a restore, the records of earlier uploads have to be rebuilt even if the app never
-    // reads the status.
-    if (this.#remoteState?.wasRestoreDetected) this.#store.markObserved();
     // A push that has restarted pauses again without having been active, so the state does not
     // change.
     const isRepeated = direction.isPush && this.#transferState === 'up-to-date';
-    if (isRepeated && this.#store.isObserved) this.#counter?.confirm();
+    if (isRepeated) this.#counter?.confirm();
     this.#setState(direction, 'up-to-date');
   }
 
   #activate(): void {
     if (!this.#remoteState) return;
     this.#loading = this.#load(this.#remoteState);
+    this.#counter?.invalidate();
     this.#recount();
   }
 
@@ -279,11 +278,10 @@ export class StatusTracker {
       this.#transferStateSince = new Date();
       this.#counter?.invalidate();
     }
-    if (this.#store.isObserved) {
-      this.#counter?.setEditTracking(this.#editTracking);
-      if (state === 'stopped') this.#counter?.stop();
-      else if (hasChanged) this.#recount();
-    }
+    if (this.hasEnded) this.#counter?.stopRepairs();
+    if (this.#store.isObserved) this.#counter?.setEditTracking(this.#editTracking);
+    if (state === 'stopped' && this.#store.isObserved) this.#counter?.stop();
+    else if (hasChanged) this.#recount();
     this.#publish();
   }
 

@@ -1,18 +1,15 @@
 // Counts pending uploads for the status, and decides whether a push that has caught up is up to
 // date.
 import { watchLocalChanges } from '../changes/live-feeds.js';
-import { startInterval, startTimeout, type Timer } from '../platform/timers.js';
+import { startInterval } from '../platform/timers.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
 import type { Options } from '../public-types.js';
-import { compareLeaves } from '../uploads/leaf-comparison.js';
 import { onRecordsChange } from '../uploads/record-events.js';
 import { scanPending } from '../uploads/pending.js';
 import type { PushTracker } from '../uploads/push-tracker.js';
+import { RecordRepair } from '../uploads/record-repair.js';
 import type { RemoteState } from '../uploads/remote-state.js';
 import { createAbortController } from '../util/async.js';
-
-/** The delay before a live sync retries a failed comparison. Until then, documents stay pending. */
-const RETRY_DELAY_MS = 10_000;
 
 /** The interval between counts during a pull. Each count reads everything that was pulled since. */
 const POLL_INTERVAL_MS = 10_000;
@@ -23,8 +20,8 @@ export type EditTracking = 'feed' | 'poll' | 'off';
 /** What the counter needs from an attempt of the push. */
 export interface PushAttempt {
   readonly tracker: PushTracker | undefined;
-  /** Waits until a checkpoint covers the uploads so far. */
-  flushUploads(): Promise<void>;
+  /** Waits until a checkpoint covers the revisions that were uploaded or pulled so far. */
+  flushCheckpoint(): Promise<void>;
 }
 
 export interface UploadCounterOptions {
@@ -34,6 +31,8 @@ export interface UploadCounterOptions {
   pluginOptions: Options;
   /** Returns the latest attempt of the push that has started. */
   getPushAttempt: () => PushAttempt | undefined;
+  /** Whether the app observes the status. Until it does, nothing is counted. */
+  isObserved: () => boolean;
   /** Is called after each count. */
   onCount: () => void;
 }
@@ -41,6 +40,9 @@ export interface UploadCounterOptions {
 export class UploadCounter {
   readonly #options: UploadCounterOptions;
   readonly #controller = createAbortController();
+  /** Aborts before `#controller`, because a last count may follow the end of the replication. */
+  readonly #repairController = createAbortController();
+  readonly #repair: RecordRepair;
   #pendingCount: number | null = null;
   #hasUnprocessedChanges = false;
 
@@ -54,13 +56,21 @@ export class UploadCounter {
   #needsCount = false;
   #runningCount: Promise<void> | undefined;
   #lastConfirmation = Promise.resolve();
-  #canAdvanceWatermark = true;
   #tracking: EditTracking = 'off';
   #stopTracking: (() => void) | undefined;
-  #retryTimer: Timer | undefined;
 
   constructor(options: UploadCounterOptions) {
+    const { remoteState, pushOptions, pluginOptions } = options;
     this.#options = options;
+    this.#repair = new RecordRepair({
+      remoteState,
+      pushOptions,
+      pluginOptions,
+      onDue: () => {
+        if (this.#confirmedVersion === this.#version) this.confirm();
+      },
+      signal: this.#repairController.signal,
+    });
   }
 
   /** The last count. It is `null` before the first one, and if the database could not be read. */
@@ -97,6 +107,7 @@ export class UploadCounter {
 
   /** Counts now, or after the count that is in progress. */
   count(): void {
+    if (!this.#options.isObserved()) return;
     this.#needsCount = true;
     this.#runningCount ??= this.#countUntilCurrent();
   }
@@ -109,7 +120,6 @@ export class UploadCounter {
 
   setEditTracking(tracking: EditTracking): void {
     if (tracking === this.#tracking || this.#controller.signal.aborted) return;
-    clearTimeout(this.#retryTimer);
     this.#stopTracking?.();
     this.#stopTracking = undefined;
     this.#tracking = tracking;
@@ -121,7 +131,13 @@ export class UploadCounter {
     }
   }
 
+  /** Call this when the replication has ended. */
+  stopRepairs(): void {
+    this.#repairController.abort();
+  }
+
   stop(): void {
+    this.stopRepairs();
     this.setEditTracking('off');
     this.#controller.abort();
   }
@@ -150,49 +166,15 @@ export class UploadCounter {
   }
 
   async #completeRecords(version: number): Promise<void> {
-    const attempt = this.#options.getPushAttempt();
-    if (!attempt || version !== this.#version) return;
+    const { remoteState, getPushAttempt, isObserved } = this.#options;
+    const attempt = getPushAttempt();
+    if (!attempt?.tracker || version !== this.#version) return;
     // Writing the checkpoint checks that the server still has the uploads. If not, the push
-    // restarts.
-    await attempt.flushUploads();
-    try {
-      if (attempt.tracker) await this.#compareUnrecordedChanges(attempt.tracker);
-    } catch (error) {
-      this.#options.remoteState.local.log.warn(
-        'Comparing earlier changes failed; they stay pending',
-        error,
-      );
-      this.#scheduleRetry(version);
-    }
+    // restarts. The changes of one write arrive one by one, and should share a checkpoint.
+    const hasReadAllChanges = attempt.tracker.position >= (await remoteState.local.updateSeq());
+    if (hasReadAllChanges) await attempt.flushCheckpoint();
+    await this.#repair.run(attempt.tracker.position, { comparesAll: isObserved() });
     this.#confirmedVersion = version;
-  }
-
-  #scheduleRetry(version: number): void {
-    clearTimeout(this.#retryTimer);
-    if (this.#tracking !== 'feed') return;
-    this.#retryTimer = startTimeout(() => {
-      if (version === this.#version) this.confirm();
-    }, RETRY_DELAY_MS);
-  }
-
-  /** The checkpoint is ahead of the watermark after `since`, or after PouchDB's own replication. */
-  async #compareUnrecordedChanges(tracker: PushTracker): Promise<void> {
-    if (!this.#canAdvanceWatermark) return;
-    const to = tracker.position;
-    const from = await tracker.readWatermark();
-    if (from >= to) return;
-    const { remoteState, pushOptions: options, pluginOptions } = this.#options;
-    const { signal } = this.#controller;
-    await compareLeaves({
-      remoteState,
-      direction: 'push',
-      options,
-      pluginOptions,
-      signal,
-      range: { from, to },
-    });
-    // Do not repeat a comparison whose result cannot be stored.
-    this.#canAdvanceWatermark = (await tracker.readWatermark()) > from;
   }
 
   async #countUntilCurrent(): Promise<void> {

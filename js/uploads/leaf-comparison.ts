@@ -55,6 +55,22 @@ export async function compareLeaves(params: ComparisonParams): Promise<Compariso
   }
 }
 
+/** Its requests do not count in the statistics of any replication. */
+export function createComparisonContext(
+  params: Pick<ComparisonParams, 'remoteState' | 'direction' | 'options' | 'pluginOptions'>,
+): TransferContext {
+  const { local, remote } = params.remoteState;
+  const isPush = params.direction === 'push';
+  return {
+    source: isPush ? local : remote,
+    target: isPush ? remote : local,
+    options: { ...params.options, live: false, continuous: false },
+    pluginOptions: params.pluginOptions,
+    stats: new StatsCollector(),
+    log: local.log.child('comparison'),
+  };
+}
+
 class LeafComparison {
   readonly #params: ComparisonParams;
   readonly #stages: Stages;
@@ -63,17 +79,9 @@ class LeafComparison {
   readonly #tracker: PushTracker | undefined;
 
   constructor(params: ComparisonParams) {
-    const { remoteState, pluginOptions, range, repair, signal } = params;
-    const { local, remote } = remoteState;
+    const { remoteState, range, repair, signal } = params;
     const isPush = params.direction === 'push';
-    const context: TransferContext = {
-      source: isPush ? local : remote,
-      target: isPush ? remote : local,
-      options: { ...params.options, live: false, continuous: false },
-      pluginOptions,
-      stats: new StatsCollector(),
-      log: local.log.child('comparison'),
-    };
+    const context = createComparisonContext(params);
     const since = range?.from ?? 0;
     this.#params = params;
     this.#stages = createStages(context);
@@ -119,11 +127,13 @@ class LeafComparison {
     stableSeq: Seq | undefined,
   ): Promise<RevisionRef[]> {
     const diff = await batch.diff();
+    const positionBefore = this.#tracker?.position;
     await this.#tracker?.recordDiff(changes, diff);
     await this.#tracker?.advance(changes, stableSeq);
     const unconfirmedIds = new Set(unconfirmedLeaves(changes, diff).map(({ id }) => id));
     if (unconfirmedIds.size === 0) return [];
     if (this.#params.repair) await transferMissing(batch);
+    await this.#tracker?.checkQuorum(positionBefore);
 
     // Repeat the diff even without a repair. A running sync may have uploaded some of these
     // revisions just before they were recorded as missing.

@@ -1,5 +1,7 @@
 // Updates the upload records with the server's responses during one pass over the local changes
 // feed.
+import { confirmLoss } from '../database/lost-revisions.js';
+import { countQuorumMisses } from '../database/write-quorum.js';
 import type { BatchWriteResult } from '../pipeline/batch.js';
 import type { UploadHints } from '../pipeline/diff-shortcuts.js';
 import type { DiffResult } from '../pipeline/revs-diff.js';
@@ -13,9 +15,8 @@ import {
   toRevsDiffRequest,
 } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { Change, Doc, RevisionRef, RevsDiff, Seq } from '../protocol/types.js';
+import type { Change, Doc, DocLeaves, RevisionRef, RevsDiff, Seq } from '../protocol/types.js';
 import { UploadRecordView } from './record-view.js';
-import { watermarkOf } from './records.js';
 import type { RecordUpdate } from './record-store.js';
 import type { RemoteState } from './remote-state.js';
 import { scopeOf } from './scope.js';
@@ -25,7 +26,7 @@ const MAX_CHUNKS_PER_EDIT = 1;
 
 /** Returns the leaves that a diff did not find on the target, or could not compare. */
 export function unconfirmedLeaves(
-  changes: Change[],
+  changes: DocLeaves[],
   { missing, failed }: DiffResult,
 ): RevisionRef[] {
   const failedIds = new Set(failed.map(({ id }) => id));
@@ -40,6 +41,7 @@ export class PushTracker implements UploadHints {
   readonly #scope: string;
   #position: number;
   #isStale = false;
+  #quorumMisses: number;
   /** The upload records from before the pass. They are only kept until the pass has caught up. */
   #earlierRecords: UploadRecordView | undefined;
   /** The leaves of the current batch that the server has not confirmed, by key. */
@@ -50,16 +52,12 @@ export class PushTracker implements UploadHints {
     this.#remoteState = remoteState;
     this.#scope = scopeOf(pushOptions);
     this.#position = seqNumber(since);
+    this.#quorumMisses = countQuorumMisses(remoteState.remote);
   }
 
   /** The local sequence up to which the pass is finished. */
   get position(): number {
     return this.#position;
-  }
-
-  async readWatermark(): Promise<number> {
-    const recordStore = await this.#remoteState.recordStore();
-    return watermarkOf(await recordStore.read(), this.#scope);
   }
 
   /**
@@ -102,16 +100,23 @@ export class PushTracker implements UploadHints {
     const records = this.#earlierRecords;
     if (!records) return;
     const recordedLeaves = changes.flatMap((change) => leavesOnServer(change, records));
-    const hasLostRevisions = recordedLeaves.some((leaf) =>
-      this.#unconfirmed.has(revisionKey(leaf)),
-    );
-    if (!hasLostRevisions) return;
+    const notFound = recordedLeaves.filter((leaf) => this.#unconfirmed.has(revisionKey(leaf)));
+    if (!(await confirmLoss(this.#remoteState.remote, notFound))) return;
     this.#earlierRecords = undefined;
     await this.#remoteState.handleRestore();
   }
 
+  /** Makes the changes after `seq` pending if a write has missed its quorum since the last call. */
+  async checkQuorum(seq = this.#position): Promise<void> {
+    const quorumMisses = countQuorumMisses(this.#remoteState.remote);
+    if (quorumMisses === this.#quorumMisses) return;
+    this.#quorumMisses = quorumMisses;
+    await this.#remoteState.handleLostQuorum(seq);
+  }
+
   /** Records the server's response to a part of the batch. */
   async recordWrite({ docs, results, present = [] }: BatchWriteResult): Promise<void> {
+    await this.checkQuorum();
     for (const revision of present) this.#unconfirmed.delete(revisionKey(revision));
     const rejections = results.filter(({ error }) => error);
     const ids = new Set(docs.map(({ _id }) => _id));

@@ -24,6 +24,7 @@ import {
   createEmptyState,
   createEpoch,
   clearRecords,
+  discardAfter,
   dropOldestChunks,
   hashRevision,
   nextChunkNumber,
@@ -102,6 +103,11 @@ export class UploadRecordStore {
     const { scope = UNFILTERED_SCOPE, present = [], presentSeq, missing = [], range } = update;
     const rangeStart = range?.from ?? 0;
     const change: StateChange = async (state) => {
+      if (state.lacksQuorum) {
+        state.discardedSeq = Math.max(state.discardedSeq, range?.to ?? 0);
+        if (!addMissing(state, missing, scope, rangeStart)) discardAfter(state, rangeStart);
+        return;
+      }
       const previousWatermark = watermarkOf(state, scope);
       const wasListedAsMissing = removeMissing(state, present);
       const ids = new Set([...present, ...missing].map(({ id }) => id));
@@ -147,7 +153,26 @@ export class UploadRecordStore {
    * backup was taken.
    */
   clear(): Promise<void> {
-    return this.#update((state) => clearRecords(state), { revokesConfirmations: true });
+    return this.#update((state) => discardAfter(state, 0), { revokesConfirmations: true });
+  }
+
+  /**
+   * Stops recording confirmations until {@link resume} is called, because the server has no quorum.
+   *
+   * @param seq - If set, the confirmations after this sequence are discarded.
+   */
+  suspend(seq?: number): Promise<void> {
+    const change: StateChange = (state) => {
+      if (seq !== undefined) discardAfter(state, seq);
+      state.lacksQuorum = true;
+    };
+    return this.#update(change, { revokesConfirmations: true });
+  }
+
+  resume(): Promise<void> {
+    return this.#update((state) => {
+      state.lacksQuorum = false;
+    });
   }
 
   /**

@@ -3,7 +3,13 @@
 import { revisionKey } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { RevisionRef, Seq } from '../protocol/types.js';
-import { createEmptyState, hashRevision, nextChunkNumber, watermarkOf } from './records.js';
+import {
+  createEmptyState,
+  hashRevision,
+  missingIn,
+  nextChunkNumber,
+  watermarkOf,
+} from './records.js';
 import type { UploadRecordStore } from './record-store.js';
 import { UNFILTERED_SCOPE } from './scope.js';
 
@@ -41,8 +47,7 @@ export class UploadRecordView {
 
   /** The revisions of the scope that are recorded as missing. */
   get missing(): RevisionRef[] {
-    const isUnfiltered = this.#scope === UNFILTERED_SCOPE;
-    return this.#state.missing.filter(({ scopes }) => isUnfiltered || scopes.includes(this.#scope));
+    return missingIn(this.#state, this.#scope);
   }
 
   /** Reads what was recorded since the last call. */

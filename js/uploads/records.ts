@@ -50,6 +50,10 @@ export interface UploadRecords {
    * while nothing is stored.
    */
   epoch: number;
+  /** Confirmations up to this sequence were discarded. The next push compares those changes again. */
+  discardedSeq: number;
+  /** The server has accepted a write without a quorum. Until it has one, it confirms nothing. */
+  lacksQuorum: boolean;
 }
 
 export function createEmptyState(): UploadRecords {
@@ -61,6 +65,8 @@ export function createEmptyState(): UploadRecords {
     firstChunk: 0,
     chunkSeqs: [],
     epoch: 0,
+    discardedSeq: 0,
+    lacksQuorum: false,
   };
 }
 
@@ -84,6 +90,8 @@ export function parseUploadRecords(doc: Record<string, unknown>): UploadRecords 
     firstChunk: getNumber(doc, 'firstChunk') ?? 0,
     chunkSeqs,
     epoch: getNumber(doc, 'epoch') ?? 0,
+    discardedSeq: getNumber(doc, 'discardedSeq') ?? 0,
+    lacksQuorum: doc.lacksQuorum === true,
   };
 }
 
@@ -93,6 +101,11 @@ export function hashRevision({ id, rev }: RevisionRef): number {
 
 export function watermarkOf(state: UploadRecords, scope: string): number {
   return state.watermarks[scope] ?? 0;
+}
+
+/** Returns the revisions of a scope that are recorded as missing. */
+export function missingIn(state: UploadRecords, scope: string): RevisionRef[] {
+  return state.missing.filter(({ scopes }) => scope === UNFILTERED_SCOPE || scopes.includes(scope));
 }
 
 /** Returns the number that the next chunk will get. */
@@ -163,6 +176,17 @@ export function clearRecords(
   state.hashes = [];
   dropOldestChunks(state, state.chunkSeqs.length);
   state.epoch = createEpoch();
+}
+
+/** Discards the confirmations of all changes after `seq`, and notes that they need a comparison. */
+export function discardAfter(state: UploadRecords, seq: number): void {
+  const watermarks = Object.entries(state.watermarks);
+  const confirmedSeqs = [state.hashesSeq, ...watermarks.map(([, watermark]) => watermark)];
+  state.discardedSeq = Math.max(state.discardedSeq, ...confirmedSeqs);
+  const rewound = watermarks.map(
+    ([scope, watermark]) => [scope, Math.min(watermark, seq)] as const,
+  );
+  clearRecords(state, seq > 0 ? Object.fromEntries(rewound) : {});
 }
 
 export function dropOldestChunks(state: UploadRecords, count: number): void {

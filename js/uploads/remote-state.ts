@@ -1,9 +1,11 @@
 // Tracks which revisions the remote database of a running replication has. Both directions of a
 // `sync` share one instance.
 import { PageQuery } from '../changes/page-query.js';
-import { lacksAny, type Database } from '../database/database.js';
+import type { Database } from '../database/database.js';
+import { hasLostAny } from '../database/lost-revisions.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import { cacheServer, loadCachedServer } from '../database/server-cache.js';
+import { hasWriteQuorum } from '../database/write-quorum.js';
 import { hasStatus } from '../errors.js';
 import { builtinReadSize } from '../http/adaptive-batcher.js';
 import { mayBeOutage } from '../http/retry-policy.js';
@@ -48,7 +50,6 @@ export class RemoteState {
   readonly remote: Database;
   #recordStore: Promise<UploadRecordStore> | undefined;
   readonly #recentlyPulledKeys = new Set<string>();
-  #wasRestoreDetected = false;
 
   constructor(local: PouchDatabase, remote: Database) {
     this.local = local;
@@ -60,11 +61,6 @@ export class RemoteState {
     if (first.isRemote === second.isRemote) return undefined;
     const [local, remote] = first.isRemote ? [second, first] : [first, second];
     return local.isHttp ? undefined : new RemoteState(local, remote);
-  }
-
-  /** Whether {@link handleRestore} was called. */
-  get wasRestoreDetected(): boolean {
-    return this.#wasRestoreDetected;
   }
 
   /** Returns the record store. The first call identifies the server, which takes a request. */
@@ -126,16 +122,42 @@ export class RemoteState {
   /** Clears the upload records, because the server has lost documents. */
   async handleRestore(): Promise<void> {
     this.local.log.warn('The server may have lost documents; discarding the upload records');
-    this.#wasRestoreDetected = true;
     this.#recentlyPulledKeys.clear();
     const recordStore = await this.recordStore();
     await recordStore.clear();
   }
 
+  /** Makes the changes after `seq` pending, because one node may hold their only copy. */
+  async handleLostQuorum(seq: number): Promise<void> {
+    this.local.log.warn('The server has accepted a write without a quorum; uploads stay pending');
+    const recordStore = await this.recordStore();
+    await recordStore.suspend(seq);
+  }
+
+  /** Whether the records say that the server has no write quorum. */
+  async lacksQuorum(): Promise<boolean> {
+    const recordStore = await this.recordStore();
+    const state = await recordStore.read();
+    return state.lacksQuorum;
+  }
+
+  /**
+   * Finds out whether the server has a write quorum, and records the result.
+   *
+   * @throws if the server cannot be reached.
+   */
+  async checkQuorum(signal: AbortSignal): Promise<boolean> {
+    const hasQuorum = await hasWriteQuorum(this.remote, signal);
+    const recordStore = await this.recordStore();
+    await (hasQuorum ? recordStore.resume() : recordStore.suspend());
+    return hasQuorum;
+  }
+
   /**
    * Calls {@link handleRestore} if the server lacks any of a sample of the revisions that it is
-   * recorded to have. This is for replications whose checkpoints cannot reveal a restore. A failed
-   * lookup is ignored, because a gateway may deny the request to a read-only user.
+   * recorded to have. This is for a checkpoint that has gone back, which a stale replica or a cache
+   * causes too, and for replications whose checkpoints cannot reveal a restore. A failed lookup is
+   * ignored, because a gateway may deny the request to a read-only user.
    *
    * @param pushOptions - The filter of the push.
    * @param isSuspected - A checkpoint points to a restore, and the next one will erase that sign. A
@@ -156,7 +178,7 @@ export class RemoteState {
 
   async #lacksRecordedRevisions(pushOptions: ReplicateOptions): Promise<boolean> {
     const sample = await this.#sampleNewestRecorded(pushOptions);
-    return sample.length > 0 && lacksAny(this.remote, sample);
+    return sample.length > 0 && hasLostAny(this.remote, sample);
   }
 
   /** Samples the newest confirmed revisions, because those are the ones that a restore loses. */

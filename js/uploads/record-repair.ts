@@ -1,0 +1,132 @@
+// Makes documents stop being pending if the server has them, although the upload records do not say
+// so. The records may have been discarded, or written from the response of a stale replica. A push
+// does not notice that, because its checkpoint is past those changes. Nothing is uploaded here.
+import { countQuorumMisses } from '../database/write-quorum.js';
+import { backoffDelay } from '../http/retry-policy.js';
+import { RevsDiffer } from '../pipeline/revs-diff.js';
+import { startTimeout, type Timer } from '../platform/timers.js';
+import type { ReplicateOptions } from '../pouchdb/internals.js';
+import { revisionKey, toDocLeaves } from '../protocol/revisions.js';
+import type { Options } from '../public-types.js';
+import { onAbort } from '../util/async.js';
+import { compareLeaves, createComparisonContext } from './leaf-comparison.js';
+import { unconfirmedLeaves } from './push-tracker.js';
+import { missingIn, watermarkOf } from './records.js';
+import type { RemoteState } from './remote-state.js';
+import { scopeOf } from './scope.js';
+
+/** The delays after a repair that has left documents pending. Denied ones always stay so. */
+const BACKOFF = { initialMs: 10_000, maxMs: 600_000 };
+
+export interface RecordRepairOptions {
+  remoteState: RemoteState;
+  pushOptions: ReplicateOptions;
+  /** The plugin's options. */
+  pluginOptions: Options;
+  /** Is called when a backoff has ended, so that {@link RecordRepair.run} is worth another call. */
+  onDue: () => void;
+  /** Aborts all requests, and ends the backoff. */
+  signal: AbortSignal;
+}
+
+export class RecordRepair {
+  readonly #options: RecordRepairOptions;
+  readonly #scope: string;
+  #canAdvanceWatermark = true;
+  #quorumMisses = 0;
+  #incompleteRuns = 0;
+  /** Set during a backoff. */
+  #timer: Timer | undefined;
+
+  constructor(options: RecordRepairOptions) {
+    this.#options = options;
+    this.#scope = scopeOf(options.pushOptions);
+    onAbort(options.signal, () => clearTimeout(this.#timer));
+  }
+
+  /**
+   * Call this when the push has caught up. Without anything to repair, it sends no request. Never
+   * rejects.
+   *
+   * @param pushedSeq - The local sequence that the push has reached.
+   * @param comparesAll - Also compare the changes that were never recorded, because `since` has
+   *   skipped them or PouchDB's own replicator has pushed them.
+   */
+  async run(pushedSeq: number, { comparesAll }: { comparesAll: boolean }): Promise<void> {
+    const { log } = this.#options.remoteState.local;
+    const isComplete = await this.#repair(pushedSeq, comparesAll).catch((error: unknown) => {
+      log.warn('Comparing earlier changes failed; they stay pending', error);
+      return false;
+    });
+    if (isComplete) this.#incompleteRuns = 0;
+    else this.#startBackoff();
+  }
+
+  get #isBackingOff(): boolean {
+    return this.#timer !== undefined;
+  }
+
+  /** Returns false if a later run may find more documents on the server. */
+  async #repair(pushedSeq: number, comparesAll: boolean): Promise<boolean> {
+    const recordStore = await this.#options.remoteState.recordStore();
+    const state = await recordStore.read();
+    if (state.lacksQuorum && !(await this.#hasRegainedQuorum())) return false;
+
+    const watermark = watermarkOf(state, this.#scope);
+    const needsComparison = comparesAll || watermark < state.discardedSeq;
+    if (needsComparison && watermark < pushedSeq) await this.#compareRange(watermark, pushedSeq);
+    return this.#compareMissing();
+  }
+
+  async #hasRegainedQuorum(): Promise<boolean> {
+    const { remoteState, signal } = this.#options;
+    // Just after a 202, a better response would probably come from another node.
+    const isRecent = countQuorumMisses(remoteState.remote) > this.#quorumMisses;
+    const hasQuorum = !isRecent && !this.#isBackingOff && (await remoteState.checkQuorum(signal));
+    this.#quorumMisses = countQuorumMisses(remoteState.remote);
+    return hasQuorum;
+  }
+
+  async #compareRange(from: number, to: number): Promise<void> {
+    if (!this.#canAdvanceWatermark) return;
+    const { remoteState, pushOptions: options, pluginOptions, signal } = this.#options;
+    const range = { from, to };
+    await compareLeaves({ remoteState, direction: 'push', options, pluginOptions, signal, range });
+    // Do not repeat a comparison whose result cannot be stored.
+    const recordStore = await remoteState.recordStore();
+    this.#canAdvanceWatermark = watermarkOf(await recordStore.read(), this.#scope) > from;
+  }
+
+  /** Returns whether no revision is recorded as missing any more. */
+  async #compareMissing(): Promise<boolean> {
+    const { remoteState, pushOptions: options, pluginOptions, signal } = this.#options;
+    const recordStore = await remoteState.recordStore();
+    const missing = missingIn(await recordStore.read(), this.#scope);
+    if (missing.length === 0) return true;
+    if (this.#isBackingOff) return false;
+
+    const context = createComparisonContext({
+      remoteState,
+      direction: 'push',
+      options,
+      pluginOptions,
+    });
+    const rows = missing.map(toDocLeaves);
+    const diff = await new RevsDiffer(context).diff(rows, signal);
+    const stillMissing = new Set(unconfirmedLeaves(rows, diff).map(revisionKey));
+    const present = missing.filter((revision) => !stillMissing.has(revisionKey(revision)));
+    await recordStore.record({ present });
+    return stillMissing.size === 0;
+  }
+
+  #startBackoff(): void {
+    const { onDue, signal } = this.#options;
+    if (this.#isBackingOff || signal.aborted) return;
+    this.#incompleteRuns += 1;
+    const onTimeout = () => {
+      this.#timer = undefined;
+      onDue();
+    };
+    this.#timer = startTimeout(onTimeout, backoffDelay(this.#incompleteRuns, BACKOFF));
+  }
+}

@@ -1,0 +1,205 @@
+// Tests servers whose answers are out of date, because a cluster node lags, has restarted or is cut
+// off, and servers that purge documents. None of that is a restore, and what the plugin concludes
+// from such an answer must not outlast the next healthy sync.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { pendingUploads, verify } from '../../../dist/index.js';
+import { getPouchVariants } from '../../support/parity.mjs';
+import { faults, StaleNode } from '../../support/fake-couchdb/index.mjs';
+import { waitFor, waitForEvent } from '../../support/record-events.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import '../../support/virtual-time.mjs';
+
+const { withWasm, withoutWasm } = getPouchVariants(9);
+const TIMEOUT = { timeout: 30_000 };
+const LIVE = { live: true, retry: true, back_off_function: () => 50 };
+
+/**
+ * Starts a server, and a device that has uploaded 20 documents to it.
+ *
+ * @param {import('node:test').TestContext} t
+ * @param {any} PouchDB
+ */
+async function setupSyncedDevice(t, PouchDB) {
+  const server = await setupServer(t);
+  const db = createLocalDb(t, PouchDB);
+  await db.bulkDocs(makeDocs(20));
+  await db.sync(server.url);
+  const warnings = [];
+  const logger = { debug() {}, warn: (/** @type {string} */ text) => warnings.push(text) };
+  return {
+    ...server,
+    db,
+    options: { fastSync: { logger } },
+    listPending: () => pendingUploads(db, server.url),
+    hasDiscardedRecords: () => warnings.some((text) => /discarding the upload records/.test(text)),
+  };
+}
+
+for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+  for (const staleness of /** @type {const} */ (['lagging', 'restarted'])) {
+    test(`${variant}: a ${staleness} node is not taken for a restore`, TIMEOUT, async (t) => {
+      const device = await setupSyncedDevice(t, PouchDB);
+      const { couch, database, db, url, options } = device;
+      database.staleNode = new StaleNode(database, staleness);
+
+      for (let round = 1; round <= 3; round++) {
+        await db.bulkDocs(makeDocs(5, round * 100));
+        database.bulkDocs(makeDocs(5, round * 1000));
+        // After a failure, uploads are looked up too.
+        couch.faults.add({ when: { method: 'PUT', path: /_local/ }, action: faults.html(502) });
+        await db.sync(url, options);
+      }
+
+      assert.equal(database.docs.size, 50);
+      assert.equal(device.hasDiscardedRecords(), false);
+    });
+  }
+
+  test(`${variant}: the next sync undoes what a cut-off node has caused`, TIMEOUT, async (t) => {
+    const device = await setupSyncedDevice(t, PouchDB);
+    const { couch, database, db, url, options, listPending } = device;
+    const cutOffNode = new StaleNode(database, 'cutOff', ({ method }) => method !== 'PUT');
+    await db.bulkDocs(makeDocs(50, 100));
+    await db.sync(url);
+    database.staleNode = cutOffNode;
+    couch.faults.add({ when: { path: /_bulk_docs/ }, times: Infinity, action: faults.html(502) });
+    await assert.rejects(db.sync(url, options).then());
+    assert.ok(device.hasDiscardedRecords());
+
+    database.staleNode = null;
+    couch.faults.clear();
+    await db.sync(url);
+
+    assert.deepEqual(await listPending(), []);
+  });
+
+  test(`${variant}: the next sync corrects a stale comparison`, TIMEOUT, async (t) => {
+    const { database, db, url, listPending } = await setupSyncedDevice(t, PouchDB);
+    const laggingNode = new StaleNode(database, 'lagging');
+    await db.put({ _id: 'uploaded' });
+    await db.sync(url);
+    database.staleNode = laggingNode;
+    await verify(db, url);
+    assert.deepEqual(await listPending(), ['uploaded']);
+
+    database.staleNode = null;
+    await db.replicate.to(url);
+
+    assert.deepEqual(await listPending(), []);
+  });
+
+  test(`${variant}: an idle live sync corrects a stale comparison`, TIMEOUT, async (t) => {
+    const { database, db, url, listPending } = await setupSyncedDevice(t, PouchDB);
+    const laggingNode = new StaleNode(database, 'lagging');
+    await db.put({ _id: 'uploaded' });
+    await db.sync(url);
+    // The pull would confirm the document too, so let it pass the change.
+    await db.sync(url);
+    database.staleNode = laggingNode;
+    await verify(db, url);
+    const sync = db.sync(url, LIVE);
+    await sleep(60_000);
+    assert.deepEqual(await listPending(), ['uploaded']);
+
+    database.staleNode = null;
+
+    await waitFor(t, async () => (await listPending()).length === 0);
+    sync.cancel();
+  });
+
+  test(`${variant}: uploads once to a server that purges each upload`, TIMEOUT, async (t) => {
+    const { couch, database, url } = await setupServer(t);
+    const deliveredIds = [];
+    const purge = (response, { bodyJSON }) => {
+      for (const { _id } of bodyJSON.docs) {
+        deliveredIds.push(_id);
+        database.docs.delete(_id);
+      }
+      return response;
+    };
+    const action = { name: 'purge', after: purge };
+    couch.faults.add({ when: { path: /_bulk_docs/ }, times: Infinity, action });
+    const db = createLocalDb(t, PouchDB);
+
+    for (let round = 0; round < 3; round++) {
+      await db.bulkDocs(makeDocs(60, round * 100));
+      await db.replicate.to(url, { batch_size: 20 });
+    }
+
+    assert.equal(deliveredIds.length, 180);
+    assert.deepEqual(await pendingUploads(db, url), []);
+  });
+
+  test(
+    `${variant}: an upload to a cut-off node is pending until it rejoins`,
+    TIMEOUT,
+    async (t) => {
+      const { database, db, url, listPending } = await setupSyncedDevice(t, PouchDB);
+      database.staleNode = new StaleNode(database, 'cutOff');
+      await db.put({ _id: 'single-copy' });
+
+      for (let round = 0; round < 2; round++) {
+        await db.sync(url);
+        assert.deepEqual(await listPending(), ['single-copy']);
+        const { missingOnRemote } = await verify(db, url, { repair: true });
+        assert.deepEqual(missingOnRemote, ['single-copy']);
+      }
+
+      database.staleNode = null;
+      await db.sync(url);
+      assert.deepEqual(await listPending(), []);
+    },
+  );
+}
+
+test('a repair through a cut-off node confirms nothing until it rejoins', TIMEOUT, async (t) => {
+  const { database, db, url, listPending } = await setupSyncedDevice(t, withWasm);
+  database.staleNode = new StaleNode(database, 'cutOff');
+  await db.put({ _id: 'single-copy' });
+
+  const during = await verify(db, url, { repair: true });
+  assert.deepEqual(during.missingOnRemote, ['single-copy']);
+  assert.deepEqual(await listPending(), ['single-copy']);
+
+  database.staleNode = null;
+  assert.deepEqual((await verify(db, url)).missingOnRemote, []);
+  assert.deepEqual(await listPending(), []);
+  assert.ok(!database.localDocs.has('_local/fast-sync-quorum'));
+});
+
+test('a live sync keeps an upload pending while its response is 202', TIMEOUT, async (t) => {
+  const { couch, db, url } = await setupSyncedDevice(t, withWasm);
+  const action = { name: 'accepted', after: (response) => ({ ...response, status: 202 }) };
+  const fault = couch.faults.add({ when: { path: /_bulk_docs/ }, times: Infinity, action });
+  const sync = db.sync(url, LIVE);
+
+  await db.put({ _id: 'single-copy' });
+  await waitForEvent(sync, 'status', ({ state }) => state === 'up-to-date');
+  await sleep(60_000);
+  assert.equal(sync.fastSync.status.pendingUploads, 1);
+
+  fault.remove();
+  await waitForEvent(sync, 'status', (status) => status.pendingUploads === 0);
+  sync.cancel();
+});
+
+test('a live sync checkpoints a pulled document without a delay', TIMEOUT, async (t) => {
+  const { database, db, url } = await setupSyncedDevice(t, withWasm);
+  const sync = db.sync(url, LIVE);
+  await waitForEvent(sync, 'paused');
+
+  for (const [index, id] of ['first', 'second'].entries()) {
+    const checkpointed = waitFor(t, () =>
+      [...database.localDocs.values()].some(({ body }) => body.last_seq === 21 + index),
+    );
+    database.put({ _id: id });
+    // Virtual time only passes when nothing else is left to do.
+    const timer = sleep(150, 'a timer came first');
+    assert.equal(await Promise.race([checkpointed, timer]), undefined);
+  }
+  sync.cancel();
+});
