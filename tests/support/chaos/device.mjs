@@ -51,6 +51,11 @@ export class Device {
    * @type {{ database: string, scope: import('./oracle.mjs').Scope }[]}
    */
   #startedReplications = [];
+  /**
+   * The built-in replicator, `since` or a full disk may have left uploads unrecorded. Only a sync
+   * whose status is observed compares those.
+   */
+  #mayLackRecords = false;
 
   /**
    * @param {string} user
@@ -95,6 +100,7 @@ export class Device {
         await this.oracle(database).recordSkipped(scope);
     }
     if (this.#app?.plugin || config.replicator !== 'builtin') this.#startedReplications = [];
+    this.#mayLackRecords ||= config.replicator === 'builtin';
     const { pluginPath } = this.#context;
     await this.#local.leaves();
     this.#app = new App(config, {
@@ -138,6 +144,7 @@ export class Device {
    */
   async replicate(step) {
     const { database } = step;
+    this.#mayLackRecords ||= Boolean(step.options?.since);
     await this.#sessions.get(database)?.stop();
     const log = (/** @type {string} */ line) =>
       this.#context.log(`${this.#user} ${step.direction} ${database}: ${line}`);
@@ -146,6 +153,12 @@ export class Device {
     this.#startedReplications.push({ database, scope: session.scope });
     await session.start(this.#getUrl(database));
     return session;
+  }
+
+  /** @param {number} durationMs */
+  failWrites(durationMs) {
+    this.#mayLackRecords = true;
+    this.#app.failWrites(durationMs);
   }
 
   async waitUntilCaughtUp() {
@@ -186,6 +199,11 @@ export class Device {
       await this.#replicateOnce(database, direction);
     await oracle.checkConverged({}, 'not-converged');
     await this.checkPending(database);
+    const { plugin, db } = this.#app;
+    if (plugin && canSync && !this.#sessions.get(database).error)
+      await oracle.checkOnlyMissingArePending(
+        await plugin.pendingUploads(db, this.#getUrl(database)),
+      );
   }
 
   /**
@@ -194,9 +212,10 @@ export class Device {
    */
   async #replicateOnce(database, direction) {
     const oracle = this.oracle(database);
+    const observesStatus = this.#mayLackRecords;
     for (let attempt = 1; attempt <= MAX_FINAL_ATTEMPTS; attempt++) {
       await sleep(ATTEMPT_DELAY_MS);
-      const session = await this.replicate({ database, direction, mode: 'once' });
+      const session = await this.replicate({ database, direction, mode: 'once', observesStatus });
       await session.waitUntilCaughtUp();
       const { error, scope } = session;
       if (!error || (await oracle.isUnauthorized(scope))) return;

@@ -288,6 +288,19 @@ export class Oracle {
   }
 
   /**
+   * Checks that no document is pending whose leaves the server has. That holds after a sync without
+   * faults.
+   *
+   * @param {string[]} pendingIds
+   */
+  async checkOnlyMissingArePending(pendingIds) {
+    const missingIds = new Set(getUniqueIds(await this.findMissing({ directions: ['push'] })));
+    const ids = pendingIds.filter((id) => !missingIds.has(id));
+    if (ids.length > 0)
+      this.report({ kind: 'pending-lists-present', detail: `${ids.slice(0, 3)}` });
+  }
+
+  /**
    * Checks that `status.pendingUploads` is not too low.
    *
    * @param {{ state: string, pendingUploads: number | null }} status

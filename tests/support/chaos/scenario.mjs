@@ -5,6 +5,7 @@
 // The first value of every choice is the simplest, because fast-check shrinks toward it.
 
 import fc from 'fast-check';
+import { STALENESS_KINDS } from '../fake-couchdb/index.mjs';
 import { FILTERS } from './filters.mjs';
 import { GZIP_FAULTS, REQUEST_FAULTS } from './gateway.mjs';
 import { WRAPPER_KINDS } from './wrappers.mjs';
@@ -280,6 +281,30 @@ function applyFilters({ deployment, steps, filters, ...rest }) {
   return { ...rest, deployment: { ...deployment, hasServerFilter }, steps: filteredSteps };
 }
 
+const staleNode = fc.record({
+  // The share of the steps, in percent, that come before it.
+  position: fc.integer({ min: 0, max: 100 }),
+  step: step('staleNode', {
+    staleness: fc.constantFrom(...STALENESS_KINDS),
+    endpoint: optional(40, '_revs_diff', '_bulk_get', '_local'),
+    // The node gets every nth matching request.
+    every: fc.constantFrom(1, 1, 2, 3),
+    durationMs: fc.constantFrom(1500, 8000, 45_000, 120_000),
+  }),
+});
+
+/**
+ * Inserts the generated `staleNodes` into the steps.
+ *
+ * @param {any} generated
+ */
+function applyStaleNodes({ steps, staleNodes, ...rest }) {
+  const allSteps = [...steps];
+  for (const { position, step: added } of staleNodes)
+    allSteps.splice(Math.floor((allSteps.length * position) / 100), 0, added);
+  return { ...rest, steps: allSteps };
+}
+
 const wrapper = optional(30, ...WRAPPER_KINDS);
 
 /**
@@ -303,9 +328,11 @@ export const scenarios = fc
     compression,
     filters,
     wrappers: fc.tuple(wrapper, wrapper),
+    staleNodes: fc.array(staleNode, { maxLength: 2 }),
   })
   .map(applyCompression)
   .map(applyFilters)
+  .map(applyStaleNodes)
   .map((scenario) => JSON.parse(JSON.stringify(scenario)));
 
 /**

@@ -1,8 +1,7 @@
 // The server side of a simulation: a fake CouchDB behind a gateway, and its faults.
 
 import { createServer } from 'node:http';
-import { FakeCouchDB, faults } from '../fake-couchdb/index.mjs';
-import { getRevPath, RevTree } from '../fake-couchdb/rev-tree.mjs';
+import { FakeCouchDB, faults, StaleNode } from '../fake-couchdb/index.mjs';
 import { FILTER_DESIGN_DOC } from './filters.mjs';
 import {
   Gateway,
@@ -197,7 +196,8 @@ export class Server {
     const observe = (request) => {
       if (getUserName(request) !== user) return false;
       const { method, path, query, bodyJSON } = request;
-      if (path.endsWith('/_bulk_docs')) bodyJSON?.docs?.forEach(({ _id }) => listener(_id));
+      if (path.endsWith('/_bulk_docs') && bodyJSON?.new_edits === false)
+        bodyJSON.docs.forEach(({ _id }) => listener(_id));
       if (method === 'PUT' && query.new_edits) {
         listener(decodeURIComponent(path.split('/').slice(2).join('/')));
       }
@@ -220,6 +220,26 @@ export class Server {
     const database = this.database();
     const until = Date.now() + durationMs;
     database.isShardBusy = (id) => Date.now() < until && database.shardOf(id) === 0;
+  }
+
+  /**
+   * Makes a node answer from the current state of the main database.
+   *
+   * @param {{ staleness: any, endpoint?: string, every: number, durationMs: number }} step The node
+   *   gets every nth request to the endpoint.
+   */
+  addStaleNode({ staleness, endpoint = '', every, durationMs }) {
+    const database = this.database();
+    let matchCount = 0;
+    const node = new StaleNode(database, staleness, ({ path }) => {
+      if (!path.includes(endpoint)) return false;
+      matchCount += 1;
+      return matchCount % every === 0;
+    });
+    database.staleNode = node;
+    setTimeout(() => {
+      if (database.staleNode === node) database.staleNode = null;
+    }, durationMs);
   }
 
   /**
@@ -255,7 +275,7 @@ export class Server {
   }
 
   backUp() {
-    this.#backup = copyState(this.database());
+    this.#backup = this.database().copy();
   }
 
   /**
@@ -269,8 +289,8 @@ export class Server {
     this.#restoredAt = Date.now();
     this.#network.interrupt(0);
     this.#couch.databases.delete(MAIN_DATABASE);
-    const database = this.#createDatabase(MAIN_DATABASE);
-    if (!isEmpty) Object.assign(database, copyState(this.#backup));
+    if (isEmpty) this.#createDatabase(MAIN_DATABASE);
+    else this.#couch.databases.set(MAIN_DATABASE, this.#backup.copy());
     return replaced;
   }
 
@@ -300,21 +320,6 @@ export class Server {
 /** @param {{ id: string, rev: string }} revision */
 function makeErrorRow({ id, rev }) {
   return { id, docs: [{ error: { id, rev, error: 'internal_fabric_error', reason: 'badarg' } }] };
-}
-
-/**
- * Copies the state that a compacted backup of a database's files would contain.
- *
- * @param {any} database A database, or an earlier copy.
- */
-function copyState({ uuid, created, seqs, designIds, localDocs, docs }) {
-  const copies = new Map();
-  for (const [id, doc] of docs) {
-    const tree = new RevTree();
-    for (const leaf of doc.tree.leaves()) tree.merge(getRevPath(leaf), leaf.content);
-    copies.set(id, { ...doc, tree });
-  }
-  return { ...structuredClone({ uuid, created, seqs, designIds, localDocs }), docs: copies };
 }
 
 /**

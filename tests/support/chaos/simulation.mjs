@@ -130,7 +130,7 @@ class Simulation {
       case 'verify':
         return device.verify(step.database, { isIdle: false, repair: step.repair });
       case 'failWrites':
-        return device.app.failWrites(step.durationMs);
+        return device.failWrites(step.durationMs);
       case 'failFetch':
         return device.app.failFetch(step.durationMs);
       case 'failRequests':
@@ -139,6 +139,8 @@ class Simulation {
         return server.interrupt(step.durationMs);
       case 'busyShard':
         return server.makeShardBusy(step.durationMs);
+      case 'staleNode':
+        return server.addStaleNode(step);
       case 'corruptDocument':
         return server.corruptDocument(step);
       case 'compact':
