@@ -16,6 +16,12 @@ const SESSION_REQUEST_TIMEOUT_MS = 30_000;
 /** Matches an HTTP or HTTPS URL that has valid percent-encoding and no path, query or fragment. */
 const SERVER_URL_PATTERN = /^https?:\/\/([^/?#%]|%[\da-f]{2})+\/?$/i;
 
+const SINGLE_NODE_CONFIG = `[couchdb]
+single_node = true
+[cluster]
+n = 1
+`;
+
 const EXAMPLE_URL = 'http://admin:secret@127.0.0.1:5984';
 
 /** Thrown if CouchDB cannot be installed. The message explains how to run it in a container. */
@@ -34,8 +40,8 @@ Start the official container, and set COUCH_URL=${EXAMPLE_URL}
 /**
  * @typedef {object} CouchDB
  * @property {string} url The server's URL, with admin credentials and without a trailing slash.
- * @property {() => Promise<void>} stop Stops the server and deletes its data. Has no effect on the
- *   server at `COUCH_URL`.
+ * @property {() => Promise<void>} stop Stops the server and deletes its temporary data. Has no
+ *   effect on the server at `COUCH_URL`.
  */
 
 /**
@@ -55,8 +61,15 @@ export async function startCouchDB({ version } = {}) {
   if (process.env.COUCH_URL && version === undefined) {
     return { url: await validateCouchUrl(process.env.COUCH_URL), stop: async () => {} };
   }
-  const environmentDir = await installCouchDB(version ?? DEFAULT_VERSION);
-  return startLocalServer(join(environmentDir, 'lib', 'couchdb'));
+  const installDir = await installCouchDB(version);
+  const dir = mkdtempSync(join(tmpdir(), 'fast-sync-couchdb-'));
+  return launchCouchDB({
+    installDir,
+    dir,
+    isDirTemporary: true,
+    password: createSecret(),
+    config: SINGLE_NODE_CONFIG,
+  });
 }
 
 /**
@@ -110,34 +123,51 @@ async function validateCouchUrl(couchUrl) {
 }
 
 /**
- * @param {string} version
- * @returns {Promise<string>} The directory of the conda environment.
+ * Installs CouchDB from conda-forge, unless it is already installed.
+ *
+ * @param {string} [version]
+ * @returns {Promise<string>} The directory that contains CouchDB's `bin` and `etc`.
+ * @throws {CouchDBUnavailableError} If CouchDB cannot be installed.
  */
-async function installCouchDB(version) {
+export async function installCouchDB(version = DEFAULT_VERSION) {
   try {
-    return await installCondaPackage('couchdb', version);
+    return join(await installCondaPackage('couchdb', version), 'lib', 'couchdb');
   } catch (error) {
     throw error instanceof ToolUnavailableError ? new CouchDBUnavailableError(error) : error;
   }
 }
 
 /**
- * Starts an installed CouchDB, with its configuration and data in a temporary directory.
- *
- * @param {string} installDir The directory that contains CouchDB's `bin` and `etc`.
- * @returns {Promise<CouchDB>}
+ * Returns 32 random hexadecimal digits. Passwords are random, because the CORS settings let any web
+ * page send requests to the server.
  */
-async function startLocalServer(installDir) {
-  const tempDir = mkdtempSync(join(tmpdir(), 'fast-sync-couchdb-'));
-  // The password is random because the CORS settings let any web page send requests to the server.
-  const password = randomBytes(16).toString('hex');
-  const configFile = join(tempDir, 'local.ini');
-  writeFileSync(configFile, generateConfig(tempDir, password));
+export function createSecret() {
+  return randomBytes(16).toString('hex');
+}
 
-  // Remove the node name, so that Erlang neither starts epmd nor opens a distribution port.
+/**
+ * Starts an installed CouchDB on a free loopback port. It stops when this process exits.
+ *
+ * @param {object} options
+ * @param {string} options.installDir The result of `installCouchDB`.
+ * @param {string} options.dir An existing directory for the configuration and the data.
+ * @param {boolean} [options.isDirTemporary] Whether to delete `dir` when the server stops.
+ * @param {string} options.password The password of the `admin` user.
+ * @param {string} options.config Additional sections of `local.ini`.
+ * @param {string[]} [options.vmArgs] Additional lines of `vm.args`.
+ * @param {Record<string, string>} [options.env] Additional environment variables.
+ * @returns {Promise<CouchDB>}
+ * @throws {CliError} If the server does not start.
+ */
+export async function launchCouchDB(options) {
+  const { installDir, dir, isDirTemporary, password, config, vmArgs = [], env } = options;
+  const configFile = join(dir, 'local.ini');
+  writeFileSync(configFile, generateCommonConfig(dir, password) + config);
+
+  // Without a node name, Erlang neither starts epmd nor opens a distribution port.
   const defaultVmArgs = readFileSync(join(installDir, 'etc', 'vm.args'), 'utf8');
-  const vmArgsFile = join(tempDir, 'vm.args');
-  writeFileSync(vmArgsFile, defaultVmArgs.replace(/^-name .*/m, ''));
+  const vmArgsFile = join(dir, 'vm.args');
+  writeFileSync(vmArgsFile, [defaultVmArgs.replace(/^-name .*/m, ''), ...vmArgs].join('\n'));
 
   const { readyMatch, stop } = await startServerProcess({
     command: join(installDir, 'bin', 'couchdb'),
@@ -156,8 +186,8 @@ async function startLocalServer(installDir) {
       '-eval',
       'io:format("Listening on port ~b.~n", [mochiweb_socket_server:get(chttpd, port)])',
     ],
-    env: { COUCHDB_ARGS_FILE: vmArgsFile },
-    tempDir,
+    env: { ...env, COUCHDB_ARGS_FILE: vmArgsFile },
+    tempDir: isDirTemporary ? dir : undefined,
     readyPattern: /Listening on port (\d+)\./,
   });
   const port = readyMatch[1];
@@ -165,22 +195,19 @@ async function startLocalServer(installDir) {
 }
 
 /**
- * Returns the contents of `local.ini` for a single-node server with CORS enabled.
+ * Returns the part of `local.ini` that single servers and cluster nodes share. It enables CORS.
  *
  * @param {string} dataDir
  * @param {string} password The password of the `admin` user.
  */
-function generateConfig(dataDir, password) {
+function generateCommonConfig(dataDir, password) {
   return `[couchdb]
-single_node = true
 ; The snappy library in conda-forge's build corrupts documents that repeat a short pattern.
 file_compression = none
 database_dir = ${dataDir}
 view_index_dir = ${dataDir}
 [smoosh]
 state_dir = ${dataDir}
-[cluster]
-n = 1
 [chttpd]
 bind_address = 127.0.0.1
 port = 0

@@ -1,0 +1,34 @@
+// Runs the servers around a cluster's nodes on loopback.
+import { once } from 'node:events';
+
+export const HOST = '127.0.0.1';
+
+/**
+ * @typedef {object} Listener
+ * @property {number} port
+ * @property {() => void} close Stops listening, and closes all connections.
+ */
+
+/**
+ * Starts a TCP or HTTP server on a free port.
+ *
+ * @param {import('node:net').Server} server
+ * @returns {Promise<Listener>}
+ */
+export async function listen(server) {
+  /** @type {Set<import('node:net').Socket>} */
+  const sockets = new Set();
+  server.on('connection', (socket) => {
+    sockets.add(socket);
+    socket.on('close', () => sockets.delete(socket));
+    // Nodes are killed on purpose, which resets their connections.
+    socket.on('error', () => socket.destroy());
+  });
+  await once(server.listen(0, HOST), 'listening');
+  const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
+  const close = () => {
+    server.close();
+    for (const socket of sockets) socket.destroy();
+  };
+  return { port, close };
+}
