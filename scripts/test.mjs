@@ -7,7 +7,7 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { findBrowser, missingBrowserMessage } from './lib/browsers.mjs';
 import { build } from './lib/build.mjs';
-import { CouchDBUnavailableError, startCouchDB } from './lib/couchdb.mjs';
+import { CouchDBUnavailableError, installCouchDB, startCouchDB } from './lib/couchdb.mjs';
 import { CliError, printBold, root, runLogged, runScript } from './lib/run.mjs';
 import { checkNodeVersion, ensureRust, findOrInstallChromium } from './lib/setup.mjs';
 import { createNodeTestJob, isUnitTest, runJob } from './lib/test-job.mjs';
@@ -41,6 +41,9 @@ const PROPERTY_TEST_IMPORT_PATTERN = /\/(property-settings|attachments-different
 
 /** Job timeout in milliseconds for the suites that need extra time to download packages. */
 const INSTALL_TIMEOUT_MS = 600_000;
+
+/** Job timeout in milliseconds for the `cluster` suite, whose tests have their own deadlines. */
+const CLUSTER_TIMEOUT_MS = 600_000;
 
 /** The conventional exit code of an interrupted process: 128 plus the number of SIGINT. */
 const EXIT_CODE_INTERRUPTED = 130;
@@ -77,6 +80,10 @@ const SUITES = {
   js: async () => createJsJobs(),
   rust: createRustJobs,
   tarball: async () => createFileJobs(['tarball']),
+  async cluster() {
+    await installCouchDB();
+    return createFileJobs(['cluster'], { timeoutMs: CLUSTER_TIMEOUT_MS });
+  },
   chaos: async () => createChaosJobs(),
   property: createPropertyJobs,
   tools: async () => createFileJobs(['tools'], { env: await setUpBrowser('chromium') }),
