@@ -7,11 +7,12 @@ import { describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import { CouchDBUnavailableError } from '../../scripts/lib/couchdb.mjs';
 import { root } from '../../scripts/lib/run.mjs';
+import { withClusterServer } from '../../tools/bench/cluster-server.mjs';
 import { generateDocs } from '../../tools/bench/docs.mjs';
 import { assertSameLeaves, measureScenario } from '../../tools/bench/measure.mjs';
 import { parseOptions } from '../../tools/bench/options.mjs';
 import { readResults, saveResults } from '../../tools/bench/results.mjs';
-import { SCENARIOS } from '../../tools/bench/scenarios.mjs';
+import { isReport, SCENARIOS } from '../../tools/bench/scenarios.mjs';
 import { Server } from '../../tools/bench/server.mjs';
 import { formatDetails, formatTargets } from '../../tools/bench/tables.mjs';
 import { withTempDir } from '../../tools/doctor/lib/temp-dir.js';
@@ -77,6 +78,23 @@ describe('the results of the benchmark', () => {
     }
   });
 
+  test('of the reports change no other figures', () => {
+    const results = readResults();
+    const before = generateDocs(results);
+    for (const { id } of SCENARIOS.filter(isReport)) {
+      Object.assign(results.scenarios, makeResults(id, { builtin: [3000, 4000, 9000] }).scenarios);
+    }
+    const after = generateDocs(results);
+    const page = 'docs/benchmarks.md';
+    assert.match(after[page], /\| Remote to remote .* \| 4\.0 \|\n/);
+    for (const files of [before, after]) {
+      files[page] = files[page]
+        .replace(/## The original reports[^]*?\n## /, '')
+        .replace(/environment:begin[^]*environment:end/, '');
+    }
+    assert.deepEqual(after, before);
+  });
+
   test('are merged with those that were saved earlier', () =>
     withTempDir(async (directory) => {
       const file = join(directory, 'results.json');
@@ -135,6 +153,15 @@ test('the benchmark runs against CouchDB', async (t) => {
     if (ids.includes('scale-1000')) assert.match(stdout, /`verify\(\)` \| 1 \|.* \d+ MB \|/);
   });
 
+  await t.test('in four directions', async () => {
+    const scenario = structuredClone(getScenario('couchdb-160'));
+    for (const row of Object.values(scenario.rows)) row.variants = ['plugin'];
+    const cells = await measureScenario(server, { ...scenario, docCount: 10 }, 1);
+    assert.equal(cells.localToLocal.plugin.runs[0].requests, 0);
+    const { bytesDown, bytesUp } = cells.remoteToRemote.plugin.runs[0];
+    assert.ok(Math.min(bytesDown, bytesUp) > 10 * 450, 'the documents should pass the proxy twice');
+  });
+
   await t.test('with a live sync in two tabs', async () => {
     const scenario = getScenario('tabs-idb');
     const rows = { twoTabs: { ...scenario.rows.fourTabs, tabs: 2, variants: ['plugin'] } };
@@ -142,4 +169,17 @@ test('the benchmark runs against CouchDB', async (t) => {
     const [run] = cells.twoTabs.plugin.runs;
     assert.ok(run.bytesDown > 20 * 220, 'the proxy should have counted the documents');
   });
+});
+
+test('the benchmark runs against a cluster', async (t) => {
+  const scenario = { ...getScenario('cluster-3.3.1-166ms'), docCount: 10 };
+  const cells = await withClusterServer(scenario.cluster.version, (server) =>
+    measureScenario(server, scenario, 1),
+  ).catch((error) => {
+    if (process.env.CI || !(error instanceof CouchDBUnavailableError)) throw error;
+    t.skip(error.message);
+  });
+  if (!cells) return;
+  const [builtin, recipe] = [cells.pull.builtin.runs[0], cells.pull.recipe.runs[0]];
+  assert.ok(recipe.bytesDown < builtin.bytesDown, 'the recipe should omit the revision histories');
 });

@@ -51,6 +51,14 @@ export function createClientMethods(PouchDB) {
   let plugin;
   let db;
 
+  /** @param {string} url */
+  function openSource(url) {
+    if (!variant.usesRecipe) return url;
+    const fetch = (resource, init) =>
+      PouchDB.fetch(resource.replace(/\/_bulk_get\?.*/, '/_bulk_get?r=1'), init);
+    return new PouchDB(url, { fetch });
+  }
+
   return {
     /** @param {ClientOptions} options */
     async open(options) {
@@ -64,16 +72,11 @@ export function createClientMethods(PouchDB) {
       await db.info();
     },
 
-    store: (/** @type {object[]} */ leaves) =>
-      time(async () => {
-        for (let start = 0; start < leaves.length; start += STORE_BATCH_DOCS) {
-          await db.bulkDocs(leaves.slice(start, start + STORE_BATCH_DOCS), { new_edits: false });
-        }
-      }),
+    store: (/** @type {object[]} */ leaves) => time(() => storeLeaves(db, leaves)),
 
     pull: (/** @type {string} */ url) =>
       time(async () => {
-        const replication = db.replicate.from(url, variant.options);
+        const replication = db.replicate.from(openSource(url), variant.options);
         await replication;
         if (!variant.usesPlugin) return;
         const { withoutEngine } = replication.fastSync.stats;
@@ -83,6 +86,18 @@ export function createClientMethods(PouchDB) {
       }),
 
     push: (/** @type {string} */ url) => time(() => db.replicate.to(url, variant.options)),
+
+    /** @param {object[]} leaves - The content of the source, which is filled before the timing. */
+    async localToLocal(leaves) {
+      const source = new PouchDB(`${db.name}-source`, { adapter: db.adapter });
+      await storeLeaves(source, leaves);
+      const timing = await time(() => db.replicate.from(source, variant.options));
+      await source.close();
+      return timing;
+    },
+
+    remoteToRemote: (/** @type {{ source: string, target: string }} */ { source, target }) =>
+      time(() => PouchDB.replicate(source, target, variant.options)),
 
     sync: (/** @type {string} */ url) => time(() => db.sync(url, variant.options)),
 
@@ -107,6 +122,16 @@ export function createClientMethods(PouchDB) {
 
     close: () => db.close(),
   };
+}
+
+/**
+ * @param {any} db
+ * @param {object[]} leaves
+ */
+async function storeLeaves(db, leaves) {
+  for (let start = 0; start < leaves.length; start += STORE_BATCH_DOCS) {
+    await db.bulkDocs(leaves.slice(start, start + STORE_BATCH_DOCS), { new_edits: false });
+  }
 }
 
 /**

@@ -10,6 +10,9 @@ const NOTE_LENGTH = 1000;
 /** Characters of text in a small document, which make its JSON about 300 bytes long. */
 const SMALL_TEXT_LENGTH = 220;
 
+/** Characters of text in a medium document, which make its JSON about 450 bytes long. */
+const MEDIUM_TEXT_LENGTH = 360;
+
 /** Matches a paragraph of sentences, as opposed to a heading, a list, a table or code. */
 const PROSE_PATTERN = /^[A-Z][^|{}<>=]{80,}[.:]$/;
 
@@ -18,7 +21,12 @@ const PROSE_PATTERN = /^[A-Z][^|{}<>=]{80,}[.:]$/;
  *
  * @satisfies {Record<string, (index: number, prose: string) => Leaf[]>}
  */
-export const DATASETS = { small: createSmallDoc, notes: createNote, attachments: createFileDoc };
+export const DATASETS = {
+  small: (index, prose) => createPlainDoc(index, prose, SMALL_TEXT_LENGTH),
+  medium: (index, prose) => createPlainDoc(index, prose, MEDIUM_TEXT_LENGTH),
+  notes: createNote,
+  attachments: createFileDoc,
+};
 
 /** @type {Promise<string> | undefined} */
 let prosePromise;
@@ -59,9 +67,10 @@ function getExcerpt(prose, index, length) {
 /**
  * @param {number} index
  * @param {string} prose
+ * @param {number} textLength
  */
-function createSmallDoc(index, prose) {
-  const body = { number: index, text: getExcerpt(prose, index, SMALL_TEXT_LENGTH) };
+function createPlainDoc(index, prose, textLength) {
+  const body = { number: index, text: getExcerpt(prose, index, textLength) };
   return [createLeaf(createId('doc', index), body)];
 }
 

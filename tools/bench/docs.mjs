@@ -5,9 +5,11 @@ import { join } from 'node:path';
 import { CliError, root } from '../../scripts/lib/run.mjs';
 import { formatKilobytes } from '../doctor/runner/format.js';
 import { renderBarChart, renderScaleChart } from './charts.mjs';
+import { isReport, SCENARIOS } from './scenarios.mjs';
 import {
   formatDetails,
   formatScale,
+  formatSpeedups,
   formatTargets,
   formatTimes,
   isScaleRow,
@@ -39,10 +41,11 @@ export function writeDocs(results) {
 }
 
 /**
- * @param {Results} results
+ * @param {Results} allResults
  * @returns {Record<string, string>} The content of each file, by its path in the repository.
  */
-export function generateDocs(results) {
+export function generateDocs(allResults) {
+  const results = filterResults(allResults, (scenario) => !isReport(scenario));
   const rows = listRows(results);
   const scaleRows = rows.filter(isScaleRow);
   const barChartRow = rows.find(({ scenario }) => scenario.id === BAR_CHART_SCENARIO);
@@ -62,10 +65,34 @@ export function generateDocs(results) {
       'scale-chart': formatImage(scaleChart, SCALE_CHART_FILE),
       scale: formatScale(results),
       details: formatDetails(results),
-      environment: formatEnvironments(results),
+      ...formatReportSections(filterResults(allResults, isReport)),
+      environment: formatEnvironments(allResults),
     }),
     ...(barChart && { [`docs/${BAR_CHART_FILE}`]: barChart.svg }),
     ...(scaleChart && { [`docs/${SCALE_CHART_FILE}`]: scaleChart.svg }),
+  };
+}
+
+/**
+ * @param {Results} results
+ * @param {(scenario: import('./scenarios.mjs').Scenario) => boolean} predicate
+ * @returns {Results}
+ */
+function filterResults(results, predicate) {
+  const ids = SCENARIOS.filter(predicate).map(({ id }) => id);
+  const entries = Object.entries(results.scenarios).filter(([id]) => ids.includes(id));
+  return { ...results, scenarios: Object.fromEntries(entries) };
+}
+
+/** @param {Results} results - Those of the group `reports`. */
+function formatReportSections(results) {
+  const rows = listRows(results);
+  const clusterRows = rows.filter(({ scenario }) => scenario.cluster);
+  const directionRows = rows.filter(({ scenario }) => !scenario.cluster);
+  return {
+    cluster: formatSpeedups(clusterRows, ['recipe', 'plugin']),
+    directions: formatSpeedups(directionRows, ['plugin']),
+    'report-targets': formatTargets(results),
   };
 }
 

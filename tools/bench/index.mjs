@@ -4,11 +4,13 @@ import { tmpdir } from 'node:os';
 import { CliError, runScript } from '../../scripts/lib/run.mjs';
 import { measureSizes } from '../../scripts/lib/sizes.mjs';
 import { ExitCode } from '../doctor/lib/errors.js';
+import { withClusterServer } from './cluster-server.mjs';
 import { writeDocs } from './docs.mjs';
 import { measureScenario } from './measure.mjs';
 import { HELP, parseOptions } from './options.mjs';
 import { describeEnvironment, readResults, saveResults } from './results.mjs';
 import { readChromiumVersion } from './runtimes.mjs';
+import { isReport } from './scenarios.mjs';
 import { Server } from './server.mjs';
 import { formatDetails, formatScale, formatTargets } from './tables.mjs';
 
@@ -46,19 +48,30 @@ await runScript(async () => {
  * @param {AbortSignal} signal - Once aborted, the next failure ends the loop.
  */
 async function measureAll(server, { scenarios, runs, size, write }, signal) {
-  const versions = { CouchDB: await server.readVersion() };
-  if (scenarios.some(({ group }) => group === 'browser')) {
-    versions.Chromium = await readChromiumVersion();
+  const needsBrowser = scenarios.some(({ group }) => group === 'browser');
+  const browserVersions = needsBrowser ? { Chromium: await readChromiumVersion() } : {};
+
+  /**
+   * @param {Server} scenarioServer
+   * @param {import('./scenarios.mjs').Scenario} scenario
+   */
+  async function measureOn(scenarioServer, scenario) {
+    const docCount = Math.ceil(scenario.docCount * size);
+    const cells = await measureScenario(scenarioServer, { ...scenario, docCount }, runs);
+    const versions = { CouchDB: await scenarioServer.readVersion(), ...browserVersions };
+    return { ...describeEnvironment(versions), cells };
   }
 
+  // The sizes are published in the README, which shows no figures of the reports.
+  const sizes = scenarios.every(isReport) ? undefined : measureSizes();
   /** @type {import('./results.mjs').Results} */
-  const results = { sizes: measureSizes(), scenarios: {} };
+  const results = { sizes, scenarios: {} };
   const failedIds = [];
   for (const scenario of scenarios) {
-    const docCount = Math.ceil(scenario.docCount * size);
     try {
-      const cells = await measureScenario(server, { ...scenario, docCount }, runs);
-      results.scenarios[scenario.id] = { ...describeEnvironment(versions), cells };
+      results.scenarios[scenario.id] = await (scenario.cluster
+        ? withClusterServer(scenario.cluster.version, (cluster) => measureOn(cluster, scenario))
+        : measureOn(server, scenario));
     } catch (error) {
       if (signal.aborted) return;
       console.error(error instanceof CliError ? error.message : error);

@@ -40,10 +40,18 @@ const SCALE_METHODS = {
  */
 
 /** @type {Record<string, (context: RunContext) => Promise<Run>>} */
-const TASKS = { pull: runDownload, live: runDownload, push: runPush, reopen: runReopen };
+const TASKS = {
+  pull: runDownload,
+  live: runDownload,
+  push: runPush,
+  reopen: runReopen,
+  localToLocal: runLocalToLocal,
+  remoteToRemote: runRemoteToRemote,
+};
 
 /**
- * Runs all cells of a scenario in turn, `runs` times. Each round starts with another cell.
+ * Runs all cells of a scenario in turn, `runs` times unless the scenario has a lower limit. Each
+ * round starts with another cell.
  *
  * @param {Server} server
  * @param {Scenario} scenario
@@ -52,11 +60,12 @@ const TASKS = { pull: runDownload, live: runDownload, push: runPush, reopen: run
  * @throws If a run fails or leaves the wrong documents, unless its row allows that.
  */
 export function measureScenario(server, scenario, runs) {
+  const rounds = Math.min(runs, scenario.maxRuns ?? runs);
   return server.withDatabase(async (source) => {
     await server.seed(source, scenario);
-    if (scenario.group === 'scale') return measureScale({ server, scenario, source }, runs);
+    if (scenario.group === 'scale') return measureScale({ server, scenario, source }, rounds);
     return withProxy(server, scenario, (proxy) =>
-      measureRows({ server, proxy, scenario, source }, runs),
+      measureRows({ server, proxy, scenario, source }, rounds),
     );
   });
 }
@@ -91,6 +100,7 @@ async function measureRows(context, runs) {
     const row = rows[rowId];
     const cell = cells[rowId][variantId];
     if (cell.failure) return;
+    context.server.prepareRun(context.scenario, row);
     try {
       const run = await TASKS[row.task]({ ...context, row, variant: VARIANTS[variantId] });
       cell.runs.push(run);
@@ -153,7 +163,7 @@ async function measureScale({ server, scenario, source }, runs) {
     });
 
   const names = scenario.rows.firstSync.variants;
-  for (let round = 0; round < (scenario.isSingleRun ? 1 : runs); round++) {
+  for (let round = 0; round < runs; round++) {
     await runVariants(runVariant, { names, rotateBy: round });
   }
   return cells;
@@ -196,6 +206,37 @@ function runPush(context) {
       await client.call('store', await createLeaves(scenario.dataset, 0, scenario.docCount));
       const run = await timeCall(context, [client], 'push', server.getUrl(target, proxy.port));
       await checkResult(server, client, target, scenario.docCount);
+      return run;
+    }),
+  );
+}
+
+/** @param {RunContext} context */
+function runLocalToLocal(context) {
+  const { server, scenario, source } = context;
+  return withClients(context, async ([client]) => {
+    const leaves = await createLeaves(scenario.dataset, 0, scenario.docCount);
+    const run = await timeCall(context, [client], 'localToLocal', leaves);
+    await checkResult(server, client, source, scenario.docCount);
+    return run;
+  });
+}
+
+/**
+ * Replicates between two databases on the server. The client reaches both through the proxy.
+ *
+ * @param {RunContext} context
+ */
+function runRemoteToRemote(context) {
+  const { server, proxy, scenario, source } = context;
+  return server.withDatabase((target) =>
+    withClients(context, async ([client]) => {
+      const run = await timeCall(context, [client], 'remoteToRemote', {
+        source: server.getUrl(source, proxy.port),
+        target: server.getUrl(target, proxy.port),
+      });
+      const copied = await server.readLeafRevs(target);
+      assertSameLeaves(copied, await server.readLeafRevs(source), scenario.docCount);
       return run;
     }),
   );

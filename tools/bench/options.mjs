@@ -8,14 +8,15 @@ const GROUPS = [...new Set(SCENARIOS.map(({ group }) => group))];
 export const HELP = `Usage: npm run bench -- [OPTIONS] [GROUP | SCENARIO ...]
 
 Measures the given groups and scenarios, or all of them, against the CouchDB at
-COUCH_URL. Without that variable, it installs and starts one.
+COUCH_URL. Without that variable, it installs and starts one. The scenarios named
+cluster-* always start their own servers.
 
 ${GROUPS.map((group) => `  ${group.padEnd(9)} ${listIds(group)}`).join('\n')}
 
 Options:
   --write        Save each scenario in tools/bench/results.json, and update the docs
   --docs         Only update the docs from tools/bench/results.json
-  --runs N       Runs per variant (default: ${DEFAULT_RUNS})
+  --runs N       Runs per variant (default: ${DEFAULT_RUNS}; the slowest scenarios have fewer)
   --size FACTOR  Multiply the numbers of documents, for example by 0.01 for a quick check
   --help         Show this text`;
 

@@ -8,6 +8,12 @@ import { VARIANTS as SHARED_VARIANTS } from '../doctor/runner/variants.js';
 /** Runs per cell. The median of five is not affected by two outliers. */
 export const DEFAULT_RUNS = 5;
 
+/** Runs per cell with distant cluster nodes. Such a run can take minutes, but mostly waits. */
+const SLOW_RUNS = 3;
+
+/** The round-trip time between the cluster's nodes in the report of the `r=1` recipe, in ms. */
+const DISTANT_NODES_RTT_MS = 166;
+
 /** From this size on, a scale scenario runs only once, because a run takes minutes. */
 const SINGLE_RUN_MIN_DOCS = 100_000;
 
@@ -20,12 +26,14 @@ const TUNED_MAX_DOCS = 100_000;
  * @property {boolean} usesPlugin
  * @property {object} options - Replication options.
  * @property {boolean} [withoutWasm] - Remove the global `WebAssembly` before loading the plugin.
+ * @property {boolean} [usesRecipe] - Send `_bulk_get` with `r=1`, and without `revs` and `latest`.
  */
 
 /** @type {Record<string, Variant>} */
 export const VARIANTS = {
   builtin: { ...SHARED_VARIANTS.builtin, label: 'PouchDB' },
   tuned: { ...SHARED_VARIANTS.tuned, label: '`batch_size: 1000`' },
+  recipe: { ...SHARED_VARIANTS.builtin, label: '`r=1` recipe', usesRecipe: true },
   plugin: { ...SHARED_VARIANTS.plugin, label: 'Plugin' },
   noWasm: { ...SHARED_VARIANTS.plugin, label: 'Plugin without WebAssembly', withoutWasm: true },
   compressed: {
@@ -40,21 +48,27 @@ export const VARIANTS = {
  * @typedef {object} Row
  * @property {string} title - In Markdown.
  * @property {string[]} variants - Keys of `VARIANTS`.
- * @property {'pull' | 'push' | 'live' | 'reopen'} [task] - Unset in the scale scenarios.
+ * @property {'pull' | 'push' | 'live' | 'reopen' | 'localToLocal' | 'remoteToRemote'} [task] -
+ *   Unset in the scale scenarios.
  * @property {number} [tabs] - Default: 1.
+ * @property {boolean} [isRoundRobin] - In a cluster: the nodes take turns with the requests. By
+ *   default, the load balancer is sticky.
  * @property {string[]} [mayFail] - Variants whose failure is a result rather than an error.
  */
 
 /**
  * @typedef {object} Scenario
  * @property {string} id
- * @property {'browser' | 'node' | 'scale'} group
+ * @property {'browser' | 'node' | 'scale' | 'reports'} group - `reports` reproduces two published
+ *   reports of slow replication, in Node, and has its own section in the docs.
  * @property {keyof typeof import('./datasets.mjs').DATASETS} dataset
  * @property {number} docCount
  * @property {string} [adapter] - The local adapter in Chromium. Node uses LevelDB.
  * @property {number} [rttMs] - The round-trip time to the server. Default: 0.
  * @property {number} [bytesPerSecond] - The bandwidth in each direction. Default: unlimited.
- * @property {boolean} [isSingleRun]
+ * @property {{ version: string, rttMs: number }} [cluster] - Use a three-node cluster of this
+ *   CouchDB version, with this round-trip time between its nodes.
+ * @property {number} [maxRuns] - Limits the runs per cell.
  * @property {Record<string, Row>} rows
  */
 
@@ -182,6 +196,43 @@ export const SCENARIOS = [
     },
   },
   ...[1000, 10_000, 100_000, 1_000_000].map(createScaleScenario),
+  ...['3.2.2', '3.3.1'].flatMap((version) =>
+    [0, DISTANT_NODES_RTT_MS].map((rttMs) => createRecipeScenario({ version, rttMs })),
+  ),
+  {
+    id: 'cluster-balancers',
+    group: 'reports',
+    dataset: 'notes',
+    docCount: 10_000,
+    cluster: { version: '3.3.1', rttMs: DISTANT_NODES_RTT_MS },
+    maxRuns: SLOW_RUNS,
+    rows: {
+      sticky: { title: '10,000 notes, sticky', task: 'pull', variants: TUNED_VARIANTS },
+      roundRobin: {
+        title: '10,000 notes, round robin',
+        task: 'pull',
+        isRoundRobin: true,
+        variants: TUNED_VARIANTS,
+      },
+    },
+  },
+  {
+    id: 'couchdb-160',
+    group: 'reports',
+    dataset: 'medium',
+    docCount: 1000,
+    rttMs: 45,
+    rows: {
+      localToLocal: { title: 'Local to local', task: 'localToLocal', variants: MAIN_VARIANTS },
+      push: { title: 'Local to remote', task: 'push', variants: MAIN_VARIANTS },
+      pull: { title: 'Remote to local', task: 'pull', variants: MAIN_VARIANTS },
+      remoteToRemote: {
+        title: 'Remote to remote',
+        task: 'remoteToRemote',
+        variants: MAIN_VARIANTS,
+      },
+    },
+  },
 ];
 
 /**
@@ -249,6 +300,20 @@ export const TARGETS = [
     denominator: ['push', 'compressed'],
     atLeast: 2.5,
   },
+  {
+    title: 'Time with a round-robin / a sticky load balancer',
+    scenario: 'cluster-balancers',
+    numerator: ['roundRobin', 'plugin'],
+    denominator: ['sticky', 'plugin'],
+    atMost: 1.5,
+  },
+  {
+    title: 'Time with a round-robin / a sticky load balancer, without WebAssembly',
+    scenario: 'cluster-balancers',
+    numerator: ['roundRobin', 'noWasm'],
+    denominator: ['sticky', 'noWasm'],
+    atMost: 1.5,
+  },
 ];
 
 /** The limit for the peak memory of every operation in the largest scale scenario, in bytes. */
@@ -259,13 +324,41 @@ export const MEMORY_TARGET_BYTES = 400e6;
  *
  * @param {Scenario} scenario
  */
-export function describeSetup({ group, docCount, adapter, rttMs, bytesPerSecond }) {
+export function describeSetup({ group, docCount, adapter, rttMs, bytesPerSecond, cluster }) {
+  if (cluster) return `CouchDB ${cluster.version}, ${cluster.rttMs} ms between the nodes`;
   if (group === 'scale') return `${formatCount(docCount)} documents, Node`;
   const limits = [];
   if (rttMs) limits.push(`${rttMs} ms latency`);
   if (bytesPerSecond) limits.push(`${bytesPerSecond / 1000} kB/s`);
   const platform = group === 'browser' ? `Chromium with \`${adapter}\`` : 'Node';
   return `${limits.join(', ') || 'local server'}, ${platform}`;
+}
+
+/** @param {Scenario} scenario */
+export function isReport({ group }) {
+  return group === 'reports';
+}
+
+/**
+ * @param {Scenario['cluster']} cluster
+ * @returns {Scenario}
+ */
+function createRecipeScenario(cluster) {
+  return {
+    id: `cluster-${cluster.version}-${cluster.rttMs}ms`,
+    group: 'reports',
+    dataset: 'notes',
+    docCount: 1000,
+    cluster,
+    maxRuns: cluster.rttMs > 0 ? SLOW_RUNS : undefined,
+    rows: {
+      pull: {
+        title: '1,000 notes, sticky',
+        task: 'pull',
+        variants: ['builtin', 'tuned', 'recipe', 'plugin', 'noWasm'],
+      },
+    },
+  };
 }
 
 /**
@@ -278,7 +371,7 @@ function createScaleScenario(docCount) {
     group: 'scale',
     dataset: 'small',
     docCount,
-    isSingleRun: docCount >= SINGLE_RUN_MIN_DOCS,
+    maxRuns: docCount >= SINGLE_RUN_MIN_DOCS ? 1 : undefined,
     rows: {
       firstSync: {
         title: 'First sync',

@@ -15,6 +15,7 @@ const SEED_CONCURRENCY = 2;
 export class Server {
   #couchdb;
   #url;
+  #clientUrl;
   /** @type {Set<string>} */
   #databases = new Set();
 
@@ -27,20 +28,24 @@ export class Server {
     return new Server(couchdb);
   }
 
-  /** @param {import('../../scripts/lib/couchdb.mjs').CouchDB} couchdb */
-  constructor(couchdb) {
+  /**
+   * @param {import('../../scripts/lib/couchdb.mjs').CouchDB} couchdb
+   * @param {string} [clientUrl] - The server's URL for the timed clients, with their credentials.
+   */
+  constructor(couchdb, clientUrl = couchdb.url) {
+    this.#clientUrl = clientUrl;
     this.#couchdb = couchdb;
     this.#url = new URL(couchdb.url);
   }
 
   /**
-   * Returns a database's URL, including credentials.
+   * Returns a database's URL for a client, including credentials.
    *
    * @param {string} name
    * @param {number} [proxyPort] - The port of a local proxy to go through.
    */
   getUrl(name, proxyPort) {
-    const url = new URL(name, this.#url);
+    const url = new URL(name, this.#clientUrl);
     if (proxyPort) url.host = `127.0.0.1:${proxyPort}`;
     return url.href;
   }
@@ -52,6 +57,22 @@ export class Server {
   }
 
   /**
+   * Configures the server for the next run. A single node has nothing to configure.
+   *
+   * @param {import('./scenarios.mjs').Scenario} _scenario
+   * @param {import('./scenarios.mjs').Row} _row
+   */
+  prepareRun(_scenario, _row) {}
+
+  /**
+   * @protected
+   * @param {string} name
+   */
+  async createDatabase(name) {
+    await this.#request('PUT', name);
+  }
+
+  /**
    * Creates an empty database, passes its name to `use`, and deletes it afterwards.
    *
    * @template T
@@ -59,7 +80,7 @@ export class Server {
    */
   async withDatabase(use) {
     const name = `fast-sync-bench-${randomUUID()}`;
-    await this.#request('PUT', name);
+    await this.createDatabase(name);
     this.#databases.add(name);
     try {
       return await use(name);

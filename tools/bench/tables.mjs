@@ -59,6 +59,32 @@ export function formatTimes(rows) {
 }
 
 /**
+ * Formats the times of all variants that the rows have, and how many times faster than the built-in
+ * replicator some of them are.
+ *
+ * @param {MeasuredRow[]} rows
+ * @param {string[]} comparedIds - Keys of `VARIANTS`.
+ */
+export function formatSpeedups(rows, comparedIds) {
+  const variantIds = Object.keys(VARIANTS).filter((id) => rows.some(({ cells }) => cells[id]));
+  const header = [
+    '',
+    ...variantIds.map((id) => VARIANTS[id].label),
+    ...comparedIds.map((id) => `${VARIANTS.builtin.label} / ${VARIANTS[id].label}`),
+  ];
+  const formatSpeedup = (/** @type {Cell} */ builtin, /** @type {Cell} */ cell) =>
+    builtin && cell ? getRatios(builtin, cell).median.toFixed(1) : NOT_MEASURED;
+  return formatTable(
+    header,
+    rows.map(({ title, cells }) => [
+      title,
+      ...variantIds.map((id) => formatTime(cells[id])),
+      ...comparedIds.map((id) => formatSpeedup(cells.builtin, cells[id])),
+    ]),
+  );
+}
+
+/**
  * Formats the time and the traffic of every cell, followed by the reasons for any failures.
  *
  * @param {Results} results
