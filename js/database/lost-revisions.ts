@@ -5,6 +5,7 @@
 // revision only counts as lost if that read does not find it either.
 import { matchByDocument, isBulkGetResult } from '../protocol/bulk-get.js';
 import { isMissingIn, toDocLeaves, toRevsDiffRequest } from '../protocol/revisions.js';
+import { seqNumber } from '../protocol/sequences.js';
 import type { RevisionRef, RevsDiff } from '../protocol/types.js';
 import { getProperty, isArray, isArrayOf } from '../util/guards.js';
 import type { Database } from './database.js';
@@ -43,6 +44,13 @@ export async function confirmLoss(database: Database, missing: RevisionRef[]): P
   if (!isArrayOf(results, isBulkGetResult)) return true;
   const outcomeOf = matchByDocument(results);
   return docs.some((revision) => outcomeOf(revision).type !== 'found');
+}
+
+/** Whether documents were ever purged from the database. Returns false if that is unknown. */
+export async function hasPurged(database: Database): Promise<boolean> {
+  if (database.isHttp) database.forgetInfo();
+  const info = await database.info().catch(database.log.ignoreFailureOf('Checking for purges'));
+  return seqNumber(info?.purge_seq ?? 0) > 0;
 }
 
 async function compare(database: Database, revisions: RevisionRef[]): Promise<RevsDiff> {

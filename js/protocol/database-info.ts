@@ -22,9 +22,11 @@ export function parseServerInfo(body: unknown): ServerInfo {
 
 export function parseDatabaseInfo(body: unknown): DatabaseInfo {
   const updateSeq = getProperty(body, 'update_seq');
+  const purgeSeq = getProperty(body, 'purge_seq');
   return {
     db_name: getString(body, 'db_name'),
     update_seq: isSeq(updateSeq) ? updateSeq : undefined,
+    purge_seq: isSeq(purgeSeq) ? purgeSeq : undefined,
     doc_count: getNumber(body, 'doc_count'),
     doc_del_count: getNumber(body, 'doc_del_count'),
     sizes: { external: getNumber(getProperty(body, 'sizes'), 'external') },

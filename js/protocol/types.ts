@@ -127,6 +127,8 @@ export interface DatabaseInfo {
   update_seq?: Seq;
   doc_count?: number;
   doc_del_count?: number;
+  /** Advances with each purge. */
+  purge_seq?: Seq;
   /** `external` is the uncompressed size of all documents in bytes. */
   sizes?: { external?: number };
   /** `q` is the number of shards. Only CouchDB 2 and later report it. */

@@ -198,7 +198,7 @@ export class Attempt implements PushAttempt {
     this.#checkpointer.addSamples(result.samples);
     if (result.results.some(isDenial)) catchUpLock?.markDenied(name);
     // `last_seq` cannot advance in the middle of a batch, but a restore has to be detectable.
-    if (hasMore) this.#checkpointer.touch({ isUrgent: isPush });
+    if (hasMore) this.#checkpointer.touch({ isUrgent: false });
 
     let { fatalError } = result;
     try {
@@ -222,9 +222,7 @@ export class Attempt implements PushAttempt {
     if (this.#signal.aborted) return { type: 'batchFinished' };
 
     this.#checkpointer.addSamples(presentChanges.flatMap(leavesOf));
-    // As in PouchDB, a checkpoint follows each upload. Only that reveals a later restore.
-    const hasUploaded = this.#direction.isPush && presentChanges.length < changes.length;
-    await this.#advance(lastSeq, changes, { isUrgent: isUrgent || hasUploaded });
+    await this.#advance(lastSeq, changes, { isUrgent });
     // An app that has replaced `put` expects to see a checkpoint for every batch.
     const isPutReplaced = !source.isUnmodified('put') || !target.isUnmodified('put');
     if (isEnd || isPutReplaced) await this.#checkpointer.flush();

@@ -111,7 +111,7 @@ export class Checkpointer {
   #isOverwriting = false;
   #hasCaughtUp = false;
   /** Samples of the revisions that no checkpoint covers yet. */
-  readonly #samples: Sample[] = [];
+  readonly #samples: Sample[][] = [];
 
   #scheduled: ScheduledWrite | undefined;
   readonly #rescheduled = new Notifier();
@@ -217,8 +217,7 @@ export class Checkpointer {
 
   /** Adds revisions that a remote target has, for the restore check of the next checkpoint. */
   addSamples(samples: Sample[]): void {
-    if (!this.#targetLog?.database.isRemote) return;
-    for (const sample of samples) this.#samples.push(sample);
+    if (samples.length > 0 && this.#targetLog?.database.isRemote) this.#samples.push(samples);
   }
 
   /**
@@ -423,7 +422,7 @@ export class Checkpointer {
    */
   async #writeTarget(
     position: CheckpointPosition,
-    samples: Sample[],
+    samples: Sample[][],
     { isAwaited }: ScheduledWrite,
   ): Promise<boolean> {
     const targetLog = this.#targetLog;

@@ -1,13 +1,16 @@
 // Detects that a database has lost writes, because it was restored from a backup or recreated.
 //
 // A checkpoint document that is older than the last known one reveals most restores. It does not
-// reveal a backup that was taken after the last checkpoint. PouchDB is protected from that because
-// it stops at the first failed request, and then compares its batch again. The plugin retries
-// instead, so after a failure it looks up a sample of the uploads that no checkpoint covers yet. It
-// also looks up a few of the revisions that needed no upload, because it does not compare those
-// that it has just pulled. For such a backup of the source, see feed-guard.ts.
+// reveal a backup that was taken after the last checkpoint. So where the plugin saves a request of
+// PouchDB, it looks up a sample of the revisions that no checkpoint covers yet:
+//
+// - after a failure, because PouchDB would stop and compare its batch again;
+// - if several uploads share a checkpoint, because PouchDB writes one after each;
+// - for revisions that needed no upload, because PouchDB compares even those that it has pulled.
+//
+// For such a backup of the source, see feed-guard.ts.
 import type { Database } from '../database/database.js';
-import { hasLostAny } from '../database/lost-revisions.js';
+import { hasLostAny, hasPurged } from '../database/lost-revisions.js';
 import { RestartRequiredError } from '../errors.js';
 import { withRetries } from '../http/retry.js';
 import type { Sample } from '../pipeline/write-tally.js';
@@ -75,9 +78,10 @@ export class RestoreDetector {
    * sends requests if one has failed in the meantime. It rejects with a {@link RollbackError} if the
    * target has lost a sample.
    *
+   * @param samples - One list for each write or batch, in order.
    * @param signal - Ends retries.
    */
-  prepareSampleCheck(samples: Sample[], signal: AbortSignal): () => Promise<unknown> {
+  prepareSampleCheck(samples: Sample[][], signal: AbortSignal): () => Promise<unknown> {
     let checkedFailureCount: number | undefined;
     let checks: Promise<unknown> = Promise.resolve();
     return () => {
@@ -93,26 +97,20 @@ export class RestoreDetector {
     return this.#target.isHttp ? this.#target.outages.failureCount : 0;
   }
 
-  async #checkSamples(samples: Sample[], signal: AbortSignal): Promise<void> {
-    const selected = this.#selectSamples(samples);
+  async #checkSamples(samples: Sample[][], signal: AbortSignal): Promise<void> {
+    const failureCount = this.#failureCount;
+    const interrupted = samples
+      .flat()
+      .filter(({ failuresBeforeUpload = 0 }) => failuresBeforeUpload < failureCount);
+    const selected = interrupted.length > 0 ? interrupted : selectRoutineSamples(samples);
     if (selected.length === 0) return;
     if (!(await this.#hasLostAnySample(selected, signal))) {
       this.#failuresByCheck.delete('samples');
-    } else if (this.#countFailure('samples')) {
-      throw new RollbackError(this.#target, { isConfirmed: true });
+      return;
     }
-  }
-
-  #selectSamples(samples: Sample[]): Sample[] {
-    const failureCount = this.#failureCount;
-    if (failureCount > 0)
-      return samples.filter(({ failuresBeforeUpload = 0 }) => failuresBeforeUpload < failureCount);
-    const present = samples.filter(
-      ({ failuresBeforeUpload }) => failuresBeforeUpload === undefined,
-    );
-    // A single change is not worth a request, because the checkpoint follows it promptly.
-    if (present.length === 1) return [];
-    return present.reverse().filter((_, index) => index % SAMPLE_INTERVAL === 0);
+    // A server may purge what it has processed. Without a failure, that is the likelier cause.
+    if (interrupted.length === 0 && (await hasPurged(this.#target))) return;
+    if (this.#countFailure('samples')) throw new RollbackError(this.#target, { isConfirmed: true });
   }
 
   async #hasLostAnySample(samples: Sample[], signal: AbortSignal): Promise<boolean> {
@@ -134,4 +132,17 @@ export class RestoreDetector {
       this.#target.log.warn('Ignoring a check for a restore, because reads seem to be cached');
     return isCredible;
   }
+}
+
+/** Returns the samples that are looked up although no request has failed. */
+function selectRoutineSamples(samples: Sample[][]): Sample[] {
+  const isUpload = ({ failuresBeforeUpload }: Sample) => failuresBeforeUpload !== undefined;
+  const earlierUploads = samples.filter((list) => list.some(isUpload)).slice(0, -1);
+  const present = samples.flat().filter((sample) => !isUpload(sample));
+  // A single change is not worth a request, because the checkpoint follows it promptly.
+  const presentNewestFirst = present.length > 1 ? present.reverse() : [];
+  return [
+    ...earlierUploads.flat(),
+    ...presentNewestFirst.filter((_, index) => index % SAMPLE_INTERVAL === 0),
+  ];
 }

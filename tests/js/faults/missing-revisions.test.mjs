@@ -210,7 +210,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   test(`${variant}: a live pull stops waiting for a purged revision`, TIMEOUT, async (t) => {
     const { database, db, url, pull } = await startBlockedPull(t, PouchDB);
 
-    database.docs.delete('note-00007');
+    database.purge('note-00007');
     await waitForEvent(pull, 'paused', (error) => !error);
     pull.cancel();
     await pull;
@@ -223,7 +223,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   test(`${variant}: completes if a revision is purged after the feed has listed it`, async (t) => {
     const { database, url } = await setupServer(t, { docs: 20 });
     database.onRequest = ({ url: path }) => {
-      if (BULK_GET.test(path)) database.docs.delete('note-00007');
+      if (BULK_GET.test(path)) database.purge('note-00007');
     };
 
     const result = await createLocalDb(t, PouchDB).replicate.from(url);

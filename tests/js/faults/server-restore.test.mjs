@@ -108,6 +108,30 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     );
   }
 
+  for (const roundTripMs of [0, 50]) {
+    test(
+      `${variant}: detects a restore that interrupts an upload, in a database with purges (${roundTripMs} ms)`,
+      TIMEOUT,
+      async (t) => {
+        const { couch, database, url } = await setupServer(t, { docs: 1, roundTripMs });
+        database.purge('note-00000');
+        const restore = backUpDatabase(database);
+        const db = createLocalDb(t, PouchDB);
+        await db.bulkDocs(makeDocs(60));
+        const reset = faults.resetBeforeHandling();
+        const before = (entry, signal) => {
+          restore();
+          return reset.before(entry, signal);
+        };
+        couch.faults.add({ when: { path: /_bulk_docs/ }, after: 2, action: { ...reset, before } });
+
+        await db.replicate.to(url, { batch_size: 10 });
+
+        assert.equal(database.docs.size, 60);
+      },
+    );
+  }
+
   test(
     `${variant}: an idle sync detects a restore when its changes feed reconnects`,
     TIMEOUT,

@@ -117,7 +117,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     const purge = (response, { bodyJSON }) => {
       for (const { _id } of bodyJSON.docs) {
         deliveredIds.push(_id);
-        database.docs.delete(_id);
+        database.purge(_id);
       }
       return response;
     };
@@ -155,6 +155,25 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     },
   );
 }
+
+test('a live sync does not upload documents that are purged once pulled', TIMEOUT, async (t) => {
+  const { couch, database, db, url } = await setupSyncedDevice(t, withWasm);
+  const purge = (json) => {
+    for (const { id } of json.results) database.purge(id);
+    return json;
+  };
+  couch.faults.add({ when: { path: /_bulk_get/ }, action: faults.mapJson(purge) });
+  const sync = db.sync(url, LIVE);
+  await waitForEvent(sync, 'paused');
+
+  database.bulkDocs(makeDocs(30, 100));
+  await waitForEvent(sync, 'change');
+  await waitForEvent(sync, 'status', ({ state }) => state === 'up-to-date');
+  sync.cancel();
+  await db.sync(url);
+
+  assert.equal(database.docs.size, 20);
+});
 
 test('a repair through a cut-off node confirms nothing until it rejoins', TIMEOUT, async (t) => {
   const { database, db, url, listPending } = await setupSyncedDevice(t, withWasm);

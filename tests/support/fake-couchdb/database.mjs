@@ -122,6 +122,8 @@ export class Database {
 
   #isDestroyed = false;
 
+  #purgeCount = 0;
+
   /** @type {{ isAffected: (id: string) => boolean, remainingReads: number } | null} */
   #replicaLag = null;
 
@@ -170,7 +172,10 @@ export class Database {
     return {
       instance_start_time: String(this.created),
       db_name: this.name,
-      purge_seq: encodeSeq(this.uuid, new Array(this.seqs.length).fill(0)),
+      purge_seq: encodeSeq(
+        this.uuid,
+        this.seqs.map((_, shard) => (shard === 0 ? this.#purgeCount : 0)),
+      ),
       update_seq: this.updateSeq,
       sizes: {
         file: 16708 + 4096 * this.docs.size,
@@ -365,6 +370,15 @@ export class Database {
       body,
       attachments: Object.fromEntries(attachments.sort()),
     };
+  }
+
+  /**
+   * Removes a document without a tombstone, like `_purge` with all of its leaves.
+   *
+   * @param {string} id
+   */
+  purge(id) {
+    if (this.docs.delete(id)) this.#purgeCount += 1;
   }
 
   /** Returns an independent database with what a compacted copy of the files would contain. */
