@@ -106,11 +106,13 @@ export class BulkDownloader {
     const { source, scheduler } = this.#options;
     const { docs, bytes } = this.#dequeue(queue);
     if (docs.length === 0 || source.capabilities.isDisabled('bulkAttachments')) return false;
+    // An attachment that this replica lacks gets a GET, which waits for a quorum.
+    const path = (await source.canReadOneReplica()) ? `${PATH}&r=1` : PATH;
     const startedAt = performance.now();
     try {
       const body = JSON.stringify({ docs: docs.map(revisionOf) });
       const request = { operation: OPERATION, kind: 'attachments' } as const;
-      const response = await source.postJson(PATH, body, request);
+      const response = await source.postJson(path, body, request);
       this.#recordSpeed(bytes, performance.now() - startedAt);
       acceptResponse(response, docs, available);
       return true;

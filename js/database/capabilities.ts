@@ -9,7 +9,12 @@ export const UNSUPPORTED_FEATURE_TTL_MS = 600_000;
 
 /** `ownFeed` is disabled if a wrapper of `db.changes` changes its options. */
 export type Feature =
-  'ownFeed' | 'bulkGet' | 'bulkAttachments' | 'multipartDownload' | 'compressedUpload';
+  | 'ownFeed'
+  | 'bulkGet'
+  | 'oneReplica'
+  | 'bulkAttachments'
+  | 'multipartDownload'
+  | 'compressedUpload';
 
 export class Capabilities {
   /** Times are values of `performance.now()`. */

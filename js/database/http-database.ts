@@ -25,6 +25,7 @@ import type { HttpOrigin, MethodName } from '../pouchdb/builtin-code.js';
 import { HttpSetup, runSetupOnly } from '../pouchdb/http-setup.js';
 import type { DatabaseOptions, Method, PouchInstance } from '../pouchdb/internals.js';
 import { isBuiltinMethod, isWrapped, withWrappers } from '../pouchdb/wrappers.js';
+import { ONE_REPLICA_BULK_GET_PATH } from '../protocol/bulk-get.js';
 import { parseDatabaseInfo, parseServerInfo, type ServerInfo } from '../protocol/database-info.js';
 import type { DatabaseInfo, Doc, NewDoc, RevsDiff, RevsDiffRequest } from '../protocol/types.js';
 import type { RequestKind, StatsCollector } from '../stats.js';
@@ -36,9 +37,6 @@ import { createDefaultFetch, createPrivateAdapter, type Endpoint } from './priva
 
 /** How long a request is retried if the replication can continue without it. */
 const OPTIONAL_RETRY_MS = 2_000;
-
-/** The first request of the engine to CouchDB (src/wasm/request_task.rs). */
-const FIRST_BULK_GET_PATH = '_bulk_get?revs=true&r=1';
 
 /** The method that each of PouchDB's methods calls. `bulkGet` only does if `_bulk_get` fails. */
 const CALLED_METHODS: Partial<Record<MethodName, MethodName>> = {
@@ -304,7 +302,7 @@ export class HttpDatabase {
   primeBulkGetPreflight(): void {
     if (isNodeBuild() || !globals.origin || originOf(this.baseUrl) === globals.origin) return;
     const operation = 'Priming the preflight cache';
-    this.postJson(FIRST_BULK_GET_PATH, '{"docs":[]}', {
+    this.postJson(ONE_REPLICA_BULK_GET_PATH, '{"docs":[]}', {
       operation,
       kind: 'other',
       isOptional: true,
@@ -449,10 +447,16 @@ export class HttpDatabase {
 
   /** Whether the server is CouchDB, according to its shard count or its welcome message. */
   async isCouchDB(): Promise<boolean> {
-    const info = await this.cachedInfo();
-    if (info?.cluster?.q !== undefined) return true;
-    const serverInfo = await this.serverInfo();
-    return serverInfo?.isCouchDB ?? false;
+    const hasShards = this.cachedInfo().then((info) => info?.cluster?.q !== undefined);
+    const welcomes = async () => (await this.serverInfo())?.isCouchDB ?? false;
+    // If both were requested, one positive response is enough. The other may be a round trip later.
+    if (await Promise.race(this.#serverInfo ? [hasShards, welcomes()] : [hasShards])) return true;
+    return (await hasShards) || welcomes();
+  }
+
+  /** Whether requests for documents may have `r=1`, which only CouchDB is known to accept. */
+  async canReadOneReplica(): Promise<boolean> {
+    return !this.capabilities.isDisabled('oneReplica') && this.isCouchDB();
   }
 
   /** Returns the same value as PouchDB's `id()`. It is cached. */

@@ -1,15 +1,26 @@
-// The two requests with which PouchDB's built-in replicator fetches documents from a server.
+// The requests that fetch documents without the engine: the two of PouchDB's built-in replicator,
+// and a cheaper one for CouchDB.
 import type { HttpDatabase } from '../database/http-database.js';
-import { badShapeError, isMissingRevision, requestError } from '../errors.js';
+import { badShapeError, inspectError, isMissingRevision, requestError } from '../errors.js';
 import { CutoffError } from '../http/body.js';
+import { WRONG_PASSWORD_REASON } from '../http/client.js';
+import { hasErrorClass, isPermanent } from '../http/retry-policy.js';
 import { ACCEPT_JSON } from '../http/types.js';
-import { docsOf, isBulkGetResult } from '../protocol/bulk-get.js';
+import {
+  docsOf,
+  isBulkGetResult,
+  matchByDocument,
+  ONE_REPLICA_BULK_GET_PATH,
+} from '../protocol/bulk-get.js';
 import { documentPath, hasSafeDocumentPath } from '../protocol/paths.js';
 import { descendsFrom, generationOf } from '../protocol/revisions.js';
 import type { BulkGetResponse, BulkGetResult, RevisionRef } from '../protocol/types.js';
 import { isArray, isArrayOf } from '../util/guards.js';
+import { totalJsonLength } from '../util/json.js';
 
 const OPERATION = 'Fetching documents';
+
+const BUILTIN_BULK_GET_PATH = '_bulk_get?revs=true&latest=true';
 
 export interface RequestLimits {
   timeoutMs: number;
@@ -29,8 +40,48 @@ export type DocumentRequest = (
   limits: RequestLimits,
 ) => Promise<BulkGetResponse>;
 
+/** Sends PouchDB's `_bulk_get`. In a cluster, `latest=true` makes it wait for all replicas. */
 export const postBulkGet: DocumentRequest = async (source, revisions, limits) => {
-  const { timeoutMs, maxBytes, onCutoff } = limits;
+  const { results } = await sendBulkGet(source, BUILTIN_BULK_GET_PATH, revisions, limits);
+  return { results };
+};
+
+/**
+ * Reads exactly these revisions from one replica of CouchDB. Only the documents of that response
+ * count. Whatever it lacks is requested with {@link postBulkGet}, because the replica may lag, or
+ * the revision may have been updated and compacted.
+ */
+export const postBulkGetToOneReplica: DocumentRequest = async (source, revisions, limits) => {
+  let response: PartialResponse;
+  try {
+    response = await sendBulkGet(source, ONE_REPLICA_BULK_GET_PATH, revisions, limits);
+  } catch (error) {
+    if (!mayRejectParameter(error)) throw error;
+    const builtinResponse = await postBulkGet(source, revisions, limits);
+    source.log.warn("_bulk_get failed with r=1; using PouchDB's parameters", error);
+    source.capabilities.disable('oneReplica');
+    return builtinResponse;
+  }
+  const found = response.results.filter(({ docs }) => docsOf(docs).length > 0);
+  const outcomeOf = matchByDocument(found);
+  const lacking = revisions.filter((revision) => outcomeOf(revision).type !== 'found');
+  if (lacking.length === 0 || response.isCutOff) return { results: found };
+
+  const maxBytes = Math.max(0, limits.maxBytes - totalJsonLength(found));
+  const { results } = await postBulkGet(source, lacking, { ...limits, maxBytes });
+  return { results: [...found, ...results] };
+};
+
+interface PartialResponse extends BulkGetResponse {
+  isCutOff: boolean;
+}
+
+async function sendBulkGet(
+  source: HttpDatabase,
+  path: string,
+  revisions: RevisionRef[],
+  { timeoutMs, maxBytes, onCutoff }: RequestLimits,
+): Promise<PartialResponse> {
   const body = JSON.stringify({ docs: revisions });
   const results: BulkGetResult[] = [];
   const onResults = (next: unknown) => {
@@ -39,14 +90,21 @@ export const postBulkGet: DocumentRequest = async (source, revisions, limits) =>
   const earlyResults = revisions.length > 1 ? { onResults, maxBytes, cutsOff: true } : undefined;
   const request = { operation: OPERATION, kind: 'docs', timeoutMs, earlyResults } as const;
   try {
-    const response = await source.postJson('_bulk_get?revs=true&latest=true', body, request);
+    const response = await source.postJson(path, body, request);
     onResults(response.results);
+    return { results, isCutOff: false };
   } catch (error) {
     if (!(error instanceof CutoffError)) throw error;
     onCutoff();
+    return { results, isCutOff: true };
   }
-  return { results };
-};
+}
+
+/** A gateway may reject an unknown parameter with any status, even with 401. */
+function mayRejectParameter(error: unknown): boolean {
+  const isWrongPassword = inspectError(error).reason === WRONG_PASSWORD_REASON;
+  return !isWrongPassword && (isPermanent(error) || hasErrorClass(error, 'rejected'));
+}
 
 /** Sends one `GET /db/doc?open_revs=...` for each revision, for servers without `_bulk_get`. */
 export const getOpenRevs: DocumentRequest = async (source, revisions, { timeoutMs }) => {

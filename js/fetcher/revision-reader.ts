@@ -1,5 +1,6 @@
 // Reads revisions with attachment stubs the way PouchDB's built-in replicator does: with `bulkGet`,
-// and from a server on which that fails, with one GET for each document.
+// and from a server on which that fails, with one GET for each document. CouchDB is first asked for
+// the answer of one replica.
 import { UNSUPPORTED_FEATURE_TTL_MS } from '../database/capabilities.js';
 import type { Database } from '../database/database.js';
 import type { HttpDatabase } from '../database/http-database.js';
@@ -24,7 +25,12 @@ import type {
 } from '../protocol/types.js';
 import type { ErrorCode } from '../public-types.js';
 import { totalJsonLength } from '../util/json.js';
-import { getOpenRevs, postBulkGet, type DocumentRequest } from './requests.js';
+import {
+  getOpenRevs,
+  postBulkGet,
+  postBulkGetToOneReplica,
+  type DocumentRequest,
+} from './requests.js';
 import type { FetcherContext } from './types.js';
 
 /**
@@ -58,6 +64,9 @@ const MAX_CONFIRMED_ERRORS = 10;
  * Unconfirmed revisions are requested again in this many groups, which isolates them in few rounds.
  */
 const CONFIRMATION_GROUPS = 4;
+
+/** Failures of one read before it uses PouchDB's parameters. One may be a closed connection. */
+const MAX_ONE_REPLICA_FAILURES = 2;
 
 /** How long `_bulk_get` is avoided after failures that may be temporary. */
 const BULK_GET_RETRY_MS = 60_000;
@@ -173,7 +182,7 @@ export class RevisionReader {
     const { responses, failedItems, fatalError } = await this.#send(
       this.#batcher,
       revisions,
-      postBulkGet,
+      await this.#createBulkRequest(),
       allowance,
     );
     if (fatalError && !(await this.#mayGetsSucceed(fatalError)))
@@ -197,6 +206,21 @@ export class RevisionReader {
       server.capabilities.disable('bulkGet', durationMs);
     }
     return [...reads, ...singleReads];
+  }
+
+  /** Returns a request that reads one replica, until failures call for PouchDB's request. */
+  async #createBulkRequest(): Promise<DocumentRequest> {
+    if (!(await this.#server?.canReadOneReplica())) return postBulkGet;
+    let failureCount = 0;
+    return async (...args) => {
+      const hasFallenBack = this.#batcher.isDegraded || failureCount >= MAX_ONE_REPLICA_FAILURES;
+      try {
+        return await (hasFallenBack ? postBulkGet : postBulkGetToOneReplica)(...args);
+      } catch (error) {
+        failureCount += 1;
+        throw error;
+      }
+    };
   }
 
   async #mayGetsSucceed(bulkGetError: unknown): Promise<boolean> {
