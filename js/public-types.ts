@@ -35,7 +35,8 @@ export interface Options {
    * The maximum size of the documents and attachments that one direction holds in memory, in bytes:
    * at least 65536. It covers the batch that is being written, which takes up about half of it at
    * most, prefetched documents, requests in flight, and a changes feed that includes documents. A
-   * larger document is fetched alone.
+   * larger document is fetched alone. A page of changes without documents may take another quarter
+   * of this size, or 4,000 rows if that is more.
    *
    * @defaultValue 16777216 (16 MiB)
    */

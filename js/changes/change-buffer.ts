@@ -9,6 +9,7 @@ export class ChangeBuffer {
   readonly #changes: Change[] = [];
   #lastSeq: Seq;
   #totalCount = 0;
+  #repeatCount = 0;
   #pendingOnServer: number | null = null;
   #hasReachedEnd = false;
   /** The empty page that reports the end of the feed, until it is taken. */
@@ -29,6 +30,16 @@ export class ChangeBuffer {
     return this.#totalCount;
   }
 
+  /** The same without repeats. Batches are made of these rows. */
+  get distinctCount(): number {
+    return this.#totalCount - this.#repeatCount;
+  }
+
+  /** The number of changes after the rows that were added, if the server has reported it. */
+  get pendingOnServer(): number | null {
+    return this.#pendingOnServer;
+  }
+
   get hasReachedEnd(): boolean {
     return this.#hasReachedEnd;
   }
@@ -39,10 +50,11 @@ export class ChangeBuffer {
    *
    * @param seqOfLastRow - The `last_seq` of the response, if that is known to be the sequence of
    *   the last row.
+   * @param repeats - Those of `rows` that were added before. They only advance the sequence.
    * @returns False, without adding anything, if the rows do not advance the sequence although the
    *   response has one. The same page would otherwise be read forever.
    */
-  add(rows: RawChange[], seqOfLastRow?: Seq): boolean {
+  add(rows: RawChange[], seqOfLastRow?: Seq, repeats = new Set<RawChange>()): boolean {
     let seq = this.#lastSeq;
     const changes = rows.map((row, index) => {
       const isLastRow = index === rows.length - 1;
@@ -50,9 +62,15 @@ export class ChangeBuffer {
       return Object.assign(row, { seq });
     });
     if (rows.length > 0 && seqOfLastRow !== undefined && seq === this.#lastSeq) return false;
-    for (const change of changes) this.#changes.push(change);
+    const newChanges = changes.filter((change) => !repeats.has(change));
+    for (const change of newChanges) this.#changes.push(change);
     this.#lastSeq = seq;
     this.#totalCount += rows.length;
+    this.#repeatCount += repeats.size;
+    // A response only reports `pending` at its end, so the number of the previous one counts down.
+    if (this.#pendingOnServer !== null) {
+      this.#pendingOnServer = Math.max(0, this.#pendingOnServer - newChanges.length);
+    }
     return true;
   }
 

@@ -1,6 +1,10 @@
 // Reads the changes feed of a server: page by page until it has caught up, and then with long
 // polls.
 //
+// The first page is small. It delivers the first rows early, and shows how many follow and whether
+// responses can be cut off. From CouchDB, a backlog is then read in pages that are as large as the
+// memory limit allows. If such a large page fails, ordinary ones take over.
+//
 // A long poll can die without being closed, for example if a phone changes networks. The reader
 // therefore asks for heartbeats. If they stop, or a long poll fails in any other way, it sends a
 // normal request, which the server responds to at once. The feed only fails if that fails too.
@@ -36,7 +40,7 @@ import {
   type ChangesResponse,
   type PageParams,
 } from '../protocol/changes.js';
-import { isSeq } from '../protocol/sequences.js';
+import { formatSeq, isSeq } from '../protocol/sequences.js';
 import type { RawChange, Seq } from '../protocol/types.js';
 import type { StatsCollector } from '../stats.js';
 import { Notifier, onAbort, throwIfAborted } from '../util/async.js';
@@ -46,6 +50,7 @@ import { originOf } from '../util/url.js';
 import { ChangeBuffer } from './change-buffer.js';
 import { nextPollDelayMs, stopPolling, tryAcquireSlot } from './longpoll-slots.js';
 import { PageSizer } from './page-sizer.js';
+import { RepeatedStart } from './repeated-start.js';
 import type { ChangesPage, ChangesReader } from './types.js';
 
 /** Tries of a page before the feed fails. The last ones use PouchDB's request. */
@@ -108,6 +113,17 @@ const bufferingOrigins = new Set<string>();
  */
 const timeoutFactors = new WeakMap<HttpDatabase, number>();
 
+/** A large page may be this many times larger than the target for a page with documents. */
+const LARGE_PAGE_FACTOR = 2;
+
+/** The parameters of one request, and how its response is read. */
+interface PageRequest extends Omit<PageParams, 'since'> {
+  /** The size at which the response is cut off, if the rows have no documents. */
+  maxBytes?: number;
+  /** The page starts at sequence 0 instead of at the reader's position. */
+  repeatsStart?: boolean;
+}
+
 export interface Interruption {
   /** A request got no response, or a 5xx status. */
   wasOutage: boolean;
@@ -119,7 +135,7 @@ export interface HttpReaderOptions {
   since: Seq;
   /** The app's `batch_size`, if it has set one. */
   batchSize: number | undefined;
-  /** The target size of a page whose rows include documents. */
+  /** The target size of a page whose rows include documents. It also limits large pages. */
   targetPageBytes: number;
   /** Is called as soon as a response has named a position, even if its page has to wait. */
   onPosition?: (seq: Seq) => void;
@@ -140,6 +156,12 @@ export class HttpChangesReader implements ChangesReader {
   readonly #bodySizer: ReadSizer | undefined;
   /** How many rows fit into a page, judging by the latest ones. */
   #fittingRows = Infinity;
+  /** Whether this is a feed of CouchDB without a filter and documents, whose rows are cheap. */
+  readonly #hasCheapRows: Promise<boolean>;
+  /** The rows of the first page, for as long as the second one could start at sequence 0 too. */
+  #firstPage: RawChange[] | undefined;
+  /** Set from such a second page until the end of the feed. */
+  #repeatedStart: RepeatedStart | undefined;
   readonly #longPollTimeoutMs: number;
   readonly #requests: {
     withHeartbeat: ChangesRequest;
@@ -184,8 +206,8 @@ export class HttpChangesReader implements ChangesReader {
       this.#bodySizer = new ReadSizer(options.targetPageBytes, builtinReadSize(batchSize));
       this.#sizer.setMaxRows(this.#bodySizer.fittingCount);
     }
-    // A page with documents may be cut off after any row, so each row needs a sequence.
-    if (!this.#isFiltered && !this.#bodySizer) void this.#detectSeqInterval();
+    this.#hasCheapRows = this.#detectCheapRows();
+    if (formatSeq(since) === '0' && !this.#bodySizer) this.#firstPage = [];
     onAbort(signal, () => stopPolling(this));
   }
 
@@ -216,15 +238,19 @@ export class HttpChangesReader implements ChangesReader {
     return timeoutFactors.get(this.#options.source) ?? 1;
   }
 
-  async #detectSeqInterval(): Promise<void> {
-    if (await this.#options.source.isCouchDB()) this.#sizer.enableSeqInterval();
+  async #detectCheapRows(): Promise<boolean> {
+    // A page with documents may be cut off after any row, so each row needs a sequence.
+    if (this.#isFiltered || this.#bodySizer) return false;
+    const isCouchDB = await this.#options.source.isCouchDB();
+    if (isCouchDB) this.#sizer.enableSeqInterval();
+    return isCouchDB;
   }
 
   /** Never rejects. A failure is stored, and thrown by `next` after the buffered rows. */
   async #read(): Promise<void> {
     this.#isReading = true;
     try {
-      await (this.#buffer.hasReachedEnd ? this.#waitForChanges() : this.#readPageWithRetries());
+      await (this.#buffer.hasReachedEnd ? this.#waitForChanges() : this.#catchUp());
     } catch (error) {
       this.#failure = { error };
     }
@@ -234,6 +260,67 @@ export class HttpChangesReader implements ChangesReader {
 
   // Catching up
 
+  async #catchUp(): Promise<void> {
+    const largePage = this.#buffer.totalCount > 0 ? await this.#planLargePage() : undefined;
+    await (largePage ? this.#tryLargePage(largePage) : this.#readPageWithRetries());
+    if (!this.#buffer.hasReachedEnd) return;
+    this.#firstPage = undefined;
+    this.#repeatedStart = undefined;
+  }
+
+  /** Returns `undefined` if an ordinary page should be read. */
+  async #planLargePage(): Promise<PageRequest | undefined> {
+    const { source, targetPageBytes } = this.#options;
+    const { pendingOnServer, distinctCount } = this.#buffer;
+    const firstPage = this.#firstPage;
+    this.#firstPage = undefined;
+    if (!pendingOnServer || !(await this.#allowsLargePages())) return undefined;
+
+    const hasOneReplica = (await source.cachedInfo())?.cluster?.n === 1;
+    const repeatsStart = firstPage !== undefined && !hasOneReplica;
+    const maxBytes = targetPageBytes * LARGE_PAGE_FACTOR;
+    const size = this.#sizer.largePage(repeatsStart ? 0 : distinctCount, maxBytes);
+    const isNeeded = repeatsStart || pendingOnServer > this.#sizer.rows;
+    if (!size || !isNeeded) return undefined;
+    if (repeatsStart) this.#repeatedStart = new RepeatedStart(firstPage);
+    return { ...size, maxBytes, repeatsStart };
+  }
+
+  /** Without streaming, a large page would show no progress, and could not be cut off. */
+  async #allowsLargePages(): Promise<boolean> {
+    const { transport, capabilities } = this.#options.source;
+    return (
+      transport.streamsResponses && !capabilities.isDisabled('largePages') && this.#hasCheapRows
+    );
+  }
+
+  /**
+   * A large page never ends the feed. Writing its rows takes a while, and PouchDB would deliver the
+   * changes that are made in that time.
+   */
+  async #tryLargePage(page: PageRequest): Promise<void> {
+    const { source, stats, log, signal } = this.#options;
+    const countBefore = this.#buffer.totalCount;
+    try {
+      const startedAt = performance.now();
+      const body = await this.#send(this.#requests.withHeartbeat, page);
+      stats.recordWait('feed', startedAt);
+      const { results, lastSeq, pending } = this.#parse(body);
+      this.#addRows(results, lastSeq);
+      // A response that was cut off has no `pending`. After an empty one, an ordinary page follows.
+      const isEmpty = this.#buffer.totalCount === countBefore;
+      if (isEmpty) this.#buffer.setPendingOnServer(null);
+      else if (pending !== null) this.#buffer.setPendingOnServer(pending);
+    } catch (error) {
+      if (signal.aborted || hasStatus(error, 401)) throw error;
+      log.debug('A large page of changes failed; continuing with ordinary ones', error);
+      source.capabilities.disable('largePages');
+      if (isThrottled(error)) await this.#waitOutThrottling(error, 1);
+    } finally {
+      this.#repeatedStart?.endResponse();
+    }
+  }
+
   /** The rows of a truncated response are kept, and the next try continues after them. */
   async #readPageWithRetries(): Promise<void> {
     let firstFailureAt: number | undefined;
@@ -242,7 +329,11 @@ export class HttpChangesReader implements ChangesReader {
       try {
         return await this.#readPage();
       } catch (error) {
-        if (this.#buffer.totalCount > countBefore) tries = 1;
+        if (this.#buffer.totalCount > countBefore) {
+          tries = 1;
+          // A large page would be truncated too.
+          this.#firstPage = undefined;
+        }
         firstFailureAt ??= performance.now();
         await this.#prepareRetry(error, tries, firstFailureAt);
       }
@@ -255,7 +346,7 @@ export class HttpChangesReader implements ChangesReader {
       ? this.#requests.builtin
       : this.#requests.withHeartbeat;
     const startedAt = performance.now();
-    const body = await this.#send(request, this.#sizer.nextPage(countBefore));
+    const body = await this.#send(request, this.#sizer.nextPage(this.#buffer.distinctCount));
     this.#options.stats.recordWait('feed', startedAt);
     const { results, lastSeq, pending } = this.#parse(body);
 
@@ -398,7 +489,7 @@ export class HttpChangesReader implements ChangesReader {
   /** Returns the parsed body, without the rows that were added to the buffer while it arrived. */
   async #send(
     request: ChangesRequest,
-    page: Omit<PageParams, 'since'>,
+    page: PageRequest,
     controller = new AbortController(),
   ): Promise<unknown> {
     const { signal } = this.#options;
@@ -432,14 +523,14 @@ export class HttpChangesReader implements ChangesReader {
 
   async #fetchPage(
     { query, body }: ChangesRequest,
-    page: Omit<PageParams, 'since'>,
+    page: PageRequest,
     signal: AbortSignal,
     idleTimer: IdleTimer,
   ): Promise<unknown> {
     const { source, stats } = this.#options;
     const path = buildChangesPath(query, {
       ...page,
-      since: this.#scannedSeq ?? this.#buffer.lastSeq,
+      since: page.repeatsStart ? 0 : (this.#scannedSeq ?? this.#buffer.lastSeq),
     });
     const settings = {
       operation: this.#context.operation,
@@ -460,7 +551,7 @@ export class HttpChangesReader implements ChangesReader {
       firstByteAt ??= performance.now();
       idleTimer.reset();
     };
-    const text = await streamText(response, onProgress, this.#createEarlyResults(signal));
+    const text = await streamText(response, onProgress, this.#createEarlyResults(page, signal));
     stats.recordRequest('feed', text.length);
 
     const endedAt = performance.now();
@@ -470,11 +561,11 @@ export class HttpChangesReader implements ChangesReader {
     return parseJsonResponse(response, text, this.#context);
   }
 
-  #createEarlyResults(signal: AbortSignal): EarlyResults {
+  #createEarlyResults({ maxBytes }: PageRequest, signal: AbortSignal): EarlyResults {
     return {
       // A retry continues after the last sequence, so rows after it would be read twice.
       canEndWith: (row) => isSeq(getProperty(row, 'seq')),
-      maxBytes: this.#bodySizer?.maxBytes,
+      maxBytes: this.#bodySizer?.maxBytes ?? maxBytes,
       cutsOff: true,
       onResults: (rows, textLength) => {
         // A `fetch` that ignores the signal keeps delivering rows that have been requested again.
@@ -493,9 +584,12 @@ export class HttpChangesReader implements ChangesReader {
   }
 
   #addRows(rows: RawChange[], seqOfLastRow?: Seq): void {
-    const hasAdvanced = this.#buffer.add(rows, seqOfLastRow);
+    const repeats = this.#repeatedStart?.findRepeats(rows);
+    const lastSeq = this.#repeatedStart?.isBehind ? undefined : seqOfLastRow;
+    const hasAdvanced = this.#buffer.add(rows, lastSeq, repeats);
     if (!hasAdvanced) throw badShapeError(this.#context, 'the page does not advance the sequence');
     if (rows.length > 0) this.#scannedSeq = undefined;
+    this.#firstPage = this.#firstPage?.concat(rows);
     this.#options.onPosition?.(this.#buffer.lastSeq);
     this.#adaptToBodies(rows);
     this.#updated.notifyAll();

@@ -9,6 +9,9 @@ export const FIRST_PAGE_ROWS = 1_000;
 /** Rows of later pages. They are large, because each one costs a round trip. */
 const MAX_PAGE_ROWS = 4_000;
 
+/** The size of a row without a sequence, with one leaf and a UUID for its ID, rounded up. */
+const TYPICAL_ROW_BYTES = 128;
+
 /** Growth after each page. The second page already has the maximum size. */
 const GROWTH_FACTOR = 4;
 
@@ -20,6 +23,8 @@ const CAUTIOUS_GROWTH_FACTOR = 1.25;
  * the cost of a page. If a page is truncated, the next one starts after its last sequence.
  */
 const DEFAULT_SEQ_INTERVAL = 250;
+
+type PageSize = Pick<PageParams, 'limit' | 'seqInterval'>;
 
 export class PageSizer {
   /** The app's `batch_size`, if it has set one. */
@@ -62,14 +67,28 @@ export class PageSizer {
   /**
    * Returns the parameters of the next page.
    *
+   * @param rowsRead - The number of rows so far. Batches are counted from the first one.
+   */
+  nextPage(rowsRead: number): PageSize {
+    return this.#alignedPage(this.rows, rowsRead);
+  }
+
+  /**
+   * Like {@link nextPage}, for a page of about `maxBytes`.
+   *
+   * @returns `undefined` if that is no larger than the next page, or requests have fallen back.
+   */
+  largePage(rowsRead: number, maxBytes: number): PageSize | undefined {
+    const rows = Math.floor(maxBytes / TYPICAL_ROW_BYTES);
+    return rows > this.rows && !this.#hasFallenBack ? this.#alignedPage(rows, rowsRead) : undefined;
+  }
+
+  /**
    * The last row of each batch needs a sequence. CouchDB computes one whenever the number of rows
    * left until `limit` is a multiple of `seq_interval` (fabric_view_changes), so the limit is
    * aligned with the batches.
-   *
-   * @param rowsRead - The number of rows so far. Batches are counted from the first one.
    */
-  nextPage(rowsRead: number): Pick<PageParams, 'limit' | 'seqInterval'> {
-    const { rows } = this;
+  #alignedPage(rows: number, rowsRead: number): PageSize {
     const seqInterval = this.#batchSize ?? DEFAULT_SEQ_INTERVAL;
     const isUseful = seqInterval >= 2 && seqInterval <= rows;
     if (!this.#supportsSeqInterval || this.#hasFallenBack || !isUseful) return { limit: rows };

@@ -10,6 +10,7 @@ export const UNSUPPORTED_FEATURE_TTL_MS = 600_000;
 /** `ownFeed` is disabled if a wrapper of `db.changes` changes its options. */
 export type Feature =
   | 'ownFeed'
+  | 'largePages'
   | 'bulkGet'
   | 'oneReplica'
   | 'bulkAttachments'

@@ -30,7 +30,10 @@ export function parseDatabaseInfo(body: unknown): DatabaseInfo {
     doc_count: getNumber(body, 'doc_count'),
     doc_del_count: getNumber(body, 'doc_del_count'),
     sizes: { external: getNumber(getProperty(body, 'sizes'), 'external') },
-    cluster: { q: getNumber(getProperty(body, 'cluster'), 'q') },
+    cluster: {
+      q: getNumber(getProperty(body, 'cluster'), 'q'),
+      n: getNumber(getProperty(body, 'cluster'), 'n'),
+    },
   };
 }
 

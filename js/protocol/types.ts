@@ -131,6 +131,6 @@ export interface DatabaseInfo {
   purge_seq?: Seq;
   /** `external` is the uncompressed size of all documents in bytes. */
   sizes?: { external?: number };
-  /** `q` is the number of shards. Only CouchDB 2 and later report it. */
-  cluster?: { q?: number };
+  /** `q` shards with `n` replicas each. Only CouchDB 2 and later report these. */
+  cluster?: { q?: number; n?: number };
 }

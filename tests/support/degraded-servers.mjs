@@ -26,6 +26,37 @@ export function simulateCluster(couch, nodeLatencyMs) {
 }
 
 /**
+ * Makes `db` report three replicas, as a database in a cluster does.
+ *
+ * @param {FakeCouchDB} couch
+ */
+export function reportReplicas(couch) {
+  couch.faults.add({
+    when: ({ method, path }) => method === 'GET' && /^\/db\/?$/.test(path),
+    times: Infinity,
+    action: faults.mapJson((info) => ({ ...info, cluster: { ...info.cluster, n: 3 } })),
+  });
+}
+
+/**
+ * Simulates a load balancer that sends requests for the feed to three distant nodes in turn. A
+ * request that continues from a sequence is only fast on the first of them.
+ *
+ * @param {FakeCouchDB} couch
+ * @param {number} msPerRow What a row costs on the other two.
+ */
+export function simulateRoundRobin(couch, msPerRow) {
+  reportReplicas(couch);
+  let requestCount = 0;
+  couch.db('db').onRequest = async ({ path, query }) => {
+    if (!path.endsWith('/_changes')) return;
+    const isOtherNode = requestCount++ % 3 > 0;
+    const hasSequence = (query.since ?? '0') !== '0';
+    if (isOtherNode && hasSequence) await sleep(Number(query.limit) * msPerRow);
+  };
+}
+
+/**
  * Adds the filter functions `app/all` and `app/mine` to `db`, and delays filtered `_changes`
  * requests by the time that a slow function would take.
  *
