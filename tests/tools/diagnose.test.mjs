@@ -10,7 +10,9 @@ import {
   disableKeepAlive,
   makeEditedDocs,
   makeTombstones,
+  reportReplicas,
   simulateCluster,
+  simulateRoundRobin,
 } from '../support/degraded-servers.mjs';
 import { faults } from '../support/fake-couchdb/index.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../support/fixtures.mjs';
@@ -68,6 +70,7 @@ function faultOn(path, action) {
 /** @type {Record<string, Scenario>} */
 const SCENARIOS_BY_FINDING = {
   nodes: { degrade: (couch) => simulateCluster(couch, 60) },
+  balancer: { degrade: (couch) => simulateRoundRobin(couch, 17) },
   tombstones: { docs: [...makeTombstones(400), ...makeEditedDocs(20, 1)] },
   histories: { docs: makeEditedDocs(90, 120), degrade: faultOn(/revs=true/, faults.delay(50)) },
   filter: { degrade: (couch) => addSlowFilter(couch, 2), options: { filter: 'app/mine' } },
@@ -94,6 +97,12 @@ test('finds nothing on a healthy server, and writes nothing to it', async (t) =>
   assert.ok(couch.countRequests() <= 60, String(couch.countRequests()));
   const isRead = ({ method, url }) => method === 'GET' || /_bulk_get|_changes/.test(url);
   assert.ok(couch.findRequests().every(isRead));
+});
+
+test('finds nothing in a cluster whose later pages are as fast as the first', async (t) => {
+  const { diagnosis, couch, findingIds } = await runDiagnosis(t, { degrade: reportReplicas });
+  assert.deepEqual(findingIds, [], JSON.stringify(diagnosis, null, 1));
+  assert.ok(couch.countRequests(/_changes.*since=/) > 0);
 });
 
 test('reports a server that rejects _bulk_get', async (t) => {

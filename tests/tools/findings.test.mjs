@@ -39,7 +39,7 @@ function bulkGetTimings(ms) {
  */
 function makeMeasurements(rttMs, { network, feed, documents, sample, ...otherOverrides } = {}) {
   return {
-    database: { docCount: 10_000, deletedCount: 0, bytes: 5e6 },
+    database: { docCount: 10_000, deletedCount: 0, bytes: 5e6, replicas: 1 },
     network: {
       version: '3.5.0',
       roundTrip: timing(rttMs + 1),
@@ -54,6 +54,7 @@ function makeMeasurements(rttMs, { network, feed, documents, sample, ...otherOve
       rowsPerPage: 1000,
       page: timing(rttMs + 25),
       pageWithSeqInterval: timing(rttMs + 8),
+      laterPage: null,
       leavesPerDoc: 1,
       conflictRate: 0,
       filter: null,
@@ -79,6 +80,16 @@ function makeMeasurements(rttMs, { network, feed, documents, sample, ...otherOve
     compressed: false,
     ...otherOverrides,
   };
+}
+
+/**
+ * Creates the measurements of a later page, for two rounds of a load balancer over three nodes.
+ *
+ * @param {number[]} pageMs - For each node.
+ * @param {number[]} oneRowMs - For each node.
+ */
+function makeLaterPage(pageMs, oneRowMs) {
+  return { rows: 100, pageMs: [...pageMs, ...pageMs], oneRowMs: [...oneRowMs, ...oneRowMs] };
 }
 
 /** @param {Measurements} measurements */
@@ -110,6 +121,7 @@ test('reports exactly one finding for each problem in isolation', () => {
         },
       },
     },
+    balancer: { feed: { laterPage: makeLaterPage([20, 2000, 2000], [10, 500, 500]) } },
     tombstones: { database: { docCount: 23, deletedCount: 1249, bytes: 0 } },
     histories: {
       sample: { revisions: 900, bytes: 30_000 },
@@ -138,6 +150,32 @@ test('reports exactly one finding for each problem in isolation', () => {
   for (const [id, overrides] of Object.entries(overridesById)) {
     assert.deepEqual(getFindingIds(makeMeasurements(rttMs, overrides)), [id], id);
   }
+});
+
+test('does not blame the load balancer unless the rows of later pages are slow', () => {
+  const stickyPage = makeLaterPage([20, 20, 20], [10, 10, 10]);
+  const feedsByCause = {
+    'sticky sessions': { laterPage: stickyPage },
+    'a high stream limit': { laterPage: makeLaterPage([20, 520, 520], [10, 500, 500]) },
+    'one outlier': { laterPage: { ...stickyPage, pageMs: [20, 20, 5000, 20, 20, 20] } },
+    'a feed that is slow from its start': {
+      page: timing(5000),
+      laterPage: makeLaterPage([500, 500, 500], [10, 10, 10]),
+    },
+  };
+  for (const [cause, feed] of Object.entries(feedsByCause)) {
+    assert.ok(!getFindingIds(makeMeasurements(5, { feed })).includes('balancer'), cause);
+  }
+});
+
+test('predicts that slow later pages only delay the plugin in a large database', () => {
+  const feed = { laterPage: makeLaterPage([20, 2000, 2000], [10, 500, 500]) };
+  const database = { docCount: 100_000, deletedCount: 0, bytes: 5e7, replicas: 3 };
+  const healthy = getPrediction(makeMeasurements(5));
+  const slow = getPrediction(makeMeasurements(5, { feed }));
+  assert.equal(slow.plugin, healthy.plugin);
+  assert.ok(slow.tuned > 10 * healthy.tuned);
+  assert.ok(getPrediction(makeMeasurements(5, { feed, database })).plugin > 100 * slow.plugin);
 });
 
 test('allows more time per document if the documents are large', () => {

@@ -61,8 +61,9 @@ export interface Diagnosis {
 /** A problem that slows down a sync. */
 export interface Finding {
   /**
-   * A stable identifier: `nodes`, `tombstones`, `histories`, `conflicts`, `filter`, `feed`,
-   * `limit`, `single`, `connections`, `distance`, `bandwidth`, `server`, `local` or `attachments`.
+   * A stable identifier: `nodes`, `balancer`, `tombstones`, `histories`, `conflicts`, `filter`,
+   * `feed`, `limit`, `single`, `connections`, `distance`, `bandwidth`, `server`, `local` or
+   * `attachments`.
    */
   id: string;
   /** The fraction of a first sync's time that fixing the problem would save, from 0 to 1. */

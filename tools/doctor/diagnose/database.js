@@ -12,6 +12,7 @@ import { createDiagnosisError, describeRequestError } from './errors.js';
  * @property {number} docCount - Documents that are not deleted.
  * @property {number} deletedCount
  * @property {number} bytes - Uncompressed size of the data, or 0 if the server does not report it.
+ * @property {number} replicas - Copies of each shard, or 1 if the server does not report it.
  */
 
 /**
@@ -44,6 +45,7 @@ export async function fetchDatabaseInfo(client, url, auth) {
     docCount: json.doc_count ?? 0,
     deletedCount: json.doc_del_count ?? 0,
     bytes: json.sizes?.external ?? json.data_size ?? 0,
+    replicas: json.cluster?.n ?? 1,
   };
 }
 

@@ -8,6 +8,12 @@ const ROWS_PER_PAGE = 1000;
 /** How many times the first page is timed. */
 const PAGE_SAMPLES = 2;
 
+/** Rows of a later page. Between distant nodes, each row can take 20 ms. */
+const ROWS_PER_LATER_PAGE = 100;
+
+/** How many times a later page is timed. A round robin over two or three nodes visits each equally. */
+const LATER_PAGE_SAMPLES = 6;
+
 /** Rows to read from the end of the feed. */
 const NEWEST_ROWS = 500;
 
@@ -27,7 +33,7 @@ const TIMEOUT_STATUSES = [408, 502, 504];
  * @typedef {import('./timing-client.js').TimingClient} TimingClient
  * @typedef {import('./statistics.js').Timing} Timing
  * @typedef {{ id: string, rev: string }} Revision
- * @typedef {{ id: string, changes: { rev: string }[] }} Row
+ * @typedef {{ id: string, changes: { rev: string }[], seq?: string }} Row
  * @typedef {{ filter?: string, query_params?: Record<string, any>, selector?: object }} FilterOptions
  */
 
@@ -41,10 +47,21 @@ const TIMEOUT_STATUSES = [408, 502, 504];
  */
 
 /**
+ * Requests that continue from a sequence. CouchDB reads them from the replicas that have issued the
+ * sequence, even if a load balancer has chosen another node.
+ *
+ * @typedef {object} LaterPageMeasurements
+ * @property {number} rows - Rows in the page.
+ * @property {number[]} pageMs - The duration of each request for the page.
+ * @property {number[]} oneRowMs - The same for only its first row.
+ */
+
+/**
  * @typedef {object} FeedMeasurements
  * @property {number} rowsPerPage - Rows in the page that was timed.
  * @property {Timing} page
  * @property {Timing | null} pageWithSeqInterval - `null` if the server is not CouchDB.
+ * @property {LaterPageMeasurements | null} laterPage - `null` without replicas, or with few rows.
  * @property {number} leavesPerDoc - Average number of leaf revisions.
  * @property {number} conflictRate - Fraction of documents with several leaves, deleted or not.
  * @property {FilterMeasurements | null} filter - `null` if the app uses no filter.
@@ -81,12 +98,14 @@ export async function measureFeed(client, database, { isCouchDB, filterOptions }
   }
 
   const leafCounts = rowGroups.flat().map(({ changes }) => changes.length);
+  const hasLaterPages = database.replicas > 1 && oldestRows.length > ROWS_PER_LATER_PAGE;
   const isFiltered = Boolean(filterOptions.filter || filterOptions.selector);
   return {
     feed: {
       rowsPerPage: oldestRows.length,
       page: summarize(pages.map(({ ms }) => ms)),
       pageWithSeqInterval: isCouchDB ? summarize(pagesWithSeqInterval.map(({ ms }) => ms)) : null,
+      laterPage: hasLaterPages ? await measureLaterPage(client, oldestRows[0].seq) : null,
       leavesPerDoc: mean(leafCounts),
       conflictRate: mean(leafCounts.map((count) => (count > 1 ? 1 : 0))),
       filter: isFiltered ? await measureFilter(client, totalDocs, filterOptions) : null,
@@ -95,6 +114,28 @@ export async function measureFeed(client, database, { isCouchDB, filterOptions }
       rows.flatMap(({ id, changes }) => changes.map(({ rev }) => ({ id, rev }))),
     ),
   };
+}
+
+/**
+ * @param {TimingClient} client
+ * @param {string} since
+ * @returns {Promise<LaterPageMeasurements>}
+ */
+async function measureLaterPage(client, since) {
+  /** @param {number} limit */
+  async function time(limit) {
+    const path = `_changes?style=all_docs&limit=${limit}&since=${encodeURIComponent(since)}`;
+    const durationsMs = [];
+    while (durationsMs.length < LATER_PAGE_SAMPLES) {
+      // Some load balancers choose a node for each connection, and not for each request.
+      const { ms } = await client.request(path, { newConnection: true });
+      durationsMs.push(ms);
+    }
+    return durationsMs;
+  }
+  const pageMs = await time(ROWS_PER_LATER_PAGE);
+  const oneRowMs = await time(1);
+  return { rows: ROWS_PER_LATER_PAGE, pageMs, oneRowMs };
 }
 
 /**

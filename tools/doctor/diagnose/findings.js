@@ -7,6 +7,7 @@ import {
   formatPercent,
 } from '../runner/format.js';
 import { estimateCosts, predictSyncMs } from './model.js';
+import { median } from './statistics.js';
 
 /** @typedef {import('./index.js').Measurements} Measurements */
 /** @typedef {import('./model.js').Costs} Costs */
@@ -32,6 +33,8 @@ const THRESHOLDS = {
   conflictRate: 0.2,
   filteredRowMs: 0.1,
   unfilteredRowMs: 0.5,
+  // About 15 ms between the nodes, with CouchDB's defaults.
+  laterRowMs: 1,
   // Excludes the time for the transfer and the history. Scaled by document size.
   serverMsPerDoc: 1.5,
   // Measured without the history. Scaled by document size.
@@ -65,6 +68,19 @@ const RULES = {
           'Move them into one region. Until then, `r=1` helps; pouchdb-fast-sync already uses it.',
       };
     },
+  },
+
+  balancer: {
+    applies: (_, { laterRowMs }) => laterRowMs >= THRESHOLDS.laterRowMs,
+    costsIfFixed: () => ({ laterRowMs: 0 }),
+    describe: ({ feed: { laterPage, page, rowsPerPage } }) => ({
+      text:
+        `Later pages of the changes feed are slow: ${formatMilliseconds(median(laterPage.pageMs))} for ${formatCount(laterPage.rows)} rows, ` +
+        `against ${formatMilliseconds(page.min)} for the first ${formatCount(rowsPerPage)}. They are read from another node of the cluster.`,
+      advice:
+        'Turn on sticky sessions in the load balancer, so that a client stays with one node. ' +
+        'Or raise `[rexi] stream_limit` on all nodes, for example to 500.',
+    }),
   },
 
   tombstones: {

@@ -1,7 +1,7 @@
 // Predicts the duration of a first sync from the cost of a request, a feed row, a document and a
 // write. findings.js ranks problems by running this model with and without each of them.
 import { VARIANTS } from '../runner/variants.js';
-import { getOverheadMs } from './statistics.js';
+import { getOverheadMs, mean, median } from './statistics.js';
 
 /**
  * The model's inputs.
@@ -19,6 +19,7 @@ import { getOverheadMs } from './statistics.js';
  * @property {number} rowMs - Time per feed row.
  * @property {number} seqIntervalRowMs - Time per feed row with `seq_interval`, which the plugin
  *   uses. `Infinity` if that option does not apply.
+ * @property {number} laterRowMs - Extra time per feed row in requests that continue from a sequence.
  * @property {number} pluginDocsPerRequest
  * @property {number} fetchMs - Time to fetch a document, with sequential requests.
  * @property {number} concurrentFetchMs - Time to fetch a document, with concurrent requests.
@@ -62,6 +63,9 @@ const PLUGIN_STARTUP_MS = 100;
 /** Rows in the plugin's first page of the feed, which is shorter than later pages. */
 const PLUGIN_FIRST_PAGE_ROWS = 1000;
 
+/** Rows that the plugin reads from the start of an unfiltered feed, with its default buffer. */
+const PLUGIN_LARGE_PAGE_ROWS = 32_768;
+
 /** Round trips that the plugin spends waiting for the second page of the feed. */
 const PLUGIN_SECOND_PAGE_ROUND_TRIPS = 2;
 
@@ -91,6 +95,7 @@ export function estimateCosts(measurements) {
     docs: rows * matchRate * (feed?.leavesPerDoc ?? 1),
     ...estimateNetworkCosts(network),
     ...estimateFeedCosts(feed, network?.roundTrip),
+    laterRowMs: estimateLaterRowMs(feed, network?.roundTrip),
     ...estimateFetchCosts(documents, network?.roundTrip.median ?? 0),
     writeMs: writes?.withHistory.median ?? DEFAULT_WRITE_MS,
     writeWithoutHistoryMs: writes?.withoutHistory.median ?? DEFAULT_WRITE_MS,
@@ -147,6 +152,19 @@ function estimateFeedCosts(feed, roundTrip) {
       ? getOverheadMs(feed.pageWithSeqInterval, roundTrip) / feed.rowsPerPage
       : Infinity,
   };
+}
+
+/**
+ * @param {import('./feed.js').FeedMeasurements | undefined} feed
+ * @param {import('./statistics.js').Timing | undefined} roundTrip
+ */
+function estimateLaterRowMs(feed, roundTrip) {
+  if (!feed?.laterPage) return 0;
+  const { rows, pageMs, oneRowMs } = feed.laterPage;
+  // The mean includes the requests that reach the right node. The median excludes an outlier.
+  const rowsMs = Math.min(mean(pageMs) - mean(oneRowMs), median(pageMs) - median(oneRowMs));
+  const firstPageRowMs = getOverheadMs(feed.page, roundTrip) / feed.rowsPerPage;
+  return Math.max(0, rowsMs / rows - firstPageRowMs);
 }
 
 /**
@@ -216,8 +234,9 @@ function modelBuiltin(costs, batchSize) {
   const setupMs = SETUP_ROUND_TRIPS * requestMs + 2 * checkpointMs;
   const feedMs = batches * requestMs + rows * costs.rowMs;
   const firstPageMs = feedMs / Math.max(1, batches);
+  const laterPagesMs = feedMs - firstPageMs + Math.max(0, rows - batchSize) * costs.laterRowMs;
   return {
-    ms: setupMs + firstPageMs + Math.max(feedMs - firstPageMs, batchesMs),
+    ms: setupMs + firstPageMs + Math.max(laterPagesMs, batchesMs),
     requests: batches * BUILTIN_REQUESTS_PER_BATCH,
   };
 }
@@ -234,7 +253,12 @@ function modelPlugin(costs) {
   const requestMs = roundTripMs + (keepAlive ? 0 : connectMs);
   const docRequests = docs / costs.pluginDocsPerRequest;
 
-  const feedMs = rows * Math.min(costs.rowMs, costs.seqIntervalRowMs);
+  // Large pages have the same conditions as `seq_interval`.
+  const hasLargePages = Number.isFinite(costs.seqIntervalRowMs);
+  const rowsFromStart = hasLargePages ? PLUGIN_LARGE_PAGE_ROWS : PLUGIN_FIRST_PAGE_ROWS;
+  const feedMs =
+    rows * Math.min(costs.rowMs, costs.seqIntervalRowMs) +
+    Math.max(0, rows - rowsFromStart) * costs.laterRowMs;
   const latencyMs = (docRequests * requestMs) / PLUGIN_CONCURRENCY;
   const individualFetchMs = costs.fetchesIndividually
     ? requestMs / INDIVIDUAL_FETCH_CONCURRENCY

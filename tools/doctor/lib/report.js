@@ -1,4 +1,5 @@
 // Formats a diagnosis for the terminal: findings, predicted sync times and measurements.
+import { summarize } from '../diagnose/statistics.js';
 import {
   formatApproximateDuration,
   formatCount,
@@ -85,6 +86,16 @@ function getFeedRows({ feed }) {
   return [
     [`feed, ${pluralize(feed.rowsPerPage, 'row')}`, formatTiming(feed.page)],
     ['  with seq_interval', formatTiming(feed.pageWithSeqInterval)],
+    ...getLaterPageRows(feed),
+  ];
+}
+
+/** @param {import('../diagnose/feed.js').FeedMeasurements} feed */
+function getLaterPageRows({ laterPage }) {
+  if (!laterPage) return [];
+  return [
+    [`later page, ${pluralize(laterPage.rows, 'row')}`, formatTiming(summarize(laterPage.pageMs))],
+    ['  only one row', formatTiming(summarize(laterPage.oneRowMs))],
   ];
 }
 
