@@ -31,11 +31,7 @@ export function simulateCluster(couch, nodeLatencyMs) {
  * @param {FakeCouchDB} couch
  */
 export function reportReplicas(couch) {
-  couch.faults.add({
-    when: ({ method, path }) => method === 'GET' && /^\/db\/?$/.test(path),
-    times: Infinity,
-    action: faults.mapJson((info) => ({ ...info, cluster: { ...info.cluster, n: 3 } })),
-  });
+  couch.db('db').replicaCount = 3;
 }
 
 /**

@@ -298,11 +298,15 @@ const staleNode = fc.record({
  *
  * @param {any} generated
  */
-function applyStaleNodes({ steps, staleNodes, ...rest }) {
+function applyStaleNodes({ deployment, steps, staleNodes, ...rest }) {
   const allSteps = [...steps];
   for (const { position, step: added } of staleNodes)
     allSteps.splice(Math.floor((allSteps.length * position) / 100), 0, added);
-  return { ...rest, steps: allSteps };
+  return {
+    ...rest,
+    deployment: { ...deployment, isCluster: staleNodes.length > 0 },
+    steps: allSteps,
+  };
 }
 
 const wrapper = optional(30, ...WRAPPER_KINDS);

@@ -301,6 +301,7 @@ export class Server {
   /** @param {string} name */
   #createDatabase(name) {
     const database = this.#couch.db(name);
+    if (this.#deployment.isCluster) database.replicaCount = 3;
     database.setSecurity({ members: { names: USERS } });
     if (this.#deployment.hasServerFilter) database.put(FILTER_DESIGN_DOC);
     const conditions = [];

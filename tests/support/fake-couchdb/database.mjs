@@ -103,6 +103,9 @@ export class Database {
    */
   isShardBusy = null;
 
+  /** The number of replicas that the database reports. It has no other effect. */
+  replicaCount = 1;
+
   /**
    * A cluster node that answers some requests from an earlier state.
    *
@@ -187,7 +190,7 @@ export class Database {
       doc_count: this.docs.size - deletedCount,
       disk_format_version: 8,
       compact_running: false,
-      cluster: { q: this.seqs.length, n: 1, w: 1, r: 1 },
+      cluster: { q: this.seqs.length, n: this.replicaCount, w: 1, r: 1 },
     };
   }
 
@@ -386,6 +389,7 @@ export class Database {
     const { name, revsLimit, limits, uuid, created, seqs, designIds, localDocs, security } = this;
     const copy = new Database(name, { revsLimit, limits });
     Object.assign(copy, structuredClone({ uuid, created, seqs, designIds, localDocs, security }));
+    copy.replicaCount = this.replicaCount;
     for (const [id, doc] of this.docs) {
       const tree = new RevTree();
       for (const leaf of doc.tree.leaves()) tree.merge(getRevPath(leaf), leaf.content);
