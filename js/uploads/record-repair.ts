@@ -50,7 +50,7 @@ export class RecordRepair {
    *
    * @param pushedSeq - The local sequence that the push has reached.
    * @param comparesAll - Also compare the changes that were never recorded, because `since` has
-   *   skipped them or PouchDB's own replicator has pushed them.
+   *   skipped them or PouchDB's own replicator has pushed them before the plugin was installed.
    */
   async run(pushedSeq: number, { comparesAll }: { comparesAll: boolean }): Promise<void> {
     const { log } = this.#options.remoteState.local;
@@ -68,13 +68,15 @@ export class RecordRepair {
 
   /** Returns false if a later run may find more documents on the server. */
   async #repair(pushedSeq: number, comparesAll: boolean): Promise<boolean> {
-    const recordStore = await this.#options.remoteState.recordStore();
+    const { remoteState, pushOptions } = this.#options;
+    const recordStore = await remoteState.recordStore();
     const state = await recordStore.read();
     if (state.lacksQuorum && !(await this.#hasRegainedQuorum())) return false;
 
     const watermark = watermarkOf(state, this.#scope);
-    const needsComparison = comparesAll || watermark < state.discardedSeq;
-    if (needsComparison && watermark < pushedSeq) await this.#compareRange(watermark, pushedSeq);
+    const wasRecorded = this.#scope in state.watermarks && pushOptions.since === undefined;
+    const needsComparison = comparesAll || wasRecorded;
+    if (needsComparison && watermark < pushedSeq) await this.#compareAfter(watermark);
     return this.#compareMissing();
   }
 
@@ -87,10 +89,11 @@ export class RecordRepair {
     return hasQuorum;
   }
 
-  async #compareRange(from: number, to: number): Promise<void> {
+  /** The pull of a one-shot sync may have written changes that the push has not read. */
+  async #compareAfter(from: number): Promise<void> {
     if (!this.#canAdvanceWatermark) return;
     const { remoteState, pushOptions: options, pluginOptions, signal } = this.#options;
-    const range = { from, to };
+    const range = { from, to: await remoteState.local.updateSeq() };
     await compareLeaves({ remoteState, direction: 'push', options, pluginOptions, signal, range });
     // Do not repeat a comparison whose result cannot be stored.
     const recordStore = await remoteState.recordStore();

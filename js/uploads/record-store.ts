@@ -52,6 +52,8 @@ export interface RecordUpdate {
   present?: RevisionRef[];
   /** The highest local sequence of `present`. Without it, no hashes are stored. */
   presentSeq?: number;
+  /** `present` has come from the server, so it is not an upload that may lack a quorum. */
+  isPulled?: boolean;
   missing?: RevisionRef[];
   /** Every leaf of the scope after `from` and up to `to` is on the server or listed as missing. */
   range?: { from: number; to: number };
@@ -103,8 +105,8 @@ export class UploadRecordStore {
     const { scope = UNFILTERED_SCOPE, present = [], presentSeq, missing = [], range } = update;
     const rangeStart = range?.from ?? 0;
     const change: StateChange = async (state) => {
-      if (state.lacksQuorum) {
-        state.discardedSeq = Math.max(state.discardedSeq, range?.to ?? 0);
+      if (state.lacksQuorum && !update.isPulled) {
+        if (range?.from === 0) state.watermarks = { [scope]: 0, ...state.watermarks };
         if (!addMissing(state, missing, scope, rangeStart)) discardAfter(state, rangeStart);
         return;
       }
@@ -182,7 +184,7 @@ export class UploadRecordStore {
   async #update(change: StateChange, { revokesConfirmations = false } = {}): Promise<void> {
     const { log, pendingWrites } = this.#local;
     const runUpdate = async () => {
-      if (invalidStoreKeys.has(this.#key)) await this.#delete();
+      if (invalidStoreKeys.has(this.#key)) await this.#discardInvalid();
       try {
         await this.#apply(change);
       } catch (error) {
@@ -220,6 +222,17 @@ export class UploadRecordStore {
     invalidStoreKeys.add(this.#key);
     emitRecordsChange(this.#local.pouch);
     await this.#delete();
+  }
+
+  /** Unlike a deletion, discarding keeps the scopes, so that the next push compares their changes. */
+  async #discardInvalid(): Promise<void> {
+    try {
+      await this.#apply((state) => discardAfter(state, 0));
+      invalidStoreKeys.delete(this.#key);
+    } catch (error) {
+      this.#local.log.debug('Discarding the upload records failed; deleting them', error);
+      await this.#delete();
+    }
   }
 
   async #delete(): Promise<void> {

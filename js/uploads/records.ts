@@ -34,7 +34,10 @@ export interface MissingRevision extends RevisionRef {
 
 /** The contents of the records document. Its field names are stored, so they must not change. */
 export interface UploadRecords {
-  /** The watermark of each scope, least recently advanced first. */
+  /**
+   * The watermark of each scope that a pass from sequence 0 has started, least recently
+   * advanced first.
+   */
   watermarks: Record<string, number>;
   missing: MissingRevision[];
   /** The hashes that are not in a chunk yet. */
@@ -50,8 +53,6 @@ export interface UploadRecords {
    * while nothing is stored.
    */
   epoch: number;
-  /** Confirmations up to this sequence were discarded. The next push compares those changes again. */
-  discardedSeq: number;
   /** The server has accepted a write without a quorum. Until it has one, it confirms nothing. */
   lacksQuorum: boolean;
 }
@@ -65,7 +66,6 @@ export function createEmptyState(): UploadRecords {
     firstChunk: 0,
     chunkSeqs: [],
     epoch: 0,
-    discardedSeq: 0,
     lacksQuorum: false,
   };
 }
@@ -90,7 +90,6 @@ export function parseUploadRecords(doc: Record<string, unknown>): UploadRecords 
     firstChunk: getNumber(doc, 'firstChunk') ?? 0,
     chunkSeqs,
     epoch: getNumber(doc, 'epoch') ?? 0,
-    discardedSeq: getNumber(doc, 'discardedSeq') ?? 0,
     lacksQuorum: doc.lacksQuorum === true,
   };
 }
@@ -178,15 +177,12 @@ export function clearRecords(
   state.epoch = createEpoch();
 }
 
-/** Discards the confirmations of all changes after `seq`, and notes that they need a comparison. */
+/** Discards the confirmations of all changes after `seq`. Each scope keeps a watermark. */
 export function discardAfter(state: UploadRecords, seq: number): void {
-  const watermarks = Object.entries(state.watermarks);
-  const confirmedSeqs = [state.hashesSeq, ...watermarks.map(([, watermark]) => watermark)];
-  state.discardedSeq = Math.max(state.discardedSeq, ...confirmedSeqs);
-  const rewound = watermarks.map(
+  const rewound = Object.entries(state.watermarks).map(
     ([scope, watermark]) => [scope, Math.min(watermark, seq)] as const,
   );
-  clearRecords(state, seq > 0 ? Object.fromEntries(rewound) : {});
+  clearRecords(state, Object.fromEntries(rewound));
 }
 
 export function dropOldestChunks(state: UploadRecords, count: number): void {

@@ -100,7 +100,7 @@ export class RemoteState {
       ]);
       // Estimate the local sequence after the write, at one sequence per revision. The hashes of
       // these revisions are kept until the watermark reaches it, so it need not be exact.
-      await recordStore.record({ present, presentSeq: updateSeq + present.length });
+      await recordStore.record({ present, presentSeq: updateSeq + present.length, isPulled: true });
     } catch (error) {
       this.local.log.warn(
         'Recording pulled revisions failed; they are pending until the next push',
