@@ -2,6 +2,7 @@
 // index.ts documents it.
 import { closeDatabase, openDatabase } from './database/database.js';
 import { PouchDatabase } from './database/pouch-database.js';
+import { hasWriteQuorum } from './database/write-quorum.js';
 import { Log } from './log.js';
 import { detectBuild } from './pouchdb/detect-build.js';
 import type {
@@ -79,9 +80,10 @@ async function findMissing(
   params: ComparisonParams,
   onProgress: VerifyOptions['onProgress'],
 ): Promise<string[]> {
-  const { direction, remoteState, signal } = params;
+  const { direction, remoteState, repair, signal } = params;
   const options = { ...params.options, style: 'all_docs' };
-  if (direction === 'push') await updateQuorum(params);
+  const isPush = direction === 'push';
+  if (isPush && (await remoteState.lacksQuorum())) await remoteState.resumeIfQuorum(signal);
   const ids = new Set<string>();
   let checked = 0;
   const { isTruncated } = await compareLeaves({
@@ -94,18 +96,16 @@ async function findMissing(
         callListener(onProgress, undefined, [{ direction, checked, pending, missing: ids.size }]);
     },
   });
-  if (isTruncated || (direction === 'push' && (await remoteState.lacksQuorum()))) {
+  // Only some writes reveal a missing quorum, so any earlier response may have come from that node.
+  if (isPush && repair && !(await hasWriteQuorum(remoteState.remote, signal)))
+    await remoteState.handleLostQuorum(0);
+  if (isTruncated || (isPush && (await remoteState.lacksQuorum()))) {
     // The latest local changes were not compared, or only with a node that is cut off. Unless
     // confirmed as uploaded, they count as missing.
     const pending = await scanPending(remoteState.local, remoteState.remote.pouch, options, signal);
     for (const id of pending.ids) ids.add(id);
   }
   return Array.from(ids).sort();
-}
-
-/** The responses to a repair's uploads do not reveal a missing quorum, so a repair has to ask. */
-async function updateQuorum({ remoteState, repair, signal }: ComparisonParams): Promise<void> {
-  if (repair || (await remoteState.lacksQuorum())) await remoteState.checkQuorum(signal);
 }
 
 /** @throws {TypeError} */

@@ -26,7 +26,12 @@ import { HttpSetup, runSetupOnly } from '../pouchdb/http-setup.js';
 import type { DatabaseOptions, Method, PouchInstance } from '../pouchdb/internals.js';
 import { isBuiltinMethod, isWrapped, withWrappers } from '../pouchdb/wrappers.js';
 import { ONE_REPLICA_BULK_GET_PATH } from '../protocol/bulk-get.js';
-import { parseDatabaseInfo, parseServerInfo, type ServerInfo } from '../protocol/database-info.js';
+import {
+  parseDatabaseInfo,
+  parseServerInfo,
+  purgeCountOf,
+  type ServerInfo,
+} from '../protocol/database-info.js';
 import type { DatabaseInfo, Doc, NewDoc, RevsDiff, RevsDiffRequest } from '../protocol/types.js';
 import type { RequestKind, StatsCollector } from '../stats.js';
 import { createChildController, fromCallback, sleep } from '../util/async.js';
@@ -95,6 +100,7 @@ export class HttpDatabase {
   #quorumMissCount = 0;
 
   #info: Promise<DatabaseInfo> | undefined;
+  #initialPurgeCount: number | undefined;
   #serverInfo: Promise<ServerInfo | undefined> | undefined;
   /** `GET /` failed in a way that may be temporary, so the next attempt sends it again. */
   #hasServerInfoFailed = false;
@@ -386,6 +392,11 @@ export class HttpDatabase {
     return this.#info?.catch(() => undefined);
   }
 
+  /** The number of purges in the first result of {@link info}, or `Infinity` before there is one. */
+  get initialPurgeCount(): number {
+    return this.#initialPurgeCount ?? Infinity;
+  }
+
   /** Makes the next {@link info} call send a request. */
   forgetInfo(): void {
     this.#info = undefined;
@@ -428,7 +439,9 @@ export class HttpDatabase {
       body = await withIdleTimeout({ context, timeoutMs }, () => this.pouch.info());
     }
     if (!response.ok && getProperty(body, 'error')) throw statusError(context, body, { status });
-    return parseDatabaseInfo(body);
+    const info = parseDatabaseInfo(body);
+    this.#initialPurgeCount ??= purgeCountOf(info);
+    return info;
   }
 
   // Server identity

@@ -2,35 +2,61 @@
 //
 // A cluster answers `_revs_diff` from whichever replica is first (fabric_doc_missing_revs), and that
 // one may lag. A read with `latest=true` waits for all replicas (fabric_doc_open_revs). So a
-// revision only counts as lost if that read does not find it either.
+// revision only counts as lost if that read does not find it either, and purges do not explain it.
 import { matchByDocument, isBulkGetResult } from '../protocol/bulk-get.js';
+import { purgeCountOf } from '../protocol/database-info.js';
 import { isMissingIn, toDocLeaves, toRevsDiffRequest } from '../protocol/revisions.js';
-import { seqNumber } from '../protocol/sequences.js';
 import type { RevisionRef, RevsDiff } from '../protocol/types.js';
 import { getProperty, isArray, isArrayOf } from '../util/guards.js';
 import type { Database } from './database.js';
+import type { HttpDatabase } from './http-database.js';
 
 /** Reading a revision downloads its body, and one that is not found is enough. */
 const MAX_CONFIRMING_READS = 10;
+
+export interface LossOptions {
+  /**
+   * A failed request or an old checkpoint points to a restore. Then only purges during this
+   * replication explain a missing revision. Otherwise, any purge does.
+   */
+  isSuspected: boolean;
+}
 
 /**
  * Whether the database has lost any of a few revisions. Requests are not retried.
  *
  * @throws if the revisions cannot be compared.
  */
-export async function hasLostAny(database: Database, revisions: RevisionRef[]): Promise<boolean> {
+export async function hasLostAny(
+  database: Database,
+  revisions: RevisionRef[],
+  options: LossOptions,
+): Promise<boolean> {
   const diff = await compare(database, revisions);
   const missing = revisions.filter((revision) => isMissingIn(diff, revision));
-  return confirmLoss(database, missing);
+  return confirmLoss(database, missing, options);
 }
 
 /**
- * Whether a second request agrees with a diff that has reported these revisions as missing. If that
- * request fails, the diff is believed. Never rejects.
+ * Whether revisions that a diff has reported as missing are lost. If a request fails, the diff is
+ * believed. Never rejects.
  */
-export async function confirmLoss(database: Database, missing: RevisionRef[]): Promise<boolean> {
+export async function confirmLoss(
+  database: Database,
+  missing: RevisionRef[],
+  { isSuspected }: LossOptions,
+): Promise<boolean> {
   if (missing.length === 0) return false;
   if (!database.isHttp) return true;
+  if (!(await lacksOnAllReplicas(database, missing))) return false;
+  const purgeCount = await readPurgeCount(database);
+  return purgeCount <= (isSuspected ? database.initialPurgeCount : 0);
+}
+
+async function lacksOnAllReplicas(
+  database: HttpDatabase,
+  missing: RevisionRef[],
+): Promise<boolean> {
   const docs = missing.slice(0, MAX_CONFIRMING_READS).map(({ id, rev }) => ({ id, rev }));
   const operation = 'Confirming that revisions are missing';
   const response = await database
@@ -46,11 +72,11 @@ export async function confirmLoss(database: Database, missing: RevisionRef[]): P
   return docs.some((revision) => outcomeOf(revision).type !== 'found');
 }
 
-/** Whether documents were ever purged from the database. Returns false if that is unknown. */
-export async function hasPurged(database: Database): Promise<boolean> {
-  if (database.isHttp) database.forgetInfo();
+/** Returns 0 if the number is unknown. */
+async function readPurgeCount(database: HttpDatabase): Promise<number> {
+  database.forgetInfo();
   const info = await database.info().catch(database.log.ignoreFailureOf('Checking for purges'));
-  return seqNumber(info?.purge_seq ?? 0) > 0;
+  return info ? purgeCountOf(info) : 0;
 }
 
 async function compare(database: Database, revisions: RevisionRef[]): Promise<RevsDiff> {

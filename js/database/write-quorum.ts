@@ -4,9 +4,13 @@
 import { isThrottled, mayBeOutage } from '../http/retry-policy.js';
 import { withRetries } from '../http/retry.js';
 import type { Database } from './database.js';
+import type { HttpDatabase } from './http-database.js';
 
 /** Deleting a `_local` document that does not exist needs a quorum, and changes nothing. */
 const PROBE_BODY = JSON.stringify({ docs: [{ _id: '_local/fast-sync-quorum', _deleted: true }] });
+
+/** Probes are sent in parallel, so that a load balancer spreads them over its nodes. */
+const PROBES_PER_REPLICA = 2;
 
 /** Returns the number of responses with status 202 so far. */
 export function countQuorumMisses(database: Database): number {
@@ -14,22 +18,29 @@ export function countQuorumMisses(database: Database): number {
 }
 
 /**
- * Sends a write, and returns false if its status is 202. A server that rejects the request does not
+ * Sends writes, and returns false if the status of one is 202. A server that rejects them does not
  * reveal a missing quorum.
  *
  * @param signal - Ends retries.
- * @throws if the request keeps failing in a way that may be temporary.
+ * @throws if a request keeps failing in a way that may be temporary.
  */
 export async function hasWriteQuorum(database: Database, signal: AbortSignal): Promise<boolean> {
   if (!database.isHttp) return true;
+  const info = await database.info().catch(database.log.ignoreFailureOf('Counting the replicas'));
+  const replicaCount = info?.cluster?.n ?? 1;
+  const probeCount = replicaCount > 1 ? replicaCount * PROBES_PER_REPLICA : 1;
   const missesBefore = database.quorumMissCount;
-  const request = { operation: 'Checking the write quorum', kind: 'other' } as const;
-  await withRetries(() => database.postJson('_bulk_docs', PROBE_BODY, request), {
-    signal,
-    log: database.log,
-    outages: database.outages,
-  }).catch((error: unknown) => {
-    if (mayBeOutage(error) || isThrottled(error)) throw error;
-  });
+  await Promise.all(Array.from({ length: probeCount }, () => probe(database, signal)));
   return database.quorumMissCount === missesBefore;
+}
+
+async function probe(database: HttpDatabase, signal: AbortSignal): Promise<void> {
+  const { log, outages } = database;
+  const request = { operation: 'Checking the write quorum', kind: 'other' } as const;
+  const send = () => database.postJson('_bulk_docs', PROBE_BODY, request);
+  try {
+    await withRetries(send, { signal, log, outages });
+  } catch (error) {
+    if (mayBeOutage(error) || isThrottled(error)) throw error;
+  }
 }

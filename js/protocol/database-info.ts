@@ -37,6 +37,11 @@ export function parseDatabaseInfo(body: unknown): DatabaseInfo {
   };
 }
 
+/** Returns a number that grows with each purge, or 0 if the server does not report one. */
+export function purgeCountOf(info: DatabaseInfo): number {
+  return seqNumber(info.purge_seq) || 0;
+}
+
 /** Whether nothing was ever written to the database. */
 export function isEmptyDatabase(info: DatabaseInfo): boolean {
   return seqNumber(info.update_seq) === 0 && info.doc_count === 0 && !info.doc_del_count;

@@ -14,7 +14,6 @@ import { Pipeline } from '../pipeline/pipeline.js';
 import { replicatePriorityDocs } from '../pipeline/priority-docs.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
 import { revisionKey } from '../protocol/revisions.js';
-import { seqNumber } from '../protocol/sequences.js';
 import type { DocLeaves, Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { PushTracker } from '../uploads/push-tracker.js';
@@ -74,7 +73,7 @@ export class AttemptStartup {
   #priorityRevisions: Promise<Set<string>> | undefined;
   #checkpointer: Checkpointer | undefined;
   /** The pipeline that the attempt uses, once that is decided. */
-  #pipeline: Pipeline | undefined;
+  #running: RunningPipeline | undefined;
   #replicationId: string | undefined;
   /** Set if another tab was catching up when the attempt started. */
   #catchUpWait: CatchUpWait | undefined;
@@ -111,7 +110,7 @@ export class AttemptStartup {
     const running =
       confirmed ??
       this.#replacePipeline({ since: resumeSeq ?? since, isTargetEmpty, hasRunBefore });
-    this.#pipeline = running.pipeline;
+    this.#running = running;
     return this.#createAttempt(running, checkpointer, since);
   }
 
@@ -263,7 +262,7 @@ export class AttemptStartup {
 
   #createCheckpointer(replicationId: string): Checkpointer {
     const { signal } = this.#options;
-    const { context, restoreDetector, ownCheckpoint, remoteState } = this.#direction;
+    const { context, restoreDetector, ownCheckpoint } = this.#direction;
     const { source, target, options, log } = context;
     throwIfAborted(signal);
     this.#replicationId = replicationId;
@@ -276,7 +275,7 @@ export class AttemptStartup {
       restoreDetector,
       feedGuard: this.#feedGuard,
       ownCheckpoint,
-      onQuorumLost: async (seq) => remoteState?.handleLostQuorum(seqNumber(seq)),
+      prepareQuorumCheck: () => this.#running?.tracker?.prepareQuorumCheck(),
       onError: (error) => this.#onCheckpointError(error),
       log,
       signal,
@@ -285,7 +284,8 @@ export class AttemptStartup {
 
   #onCheckpointError(error: unknown): void {
     // The documents that are on their way are valid either way, and would be downloaded again.
-    if (error instanceof UnconfirmedFeedError && this.#pipeline) this.#pipeline.stopReading(error);
+    if (error instanceof UnconfirmedFeedError && this.#running)
+      this.#running.pipeline.stopReading(error);
     else this.#options.onError(error);
   }
 

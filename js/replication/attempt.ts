@@ -192,6 +192,7 @@ export class Attempt implements PushAttempt {
     // The source may have sent newer revisions than its feed listed.
     if (!isPush) await remoteState?.recordPulled(docsToLeaves(docs));
 
+    const checkQuorum = this.tracker?.prepareQuorumCheck();
     const startedAt = performance.now();
     const result: BatchWriteResult = await this.#currentBatch().write(docs).catch(failedWrite);
     context.stats.recordWait('write', startedAt);
@@ -202,6 +203,7 @@ export class Attempt implements PushAttempt {
 
     let { fatalError } = result;
     try {
+      await checkQuorum?.();
       await this.tracker?.recordWrite(result);
     } catch (error) {
       fatalError ??= error;

@@ -3,7 +3,6 @@
 // not restored.
 import { isLocal, type Database } from '../database/database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
-import { countQuorumMisses } from '../database/write-quorum.js';
 import { inspectError, RestartRequiredError } from '../errors.js';
 import { isThrottled } from '../http/retry-policy.js';
 import type { Log } from '../log.js';
@@ -54,12 +53,8 @@ export interface CheckpointerOptions {
   feedGuard: FeedGuard;
   /** Only for a replication with a filter. */
   ownCheckpoint: OwnCheckpoint | undefined;
-  /**
-   * Is called if the target has stored a checkpoint without a quorum.
-   *
-   * @param seq - The checkpoint before it.
-   */
-  onQuorumLost: (seq: Seq) => Promise<void>;
+  /** See `PushTracker.prepareQuorumCheck`. Only a push returns a function. */
+  prepareQuorumCheck: () => (() => Promise<void>) | undefined;
   /** Is called if a write or a check in the background fails. */
   onError: (error: unknown) => void;
   log: Log;
@@ -101,8 +96,6 @@ export class Checkpointer {
   #localSourceError: unknown;
 
   #position: CheckpointPosition = { last_seq: 0 };
-  /** Where the attempt has started, or what the target has stored since. */
-  #storedSeq: Seq = 0;
   /** Both documents have `#position`, or a write of it is scheduled. */
   #isPositionSaved = false;
   /**
@@ -180,7 +173,6 @@ export class Checkpointer {
       ownCheckpoint?.record((sharedEntry ?? docs[0])?.session_id, storedSeq);
     const since = ownSeq ?? storedSeq;
     this.#position = { last_seq: since };
-    this.#storedSeq = since;
     this.#isPositionSaved =
       since !== 0 && [sourceDoc, targetDoc].every((doc) => !doc || doc.last_seq === since);
     const isAhead = (doc: CheckpointDoc | undefined) =>
@@ -427,7 +419,7 @@ export class Checkpointer {
   ): Promise<boolean> {
     const targetLog = this.#targetLog;
     if (!targetLog) return true;
-    const { target, restoreDetector, onQuorumLost, signal } = this.#options;
+    const { restoreDetector, prepareQuorumCheck, signal } = this.#options;
     const hasLocalCheckpoint = this.#writableSourceLog?.database.isRemote === false;
     const checkSamples = restoreDetector.prepareSampleCheck(samples, signal);
     const check = async (stored: CheckpointDoc | undefined) => {
@@ -435,11 +427,9 @@ export class Checkpointer {
       const checking = checkSamples();
       if (!hasLocalCheckpoint) await checking;
     };
-    const previousSeq = this.#storedSeq;
-    const quorumMisses = countQuorumMisses(target);
+    const checkQuorum = prepareQuorumCheck();
     const isWritten = await targetLog.write(position, { check, competesWithUploads: !isAwaited });
-    if (isWritten) this.#storedSeq = position.last_seq ?? 0;
-    if (countQuorumMisses(target) > quorumMisses) await onQuorumLost(previousSeq);
+    await checkQuorum?.();
     await checkSamples();
     return isWritten;
   }

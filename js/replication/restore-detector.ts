@@ -10,7 +10,7 @@
 //
 // For such a backup of the source, see feed-guard.ts.
 import type { Database } from '../database/database.js';
-import { hasLostAny, hasPurged } from '../database/lost-revisions.js';
+import { hasLostAny, type LossOptions } from '../database/lost-revisions.js';
 import { RestartRequiredError } from '../errors.js';
 import { withRetries } from '../http/retry.js';
 import type { Sample } from '../pipeline/write-tally.js';
@@ -102,23 +102,27 @@ export class RestoreDetector {
     const interrupted = samples
       .flat()
       .filter(({ failuresBeforeUpload = 0 }) => failuresBeforeUpload < failureCount);
-    const selected = interrupted.length > 0 ? interrupted : selectRoutineSamples(samples);
+    const isSuspected = interrupted.length > 0;
+    const selected = isSuspected ? interrupted : selectRoutineSamples(samples);
     if (selected.length === 0) return;
-    if (!(await this.#hasLostAnySample(selected, signal))) {
+    if (!(await this.#hasLostAnySample(selected, { isSuspected }, signal))) {
       this.#failuresByCheck.delete('samples');
-      return;
+    } else if (this.#countFailure('samples')) {
+      throw new RollbackError(this.#target, { isConfirmed: true });
     }
-    // A server may purge what it has processed. Without a failure, that is the likelier cause.
-    if (interrupted.length === 0 && (await hasPurged(this.#target))) return;
-    if (this.#countFailure('samples')) throw new RollbackError(this.#target, { isConfirmed: true });
   }
 
-  async #hasLostAnySample(samples: Sample[], signal: AbortSignal): Promise<boolean> {
+  async #hasLostAnySample(
+    samples: Sample[],
+    options: LossOptions,
+    signal: AbortSignal,
+  ): Promise<boolean> {
     const outages = this.#target.isHttp ? this.#target.outages : undefined;
     const retryOptions = { signal, log: this.#target.log, outages, competesWithUploads: true };
     for (let start = 0; start < samples.length; start += SAMPLES_PER_REQUEST) {
       const batch = samples.slice(start, start + SAMPLES_PER_REQUEST);
-      if (await withRetries(() => hasLostAny(this.#target, batch), retryOptions)) return true;
+      if (await withRetries(() => hasLostAny(this.#target, batch, options), retryOptions))
+        return true;
     }
     return false;
   }

@@ -127,13 +127,13 @@ class LeafComparison {
     stableSeq: Seq | undefined,
   ): Promise<RevisionRef[]> {
     const diff = await batch.diff();
-    const positionBefore = this.#tracker?.position;
     await this.#tracker?.recordDiff(changes, diff);
     await this.#tracker?.advance(changes, stableSeq);
     const unconfirmedIds = new Set(unconfirmedLeaves(changes, diff).map(({ id }) => id));
     if (unconfirmedIds.size === 0) return [];
+    const checkQuorum = this.#tracker?.prepareQuorumCheck();
     if (this.#params.repair) await transferMissing(batch);
-    await this.#tracker?.checkQuorum(positionBefore);
+    await checkQuorum?.();
 
     // Repeat the diff even without a repair. A running sync may have uploaded some of these
     // revisions just before they were recorded as missing.

@@ -39,9 +39,9 @@ export function unconfirmedLeaves(
 export class PushTracker implements UploadHints {
   readonly #remoteState: RemoteState;
   readonly #scope: string;
+  readonly #start: number;
   #position: number;
   #isStale = false;
-  #quorumMisses: number;
   /** The upload records from before the pass. They are only kept until the pass has caught up. */
   #earlierRecords: UploadRecordView | undefined;
   /** The leaves of the current batch that the server has not confirmed, by key. */
@@ -51,8 +51,8 @@ export class PushTracker implements UploadHints {
   constructor(remoteState: RemoteState, pushOptions: FeedOptions, since: Seq) {
     this.#remoteState = remoteState;
     this.#scope = scopeOf(pushOptions);
-    this.#position = seqNumber(since);
-    this.#quorumMisses = countQuorumMisses(remoteState.remote);
+    this.#start = seqNumber(since);
+    this.#position = this.#start;
   }
 
   /** The local sequence up to which the pass is finished. */
@@ -101,22 +101,28 @@ export class PushTracker implements UploadHints {
     if (!records) return;
     const recordedLeaves = changes.flatMap((change) => leavesOnServer(change, records));
     const notFound = recordedLeaves.filter((leaf) => this.#unconfirmed.has(revisionKey(leaf)));
-    if (!(await confirmLoss(this.#remoteState.remote, notFound))) return;
+    // A push only reads confirmed changes again if its checkpoint is missing or has gone back.
+    const isLost = await confirmLoss(this.#remoteState.remote, notFound, { isSuspected: true });
+    if (!isLost) return;
     this.#earlierRecords = undefined;
     await this.#remoteState.handleRestore();
   }
 
-  /** Makes the changes after `seq` pending if a write has missed its quorum since the last call. */
-  async checkQuorum(seq = this.#position): Promise<void> {
-    const quorumMisses = countQuorumMisses(this.#remoteState.remote);
-    if (quorumMisses === this.#quorumMisses) return;
-    this.#quorumMisses = quorumMisses;
-    await this.#remoteState.handleLostQuorum(seq);
+  /**
+   * Call this before a write to the server, and the returned function after it. That makes the
+   * changes of this pass pending if a response has missed its quorum in between.
+   */
+  prepareQuorumCheck(): () => Promise<void> {
+    const { remote } = this.#remoteState;
+    const missesBefore = countQuorumMisses(remote);
+    return async () => {
+      if (countQuorumMisses(remote) > missesBefore)
+        await this.#remoteState.handleLostQuorum(this.#start);
+    };
   }
 
   /** Records the server's response to a part of the batch. */
   async recordWrite({ docs, results, present = [] }: BatchWriteResult): Promise<void> {
-    await this.checkQuorum();
     for (const revision of present) this.#unconfirmed.delete(revisionKey(revision));
     const rejections = results.filter(({ error }) => error);
     const ids = new Set(docs.map(({ _id }) => _id));

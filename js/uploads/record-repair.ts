@@ -84,7 +84,8 @@ export class RecordRepair {
     const { remoteState, signal } = this.#options;
     // Just after a 202, a better response would probably come from another node.
     const isRecent = countQuorumMisses(remoteState.remote) > this.#quorumMisses;
-    const hasQuorum = !isRecent && !this.#isBackingOff && (await remoteState.checkQuorum(signal));
+    const hasQuorum =
+      !isRecent && !this.#isBackingOff && (await remoteState.resumeIfQuorum(signal));
     this.#quorumMisses = countQuorumMisses(remoteState.remote);
     return hasQuorum;
   }

@@ -161,11 +161,11 @@ export class UploadRecordStore {
   /**
    * Stops recording confirmations until {@link resume} is called, because the server has no quorum.
    *
-   * @param seq - If set, the confirmations after this sequence are discarded.
+   * @param seq - The confirmations after this sequence are discarded.
    */
-  suspend(seq?: number): Promise<void> {
+  suspend(seq: number): Promise<void> {
     const change: StateChange = (state) => {
-      if (seq !== undefined) discardAfter(state, seq);
+      discardAfter(state, seq);
       state.lacksQuorum = true;
     };
     return this.#update(change, { revokesConfirmations: true });

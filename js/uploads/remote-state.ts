@@ -2,7 +2,7 @@
 // `sync` share one instance.
 import { PageQuery } from '../changes/page-query.js';
 import type { Database } from '../database/database.js';
-import { hasLostAny } from '../database/lost-revisions.js';
+import { hasLostAny, type LossOptions } from '../database/lost-revisions.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import { cacheServer, loadCachedServer } from '../database/server-cache.js';
 import { hasWriteQuorum } from '../database/write-quorum.js';
@@ -142,15 +142,15 @@ export class RemoteState {
   }
 
   /**
-   * Finds out whether the server has a write quorum, and records the result.
+   * Records confirmations again if the server has a write quorum, and returns whether it has.
    *
    * @throws if the server cannot be reached.
    */
-  async checkQuorum(signal: AbortSignal): Promise<boolean> {
-    const hasQuorum = await hasWriteQuorum(this.remote, signal);
+  async resumeIfQuorum(signal: AbortSignal): Promise<boolean> {
+    if (!(await hasWriteQuorum(this.remote, signal))) return false;
     const recordStore = await this.recordStore();
-    await (hasQuorum ? recordStore.resume() : recordStore.suspend());
-    return hasQuorum;
+    await recordStore.resume();
+    return true;
   }
 
   /**
@@ -167,7 +167,7 @@ export class RemoteState {
     pushOptions: ReplicateOptions,
     { isSuspected = false } = {},
   ): Promise<void> {
-    const hasLostRevisions = await this.#lacksRecordedRevisions(pushOptions).catch(
+    const hasLostRevisions = await this.#lacksRecordedRevisions(pushOptions, { isSuspected }).catch(
       (error: unknown) => {
         this.local.log.debug('Checking for a restore failed', error);
         return isSuspected && (hasStatus(error, 404) || mayBeOutage(error));
@@ -176,9 +176,12 @@ export class RemoteState {
     if (hasLostRevisions) await this.handleRestore();
   }
 
-  async #lacksRecordedRevisions(pushOptions: ReplicateOptions): Promise<boolean> {
+  async #lacksRecordedRevisions(
+    pushOptions: ReplicateOptions,
+    options: LossOptions,
+  ): Promise<boolean> {
     const sample = await this.#sampleNewestRecorded(pushOptions);
-    return sample.length > 0 && hasLostAny(this.remote, sample);
+    return sample.length > 0 && hasLostAny(this.remote, sample, options);
   }
 
   /** Samples the newest confirmed revisions, because those are the ones that a restore loses. */

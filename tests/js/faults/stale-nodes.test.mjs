@@ -122,6 +122,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       return response;
     };
     const action = { name: 'purge', after: purge };
+    couch.faults.add({ when: { path: /_bulk_docs/ }, after: 1, action: faults.html(502) });
     couch.faults.add({ when: { path: /_bulk_docs/ }, times: Infinity, action });
     const db = createLocalDb(t, PouchDB);
 
@@ -129,6 +130,8 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       await db.bulkDocs(makeDocs(60, round * 100));
       await db.replicate.to(url, { batch_size: 20 });
     }
+    // The first pull has no checkpoint that could vouch for the uploads.
+    await db.sync(url);
 
     assert.equal(deliveredIds.length, 180);
     assert.deepEqual(await pendingUploads(db, url), []);
@@ -145,9 +148,8 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       for (let round = 0; round < 2; round++) {
         await db.sync(url);
         assert.deepEqual(await listPending(), ['single-copy']);
-        const { missingOnRemote } = await verify(db, url, { repair: true });
-        assert.deepEqual(missingOnRemote, ['single-copy']);
       }
+      assert.deepEqual((await verify(db, url)).missingOnRemote, ['single-copy']);
 
       database.staleNode = null;
       await db.sync(url);
@@ -175,20 +177,49 @@ test('a live sync does not upload documents that are purged once pulled', TIMEOU
   assert.equal(database.docs.size, 20);
 });
 
-test('a repair through a cut-off node confirms nothing until it rejoins', TIMEOUT, async (t) => {
-  const { database, db, url, listPending } = await setupSyncedDevice(t, withWasm);
-  database.staleNode = new StaleNode(database, 'cutOff');
-  await db.put({ _id: 'single-copy' });
+/**
+ * How a node is cut off before or during the `verify()` of a logout.
+ *
+ * @type {Record<string, (device: any) => Promise<void>>}
+ */
+const LOGOUTS_DURING_PARTITION = {
+  async 'the repair uploads to it'({ database }) {
+    database.staleNode = new StaleNode(database, 'cutOff');
+  },
+  async 'a push without checkpoints has uploaded to it'({ database, db, url }) {
+    database.staleNode = new StaleNode(database, 'cutOff');
+    await db.replicate.to(url, { checkpoint: false });
+  },
+  async 'it gets every third request'({ database }) {
+    let requestCount = 0;
+    database.replicaCount = 3;
+    database.staleNode = new StaleNode(database, 'cutOff', () => ++requestCount % 3 === 0);
+  },
+  async 'the partition starts during the repair'({ database }) {
+    database.onRequest = ({ path }) => {
+      if (path.endsWith('_revs_diff')) database.staleNode ??= new StaleNode(database, 'cutOff');
+    };
+  },
+};
 
-  const during = await verify(db, url, { repair: true });
-  assert.deepEqual(during.missingOnRemote, ['single-copy']);
-  assert.deepEqual(await listPending(), ['single-copy']);
+for (const [description, prepare] of Object.entries(LOGOUTS_DURING_PARTITION)) {
+  test(`a repair does not rely on a cut-off node if ${description}`, TIMEOUT, async (t) => {
+    const device = await setupSyncedDevice(t, withWasm);
+    const { database, db, url, listPending } = device;
+    await db.put({ _id: 'single-copy' });
+    await prepare(device);
 
-  database.staleNode = null;
-  assert.deepEqual((await verify(db, url)).missingOnRemote, []);
-  assert.deepEqual(await listPending(), []);
-  assert.ok(!database.localDocs.has('_local/fast-sync-quorum'));
-});
+    const during = await verify(db, url, { repair: true });
+    assert.ok(during.missingOnRemote.includes('single-copy'));
+    assert.ok((await listPending()).includes('single-copy'));
+
+    database.onRequest = null;
+    database.staleNode = null;
+    assert.deepEqual((await verify(db, url, { repair: true })).missingOnRemote, []);
+    assert.deepEqual(await listPending(), []);
+    assert.ok(!database.localDocs.has('_local/fast-sync-quorum'));
+  });
+}
 
 test('a live sync keeps an upload pending while its response is 202', TIMEOUT, async (t) => {
   const { couch, db, url } = await setupSyncedDevice(t, withWasm);
