@@ -48,7 +48,9 @@ export async function confirmLoss(
 ): Promise<boolean> {
   if (missing.length === 0) return false;
   if (!database.isHttp) return true;
-  if (!(await lacksOnAllReplicas(database, missing))) return false;
+  // The app's own `revsDiff` may encrypt IDs, and the plugin's request would reveal them.
+  const mayRead = database.isUnmodified('revsDiff');
+  if (mayRead && !(await lacksOnAllReplicas(database, missing))) return false;
   const purgeCount = await readPurgeCount(database);
   return purgeCount <= (isSuspected ? database.initialPurgeCount : 0);
 }

@@ -221,6 +221,20 @@ for (const [description, prepare] of Object.entries(LOGOUTS_DURING_PARTITION)) {
   });
 }
 
+test('confirming a loss does not send IDs that the app disguises', TIMEOUT, async (t) => {
+  const { couch, database, db, url } = await setupSyncedDevice(t, withWasm);
+  const remote = new withWasm(url);
+  // Such a replacement sends other IDs to the server. This one reports every revision as missing.
+  remote.revsDiff = async (request) =>
+    Object.fromEntries(Object.entries(request).map(([id, missing]) => [id, { missing }]));
+  database.localDocs.clear();
+  couch.clearLog();
+
+  await db.replicate.to(remote);
+
+  assert.equal(couch.countRequests(/_bulk_get/), 0);
+});
+
 test('a live sync keeps an upload pending while its response is 202', TIMEOUT, async (t) => {
   const { couch, db, url } = await setupSyncedDevice(t, withWasm);
   const action = { name: 'accepted', after: (response) => ({ ...response, status: 202 }) };
