@@ -100,6 +100,7 @@ export class HttpDatabase {
   #quorumMissCount = 0;
 
   #info: Promise<DatabaseInfo> | undefined;
+  #hasRequestedInfo = false;
   #initialPurgeCount: number | undefined;
   #serverInfo: Promise<ServerInfo | undefined> | undefined;
   /** `GET /` failed in a way that may be temporary, so the next attempt sends it again. */
@@ -387,6 +388,12 @@ export class HttpDatabase {
     return info;
   }
 
+  /** Starts {@link info} in the background, unless it has been requested before. */
+  prefetchInfo(): void {
+    if (this.#hasRequestedInfo || !this.isUnmodified('info')) return;
+    this.info().catch(this.log.ignoreFailureOf('Reading the database information'));
+  }
+
   /** Returns the result of an earlier {@link info} call, if it succeeds. Sends no request. */
   async cachedInfo(): Promise<DatabaseInfo | undefined> {
     return this.#info?.catch(() => undefined);
@@ -420,6 +427,7 @@ export class HttpDatabase {
   }
 
   async #fetchInfo(): Promise<DatabaseInfo> {
+    this.#hasRequestedInfo = true;
     const operation = 'Reading the database information';
     const context = { operation, url: this.baseUrl };
     const response = this.#skipsSetup

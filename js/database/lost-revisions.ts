@@ -14,6 +14,9 @@ import type { HttpDatabase } from './http-database.js';
 /** Reading a revision downloads its body, and one that is not found is enough. */
 const MAX_CONFIRMING_READS = 10;
 
+/** `purgedOrLost`: every replica lacks a revision, but the database has had purges. */
+export type Loss = 'none' | 'purgedOrLost' | 'lost';
+
 export interface LossOptions {
   /**
    * A failed request or an old checkpoint points to a restore. Then only purges during this
@@ -27,11 +30,11 @@ export interface LossOptions {
  *
  * @throws if the revisions cannot be compared.
  */
-export async function hasLostAny(
+export async function findLoss(
   database: Database,
   revisions: RevisionRef[],
   options: LossOptions,
-): Promise<boolean> {
+): Promise<Loss> {
   const diff = await compare(database, revisions);
   const missing = revisions.filter((revision) => isMissingIn(diff, revision));
   return confirmLoss(database, missing, options);
@@ -45,14 +48,21 @@ export async function confirmLoss(
   database: Database,
   missing: RevisionRef[],
   { isSuspected }: LossOptions,
-): Promise<boolean> {
-  if (missing.length === 0) return false;
-  if (!database.isHttp) return true;
+): Promise<Loss> {
+  if (missing.length === 0) return 'none';
+  if (!database.isHttp) return 'lost';
   // The app's own `revsDiff` may encrypt IDs, and the plugin's request would reveal them.
   const mayRead = database.isUnmodified('revsDiff');
-  if (mayRead && !(await lacksOnAllReplicas(database, missing))) return false;
+  if (mayRead && !(await lacksOnAllReplicas(database, missing))) return 'none';
   const purgeCount = await readPurgeCount(database);
-  return purgeCount <= (isSuspected ? database.initialPurgeCount : 0);
+  const earlierPurgeCount = isSuspected ? database.initialPurgeCount : 0;
+  return purgeCount > earlierPurgeCount ? 'purgedOrLost' : 'lost';
+}
+
+/** Whether the database is known to have had a purge. Sends no request. */
+export async function hasKnownPurges(database: Database): Promise<boolean> {
+  const info = database.isHttp ? await database.cachedInfo() : undefined;
+  return info !== undefined && purgeCountOf(info) > 0;
 }
 
 async function lacksOnAllReplicas(

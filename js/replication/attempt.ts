@@ -2,6 +2,7 @@
 // fails or is cancelled. It runs the tasks of the state machine. attempt-startup.ts creates it.
 import type { ChangesPage } from '../changes/types.js';
 import { httpDatabasesOf } from '../database/database.js';
+import { hasKnownPurges } from '../database/lost-revisions.js';
 import { isDenial, RestartRequiredError, throwIfSet } from '../errors.js';
 import type { Batch, BatchWriteResult } from '../pipeline/batch.js';
 import type { Pipeline } from '../pipeline/pipeline.js';
@@ -157,7 +158,11 @@ export class Attempt implements PushAttempt {
     const diff = await batch.diff();
     const missingCount = Object.keys(diff.missing).length;
     stats.recordDocsPresent(changes.length - missingCount);
-    if (missingCount > 0 && !this.#signal.aborted) this.#direction.hooks.onRevisionsMissing();
+    if (missingCount > 0 && !this.#signal.aborted) {
+      this.#direction.hooks.onRevisionsMissing();
+      // Whether an upload was purged can only be told from the number of purges before it.
+      if (target.isHttp) target.prefetchInfo();
+    }
     await this.tracker?.recordDiff(changes, diff);
     if (!this.#direction.isPush) await this.#recordPull(changes, diff.missing);
     return {
@@ -216,7 +221,7 @@ export class Attempt implements PushAttempt {
   }
 
   async #finishBatch(isUrgent: boolean): Promise<TaskResult> {
-    const { source, target, options } = this.#direction.context;
+    const { options } = this.#direction.context;
     const batch = this.#currentBatch();
     const { changes, lastSeq, isEnd, pending } = batch.page;
     this.#direction.activeTask.advance(changes.length);
@@ -225,9 +230,7 @@ export class Attempt implements PushAttempt {
 
     this.#checkpointer.addSamples(presentChanges.flatMap(leavesOf));
     await this.#advance(lastSeq, changes, { isUrgent });
-    // An app that has replaced `put` expects to see a checkpoint for every batch.
-    const isPutReplaced = !source.isUnmodified('put') || !target.isUnmodified('put');
-    if (isEnd || isPutReplaced) await this.#checkpointer.flush();
+    if (isEnd || (await this.#needsCheckpointPerBatch())) await this.#checkpointer.flush();
     if (isEnd || (this.#hasReachedEnd && !pending)) await this.#finishCatchingUp();
     if (isEnd) {
       this.#hasReachedEnd = true;
@@ -237,6 +240,15 @@ export class Attempt implements PushAttempt {
       if (!isLive(options)) throwIfSet(this.#checkpointer.localSourceError);
     }
     return { type: 'batchFinished' };
+  }
+
+  /** Whether each batch has to wait for the checkpoint of the previous one, as in PouchDB. */
+  async #needsCheckpointPerBatch(): Promise<boolean> {
+    const { source, target } = this.#direction.context;
+    // An app that has replaced `put` expects to see a checkpoint for every batch.
+    if (!source.isUnmodified('put') || !target.isUnmodified('put')) return true;
+    // Only a checkpoint tells a purged upload from one that a restore has lost.
+    return hasKnownPurges(target);
   }
 
   /** Lets the tabs that wait for this one continue from its checkpoint. */

@@ -10,7 +10,7 @@
 //
 // For such a backup of the source, see feed-guard.ts.
 import type { Database } from '../database/database.js';
-import { hasLostAny, type LossOptions } from '../database/lost-revisions.js';
+import { findLoss, type Loss, type LossOptions } from '../database/lost-revisions.js';
 import { RestartRequiredError } from '../errors.js';
 import { withRetries } from '../http/retry.js';
 import type { Sample } from '../pipeline/write-tally.js';
@@ -36,7 +36,7 @@ const MAX_CONSECUTIVE_ROLLBACKS = 2;
 
 export class RollbackError extends RestartRequiredError {
   readonly database: Database;
-  /** Revisions were found to be lost. An old checkpoint alone may come from a stale replica. */
+  /** Revisions were found to be lost. Otherwise, the cause may be a stale replica or a purge. */
   readonly isConfirmed: boolean;
 
   constructor(database: Database, { isConfirmed }: { isConfirmed: boolean }) {
@@ -98,33 +98,36 @@ export class RestoreDetector {
   }
 
   async #checkSamples(samples: Sample[][], signal: AbortSignal): Promise<void> {
+    if (samples.length === 0) return;
     const failureCount = this.#failureCount;
     const interrupted = samples
       .flat()
       .filter(({ failuresBeforeUpload = 0 }) => failuresBeforeUpload < failureCount);
     const isSuspected = interrupted.length > 0;
     const selected = isSuspected ? interrupted : selectRoutineSamples(samples);
-    if (selected.length === 0) return;
-    if (!(await this.#hasLostAnySample(selected, { isSuspected }, signal))) {
+    const loss = await this.#findFirstLoss(selected, { isSuspected }, signal);
+    // After a failure, PouchDB uploads again what no checkpoint covers, even if it was purged.
+    const needsUpload = isSuspected ? loss !== 'none' : loss === 'lost';
+    if (!needsUpload) {
       this.#failuresByCheck.delete('samples');
     } else if (this.#countFailure('samples')) {
-      throw new RollbackError(this.#target, { isConfirmed: true });
+      throw new RollbackError(this.#target, { isConfirmed: loss === 'lost' });
     }
   }
 
-  async #hasLostAnySample(
+  async #findFirstLoss(
     samples: Sample[],
     options: LossOptions,
     signal: AbortSignal,
-  ): Promise<boolean> {
+  ): Promise<Loss> {
     const outages = this.#target.isHttp ? this.#target.outages : undefined;
     const retryOptions = { signal, log: this.#target.log, outages, competesWithUploads: true };
     for (let start = 0; start < samples.length; start += SAMPLES_PER_REQUEST) {
       const batch = samples.slice(start, start + SAMPLES_PER_REQUEST);
-      if (await withRetries(() => hasLostAny(this.#target, batch, options), retryOptions))
-        return true;
+      const loss = await withRetries(() => findLoss(this.#target, batch, options), retryOptions);
+      if (loss !== 'none') return loss;
     }
-    return false;
+    return 'none';
   }
 
   /** Returns whether the check is still credible. */

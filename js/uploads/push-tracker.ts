@@ -102,8 +102,8 @@ export class PushTracker implements UploadHints {
     const recordedLeaves = changes.flatMap((change) => leavesOnServer(change, records));
     const notFound = recordedLeaves.filter((leaf) => this.#unconfirmed.has(revisionKey(leaf)));
     // A push only reads confirmed changes again if its checkpoint is missing or has gone back.
-    const isLost = await confirmLoss(this.#remoteState.remote, notFound, { isSuspected: true });
-    if (!isLost) return;
+    const loss = await confirmLoss(this.#remoteState.remote, notFound, { isSuspected: true });
+    if (loss !== 'lost') return;
     this.#earlierRecords = undefined;
     await this.#remoteState.handleRestore();
   }

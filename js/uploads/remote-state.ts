@@ -2,7 +2,7 @@
 // `sync` share one instance.
 import { PageQuery } from '../changes/page-query.js';
 import type { Database } from '../database/database.js';
-import { hasLostAny, type LossOptions } from '../database/lost-revisions.js';
+import { findLoss, type LossOptions } from '../database/lost-revisions.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import { cacheServer, loadCachedServer } from '../database/server-cache.js';
 import { hasWriteQuorum } from '../database/write-quorum.js';
@@ -181,7 +181,9 @@ export class RemoteState {
     options: LossOptions,
   ): Promise<boolean> {
     const sample = await this.#sampleNewestRecorded(pushOptions);
-    return sample.length > 0 && hasLostAny(this.remote, sample, options);
+    if (sample.length === 0) return false;
+    const loss = await findLoss(this.remote, sample, options);
+    return loss === 'lost';
   }
 
   /** Samples the newest confirmed revisions, because those are the ones that a restore loses. */

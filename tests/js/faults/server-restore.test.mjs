@@ -108,28 +108,36 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     );
   }
 
-  for (const roundTripMs of [0, 50]) {
-    test(
-      `${variant}: detects a restore that interrupts an upload, in a database with purges (${roundTripMs} ms)`,
-      TIMEOUT,
-      async (t) => {
-        const { couch, database, url } = await setupServer(t, { docs: 1, roundTripMs });
-        database.purge('note-00000');
-        const restore = backUpDatabase(database);
-        const db = createLocalDb(t, PouchDB);
-        await db.bulkDocs(makeDocs(60));
-        const reset = faults.resetBeforeHandling();
-        const before = (entry, signal) => {
-          restore();
-          return reset.before(entry, signal);
-        };
-        couch.faults.add({ when: { path: /_bulk_docs/ }, after: 2, action: { ...reset, before } });
+  for (const purgeTime of ['before', 'during']) {
+    for (const roundTripMs of [0, 50]) {
+      test(
+        `${variant}: detects a restore that interrupts an upload, with a purge ${purgeTime} the push (${roundTripMs} ms)`,
+        TIMEOUT,
+        async (t) => {
+          const { couch, database, url } = await setupServer(t, { docs: 1, roundTripMs });
+          if (purgeTime === 'before') database.purge('note-00000');
+          const db = createLocalDb(t, PouchDB);
+          await db.bulkDocs(makeDocs(60, 100));
+          let restore;
+          database.onRequest = ({ path }) => {
+            if (restore || !path.endsWith('_bulk_docs')) return;
+            database.purge('note-00000');
+            restore = backUpDatabase(database);
+          };
+          const reset = faults.resetBeforeHandling();
+          const before = (entry, signal) => {
+            restore();
+            return reset.before(entry, signal);
+          };
+          const action = { ...reset, before };
+          couch.faults.add({ when: { path: /_bulk_docs/ }, after: 2, action });
 
-        await db.replicate.to(url, { batch_size: 10 });
+          await db.replicate.to(url, { batch_size: 10 });
 
-        assert.equal(database.docs.size, 60);
-      },
-    );
+          assert.equal(database.docs.size, 60);
+        },
+      );
+    }
   }
 
   test(

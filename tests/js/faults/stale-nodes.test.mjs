@@ -39,6 +39,27 @@ async function setupSyncedDevice(t, PouchDB) {
   };
 }
 
+/**
+ * Purges documents as soon as they are uploaded, as a worker that processes jobs does.
+ *
+ * @param {any} couch
+ * @param {import('../../support/fake-couchdb/database.mjs').Database} database
+ * @returns {string[]} Receives the ID of each delivery.
+ */
+function purgeEachUpload(couch, database) {
+  const deliveredIds = [];
+  const purge = (response, { bodyJSON }) => {
+    for (const { _id } of bodyJSON.docs) {
+      deliveredIds.push(_id);
+      database.purge(_id);
+    }
+    return response;
+  };
+  const action = { name: 'purge', after: purge };
+  couch.faults.add({ when: { path: /_bulk_docs/ }, times: Infinity, action });
+  return deliveredIds;
+}
+
 for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   for (const staleness of /** @type {const} */ (['lagging', 'restarted'])) {
     test(`${variant}: a ${staleness} node is not taken for a restore`, TIMEOUT, async (t) => {
@@ -113,17 +134,12 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
 
   test(`${variant}: uploads once to a server that purges each upload`, TIMEOUT, async (t) => {
     const { couch, database, url } = await setupServer(t);
-    const deliveredIds = [];
-    const purge = (response, { bodyJSON }) => {
-      for (const { _id } of bodyJSON.docs) {
-        deliveredIds.push(_id);
-        database.purge(_id);
-      }
-      return response;
-    };
-    const action = { name: 'purge', after: purge };
-    couch.faults.add({ when: { path: /_bulk_docs/ }, after: 1, action: faults.html(502) });
-    couch.faults.add({ when: { path: /_bulk_docs/ }, times: Infinity, action });
+    // The second upload of each round but the first fails once.
+    for (const firstId of ['note-00120', 'note-00220']) {
+      const when = ({ bodyJSON }) => bodyJSON?.docs?.[0]?._id === firstId;
+      couch.faults.add({ when, action: faults.html(502) });
+    }
+    const deliveredIds = purgeEachUpload(couch, database);
     const db = createLocalDb(t, PouchDB);
 
     for (let round = 0; round < 3; round++) {
@@ -134,6 +150,19 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     await db.sync(url);
 
     assert.equal(deliveredIds.length, 180);
+    assert.deepEqual(await pendingUploads(db, url), []);
+  });
+
+  test(`${variant}: leaves no purged upload pending after a failure`, TIMEOUT, async (t) => {
+    const { couch, database, url } = await setupServer(t);
+    couch.faults.add({ when: { path: /_bulk_docs/ }, after: 1, action: faults.html(502) });
+    const deliveredIds = purgeEachUpload(couch, database);
+    const db = createLocalDb(t, PouchDB);
+    await db.bulkDocs(makeDocs(60));
+
+    await db.replicate.to(url, { batch_size: 20 });
+
+    assert.equal(new Set(deliveredIds).size, 60);
     assert.deepEqual(await pendingUploads(db, url), []);
   });
 
