@@ -26,6 +26,7 @@ import { HttpSetup, runSetupOnly } from '../pouchdb/http-setup.js';
 import type { DatabaseOptions, Method, PouchInstance } from '../pouchdb/internals.js';
 import { isBuiltinMethod, isWrapped, withWrappers } from '../pouchdb/wrappers.js';
 import { ONE_REPLICA_BULK_GET_PATH } from '../protocol/bulk-get.js';
+import { skipToSortedRev } from '../protocol/checkpoint.js';
 import {
   parseDatabaseInfo,
   parseServerInfo,
@@ -329,15 +330,31 @@ export class HttpDatabase {
   }
 
   async putCheckpoint(checkpoint: NewDoc): Promise<void> {
-    const put: Method<'put'> = (doc) =>
-      fromCallback((callback) => {
-        if (!this.#adapter._put) throw new TypeError('The adapter has no _put method');
-        this.#adapter._put({ ...doc }, {}, callback);
-      });
+    const put: Method<'put'> = (doc) => this.#putInTextOrder(doc);
     const write = this.isUnmodified('put')
       ? withWrappers(this.pouch, 'put', put)(checkpoint)
       : this.pouch.put(checkpoint);
     await write.catch(rethrowWithCode);
+  }
+
+  /** Writes a `_local` document so that a cluster prefers it to a replica's older copy. */
+  async #putInTextOrder(doc: NewDoc): Promise<unknown> {
+    const sortedRev = skipToSortedRev(doc._rev);
+    if (sortedRev === undefined || !(await this.isCouchDB())) return this.#put(doc);
+    try {
+      return await this.#put({ ...doc, _rev: sortedRev });
+    } catch (error) {
+      // CouchDB 1 and some gateways only accept the stored revision.
+      if (hasStatus(error, 409)) return this.#put(doc);
+      throw error;
+    }
+  }
+
+  #put(doc: NewDoc): Promise<unknown> {
+    return fromCallback((callback) => {
+      if (!this.#adapter._put) throw new TypeError('The adapter has no _put method');
+      this.#adapter._put({ ...doc }, {}, callback);
+    });
   }
 
   #get(url: string, settings: RequestSettings): Promise<HttpResponse> {

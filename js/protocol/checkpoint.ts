@@ -8,6 +8,9 @@ import type { NewDoc, Seq } from './types.js';
 /** The number of sessions in a document's history, as in PouchDB. */
 const MAX_HISTORY_LENGTH = 5;
 
+/** Leaves room for a billion writes before a revision gets another digit. */
+const REV_PADDING = '000000000';
+
 export interface CheckpointPosition {
   last_seq?: Seq;
   /**
@@ -82,6 +85,17 @@ export function withEntry(doc: CheckpointDoc, entry: CheckpointEntry): Checkpoin
   const otherSessions = sessionHistoryOf(doc).filter((other) => other.session_id !== session_id);
   const history = [entry, ...otherSessions].slice(0, MAX_HISTORY_LENGTH);
   return { ...doc, session_id, history, replicator: 'pouchdb', version: 1, last_seq };
+}
+
+/**
+ * Returns the revision to send instead of `rev`, if the next one would sort before it as text.
+ *
+ * If the replicas of a `_local` document differ, CouchDB returns the one whose revision is last in
+ * text order (`choose_reply` in fabric_doc_open), so an old `0-9` would hide a newer `0-10`. It
+ * counts on from any number that it is sent (`increment_local_doc_revs` in couch_db_updater).
+ */
+export function skipToSortedRev(rev: string | undefined): string | undefined {
+  return rev !== undefined && /^0-9+$/.test(rev) ? rev + REV_PADDING : undefined;
 }
 
 function sessionHistoryOf({ history }: CheckpointDoc): CheckpointEntry[] {

@@ -203,6 +203,27 @@ describe('in a cluster', () => {
     });
   });
 
+  test("a node's old copy of a checkpoint does not hide the current one", async (t) => {
+    const clients = await setUpClients(t);
+    cluster.balancer.route = () => goodNode;
+    await badNode.setMaintenanceMode(true);
+    // The node misses the tenth revision of each checkpoint, at which text order would break.
+    await inParallel(clients, async (client) => {
+      for (let round = 0; round < 10; round++) {
+        await client.createLocally(1);
+        await client.sync();
+      }
+    });
+    await badNode.setMaintenanceMode(false);
+    await cluster.nodes[1].setMaintenanceMode(true);
+
+    await checkEach(t, clients, async (client) => {
+      const checkpoints = await client.readCheckpoints();
+      assert.notEqual(checkpoints.length, 0);
+      for (const { local, remote } of checkpoints) assert.equal(remote.last_seq, local.last_seq);
+    });
+  });
+
   test('nothing stays pending after a sync with a node that is behind', async (t) => {
     const clients = await setUpClients(t);
     badNode.network.cutOff();

@@ -104,6 +104,23 @@ export class Client {
   }
 
   /**
+   * Reads both copies of each checkpoint.
+   *
+   * @returns {Promise<{ local: any, remote: any }[]>}
+   */
+  async readCheckpoints() {
+    const [node] = this.#cluster.nodes;
+    const { rows } = await node.request('GET', `${this.#database}/_local_docs`);
+    // A cluster stores `_local` documents of its own.
+    const ids = rows.map(({ id }) => id).filter((id) => !/^_local\/(shard-sync|purge)-/.test(id));
+    const readCopies = async (id) => ({
+      local: await this.#db.get(id),
+      remote: await node.request('GET', `${this.#database}/${id}`),
+    });
+    return Promise.all(ids.map(readCopies));
+  }
+
+  /**
    * Creates documents in the local database.
    *
    * @param {number} count

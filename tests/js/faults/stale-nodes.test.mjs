@@ -296,3 +296,38 @@ test('a live sync checkpoints a pulled document without a delay', TIMEOUT, async
   }
   sync.cancel();
 });
+
+test('the revisions of a checkpoint on the server are in text order', TIMEOUT, async (t) => {
+  const { database, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
+  const revs = [];
+
+  for (let round = 0; round < 12; round++) {
+    await db.post({});
+    await db.replicate.to(url);
+    const [checkpointId] = database.localDocs.keys();
+    revs.push(database.get(checkpointId)._rev);
+  }
+
+  assert.deepEqual(revs, revs.toSorted());
+});
+
+test('writes checkpoints to a server that only accepts the stored revision', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
+  const conflict = couch.faults.add({
+    when: ({ method, bodyJSON }) =>
+      method === 'PUT' && bodyJSON._rev !== database.get(bodyJSON._id)?._rev,
+    times: Infinity,
+    action: faults.status(409, { error: 'conflict', reason: 'Document update conflict.' }),
+  });
+
+  for (let round = 0; round < 12; round++) {
+    await db.post({});
+    await db.replicate.to(url);
+  }
+
+  const [checkpoint] = database.localDocs.values();
+  assert.equal(checkpoint.body.last_seq, 12);
+  assert.equal(conflict.hits, 1);
+});
