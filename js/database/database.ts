@@ -49,7 +49,8 @@ export function httpDatabasesOf(...databases: Database[]): HttpDatabase[] {
 /** Whether nothing was ever written to the database. Returns false if that cannot be determined. */
 export async function isEmpty(database: Database): Promise<boolean> {
   try {
-    return isEmptyDatabase(await database.info());
+    const info = await (database.isHttp ? database.optionalInfo() : database.info());
+    return info !== undefined && isEmptyDatabase(info);
   } catch (error) {
     database.log.debug('Checking for an empty database failed; assuming that it is not', error);
     return false;

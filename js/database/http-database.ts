@@ -44,6 +44,9 @@ import { createDefaultFetch, createPrivateAdapter, type Endpoint } from './priva
 /** How long a request is retried if the replication can continue without it. */
 const OPTIONAL_RETRY_MS = 2_000;
 
+/** With `skip_setup`, how long the replication waits for a `GET /db` that it can do without. */
+const OPTIONAL_INFO_WAIT_MS = 5_000;
+
 /** The method that each of PouchDB's methods calls. `bulkGet` only does if `_bulk_get` fails. */
 const CALLED_METHODS: Partial<Record<MethodName, MethodName>> = {
   bulkDocs: '_bulkDocs',
@@ -101,8 +104,11 @@ export class HttpDatabase {
   #quorumMissCount = 0;
 
   #info: Promise<DatabaseInfo> | undefined;
+  /** The result of `#info`, or `undefined` if it fails or takes too long. */
+  #timelyInfo: Promise<DatabaseInfo | undefined> | undefined;
   #hasRequestedInfo = false;
   #initialPurgeCount: number | undefined;
+  #latestPurgeCount: number | undefined;
   #serverInfo: Promise<ServerInfo | undefined> | undefined;
   /** `GET /` failed in a way that may be temporary, so the next attempt sends it again. */
   #hasServerInfoFailed = false;
@@ -166,7 +172,7 @@ export class HttpDatabase {
   resetConnections(): void {
     markConnectionsStale(this.baseUrl);
     this.#client.resetConnections();
-    this.#info = undefined;
+    this.forgetInfo();
     this.#serverInfo = undefined;
     this.#id = undefined;
   }
@@ -398,22 +404,35 @@ export class HttpDatabase {
   /** Returns the result of `GET /db`. A valid result is cached. */
   info(): Promise<DatabaseInfo> {
     if (!this.isUnmodified('info')) return this.pouch.info();
-    const info = (this.#info ??= this.#fetchInfo());
+    if (this.#info) return this.#info;
+    const info = this.#fetchInfo();
+    this.#info = info;
+    this.#timelyInfo = this.#limitWait(info);
     const forget = () => this.forgetInfo();
     // A response without `update_seq` comes from a proxy, not from the database.
     info.then(({ update_seq }) => update_seq ?? forget(), forget);
     return info;
   }
 
-  /** Starts {@link info} in the background, unless it has been requested before. */
-  prefetchInfo(): void {
-    if (this.#hasRequestedInfo || !this.isUnmodified('info')) return;
-    this.info().catch(this.log.ignoreFailureOf('Reading the database information'));
+  /** Like {@link info}, but returns `undefined` if the request fails or takes too long. */
+  async optionalInfo(): Promise<DatabaseInfo | undefined> {
+    const info = this.info().catch(this.log.ignoreFailureOf('Reading the database information'));
+    return this.isUnmodified('info') ? this.cachedInfo() : info;
   }
 
-  /** Returns the result of an earlier {@link info} call, if it succeeds. Sends no request. */
+  /** Starts {@link info} in the background, unless it has been requested before. */
+  prefetchInfo(): void {
+    if (!this.#hasRequestedInfo && this.isUnmodified('info')) void this.optionalInfo();
+  }
+
+  /** Returns the result of an earlier {@link info} call, if it succeeds in time. Sends no request. */
   async cachedInfo(): Promise<DatabaseInfo | undefined> {
-    return this.#info?.catch(() => undefined);
+    return this.#timelyInfo;
+  }
+
+  /** False if the latest result of {@link info} shows no purge. True before there is one. */
+  get mayHavePurges(): boolean {
+    return this.#latestPurgeCount !== 0;
   }
 
   /** The number of purges in the first result of {@link info}, or `Infinity` before there is one. */
@@ -424,6 +443,7 @@ export class HttpDatabase {
   /** Makes the next {@link info} call send a request. */
   forgetInfo(): void {
     this.#info = undefined;
+    this.#timelyInfo = undefined;
   }
 
   /**
@@ -431,16 +451,20 @@ export class HttpDatabase {
    * does not send this request and a gateway may forbid it, so errors are ignored.
    */
   async ensureExists(): Promise<void> {
-    try {
-      await this.info();
-    } catch (error) {
-      if (!this.#skipsSetup) throw error;
-      this.log.debug('Reading the database information failed; continuing without it', error);
-    }
+    await (this.#skipsSetup ? this.optionalInfo() : this.info());
   }
 
   get #skipsSetup(): boolean {
     return Boolean(this.#adapterOptions.skip_setup);
+  }
+
+  /** With `skip_setup`, PouchDB's push never sends `GET /db`, so it must not depend on an answer. */
+  async #limitWait(info: Promise<DatabaseInfo>): Promise<DatabaseInfo | undefined> {
+    const result = info.catch(() => undefined);
+    if (!this.#skipsSetup) return result;
+    const timer = createChildController(this.#client.signal);
+    const timeout = sleep(OPTIONAL_INFO_WAIT_MS, timer.signal).then(() => undefined);
+    return Promise.race([result, timeout]).finally(() => timer.abort());
   }
 
   async #fetchInfo(): Promise<DatabaseInfo> {
@@ -465,7 +489,8 @@ export class HttpDatabase {
     }
     if (!response.ok && getProperty(body, 'error')) throw statusError(context, body, { status });
     const info = parseDatabaseInfo(body);
-    this.#initialPurgeCount ??= purgeCountOf(info);
+    this.#latestPurgeCount = purgeCountOf(info);
+    this.#initialPurgeCount ??= this.#latestPurgeCount;
     return info;
   }
 

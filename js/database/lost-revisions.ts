@@ -59,12 +59,6 @@ export async function confirmLoss(
   return purgeCount > earlierPurgeCount ? 'purgedOrLost' : 'lost';
 }
 
-/** Whether the database is known to have had a purge. Sends no request. */
-export async function hasKnownPurges(database: Database): Promise<boolean> {
-  const info = database.isHttp ? await database.cachedInfo() : undefined;
-  return info !== undefined && purgeCountOf(info) > 0;
-}
-
 async function lacksOnAllReplicas(
   database: HttpDatabase,
   missing: RevisionRef[],
@@ -87,7 +81,7 @@ async function lacksOnAllReplicas(
 /** Returns 0 if the number is unknown. */
 async function readPurgeCount(database: HttpDatabase): Promise<number> {
   database.forgetInfo();
-  const info = await database.info().catch(database.log.ignoreFailureOf('Checking for purges'));
+  const info = await database.optionalInfo();
   return info ? purgeCountOf(info) : 0;
 }
 

@@ -2,7 +2,6 @@
 // fails or is cancelled. It runs the tasks of the state machine. attempt-startup.ts creates it.
 import type { ChangesPage } from '../changes/types.js';
 import { httpDatabasesOf } from '../database/database.js';
-import { hasKnownPurges } from '../database/lost-revisions.js';
 import { isDenial, RestartRequiredError, throwIfSet } from '../errors.js';
 import type { Batch, BatchWriteResult } from '../pipeline/batch.js';
 import type { Pipeline } from '../pipeline/pipeline.js';
@@ -53,6 +52,8 @@ export class Attempt implements PushAttempt {
   readonly #requestRestart: (reason: string) => void;
   readonly #signal: AbortSignal;
   #batch: Batch | undefined;
+  /** Whether the current batch has sent documents to the target. */
+  #hasBatchWritten = false;
   #hasReachedEnd = false;
   /** Resolves when the upload records list the revisions that a pull is about to write. */
   #pulledRecorded: Promise<void> | undefined;
@@ -114,6 +115,7 @@ export class Attempt implements PushAttempt {
       onIdle: isCaughtUp ? this.#onIdle : undefined,
       onSkipped: (seq, echoes) => this.#skipChanges(seq, echoes),
     });
+    this.#hasBatchWritten = false;
     const { page } = this.#batch;
     if (page.changes.length >= MIN_BACKLOG_CHANGES) await this.#startBacklog();
     this.#direction.context.stats.startBatch(
@@ -201,6 +203,7 @@ export class Attempt implements PushAttempt {
     const startedAt = performance.now();
     const result: BatchWriteResult = await this.#currentBatch().write(docs).catch(failedWrite);
     context.stats.recordWait('write', startedAt);
+    this.#hasBatchWritten = true;
     this.#checkpointer.addSamples(result.samples);
     if (result.results.some(isDenial)) catchUpLock?.markDenied(name);
     // `last_seq` cannot advance in the middle of a batch, but a restore has to be detectable.
@@ -230,7 +233,7 @@ export class Attempt implements PushAttempt {
 
     this.#checkpointer.addSamples(presentChanges.flatMap(leavesOf));
     await this.#advance(lastSeq, changes, { isUrgent });
-    if (isEnd || (await this.#needsCheckpointPerBatch())) await this.#checkpointer.flush();
+    if (isEnd || this.#needsCheckpointPerBatch) await this.#checkpointer.flush();
     if (isEnd || (this.#hasReachedEnd && !pending)) await this.#finishCatchingUp();
     if (isEnd) {
       this.#hasReachedEnd = true;
@@ -243,12 +246,12 @@ export class Attempt implements PushAttempt {
   }
 
   /** Whether each batch has to wait for the checkpoint of the previous one, as in PouchDB. */
-  async #needsCheckpointPerBatch(): Promise<boolean> {
+  get #needsCheckpointPerBatch(): boolean {
     const { source, target } = this.#direction.context;
     // An app that has replaced `put` expects to see a checkpoint for every batch.
     if (!source.isUnmodified('put') || !target.isUnmodified('put')) return true;
     // Only a checkpoint tells a purged upload from one that a restore has lost.
-    return hasKnownPurges(target);
+    return this.#hasBatchWritten && target.isHttp && target.mayHavePurges;
   }
 
   /** Lets the tabs that wait for this one continue from its checkpoint. */
