@@ -30,7 +30,8 @@ const SAMPLES_PER_REQUEST = 100;
 
 /**
  * If a check fails more often in a row, its reads are probably stale because of a cache. It is then
- * ignored until it passes again. PouchDB never makes these checks.
+ * ignored until it passes again. PouchDB never makes these checks. The lookup after a failed request
+ * is never ignored, because there PouchDB compares again too.
  */
 const MAX_CONSECUTIVE_ROLLBACKS = 2;
 
@@ -98,20 +99,27 @@ export class RestoreDetector {
   }
 
   async #checkSamples(samples: Sample[][], signal: AbortSignal): Promise<void> {
-    if (samples.length === 0) return;
     const failureCount = this.#failureCount;
     const interrupted = samples
       .flat()
       .filter(({ failuresBeforeUpload = 0 }) => failuresBeforeUpload < failureCount);
-    const isSuspected = interrupted.length > 0;
-    const selected = isSuspected ? interrupted : selectRoutineSamples(samples);
-    const loss = await this.#findFirstLoss(selected, { isSuspected }, signal);
-    // After a failure, PouchDB uploads again what no checkpoint covers, even if it was purged.
-    const needsUpload = isSuspected ? loss !== 'none' : loss === 'lost';
-    if (!needsUpload) {
+    if (interrupted.length > 0) await this.#checkAfterFailure(interrupted, signal);
+    else await this.#checkRoutinely(selectRoutineSamples(samples), signal);
+  }
+
+  /** After a failure, PouchDB uploads again what no checkpoint covers, even if it was purged. */
+  async #checkAfterFailure(samples: Sample[], signal: AbortSignal): Promise<void> {
+    const loss = await this.#findFirstLoss(samples, { isSuspected: true }, signal);
+    if (loss !== 'none') throw new RollbackError(this.#target, { isConfirmed: loss === 'lost' });
+  }
+
+  async #checkRoutinely(samples: Sample[], signal: AbortSignal): Promise<void> {
+    if (samples.length === 0) return;
+    const loss = await this.#findFirstLoss(samples, { isSuspected: false }, signal);
+    if (loss !== 'lost') {
       this.#failuresByCheck.delete('samples');
     } else if (this.#countFailure('samples')) {
-      throw new RollbackError(this.#target, { isConfirmed: loss === 'lost' });
+      throw new RollbackError(this.#target, { isConfirmed: true });
     }
   }
 

@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pendingUploads, verify } from '../../../dist/index.js';
+import { backUpDatabase } from '../../support/backup.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { faults, StaleNode } from '../../support/fake-couchdb/index.mjs';
 import { waitFor, waitForEvent } from '../../support/record-events.mjs';
@@ -186,6 +187,52 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     },
   );
 }
+
+test('uploads once to a purging server that hides its purge count', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t);
+  const action = faults.status(403, { error: 'forbidden', reason: 'not allowed' });
+  couch.faults.add({ when: { path: /^\/db\/$/ }, times: Infinity, action });
+  const deliveredIds = purgeEachUpload(couch, database);
+  const db = createLocalDb(t, withWasm);
+  await db.bulkDocs(makeDocs(300));
+
+  await db.replicate.to(new withWasm(url, { skip_setup: true }), { batch_size: 10 });
+
+  assert.equal(deliveredIds.length, 300);
+});
+
+test('detects a restore after purges have caused several restarts', TIMEOUT, async (t) => {
+  const { couch, database, db, url } = await setupSyncedDevice(t, withWasm);
+  database.purge('note-00000');
+  const push = db.replicate.to(url, LIVE);
+  await waitForEvent(push, 'paused');
+
+  // The checkpoint after each upload fails. A worker purges the jobs, and a restore loses the note.
+  const ids = ['job-1', 'job-2', 'job-3', 'note'];
+  let restore;
+  const before = async () => {
+    // After a slow upload the checkpoint is read again, so the failure precedes every lookup.
+    await sleep(1000);
+    restore = backUpDatabase(database);
+  };
+  const after = (response, { bodyJSON }) => {
+    couch.faults.add({ when: { path: /_local/ }, action: faults.html(502) });
+    for (const { _id } of bodyJSON.docs) {
+      if (_id === 'note') restore();
+      else database.purge(_id);
+    }
+    if (ids.length > 0) void db.put({ _id: ids.shift() });
+    return response;
+  };
+  const action = { name: 'purge or restore', before, after };
+  couch.faults.add({ when: { path: /_bulk_docs/ }, times: ids.length, action });
+  await db.put({ _id: ids.shift() });
+  await sleep(60_000);
+  push.cancel();
+  await db.replicate.to(url);
+
+  assert.ok(database.docs.has('note'));
+});
 
 test('a live sync does not upload documents that are purged once pulled', TIMEOUT, async (t) => {
   const { couch, database, db, url } = await setupSyncedDevice(t, withWasm);
