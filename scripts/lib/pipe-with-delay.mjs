@@ -1,4 +1,5 @@
 // Adds latency to a TCP connection, without reducing its throughput.
+import { resetSocket } from './reset-socket.mjs';
 
 /** Reading from a socket pauses while more than this many of its bytes are queued. */
 const MAX_QUEUED_BYTES = 64 * 1024 * 1024;
@@ -44,7 +45,7 @@ export function pipeWithDelay(source, destination, getDueTime) {
       } else if (kind === 'end') {
         destination.end();
       } else {
-        destination.resetAndDestroy();
+        resetSocket(destination);
       }
     }
   }

@@ -12,6 +12,7 @@ import { on } from 'node:events';
 import http from 'node:http';
 import { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { resetSocket } from '../../scripts/lib/reset-socket.mjs';
 
 /** @import { AddressInfo, Socket } from 'node:net' */
 
@@ -116,7 +117,7 @@ export class FaultProxy {
   /** Resets all open connections. New connections work normally. */
   resetConnections() {
     this.#resetIntervalStartedAt = performance.now();
-    for (const socket of this.connections.keys()) socket.resetAndDestroy();
+    for (const socket of this.connections.keys()) resetSocket(socket);
   }
 
   /**
