@@ -4,9 +4,9 @@
 // whole list goes to `db.bulkGet()`, so that errors and their handling are PouchDB's own.
 import { closeDatabase, openDatabase } from './database/database.js';
 import type { HttpDatabase } from './database/http-database.js';
-import { loadEngine } from './engine/load-engine.js';
+import { loadEngine } from './download/engine/load-engine.js';
 import { inspectError } from './errors.js';
-import { bulkGetWithEngine } from './fetcher/wasm-bulk-get.js';
+import { bulkGetWithEngine } from './download/engine/engine-bulk-get.js';
 import { WRONG_PASSWORD_REASON } from './http/client.js';
 import { Log } from './log.js';
 import { detectBuild } from './pouchdb/detect-build.js';

@@ -1,9 +1,9 @@
 // Implements `getDocs()`, which fetches documents without a replication. index.ts documents it.
 import { closeDatabase, openDatabase } from './database/database.js';
 import { RestartRequiredError } from './errors.js';
-import { DocumentFetcher } from './fetcher/document-fetcher.js';
-import { createReadBatcher } from './fetcher/revision-reader.js';
-import type { FetcherContext } from './fetcher/types.js';
+import { Downloader } from './download/downloader.js';
+import { createReadBatcher } from './download/simple/revision-reader.js';
+import type { FetcherContext } from './download/types.js';
 import { Log } from './log.js';
 import { detectBuild } from './pouchdb/detect-build.js';
 import { isPouchInstance, type PouchInstance } from './pouchdb/internals.js';
@@ -62,7 +62,7 @@ async function fetchAll(
   };
   const result: GetDocsResult = { ok: true, docs: [] };
   try {
-    const job = await new DocumentFetcher(context, options).enqueue(revisions);
+    const job = await new Downloader(context, options).enqueue(revisions);
     while (job.hasMore) {
       const { docs, missing, omitted, failed } = await job.next(true);
       if (state.cancelled) throw cancelledError();

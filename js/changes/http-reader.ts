@@ -10,7 +10,7 @@
 // normal request, which the server responds to at once. The feed only fails if that fails too.
 import type { HttpDatabase } from '../database/http-database.js';
 import { badShapeError, hasStatus, type RequestContext } from '../errors.js';
-import { ReadSizer } from '../fetcher/read-sizer.js';
+import { ReadSizer } from '../download/read-sizer.js';
 import { builtinReadSize } from '../http/adaptive-batcher.js';
 import { CutoffError, parseJsonResponse, streamText } from '../http/body.js';
 import { FILTERED_FEED_TIMEOUT_FACTOR } from '../http/client.js';

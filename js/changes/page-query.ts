@@ -1,7 +1,7 @@
 // Reads a page of `db.changes()` with several small queries, and filters the rows of each one
 // before it makes the next. A query cannot be cut off, and holds the bodies of all its rows: with
 // `include_docs`, and in the `idb` adapter even without.
-import { ReadSizer } from '../fetcher/read-sizer.js';
+import { ReadSizer } from '../download/read-sizer.js';
 import type { ChangesQuery, ChangesResult } from '../pouchdb/internals.js';
 import { includesDocs, type ChangesOptions } from '../protocol/changes.js';
 import type { Change, Seq } from '../protocol/types.js';

@@ -3,7 +3,7 @@
 import type { ChangesPage } from '../changes/types.js';
 import type { Database } from '../database/database.js';
 import { FastSyncError, isDenial } from '../errors.js';
-import type { DocumentFetcher, FetchJob } from '../fetcher/document-fetcher.js';
+import type { Downloader, FetchJob } from '../download/downloader.js';
 import { isPermanent } from '../http/retry-policy.js';
 import { yieldToEventLoop } from '../platform/environment.js';
 import { docsToLeaves, leavesOf, revisionOf } from '../protocol/revisions.js';
@@ -29,7 +29,7 @@ export interface BatchParams {
   fetchJob: Promise<FetchJob | undefined>;
   context: TransferContext;
   stages: Stages;
-  fetcher: DocumentFetcher;
+  downloader: Downloader;
   signal: AbortSignal;
   /** Tells the pipeline that the batch is finished. */
   onFinish: () => Promise<void>;
@@ -85,9 +85,9 @@ export class Batch {
 
   /** Writes documents that {@link fetch} has returned. A failure is part of the result. */
   async write(docs: Doc[]): Promise<BatchWriteResult> {
-    const { stages, fetcher, signal } = this.#params;
+    const { stages, downloader, signal } = this.#params;
     const { isAssumed } = await this.#params.diff;
-    const downloadStubs = (docsWithStubs: Doc[]) => fetcher.downloadStubs(docsWithStubs);
+    const downloadStubs = (docsWithStubs: Doc[]) => downloader.downloadStubs(docsWithStubs);
     const rawResult = await stages.writer.write({ docs, signal, downloadStubs });
     const result = isAssumed ? await this.#ignoreErrorsOfPresentDocs(docs, rawResult) : rawResult;
 

@@ -1,5 +1,5 @@
 // What the stages of a pipeline have in common.
-import type { FetcherContext } from '../fetcher/types.js';
+import type { FetcherContext } from '../download/types.js';
 import type { BatchLimits } from '../http/adaptive-batcher.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
 

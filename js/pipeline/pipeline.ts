@@ -8,8 +8,8 @@ import { WrappedChangesReader } from '../changes/wrapped-reader.js';
 import type { Database } from '../database/database.js';
 import type { HttpDatabase } from '../database/http-database.js';
 import { RestartRequiredError } from '../errors.js';
-import { DocumentFetcher, type FetchJob } from '../fetcher/document-fetcher.js';
-import { maxBufferBytesOf, maxReadTargetOf } from '../fetcher/read-sizer.js';
+import { Downloader, type FetchJob } from '../download/downloader.js';
+import { maxBufferBytesOf, maxReadTargetOf } from '../download/read-sizer.js';
 import { builtinReadSize } from '../http/adaptive-batcher.js';
 import { isLive } from '../pouchdb/internals.js';
 import { isWrapped } from '../pouchdb/wrappers.js';
@@ -75,7 +75,7 @@ export class Pipeline {
   readonly #context: TransferContext;
   readonly #signal: AbortSignal;
   readonly #isLive: boolean;
-  readonly #fetcher: DocumentFetcher;
+  readonly #downloader: Downloader;
   readonly #filter: (change: Change) => boolean;
   readonly #reader: ChangesReader;
   readonly #shortcuts: DiffShortcuts;
@@ -105,7 +105,7 @@ export class Pipeline {
     this.#isLive = isLive(context.options);
     this.#processedSeq = options.since;
     const { isTargetEmpty } = hints;
-    this.#fetcher = new DocumentFetcher(withoutFeedShare(context), {
+    this.#downloader = new Downloader(withoutFeedShare(context), {
       batcher: stages.readBatcher,
       isTargetEmpty,
       signal,
@@ -204,7 +204,7 @@ export class Pipeline {
       if (!this.#isLive) return;
       isCaughtUp = true;
       this.#shortcuts.markCaughtUp();
-      this.#fetcher.markTargetNonEmpty();
+      this.#downloader.markTargetNonEmpty();
     }
   }
 
@@ -271,7 +271,7 @@ export class Pipeline {
       fetchJob,
       context,
       stages,
-      fetcher: this.#fetcher,
+      downloader: this.#downloader,
       signal,
       onFinish,
     });
@@ -281,7 +281,7 @@ export class Pipeline {
     const revisions = missingRevisionsOf(diff.missing);
     if (revisions.length === 0 || this.#options.isDiffOnly) return undefined;
     if (this.#context.target.isHttp) sortInFeedOrder(revisions, changes);
-    return this.#fetcher.enqueue(revisions);
+    return this.#downloader.enqueue(revisions);
   }
 
   /** Resolves once all batches so far that have one of these documents are finished. */

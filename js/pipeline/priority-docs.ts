@@ -5,8 +5,8 @@
 // others.
 import type { HttpDatabase } from '../database/http-database.js';
 import { badShapeError } from '../errors.js';
-import { DocumentFetcher } from '../fetcher/document-fetcher.js';
-import { maxReadTargetOf } from '../fetcher/read-sizer.js';
+import { Downloader } from '../download/downloader.js';
+import { maxReadTargetOf } from '../download/read-sizer.js';
 import { ACCEPT_JSON, JSON_HEADERS } from '../http/types.js';
 import {
   buildChangesPath,
@@ -113,14 +113,14 @@ async function readChanges(
 
 async function transfer(rows: DocLeaves[], params: PriorityDocsParams): Promise<RevisionRef[]> {
   const { context, stages, recordPulled, signal } = params;
-  const fetcher = new DocumentFetcher(context, {
+  const downloader = new Downloader(context, {
     batcher: stages.readBatcher,
     isTargetEmpty: true,
     signal,
   });
   const [, job] = await Promise.all([
     recordPulled(rows),
-    fetcher.enqueue(missingRevisionsOf(diffWithAllMissing(rows))),
+    downloader.enqueue(missingRevisionsOf(diffWithAllMissing(rows))),
   ]);
   const written: RevisionRef[] = [];
   while (job.hasMore && !signal.aborted) {

@@ -1,6 +1,6 @@
 // The parts of a pipeline that outlive an attempt, so that the next attempt keeps their state, such
 // as the adapted request sizes.
-import { createReadBatcher } from '../fetcher/revision-reader.js';
+import { createReadBatcher } from '../download/simple/revision-reader.js';
 import type { AdaptiveBatcher } from '../http/adaptive-batcher.js';
 import type { TransferContext } from './context.js';
 import { RetryQueue } from './retry-queue.js';

@@ -5,7 +5,7 @@ import {
   prepareUploads,
   suspendMultipartUploads,
   type MultipartUpload,
-} from '../attachments/upload.js';
+} from './upload-encoding.js';
 import type { HttpDatabase } from '../database/http-database.js';
 import { AdaptiveBatcher, BUILTIN_BATCH_SIZE, type BatchLimits } from '../http/adaptive-batcher.js';
 import { isPermanent, retryAfterOf } from '../http/retry-policy.js';

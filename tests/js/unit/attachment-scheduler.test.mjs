@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { AttachmentScheduler } from '../../../js/attachments/scheduler.js';
+import { AttachmentScheduler } from '../../../js/download/attachments/scheduler.js';
 import { Log } from '../../../js/log.js';
 import { StatsCollector } from '../../../js/stats.js';
 import '../../support/virtual-time.mjs';

@@ -3,8 +3,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { BulkDownloader } from '../../../js/attachments/bulk-download.js';
-import { AttachmentScheduler } from '../../../js/attachments/scheduler.js';
+import { BulkDownloader } from '../../../js/download/attachments/bulk-download.js';
+import { AttachmentScheduler } from '../../../js/download/attachments/scheduler.js';
 import { openDatabase } from '../../../js/database/database.js';
 import fastSync from '../../../js/index.js';
 import { Log } from '../../../js/log.js';

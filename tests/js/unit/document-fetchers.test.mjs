@@ -1,4 +1,4 @@
-// Tests the classes in js/fetcher, which download the documents of a replication, against a server
+// Tests the classes in js/download, which download the documents of a replication, against a server
 // with faults. Most tests run with and without the WebAssembly engine. Complete replications are
 // compared in parity/fetcher-parity.test.mjs.
 
@@ -6,11 +6,11 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { openDatabase } from '../../../js/database/database.js';
-import { DocumentFetcher } from '../../../js/fetcher/document-fetcher.js';
-import { loadEngine } from '../../../js/engine/load-engine.js';
-import { WasmFetcher } from '../../../js/fetcher/wasm-fetcher.js';
-import { PouchFetcher } from '../../../js/fetcher/pouch-fetcher.js';
-import { createReadBatcher } from '../../../js/fetcher/revision-reader.js';
+import { Downloader } from '../../../js/download/downloader.js';
+import { loadEngine } from '../../../js/download/engine/load-engine.js';
+import { EngineFetcher } from '../../../js/download/engine/engine-fetcher.js';
+import { SimpleFetcher } from '../../../js/download/simple/simple-fetcher.js';
+import { createReadBatcher } from '../../../js/download/simple/revision-reader.js';
 import { LockoutGuard } from '../../../js/http/lockout-guard.js';
 import fastSync from '../../../js/index.js';
 import { Log } from '../../../js/log.js';
@@ -22,8 +22,8 @@ import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../supp
 import '../../support/virtual-time.mjs';
 
 /** @import { HttpDatabase } from '../../../js/database/http-database.js' */
-/** @import { FetchJob } from '../../../js/fetcher/document-fetcher.js' */
-/** @import { FetcherContext, FetchResult } from '../../../js/fetcher/types.js' */
+/** @import { FetchJob } from '../../../js/download/downloader.js' */
+/** @import { FetcherContext, FetchResult } from '../../../js/download/types.js' */
 /** @import { Doc, RevisionRef } from '../../../js/protocol/types.js' */
 /** @import { Options } from '../../../js/public-types.js' */
 /** @import { Database } from '../../support/fake-couchdb/database.mjs' */
@@ -65,8 +65,8 @@ async function setupDatabases(t, { pluginOptions = {}, user, ...serverOptions } 
 }
 
 /** @param {FetcherOptions} options */
-function createWasmFetcher(options) {
-  return new WasmFetcher({
+function createEngineFetcher(options) {
+  return new EngineFetcher({
     ...options,
     engineClass,
     isTargetEmpty: () => false,
@@ -75,13 +75,13 @@ function createWasmFetcher(options) {
 }
 
 /** @param {FetcherOptions} options */
-function createPouchFetcher(options) {
+function createSimpleFetcher(options) {
   const batcher = createReadBatcher(options);
-  return new PouchFetcher({ ...options, batcher, isTargetEmpty: () => false });
+  return new SimpleFetcher({ ...options, batcher, isTargetEmpty: () => false });
 }
 
 /**
- * Starts to fetch revisions as a replication does: with the engine, and with `PouchFetcher` for the
+ * Starts to fetch revisions as a replication does: with the engine, and with `SimpleFetcher` for the
  * revisions that the engine gives up on.
  *
  * @param {FetcherOptions} options
@@ -90,21 +90,21 @@ function createPouchFetcher(options) {
  */
 async function startJobWithEngine(options, revisions) {
   const batcher = createReadBatcher(options);
-  const fetcher = new DocumentFetcher(options, { batcher, signal: options.signal });
+  const fetcher = new Downloader(options, { batcher, signal: options.signal });
   const job = await fetcher.enqueue(revisions);
   assert.equal(options.stats.snapshot().withoutEngine, null);
   return job;
 }
 
 /**
- * Starts to fetch revisions with `PouchFetcher` alone.
+ * Starts to fetch revisions with `SimpleFetcher` alone.
  *
  * @param {FetcherOptions} options
  * @param {RevisionRef[]} revisions
  * @returns {Promise<FetchJob>}
  */
 async function startJobWithoutEngine(options, revisions) {
-  const fetcher = createPouchFetcher(options);
+  const fetcher = createSimpleFetcher(options);
   fetcher.enqueue(revisions);
   let remainingCount = revisions.length;
   return {
@@ -434,8 +434,8 @@ for (const [variant, startJob] of Object.entries({
 }
 
 for (const [className, createFetcher] of Object.entries({
-  WasmFetcher: createWasmFetcher,
-  PouchFetcher: createPouchFetcher,
+  EngineFetcher: createEngineFetcher,
+  SimpleFetcher: createSimpleFetcher,
 })) {
   test(`${className} returns the queued revisions up to maxCount`, TEST_OPTIONS, async (t) => {
     const { database, options } = await setupDatabases(t, { docs: 300 });
@@ -451,9 +451,9 @@ for (const [className, createFetcher] of Object.entries({
   });
 }
 
-test('WasmFetcher allows next() to be called before enqueue()', TEST_OPTIONS, async (t) => {
+test('EngineFetcher allows next() to be called before enqueue()', TEST_OPTIONS, async (t) => {
   const { database, options } = await setupDatabases(t, { docs: 10 });
-  const fetcher = createWasmFetcher(options);
+  const fetcher = createEngineFetcher(options);
 
   const pendingResult = fetcher.next(20, true);
   fetcher.enqueue(listLeaves(database));
@@ -461,7 +461,7 @@ test('WasmFetcher allows next() to be called before enqueue()', TEST_OPTIONS, as
   assert.equal((await pendingResult).count, 10);
 });
 
-test('WasmFetcher does not time out a request that is still queued', TEST_OPTIONS, async (t) => {
+test('EngineFetcher does not time out a request that is still queued', TEST_OPTIONS, async (t) => {
   const { database, options } = await setupDatabases(t, {
     docs: 1,
     pluginOptions: { stallTimeout: 1000 },
@@ -472,7 +472,7 @@ test('WasmFetcher does not time out a request that is still queued', TEST_OPTION
     await sleep(1200);
     return acquire.call(this, signal);
   });
-  const fetcher = createWasmFetcher(options);
+  const fetcher = createEngineFetcher(options);
 
   fetcher.enqueue(listLeaves(database));
   const { docs } = await fetcher.next(1, true);

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { loadEngine } from '../../../js/engine/load-engine.js';
+import { loadEngine } from '../../../js/download/engine/load-engine.js';
 
 const Engine = await loadEngine();
 

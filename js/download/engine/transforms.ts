@@ -1,12 +1,12 @@
 // Passes documents from the engine through the wrappers of the source's `bulkGet`, such as those of
 // transform-pouch. As with PouchDB's replicator, the wrappers see attachments as stubs.
 import { readAttachment } from '../attachments/stubs.js';
-import { byteLengthOf } from '../platform/binary.js';
-import type { Method, PouchInstance } from '../pouchdb/internals.js';
-import { bulkGetWithHistories, withoutWrappers } from '../pouchdb/wrappers.js';
-import { docsOf } from '../protocol/bulk-get.js';
-import { attachmentsOf, revisionKey, revisionOf } from '../protocol/revisions.js';
-import type { Attachment, Doc } from '../protocol/types.js';
+import { byteLengthOf } from '../../platform/binary.js';
+import type { Method, PouchInstance } from '../../pouchdb/internals.js';
+import { bulkGetWithHistories, withoutWrappers } from '../../pouchdb/wrappers.js';
+import { docsOf } from '../../protocol/bulk-get.js';
+import { attachmentsOf, revisionKey, revisionOf } from '../../protocol/revisions.js';
+import type { Attachment, Doc } from '../../protocol/types.js';
 
 type DataByName = Map<string, Attachment['data']>;
 

@@ -3,17 +3,17 @@
 // The engine decides the size, concurrency and retries of the requests, and restores their order.
 // Unlike in a replication, the caller's options fix the query, and the server's results are
 // returned as they are, including those for missing revisions.
-import type { RevisionResult } from '../../pkg/engine.js';
-import type { HttpDatabase } from '../database/http-database.js';
-import { EngineSession } from '../engine/engine-session.js';
-import { createHost, type EngineRequest } from '../engine/host.js';
-import { loadEngine } from '../engine/load-engine.js';
-import { decodeBase64 } from '../platform/binary.js';
-import type { BulkGetQuery } from '../pouchdb/internals.js';
-import { docsOf, isBulkGetResult, type RawBulkGetResult } from '../protocol/bulk-get.js';
-import type { BulkGetResponse, BulkGetResult } from '../protocol/types.js';
-import type { StatsCollector } from '../stats.js';
-import { createAbortController } from '../util/async.js';
+import type { RevisionResult } from '../../../pkg/engine.js';
+import type { HttpDatabase } from '../../database/http-database.js';
+import { EngineSession } from './engine-session.js';
+import { createHost, type EngineRequest } from './host.js';
+import { loadEngine } from './load-engine.js';
+import { decodeBase64 } from '../../platform/binary.js';
+import type { BulkGetQuery } from '../../pouchdb/internals.js';
+import { docsOf, isBulkGetResult, type RawBulkGetResult } from '../../protocol/bulk-get.js';
+import type { BulkGetResponse, BulkGetResult } from '../../protocol/types.js';
+import type { StatsCollector } from '../../stats.js';
+import { createAbortController } from '../../util/async.js';
 
 /** The options that become query parameters, in the order of `bulkGet` in pouchdb-adapter-http. */
 const QUERY_OPTIONS = ['revs', 'attachments', 'latest'] as const;

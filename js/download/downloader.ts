@@ -2,7 +2,7 @@
 // WebAssembly is available. Otherwise, and for revisions that the engine gives up on, it uses the
 // requests of PouchDB's built-in replicator.
 import type { HttpDatabase } from '../database/http-database.js';
-import { loadEngine } from '../engine/load-engine.js';
+import { loadEngine } from './engine/load-engine.js';
 import { messageOf, RestartRequiredError } from '../errors.js';
 import type { AdaptiveBatcher } from '../http/adaptive-batcher.js';
 import { hasWebAssembly } from '../platform/environment.js';
@@ -10,17 +10,17 @@ import { keepsDataOfStubs } from '../pouchdb/attachment-storage.js';
 import { isWrapped } from '../pouchdb/wrappers.js';
 import type { Doc, RevisionRef } from '../protocol/types.js';
 import { throwIfAborted } from '../util/async.js';
-import { PouchFetcher } from './pouch-fetcher.js';
-import { applyBulkGetWrappers } from './transforms.js';
+import { SimpleFetcher } from './simple/simple-fetcher.js';
+import { applyBulkGetWrappers } from './engine/transforms.js';
 import type { FetcherContext, FetchResult } from './types.js';
-import { WasmFetcher } from './wasm-fetcher.js';
+import { EngineFetcher } from './engine/engine-fetcher.js';
 
 /**
  * The methods of the source that the engine bypasses. If the app replaces one, it must be called.
  */
 const BYPASSED_METHODS = ['get', 'bulkGet', 'getAttachment'] as const;
 
-export interface DocumentFetcherOptions {
+export interface DownloaderOptions {
   /** From `createReadBatcher`. */
   batcher: AdaptiveBatcher;
   /** Nothing was ever written to the target, so it is not searched for attachments. */
@@ -31,7 +31,7 @@ export interface DocumentFetcherOptions {
   signal: AbortSignal;
 }
 
-/** The revisions of one call of {@link DocumentFetcher.enqueue}. */
+/** The revisions of one call of {@link Downloader.enqueue}. */
 export interface FetchJob {
   readonly hasMore: boolean;
   /**
@@ -45,47 +45,47 @@ export interface FetchJob {
   next(waitForAll: boolean): Promise<FetchResult>;
 }
 
-export class DocumentFetcher {
+export class Downloader {
   readonly #context: FetcherContext;
-  readonly #options: DocumentFetcherOptions;
+  readonly #options: DownloaderOptions;
   /** Resolves with `undefined` if the engine cannot be used. */
-  readonly #wasmFetcher: Promise<WasmFetcher | undefined>;
-  readonly #pouchFetcher: PouchFetcher;
+  readonly #engineFetcher: Promise<EngineFetcher | undefined>;
+  readonly #simpleFetcher: SimpleFetcher;
   #isTargetEmpty: boolean;
   /** Revisions that the engine has given up on, and that the fallback has not delivered yet. */
   #fallbackCount = 0;
 
   /** Starts to load the engine, so that it is ready when the first changes have been read. */
-  constructor(context: FetcherContext, options: DocumentFetcherOptions) {
+  constructor(context: FetcherContext, options: DownloaderOptions) {
     const { source } = context;
     const { batcher, signal } = options;
     this.#context = context;
     this.#options = options;
     this.#isTargetEmpty = options.isTargetEmpty ?? false;
     const isTargetEmpty = () => this.#isTargetEmpty;
-    this.#pouchFetcher = new PouchFetcher({ ...context, batcher, signal, isTargetEmpty });
+    this.#simpleFetcher = new SimpleFetcher({ ...context, batcher, signal, isTargetEmpty });
     if (source.isRemote && !source.isHttp) {
       context.stats.recordEngineFallback("the adapter is not known to be PouchDB's own");
     }
-    this.#wasmFetcher = source.isHttp
-      ? this.#tryCreateWasmFetcher(source)
+    this.#engineFetcher = source.isHttp
+      ? this.#tryCreateEngineFetcher(source)
       : Promise.resolve(undefined);
   }
 
   /** Queues revisions, and starts to prefetch them. */
   async enqueue(revisions: readonly RevisionRef[]): Promise<FetchJob> {
-    const wasmFetcher = await this.#wasmFetcher;
+    const engineFetcher = await this.#engineFetcher;
     throwIfAborted(this.#options.signal);
-    (wasmFetcher ?? this.#pouchFetcher).enqueue(revisions);
+    (engineFetcher ?? this.#simpleFetcher).enqueue(revisions);
     let remainingCount = revisions.length;
     return {
       get hasMore() {
         return remainingCount > 0;
       },
       next: async (waitForAll) => {
-        const result = wasmFetcher
-          ? await this.#nextWithFallback(wasmFetcher, remainingCount, waitForAll)
-          : await this.#pouchFetcher.next(remainingCount, waitForAll);
+        const result = engineFetcher
+          ? await this.#nextWithFallback(engineFetcher, remainingCount, waitForAll)
+          : await this.#simpleFetcher.next(remainingCount, waitForAll);
         remainingCount -= result.count;
         return result;
       },
@@ -104,15 +104,15 @@ export class DocumentFetcher {
    * @returns Whether there were any.
    */
   async downloadStubs(docs: Doc[]): Promise<boolean> {
-    const wasmFetcher = await this.#wasmFetcher;
-    if (await wasmFetcher?.downloadStubs(docs)) return true;
-    return this.#pouchFetcher.restoreLostAttachments(docs);
+    const engineFetcher = await this.#engineFetcher;
+    if (await engineFetcher?.downloadStubs(docs)) return true;
+    return this.#simpleFetcher.restoreLostAttachments(docs);
   }
 
   /** Never rejects. It resolves with `undefined` if the engine cannot be used. */
-  async #tryCreateWasmFetcher(source: HttpDatabase): Promise<WasmFetcher | undefined> {
+  async #tryCreateEngineFetcher(source: HttpDatabase): Promise<EngineFetcher | undefined> {
     try {
-      return await this.#createWasmFetcher(source);
+      return await this.#createEngineFetcher(source);
     } catch (error) {
       const reason = messageOf(error);
       this.#context.stats.recordEngineFallback(reason);
@@ -122,7 +122,7 @@ export class DocumentFetcher {
   }
 
   /** Returns `undefined` if the signal aborts while the engine is loading. */
-  async #createWasmFetcher(source: HttpDatabase): Promise<WasmFetcher | undefined> {
+  async #createEngineFetcher(source: HttpDatabase): Promise<EngineFetcher | undefined> {
     const { signal, needsAllData = false } = this.#options;
     const reason = this.#whyEngineIsUnusable();
     if (reason) throw new Error(reason);
@@ -132,7 +132,7 @@ export class DocumentFetcher {
     // Wrappers expect to see the data of all attachments.
     const hasWrappers = isWrapped(source.pouch, 'bulkGet') || isWrapped(target.pouch, 'bulkDocs');
     const acceptsStubs = keepsDataOfStubs(target.pouch) && target.isUnmodified('bulkDocs');
-    return new WasmFetcher({
+    return new EngineFetcher({
       ...this.#context,
       engineClass,
       source,
@@ -149,7 +149,7 @@ export class DocumentFetcher {
   }
 
   async #nextWithFallback(
-    wasmFetcher: WasmFetcher,
+    engineFetcher: EngineFetcher,
     maxCount: number,
     waitForAll: boolean,
   ): Promise<FetchResult> {
@@ -158,12 +158,12 @@ export class DocumentFetcher {
     if (reason) throw new RestartRequiredError(reason);
 
     if (this.#fallbackCount === 0) {
-      const { abandoned, ...result } = await wasmFetcher.next(maxCount, waitForAll);
+      const { abandoned, ...result } = await engineFetcher.next(maxCount, waitForAll);
       throwIfAborted(this.#options.signal);
       if (abandoned.length > 0) this.#handOverToFallback(abandoned);
       if (result.count > 0) return this.#applyWrappers(result);
     }
-    const result = await this.#pouchFetcher.next(this.#fallbackCount, waitForAll);
+    const result = await this.#simpleFetcher.next(this.#fallbackCount, waitForAll);
     this.#fallbackCount -= result.count;
     return result;
   }
@@ -174,7 +174,7 @@ export class DocumentFetcher {
     );
     this.#fallbackCount = revisions.length;
     this.#options.batcher.degrade();
-    this.#pouchFetcher.enqueue(revisions);
+    this.#simpleFetcher.enqueue(revisions);
   }
 
   /** Only the engine's documents need this. The fallback calls `bulkGet` with its wrappers. */

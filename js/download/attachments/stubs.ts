@@ -1,9 +1,9 @@
 // Helpers for the entries of a document's `_attachments`.
-import type { Database } from '../database/database.js';
-import { findUnreadableAttachments } from '../pouchdb/attachment-storage.js';
-import type { PouchInstance } from '../pouchdb/internals.js';
-import type { BinaryData } from '../platform/binary.js';
-import type { Attachment, Doc } from '../protocol/types.js';
+import type { Database } from '../../database/database.js';
+import { findUnreadableAttachments } from '../../pouchdb/attachment-storage.js';
+import type { PouchInstance } from '../../pouchdb/internals.js';
+import type { BinaryData } from '../../platform/binary.js';
+import type { Attachment, Doc } from '../../protocol/types.js';
 import type { ReceivedData } from './integrity.js';
 
 /** Data that was read for stubs, and is not yet stored in them. */

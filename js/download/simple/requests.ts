@@ -1,22 +1,22 @@
 // The requests that fetch documents without the engine: the two of PouchDB's built-in replicator,
 // and a cheaper one for CouchDB.
-import type { HttpDatabase } from '../database/http-database.js';
-import { badShapeError, inspectError, isMissingRevision, requestError } from '../errors.js';
-import { CutoffError } from '../http/body.js';
-import { WRONG_PASSWORD_REASON } from '../http/client.js';
-import { hasErrorClass, isPermanent } from '../http/retry-policy.js';
-import { ACCEPT_JSON } from '../http/types.js';
+import type { HttpDatabase } from '../../database/http-database.js';
+import { badShapeError, inspectError, isMissingRevision, requestError } from '../../errors.js';
+import { CutoffError } from '../../http/body.js';
+import { WRONG_PASSWORD_REASON } from '../../http/client.js';
+import { hasErrorClass, isPermanent } from '../../http/retry-policy.js';
+import { ACCEPT_JSON } from '../../http/types.js';
 import {
   docsOf,
   isBulkGetResult,
   matchByDocument,
   ONE_REPLICA_BULK_GET_PATH,
-} from '../protocol/bulk-get.js';
-import { documentPath, hasSafeDocumentPath } from '../protocol/paths.js';
-import { descendsFrom, generationOf } from '../protocol/revisions.js';
-import type { BulkGetResponse, BulkGetResult, RevisionRef } from '../protocol/types.js';
-import { isArray, isArrayOf } from '../util/guards.js';
-import { totalJsonLength } from '../util/json.js';
+} from '../../protocol/bulk-get.js';
+import { documentPath, hasSafeDocumentPath } from '../../protocol/paths.js';
+import { descendsFrom, generationOf } from '../../protocol/revisions.js';
+import type { BulkGetResponse, BulkGetResult, RevisionRef } from '../../protocol/types.js';
+import { isArray, isArrayOf } from '../../util/guards.js';
+import { totalJsonLength } from '../../util/json.js';
 
 const OPERATION = 'Fetching documents';
 

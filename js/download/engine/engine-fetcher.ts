@@ -2,24 +2,24 @@
 //
 // The engine plans the requests, and gives up on revisions that keep failing. It identifies a
 // revision by its index in the order of queueing. This class holds the IDs and the documents.
-import type { BulkGetParams, RevisionResult } from '../../pkg/engine.js';
+import type { BulkGetParams, RevisionResult } from '../../../pkg/engine.js';
 import { AttachmentResolver } from '../attachments/resolver.js';
 import { AttachmentScheduler, shouldShareSlots } from '../attachments/scheduler.js';
-import type { HttpDatabase } from '../database/http-database.js';
-import { EngineSession } from '../engine/engine-session.js';
-import { createHost, type EngineRequest } from '../engine/host.js';
-import type { EngineClass } from '../engine/load-engine.js';
-import { DEFAULT_CONCURRENCY } from '../options.js';
+import type { HttpDatabase } from '../../database/http-database.js';
+import { EngineSession } from './engine-session.js';
+import { createHost, type EngineRequest } from './host.js';
+import type { EngineClass } from './load-engine.js';
+import { DEFAULT_CONCURRENCY } from '../../options.js';
 import {
   matchOneToOne,
   type RawBulkGetResult,
   type RevisionOutcome,
-} from '../protocol/bulk-get.js';
-import { attachmentsOf } from '../protocol/revisions.js';
-import type { Doc, RevisionRef } from '../protocol/types.js';
-import type { FetcherContext, FetchResult } from './types.js';
+} from '../../protocol/bulk-get.js';
+import { attachmentsOf } from '../../protocol/revisions.js';
+import type { Doc, RevisionRef } from '../../protocol/types.js';
+import type { FetcherContext, FetchResult } from '../types.js';
 
-export interface WasmFetcherOptions extends FetcherContext {
+export interface EngineFetcherOptions extends FetcherContext {
   engineClass: EngineClass;
   source: HttpDatabase;
   /** While this returns true, the target is not searched for attachments. */
@@ -29,14 +29,14 @@ export interface WasmFetcherOptions extends FetcherContext {
   signal: AbortSignal;
 }
 
-export interface WasmFetchResult extends FetchResult {
+export interface EngineFetchResult extends FetchResult {
   /**
    * Revisions that the engine has given up on. They are not included in `count`, which may be 0.
    */
   abandoned: RevisionRef[];
 }
 
-export class WasmFetcher {
+export class EngineFetcher {
   readonly #session: EngineSession;
   readonly #attachments: AttachmentResolver;
   /** The revisions that are queued and not yet delivered. */
@@ -47,7 +47,7 @@ export class WasmFetcher {
   /** The revisions that a response has said nothing about. */
   readonly #omittedIndexes = new Set<number>();
 
-  constructor(options: WasmFetcherOptions) {
+  constructor(options: EngineFetcherOptions) {
     const { engineClass, source, pluginOptions, stats, log, signal } = options;
     const scheduler = new AttachmentScheduler({
       maxConcurrency: pluginOptions.concurrency ?? DEFAULT_CONCURRENCY,
@@ -79,7 +79,7 @@ export class WasmFetcher {
    *   result is returned as soon as it is worth a write.
    * @throws if the source rejects the password, the engine traps, or the signal aborts.
    */
-  async next(maxCount: number, waitForAll: boolean): Promise<WasmFetchResult> {
+  async next(maxCount: number, waitForAll: boolean): Promise<EngineFetchResult> {
     const batch = await this.#session.nextBatch(maxCount, waitForAll);
     const isOmitted = (index: number) => this.#omittedIndexes.has(index);
     const missingIndexes = batch.missing.filter((index) => !isOmitted(index));

@@ -3,14 +3,14 @@
 // Most attachment data arrives with the documents in a multipart response. For the remaining stubs,
 // either the target already has the data, or it is downloaded separately.
 import pMap from 'p-map';
-import type { Database } from '../database/database.js';
-import type { HttpDatabase } from '../database/http-database.js';
-import { inspectError, isMissingRevision, requestError, summarizeError } from '../errors.js';
-import type { Log } from '../log.js';
-import { attachmentsOf, generationOf } from '../protocol/revisions.js';
-import type { Attachment, BulkGetEntry, Doc } from '../protocol/types.js';
-import type { StatsCollector } from '../stats.js';
-import { createAbortController, onAbort } from '../util/async.js';
+import type { Database } from '../../database/database.js';
+import type { HttpDatabase } from '../../database/http-database.js';
+import { inspectError, isMissingRevision, requestError, summarizeError } from '../../errors.js';
+import type { Log } from '../../log.js';
+import { attachmentsOf, generationOf } from '../../protocol/revisions.js';
+import type { Attachment, BulkGetEntry, Doc } from '../../protocol/types.js';
+import type { StatsCollector } from '../../stats.js';
+import { createAbortController, onAbort } from '../../util/async.js';
 import type { AttachmentBuffer } from './buffer.js';
 import { AttachmentDownload } from './download.js';
 import { receiveBase64, type ReceivedData } from './integrity.js';

@@ -4,15 +4,15 @@ import { BulkDownloader } from '../attachments/bulk-download.js';
 import { fetchAttachmentsIndividually } from '../attachments/fetch-individually.js';
 import { restoreLostAttachments } from '../attachments/restore.js';
 import { AttachmentScheduler } from '../attachments/scheduler.js';
-import type { AdaptiveBatcher } from '../http/adaptive-batcher.js';
-import { DEFAULT_CONCURRENCY } from '../options.js';
-import { isWrapped } from '../pouchdb/wrappers.js';
-import { attachmentsOf, revisionOf } from '../protocol/revisions.js';
-import type { Doc, RevisionRef } from '../protocol/types.js';
-import { awaitLater, throwIfAborted } from '../util/async.js';
-import { maxBufferBytesOf, maxReadTargetOf, ReadSizer } from './read-sizer.js';
+import type { AdaptiveBatcher } from '../../http/adaptive-batcher.js';
+import { DEFAULT_CONCURRENCY } from '../../options.js';
+import { isWrapped } from '../../pouchdb/wrappers.js';
+import { attachmentsOf, revisionOf } from '../../protocol/revisions.js';
+import type { Doc, RevisionRef } from '../../protocol/types.js';
+import { awaitLater, throwIfAborted } from '../../util/async.js';
+import { maxBufferBytesOf, maxReadTargetOf, ReadSizer } from '../read-sizer.js';
 import { revisionError, RevisionReader, type RevisionRead } from './revision-reader.js';
-import type { FetcherContext, FetchResult } from './types.js';
+import type { FetcherContext, FetchResult } from '../types.js';
 
 /** Revisions in one read. A page of 1,000 changes is then spread over all parallel reads. */
 const MAX_REVISIONS_PER_READ = 250;
@@ -26,7 +26,7 @@ const MAX_ATTACHMENT_BYTES_PER_RESULT = 5_000_000;
 /** Parallel attachment requests. No engine request is in flight, so there is room for one more. */
 const DEFAULT_ATTACHMENT_CONCURRENCY = DEFAULT_CONCURRENCY + 1;
 
-export interface PouchFetcherOptions extends FetcherContext {
+export interface SimpleFetcherOptions extends FetcherContext {
   batcher: AdaptiveBatcher;
   /** While this returns true, the target is not searched for attachments. */
   isTargetEmpty: () => boolean;
@@ -43,8 +43,8 @@ interface Segment {
   outcomes?: RevisionRead[];
 }
 
-export class PouchFetcher {
-  readonly #options: PouchFetcherOptions;
+export class SimpleFetcher {
+  readonly #options: SimpleFetcherOptions;
   readonly #reader: RevisionReader;
   readonly #scheduler: AttachmentScheduler;
   readonly #bulkDownloader: BulkDownloader | undefined;
@@ -57,7 +57,7 @@ export class PouchFetcher {
   /** The size of the result that is being collected or written, including its attachments. */
   #deliveredBytes = 0;
 
-  constructor(options: PouchFetcherOptions) {
+  constructor(options: SimpleFetcherOptions) {
     const { source, pluginOptions, stats, log, batcher, signal } = options;
     this.#options = options;
     this.#reader = new RevisionReader(options, batcher, signal);

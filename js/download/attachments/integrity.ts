@@ -3,14 +3,14 @@
 // Data that does not match its stub is either damaged, or the stub describes other bytes: the
 // server may store them compressed without saying so, or a proxy or the app's `fetch` may decrypt
 // them. A second download tells these apart, because damage does not recur in the same place.
-import type { HttpDatabase } from '../database/http-database.js';
-import type { Log } from '../log.js';
-import { base64ToBytes, byteLengthOf, concatBinary, readBytes } from '../platform/binary.js';
-import type { BinaryData, Bytes } from '../platform/binary.js';
-import { Md5 } from '../platform/md5.js';
-import type { PouchInstance } from '../pouchdb/internals.js';
-import type { Attachment } from '../protocol/types.js';
-import { whenSettled } from '../util/async.js';
+import type { HttpDatabase } from '../../database/http-database.js';
+import type { Log } from '../../log.js';
+import { base64ToBytes, byteLengthOf, concatBinary, readBytes } from '../../platform/binary.js';
+import type { BinaryData, Bytes } from '../../platform/binary.js';
+import { Md5 } from '../../platform/md5.js';
+import type { PouchInstance } from '../../pouchdb/internals.js';
+import type { Attachment } from '../../protocol/types.js';
+import { whenSettled } from '../../util/async.js';
 
 /** The downloads of one attachment: enough for a damaged one, and for two that agree. */
 const MAX_DOWNLOADS = 3;

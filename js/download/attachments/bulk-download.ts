@@ -3,12 +3,12 @@
 //
 // JSON needs fewer requests than GETs, but more bytes: it repeats the document, and its data is in
 // base64 and never compressed. The measured speed decides for which documents that pays off.
-import type { HttpDatabase } from '../database/http-database.js';
-import { BUILTIN_BATCH_SIZE } from '../http/adaptive-batcher.js';
-import { isNodeBuild } from '../platform/environment.js';
-import { docsOf, parseBulkGetResults } from '../protocol/bulk-get.js';
-import { attachmentsOf, revisionOf } from '../protocol/revisions.js';
-import type { Doc } from '../protocol/types.js';
+import type { HttpDatabase } from '../../database/http-database.js';
+import { BUILTIN_BATCH_SIZE } from '../../http/adaptive-batcher.js';
+import { isNodeBuild } from '../../platform/environment.js';
+import { docsOf, parseBulkGetResults } from '../../protocol/bulk-get.js';
+import { attachmentsOf, revisionOf } from '../../protocol/revisions.js';
+import type { Doc } from '../../protocol/types.js';
 import { receiveBase64 } from './integrity.js';
 import type { AttachmentScheduler } from './scheduler.js';
 import type { DataByStub } from './stubs.js';

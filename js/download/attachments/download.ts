@@ -2,8 +2,13 @@
 //
 // Each attachment has its own GET, as in PouchDB. If a proxy may have altered its path, or has
 // altered the response, the revision is requested as JSON with all attachments inline.
-import type { HttpDatabase } from '../database/http-database.js';
-import { isLoginFailure, isMissingRevision, requestError, type RequestContext } from '../errors.js';
+import type { HttpDatabase } from '../../database/http-database.js';
+import {
+  isLoginFailure,
+  isMissingRevision,
+  requestError,
+  type RequestContext,
+} from '../../errors.js';
 import {
   bodyOf,
   parseJsonResponse,
@@ -11,23 +16,28 @@ import {
   readText,
   responseError,
   streamText,
-} from '../http/body.js';
-import { isThrottled, MIN_BYTES_PER_MS } from '../http/retry-policy.js';
-import { getHeader, JSON_HEADERS, type HttpResponse, type RequestSettings } from '../http/types.js';
-import { byteLengthOf, isBytes, type BinaryData } from '../platform/binary.js';
-import { isNodeBuild } from '../platform/environment.js';
-import { isDoc, isRawBulkGetResult } from '../protocol/bulk-get.js';
+} from '../../http/body.js';
+import { isThrottled, MIN_BYTES_PER_MS } from '../../http/retry-policy.js';
+import {
+  getHeader,
+  JSON_HEADERS,
+  type HttpResponse,
+  type RequestSettings,
+} from '../../http/types.js';
+import { byteLengthOf, isBytes, type BinaryData } from '../../platform/binary.js';
+import { isNodeBuild } from '../../platform/environment.js';
+import { isDoc, isRawBulkGetResult } from '../../protocol/bulk-get.js';
 import {
   attachmentPath,
   documentPath,
   hasAttachmentPath,
   hasSafeAttachmentPath,
   hasSafeDocumentPath,
-} from '../protocol/paths.js';
-import { attachmentsOf } from '../protocol/revisions.js';
-import type { Attachment, BulkGetRow, Doc } from '../protocol/types.js';
-import type { StatsCollector } from '../stats.js';
-import { getString, isArray } from '../util/guards.js';
+} from '../../protocol/paths.js';
+import { attachmentsOf } from '../../protocol/revisions.js';
+import type { Attachment, BulkGetRow, Doc } from '../../protocol/types.js';
+import type { StatsCollector } from '../../stats.js';
+import { getString, isArray } from '../../util/guards.js';
 import { AttachmentBuffer } from './buffer.js';
 import {
   computeDigest,

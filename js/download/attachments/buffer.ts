@@ -1,11 +1,11 @@
 // Collects the bytes of one attachment as they arrive, checks them against the document's stub, and
 // converts them to the form that PouchDB stores.
-import { allocateBuffer, byteLengthOf, concatBinary } from '../platform/binary.js';
-import type { BinaryData, Bytes } from '../platform/binary.js';
-import { isNodeBuild } from '../platform/environment.js';
-import { gunzip } from '../platform/gzip.js';
-import { Md5 } from '../platform/md5.js';
-import type { Attachment } from '../protocol/types.js';
+import { allocateBuffer, byteLengthOf, concatBinary } from '../../platform/binary.js';
+import type { BinaryData, Bytes } from '../../platform/binary.js';
+import { isNodeBuild } from '../../platform/environment.js';
+import { gunzip } from '../../platform/gzip.js';
+import { Md5 } from '../../platform/md5.js';
+import type { Attachment } from '../../protocol/types.js';
 import { findMismatch, finishDigest, type ReceivedData } from './integrity.js';
 
 /** In browsers, chunks move into a `Blob` at this size, because a `Blob` can be kept on disk. */

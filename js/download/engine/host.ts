@@ -2,24 +2,24 @@
 //
 // The engine only sees the indexes and sizes of revisions. IDs and bodies stay in JavaScript,
 // because another JSON parser could change large integers, lone surrogates or the order of keys.
-import type { BulkGetParams, Host, ResponseLike, RevisionResult } from '../../pkg/engine.js';
+import type { BulkGetParams, Host, ResponseLike, RevisionResult } from '../../../pkg/engine.js';
 import { AttachmentBuffer } from '../attachments/buffer.js';
 import type { AttachmentResolver } from '../attachments/resolver.js';
-import type { HttpDatabase } from '../database/http-database.js';
-import { readChunks, streamText } from '../http/body.js';
-import type { HttpResponse } from '../http/types.js';
-import { createTextDecoder, isBytes, type Bytes } from '../platform/binary.js';
-import { yieldToEventLoop } from '../platform/environment.js';
-import { startTimeout } from '../platform/timers.js';
+import type { HttpDatabase } from '../../database/http-database.js';
+import { readChunks, streamText } from '../../http/body.js';
+import type { HttpResponse } from '../../http/types.js';
+import { createTextDecoder, isBytes, type Bytes } from '../../platform/binary.js';
+import { yieldToEventLoop } from '../../platform/environment.js';
+import { startTimeout } from '../../platform/timers.js';
 import {
   docsOf,
   isRawBulkGetResult,
   parseBulkGetResults,
   type RawBulkGetResult,
-} from '../protocol/bulk-get.js';
-import type { BulkGetEntry } from '../protocol/types.js';
-import type { StatsCollector } from '../stats.js';
-import { getProperty, isArray, isRecord } from '../util/guards.js';
+} from '../../protocol/bulk-get.js';
+import type { BulkGetEntry } from '../../protocol/types.js';
+import type { StatsCollector } from '../../stats.js';
+import { getProperty, isArray, isRecord } from '../../util/guards.js';
 import { onTrap } from './trap-guard.js';
 
 /** The JavaScript side of one `_bulk_get` request of the engine. */

@@ -1,15 +1,15 @@
 // Owns one `Engine` object: configures it for a source database, converts its errors, and frees it.
-import type { CompletedBatch, Engine, EngineConfig } from '../../pkg/engine.js';
-import type { HttpDatabase } from '../database/http-database.js';
-import { inspectError, messageOf, RestartRequiredError } from '../errors.js';
-import { BUILTIN_BATCH_SIZE } from '../http/adaptive-batcher.js';
-import { WRONG_PASSWORD_REASON, wrongPasswordError } from '../http/client.js';
-import { DEFAULT_CONCURRENCY } from '../options.js';
-import { canGunzip } from '../platform/gzip.js';
-import { averageDocBytes } from '../protocol/database-info.js';
-import type { Options } from '../public-types.js';
-import type { EngineStats, StatsCollector } from '../stats.js';
-import { onAbort, throwIfAborted } from '../util/async.js';
+import type { CompletedBatch, Engine, EngineConfig } from '../../../pkg/engine.js';
+import type { HttpDatabase } from '../../database/http-database.js';
+import { inspectError, messageOf, RestartRequiredError } from '../../errors.js';
+import { BUILTIN_BATCH_SIZE } from '../../http/adaptive-batcher.js';
+import { WRONG_PASSWORD_REASON, wrongPasswordError } from '../../http/client.js';
+import { DEFAULT_CONCURRENCY } from '../../options.js';
+import { canGunzip } from '../../platform/gzip.js';
+import { averageDocBytes } from '../../protocol/database-info.js';
+import type { Options } from '../../public-types.js';
+import type { EngineStats, StatsCollector } from '../../stats.js';
+import { onAbort, throwIfAborted } from '../../util/async.js';
 import type { EngineHost } from './host.js';
 import type { EngineClass } from './load-engine.js';
 import { hasTrapped, rejectOnTrap } from './trap-guard.js';

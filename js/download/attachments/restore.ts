@@ -1,9 +1,9 @@
 // Fetches attachment data that a local database has lost, and puts it back.
 // pouchdb/attachment-storage.ts explains how it gets lost.
-import type { Database } from '../database/database.js';
-import { findLostAttachments, restoreAttachment } from '../pouchdb/attachment-storage.js';
-import { attachmentsOf } from '../protocol/revisions.js';
-import type { Doc } from '../protocol/types.js';
+import type { Database } from '../../database/database.js';
+import { findLostAttachments, restoreAttachment } from '../../pouchdb/attachment-storage.js';
+import { attachmentsOf } from '../../protocol/revisions.js';
+import type { Doc } from '../../protocol/types.js';
 import { fetchAttachmentsIndividually, type IndividualFetchOptions } from './fetch-individually.js';
 import { computeDigest } from './integrity.js';
 

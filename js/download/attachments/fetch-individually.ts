@@ -1,14 +1,14 @@
 // Adds the attachment data to documents that were fetched without the engine. As in PouchDB, each
 // attachment is read with a request or call of its own, unless the target has it or it arrives in
 // bulk.
-import type { Database } from '../database/database.js';
-import { FastSyncError, isLoginFailure, isMissingRevision } from '../errors.js';
-import { isThrottled } from '../http/retry-policy.js';
-import type { BinaryData } from '../platform/binary.js';
-import { hasSafeDocumentPath } from '../protocol/paths.js';
-import { attachmentsOf } from '../protocol/revisions.js';
-import type { Attachment, Doc } from '../protocol/types.js';
-import type { StatsCollector } from '../stats.js';
+import type { Database } from '../../database/database.js';
+import { FastSyncError, isLoginFailure, isMissingRevision } from '../../errors.js';
+import { isThrottled } from '../../http/retry-policy.js';
+import type { BinaryData } from '../../platform/binary.js';
+import { hasSafeDocumentPath } from '../../protocol/paths.js';
+import { attachmentsOf } from '../../protocol/revisions.js';
+import type { Attachment, Doc } from '../../protocol/types.js';
+import type { StatsCollector } from '../../stats.js';
 import type { BulkDownloader } from './bulk-download.js';
 import { AttachmentDownload } from './download.js';
 import { isTransient, type AttachmentScheduler } from './scheduler.js';

@@ -1,20 +1,20 @@
 // Limits and retries the requests for single attachments. The concurrency grows by one for each
 // round of successful requests, and halves after a failure.
-import type { Database } from '../database/database.js';
-import { inspectError } from '../errors.js';
+import type { Database } from '../../database/database.js';
+import { inspectError } from '../../errors.js';
 import {
   backoffDelay,
   classifyError,
   isTimeout,
   MAX_RETRY_DELAY_MS,
   retryAfterOf,
-} from '../http/retry-policy.js';
-import type { Log } from '../log.js';
-import { startInterval } from '../platform/timers.js';
-import type { Options } from '../public-types.js';
-import type { StatsCollector } from '../stats.js';
-import { cancelledError, sleep } from '../util/async.js';
-import { Limiter } from '../util/limiter.js';
+} from '../../http/retry-policy.js';
+import type { Log } from '../../log.js';
+import { startInterval } from '../../platform/timers.js';
+import type { Options } from '../../public-types.js';
+import type { StatsCollector } from '../../stats.js';
+import { cancelledError, sleep } from '../../util/async.js';
+import { Limiter } from '../../util/limiter.js';
 
 /** Tries after a network error or throttling. The delays between them add up to about 16 s. */
 const MAX_TRIES = 6;

@@ -1,37 +1,43 @@
 // Reads revisions with attachment stubs the way PouchDB's built-in replicator does: with `bulkGet`,
 // and from a server on which that fails, with one GET for each document. CouchDB is first asked for
 // the answer of one replica.
-import { UNSUPPORTED_FEATURE_TTL_MS } from '../database/capabilities.js';
-import type { Database } from '../database/database.js';
-import type { HttpDatabase } from '../database/http-database.js';
-import { FastSyncError, hasStatus, inspectError, requestError, summarizeError } from '../errors.js';
+import { UNSUPPORTED_FEATURE_TTL_MS } from '../../database/capabilities.js';
+import type { Database } from '../../database/database.js';
+import type { HttpDatabase } from '../../database/http-database.js';
+import {
+  FastSyncError,
+  hasStatus,
+  inspectError,
+  requestError,
+  summarizeError,
+} from '../../errors.js';
 import {
   AdaptiveBatcher,
   BUILTIN_BATCH_SIZE,
   type BatchLimits,
   type BatchResult,
-} from '../http/adaptive-batcher.js';
-import { WRONG_PASSWORD_REASON } from '../http/client.js';
-import { isPermanent, isTimeout, responseStatusOf, retryAfterOf } from '../http/retry-policy.js';
-import type { PouchInstance } from '../pouchdb/internals.js';
-import { bulkGetWithHistories, isWrapped } from '../pouchdb/wrappers.js';
-import { matchByDocument, type RevisionOutcome } from '../protocol/bulk-get.js';
+} from '../../http/adaptive-batcher.js';
+import { WRONG_PASSWORD_REASON } from '../../http/client.js';
+import { isPermanent, isTimeout, responseStatusOf, retryAfterOf } from '../../http/retry-policy.js';
+import type { PouchInstance } from '../../pouchdb/internals.js';
+import { bulkGetWithHistories, isWrapped } from '../../pouchdb/wrappers.js';
+import { matchByDocument, type RevisionOutcome } from '../../protocol/bulk-get.js';
 import type {
   BulkGetEntry,
   BulkGetResult,
   BulkGetRow,
   Doc,
   RevisionRef,
-} from '../protocol/types.js';
-import type { ErrorCode } from '../public-types.js';
-import { totalJsonLength } from '../util/json.js';
+} from '../../protocol/types.js';
+import type { ErrorCode } from '../../public-types.js';
+import { totalJsonLength } from '../../util/json.js';
 import {
   getOpenRevs,
   postBulkGet,
   postBulkGetToOneReplica,
   type DocumentRequest,
 } from './requests.js';
-import type { FetcherContext } from './types.js';
+import type { FetcherContext } from '../types.js';
 
 /**
  * The limits of one `bulkGet`. Sizes are numbers of revisions. The fetcher adds the concurrency.
