@@ -6,10 +6,10 @@ import { readFileSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { build } from 'esbuild';
 import { minify } from 'terser';
+import { getDeclarations } from './declarations.mjs';
 import { listFiles, writeFileIfChanged } from './files.mjs';
 import { root } from './run.mjs';
 import { createThirdPartyNotices } from './third-party-notices.mjs';
-import { getDeclarations } from './types.mjs';
 
 /**
  * @typedef {object} OutputFile

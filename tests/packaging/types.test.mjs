@@ -67,6 +67,9 @@ function generateEsModule(entryPoint) {
     import PouchDB from 'pouchdb';
     import fastSync, { getDocs, bulkGet, pendingUploads, verify } from '${entryPoint}';
     import type { FastSyncError, GetDocsResult } from '${entryPoint}';
+    import * as api from '${entryPoint}';
+    // @ts-expect-error The class is only exported as a type.
+    api.FastSyncError;
     ${API_USAGE}`;
 }
 
