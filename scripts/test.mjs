@@ -9,7 +9,7 @@ import { findBrowser, missingBrowserMessage } from './lib/browsers.mjs';
 import { build } from './lib/build.mjs';
 import { CouchDBUnavailableError, installCouchDB, startCouchDB } from './lib/couchdb.mjs';
 import { CliError, printBold, root, runLogged, runScript } from './lib/run.mjs';
-import { checkNodeVersion, ensureRust, findOrInstallChromium } from './lib/setup.mjs';
+import { checkNodeVersion, ensureRust } from './lib/setup.mjs';
 import { createNodeTestJob, isUnitTest, runJob } from './lib/test-job.mjs';
 import { TestReport } from './lib/test-report.mjs';
 
@@ -346,16 +346,14 @@ function readTestFile(file) {
 }
 
 /**
- * Checks that a browser is available. Chromium is installed if it is missing.
+ * Checks that a browser is available.
  *
  * @param {import('./lib/browsers.mjs').BrowserId} browserId
  * @returns {Promise<Record<string, string>>} Environment variables that select the browser.
  * @throws {BrowserUnavailableError} If the browser is unavailable.
  */
 async function setUpBrowser(browserId) {
-  const executablePath =
-    browserId === 'chromium' ? await findOrInstallChromium() : findBrowser(browserId);
-  if (!executablePath) throw new BrowserUnavailableError(missingBrowserMessage(browserId));
+  if (!findBrowser(browserId)) throw new BrowserUnavailableError(missingBrowserMessage(browserId));
   return { BROWSERS: browserId };
 }
 

@@ -1,10 +1,9 @@
-// Checks for the tools that the build and the tests need. A missing tool is installed if possible.
-// Otherwise, the error message explains how to install it.
+// Checks for the tools that the build and the tests need. What rustup or npm provides is installed
+// if it is missing. For a system package, the error message explains how to install it.
 //
 // This module installs the npm packages, so it must not import any.
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { findBrowser } from './browsers.mjs';
 import { captureOutput, CliError, printBold, root, runLogged } from './run.mjs';
 
 const MIN_NODE_VERSION = '20.11';
@@ -71,15 +70,17 @@ function readLockfilePackages(lockfile) {
 }
 
 /**
- * Installs the Rust toolchain, a C linker and the WebAssembly target if they are missing.
+ * Installs the Rust toolchain and the WebAssembly target if they are missing.
  *
- * @throws {CliError} If Rust is too old, or if something cannot be installed.
+ * @throws {CliError} If Rust is too old, there is no C linker, or something cannot be installed.
  */
 export async function ensureRust() {
   if (!isInstalled('cargo')) await installRustToolchain();
   checkRustVersion();
   if (!isInstalled('cc')) {
-    await installDebianPackages('a C linker (cc) for Cargo build scripts', ['gcc', 'libc6-dev']);
+    throw new CliError(
+      'Cargo needs a C linker (cc). On Debian or Ubuntu, run: sudo apt-get install gcc libc6-dev',
+    );
   }
   await ensureWasmTarget();
 }
@@ -142,43 +143,6 @@ async function addWithRustup(kind, name) {
   }
   printBold(`Installing the Rust ${kind} ${name} with rustup`);
   await runLogged('rustup', [kind, 'add', name]);
-}
-
-/**
- * Finds Chromium, and tries to install it if it is missing. If that fails, prints how to install it
- * manually. The `CHROMIUM` environment variable overrides the search.
- *
- * @returns {Promise<string | null>} The path of the executable, or `null` if there is none.
- */
-export async function findOrInstallChromium() {
-  const executablePath = findBrowser('chromium');
-  if (executablePath) return executablePath;
-  try {
-    await installDebianPackages('Chromium for the browser tests', ['chromium']);
-  } catch (error) {
-    if (!(error instanceof CliError)) throw error;
-    printBold(`${error.message}\nTo use an existing browser: CHROMIUM=/path/to/chromium npm test`);
-  }
-  return findBrowser('chromium') ?? null;
-}
-
-/**
- * @param {string} description What the packages provide. Used in messages.
- * @param {string[]} packages
- * @throws {CliError} If the user is not root, or if apt-get is unavailable or fails.
- */
-async function installDebianPackages(description, packages) {
-  const isRootUser = process.getuid?.() === 0;
-  const commandLine = `apt-get install ${packages.join(' ')}`;
-  if (!isRootUser || !isInstalled('apt-get')) {
-    throw new CliError(
-      `Could not find ${description}. On Debian or Ubuntu, run: sudo ${commandLine}`,
-    );
-  }
-  printBold(`Installing ${description}: ${commandLine}`);
-  const env = { DEBIAN_FRONTEND: 'noninteractive' };
-  await runLogged('apt-get', ['update', '-qq'], env);
-  await runLogged('apt-get', ['install', '-qq', '-y', '--no-install-recommends', ...packages], env);
 }
 
 /** @param {string} command */

@@ -4,9 +4,8 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import express from 'express';
 import { launch } from 'puppeteer-core';
-import { missingBrowserMessage } from '../../scripts/lib/browsers.mjs';
+import { findBrowser, missingBrowserMessage } from '../../scripts/lib/browsers.mjs';
 import { CliError, root } from '../../scripts/lib/run.mjs';
-import { findOrInstallChromium } from '../../scripts/lib/setup.mjs';
 import { withTempDir } from '../doctor/lib/temp-dir.js';
 import { withChild } from '../doctor/runner/child-process.js';
 
@@ -97,7 +96,7 @@ export async function readChromiumVersion() {
  * @param {(browser: import('puppeteer-core').Browser) => Promise<T>} use
  */
 async function withBrowser(use) {
-  const executablePath = await findOrInstallChromium();
+  const executablePath = findBrowser('chromium');
   if (!executablePath) throw new CliError(missingBrowserMessage('chromium'));
   return withTempDir(async (userDataDir) => {
     const browser = await launch({
