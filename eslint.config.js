@@ -42,7 +42,7 @@ const spreadOnlyArrays = {
 };
 
 export default defineConfig(
-  globalIgnores(['.tools', 'dist', 'pkg', 'target', 'www/dist']),
+  globalIgnores(['.tools', 'dist', 'pkg', 'target', 'tools/doctor/dist', 'www/dist']),
   js.configs.recommended,
   {
     rules: { 'no-unused-vars': ['error', UNUSED_VARIABLE_OPTIONS] },

@@ -3,7 +3,6 @@
 import { join } from 'node:path';
 import { buildEngine } from './engine.mjs';
 import { listFiles } from './files.mjs';
-import { linkPackageIntoDoctor } from './link-doctor.mjs';
 import { assertNoLocalPaths } from './local-paths.mjs';
 import { root } from './run.mjs';
 import { ensureBuildTools } from './setup.mjs';
@@ -21,6 +20,5 @@ export async function build({ dev = false } = {}) {
   // Imported dynamically because it needs esbuild, which may have just been installed.
   const { bundle } = await import('./bundle.mjs');
   await bundle();
-  linkPackageIntoDoctor();
   assertNoLocalPaths(listFiles([join(root, 'dist')]));
 }
