@@ -1,7 +1,7 @@
 // Draws the line chart of documents written over time, with one line per variant on shared axes.
 // All lengths are in pixels.
-import { formatCount } from '../tools/doctor/runner/format.js';
-import { VARIANT_NAMES } from '../tools/doctor/runner/variants.js';
+import { formatCount } from '../tools/shared/format.js';
+import { VARIANT_NAMES } from '../tools/shared/variants.js';
 import { formatTime, VARIANT_LABELS } from './format.js';
 import { AXIS_HEIGHT, createSvgElement, createTimeAxis, getTicks } from './svg.js';
 
@@ -26,7 +26,7 @@ const CHARACTER_WIDTH = 7;
  * Replaces the container's content with the chart. Does nothing if the container is hidden.
  *
  * @param {HTMLElement} container
- * @param {Record<import('../tools/doctor/runner/variants.js').Variant, Series>} seriesByVariant
+ * @param {Record<import('../tools/shared/variants.js').Variant, Series>} seriesByVariant
  * @param {{ maxMs: number, maxDocs: number }} axes
  */
 export function drawChart(container, seriesByVariant, axes) {

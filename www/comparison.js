@@ -1,9 +1,9 @@
 // Runs each variant in its own worker, and then compares the plugin's database with that of the
 // built-in replicator. The local databases are always deleted afterwards. This module does not
 // touch the DOM.
-import { RpcClient } from '../tools/doctor/runner/rpc.js';
-import { diffSnapshots } from '../tools/doctor/runner/snapshot.js';
-import { runVariants, VARIANT_NAMES } from '../tools/doctor/runner/variants.js';
+import { RpcClient } from '../tools/shared/rpc.js';
+import { diffSnapshots } from '../tools/shared/snapshot.js';
+import { runVariants, VARIANT_NAMES } from '../tools/shared/variants.js';
 
 /** This Web Lock allows only one tab at a time, because all tabs use the same database names. */
 const LOCK_NAME = 'pouchdb-fast-sync-race';
@@ -11,7 +11,7 @@ const LOCK_NAME = 'pouchdb-fast-sync-race';
 /** PouchDB adds this prefix to the names of its IndexedDB databases. */
 const INDEXEDDB_PREFIX = '_pouch_';
 
-/** @typedef {import('../tools/doctor/runner/variants.js').Variant} Variant */
+/** @typedef {import('../tools/shared/variants.js').Variant} Variant */
 /** @typedef {import('./worker.js').PullResult} PullResult */
 
 /**
@@ -35,7 +35,7 @@ const INDEXEDDB_PREFIX = '_pouch_';
  * @typedef {object} Verification
  * @property {number} documents - Documents in the plugin's database.
  * @property {number} leaves - Leaf revisions in the plugin's database.
- * @property {import('../tools/doctor/runner/snapshot.js').Difference[]} differences
+ * @property {import('../tools/shared/snapshot.js').Difference[]} differences
  */
 
 /** Another tab is already running a comparison. */
@@ -142,7 +142,7 @@ class VariantWorker {
     return this.#client.call('pull', params);
   }
 
-  /** @returns {Promise<import('../tools/doctor/runner/snapshot.js').Snapshot>} */
+  /** @returns {Promise<import('../tools/shared/snapshot.js').Snapshot>} */
   takeSnapshot() {
     return this.#client.call('snapshot');
   }

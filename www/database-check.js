@@ -1,7 +1,7 @@
 // Validates the database URL that the user entered, and checks that the page can read the database.
 // Uses plain `fetch`, because PouchDB would create a missing database.
 import { whyUnreachable } from '../js/http/why-unreachable.js';
-import { decodeCredential } from '../tools/doctor/diagnose/url.js';
+import { decodeCredential } from '../tools/shared/url.js';
 
 const REQUEST_TIMEOUT_MS = 15_000;
 

@@ -1,11 +1,11 @@
 // The form that selects what to sync. The sample database is offered only if serve.mjs has embedded
 // its configuration in the page. Nothing that the user enters is stored.
-import { formatCount } from '../tools/doctor/runner/format.js';
+import { formatCount } from '../tools/shared/format.js';
 import { fetchDatabaseInfo, FormError, parseDatabaseUrl } from './database-check.js';
 import { byId } from './dom.js';
 import { describeLatency } from './format.js';
 
-/** @typedef {import('../tools/doctor/runner/variants.js').Variant} Variant */
+/** @typedef {import('../tools/shared/variants.js').Variant} Variant */
 
 /**
  * The database to replicate from.

@@ -1,7 +1,7 @@
 // Shows a comparison while it runs: a progress bar per variant, the chart and the request
 // waterfalls. Charts are hidden while they have no data.
-import { formatCount, formatSeconds, pluralize } from '../tools/doctor/runner/format.js';
-import { VARIANT_NAMES } from '../tools/doctor/runner/variants.js';
+import { formatCount, formatSeconds, pluralize } from '../tools/shared/format.js';
+import { VARIANT_NAMES } from '../tools/shared/variants.js';
 import { drawChart } from './chart.js';
 import { byId, createElement, setTableRows } from './dom.js';
 import { describeSyncError, formatSize, formatTime, VARIANT_LABELS } from './format.js';
@@ -26,7 +26,7 @@ const REQUEST_TYPE_LABELS = {
 };
 
 /**
- * @typedef {import('../tools/doctor/runner/variants.js').Variant} Variant
+ * @typedef {import('../tools/shared/variants.js').Variant} Variant
  * @typedef {import('./comparison.js').ComparisonListener} ComparisonListener
  * @typedef {import('./traffic-meter.js').RequestTiming} RequestTiming
  * @typedef {import('./worker.js').PullResult} PullResult

@@ -1,14 +1,14 @@
 // Shows the result of a comparison: a summary, any differences between the databases, and a table.
-import { formatCount, formatRatio, pluralize } from '../tools/doctor/runner/format.js';
-import { formatDifference } from '../tools/doctor/runner/snapshot.js';
-import { VARIANT_NAMES } from '../tools/doctor/runner/variants.js';
+import { formatCount, formatRatio, pluralize } from '../tools/shared/format.js';
+import { formatDifference } from '../tools/shared/snapshot.js';
+import { VARIANT_NAMES } from '../tools/shared/variants.js';
 import { byId, createElement, setTableRows } from './dom.js';
 import { formatSize, formatTime } from './format.js';
 import { RECENT_DOC_COUNT } from './recent-docs.js';
 
 const MAX_LISTED_DIFFERENCES = 10;
 
-/** @typedef {import('../tools/doctor/runner/variants.js').Variant} Variant */
+/** @typedef {import('../tools/shared/variants.js').Variant} Variant */
 /** @typedef {import('./worker.js').PullResult} PullResult */
 
 /**
@@ -85,7 +85,7 @@ function showEngineWarning(withoutEngine) {
 }
 
 /**
- * @param {import('../tools/doctor/runner/snapshot.js').Difference[]} differences
+ * @param {import('../tools/shared/snapshot.js').Difference[]} differences
  * @param {boolean} sourceChanged
  */
 function showDifferences(differences, sourceChanged) {

@@ -15,8 +15,8 @@ import { startLatencyProxy } from '../tools/demo/latency-proxy.mjs';
 import { createSampleNotes } from '../tools/demo/sample-notes.mjs';
 import { requestJson, seedDatabase } from '../tools/demo/seed.mjs';
 import { startServer } from '../tools/demo/server.mjs';
-import { formatCount } from '../tools/doctor/runner/format.js';
-import { runVariants } from '../tools/doctor/runner/variants.js';
+import { formatCount } from '../tools/shared/format.js';
+import { runVariants } from '../tools/shared/variants.js';
 
 const DIST_DIR = fileURLToPath(new URL('dist/', import.meta.url));
 
@@ -37,7 +37,7 @@ const CONTENT_TYPES = {
 };
 
 /**
- * @typedef {import('../tools/doctor/runner/variants.js').Variant} Variant
+ * @typedef {import('../tools/shared/variants.js').Variant} Variant
  * @typedef {Record<Variant, import('../tools/demo/latency-proxy.mjs').LatencyProxy>} Proxies
  * @typedef {{ url: string, stop: () => Promise<void> }} Site
  * @typedef {{ status: number, body: object }} ApiResponse

@@ -1,6 +1,6 @@
 // Draws the requests of one sync as a waterfall chart: one row per request, from when it was sent
 // until its response was complete. All lengths are in pixels.
-import { pluralize } from '../tools/doctor/runner/format.js';
+import { pluralize } from '../tools/shared/format.js';
 import { AXIS_HEIGHT, createSvgElement, createTimeAxis } from './svg.js';
 
 /** Rows get thinner than this if they would otherwise exceed the maximum height. */

@@ -1,10 +1,10 @@
 // The Web Worker that runs one variant. It replicates into an empty IndexedDB database and reports
 // its progress to the page. comparison.js calls its methods.
 import { createFailingFetch, measurePullWithRetry } from '../tools/demo/fault-injection.mjs';
-import { measurePull } from '../tools/doctor/runner/measure.js';
-import { handleRequest } from '../tools/doctor/runner/rpc.js';
-import { takeSnapshot } from '../tools/doctor/runner/snapshot.js';
-import { VARIANTS } from '../tools/doctor/runner/variants.js';
+import { measurePull } from '../tools/shared/measure.js';
+import { handleRequest } from '../tools/shared/rpc.js';
+import { takeSnapshot } from '../tools/shared/snapshot.js';
+import { VARIANTS } from '../tools/shared/variants.js';
 import { RECENT_DOC_COUNT, RecentDocsTracker } from './recent-docs.js';
 import { TrafficMeter } from './traffic-meter.js';
 
@@ -17,7 +17,7 @@ const RESOURCE_TIMING_DELAY_MS = 150;
 /** The smallest valid WebAssembly module: the magic number and the version. */
 const EMPTY_WASM_MODULE = Uint8Array.of(0, 0x61, 0x73, 0x6d, 1, 0, 0, 0);
 
-/** @typedef {import('../tools/doctor/runner/variants.js').Variant} Variant */
+/** @typedef {import('../tools/shared/variants.js').Variant} Variant */
 /** @typedef {{ docs: number, ms: number, receivedBytes: number }} Progress */
 
 /**
@@ -50,7 +50,7 @@ let PouchDB;
 /** @type {PouchDB.Database} */
 let local;
 
-/** @type {import('../tools/doctor/runner/rpc.js').Methods} */
+/** @type {import('../tools/shared/rpc.js').Methods} */
 const methods = {
   /** @param {{ variant: Variant, dbName: string }} params */
   async open({ variant, dbName }, emit) {

@@ -7,7 +7,7 @@ import { readdirSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { test } from 'node:test';
 import { waitUntil } from '../../scripts/lib/cluster/wait-until.mjs';
-import { withTempDir } from '../../tools/doctor/lib/temp-dir.js';
+import { withTempDir } from '../../tools/shared/temp-dir.js';
 
 const CLUSTER_MODULE = import.meta.resolve('../../scripts/lib/cluster/index.mjs');
 

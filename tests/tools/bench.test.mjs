@@ -15,7 +15,7 @@ import { readResults, saveResults } from '../../tools/bench/results.mjs';
 import { isReport, SCENARIOS } from '../../tools/bench/scenarios.mjs';
 import { Server } from '../../tools/bench/server.mjs';
 import { formatDetails, formatTargets } from '../../tools/bench/tables.mjs';
-import { withTempDir } from '../../tools/doctor/lib/temp-dir.js';
+import { withTempDir } from '../../tools/shared/temp-dir.js';
 
 /** @param {string} id */
 function getScenario(id) {

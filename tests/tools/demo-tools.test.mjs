@@ -11,7 +11,7 @@ import { RequestParser } from '../../tools/demo/request-parser.mjs';
 import { createSampleNotes } from '../../tools/demo/sample-notes.mjs';
 import { startServer } from '../../tools/demo/server.mjs';
 import { countTraffic } from '../../tools/demo/traffic.mjs';
-import { diffSnapshots, takeSnapshot } from '../../tools/doctor/runner/snapshot.js';
+import { diffSnapshots, takeSnapshot } from '../../tools/shared/snapshot.js';
 import { propertySettings } from '../support/property-settings.mjs';
 
 const require = createRequire(import.meta.url);

@@ -1,5 +1,5 @@
 // Renders the charts as SVG, with a light and a dark color scheme. Lengths are in pixels.
-import { formatCount, formatSeconds } from '../doctor/runner/format.js';
+import { formatCount, formatSeconds } from '../shared/format.js';
 import { describeOperation, getMedian } from './tables.mjs';
 
 const WIDTH = 760;

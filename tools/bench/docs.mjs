@@ -3,7 +3,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { CliError, root } from '../../scripts/lib/run.mjs';
-import { formatKilobytes } from '../doctor/runner/format.js';
+import { formatKilobytes } from '../shared/format.js';
 import { renderBarChart, renderScaleChart } from './charts.mjs';
 import { isReport, SCENARIOS } from './scenarios.mjs';
 import {

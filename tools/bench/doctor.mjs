@@ -16,9 +16,9 @@ import {
 import { startFakeCouchDB } from '../../tests/support/fake-couchdb/index.mjs';
 import { makeDocs } from '../../tests/support/fixtures.mjs';
 import { formatTable } from '../demo/terminal.mjs';
-import { median } from '../doctor/diagnose/statistics.js';
-import { formatSeconds } from '../doctor/runner/format.js';
-import { VARIANT_NAMES } from '../doctor/runner/variants.js';
+import { formatSeconds } from '../shared/format.js';
+import { median } from '../shared/statistics.js';
+import { VARIANT_NAMES } from '../shared/variants.js';
 
 /** Predictions and measurements per scenario. The table shows their medians. */
 const ROUNDS = 3;

@@ -3,7 +3,7 @@ import { statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { CliError, runScript } from '../../scripts/lib/run.mjs';
 import { measureSizes } from '../../scripts/lib/sizes.mjs';
-import { ExitCode } from '../doctor/lib/errors.js';
+import { ExitCode } from '../shared/cli-error.js';
 import { withClusterServer } from './cluster-server.mjs';
 import { writeDocs } from './docs.mjs';
 import { measureScenario } from './measure.mjs';

@@ -6,8 +6,8 @@ import express from 'express';
 import { launch } from 'puppeteer-core';
 import { findBrowser, missingBrowserMessage } from '../../scripts/lib/browsers.mjs';
 import { CliError, root } from '../../scripts/lib/run.mjs';
-import { withTempDir } from '../doctor/lib/temp-dir.js';
-import { withChild } from '../doctor/runner/child-process.js';
+import { withChild } from '../shared/child-process.js';
+import { withTempDir } from '../shared/temp-dir.js';
 
 const NODE_CHILD_SCRIPT = new URL('./node-child.mjs', import.meta.url);
 

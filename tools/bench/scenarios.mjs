@@ -2,8 +2,8 @@
 //
 // A scenario has one or more rows, and a row has one cell per variant. All cells of a scenario are
 // measured in turn, so only ratios within a scenario are free from changes in the machine's speed.
-import { formatCount } from '../doctor/runner/format.js';
-import { VARIANTS as SHARED_VARIANTS } from '../doctor/runner/variants.js';
+import { formatCount } from '../shared/format.js';
+import { VARIANTS as SHARED_VARIANTS } from '../shared/variants.js';
 
 /** Runs per cell. The median of five is not affected by two outliers. */
 export const DEFAULT_RUNS = 5;

@@ -1,7 +1,7 @@
 // Formats results as Markdown tables. Scenarios without results are left out, and a table without
 // rows is an empty string.
-import { median, summarize } from '../doctor/diagnose/statistics.js';
-import { formatCount, formatMegabytes, formatSeconds } from '../doctor/runner/format.js';
+import { formatCount, formatMegabytes, formatSeconds } from '../shared/format.js';
+import { median, summarize } from '../shared/statistics.js';
 import { describeSetup, MEMORY_TARGET_BYTES, SCENARIOS, TARGETS, VARIANTS } from './scenarios.mjs';
 
 /** The columns of the table of times. The other variants appear in the details. */

@@ -8,7 +8,7 @@ import { once } from 'node:events';
 import net from 'node:net';
 import { fileURLToPath } from 'node:url';
 import { pipeWithDelay } from '../../scripts/lib/pipe-with-delay.mjs';
-import { serveParent, startChild } from '../doctor/runner/child-process.js';
+import { serveParent, startChild } from '../shared/child-process.js';
 import { RequestParser } from './request-parser.mjs';
 
 /** Maximum number of connections waiting to be accepted. */

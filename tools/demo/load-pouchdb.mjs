@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { fileURLToPath, pathToFileURL } from 'node:url';
-import { VARIANTS } from '../doctor/runner/variants.js';
+import { VARIANTS } from '../shared/variants.js';
 
 const require = createRequire(import.meta.url);
 
@@ -12,7 +12,7 @@ export const PLUGIN_PATH = fileURLToPath(new URL('../../dist/index.js', import.m
 /**
  * Use only one variant per process, because `PouchDB.plugin()` cannot be undone.
  *
- * @param {import('../doctor/runner/variants.js').Variant} variant
+ * @param {import('../shared/variants.js').Variant} variant
  * @param {string} [pluginPath] - The build of the plugin to load.
  * @returns {Promise<any>} The PouchDB constructor, with the memory adapter installed.
  */

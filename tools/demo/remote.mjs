@@ -1,8 +1,8 @@
 // Checks a database URL that the user supplied. Uses plain `fetch`, because PouchDB would create a
 // missing database. No message contains the password.
-import { describeRequestError } from '../doctor/diagnose/errors.js';
-import { decodeCredential } from '../doctor/diagnose/url.js';
-import { CliError } from '../doctor/lib/errors.js';
+import { CliError } from '../shared/cli-error.js';
+import { describeRequestError } from '../shared/request-error.js';
+import { decodeCredential } from '../shared/url.js';
 
 const REQUEST_TIMEOUT_MS = 15_000;
 

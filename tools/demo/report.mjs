@@ -1,12 +1,7 @@
 // Prints the results of the terminal demo.
-import {
-  formatCount,
-  formatMegabytes,
-  formatRatio,
-  formatSeconds,
-} from '../doctor/runner/format.js';
-import { diffSnapshots, formatDifference } from '../doctor/runner/snapshot.js';
-import { VARIANT_NAMES } from '../doctor/runner/variants.js';
+import { formatCount, formatMegabytes, formatRatio, formatSeconds } from '../shared/format.js';
+import { diffSnapshots, formatDifference } from '../shared/snapshot.js';
+import { VARIANT_NAMES } from '../shared/variants.js';
 import { applyStyle, formatTable, VARIANT_LABELS } from './terminal.mjs';
 
 const MAX_LISTED_DIFFERENCES = 10;
@@ -14,14 +9,14 @@ const MAX_LISTED_DIFFERENCES = 10;
 /** Speedups below this ratio are reported as "about as fast". */
 const MIN_SIGNIFICANT_SPEEDUP = 1.05;
 
-/** @typedef {import('../doctor/runner/variants.js').Variant} Variant */
-/** @typedef {import('../doctor/runner/snapshot.js').Difference} Difference */
+/** @typedef {import('../shared/variants.js').Variant} Variant */
+/** @typedef {import('../shared/snapshot.js').Difference} Difference */
 
 /**
  * The result of one variant. If it failed, only `error` is set.
  *
  * @typedef {Partial<import('./pull-child.mjs').PullResult> & {
- *   snapshot?: import('../doctor/runner/snapshot.js').Snapshot,
+ *   snapshot?: import('../shared/snapshot.js').Snapshot,
  *   serverCpuMs?: number,
  *   error?: string,
  * }} Result

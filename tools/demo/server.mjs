@@ -10,7 +10,7 @@ import { once } from 'node:events';
 import { createRequire } from 'node:module';
 import os from 'node:os';
 import { fileURLToPath } from 'node:url';
-import { serveParent, startChild } from '../doctor/runner/child-process.js';
+import { serveParent, startChild } from '../shared/child-process.js';
 import { createBulkGetHandler, createChangesHandler } from './couch-routes.mjs';
 
 const require = createRequire(import.meta.url);

@@ -3,10 +3,10 @@
 // Without a URL, it serves sample notes from the embedded server, with simulated latency. With a
 // URL, it writes nothing to that database except the usual `_local` checkpoints.
 import { existsSync } from 'node:fs';
-import { CliError, ExitCode } from '../doctor/lib/errors.js';
-import { withChild } from '../doctor/runner/child-process.js';
-import { formatCount, formatError, formatMegabytes } from '../doctor/runner/format.js';
-import { runVariants } from '../doctor/runner/variants.js';
+import { withChild } from '../shared/child-process.js';
+import { CliError, ExitCode } from '../shared/cli-error.js';
+import { formatCount, formatError, formatMegabytes } from '../shared/format.js';
+import { runVariants } from '../shared/variants.js';
 import { startLatencyProxy } from './latency-proxy.mjs';
 import { PLUGIN_PATH } from './load-pouchdb.mjs';
 import { fetchRemoteInfo, redactPassword } from './remote.mjs';
@@ -124,14 +124,14 @@ Nothing is written to your server except checkpoints (_local/ documents).
 }
 
 /**
- * @param {import('../doctor/runner/variants.js').Variant} variant
+ * @param {import('../shared/variants.js').Variant} variant
  * @param {Source} source
  * @param {boolean} injectFailure
  * @param {ProgressBars} bars
  * @returns {Promise<import('./report.mjs').Result>}
  */
 async function pullInChild(variant, { url, embeddedServer }, injectFailure, bars) {
-  /** @param {import('../doctor/runner/child-process.js').Child} child */
+  /** @param {import('../shared/child-process.js').Child} child */
   async function pull(child) {
     const cpuMsBefore = await embeddedServer?.getCpuMs();
     const params = { variant, url, skipSetup: !embeddedServer, injectFailure };

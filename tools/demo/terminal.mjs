@@ -1,9 +1,9 @@
 // Terminal output of the demo: progress bars, a status line and tables. If stdout is not a
 // terminal, only the tables are printed.
-import { formatCount, formatSeconds } from '../doctor/runner/format.js';
-import { VARIANT_NAMES } from '../doctor/runner/variants.js';
+import { formatCount, formatSeconds } from '../shared/format.js';
+import { VARIANT_NAMES } from '../shared/variants.js';
 
-/** @typedef {import('../doctor/runner/variants.js').Variant} Variant */
+/** @typedef {import('../shared/variants.js').Variant} Variant */
 
 /** How each variant is named in the output. */
 export const VARIANT_LABELS = {

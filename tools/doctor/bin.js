@@ -2,9 +2,9 @@
 // Entry point of the `pouchdb-doctor` command: parses arguments, runs a subcommand and sets the
 // exit code.
 import { parseArgs } from 'node:util';
+import { CliError, ExitCode } from '../shared/cli-error.js';
 import { runCompare } from './lib/compare.js';
 import { runDiagnose } from './lib/diagnose.js';
-import { CliError, ExitCode } from './lib/errors.js';
 import { runSync } from './lib/sync.js';
 
 const HELP = `Diagnoses slow PouchDB replication.

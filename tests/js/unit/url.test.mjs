@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { canonicalUrl, redactedUrl } from '../../../js/util/url.js';
-import { escapePassword } from '../../../tools/doctor/diagnose/url.js';
+import { escapePassword } from '../../../tools/shared/url.js';
 
 /** Characters that have a special meaning in a URL, or that must be encoded there. */
 const SPECIAL_CHARACTERS = [...'/?#:@%&=+\\ []ü'];

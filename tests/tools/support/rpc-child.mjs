@@ -1,5 +1,5 @@
 // The child process for runner.test.mjs.
-import { serveParent } from '../../../tools/doctor/runner/child-process.js';
+import { serveParent } from '../../../tools/shared/child-process.js';
 
 serveParent({
   echo(value, emit) {

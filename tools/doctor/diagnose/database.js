@@ -2,7 +2,8 @@
 // detects a wrong URL or password. A 401 is not retried, because CouchDB locks an account after a
 // few failed logins.
 import { whyUnreachable } from 'pouchdb-fast-sync';
-import { createDiagnosisError, describeRequestError } from './errors.js';
+import { describeRequestError } from '../../shared/request-error.js';
+import { createDiagnosisError } from './errors.js';
 
 /** @typedef {import('./timing-client.js').TimingClient} TimingClient */
 /** @typedef {{ username: string, password: string }} Auth */

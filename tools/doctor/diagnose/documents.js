@@ -1,6 +1,6 @@
 // Measures `_bulk_get` on a sample of documents: first sequentially with different query options,
 // then with several concurrent requests.
-import { mean, median, sum, summarize } from './statistics.js';
+import { mean, median, sum, summarize } from '../../shared/statistics.js';
 
 /** The sample is split into this many batches. Each batch is drawn from the whole database. */
 const BATCH_COUNT = 3;
@@ -37,7 +37,7 @@ const QUERIES = {
 /**
  * @typedef {object} DocumentMeasurements
  * @property {number} docsPerRequest
- * @property {Record<QueryName, import('./statistics.js').Timing | null>} timings - Duration of one
+ * @property {Record<QueryName, import('../../shared/statistics.js').Timing | null>} timings - Duration of one
  *   request with each query. `oneReplica` is `null` if the server is not CouchDB.
  * @property {{ requests: number, docs: number, ms: number }[]} concurrent - Totals for each
  *   concurrency level.

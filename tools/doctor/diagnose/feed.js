@@ -1,7 +1,7 @@
 // Measures the changes feed, with and without `seq_interval` and the app's filter. Also collects
 // the revisions from which documents.js draws its sample.
+import { mean, summarize } from '../../shared/statistics.js';
 import { createDiagnosisError } from './errors.js';
-import { mean, summarize } from './statistics.js';
 
 const ROWS_PER_PAGE = 1000;
 
@@ -31,7 +31,7 @@ const TIMEOUT_STATUSES = [408, 502, 504];
 
 /**
  * @typedef {import('./timing-client.js').TimingClient} TimingClient
- * @typedef {import('./statistics.js').Timing} Timing
+ * @typedef {import('../../shared/statistics.js').Timing} Timing
  * @typedef {{ id: string, rev: string }} Revision
  * @typedef {{ id: string, changes: { rev: string }[], seq?: string }} Row
  * @typedef {{ filter?: string, query_params?: Record<string, any>, selector?: object }} FilterOptions

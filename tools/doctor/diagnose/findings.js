@@ -5,9 +5,9 @@ import {
   formatCount,
   formatMilliseconds,
   formatPercent,
-} from '../runner/format.js';
+} from '../../shared/format.js';
+import { median } from '../../shared/statistics.js';
 import { estimateCosts, predictSyncMs } from './model.js';
-import { median } from './statistics.js';
 
 /** @typedef {import('./index.js').Measurements} Measurements */
 /** @typedef {import('./model.js').Costs} Costs */

@@ -1,15 +1,15 @@
 // Runs a diagnosis in two phases. First network.js, feed.js, documents.js and writes.js take
 // measurements. Then model.js and findings.js, which do no I/O, turn them into predictions and
 // advice. The public API is documented in ../index.d.ts.
+import { describeRequestError } from '../../shared/request-error.js';
+import { escapePassword } from '../../shared/url.js';
 import { fetchDatabaseInfo } from './database.js';
 import { measureDocuments } from './documents.js';
-import { describeRequestError } from './errors.js';
 import { measureFeed } from './feed.js';
 import { getFindings } from './findings.js';
 import { estimateCosts, predictSyncMs } from './model.js';
 import { measureNetwork } from './network.js';
 import { TimingClient } from './timing-client.js';
-import { escapePassword } from './url.js';
 import { measureWrites } from './writes.js';
 
 /** Time limit for the whole diagnosis, in ms. */

@@ -1,7 +1,7 @@
 // Predicts the duration of a first sync from the cost of a request, a feed row, a document and a
 // write. findings.js ranks problems by running this model with and without each of them.
-import { VARIANTS } from '../runner/variants.js';
-import { getOverheadMs, mean, median } from './statistics.js';
+import { getOverheadMs, mean, median } from '../../shared/statistics.js';
+import { VARIANTS } from '../../shared/variants.js';
 
 /**
  * The model's inputs.
@@ -107,7 +107,7 @@ export function estimateCosts(measurements) {
 /**
  * Predicts the duration of a first sync, in ms.
  *
- * @param {import('../runner/variants.js').Variant} variant
+ * @param {import('../../shared/variants.js').Variant} variant
  * @param {Costs} costs
  */
 export function predictSyncMs(variant, costs) {
@@ -138,7 +138,7 @@ function estimateNetworkCosts(network) {
 
 /**
  * @param {import('./feed.js').FeedMeasurements | undefined} feed
- * @param {import('./statistics.js').Timing | undefined} roundTrip
+ * @param {import('../../shared/statistics.js').Timing | undefined} roundTrip
  */
 function estimateFeedCosts(feed, roundTrip) {
   if (feed?.filter) {
@@ -156,7 +156,7 @@ function estimateFeedCosts(feed, roundTrip) {
 
 /**
  * @param {import('./feed.js').FeedMeasurements | undefined} feed
- * @param {import('./statistics.js').Timing | undefined} roundTrip
+ * @param {import('../../shared/statistics.js').Timing | undefined} roundTrip
  */
 function estimateLaterRowMs(feed, roundTrip) {
   if (!feed?.laterPage) return 0;

@@ -1,12 +1,12 @@
 // Measures the fixed cost of a request: the round trip, opening a connection, and reading a
 // checkpoint.
-import { summarize } from './statistics.js';
+import { summarize } from '../../shared/statistics.js';
 
 const ROUND_TRIP_SAMPLES = 5;
 const NEW_CONNECTION_SAMPLES = 3;
 const CHECKPOINT_SAMPLES = 3;
 
-/** @typedef {import('./statistics.js').Timing} Timing */
+/** @typedef {import('../../shared/statistics.js').Timing} Timing */
 
 /**
  * @typedef {object} NetworkMeasurements

@@ -1,6 +1,6 @@
 // Measures how fast the local database writes the sampled documents, with and without their
 // revision histories.
-import { summarize } from './statistics.js';
+import { summarize } from '../../shared/statistics.js';
 
 const MAX_ROUNDS = 5;
 
@@ -11,8 +11,8 @@ const TIME_BUDGET_MS = 2_000;
  * Write times per document.
  *
  * @typedef {object} WriteMeasurements
- * @property {import('./statistics.js').Timing} withHistory
- * @property {import('./statistics.js').Timing} withoutHistory
+ * @property {import('../../shared/statistics.js').Timing} withHistory
+ * @property {import('../../shared/statistics.js').Timing} withoutHistory
  */
 
 /**

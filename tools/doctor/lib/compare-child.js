@@ -1,13 +1,13 @@
 // Child process of `pouchdb-doctor compare`. Replicates into a LevelDB directory with one variant.
 import PouchDB from 'pouchdb';
-import { serveParent } from '../runner/child-process.js';
-import { measurePull } from '../runner/measure.js';
-import { VARIANTS } from '../runner/variants.js';
+import { serveParent } from '../../shared/child-process.js';
+import { measurePull } from '../../shared/measure.js';
+import { VARIANTS } from '../../shared/variants.js';
 import { openRemote } from './connect.js';
 
 /**
  * @typedef {object} PullParams
- * @property {import('../runner/variants.js').Variant} variant
+ * @property {import('../../shared/variants.js').Variant} variant
  * @property {import('./connect.js').Address} address
  * @property {object} options - Replication options.
  * @property {string} directory - Where to create the local database.

@@ -2,14 +2,14 @@
 // databases are equal.
 import { join } from 'node:path';
 import PouchDB from 'pouchdb';
-import { withChild } from '../runner/child-process.js';
-import { formatApproximateDuration, pluralize } from '../runner/format.js';
-import { diffSnapshots, takeSnapshot } from '../runner/snapshot.js';
-import { runVariants } from '../runner/variants.js';
+import { withChild } from '../../shared/child-process.js';
+import { CliError, ExitCode } from '../../shared/cli-error.js';
+import { formatApproximateDuration, pluralize } from '../../shared/format.js';
+import { diffSnapshots, takeSnapshot } from '../../shared/snapshot.js';
+import { withTempDir } from '../../shared/temp-dir.js';
+import { runVariants } from '../../shared/variants.js';
 import { connect } from './connect.js';
-import { CliError, ExitCode } from './errors.js';
 import { toReplicationOptions } from './options.js';
-import { withTempDir } from './temp-dir.js';
 import {
   clearStatus,
   formatProgressBar,
@@ -24,7 +24,7 @@ const LABEL_WIDTH = Math.max(...Object.values(VARIANT_LABELS).map((label) => lab
 
 /**
  * @typedef {object} Result
- * @property {import('../runner/variants.js').Variant} variant
+ * @property {import('../../shared/variants.js').Variant} variant
  * @property {number} seconds
  * @property {number} differingDocs - Documents that differ from the built-in replicator's copy.
  */
@@ -43,7 +43,7 @@ export async function runCompare([url], flags) {
 
   /** @type {Result[]} */
   const results = [];
-  /** @type {import('../runner/snapshot.js').Snapshot | undefined} */
+  /** @type {import('../../shared/snapshot.js').Snapshot | undefined} */
   let builtinSnapshot;
   try {
     await withTempDir((tempDir) =>

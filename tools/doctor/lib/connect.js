@@ -3,10 +3,10 @@
 import { createInterface } from 'node:readline/promises';
 import { Writable } from 'node:stream';
 import PouchDB from 'pouchdb';
+import { CliError, ExitCode } from '../../shared/cli-error.js';
+import { decodeCredential, escapePassword } from '../../shared/url.js';
 import { fetchDatabaseInfo } from '../diagnose/database.js';
 import { TimingClient } from '../diagnose/timing-client.js';
-import { decodeCredential, escapePassword } from '../diagnose/url.js';
-import { CliError, ExitCode } from './errors.js';
 import { clearStatus, showStatus } from './terminal.js';
 
 /**

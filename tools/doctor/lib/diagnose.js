@@ -1,12 +1,12 @@
 // `pouchdb-doctor URL`: runs the diagnosis and prints its report.
 import { join } from 'node:path';
 import PouchDB from 'pouchdb';
+import { ExitCode } from '../../shared/cli-error.js';
+import { withTempDir } from '../../shared/temp-dir.js';
 import { diagnose } from '../diagnose/index.js';
 import { connect } from './connect.js';
-import { ExitCode } from './errors.js';
 import { toReplicationOptions } from './options.js';
 import { formatReport } from './report.js';
-import { withTempDir } from './temp-dir.js';
 import { clearStatus, onInterrupt, showStatus } from './terminal.js';
 
 /**

@@ -1,5 +1,5 @@
 // Converts command-line flags to replication options.
-import { CliError, ExitCode } from './errors.js';
+import { CliError, ExitCode } from '../../shared/cli-error.js';
 
 /** @typedef {{ json?: boolean, filter?: string, selector?: string }} Flags */
 

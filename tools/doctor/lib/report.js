@@ -1,12 +1,12 @@
 // Formats a diagnosis for the terminal: findings, predicted sync times and measurements.
-import { summarize } from '../diagnose/statistics.js';
 import {
   formatApproximateDuration,
   formatCount,
   formatPercent,
   pluralize,
-} from '../runner/format.js';
-import { VARIANT_NAMES } from '../runner/variants.js';
+} from '../../shared/format.js';
+import { summarize } from '../../shared/statistics.js';
+import { VARIANT_NAMES } from '../../shared/variants.js';
 import { bold, formatTable, VARIANT_LABELS, wrapText } from './terminal.js';
 
 /** @typedef {import('../diagnose/index.js').Measurements} Measurements */
@@ -133,7 +133,7 @@ function getWriteRows({ writes }) {
 /**
  * Formats a timing as "12 ms (9.5 to 20)", or as an empty string if it was not measured.
  *
- * @param {import('../diagnose/statistics.js').Timing | null} timing
+ * @param {import('../../shared/statistics.js').Timing | null} timing
  */
 function formatTiming(timing) {
   if (!timing) return '';

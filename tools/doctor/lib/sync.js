@@ -3,9 +3,9 @@
 import { mkdir, readdir } from 'node:fs/promises';
 import PouchDB from 'pouchdb';
 import fastSync from 'pouchdb-fast-sync';
-import { formatApproximateDuration, pluralize } from '../runner/format.js';
+import { CliError, ExitCode } from '../../shared/cli-error.js';
+import { formatApproximateDuration, pluralize } from '../../shared/format.js';
 import { connect } from './connect.js';
-import { CliError, ExitCode } from './errors.js';
 import { toReplicationOptions } from './options.js';
 import { clearStatus, formatProgressBar, onInterrupt, showStatus, wrapText } from './terminal.js';
 

@@ -1,7 +1,7 @@
 // Terminal output and Ctrl-C handling. Results go to stdout. Progress goes to a single status line
 // on stderr, so that piped output contains only the result.
-import { formatCount } from '../runner/format.js';
-import { ExitCode } from './errors.js';
+import { ExitCode } from '../../shared/cli-error.js';
+import { formatCount } from '../../shared/format.js';
 
 const MAX_COLUMNS = 80;
 const PROGRESS_BAR_COLUMNS = 24;

@@ -1,9 +1,9 @@
-// Tests the runner that the doctor, the benchmark and the demos share.
+// Tests the helpers that the doctor, the benchmark and the demos share.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { withChild } from '../../tools/doctor/runner/child-process.js';
-import { diffSnapshots, takeSnapshot } from '../../tools/doctor/runner/snapshot.js';
-import { runVariants } from '../../tools/doctor/runner/variants.js';
+import { withChild } from '../../tools/shared/child-process.js';
+import { diffSnapshots, takeSnapshot } from '../../tools/shared/snapshot.js';
+import { runVariants } from '../../tools/shared/variants.js';
 import { makeDocs } from '../support/fixtures.mjs';
 import { createLocalDb, loadFreshPouchDB } from '../support/pouchdb.mjs';
 
