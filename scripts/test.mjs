@@ -1,55 +1,43 @@
-// Builds the package and runs the selected test suites. Each suite consists of jobs (child
-// processes), which run in parallel. The browser suites run after all others.
+// Builds the package and runs the selected test suites, one after another.
 //
 // Usage: npm test [-- SUITE_OR_GROUP...]
-import { existsSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { findBrowser, missingBrowserMessage } from './lib/browsers.mjs';
 import { build } from './lib/build.mjs';
 import { CouchDBUnavailableError, installCouchDB, startCouchDB } from './lib/couchdb.mjs';
-import { CliError, printBold, root, runLogged, runScript } from './lib/run.mjs';
+import { CliError, lastLines, printBold, root, runScript } from './lib/run.mjs';
 import { checkNodeVersion, ensureRust } from './lib/setup.mjs';
-import { createNodeTestJob, isUnitTest, runJob } from './lib/test-job.mjs';
-import { TestReport } from './lib/test-report.mjs';
+import { runWithWatchdog } from './lib/watchdog.mjs';
 
 /**
- * Maximum number of jobs that run at the same time. Two run per core, because tests often wait for
+ * Number of test files that run at the same time. Two run per core, because tests often wait for
  * timers and sockets. The upper limit bounds the memory that the browsers use.
  */
-const MAX_CONCURRENT_JOBS = Math.min(2 * availableParallelism(), 8);
+const CONCURRENCY = Math.min(2 * availableParallelism(), 8);
 
 /**
- * The same limit for the browser suites. One such job keeps several processes busy, and beside
- * three other jobs on two cores its tests take seven times as long and exceed their time limits.
+ * The same limit for the browser suites. One such file keeps several processes busy, and beside
+ * three others on two cores its tests take seven times as long and exceed their time limits.
  */
-const MAX_CONCURRENT_BROWSER_JOBS = MAX_CONCURRENT_JOBS / 2;
+const BROWSER_CONCURRENCY = CONCURRENCY / 2;
 
-const BROWSER_SUITES = ['chromium', 'firefox', 'webkit'];
+const PRELOAD_URL = new URL('../tests/support/preload.mjs', import.meta.url);
 
 /** The directories of the `js` suite, relative to tests/. */
 const JS_TEST_DIRS = ['js/faults', 'js/parity', 'js/replication', 'js/support', 'js/unit'];
 
-/** The first and last seed of each job in the `chaos` suite. The `js` suite covers seeds 1 to 6. */
-const CHAOS_SEED_RANGES = [
-  [7, 100],
-  [101, 200],
-];
-
 /** Matches the imports that identify a test file as containing property tests. */
 const PROPERTY_TEST_IMPORT_PATTERN = /\/(property-settings|attachments-differential)\.mjs/;
 
-/** Job timeout in milliseconds for the suites that need extra time to download packages. */
-const INSTALL_TIMEOUT_MS = 600_000;
-
-/** Job timeout in milliseconds for the `cluster` suite, whose tests have their own deadlines. */
-const CLUSTER_TIMEOUT_MS = 600_000;
+/** Number of lines that the summary repeats from the end of a failed suite's output. */
+const MAX_FAILURE_LINES = 150;
 
 /** The conventional exit code of an interrupted process: 128 plus the number of SIGINT. */
 const EXIT_CODE_INTERRUPTED = 130;
 
-/** @typedef {import('./lib/test-job.mjs').Job} Job */
-/** @typedef {Job & { suite: string }} SuiteJob */
+/** @typedef {import('./lib/watchdog.mjs').Command} Command */
 
 /** Thrown if a suite needs a browser that is not installed. */
 class BrowserUnavailableError extends Error {}
@@ -62,45 +50,49 @@ class BrowserUnavailableError extends Error {}
 let couchDBPromise;
 
 /**
- * Maps each suite's name to a function that sets up the suite and returns its jobs. Except for the
- * browser suites, jobs start in this order. Suites that spend much of their time waiting come first,
- * so that the cores stay busy until the end.
+ * Maps each suite's name to a function that sets up the suite and returns its command.
  *
- * @type {Record<string, () => Promise<Job[]>>}
+ * @type {Record<string, () => Command | Promise<Command>>}
  */
 const SUITES = {
-  async chromium() {
-    const env = await setUpBrowser('chromium');
-    return shardJobs('tests/browser', createFileJobs(['browser', 'browser/chromium'], { env }), 2);
+  async rust() {
+    await ensureRust();
+    const env = {
+      PROPTEST_CASES: process.env.PROPTEST_CASES ?? '256',
+      PROPTEST_RNG_SEED: process.env.PROPTEST_RNG_SEED ?? '1',
+    };
+    return { executable: 'cargo', args: ['test', '--quiet', '--locked', '--no-fail-fast'], env };
   },
-  async couchdb() {
-    const env = await setUpCouchDB();
-    return shardJobs('tests/couchdb', createFileJobs(['couchdb'], { env }), 1);
+  js: () => nodeTest(listTests(...JS_TEST_DIRS)),
+  chromium() {
+    const files = listTests('browser', 'browser/chromium');
+    return nodeTest(files, setUpBrowser('chromium'), BROWSER_CONCURRENCY);
   },
-  js: async () => createJsJobs(),
-  rust: createRustJobs,
-  tarball: async () => createFileJobs(['tarball']),
+  couchdb: async () => nodeTest(listTests('couchdb'), await setUpCouchDB()),
+  tarball: () => nodeTest(listTests('tarball')),
   async cluster() {
     await installCouchDB();
-    return createFileJobs(['cluster'], { timeoutMs: CLUSTER_TIMEOUT_MS });
+    return nodeTest(listTests('cluster'));
   },
-  chaos: async () => createChaosJobs(),
-  property: createPropertyJobs,
-  tools: async () => createFileJobs(['tools'], { env: await setUpBrowser('chromium') }),
-  firefox: async () => createFileJobs(['browser'], { env: await setUpBrowser('firefox') }),
-  webkit: async () => createFileJobs(['browser'], { env: await setUpBrowser('webkit') }),
-  async packaging() {
-    const env = await setUpBrowser('chromium');
-    return createFileJobs(['packaging'], { env, timeoutMs: INSTALL_TIMEOUT_MS });
+  // The `js` suite covers seeds 1 to 6.
+  chaos: () => ({
+    executable: process.execPath,
+    args: ['tests/support/chaos/cli.mjs', '--from=7', '--to=200'],
+  }),
+  async property() {
+    const files = listTests(...JS_TEST_DIRS, 'couchdb').filter(hasPropertyTests);
+    const env = { FC_SEED: process.env.FC_SEED ?? '2', FC_SCALE: process.env.FC_SCALE ?? '6' };
+    return nodeTest(files, { ...env, ...(await setUpCouchDB()) });
   },
-  async compat() {
-    const env = await setUpCouchDB();
-    return createFileJobs(['compat'], { env, timeoutMs: INSTALL_TIMEOUT_MS });
-  },
+  tools: () => nodeTest(listTests('tools'), setUpBrowser('chromium')),
+  firefox: () => nodeTest(listTests('browser'), setUpBrowser('firefox'), BROWSER_CONCURRENCY),
+  webkit: () => nodeTest(listTests('browser'), setUpBrowser('webkit'), BROWSER_CONCURRENCY),
+  packaging: () => nodeTest(listTests('packaging'), setUpBrowser('chromium')),
+  compat: async () => nodeTest(listTests('compat'), await setUpCouchDB()),
 };
 
 const ALL_SUITES = Object.keys(SUITES);
-const DEFAULT_SUITES = ['chromium', 'couchdb', 'js', 'rust', 'tarball'];
+const DEFAULT_SUITES = ['rust', 'js', 'chromium', 'couchdb', 'tarball'];
 const EXTENDED_SUITES = ALL_SUITES.filter((suite) => !DEFAULT_SUITES.includes(suite));
 const SUITE_GROUPS = new Map([
   ['all', ALL_SUITES],
@@ -110,7 +102,6 @@ const SUITE_GROUPS = new Map([
 await runScript(async () => {
   checkNodeVersion();
   const suites = selectSuites(process.argv.slice(2));
-  mkdirSync(join(root, 'target'), { recursive: true });
   const needsBuild = suites.some((suite) => suite !== 'rust');
   if (needsBuild) await build();
 
@@ -122,7 +113,6 @@ await runScript(async () => {
     return await runSuites(suites, controller.signal);
   } catch (error) {
     if (controller.signal.aborted) return EXIT_CODE_INTERRUPTED;
-    controller.abort();
     throw error;
   } finally {
     const couchDB = await couchDBPromise?.catch(() => undefined);
@@ -152,207 +142,96 @@ function selectSuites(names) {
  *
  * @param {string[]} suites
  * @param {AbortSignal} signal
- * @returns {Promise<number>} The exit code.
+ * @throws {CliError} If a suite fails.
  */
 async function runSuites(suites, signal) {
-  const { jobs, skipReasons } = await setUpSuites(suites, signal);
-  const report = await runJobs(jobs, signal);
-
-  console.log();
+  const results = [];
   for (const suite of suites) {
-    const skipReason = skipReasons.get(suite);
-    if (skipReason === undefined) report.printSummary(suite);
-    else report.printSkippedSuite(suite, skipReason);
+    printBold(`\n== ${suite}`);
+    results.push({ suite, ...(await runSuite(suite, signal)) });
+    signal.throwIfAborted();
+  }
+
+  printBold('\n== Summary');
+  for (const { suite, status, details } of results) {
+    printBold(`${suite}: ${status}`);
+    if (details) console.log(`${details}\n`);
   }
   if (suites === DEFAULT_SUITES) {
     console.log(`\n\`npm run test:all\` also runs these suites: ${EXTENDED_SUITES.join(', ')}`);
   }
-  printBold(`\n${report.hasFailures ? 'Failed' : 'Passed'} in ${Math.round(process.uptime())} s`);
-  return report.hasFailures ? 1 : 0;
+  const failedSuites = results
+    .filter(({ status }) => status === 'FAILED')
+    .map(({ suite }) => suite);
+  if (failedSuites.length > 0)
+    throw new CliError(`These suites failed: ${failedSuites.join(', ')}`);
+  printBold(`\nPassed in ${Math.round(process.uptime())} s`);
 }
 
 /**
- * Sets up the suites and collects their jobs. A suite is skipped if it needs a browser or a CouchDB
- * server that is unavailable.
+ * Runs a suite. Outside of CI, it is skipped if its browser or CouchDB is unavailable.
  *
- * @param {string[]} suites
+ * @param {string} suite
  * @param {AbortSignal} signal
- * @throws {CliError} If a suite would be skipped and the `CI` environment variable is set.
+ * @returns {Promise<{ status: 'ok' | 'FAILED' | 'SKIPPED', details?: string }>}
  */
-async function setUpSuites(suites, signal) {
-  /** @type {SuiteJob[]} */
-  const jobs = [];
-  /** @type {Map<string, string>} */
-  const skipReasons = new Map();
-  for (const suite of suites) {
-    try {
-      const suiteJobs = await SUITES[suite]();
-      jobs.push(...suiteJobs.map((job) => ({ ...job, suite })));
-    } catch (error) {
-      const isSkippable =
-        error instanceof BrowserUnavailableError || error instanceof CouchDBUnavailableError;
-      if (!isSkippable) throw error;
-      if (process.env.CI) {
-        throw new CliError(`The ${suite} suite is required in CI: ${error.message}`);
-      }
-      skipReasons.set(suite, error.message);
-    }
+async function runSuite(suite, signal) {
+  try {
+    const command = await SUITES[suite]();
     signal.throwIfAborted();
+    const { hasPassed, output } = await runWithWatchdog(command, signal);
+    if (hasPassed) return { status: 'ok' };
+    return { status: 'FAILED', details: lastLines(output, MAX_FAILURE_LINES) };
+  } catch (error) {
+    const isUnavailable =
+      error instanceof BrowserUnavailableError || error instanceof CouchDBUnavailableError;
+    if (!isUnavailable) throw error;
+    return { status: process.env.CI ? 'FAILED' : 'SKIPPED', details: error.message };
   }
-  return { jobs, skipReasons };
 }
 
 /**
- * Runs the jobs, those of the browser suites last.
+ * Returns the `node --test` command for test files.
  *
- * @param {SuiteJob[]} jobs
- * @param {AbortSignal} signal
+ * @param {string[]} files
+ * @param {Command['env']} [env]
+ * @param {number} [concurrency]
+ * @returns {Command}
  */
-async function runJobs(jobs, signal) {
-  const report = new TestReport(jobs.length);
-  const browserJobs = jobs.filter(({ suite }) => BROWSER_SUITES.includes(suite));
-  const otherJobs = jobs.filter((job) => !browserJobs.includes(job));
-  await runConcurrently(otherJobs, MAX_CONCURRENT_JOBS, report, signal);
-  await runConcurrently(browserJobs, MAX_CONCURRENT_BROWSER_JOBS, report, signal);
-  return report;
-}
-
-/**
- * Starts the jobs in order, at most `limit` at a time, and adds their results to the report.
- *
- * @param {SuiteJob[]} jobs
- * @param {number} limit
- * @param {TestReport} report
- * @param {AbortSignal} signal
- */
-async function runConcurrently(jobs, limit, report, signal) {
-  // The workers share one iterator, so each job runs exactly once.
-  const queue = jobs.values();
-  const runWorker = async () => {
-    for (const job of queue) {
-      const result = await runJob(job, signal, () => report.countFinishedTest());
-      if (signal.aborted) return;
-      report.addResult({ ...result, suite: job.suite, name: job.name });
-    }
-  };
-  await Promise.all(Array.from({ length: limit }, runWorker));
-  signal.throwIfAborted();
-}
-
-/**
- * Creates the jobs of the `js` suite. Files that use virtual time (fake timers) cannot share a
- * process with files that use real time. Each file with an `@isolated` comment runs in a process of
- * its own. So does each unit test, because tsx would slow down the loading of all other files.
- */
-function createJsJobs() {
-  const isolatedJobs = [];
-  const virtualTimeJobs = [];
-  const realTimeJobs = [];
-  for (const job of createFileJobs(JS_TEST_DIRS)) {
-    const source = readTestFile(job.name);
-    if (isUnitTest(job.name) || source.includes('// @isolated')) isolatedJobs.push(job);
-    else if (source.includes('/virtual-time.mjs')) virtualTimeJobs.push(job);
-    else realTimeJobs.push(job);
-  }
-  return [
-    ...shardJobs('tests/js in real time', realTimeJobs, 1),
-    ...shardJobs('tests/js in virtual time', virtualTimeJobs, 3),
-    ...isolatedJobs,
+function nodeTest(files, env, concurrency = CONCURRENCY) {
+  const flags = [
+    '--test',
+    '--test-reporter=spec',
+    `--test-concurrency=${concurrency}`,
+    `--import=${PRELOAD_URL}`,
   ];
-}
-
-/** Creates one job of the `chaos` suite for each range of seeds. */
-function createChaosJobs() {
-  const file = join('tests', 'js', 'faults', 'chaos.test.mjs');
-  return CHAOS_SEED_RANGES.map(([firstSeed, lastSeed]) => ({
-    ...createNodeTestJob(file),
-    name: `${file}, seeds ${firstSeed} to ${lastSeed}`,
-    env: { CHAOS_FROM: String(firstSeed), CHAOS_TO: String(lastSeed) },
-  }));
+  return { executable: process.execPath, args: [...flags, ...files], env };
 }
 
 /**
- * Creates the jobs of the `property` suite, which reruns the files that contain property tests with
- * a different seed and more generated cases.
- */
-async function createPropertyJobs() {
-  const env = { FC_SEED: process.env.FC_SEED ?? '2', FC_SCALE: process.env.FC_SCALE ?? '6' };
-  const couchDBEnv = await setUpCouchDB();
-  const jobs = [
-    ...createFileJobs(JS_TEST_DIRS, { env }),
-    ...createFileJobs(['couchdb'], { env: { ...env, ...couchDBEnv } }),
-  ];
-  return jobs.filter((job) => PROPERTY_TEST_IMPORT_PATTERN.test(readTestFile(job.name)));
-}
-
-/** Compiles the Rust tests and creates the job that runs them. */
-async function createRustJobs() {
-  await ensureRust();
-  // Compile in advance, so that compilation does not count toward the job's timeout.
-  printBold('Compiling the Rust tests');
-  await runLogged('cargo', ['test', '--locked', '--no-run']);
-  const env = {
-    PROPTEST_CASES: process.env.PROPTEST_CASES ?? '256',
-    PROPTEST_RNG_SEED: process.env.PROPTEST_RNG_SEED ?? '1',
-  };
-  return [
-    { name: 'cargo test', command: 'cargo', args: ['test', '--locked', '--no-fail-fast'], env },
-  ];
-}
-
-/**
- * Creates one job for each `.test.mjs` file. Each job's name is the path of its file.
- *
  * @param {string[]} directories Relative to tests/. Subdirectories are not searched.
- * @param {Pick<Job, 'env' | 'timeoutMs'>} [options]
- * @returns {Job[]}
+ * @returns {string[]} The paths of the test files, relative to the repository root.
  */
-function createFileJobs(directories, options) {
+function listTests(...directories) {
   return directories
     .map((directory) => join('tests', directory))
-    .filter((directory) => existsSync(join(root, directory)))
     .flatMap((directory) => readdirSync(join(root, directory)).map((name) => join(directory, name)))
-    .filter((file) => file.endsWith('.test.mjs'))
-    .map((file) => ({ ...createNodeTestJob(file), ...options }));
-}
-
-/**
- * Combines single-file jobs into a few jobs that each run many files. This saves time, because
- * every new process spends seconds on module loading and JIT compilation.
- *
- * @param {string} name The base name of the combined jobs.
- * @param {Job[]} fileJobs Jobs from `createFileJobs`. They must all have the same environment.
- * @param {number} shardCount The number of jobs to return.
- * @returns {Job[]}
- */
-function shardJobs(name, fileJobs, shardCount) {
-  const { command, args } = createNodeTestJob(join('scripts', 'lib', 'import-test-files.mjs'));
-  return Array.from({ length: shardCount }, (_, shardIndex) => {
-    const files = fileJobs
-      .filter((_job, jobIndex) => jobIndex % shardCount === shardIndex)
-      .map((job) => job.name);
-    return {
-      name: shardCount > 1 ? `${name}, shard ${shardIndex + 1} of ${shardCount}` : name,
-      command,
-      args: [...args, ...files],
-      env: fileJobs[0].env,
-    };
-  });
+    .filter((file) => file.endsWith('.test.mjs'));
 }
 
 /** @param {string} file A path relative to the repository root. */
-function readTestFile(file) {
-  return readFileSync(join(root, file), 'utf8');
+function hasPropertyTests(file) {
+  return PROPERTY_TEST_IMPORT_PATTERN.test(readFileSync(join(root, file), 'utf8'));
 }
 
 /**
  * Checks that a browser is available.
  *
  * @param {import('./lib/browsers.mjs').BrowserId} browserId
- * @returns {Promise<Record<string, string>>} Environment variables that select the browser.
+ * @returns {Record<string, string>} Environment variables that select the browser.
  * @throws {BrowserUnavailableError} If the browser is unavailable.
  */
-async function setUpBrowser(browserId) {
+function setUpBrowser(browserId) {
   if (!findBrowser(browserId)) throw new BrowserUnavailableError(missingBrowserMessage(browserId));
   return { BROWSERS: browserId };
 }

@@ -39,7 +39,7 @@ const BROWSER_SPECS = {
 };
 
 /**
- * The browsers in use, by ID. All test files in a process share one instance of each.
+ * The browsers in use, by ID. All tests in a file share one instance of each.
  *
  * @type {Map<string, BrowserSpec>}
  */

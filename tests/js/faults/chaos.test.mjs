@@ -1,19 +1,17 @@
 // Runs the first few seeds of the chaos test, which replicates in randomly generated scenarios with
 // faults. Use `npm run chaos` to run more seeds or to replay a failure.
-// @isolated: scripts/test.mjs also runs this file with other ranges of seeds.
 
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { describeFailure, Simulator } from '../../support/chaos/index.mjs';
 import { generateScenario } from '../../support/chaos/scenario.mjs';
 
-const FIRST_SEED = Number(process.env.CHAOS_FROM ?? 1);
-const LAST_SEED = Number(process.env.CHAOS_TO ?? 6);
+const LAST_SEED = 6;
 
 const simulator = new Simulator();
 after(() => simulator.close());
 
-for (let seed = FIRST_SEED; seed <= LAST_SEED; seed++) {
+for (let seed = 1; seed <= LAST_SEED; seed++) {
   test(`is at least as reliable as the built-in replicator with seed ${seed}`, async () => {
     const { violations } = await simulator.run(generateScenario(seed));
 

@@ -11,8 +11,6 @@ import fastSync from '../../../dist/index.js';
 import { setupServer } from '../../support/fixtures.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 
-// @isolated: the polyfill makes the plugin take PouchDB for the browser build.
-
 function loadPouchDBWithOldEvents() {
   const require = createRequire(import.meta.url);
   const path = require.resolve('pouchdb');

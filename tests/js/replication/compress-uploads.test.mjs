@@ -1,6 +1,5 @@
 // Tests the `compressUploads` option. Whatever a server, a proxy or the platform does with a
 // compressed request, every document must arrive, and the app must not see a failure.
-// @isolated: one test removes the global `CompressionStream`.
 
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';

@@ -1,5 +1,4 @@
 // Tests many live syncs on one local database. An emitter warns about more than ten listeners.
-// @isolated
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
