@@ -126,13 +126,6 @@ export interface Progress {
   phase: 'reading' | 'writing' | 'complete';
   /** The number of documents (leaves) written so far. */
   docs_written: number;
-  /** The bytes received so far. For JSON, this is the length of the text in UTF-16 code units. */
-  bytes: number;
-  /**
-   * The bytes of documents and attachments sent to a server so far, counted the same way. A
-   * compressed upload counts with its compressed size.
-   */
-  bytes_sent: number;
   /**
    * The number of changes in this replication, including those still to come, or `null` if the
    * source does not report it. It is exact for CouchDB, and an estimate for a local database. A
@@ -141,8 +134,6 @@ export interface Progress {
   total: number | null;
   /** The number of changes that are not written yet, or `null` if the source does not report it. */
   pending: number | null;
-  /** The documents written per second since the replication started. */
-  rate: number;
   /** The estimated number of seconds left, or `null` until the speed is known. */
   remaining: number | null;
 }
@@ -197,8 +188,6 @@ export interface Inspector<Statistics> {
   readonly stats: Statistics;
   /** Returns the IDs of the documents that are not uploaded yet; see {@link pendingUploads}. */
   pendingUploads(): Promise<string[]>;
-  /** Says in one sentence for each direction where the time went. */
-  explain(): string;
 }
 
 /** The statistics of one direction. They never contain credentials. */
@@ -228,19 +217,11 @@ export interface Stats {
   retries: number;
   /** The number of failed requests for documents, including those whose retry succeeded. */
   failures: number;
-  /** The peak size of the engine's prefetched documents in bytes, including requests in flight. */
-  peakBufferBytes: number;
   /**
-   * The number of revisions that were skipped because the feed listed them, but the source left them
-   * out of its responses without an error. PouchDB skips those too.
+   * The revisions, as `id@rev`, that were skipped because the feed listed them, but the source left
+   * them out of its responses without an error. PouchDB skips those too.
    */
-  gone: number;
-  /** Those revisions, as `id@rev`. */
   goneRevisions: string[];
-  /** `_bulk_get` was rejected or kept failing, so some documents were fetched with one GET each. */
-  singleGets: boolean;
-  /** Multipart responses were not available, so attachments were fetched with one GET each. */
-  attachmentsOneByOne: boolean;
   /** Where the time went. */
   ms: Times;
 }
@@ -262,16 +243,14 @@ export interface Requests {
 }
 
 /**
- * Durations in milliseconds. `feed`, `documents` and `diff` are sums over requests that overlap, so
- * they can exceed `total`.
+ * Durations in milliseconds. The stages overlap each other and the download of documents, so they
+ * do not add up to `total`.
  */
 export interface Times {
   /** From the start of the replication to its end, or until now. */
   total: number;
   /** Waiting for the changes feed. */
   feed: number;
-  /** Waiting for documents and their attachments. */
-  documents: number;
   /** Waiting for the target to report which revisions it lacks. */
   diff: number;
   /** Writing to the target. */

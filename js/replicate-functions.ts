@@ -21,7 +21,6 @@ import type { Options } from './public-types.js';
 import { defineEmitterClasses } from './replication/emitters.js';
 import { startReplication, type DirectionParams, type StartParams } from './replication/start.js';
 import { StatsCollector } from './stats.js';
-import { explain } from './status/explain.js';
 import { StatusStore } from './status/status-store.js';
 import { pendingUploadsOf } from './uploads/pending.js';
 
@@ -166,12 +165,6 @@ function createInspector(directions: StartParams['directions'], statusStore: Sta
     },
     pendingUploads() {
       return pendingUploadsOf(directions);
-    },
-    explain() {
-      if (!second) return explain(first.stats.snapshot());
-      const push = explain(first.stats.snapshot(), 'nothing to send.');
-      const pull = explain(second.stats.snapshot(), 'nothing to fetch.');
-      return `Push: ${push} Pull: ${pull}`;
     },
   };
 }

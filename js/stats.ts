@@ -7,10 +7,6 @@ export type RequestKind = keyof Requests;
 export interface EngineStats {
   retries: number;
   failures: number;
-  peakBufferBytes: number;
-  /** Time spent waiting for documents. */
-  documentsMs: number;
-  wasMultipartDisabled: boolean;
 }
 
 /** Error responses are much smaller than this, so retries do not count as activity. */
@@ -26,19 +22,12 @@ export class StatsCollector {
   #failures = 0;
   #retries = 0;
   #docsWritten = 0;
-  #usedSingleGets = false;
   /** Revisions that the feed listed but the source no longer has, as `id@rev`. */
   readonly #skippedRevisions = new Set<string>();
 
   #engineFallbackReason: string | null = null;
   /** The totals of engine sessions that have ended. */
-  #pastEngineStats: EngineStats = {
-    retries: 0,
-    failures: 0,
-    peakBufferBytes: 0,
-    documentsMs: 0,
-    wasMultipartDisabled: false,
-  };
+  #pastEngineStats: EngineStats = { retries: 0, failures: 0 };
   #readEngineStats: (() => EngineStats | undefined) | undefined;
 
   #changesBeforeBatch = 0;
@@ -52,18 +41,6 @@ export class StatsCollector {
 
   get docsWritten(): number {
     return this.#docsWritten;
-  }
-
-  get bytesReceived(): number {
-    return this.#bytesReceived;
-  }
-
-  get bytesSent(): number {
-    return this.#bytesSent;
-  }
-
-  get elapsedMs(): number {
-    return (this.#endedAt ?? performance.now()) - this.#startedAt;
   }
 
   /** All changes of the replication, including future batches. `null` if unknown. */
@@ -131,11 +108,6 @@ export class StatsCollector {
     this.#skippedRevisions.add(`${id}@${rev}`);
   }
 
-  /** Records that documents were fetched with one GET each, instead of with `_bulk_get`. */
-  recordSingleGets(): void {
-    this.#usedSingleGets = true;
-  }
-
   recordEngineFallback(reason: string): void {
     this.#engineFallbackReason = reason;
   }
@@ -185,6 +157,7 @@ export class StatsCollector {
 
   snapshot(): Stats {
     const engine = addEngineStats(this.#pastEngineStats, this.#readEngineStats?.());
+    const totalMs = (this.#endedAt ?? performance.now()) - this.#startedAt;
     const requests = { ...this.#requests };
     return {
       withoutEngine: this.#engineFallbackReason,
@@ -195,12 +168,8 @@ export class StatsCollector {
       docsWritten: this.#docsWritten,
       retries: engine.retries + this.#retries,
       failures: engine.failures + this.#failures,
-      peakBufferBytes: engine.peakBufferBytes,
-      gone: this.#skippedRevisions.size,
       goneRevisions: Array.from(this.#skippedRevisions),
-      singleGets: this.#usedSingleGets,
-      attachmentsOneByOne: engine.wasMultipartDisabled,
-      ms: { total: this.elapsedMs, documents: engine.documentsMs, ...this.#waitMs },
+      ms: { total: totalMs, ...this.#waitMs },
     };
   }
 }
@@ -210,8 +179,5 @@ function addEngineStats(totals: EngineStats, added: EngineStats | undefined): En
   return {
     retries: totals.retries + added.retries,
     failures: totals.failures + added.failures,
-    peakBufferBytes: Math.max(totals.peakBufferBytes, added.peakBufferBytes),
-    documentsMs: totals.documentsMs + added.documentsMs,
-    wasMultipartDisabled: totals.wasMultipartDisabled || added.wasMultipartDisabled,
   };
 }

@@ -3,9 +3,6 @@
 import type { Progress } from '../public-types.js';
 import type { StatsCollector } from '../stats.js';
 
-/** The rate is averaged over at least this time, so that the first write does not inflate it. */
-const MIN_RATE_PERIOD_MS = 1_000;
-
 export class ProgressMeter {
   readonly #stats: StatsCollector;
   /** The state after the first changes were processed. The time before that was only waiting. */
@@ -21,11 +18,8 @@ export class ProgressMeter {
     return {
       phase,
       docs_written: stats.docsWritten,
-      bytes: stats.bytesReceived,
-      bytes_sent: stats.bytesSent,
       total: stats.totalChanges,
       pending: stats.pendingChanges,
-      rate: (stats.docsWritten * 1000) / Math.max(MIN_RATE_PERIOD_MS, stats.elapsedMs),
       remaining: phase === 'complete' ? 0 : remainingSeconds,
     };
   }

@@ -106,10 +106,6 @@ export class EngineSession {
     return {
       retries: stats.retries,
       failures: stats.failures,
-      peakBufferBytes: stats.peakBufferBytes,
-      documentsMs: stats.requestTimeMs,
-      wasMultipartDisabled:
-        !allowsMultipart(this.#source) || stats.multipartDisabledUntil !== undefined,
     };
   }
 

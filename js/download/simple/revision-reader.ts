@@ -258,7 +258,6 @@ export class RevisionReader {
       allowance,
     );
     if (fatalError) throw withRequestContext(fatalError);
-    if (responses.length > 0) stats.recordSingleGets();
     return [...responses.flat(), ...failedItems.map(toFailedRead)];
   }
 

@@ -54,7 +54,7 @@ test('retries only the revisions that a lagging replica lacks, with a full quoru
   assert.deepEqual(retriedIds.sort(), laggingIds);
   // Without the parameter `r`, CouchDB uses its default read quorum.
   assert.ok(retries.every(({ query }) => query.r === undefined));
-  assert.equal(replication.fastSync.stats.gone, 0);
+  assert.deepEqual(replication.fastSync.stats.goneRevisions, []);
 });
 
 test('completes if every read from a single replica finds nothing', async (t) => {
@@ -164,7 +164,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       const pull = db.replicate.from(url, { batch_size: 10 });
       await assert.rejects(pull.then(), { code: 'fast_sync_row', message: /note-00007.*missing/ });
       assert.equal((await db.info()).doc_count, 59);
-      assert.equal(pull.fastSync.stats.gone, 0);
+      assert.deepEqual(pull.fastSync.stats.goneRevisions, []);
 
       fault.remove();
       await db.replicate.from(url);

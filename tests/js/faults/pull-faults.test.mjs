@@ -235,7 +235,7 @@ for (const [failure, action] of Object.entries({
 
     assert.equal(outcome.error, undefined);
     assert.equal(outcome.result.docs_written, 32);
-    assert.equal(outcome.stats.singleGets, true);
+    assert.ok(outcome.couch.countRequests(/^GET .*open_revs=/) >= docs.length);
     assertCheckpointNotAhead(outcome);
   });
 }

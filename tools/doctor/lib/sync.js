@@ -7,7 +7,7 @@ import { CliError, ExitCode } from '../../shared/cli-error.js';
 import { formatApproximateDuration, pluralize } from '../../shared/format.js';
 import { connect } from './connect.js';
 import { toReplicationOptions } from './options.js';
-import { clearStatus, formatProgressBar, onInterrupt, showStatus, wrapText } from './terminal.js';
+import { clearStatus, formatProgressBar, onInterrupt, showStatus } from './terminal.js';
 
 const RESUME_HINT = 'Run the same command again to continue.';
 
@@ -19,7 +19,6 @@ const RESUME_HINT = 'Run the same command again to continue.';
  * @property {number} written - Revisions written by this run.
  * @property {number} documents - Documents in the local database afterwards.
  * @property {number} seconds
- * @property {string} [explained] - The text from `replication.fastSync.explain()`.
  */
 
 /**
@@ -69,8 +68,7 @@ async function pull(source, target, options) {
     const { docs_written: written } = await replication;
     const seconds = (performance.now() - startedAt) / 1000;
     const { doc_count: documents } = await target.info();
-    const explained = replication.fastSync?.explain?.();
-    return { complete: !interrupted, written, documents, seconds, explained };
+    return { complete: !interrupted, written, documents, seconds };
   } finally {
     removeInterruptHandler();
     clearStatus();
@@ -81,12 +79,11 @@ async function pull(source, target, options) {
  * @param {SyncResult} result
  * @param {string} directory
  */
-function formatResult({ complete, written, documents, seconds, explained }, directory) {
+function formatResult({ complete, written, documents, seconds }, directory) {
   const lines = [
     `${pluralize(written, 'revision')} written in ${formatApproximateDuration(seconds)}; ` +
       `${directory} contains ${pluralize(documents, 'document')}.`,
   ];
-  if (explained && written > 0) lines.push(wrapText(explained));
   if (!complete) lines.push(`Stopped. ${RESUME_HINT}`);
   return lines.join('\n');
 }
