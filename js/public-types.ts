@@ -197,13 +197,6 @@ export interface Stats {
    * engine, the plugin fetches documents with the same requests as PouchDB, but in parallel.
    */
   withoutEngine: string | null;
-  /**
-   * The number of requests by purpose. With `db.sync()`, only `feed` and the engine's requests
-   * count under `pull`.
-   */
-  requests: Requests;
-  /** The sum of `requests`. Redirects and CORS preflights are not counted. */
-  requestsTotal: number;
   /** The bytes received. For JSON, this is the length of the text in UTF-16 code units. */
   bytes: number;
   /**
@@ -224,22 +217,6 @@ export interface Stats {
   goneRevisions: string[];
   /** Where the time went. */
   ms: Times;
-}
-
-/** The number of requests by purpose. A kind that was never sent is absent. */
-export interface Requests {
-  /** Pages of `_changes`. */
-  feed?: number;
-  /** `_revs_diff`. */
-  diff?: number;
-  /** `_bulk_get`. */
-  docs?: number;
-  /** `_bulk_get` with attachments. */
-  attachments?: number;
-  /** `_bulk_docs`, and the `PUT` of a single document with large attachments. */
-  write?: number;
-  /** Server and database information, checkpoints, and single attachments. */
-  other?: number;
 }
 
 /**

@@ -1,7 +1,5 @@
 // Collects the statistics of one direction of a replication, for `fastSync.stats` and `progress`.
-import type { Requests, Stats } from './public-types.js';
-
-export type RequestKind = keyof Requests;
+import type { Stats } from './public-types.js';
 
 /** The counters of one `EngineSession`. Each attempt starts a new session. */
 export interface EngineStats {
@@ -15,7 +13,6 @@ const BYTES_PER_ACTIVITY = 10_000;
 export class StatsCollector {
   readonly #startedAt = performance.now();
   #endedAt: number | undefined;
-  readonly #requests: Requests = {};
   readonly #waitMs = { feed: 0, diff: 0, write: 0 };
   #bytesReceived = 0;
   #bytesSent = 0;
@@ -67,13 +64,7 @@ export class StatsCollector {
     return processedCount + Math.floor(this.#bytesReceived / BYTES_PER_ACTIVITY);
   }
 
-  recordRequest(kind: RequestKind, bytesReceived: number): void {
-    this.#requests[kind] = (this.#requests[kind] ?? 0) + 1;
-    this.#bytesReceived += bytesReceived;
-  }
-
-  recordFailedRequest(kind: RequestKind): void {
-    this.recordRequest(kind, 0);
+  recordFailedRequest(): void {
     this.#failures += 1;
   }
 
@@ -158,11 +149,8 @@ export class StatsCollector {
   snapshot(): Stats {
     const engine = addEngineStats(this.#pastEngineStats, this.#readEngineStats?.());
     const totalMs = (this.#endedAt ?? performance.now()) - this.#startedAt;
-    const requests = { ...this.#requests };
     return {
       withoutEngine: this.#engineFallbackReason,
-      requests,
-      requestsTotal: Object.values(requests).reduce((sum, count) => sum + count, 0),
       bytes: this.#bytesReceived,
       bytesSent: this.#bytesSent,
       docsWritten: this.#docsWritten,

@@ -503,7 +503,6 @@ export class HttpChangesReader implements ChangesReader {
     } catch (error) {
       if (error instanceof CutoffError) {
         controller.abort();
-        this.#options.stats.recordRequest('feed', 0);
         return { results: [] };
       }
       const wasOutage = !this.#longPoll?.isReplaced && mayBeOutage(error);
@@ -552,7 +551,7 @@ export class HttpChangesReader implements ChangesReader {
       idleTimer.reset();
     };
     const text = await streamText(response, onProgress, this.#createEarlyResults(page, signal));
-    stats.recordRequest('feed', text.length);
+    stats.recordBytesReceived(text.length);
 
     const endedAt = performance.now();
     if (endedAt - startedAt < source.stallTimeoutMs / 2) timeoutFactors.delete(source);

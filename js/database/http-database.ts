@@ -34,7 +34,7 @@ import {
   type ServerInfo,
 } from '../protocol/database-info.js';
 import type { DatabaseInfo, Doc, NewDoc, RevsDiff, RevsDiffRequest } from '../protocol/types.js';
-import type { RequestKind, StatsCollector } from '../stats.js';
+import type { StatsCollector } from '../stats.js';
 import { createChildController, fromCallback, sleep } from '../util/async.js';
 import { getProperty, isRecord } from '../util/guards.js';
 import { canonicalUrl, hasMalformedCredentials, originOf, redactedUrl } from '../util/url.js';
@@ -77,7 +77,8 @@ export interface JsonRequest extends Pick<
 > {
   /** What the request is for, such as `Fetching documents`. Used in error messages. */
   operation: string;
-  kind: RequestKind;
+  /** Whether the request writes documents. */
+  isUpload?: boolean;
   method?: string;
   body?: RequestBody;
 }
@@ -236,7 +237,7 @@ export class HttpDatabase {
    * @throws {FastSyncError} unless the response is successful and holds a JSON object or array.
    */
   async requestJson(path: string, request: JsonRequest): Promise<Record<string, unknown>> {
-    const { kind, method, body, ...settings } = request;
+    const { isUpload, method, body, ...settings } = request;
     const earlyResults = request.earlyResults && this.#withByteCount(request.earlyResults);
     try {
       const response = await this.fetch(path, {
@@ -246,13 +247,12 @@ export class HttpDatabase {
       const text = await readText(response);
       const context = { operation: request.operation, url: this.baseUrl };
       const json = parseJsonResponse(response, text, context);
-      this.#stats.recordRequest(kind, text.length);
+      this.#stats.recordBytesReceived(text.length);
       return json;
     } catch (error) {
-      if (error instanceof CutoffError) this.#stats.recordRequest(kind, 0);
-      else this.#stats.recordFailedRequest(kind);
+      if (!(error instanceof CutoffError)) this.#stats.recordFailedRequest();
       // The database may have been deleted, and may be restored before the request is retried.
-      if (kind === 'write' && hasStatus(error, 404)) this.outages.recordInterruption();
+      if (isUpload && hasStatus(error, 404)) this.outages.recordInterruption();
       throw error;
     }
   }

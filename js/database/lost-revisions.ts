@@ -68,7 +68,6 @@ async function lacksOnAllReplicas(
   const response = await database
     .postJson('_bulk_get?revs=true&latest=true', JSON.stringify({ docs }), {
       operation,
-      kind: 'other',
       isOptional: true,
     })
     .catch(database.log.ignoreFailureOf(operation));
@@ -89,7 +88,7 @@ async function compare(database: Database, revisions: RevisionRef[]): Promise<Re
   const request = toRevsDiffRequest(revisions.map(toDocLeaves));
   if (!database.isHttp || !database.isUnmodified('revsDiff'))
     return database.pouch.revsDiff(request);
-  const details = { operation: 'Comparing revisions', kind: 'diff' } as const;
+  const details = { operation: 'Comparing revisions' };
   const response = await database.postJson('_revs_diff', JSON.stringify(request), details);
   const entries = Object.entries(response).map(([id, entry]) => {
     const missing = getProperty(entry, 'missing');

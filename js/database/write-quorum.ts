@@ -36,7 +36,7 @@ export async function hasWriteQuorum(database: Database, signal: AbortSignal): P
 
 async function probe(database: HttpDatabase, signal: AbortSignal): Promise<void> {
   const { log, outages } = database;
-  const request = { operation: 'Checking the write quorum', kind: 'other' } as const;
+  const request = { operation: 'Checking the write quorum' };
   const send = () => database.postJson('_bulk_docs', PROBE_BODY, request);
   try {
     await withRetries(send, { signal, log, outages });

@@ -230,7 +230,7 @@ export class HttpClient {
       outcome.status = response.status;
       if (!isOptional || response.status < 500) this.outages.recordResponse(response);
       if (response.ok) this.#onSuccess(url, response.status);
-      if (!isCountedByCaller) this.#recordRequest(url, init, response);
+      if (!isCountedByCaller) this.#recordBytes(url, init, response);
       // A 401 for a write may come from `validate_doc_update`, and says nothing about the password.
       if (response.status !== 401 || isWrite(url, init)) return response;
       const rejection = await bufferResponse(response);
@@ -288,8 +288,8 @@ export class HttpClient {
     return this.#transport.send(url, { ...fetchInit, signal }, details);
   }
 
-  #recordRequest(url: string, { body }: AdapterInit, response: HttpResponse): void {
-    this.#stats.recordRequest('other', Number(getHeader(response, 'content-length')) || 0);
+  #recordBytes(url: string, { body }: AdapterInit, response: HttpResponse): void {
+    this.#stats.recordBytesReceived(Number(getHeader(response, 'content-length')) || 0);
     if (isBulkDocsUrl(url) && typeof body === 'string') this.#stats.recordBytesSent(body.length);
   }
 }

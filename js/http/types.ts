@@ -21,7 +21,7 @@ export interface RequestSettings {
   isOptional?: boolean;
   /** A successful response holds an attachment, and must not be read as text. */
   isBinary?: boolean;
-  /** The caller records the request in the statistics. Otherwise it is counted as `other`. */
+  /** The caller adds the bytes to the statistics. Otherwise, `content-length` is added. */
   isCountedByCaller?: boolean;
   /** For a request without a signal: receives `results` while they arrive. See `streamText`. */
   earlyResults?: EarlyResults;

@@ -104,7 +104,6 @@ async function readChanges(
   const response = await source.requestJson(path, {
     ...request,
     operation,
-    kind: 'feed',
     earlyResults,
   });
   onResults(response.results);

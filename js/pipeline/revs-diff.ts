@@ -76,7 +76,6 @@ async function postRevsDiff(
   const body = `{${entries.map(({ json }) => json).join(',')}}`;
   const response = await target.postJson('_revs_diff', body, {
     operation: OPERATION,
-    kind: 'diff',
     timeoutMs,
   });
   const diff = createDictionary<RevsDiff[string]>();

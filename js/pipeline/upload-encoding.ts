@@ -103,7 +103,7 @@ export class MultipartUpload {
       : undefined;
     const result = await target.requestJson(`${documentPath(id)}?new_edits=false`, {
       operation,
-      kind: 'write',
+      isUpload: true,
       method: 'PUT',
       body: stream ?? concatBinary(this.#chunks),
       headers: {

@@ -144,7 +144,7 @@ export class Uploader {
     const post: BulkDocsRequest['post'] = async (body, headers) => {
       const response = await target.postJson('_bulk_docs', body, {
         operation: OPERATION,
-        kind: 'write',
+        isUpload: true,
         timeoutMs,
         headers,
       });

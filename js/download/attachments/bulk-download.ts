@@ -111,7 +111,7 @@ export class BulkDownloader {
     const startedAt = performance.now();
     try {
       const body = JSON.stringify({ docs: docs.map(revisionOf) });
-      const request = { operation: OPERATION, kind: 'attachments' } as const;
+      const request = { operation: OPERATION };
       const response = await source.postJson(path, body, request);
       this.#recordSpeed(bytes, performance.now() - startedAt);
       acceptResponse(response, docs, available);

@@ -235,7 +235,7 @@ export class AttachmentDownload {
     const settings = { headers: JSON_HEADERS, isCountedByCaller: true };
     return this.#request(path, { ...request, settings }, async (response) => {
       const text = await streamText(response, () => scheduler.recordActivity());
-      stats.recordRequest('attachments', text.length);
+      stats.recordBytesReceived(text.length);
       return parseJsonResponse(response, text, this.#context);
     });
   }

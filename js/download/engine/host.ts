@@ -96,8 +96,8 @@ export function createHost(options: HostOptions): EngineHost {
     storeResults: ({ request }, body, isComplete) =>
       request.storeResults(parseBulkGetResults(body), isComplete),
 
-    recordResponse(isMultipart, byteCount) {
-      stats.recordRequest(isMultipart ? 'attachments' : 'docs', byteCount);
+    recordResponse(_isMultipart, byteCount) {
+      stats.recordBytesReceived(byteCount);
     },
 
     logFailure(error, wasAborted) {

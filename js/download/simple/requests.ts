@@ -88,7 +88,7 @@ async function sendBulkGet(
     results.push(...validateResults(source, revisions, next));
   };
   const earlyResults = revisions.length > 1 ? { onResults, maxBytes, cutsOff: true } : undefined;
-  const request = { operation: OPERATION, kind: 'docs', timeoutMs, earlyResults } as const;
+  const request = { operation: OPERATION, timeoutMs, earlyResults };
   try {
     const response = await source.postJson(path, body, request);
     onResults(response.results);
@@ -122,7 +122,7 @@ async function getRevision(
   const context = { operation: OPERATION, url: source.baseUrl };
   const openRevs = encodeURIComponent(JSON.stringify([rev]));
   const path = `${documentPath(id)}?revs=true&latest=true&open_revs=${openRevs}`;
-  const request = { operation: OPERATION, kind: 'docs', headers: ACCEPT_JSON, timeoutMs } as const;
+  const request = { operation: OPERATION, headers: ACCEPT_JSON, timeoutMs };
   const rows: unknown = await source.requestJson(path, request).catch((error: unknown) => {
     if (!isMissingRevision(error)) throw error;
     return [{ missing: rev }];
