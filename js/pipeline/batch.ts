@@ -2,8 +2,9 @@
 // advance, so `diff()` and `fetch()` usually return at once.
 import type { ChangesPage } from '../changes/types.js';
 import type { Database } from '../database/database.js';
-import { FastSyncError, isDenial } from '../errors.js';
+import type { DiffResult } from '../database/revs-diff.js';
 import type { Downloader, FetchJob } from '../download/downloader.js';
+import { FastSyncError, isDenial } from '../errors.js';
 import { isPermanent } from '../http/retry-policy.js';
 import { yieldToEventLoop } from '../platform/environment.js';
 import { docsToLeaves, leavesOf, revisionOf } from '../protocol/revisions.js';
@@ -11,7 +12,6 @@ import type { BulkDocsResult, Change, Doc, RevisionRef, Seq } from '../protocol/
 import { canonicalUrl } from '../util/url.js';
 import type { TransferContext } from './context.js';
 import { batchSizeOf } from './read-ahead.js';
-import type { DiffResult } from './revs-diff.js';
 import type { Stages } from './stages.js';
 import type { WriteResult } from './writer.js';
 

@@ -1,9 +1,9 @@
 // Skips the request for a diff if its result is almost certain. A wrong guess only costs time: the
 // target is sent revisions that it already has, and ignores them.
+import type { DiffResult, RevsDiffer } from '../database/revs-diff.js';
 import { diffWithAllMissing, revisionKey } from '../protocol/revisions.js';
 import type { Change, RevsDiff } from '../protocol/types.js';
 import type { TransferContext } from './context.js';
-import type { DiffResult, RevsDiffer } from './revs-diff.js';
 
 /** Up to this many changes look like edits by a person, rather than like an import. */
 const MAX_SMALL_BATCH_CHANGES = 50;

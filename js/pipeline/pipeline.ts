@@ -7,9 +7,10 @@ import type { ChangesPage, ChangesReader } from '../changes/types.js';
 import { WrappedChangesReader } from '../changes/wrapped-reader.js';
 import type { Database } from '../database/database.js';
 import type { HttpDatabase } from '../database/http-database.js';
-import { RestartRequiredError } from '../errors.js';
+import type { DiffResult } from '../database/revs-diff.js';
 import { Downloader, type FetchJob } from '../download/downloader.js';
 import { maxBufferBytesOf, maxReadTargetOf } from '../download/read-sizer.js';
+import { RestartRequiredError } from '../errors.js';
 import { builtinReadSize } from '../http/adaptive-batcher.js';
 import { isLive } from '../pouchdb/internals.js';
 import { isWrapped } from '../pouchdb/wrappers.js';
@@ -28,7 +29,6 @@ import { Batch } from './batch.js';
 import type { TransferContext } from './context.js';
 import { DiffShortcuts, type DiffHints } from './diff-shortcuts.js';
 import { batchSizeOf, MAX_QUEUED_CHANGES, maxQueuedChangesOf } from './read-ahead.js';
-import type { DiffResult } from './revs-diff.js';
 import type { Stages } from './stages.js';
 
 /** The share of `maxBufferBytes` that is left for fetching if the feed includes documents. */

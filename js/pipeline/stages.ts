@@ -1,10 +1,10 @@
 // The parts of a pipeline that outlive an attempt, so that the next attempt keeps their state, such
 // as the adapted request sizes.
+import { RevsDiffer } from '../database/revs-diff.js';
 import { createReadBatcher } from '../download/simple/revision-reader.js';
 import type { AdaptiveBatcher } from '../http/adaptive-batcher.js';
 import type { TransferContext } from './context.js';
 import { RetryQueue } from './retry-queue.js';
-import { RevsDiffer } from './revs-diff.js';
 import { DocumentWriter } from './writer.js';
 
 export interface Stages {

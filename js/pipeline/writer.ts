@@ -2,6 +2,9 @@
 // histories.
 import { isLocal } from '../database/database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
+import type { RevsDiffer } from '../database/revs-diff.js';
+import { Uploader } from '../database/uploader.js';
+import { WriteTally, type Sample } from '../database/write-tally.js';
 import { hasStatus } from '../errors.js';
 import { AdaptiveBatcher, type BatchLimits } from '../http/adaptive-batcher.js';
 import { isMainThread, yieldToEventLoop } from '../platform/environment.js';
@@ -13,10 +16,7 @@ import type { BulkDocsResult, Doc } from '../protocol/types.js';
 import { isPlainObject } from '../util/clone.js';
 import { getProperty } from '../util/guards.js';
 import type { TransferContext } from './context.js';
-import type { RevsDiffer } from './revs-diff.js';
 import { stemRevisions } from './stem-revisions.js';
-import { Uploader } from './uploader.js';
-import { WriteTally, type Sample } from './write-tally.js';
 
 /**
  * The limits of a local write on a page's main thread, in documents. About a third of its duration

@@ -3,10 +3,10 @@
 // not restored.
 import { isLocal, type Database } from '../database/database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
+import type { Sample } from '../database/write-tally.js';
 import { inspectError, RestartRequiredError } from '../errors.js';
 import { isThrottled } from '../http/retry-policy.js';
 import type { Log } from '../log.js';
-import type { Sample } from '../pipeline/write-tally.js';
 import { usesIndexedDb } from '../pouchdb/indexed-db.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
 import {

@@ -11,9 +11,9 @@
 // For such a backup of the source, see feed-guard.ts.
 import type { Database } from '../database/database.js';
 import { findLoss, type Loss, type LossOptions } from '../database/lost-revisions.js';
+import type { Sample } from '../database/write-tally.js';
 import { RestartRequiredError } from '../errors.js';
 import { withRetries } from '../http/retry.js';
-import type { Sample } from '../pipeline/write-tally.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
 import { awaitLater } from '../util/async.js';
 import { canonicalUrl } from '../util/url.js';

@@ -1,10 +1,10 @@
 // Updates the upload records with the server's responses during one pass over the local changes
 // feed.
 import { confirmLoss } from '../database/lost-revisions.js';
+import type { DiffResult } from '../database/revs-diff.js';
 import { countQuorumMisses } from '../database/write-quorum.js';
 import type { BatchWriteResult } from '../pipeline/batch.js';
 import type { UploadHints } from '../pipeline/diff-shortcuts.js';
-import type { DiffResult } from '../pipeline/revs-diff.js';
 import type { FeedOptions } from '../protocol/changes.js';
 import {
   docsToLeaves,
@@ -16,8 +16,8 @@ import {
 } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, DocLeaves, RevisionRef, RevsDiff, Seq } from '../protocol/types.js';
-import { UploadRecordView } from './record-view.js';
 import type { RecordUpdate } from './record-store.js';
+import { UploadRecordView } from './record-view.js';
 import type { RemoteState } from './remote-state.js';
 import { scopeOf } from './scope.js';
 

@@ -1,9 +1,9 @@
 // Makes documents stop being pending if the server has them, although the upload records do not say
 // so. The records may have been discarded, or written from the response of a stale replica. A push
 // does not notice that, because its checkpoint is past those changes. Nothing is uploaded here.
+import { RevsDiffer } from '../database/revs-diff.js';
 import { countQuorumMisses } from '../database/write-quorum.js';
 import { backoffDelay } from '../http/retry-policy.js';
-import { RevsDiffer } from '../pipeline/revs-diff.js';
 import { startTimeout, type Timer } from '../platform/timers.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
 import { revisionKey, toDocLeaves } from '../protocol/revisions.js';

@@ -1,7 +1,5 @@
 // Asks the target which revisions it lacks.
 // See https://docs.couchdb.org/en/stable/api/database/misc.html#db-revs-diff
-import type { Database } from '../database/database.js';
-import type { HttpDatabase } from '../database/http-database.js';
 import { badShapeError, throwIfSet } from '../errors.js';
 import { AdaptiveBatcher, type BatchLimits } from '../http/adaptive-batcher.js';
 import { toErrorResult } from '../protocol/bulk-docs.js';
@@ -9,7 +7,9 @@ import { createDictionary, toRevsDiffRequest } from '../protocol/revisions.js';
 import type { BulkDocsResult, DocLeaves, RevsDiff, RevsDiffRequest } from '../protocol/types.js';
 import { getProperty, isArray, isString } from '../util/guards.js';
 import { utf8Length } from '../util/json.js';
-import { HTTP_LIMITS, type TransferContext } from './context.js';
+import type { Database } from './database.js';
+import type { HttpDatabase } from './http-database.js';
+import { HTTP_LIMITS, type TransferSettings } from './transfer.js';
 
 const OPERATION = 'Comparing revisions';
 
@@ -34,7 +34,7 @@ export class RevsDiffer {
   readonly #target: Database;
   readonly #batcher: AdaptiveBatcher;
 
-  constructor({ target, stats, log }: TransferContext) {
+  constructor({ target, stats, log }: TransferSettings & { target: Database }) {
     this.#target = target;
     const server = target.isHttp ? target : undefined;
     this.#batcher = new AdaptiveBatcher({ limits: DIFF_LIMITS, server, stats, log });

@@ -3,8 +3,6 @@
 // Small attachments are inlined as base64, as in PouchDB. A document with large attachments is sent
 // as `multipart/related`, because base64 in JSON takes several times their size in memory, and a
 // third more on the network.
-import { UNSUPPORTED_FEATURE_TTL_MS } from '../database/capabilities.js';
-import type { HttpDatabase } from '../database/http-database.js';
 import { badShapeError } from '../errors.js';
 import { ACCEPT_JSON } from '../http/types.js';
 import {
@@ -25,6 +23,8 @@ import { documentPath, hasSafeDocumentPath } from '../protocol/paths.js';
 import { attachmentsOf } from '../protocol/revisions.js';
 import type { Attachment, Doc } from '../protocol/types.js';
 import { isPlainObject } from '../util/clone.js';
+import { UNSUPPORTED_FEATURE_TTL_MS } from './capabilities.js';
+import type { HttpDatabase } from './http-database.js';
 
 /** Above this total size, a document's attachments are worth a request of their own. */
 const MULTIPART_THRESHOLD_BYTES = 256 * 1024;

@@ -4,7 +4,6 @@
 // Other requests are never compressed. CouchDB 3.3 responds to a gzipped multipart request with
 // 500. A gateway that cannot read a `_revs_diff` request could report that nothing is missing, and
 // those documents would never be uploaded.
-import type { HttpDatabase } from '../database/http-database.js';
 import { hasStatus, isLoginFailure } from '../errors.js';
 import { hasErrorClass } from '../http/retry-policy.js';
 import type { Log } from '../log.js';
@@ -13,8 +12,9 @@ import { gzip } from '../platform/gzip.js';
 import { docsToLeaves } from '../protocol/revisions.js';
 import type { BulkDocsResult, Doc } from '../protocol/types.js';
 import { cancelledError } from '../util/async.js';
-import type { TransferContext } from './context.js';
+import type { HttpDatabase } from './http-database.js';
 import type { RevsDiffer } from './revs-diff.js';
+import type { TransferSettings } from './transfer.js';
 
 /** A shorter body takes only a packet or two, and is not worth the requests that confirm it. */
 const MIN_BODY_CHARS = 2_000;
@@ -42,7 +42,7 @@ export class UploadCompressor {
   readonly #log: Log;
   readonly #isEnabled: boolean;
 
-  constructor(target: HttpDatabase, { pluginOptions, log }: TransferContext, differ: RevsDiffer) {
+  constructor(target: HttpDatabase, { pluginOptions, log }: TransferSettings, differ: RevsDiffer) {
     this.#target = target;
     this.#differ = differ;
     this.#log = log;

@@ -1,12 +1,5 @@
 // Uploads documents to a server: those with large attachments as multipart, the others with
 // `_bulk_docs`.
-import {
-  inlineAttachments,
-  prepareUploads,
-  suspendMultipartUploads,
-  type MultipartUpload,
-} from './upload-encoding.js';
-import type { HttpDatabase } from '../database/http-database.js';
 import { AdaptiveBatcher, BUILTIN_BATCH_SIZE, type BatchLimits } from '../http/adaptive-batcher.js';
 import { isPermanent, retryAfterOf } from '../http/retry-policy.js';
 import { findRejections, splitAtDesignDocs } from '../protocol/bulk-docs.js';
@@ -14,9 +7,16 @@ import { docsToLeaves, isMissingIn, revisionOf } from '../protocol/revisions.js'
 import type { Doc } from '../protocol/types.js';
 import type { StatsCollector } from '../stats.js';
 import { utf8Length } from '../util/json.js';
-import { HTTP_LIMITS, type TransferContext } from './context.js';
+import type { HttpDatabase } from './http-database.js';
 import type { RevsDiffer } from './revs-diff.js';
+import { HTTP_LIMITS, type TransferSettings } from './transfer.js';
 import { UploadCompressor, type BulkDocsRequest } from './upload-compressor.js';
+import {
+  inlineAttachments,
+  prepareUploads,
+  suspendMultipartUploads,
+  type MultipartUpload,
+} from './upload-encoding.js';
 import type { WriteTally } from './write-tally.js';
 
 const OPERATION = 'Writing documents';
@@ -41,7 +41,7 @@ export class Uploader {
   readonly #jsonBatcher: AdaptiveBatcher;
   readonly #multipartBatcher: AdaptiveBatcher;
 
-  constructor(target: HttpDatabase, context: TransferContext, differ: RevsDiffer) {
+  constructor(target: HttpDatabase, context: TransferSettings, differ: RevsDiffer) {
     const { options, stats, log } = context;
     this.#target = target;
     this.#differ = differ;
