@@ -35,7 +35,6 @@ import {
   includesDocs,
   isRawChange,
   parseChangesResponse,
-  type ChangesOptions,
   type ChangesRequest,
   type ChangesResponse,
   type PageParams,
@@ -51,7 +50,7 @@ import { ChangeBuffer } from './change-buffer.js';
 import { nextPollDelayMs, stopPolling, tryAcquireSlot } from './longpoll-slots.js';
 import { PageSizer } from './page-sizer.js';
 import { RepeatedStart } from './repeated-start.js';
-import type { ChangesPage, ChangesReader } from './types.js';
+import type { ChangesPage, ChangesReader, ReaderOptions } from './types.js';
 
 /** Tries of a page before the feed fails. The last ones use PouchDB's request. */
 const MAX_TRIES = 4;
@@ -129,21 +128,14 @@ export interface Interruption {
   wasOutage: boolean;
 }
 
-export interface HttpReaderOptions {
+export interface HttpReaderOptions extends Omit<ReaderOptions, 'filter' | 'onLateRow'> {
   source: HttpDatabase;
-  changesOptions: ChangesOptions;
-  since: Seq;
-  /** The app's `batch_size`, if it has set one. */
-  batchSize: number | undefined;
   /** The target size of a page whose rows include documents. It also limits large pages. */
   targetPageBytes: number;
-  /** Is called as soon as a response has named a position, even if its page has to wait. */
-  onPosition?: (seq: Seq) => void;
   /** Is called when a live feed resumes waiting for changes after a failed or aborted request. */
   onReconnect?: (interruption: Interruption) => void;
   stats: StatsCollector;
   log: Log;
-  signal: AbortSignal;
 }
 
 export class HttpChangesReader implements ChangesReader {

@@ -4,7 +4,7 @@
 // pouchdb-utils), and that warns about more than ten. So only a few replications get a feed of
 // their own. The others, and the status, share one that only signals that something has changed.
 // If the adapter cannot close a live feed, the shared one stays open for the next use.
-import type { Database } from '../database/database.js';
+import { isLocal, type Database } from '../database/database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import { globals, unrefTimer } from '../platform/environment.js';
 import { startInterval } from '../platform/timers.js';
@@ -49,8 +49,7 @@ export function openLiveFeed(
   signal: AbortSignal,
 ): ChangesFeed {
   const { pouch } = source;
-  if (source.isHttp || source.isRemote || !source.isUnmodified('changes'))
-    return pouch.changes(query);
+  if (!isLocal(source) || !source.canShareLiveFeeds) return pouch.changes(query);
   const { name } = pouch;
   const countOwnFeeds = () => ownFeedCounts.get(name) ?? 0;
   if (countOwnFeeds() >= MAX_OWN_FEEDS) return followSharedFeed(source, query, signal);

@@ -6,35 +6,23 @@ import { RestartRequiredError } from '../errors.js';
 import { startInterval } from '../platform/timers.js';
 import type { ChangesFeed, ChangesQuery } from '../pouchdb/internals.js';
 import { OWN_WRITES_INTERVAL_MS, repairSeqCounter } from '../pouchdb/multi-tab.js';
-import type { ChangesOptions } from '../protocol/changes.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RawChange, Seq } from '../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted } from '../util/async.js';
 import { openLiveFeed } from './live-feeds.js';
 import { PageQuery, type QueryResult } from './page-query.js';
 import { lateEventWaitMs, readFeed } from './read-feed.js';
-import type { ChangesPage, ChangesReader } from './types.js';
+import type { ChangesPage, ChangesReader, ReaderOptions } from './types.js';
 
 /** Rows of a page unless the app sets `batch_size`. Enough for several parallel uploads. */
 const DEFAULT_PAGE_ROWS = 1_000;
 
-export interface PouchReaderOptions {
+export interface PouchReaderOptions extends ReaderOptions {
   source: Database;
-  changesOptions: ChangesOptions;
-  since: Seq;
-  /** The app's `batch_size`, if it has set one. */
-  batchSize: number | undefined;
   /** The most rows that one query may return if it holds their bodies. */
   maxQueryRows: number;
-  /** From `createChangeFilter`. It is applied as soon as rows arrive, to release their bodies. */
-  filter: (change: Change) => boolean;
-  /** See `RowListeners`. The row has not been filtered. */
-  onLateRow: (row: RawChange) => void;
-  /** Is called with the `lastSeq` of each page. */
-  onPosition?: (seq: Seq) => void;
   /** End after this many pages that were not full, even if the app keeps adding changes. */
   maxTailReads?: number;
-  signal: AbortSignal;
 }
 
 interface LiveChange {
@@ -78,7 +66,7 @@ export class PouchChangesReader implements ChangesReader {
       filter,
       query: (query) => this.#query(query),
     });
-    this.#multiTabSource = !source.isHttp && source.hasPerTabSequences ? source : undefined;
+    this.#multiTabSource = isLocal(source) && source.hasPerTabSequences ? source : undefined;
     this.#since = options.since;
     this.#tailReadsLeft = options.maxTailReads ?? Infinity;
     onAbort(options.signal, () => this.#currentFeed?.cancel?.());

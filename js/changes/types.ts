@@ -1,5 +1,20 @@
-// The interface of the two readers of a changes feed.
-import type { Change, Seq } from '../protocol/types.js';
+// The interface of the readers of a changes feed.
+import type { ChangesOptions } from '../protocol/changes.js';
+import type { Change, RawChange, Seq } from '../protocol/types.js';
+
+export interface ReaderOptions {
+  changesOptions: ChangesOptions;
+  since: Seq;
+  /** The app's `batch_size`, if it has set one. */
+  batchSize: number | undefined;
+  /** From `createChangeFilter`. It runs right after the app's wrappers, and releases the bodies. */
+  filter: (change: Change) => boolean;
+  /** See `RowListeners`. The row has not been filtered. */
+  onLateRow: (row: RawChange) => void;
+  /** Is called as soon as the source has named a position, even if its page has to wait. */
+  onPosition?: (seq: Seq) => void;
+  signal: AbortSignal;
+}
 
 export interface ChangesPage {
   changes: Change[];

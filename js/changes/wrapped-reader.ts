@@ -5,26 +5,16 @@ import type { HttpDatabase } from '../database/http-database.js';
 import { RestartRequiredError } from '../errors.js';
 import { getEventEmitterClass, type ChangesFeed, type ChangesQuery } from '../pouchdb/internals.js';
 import { withWrappers } from '../pouchdb/wrappers.js';
-import type { ChangesOptions } from '../protocol/changes.js';
 import type { Change, RawChange, Seq } from '../protocol/types.js';
 import { awaitLater } from '../util/async.js';
 import { clone } from '../util/clone.js';
 import { lateEventWaitMs, readFeed } from './read-feed.js';
-import type { ChangesPage, ChangesReader } from './types.js';
+import type { ChangesPage, ChangesReader, ReaderOptions } from './types.js';
 
-export interface WrappedReaderOptions {
+export interface WrappedReaderOptions extends ReaderOptions {
   source: HttpDatabase;
   /** Reads the feed with these `changesOptions`, and starts at `since`. */
   reader: ChangesReader;
-  changesOptions: ChangesOptions;
-  since: Seq;
-  /** The app's `batch_size`, if it has set one. */
-  batchSize: number | undefined;
-  /** From `createChangeFilter`. It sees the documents as the wrappers have transformed them. */
-  filter: (change: Change) => boolean;
-  /** See `RowListeners`. The row has not been filtered. */
-  onLateRow: (row: RawChange) => void;
-  signal: AbortSignal;
 }
 
 export class WrappedChangesReader implements ChangesReader {

@@ -3,16 +3,12 @@ import type { Log } from '../log.js';
 import { DEFAULT_STALL_TIMEOUT_MS } from '../options.js';
 import { getHttpOrigin } from '../pouchdb/builtin-code.js';
 import type { PouchInstance } from '../pouchdb/internals.js';
-import { isEmptyDatabase } from '../protocol/database-info.js';
 import type { StatsCollector } from '../stats.js';
 import { HttpDatabase } from './http-database.js';
 import { PouchDatabase } from './pouch-database.js';
 import { resolveEndpoint } from './private-adapter.js';
 
-/**
- * `isHttp` distinguishes the two classes. `isRemote` is also true for a {@link PouchDatabase} with
- * a remote adapter that is not known to be PouchDB's own.
- */
+/** Either implementation of the interface in base-database.ts. */
 export type Database = HttpDatabase | PouchDatabase;
 
 export interface OpenOptions {
@@ -33,26 +29,19 @@ export async function openDatabase(pouch: PouchInstance, options: OpenOptions): 
 
 /** Aborts the plugin's requests to a database. The app's instance stays open. */
 export function closeDatabase(database: Database): void {
-  if (database.isHttp) database.close();
+  database.serverFor()?.close();
 }
 
-/** A {@link PouchDatabase} may be remote too, so `isHttp` does not answer this. */
+/** Whether the database is on this device. A {@link PouchDatabase} may be remote too. */
 export function isLocal(database: Database): database is PouchDatabase & { isRemote: false } {
   return !database.isRemote;
 }
 
 /** Narrows a list of databases to those that the plugin sends requests to. */
 export function httpDatabasesOf(...databases: Database[]): HttpDatabase[] {
-  return databases.filter((database) => database.isHttp);
+  return databases.flatMap((database) => database.serverFor() ?? []);
 }
 
-/** Whether nothing was ever written to the database. Returns false if that cannot be determined. */
-export async function isEmpty(database: Database): Promise<boolean> {
-  try {
-    const info = await (database.isHttp ? database.optionalInfo() : database.info());
-    return info !== undefined && isEmptyDatabase(info);
-  } catch (error) {
-    database.log.debug('Checking for an empty database failed; assuming that it is not', error);
-    return false;
-  }
+export function hasRevisionTrees(database: Database): database is PouchDatabase {
+  return database instanceof PouchDatabase && database.pouch._getRevisionTree !== undefined;
 }

@@ -5,10 +5,10 @@ import { CutoffError, parseJsonResponse, readText, responseError } from '../http
 import { HttpClient } from '../http/client.js';
 import { withIdleTimeout } from '../http/idle-timeout.js';
 import type { OutageDetector } from '../http/outage-detector.js';
+import type { EarlyResults } from '../http/results-parser.js';
 import { isThrottled, markAsNetworkError } from '../http/retry-policy.js';
 import { withRetries } from '../http/retry.js';
 import { markConnectionsStale } from '../http/stale-connections.js';
-import type { EarlyResults } from '../http/results-parser.js';
 import { Transport } from '../http/transport.js';
 import {
   createHeadersLike,
@@ -24,7 +24,7 @@ import { globals, isNodeBuild, preconnect } from '../platform/environment.js';
 import type { HttpOrigin, MethodName } from '../pouchdb/builtin-code.js';
 import { HttpSetup, runSetupOnly } from '../pouchdb/http-setup.js';
 import type { DatabaseOptions, Method, PouchInstance } from '../pouchdb/internals.js';
-import { isBuiltinMethod, isWrapped, withWrappers } from '../pouchdb/wrappers.js';
+import { isWrapped, withWrappers } from '../pouchdb/wrappers.js';
 import { ONE_REPLICA_BULK_GET_PATH } from '../protocol/bulk-get.js';
 import { skipToSortedRev } from '../protocol/checkpoint.js';
 import {
@@ -33,13 +33,26 @@ import {
   purgeCountOf,
   type ServerInfo,
 } from '../protocol/database-info.js';
-import type { DatabaseInfo, Doc, NewDoc, RevsDiff, RevsDiffRequest } from '../protocol/types.js';
+import type {
+  DatabaseInfo,
+  Doc,
+  DocLeaves,
+  NewDoc,
+  RevisionRef,
+  RevsDiff,
+  RevsDiffRequest,
+  Seq,
+} from '../protocol/types.js';
 import type { StatsCollector } from '../stats.js';
 import { createChildController, fromCallback, sleep } from '../util/async.js';
 import { getProperty, isRecord } from '../util/guards.js';
 import { canonicalUrl, hasMalformedCredentials, originOf, redactedUrl } from '../util/url.js';
+import { BaseDatabase, type CheckpointRetryOptions } from './base-database.js';
 import { Capabilities } from './capabilities.js';
 import { createDefaultFetch, createPrivateAdapter, type Endpoint } from './private-adapter.js';
+import { createServerDiff, type DiffFunction } from './revs-diff.js';
+import type { JsonRequest, TransferSettings, WriteFunction } from './transfer.js';
+import { Uploader } from './uploader.js';
 
 /** How long a request is retried if the replication can continue without it. */
 const OPTIONAL_RETRY_MS = 2_000;
@@ -70,30 +83,14 @@ export interface HttpDatabaseOptions {
   log: Log;
 }
 
-/** A request whose response is JSON. */
-export interface JsonRequest extends Pick<
-  RequestSettings,
-  'headers' | 'timeoutMs' | 'isOptional' | 'earlyResults'
-> {
-  /** What the request is for, such as `Fetching documents`. Used in error messages. */
-  operation: string;
-  /** Whether the request writes documents. */
-  isUpload?: boolean;
-  method?: string;
-  body?: RequestBody;
-}
-
-export class HttpDatabase {
+export class HttpDatabase extends BaseDatabase {
   readonly isHttp = true;
   readonly isRemote = true;
-  /** The app's instance. */
-  readonly pouch: PouchInstance;
   /** The URL of the database, with a trailing slash and without credentials. */
   readonly baseUrl: string;
   /** The headers that PouchDB adds to every request, including the credentials. */
   readonly headers: readonly [string, string][];
   readonly capabilities: Capabilities;
-  readonly log: Log;
 
   readonly #transport: Transport;
   readonly #client: HttpClient;
@@ -116,16 +113,14 @@ export class HttpDatabase {
   #id: Promise<string> | undefined;
   #cachedId: string | undefined;
 
-  constructor(options: HttpDatabaseOptions) {
-    const { pouch, origin, endpoint, stallTimeoutMs, stats, log } = options;
-    this.pouch = pouch;
+  constructor({ pouch, origin, endpoint, stallTimeoutMs, stats, log }: HttpDatabaseOptions) {
+    super(pouch, log);
     this.baseUrl = endpoint.baseUrl;
     this.headers = Array.from(endpoint.headers).filter(
       ([name]) => !/^(accept|content-type)$/i.test(name),
     );
     this.capabilities = capabilitiesByInstance.get(pouch) ?? new Capabilities();
     capabilitiesByInstance.set(pouch, this.capabilities);
-    this.log = log;
     this.#adapterOptions = origin.options;
     this.#adapterHeaders = endpoint.headers;
     this.#stats = stats;
@@ -159,7 +154,6 @@ export class HttpDatabase {
     return this.#client.outages;
   }
 
-  /** The number of responses with status 202. See write-quorum.ts. */
   get quorumMissCount(): number {
     return this.#quorumMissCount;
   }
@@ -187,9 +181,14 @@ export class HttpDatabase {
   // The app's instance
 
   /** Whether the method and the one that it calls are PouchDB's own, with or without wrappers. */
-  isUnmodified(name: MethodName): boolean {
+  override isUnmodified(name: MethodName): boolean {
     const calledMethod = CALLED_METHODS[name] ?? name;
-    return isBuiltinMethod(this.pouch, name) && isBuiltinMethod(this.pouch, calledMethod);
+    return super.isUnmodified(name) && super.isUnmodified(calledMethod);
+  }
+
+  /** Returns the server to which the plugin may send its own requests in place of these methods. */
+  serverFor(...methods: MethodName[]): HttpDatabase | undefined {
+    return methods.every((name) => this.isUnmodified(name)) ? this : undefined;
   }
 
   /** Whether the app has replaced or wrapped `changes`, and so may hide or transform rows. */
@@ -287,12 +286,7 @@ export class HttpDatabase {
     }
   }
 
-  /**
-   * Settles like `download`, unless the server is found to be down first.
-   *
-   * @param signal - Stops watching the server.
-   */
-  async rejectOnOutage<T>(download: Promise<T>, signal: AbortSignal): Promise<T> {
+  override async rejectOnOutage<T>(download: Promise<T>, signal: AbortSignal): Promise<T> {
     const settings = { operation: 'Checking the server', isOptional: true };
     const probe = async () => {
       const response = await this.#get(this.baseUrl, settings);
@@ -323,12 +317,56 @@ export class HttpDatabase {
     }).catch(this.log.ignoreFailureOf(operation));
   }
 
-  /** Calls PouchDB's own `revsDiff`, or the app's replacement for it. */
-  revsDiff(request: RevsDiffRequest): Promise<RevsDiff> {
+  // Diffs and writes
+
+  protected revsDiff(request: RevsDiffRequest): Promise<RevsDiff> {
     return (this.isUnmodified('revsDiff') ? this.#adapter : this.pouch).revsDiff(request);
   }
 
-  /** Reads a checkpoint document. As with PouchDB's replicator, the app's wrappers see the call. */
+  override createDiff(settings: TransferSettings): DiffFunction {
+    const sendRequests = createServerDiff(this, settings);
+    const callMethod = super.createDiff(settings);
+    return (...args) =>
+      this.isUnmodified('revsDiff') ? sendRequests(...args) : callMethod(...args);
+  }
+
+  /** CouchDB does not keep the order of the request in its response to `_revs_diff`. */
+  override listMissing(diff: RevsDiff, rows: DocLeaves[]): RevisionRef[] {
+    const positions = new Map(rows.map(({ id }, index) => [id, index]));
+    const revisions = super.listMissing(diff, rows);
+    return revisions.sort((a, b) => (positions.get(a.id) ?? 0) - (positions.get(b.id) ?? 0));
+  }
+
+  createWrite(settings: TransferSettings, diff: DiffFunction): WriteFunction {
+    const uploader = new Uploader(this, settings, diff);
+    return (tally, { signal }) => uploader.upload(tally, signal);
+  }
+
+  override wrapBulkDocs(implementation: Method<'bulkDocs'>): Method<'bulkDocs'> {
+    if (this.isUnmodified('bulkDocs')) return super.wrapBulkDocs(implementation);
+    return (...args) => this.pouch.bulkDocs(...args);
+  }
+
+  // Checkpoints
+
+  stableSeq(seq: Seq): Promise<Seq> {
+    return Promise.resolve(seq);
+  }
+
+  /** As in PouchDB, the error of a method that the app has replaced is passed on at once. */
+  override withCheckpointRetries<T>(
+    task: () => Promise<T>,
+    { method, ...options }: CheckpointRetryOptions,
+  ): Promise<T> {
+    if (!this.isUnmodified(method)) return task();
+    const tryTask = (isRetry: boolean) => {
+      // Whatever its status, this failure would have stopped PouchDB. See feed-guard.ts.
+      if (isRetry) this.outages.recordInterruption();
+      return task();
+    };
+    return withRetries(tryTask, { ...options, log: this.log, outages: this.outages });
+  }
+
   getCheckpoint(id: string): Promise<Doc> {
     if (!this.isUnmodified('get')) return this.pouch.get(id).catch(rethrowWithCode);
     const get: Method<'get'> = (...args) => this.#adapter.get(...args);
@@ -415,13 +453,12 @@ export class HttpDatabase {
   }
 
   /** Like {@link info}, but returns `undefined` if the request fails or takes too long. */
-  async optionalInfo(): Promise<DatabaseInfo | undefined> {
+  override async optionalInfo(): Promise<DatabaseInfo | undefined> {
     const info = this.info().catch(this.log.ignoreFailureOf('Reading the database information'));
     return this.isUnmodified('info') ? this.cachedInfo() : info;
   }
 
-  /** Starts {@link info} in the background, unless it has been requested before. */
-  prefetchInfo(): void {
+  override prefetchInfo(): void {
     if (!this.#hasRequestedInfo && this.isUnmodified('info')) void this.optionalInfo();
   }
 
@@ -440,17 +477,13 @@ export class HttpDatabase {
     return this.#initialPurgeCount ?? Infinity;
   }
 
-  /** Makes the next {@link info} call send a request. */
-  forgetInfo(): void {
+  override forgetInfo(): void {
     this.#info = undefined;
     this.#timelyInfo = undefined;
   }
 
-  /**
-   * Checks that the database exists, and creates it if PouchDB would. With `skip_setup`, PouchDB
-   * does not send this request and a gateway may forbid it, so errors are ignored.
-   */
-  async ensureExists(): Promise<void> {
+  /** With `skip_setup`, errors are ignored: PouchDB sends no request, and a gateway may forbid it. */
+  override async ensureExists(): Promise<void> {
     await (this.#skipsSetup ? this.optionalInfo() : this.info());
   }
 

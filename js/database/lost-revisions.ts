@@ -50,12 +50,13 @@ export async function confirmLoss(
   { isSuspected }: LossOptions,
 ): Promise<Loss> {
   if (missing.length === 0) return 'none';
-  if (!database.isHttp) return 'lost';
+  const server = database.serverFor();
+  if (!server) return 'lost';
   // The app's own `revsDiff` may encrypt IDs, and the plugin's request would reveal them.
-  const mayRead = database.isUnmodified('revsDiff');
-  if (mayRead && !(await lacksOnAllReplicas(database, missing))) return 'none';
-  const purgeCount = await readPurgeCount(database);
-  const earlierPurgeCount = isSuspected ? database.initialPurgeCount : 0;
+  const mayRead = database.serverFor('revsDiff') !== undefined;
+  if (mayRead && !(await lacksOnAllReplicas(server, missing))) return 'none';
+  const purgeCount = await readPurgeCount(server);
+  const earlierPurgeCount = isSuspected ? server.initialPurgeCount : 0;
   return purgeCount > earlierPurgeCount ? 'purgedOrLost' : 'lost';
 }
 
@@ -86,10 +87,10 @@ async function readPurgeCount(database: HttpDatabase): Promise<number> {
 
 async function compare(database: Database, revisions: RevisionRef[]): Promise<RevsDiff> {
   const request = toRevsDiffRequest(revisions.map(toDocLeaves));
-  if (!database.isHttp || !database.isUnmodified('revsDiff'))
-    return database.pouch.revsDiff(request);
+  const server = database.serverFor('revsDiff');
+  if (!server) return database.pouch.revsDiff(request);
   const details = { operation: 'Comparing revisions' };
-  const response = await database.postJson('_revs_diff', JSON.stringify(request), details);
+  const response = await server.postJson('_revs_diff', JSON.stringify(request), details);
   const entries = Object.entries(response).map(([id, entry]) => {
     const missing = getProperty(entry, 'missing');
     return [id, { missing: isArray(missing) ? missing.map(String) : [] }] as const;

@@ -20,7 +20,7 @@ import { guardLevelChanges } from '../pouchdb/level-changes.js';
 import { reserveListeners } from '../pouchdb/listener-limit.js';
 import { rejectIfLost } from '../pouchdb/lost-calls.js';
 import { isOpenInOtherTab } from '../pouchdb/multi-tab.js';
-import { isBuiltinMethod, withoutWrappers } from '../pouchdb/wrappers.js';
+import { withoutWrappers } from '../pouchdb/wrappers.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type {
   BulkDocsResult,
@@ -35,7 +35,10 @@ import type {
 import { fromCallback } from '../util/async.js';
 import { clone } from '../util/clone.js';
 import { withLock } from '../util/web-locks.js';
+import { BaseDatabase } from './base-database.js';
 import { PendingWrites } from './pending-writes.js';
+import { createPouchWrite } from './pouch-write.js';
+import type { TransferSettings, WriteFunction } from './transfer.js';
 
 /** A call is lost if it is still pending after the database has been idle for this long. */
 const MAX_IDLE_MS = 60_000;
@@ -46,18 +49,18 @@ export const MAX_LOCAL_DOC_IDLE_MS = 15_000;
 /** The queue of writes for each instance of the `indexeddb` adapter. */
 const writeQueues = new WeakMap<PouchInstance, LimitFunction>();
 
-export class PouchDatabase {
+export class PouchDatabase extends BaseDatabase {
   readonly isHttp = false;
-  readonly pouch: PouchInstance;
-  readonly log: Log;
+  readonly outages = undefined;
+  readonly quorumMissCount = 0;
+  readonly mayHavePurges = false;
   readonly pendingWrites = new PendingWrites();
   /** The listeners of the app's own `db.changes()` run in the zone of a write. */
   readonly #runInZone = captureZone();
 
   constructor(pouch: PouchInstance, log: Log) {
+    super(pouch, log);
     guardLevelChanges(pouch);
-    this.pouch = pouch;
-    this.log = log;
   }
 
   get isRemote(): boolean {
@@ -77,9 +80,13 @@ export class PouchDatabase {
     return this.pouch.adapter !== 'indexeddb';
   }
 
-  /** Whether the method is PouchDB's own, with or without wrappers. */
-  isUnmodified(name: MethodName): boolean {
-    return isBuiltinMethod(this.pouch, name);
+  /** A shared feed would bypass a `changes` that the app has replaced. */
+  get canShareLiveFeeds(): boolean {
+    return this.isUnmodified('changes');
+  }
+
+  serverFor(..._methods: MethodName[]): undefined {
+    return undefined;
   }
 
   /**
@@ -139,16 +146,16 @@ export class PouchDatabase {
     return this.call(() => this.pouch.info());
   }
 
+  isCouchDB(): Promise<boolean> {
+    return Promise.resolve(false);
+  }
+
   /** Returns the latest sequence of a local database. */
   async updateSeq(): Promise<number> {
     const info = await this.info();
     return seqNumber(info.update_seq);
   }
 
-  /**
-   * Returns the latest sequence up to `seq` before which no further change can appear, or
-   * `undefined` while another tab may write at any sequence.
-   */
   async stableSeq(seq: Seq): Promise<Seq | undefined> {
     if (!this.hasPerTabSequences) return seq;
     if (await isOpenInOtherTab(this.pouch.name)) return undefined;
@@ -161,31 +168,32 @@ export class PouchDatabase {
     return this.call(() => this.pouch.changes(query), Infinity).finally(endReservation);
   }
 
-  revsDiff(request: RevsDiffRequest): Promise<RevsDiff> {
+  protected revsDiff(request: RevsDiffRequest): Promise<RevsDiff> {
     return this.call(() => this.pouch.revsDiff(request));
+  }
+
+  createWrite(settings: TransferSettings): WriteFunction {
+    const bulkDocs = (docs: Doc[]) =>
+      this.#bulkDocsUnwrapped({ docs, new_edits: false }, { timeout: settings.options.timeout });
+    return createPouchWrite(this.pouch, bulkDocs, settings);
   }
 
   /**
    * Calls `bulkDocs` without its wrappers. The request is left as it is, so it can be retried. A
    * replacement gets a copy, because it may transform the documents in place.
    */
-  bulkDocsUnwrapped(request: BulkDocsRequest, options: WriteOptions): Promise<BulkDocsResult[]> {
+  #bulkDocsUnwrapped(request: BulkDocsRequest, options: WriteOptions): Promise<BulkDocsResult[]> {
     const bulkDocs = withoutWrappers(this.pouch, 'bulkDocs');
     const isOwnMethod = this.isUnmodified('bulkDocs');
     return this.callWrite(() => bulkDocs(isOwnMethod ? request : clone(request), options));
   }
 
-  /** Reads a checkpoint document. As with PouchDB's replicator, the app's wrappers see the call. */
   getCheckpoint(id: string): Promise<Doc> {
     return this.call(() => this.pouch.get(id), MAX_LOCAL_DOC_IDLE_MS);
   }
 
   async putCheckpoint(doc: NewDoc): Promise<void> {
     await this.callWrite(() => this.pouch.put(doc), MAX_LOCAL_DOC_IDLE_MS);
-  }
-
-  get canReadRevisionTrees(): boolean {
-    return this.pouch._getRevisionTree !== undefined;
   }
 
   /**

@@ -7,9 +7,7 @@ import { createDictionary, toRevsDiffRequest } from '../protocol/revisions.js';
 import type { BulkDocsResult, DocLeaves, RevsDiff, RevsDiffRequest } from '../protocol/types.js';
 import { getProperty, isArray, isString } from '../util/guards.js';
 import { utf8Length } from '../util/json.js';
-import type { Database } from './database.js';
-import type { HttpDatabase } from './http-database.js';
-import { HTTP_LIMITS, type TransferSettings } from './transfer.js';
+import { HTTP_LIMITS, type Server, type TransferSettings } from './transfer.js';
 
 const OPERATION = 'Comparing revisions';
 
@@ -30,28 +28,18 @@ interface DiffEntry {
   json: string;
 }
 
-export class RevsDiffer {
-  readonly #target: Database;
-  readonly #batcher: AdaptiveBatcher;
+/** Rejects if the target fails for all documents, or the signal aborts. */
+export type DiffFunction = (rows: readonly DocLeaves[], signal: AbortSignal) => Promise<DiffResult>;
 
-  constructor({ target, stats, log }: TransferSettings & { target: Database }) {
-    this.#target = target;
-    const server = target.isHttp ? target : undefined;
-    this.#batcher = new AdaptiveBatcher({ limits: DIFF_LIMITS, server, stats, log });
-  }
-
-  /** @throws if the target fails for all documents, or the signal aborts. */
-  async diff(rows: readonly DocLeaves[], signal: AbortSignal): Promise<DiffResult> {
-    const target = this.#target;
+export function createServerDiff(target: Server, { stats, log }: TransferSettings): DiffFunction {
+  const batcher = new AdaptiveBatcher({ limits: DIFF_LIMITS, server: target, stats, log });
+  return async (rows, signal) => {
     const request = toRevsDiffRequest(rows);
-    if (!target.isHttp || !target.isUnmodified('revsDiff')) {
-      return { missing: await target.revsDiff(request), failed: [] };
-    }
     const entries = Object.entries(request).map(([id, revs]) => ({
       id,
       json: `${JSON.stringify(id)}:${JSON.stringify(revs)}`,
     }));
-    const { responses, failedItems, fatalError } = await this.#batcher.run({
+    const { responses, failedItems, fatalError } = await batcher.run({
       items: entries,
       sizeOf: ({ json }) => utf8Length(json),
       send: (batch, timeoutMs) => postRevsDiff(target, batch, request, timeoutMs),
@@ -64,11 +52,11 @@ export class RevsDiffer {
       missing,
       failed: failedItems.map(({ item, error }) => toErrorResult({ id: item.id }, error)),
     };
-  }
+  };
 }
 
 async function postRevsDiff(
-  target: HttpDatabase,
+  target: Server,
   entries: DiffEntry[],
   request: RevsDiffRequest,
   timeoutMs: number,

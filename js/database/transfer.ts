@@ -1,9 +1,16 @@
 // What the diffs and the writes of a database have in common.
-import type { BatchLimits } from '../http/adaptive-batcher.js';
+import type { BatchLimits, BatchServer } from '../http/adaptive-batcher.js';
+import type { OutageDetector } from '../http/outage-detector.js';
+import type { Transport } from '../http/transport.js';
+import type { RequestBody, RequestSettings } from '../http/types.js';
 import type { Log } from '../log.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
+import type { ServerInfo } from '../protocol/database-info.js';
+import type { Doc } from '../protocol/types.js';
 import type { Options } from '../public-types.js';
 import type { StatsCollector } from '../stats.js';
+import type { Capabilities } from './capabilities.js';
+import type { WriteTally } from './write-tally.js';
 
 /** The settings of one direction of a replication. */
 export interface TransferSettings {
@@ -12,6 +19,42 @@ export interface TransferSettings {
   pluginOptions: Options;
   stats: StatsCollector;
   log: Log;
+}
+
+export interface WriteRequest {
+  docs: Doc[];
+  signal: AbortSignal;
+  /** Downloads the attachments that were left as stubs, and returns whether there were any. */
+  downloadStubs?: (docs: Doc[]) => Promise<boolean>;
+}
+
+/** Writes the unresolved documents of a tally. Returns the error that has ended it early, if any. */
+export type WriteFunction = (tally: WriteTally, request: WriteRequest) => Promise<unknown>;
+
+/** A request whose response is JSON. */
+export interface JsonRequest extends Pick<
+  RequestSettings,
+  'headers' | 'timeoutMs' | 'isOptional' | 'earlyResults'
+> {
+  /** What the request is for, such as `Fetching documents`. Used in error messages. */
+  operation: string;
+  /** Whether the request writes documents. */
+  isUpload?: boolean;
+  method?: string;
+  body?: RequestBody;
+}
+
+/** The members of `HttpDatabase` with which its diffs and uploads send their requests. */
+export interface Server extends BatchServer {
+  readonly baseUrl: string;
+  readonly capabilities: Capabilities;
+  readonly log: Log;
+  readonly outages: OutageDetector;
+  readonly transport: Omit<Transport, 'send'>;
+  requestJson(path: string, request: JsonRequest): Promise<Record<string, unknown>>;
+  postJson(path: string, body: RequestBody, request: JsonRequest): Promise<Record<string, unknown>>;
+  isCouchDB(): Promise<boolean>;
+  serverInfo(): Promise<ServerInfo | undefined>;
 }
 
 /** The limits of a request to the target, in bytes. */

@@ -12,9 +12,8 @@ import { gzip } from '../platform/gzip.js';
 import { docsToLeaves } from '../protocol/revisions.js';
 import type { BulkDocsResult, Doc } from '../protocol/types.js';
 import { cancelledError } from '../util/async.js';
-import type { HttpDatabase } from './http-database.js';
-import type { RevsDiffer } from './revs-diff.js';
-import type { TransferSettings } from './transfer.js';
+import type { DiffFunction } from './revs-diff.js';
+import type { Server, TransferSettings } from './transfer.js';
 
 /** A shorter body takes only a packet or two, and is not worth the requests that confirm it. */
 const MIN_BODY_CHARS = 2_000;
@@ -37,14 +36,14 @@ export interface BulkDocsRequest {
 }
 
 export class UploadCompressor {
-  readonly #target: HttpDatabase;
-  readonly #differ: RevsDiffer;
+  readonly #target: Server;
+  readonly #diff: DiffFunction;
   readonly #log: Log;
   readonly #isEnabled: boolean;
 
-  constructor(target: HttpDatabase, { pluginOptions, log }: TransferSettings, differ: RevsDiffer) {
+  constructor(target: Server, { pluginOptions, log }: TransferSettings, diff: DiffFunction) {
     this.#target = target;
-    this.#differ = differ;
+    this.#diff = diff;
     this.#log = log;
     // A custom `fetch` may encrypt string bodies, and pass any other body on as plaintext.
     const { mayTransformBodies } = target.transport;
@@ -98,7 +97,7 @@ export class UploadCompressor {
     signal,
   }: BulkDocsRequest): Promise<'present' | 'missing' | 'unknown'> {
     const sample = docsToLeaves(docs.slice(-SAMPLE_DOCS));
-    const { missing, failed } = await this.#differ.diff(sample, signal);
+    const { missing, failed } = await this.#diff(sample, signal);
     if (failed.length > 0) return 'unknown';
     return Object.keys(missing).length > 0 ? 'missing' : 'present';
   }

@@ -24,7 +24,7 @@ import { attachmentsOf } from '../protocol/revisions.js';
 import type { Attachment, Doc } from '../protocol/types.js';
 import { isPlainObject } from '../util/clone.js';
 import { UNSUPPORTED_FEATURE_TTL_MS } from './capabilities.js';
-import type { HttpDatabase } from './http-database.js';
+import type { Server } from './transfer.js';
 
 /** Above this total size, a document's attachments are worth a request of their own. */
 const MULTIPART_THRESHOLD_BYTES = 256 * 1024;
@@ -39,10 +39,7 @@ const multipartFailedAt = new Map<string, number>();
  * Removes the fields that PouchDB does not upload from `docs`, in place, and selects the documents
  * that should be sent as multipart. Use {@link inlineAttachments} for the others.
  */
-export async function prepareUploads(
-  docs: Doc[],
-  target: HttpDatabase,
-): Promise<MultipartUpload[]> {
+export async function prepareUploads(docs: Doc[], target: Server): Promise<MultipartUpload[]> {
   docs.forEach(cleanAttachments);
   const largeDocs = docs.filter(isWorthMultipart);
   const randomSource = getRandomSource();
@@ -59,7 +56,7 @@ export async function inlineAttachments(doc: Doc): Promise<void> {
 }
 
 /** Makes uploads to this database use JSON for a while. */
-export function suspendMultipartUploads(target: HttpDatabase): void {
+export function suspendMultipartUploads(target: Server): void {
   target.log.warn('A multipart upload failed where JSON succeeded; using JSON for a while');
   multipartFailedAt.set(target.baseUrl, performance.now());
 }
@@ -94,7 +91,7 @@ export class MultipartUpload {
   }
 
   /** @throws {FastSyncError} unless the response confirms the document's ID and revision. */
-  async send(target: HttpDatabase, timeoutMs: number): Promise<void> {
+  async send(target: Server, timeoutMs: number): Promise<void> {
     const { _id: id, _rev: rev } = this.doc;
     const operation = 'Writing documents';
     // A stream avoids copying the chunks into one buffer.
@@ -132,7 +129,7 @@ function cleanAttachments(doc: Doc): void {
   }
 }
 
-async function acceptsMultipart(target: HttpDatabase): Promise<boolean> {
+async function acceptsMultipart(target: Server): Promise<boolean> {
   if (target.transport.mayTransformBodies) return false;
   const failedAt = multipartFailedAt.get(target.baseUrl) ?? -Infinity;
   if (performance.now() - failedAt < UNSUPPORTED_FEATURE_TTL_MS) return false;

@@ -7,9 +7,8 @@ import { docsToLeaves, isMissingIn, revisionOf } from '../protocol/revisions.js'
 import type { Doc } from '../protocol/types.js';
 import type { StatsCollector } from '../stats.js';
 import { utf8Length } from '../util/json.js';
-import type { HttpDatabase } from './http-database.js';
-import type { RevsDiffer } from './revs-diff.js';
-import { HTTP_LIMITS, type TransferSettings } from './transfer.js';
+import type { DiffFunction } from './revs-diff.js';
+import { HTTP_LIMITS, type Server, type TransferSettings } from './transfer.js';
 import { UploadCompressor, type BulkDocsRequest } from './upload-compressor.js';
 import {
   inlineAttachments,
@@ -33,19 +32,19 @@ interface Upload {
 }
 
 export class Uploader {
-  readonly #target: HttpDatabase;
-  readonly #differ: RevsDiffer;
+  readonly #target: Server;
+  readonly #diff: DiffFunction;
   readonly #compressor: UploadCompressor;
   readonly #stats: StatsCollector;
   readonly #builtinBatchSize: number;
   readonly #jsonBatcher: AdaptiveBatcher;
   readonly #multipartBatcher: AdaptiveBatcher;
 
-  constructor(target: HttpDatabase, context: TransferSettings, differ: RevsDiffer) {
-    const { options, stats, log } = context;
+  constructor(target: Server, settings: TransferSettings, diff: DiffFunction) {
+    const { options, stats, log } = settings;
     this.#target = target;
-    this.#differ = differ;
-    this.#compressor = new UploadCompressor(target, context, differ);
+    this.#diff = diff;
+    this.#compressor = new UploadCompressor(target, settings, diff);
     this.#stats = stats;
     this.#builtinBatchSize = options.batch_size ?? BUILTIN_BATCH_SIZE;
     this.#jsonBatcher = new AdaptiveBatcher({ limits: HTTP_LIMITS, server: target, stats, log });
@@ -110,7 +109,7 @@ export class Uploader {
   ): Promise<MultipartUpload[]> {
     const docs = requests.map(({ doc }) => doc);
     const { failureCount } = this.#target.outages;
-    const { missing, failed } = await this.#differ.diff(docsToLeaves(docs), signal);
+    const { missing, failed } = await this.#diff(docsToLeaves(docs), signal);
     const isPresent = (doc: Doc) =>
       !isMissingIn(missing, revisionOf(doc)) && !failed.some(({ id }) => id === doc._id);
     tally.recordUpload(docs.filter(isPresent), [], failureCount);

@@ -12,11 +12,6 @@ const PROBE_BODY = JSON.stringify({ docs: [{ _id: '_local/fast-sync-quorum', _de
 /** Probes are sent in parallel, so that a load balancer spreads them over its nodes. */
 const PROBES_PER_REPLICA = 2;
 
-/** Returns the number of responses with status 202 so far. */
-export function countQuorumMisses(database: Database): number {
-  return database.isHttp ? database.quorumMissCount : 0;
-}
-
 /**
  * Sends writes, and returns false if the status of one is 202. A server that rejects them does not
  * reveal a missing quorum.
@@ -25,13 +20,14 @@ export function countQuorumMisses(database: Database): number {
  * @throws if a request keeps failing in a way that may be temporary.
  */
 export async function hasWriteQuorum(database: Database, signal: AbortSignal): Promise<boolean> {
-  if (!database.isHttp) return true;
-  const info = await database.info().catch(database.log.ignoreFailureOf('Counting the replicas'));
+  const server = database.serverFor();
+  if (!server) return true;
+  const info = await server.info().catch(server.log.ignoreFailureOf('Counting the replicas'));
   const replicaCount = info?.cluster?.n ?? 1;
   const probeCount = replicaCount > 1 ? replicaCount * PROBES_PER_REPLICA : 1;
-  const missesBefore = database.quorumMissCount;
-  await Promise.all(Array.from({ length: probeCount }, () => probe(database, signal)));
-  return database.quorumMissCount === missesBefore;
+  const missesBefore = server.quorumMissCount;
+  await Promise.all(Array.from({ length: probeCount }, () => probe(server, signal)));
+  return server.quorumMissCount === missesBefore;
 }
 
 async function probe(database: HttpDatabase, signal: AbortSignal): Promise<void> {

@@ -65,7 +65,7 @@ export class Batch {
     const { source, target, stats, log } = this.#params.context;
     const { retryQueue } = this.#params.stages;
     // Each write to a server is a round trip, and with `batch_size` apps expect whole batches.
-    const waitForAll = target.isHttp || batchSizeOf(this.#params.context) !== undefined;
+    const waitForAll = target.isRemote || batchSizeOf(this.#params.context) !== undefined;
     const { docs, missing, omitted, failed } = await job.next(waitForAll);
     for (const { revision, error } of failed) {
       log.warn('A revision could not be fetched, and is queued for a retry', error);
@@ -151,7 +151,7 @@ export class Batch {
     if (failedIds.size === 0 && !isPermanent(result.fatalError)) return result;
 
     const rejected = docs.filter((doc) => failedIds.has(doc._id) || !result.docs.includes(doc));
-    const diff = await stages.differ
+    const diff = await stages
       .diff(docsToLeaves(rejected), signal)
       .catch(context.log.ignoreFailureOf('Comparing rejected revisions'));
     if (!diff || diff.failed.length > 0) return result;

@@ -1,6 +1,6 @@
 // Skips the request for a diff if its result is almost certain. A wrong guess only costs time: the
 // target is sent revisions that it already has, and ignores them.
-import type { DiffResult, RevsDiffer } from '../database/revs-diff.js';
+import type { DiffResult, DiffFunction } from '../database/revs-diff.js';
 import { diffWithAllMissing, revisionKey } from '../protocol/revisions.js';
 import type { Change, RevsDiff } from '../protocol/types.js';
 import type { TransferContext } from './context.js';
@@ -32,18 +32,13 @@ export interface DiffHints {
 
 export class DiffShortcuts {
   readonly #context: TransferContext;
-  readonly #differ: RevsDiffer;
+  readonly #diff: DiffFunction;
   #hints: DiffHints;
 
-  constructor(context: TransferContext, differ: RevsDiffer, hints: DiffHints) {
+  constructor(context: TransferContext, diff: DiffFunction, hints: DiffHints) {
     this.#context = context;
-    this.#differ = differ;
+    this.#diff = diff;
     this.#hints = hints;
-  }
-
-  /** The app's own `revsDiff` may exclude documents, so it has to see every change. */
-  get #canSkipDiff(): boolean {
-    return this.#context.target.isUnmodified('revsDiff');
   }
 
   /** Call this at the end of the feed, when the two databases have been compared up to there. */
@@ -54,24 +49,24 @@ export class DiffShortcuts {
   /** Whether the change came from the target, and so need not be compared at all. */
   isEcho(change: Change): boolean {
     const { uploads, isRetry } = this.#hints;
-    return Boolean(!isRetry && uploads?.isEcho(change) && this.#canSkipDiff);
+    return Boolean(!isRetry && uploads?.isEcho(change) && this.#context.target.canSkipDiff);
   }
 
   async diff(changes: Change[], signal: AbortSignal): Promise<DiffResult> {
-    const { stats } = this.#context;
+    const { target, stats } = this.#context;
     const { isTargetEmpty, hasRunBefore, isRetry, uploads, priorityRevisions } = this.#hints;
     const alreadyWritten = await priorityRevisions;
     const isSmall = changes.length <= MAX_SMALL_BATCH_CHANGES;
     // A few changes may have been written a moment ago, and transferred by another replication.
-    if (isTargetEmpty && !isSmall && this.#canSkipDiff) {
+    if (isTargetEmpty && !isSmall && target.canSkipDiff) {
       return { missing: diffForEmptyTarget(changes, alreadyWritten), failed: [] };
     }
-    const mayBeNewEdits = isSmall && hasRunBefore && !isRetry && this.#canSkipDiff;
+    const mayBeNewEdits = isSmall && hasRunBefore && !isRetry && target.canSkipDiff;
     if (mayBeNewEdits && (await uploads?.areNewEdits(changes))) {
       return { missing: diffWithAllMissing(changes), failed: [], isAssumed: true };
     }
     const startedAt = performance.now();
-    const result = await this.#differ.diff(changes, signal);
+    const result = await this.#diff(changes, signal);
     stats.recordWait('diff', startedAt);
     return result;
   }

@@ -1,23 +1,19 @@
 // Prepares the batches of one attempt in advance. It reads pages of the changes feed, compares them
 // with the target and prefetches their documents, while earlier batches are still being written.
 // The caller takes one batch after the other, so documents are written in the order of the feed.
-import { HttpChangesReader, type Interruption } from '../changes/http-reader.js';
-import { PouchChangesReader } from '../changes/pouch-reader.js';
+import type { Interruption } from '../changes/http-reader.js';
+import { openFeed } from '../changes/open-feed.js';
 import type { ChangesPage, ChangesReader } from '../changes/types.js';
-import { WrappedChangesReader } from '../changes/wrapped-reader.js';
-import type { Database } from '../database/database.js';
-import type { HttpDatabase } from '../database/http-database.js';
+import { hasRevisionTrees } from '../database/database.js';
 import type { DiffResult } from '../database/revs-diff.js';
 import { Downloader, type FetchJob } from '../download/downloader.js';
 import { maxBufferBytesOf, maxReadTargetOf } from '../download/read-sizer.js';
-import { RestartRequiredError } from '../errors.js';
 import { builtinReadSize } from '../http/adaptive-batcher.js';
 import { isLive } from '../pouchdb/internals.js';
-import { isWrapped } from '../pouchdb/wrappers.js';
 import { createChangeFilter, includesDocs, toChangesOptions } from '../protocol/changes.js';
-import { leavesOf, missingRevisionsOf } from '../protocol/revisions.js';
+import { leavesOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { Change, RawChange, RevisionRef, Seq } from '../protocol/types.js';
+import type { Change, RawChange, Seq } from '../protocol/types.js';
 import {
   awaitLater,
   createDeferred,
@@ -113,8 +109,8 @@ export class Pipeline {
     this.#filter = createChangeFilter(context.options, (error) =>
       context.log.warn('The filter threw; the change passes', error),
     );
-    this.#reader = createReader(options, this.#filter, (row) => this.#queueLateRow(row));
-    this.#shortcuts = new DiffShortcuts(context, stages.differ, hints);
+    this.#reader = this.#openFeed();
+    this.#shortcuts = new DiffShortcuts(context, stages.diff, hints);
     this.#readFeed().catch((error: unknown) => this.stopReading(error));
   }
 
@@ -180,6 +176,25 @@ export class Pipeline {
 
   // Reading the feed
 
+  #openFeed(): ChangesReader {
+    const { context, since, isDiffOnly, maxTailReads, onPosition, onReconnect } = this.#options;
+    return openFeed({
+      ...context,
+      changesOptions: toChangesOptions(context.options),
+      since,
+      // Without documents, small batches would only cost requests.
+      batchSize: isDiffOnly ? undefined : batchSizeOf(context),
+      targetPageBytes: maxReadTargetOf(context.pluginOptions),
+      maxQueryRows: builtinReadSize(context.options.batch_size),
+      maxTailReads,
+      filter: this.#filter,
+      onLateRow: (row) => this.#queueLateRow(row),
+      onPosition,
+      onReconnect,
+      signal: this.#signal,
+    });
+  }
+
   async #readFeed(): Promise<void> {
     let isCaughtUp = false;
     while (true) {
@@ -221,14 +236,7 @@ export class Pipeline {
     const { source } = this.#context;
     const page = await this.#reader.next();
     throwIfAborted(this.#signal);
-    const isUnwrapped = this.#reader instanceof HttpChangesReader;
-    if (isUnwrapped && source.isHttp && source.hasCustomFeed) {
-      throw new RestartRequiredError('the method changes was replaced');
-    }
-
-    // The other readers apply the filter themselves, after the app's wrappers.
-    const matching = isUnwrapped ? page.changes.filter(this.#filter) : page.changes;
-    const current = source.isRemote ? matching : withoutSuperseded(matching);
+    const current = source.isRemote ? page.changes : withoutSuperseded(page.changes);
     const echoes = new Set(current.filter((change) => this.#shortcuts.isEcho(change)));
     this.#echoes = [...this.#echoes, ...Array.from(echoes)].slice(-MAX_QUEUED_CHANGES);
     return { ...page, changes: current.filter((change) => !echoes.has(change)) };
@@ -278,9 +286,8 @@ export class Pipeline {
   }
 
   async #enqueueMissing(diff: DiffResult, changes: Change[]): Promise<FetchJob | undefined> {
-    const revisions = missingRevisionsOf(diff.missing);
+    const revisions = this.#context.target.listMissing(diff.missing, changes);
     if (revisions.length === 0 || this.#options.isDiffOnly) return undefined;
-    if (this.#context.target.isHttp) sortInFeedOrder(revisions, changes);
     return this.#downloader.enqueue(revisions);
   }
 
@@ -339,52 +346,10 @@ export class Pipeline {
    */
   async #removeSupersededRetries(changes: Change[]): Promise<void> {
     const { retryQueue } = this.#options.stages;
-    const databases = [this.#context.source, this.#context.target];
-    const local = databases
-      .filter((database) => !database.isHttp)
-      .find((database) => database.canReadRevisionTrees);
+    const local = [this.#context.source, this.#context.target].find(hasRevisionTrees);
     if (!local || retryQueue.isEmpty) return;
     await retryQueue.removeSuperseded(changes, (revision) => local.hasDescendant(revision));
   }
-}
-
-function createReader(
-  { context, since, isDiffOnly, maxTailReads, onPosition, onReconnect, signal }: PipelineOptions,
-  filter: (change: Change) => boolean,
-  onLateRow: (row: RawChange) => void,
-): ChangesReader {
-  const { source, options, pluginOptions, stats, log } = context;
-  // Without documents, small batches would only cost requests.
-  const batchSize = isDiffOnly ? undefined : batchSizeOf(context);
-  const common = {
-    changesOptions: toChangesOptions(options),
-    since,
-    batchSize,
-    onPosition,
-    signal,
-  };
-  if (hasBuiltinHttpFeed(source)) {
-    const targetPageBytes = maxReadTargetOf(pluginOptions);
-    const reader = new HttpChangesReader({
-      ...common,
-      source,
-      targetPageBytes,
-      onReconnect,
-      stats,
-      log,
-    });
-    if (!isWrapped(source.pouch, 'changes')) return reader;
-    return new WrappedChangesReader({ ...common, source, reader, filter, onLateRow });
-  }
-  const maxQueryRows = builtinReadSize(options.batch_size);
-  return new PouchChangesReader({
-    ...common,
-    source,
-    maxQueryRows,
-    filter,
-    onLateRow,
-    maxTailReads,
-  });
 }
 
 /** Returns the context for fetching, whose buffer leaves room for a page of the feed. */
@@ -395,12 +360,6 @@ function withoutFeedShare(context: TransferContext): TransferContext {
   return { ...context, pluginOptions: { ...pluginOptions, maxBufferBytes } };
 }
 
-/** Whether the plugin can send the requests for the feed, below any wrappers. */
-function hasBuiltinHttpFeed(source: Database): source is HttpDatabase {
-  const isUnmodified = source.isHttp && source.isUnmodified('changes');
-  return isUnmodified && !source.capabilities.isDisabled('ownFeed');
-}
-
 /**
  * A local feed may have one row for each edit. The last row of a document lists its current leaves.
  */
@@ -408,10 +367,4 @@ function withoutSuperseded(changes: Change[]): Change[] {
   const lastSeqById = new Map(changes.map(({ id, seq }) => [id, seqNumber(seq)]));
   const isSuperseded = ({ id, seq }: Change) => seqNumber(seq) < (lastSeqById.get(id) ?? 0);
   return changes.filter((change) => !isSuperseded(change));
-}
-
-/** CouchDB does not keep the order of the request in its response to `_revs_diff`. */
-function sortInFeedOrder(revisions: RevisionRef[], changes: Change[]): void {
-  const positions = new Map(changes.map(({ id }, index) => [id, index]));
-  revisions.sort((a, b) => (positions.get(a.id) ?? 0) - (positions.get(b.id) ?? 0));
 }

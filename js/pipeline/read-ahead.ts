@@ -1,9 +1,7 @@
 // Translates PouchDB's `batch_size` and `batches_limit`, with which apps limit its memory use. Its
 // replicator stops reading the feed while `batches_limit` batches are waiting (`getChanges` in
 // pouchdb-replication).
-import type { Database } from '../database/database.js';
 import { BUILTIN_BATCH_SIZE } from '../http/adaptive-batcher.js';
-import type { MethodName } from '../pouchdb/builtin-code.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
 import type { TransferContext } from './context.js';
 
@@ -20,15 +18,9 @@ export function batchSizeOf({ source, target, options }: TransferContext): numbe
   // A batch of the plugin's own size would be larger than all that the app allows.
   if (batchesLimit < BUILTIN_BATCHES_LIMIT) return BUILTIN_BATCH_SIZE;
   // The plugin cannot split a request that it does not send, and the server may have limits.
-  const canSplit =
-    sendsRequestsFor(source, ['changes']) && sendsRequestsFor(target, ['revsDiff', 'bulkDocs']);
-  return canSplit ? undefined : BUILTIN_BATCH_SIZE;
-}
-
-/** Whether these methods need no requests, or the plugin sends them. */
-function sendsRequestsFor(database: Database, methods: MethodName[]): boolean {
-  if (!database.isRemote) return true;
-  return database.isHttp && methods.every((name) => database.isUnmodified(name));
+  const canSplitReads = !source.isRemote || source.serverFor('changes');
+  const canSplitWrites = !target.isRemote || target.serverFor('revsDiff', 'bulkDocs');
+  return canSplitReads && canSplitWrites ? undefined : BUILTIN_BATCH_SIZE;
 }
 
 /** Returns how many changes may wait behind the current batch. Their documents are prefetched. */

@@ -1,6 +1,6 @@
 // The parts of a pipeline that outlive an attempt, so that the next attempt keeps their state, such
 // as the adapted request sizes.
-import { RevsDiffer } from '../database/revs-diff.js';
+import type { DiffFunction } from '../database/revs-diff.js';
 import { createReadBatcher } from '../download/simple/revision-reader.js';
 import type { AdaptiveBatcher } from '../http/adaptive-batcher.js';
 import type { TransferContext } from './context.js';
@@ -8,7 +8,7 @@ import { RetryQueue } from './retry-queue.js';
 import { DocumentWriter } from './writer.js';
 
 export interface Stages {
-  readonly differ: RevsDiffer;
+  readonly diff: DiffFunction;
   readonly readBatcher: AdaptiveBatcher;
   readonly writer: DocumentWriter;
   readonly retryQueue: RetryQueue;
@@ -22,11 +22,11 @@ export interface StageOptions {
 }
 
 export function createStages(context: TransferContext, options: StageOptions = {}): Stages {
-  const differ = new RevsDiffer(context);
+  const diff = context.target.createDiff(context);
   return {
-    differ,
+    diff,
     readBatcher: createReadBatcher(context),
-    writer: new DocumentWriter(context, differ, options.onWrite),
+    writer: new DocumentWriter(context, diff, options.onWrite),
     retryQueue: new RetryQueue(options.retriesInBackground ?? false),
   };
 }

@@ -5,7 +5,7 @@
 // once. Nothing is written until the server's checkpoint has confirmed the guess. If the guess was
 // wrong, that pipeline is discarded. An attempt that has to wait for another tab makes no guess.
 import type { Interruption } from '../changes/http-reader.js';
-import { httpDatabasesOf, isEmpty, isLocal } from '../database/database.js';
+import { httpDatabasesOf } from '../database/database.js';
 import type { HttpDatabase } from '../database/http-database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import { loadCachedServer, type CachedServer } from '../database/server-cache.js';
@@ -130,24 +130,16 @@ export class AttemptStartup {
 
   /** Returns where the attempt most likely starts, without sending a request. */
   async #guessStart(): Promise<Guess | undefined> {
-    const { source, target } = this.#direction.context;
-    if (!this.#mayGuess) return undefined;
-    if (source.isHttp && isLocal(target)) return this.#guessFromLocalState(target, source);
-    if (target.isHttp && isLocal(source)) return this.#guessFromLocalState(source, target);
-    return undefined;
-  }
-
-  async #guessFromLocalState(
-    local: PouchDatabase,
-    remote: HttpDatabase,
-  ): Promise<Guess | undefined> {
-    const { context, hooks } = this.#direction;
+    const { context, hooks, remoteState } = this.#direction;
+    const local = remoteState?.local;
+    const remote = remoteState?.remote.serverFor();
+    if (!this.#mayGuess || !local || !remote) return undefined;
     const isPull = local === context.target;
     const [server, isTargetEmpty] = await Promise.all([
       loadCachedServer(local, remote.pouch).catch(
         context.log.ignoreFailureOf("Reading the server's ID"),
       ),
-      isPull && isEmpty(local),
+      isPull && local.isEmpty(),
     ]);
     if (!server)
       return isTargetEmpty ? { since: 0, isTargetEmpty, hasRunBefore: false } : undefined;
@@ -170,7 +162,7 @@ export class AttemptStartup {
     const { source } = this.#direction.context;
     throwIfAborted(this.#options.signal);
     this.#speculative = this.#startPipeline(guess);
-    if (source.isHttp && guess.knownServer?.isCouch) source.primeBulkGetPreflight();
+    if (guess.knownServer?.isCouch) source.serverFor()?.primeBulkGetPreflight();
   }
 
   /** Returns the speculative pipeline if the checkpoints agree with its guess. */
@@ -218,7 +210,7 @@ export class AttemptStartup {
 
   async #ensureDatabasesExist(): Promise<void> {
     const { source, target } = this.#direction.context;
-    await Promise.all(httpDatabasesOf(source, target).map((database) => database.ensureExists()));
+    await Promise.all([source.ensureExists(), target.ensureExists()]);
   }
 
   /** Computes the replication ID from the databases' current IDs, and opens the record store. */
@@ -235,7 +227,7 @@ export class AttemptStartup {
    */
   async #startPushOfEmptyDatabase(): Promise<void> {
     const { context, isPush, remoteState } = this.#direction;
-    if (!this.#mayGuess || !isPush || !remoteState || !(await isEmpty(context.source))) return;
+    if (!this.#mayGuess || !isPush || !remoteState || !(await context.source.isEmpty())) return;
     this.#startSpeculatively({ since: 0, isTargetEmpty: false, hasRunBefore: false });
   }
 
@@ -336,7 +328,7 @@ export class AttemptStartup {
     const { target, stats } = this.#direction.context;
     if (this.#speculative) return this.#speculative.start.isTargetEmpty;
     // A server's information is cached, so it is out of date once any tab has written documents.
-    return stats.docsWritten === 0 && !this.#catchUpWait && isEmpty(target);
+    return stats.docsWritten === 0 && !this.#catchUpWait && target.isEmpty();
   }
 
   #replacePipeline(start: PipelineStart): RunningPipeline {
@@ -353,8 +345,9 @@ export class AttemptStartup {
     const { since, isTargetEmpty, hasRunBefore } = start;
     const { context, stages, isPush, remoteState } = this.#direction;
     const { source, target, pluginOptions } = context;
-    if (pluginOptions.first && isTargetEmpty && source.isHttp && !target.isRemote) {
-      this.#priorityRevisions ??= this.#replicatePriorityDocs(source, pluginOptions.first);
+    const server = source.serverFor();
+    if (pluginOptions.first && isTargetEmpty && server && !target.isRemote) {
+      this.#priorityRevisions ??= this.#replicatePriorityDocs(server, pluginOptions.first);
     }
     const tracker =
       isPush && remoteState ? new PushTracker(remoteState, context.options, since) : undefined;

@@ -1,7 +1,7 @@
 // One attempt of a replication: a pass over the changes feed, from a checkpoint until it completes,
 // fails or is cancelled. It runs the tasks of the state machine. attempt-startup.ts creates it.
 import type { ChangesPage } from '../changes/types.js';
-import { httpDatabasesOf } from '../database/database.js';
+import { httpDatabasesOf, isLocal } from '../database/database.js';
 import { isDenial, RestartRequiredError, throwIfSet } from '../errors.js';
 import type { Batch, BatchWriteResult } from '../pipeline/batch.js';
 import type { Pipeline } from '../pipeline/pipeline.js';
@@ -146,7 +146,7 @@ export class Attempt implements PushAttempt {
   async #countChangesAfter({ isEnd, pending, lastSeq }: ChangesPage): Promise<number | null> {
     const { source } = this.#direction.context;
     if (isEnd) return 0;
-    if (pending !== null || source.isHttp || source.isRemote) return pending;
+    if (pending !== null || !isLocal(source)) return pending;
     const estimate = (await source.updateSeq()) - seqNumber(lastSeq);
     return estimate >= 0 ? estimate : null;
   }
@@ -163,7 +163,7 @@ export class Attempt implements PushAttempt {
     if (missingCount > 0 && !this.#signal.aborted) {
       this.#direction.hooks.onRevisionsMissing();
       // Whether an upload was purged can only be told from the number of purges before it.
-      if (target.isHttp) target.prefetchInfo();
+      target.prefetchInfo();
     }
     await this.tracker?.recordDiff(changes, diff);
     if (!this.#direction.isPush) await this.#recordPull(changes, diff.missing);
@@ -186,9 +186,7 @@ export class Attempt implements PushAttempt {
   async #fetch(): Promise<TaskResult> {
     const { source } = this.#direction.context;
     const fetching = this.#currentBatch().fetch();
-    const { docs, hasMore } = await (source.isHttp
-      ? source.rejectOnOutage(fetching, this.#signal)
-      : fetching);
+    const { docs, hasMore } = await source.rejectOnOutage(fetching, this.#signal);
     return { type: 'fetched', docs, hasMore, isCheckpointBlocked: this.#isCheckpointBlocked };
   }
 
@@ -248,10 +246,9 @@ export class Attempt implements PushAttempt {
   /** Whether each batch has to wait for the checkpoint of the previous one, as in PouchDB. */
   get #needsCheckpointPerBatch(): boolean {
     const { source, target } = this.#direction.context;
-    // An app that has replaced `put` expects to see a checkpoint for every batch.
-    if (!source.isUnmodified('put') || !target.isUnmodified('put')) return true;
+    if (source.needsEveryCheckpoint || target.needsEveryCheckpoint) return true;
     // Only a checkpoint tells a purged upload from one that a restore has lost.
-    return this.#hasBatchWritten && target.isHttp && target.mayHavePurges;
+    return this.#hasBatchWritten && target.mayHavePurges;
   }
 
   /** Lets the tabs that wait for this one continue from its checkpoint. */
@@ -271,7 +268,7 @@ export class Attempt implements PushAttempt {
     const { source } = this.#direction.context;
     const { retryQueue } = this.#direction.stages;
     const isBlocked = this.#isCheckpointBlocked;
-    const stableSeq = source.isHttp ? seq : await source.stableSeq(seq);
+    const stableSeq = await source.stableSeq(seq);
     const hasBecomeStable = this.#direction.updateSeqStability(stableSeq !== undefined);
     if (hasBecomeStable) {
       retryQueue.clear();

@@ -1,7 +1,7 @@
 // Reads and writes the checkpoint document of one database, and remembers its last known state.
 import type { Database } from '../database/database.js';
 import { hasStatus } from '../errors.js';
-import { withRetries, type RetryOptions } from '../http/retry.js';
+import type { RetryOptions } from '../http/retry.js';
 import {
   entriesOf,
   findSession,
@@ -70,7 +70,8 @@ export class CheckpointLog {
 
   /** Reads the stored document without changing {@link lastKnown}. */
   peek(): Promise<CheckpointDoc | undefined> {
-    return this.#withRetries('get', () => this.#get());
+    const { database, signal } = this.#options;
+    return database.withCheckpointRetries(() => this.#get(), { method: 'get', signal });
   }
 
   /** Whether a read returns the last write. It does not if a cache is in front of the server. */
@@ -93,6 +94,7 @@ export class CheckpointLog {
     position: CheckpointPosition,
     { check, ...retryOptions }: WriteOptions,
   ): Promise<boolean> {
+    const { database, signal } = this.#options;
     const tryWrite = async () => {
       const stored = await this.#getForWrite();
       await check(stored);
@@ -100,7 +102,7 @@ export class CheckpointLog {
     };
     for (let conflicts = 0; conflicts < MAX_WRITE_CONFLICTS; conflicts++) {
       try {
-        await this.#withRetries('put', tryWrite, retryOptions);
+        await database.withCheckpointRetries(tryWrite, { ...retryOptions, method: 'put', signal });
         return true;
       } catch (error) {
         if (!hasStatus(error, 409)) throw error;
@@ -159,22 +161,5 @@ export class CheckpointLog {
     );
     await this.database.putCheckpoint(doc);
     this.#lastKnown = doc;
-  }
-
-  /** As in PouchDB, the error of a method that the app has replaced is passed on at once. */
-  #withRetries<T>(
-    method: 'get' | 'put',
-    request: () => Promise<T>,
-    options?: Pick<RetryOptions, 'competesWithUploads'>,
-  ): Promise<T> {
-    const { database } = this;
-    if (!database.isHttp || !database.isUnmodified(method)) return request();
-    const { log, outages } = database;
-    const tryRequest = (isRetry: boolean) => {
-      // Whatever its status, this failure would have stopped PouchDB. See feed-guard.ts.
-      if (isRetry) outages.recordInterruption();
-      return request();
-    };
-    return withRetries(tryRequest, { ...options, signal: this.#options.signal, log, outages });
   }
 }

@@ -159,7 +159,7 @@ export class Checkpointer {
     const sourceRead = this.#sourceLog && awaitLater(this.#sourceLog.read());
     const targetDoc = await this.#targetLog?.read();
     // Without a local checkpoint, a pull starts at 0 whatever the server's document says.
-    const isFirstPull = this.#targetLog && !targetDoc && source.isHttp;
+    const isFirstPull = this.#targetLog && !targetDoc && source.serverFor();
     const sourceDoc = isFirstPull ? undefined : await sourceRead;
 
     const sharedSeq = await this.#findSharedSeq(sourceDoc, targetDoc);
@@ -311,8 +311,7 @@ export class Checkpointer {
     if (!sourceDoc) {
       // Either the source has lost its document, or it is read-only. A write shows which, but only
       // once PouchDB has recreated a database that was deleted.
-      const { source } = this.#options;
-      if (source.isHttp) await source.ensureExists();
+      await this.#options.source.ensureExists();
       await this.#writeSource({ last_seq: 0 });
     }
     if (!this.#writableSourceLog) return targetDoc.last_seq;

@@ -132,7 +132,7 @@ export class Direction {
     if (this.#unsavedSince === undefined) return;
     const { source, options } = this.context;
     if (isRelativeSeq(options.since)) {
-      if (feedGuard.needsEarlyCheckpoint && source.isHttp) source.forgetInfo();
+      if (feedGuard.needsEarlyCheckpoint) source.forgetInfo();
       const { update_seq: currentSeq } = await source.info();
       if (currentSeq === undefined) throw new Error('The source does not report its update_seq');
       feedGuard.recordPosition(currentSeq);

@@ -98,8 +98,7 @@ export class FeedGuard {
   }
 
   get #failureCount(): number {
-    if (!this.#source.isHttp) return 0;
-    return this.#finalFailureCount ?? this.#source.outages.failureCount;
+    return this.#finalFailureCount ?? this.#source.outages?.failureCount ?? 0;
   }
 
   get #isInDoubt(): boolean {

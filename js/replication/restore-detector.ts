@@ -95,7 +95,7 @@ export class RestoreDetector {
 
   /** A restore comes with an outage, which retries may have hidden. */
   get #failureCount(): number {
-    return this.#target.isHttp ? this.#target.outages.failureCount : 0;
+    return this.#target.outages?.failureCount ?? 0;
   }
 
   async #checkSamples(samples: Sample[][], signal: AbortSignal): Promise<void> {
@@ -128,8 +128,8 @@ export class RestoreDetector {
     options: LossOptions,
     signal: AbortSignal,
   ): Promise<Loss> {
-    const outages = this.#target.isHttp ? this.#target.outages : undefined;
-    const retryOptions = { signal, log: this.#target.log, outages, competesWithUploads: true };
+    const { log, outages } = this.#target;
+    const retryOptions = { signal, log, outages, competesWithUploads: true };
     for (let start = 0; start < samples.length; start += SAMPLES_PER_REQUEST) {
       const batch = samples.slice(start, start + SAMPLES_PER_REQUEST);
       const loss = await withRetries(() => findLoss(this.#target, batch, options), retryOptions);

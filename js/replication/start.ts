@@ -81,8 +81,8 @@ export async function startReplication(params: StartParams): Promise<void> {
 /** Warns once if the plugin cannot send the requests to a server itself, and the app can fix it. */
 function warnIfOpenedUnseen(pouch: PouchInstance, log: Log): void {
   const { adapters } = pouch.constructor;
-  const isHttp = pouch.adapter === 'http' || pouch.adapter === 'https';
-  if (!isHttp || getHttpOrigin(pouch) || !adapters || warnedModules.has(adapters)) return;
+  const hasHttpAdapter = pouch.adapter === 'http' || pouch.adapter === 'https';
+  if (!hasHttpAdapter || getHttpOrigin(pouch) || !adapters || warnedModules.has(adapters)) return;
   warnedModules.add(adapters);
   log.warnAboutSetup(
     "The database was opened, or PouchDB's HTTP adapter was replaced, before this plugin was " +

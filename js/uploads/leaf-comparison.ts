@@ -138,7 +138,7 @@ class LeafComparison {
     // Repeat the diff even without a repair. A running sync may have uploaded some of these
     // revisions just before they were recorded as missing.
     const unconfirmed = changes.filter(({ id }) => unconfirmedIds.has(id));
-    const secondDiff = await this.#stages.differ.diff(unconfirmed, this.#params.signal);
+    const secondDiff = await this.#stages.diff(unconfirmed, this.#params.signal);
     const missing = unconfirmedLeaves(unconfirmed, secondDiff);
     if (!this.#tracker) return this.#withoutLocalAncestors(missing);
     await this.#tracker.recordPresent(unconfirmed, missing);

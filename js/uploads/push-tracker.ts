@@ -2,20 +2,12 @@
 // feed.
 import { confirmLoss } from '../database/lost-revisions.js';
 import type { DiffResult } from '../database/revs-diff.js';
-import { countQuorumMisses } from '../database/write-quorum.js';
 import type { BatchWriteResult } from '../pipeline/batch.js';
 import type { UploadHints } from '../pipeline/diff-shortcuts.js';
 import type { FeedOptions } from '../protocol/changes.js';
-import {
-  docsToLeaves,
-  isMissingIn,
-  leavesOf,
-  revisionKey,
-  revisionOf,
-  toRevsDiffRequest,
-} from '../protocol/revisions.js';
+import { isMissingIn, leavesOf, revisionKey, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { Change, Doc, DocLeaves, RevisionRef, RevsDiff, Seq } from '../protocol/types.js';
+import type { Change, DocLeaves, RevisionRef, Seq } from '../protocol/types.js';
 import type { RecordUpdate } from './record-store.js';
 import { UploadRecordView } from './record-view.js';
 import type { RemoteState } from './remote-state.js';
@@ -114,9 +106,9 @@ export class PushTracker implements UploadHints {
    */
   prepareQuorumCheck(): () => Promise<void> {
     const { remote } = this.#remoteState;
-    const missesBefore = countQuorumMisses(remote);
+    const missesBefore = remote.quorumMissCount;
     return async () => {
-      if (countQuorumMisses(remote) > missesBefore)
+      if (remote.quorumMissCount > missesBefore)
         await this.#remoteState.handleLostQuorum(this.#start);
     };
   }
@@ -129,7 +121,7 @@ export class PushTracker implements UploadHints {
     // If a wrapper of the target has renamed documents, it is unknown which ones were rejected.
     if (rejections.some(({ id }) => !ids.has(id))) return;
 
-    const dropped = await this.#findDropped(docs);
+    const dropped = await this.#remoteState.remote.findDropped(docs);
     const isRejected = (revision: RevisionRef) =>
       rejections.some(({ id, rev = revision.rev }) => id === revision.id && rev === revision.rev);
     const revisions = docs.map(revisionOf);
@@ -168,13 +160,6 @@ export class PushTracker implements UploadHints {
   async #loadRecords(): Promise<UploadRecordView> {
     const recordStore = await this.#remoteState.recordStore();
     return new UploadRecordView(recordStore, this.#scope).load();
-  }
-
-  /** If the app has replaced `bulkDocs`, its result may be inaccurate, so query the server. */
-  async #findDropped(docs: Doc[]): Promise<RevsDiff> {
-    const { remote } = this.#remoteState;
-    if (docs.length === 0 || remote.isUnmodified('bulkDocs')) return {};
-    return remote.revsDiff(toRevsDiffRequest(docsToLeaves(docs)));
   }
 
   async #record(update: RecordUpdate, newPosition: number): Promise<void> {

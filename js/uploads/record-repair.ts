@@ -1,8 +1,6 @@
 // Makes documents stop being pending if the server has them, although the upload records do not say
 // so. The records may have been discarded, or written from the response of a stale replica. A push
 // does not notice that, because its checkpoint is past those changes. Nothing is uploaded here.
-import { RevsDiffer } from '../database/revs-diff.js';
-import { countQuorumMisses } from '../database/write-quorum.js';
 import { backoffDelay } from '../http/retry-policy.js';
 import { startTimeout, type Timer } from '../platform/timers.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
@@ -83,10 +81,10 @@ export class RecordRepair {
   async #hasRegainedQuorum(): Promise<boolean> {
     const { remoteState, signal } = this.#options;
     // Just after a 202, a better response would probably come from another node.
-    const isRecent = countQuorumMisses(remoteState.remote) > this.#quorumMisses;
+    const isRecent = remoteState.remote.quorumMissCount > this.#quorumMisses;
     const hasQuorum =
       !isRecent && !this.#isBackingOff && (await remoteState.resumeIfQuorum(signal));
-    this.#quorumMisses = countQuorumMisses(remoteState.remote);
+    this.#quorumMisses = remoteState.remote.quorumMissCount;
     return hasQuorum;
   }
 
@@ -116,7 +114,7 @@ export class RecordRepair {
       pluginOptions,
     });
     const rows = missing.map(toDocLeaves);
-    const diff = await new RevsDiffer(context).diff(rows, signal);
+    const diff = await context.target.createDiff(context)(rows, signal);
     const stillMissing = new Set(unconfirmedLeaves(rows, diff).map(revisionKey));
     const present = missing.filter((revision) => !stillMissing.has(revisionKey(revision)));
     await recordStore.record({ present });

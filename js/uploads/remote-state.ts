@@ -1,7 +1,7 @@
 // Tracks which revisions the remote database of a running replication has. Both directions of a
 // `sync` share one instance.
 import { PageQuery } from '../changes/page-query.js';
-import type { Database } from '../database/database.js';
+import { isLocal, type Database } from '../database/database.js';
 import { findLoss, type LossOptions } from '../database/lost-revisions.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import { cacheServer, loadCachedServer } from '../database/server-cache.js';
@@ -58,9 +58,8 @@ export class RemoteState {
 
   /** Returns `undefined` unless exactly one of the two databases is remote. */
   static between(first: Database, second: Database): RemoteState | undefined {
-    if (first.isRemote === second.isRemote) return undefined;
     const [local, remote] = first.isRemote ? [second, first] : [first, second];
-    return local.isHttp ? undefined : new RemoteState(local, remote);
+    return isLocal(local) && remote.isRemote ? new RemoteState(local, remote) : undefined;
   }
 
   /** Returns the record store. The first call identifies the server, which takes a request. */
@@ -212,7 +211,7 @@ export class RemoteState {
   async #openRecordStore(): Promise<UploadRecordStore> {
     const { local, remote } = this;
     const id = await remote.id();
-    const isCouch = remote.isHttp && (await remote.isCouchDB());
+    const isCouch = await remote.isCouchDB();
     const url = canonicalUrl(remote.pouch);
     try {
       return new UploadRecordStore(

@@ -13,7 +13,8 @@ import { loadFreshPouchDB } from '../../support/pouchdb.mjs';
 import { setupServer } from '../../support/fixtures.mjs';
 import '../../support/virtual-time.mjs';
 
-/** @import { HttpDatabase, JsonRequest } from '../../../js/database/http-database.js' */
+/** @import { HttpDatabase } from '../../../js/database/http-database.js' */
+/** @import { JsonRequest } from '../../../js/database/transfer.js' */
 
 const PouchDB = loadFreshPouchDB().plugin(fastSync);
 

@@ -1,0 +1,28 @@
+// Chooses how the changes feed of a database is read.
+import { RestartRequiredError } from '../errors.js';
+import { isWrapped } from '../pouchdb/wrappers.js';
+import { throwIfAborted } from '../util/async.js';
+import { HttpChangesReader, type HttpReaderOptions } from './http-reader.js';
+import { PouchChangesReader, type PouchReaderOptions } from './pouch-reader.js';
+import type { ChangesReader } from './types.js';
+import { WrappedChangesReader } from './wrapped-reader.js';
+
+type FeedOptions = PouchReaderOptions & Omit<HttpReaderOptions, 'source'>;
+
+/** Returns a reader of the changes that pass the app's wrappers and the filter. */
+export function openFeed(options: FeedOptions): ChangesReader {
+  const source = options.source.serverFor('changes');
+  if (!source || source.capabilities.isDisabled('ownFeed')) return new PouchChangesReader(options);
+  const reader = new HttpChangesReader({ ...options, source });
+  if (isWrapped(source.pouch, 'changes'))
+    return new WrappedChangesReader({ ...options, source, reader });
+  return {
+    async next() {
+      const page = await reader.next();
+      throwIfAborted(options.signal);
+      if (source.hasCustomFeed) throw new RestartRequiredError('the method changes was replaced');
+      return { ...page, changes: page.changes.filter(options.filter) };
+    },
+    pollNow: () => reader.pollNow(),
+  };
+}

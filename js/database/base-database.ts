@@ -1,0 +1,143 @@
+// The interface of a database. The defaults go through the app's PouchDB instance, and HttpDatabase
+// overrides them with the plugin's own requests. An app can replace a method during a replication,
+// so each call decides anew.
+import type { OutageDetector } from '../http/outage-detector.js';
+import type { RetryOptions } from '../http/retry.js';
+import type { Log } from '../log.js';
+import type { MethodName } from '../pouchdb/builtin-code.js';
+import type { ArgsOf, Method, PouchInstance } from '../pouchdb/internals.js';
+import { isBuiltinMethod, withWrappers } from '../pouchdb/wrappers.js';
+import { isEmptyDatabase } from '../protocol/database-info.js';
+import { docsToLeaves, missingRevisionsOf, toRevsDiffRequest } from '../protocol/revisions.js';
+import type {
+  DatabaseInfo,
+  Doc,
+  DocLeaves,
+  NewDoc,
+  RevisionRef,
+  RevsDiff,
+  RevsDiffRequest,
+  Seq,
+} from '../protocol/types.js';
+import { getProperty } from '../util/guards.js';
+import type { DiffFunction } from './revs-diff.js';
+import type { TransferSettings, WriteFunction } from './transfer.js';
+
+export interface CheckpointRetryOptions extends Omit<RetryOptions, 'log' | 'outages'> {
+  method: 'get' | 'put';
+}
+
+export abstract class BaseDatabase {
+  /** The app's instance. */
+  readonly pouch: PouchInstance;
+  readonly log: Log;
+  /** Also true for a remote adapter that is not known to be PouchDB's own. */
+  abstract readonly isRemote: boolean;
+  /** Observes the plugin's own requests. `undefined` if it sends none. */
+  abstract readonly outages: OutageDetector | undefined;
+  /** The number of responses with status 202. See write-quorum.ts. */
+  abstract readonly quorumMissCount: number;
+  /** Whether a written revision that is missing may have been purged, rather than lost. */
+  abstract readonly mayHavePurges: boolean;
+
+  constructor(pouch: PouchInstance, log: Log) {
+    this.pouch = pouch;
+    this.log = log;
+  }
+
+  /** Whether the method is PouchDB's own, with or without wrappers. */
+  isUnmodified(name: MethodName): boolean {
+    return isBuiltinMethod(this.pouch, name);
+  }
+
+  abstract id(): Promise<string>;
+  abstract info(): Promise<DatabaseInfo>;
+  abstract isCouchDB(): Promise<boolean>;
+
+  /** Like {@link info}, but may give up and return `undefined`. */
+  protected optionalInfo(): Promise<DatabaseInfo | undefined> {
+    return this.info();
+  }
+
+  /** If {@link info} is cached, starts it in the background, unless it was requested before. */
+  prefetchInfo(): void {}
+
+  /** Makes the next {@link info} call ask the database. */
+  forgetInfo(): void {}
+
+  /** Checks that the database exists, and creates it if PouchDB would. */
+  async ensureExists(): Promise<void> {}
+
+  /** Whether nothing was ever written to the database. False if that cannot be determined. */
+  async isEmpty(): Promise<boolean> {
+    try {
+      const info = await this.optionalInfo();
+      return info !== undefined && isEmptyDatabase(info);
+    } catch (error) {
+      this.log.debug('Checking for an empty database failed; assuming that it is not', error);
+      return false;
+    }
+  }
+
+  /** Settles like `download`, unless the database is found to be down before the signal aborts. */
+  rejectOnOutage<T>(download: Promise<T>, _signal: AbortSignal): Promise<T> {
+    return download;
+  }
+
+  /** Calls PouchDB's own `revsDiff`, or the app's replacement for it. */
+  protected abstract revsDiff(request: RevsDiffRequest): Promise<RevsDiff>;
+
+  /** The app's own `revsDiff` may exclude documents, so it has to see every change. */
+  get canSkipDiff(): boolean {
+    return this.isUnmodified('revsDiff');
+  }
+
+  /** Keep the function for all attempts, because it may adapt the size of its requests. */
+  createDiff(_settings: TransferSettings): DiffFunction {
+    return async (rows) => ({ missing: await this.revsDiff(toRevsDiffRequest(rows)), failed: [] });
+  }
+
+  /** Returns the revisions in the diff of some rows, in the order in which to write them. */
+  listMissing(diff: RevsDiff, _rows: DocLeaves[]): RevisionRef[] {
+    return missingRevisionsOf(diff);
+  }
+
+  /** Like {@link createDiff}, for writes. Call the function through {@link wrapBulkDocs}. */
+  abstract createWrite(settings: TransferSettings, diff: DiffFunction): WriteFunction;
+
+  /** Returns `bulkDocs` for one call, with the app's code around or instead of `implementation`. */
+  wrapBulkDocs(implementation: Method<'bulkDocs'>): Method<'bulkDocs'> {
+    return withWrappers(this.pouch, 'bulkDocs', implementation, isReplicatedWrite);
+  }
+
+  /** Returns which of these documents the app's own `bulkDocs` has accepted, but not written. */
+  async findDropped(docs: Doc[]): Promise<RevsDiff> {
+    if (docs.length === 0 || this.isUnmodified('bulkDocs')) return {};
+    return this.revsDiff(toRevsDiffRequest(docsToLeaves(docs)));
+  }
+
+  /** Reads a checkpoint document. As with PouchDB's replicator, the app's wrappers see the call. */
+  abstract getCheckpoint(id: string): Promise<Doc>;
+  abstract putCheckpoint(checkpoint: NewDoc): Promise<void>;
+
+  /** Runs a task that reads or writes a checkpoint. Only the plugin's own requests are retried. */
+  withCheckpointRetries<T>(task: () => Promise<T>, _options: CheckpointRetryOptions): Promise<T> {
+    return task();
+  }
+
+  /** An app that has replaced `put` expects to see a checkpoint for every batch. */
+  get needsEveryCheckpoint(): boolean {
+    return !this.isUnmodified('put');
+  }
+
+  /**
+   * Returns the latest sequence up to `seq` before which no further change can appear, or
+   * `undefined` while another tab may write at any sequence.
+   */
+  abstract stableSeq(seq: Seq): Promise<Seq | undefined>;
+}
+
+/** Whether the wrappers have left the call as it was, apart from its documents. */
+function isReplicatedWrite(...[request, options]: ArgsOf<'bulkDocs'>): boolean {
+  return request.new_edits === false && !getProperty(options, 'new_edits');
+}
