@@ -17,16 +17,16 @@ import { FILTERED_FEED_TIMEOUT_FACTOR } from '../http/client.js';
 import { withIdleTimeout, type IdleTimer } from '../http/idle-timeout.js';
 import type { EarlyResults } from '../http/results-parser.js';
 import {
-  backoffDelay,
   isNetworkError,
   isPermanent,
   isThrottled,
   isTimeout,
   MAX_RETRY_DELAY_MS,
+  MAX_TRIES,
   mayBeOutage,
-  retryAfterOf,
+  retryDelay,
 } from '../http/retry-policy.js';
-import { MAX_THROTTLED_TRIES, mayBeRateLimited, retryDelay } from '../http/retry.js';
+import { mayBeRateLimited, retry, type FailedTry } from '../http/retry.js';
 import { ACCEPT_JSON, JSON_HEADERS } from '../http/types.js';
 import type { Log } from '../log.js';
 import {
@@ -53,7 +53,7 @@ import { RepeatedStart } from './repeated-start.js';
 import type { ChangesPage, ChangesReader, ReaderOptions } from './types.js';
 
 /** Tries of a page before the feed fails. The last ones use PouchDB's request. */
-const MAX_TRIES = 4;
+const MAX_PAGE_TRIES = 4;
 
 /**
  * Tries of a page before the fallback to PouchDB's request. One failure may be a closed connection.
@@ -68,9 +68,6 @@ const THROTTLED_TRIES_BEFORE_FALLBACK = 5;
  * without CORS headers, which smaller pages would make worse, so a delayed retry comes first.
  */
 const TRIES_BEFORE_HALVING = 3;
-
-/** The delay before the second retry of a page. The first retry is immediate. */
-const RETRY_DELAY_MS = 300;
 
 /**
  * Limit on the extension of a page's timeout: about five minutes with the default `stallTimeout`.
@@ -314,22 +311,19 @@ export class HttpChangesReader implements ChangesReader {
   }
 
   /** The rows of a truncated response are kept, and the next try continues after them. */
-  async #readPageWithRetries(): Promise<void> {
-    let firstFailureAt: number | undefined;
-    for (let tries = 1; ; tries++) {
-      const countBefore = this.#buffer.totalCount;
-      try {
-        return await this.#readPage();
-      } catch (error) {
-        if (this.#buffer.totalCount > countBefore) {
-          tries = 1;
-          // A large page would be truncated too.
-          this.#firstPage = undefined;
-        }
-        firstFailureAt ??= performance.now();
-        await this.#prepareRetry(error, tries, firstFailureAt);
+  #readPageWithRetries(): Promise<void> {
+    let rowCount = this.#buffer.totalCount;
+    let triesBeforeProgress = 0;
+    const prepareRetry = (failedTry: FailedTry) => {
+      if (this.#buffer.totalCount > rowCount) {
+        rowCount = this.#buffer.totalCount;
+        triesBeforeProgress = failedTry.tries - 1;
+        // A large page would be truncated too.
+        this.#firstPage = undefined;
       }
-    }
+      return this.#prepareRetry({ ...failedTry, tries: failedTry.tries - triesBeforeProgress });
+    };
+    return retry(() => this.#readPage(), prepareRetry);
   }
 
   async #readPage(): Promise<void> {
@@ -356,10 +350,10 @@ export class HttpChangesReader implements ChangesReader {
   /**
    * Makes the next request for a page smaller, and waits until it may be sent.
    *
-   * @param firstFailureAt - A value of `performance.now()`.
-   * @throws `error`, if the page should not be retried.
+   * @throws The error, if the page should not be retried.
    */
-  async #prepareRetry(error: unknown, tries: number, firstFailureAt: number): Promise<void> {
+  async #prepareRetry(failedTry: FailedTry): Promise<void> {
+    const { error, tries } = failedTry;
     const { source, signal, log } = this.#options;
     const wasBuiltinRequest = this.#sizer.hasFallenBack && !this.#sizer.isLargerThanBuiltin;
     // A gateway may reject a large `limit` or an unknown parameter with any status but 401.
@@ -373,9 +367,10 @@ export class HttpChangesReader implements ChangesReader {
       if (!(await source.isResponding())) throw error;
       timeoutFactors.set(source, Math.min(MAX_TIMEOUT_FACTOR, this.#timeoutFactor * 2));
     }
-    const delayMs = retryAfterOf(error) ?? backoffDelay(tries - 1, { initialMs: RETRY_DELAY_MS });
-    const isLimited = mayBeRateLimited(error, firstFailureAt, source.outages);
-    const maxTries = isLimited ? MAX_THROTTLED_TRIES : MAX_TRIES;
+    // The first retry is immediate.
+    const delayMs = retryDelay(error, tries - 1);
+    const isLimited = mayBeRateLimited(failedTry, source.outages);
+    const maxTries = isLimited ? MAX_TRIES.throttled : MAX_PAGE_TRIES;
     if ((tries >= maxTries && wasBuiltinRequest) || delayMs > MAX_RETRY_DELAY_MS) throw error;
 
     if (wasBuiltinRequest) {
@@ -392,7 +387,7 @@ export class HttpChangesReader implements ChangesReader {
   /** @throws `error`, if the server has throttled too often or asks for too long a delay. */
   async #waitOutThrottling(error: unknown, tries: number): Promise<void> {
     const delayMs = retryDelay(error, tries);
-    if (tries >= MAX_THROTTLED_TRIES || delayMs > MAX_RETRY_DELAY_MS) throw error;
+    if (tries >= MAX_TRIES.throttled || delayMs > MAX_RETRY_DELAY_MS) throw error;
     this.#options.log.debug(`Retrying a page of changes in ${delayMs} ms`, error);
     await this.#sleep(delayMs);
   }
@@ -460,20 +455,15 @@ export class HttpChangesReader implements ChangesReader {
 
   /** Requests the changes that exist now, without waiting for any. */
   async #poll(): Promise<ChangesResponse> {
-    for (let tries = 1; ; tries++) {
-      let body: unknown;
-      try {
-        body = await this.#send(this.#requests.withHeartbeat, { limit: this.#sizer.rows });
-      } catch (error) {
-        const mayBeTooLarge = this.#sizer.isLargerThanBuiltin && !hasStatus(error, 401);
-        if (this.#options.signal.aborted) throw error;
-        if (isThrottled(error)) await this.#waitOutThrottling(error, tries);
-        else if (mayBeTooLarge) this.#fallBack(error);
-        else throw error;
-        continue;
-      }
-      return this.#parse(body);
-    }
+    const request = () => this.#send(this.#requests.withHeartbeat, { limit: this.#sizer.rows });
+    const body = await retry(request, async ({ error, tries }) => {
+      const mayBeTooLarge = this.#sizer.isLargerThanBuiltin && !hasStatus(error, 401);
+      if (this.#options.signal.aborted) throw error;
+      if (isThrottled(error)) await this.#waitOutThrottling(error, tries);
+      else if (mayBeTooLarge) this.#fallBack(error);
+      else throw error;
+    });
+    return this.#parse(body);
   }
 
   // Requests

@@ -13,17 +13,18 @@ import { cancelledError, sleep } from '../util/async.js';
 import { getProperty } from '../util/guards.js';
 import { Limiter } from '../util/limiter.js';
 import {
-  backoffDelay,
   hasErrorClass,
   isNetworkError,
   isPermanent,
   isThrottled,
   isTimeout,
   MAX_RETRY_DELAY_MS,
+  MAX_TRIES,
   mayBeOutage,
   MIN_BYTES_PER_MS,
   responseStatusOf,
   retryAfterOf,
+  retryDelay,
 } from './retry-policy.js';
 
 /** The default `batch_size` of PouchDB's built-in replicator. */
@@ -36,12 +37,6 @@ export function builtinReadSize(batchSize: number | undefined): number {
 
 /** Tries of a single item before it is reported as failed. Few, because it is retried later. */
 const MAX_ITEM_TRIES = 3;
-
-/** Retries while the server is down or throttles. Their delays add up to about 16 s. */
-const MAX_BACKOFF_RETRIES = 6;
-
-/** The first delay of that backoff. */
-const INITIAL_BACKOFF_MS = 250;
 
 /** If no response arrives for this many idle timeouts, smaller requests will not get one either. */
 const MAX_TIMEOUTS_WITHOUT_RESPONSE = 3;
@@ -350,13 +345,13 @@ export class AdaptiveBatcher {
     if (!isTimeout(error)) this.#unresponsiveSince = performance.now();
     else if (lengthOf(range) > 1 && this.#isUnresponsive) return FAIL_OPERATION;
     // The first network error usually means a closed keep-alive connection, or a rate limit.
-    if (isNetworkError(error) && range.failures === 0) return this.#backOff(range);
+    if (isNetworkError(error) && range.failures === 0) return this.#backOff(range, error);
     // Only another request can distinguish an outage from a rejection without CORS headers.
     if (isOwnRequest && mayBeOutage(error) && !(await this.#probeServer(server))) {
       return this.#decideDuringOutage(error, range);
     }
     // It may still be a 429 without CORS headers. The items must not be blamed for that.
-    if (isNetworkError(error)) this.#delayRequests(backoffAfter(range.failures + 1));
+    if (isNetworkError(error)) this.#delayRequests(retryDelay(error, range.failures + 1));
     return this.#isolateFailure(error, range, size);
   }
 
@@ -375,7 +370,7 @@ export class AdaptiveBatcher {
 
   #decideAfterThrottling(error: unknown, range: ItemRange): RetryDecision {
     const retryAfterMs = retryAfterOf(error);
-    const decision = this.#backOff(range, retryAfterMs);
+    const decision = this.#backOff(range, error);
     // Gateways also send 408 and 503 if a request takes too long.
     const mayBeTooSlow = !hasStatus(error, 429) && retryAfterMs === undefined;
     const failures = range.failures + 1;
@@ -394,7 +389,7 @@ export class AdaptiveBatcher {
     const shouldRetry = hasPluginCode(error)
       ? !isTimeout(error)
       : isNetworkError(error) && range.failures < MAX_ITEM_TRIES;
-    return shouldRetry ? this.#backOff(range) : FAIL_OPERATION;
+    return shouldRetry ? this.#backOff(range, error) : FAIL_OPERATION;
   }
 
   /** The server responds to other requests, so the size or one of the items caused the failure. */
@@ -417,11 +412,11 @@ export class AdaptiveBatcher {
   }
 
   /** Delays all requests, and retries the range unchanged. */
-  #backOff(range: ItemRange, requestedDelayMs?: number): RetryDecision {
+  #backOff(range: ItemRange, error: unknown): RetryDecision {
     const failures = range.failures + 1;
-    const delayMs = requestedDelayMs ?? backoffAfter(failures);
+    const delayMs = retryDelay(error, failures);
     this.#concurrency = 1;
-    if (failures > MAX_BACKOFF_RETRIES || delayMs > MAX_RETRY_DELAY_MS) return FAIL_OPERATION;
+    if (failures >= MAX_TRIES.throttled || delayMs > MAX_RETRY_DELAY_MS) return FAIL_OPERATION;
     this.#delayRequests(delayMs);
     return { type: 'retry', ranges: [{ ...range, failures }] };
   }
@@ -452,10 +447,6 @@ export class AdaptiveBatcher {
     this.#consecutiveItemFailures = 0;
     return FAIL_OPERATION;
   }
-}
-
-function backoffAfter(failures: number): number {
-  return backoffDelay(failures, { initialMs: INITIAL_BACKOFF_MS });
 }
 
 function lengthOf({ start, end }: ItemRange): number {

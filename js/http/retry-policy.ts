@@ -1,5 +1,4 @@
-// Classifies errors and computes retry delays. src/retry_policy.rs implements the same rules for
-// the engine, and both are tested against tests/fixtures/retry-policy.json.
+// Classifies the errors of all requests, including the engine's, and limits and delays retries.
 import { inspectError, isDenial } from '../errors.js';
 import { getNumber, getProperty, isRecord, isString } from '../util/guards.js';
 
@@ -60,6 +59,28 @@ const CLASS_BY_CODE = new Map<string | undefined, ErrorClass>([
 ]);
 
 /**
+ * How often a request is tried. Most classes get few tries, so that an outage is reported within a
+ * second. The delays between the tries of a throttled request add up to about 16 s.
+ */
+export const MAX_TRIES: Readonly<Record<ErrorClass, number>> = {
+  throttled: 7,
+  network: 3,
+  invalidResponse: 3,
+  serverError: 3,
+  gatewayError: 3,
+  // The app's `fetch` may have waited for a login.
+  timeout: 2,
+  tooLarge: 1,
+  rejected: 1,
+  unsupported: 1,
+  permanent: 1,
+  unknown: 1,
+};
+
+/** The delay after the first failure. Short, because most failures affect a single request. */
+const INITIAL_RETRY_DELAY_MS = 250;
+
+/**
  * The longest delay before a request is retried. If the server asks for more, the attempt fails and
  * the replication's own backoff takes over, so that the app is informed.
  */
@@ -71,8 +92,8 @@ export const MIN_BYTES_PER_MS = 8;
 const appNetworkErrors = new WeakSet<object>();
 
 /**
- * Classifies an error of the app's `fetch` as `network` without modifying it, because the app must
- * receive it unchanged. Errors with a status, and denials, keep their class.
+ * Classifies an error of the platform or the app's `fetch` as `network` without modifying it, because
+ * the app must receive it unchanged. Errors with a status, and denials, keep their class.
  */
 export function markAsNetworkError(error: unknown): void {
   if (isRecord(error) && !error.status && !isDenial(error)) appNetworkErrors.add(error);
@@ -96,6 +117,11 @@ export function hasErrorClass(error: unknown, ...classes: ErrorClass[]): boolean
 /** Whether the request would fail again, even if it were smaller or had other documents. */
 export function isPermanent(error: unknown): boolean {
   return hasErrorClass(error, 'permanent', 'unsupported');
+}
+
+/** Whether the same request may succeed if it is sent again. */
+export function isTransient(error: unknown): boolean {
+  return MAX_TRIES[classifyError(error)] > 1;
 }
 
 export function isThrottled(error: unknown): boolean {
@@ -137,6 +163,11 @@ export function backoffDelay(failures: number, options: BackoffOptions): number 
   const { initialMs, maxMs = MAX_RETRY_DELAY_MS, jitter = 0 } = options;
   if (failures < 1) return 0;
   return Math.min(maxMs, initialMs * 2 ** (failures - 1) * (1 + jitter / 2));
+}
+
+/** Returns the delay in milliseconds before the next try. `Retry-After` takes precedence. */
+export function retryDelay(error: unknown, failures: number): number {
+  return retryAfterOf(error) ?? backoffDelay(failures, { initialMs: INITIAL_RETRY_DELAY_MS });
 }
 
 /**

@@ -4,43 +4,44 @@ import type { Log } from '../log.js';
 import { sleep } from '../util/async.js';
 import type { OutageDetector } from './outage-detector.js';
 import {
-  backoffDelay,
   classifyError,
   isNetworkError,
   MAX_RETRY_DELAY_MS,
-  retryAfterOf,
+  MAX_TRIES,
+  retryDelay,
+  type ErrorClass,
 } from './retry-policy.js';
 
-/** Tries of a request that the server throttles. The delays between them add up to about 16 s. */
-export const MAX_THROTTLED_TRIES = 7;
-
-/** Tries after other transient errors. Few, so that an outage is reported within a second. */
-const MAX_TRIES = 3;
-
-/** Tries of a request that times out, for example while the app's `fetch` waits for a login. */
-const MAX_TIMEOUT_TRIES = 2;
-
-/** The delay after the first failure. Short, because most failures affect a single request. */
-const INITIAL_DELAY_MS = 250;
+export interface FailedTry {
+  error: unknown;
+  /** The number of tries so far, including this one. */
+  tries: number;
+  /** When the request first failed, as a value of `performance.now()`. */
+  firstFailureAt: number;
+}
 
 export interface RetryOptions {
   /** Prevents further tries. It does not abort a request in flight. */
   signal: AbortSignal;
   log: Log;
-  /** That of the server which receives the request. `undefined` for other databases. */
-  outages: OutageDetector | undefined;
+  /** That of the server which receives the request, if it is known. */
+  outages?: OutageDetector | undefined;
   /** Treat a proxy's 403 as throttling. Some proxies use it to limit parallel connections. */
   competesWithUploads?: boolean;
+  /** Replaces entries of {@link MAX_TRIES}. */
+  maxTries?: Partial<Record<ErrorClass, number>>;
+  /** Is called at the start of each backoff. */
+  onRetry?: (delayMs: number) => void;
 }
 
 /**
- * Runs `request`, and retries transient failures with exponential backoff.
+ * Runs `request` until it succeeds.
  *
- * @throws The error of the last try.
+ * @param prepareRetry - Resolves when the next try may start, or rejects to give up.
  */
-export async function withRetries<T>(
+export async function retry<T>(
   request: (isRetry: boolean) => Promise<T>,
-  options: RetryOptions,
+  prepareRetry: (failedTry: FailedTry) => Promise<void>,
 ): Promise<T> {
   let firstFailureAt: number | undefined;
   for (let tries = 1; ; tries++) {
@@ -48,57 +49,50 @@ export async function withRetries<T>(
       return await request(tries > 1);
     } catch (error) {
       firstFailureAt ??= performance.now();
-      const maxTries = maxTriesFor(error, firstFailureAt, options);
-      const delayMs = retryDelay(error, tries);
-      if (tries >= maxTries || delayMs > MAX_RETRY_DELAY_MS) throw error;
-      options.log.debug(`Retrying a request in ${delayMs} ms`, error);
-      await sleep(delayMs, options.signal);
-      if (options.signal.aborted) throw error;
+      await prepareRetry({ error, tries, firstFailureAt });
     }
   }
 }
 
-/** Returns the delay in milliseconds before the next try. `Retry-After` takes precedence. */
-export function retryDelay(error: unknown, failures: number): number {
-  return retryAfterOf(error) ?? backoffDelay(failures, { initialMs: INITIAL_DELAY_MS });
+/**
+ * Runs `request`, and retries transient failures with exponential backoff.
+ *
+ * @throws The error of the last try.
+ */
+export function withRetries<T>(
+  request: (isRetry: boolean) => Promise<T>,
+  options: RetryOptions,
+): Promise<T> {
+  const { signal, log, onRetry } = options;
+  return retry(request, async (failedTry) => {
+    const { error, tries } = failedTry;
+    const delayMs = retryDelay(error, tries);
+    const hasTriesLeft = tries < maxTriesFor(failedTry, options);
+    if (signal.aborted || !hasTriesLeft || delayMs > MAX_RETRY_DELAY_MS) throw error;
+    log.debug(`Retrying a request in ${delayMs} ms`, error);
+    onRetry?.(delayMs);
+    await sleep(delayMs, signal);
+    if (signal.aborted) throw error;
+  });
 }
 
 /**
  * Whether an error may be a 429 without CORS headers, which a browser reports as a network error.
  * Unlike in an outage, some requests still get responses.
- *
- * @param firstFailureAt - When the request first failed, as a value of `performance.now()`.
  */
 export function mayBeRateLimited(
-  error: unknown,
-  firstFailureAt: number,
+  { error, firstFailureAt }: FailedTry,
   outages: OutageDetector | undefined,
 ): boolean {
   return isNetworkError(error) && Boolean(outages?.hasRespondedSince(firstFailureAt));
 }
 
-function maxTriesFor(
-  error: unknown,
-  firstFailureAt: number,
-  { outages, competesWithUploads }: RetryOptions,
-): number {
-  switch (classifyError(error)) {
-    case 'throttled':
-      return MAX_THROTTLED_TRIES;
-    case 'rejected':
-      return competesWithUploads && hasStatus(error, 403) ? MAX_THROTTLED_TRIES : 1;
-    case 'timeout':
-      return MAX_TIMEOUT_TRIES;
-    case 'network':
-      return mayBeRateLimited(error, firstFailureAt, outages) ? MAX_THROTTLED_TRIES : MAX_TRIES;
-    case 'invalidResponse':
-    case 'serverError':
-    case 'gatewayError':
-      return MAX_TRIES;
-    case 'tooLarge':
-    case 'unsupported':
-    case 'permanent':
-    case 'unknown':
-      return 1;
-  }
+function maxTriesFor(failedTry: FailedTry, options: RetryOptions): number {
+  const { error } = failedTry;
+  const errorClass = classifyError(error);
+  const mayBeConnectionLimit =
+    options.competesWithUploads && errorClass === 'rejected' && hasStatus(error, 403);
+  if (mayBeConnectionLimit || mayBeRateLimited(failedTry, options.outages))
+    return MAX_TRIES.throttled;
+  return options.maxTries?.[errorClass] ?? MAX_TRIES[errorClass];
 }
