@@ -5,9 +5,8 @@
 import { closeDatabase, openDatabase } from './database/database.js';
 import type { HttpDatabase } from './database/http-database.js';
 import { loadEngine } from './download/engine/load-engine.js';
-import { inspectError } from './errors.js';
+import { isWrongPassword } from './errors.js';
 import { bulkGetWithEngine } from './download/engine/engine-bulk-get.js';
-import { WRONG_PASSWORD_REASON } from './http/client.js';
 import { Log } from './log.js';
 import { detectBuild } from './pouchdb/detect-build.js';
 import { isPouchInstance, type BulkGetQuery, type PouchInstance } from './pouchdb/internals.js';
@@ -35,24 +34,25 @@ async function tryEngine(
 ): Promise<BulkGetResponse | undefined> {
   const stats = new StatsCollector();
   detectBuild(db.constructor);
-  const source = await openDatabase(db, { stats, log: new Log() });
+  const database = await openDatabase(db, { stats, log: new Log() });
   try {
-    if (!source.isHttp || !(await canUseEngine(source))) return undefined;
+    const source = database.serverFor('bulkGet');
+    if (!source || !(await canUseEngine(source))) return undefined;
     if (await needsSingleRequest(source, query)) return undefined;
     return await bulkGetWithEngine(source, query, stats);
   } catch (error) {
     // CouchDB locks a user out after five failed logins, and `db.bulkGet()` would add several.
-    if (inspectError(error).reason === WRONG_PASSWORD_REASON) throw error;
+    if (isWrongPassword(error)) throw error;
     return undefined;
   } finally {
-    closeDatabase(source);
+    closeDatabase(database);
   }
 }
 
 async function canUseEngine(source: HttpDatabase): Promise<boolean> {
   const { pouch } = source;
   if (pouch._closed || pouch._destroyed) return false;
-  if (!source.isUnmodified('bulkGet') || isWrapped(pouch, 'bulkGet')) return false;
+  if (isWrapped(pouch, 'bulkGet')) return false;
   return loadEngine().then(
     () => true,
     () => false,

@@ -3,6 +3,9 @@ import type { ErrorCode } from './public-types.js';
 import { getNumber, getProperty, getString, isString } from './util/guards.js';
 import { canonicalUrl } from './util/url.js';
 
+/** CouchDB's reason for a failed login (couch_httpd_auth). Only this 401 counts toward a lockout. */
+export const WRONG_PASSWORD_REASON = 'Name or password is incorrect.';
+
 interface ErrorDetails {
   code: ErrorCode;
   status?: number;
@@ -140,6 +143,21 @@ export function badShapeError(context: RequestContext, reason: string): FastSync
   return requestError(context, reason, { code: 'fast_sync_bad_shape' });
 }
 
+/**
+ * Creates the error for one revision. It does not take the name of `cause`, because a denial of one
+ * document must not end the replication.
+ */
+export function revisionError(
+  { id, rev }: { id: string; rev: string },
+  cause: unknown,
+  code?: ErrorCode,
+): Error {
+  const { status, url } = inspectError(cause);
+  const causeCode = cause instanceof FastSyncError ? cause.code : undefined;
+  const details = { code: code ?? causeCode ?? 'fast_sync_row', status, url };
+  return new FastSyncError(`${id} at ${rev}: ${summarizeError(cause)}`, details);
+}
+
 /** The properties that errors of this plugin, PouchDB, CouchDB and the platform may have. */
 export interface ErrorFields {
   name: string | undefined;
@@ -224,4 +242,9 @@ export function isDenial(error: unknown): boolean {
 /** Whether the database rejected the credentials. Do not retry: CouchDB may lock the account. */
 export function isLoginFailure(error: unknown): boolean {
   return hasStatus(error, 401) && isDenial(error);
+}
+
+/** Whether CouchDB has rejected the password. Any other 401 may come from a gateway. */
+export function isWrongPassword(error: unknown): boolean {
+  return getString(error, 'reason') === WRONG_PASSWORD_REASON;
 }

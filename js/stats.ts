@@ -1,12 +1,6 @@
 // Collects the statistics of one direction of a replication, for `fastSync.stats` and `progress`.
 import type { Stats } from './public-types.js';
 
-/** The counters of one `EngineSession`. Each attempt starts a new session. */
-export interface EngineStats {
-  retries: number;
-  failures: number;
-}
-
 /** Error responses are much smaller than this, so retries do not count as activity. */
 const BYTES_PER_ACTIVITY = 10_000;
 
@@ -23,9 +17,6 @@ export class StatsCollector {
   readonly #skippedRevisions = new Set<string>();
 
   #engineFallbackReason: string | null = null;
-  /** The totals of engine sessions that have ended. */
-  #pastEngineStats: EngineStats = { retries: 0, failures: 0 };
-  #readEngineStats: (() => EngineStats | undefined) | undefined;
 
   #changesBeforeBatch = 0;
   #changesInBatch = 0;
@@ -103,20 +94,6 @@ export class StatsCollector {
     this.#engineFallbackReason = reason;
   }
 
-  /**
-   * Includes the statistics of a running engine in every snapshot.
-   *
-   * @param readStats - Returns `undefined` if the engine has trapped.
-   * @returns A function to call before the engine is freed. It keeps the final values.
-   */
-  trackEngine(readStats: () => EngineStats | undefined): () => void {
-    this.#readEngineStats = readStats;
-    return () => {
-      this.#pastEngineStats = addEngineStats(this.#pastEngineStats, readStats());
-      if (this.#readEngineStats === readStats) this.#readEngineStats = undefined;
-    };
-  }
-
   startAttempt(): void {
     this.#isNewAttempt = true;
   }
@@ -147,25 +124,16 @@ export class StatsCollector {
   }
 
   snapshot(): Stats {
-    const engine = addEngineStats(this.#pastEngineStats, this.#readEngineStats?.());
     const totalMs = (this.#endedAt ?? performance.now()) - this.#startedAt;
     return {
       withoutEngine: this.#engineFallbackReason,
       bytes: this.#bytesReceived,
       bytesSent: this.#bytesSent,
       docsWritten: this.#docsWritten,
-      retries: engine.retries + this.#retries,
-      failures: engine.failures + this.#failures,
+      retries: this.#retries,
+      failures: this.#failures,
       goneRevisions: Array.from(this.#skippedRevisions),
       ms: { total: totalMs, ...this.#waitMs },
     };
   }
-}
-
-function addEngineStats(totals: EngineStats, added: EngineStats | undefined): EngineStats {
-  if (!added) return totals;
-  return {
-    retries: totals.retries + added.retries,
-    failures: totals.failures + added.failures,
-  };
 }

@@ -1,7 +1,5 @@
 //! The planner's settings, and what is known about the source server in advance.
 
-use std::time::Duration;
-
 use crate::time::Timestamp;
 
 /// Settings of a planner. They are fixed for its lifetime.
@@ -14,17 +12,11 @@ pub struct Config {
     ///
     /// The planner exceeds this limit only to fetch the next revisions to deliver.
     pub max_buffer_bytes: u64,
-    /// How long a request may go without receiving data before it is aborted. Default: 20 s.
-    pub stall_timeout: Duration,
-    /// How long to keep waiting for a request that timed out before its response began. An app's
-    /// `fetch` may ignore the abort signal, and a retry would then compete with the original
-    /// request for bandwidth. Default: `None`, which fails the request immediately.
-    pub abort_grace_period: Option<Duration>,
     /// Set if `_bulk_get` recently failed on this server. Until this time, the planner sends no
     /// requests and leaves all revisions to the host's fallback.
     pub bulk_get_disabled_until: Option<Timestamp>,
-    /// Whether the host can read multipart responses. If not, it downloads each attachment with a
-    /// separate request. Default: `true`.
+    /// Whether the host can read multipart responses. If not, documents are delivered with
+    /// attachment stubs. Default: `true`.
     pub allow_multipart: bool,
     /// Set if multipart responses recently failed on this server. Until this time, the planner
     /// does not request them.
@@ -38,8 +30,6 @@ impl Default for Config {
         Self {
             max_concurrency: 3,
             max_buffer_bytes: 16 * 1024 * 1024,
-            stall_timeout: Duration::from_secs(20),
-            abort_grace_period: None,
             bulk_get_disabled_until: None,
             allow_multipart: true,
             multipart_disabled_until: None,

@@ -13,12 +13,12 @@
 //! The JavaScript code that embeds the engine is called the *host*. The host stores document IDs
 //! and bodies; the planner refers to a revision only by its
 //! [index](request::RevisionIndex). If the planner gives up on a revision, the host fetches it
-//! with PouchDB's own methods. This is called the *fallback*.
+//! with PouchDB's own methods. This is called the *fallback*. The host also detects timeouts,
+//! classifies errors, and downloads the attachments that no multipart response has delivered.
 //!
 //! # Example
 //!
 //! ```
-//! use std::task::Poll;
 //! use std::time::Duration;
 //!
 //! use pouchdb_fast_sync::config::{Config, ServerType};
@@ -34,7 +34,7 @@
 //! // All three revisions fit into one request.
 //! let request = planner.poll_request(now).unwrap();
 //! assert_eq!(request.revisions, [0, 1, 2]);
-//! assert!(planner.poll_batch(3, true).is_pending());
+//! assert!(planner.poll_batch(3, true).is_none());
 //!
 //! // The caller sends the request and reports the response.
 //! now += Duration::from_millis(40);
@@ -51,9 +51,7 @@
 //! planner.handle_response_end(request.id, now);
 //!
 //! assert_eq!(planner.poll_request(now), None);
-//! let Poll::Ready(Ok(batch)) = planner.poll_batch(3, true) else {
-//!     panic!("every revision has a result");
-//! };
+//! let batch = planner.poll_batch(3, true).unwrap();
 //! assert_eq!(batch.count, 3);
 //! assert_eq!(batch.missing, [1]);
 //! ```
@@ -63,8 +61,7 @@ pub mod error;
 pub mod multipart;
 pub mod planner;
 pub mod request;
-pub mod retry_policy;
-pub mod stats;
+mod retry_policy;
 pub mod time;
 
 #[cfg(target_arch = "wasm32")]

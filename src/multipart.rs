@@ -51,7 +51,6 @@ mod delimiter;
 mod error;
 mod event;
 mod header;
-mod match_attachments;
 mod nesting;
 
 use std::collections::VecDeque;
@@ -62,7 +61,6 @@ use nesting::{Level, Nesting, PartContent};
 
 pub use error::MultipartError;
 pub use event::{AttachmentHeaders, ByteSpan, Event};
-pub use match_attachments::match_attachments;
 
 /// The line ending of delimiters and headers.
 const CRLF: &[u8] = b"\r\n";

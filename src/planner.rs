@@ -6,7 +6,7 @@
 //! 1. [`Planner::poll_request`] until it returns `None`, sending each request.
 //! 2. [`Planner::poll_batch`]. Once the batch is written, [`Planner::handle_batch_written`] frees
 //!    its buffer space.
-//! 3. [`Planner::poll_timeout`], setting a timer for [`Planner::handle_timeout`].
+//! 3. [`Planner::poll_timeout`], setting a timer after which it polls again.
 //!
 //! See the [crate documentation](crate) for an example.
 
@@ -37,8 +37,6 @@ use self::in_flight::InFlightRequests;
 use self::jitter::Jitter;
 use self::queue::RevisionQueue;
 use crate::config::{Config, ServerType};
-use crate::error::FetchError;
-use crate::stats::Stats;
 use crate::time::Timestamp;
 
 /// Initial concurrency. JavaScript opens four connections at startup and uses one for the
@@ -64,11 +62,8 @@ pub struct Planner {
     jitter: Jitter,
     /// `None` until [`Self::handle_server_type`] is called.
     server_type: Option<ServerType>,
-    /// Set once the source has rejected the credentials.
-    auth_error: Option<FetchError>,
     /// Time of the latest call to [`Self::poll_request`].
     last_polled_at: Option<Timestamp>,
-    stats: Stats,
 }
 
 impl Planner {
@@ -88,9 +83,7 @@ impl Planner {
             ),
             jitter: Jitter::new(config.jitter_seed),
             server_type: None,
-            auth_error: None,
             last_polled_at: None,
-            stats: Stats::default(),
             config,
         }
     }
@@ -130,17 +123,12 @@ impl Planner {
     /// Returns the size of the documents that await delivery, plus the expected size of those in
     /// flight.
     pub fn buffered_bytes(&self) -> u64 {
-        self.queue.ready_bytes() + self.in_flight.expected_bytes()
+        self.queue.held_bytes() + self.in_flight.expected_bytes()
     }
 
     /// Returns the time until which multipart responses were last disabled, if they ever were.
     /// Pass it to the next planner for this source as [`Config::multipart_disabled_until`].
     pub fn multipart_disabled_until(&self) -> Option<Timestamp> {
         self.multipart.disabled_until()
-    }
-
-    /// Returns the statistics collected so far.
-    pub fn stats(&self) -> &Stats {
-        &self.stats
     }
 }

@@ -32,56 +32,30 @@ pub struct BulkGetParams {
     pub latest: bool,
     /// `r=1`: read from one replica of a cluster instead of waiting for a quorum.
     pub single_replica: bool,
-    /// How attachment data is transferred.
-    pub attachments: AttachmentMode,
-}
-
-/// How a request transfers attachment data.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AttachmentMode {
-    /// The response is JSON with attachment stubs, and no attachment data is fetched.
-    Stubs,
-    /// `attachments=true`: the response is `multipart/mixed` and includes the attachment data.
-    Multipart,
-    /// The response is JSON with attachment stubs. The host then downloads each attachment with a
-    /// separate request, before it reports the results.
-    Separate,
-}
-
-impl BulkGetParams {
-    /// Returns `true` if the request fetches attachment data in any way.
-    pub fn includes_attachments(&self) -> bool {
-        self.attachments != AttachmentMode::Stubs
-    }
-
-    /// Returns `true` if the request asks for a multipart response.
-    pub fn is_multipart(&self) -> bool {
-        self.attachments == AttachmentMode::Multipart
-    }
+    /// `attachments=true` as `multipart/mixed`: fetch the attachment data of documents that have
+    /// arrived with stubs. Whatever the results are, these documents are then delivered.
+    pub multipart: bool,
 }
 
 /// The result for one revision of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RevisionResult {
-    /// The document arrived and has no attachments. With `latest`, there may be several leaves.
+    /// The document arrived and needs no further request. With `latest`, there may be several.
     Found,
-    /// The document arrived and has attachments.
-    FoundWithAttachments {
-        /// Total size of the attachments for which the response holds only stubs.
-        omitted_bytes: u64,
+    /// The document arrived with attachment stubs.
+    FoundWithStubs {
+        /// Total size of the attachments.
+        attachment_bytes: u64,
     },
     /// The source, or the replica that responded, does not have the revision.
     Missing,
     /// The source returned an error other than "not found" for the revision.
     Error,
-    /// The document arrived, but one of its attachments is unavailable or does not match its
-    /// declared length or digest.
-    AttachmentError,
 }
 
 impl RevisionResult {
     /// Returns `true` if the result holds a document.
     pub fn is_found(self) -> bool {
-        matches!(self, Self::Found | Self::FoundWithAttachments { .. })
+        matches!(self, Self::Found | Self::FoundWithStubs { .. })
     }
 }

@@ -1,12 +1,13 @@
 //! The WebAssembly interface. It exports one class, [`Engine`].
 //!
-//! Everything that crosses the boundary is declared for TypeScript in `wasm/types.d.ts`.
+//! `wasm/host.rs` declares what it needs from JavaScript.
 
 mod convert;
 mod driver;
 mod float_formatter;
 mod host;
 mod http;
+mod interface;
 mod multipart_reader;
 mod request_task;
 mod runtime;
@@ -15,7 +16,8 @@ use js_sys::Promise;
 use wasm_bindgen::prelude::*;
 
 use self::driver::Driver;
-use self::host::Host;
+use self::host::{EngineConfig, Host};
+use crate::config::ServerType;
 
 #[wasm_bindgen(typescript_custom_section)]
 const TYPESCRIPT_DECLARATIONS: &str = include_str!("wasm/types.d.ts");
@@ -44,29 +46,27 @@ pub struct Engine {
 #[wasm_bindgen]
 impl Engine {
     /// Creates an engine. It sends no requests until `setServerType()` is called.
-    ///
-    /// Throws an `Error` if `config` has an unknown, missing or mistyped field.
     #[wasm_bindgen(constructor)]
     pub fn new(
-        #[wasm_bindgen(unchecked_param_type = "EngineConfig")] config: &JsValue,
-        host: Host,
-    ) -> Result<Engine, JsValue> {
-        let (config, endpoint) = convert::config_from_js(config)?;
-        let driver = Driver::new(config, endpoint, host);
-        Ok(Engine { driver })
+        #[wasm_bindgen(unchecked_param_type = "EngineConfig")] config: &EngineConfig,
+        #[wasm_bindgen(unchecked_param_type = "Host")] host: Host,
+    ) -> Engine {
+        let driver = Driver::new(convert::config_from_js(config), host);
+        Engine { driver }
     }
 
-    /// Sets the type of the source server, which determines the request parameters.
+    /// Sets the type of the source server. Only CouchDB gets `r=1` and multipart requests.
     #[wasm_bindgen(js_name = setServerType)]
     pub fn set_server_type(
         &self,
-        #[wasm_bindgen(js_name = serverType, unchecked_param_type = "ServerType")]
-        server_type: JsValue,
-    ) -> Result<(), JsValue> {
-        let server_type = convert::server_type_from_js(&server_type)?;
+        #[wasm_bindgen(unchecked_param_type = "'couchdb' | 'other'")] name: &str,
+    ) {
+        let server_type = match name {
+            "couchdb" => ServerType::CouchDb,
+            _ => ServerType::Other,
+        };
         self.driver
             .update(|planner| planner.handle_server_type(server_type));
-        Ok(())
     }
 
     /// Sets the average document size in bytes that the source reports. Call this before
@@ -95,8 +95,6 @@ impl Engine {
     ///
     /// If `waitForAll` is `true`, the batch holds as many revisions as are queued and fit into the
     /// buffer. Otherwise, it is delivered as soon as it is large enough to be worth a write.
-    ///
-    /// Rejects with an `EngineError` if the source rejects the password or if `cancel()` is called.
     #[wasm_bindgen(js_name = nextBatch, unchecked_return_type = "Promise<CompletedBatch>")]
     pub fn next_batch(
         &self,
@@ -106,13 +104,17 @@ impl Engine {
         self.driver.next_batch(max_revisions, wait_for_all)
     }
 
-    /// Returns the statistics collected so far.
-    #[wasm_bindgen(unchecked_return_type = "EngineStats")]
-    pub fn stats(&self) -> JsValue {
-        self.driver.inspect(convert::stats_to_js)
+    /// Returns the value for `EngineConfig.multipartDisabledUntil` of the next engine.
+    #[wasm_bindgen(js_name = multipartDisabledUntil)]
+    pub fn multipart_disabled_until(&self) -> Option<f64> {
+        let until = self
+            .driver
+            .inspect(|planner| planner.multipart_disabled_until())?;
+        Some(until.as_millis() as f64)
     }
 
-    /// Aborts all requests, sends no further ones, and rejects a pending `nextBatch()` call.
+    /// Plans no further request. The host must abort those in flight, and a pending `nextBatch()`
+    /// call never settles.
     pub fn cancel(&self) {
         self.driver.cancel();
     }

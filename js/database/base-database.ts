@@ -4,12 +4,20 @@
 import type { OutageDetector } from '../http/outage-detector.js';
 import type { RetryOptions } from '../http/retry.js';
 import type { Log } from '../log.js';
+import { findUnreadableAttachments, keepsDataOfStubs } from '../pouchdb/attachment-storage.js';
 import type { MethodName } from '../pouchdb/builtin-code.js';
 import type { ArgsOf, Method, PouchInstance } from '../pouchdb/internals.js';
-import { isBuiltinMethod, withWrappers } from '../pouchdb/wrappers.js';
+import {
+  bulkGetWithHistories,
+  isBuiltinMethod,
+  isWrapped,
+  withWrappers,
+} from '../pouchdb/wrappers.js';
 import { isEmptyDatabase } from '../protocol/database-info.js';
 import { docsToLeaves, missingRevisionsOf, toRevsDiffRequest } from '../protocol/revisions.js';
 import type {
+  Attachment,
+  BulkGetResult,
   DatabaseInfo,
   Doc,
   DocLeaves,
@@ -100,6 +108,30 @@ export abstract class BaseDatabase {
   /** Returns the revisions in the diff of some rows, in the order in which to write them. */
   listMissing(diff: RevsDiff, _rows: DocLeaves[]): RevisionRef[] {
     return missingRevisionsOf(diff);
+  }
+
+  /** Calls `bulkGet` with its wrappers, for revisions with their histories and attachment stubs. */
+  readRevisions(revisions: RevisionRef[]): Promise<BulkGetResult[]> {
+    return bulkGetWithHistories(this.pouch, { docs: revisions, revs: true, latest: true });
+  }
+
+  /** Returns the attachments of `docs` that must not be read with `getAttachment`. Never rejects. */
+  async findUnreadableAttachments(docs: Doc[]): Promise<Attachment[]> {
+    // The app's replacement may store the data elsewhere.
+    if (!this.isUnmodified('getAttachment')) return [];
+    const unreadable = await findUnreadableAttachments(this.pouch, docs).catch(
+      this.log.ignoreFailureOf('Looking for lost attachments'),
+    );
+    return unreadable ?? [];
+  }
+
+  /**
+   * Whether an attachment that the database has may be written as a stub. PouchDB reads its data and
+   * writes it again, which the app's code expects to see.
+   */
+  get acceptsStubs(): boolean {
+    const hasOwnMethods = this.isUnmodified('bulkDocs') && this.isUnmodified('getAttachment');
+    return hasOwnMethods && !isWrapped(this.pouch, 'bulkDocs') && keepsDataOfStubs(this.pouch);
   }
 
   /** Like {@link createDiff}, for writes. Call the function through {@link wrapBulkDocs}. */

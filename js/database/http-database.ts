@@ -89,7 +89,7 @@ export class HttpDatabase extends BaseDatabase {
   /** The URL of the database, with a trailing slash and without credentials. */
   readonly baseUrl: string;
   /** The headers that PouchDB adds to every request, including the credentials. */
-  readonly headers: readonly [string, string][];
+  readonly #headers: readonly [string, string][];
   readonly capabilities: Capabilities;
 
   readonly #transport: Transport;
@@ -116,7 +116,7 @@ export class HttpDatabase extends BaseDatabase {
   constructor({ pouch, origin, endpoint, stallTimeoutMs, stats, log }: HttpDatabaseOptions) {
     super(pouch, log);
     this.baseUrl = endpoint.baseUrl;
-    this.headers = Array.from(endpoint.headers).filter(
+    this.#headers = Array.from(endpoint.headers).filter(
       ([name]) => !/^(accept|content-type)$/i.test(name),
     );
     this.capabilities = capabilitiesByInstance.get(pouch) ?? new Capabilities();
@@ -312,7 +312,6 @@ export class HttpDatabase extends BaseDatabase {
     const operation = 'Priming the preflight cache';
     this.postJson(ONE_REPLICA_BULK_GET_PATH, '{"docs":[]}', {
       operation,
-      kind: 'other',
       isOptional: true,
     }).catch(this.log.ignoreFailureOf(operation));
   }
@@ -404,7 +403,7 @@ export class HttpDatabase extends BaseDatabase {
   #get(url: string, settings: RequestSettings): Promise<HttpResponse> {
     const headers = createHeadersLike(this.#adapterHeaders, [
       ['accept', 'application/json'],
-      ...this.headers,
+      ...this.#headers,
     ]);
     return this.#client.fetchBuffered(url, { headers, credentials: 'include', settings });
   }
@@ -617,7 +616,7 @@ export class HttpDatabase extends BaseDatabase {
     }
     // If the server has responded before, the CORS settings are correct.
     if (error.code !== 'fast_sync_network' || hasResponded || !usesGlobalFetch) return;
-    const options = { headers: [...this.headers], signal: this.#client.signal };
+    const options = { headers: [...this.#headers], signal: this.#client.signal };
     const reason = await whyUnreachable(this.baseUrl, options);
     if (reason) Object.assign(error, { ...reason, reason: reason.message });
   }

@@ -1,9 +1,11 @@
 // The interfaces that the document fetchers share.
 import type { Database } from '../database/database.js';
+import type { AdaptiveBatcher } from '../http/adaptive-batcher.js';
 import type { Log } from '../log.js';
 import type { Doc, RevisionRef } from '../protocol/types.js';
 import type { Options } from '../public-types.js';
 import type { StatsCollector } from '../stats.js';
+import type { ReceivedAttachments } from './attachments/received.js';
 
 export interface FetcherContext {
   source: Database;
@@ -15,10 +17,16 @@ export interface FetcherContext {
   log: Log;
 }
 
+export interface FetcherOptions extends FetcherContext {
+  /** From `createReadBatcher`. */
+  batcher: AdaptiveBatcher;
+  /** Whether the target should be searched for attachments before they are downloaded. */
+  mayReuseAttachments: () => boolean;
+  signal: AbortSignal;
+}
+
 /** The outcome for the next few revisions, in the order in which they were queued. */
 export interface FetchResult {
-  /** The number of queued revisions that this result covers. */
-  count: number;
   /**
    * The documents with `_revisions` and attachments, ready for `bulkDocs` with `new_edits: false`.
    * A revision that was edited in the meantime may be replaced by the leaves that descend from it.
@@ -30,4 +38,12 @@ export interface FetchResult {
   omitted: RevisionRef[];
   /** Revisions that could not be fetched although the source responds. */
   failed: { revision: RevisionRef; error: Error }[];
+}
+
+/** What a fetcher returns. Its documents have passed the app's wrappers, and still have stubs. */
+export interface StubResult extends FetchResult {
+  /** The number of queued revisions that this result covers. */
+  count: number;
+  /** The data that has already arrived for the stubs. */
+  prefetched: ReceivedAttachments;
 }

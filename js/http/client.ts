@@ -7,12 +7,17 @@
 //   #sendWithReauth  repeats a read once after a 401, because the app may have renewed its token
 //   #sendGuarded     waits for the lockout guard, and records statistics
 //   Transport.send   calls the app's, PouchDB's or the global `fetch`
-import { abortedError, statusError, type RequestContext } from '../errors.js';
+import {
+  abortedError,
+  statusError,
+  WRONG_PASSWORD_REASON,
+  type RequestContext,
+} from '../errors.js';
 import { unrefTimer } from '../platform/environment.js';
 import { startTimeout } from '../platform/timers.js';
 import type { StatsCollector } from '../stats.js';
 import { awaitLater, createAbortController, onAbort, sleep, whenSettled } from '../util/async.js';
-import { bodyOf, CutoffError, streamText } from './body.js';
+import { CutoffError, streamText } from './body.js';
 import { BufferedResponse, bufferResponse } from './buffered-response.js';
 import { FirstContact } from './first-contact.js';
 import { withIdleTimeout } from './idle-timeout.js';
@@ -27,11 +32,6 @@ import { OutageDetector } from './outage-detector.js';
 import { canBeProbe, runningProbe } from './stale-connections.js';
 import { isLocalDocUrl, type Transport } from './transport.js';
 import { createHeadersLike, getHeader, type AdapterInit, type HttpResponse } from './types.js';
-
-/**
- * CouchDB's reason for a failed login (couch_httpd_auth). Only this 401 counts toward a lockout.
- */
-export const WRONG_PASSWORD_REASON = 'Name or password is incorrect.';
 
 /** Multiplies the timeout of a filtered feed, which sends nothing while no document matches. */
 export const FILTERED_FEED_TIMEOUT_FACTOR = 15;
@@ -145,9 +145,6 @@ export class HttpClient {
       return await withIdleTimeout(timeoutOptions, async (idleTimer) => {
         const timedInit = { ...init, settings: { ...settings, idleTimer } };
         const response = await this.#sendWhenStarted(url, timedInit, controller.signal);
-        // React Native only responds once the body is complete, and can only return binary data as
-        // the `Blob` that it has created itself.
-        if (settings.isBinary && response.ok && !bodyOf(response)) return response;
         const { earlyResults } = settings;
         const onProgress = () => {
           idleTimer.reset();
@@ -316,7 +313,7 @@ async function reportsWrongPassword(response: HttpResponse): Promise<boolean> {
 }
 
 /** Creates the error that PouchDB reports if CouchDB rejects the password. */
-export function wrongPasswordError(url: string): Error {
+function wrongPasswordError(url: string): Error {
   const body = { error: 'unauthorized', reason: WRONG_PASSWORD_REASON };
   return statusError({ operation: 'Logging in', url }, body, { status: 401 });
 }

@@ -4,7 +4,6 @@ import { inspectError, networkError, type RequestContext } from '../errors.js';
 import { isBytes } from '../platform/binary.js';
 import { isNodeBuild } from '../platform/environment.js';
 import { canStreamText } from './body.js';
-import type { IdleTimer } from './idle-timeout.js';
 import { closeIdleConnections, getAgentSelector } from './node-agent.js';
 import { isGlobalFetchReplaced, isRebuiltResponse } from './replaced-fetch.js';
 import { markAsNetworkError } from './retry-policy.js';
@@ -13,7 +12,7 @@ import type { Fetch, FetchInit, HttpResponse, RequestBody, RequestSettings } fro
 
 type AbortableInit = FetchInit & { signal: AbortSignal };
 
-interface RequestDetails extends Pick<RequestSettings, 'isOptional' | 'idleTimer'> {
+interface RequestDetails extends Pick<RequestSettings, 'idleTimer' | 'callNativeFetch'> {
   context: RequestContext;
 }
 
@@ -24,7 +23,6 @@ export class Transport {
   #hasResponded = false;
   #isUnreachable = false;
   #streamsResponses = true;
-  #lastAppError: unknown;
 
   /**
    * @param appFetch - The `fetch` option of the PouchDB instance.
@@ -43,11 +41,6 @@ export class Transport {
 
   get usesGlobalFetch(): boolean {
     return !this.#appFetch && !this.#nodeFetch;
-  }
-
-  /** If true, the engine may call the global `fetch` itself. */
-  get usesNativeFetch(): boolean {
-    return this.usesGlobalFetch && !isGlobalFetchReplaced();
   }
 
   /**
@@ -81,15 +74,10 @@ export class Transport {
     return this.#isUnreachable;
   }
 
-  /** What the app's `fetch` last threw for a request that was not optional. */
-  get lastAppError(): unknown {
-    return this.#lastAppError;
-  }
-
   /** @throws A network error, or whatever the app's `fetch` throws. */
   async send(url: string, init: AbortableInit, details: RequestDetails): Promise<HttpResponse> {
     const request = this.#appFetch
-      ? this.#sendWithAppFetch(this.#appFetch, url, init, details)
+      ? this.#sendWithAppFetch(this.#appFetch, url, init)
       : this.#sendWithPlatformFetch(url, init, details);
     const response = await request.catch((error: unknown) => {
       this.#isUnreachable ||= !init.signal.aborted;
@@ -107,12 +95,10 @@ export class Transport {
     appFetch: Fetch,
     url: string,
     init: AbortableInit,
-    { isOptional }: RequestDetails,
   ): Promise<HttpResponse> {
     try {
       return await appFetch(url, init);
     } catch (error) {
-      if (!isOptional) this.#lastAppError = error;
       // Parallel requests may have hit a limit that PouchDB's would not, so retry them. Before the
       // first response that is unlikely, and the error is reported at once, as by PouchDB.
       if (this.#hasResponded) markAsNetworkError(error);
@@ -123,7 +109,7 @@ export class Transport {
   async #sendWithPlatformFetch(
     url: string,
     init: AbortableInit,
-    { context, idleTimer }: RequestDetails,
+    details: RequestDetails,
   ): Promise<HttpResponse> {
     // Without a body, this header would only force a CORS preflight. Browsers keep it for reading a
     // checkpoint, because the cached preflight then also serves the PUT that follows.
@@ -131,9 +117,9 @@ export class Transport {
     if (!init.body && !primesPreflight) init.headers.delete('content-type');
     try {
       if (this.#nodeFetch) return await this.#sendWithNodeFetch(this.#nodeFetch, url, init);
-      return await sendWithGlobalFetch(url, init, idleTimer);
+      return await sendWithGlobalFetch(url, init, details);
     } catch (error) {
-      throw networkError(context, error);
+      throw networkError(details.context, error);
     }
   }
 
@@ -170,7 +156,7 @@ export function isLocalDocUrl(url: string): boolean {
 function sendWithGlobalFetch(
   url: string,
   init: AbortableInit,
-  idleTimer: IdleTimer | undefined,
+  { idleTimer, callNativeFetch }: RequestDetails,
 ): Promise<HttpResponse> {
   // PouchDB may use a polyfill of `Headers` that the global `fetch` does not accept.
   const headers = new Headers(Array.from(init.headers));
@@ -179,6 +165,8 @@ function sendWithGlobalFetch(
     // The tries of a probe have their own signals and timeouts.
     if (signal === init.signal) idleTimer?.reset();
     else idleTimer?.pause();
+    // A replacement expects a URL and options, as from PouchDB, but the engine passes a `Request`.
+    if (callNativeFetch && !isGlobalFetchReplaced()) return callNativeFetch(url, headers, signal);
     return fetch(url, { ...init, headers, body, signal });
   });
 }

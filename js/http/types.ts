@@ -19,8 +19,8 @@ export interface RequestSettings {
   idleTimer?: IdleTimer;
   /** The replication can continue without this request, so a 401 does not block later ones. */
   isOptional?: boolean;
-  /** A successful response holds an attachment, and must not be read as text. */
-  isBinary?: boolean;
+  /** Sends the request if the platform's own `fetch` would. The engine calls that itself. */
+  callNativeFetch?: (url: string, headers: Headers, signal: AbortSignal) => Promise<Response>;
   /** The caller adds the bytes to the statistics. Otherwise, `content-length` is added. */
   isCountedByCaller?: boolean;
   /** For a request without a signal: receives `results` while they arrive. See `streamText`. */

@@ -3,7 +3,8 @@
 import type { ChangesPage } from '../changes/types.js';
 import type { Database } from '../database/database.js';
 import type { DiffResult } from '../database/revs-diff.js';
-import type { Downloader, FetchJob } from '../download/downloader.js';
+import type { Downloader } from '../download/downloader.js';
+import type { FetchJob } from '../download/fetch-job.js';
 import { FastSyncError, isDenial } from '../errors.js';
 import { isPermanent } from '../http/retry-policy.js';
 import { yieldToEventLoop } from '../platform/environment.js';

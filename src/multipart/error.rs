@@ -43,13 +43,6 @@ pub enum MultipartError {
     /// The caller passed a new chunk before it had polled all events from the previous one.
     #[error("received a chunk before all pending events were polled")]
     Undrained,
-    /// The number of attachment parts differs from the number of entries with `follows: true` in
-    /// the document's `_attachments`.
-    #[error("number of attachment parts does not match the document")]
-    AttachmentCount,
-    /// Attachment parts cannot be matched to the document's `_attachments` by name or by position.
-    #[error("cannot match attachment parts to the document's attachments")]
-    AttachmentOrder,
 }
 
 impl MultipartError {
@@ -68,8 +61,6 @@ impl MultipartError {
             Self::TooDeep => "multipart_too_deep",
             Self::StrayBytes => "multipart_stray_bytes",
             Self::Undrained => "multipart_undrained",
-            Self::AttachmentCount => "multipart_attachment_count",
-            Self::AttachmentOrder => "multipart_attachment_order",
         }
     }
 }

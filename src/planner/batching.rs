@@ -41,15 +41,11 @@ impl Planner {
             .iter()
             .filter(|(_, revision)| revision.is_due(now));
         let (first_index, first) = due.clone().next()?;
-        let candidates = due.filter(|(_, revision)| revision.can_share_request_with(first));
+        let candidates = due.filter(|(_, revision)| revision.mode() == first.mode());
         let has_attachments = first.mode() == FetchMode::WithAttachments;
         let link_bytes = self.bandwidth.bytes_within(TARGET_REQUEST_DURATION);
 
-        let target_docs = if first.is_superseded() {
-            // A multipart response does not say which requested revision a leaf descends from, so
-            // each superseded revision needs a request of its own.
-            1
-        } else if has_attachments {
+        let target_docs = if has_attachments {
             MAX_ATTACHMENT_BATCH_DOCS
         } else {
             self.batch_sizer

@@ -2,24 +2,23 @@
 
 use std::time::Duration;
 
-use crate::error::FetchError;
-use crate::retry_policy::{ErrorClass, classify, is_multipart_unsupported};
+use crate::error::ErrorClass;
 use crate::time::Timestamp;
 
 /// How long multipart responses stay disabled. They are tried again eventually because the server
 /// may be upgraded, or the error may have come from a proxy.
 const DISABLE_DURATION: Duration = Duration::from_secs(10 * 60);
 
-/// Number of unreadable responses, without a document in between, that disables multipart
+/// Number of unusable responses, without a document in between, that disables multipart
 /// responses. One or two may be caused by a single document or a network fault.
-const MAX_UNREADABLE_RESPONSES: u8 = 3;
+const MAX_UNUSABLE_RESPONSES: u8 = 3;
 
 /// Tracks whether multipart responses can be requested from the source.
 #[derive(Debug)]
 pub(super) struct MultipartSupport {
     is_allowed: bool,
     disabled_until: Option<Timestamp>,
-    unreadable_responses: u8,
+    unusable_responses: u8,
 }
 
 impl MultipartSupport {
@@ -27,7 +26,7 @@ impl MultipartSupport {
         Self {
             is_allowed,
             disabled_until,
-            unreadable_responses: 0,
+            unusable_responses: 0,
         }
     }
 
@@ -46,18 +45,22 @@ impl MultipartSupport {
 
     /// Records that a multipart request has returned a document.
     pub(super) fn on_success(&mut self) {
-        self.unreadable_responses = 0;
+        self.unusable_responses = 0;
     }
 
     /// Records a failed multipart request. Disables multipart responses if the server has rejected
-    /// the format, or if too many responses were unreadable.
-    pub(super) fn on_failure(&mut self, error: &FetchError, now: Timestamp) {
-        if classify(error) == ErrorClass::InvalidResponse {
-            self.unreadable_responses += 1;
+    /// the request, or if too many responses were unusable. A rejection may be about a single
+    /// document, but disabling multipart costs only time.
+    pub(super) fn on_failure(&mut self, class: ErrorClass, now: Timestamp) {
+        if matches!(
+            class,
+            ErrorClass::InvalidResponse | ErrorClass::InvalidPart | ErrorClass::ServerError
+        ) {
+            self.unusable_responses += 1;
         }
-        if is_multipart_unsupported(error) || self.unreadable_responses >= MAX_UNREADABLE_RESPONSES
-        {
-            self.unreadable_responses = 0;
+        let is_rejected = matches!(class, ErrorClass::Unsupported | ErrorClass::Rejected);
+        if is_rejected || self.unusable_responses >= MAX_UNUSABLE_RESPONSES {
+            self.unusable_responses = 0;
             self.disabled_until = Some(now + DISABLE_DURATION);
         }
     }
@@ -66,32 +69,27 @@ impl MultipartSupport {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::FetchErrorKind;
 
     const NOW: Timestamp = Timestamp::from_millis(1_000);
-
-    fn report_failure(multipart: &mut MultipartSupport, kind: FetchErrorKind, status: u16) {
-        multipart.on_failure(&FetchError::new(kind, "").with_status(status), NOW);
-    }
 
     #[test]
     fn disables_multipart_temporarily_if_the_server_rejects_it() {
         let mut multipart = MultipartSupport::new(true, None);
         multipart.on_success();
-        report_failure(&mut multipart, FetchErrorKind::BadJson, 406);
+        multipart.on_failure(ErrorClass::Unsupported, NOW);
         assert!(!multipart.is_available(NOW + (DISABLE_DURATION - Duration::from_millis(1))));
         assert!(multipart.is_available(NOW + DISABLE_DURATION));
     }
 
     #[test]
-    fn disables_multipart_after_consecutive_unreadable_responses() {
+    fn disables_multipart_after_consecutive_unusable_responses() {
         let mut multipart = MultipartSupport::new(true, None);
-        report_failure(&mut multipart, FetchErrorKind::BadJson, 200);
-        report_failure(&mut multipart, FetchErrorKind::Attachment, 200);
+        multipart.on_failure(ErrorClass::InvalidResponse, NOW);
+        multipart.on_failure(ErrorClass::InvalidPart, NOW);
         multipart.on_success();
-        for _ in 0..MAX_UNREADABLE_RESPONSES {
+        for _ in 0..MAX_UNUSABLE_RESPONSES {
             assert!(multipart.is_available(NOW));
-            report_failure(&mut multipart, FetchErrorKind::Attachment, 200);
+            multipart.on_failure(ErrorClass::InvalidPart, NOW);
         }
         assert!(!multipart.is_available(NOW));
     }
@@ -99,9 +97,9 @@ mod tests {
     #[test]
     fn keeps_multipart_enabled_after_transient_and_authentication_errors() {
         let mut multipart = MultipartSupport::new(true, None);
-        multipart.on_failure(&FetchError::new(FetchErrorKind::Network, ""), NOW);
-        report_failure(&mut multipart, FetchErrorKind::Status, 503);
-        report_failure(&mut multipart, FetchErrorKind::Status, 401);
+        multipart.on_failure(ErrorClass::Network, NOW);
+        multipart.on_failure(ErrorClass::Throttled, NOW);
+        multipart.on_failure(ErrorClass::Permanent, NOW);
         assert!(multipart.is_available(NOW));
     }
 }

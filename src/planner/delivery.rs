@@ -1,12 +1,10 @@
 //! Delivers finished revisions in enqueue order, in batches that are large enough to be worth a
 //! write to the target.
 
-use std::task::Poll;
 use std::time::Duration;
 
 use super::Planner;
 use super::queue::RevisionState;
-use crate::error::FetchError;
 use crate::request::RevisionIndex;
 
 /// Number of revisions that are delivered without waiting for the remaining ones, so that the host
@@ -22,7 +20,8 @@ const SLOW_LINK_BATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Consecutive revisions that the planner has finished, starting after the previous batch.
 ///
-/// The host holds the documents of all revisions that are neither `missing` nor `failed`.
+/// The host holds the documents of all revisions that are neither `missing` nor `failed`. It may
+/// still lack the data of their attachments.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CompletedBatch {
     /// Number of revisions, including the missing and failed ones. At least 1.
@@ -37,26 +36,18 @@ impl Planner {
     /// Removes up to `max_revisions` finished revisions from the front of the queue. Call this
     /// after [`Self::poll_request`] has returned `None`.
     ///
-    /// If `wait_for_all` is `true`, the result is pending until `max_revisions` revisions, or all
+    /// If `wait_for_all` is `true`, the result is `None` until `max_revisions` revisions, or all
     /// that are queued, have finished. Otherwise, a batch is ready as soon as it is worth a write.
     /// In both cases, a batch ends early if it would take more than half of the buffer, or if
     /// nothing more can be fetched before it is delivered.
-    ///
-    /// # Errors
-    ///
-    /// Returns the error that was passed to [`Self::handle_auth_failure`], once the finished
-    /// revisions at the front of the queue have been delivered.
     pub fn poll_batch(
         &mut self,
         max_revisions: usize,
         wait_for_all: bool,
-    ) -> Poll<Result<CompletedBatch, FetchError>> {
+    ) -> Option<CompletedBatch> {
         let (count, is_at_byte_limit) = self.count_deliverable(max_revisions);
         if count == 0 {
-            return match &self.auth_error {
-                Some(error) => Poll::Ready(Err(error.clone())),
-                None => Poll::Pending,
-            };
+            return None;
         }
         let is_complete = count == max_revisions.min(self.queue.len());
         let should_deliver_partial_batch = if wait_for_all {
@@ -64,15 +55,8 @@ impl Planner {
         } else {
             self.in_flight.is_empty() || count >= self.min_batch_size()
         };
-        if is_complete
-            || is_at_byte_limit
-            || should_deliver_partial_batch
-            || self.auth_error.is_some()
-        {
-            Poll::Ready(Ok(self.dequeue_batch(count)))
-        } else {
-            Poll::Pending
-        }
+        let is_ready = is_complete || is_at_byte_limit || should_deliver_partial_batch;
+        is_ready.then(|| self.dequeue_batch(count))
     }
 
     /// Reports that the host no longer holds the latest batch, which frees its buffer space.
@@ -88,15 +72,15 @@ impl Planner {
         let mut count = 0;
         let mut total_bytes = 0;
         for (_, revision) in self.queue.iter().take(max_revisions) {
-            let state = revision.state();
-            if let RevisionState::Ready { bytes } = state {
-                total_bytes += bytes;
+            if matches!(
+                revision.state(),
+                RevisionState::Waiting | RevisionState::InFlight
+            ) {
+                break;
             }
+            total_bytes += revision.held_bytes();
             if count > 0 && total_bytes > max_bytes {
                 return (count, true);
-            }
-            if matches!(state, RevisionState::Waiting | RevisionState::InFlight) {
-                break;
             }
             count += 1;
         }
@@ -121,7 +105,7 @@ impl Planner {
 
     fn dequeue_batch(&mut self, count: usize) -> CompletedBatch {
         let mut batch = CompletedBatch::default();
-        let ready_bytes = self.queue.ready_bytes();
+        let held_bytes = self.queue.held_bytes();
         for (index, state) in std::iter::from_fn(|| self.queue.dequeue()).take(count) {
             match state {
                 RevisionState::Missing => batch.missing.push(index),
@@ -130,7 +114,7 @@ impl Planner {
             }
             batch.count += 1;
         }
-        self.delivered_bytes = ready_bytes - self.queue.ready_bytes();
+        self.delivered_bytes = held_bytes - self.queue.held_bytes();
         batch
     }
 }

@@ -1,6 +1,4 @@
-//! Tracks the progress and the timeouts of the requests in flight.
-
-use std::time::Duration;
+//! Tracks the progress of the requests in flight.
 
 use super::batching::RequestBatch;
 use crate::request::{BulkGetParams, Request, RequestId, RevisionIndex, RevisionResult};
@@ -24,15 +22,8 @@ pub(super) struct InFlightRequest {
     /// Size of the part of the response that has arrived since results were last reported.
     bytes_since_last_results: u64,
     sent_at: Timestamp,
-    last_activity_at: Timestamp,
-    /// How long after `last_activity_at` the request times out.
-    timeout: Duration,
     /// Whether any part of the response body has arrived.
     is_receiving: bool,
-    /// Whether the host is holding the request back, in which case it cannot time out.
-    is_queued: bool,
-    /// Whether the request has been aborted after a timeout, but may still get a response.
-    is_in_grace_period: bool,
 }
 
 /// Summary of the results that [`InFlightRequest::record_results`] has processed.
@@ -66,26 +57,15 @@ impl InFlightRequest {
         self.sent_at
     }
 
-    pub(super) fn is_in_grace_period(&self) -> bool {
-        self.is_in_grace_period
-    }
-
     /// Returns `true` if the documents so far have reached [`Request::max_response_bytes`].
     pub(super) fn has_reached_size_limit(&self) -> bool {
-        !self.params.includes_attachments()
+        !self.params.multipart
             && self.docs_received > 0
             && self.bytes_received >= self.max_response_bytes
     }
 
-    /// Records whether the host is holding the request back, and restarts the timeout.
-    pub(super) fn set_queued(&mut self, is_queued: bool, now: Timestamp) {
-        self.is_queued = is_queued;
-        self.last_activity_at = now;
-    }
-
-    /// Records that `bytes` more bytes of the response have arrived, and restarts the timeout.
-    pub(super) fn record_progress(&mut self, bytes: u64, now: Timestamp) {
-        self.last_activity_at = now;
+    /// Records that `bytes` more bytes of the response have arrived.
+    pub(super) fn record_progress(&mut self, bytes: u64) {
         self.bytes_since_last_results += bytes;
         self.is_receiving |= bytes > 0;
     }
@@ -109,21 +89,6 @@ impl InFlightRequest {
             bytes_per_doc: bytes / doc_count.max(1) as u64,
         }
     }
-
-    /// Extends the timeout by `grace_period` and returns `true`, unless the response has begun or
-    /// the timeout has been extended before.
-    pub(super) fn try_start_grace_period(&mut self, grace_period: Duration) -> bool {
-        if self.is_receiving || self.is_in_grace_period {
-            return false;
-        }
-        self.is_in_grace_period = true;
-        self.timeout += grace_period;
-        true
-    }
-
-    fn deadline(&self) -> Option<Timestamp> {
-        (!self.is_queued).then(|| self.last_activity_at + self.timeout)
-    }
 }
 
 /// All requests in flight. There are only a few, so lookups are linear.
@@ -140,7 +105,6 @@ impl InFlightRequests {
         batch: RequestBatch,
         params: BulkGetParams,
         max_response_bytes: u64,
-        timeout: Duration,
         now: Timestamp,
     ) -> Request {
         let id = RequestId(self.next_id);
@@ -155,11 +119,7 @@ impl InFlightRequests {
             bytes_received: 0,
             bytes_since_last_results: 0,
             sent_at: now,
-            last_activity_at: now,
-            timeout,
             is_receiving: false,
-            is_queued: false,
-            is_in_grace_period: false,
         });
         Request {
             id,
@@ -197,24 +157,5 @@ impl InFlightRequests {
             .iter()
             .map(|request| request.expected_bytes)
             .sum()
-    }
-
-    /// Returns the earliest time at which a request times out.
-    pub(super) fn next_deadline(&self) -> Option<Timestamp> {
-        self.requests
-            .iter()
-            .filter_map(InFlightRequest::deadline)
-            .min()
-    }
-
-    /// Returns the IDs of the requests whose deadline has passed, oldest request first.
-    pub(super) fn timed_out_ids(&self, now: Timestamp) -> Vec<RequestId> {
-        let mut ids = Vec::new();
-        for request in &self.requests {
-            if request.deadline().is_some_and(|deadline| deadline <= now) {
-                ids.push(request.id);
-            }
-        }
-        ids
     }
 }

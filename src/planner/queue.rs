@@ -23,7 +23,7 @@ pub(super) enum FetchMode {
     /// The revision was missing, so request its leaves from a quorum. A CouchDB replica may lag
     /// behind, and a revision may have been updated and compacted since `_changes` listed it.
     Latest,
-    /// The document has attachments, so request it again with their data.
+    /// The host holds the document with stubs, so request the data of its attachments.
     WithAttachments,
 }
 
@@ -34,8 +34,8 @@ pub(super) enum RevisionState {
     Waiting,
     /// Included in a request that has not returned a result for it yet.
     InFlight,
-    /// The host holds the complete document, which takes about `bytes` of memory.
-    Ready { bytes: u64 },
+    /// The host holds the document, and no further request is sent for it.
+    Ready,
     /// The source has neither the revision nor a leaf that descends from it.
     Missing,
     /// The planner has given up, and the host's fallback must fetch the revision.
@@ -58,8 +58,8 @@ pub(super) enum AttemptFailure {
 pub(super) struct QueuedRevision {
     state: RevisionState,
     mode: FetchMode,
-    /// Whether the document with attachments was found only with `latest=true`.
-    is_superseded: bool,
+    /// Size of what the host holds for this revision.
+    held_bytes: u64,
     /// Size of the document including its attachments, once a response with stubs has revealed it.
     expected_bytes: Option<NonZeroU64>,
     failed_attempts: u8,
@@ -74,7 +74,7 @@ impl QueuedRevision {
         Self {
             state: RevisionState::Waiting,
             mode: FetchMode::Exact,
-            is_superseded: false,
+            held_bytes: 0,
             expected_bytes: None,
             failed_attempts: 0,
             throttled_attempts: 0,
@@ -91,8 +91,8 @@ impl QueuedRevision {
         self.mode
     }
 
-    pub(super) fn is_superseded(&self) -> bool {
-        self.is_superseded
+    pub(super) fn held_bytes(&self) -> u64 {
+        self.held_bytes
     }
 
     pub(super) fn expected_bytes(&self) -> Option<u64> {
@@ -114,11 +114,6 @@ impl QueuedRevision {
             || self.failed_attempts >= MAX_FAILED_ATTEMPTS
             || self.throttled_attempts >= MAX_THROTTLED_ATTEMPTS
     }
-
-    /// Returns `true` if both revisions need the same request parameters.
-    pub(super) fn can_share_request_with(&self, other: &Self) -> bool {
-        self.mode == other.mode && self.is_superseded == other.is_superseded
-    }
 }
 
 /// The revisions that have not been delivered yet, in enqueue order.
@@ -130,8 +125,8 @@ pub(super) struct RevisionQueue {
     revisions: VecDeque<QueuedRevision>,
     /// Index of the first element of `revisions`.
     front_index: RevisionIndex,
-    /// Total size of the revisions in the state [`RevisionState::Ready`].
-    ready_bytes: u64,
+    /// Total size of what the host holds for `revisions`.
+    held_bytes: u64,
 }
 
 impl RevisionQueue {
@@ -143,13 +138,11 @@ impl RevisionQueue {
 
     /// Removes the first revision, and returns its index and final state.
     pub(super) fn dequeue(&mut self) -> Option<(RevisionIndex, RevisionState)> {
-        let state = self.revisions.pop_front()?.state;
-        if let RevisionState::Ready { bytes } = state {
-            self.ready_bytes -= bytes;
-        }
+        let revision = self.revisions.pop_front()?;
+        self.held_bytes -= revision.held_bytes;
         let index = self.front_index;
         self.front_index += 1;
-        Some((index, state))
+        Some((index, revision.state))
     }
 
     pub(super) fn len(&self) -> usize {
@@ -163,8 +156,8 @@ impl RevisionQueue {
     }
 
     /// Returns the total size of the documents that await delivery.
-    pub(super) fn ready_bytes(&self) -> u64 {
-        self.ready_bytes
+    pub(super) fn held_bytes(&self) -> u64 {
+        self.held_bytes
     }
 
     /// Iterates over the revisions and their indices, from the front.
@@ -191,27 +184,27 @@ impl RevisionQueue {
     pub(super) fn mark_ready(&mut self, index: RevisionIndex, received_bytes: u64) {
         let revision = self.revision_mut(index);
         let bytes = received_bytes.max(revision.expected_bytes().unwrap_or(0));
-        revision.state = RevisionState::Ready { bytes };
-        self.ready_bytes += bytes;
+        revision.state = RevisionState::Ready;
+        self.set_held_bytes(index, bytes);
     }
 
     pub(super) fn mark_missing(&mut self, index: RevisionIndex) {
         self.revision_mut(index).state = RevisionState::Missing;
     }
 
-    pub(super) fn mark_failed(&mut self, index: RevisionIndex) {
-        self.revision_mut(index).state = RevisionState::Failed;
-    }
-
-    /// Marks the revisions that are due at `now` and match `predicate` as failed.
-    pub(super) fn fail_due_revisions(
+    /// Sends no further request for the revisions that are due at `now` and match `predicate`. They
+    /// fail, unless the host already holds their documents with stubs.
+    pub(super) fn give_up_due_revisions(
         &mut self,
         now: Timestamp,
         predicate: impl Fn(&QueuedRevision) -> bool,
     ) {
         for revision in &mut self.revisions {
             if revision.is_due(now) && predicate(revision) {
-                revision.state = RevisionState::Failed;
+                revision.state = match revision.mode {
+                    FetchMode::WithAttachments => RevisionState::Ready,
+                    FetchMode::Exact | FetchMode::Latest => RevisionState::Failed,
+                };
             }
         }
     }
@@ -224,23 +217,22 @@ impl RevisionQueue {
     /// Requeues a revision in [`FetchMode::Latest`].
     pub(super) fn requeue_as_latest(&mut self, index: RevisionIndex) {
         let revision = self.revision_mut(index);
-        // A revision that is found with stubs, but missing with attachments, would alternate
-        // between the two modes forever unless this counted as a failure.
-        if revision.mode == FetchMode::WithAttachments {
-            revision.failed_attempts += 1;
-        }
         revision.state = RevisionState::Waiting;
         revision.mode = FetchMode::Latest;
     }
 
-    /// Requeues a revision in [`FetchMode::WithAttachments`]. `expected_bytes` is the size of the
-    /// document and its attachments.
-    pub(super) fn requeue_with_attachments(&mut self, index: RevisionIndex, expected_bytes: u64) {
+    /// Requeues a revision in [`FetchMode::WithAttachments`].
+    pub(super) fn requeue_with_attachments(
+        &mut self,
+        index: RevisionIndex,
+        doc_bytes: u64,
+        attachment_bytes: u64,
+    ) {
         let revision = self.revision_mut(index);
         revision.state = RevisionState::Waiting;
-        revision.is_superseded = revision.mode == FetchMode::Latest;
         revision.mode = FetchMode::WithAttachments;
-        revision.expected_bytes = NonZeroU64::new(expected_bytes);
+        revision.expected_bytes = NonZeroU64::new(doc_bytes.saturating_add(attachment_bytes));
+        self.set_held_bytes(index, doc_bytes);
     }
 
     /// Counts a failed attempt, and requeues the revision so that it is due at `retry_at`.
@@ -258,6 +250,12 @@ impl RevisionQueue {
         }
         revision.state = RevisionState::Waiting;
         revision.retry_at = Some(retry_at);
+    }
+
+    fn set_held_bytes(&mut self, index: RevisionIndex, bytes: u64) {
+        self.held_bytes -= self[index].held_bytes;
+        self.held_bytes += bytes;
+        self.revision_mut(index).held_bytes = bytes;
     }
 
     fn revision_mut(&mut self, index: RevisionIndex) -> &mut QueuedRevision {

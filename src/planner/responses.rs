@@ -2,21 +2,18 @@
 
 use super::Planner;
 use super::queue::{AttemptFailure, FetchMode};
-use crate::error::{FetchError, FetchErrorKind};
+use crate::error::ErrorClass;
 use crate::request::{RequestId, RevisionIndex, RevisionResult};
 use crate::time::Timestamp;
 
 impl Planner {
-    /// Reports that `bytes` more bytes of a response body have arrived, which restarts the
-    /// request's stall timeout. Does nothing if the request is no longer in flight.
-    ///
-    /// Pass 0 to restart the timeout only, for example while the host downloads attachments with
-    /// separate requests.
+    /// Reports that `bytes` more bytes of a response body have arrived. Does nothing if the
+    /// request is no longer in flight.
     pub fn handle_progress(&mut self, id: RequestId, bytes: u64, now: Timestamp) {
         let Some(request) = self.in_flight.get_mut(id) else {
             return;
         };
-        request.record_progress(bytes, now);
+        request.record_progress(bytes);
         if bytes > 0 {
             self.bandwidth.on_chunk(bytes, now);
         }
@@ -42,30 +39,25 @@ impl Planner {
         for (&index, &result) in recorded.revisions.iter().zip(results) {
             self.apply_result(index, result, recorded.bytes_per_doc, now);
         }
-        self.stats.peak_buffer_bytes = self.stats.peak_buffer_bytes.max(self.buffered_bytes());
     }
 
     /// Reports that a response has ended without an error. If any revision of the request still
-    /// lacks a result, the request fails with [`FetchErrorKind::BadShape`].
+    /// lacks a result, the request fails with [`ErrorClass::InvalidResponse`].
     pub fn handle_response_end(&mut self, id: RequestId, now: Timestamp) {
-        let Some(request) = self.finish_request(id, now) else {
+        let Some(request) = self.finish_request(id) else {
             return;
         };
         if !request.pending_revisions().is_empty() {
-            let error = FetchError::new(
-                FetchErrorKind::BadShape,
-                "fewer results than requested revisions",
-            );
-            self.process_failure(&request, error, now);
+            self.process_failure(&request, ErrorClass::InvalidResponse.into(), now);
             return;
         }
         self.congestion.on_success();
         self.batch_sizer.grow();
-        if request.params().is_multipart() && request.docs_received() > 0 {
+        if request.params().multipart && request.docs_received() > 0 {
             self.multipart.on_success();
         }
         // Attachments would distort the averages, and their stubs already state their size.
-        if !request.params().includes_attachments() {
+        if !request.params().multipart {
             let duration = now.saturating_duration_since(request.sent_at());
             self.batch_sizer.record_response(
                 request.docs_received(),
@@ -84,18 +76,19 @@ impl Planner {
     ) {
         let mode = self.queue[index].mode();
         match result {
-            RevisionResult::FoundWithAttachments { omitted_bytes }
-                if mode != FetchMode::WithAttachments =>
-            {
+            // The host downloads the attachments that the response lacks.
+            _ if mode == FetchMode::WithAttachments => self.queue.mark_ready(index, doc_bytes),
+            RevisionResult::FoundWithStubs { attachment_bytes } if mode == FetchMode::Exact => {
                 self.queue
-                    .requeue_with_attachments(index, doc_bytes.saturating_add(omitted_bytes));
+                    .requeue_with_attachments(index, doc_bytes, attachment_bytes);
             }
-            RevisionResult::Found | RevisionResult::FoundWithAttachments { .. } => {
+            // A revision that was found with `latest` keeps its stubs. A multipart request for it
+            // would miss it again.
+            RevisionResult::Found | RevisionResult::FoundWithStubs { .. } => {
                 self.queue.mark_ready(index, doc_bytes);
             }
             RevisionResult::Missing if mode == FetchMode::Latest => self.queue.mark_missing(index),
             RevisionResult::Missing => self.queue.requeue_as_latest(index),
-            RevisionResult::AttachmentError => self.queue.mark_failed(index),
             RevisionResult::Error => {
                 let retry_at = now + self.retry_delay(index);
                 self.queue

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use super::Planner;
 use super::in_flight::InFlightRequest;
-use super::queue::AttemptFailure;
-use crate::error::{FetchError, FetchErrorKind};
+use super::queue::{AttemptFailure, FetchMode};
+use crate::error::{ErrorClass, Failure};
 use crate::request::{RequestId, RevisionIndex};
 use crate::retry_policy::{backoff_delay, is_retryable, should_split_batch, throttle_cause};
 use crate::time::Timestamp;
@@ -23,24 +23,18 @@ const INITIAL_RETRY_BACKOFF: Duration = Duration::from_millis(200);
 const MAX_RETRY_BACKOFF: Duration = Duration::from_secs(10);
 
 impl Planner {
-    /// Reports that the source has rejected the credentials. The planner sends no further
-    /// requests, and [`Self::poll_batch`] returns `error`.
-    pub fn handle_auth_failure(&mut self, error: FetchError) {
-        self.auth_error = Some(error);
-    }
-
     /// Reports that a request has failed. Does nothing if the request is no longer in flight.
     ///
     /// Results that were reported before the failure remain valid. The other revisions are retried
     /// or delivered as [failed](super::CompletedBatch::failed).
-    pub fn handle_failure(&mut self, id: RequestId, error: FetchError, now: Timestamp) {
-        let Some(request) = self.finish_request(id, now) else {
+    pub fn handle_failure(&mut self, id: RequestId, failure: Failure, now: Timestamp) {
+        let Some(request) = self.finish_request(id) else {
             return;
         };
         if request.has_reached_size_limit() {
             self.process_cutoff(&request, now);
         } else {
-            self.process_failure(&request, error, now);
+            self.process_failure(&request, failure, now);
         }
     }
 
@@ -62,23 +56,18 @@ impl Planner {
     pub(super) fn process_failure(
         &mut self,
         request: &InFlightRequest,
-        mut error: FetchError,
+        failure: Failure,
         now: Timestamp,
     ) {
-        self.stats.failures += 1;
         self.jitter.advance();
         let pending = request.pending_revisions();
         if pending.is_empty() {
             return;
         }
-        if request.is_in_grace_period() {
-            // The request was aborted because it timed out, so the timeout is the real cause.
-            error.kind = FetchErrorKind::Stalled;
-        }
 
         let has_received_docs = request.docs_received() > 0;
         let doc_count = request.docs_received() + pending.len();
-        if should_split_batch(&error) {
+        if should_split_batch(failure.class) {
             self.batch_sizer.shrink_after_oversized_request(doc_count);
         } else if has_received_docs {
             self.batch_sizer.shrink_after_truncated_response(doc_count);
@@ -87,32 +76,33 @@ impl Planner {
         for &index in pending {
             self.queue.requeue(index);
         }
-        self.stats.retries += 1;
 
-        if request.params().is_multipart() {
+        if request.params().multipart {
             if has_received_docs {
                 self.multipart.on_success();
             }
-            self.multipart.on_failure(&error, now);
+            self.multipart.on_failure(failure.class, now);
             if !self.multipart.is_available(now) {
-                // The next request does not use multipart, so it needs no backoff.
+                // The documents are delivered with their stubs, which needs no backoff.
                 return;
             }
         }
-        self.schedule_retry(request, &error, now);
+        self.schedule_retry(request, failure, now);
     }
 
     /// Counts a failed attempt for the revisions of `request`, and starts their backoff.
-    fn schedule_retry(&mut self, request: &InFlightRequest, error: &FetchError, now: Timestamp) {
+    fn schedule_retry(&mut self, request: &InFlightRequest, failure: Failure, now: Timestamp) {
         // If the response ended midway, the revisions after that point were never attempted.
-        let ended_midway = request.docs_received() > 0 || error.kind == FetchErrorKind::Attachment;
+        let ended_midway = request.docs_received() > 0 || failure.class == ErrorClass::InvalidPart;
         let pending = request.pending_revisions();
         let attempted = if ended_midway { &pending[..1] } else { pending };
         let first_index = attempted[0];
 
-        let (retry_at, mut failure) = match throttle_cause(error) {
+        let (retry_at, mut attempt) = match throttle_cause(failure) {
             Some(cause) => {
-                let retry_at = self.congestion.on_throttled(cause, error.retry_after, now);
+                let retry_at = self
+                    .congestion
+                    .on_throttled(cause, failure.retry_after, now);
                 (retry_at, AttemptFailure::Throttled)
             }
             None => {
@@ -123,11 +113,11 @@ impl Planner {
                 )
             }
         };
-        if !is_retryable(error) {
-            failure = AttemptFailure::Permanent;
+        if !is_retryable(failure.class) {
+            attempt = AttemptFailure::Permanent;
         }
         for &index in attempted {
-            self.queue.requeue_after_failure(index, failure, retry_at);
+            self.queue.requeue_after_failure(index, attempt, retry_at);
         }
 
         self.circuit_breaker.on_failure(now);
@@ -149,15 +139,17 @@ impl Planner {
         )
     }
 
-    /// Marks the revisions that will not be requested again as failed. The host's fallback
-    /// requests them immediately, so this waits for their backoff and for `Retry-After`.
-    pub(super) fn fail_exhausted_revisions(&mut self, now: Timestamp) {
+    /// Leaves the revisions that will not be requested again to the host. It requests what they
+    /// lack immediately, so this waits for their backoff and for `Retry-After`.
+    pub(super) fn give_up_revisions(&mut self, now: Timestamp) {
         if self.congestion.blocked_until(now).is_some() {
             return;
         }
         let is_circuit_open = self.circuit_breaker.is_open(now);
-        self.queue.fail_due_revisions(now, |revision| {
-            is_circuit_open || revision.has_exhausted_retries()
+        let has_multipart = self.multipart.is_available(now);
+        self.queue.give_up_due_revisions(now, |revision| {
+            let lacks_multipart = revision.mode() == FetchMode::WithAttachments && !has_multipart;
+            is_circuit_open || lacks_multipart || revision.has_exhausted_retries()
         });
     }
 }

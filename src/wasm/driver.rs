@@ -3,22 +3,18 @@
 
 use std::cell::{RefCell, RefMut};
 use std::rc::Rc;
-use std::task::Poll;
 
-use js_sys::Promise;
+use js_sys::{Function, Promise};
+use wasm_bindgen::JsValue;
 use wasm_bindgen_futures::spawn_local;
-use web_sys::AbortSignal;
 
 use super::convert;
 use super::host::Host;
-use super::http::Endpoint;
-use super::request_task::{RequestTask, ResponseEvent};
-use super::runtime::{AbortRegistry, Deferred, Timer, now};
+use super::request_task::{ResponseEvent, run_request};
+use super::runtime::{Timer, now};
 use crate::config::Config;
-use crate::error::{FetchError, FetchErrorKind};
 use crate::planner::Planner;
 use crate::request::{Request, RequestId};
-use crate::retry_policy::is_wrong_password;
 
 /// A shared reference to the event loop. Each request task holds a clone.
 #[derive(Clone)]
@@ -28,14 +24,12 @@ pub(super) struct Driver {
 
 struct Shared {
     host: Host,
-    endpoint: Endpoint,
     /// Must not be borrowed across an `await`, or during a host call that may call the engine.
     state: RefCell<State>,
 }
 
 struct State {
     planner: Planner,
-    aborts: AbortRegistry,
     timer: Timer,
     batch_waiter: Option<BatchWaiter>,
     is_cancelled: bool,
@@ -45,24 +39,19 @@ struct State {
 struct BatchWaiter {
     max_revisions: usize,
     wait_for_all: bool,
-    deferred: Deferred,
+    resolve: Function,
 }
 
 impl Driver {
-    pub(super) fn new(config: Config, endpoint: Endpoint, host: Host) -> Self {
+    pub(super) fn new(config: Config, host: Host) -> Self {
         let state = RefCell::new(State {
             planner: Planner::new(config),
-            aborts: AbortRegistry::default(),
             timer: Timer::default(),
             batch_waiter: None,
             is_cancelled: false,
         });
         Self {
-            shared: Rc::new(Shared {
-                host,
-                endpoint,
-                state,
-            }),
+            shared: Rc::new(Shared { host, state }),
         }
     }
 
@@ -80,27 +69,23 @@ impl Driver {
     /// Returns a promise for the result of [`Planner::poll_batch`]. The host must have written the
     /// previous batch.
     pub(super) fn next_batch(&self, max_revisions: usize, wait_for_all: bool) -> Promise {
-        let (promise, deferred) = Deferred::new();
         self.state().planner.handle_batch_written();
-        self.state().batch_waiter = Some(BatchWaiter {
-            max_revisions,
-            wait_for_all,
-            deferred,
+        let promise = Promise::new(&mut |resolve, _reject| {
+            self.state().batch_waiter = Some(BatchWaiter {
+                max_revisions,
+                wait_for_all,
+                resolve,
+            });
         });
         self.poll_planner();
         promise
     }
 
-    /// Stops the event loop, aborts all requests, and rejects the pending batch promise.
+    /// Stops the event loop.
     pub(super) fn cancel(&self) {
         let mut state = self.state();
         state.is_cancelled = true;
         state.timer.clear();
-        state.aborts.abort_all();
-        if let Some(waiter) = state.batch_waiter.take() {
-            let error = FetchError::new(FetchErrorKind::Network, "cancelled");
-            waiter.deferred.reject(&convert::error_to_js(&error));
-        }
     }
 
     fn state(&self) -> RefMut<'_, State> {
@@ -124,12 +109,11 @@ impl Driver {
     fn start_requests(&self) {
         let mut state = self.state();
         while let Some(request) = state.planner.poll_request(now()) {
-            let signal = state.aborts.register(request.id);
-            spawn_local(self.clone().run_request(request, signal));
+            spawn_local(self.clone().execute(request));
         }
     }
 
-    /// Settles the pending batch promise if possible, and returns whether it did.
+    /// Resolves the pending batch promise if possible, and returns whether it did.
     fn try_deliver_batch(&self) -> bool {
         let mut state = self.state();
         let Some(waiter) = state.batch_waiter.take() else {
@@ -139,9 +123,12 @@ impl Driver {
             .planner
             .poll_batch(waiter.max_revisions, waiter.wait_for_all)
         {
-            Poll::Ready(Ok(batch)) => waiter.deferred.resolve(&convert::batch_to_js(&batch)),
-            Poll::Ready(Err(error)) => waiter.deferred.reject(&convert::error_to_js(&error)),
-            Poll::Pending => state.batch_waiter = Some(waiter),
+            Some(batch) => {
+                let _ = waiter
+                    .resolve
+                    .call1(&JsValue::UNDEFINED, &convert::batch_to_js(&batch));
+            }
+            None => state.batch_waiter = Some(waiter),
         }
         state.batch_waiter.is_none()
     }
@@ -162,60 +149,29 @@ impl Driver {
     }
 
     fn handle_timer(&self) {
-        let mut state = self.state();
-        state.timer.mark_fired();
-        for id in state.planner.handle_timeout(now()) {
-            state.aborts.abort(id);
-        }
-        drop(state);
+        self.state().timer.mark_fired();
         self.poll_planner();
     }
 
-    async fn run_request(self, request: Request, signal: AbortSignal) {
+    async fn execute(self, request: Request) {
         let id = request.id;
         let driver = self.clone();
-        let on_event = move |event| driver.handle_response_event(id, event);
-        let host = &self.shared.host;
-        let task = RequestTask::new(host.clone(), request, signal.clone(), on_event);
-        let outcome = task.run(&self.shared.endpoint).await;
-        let is_cancelled = self.state().is_cancelled;
-        if let (Err(error), false) = (&outcome, is_cancelled) {
-            host.log_failure(&convert::error_to_js(error), signal.aborted());
-        }
-        self.handle_request_outcome(id, outcome);
-        self.poll_planner();
+        let emit = Rc::new(move |event| driver.handle_response_event(id, event));
+        let outcome = run_request(&self.shared.host, &request, emit).await;
+        self.update(|planner| match outcome {
+            Ok(()) => planner.handle_response_end(id, now()),
+            Err(failure) => planner.handle_failure(id, failure, now()),
+        });
     }
 
     fn handle_response_event(&self, id: RequestId, event: ResponseEvent) {
         match event {
-            ResponseEvent::Queued(is_queued) => {
-                self.update(|planner| planner.handle_queued(id, is_queued, now()));
-            }
             ResponseEvent::Progress(bytes) => {
                 // Polling scans the whole queue, which is too costly to do for every chunk.
                 self.state().planner.handle_progress(id, bytes, now());
             }
             ResponseEvent::Results(results) => {
                 self.update(|planner| planner.handle_results(id, &results, now()));
-            }
-        }
-    }
-
-    fn handle_request_outcome(&self, id: RequestId, outcome: Result<(), FetchError>) {
-        let mut state = self.state();
-        match outcome {
-            Ok(()) => {
-                state.aborts.unregister(id);
-                state.planner.handle_response_end(id, now());
-            }
-            Err(error) if is_wrong_password(&error) => {
-                state.aborts.abort_all();
-                state.planner.handle_auth_failure(error);
-            }
-            Err(error) => {
-                // Abort so that the unread rest of the response does not occupy a connection.
-                state.aborts.abort(id);
-                state.planner.handle_failure(id, error, now());
             }
         }
     }

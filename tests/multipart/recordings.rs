@@ -5,7 +5,7 @@ use base64::prelude::BASE64_STANDARD;
 use proptest::test_runner::{Config, TestRunner};
 use serde_json::Value;
 
-use pouchdb_fast_sync::multipart::{AttachmentHeaders, MultipartError, match_attachments};
+use pouchdb_fast_sync::multipart::{AttachmentHeaders, MultipartError};
 
 use crate::harness::{Item, ParseOutput, parse, split_into_chunks};
 
@@ -200,18 +200,14 @@ fn assert_parts_match_entries(document_json: &[u8], items: &[Item]) -> usize {
         })
         .collect();
 
-    let entry_names: Vec<&str> = entries.iter().map(|(name, _)| name.as_str()).collect();
-    let filenames: Vec<Option<&str>> = parts
-        .iter()
-        .map(|(headers, _)| headers.filename.as_deref())
-        .collect();
-    let entry_indices = match_attachments(&entry_names, &filenames).unwrap();
+    assert_eq!(parts.len(), entries.len());
 
-    for (part_index, &entry_index) in entry_indices.iter().enumerate() {
-        let (headers, data) = parts[part_index];
-        let (name, entry) = entries[entry_index];
+    for (name, entry) in entries {
+        let (headers, data) = parts
+            .iter()
+            .find(|(headers, _)| headers.filename.as_ref() == Some(name))
+            .unwrap();
         let stored_length = entry.get("encoded_length").unwrap_or(&entry["length"]);
-        assert_eq!(headers.filename.as_ref(), Some(name));
         assert_eq!(
             headers.content_type.as_deref(),
             entry["content_type"].as_str()
@@ -222,5 +218,5 @@ fn assert_parts_match_entries(document_json: &[u8], items: &[Item]) -> usize {
         );
         assert_eq!(Some(data.len() as u64), stored_length.as_u64());
     }
-    entry_indices.len()
+    parts.len()
 }

@@ -78,7 +78,6 @@ fn continues_with_smaller_requests_after_a_response_was_cut_off() {
         .map(|request| request.revisions)
         .collect();
     assert_eq!(revisions, [[4], [5], [6]]);
-    assert_eq!(harness.planner.stats().failures, 0);
 }
 
 #[test]

@@ -1,26 +1,25 @@
 //! Tests of which failures the planner retries, and which it leaves to the host's fallback.
 
-use std::task::Poll;
 use std::time::Duration;
 
 use pouchdb_fast_sync::config::Config;
-use pouchdb_fast_sync::error::FetchError;
+use pouchdb_fast_sync::error::{ErrorClass, Failure};
 use pouchdb_fast_sync::request::RevisionResult;
 
-use crate::support::{Harness, network_error, status_error};
+use crate::support::{Harness, network_error, rate_limit_error};
 
 #[test]
 fn fails_all_revisions_after_a_few_requests_if_errors_persist() {
     for error in [
-        status_error(403),
-        status_error(404),
-        status_error(429),
-        status_error(500),
-        status_error(502),
+        ErrorClass::Rejected.into(),
+        ErrorClass::Unsupported.into(),
+        rate_limit_error(),
+        ErrorClass::ServerError.into(),
+        ErrorClass::GatewayError.into(),
         network_error(),
     ] {
         let mut harness = Harness::new(Config::default(), 500);
-        let request_count = harness.serve(|_| Some(error.clone()));
+        let request_count = harness.serve(|_| Some(error));
         assert!(request_count < 20, "{error:?}: {request_count} requests");
         assert_eq!(harness.poll_batch(500, true).unwrap().failed.len(), 500);
     }
@@ -31,7 +30,7 @@ fn keeps_documents_that_arrived_before_the_failures() {
     let mut harness = Harness::new(Config::default(), 500);
     let first_request = harness.wait_for_request().unwrap();
     harness.respond(&first_request, 100);
-    harness.serve(|_| Some(status_error(500)));
+    harness.serve(|_| Some(ErrorClass::ServerError.into()));
     let failed = harness.poll_batch(500, true).unwrap().failed;
     assert!(
         failed
@@ -54,7 +53,7 @@ fn resumes_requests_after_the_circuit_breaker_closes() {
 #[test]
 fn keeps_the_circuit_breaker_closed_if_a_single_revision_fails() {
     let mut harness = Harness::new(Config::default(), 1);
-    harness.serve(|_| Some(status_error(403)));
+    harness.serve(|_| Some(ErrorClass::Rejected.into()));
     harness.planner.enqueue(1);
     assert_eq!(harness.expect_one_request().revisions, [1]);
 }
@@ -74,39 +73,24 @@ fn retries_only_the_remaining_revisions_of_a_truncated_response() {
 #[test]
 fn halves_a_request_that_is_too_large() {
     let mut harness = Harness::new(Config::default(), 100);
-    harness.serve(|request| (request.revisions.len() > 30).then(|| status_error(413)));
+    harness.serve(|request| (request.revisions.len() > 30).then(|| ErrorClass::TooLarge.into()));
     assert_eq!(harness.poll_batch(100, true).unwrap().failed, []);
 }
 
 #[test]
-fn gives_a_timed_out_request_one_grace_period() {
-    let config = Config {
-        abort_grace_period: Some(Duration::from_secs(5)),
-        ..Config::default()
-    };
-    for responds_late in [true, false] {
-        let mut harness = Harness::new(config.clone(), 1);
-        let request = harness.expect_one_request();
-        harness.now = harness.planner.poll_timeout().unwrap();
-        assert_eq!(harness.planner.handle_timeout(harness.now), [request.id]);
-        if responds_late {
-            harness.respond(&request, 100);
-        }
-        assert_eq!(harness.wait_for_request(), None);
-        assert_eq!(
-            harness.poll_batch(1, true).unwrap().failed.is_empty(),
-            responds_late
-        );
-    }
+fn leaves_a_request_that_has_timed_out_to_the_fallback() {
+    let mut harness = Harness::new(Config::default(), 1);
+    assert_eq!(harness.serve(|_| Some(ErrorClass::Timeout.into())), 1);
+    assert_eq!(harness.poll_batch(1, true).unwrap().failed, [0]);
 }
 
 #[test]
 fn sends_no_request_until_retry_after_has_elapsed() {
     let mut harness = Harness::new(Config::default(), 10);
     let first_request = harness.expect_one_request();
-    let error = FetchError {
+    let error = Failure {
         retry_after: Some(Duration::from_secs(7)),
-        ..status_error(429)
+        ..rate_limit_error()
     };
     harness.fail(&first_request, error);
     let failed_at = harness.now;
@@ -127,16 +111,4 @@ fn retries_only_the_revisions_that_returned_an_error() {
     }
     assert_eq!(harness.wait_for_request(), None);
     assert_eq!(harness.poll_batch(10, true).unwrap().failed, [5]);
-}
-
-#[test]
-fn sends_no_request_after_an_authentication_failure() {
-    let mut harness = Harness::new(Config::default(), 500);
-    harness.poll_requests();
-    harness.planner.handle_auth_failure(status_error(401));
-    assert_eq!(harness.wait_for_request(), None);
-    assert_eq!(
-        harness.planner.poll_batch(500, false),
-        Poll::Ready(Err(status_error(401)))
-    );
 }

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use pouchdb_fast_sync::config::{Config, ServerType};
+use pouchdb_fast_sync::error::ErrorClass;
 use pouchdb_fast_sync::planner::Planner;
-use pouchdb_fast_sync::request::{AttachmentMode, RevisionResult};
+use pouchdb_fast_sync::request::RevisionResult;
 use pouchdb_fast_sync::time::Timestamp;
 
-use crate::support::{Harness, status_error};
+use crate::support::Harness;
 
-const FOUND_WITH_STUBS: RevisionResult = RevisionResult::FoundWithAttachments {
-    omitted_bytes: 5_000,
+const FOUND_WITH_STUBS: RevisionResult = RevisionResult::FoundWithStubs {
+    attachment_bytes: 5_000,
 };
 
 #[test]
@@ -59,48 +60,70 @@ fn requests_documents_with_attachments_again_as_multipart() {
     });
     let multipart_request = harness.expect_one_request();
     assert_eq!(multipart_request.revisions, [0, 1, 2]);
-    assert!(multipart_request.params.is_multipart());
+    assert!(multipart_request.params.multipart);
     harness.respond(&multipart_request, 5_100);
     assert_eq!(harness.poll_batch_size(10, true), Some(10));
 }
 
 #[test]
-fn sends_one_multipart_request_per_superseded_revision() {
+fn delivers_the_leaves_of_a_superseded_revision_with_stubs() {
     let mut harness = Harness::new(Config::default(), 2);
     let first_request = harness.expect_one_request();
     harness.respond_with(&first_request, 0, |_| RevisionResult::Missing);
     let latest_request = harness.expect_one_request();
     harness.respond_with(&latest_request, 100, |_| FOUND_WITH_STUBS);
-    let multipart_requests = harness.poll_requests();
-    assert!(
-        multipart_requests
-            .iter()
-            .all(|request| request.revisions.len() == 1 && request.params.latest)
-    );
-    assert_eq!(multipart_requests.len(), 2);
+    assert_delivers_without_request(&mut harness, 2);
 }
 
 #[test]
-fn downloads_attachments_separately_if_the_server_rejects_multipart() {
-    let mut harness = Harness::new(Config::default(), 3);
-    let first_request = harness.expect_one_request();
-    harness.respond_with(&first_request, 100, |_| FOUND_WITH_STUBS);
-    let multipart_request = harness.expect_one_request();
-    harness.fail(&multipart_request, status_error(406));
-    let params = harness.expect_one_request().params;
-    assert_eq!(params.attachments, AttachmentMode::Separate);
-    assert!(harness.planner.multipart_disabled_until().is_some());
+fn delivers_stubs_without_a_second_request_if_multipart_is_not_allowed() {
+    let config = Config {
+        allow_multipart: false,
+        ..Config::default()
+    };
+    let mut harness = Harness::new(config, 3);
+    let request = harness.expect_one_request();
+    harness.respond_with(&request, 100, |_| FOUND_WITH_STUBS);
+    assert_eq!(harness.planner.buffered_bytes(), 300);
+    assert_delivers_without_request(&mut harness, 3);
 }
 
 #[test]
-fn reports_a_revision_with_a_corrupt_attachment_as_failed() {
+fn delivers_stubs_if_multipart_requests_fail() {
+    for (class, expected_requests, disables_multipart) in [
+        (ErrorClass::Unsupported, 1, true),
+        (ErrorClass::Rejected, 1, true),
+        (ErrorClass::ServerError, 3, true),
+        (ErrorClass::Timeout, 1, false),
+        (ErrorClass::Network, 3, false),
+    ] {
+        let mut harness = Harness::new(Config::default(), 3);
+        let first_request = harness.expect_one_request();
+        harness.respond_with(&first_request, 100, |_| FOUND_WITH_STUBS);
+        assert_eq!(harness.serve(|_| Some(class.into())), expected_requests);
+        assert_delivers_without_request(&mut harness, 3);
+        let is_disabled = harness.planner.multipart_disabled_until().is_some();
+        assert_eq!(is_disabled, disables_multipart, "{class:?}");
+    }
+}
+
+#[test]
+fn delivers_stubs_for_a_revision_that_a_multipart_response_lacks() {
     let mut harness = Harness::new(Config::default(), 1);
     let first_request = harness.expect_one_request();
     harness.respond_with(&first_request, 100, |_| FOUND_WITH_STUBS);
-    let multipart_request = harness.wait_for_request().unwrap();
-    assert!(multipart_request.params.is_multipart());
-    harness.respond_with(&multipart_request, 100, |_| RevisionResult::AttachmentError);
-    assert_eq!(harness.poll_batch(1, true).unwrap().failed.len(), 1);
+    let multipart_request = harness.expect_one_request();
+    harness.respond_with(&multipart_request, 100, |_| RevisionResult::Error);
+    assert_delivers_without_request(&mut harness, 1);
+}
+
+fn assert_delivers_without_request(harness: &mut Harness, count: u32) {
+    assert_eq!(harness.wait_for_request(), None);
+    let batch = harness.poll_batch(count as usize, true).unwrap();
+    assert_eq!(
+        (batch.count, batch.missing, batch.failed),
+        (count, vec![], vec![])
+    );
 }
 
 #[test]

@@ -1,10 +1,9 @@
 //! A test harness that drives the planner step by step on a fake clock.
 
-use std::task::Poll;
 use std::time::Duration;
 
 use pouchdb_fast_sync::config::{Config, ServerType};
-use pouchdb_fast_sync::error::{FetchError, FetchErrorKind};
+use pouchdb_fast_sync::error::{ErrorClass, Failure};
 use pouchdb_fast_sync::planner::{CompletedBatch, Planner};
 use pouchdb_fast_sync::request::{Request, RevisionIndex, RevisionResult};
 use pouchdb_fast_sync::time::Timestamp;
@@ -45,7 +44,6 @@ impl Harness {
                 return Some(request);
             }
             self.now = self.planner.poll_timeout()?;
-            self.planner.handle_timeout(self.now);
         }
     }
 
@@ -83,14 +81,14 @@ impl Harness {
         self.planner.handle_results(request.id, &results, self.now);
     }
 
-    pub(crate) fn fail(&mut self, request: &Request, error: FetchError) {
+    pub(crate) fn fail(&mut self, request: &Request, error: Failure) {
         self.now += Duration::from_millis(1);
         self.planner.handle_failure(request.id, error, self.now);
     }
 
     /// Responds to requests until the planner sends no more, and returns how many it sent. A
     /// request fails if `error_for` returns an error for it.
-    pub(crate) fn serve(&mut self, error_for: impl Fn(&Request) -> Option<FetchError>) -> usize {
+    pub(crate) fn serve(&mut self, error_for: impl Fn(&Request) -> Option<Failure>) -> usize {
         let mut request_count = 0;
         while let Some(request) = self.wait_for_request() {
             request_count += 1;
@@ -102,16 +100,13 @@ impl Harness {
         request_count
     }
 
-    /// Returns the next batch if one is ready. Panics if the planner reports an error.
+    /// Returns the next batch if one is ready.
     pub(crate) fn poll_batch(
         &mut self,
         max_revisions: usize,
         wait_for_all: bool,
     ) -> Option<CompletedBatch> {
-        match self.planner.poll_batch(max_revisions, wait_for_all) {
-            Poll::Ready(result) => Some(result.unwrap()),
-            Poll::Pending => None,
-        }
+        self.planner.poll_batch(max_revisions, wait_for_all)
     }
 
     /// Like [`Self::poll_batch`], but returns only the number of revisions in the batch.
@@ -125,10 +120,13 @@ impl Harness {
     }
 }
 
-pub(crate) fn status_error(status: u16) -> FetchError {
-    FetchError::new(FetchErrorKind::Status, "request failed").with_status(status)
+pub(crate) fn rate_limit_error() -> Failure {
+    Failure {
+        status: Some(429),
+        ..ErrorClass::Throttled.into()
+    }
 }
 
-pub(crate) fn network_error() -> FetchError {
-    FetchError::new(FetchErrorKind::Network, "connection reset")
+pub(crate) fn network_error() -> Failure {
+    ErrorClass::Network.into()
 }

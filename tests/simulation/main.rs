@@ -8,8 +8,6 @@ mod rng;
 mod server;
 mod simulation;
 
-use std::time::Duration;
-
 use proptest::prelude::*;
 
 use pouchdb_fast_sync::config::Config;
@@ -37,6 +35,7 @@ prop_compose! {
         supports_bulk_get in prop::bool::weighted(0.8),
         supports_multipart in prop::bool::weighted(0.7),
         max_revisions_per_request in prop_oneof![3 => Just(None), 1 => (1..20usize).prop_map(Some)],
+        stall_ms in prop_oneof![Just(900), Just(20_000)],
         latency_ms in prop_oneof![Just(0), Just(20), Just(150)],
         rejected_percent in prop_oneof![2 => Just(0), 1 => 1..4u64],
         attachment_percent in prop_oneof![Just(0), Just(5), Just(60)],
@@ -48,6 +47,7 @@ prop_compose! {
             supports_multipart,
             max_revisions_per_request,
             latency_ms,
+            stall_ms,
             rejected_percent,
             attachment_percent,
             fault_percent,
@@ -60,7 +60,6 @@ prop_compose! {
     fn arbitrary_config()(
         max_concurrency in 1..7u32,
         max_buffer_bytes in prop_oneof![Just(1_000), Just(60_000), Just(900_000), Just(16 << 20)],
-        stall_ms in prop_oneof![Just(900), Just(20_000)],
         seed in any::<u64>(),
     ) -> Config {
         // A third of the scenarios start with features that an earlier run has disabled.
@@ -68,7 +67,6 @@ prop_compose! {
         Config {
             max_concurrency,
             max_buffer_bytes,
-            stall_timeout: Duration::from_millis(stall_ms),
             jitter_seed: seed,
             bulk_get_disabled_until: has_disabled_features.then_some(Timestamp::from_millis(700)),
             multipart_disabled_until: has_disabled_features

@@ -1,6 +1,6 @@
 //! A simulated CouchDB and network, reduced to what the planner can observe.
 
-use pouchdb_fast_sync::error::{FetchError, FetchErrorKind};
+use pouchdb_fast_sync::error::{ErrorClass, Failure};
 use pouchdb_fast_sync::request::{Request, RevisionIndex, RevisionResult};
 
 use crate::rng::Rng;
@@ -15,6 +15,8 @@ pub(crate) struct Server {
     pub(crate) max_revisions_per_request: Option<usize>,
     /// Minimum time between a request and its response.
     pub(crate) latency_ms: u64,
+    /// Time after which the host fails a request that gets no response.
+    pub(crate) stall_ms: u64,
     /// Approximate share of revisions that are [`RevisionKind::Rejected`].
     pub(crate) rejected_percent: u64,
     /// Controls the share of revisions that are [`RevisionKind::WithAttachments`].
@@ -26,14 +28,10 @@ pub(crate) struct Server {
 
 /// How a request ends.
 #[derive(Debug)]
-pub(crate) enum RequestOutcome {
+pub(crate) struct RequestOutcome {
     /// A result for every revision or, if `error` is set, the results that preceded the error.
-    Response {
-        results: Vec<RevisionResult>,
-        error: Option<FetchError>,
-    },
-    /// No response ever arrives.
-    Stall,
+    pub(crate) results: Vec<RevisionResult>,
+    pub(crate) error: Option<Failure>,
 }
 
 /// How the server responds to a request for a revision.
@@ -78,38 +76,40 @@ impl Server {
     ) -> RequestOutcome {
         let params = &request.params;
         if !self.supports_bulk_get {
-            return fail_with_status(404);
+            return fail_with(ErrorClass::Unsupported.into());
         }
-        if params.is_multipart() && !self.supports_multipart {
-            return fail_with_status(406);
+        if params.multipart && !self.supports_multipart {
+            return fail_with(ErrorClass::Unsupported.into());
         }
         if self
             .max_revisions_per_request
             .is_some_and(|max| kinds.len() > max)
         {
-            return fail_with_status(413);
+            return fail_with(ErrorClass::TooLarge.into());
         }
         if kinds.contains(&RevisionKind::Rejected) {
-            return fail_with_status(rng.choose(&[400, 403, 502, 500]));
+            let classes = [
+                ErrorClass::Rejected,
+                ErrorClass::GatewayError,
+                ErrorClass::ServerError,
+            ];
+            return fail_with(rng.choose(&classes).into());
         }
         let results = kinds
             .iter()
             .map(|kind| match kind {
                 RevisionKind::Missing => RevisionResult::Missing,
                 RevisionKind::Superseded if !params.latest => RevisionResult::Missing,
-                RevisionKind::WithAttachments => RevisionResult::FoundWithAttachments {
-                    omitted_bytes: if params.includes_attachments() {
-                        0
-                    } else {
-                        5_000
-                    },
+                RevisionKind::WithAttachments if params.multipart => RevisionResult::Found,
+                RevisionKind::WithAttachments => RevisionResult::FoundWithStubs {
+                    attachment_bytes: 5_000,
                 },
                 RevisionKind::Unreadable | RevisionKind::Rejected => RevisionResult::Error,
                 RevisionKind::Plain | RevisionKind::Superseded => RevisionResult::Found,
             })
             .collect();
         if self.remaining_faults == 0 || !rng.next_bool(self.fault_percent) {
-            return RequestOutcome::Response {
+            return RequestOutcome {
                 results,
                 error: None,
             };
@@ -125,38 +125,38 @@ fn inject_fault(
     mut results: Vec<RevisionResult>,
     rng: &mut Rng,
 ) -> RequestOutcome {
-    match rng.next_below(8) {
-        0 => RequestOutcome::Stall,
-        1 => fail_with_status(rng.choose(&[500, 502, 503, 429])),
-        2 | 3 => fail_with(FetchError::new(FetchErrorKind::Network, "connection reset")),
-        4 => fail_with(FetchError::new(
-            FetchErrorKind::BadJson,
-            "received an HTML page",
-        )),
-        5 if request.params.includes_attachments() && !results.is_empty() => {
+    match rng.next_below(9) {
+        0 => fail_with(ErrorClass::Timeout.into()),
+        1 => fail_with(
+            rng.choose(&[ErrorClass::ServerError, ErrorClass::GatewayError])
+                .into(),
+        ),
+        2 | 3 => fail_with(ErrorClass::Network.into()),
+        4 => fail_with(ErrorClass::InvalidResponse.into()),
+        5 => fail_with(Failure {
+            status: Some(rng.choose(&[429, 503])),
+            ..ErrorClass::Throttled.into()
+        }),
+        6 if request.params.multipart && !results.is_empty() => {
             let corrupt_index = rng.next_below(results.len() as u64) as usize;
-            results[corrupt_index] = RevisionResult::AttachmentError;
-            RequestOutcome::Response {
+            results[corrupt_index] = RevisionResult::Error;
+            RequestOutcome {
                 results,
                 error: None,
             }
         }
         _ => {
             results.truncate(rng.next_below(results.len() as u64 + 1) as usize);
-            let kind = rng.choose(&[FetchErrorKind::Network, FetchErrorKind::Attachment]);
-            let error = Some(FetchError::new(kind, "truncated response"));
-            RequestOutcome::Response { results, error }
+            let class = rng.choose(&[ErrorClass::Network, ErrorClass::InvalidPart]);
+            let error = Some(class.into());
+            RequestOutcome { results, error }
         }
     }
 }
 
-fn fail_with(error: FetchError) -> RequestOutcome {
-    RequestOutcome::Response {
+fn fail_with(error: Failure) -> RequestOutcome {
+    RequestOutcome {
         results: Vec::new(),
         error: Some(error),
     }
-}
-
-fn fail_with_status(status: u16) -> RequestOutcome {
-    fail_with(FetchError::new(FetchErrorKind::Status, "request failed").with_status(status))
 }

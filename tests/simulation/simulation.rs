@@ -1,9 +1,9 @@
 //! The event loop of `src/wasm/driver.rs` on a virtual clock, with assertions after every step.
 
-use std::task::Poll;
 use std::time::Duration;
 
 use pouchdb_fast_sync::config::{Config, ServerType};
+use pouchdb_fast_sync::error::ErrorClass;
 use pouchdb_fast_sync::planner::{CompletedBatch, Planner};
 use pouchdb_fast_sync::request::{Request, RequestId, RevisionIndex, RevisionResult};
 use pouchdb_fast_sync::time::Timestamp;
@@ -42,8 +42,10 @@ pub(crate) struct Simulation {
     rng: Rng,
     now: Timestamp,
     in_flight: Vec<InFlightRequest>,
-    /// For each revision, whether its document has arrived with all of its attachments.
+    /// For each revision, whether its document has arrived.
     has_document: Vec<bool>,
+    /// For each revision, whether its document has stubs whose data has not arrived.
+    has_stubs: Vec<bool>,
     enqueued_count: u32,
     delivered_count: u32,
     /// Revisions that the planner delivered as failed.
@@ -64,6 +66,7 @@ impl Simulation {
             now: Timestamp::from_millis(0),
             in_flight: Vec::new(),
             has_document: vec![false; scenario.revision_count as usize],
+            has_stubs: vec![false; scenario.revision_count as usize],
             enqueued_count: 0,
             delivered_count: 0,
             failed: Vec::new(),
@@ -80,7 +83,11 @@ impl Simulation {
             && server.max_revisions_per_request.is_none()
             && server.remaining_faults == 0
             && config.bulk_get_disabled_until.is_none();
+        let has_multipart = server.is_couchdb && server.supports_multipart;
         self.run_event_loop();
+        if is_healthy && has_multipart {
+            assert!(!self.has_stubs.contains(&true), "attachments are missing");
+        }
         for revision in 0..self.scenario.revision_count {
             let kind = self.revision_kind(revision);
             let has_failed = self.failed.contains(&revision);
@@ -135,15 +142,12 @@ impl Simulation {
                 self.send_request(request);
                 self.assert_buffer_limit();
             }
-            match self.planner.poll_batch(max_batch_size, wait_for_all) {
-                Poll::Pending => return,
-                Poll::Ready(Err(error)) => panic!("{error:?}"),
-                Poll::Ready(Ok(batch)) => {
-                    self.assert_valid_batch(&batch);
-                    self.delivered_count += batch.count;
-                    self.failed.extend(batch.failed);
-                }
-            }
+            let Some(batch) = self.planner.poll_batch(max_batch_size, wait_for_all) else {
+                return;
+            };
+            self.assert_valid_batch(&batch);
+            self.delivered_count += batch.count;
+            self.failed.extend(batch.failed);
         }
     }
 
@@ -154,10 +158,12 @@ impl Simulation {
                 !self.is_in_flight(revision),
                 "revision {revision} is already in flight"
             );
-            assert!(
-                !self.has_document[revision as usize],
-                "revision {revision} has already arrived"
-            );
+            let is_needed = if request.params.multipart {
+                self.has_stubs[revision as usize]
+            } else {
+                !self.has_document[revision as usize]
+            };
+            assert!(is_needed, "revision {revision} has already arrived");
         }
         let kinds: Vec<_> = request
             .revisions
@@ -166,7 +172,11 @@ impl Simulation {
             .collect();
         let server = &mut self.scenario.server;
         let outcome = server.handle_request(&request, &kinds, &mut self.rng);
-        let delay_ms = server.latency_ms + self.rng.next_below(server.latency_ms + 20);
+        let delay_ms = if outcome.error == Some(ErrorClass::Timeout.into()) {
+            server.stall_ms
+        } else {
+            server.latency_ms + self.rng.next_below(server.latency_ms + 20)
+        };
         self.in_flight.push(InFlightRequest {
             request,
             outcome,
@@ -211,7 +221,6 @@ impl Simulation {
             .in_flight
             .iter()
             .enumerate()
-            .filter(|(_, in_flight)| !matches!(in_flight.outcome, RequestOutcome::Stall))
             .map(|(index, in_flight)| (in_flight.responds_at, index))
             .min();
         match (next_response, self.planner.poll_timeout()) {
@@ -229,25 +238,17 @@ impl Simulation {
 
     fn fire_timeout(&mut self, deadline: Timestamp) {
         self.now = self.now.max(deadline);
-        for id in self.planner.handle_timeout(self.now) {
-            self.in_flight
-                .retain(|in_flight| in_flight.request.id != id);
-        }
     }
 
     fn complete_request(&mut self, in_flight: InFlightRequest) {
         self.now = self.now.max(in_flight.responds_at);
-        let RequestOutcome::Response { results, error } = in_flight.outcome else {
-            return;
-        };
+        let RequestOutcome { results, error } = in_flight.outcome;
         let Request { id, revisions, .. } = in_flight.request;
         for (&revision, result) in revisions.iter().zip(&results) {
-            let is_complete = matches!(
-                result,
-                RevisionResult::Found | RevisionResult::FoundWithAttachments { omitted_bytes: 0 }
-            );
-            self.has_document[revision as usize] =
-                is_complete && self.revision_kind(revision) != RevisionKind::Missing;
+            if result.is_found() {
+                self.has_document[revision as usize] = true;
+                self.has_stubs[revision as usize] = *result != RevisionResult::Found;
+            }
         }
         self.report_results(id, &results);
         match error {

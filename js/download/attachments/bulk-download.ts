@@ -9,9 +9,8 @@ import { isNodeBuild } from '../../platform/environment.js';
 import { docsOf, parseBulkGetResults } from '../../protocol/bulk-get.js';
 import { attachmentsOf, revisionOf } from '../../protocol/revisions.js';
 import type { Doc } from '../../protocol/types.js';
-import { receiveBase64 } from './integrity.js';
+import { addReceived, attachmentKey, receiveInline, type ReceivedAttachments } from './received.js';
 import type { AttachmentScheduler } from './scheduler.js';
-import type { DataByStub } from './stubs.js';
 
 const OPERATION = 'Fetching attachments';
 
@@ -42,7 +41,6 @@ const COMPRESSIBLE_TYPE = /^text\/|javascript|json|xml/;
 export interface BulkDownloadOptions {
   source: HttpDatabase;
   scheduler: AttachmentScheduler;
-  concurrency: number;
   /** The `maxBufferBytes` option. */
   maxBufferBytes: number;
 }
@@ -65,19 +63,21 @@ export class BulkDownloader {
   constructor(options: BulkDownloadOptions) {
     this.#options = options;
     // The decoded attachments may take up one half of the buffer, which leaves the other.
-    this.#maxBytes = Math.min(MAX_BATCH_BYTES, options.maxBufferBytes / 2 / options.concurrency);
+    this.#maxBytes = Math.min(
+      MAX_BATCH_BYTES,
+      options.maxBufferBytes / 2 / options.scheduler.concurrency,
+    );
   }
 
   /**
-   * Adds the data of some attachments of `docs` to `available`. Never rejects.
+   * Adds the data of some attachments of `docs` to `received`. Never rejects.
    *
    * @param docs - Revisions with attachment stubs.
    */
-  async download(docs: Doc[], available: DataByStub): Promise<void> {
-    const { source, scheduler, concurrency } = this.#options;
+  async download(docs: Doc[], received: ReceivedAttachments): Promise<void> {
+    const { source, scheduler } = this.#options;
+    const { concurrency } = scheduler;
     const queue = docs
-      // A response holds all attachments of a document, even those that the target already has.
-      .filter((doc) => !attachmentsOf(doc).some(([, stub]) => available.has(stub)))
       .map(toCandidate)
       .filter(({ responseBytes }) => responseBytes <= Math.min(MIN_BATCH_BYTES, this.#maxBytes))
       .sort((a, b) => a.extraBytes - b.extraBytes);
@@ -87,7 +87,7 @@ export class BulkDownloader {
     // After a failure, the scheduler's retry sends nothing, but its backoff delays the GETs.
     const requestNext = () =>
       scheduler
-        .run(() => this.#requestNext(queue, available))
+        .run(() => this.#requestNext(queue, received))
         .catch(source.log.ignoreFailureOf(OPERATION));
     const drainQueue = async () => {
       let hasMore = true;
@@ -102,7 +102,7 @@ export class BulkDownloader {
    *
    * @throws if the request fails, which disables further ones.
    */
-  async #requestNext(queue: Candidate[], available: DataByStub): Promise<boolean> {
+  async #requestNext(queue: Candidate[], received: ReceivedAttachments): Promise<boolean> {
     const { source, scheduler } = this.#options;
     const { docs, bytes } = this.#dequeue(queue);
     if (docs.length === 0 || source.capabilities.isDisabled('bulkAttachments')) return false;
@@ -114,7 +114,7 @@ export class BulkDownloader {
       const request = { operation: OPERATION };
       const response = await source.postJson(path, body, request);
       this.#recordSpeed(bytes, performance.now() - startedAt);
-      acceptResponse(response, docs, available);
+      acceptResponse(response, docs, received);
       return true;
     } catch (error) {
       if (!scheduler.isAborted) {
@@ -163,21 +163,19 @@ function toCandidate(doc: Doc): Candidate {
 }
 
 /**
- * Adds the attachments of a response to `available`.
+ * Adds the attachments of a response to `received`.
  *
  * @throws if the response is invalid, or most attachments do not match their stubs.
  */
-function acceptResponse(response: unknown, docs: Doc[], available: DataByStub): void {
+function acceptResponse(response: unknown, docs: Doc[], received: ReceivedAttachments): void {
   const receivedDocs = parseBulkGetResults(response).flatMap((result) => docsOf(result.docs));
   let intactCount = 0;
   for (const doc of docs) {
     const receivedDoc = receivedDocs.find(({ _id, _rev }) => _id === doc._id && _rev === doc._rev);
-    for (const [name, stub] of attachmentsOf(doc)) {
-      const { data, digest, encoding, encoded_length } = receivedDoc?._attachments?.[name] ?? {};
-      if (typeof data !== 'string' || digest !== stub.digest) continue;
-      const received = receiveBase64(data, { ...stub, encoding, encoded_length });
-      available.set(stub, received);
-      if (!received.mismatch) intactCount += 1;
+    if (receivedDoc) addReceived(received, receiveInline(receivedDoc, doc._attachments));
+    for (const [name] of attachmentsOf(doc)) {
+      const data = received.get(attachmentKey(doc, name));
+      if (data && !data.mismatch) intactCount += 1;
     }
   }
   if (intactCount < docs.flatMap(attachmentsOf).length / 2) {

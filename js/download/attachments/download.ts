@@ -9,15 +9,8 @@ import {
   requestError,
   type RequestContext,
 } from '../../errors.js';
-import {
-  bodyOf,
-  parseJsonResponse,
-  readChunks,
-  readText,
-  responseError,
-  streamText,
-} from '../../http/body.js';
-import { isThrottled, MIN_BYTES_PER_MS } from '../../http/retry-policy.js';
+import { bodyOf, parseJsonResponse, readChunks, streamText } from '../../http/body.js';
+import { isThrottled, MIN_BYTES_PER_MS, responseStatusOf } from '../../http/retry-policy.js';
 import {
   getHeader,
   JSON_HEADERS,
@@ -38,6 +31,7 @@ import { attachmentsOf } from '../../protocol/revisions.js';
 import type { Attachment, BulkGetRow, Doc } from '../../protocol/types.js';
 import type { StatsCollector } from '../../stats.js';
 import { getString, isArray } from '../../util/guards.js';
+import { StreamedRequest } from '../streamed-request.js';
 import { AttachmentBuffer } from './buffer.js';
 import {
   computeDigest,
@@ -48,6 +42,7 @@ import {
   type ReceivedData,
 } from './integrity.js';
 import type { AttachmentScheduler } from './scheduler.js';
+import { totalStubBytes } from './stubs.js';
 
 const OPERATION = 'Fetching attachments';
 
@@ -58,8 +53,7 @@ export interface DownloadOptions {
   source: HttpDatabase;
   scheduler: AttachmentScheduler;
   stats: StatsCollector;
-  /** Pass this only if the caller detects stalls. Without it, the HTTP client applies a timeout. */
-  signal?: AbortSignal;
+  signal: AbortSignal;
 }
 
 interface DownloadRequest {
@@ -139,7 +133,7 @@ export class AttachmentDownload {
   }
 
   /** Returns `undefined` if the path does not identify this attachment. */
-  #fetchByPath(
+  async #fetchByPath(
     name: string,
     stub: Attachment,
     cacheBuster: string,
@@ -147,41 +141,45 @@ export class AttachmentDownload {
     const { _id: id, _rev: rev } = this.#doc;
     // Without `rev`, the server would return the winning revision's attachment.
     const path = `${attachmentPath(id, name)}?rev=${encodeURIComponent(rev)}${cacheBuster}`;
-    const request = { expectedBytes: stub.length, settings: { isBinary: true } };
-    return this.#request(path, request, async (response) => {
-      if (!response.ok) {
-        const text = await readText(response);
-        const mayBeWrongPath = response.status === 400 || response.status === 404;
-        if (mayBeWrongPath) return undefined;
-        throw responseError(response, text, this.#context);
-      }
-      const body = await this.#readBody(response, stub);
+    const readResponse = async (response: HttpResponse, request: StreamedRequest) => {
+      const body = await this.#readBody(response, request, stub);
       const isVerified = hasSafeAttachmentPath(id, name) || matchesDigest(response, body, stub);
       if (!isVerified) return undefined;
       const received = checkBody(response, body, stub);
       // What the app's `fetch` returns for this request is what PouchDB would store.
       const isFromApp = this.#options.source.transport.mayTransformBodies;
       return isFromApp ? { ...received, isAlteredByProxy: false } : received;
-    });
+    };
+    try {
+      return await this.#request(path, { expectedBytes: stub.length }, readResponse);
+    } catch (error) {
+      const mayBeWrongPath = responseStatusOf(error) === 400 || responseStatusOf(error) === 404;
+      if (mayBeWrongPath) return undefined;
+      throw error;
+    }
   }
 
-  async #readBody(response: HttpResponse, stub: Attachment): Promise<ResponseBody> {
-    const { source, scheduler, signal } = this.#options;
+  async #readBody(
+    response: HttpResponse,
+    request: StreamedRequest,
+    stub: Attachment,
+  ): Promise<ResponseBody> {
+    const { source } = this.#options;
     // React Native cannot build a `Blob` from bytes.
     if (!isNodeBuild() && !bodyOf(response) && response.blob) {
       const data = await response.blob();
       const digest = await computeDigest(data).catch(source.log.ignoreFailureOf('Reading a Blob'));
       return { data, digest };
     }
-    // Without a signal, the client has already buffered the body, and allocating again is wasteful.
-    const buffer = new AttachmentBuffer(signal ? stub.length : undefined);
+    const buffer = new AttachmentBuffer(stub.length);
     // PouchDB's Node build only requires `buffer()` of the app's response.
     const wholeBody = bodyOf(response) ? undefined : await response.buffer?.();
-    for await (const chunk of isBytes(wholeBody) ? [wholeBody] : readChunks(response)) {
-      buffer.push(chunk);
-      scheduler.recordActivity();
-      this.#options.source.outages.recordData();
-    }
+    await request.read(async (onData) => {
+      for await (const chunk of isBytes(wholeBody) ? [wholeBody] : readChunks(response)) {
+        onData();
+        buffer.push(chunk);
+      }
+    });
     return buffer.finish(stub.content_type);
   }
 
@@ -230,11 +228,11 @@ export class AttachmentDownload {
     return isRawBulkGetResult(result) ? (result.docs[0] ?? {}) : {};
   }
 
-  #requestJson(path: string, request: DownloadRequest): Promise<Record<string, unknown>> {
-    const { scheduler, stats } = this.#options;
+  #requestJson(path: string, init: DownloadRequest): Promise<Record<string, unknown>> {
+    const { stats } = this.#options;
     const settings = { headers: JSON_HEADERS, isCountedByCaller: true };
-    return this.#request(path, { ...request, settings }, async (response) => {
-      const text = await streamText(response, () => scheduler.recordActivity());
+    return this.#request(path, { ...init, settings }, async (response, request) => {
+      const text = await request.read((onData) => streamText(response, onData));
       stats.recordBytesReceived(text.length);
       return parseJsonResponse(response, text, this.#context);
     });
@@ -243,22 +241,24 @@ export class AttachmentDownload {
   /** Sends a request through the scheduler. An error of `readResponse` is retried too. */
   #request<T>(
     path: string,
-    { expectedBytes, settings, ...init }: DownloadRequest,
-    readResponse: (response: HttpResponse) => Promise<T>,
+    { expectedBytes, ...init }: DownloadRequest,
+    readResponse: (response: HttpResponse, request: StreamedRequest) => Promise<T>,
   ): Promise<T> {
     const { source, scheduler, signal } = this.#options;
     const send = async (hasTimedOut: boolean) => {
       // A `fetch` that buffers responses shows no progress until the transfer is complete.
-      const transferMs = hasTimedOut ? this.#totalStubBytes() / MIN_BYTES_PER_MS : 0;
+      const transferMs = hasTimedOut
+        ? totalStubBytes(attachmentsOf(this.#doc)) / MIN_BYTES_PER_MS
+        : 0;
       const timeoutMs = source.stallTimeoutMs + transferMs;
-      const allSettings = { ...settings, operation: OPERATION, timeoutMs };
-      return readResponse(await source.fetch(path, { ...init, signal, settings: allSettings }));
+      const request = new StreamedRequest({ source, context: this.#context, timeoutMs, signal });
+      try {
+        return await readResponse(await request.send(path, init), request);
+      } finally {
+        request.end();
+      }
     };
-    return scheduler.run(send, { signal, expectedBytes });
-  }
-
-  #totalStubBytes(): number {
-    return attachmentsOf(this.#doc).reduce((sum, [, { length = 0 }]) => sum + length, 0);
+    return scheduler.run(send, expectedBytes);
   }
 
   /** The status 400 prevents retries. */

@@ -1,32 +1,23 @@
-// Limits and retries the requests for single attachments. The concurrency grows by one for each
-// round of successful requests, and halves after a failure.
-import type { Database } from '../../database/database.js';
-import { inspectError } from '../../errors.js';
-import {
-  backoffDelay,
-  classifyError,
-  isTimeout,
-  MAX_RETRY_DELAY_MS,
-  retryAfterOf,
-} from '../../http/retry-policy.js';
+// Limits the requests for attachments. Their concurrency grows while responses are quick, and
+// halves after a failure, whose backoff delays all of them.
+import { isTimeout, markAsNetworkError, MAX_TRIES } from '../../http/retry-policy.js';
+import { withRetries } from '../../http/retry.js';
 import type { Log } from '../../log.js';
-import { startInterval } from '../../platform/timers.js';
-import type { Options } from '../../public-types.js';
 import type { StatsCollector } from '../../stats.js';
-import { cancelledError, sleep } from '../../util/async.js';
+import { sleep, throwIfAborted } from '../../util/async.js';
 import { Limiter } from '../../util/limiter.js';
 
-/** Tries after a network error or throttling. The delays between them add up to about 16 s. */
-const MAX_TRIES = 6;
+/** The slots at the start. They leave two of a browser's six connections for other requests. */
+const INITIAL_SLOTS = 4;
 
-/** Tries after a timeout, a server error or an invalid response, which tend to recur. */
-const MAX_TRIES_AFTER_ERROR = 3;
+/** Enough for about as many small requests as PouchDB sends at once for a batch. */
+const MAX_SLOTS = 16;
 
-/** The first delay, unless the server names one. With jitter, it averages half a second. */
-const INITIAL_BACKOFF_MS = 400;
+/** The slots that a quick response adds for each that it used. One round reaches the maximum. */
+const GROWTH_PER_ROUND = MAX_SLOTS / INITIAL_SLOTS - 1;
 
-/** How often activity is reported. It must be well below the shortest `stallTimeout` of 1 s. */
-const ACTIVITY_INTERVAL_MS = 400;
+/** A slower response shows a full link, on which further requests could wait until they time out. */
+const QUICK_RESPONSE_MS = 1_000;
 
 /** Up to this many small attachments can share one slot. Their download time is mostly latency. */
 const SHARES_PER_SLOT = 8;
@@ -34,175 +25,115 @@ const SHARES_PER_SLOT = 8;
 /** An attachment occupies one share for each this many bytes, and at most one whole slot. */
 const BYTES_PER_SHARE = 32 * 1024;
 
-/** After a failure, slots are shared again once this many requests in a row have succeeded. */
-const SUCCESSES_BEFORE_SHARING = 50;
+/** After a failure, slots are shared and added again once this many requests have succeeded. */
+const SUCCESSES_TO_RECOVER = 50;
+
+/** Parallel requests may hit a limit or time out, and need some tries until there are few enough. */
+const ATTACHMENT_TRIES = { network: MAX_TRIES.throttled, timeout: 3 };
 
 export interface SchedulerOptions {
-  maxConcurrency: number;
-  /** While this returns true, small attachments may share a slot. */
-  allowsSharing: () => boolean;
+  /** The `concurrency` option. If it is set, there are never more requests than that. */
+  concurrency: number | undefined;
   /** Ends backoffs, and rejects queued requests. */
   signal: AbortSignal;
   stats: StatsCollector;
   log: Log;
 }
 
-export interface ScheduledRequest {
-  /** Prevents further tries of this request. */
-  signal?: AbortSignal;
-  /** The expected size of the response. Without it, the request occupies a whole slot. */
-  expectedBytes?: number;
-}
-
 export class AttachmentScheduler {
+  /** The number of large requests that may be in flight, whatever the speed of the link. */
+  readonly concurrency: number;
   readonly #options: SchedulerOptions;
-  /** The current number of slots. It grows in fractions, and is rounded down. */
-  #concurrency: number;
+  /** It changes in fractions, and is rounded down. */
+  #slots: number;
   #successesSinceFailure = Infinity;
   #backoffUntil = 0;
-  #lastActivityAt = 0;
-  readonly #limiter = new Limiter(() => Math.floor(this.#concurrency) * SHARES_PER_SLOT);
+  readonly #limiter = new Limiter(() => Math.floor(this.#slots) * SHARES_PER_SLOT);
 
   constructor(options: SchedulerOptions) {
     this.#options = options;
-    this.#concurrency = options.maxConcurrency;
+    this.concurrency = options.concurrency ?? INITIAL_SLOTS;
+    this.#slots = this.concurrency;
   }
 
   get isAborted(): boolean {
     return this.#options.signal.aborted;
   }
 
-  /** Records that data has arrived, so that the engine does not time out the parent request. */
-  recordActivity(): void {
-    this.#lastActivityAt = performance.now();
-  }
-
-  /**
-   * Waits for `work`, and meanwhile calls `onActivity` at intervals in which there was activity.
-   */
-  async reportActivityDuring<T>(work: Promise<T>, onActivity: () => void): Promise<T> {
-    let reportedAt = 0;
-    const timer = startInterval(() => {
-      if (this.isAborted) clearInterval(timer);
-      else if (this.#lastActivityAt > reportedAt) onActivity();
-      reportedAt = this.#lastActivityAt;
-    }, ACTIVITY_INTERVAL_MS);
-    try {
-      return await work;
-    } finally {
-      clearInterval(timer);
-    }
-  }
-
   /**
    * Runs a request when a slot is free, and retries transient failures.
    *
    * @param request - Receives whether an earlier try has timed out.
+   * @param expectedBytes - The size of the response. By default, it occupies a whole slot.
    * @throws The error of the last try.
    */
-  async run<T>(
-    request: (hasTimedOut: boolean) => Promise<T>,
-    { signal, expectedBytes = Infinity }: ScheduledRequest = {},
-  ): Promise<T> {
-    let hasTimedOut = false;
+  run<T>(request: (hasTimedOut: boolean) => Promise<T>, expectedBytes = Infinity): Promise<T> {
+    const { signal, log } = this.#options;
     const getWeight = () => this.#sharesFor(expectedBytes);
+    let hasTimedOut = false;
     let slot = this.#limiter.acquire({ getWeight });
-    for (let tries = 1; ; tries++) {
-      const release = await slot;
+    let release = () => {};
+    const tryRequest = async () => {
+      release = await slot;
+      await this.#waitForBackoff();
+      const startedAt = performance.now();
       try {
-        await this.#waitForBackoff(signal);
         const result = await request(hasTimedOut);
-        this.#recordSuccess();
+        this.#recordSuccess(getWeight() / SHARES_PER_SLOT, performance.now() - startedAt);
         return result;
       } catch (error) {
+        // If the connection breaks while a body is read, the platform's error has no status.
+        markAsNetworkError(error);
         this.#successesSinceFailure = 0;
-        if (this.isAborted || signal?.aborted || tries >= maxTriesFor(error)) throw error;
         hasTimedOut ||= isTimeout(error);
-        this.#backOff(error, tries);
-        // Retries go first. Otherwise no request would fail during an outage until all queued ones
-        // had been tried as often.
-        slot = this.#limiter.acquire({ getWeight, hasPriority: true });
-      } finally {
-        release();
+        throw error;
       }
-    }
+    };
+    const onRetry = (delayMs: number) => {
+      this.#backOff(delayMs);
+      // Retries go first. Otherwise no request would fail during an outage until all queued ones
+      // had been tried as often.
+      slot = this.#limiter.acquire({ getWeight, hasPriority: true });
+      release();
+    };
+    const options = { signal, log, maxTries: ATTACHMENT_TRIES, onRetry };
+    return withRetries(tryRequest, options).finally(() => void slot.then((free) => free()));
+  }
+
+  /** Whether there may be more requests than {@link concurrency}. */
+  get #mayExpand(): boolean {
+    const isStable = this.#successesSinceFailure >= SUCCESSES_TO_RECOVER;
+    return isStable && this.#options.concurrency === undefined;
   }
 
   #sharesFor(expectedBytes: number): number {
-    const isStable = this.#successesSinceFailure >= SUCCESSES_BEFORE_SHARING;
-    if (!this.#options.allowsSharing() || !isStable) return SHARES_PER_SLOT;
+    if (!this.#mayExpand) return SHARES_PER_SLOT;
     return Math.min(Math.ceil(expectedBytes / BYTES_PER_SHARE) || 1, SHARES_PER_SLOT);
   }
 
-  /** @throws if the scheduler or the request is aborted. */
-  async #waitForBackoff(signal: AbortSignal | undefined): Promise<void> {
-    while (!this.isAborted && !signal?.aborted) {
-      const remainingMs = this.#backoffUntil - performance.now();
-      if (remainingMs <= 0) return;
-      // A backoff is intended, so it must not make the parent request time out.
-      this.recordActivity();
-      await sleep(Math.min(ACTIVITY_INTERVAL_MS, remainingMs), this.#options.signal);
+  /** @throws if the scheduler is aborted. */
+  async #waitForBackoff(): Promise<void> {
+    const { signal } = this.#options;
+    while (!signal.aborted && performance.now() < this.#backoffUntil) {
+      await sleep(this.#backoffUntil - performance.now(), signal);
     }
-    throw cancelledError();
+    throwIfAborted(signal);
   }
 
-  #recordSuccess(): void {
+  /** Unless the slots may expand, they return to {@link concurrency}, from below by one per round. */
+  #recordSuccess(usedSlots: number, durationMs: number): void {
     this.#successesSinceFailure += 1;
-    this.recordActivity();
-    const increased = this.#concurrency + 1 / this.#concurrency;
-    this.#concurrency = Math.min(this.#options.maxConcurrency, increased);
+    if (this.#mayExpand && durationMs < QUICK_RESPONSE_MS) {
+      this.#slots = Math.min(MAX_SLOTS, this.#slots + usedSlots * GROWTH_PER_ROUND);
+    } else {
+      this.#slots = Math.min(this.concurrency, this.#slots + 1 / this.#slots);
+    }
   }
 
   /** Halves the concurrency, and delays all requests. */
-  #backOff(error: unknown, failures: number): void {
-    const backoff = { initialMs: INITIAL_BACKOFF_MS, jitter: Math.random() };
-    const delayMs = Math.min(
-      retryAfterOf(error) ?? backoffDelay(failures, backoff),
-      MAX_RETRY_DELAY_MS,
-    );
-    this.#concurrency = Math.max(1, this.#concurrency / 2);
+  #backOff(delayMs: number): void {
+    this.#slots = Math.max(1, this.#slots / 2);
     this.#backoffUntil = Math.max(this.#backoffUntil, performance.now() + delayMs);
     this.#options.stats.recordRetry();
-    this.#options.log.debug(`Retrying an attachment in ${Math.round(delayMs)} ms`, error);
   }
-}
-
-/**
- * Whether the engine's small attachments should share slots. With a custom `fetch` there is no
- * multipart, so each attachment needs a request. PouchDB sends those of a whole batch at once, and
- * three at a time would be several times slower. An explicit `concurrency` is always respected.
- */
-export function shouldShareSlots(source: Database, { concurrency }: Options): boolean {
-  return concurrency === undefined && source.isHttp && source.transport.mayTransformBodies;
-}
-
-/** Whether another try of an attachment request may succeed. */
-export function isTransient(error: unknown): boolean {
-  return maxTriesFor(error) > 1;
-}
-
-function maxTriesFor(error: unknown): number {
-  switch (classifyError(error)) {
-    case 'network':
-    case 'throttled':
-      return MAX_TRIES;
-    case 'timeout':
-    case 'invalidResponse':
-    case 'serverError':
-    case 'gatewayError':
-      return MAX_TRIES_AFTER_ERROR;
-    case 'unknown':
-      return mayBeBrokenBody(error) ? MAX_TRIES : 1;
-    case 'tooLarge':
-    case 'rejected':
-    case 'unsupported':
-    case 'permanent':
-      return 1;
-  }
-}
-
-/** If the connection breaks while a body is read, the platform throws an error without a status. */
-function mayBeBrokenBody(error: unknown): boolean {
-  const { status, name } = inspectError(error);
-  return !status && name !== 'AbortError' && name !== 'URIError';
 }

@@ -6,7 +6,7 @@
 import type { RevisionResult } from '../../../pkg/engine.js';
 import type { HttpDatabase } from '../../database/http-database.js';
 import { EngineSession } from './engine-session.js';
-import { createHost, type EngineRequest } from './host.js';
+import type { RequestContent } from './engine-request.js';
 import { loadEngine } from './load-engine.js';
 import { decodeBase64 } from '../../platform/binary.js';
 import type { BulkGetQuery } from '../../pouchdb/internals.js';
@@ -28,18 +28,17 @@ export async function bulkGetWithEngine(
   stats: StatsCollector,
 ): Promise<BulkGetResponse | undefined> {
   const results = new Array<BulkGetResult>(query.docs.length);
-  const createRequest = (indexes: number[]) => createEngineRequest(indexes, query, results);
   const controller = createAbortController();
   try {
     const session = new EngineSession({
       engineClass: await loadEngine(),
       source,
-      host: createHost({ source, stats, keepsAllResults: true, createRequest }),
-      fixedQuery: toQueryString(query),
+      createContent: ({ revisions }) => createContent(revisions, query, results),
       pluginOptions: {},
       stats,
       signal: controller.signal,
     });
+    session.skipIdentification();
     session.enqueue(query.docs.length);
     let remainingCount = query.docs.length;
     while (remainingCount > 0) {
@@ -51,8 +50,7 @@ export async function bulkGetWithEngine(
     controller.abort();
   }
   if (query.attachments && query.binary) results.forEach(decodeAttachments);
-  // A copy, because the app's `fetch` may still deliver the response to a request that timed out.
-  return { results: [...results] };
+  return { results };
 }
 
 function toQueryString(query: BulkGetQuery): string {
@@ -61,11 +59,11 @@ function toQueryString(query: BulkGetQuery): string {
 }
 
 /** @param allResults - Receives each result at the index of its entry. */
-function createEngineRequest(
+function createContent(
   indexes: number[],
   query: BulkGetQuery,
   allResults: BulkGetResult[],
-): EngineRequest {
+): RequestContent {
   const pendingIndexes = [...indexes];
   const storeResults = (results: RawBulkGetResult[], isComplete: boolean): RevisionResult[] => {
     if (
@@ -86,7 +84,11 @@ function createEngineRequest(
     // Every result is final, so the engine must not request its entry again.
     return matchedIndexes.map(() => 'found');
   };
-  return { entries: indexes.flatMap((index) => query.docs[index] ?? []), storeResults };
+  return {
+    path: `_bulk_get${toQueryString(query)}`,
+    getEntries: () => indexes.flatMap((index) => query.docs[index] ?? []),
+    storeResults,
+  };
 }
 
 /**

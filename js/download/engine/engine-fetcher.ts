@@ -2,73 +2,59 @@
 //
 // The engine plans the requests, and gives up on revisions that keep failing. It identifies a
 // revision by its index in the order of queueing. This class holds the IDs and the documents.
-import type { BulkGetParams, RevisionResult } from '../../../pkg/engine.js';
-import { AttachmentResolver } from '../attachments/resolver.js';
-import { AttachmentScheduler, shouldShareSlots } from '../attachments/scheduler.js';
+import type { PlannedRequest, RevisionResult } from '../../../pkg/engine.js';
 import type { HttpDatabase } from '../../database/http-database.js';
-import { EngineSession } from './engine-session.js';
-import { createHost, type EngineRequest } from './host.js';
-import type { EngineClass } from './load-engine.js';
-import { DEFAULT_CONCURRENCY } from '../../options.js';
-import {
-  matchOneToOne,
-  type RawBulkGetResult,
-  type RevisionOutcome,
-} from '../../protocol/bulk-get.js';
+import { matchOneToOne, type RevisionOutcome } from '../../protocol/bulk-get.js';
 import { attachmentsOf } from '../../protocol/revisions.js';
-import type { Doc, RevisionRef } from '../../protocol/types.js';
-import type { FetcherContext, FetchResult } from '../types.js';
+import type { BulkGetEntry, Doc, RevisionRef } from '../../protocol/types.js';
+import { addReceived, receiveInline, type ReceivedAttachments } from '../attachments/received.js';
+import { totalStubBytes } from '../attachments/stubs.js';
+import type { FetcherOptions, StubResult } from '../types.js';
+import type { RequestContent } from './engine-request.js';
+import { EngineSession } from './engine-session.js';
+import type { EngineClass } from './load-engine.js';
+import { applyBulkGetWrappers } from './transforms.js';
 
-export interface EngineFetcherOptions extends FetcherContext {
+export interface EngineFetcherOptions extends FetcherOptions {
   engineClass: EngineClass;
   source: HttpDatabase;
-  /** While this returns true, the target is not searched for attachments. */
-  isTargetEmpty: () => boolean;
-  /** Include the data of attachments that the target has, instead of stubs. */
-  needsAllData: boolean;
-  signal: AbortSignal;
 }
 
-export interface EngineFetchResult extends FetchResult {
+export interface EngineFetchResult extends StubResult {
   /**
    * Revisions that the engine has given up on. They are not included in `count`, which may be 0.
    */
   abandoned: RevisionRef[];
 }
 
+/** A revision that is not yet delivered, and what has arrived for it. */
+interface QueuedRevision {
+  readonly revision: RevisionRef;
+  docs?: Doc[];
+  attachments?: ReceivedAttachments;
+  /** A response has said nothing about the revision. */
+  wasOmitted?: boolean;
+}
+
 export class EngineFetcher {
+  readonly #options: EngineFetcherOptions;
   readonly #session: EngineSession;
-  readonly #attachments: AttachmentResolver;
-  /** The revisions that are queued and not yet delivered. */
-  readonly #revisions: RevisionRef[] = [];
-  /** The engine's index of the first element of `#revisions`. */
+  readonly #queue: QueuedRevision[] = [];
+  /** The engine's index of the first element of `#queue`. */
   #firstIndex = 0;
-  readonly #docsByIndex = new Map<number, Doc[]>();
-  /** The revisions that a response has said nothing about. */
-  readonly #omittedIndexes = new Set<number>();
 
   constructor(options: EngineFetcherOptions) {
-    const { engineClass, source, pluginOptions, stats, log, signal } = options;
-    const scheduler = new AttachmentScheduler({
-      maxConcurrency: pluginOptions.concurrency ?? DEFAULT_CONCURRENCY,
-      allowsSharing: () => shouldShareSlots(source, pluginOptions),
-      signal,
-      stats,
-      log,
+    this.#options = options;
+    this.#session = new EngineSession({
+      ...options,
+      createContent: (plan) => this.#createContent(plan),
     });
-    this.#attachments = new AttachmentResolver({ ...options, scheduler });
-    const host = createHost({
-      source,
-      stats,
-      attachments: this.#attachments,
-      createRequest: (indexes, params) => this.#createRequest(indexes, params),
-    });
-    this.#session = new EngineSession({ engineClass, source, host, pluginOptions, stats, signal });
+    void this.#session.identifyServer();
   }
 
   /** Queues revisions, and starts to prefetch them. */
   enqueue(revisions: readonly RevisionRef[]): void {
-    for (const revision of revisions) this.#revisions.push(revision);
+    for (const revision of revisions) this.#queue.push({ revision });
     this.#session.enqueue(revisions.length);
   }
 
@@ -81,95 +67,96 @@ export class EngineFetcher {
    */
   async next(maxCount: number, waitForAll: boolean): Promise<EngineFetchResult> {
     const batch = await this.#session.nextBatch(maxCount, waitForAll);
-    const isOmitted = (index: number) => this.#omittedIndexes.has(index);
-    const missingIndexes = batch.missing.filter((index) => !isOmitted(index));
-    // The fallback confirms an omission by requesting the revision alone.
-    const abandonedIndexes = [...batch.failed, ...batch.missing.filter(isOmitted)];
-    const missing = missingIndexes.map((index) => this.#revisionAt(index));
-    const abandoned = abandonedIndexes.map((index) => this.#revisionAt(index));
-    // A response that arrived too late would duplicate what the fallback fetches.
-    for (const index of batch.failed) this.#docsByIndex.delete(index);
-    const docs = this.#dequeue(batch.count);
-    const count = batch.count - abandoned.length;
-    return { count, docs, missing, omitted: [], failed: [], abandoned };
-  }
-
-  /** See {@link AttachmentResolver.downloadStubs}. */
-  downloadStubs(docs: Doc[]): Promise<boolean> {
-    return this.#attachments.downloadStubs(docs);
-  }
-
-  #revisionAt(index: number): RevisionRef {
-    const revision = this.#revisions[index - this.#firstIndex];
-    if (!revision) throw new RangeError(`The engine referred to the unknown revision ${index}`);
-    return revision;
-  }
-
-  /** Removes the first `count` revisions, and returns their documents. */
-  #dequeue(count: number): Doc[] {
-    const docs: Doc[] = [];
-    for (let index = this.#firstIndex; index < this.#firstIndex + count; index++) {
-      docs.push(...(this.#docsByIndex.get(index) ?? []));
-      this.#docsByIndex.delete(index);
-      this.#omittedIndexes.delete(index);
+    const abandoned = batch.failed.map((index) => this.#at(index).revision);
+    const missing: RevisionRef[] = [];
+    for (const index of batch.missing) {
+      const { revision, wasOmitted } = this.#at(index);
+      // The simple fetcher confirms an omission by requesting the revision alone.
+      if (wasOmitted) abandoned.push(revision);
+      else missing.push(revision);
     }
-    this.#revisions.splice(0, count);
-    this.#firstIndex += count;
-    return docs;
+
+    const delivered = this.#queue.splice(0, batch.count);
+    this.#firstIndex += batch.count;
+    const prefetched: ReceivedAttachments = new Map();
+    for (const { attachments } of delivered) {
+      if (attachments) addReceived(prefetched, attachments);
+    }
+    const fetchedDocs = delivered.flatMap(({ docs }) => docs ?? []);
+    const docs = await applyBulkGetWrappers(this.#options.source.pouch, fetchedDocs);
+    const count = batch.count - abandoned.length;
+    return { count, docs, prefetched, missing, omitted: [], failed: [], abandoned };
   }
 
-  #createRequest(indexes: number[], params: BulkGetParams): EngineRequest {
-    // Copies, because `atts_since` may be added to them.
-    const entries = indexes.map((index) => ({ ...this.#revisionAt(index) }));
+  #at(index: number): QueuedRevision {
+    const queued = this.#queue[index - this.#firstIndex];
+    if (!queued) throw new RangeError(`The engine referred to the unknown revision ${index}`);
+    return queued;
+  }
+
+  #createContent(plan: PlannedRequest): RequestContent {
+    const requested = plan.revisions.map((index) => this.#at(index));
+    const revisions = requested.map(({ revision }) => revision);
+    const store = plan.multipart ? storeInlineAttachments : storeDocs;
     let resultCount = 0;
-    const storeResults = (rawResults: RawBulkGetResult[], isComplete: boolean) => {
-      const results = groupResults(rawResults, params, isComplete);
-      const end = isComplete ? entries.length : resultCount + results.length;
-      const outcomes = matchOneToOne(results, entries.slice(resultCount, end), params.latest);
-      const matchedIndexes = indexes.slice(resultCount, end);
-      resultCount = end;
-      return matchedIndexes.map((index, position) =>
-        this.#store(index, outcomes[position], params),
-      );
+    return {
+      path: plan.path,
+      maxBytes: revisions.length > 1 && !plan.multipart ? plan.maxResponseBytes : undefined,
+      getEntries: () => (plan.multipart ? this.#withAttsSince(revisions) : revisions),
+      storeResults(results, isComplete) {
+        const end = isComplete ? revisions.length : resultCount + results.length;
+        const outcomes = matchOneToOne(results, revisions.slice(resultCount, end), plan.latest);
+        const matched = requested.slice(resultCount, end);
+        const stored = matched.map((queued, position) => store(queued, outcomes[position]));
+        resultCount = end;
+        return stored;
+      },
+      storeAttachments({ _id, _rev }, attachments) {
+        const queued = requested.find(
+          ({ revision }) => revision.id === _id && revision.rev === _rev,
+        );
+        if (queued) queued.attachments = attachments;
+      },
     };
-    return { entries, storeResults };
   }
 
-  #store(
-    index: number,
-    outcome: RevisionOutcome | undefined,
-    params: BulkGetParams,
-  ): RevisionResult {
-    if (outcome?.type === 'omitted') this.#omittedIndexes.add(index);
-    if (outcome?.type === 'missing' || outcome?.type === 'omitted') return 'missing';
-    if (outcome?.type !== 'found') return 'error';
-    const { docs } = outcome;
-    if (docs.some((doc) => this.#attachments.isIncomplete(doc))) return 'attachmentError';
-
-    const attachments = docs.flatMap(attachmentsOf).map(([, attachment]) => attachment);
-    // The engine requests a document with stubs again, together with its attachments.
-    const isFinal = attachments.length === 0 || params.attachments !== 'stubs';
-    // A request that has timed out may still respond after its revisions were delivered.
-    if (isFinal && index >= this.#firstIndex) this.#docsByIndex.set(index, docs);
-    if (attachments.length === 0) return 'found';
-    const stubs = attachments.filter(({ data }) => data === undefined);
-    const omittedBytes = stubs.reduce((sum, { length }) => sum + (Number(length) || 0), 0);
-    return { foundWithAttachments: { omittedBytes } };
+  /**
+   * Sets `atts_since` of each entry to the target's winning revision, so that the source omits the
+   * attachments that have not changed since. Never rejects.
+   */
+  async #withAttsSince(revisions: RevisionRef[]): Promise<BulkGetEntry[]> {
+    const { target, mayReuseAttachments, log } = this.#options;
+    if (!mayReuseAttachments()) return revisions;
+    try {
+      const { rows } = await target.pouch.allDocs({ keys: revisions.map(({ id }) => id) });
+      return revisions.map((revision, index) => {
+        const winner = rows[index]?.value;
+        return winner && !winner.deleted ? { ...revision, atts_since: [winner.rev] } : revision;
+      });
+    } catch (error) {
+      log.debug('Reading local revisions failed; downloading all attachments', error);
+      return revisions;
+    }
   }
 }
 
-/**
- * A multipart response with `latest=true` has one result for each leaf, and does not say which
- * revision it belongs to. The engine therefore sends such a request for one revision only, and all
- * results are merged once the response is complete.
- */
-function groupResults(
-  results: RawBulkGetResult[],
-  params: BulkGetParams,
-  isComplete: boolean,
-): RawBulkGetResult[] {
-  if (params.attachments !== 'multipart' || !params.latest) return results;
-  const [first] = results;
-  if (!isComplete || !first) return [];
-  return [{ id: first.id, docs: results.flatMap(({ docs }) => docs) }];
+function storeDocs(queued: QueuedRevision, outcome: RevisionOutcome | undefined): RevisionResult {
+  if (outcome?.type === 'omitted') queued.wasOmitted = true;
+  if (outcome?.type === 'missing' || outcome?.type === 'omitted') return 'missing';
+  if (outcome?.type !== 'found') return 'error';
+  const stubs = outcome.docs.flatMap(attachmentsOf);
+  const result = stubs.length > 0 ? totalStubBytes(stubs) : 'found';
+  queued.docs = outcome.docs;
+  return result;
+}
+
+/** A server may respond to a multipart request with JSON, which holds the data as base64. */
+function storeInlineAttachments(
+  queued: QueuedRevision,
+  outcome: RevisionOutcome | undefined,
+): RevisionResult {
+  const [doc] = outcome?.type === 'found' ? outcome.docs : [];
+  if (!doc) return 'error';
+  queued.attachments = receiveInline(doc, queued.docs?.[0]?._attachments);
+  return 'found';
 }

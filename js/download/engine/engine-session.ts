@@ -1,18 +1,25 @@
-// Owns one `Engine` object: configures it for a source database, converts its errors, and frees it.
-import type { CompletedBatch, Engine, EngineConfig } from '../../../pkg/engine.js';
+// Owns one `Engine` object: configures it for a source database, acts as its host, and frees it.
+import type {
+  CompletedBatch,
+  Engine,
+  EngineConfig,
+  Host,
+  PlannedRequest,
+} from '../../../pkg/engine.js';
 import type { HttpDatabase } from '../../database/http-database.js';
-import { inspectError, messageOf, RestartRequiredError } from '../../errors.js';
+import { RestartRequiredError } from '../../errors.js';
 import { BUILTIN_BATCH_SIZE } from '../../http/adaptive-batcher.js';
-import { WRONG_PASSWORD_REASON, wrongPasswordError } from '../../http/client.js';
 import { DEFAULT_CONCURRENCY } from '../../options.js';
 import { canGunzip } from '../../platform/gzip.js';
+import { startTimeout, type Timer } from '../../platform/timers.js';
 import { averageDocBytes } from '../../protocol/database-info.js';
 import type { Options } from '../../public-types.js';
-import type { EngineStats, StatsCollector } from '../../stats.js';
-import { onAbort, throwIfAborted } from '../../util/async.js';
-import type { EngineHost } from './host.js';
+import type { StatsCollector } from '../../stats.js';
+import { cancelledError, createChildController, onAbort } from '../../util/async.js';
+import { maxBufferBytesOf } from '../read-sizer.js';
+import { EngineRequest, type RequestContent } from './engine-request.js';
 import type { EngineClass } from './load-engine.js';
-import { hasTrapped, rejectOnTrap } from './trap-guard.js';
+import { hasTrapped, onTrap } from './trap-guard.js';
 
 /** The engine counts revisions with 32 bits. A larger number would wrap around. */
 const MAX_REVISION_COUNT = 2 ** 32 - 1;
@@ -21,33 +28,54 @@ export interface EngineSessionOptions {
   /** From `loadEngine`. */
   engineClass: EngineClass;
   source: HttpDatabase;
-  host: EngineHost;
-  /** See `EngineConfig`. By default, the engine chooses the parameters of each request. */
-  fixedQuery?: string;
+  createContent: (plan: PlannedRequest) => RequestContent;
   pluginOptions: Options;
   stats: StatsCollector;
   /** Aborts all requests, and frees the engine. */
   signal: AbortSignal;
 }
 
+/** Sends no request before {@link identifyServer} or {@link skipIdentification} is called. */
 export class EngineSession {
   readonly #source: HttpDatabase;
+  /** Also aborts if the engine traps or the password is wrong, which sets `#fatalError`. */
+  readonly #controller: AbortController;
   readonly #signal: AbortSignal;
   readonly #engine: Engine;
+  #fatalError: unknown;
+  /** The engine has one timer at a time. */
+  #timer: Timer | undefined;
 
   constructor(options: EngineSessionOptions) {
-    const { engineClass, source, host, fixedQuery, pluginOptions, stats, signal } = options;
+    const { engineClass, source, pluginOptions, signal } = options;
     this.#source = source;
-    this.#signal = signal;
-    this.#engine = new engineClass({ ...createConfig(source, pluginOptions), fixedQuery }, host);
-    const stopTracking = stats.trackEngine(() => this.#readStats());
-    onAbort(signal, () => {
-      stopTracking();
+    this.#controller = createChildController(signal);
+    this.#signal = this.#controller.signal;
+    this.#engine = new engineClass(createConfig(source, pluginOptions), this.#createHost(options));
+    const removeTrapListener = onTrap(({ message }) =>
+      this.#fail(new RestartRequiredError(message)),
+    );
+    onAbort(this.#signal, () => {
+      removeTrapListener();
       this.#dispose();
     });
-    // The server type only affects the parameters, so a fixed query need not wait for it.
-    if (fixedQuery === undefined) void this.#identifyServer();
-    else this.#engine.setServerType('other');
+  }
+
+  /** Lets the engine choose parameters and sizes that suit the server. Never rejects. */
+  async identifyServer(): Promise<void> {
+    const [info, isCouchDB] = await Promise.all([
+      this.#source.cachedInfo(),
+      this.#source.isCouchDB(),
+    ]);
+    if (this.#signal.aborted) return;
+    const docBytes = info && averageDocBytes(info);
+    if (docBytes !== undefined) this.#engine.setAverageDocSize(docBytes);
+    this.#engine.setServerType(isCouchDB ? 'couchdb' : 'other');
+  }
+
+  /** Saves that round trip, for a caller that chooses the parameters itself. */
+  skipIdentification(): void {
+    this.#engine.setServerType('other');
   }
 
   /** Queues the next `count` revisions. The engine starts to request them at once. */
@@ -66,53 +94,49 @@ export class EngineSession {
    * @throws {RestartRequiredError} if the engine traps.
    * @throws if the source rejects the password, or the signal aborts.
    */
-  async nextBatch(maxCount: number, waitForAll: boolean): Promise<CompletedBatch> {
-    throwIfAborted(this.#signal);
-    const count = Math.min(maxCount, MAX_REVISION_COUNT);
-    try {
-      return await rejectOnTrap(() => this.#engine.nextBatch(count, waitForAll));
-    } catch (error) {
-      throwIfAborted(this.#signal);
-      if (hasTrapped()) throw new RestartRequiredError(messageOf(error));
-      throw this.#convertLoginError(error);
-    }
+  nextBatch(maxCount: number, waitForAll: boolean): Promise<CompletedBatch> {
+    return new Promise((resolve, reject) => {
+      const unlink = onAbort(this.#signal, () => {
+        const error: unknown = this.#fatalError ?? cancelledError();
+        reject(error);
+      });
+      if (this.#signal.aborted) return;
+      const batch = this.#engine.nextBatch(Math.min(maxCount, MAX_REVISION_COUNT), waitForAll);
+      // A call that traps does not return a promise.
+      void Promise.resolve(batch).then(resolve).finally(unlink);
+    });
   }
 
-  /** The engine waits for the server type, because the request parameters depend on it. */
-  async #identifyServer(): Promise<void> {
-    const [info, isCouchDB] = await Promise.all([
-      this.#source.cachedInfo(),
-      this.#source.isCouchDB(),
-    ]);
-    if (this.#signal.aborted) return;
-    const docBytes = info && averageDocBytes(info);
-    if (docBytes !== undefined) this.#engine.setAverageDocSize(docBytes);
-    this.#engine.setServerType(isCouchDB ? 'couchdb' : 'other');
-  }
-
-  /** Converts the engine's plain error object, which only occurs if the password is wrong. */
-  #convertLoginError(error: unknown): unknown {
-    // If the app's `fetch` has thrown, the app expects that error, as it would from PouchDB.
-    const { lastAppError } = this.#source.transport;
-    if (lastAppError) return lastAppError;
-    const isWrongPassword = inspectError(error).reason?.endsWith(WRONG_PASSWORD_REASON);
-    return isWrongPassword ? wrongPasswordError(this.#source.baseUrl) : error;
-  }
-
-  #readStats(): EngineStats | undefined {
-    const stats = this.#engine.stats();
-    // After a trap, the engine returns nothing.
-    if (!stats) return undefined;
+  #createHost({ source, stats, createContent }: EngineSessionOptions): Host {
     return {
-      retries: stats.retries,
-      failures: stats.failures,
+      createRequest: (plan) =>
+        new EngineRequest({
+          content: createContent(plan),
+          isMultipart: plan.multipart,
+          source,
+          stats,
+          signal: this.#signal,
+          // It must not be sent again, because CouchDB locks the account after repeated failures.
+          onWrongPassword: (error) => this.#fail(error),
+        }),
+      setTimer: (callback, delayMs) => {
+        this.#timer = startTimeout(callback, delayMs);
+        return () => clearTimeout(this.#timer);
+      },
     };
   }
 
+  #fail(error: unknown): void {
+    this.#fatalError ??= error;
+    this.#controller.abort();
+  }
+
   #dispose(): void {
-    const multipartDisabledUntil = this.#engine.stats()?.multipartDisabledUntil;
+    clearTimeout(this.#timer);
+    if (hasTrapped()) return;
+    const multipartDisabledUntil = this.#engine.multipartDisabledUntil();
     if (multipartDisabledUntil !== undefined) {
-      this.#source.log.warn('Multipart responses failed; attachments were requested one by one');
+      this.#source.log.warn('Multipart responses failed; attachments were requested separately');
       this.#source.capabilities.disableUntil('multipartDownload', multipartDisabledUntil);
     }
     this.#engine.cancel();
@@ -129,13 +153,8 @@ function allowsMultipart(source: HttpDatabase): boolean {
 
 function createConfig(source: HttpDatabase, pluginOptions: Options): EngineConfig {
   return {
-    baseUrl: source.baseUrl,
-    headers: [...source.headers],
-    useHostFetch: !source.transport.usesNativeFetch,
     maxConcurrency: pluginOptions.concurrency ?? DEFAULT_CONCURRENCY,
-    maxBufferBytes: pluginOptions.maxBufferBytes,
-    stallTimeoutMs: source.stallTimeoutMs,
-    abortGracePeriodMs: source.abortGraceMs || undefined,
+    maxBufferBytes: maxBufferBytesOf(pluginOptions),
     bulkGetDisabledUntil: source.capabilities.disabledUntil('bulkGet'),
     allowMultipart: allowsMultipart(source),
     multipartDisabledUntil: source.capabilities.disabledUntil('multipartDownload'),

@@ -29,14 +29,6 @@ export function onTrap(listener: TrapListener): () => void {
   return () => listeners.delete(listener);
 }
 
-/** Rejects if the engine traps, because the promises that it has returned then never settle. */
-export function rejectOnTrap<T>(call: () => Promise<T>): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const removeListener = onTrap(reject);
-    void Promise.resolve(call()).then(resolve, reject).finally(removeListener);
-  });
-}
-
 /**
  * Wraps the functions of an instance so that they report a trap instead of throwing. The build
  * inserts this into wasm-bindgen's glue, which also calls them from promise callbacks, timers and

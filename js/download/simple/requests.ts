@@ -1,9 +1,8 @@
 // The requests that fetch documents without the engine: the two of PouchDB's built-in replicator,
 // and a cheaper one for CouchDB.
 import type { HttpDatabase } from '../../database/http-database.js';
-import { badShapeError, inspectError, isMissingRevision, requestError } from '../../errors.js';
+import { badShapeError, isMissingRevision, isWrongPassword, requestError } from '../../errors.js';
 import { CutoffError } from '../../http/body.js';
-import { WRONG_PASSWORD_REASON } from '../../http/client.js';
 import { hasErrorClass, isPermanent } from '../../http/retry-policy.js';
 import { ACCEPT_JSON } from '../../http/types.js';
 import {
@@ -102,8 +101,7 @@ async function sendBulkGet(
 
 /** A gateway may reject an unknown parameter with any status, even with 401. */
 function mayRejectParameter(error: unknown): boolean {
-  const isWrongPassword = inspectError(error).reason === WRONG_PASSWORD_REASON;
-  return !isWrongPassword && (isPermanent(error) || hasErrorClass(error, 'rejected'));
+  return !isWrongPassword(error) && (isPermanent(error) || hasErrorClass(error, 'rejected'));
 }
 
 /** Sends one `GET /db/doc?open_revs=...` for each revision, for servers without `_bulk_get`. */

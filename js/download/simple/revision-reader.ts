@@ -5,9 +5,9 @@ import { UNSUPPORTED_FEATURE_TTL_MS } from '../../database/capabilities.js';
 import type { Database } from '../../database/database.js';
 import type { HttpDatabase } from '../../database/http-database.js';
 import {
-  FastSyncError,
   hasStatus,
   inspectError,
+  isWrongPassword,
   requestError,
   summarizeError,
 } from '../../errors.js';
@@ -17,7 +17,6 @@ import {
   type BatchLimits,
   type BatchResult,
 } from '../../http/adaptive-batcher.js';
-import { WRONG_PASSWORD_REASON } from '../../http/client.js';
 import { isPermanent, isTimeout, responseStatusOf, retryAfterOf } from '../../http/retry-policy.js';
 import type { PouchInstance } from '../../pouchdb/internals.js';
 import { bulkGetWithHistories, isWrapped } from '../../pouchdb/wrappers.js';
@@ -29,7 +28,6 @@ import type {
   Doc,
   RevisionRef,
 } from '../../protocol/types.js';
-import type { ErrorCode } from '../../public-types.js';
 import { totalJsonLength } from '../../util/json.js';
 import {
   getOpenRevs,
@@ -39,15 +37,16 @@ import {
 } from './requests.js';
 import type { FetcherContext } from '../types.js';
 
-/**
- * The limits of one `bulkGet`. Sizes are numbers of revisions. The fetcher adds the concurrency.
- */
+/** Revisions in one read. A page of 1,000 changes is then spread over all parallel reads. */
+export const MAX_REVISIONS_PER_READ = 250;
+
+/** One read is one `bulkGet`, unless that fails. Sizes are numbers of revisions. */
 const BULK_GET_LIMITS: BatchLimits = {
-  maxItems: 500,
-  initialSize: 200,
+  maxItems: MAX_REVISIONS_PER_READ,
+  initialSize: MAX_REVISIONS_PER_READ,
   minSize: 1,
-  maxSize: 500,
-  targetDurationMs: 1_000,
+  maxSize: MAX_REVISIONS_PER_READ,
+  targetDurationMs: Infinity,
   maxConcurrency: 1,
 };
 
@@ -108,17 +107,6 @@ export function createReadBatcher({ source, stats, log }: FetcherContext): Adapt
   });
 }
 
-/**
- * Creates the error for one revision. It does not take the name of `cause`, because a denial of one
- * document must not end the replication.
- */
-export function revisionError({ id, rev }: RevisionRef, cause: unknown, code?: ErrorCode): Error {
-  const { status, url } = inspectError(cause);
-  const causeCode = cause instanceof FastSyncError ? cause.code : undefined;
-  const details = { code: code ?? causeCode ?? 'fast_sync_row', status, url };
-  return new FastSyncError(`${id} at ${rev}: ${summarizeError(cause)}`, details);
-}
-
 export class RevisionReader {
   readonly #context: FetcherContext;
   readonly #batcher: AdaptiveBatcher;
@@ -131,17 +119,13 @@ export class RevisionReader {
     this.#signal = signal;
   }
 
-  /** Whether reads should be made one at a time, because the source has been failing. */
-  get isDegraded(): boolean {
-    return this.#batcher.isDegraded || this.#avoidsBulkGet;
-  }
-
   /**
    * Whether reads may overlap. The size of a call to a remote instance is unknown until it returns,
    * so it must be the only one, as in PouchDB.
    */
   get allowsParallelReads(): boolean {
-    return !this.isDegraded && (this.#server !== undefined || !this.#context.source.isRemote);
+    if (this.#batcher.isDegraded || this.#avoidsBulkGet) return false;
+    return this.#server !== undefined || !this.#context.source.isRemote;
   }
 
   /**
@@ -232,8 +216,7 @@ export class RevisionReader {
   async #mayGetsSucceed(bulkGetError: unknown): Promise<boolean> {
     const server = this.#server;
     // Any other 401 may come from a gateway that only forbids this endpoint.
-    const isWrongPassword = inspectError(bulkGetError).reason === WRONG_PASSWORD_REASON;
-    if (!server || this.#signal.aborted || isWrongPassword) return false;
+    if (!server || this.#signal.aborted || isWrongPassword(bulkGetError)) return false;
     // More requests would only add to the load.
     const isRateLimited = hasStatus(bulkGetError, 429) || retryAfterOf(bulkGetError) !== undefined;
     if (isRateLimited || isTimeout(bulkGetError)) return false;

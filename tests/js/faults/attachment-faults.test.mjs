@@ -143,6 +143,11 @@ const MULTIPART_FAULTS = [
     attachmentRequests: 1,
   },
   {
+    problem: 'has an attachment whose name is damaged',
+    action: replaceInBody('filename="a"', 'filename="b"'),
+    attachmentRequests: 1,
+  },
+  {
     problem: 'omits a document',
     action: mapBody((body) => {
       const parts = body.toString('latin1').split(/(?=\r\n------?[0-9a-f]{32}\r\nX-Doc-Id)/);
@@ -199,6 +204,23 @@ for (const { problem, action, attachmentRequests } of MULTIPART_FAULTS) {
     );
   });
 }
+
+test('does not mix up parts of the same length that arrive with the same name', async (t) => {
+  // The digests of compressed attachments cannot be checked, so only the names tell them apart.
+  const makeText = (text) => ({ content_type: 'text/plain', data: btoa(text) });
+  const docs = [{ _id: 'note', _attachments: { a: makeText('first'), b: makeText('other') } }];
+  const { couch, database, url } = await setupServer(t, { docs });
+  couch.faults.add({
+    when: MULTIPART_REQUEST,
+    action: replaceInBody('filename="a"', 'filename="b"'),
+  });
+  const db = createLocalDb(t, withWasm);
+
+  await db.replicate.from(url);
+
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+  assert.equal(couch.countRequests(/GET \/db\/note\//), 2);
+});
 
 test('aborts a malformed multipart response instead of waiting for its end', async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: makeDocsWithAttachments(20) });

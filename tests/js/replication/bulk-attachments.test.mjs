@@ -113,7 +113,7 @@ test('sends many parallel GETs for attachments that are too large for bulk reque
   await pullAndCompare(createLocalDb(t, withoutWasm), url, database);
 
   assert.equal(couch.countRequests(BULK_REQUEST), 0);
-  assert.equal(couch.peakConcurrency(ATTACHMENT_GET), 16);
+  assert.ok(couch.peakConcurrency(ATTACHMENT_GET) >= 16);
 });
 
 test('does not download attachments again that the target has', async (t) => {

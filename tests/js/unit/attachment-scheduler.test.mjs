@@ -1,4 +1,4 @@
-// Tests how the attachment scheduler adapts its concurrency to failures.
+// Tests how the attachment scheduler adapts its concurrency to response times and failures.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -8,39 +8,59 @@ import { Log } from '../../../js/log.js';
 import { StatsCollector } from '../../../js/stats.js';
 import '../../support/virtual-time.mjs';
 
+const SLOW_RESPONSE_MS = 2000;
+
 /**
  * Schedules requests for small attachments, and returns the most that were in flight at once.
  *
  * @param {AttachmentScheduler} scheduler
  * @param {number} requestCount
  */
-async function measurePeakConcurrency(scheduler, requestCount) {
+async function measurePeakConcurrency(scheduler, requestCount, responseMs = 100) {
   let inFlight = 0;
   let peakInFlight = 0;
   const request = async () => {
     inFlight += 1;
     peakInFlight = Math.max(peakInFlight, inFlight);
-    await sleep(0);
+    await sleep(responseMs);
     inFlight -= 1;
   };
-  await Promise.all(
-    Array.from({ length: requestCount }, () => scheduler.run(request, { expectedBytes: 1000 })),
-  );
+  await Promise.all(Array.from({ length: requestCount }, () => scheduler.run(request, 1000)));
   return peakInFlight;
 }
 
-test('small attachments stop sharing a slot after a failure, until enough succeed', async (t) => {
-  const scheduler = new AttachmentScheduler({
-    maxConcurrency: 1,
-    allowsSharing: () => true,
+/**
+ * @param {import('node:test').TestContext} t
+ * @param {number} [concurrency]
+ */
+function createScheduler(t, concurrency) {
+  return new AttachmentScheduler({
+    concurrency,
     signal: t.signal,
     stats: new StatsCollector(),
     log: new Log(),
   });
-  assert.equal(await measurePeakConcurrency(scheduler, 10), 8);
+}
+
+test('small attachments stop sharing a slot after a failure, until enough succeed', async (t) => {
+  const scheduler = createScheduler(t);
+  assert.equal(await measurePeakConcurrency(scheduler, 100, SLOW_RESPONSE_MS), 32);
 
   await assert.rejects(scheduler.run(() => Promise.reject({ status: 403 })));
 
-  assert.equal(await measurePeakConcurrency(scheduler, 10), 1);
-  assert.equal(await measurePeakConcurrency(scheduler, 100), 8);
+  assert.equal(await measurePeakConcurrency(scheduler, 10, SLOW_RESPONSE_MS), 4);
+  assert.equal(await measurePeakConcurrency(scheduler, 100, SLOW_RESPONSE_MS), 32);
+});
+
+test('sends more requests at once only while responses are quick', async (t) => {
+  const scheduler = createScheduler(t);
+  assert.equal(await measurePeakConcurrency(scheduler, 500), 128);
+
+  await measurePeakConcurrency(scheduler, 1, SLOW_RESPONSE_MS);
+
+  assert.equal(await measurePeakConcurrency(scheduler, 100, SLOW_RESPONSE_MS), 32);
+});
+
+test('never exceeds the concurrency option', async (t) => {
+  assert.equal(await measurePeakConcurrency(createScheduler(t, 2), 100), 2);
 });

@@ -34,11 +34,10 @@ async function downloadInBrowserBuild(t, remoteOptions) {
   t.after(() => source.close());
   const scheduler = new AttachmentScheduler({
     ...context,
-    maxConcurrency: 4,
-    allowsSharing: () => false,
+    concurrency: 4,
     signal: t.signal,
   });
-  const options = { source, scheduler, concurrency: 4, maxBufferBytes: 1_000_000 };
+  const options = { source, scheduler, maxBufferBytes: 1_000_000 };
   const docsWithStubs = rows.map(({ doc }) => doc);
   const available = new Map();
 

@@ -7,6 +7,8 @@ import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { openDatabase } from '../../../js/database/database.js';
 import { Downloader } from '../../../js/download/downloader.js';
+import { AttachmentCompleter } from '../../../js/download/attachments/completer.js';
+import { FetchJob } from '../../../js/download/fetch-job.js';
 import { loadEngine } from '../../../js/download/engine/load-engine.js';
 import { EngineFetcher } from '../../../js/download/engine/engine-fetcher.js';
 import { SimpleFetcher } from '../../../js/download/simple/simple-fetcher.js';
@@ -22,7 +24,6 @@ import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../supp
 import '../../support/virtual-time.mjs';
 
 /** @import { HttpDatabase } from '../../../js/database/http-database.js' */
-/** @import { FetchJob } from '../../../js/download/downloader.js' */
 /** @import { FetcherContext, FetchResult } from '../../../js/download/types.js' */
 /** @import { Doc, RevisionRef } from '../../../js/protocol/types.js' */
 /** @import { Options } from '../../../js/public-types.js' */
@@ -65,19 +66,18 @@ async function setupDatabases(t, { pluginOptions = {}, user, ...serverOptions } 
 }
 
 /** @param {FetcherOptions} options */
+function withBatcher(options) {
+  return { ...options, batcher: createReadBatcher(options), mayReuseAttachments: () => true };
+}
+
+/** @param {FetcherOptions} options */
 function createEngineFetcher(options) {
-  return new EngineFetcher({
-    ...options,
-    engineClass,
-    isTargetEmpty: () => false,
-    needsAllData: false,
-  });
+  return new EngineFetcher({ ...withBatcher(options), engineClass });
 }
 
 /** @param {FetcherOptions} options */
 function createSimpleFetcher(options) {
-  const batcher = createReadBatcher(options);
-  return new SimpleFetcher({ ...options, batcher, isTargetEmpty: () => false });
+  return new SimpleFetcher(withBatcher(options));
 }
 
 /**
@@ -106,17 +106,11 @@ async function startJobWithEngine(options, revisions) {
 async function startJobWithoutEngine(options, revisions) {
   const fetcher = createSimpleFetcher(options);
   fetcher.enqueue(revisions);
-  let remainingCount = revisions.length;
-  return {
-    get hasMore() {
-      return remainingCount > 0;
-    },
-    async next(waitForAll) {
-      const result = await fetcher.next(remainingCount, waitForAll);
-      remainingCount -= result.count;
-      return result;
-    },
-  };
+  return new FetchJob(revisions.length, {
+    context: options,
+    completer: new AttachmentCompleter({ ...withBatcher(options), needsAllData: false }),
+    fetchNext: (maxCount, waitForAll) => fetcher.next(maxCount, waitForAll),
+  });
 }
 
 /**
@@ -142,7 +136,7 @@ for (const [variant, startJob] of Object.entries({
   'without the engine': startJobWithoutEngine,
 })) {
   /**
-   * Fetches revisions, and merges all results. `counts` holds the `count` of each result.
+   * Fetches revisions, and merges all results. `counts` holds the documents in each result.
    *
    * @param {FetcherOptions} options
    * @param {RevisionRef[]} revisions
@@ -151,21 +145,16 @@ for (const [variant, startJob] of Object.entries({
     const job = await startJob(options, revisions);
     /** @type {FetchResult[]} */
     const results = [];
-    let remainingCount = revisions.length;
     while (job.hasMore) {
       const result = await job.next(waitForAll);
-      assert.ok(
-        result.count >= 1 && result.count <= remainingCount,
-        `a result covers ${result.count} of ${remainingCount} remaining revisions`,
-      );
-      remainingCount -= result.count;
+      assert.ok(Object.values(result).flat().length > 0, 'a result covers no revision');
       results.push(result);
     }
     return {
       docs: results.flatMap(({ docs }) => docs),
       missing: results.flatMap(({ missing }) => missing),
       failed: results.flatMap(({ failed }) => failed),
-      counts: results.map(({ count }) => count),
+      counts: results.map(({ docs }) => docs.length),
     };
   }
 

@@ -42,7 +42,7 @@ test('still sends reads after many writes were rejected with a 401', async (t) =
   });
   const remote = await openRemote(t, url);
   /** @type {JsonRequest} */
-  const request = { operation: 'Testing', kind: 'other' };
+  const request = { operation: 'Testing' };
 
   for (let count = 0; count < 6; count++) {
     await assert.rejects(remote.postJson('_bulk_docs', '{"docs":[]}', request), { status: 401 });

@@ -1,5 +1,4 @@
-// Checks the retry policy against tests/fixtures/retry-policy.json. tests/retry_policy.rs checks the
-// Rust implementation against the same file, so the two cannot diverge.
+// Checks the retry policy against tests/fixtures/retry-policy.json.
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';

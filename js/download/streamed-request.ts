@@ -1,0 +1,83 @@
+// A request whose response is read while it arrives. It fails if no data arrives for too long.
+import type { HttpDatabase } from '../database/http-database.js';
+import { abortedError, type RequestContext } from '../errors.js';
+import { bodyOf, responseError, streamText } from '../http/body.js';
+import { withIdleTimeout, type IdleTimer } from '../http/idle-timeout.js';
+import type { AdapterInit, HttpResponse } from '../http/types.js';
+import { onAbort } from '../util/async.js';
+
+export interface StreamedRequestOptions {
+  source: HttpDatabase;
+  context: RequestContext;
+  /** How long the request may go without receiving data. */
+  timeoutMs: number;
+  signal: AbortSignal;
+}
+
+/** Call {@link send}, then {@link read} any number of times, and in any case {@link end}. */
+export class StreamedRequest {
+  readonly #options: StreamedRequestOptions;
+  readonly #controller = new AbortController();
+  readonly #unlink: () => void;
+  /** Applies until there is a response whose body shows its progress. */
+  #graceMs: number;
+  #hasEnded = false;
+
+  constructor(options: StreamedRequestOptions) {
+    this.#options = options;
+    this.#graceMs = options.source.abortGraceMs;
+    this.#unlink = onAbort(options.signal, () => this.abort());
+  }
+
+  /**
+   * Resolves when the headers of a successful response have arrived.
+   *
+   * @throws {FastSyncError} for an error status, a timeout or a network error.
+   * @throws whatever the app's `fetch` throws.
+   */
+  async send(path: string, init: Partial<AdapterInit>): Promise<HttpResponse> {
+    const { source, context } = this.#options;
+    const response = await this.#withTimeout((idleTimer) => {
+      const settings = { ...init.settings, operation: context.operation, idleTimer };
+      return source.fetch(path, { ...init, settings, signal: this.#controller.signal });
+    });
+    if (bodyOf(response)) this.#graceMs = 0;
+    if (response.ok) return response;
+    const text = await this.#withTimeout((timer) => streamText(response, () => timer.reset()));
+    throw responseError(response, text, context);
+  }
+
+  /**
+   * Reads the body, or a part of it.
+   *
+   * @param readBody - Must call `onData` whenever data arrives. That throws once the request has
+   *   ended, because the app's `fetch` may ignore an abort.
+   */
+  read<T>(readBody: (onData: () => void) => Promise<T>): Promise<T> {
+    const { source, context } = this.#options;
+    return this.#withTimeout((idleTimer) =>
+      readBody(() => {
+        if (this.#hasEnded) throw abortedError(context);
+        idleTimer.reset();
+        source.outages.recordData();
+      }),
+    );
+  }
+
+  /** Closes the connection, so that the unread rest of a response does not occupy it. */
+  abort(): void {
+    this.#controller.abort();
+  }
+
+  end(): void {
+    this.#hasEnded = true;
+    this.#unlink();
+  }
+
+  async #withTimeout<T>(step: (idleTimer: IdleTimer) => Promise<T>): Promise<T> {
+    const { context, timeoutMs, signal } = this.#options;
+    if (signal.aborted) throw abortedError(context);
+    const options = { context, timeoutMs, controller: this.#controller, graceMs: this.#graceMs };
+    return withIdleTimeout(options, step);
+  }
+}
