@@ -4,7 +4,6 @@
 
 mod convert;
 mod driver;
-mod float_formatter;
 mod host;
 mod http;
 mod interface;

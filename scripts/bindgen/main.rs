@@ -1,10 +1,7 @@
 //! Generates the engine's JavaScript bindings: `bindgen <engine.wasm> <output directory>`.
 //!
 //! This replaces the `wasm-bindgen` command-line tool, which takes minutes to compile because it
-//! includes a test runner with an HTTP and TLS stack. It also makes the module smaller; see
-//! [`patch`].
-
-mod patch;
+//! includes a test runner with an HTTP and TLS stack.
 
 use std::error::Error;
 
@@ -13,7 +10,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let [wasm_path, output_dir] = args.as_slice() else {
         return Err("usage: bindgen <engine.wasm> <output directory>".into());
     };
-    let mut output = wasm_bindgen_cli_support::Bindgen::new()
+    wasm_bindgen_cli_support::Bindgen::new()
         .web(true)?
         .typescript(true)
         // The default path uses `import.meta`, which CommonJS, classic workers and several bundlers
@@ -21,9 +18,6 @@ fn main() -> Result<(), Box<dyn Error>> {
         .omit_default_module_path(true)
         .input_path(wasm_path)
         .out_name("engine")
-        .generate_output()?;
-    patch::replace_float_formatter(output.wasm_mut())?;
-    patch::replace_panics_with_traps(output.wasm_mut());
-    output.emit(output_dir)?;
+        .generate(output_dir)?;
     Ok(())
 }

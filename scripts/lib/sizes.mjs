@@ -12,7 +12,7 @@ import { root, CliError } from './run.mjs';
 const MAX_EAGER_BYTES = 81_500;
 
 /** Budget for the engine's file, which has the bindings and the WebAssembly, in gzipped bytes. */
-const MAX_LAZY_BYTES = 62_000;
+const MAX_LAZY_BYTES = 45_000;
 
 const DIST_DIR = join(root, 'dist');
 
