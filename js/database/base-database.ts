@@ -54,7 +54,7 @@ export abstract class BaseDatabase {
   }
 
   /** Whether the method is PouchDB's own, with or without wrappers. */
-  isUnmodified(name: MethodName): boolean {
+  protected isUnmodified(name: MethodName): boolean {
     return isBuiltinMethod(this.pouch, name);
   }
 

@@ -84,7 +84,6 @@ export interface HttpDatabaseOptions {
 }
 
 export class HttpDatabase extends BaseDatabase {
-  readonly isHttp = true;
   readonly isRemote = true;
   /** The URL of the database, with a trailing slash and without credentials. */
   readonly baseUrl: string;
@@ -181,7 +180,7 @@ export class HttpDatabase extends BaseDatabase {
   // The app's instance
 
   /** Whether the method and the one that it calls are PouchDB's own, with or without wrappers. */
-  override isUnmodified(name: MethodName): boolean {
+  protected override isUnmodified(name: MethodName): boolean {
     const calledMethod = CALLED_METHODS[name] ?? name;
     return super.isUnmodified(name) && super.isUnmodified(calledMethod);
   }

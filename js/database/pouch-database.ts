@@ -20,10 +20,12 @@ import { guardLevelChanges } from '../pouchdb/level-changes.js';
 import { reserveListeners } from '../pouchdb/listener-limit.js';
 import { rejectIfLost } from '../pouchdb/lost-calls.js';
 import { isOpenInOtherTab } from '../pouchdb/multi-tab.js';
-import { withoutWrappers } from '../pouchdb/wrappers.js';
+import { bulkGetWithHistories, isWrapped, withoutWrappers } from '../pouchdb/wrappers.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type {
   BulkDocsResult,
+  BulkGetResult,
+  BulkGetRow,
   DatabaseInfo,
   Doc,
   NewDoc,
@@ -50,7 +52,6 @@ export const MAX_LOCAL_DOC_IDLE_MS = 15_000;
 const writeQueues = new WeakMap<PouchInstance, LimitFunction>();
 
 export class PouchDatabase extends BaseDatabase {
-  readonly isHttp = false;
   readonly outages = undefined;
   readonly quorumMissCount = 0;
   readonly mayHavePurges = false;
@@ -172,6 +173,36 @@ export class PouchDatabase extends BaseDatabase {
     return this.call(() => this.pouch.revsDiff(request));
   }
 
+  override async readRevisions(revisions: RevisionRef[]): Promise<BulkGetResult[]> {
+    if (this.isRemote) return super.readRevisions(revisions);
+    const { pouch } = this;
+    // With `latest`, a local PouchDB throws an uncatchable error for a revision that it has stemmed.
+    // `bulkGet` never settles if the database is closed meanwhile, and the app's wrappers may be
+    // slow.
+    const read = (docs: RevisionRef[]) =>
+      this.call(() => bulkGetWithHistories(pouch, { docs, revs: true }), Infinity);
+    const isPlain = this.isUnmodified('bulkGet') && !isWrapped(pouch, 'bulkGet');
+
+    // A local `bulkGet` reports every failed read as `missing`, whereas `get` fails with a 404 only
+    // if the revision is missing.
+    const confirmMissing = async (id: string, row: BulkGetRow): Promise<BulkGetRow[]> => {
+      if (!row.missing) return [row];
+      const doc = await getIfExists(pouch, { id, rev: row.missing });
+      if (!doc) return [row];
+      if (isPlain) return [{ ok: doc }];
+      // The app's `bulkGet` may transform the document, or withhold it on purpose.
+      const results = await read([{ id, rev: row.missing }]);
+      return results.flatMap(({ docs }) => docs);
+    };
+
+    const results = await read(revisions);
+    for (const result of results) {
+      const rows = await Promise.all(result.docs.map((row) => confirmMissing(result.id, row)));
+      result.docs = rows.flat();
+    }
+    return results;
+  }
+
   createWrite(settings: TransferSettings): WriteFunction {
     const bulkDocs = (docs: Doc[]) =>
       this.#bulkDocsUnwrapped({ docs, new_edits: false }, { timeout: settings.options.timeout });
@@ -229,5 +260,14 @@ export class PouchDatabase extends BaseDatabase {
       if (hasStatus(error, 404)) return [];
       throw error;
     }
+  }
+}
+
+async function getIfExists(db: PouchInstance, { id, rev }: RevisionRef): Promise<Doc | undefined> {
+  try {
+    return await db.get(id, { rev, revs: true });
+  } catch (error) {
+    if (!hasStatus(error, 404)) throw error;
+    return undefined;
   }
 }

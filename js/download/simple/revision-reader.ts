@@ -2,7 +2,6 @@
 // and from a server on which that fails, with one GET for each document. CouchDB is first asked for
 // the answer of one replica.
 import { UNSUPPORTED_FEATURE_TTL_MS } from '../../database/capabilities.js';
-import type { Database } from '../../database/database.js';
 import type { HttpDatabase } from '../../database/http-database.js';
 import {
   hasStatus,
@@ -18,16 +17,9 @@ import {
   type BatchResult,
 } from '../../http/adaptive-batcher.js';
 import { isPermanent, isTimeout, responseStatusOf, retryAfterOf } from '../../http/retry-policy.js';
-import type { PouchInstance } from '../../pouchdb/internals.js';
 import { bulkGetWithHistories, isWrapped } from '../../pouchdb/wrappers.js';
 import { matchByDocument, type RevisionOutcome } from '../../protocol/bulk-get.js';
-import type {
-  BulkGetEntry,
-  BulkGetResult,
-  BulkGetRow,
-  Doc,
-  RevisionRef,
-} from '../../protocol/types.js';
+import type { BulkGetEntry, RevisionRef } from '../../protocol/types.js';
 import { totalJsonLength } from '../../util/json.js';
 import {
   getOpenRevs,
@@ -100,8 +92,8 @@ type ReadResult = BatchResult<RevisionRef, RevisionRead[]>;
 export function createReadBatcher({ source, stats, log }: FetcherContext): AdaptiveBatcher {
   return new AdaptiveBatcher({
     limits: BULK_GET_LIMITS,
-    server: source.isHttp ? source : undefined,
-    usesAppMethod: () => !source.isUnmodified('bulkGet'),
+    server: source.serverFor(),
+    usesAppMethod: () => !source.serverFor('bulkGet'),
     stats,
     log,
   });
@@ -148,8 +140,7 @@ export class RevisionReader {
     const { source } = this.#context;
     // The plugin's GETs pass through the wrappers of `bulkGet`, and PouchDB's through those of `get`.
     const needsGetWrappers = isWrapped(source.pouch, 'get') && !isWrapped(source.pouch, 'bulkGet');
-    const canSend = source.isHttp && source.isUnmodified('bulkGet') && !needsGetWrappers;
-    return canSend ? source : undefined;
+    return needsGetWrappers ? undefined : source.serverFor('bulkGet');
   }
 
   get #avoidsBulkGet(): boolean {
@@ -293,7 +284,7 @@ export class RevisionReader {
             { docs: batch, revs: true, latest: true },
             ({ docs }) => request(server, docs.filter(hasRev), limits),
           )
-        : await callBulkGet(this.#context.source, batch);
+        : await this.#context.source.readRevisions(batch);
       const outcomeOf = matchByDocument(results);
       return batch.map((revision): RevisionRead => {
         const outcome = outcomeOf(revision);
@@ -310,47 +301,6 @@ export class RevisionReader {
       shouldStop: () => isUsedUp(allowance),
       signal: this.#signal,
     });
-  }
-}
-
-async function callBulkGet(source: Database, revisions: RevisionRef[]): Promise<BulkGetResult[]> {
-  const { pouch } = source;
-  if (source.isHttp || source.isRemote) {
-    return bulkGetWithHistories(pouch, { docs: revisions, revs: true, latest: true });
-  }
-  // With `latest`, a local PouchDB throws an uncatchable error for a revision that it has stemmed.
-  // `bulkGet` never settles if the database is closed meanwhile, and the app's wrappers may be
-  // slow.
-  const read = (docs: RevisionRef[]) =>
-    source.call(() => bulkGetWithHistories(pouch, { docs, revs: true }), Infinity);
-  const isPlain = source.isUnmodified('bulkGet') && !isWrapped(pouch, 'bulkGet');
-
-  // A local `bulkGet` reports every failed read as `missing`, whereas `get` fails with a 404 only
-  // if the revision is missing.
-  const confirmMissing = async (id: string, row: BulkGetRow): Promise<BulkGetRow[]> => {
-    if (!row.missing) return [row];
-    const doc = await getIfExists(pouch, { id, rev: row.missing });
-    if (!doc) return [row];
-    if (isPlain) return [{ ok: doc }];
-    // The app's `bulkGet` may transform the document, or withhold it on purpose.
-    const results = await read([{ id, rev: row.missing }]);
-    return results.flatMap(({ docs }) => docs);
-  };
-
-  const results = await read(revisions);
-  for (const result of results) {
-    const rows = await Promise.all(result.docs.map((row) => confirmMissing(result.id, row)));
-    result.docs = rows.flat();
-  }
-  return results;
-}
-
-async function getIfExists(db: PouchInstance, { id, rev }: RevisionRef): Promise<Doc | undefined> {
-  try {
-    return await db.get(id, { rev, revs: true });
-  } catch (error) {
-    if (!hasStatus(error, 404)) throw error;
-    return undefined;
   }
 }
 
