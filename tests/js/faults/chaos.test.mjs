@@ -20,7 +20,7 @@ for (let seed = 1; seed <= LAST_SEED; seed++) {
 }
 
 test('replays a scenario with the same requests at the same times', async () => {
-  const scenario = generateScenario(2);
+  const scenario = generateScenario(6);
 
   const firstRun = await simulator.run(scenario);
   const secondRun = await simulator.run(scenario);
@@ -36,5 +36,17 @@ test('replays a scenario with compressed uploads in the same way', async () => {
   const secondRun = await simulator.run(scenario);
 
   assert.ok(firstRun.trace.some((line) => line.includes('gzip): 201')));
+  assert.deepEqual(secondRun.trace, firstRun.trace);
+});
+
+test("replays a scenario in which the engine calls a browser's fetch in the same way", async () => {
+  const scenario = generateScenario(5);
+
+  const firstRun = await simulator.run(scenario);
+  const secondRun = await simulator.run(scenario);
+
+  const engineRequests = firstRun.trace.filter((line) => line.includes('the engine fetches'));
+  assert.ok(engineRequests.length > 0, 'the engine should call the global fetch with a Request');
+  assert.ok(engineRequests.some((line) => line.includes('attachments=true')));
   assert.deepEqual(secondRun.trace, firstRun.trace);
 });

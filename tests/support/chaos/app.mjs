@@ -6,8 +6,10 @@ import { createRequire } from 'node:module';
 import { Readable } from 'node:stream';
 import { compileFunction } from 'node:vm';
 import memory from 'pouchdb-adapter-memory';
+import { createBrowserFetch, createBrowserGlobals, useBlobAttachments } from './browser.mjs';
 
 const POUCHDB_PATH = createRequire(import.meta.url).resolve('pouchdb');
+const BROWSER_POUCHDB_PATH = createRequire(POUCHDB_PATH).resolve('./index-browser.js');
 const nodeFetch = createRequire(POUCHDB_PATH)('node-fetch');
 
 /** PouchDB listens for `destroyed` on every open database. */
@@ -32,22 +34,22 @@ export class App {
    * @param {import('./wrappers.mjs').Wrapper} [params.wrapper]
    * @param {(doc: any) => void} params.onStore Called before a replicated or `_local` document is
    *   stored.
+   * @param {(line: string) => void} params.log
    */
-  constructor(config, { databaseName, pluginPath, wrapper, onStore }) {
+  constructor(config, { databaseName, pluginPath, wrapper, onStore, log }) {
     this.#wrapper = wrapper;
     this.#config = config;
-    const fetch = (url, init) => (this.#isKilled ? new Promise(() => {}) : nodeFetch(url, init));
-    this.#PouchDB = loadIsolated(
-      POUCHDB_PATH,
-      new Map([['node-fetch', { ...nodeFetch, default: fetch }]]),
-    );
+    const globals = config.isBrowser ? this.#createBrowserGlobals(log) : {};
+    this.#PouchDB = config.isBrowser
+      ? loadIsolated(BROWSER_POUCHDB_PATH, globals)
+      : this.#loadNodePouchDB();
     this.#PouchDB.plugin(memory);
     /**
      * The plugin's exports, or `undefined` if the app uses the built-in replicator.
      *
      * @readonly
      */
-    this.plugin = config.replicator === 'builtin' ? undefined : loadIsolated(pluginPath);
+    this.plugin = config.replicator === 'builtin' ? undefined : loadIsolated(pluginPath, globals);
     if (this.plugin) {
       const wasmOptions = config.replicator === 'withoutWasm' ? { wasm: new Uint8Array(8) } : {};
       this.#PouchDB.plugin(this.plugin.with({ ...config.fastSync, ...wasmOptions }));
@@ -58,6 +60,7 @@ export class App {
     // Disable Node's warning, because the built-in replicator leaks a listener on every retry.
     // Leaks in the plugin are detected with `leakedListeners`.
     this.db.setMaxListeners(0);
+    if (config.isBrowser) useBlobAttachments(this.db);
     this.#interceptWrites(onStore);
     wrapper?.wrapLocal(this.db);
   }
@@ -115,6 +118,23 @@ export class App {
   /** Simulates a crash: all later writes and requests are dropped. */
   kill() {
     this.#isKilled = true;
+  }
+
+  #loadNodePouchDB() {
+    const fetch = (url, init) => (this.#isKilled ? new Promise(() => {}) : nodeFetch(url, init));
+    const replacements = new Map([['node-fetch', { ...nodeFetch, default: fetch }]]);
+    return loadIsolated(POUCHDB_PATH, {}, replacements);
+  }
+
+  /** @param {(line: string) => void} log */
+  #createBrowserGlobals(log) {
+    const fetch = createBrowserFetch();
+    return createBrowserGlobals((input, init) => {
+      if (this.#isKilled) return new Promise(() => {});
+      // PouchDB and the plugin's JavaScript pass a URL instead.
+      if (input instanceof Request) log(`the engine fetches ${input.url}`);
+      return fetch(input, init);
+    });
   }
 
   /**
@@ -198,26 +218,35 @@ export class App {
  * loads later. Imported packages are shared.
  *
  * @param {string} path
+ * @param {Record<string, unknown>} globals Variables that hide the global ones of the same name.
  * @param {Map<string, any>} [moduleCache] Exports by path, and replacements by package name.
  * @returns {any} The module's exports.
  */
-function loadIsolated(path, moduleCache = new Map()) {
+function loadIsolated(path, globals, moduleCache = new Map()) {
   if (moduleCache.has(path)) return moduleCache.get(path);
-  if (!compiledModules.has(path)) {
-    compiledModules.set(
-      path,
-      compileFunction(readFileSync(path, 'utf8'), ['module', 'exports', 'require'], {
-        filename: path,
-      }),
-    );
-  }
   const sharedRequire = createRequire(path);
   const require = (/** @type {string} */ name) => {
-    if (name.startsWith('.')) return loadIsolated(sharedRequire.resolve(name), moduleCache);
+    if (name.startsWith('.'))
+      return loadIsolated(sharedRequire.resolve(name), globals, moduleCache);
     return moduleCache.get(name) ?? sharedRequire(name);
   };
   const module = { exports: {} };
-  compiledModules.get(path)(module, module.exports, require);
+  const variables = { ...globals, module, exports: module.exports, require };
+  const evaluate = compileModule(path, Object.keys(variables));
+  evaluate(...Object.values(variables));
   moduleCache.set(path, module.exports);
   return module.exports;
+}
+
+/**
+ * @param {string} path
+ * @param {string[]} parameterNames
+ */
+function compileModule(path, parameterNames) {
+  const key = [path, ...parameterNames].join();
+  if (!compiledModules.has(key)) {
+    const source = readFileSync(path, 'utf8');
+    compiledModules.set(key, compileFunction(source, parameterNames, { filename: path }));
+  }
+  return compiledModules.get(key);
 }

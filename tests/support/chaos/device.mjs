@@ -108,6 +108,7 @@ export class Device {
       pluginPath,
       wrapper: this.#wrapper,
       onStore: (doc) => this.#onStore(doc),
+      log: (line) => this.#context.log(`${this.#user}: ${line}`),
     });
   }
 

@@ -3,6 +3,7 @@
 // not depend on the speed of the machine. Code that runs this way must not wait for real I/O.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { gunzipSync } from 'node:zlib';
 import FakeTimers from '@sinonjs/fake-timers';
 import { uniformFloat64 } from 'pure-rand/distribution/uniformFloat64';
 import { mersenne } from 'pure-rand/generator/mersenne';
@@ -18,19 +19,27 @@ const MAX_TIMERS = 200_000;
 /** zlib's default, which `CompressionStream` uses. */
 const COMPRESSION_LEVEL = 6;
 
-/** Replaces `CompressionStream`, which runs on Node's thread pool. */
-class SynchronousGzipStream extends TransformStream {
-  constructor() {
-    const chunks = [];
-    super({
-      transform(chunk) {
-        chunks.push(chunk);
-      },
-      flush(controller) {
-        controller.enqueue(gzip(concat(chunks), COMPRESSION_LEVEL));
-      },
-    });
-  }
+/** Replacements for the streams that run on Node's thread pool. */
+const SYNCHRONOUS_STREAMS = {
+  CompressionStream: defineSynchronousStream((bytes) => gzip(bytes, COMPRESSION_LEVEL)),
+  DecompressionStream: defineSynchronousStream(gunzipSync),
+};
+
+/** @param {(bytes: any) => unknown} convert Receives the entire input, and returns the output. */
+function defineSynchronousStream(convert) {
+  return class extends TransformStream {
+    constructor() {
+      const chunks = [];
+      super({
+        transform(chunk) {
+          chunks.push(chunk);
+        },
+        flush(controller) {
+          controller.enqueue(convert(concat(chunks)));
+        },
+      });
+    }
+  };
 }
 
 /**
@@ -71,14 +80,14 @@ export async function eventually(condition, timeoutMs) {
 export async function runDeterministically(task) {
   const { random } = Math;
   const { compile, instantiate } = WebAssembly;
-  const { CompressionStream } = globalThis;
+  const { CompressionStream, DecompressionStream } = globalThis;
   const generator = mersenne(1);
   Math.random = () => uniformFloat64(generator);
   Object.assign(WebAssembly, {
     compile: compileSynchronously,
     instantiate: instantiateSynchronously,
   });
-  Object.assign(globalThis, { CompressionStream: SynchronousGzipStream });
+  Object.assign(globalThis, SYNCHRONOUS_STREAMS);
   const clock = FakeTimers.install({
     now: Date.UTC(2026, 0, 1),
     toFake: ['setTimeout', 'clearTimeout', 'setInterval', 'clearInterval', 'Date', 'performance'],
@@ -94,7 +103,7 @@ export async function runDeterministically(task) {
   } finally {
     clock.uninstall();
     Object.assign(WebAssembly, { compile, instantiate });
-    Object.assign(globalThis, { CompressionStream });
+    Object.assign(globalThis, { CompressionStream, DecompressionStream });
     Math.random = random;
   }
 }

@@ -234,24 +234,33 @@ const compression = fc.record({
 });
 
 /**
- * Moves the generated `compression` settings into the deployment and the apps.
+ * Changes every app of a scenario, including those that its steps launch.
  *
- * @param {any} generated
+ * @param {any} scenario
+ * @param {(config: any, deviceIndex: number) => any} configure
  */
-function applyCompression({ deployment, apps, steps, compression, ...rest }) {
-  const { byDevice, gzipFault } = compression;
-  const configure = (config, index) => ({
-    ...config,
-    fastSync: { ...config.fastSync, compressUploads: byDevice[index] },
-  });
+function configureApps({ apps, steps, ...rest }, configure) {
   return {
     ...rest,
-    deployment: { ...deployment, gzipFault },
     apps: apps.map(configure),
     steps: steps.map((each) =>
       each.app ? { ...each, app: configure(each.app, each.device) } : each,
     ),
   };
+}
+
+/**
+ * Moves the generated `compression` settings into the deployment and the apps.
+ *
+ * @param {any} generated
+ */
+function applyCompression({ deployment, compression, ...rest }) {
+  const { byDevice, gzipFault } = compression;
+  const scenario = { ...rest, deployment: { ...deployment, gzipFault } };
+  return configureApps(scenario, (config, index) => ({
+    ...config,
+    fastSync: { ...config.fastSync, compressUploads: byDevice[index] },
+  }));
 }
 
 const filter = fc.record({
@@ -312,6 +321,16 @@ function applyStaleNodes({ deployment, steps, staleNodes, ...rest }) {
 const wrapper = optional(30, ...WRAPPER_KINDS);
 
 /**
+ * Moves the generated `isBrowser` into the apps. Those with a custom `fetch` stay in Node, because
+ * they use the same transport on every platform.
+ *
+ * @param {any} generated
+ */
+function applyBrowser({ isBrowser, ...scenario }) {
+  return configureApps(scenario, (config) => (config.fetch ? config : { ...config, isBrowser }));
+}
+
+/**
  * The fast-check arbitrary for entire scenarios.
  *
  * @type {fc.Arbitrary<any>}
@@ -333,10 +352,12 @@ export const scenarios = fc
     filters,
     wrappers: fc.tuple(wrapper, wrapper),
     staleNodes: fc.array(staleNode, { maxLength: 2 }),
+    isBrowser: optional(35, true),
   })
   .map(applyCompression)
   .map(applyFilters)
   .map(applyStaleNodes)
+  .map(applyBrowser)
   .map((scenario) => JSON.parse(JSON.stringify(scenario)));
 
 /**

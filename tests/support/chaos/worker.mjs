@@ -5,6 +5,8 @@ import { simulate } from './simulation.mjs';
 
 // Silence the warnings that PouchDB and the plugin log about injected faults.
 console.warn = () => {};
+// PouchDB's browser build explains every 404 for a checkpoint.
+console.info = () => {};
 
 parentPort.on('message', async ({ scenario, options }) => {
   parentPort.postMessage(await simulate(scenario, options));
