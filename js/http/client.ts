@@ -21,12 +21,7 @@ import { CutoffError, streamText } from './body.js';
 import { BufferedResponse, bufferResponse } from './buffered-response.js';
 import { FirstContact } from './first-contact.js';
 import { withIdleTimeout } from './idle-timeout.js';
-import {
-  LockoutGuard,
-  usesBasicAuth,
-  type ReleaseSlot,
-  type RequestOutcome,
-} from './lockout-guard.js';
+import { LockoutGuard, usesBasicAuth, type Slot, type RequestOutcome } from './lockout-guard.js';
 import { closeIdleConnections } from './node-agent.js';
 import { OutageDetector } from './outage-detector.js';
 import { canBeProbe, runningProbe } from './stale-connections.js';
@@ -213,7 +208,7 @@ export class HttpClient {
       this.#needsProbe = false;
       if (!canBeProbe(url, init.method)) await this.#sendProbe(init);
     }
-    const releaseSlot = await this.#acquireSlot(url, init, signal);
+    const slot = await this.#acquireSlot(url, init, signal);
     const outcome: RequestOutcome = {};
     try {
       if (this.#lockoutGuard.isExhausted) await sleep(LOCKOUT_DELAY_MS, this.signal);
@@ -230,6 +225,7 @@ export class HttpClient {
       if (!isCountedByCaller) this.#recordBytes(url, init, response);
       // A 401 for a write may come from `validate_doc_update`, and says nothing about the password.
       if (response.status !== 401 || isWrite(url, init)) return response;
+      slot?.hold();
       const rejection = await bufferResponse(response);
       if (!isOptional && (await reportsWrongPassword(rejection))) {
         outcome.wrongPasswordError = wrongPasswordError(url);
@@ -240,7 +236,7 @@ export class HttpClient {
         if (signal.aborted) this.outages.recordInterruption();
         else this.outages.recordFailure();
       }
-      releaseSlot?.(outcome);
+      slot?.release(outcome);
     }
   }
 
@@ -255,7 +251,7 @@ export class HttpClient {
     url: string,
     init: AdapterInit,
     signal: AbortSignal,
-  ): Promise<ReleaseSlot | undefined> {
+  ): Promise<Slot | undefined> {
     // Like PouchDB, request single documents and attachments without a limit. The paths of all
     // other endpoints have a segment that starts with an underscore.
     if (this.#lockoutGuard.isAccepted && !url.includes('/_')) return undefined;

@@ -26,8 +26,13 @@ export interface RequestOutcome {
   wrongPasswordError?: Error;
 }
 
-/** Reports the outcome of a request, and frees its slot. */
-export type ReleaseSlot = (outcome: RequestOutcome) => void;
+/** The permission to send one request. */
+export interface Slot {
+  /** Keeps the slot until the request ends or is aborted, however long that takes. */
+  hold(): void;
+  /** Reports the outcome of the request, and frees the slot. */
+  release(outcome: RequestOutcome): void;
+}
 
 /** Whether a request sends a password, so that it can count as a failed login. */
 export function usesBasicAuth(headers: Headers): boolean {
@@ -68,7 +73,7 @@ export class LockoutGuard {
    *
    * @throws if `signal` aborts, or if the limit is reached and the password is known to be wrong.
    */
-  async acquire(signal: AbortSignal): Promise<ReleaseSlot> {
+  async acquire(signal: AbortSignal): Promise<Slot> {
     const release = await this.#limiter.acquire({ signal });
     if (this.isExhausted && this.#wrongPasswordError) {
       release();
@@ -80,7 +85,7 @@ export class LockoutGuard {
   /**
    * Frees the slot when the request ends, is aborted, or has taken too long to be a failed login.
    */
-  #trackRequest(release: Release, signal: AbortSignal): ReleaseSlot {
+  #trackRequest(release: Release, signal: AbortSignal): Slot {
     const rejectionsBefore = this.#totalRejections;
     let removeAbortListener = () => {};
     const free = () => {
@@ -95,9 +100,12 @@ export class LockoutGuard {
       if (this.#consecutiveRejections > 0) this.#consecutiveRejections += 1;
       free();
     });
-    return (outcome) => {
-      this.#record(outcome, rejectionsBefore);
-      free();
+    return {
+      hold: () => clearTimeout(timer),
+      release: (outcome) => {
+        this.#record(outcome, rejectionsBefore);
+        free();
+      },
     };
   }
 
