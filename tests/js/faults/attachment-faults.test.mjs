@@ -150,11 +150,11 @@ const MULTIPART_FAULTS = [
   {
     problem: 'omits a document',
     action: mapBody((body) => {
-      const parts = body.toString('latin1').split(/(?=\r\n------?[0-9a-f]{32}\r\nX-Doc-Id)/);
+      const parts = body.toString('latin1').split(/(?=\r\n-+[0-9a-f]{32}\r\nX-Doc-Id)/);
       parts.splice(3, 1);
       return Buffer.from(parts.join(''), 'latin1');
     }),
-    attachmentRequests: 0,
+    attachmentRequests: 1,
   },
   {
     problem: 'has a corrupt byte in an uncompressed attachment',
