@@ -3,6 +3,7 @@ import type { HttpDatabase } from '../database/http-database.js';
 import { abortedError, type RequestContext } from '../errors.js';
 import { bodyOf, responseError, streamText } from '../http/body.js';
 import { withIdleTimeout, type IdleTimer } from '../http/idle-timeout.js';
+import { markAsNetworkError } from '../http/retry-policy.js';
 import type { AdapterInit, HttpResponse } from '../http/types.js';
 import { onAbort } from '../util/async.js';
 
@@ -64,6 +65,11 @@ export class StreamedRequest {
     );
   }
 
+  /** Reads a body that shows no progress. As in PouchDB, that has no timeout. */
+  readWhole<T>(readBody: () => Promise<T>): Promise<T> {
+    return this.#withTimeout(readBody, Infinity);
+  }
+
   /** Closes the connection, so that the unread rest of a response does not occupy it. */
   abort(): void {
     this.#controller.abort();
@@ -74,10 +80,19 @@ export class StreamedRequest {
     this.#unlink();
   }
 
-  async #withTimeout<T>(step: (idleTimer: IdleTimer) => Promise<T>): Promise<T> {
-    const { context, timeoutMs, signal } = this.#options;
+  async #withTimeout<T>(
+    step: (idleTimer: IdleTimer) => Promise<T>,
+    timeoutMs = this.#options.timeoutMs,
+  ): Promise<T> {
+    const { context, signal } = this.#options;
     if (signal.aborted) throw abortedError(context);
     const options = { context, timeoutMs, controller: this.#controller, graceMs: this.#graceMs };
-    return withIdleTimeout(options, step);
+    try {
+      return await withIdleTimeout(options, step);
+    } catch (error) {
+      // If the connection breaks while a body is read, the platform's error has no status.
+      markAsNetworkError(error);
+      throw error;
+    }
   }
 }

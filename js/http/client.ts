@@ -17,6 +17,7 @@ import { unrefTimer } from '../platform/environment.js';
 import { startTimeout } from '../platform/timers.js';
 import type { StatsCollector } from '../stats.js';
 import { awaitLater, createAbortController, onAbort, sleep, whenSettled } from '../util/async.js';
+import { AppQueue } from './app-queue.js';
 import { CutoffError, streamText } from './body.js';
 import { BufferedResponse, bufferResponse } from './buffered-response.js';
 import { FirstContact } from './first-contact.js';
@@ -60,6 +61,7 @@ export class HttpClient {
   readonly #stats: StatsCollector;
   readonly #onSuccess: (url: string, status: number) => void;
   readonly #lockoutGuard: LockoutGuard;
+  readonly #appQueue: AppQueue;
   readonly #primedResponses = new Map<string, Promise<HttpResponse>>();
   /** Aborts all requests except those for checkpoints. */
   #requestController = createAbortController();
@@ -75,6 +77,7 @@ export class HttpClient {
     this.#stats = stats;
     this.#onSuccess = onSuccess;
     this.#lockoutGuard = new LockoutGuard(stallTimeoutMs);
+    this.#appQueue = new AppQueue(this.abortGraceMs);
     this.outages = new OutageDetector(databaseUrl, stallTimeoutMs);
     this.#firstContact = new FirstContact(databaseUrl, stallTimeoutMs, this.outages);
   }
@@ -278,7 +281,9 @@ export class HttpClient {
       signal.addEventListener('abort', () => closeIdleConnections(url), { once: true });
     }
     const details = { ...settings, context: contextOf(url, init) };
-    return this.#transport.send(url, { ...fetchInit, signal }, details);
+    const request = this.#transport.send(url, { ...fetchInit, signal }, details);
+    if (this.#transport.usesAppFetch) void this.#appQueue.track(request, settings, signal);
+    return request;
   }
 
   #recordBytes(url: string, { body }: AdapterInit, response: HttpResponse): void {

@@ -19,6 +19,8 @@ export interface RequestSettings {
   idleTimer?: IdleTimer;
   /** The replication can continue without this request, so a 401 does not block later ones. */
   isOptional?: boolean;
+  /** The request is one of many for single attachments. See app-queue.ts. */
+  isAttachment?: boolean;
   /** Sends the request if the platform's own `fetch` would. The engine calls that itself. */
   callNativeFetch?: (url: string, headers: Headers, signal: AbortSignal) => Promise<Response>;
   /** The caller adds the bytes to the statistics. Otherwise, `content-length` is added. */

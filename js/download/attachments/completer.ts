@@ -5,7 +5,7 @@ import pMap from 'p-map';
 import type { Database } from '../../database/database.js';
 import type { HttpDatabase } from '../../database/http-database.js';
 import { FastSyncError, isLoginFailure, isMissingRevision } from '../../errors.js';
-import { isThrottled, isTransient } from '../../http/retry-policy.js';
+import { isThrottled, isTransient, markAsNetworkError } from '../../http/retry-policy.js';
 import type { BinaryData } from '../../platform/binary.js';
 import { isWrapped } from '../../pouchdb/wrappers.js';
 import { hasSafeDocumentPath } from '../../protocol/paths.js';
@@ -147,8 +147,7 @@ export class AttachmentCompleter {
       const readData = (name: string, stub: Attachment) => {
         if (download) return download.fetch(name, stub, received.get(attachmentKey(doc, name)));
         if (unreadable.includes(stub)) return dataOfUnreadable(name, stub);
-        const expectedBytes = source.isRemote ? stub.length : undefined;
-        return scheduler.run(() => readAttachment(source.pouch, doc, name), expectedBytes);
+        return this.#callSource(doc, name, stub);
       };
       const stubs = attachmentsOf(doc).filter(([, stub]) => !this.#reused.has(stub));
       try {
@@ -167,6 +166,21 @@ export class AttachmentCompleter {
     await Promise.all(docsWithStubs.map(tryToComplete));
     const incomplete = new Set([...missing, ...failed.map(({ doc }) => doc)]);
     return { complete: docs.filter((doc) => !incomplete.has(doc)), missing, failed };
+  }
+
+  #callSource(doc: Doc, name: string, stub: Attachment): Promise<BinaryData> {
+    const { source } = this.#options;
+    const read = () => readAttachment(source.pouch, doc, name);
+    if (!source.isRemote) return this.#scheduler.run(read);
+    const request = async () => {
+      try {
+        return await read();
+      } catch (error) {
+        markAsNetworkError(error);
+        throw error;
+      }
+    };
+    return this.#scheduler.run(request, stub.length);
   }
 }
 

@@ -60,7 +60,6 @@ interface DownloadRequest {
   method?: string;
   body?: string;
   settings?: RequestSettings;
-  expectedBytes?: number;
 }
 
 /** The body of a response to a GET, which `fetch` has already decompressed. */
@@ -133,7 +132,7 @@ export class AttachmentDownload {
   }
 
   /** Returns `undefined` if the path does not identify this attachment. */
-  async #fetchByPath(
+  #fetchByPath(
     name: string,
     stub: Attachment,
     cacheBuster: string,
@@ -150,13 +149,21 @@ export class AttachmentDownload {
       const isFromApp = this.#options.source.transport.mayTransformBodies;
       return isFromApp ? { ...received, isAlteredByProxy: false } : received;
     };
-    try {
-      return await this.#request(path, { expectedBytes: stub.length }, readResponse);
-    } catch (error) {
-      const mayBeWrongPath = responseStatusOf(error) === 400 || responseStatusOf(error) === 404;
-      if (mayBeWrongPath) return undefined;
-      throw error;
-    }
+    const send = async (hasTimedOut: boolean) => {
+      try {
+        return await this.#send(
+          path,
+          { settings: { isAttachment: true } },
+          hasTimedOut,
+          readResponse,
+        );
+      } catch (error) {
+        const mayBeWrongPath = responseStatusOf(error) === 400 || responseStatusOf(error) === 404;
+        if (mayBeWrongPath) return undefined;
+        throw error;
+      }
+    };
+    return this.#options.scheduler.run(send, stub.length);
   }
 
   async #readBody(
@@ -165,17 +172,17 @@ export class AttachmentDownload {
     stub: Attachment,
   ): Promise<ResponseBody> {
     const { source } = this.#options;
+    const wholeBody = await request.readWhole(async () => readUnlessStream(response));
     // React Native cannot build a `Blob` from bytes.
-    if (!isNodeBuild() && !bodyOf(response) && response.blob) {
-      const data = await response.blob();
-      const digest = await computeDigest(data).catch(source.log.ignoreFailureOf('Reading a Blob'));
-      return { data, digest };
+    if (wholeBody && !isBytes(wholeBody)) {
+      const digest = await computeDigest(wholeBody).catch(
+        source.log.ignoreFailureOf('Reading a Blob'),
+      );
+      return { data: wholeBody, digest };
     }
     const buffer = new AttachmentBuffer(stub.length);
-    // PouchDB's Node build only requires `buffer()` of the app's response.
-    const wholeBody = bodyOf(response) ? undefined : await response.buffer?.();
     await request.read(async (onData) => {
-      for await (const chunk of isBytes(wholeBody) ? [wholeBody] : readChunks(response)) {
+      for await (const chunk of wholeBody ? [wholeBody] : readChunks(response)) {
         onData();
         buffer.push(chunk);
       }
@@ -229,42 +236,51 @@ export class AttachmentDownload {
   }
 
   #requestJson(path: string, init: DownloadRequest): Promise<Record<string, unknown>> {
-    const { stats } = this.#options;
-    const settings = { headers: JSON_HEADERS, isCountedByCaller: true };
-    return this.#request(path, { ...init, settings }, async (response, request) => {
+    const { scheduler, stats } = this.#options;
+    const settings = { headers: JSON_HEADERS, isAttachment: true, isCountedByCaller: true };
+    const readResponse = async (response: HttpResponse, request: StreamedRequest) => {
       const text = await request.read((onData) => streamText(response, onData));
       stats.recordBytesReceived(text.length);
       return parseJsonResponse(response, text, this.#context);
-    });
+    };
+    return scheduler.run((hasTimedOut) =>
+      this.#send(path, { ...init, settings }, hasTimedOut, readResponse),
+    );
   }
 
-  /** Sends a request through the scheduler. An error of `readResponse` is retried too. */
-  #request<T>(
+  /** @param hasTimedOut - Whether an earlier try of this request has. */
+  async #send<T>(
     path: string,
-    { expectedBytes, ...init }: DownloadRequest,
+    init: DownloadRequest,
+    hasTimedOut: boolean,
     readResponse: (response: HttpResponse, request: StreamedRequest) => Promise<T>,
   ): Promise<T> {
-    const { source, scheduler, signal } = this.#options;
-    const send = async (hasTimedOut: boolean) => {
-      // A `fetch` that buffers responses shows no progress until the transfer is complete.
-      const transferMs = hasTimedOut
-        ? totalStubBytes(attachmentsOf(this.#doc)) / MIN_BYTES_PER_MS
-        : 0;
-      const timeoutMs = source.stallTimeoutMs + transferMs;
-      const request = new StreamedRequest({ source, context: this.#context, timeoutMs, signal });
-      try {
-        return await readResponse(await request.send(path, init), request);
-      } finally {
-        request.end();
-      }
-    };
-    return scheduler.run(send, expectedBytes);
+    const { source, signal } = this.#options;
+    // A `fetch` that buffers responses shows no progress until the transfer is complete.
+    const transferMs = totalStubBytes(attachmentsOf(this.#doc)) / MIN_BYTES_PER_MS;
+    const request = new StreamedRequest({
+      source,
+      context: this.#context,
+      timeoutMs: source.stallTimeoutMs + (hasTimedOut ? transferMs : 0),
+      signal,
+    });
+    try {
+      return await readResponse(await request.send(path, init), request);
+    } finally {
+      request.end();
+    }
   }
 
   /** The status 400 prevents retries. */
   #permanentError(reason: string): Error {
     return requestError(this.#context, reason, { code: 'fast_sync_attachment', status: 400 });
   }
+}
+
+/** PouchDB only requires `blob()` of the app's response, or `buffer()` in its Node build. */
+function readUnlessStream(response: HttpResponse): Promise<BinaryData> | undefined {
+  if (bodyOf(response)) return undefined;
+  return !isNodeBuild() && response.blob ? response.blob() : response.buffer?.();
 }
 
 /** Returns a query parameter that keeps a cache from returning its damaged copy again. */

@@ -1,35 +1,35 @@
-// Limits the requests for attachments. Their concurrency grows while responses are quick, and
-// halves after a failure, whose backoff delays all of them.
-import { isTimeout, markAsNetworkError, MAX_TRIES } from '../../http/retry-policy.js';
+// Limits the requests for attachments. The faster the link, the more of them share a slot. A failure
+// halves the number of slots, and its backoff delays all requests.
+import { isTimeout, MAX_TRIES } from '../../http/retry-policy.js';
 import { withRetries } from '../../http/retry.js';
 import type { Log } from '../../log.js';
 import type { StatsCollector } from '../../stats.js';
 import { sleep, throwIfAborted } from '../../util/async.js';
 import { Limiter } from '../../util/limiter.js';
 
-/** The slots at the start. They leave two of a browser's six connections for other requests. */
-const INITIAL_SLOTS = 4;
+/** These leave two of a browser's six connections for other requests. */
+const DEFAULT_SLOTS = 4;
 
-/** Enough for about as many small requests as PouchDB sends at once for a batch. */
-const MAX_SLOTS = 16;
+/** The most requests in one slot. In total that is just below the 100 of a batch of PouchDB. */
+const SHARES_PER_SLOT = 24;
 
-/** The slots that a quick response adds for each that it used. One round reaches the maximum. */
-const GROWTH_PER_ROUND = MAX_SLOTS / INITIAL_SLOTS - 1;
+/** The bytes that the requests in one slot may ask for, unless the link is known to be fast. */
+const MIN_SLOT_BYTES = 256 * 1024;
 
-/** A slower response shows a full link, on which further requests could wait until they time out. */
-const QUICK_RESPONSE_MS = 1_000;
+/** A smaller attachment counts as this size, because its request takes time too. */
+const MIN_REQUEST_BYTES = 32 * 1024;
 
-/** Up to this many small attachments can share one slot. Their download time is mostly latency. */
-const SHARES_PER_SLOT = 8;
+/** More is requested as far as it arrives within this time, which is well below the timeout. */
+const MAX_BACKLOG_MS = 5_000;
 
-/** An attachment occupies one share for each this many bytes, and at most one whole slot. */
-const BYTES_PER_SHARE = 32 * 1024;
+/** After a failure, slots are shared again once this many requests in a row have succeeded. */
+const SUCCESSES_BEFORE_SHARING = 50;
 
-/** After a failure, slots are shared and added again once this many requests have succeeded. */
-const SUCCESSES_TO_RECOVER = 50;
-
-/** Parallel requests may hit a limit or time out, and need some tries until there are few enough. */
-const ATTACHMENT_TRIES = { network: MAX_TRIES.throttled, timeout: 3 };
+/**
+ * Parallel requests may time out, or hit a proxy's limit, which can look like a rejection or a
+ * network error. They need some tries until there are few enough of them.
+ */
+const ATTACHMENT_TRIES = { network: MAX_TRIES.throttled, timeout: 3, rejected: 3 };
 
 export interface SchedulerOptions {
   /** The `concurrency` option. If it is set, there are never more requests than that. */
@@ -41,18 +41,21 @@ export interface SchedulerOptions {
 }
 
 export class AttachmentScheduler {
-  /** The number of large requests that may be in flight, whatever the speed of the link. */
+  /** The number of slots while no request fails. */
   readonly concurrency: number;
   readonly #options: SchedulerOptions;
   /** It changes in fractions, and is rounded down. */
   #slots: number;
   #successesSinceFailure = Infinity;
   #backoffUntil = 0;
+  #completedBytes = 0;
+  /** The speed at which responses were completed during the latest request. */
+  #bytesPerMs = 0;
   readonly #limiter = new Limiter(() => Math.floor(this.#slots) * SHARES_PER_SLOT);
 
   constructor(options: SchedulerOptions) {
     this.#options = options;
-    this.concurrency = options.concurrency ?? INITIAL_SLOTS;
+    this.concurrency = options.concurrency ?? DEFAULT_SLOTS;
     this.#slots = this.concurrency;
   }
 
@@ -67,7 +70,7 @@ export class AttachmentScheduler {
    * @param expectedBytes - The size of the response. By default, it occupies a whole slot.
    * @throws The error of the last try.
    */
-  run<T>(request: (hasTimedOut: boolean) => Promise<T>, expectedBytes = Infinity): Promise<T> {
+  run<T>(request: (hasTimedOut: boolean) => Promise<T>, expectedBytes?: number): Promise<T> {
     const { signal, log } = this.#options;
     const getWeight = () => this.#sharesFor(expectedBytes);
     let hasTimedOut = false;
@@ -76,14 +79,11 @@ export class AttachmentScheduler {
     const tryRequest = async () => {
       release = await slot;
       await this.#waitForBackoff();
-      const startedAt = performance.now();
       try {
-        const result = await request(hasTimedOut);
-        this.#recordSuccess(getWeight() / SHARES_PER_SLOT, performance.now() - startedAt);
+        const result = await this.#measure(request(hasTimedOut), expectedBytes);
+        this.#recordSuccess();
         return result;
       } catch (error) {
-        // If the connection breaks while a body is read, the platform's error has no status.
-        markAsNetworkError(error);
         this.#successesSinceFailure = 0;
         hasTimedOut ||= isTimeout(error);
         throw error;
@@ -100,15 +100,23 @@ export class AttachmentScheduler {
     return withRetries(tryRequest, options).finally(() => void slot.then((free) => free()));
   }
 
-  /** Whether there may be more requests than {@link concurrency}. */
-  get #mayExpand(): boolean {
-    const isStable = this.#successesSinceFailure >= SUCCESSES_TO_RECOVER;
-    return isStable && this.#options.concurrency === undefined;
+  async #measure<T>(request: Promise<T>, expectedBytes = 0): Promise<T> {
+    const startedAt = performance.now();
+    const bytesBefore = this.#completedBytes;
+    const result = await request;
+    this.#completedBytes += expectedBytes;
+    const durationMs = Math.max(1, performance.now() - startedAt);
+    this.#bytesPerMs = (this.#completedBytes - bytesBefore) / durationMs;
+    return result;
   }
 
-  #sharesFor(expectedBytes: number): number {
-    if (!this.#mayExpand) return SHARES_PER_SLOT;
-    return Math.min(Math.ceil(expectedBytes / BYTES_PER_SHARE) || 1, SHARES_PER_SLOT);
+  #sharesFor(expectedBytes = Infinity): number {
+    const isStable = this.#successesSinceFailure >= SUCCESSES_BEFORE_SHARING;
+    if (!isStable || this.#options.concurrency !== undefined) return SHARES_PER_SLOT;
+    const backlogBytes = this.#bytesPerMs * MAX_BACKLOG_MS;
+    const slotBytes = Math.max(MIN_SLOT_BYTES, backlogBytes / this.concurrency);
+    const slots = Math.max(MIN_REQUEST_BYTES, expectedBytes) / slotBytes;
+    return slots < 1 ? Math.ceil(slots * SHARES_PER_SLOT) : SHARES_PER_SLOT;
   }
 
   /** @throws if the scheduler is aborted. */
@@ -120,14 +128,10 @@ export class AttachmentScheduler {
     throwIfAborted(signal);
   }
 
-  /** Unless the slots may expand, they return to {@link concurrency}, from below by one per round. */
-  #recordSuccess(usedSlots: number, durationMs: number): void {
+  /** Adds one slot for each round of responses. */
+  #recordSuccess(): void {
     this.#successesSinceFailure += 1;
-    if (this.#mayExpand && durationMs < QUICK_RESPONSE_MS) {
-      this.#slots = Math.min(MAX_SLOTS, this.#slots + usedSlots * GROWTH_PER_ROUND);
-    } else {
-      this.#slots = Math.min(this.concurrency, this.#slots + 1 / this.#slots);
-    }
+    this.#slots = Math.min(this.concurrency, this.#slots + 1 / this.#slots);
   }
 
   /** Halves the concurrency, and delays all requests. */

@@ -22,7 +22,6 @@ import {
   classifyError,
   isNetworkError,
   isTimeout,
-  markAsNetworkError,
   responseStatusOf,
   retryAfterOf,
 } from '../../http/retry-policy.js';
@@ -162,8 +161,6 @@ export class EngineRequest implements HostRequest {
     this.#request.end();
     if (!failed) return undefined;
     this.#request.abort();
-    // If the connection breaks while a body is read, the platform's error has no status.
-    markAsNetworkError(cause);
     const wasIntended = this.#options.signal.aborted || cause instanceof CutoffError;
     if (!wasIntended) this.#recordFailure(cause);
     return {

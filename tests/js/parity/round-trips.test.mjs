@@ -67,7 +67,7 @@ const WORKLOADS = {
   'hundreds of notes': { noteCount: 250 },
   'a handful of small attachments': { noteCount: 5, attachments: { perNote: 1, bytes: 2000 } },
   'hundreds of small attachments': { noteCount: 100, attachments: { perNote: 2, bytes: 2000 } },
-  'attachments of 100 kB': { noteCount: 40, attachments: { perNote: 1, bytes: 100_000 } },
+  'attachments of 100 kB': { noteCount: 100, attachments: { perNote: 1, bytes: 100_000 } },
   'one note with many attachments': { noteCount: 1, attachments: { perNote: 60, bytes: 2000 } },
   'edited notes with unchanged attachments': {
     noteCount: 30,

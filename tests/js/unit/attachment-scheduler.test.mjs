@@ -1,4 +1,4 @@
-// Tests how the attachment scheduler adapts its concurrency to response times and failures.
+// Tests how the attachment scheduler adapts its concurrency to the link and to failures.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -25,7 +25,7 @@ async function measurePeakConcurrency(scheduler, requestCount, responseMs = 100)
     await sleep(responseMs);
     inFlight -= 1;
   };
-  await Promise.all(Array.from({ length: requestCount }, () => scheduler.run(request, 1000)));
+  await Promise.all(Array.from({ length: requestCount }, () => scheduler.run(request, 5000)));
   return peakInFlight;
 }
 
@@ -46,15 +46,15 @@ test('small attachments stop sharing a slot after a failure, until enough succee
   const scheduler = createScheduler(t);
   assert.equal(await measurePeakConcurrency(scheduler, 100, SLOW_RESPONSE_MS), 32);
 
-  await assert.rejects(scheduler.run(() => Promise.reject({ status: 403 })));
+  await assert.rejects(scheduler.run(() => Promise.reject({ status: 410 })));
 
   assert.equal(await measurePeakConcurrency(scheduler, 10, SLOW_RESPONSE_MS), 4);
   assert.equal(await measurePeakConcurrency(scheduler, 100, SLOW_RESPONSE_MS), 32);
 });
 
-test('sends more requests at once only while responses are quick', async (t) => {
+test('sends more requests at once only while the link is fast', async (t) => {
   const scheduler = createScheduler(t);
-  assert.equal(await measurePeakConcurrency(scheduler, 500), 128);
+  assert.equal(await measurePeakConcurrency(scheduler, 500), 96);
 
   await measurePeakConcurrency(scheduler, 1, SLOW_RESPONSE_MS);
 
@@ -63,4 +63,11 @@ test('sends more requests at once only while responses are quick', async (t) => 
 
 test('never exceeds the concurrency option', async (t) => {
   assert.equal(await measurePeakConcurrency(createScheduler(t, 2), 100), 2);
+});
+
+test('does not take quick, tiny responses for a fast link', async (t) => {
+  const scheduler = createScheduler(t);
+  await Promise.all(Array.from({ length: 20 }, () => scheduler.run(() => sleep(100), 500)));
+
+  assert.equal(await measurePeakConcurrency(scheduler, 100, SLOW_RESPONSE_MS), 32);
 });
