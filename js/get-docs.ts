@@ -55,11 +55,7 @@ async function fetchAll(
   state: CancellationState,
 ): Promise<GetDocsResult> {
   const controller = createAbortController();
-  const options = {
-    batcher: createReadBatcher(context),
-    needsAllData: true,
-    signal: controller.signal,
-  };
+  const options = { batcher: createReadBatcher(context), signal: controller.signal };
   const result: GetDocsResult = { ok: true, docs: [] };
   try {
     const job = await new Downloader(context, options).enqueue(revisions);

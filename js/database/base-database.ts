@@ -4,15 +4,10 @@
 import type { OutageDetector } from '../http/outage-detector.js';
 import type { RetryOptions } from '../http/retry.js';
 import type { Log } from '../log.js';
-import { findUnreadableAttachments, keepsDataOfStubs } from '../pouchdb/attachment-storage.js';
+import { findUnreadableAttachments } from '../pouchdb/attachment-storage.js';
 import type { MethodName } from '../pouchdb/builtin-code.js';
 import type { ArgsOf, Method, PouchInstance } from '../pouchdb/internals.js';
-import {
-  bulkGetWithHistories,
-  isBuiltinMethod,
-  isWrapped,
-  withWrappers,
-} from '../pouchdb/wrappers.js';
+import { bulkGetWithHistories, isBuiltinMethod, withWrappers } from '../pouchdb/wrappers.js';
 import { isEmptyDatabase } from '../protocol/database-info.js';
 import { docsToLeaves, missingRevisionsOf, toRevsDiffRequest } from '../protocol/revisions.js';
 import type {
@@ -123,15 +118,6 @@ export abstract class BaseDatabase {
       this.log.ignoreFailureOf('Looking for lost attachments'),
     );
     return unreadable ?? [];
-  }
-
-  /**
-   * Whether an attachment that the database has may be written as a stub. PouchDB reads its data and
-   * writes it again, which the app's code expects to see.
-   */
-  get acceptsStubs(): boolean {
-    const hasOwnMethods = this.isUnmodified('bulkDocs') && this.isUnmodified('getAttachment');
-    return hasOwnMethods && !isWrapped(this.pouch, 'bulkDocs') && keepsDataOfStubs(this.pouch);
   }
 
   /** Like {@link createDiff}, for writes. Call the function through {@link wrapBulkDocs}. */

@@ -38,12 +38,11 @@ export function createPouchWrite(
 ): WriteFunction {
   const limits = isMainThread ? MAIN_THREAD_LIMITS : BACKGROUND_LIMITS;
   const batcher = new AdaptiveBatcher({ limits, server: undefined, stats, log });
-  return async (tally, { signal, downloadStubs }) => {
+  return async (tally, { signal, restoreAttachments }) => {
     const writeGroup = (docs: Doc[]) =>
       bulkDocs(docs).catch(async (error: unknown) => {
-        // 412 is `missing_stub`: the revision that had the attachment may have been compacted
-        // since.
-        if (!hasStatus(error, 412) || !(await downloadStubs?.(docs))) throw error;
+        // 412 is `missing_stub`: a stored leaf whose data is lost would become the winner.
+        if (!hasStatus(error, 412) || !(await restoreAttachments?.(docs))) throw error;
         return bulkDocs(docs);
       });
     const send = async (docs: Doc[]) => {

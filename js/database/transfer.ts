@@ -24,8 +24,8 @@ export interface TransferSettings {
 export interface WriteRequest {
   docs: Doc[];
   signal: AbortSignal;
-  /** Downloads the attachments that were left as stubs, and returns whether there were any. */
-  downloadStubs?: (docs: Doc[]) => Promise<boolean>;
+  /** Downloads the attachment data that the target has lost, and returns whether there was any. */
+  restoreAttachments?: (docs: Doc[]) => Promise<boolean>;
 }
 
 /** Writes the unresolved documents of a tally. Returns the error that has ended it early, if any. */

@@ -25,8 +25,6 @@ export interface DownloaderOptions {
   batcher: AdaptiveBatcher;
   /** Nothing was ever written to the target, so it is not searched for attachments. */
   isTargetEmpty?: boolean;
-  /** Include the data of attachments that the target has, instead of stubs. */
-  needsAllData?: boolean;
   /** Aborts all requests. The downloader holds WebAssembly memory until then. */
   signal: AbortSignal;
 }
@@ -44,12 +42,12 @@ export class Downloader {
   /** Starts to load the engine, so that it is ready when the first changes have been read. */
   constructor(context: FetcherContext, options: DownloaderOptions) {
     const { source, target } = context;
-    const { batcher, signal, isTargetEmpty = false, needsAllData = false } = options;
+    const { batcher, signal, isTargetEmpty = false } = options;
     const mayReuseAttachments = () => source.isRemote && !target.isRemote && !this.#isTargetEmpty;
     this.#isTargetEmpty = isTargetEmpty;
     this.#options = { ...context, batcher, signal, mayReuseAttachments };
     this.#simpleFetcher = new SimpleFetcher(this.#options);
-    this.#completer = new AttachmentCompleter({ ...this.#options, needsAllData });
+    this.#completer = new AttachmentCompleter(this.#options);
     this.#engineFetcher = this.#tryCreateEngineFetcher();
   }
 
@@ -74,7 +72,7 @@ export class Downloader {
   }
 
   /** See {@link restoreAttachments}. */
-  downloadStubs(docs: Doc[]): Promise<boolean> {
+  restoreAttachments(docs: Doc[]): Promise<boolean> {
     return restoreAttachments(this.#options.target, docs, this.#completer);
   }
 

@@ -88,8 +88,8 @@ export class Batch {
   async write(docs: Doc[]): Promise<BatchWriteResult> {
     const { stages, downloader, signal } = this.#params;
     const { isAssumed } = await this.#params.diff;
-    const downloadStubs = (docsWithStubs: Doc[]) => downloader.downloadStubs(docsWithStubs);
-    const rawResult = await stages.writer.write({ docs, signal, downloadStubs });
+    const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
+    const rawResult = await stages.writer.write({ docs, signal, restoreAttachments });
     const result = isAssumed ? await this.#ignoreErrorsOfPresentDocs(docs, rawResult) : rawResult;
 
     // As in PouchDB, a denied document is reported to the app, and is not retried.

@@ -1,9 +1,7 @@
 // How PouchDB's local adapters (7.3 to 9.0) store attachment data, and where they lose it.
 //
-// - The LevelDB-based adapters and `idb` record a reference for every revision that is written, and
-//   reject a stub whose data they lack.
-// - `idb` checks for the data before it writes any revision. If it compacts one revision of a
-//   document, it can delete data that a later one in the same call refers to.
+// - `idb` does not store data again that it has. If it compacts one revision of a document, it can
+//   delete data that a later one in the same call refers to.
 // - `indexeddb` only records references for the winning revision, so a compaction can delete the
 //   data of another leaf. It then rejects every write after which that leaf would win.
 // - Both IndexedDB adapters throw in an event handler if they cannot find the data, so that
@@ -14,7 +12,7 @@ import type { Attachment, Doc } from '../protocol/types.js';
 import { getProperty, isRecord } from '../util/guards.js';
 import { openExisting, promisifyRequest, usesIndexedDb } from './indexed-db.js';
 import type { PouchInstance } from './internals.js';
-import { compactsOnWrite, LEVEL_ADAPTERS } from './level-changes.js';
+import { compactsOnWrite } from './level-changes.js';
 
 /** The object store of `idb` that holds attachment data by digest. */
 const IDB_ATTACHMENT_STORE = 'attach-store';
@@ -29,11 +27,6 @@ interface DocRecord {
   revs: Record<string, { data: Pick<Doc, '_attachments'> }>;
   /** By digest. */
   attachments: Record<string, Attachment & { revs: Record<string, boolean> }>;
-}
-
-/** Whether the adapter is known to keep the data that a stub in a new revision refers to. */
-export function keepsDataOfStubs({ adapter }: PouchInstance): boolean {
-  return adapter === 'idb' || LEVEL_ADAPTERS.includes(adapter);
 }
 
 /** Divides revisions into consecutive groups, each of which can be written with one call. */

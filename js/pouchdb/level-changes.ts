@@ -5,7 +5,7 @@
 // throws an uncaught TypeError.
 import type { AdapterChanges, AdapterChangesOptions, PouchInstance } from './internals.js';
 
-export const LEVEL_ADAPTERS = ['leveldb', 'memory', 'localstorage'];
+const LEVEL_ADAPTERS = ['leveldb', 'memory', 'localstorage'];
 
 const guardedInstances = new WeakSet<PouchInstance>();
 

@@ -17,7 +17,7 @@ import { BulkDownloader } from './bulk-download.js';
 import { AttachmentDownload } from './download.js';
 import { attachmentKey, lackingAttachments, type ReceivedAttachments } from './received.js';
 import { AttachmentScheduler } from './scheduler.js';
-import { keepAsStub, readAttachment, setAttachmentData, tryToReuse } from './stubs.js';
+import { readAttachment, setAttachmentData, tryToReuse } from './stubs.js';
 
 /**
  * If more documents in a row use up their retries, the server is assumed to fail for all of them.
@@ -26,11 +26,6 @@ const MAX_CONSECUTIVE_FAILURES = 10;
 
 /** Documents that are looked up in the target at once. */
 const MAX_CONCURRENT_LOOKUPS = 20;
-
-export interface CompleterOptions extends FetcherOptions {
-  /** Include the data of attachments that the target has, instead of stubs. */
-  needsAllData: boolean;
-}
 
 export interface CompletionResult {
   /** The documents that can be written, in their original order. */
@@ -41,13 +36,13 @@ export interface CompletionResult {
 }
 
 export class AttachmentCompleter {
-  readonly #options: CompleterOptions;
+  readonly #options: FetcherOptions;
   readonly #scheduler: AttachmentScheduler;
   #bulkDownloader: BulkDownloader | undefined;
-  /** Attachments that the target has, and that must not be read from the source. */
+  /** Attachments whose data was copied from the target. */
   readonly #reused = new WeakSet<Attachment>();
 
-  constructor(options: CompleterOptions) {
+  constructor(options: FetcherOptions) {
     const { pluginOptions, signal, stats, log } = options;
     const { concurrency } = pluginOptions;
     this.#options = options;
@@ -71,9 +66,8 @@ export class AttachmentCompleter {
     return this.#readRemaining(docs, received);
   }
 
-  /** Like {@link complete}, for attachments that the target has turned out to lack. */
+  /** Like {@link complete}, for attachments that the target is known to lack. */
   readFromSource(docs: Doc[]): Promise<CompletionResult> {
-    for (const [, stub] of docs.flatMap(attachmentsOf)) this.#reused.delete(stub);
     return this.#readRemaining(docs, new Map());
   }
 
@@ -84,20 +78,16 @@ export class AttachmentCompleter {
 
   /** Completes the attachments that the target's winning revision has with the same name. */
   async #reuseFromTarget(doc: Doc, received: ReceivedAttachments): Promise<void> {
-    const { target, needsAllData } = this.#options;
+    const { target } = this.#options;
     const winner = await readWinner(target, doc._id);
     if (!winner) return;
     for (const [name, stub] of lackingAttachments(doc, received)) {
       const existing = winner._attachments?.[name];
       // Only the digest shows that the bytes are equal. PouchDB keeps `revpos` after a rename.
       if (!existing?.digest || existing.digest !== stub.digest) continue;
-      if (target.acceptsStubs && !needsAllData) {
-        keepAsStub(stub, existing, doc._rev);
-      } else {
-        const data = await tryToReuse(target, winner, name);
-        if (!data) continue;
-        setAttachmentData(stub, data);
-      }
+      const data = await tryToReuse(target, winner, name);
+      if (!data) continue;
+      setAttachmentData(stub, data);
       this.#reused.add(stub);
     }
   }

@@ -2,7 +2,6 @@
 import type { Database } from '../../database/database.js';
 import type { PouchInstance } from '../../pouchdb/internals.js';
 import type { BinaryData } from '../../platform/binary.js';
-import { generationOf } from '../../protocol/revisions.js';
 import type { Attachment, Doc } from '../../protocol/types.js';
 
 /** Returns the size that the stubs declare, in bytes. */
@@ -15,15 +14,6 @@ export function setAttachmentData(attachment: Attachment, data: BinaryData | str
   delete attachment.stub;
   delete attachment.length;
   attachment.data = data;
-}
-
-/** Makes a stub of the revision `rev` refer to data that the target already has. */
-export function keepAsStub(stub: Attachment, existing: Attachment, rev: string): void {
-  delete stub.data;
-  stub.stub = true;
-  stub.length = existing.length;
-  // The built-in replicator writes the data again, for which PouchDB sets `revpos` to this.
-  stub.revpos = generationOf(rev);
 }
 
 /**

@@ -373,7 +373,7 @@ test('waits for a slow multipart response, but retries a stalled one', async (t)
   assert.ok(replication.fastSync.stats.retries >= 1);
 });
 
-test('downloads an unchanged attachment if the target drops its copy before the write', async (t) => {
+test('keeps an unchanged attachment if the target drops its copy before the write', async (t) => {
   const { couch, database, url } = await setupServer(t);
   const _attachments = {
     a: { content_type: 'image/png', data: Buffer.alloc(9000, 'x').toString('base64'), revpos: 1 },
@@ -405,13 +405,14 @@ test('downloads an unchanged attachment if the target drops its copy before the 
 
   assert.equal(error, undefined);
   assert.deepEqual([result.docs_written, result.doc_write_failures], [5, 0]);
-  assert.equal(couch.countRequests(/GET \/db\/doc\/a\?rev=2-/), 1, 'the attachment is downloaded');
+  assert.equal(couch.countRequests(/GET \/db\/doc\/a/), 0, 'the attachment is not downloaded');
   const storedDoc = await db.get('doc', { rev: rev2, attachments: true });
   assert.equal(storedDoc._attachments.a.data, _attachments.a.data);
 });
 
 /** @type {Record<string, (t: import('node:test').TestContext) => any>} */
-const TARGETS_THAT_NEED_DATA = {
+const TARGETS = {
+  'the memory adapter': (t) => createLocalDb(t, withWasm),
   'an unknown adapter': (t) => {
     withWasm.adapter('third-party', withWasm.adapters.memory, false);
     return createLocalDb(t, withWasm, { adapter: 'third-party' });
@@ -423,7 +424,7 @@ const TARGETS_THAT_NEED_DATA = {
   },
 };
 
-for (const [description, createTarget] of Object.entries(TARGETS_THAT_NEED_DATA)) {
+for (const [description, createTarget] of Object.entries(TARGETS)) {
   test(`passes the data of an unchanged attachment to ${description}, without a download`, async (t) => {
     const { couch, database, url } = await setupServer(t, { docs: makeDocsWithAttachments(2) });
     const db = createTarget(t);

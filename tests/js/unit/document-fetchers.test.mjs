@@ -108,7 +108,7 @@ async function startJobWithoutEngine(options, revisions) {
   fetcher.enqueue(revisions);
   return new FetchJob(revisions.length, {
     context: options,
-    completer: new AttachmentCompleter({ ...withBatcher(options), needsAllData: false }),
+    completer: new AttachmentCompleter(withBatcher(options)),
     fetchNext: (maxCount, waitForAll) => fetcher.next(maxCount, waitForAll),
   });
 }
