@@ -2,7 +2,7 @@
 //
 // For a server, the engine plans the requests. If it is unavailable or gives up on any entry, the
 // whole list goes to `db.bulkGet()`, so that errors and their handling are PouchDB's own.
-import { closeDatabase, openDatabase } from './database/database.js';
+import { openDatabase } from './database/database.js';
 import type { HttpDatabase } from './database/http-database.js';
 import { loadEngine } from './download/engine/load-engine.js';
 import { isWrongPassword } from './errors.js';
@@ -45,7 +45,7 @@ async function tryEngine(
     if (isWrongPassword(error)) throw error;
     return undefined;
   } finally {
-    closeDatabase(database);
+    database.close();
   }
 }
 

@@ -1,5 +1,5 @@
 // Implements `getDocs()`, which fetches documents without a replication. index.ts documents it.
-import { closeDatabase, openDatabase } from './database/database.js';
+import { openDatabase } from './database/database.js';
 import { RestartRequiredError } from './errors.js';
 import { Downloader } from './download/downloader.js';
 import { createReadBatcher } from './download/simple/revision-reader.js';
@@ -44,8 +44,8 @@ export async function getDocs(
     // The engine has become unusable. The next fetcher works without it.
     return await fetchAll(context, revisions, state);
   } finally {
-    closeDatabase(source);
-    closeDatabase(target);
+    source.close();
+    target.close();
   }
 }
 

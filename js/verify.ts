@@ -1,6 +1,6 @@
 // Implements `verify()`, which finds the exact difference between a local and a remote database.
 // index.ts documents it.
-import { closeDatabase, openDatabase } from './database/database.js';
+import { openDatabase } from './database/database.js';
 import { PouchDatabase } from './database/pouch-database.js';
 import { hasWriteQuorum } from './database/write-quorum.js';
 import { Log } from './log.js';
@@ -58,7 +58,7 @@ export async function verify(
   try {
     return await rejectOnAbort(signal, compareBothWays);
   } finally {
-    closeDatabase(remoteState.remote);
+    remoteState.remote.close();
   }
 }
 

@@ -53,6 +53,37 @@ export abstract class BaseDatabase {
     return isBuiltinMethod(this.pouch, name);
   }
 
+  /** Aborts the plugin's own requests. The app's instance stays open. */
+  close(): void {}
+
+  /** Aborts the plugin's own requests and forgets their results, because the network has changed. */
+  resetConnections(): void {}
+
+  /** @throws if the app has closed its instance, which the plugin's own requests would not notice. */
+  assertOpen(): void {}
+
+  /** If the plugin's own requests bypass PouchDB's setup of the instance, runs it after them. */
+  scheduleSetup(): void {}
+
+  /** Resolves when that setup, if one is running, has ended or timed out. */
+  async waitForSetup(): Promise<void> {}
+
+  /** Prepares the connection, so that the first read of documents is faster. */
+  prepareReads(): void {}
+
+  /** Rewrites an error of the plugin's own requests in place, before the app sees it. */
+  async explainError(_error: unknown): Promise<void> {}
+
+  /** Whether a page of the feed may be larger than PouchDB's. A server may have limits. */
+  get acceptsLargeReads(): boolean {
+    return !this.isRemote;
+  }
+
+  /** The same for a diff and a write. */
+  get acceptsLargeWrites(): boolean {
+    return !this.isRemote;
+  }
+
   abstract id(): Promise<string>;
   abstract info(): Promise<DatabaseInfo>;
   abstract isCouchDB(): Promise<boolean>;

@@ -18,7 +18,7 @@ export interface OpenOptions {
   stallTimeoutMs?: number;
 }
 
-/** Sends no request. Pass the result to {@link closeDatabase} when it is no longer needed. */
+/** Sends no request. Close the result when it is no longer needed. */
 export async function openDatabase(pouch: PouchInstance, options: OpenOptions): Promise<Database> {
   const { stats, log, stallTimeoutMs = DEFAULT_STALL_TIMEOUT_MS } = options;
   const origin = getHttpOrigin(pouch);
@@ -27,19 +27,9 @@ export async function openDatabase(pouch: PouchInstance, options: OpenOptions): 
   return new HttpDatabase({ pouch, origin, endpoint, stallTimeoutMs, stats, log });
 }
 
-/** Aborts the plugin's requests to a database. The app's instance stays open. */
-export function closeDatabase(database: Database): void {
-  database.serverFor()?.close();
-}
-
 /** Whether the database is on this device. A {@link PouchDatabase} may be remote too. */
 export function isLocal(database: Database): database is PouchDatabase & { isRemote: false } {
   return !database.isRemote;
-}
-
-/** Narrows a list of databases to those that the plugin sends requests to. */
-export function httpDatabasesOf(...databases: Database[]): HttpDatabase[] {
-  return databases.flatMap((database) => database.serverFor() ?? []);
 }
 
 export function hasRevisionTrees(database: Database): database is PouchDatabase {

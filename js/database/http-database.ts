@@ -162,8 +162,7 @@ export class HttpDatabase extends BaseDatabase {
     return this.#transport;
   }
 
-  /** Aborts all requests and forgets their results, because the network has changed. */
-  resetConnections(): void {
+  override resetConnections(): void {
     markConnectionsStale(this.baseUrl);
     this.#client.resetConnections();
     this.forgetInfo();
@@ -172,7 +171,7 @@ export class HttpDatabase extends BaseDatabase {
   }
 
   /** Aborts all requests. A checkpoint that is being written gets a few more seconds. */
-  close(): void {
+  override close(): void {
     this.#setup?.close();
     this.#client.close();
   }
@@ -190,6 +189,15 @@ export class HttpDatabase extends BaseDatabase {
     return methods.every((name) => this.isUnmodified(name)) ? this : undefined;
   }
 
+  /** The plugin splits a request that is too large, but only if it sends that request itself. */
+  override get acceptsLargeReads(): boolean {
+    return this.isUnmodified('changes');
+  }
+
+  override get acceptsLargeWrites(): boolean {
+    return this.isUnmodified('revsDiff') && this.isUnmodified('bulkDocs');
+  }
+
   /** Whether the app has replaced or wrapped `changes`, and so may hide or transform rows. */
   get hasCustomFeed(): boolean {
     return !this.isUnmodified('changes') || isWrapped(this.pouch, 'changes');
@@ -198,19 +206,18 @@ export class HttpDatabase extends BaseDatabase {
   /**
    * @throws The same error as PouchDB's methods (`adapterFun` in pouchdb-utils) after `close()`.
    */
-  assertOpen(): void {
+  override assertOpen(): void {
     if (this.pouch._closed) throw new Error('database is closed');
   }
 
   /** Runs PouchDB's setup of the app's instance as soon as a request to the database succeeds. */
-  scheduleSetup(): void {
+  override scheduleSetup(): void {
     const runSetup = () =>
       this.isUnmodified('fetch') ? runSetupOnly(this.pouch) : this.pouch.info();
     this.#setup = new HttpSetup(runSetup, this.stallTimeoutMs, this.log);
   }
 
-  /** Resolves when that setup, if one is running, has ended or timed out. */
-  async waitForSetup(): Promise<void> {
+  override async waitForSetup(): Promise<void> {
     await this.#setup?.settled();
   }
 
@@ -306,7 +313,7 @@ export class HttpDatabase extends BaseDatabase {
    * Sends an empty `_bulk_get`, so that the browser has cached the CORS preflight when the first
    * documents are requested. Does nothing if no preflight is needed.
    */
-  primeBulkGetPreflight(): void {
+  override prepareReads(): void {
     if (isNodeBuild() || !globals.origin || originOf(this.baseUrl) === globals.origin) return;
     const operation = 'Priming the preflight cache';
     this.postJson(ONE_REPLICA_BULK_GET_PATH, '{"docs":[]}', {
@@ -601,7 +608,7 @@ export class HttpDatabase extends BaseDatabase {
    * Rewrites an error in place before the app sees it. It removes parts of a password that PouchDB
    * has misparsed, and in a browser it adds why the server cannot be reached.
    */
-  async explainError(error: unknown): Promise<void> {
+  override async explainError(error: unknown): Promise<void> {
     if (!isRecord(error)) return;
     const { usesGlobalFetch, hasResponded, isUnreachable } = this.#transport;
     // Neither an error of the app's `fetch` nor that of a broken body says what it is.

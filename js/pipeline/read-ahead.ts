@@ -17,10 +17,7 @@ export function batchSizeOf({ source, target, options }: TransferContext): numbe
   if (batchSize !== undefined) return batchSize;
   // A batch of the plugin's own size would be larger than all that the app allows.
   if (batchesLimit < BUILTIN_BATCHES_LIMIT) return BUILTIN_BATCH_SIZE;
-  // The plugin cannot split a request that it does not send, and the server may have limits.
-  const canSplitReads = !source.isRemote || source.serverFor('changes');
-  const canSplitWrites = !target.isRemote || target.serverFor('revsDiff', 'bulkDocs');
-  return canSplitReads && canSplitWrites ? undefined : BUILTIN_BATCH_SIZE;
+  return source.acceptsLargeReads && target.acceptsLargeWrites ? undefined : BUILTIN_BATCH_SIZE;
 }
 
 /** Returns how many changes may wait behind the current batch. Their documents are prefetched. */

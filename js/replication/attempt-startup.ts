@@ -5,7 +5,6 @@
 // once. Nothing is written until the server's checkpoint has confirmed the guess. If the guess was
 // wrong, that pipeline is discarded. An attempt that has to wait for another tab makes no guess.
 import type { Interruption } from '../changes/http-reader.js';
-import { httpDatabasesOf } from '../database/database.js';
 import type { HttpDatabase } from '../database/http-database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import { loadCachedServer, type CachedServer } from '../database/server-cache.js';
@@ -162,7 +161,7 @@ export class AttemptStartup {
     const { source } = this.#direction.context;
     throwIfAborted(this.#options.signal);
     this.#speculative = this.#startPipeline(guess);
-    if (guess.knownServer?.isCouch) source.serverFor()?.primeBulkGetPreflight();
+    if (guess.knownServer?.isCouch) source.prepareReads();
   }
 
   /** Returns the speculative pipeline if the checkpoints agree with its guess. */
@@ -240,7 +239,7 @@ export class AttemptStartup {
     if (guess?.knownServer && !isResuming) await this.#ensureDatabasesExist();
     // Apps may delete the remote database once the replication is active. A late setup would
     // recreate it.
-    await Promise.all(httpDatabasesOf(source, target).map((database) => database.waitForSetup()));
+    await Promise.all([source.waitForSetup(), target.waitForSetup()]);
   }
 
   // Checkpoints
@@ -396,7 +395,7 @@ export class AttemptStartup {
         signal,
       });
       // This comes second, so that the request for the feed is among the first ones.
-      source.primeBulkGetPreflight();
+      source.prepareReads();
       const written = await transfer;
       if (!signal.aborted)
         replication.emit('first', { ids: Array.from(new Set(written.map(({ id }) => id))) });

@@ -1,7 +1,7 @@
 // One attempt of a replication: a pass over the changes feed, from a checkpoint until it completes,
 // fails or is cancelled. It runs the tasks of the state machine. attempt-startup.ts creates it.
 import type { ChangesPage } from '../changes/types.js';
-import { httpDatabasesOf, isLocal } from '../database/database.js';
+import { isLocal } from '../database/database.js';
 import { isDenial, RestartRequiredError, throwIfSet } from '../errors.js';
 import type { Batch, BatchWriteResult } from '../pipeline/batch.js';
 import type { Pipeline } from '../pipeline/pipeline.js';
@@ -153,8 +153,8 @@ export class Attempt implements PushAttempt {
 
   async #diff(): Promise<TaskResult> {
     const { source, target, stats } = this.#direction.context;
-    // The plugin's requests bypass the app's instance, so they would not notice that it was closed.
-    for (const database of httpDatabasesOf(source, target)) database.assertOpen();
+    source.assertOpen();
+    target.assertOpen();
     const batch = this.#currentBatch();
     const { changes } = batch.page;
     const diff = await batch.diff();

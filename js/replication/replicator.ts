@@ -1,6 +1,6 @@
 // Runs one direction of a replication. It passes inputs to the state machine, runs the effects that
 // it returns, and emits the events. It also owns the abort signal of the current attempt.
-import { httpDatabasesOf, isLocal } from '../database/database.js';
+import { isLocal } from '../database/database.js';
 import {
   DatabaseDeletedError,
   inspectError,
@@ -251,7 +251,7 @@ export class Replicator {
       local && inspectError(thrown).code === undefined ? await local.recoverFrom(thrown) : thrown;
     if (isKnownToBeDeleted(source.pouch) || isKnownToBeDeleted(target.pouch))
       error = new DatabaseDeletedError();
-    for (const database of httpDatabasesOf(source, target)) await database.explainError(error);
+    for (const database of [source, target]) await database.explainError(error);
     return error;
   }
 

@@ -1,12 +1,6 @@
 // Starts the replicators of one `replicate()` or `sync()` call, and owns what they share: the two
 // databases, the knowledge about the server, and the status.
-import {
-  closeDatabase,
-  httpDatabasesOf,
-  isLocal,
-  openDatabase,
-  type Database,
-} from '../database/database.js';
+import { isLocal, openDatabase, type Database } from '../database/database.js';
 import { Log } from '../log.js';
 import { onConnectivityChange, type ConnectivityChange } from '../platform/connectivity.js';
 import { getHttpOrigin } from '../pouchdb/builtin-code.js';
@@ -71,7 +65,7 @@ export async function startReplication(params: StartParams): Promise<void> {
     target === source ? openingFirst : openDatabase(target, options),
   ]);
   for (const pouch of [source, target]) warnIfOpenedUnseen(pouch, log);
-  for (const database of new Set(httpDatabasesOf(first, second))) {
+  for (const database of new Set([first, second])) {
     // An instance that was opened from a URL needs no setup, because the app cannot use it.
     if (databaseArgs.includes(database.pouch)) database.scheduleSetup();
   }
@@ -128,8 +122,8 @@ class ReplicationGroup {
 
   start(): void {
     const { directions } = this.#params;
-    for (const database of httpDatabasesOf(...this.#databases)) {
-      database.outages.setListener((error) => this.#status.setOutage(error));
+    for (const database of this.#databases) {
+      database.outages?.setListener((error) => this.#status.setOutage(error));
     }
     if (directions.some(({ options }) => isLive(options) || options.retry)) {
       this.#stopWatchingConnectivity = onConnectivityChange((change) =>
@@ -231,7 +225,7 @@ class ReplicationGroup {
 
   #onConnectivityChange({ isNewNetwork }: ConnectivityChange): void {
     if (isNewNetwork) {
-      for (const database of httpDatabasesOf(...this.#databases)) database.resetConnections();
+      for (const database of this.#databases) database.resetConnections();
     }
     for (const direction of this.#runningDirections)
       this.#replicators.get(direction)?.wakeUp(isNewNetwork);
@@ -252,7 +246,7 @@ class ReplicationGroup {
     this.#catchUpLock?.markStopped(this.#nameOf(direction));
     if (this.#runningDirections.size > 0) return;
     this.#stopWatchingConnectivity?.();
-    this.#databases.forEach(closeDatabase);
+    for (const database of this.#databases) database.close();
   }
 
   /** The direction that ends last waits for the local writes of both. */
