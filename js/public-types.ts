@@ -208,8 +208,6 @@ export interface Stats {
   docsWritten: number;
   /** The number of requests for documents that were retried. */
   retries: number;
-  /** The number of failed requests for documents, including those whose retry succeeded. */
-  failures: number;
   /**
    * The revisions, as `id@rev`, that were skipped because the feed listed them, but the source left
    * them out of its responses without an error. PouchDB skips those too.

@@ -10,7 +10,6 @@ export class StatsCollector {
   readonly #waitMs = { feed: 0, diff: 0, write: 0 };
   #bytesReceived = 0;
   #bytesSent = 0;
-  #failures = 0;
   #retries = 0;
   #docsWritten = 0;
   /** Revisions that the feed listed but the source no longer has, as `id@rev`. */
@@ -53,10 +52,6 @@ export class StatsCollector {
   get activity(): number {
     const processedCount = this.#changesBeforeBatch + this.#docsDoneInBatch;
     return processedCount + Math.floor(this.#bytesReceived / BYTES_PER_ACTIVITY);
-  }
-
-  recordFailedRequest(): void {
-    this.#failures += 1;
   }
 
   recordBytesReceived(byteCount: number): void {
@@ -131,7 +126,6 @@ export class StatsCollector {
       bytesSent: this.#bytesSent,
       docsWritten: this.#docsWritten,
       retries: this.#retries,
-      failures: this.#failures,
       goneRevisions: Array.from(this.#skippedRevisions),
       ms: { total: totalMs, ...this.#waitMs },
     };

@@ -1,7 +1,7 @@
 // A database on a server that PouchDB's own HTTP adapter is used for. The plugin sends the requests
 // itself, except for methods that the app has replaced.
 import { hasStatus, inspectError, requestError, statusError } from '../errors.js';
-import { CutoffError, parseJsonResponse, readText, responseError } from '../http/body.js';
+import { parseJsonResponse, readText, responseError } from '../http/body.js';
 import { HttpClient } from '../http/client.js';
 import { withIdleTimeout } from '../http/idle-timeout.js';
 import type { OutageDetector } from '../http/outage-detector.js';
@@ -255,7 +255,6 @@ export class HttpDatabase extends BaseDatabase {
       this.#stats.recordBytesReceived(text.length);
       return json;
     } catch (error) {
-      if (!(error instanceof CutoffError)) this.#stats.recordFailedRequest();
       // The database may have been deleted, and may be restored before the request is retried.
       if (isUpload && hasStatus(error, 404)) this.outages.recordInterruption();
       throw error;

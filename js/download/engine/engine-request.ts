@@ -174,7 +174,6 @@ export class EngineRequest implements HostRequest {
     const { source, stats } = this.#options;
     if (isTimeout(cause)) source.outages.recordInterruption();
     if (isNetworkError(cause)) source.outages.recordFailure();
-    stats.recordFailedRequest();
     stats.recordRetry();
     source.log.debug('A request of the engine failed', cause);
   }

@@ -334,7 +334,7 @@ test('resumes a failed push without resending stored documents', async (t) => {
   assert.equal(sentDocs.length, 300 - storedCount, 'only the remaining documents are sent');
 });
 
-test('counts failed writes, and fails if every write hangs', { timeout: 60_000 }, async (t) => {
+test('counts retried writes, and fails if every write hangs', { timeout: 60_000 }, async (t) => {
   const { couch, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
 
@@ -342,7 +342,7 @@ test('counts failed writes, and fails if every write hangs', { timeout: 60_000 }
   couch.faults.add({ when: BULK_DOCS, times: 2, action: faults.status(503) });
   const push = db.replicate.to(url);
   await push;
-  assert.equal(push.fastSync.stats.failures, 2);
+  assert.equal(push.fastSync.stats.retries, 2);
 
   await db.bulkDocs(makeDocs(20, 100));
   couch.faults.add({ when: BULK_DOCS, times: Infinity, action: faults.hang() });

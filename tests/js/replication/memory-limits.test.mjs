@@ -102,7 +102,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
         makeDocs(DOC_COUNT).map(({ _id }) => _id),
       );
       assert.ok(held.peak > 0 && held.peak <= MAX_HELD_DOCS, `${held.peak} documents were held`);
-      assert.equal(pull.fastSync.stats.failures, 0);
+      assert.equal(pull.fastSync.stats.retries, 0);
     });
   }
 

@@ -401,7 +401,7 @@ for (const [variant, startJob] of Object.entries({
       const { docs, failed } = await fetchAll(options, listLeaves(database));
 
       assert.deepEqual([docs.length, failed], [3, []]);
-      assert.ok(options.stats.snapshot().failures > 0);
+      assert.ok(options.stats.snapshot().retries > 0);
     });
 
     test('rejects pending calls and sends no more requests after an abort', async (t) => {
