@@ -21,10 +21,11 @@ const BROWSER_TIMEOUT_MS = 120_000;
 const NODE_TIMEOUT_MS = 1_200_000;
 
 const CHROMIUM_FLAGS = [
-  '--no-sandbox',
   '--disable-gpu',
   '--disable-quic',
   '--disable-component-update',
+  // Chromium's sandbox does not run as root.
+  ...(process.getuid?.() === 0 ? ['--no-sandbox'] : []),
 ];
 
 const PAGE_HTML = `<!doctype html>
