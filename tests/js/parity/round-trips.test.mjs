@@ -63,11 +63,13 @@ const SOURCES = {
 
 /** @type {Record<string, Workload>} */
 const WORKLOADS = {
+  'an empty database': { noteCount: 0 },
   'a handful of notes': { noteCount: 5 },
   'hundreds of notes': { noteCount: 250 },
   'a handful of small attachments': { noteCount: 5, attachments: { perNote: 1, bytes: 2000 } },
   'hundreds of small attachments': { noteCount: 100, attachments: { perNote: 2, bytes: 2000 } },
   'attachments of 100 kB': { noteCount: 100, attachments: { perNote: 1, bytes: 100_000 } },
+  'photos of 2 MB': { noteCount: 5, attachments: { perNote: 1, bytes: 2_000_000 } },
   'one note with many attachments': { noteCount: 1, attachments: { perNote: 60, bytes: 2000 } },
   'edited notes with unchanged attachments': {
     noteCount: 30,
