@@ -43,10 +43,7 @@ pub enum RevisionResult {
     /// The document arrived and needs no further request. With `latest`, there may be several.
     Found,
     /// The document arrived with attachment stubs.
-    FoundWithStubs {
-        /// Total size of the attachments.
-        attachment_bytes: u64,
-    },
+    FoundWithStubs(StubSizes),
     /// The source, or the replica that responded, does not have the revision.
     Missing,
     /// The source returned an error other than "not found" for the revision.
@@ -56,6 +53,17 @@ pub enum RevisionResult {
 impl RevisionResult {
     /// Returns `true` if the result holds a document.
     pub fn is_found(self) -> bool {
-        matches!(self, Self::Found | Self::FoundWithStubs { .. })
+        matches!(self, Self::Found | Self::FoundWithStubs(_))
     }
+}
+
+/// Describes a document whose attachments are stubs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StubSizes {
+    /// Size of the document without the data of its attachments.
+    pub doc_bytes: u64,
+    /// Number of attachments.
+    pub attachment_count: u32,
+    /// Total size of the attachments.
+    pub attachment_bytes: u64,
 }

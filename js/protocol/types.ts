@@ -81,8 +81,6 @@ export interface BulkGetEntry {
   readonly id: string;
   /** Only the exported `bulkGet` may omit this. */
   readonly rev?: string;
-  /** Attachments that have not changed since one of these revisions are returned as stubs. */
-  atts_since?: string[];
 }
 
 /**

@@ -3,8 +3,18 @@
 use super::Planner;
 use super::queue::{AttemptFailure, FetchMode};
 use crate::error::ErrorClass;
-use crate::request::{RequestId, RevisionIndex, RevisionResult};
+use crate::request::{RequestId, RevisionIndex, RevisionResult, StubSizes};
 use crate::time::Timestamp;
+
+/// Above this average size in bytes, the attachments of a document are left to the host. A GET adds
+/// little to their transfer, and parallel GETs are faster if each connection has a speed limit.
+const MAX_MULTIPART_ATTACHMENT_BYTES: u64 = 256 * 1024;
+
+/// What a GET is worth in bytes: its headers, and its share of a round trip on a slow link.
+const GET_COST_BYTES: u64 = 2_000;
+
+/// A document is cheap to repeat if its attachments are this many times larger.
+const MIN_ATTACHMENT_TO_DOC_RATIO: u64 = 8;
 
 impl Planner {
     /// Reports that `bytes` more bytes of a response body have arrived. Does nothing if the
@@ -78,13 +88,15 @@ impl Planner {
         match result {
             // The host downloads the attachments that the response lacks.
             _ if mode == FetchMode::WithAttachments => self.queue.mark_ready(index, doc_bytes),
-            RevisionResult::FoundWithStubs { attachment_bytes } if mode == FetchMode::Exact => {
+            RevisionResult::FoundWithStubs(sizes)
+                if mode == FetchMode::Exact && is_worth_multipart(sizes) =>
+            {
                 self.queue
-                    .requeue_with_attachments(index, doc_bytes, attachment_bytes);
+                    .requeue_with_attachments(index, doc_bytes, sizes.attachment_bytes);
             }
             // A revision that was found with `latest` keeps its stubs. A multipart request for it
             // would miss it again.
-            RevisionResult::Found | RevisionResult::FoundWithStubs { .. } => {
+            RevisionResult::Found | RevisionResult::FoundWithStubs(_) => {
                 self.queue.mark_ready(index, doc_bytes);
             }
             RevisionResult::Missing if mode == FetchMode::Latest => self.queue.mark_missing(index),
@@ -96,4 +108,14 @@ impl Planner {
             }
         }
     }
+}
+
+/// A multipart response saves GETs, but repeats the document, and proxies do not compress it.
+fn is_worth_multipart(sizes: StubSizes) -> bool {
+    let get_count = u64::from(sizes.attachment_count);
+    if sizes.attachment_bytes > get_count * MAX_MULTIPART_ATTACHMENT_BYTES {
+        return false;
+    }
+    sizes.doc_bytes <= get_count * GET_COST_BYTES
+        || sizes.doc_bytes <= sizes.attachment_bytes / MIN_ATTACHMENT_TO_DOC_RATIO
 }

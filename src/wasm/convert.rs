@@ -10,13 +10,13 @@ use js_sys::Array;
 use serde::Serialize;
 use wasm_bindgen::prelude::*;
 
-use super::host::{EngineConfig, HostFailure};
+use super::host::{EngineConfig, HostFailure, Stubs};
 use super::http::bulk_get_path;
 use crate::config::Config;
 use crate::error::{ErrorClass, Failure};
 use crate::multipart::AttachmentHeaders;
 use crate::planner::CompletedBatch;
-use crate::request::{Request, RevisionIndex, RevisionResult};
+use crate::request::{Request, RevisionIndex, RevisionResult, StubSizes};
 use crate::time::Timestamp;
 
 pub(super) fn config_from_js(config: &EngineConfig) -> Config {
@@ -59,10 +59,13 @@ pub(super) fn results_from_js(results: &JsValue) -> Vec<RevisionResult> {
 }
 
 fn result_from_js(result: JsValue) -> RevisionResult {
-    if let Some(bytes) = result.as_f64() {
-        return RevisionResult::FoundWithStubs {
-            attachment_bytes: bytes as u64,
-        };
+    if result.is_object() {
+        let stubs: Stubs = result.unchecked_into();
+        return RevisionResult::FoundWithStubs(StubSizes {
+            doc_bytes: stubs.doc_bytes() as u64,
+            attachment_count: stubs.count(),
+            attachment_bytes: stubs.bytes() as u64,
+        });
     }
     match result.as_string().as_deref() {
         Some("found") => RevisionResult::Found,

@@ -94,3 +94,15 @@ js_properties! {
         retry_after_ms as retryAfterMs: Option<f64> as "number | undefined";
     }
 }
+
+js_properties! {
+    /// The attachment stubs of a document, if the host needs the data of all of them.
+    interface Stubs {
+        /// The number of attachments.
+        count as count: u32 as "number";
+        /// Their total size in bytes.
+        bytes as bytes: f64 as "number";
+        /// The size of the document without their data, in bytes.
+        doc_bytes as docBytes: f64 as "number";
+    }
+}

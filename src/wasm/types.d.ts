@@ -22,11 +22,11 @@ export interface PlannedRequest {
  * The result for one revision of a request.
  *
  * - `found`: the document has arrived, and needs no further request.
- * - A number: the document has arrived with stubs for attachments of this total size in bytes.
+ * - An object: the document has arrived with these stubs.
  * - `missing`: the source does not have the revision.
  * - `error`: the source has returned another error for the revision.
  */
-export type RevisionResult = 'found' | number | 'missing' | 'error';
+export type RevisionResult = 'found' | Stubs | 'missing' | 'error';
 
 /** Consecutive revisions that the engine has finished, starting after the previous batch. */
 export interface CompletedBatch {

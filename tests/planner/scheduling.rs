@@ -5,14 +5,16 @@ use std::time::Duration;
 use pouchdb_fast_sync::config::{Config, ServerType};
 use pouchdb_fast_sync::error::ErrorClass;
 use pouchdb_fast_sync::planner::Planner;
-use pouchdb_fast_sync::request::RevisionResult;
+use pouchdb_fast_sync::request::{RevisionResult, StubSizes};
 use pouchdb_fast_sync::time::Timestamp;
 
 use crate::support::Harness;
 
-const FOUND_WITH_STUBS: RevisionResult = RevisionResult::FoundWithStubs {
+const FOUND_WITH_STUBS: RevisionResult = RevisionResult::FoundWithStubs(StubSizes {
+    doc_bytes: 100,
+    attachment_count: 1,
     attachment_bytes: 5_000,
-};
+});
 
 #[test]
 fn sends_no_request_before_the_server_type_is_known() {
@@ -86,6 +88,33 @@ fn delivers_stubs_without_a_second_request_if_multipart_is_not_allowed() {
     harness.respond_with(&request, 100, |_| FOUND_WITH_STUBS);
     assert_eq!(harness.planner.buffered_bytes(), 300);
     assert_delivers_without_request(&mut harness, 3);
+}
+
+#[test]
+fn requests_multipart_only_if_that_is_cheaper_than_gets() {
+    for (doc_bytes, attachment_count, attachment_bytes, is_requested) in [
+        (1_000, 1, 2_000, true),
+        (20_000, 1, 2_000, false),
+        (20_000, 1, 200_000, true),
+        (20_000, 100, 2_000, true),
+        (1_000, 1, 2_000_000, false),
+        (1_000, 10, 2_000_000, true),
+    ] {
+        let mut harness = Harness::new(Config::default(), 1);
+        let request = harness.expect_one_request();
+        let result = RevisionResult::FoundWithStubs(StubSizes {
+            doc_bytes,
+            attachment_count,
+            attachment_bytes,
+        });
+        harness.respond_with(&request, doc_bytes, |_| result);
+        let next_request = harness.wait_for_request();
+        assert_eq!(
+            next_request.is_some(),
+            is_requested,
+            "{doc_bytes} bytes, {result:?}"
+        );
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! A simulated CouchDB and network, reduced to what the planner can observe.
 
 use pouchdb_fast_sync::error::{ErrorClass, Failure};
-use pouchdb_fast_sync::request::{Request, RevisionIndex, RevisionResult};
+use pouchdb_fast_sync::request::{Request, RevisionIndex, RevisionResult, StubSizes};
 
 use crate::rng::Rng;
 
@@ -101,9 +101,11 @@ impl Server {
                 RevisionKind::Missing => RevisionResult::Missing,
                 RevisionKind::Superseded if !params.latest => RevisionResult::Missing,
                 RevisionKind::WithAttachments if params.multipart => RevisionResult::Found,
-                RevisionKind::WithAttachments => RevisionResult::FoundWithStubs {
+                RevisionKind::WithAttachments => RevisionResult::FoundWithStubs(StubSizes {
+                    doc_bytes: 100,
+                    attachment_count: 1,
                     attachment_bytes: 5_000,
-                },
+                }),
                 RevisionKind::Unreadable | RevisionKind::Rejected => RevisionResult::Error,
                 RevisionKind::Plain | RevisionKind::Superseded => RevisionResult::Found,
             })

@@ -86,7 +86,7 @@ function createContent(
   };
   return {
     path: `_bulk_get${toQueryString(query)}`,
-    getEntries: () => indexes.flatMap((index) => query.docs[index] ?? []),
+    entries: indexes.flatMap((index) => query.docs[index] ?? []),
     storeResults,
   };
 }

@@ -2,11 +2,13 @@
 //
 // The engine plans the requests, and gives up on revisions that keep failing. It identifies a
 // revision by its index in the order of queueing. This class holds the IDs and the documents.
-import type { PlannedRequest, RevisionResult } from '../../../pkg/engine.js';
+import type { PlannedRequest, RevisionResult, Stubs } from '../../../pkg/engine.js';
 import type { HttpDatabase } from '../../database/http-database.js';
 import { matchOneToOne, type RevisionOutcome } from '../../protocol/bulk-get.js';
 import { attachmentsOf } from '../../protocol/revisions.js';
-import type { BulkGetEntry, Doc, RevisionRef } from '../../protocol/types.js';
+import type { Doc, RevisionRef } from '../../protocol/types.js';
+import { isRecord } from '../../util/guards.js';
+import { totalJsonLength } from '../../util/json.js';
 import { addReceived, receiveInline, type ReceivedAttachments } from '../attachments/received.js';
 import { totalStubBytes } from '../attachments/stubs.js';
 import type { FetcherOptions, StubResult } from '../types.js';
@@ -102,14 +104,14 @@ export class EngineFetcher {
     return {
       path: plan.path,
       maxBytes: revisions.length > 1 && !plan.multipart ? plan.maxResponseBytes : undefined,
-      getEntries: () => (plan.multipart ? this.#withAttsSince(revisions) : revisions),
-      storeResults(results, isComplete) {
+      entries: revisions,
+      storeResults: (results, isComplete) => {
         const end = isComplete ? revisions.length : resultCount + results.length;
         const outcomes = matchOneToOne(results, revisions.slice(resultCount, end), plan.latest);
         const matched = requested.slice(resultCount, end);
         const stored = matched.map((queued, position) => store(queued, outcomes[position]));
         resultCount = end;
-        return stored;
+        return this.#withoutReusable(stored, matched);
       },
       storeAttachments({ _id, _rev }, attachments) {
         const queued = requested.find(
@@ -121,21 +123,33 @@ export class EngineFetcher {
   }
 
   /**
-   * Sets `atts_since` of each entry to the target's winning revision, so that the source omits the
-   * attachments that have not changed since. Never rejects.
+   * Hides the stubs of documents that the target has, so that the engine does not request their
+   * data. The completer compares their digests. `atts_since` would not do, because it misses
+   * conflicts, and PouchDB raises the `revpos` of unchanged attachments. Never rejects.
    */
-  async #withAttsSince(revisions: RevisionRef[]): Promise<BulkGetEntry[]> {
-    const { target, mayReuseAttachments, log } = this.#options;
-    if (!mayReuseAttachments()) return revisions;
+  async #withoutReusable(
+    results: RevisionResult[],
+    matched: QueuedRevision[],
+  ): Promise<RevisionResult[]> {
+    const ids = matched.map(({ revision }) => revision.id);
+    const idsWithStubs = ids.filter((_, position) => isRecord(results[position]));
+    if (idsWithStubs.length === 0 || !this.#options.mayReuseAttachments()) return results;
+    const existingIds = await this.#findExisting(idsWithStubs);
+    return results.map((result, position) => {
+      const isReusable = isRecord(result) && existingIds.has(ids[position]);
+      return isReusable ? 'found' : result;
+    });
+  }
+
+  /** Returns the IDs of which the target has any revision. Never rejects. */
+  async #findExisting(ids: string[]): Promise<Set<string | undefined>> {
+    const { target, log } = this.#options;
     try {
-      const { rows } = await target.pouch.allDocs({ keys: revisions.map(({ id }) => id) });
-      return revisions.map((revision, index) => {
-        const winner = rows[index]?.value;
-        return winner && !winner.deleted ? { ...revision, atts_since: [winner.rev] } : revision;
-      });
+      const { rows } = await target.pouch.allDocs({ keys: ids });
+      return new Set(ids.filter((_, index) => rows[index]?.value));
     } catch (error) {
-      log.debug('Reading local revisions failed; downloading all attachments', error);
-      return revisions;
+      log.debug('Looking up local documents failed; downloading all attachments', error);
+      return new Set();
     }
   }
 }
@@ -144,10 +158,16 @@ function storeDocs(queued: QueuedRevision, outcome: RevisionOutcome | undefined)
   if (outcome?.type === 'omitted') queued.wasOmitted = true;
   if (outcome?.type === 'missing' || outcome?.type === 'omitted') return 'missing';
   if (outcome?.type !== 'found') return 'error';
-  const stubs = outcome.docs.flatMap(attachmentsOf);
-  const result = stubs.length > 0 ? totalStubBytes(stubs) : 'found';
+  const result = describeStubs(outcome.docs) ?? 'found';
   queued.docs = outcome.docs;
   return result;
+}
+
+/** Returns `undefined` if the documents have no attachments. */
+function describeStubs(docs: Doc[]): Stubs | undefined {
+  const stubs = docs.flatMap(attachmentsOf);
+  if (stubs.length === 0) return undefined;
+  return { count: stubs.length, bytes: totalStubBytes(stubs), docBytes: totalJsonLength(docs) };
 }
 
 /** A server may respond to a multipart request with JSON, which holds the data as base64. */

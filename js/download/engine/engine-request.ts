@@ -37,20 +37,22 @@ import { StreamedRequest } from '../streamed-request.js';
 
 const MULTIPART_HEADERS = { ...JSON_HEADERS, accept: 'multipart/mixed' };
 
+type Outcomes = RevisionResult[] | Promise<RevisionResult[]>;
+
 /** What a request asks for, and where its results go. */
 export interface RequestContent {
   path: string;
   /** The size at which a JSON response is cut off. Default: no limit. */
   maxBytes?: number;
-  /** Returns the entries of the request body. */
-  getEntries(): BulkGetEntry[] | Promise<BulkGetEntry[]>;
+  /** The entries of the request body. */
+  entries: BulkGetEntry[];
   /**
    * Stores the next results of a JSON response, and returns the outcome of each revision they cover.
    *
    * @param isComplete - The results must cover all remaining revisions.
-   * @throws if the results do not match the request.
+   * @throws at once if the results do not match the request. A promise must not reject.
    */
-  storeResults(results: RawBulkGetResult[], isComplete: boolean): RevisionResult[];
+  storeResults(results: RawBulkGetResult[], isComplete: boolean): Outcomes;
   /** Stores the attachments of one document in a multipart response. */
   storeAttachments?(doc: Doc, attachments: ReceivedAttachments): void;
 }
@@ -89,7 +91,7 @@ export class EngineRequest implements HostRequest {
 
   async send(engineFetch: EngineFetch): Promise<string | undefined> {
     const { content, isMultipart, onWrongPassword } = this.#options;
-    const body = JSON.stringify({ docs: await content.getEntries() });
+    const body = JSON.stringify({ docs: content.entries });
     const settings = {
       headers: isMultipart ? MULTIPART_HEADERS : JSON_HEADERS,
       isCountedByCaller: true,
@@ -108,6 +110,26 @@ export class EngineRequest implements HostRequest {
   async readJson(
     progress: (bytes: number) => void,
     deliver: (results: RevisionResult[]) => void,
+  ): Promise<void> {
+    // Outcomes may take a while, and the engine assigns them the bytes that were reported before.
+    let reports = Promise.resolve();
+    const reportProgress = (bytes: number) => {
+      reports = reports.then(() => progress(bytes));
+    };
+    const reportOutcomes = (outcomes: Outcomes) => {
+      reports = reports.then(() => outcomes).then(deliver);
+    };
+    try {
+      await this.#readResults(reportProgress, reportOutcomes);
+    } finally {
+      // The results that have arrived before a failure are valid.
+      await reports;
+    }
+  }
+
+  async #readResults(
+    progress: (bytes: number) => void,
+    deliver: (outcomes: Outcomes) => void,
   ): Promise<void> {
     const response = this.#requireResponse();
     const earlyResults = {
@@ -178,7 +200,7 @@ export class EngineRequest implements HostRequest {
     source.log.debug('A request of the engine failed', cause);
   }
 
-  #storeResults(body: unknown, isComplete: boolean): RevisionResult[] {
+  #storeResults(body: unknown, isComplete: boolean): Outcomes {
     // A response that has timed out may still deliver results that were requested again.
     if (this.#isFinished) throw abortedError(this.#context);
     try {

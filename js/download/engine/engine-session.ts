@@ -12,6 +12,7 @@ import { BUILTIN_BATCH_SIZE } from '../../http/adaptive-batcher.js';
 import { DEFAULT_CONCURRENCY } from '../../options.js';
 import { canGunzip } from '../../platform/gzip.js';
 import { startTimeout, type Timer } from '../../platform/timers.js';
+import { isWrapped } from '../../pouchdb/wrappers.js';
 import { averageDocBytes } from '../../protocol/database-info.js';
 import type { Options } from '../../public-types.js';
 import type { StatsCollector } from '../../stats.js';
@@ -146,9 +147,12 @@ export class EngineSession {
   }
 }
 
-/** Multipart responses hold attachments as CouchDB stores them, which may be gzipped. */
-function allowsMultipart(source: HttpDatabase): boolean {
-  return canGunzip() && !source.transport.mayTransformBodies;
+/**
+ * Multipart responses hold attachments as CouchDB stores them, which may be gzipped. They are
+ * requested before a wrapper of `bulkGet` has seen the stubs, and it may remove some.
+ */
+function allowsMultipart({ transport, pouch }: HttpDatabase): boolean {
+  return canGunzip() && !transport.mayTransformBodies && !isWrapped(pouch, 'bulkGet');
 }
 
 function createConfig(source: HttpDatabase, pluginOptions: Options): EngineConfig {
