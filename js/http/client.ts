@@ -25,6 +25,7 @@ import { withIdleTimeout } from './idle-timeout.js';
 import { LockoutGuard, usesBasicAuth, type Slot, type RequestOutcome } from './lockout-guard.js';
 import { closeIdleConnections } from './node-agent.js';
 import { OutageDetector } from './outage-detector.js';
+import { trackRequestOrder } from './request-order.js';
 import { canBeProbe, runningProbe } from './stale-connections.js';
 import { isLocalDocUrl, type Transport } from './transport.js';
 import { createHeadersLike, getHeader, type AdapterInit, type HttpResponse } from './types.js';
@@ -255,9 +256,10 @@ export class HttpClient {
     init: AdapterInit,
     signal: AbortSignal,
   ): Promise<Slot | undefined> {
-    // Like PouchDB, request single documents and attachments without a limit. The paths of all
-    // other endpoints have a segment that starts with an underscore.
-    if (this.#lockoutGuard.isAccepted && !url.includes('/_')) return undefined;
+    // Like PouchDB, request single documents and attachments without a limit. Below the database,
+    // the paths of all other endpoints have a segment that starts with an underscore.
+    const isEndpoint = url.replace(this.#databaseUrl, '/').includes('/_');
+    if (this.#lockoutGuard.isAccepted && !isEndpoint) return undefined;
     try {
       return await this.#lockoutGuard.acquire(signal);
     } catch (error) {
@@ -282,6 +284,7 @@ export class HttpClient {
     }
     const details = { ...settings, context: contextOf(url, init) };
     const request = this.#transport.send(url, { ...fetchInit, signal }, details);
+    trackRequestOrder(url, request, settings.idleTimer);
     if (this.#transport.usesAppFetch) void this.#appQueue.track(request, settings, signal);
     return request;
   }

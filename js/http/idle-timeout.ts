@@ -7,6 +7,8 @@ import { markConnectionsStale } from './stale-connections.js';
 export interface IdleTimer {
   /** Restarts the timeout. Call this whenever data arrives. */
   reset(): void;
+  /** Restarts the timeout, unless it is paused or has expired. */
+  extend(): void;
   /** Stops the timeout until the next `reset()`, for example while the request is queued. */
   pause(): void;
   /** Calls `handler` at a timeout. If it returns true, the timer is paused instead of failing. */
@@ -35,6 +37,7 @@ export function withIdleTimeout<T>(
 ): Promise<T> {
   return new Promise((resolve, reject) => {
     let timer: Timer | undefined;
+    let isRunning = false;
     let isSettled = false;
     let timeoutError: Error | undefined;
     let interceptor: (() => boolean) | undefined;
@@ -56,6 +59,7 @@ export function withIdleTimeout<T>(
     }
 
     function onTimeout() {
+      isRunning = false;
       if (interceptor?.()) return;
       const reason = `no response for ${timeoutMs / 1000} s`;
       timeoutError = requestError(context, reason, { code: 'fast_sync_stalled' });
@@ -73,9 +77,14 @@ export function withIdleTimeout<T>(
     const idleTimer: IdleTimer = {
       reset() {
         clearTimeout(timer);
-        if (!isSettled && timeoutMs !== Infinity) timer = startTimeout(onTimeout, timeoutMs);
+        isRunning = !isSettled && timeoutMs !== Infinity;
+        if (isRunning) timer = startTimeout(onTimeout, timeoutMs);
+      },
+      extend() {
+        if (isRunning) idleTimer.reset();
       },
       pause() {
+        isRunning = false;
         clearTimeout(timer);
       },
       interceptTimeout(handler) {
