@@ -26,7 +26,10 @@ const BROWSER_CONCURRENCY = CONCURRENCY / 2;
 const PRELOAD_URL = new URL('../tests/support/preload.mjs', import.meta.url);
 
 /** The directories of the `js` suite, relative to tests/. */
-const JS_TEST_DIRS = ['js/faults', 'js/parity', 'js/replication', 'js/support', 'js/unit'];
+const JS_TEST_DIRS = ['js/parity', 'js/replication', 'js/support', 'js/unit'];
+
+/** The directories of the `stress` suite, whose tests take as long as all the others in tests/js. */
+const STRESS_TEST_DIRS = ['js/faults', 'js/load'];
 
 /** Matches the imports that identify a test file as containing property tests. */
 const PROPERTY_TEST_IMPORT_PATTERN = /\/(property-settings|attachments-differential)\.mjs/;
@@ -70,17 +73,20 @@ const SUITES = {
   },
   couchdb: async () => nodeTest(listTests('couchdb'), await setUpCouchDB()),
   tarball: () => nodeTest(listTests('tarball')),
+  stress: () => nodeTest(listTests(...STRESS_TEST_DIRS)),
   async cluster() {
     await installCouchDB();
     return nodeTest(listTests('cluster'));
   },
-  // The `js` suite covers seeds 1 to 6.
+  // The `stress` suite covers seeds 1 to 6.
   chaos: () => ({
     executable: process.execPath,
     args: ['tests/support/chaos/cli.mjs', '--from=7', '--to=200'],
   }),
   async property() {
-    const files = listTests(...JS_TEST_DIRS, 'couchdb').filter(hasPropertyTests);
+    const files = listTests(...JS_TEST_DIRS, ...STRESS_TEST_DIRS, 'couchdb').filter(
+      hasPropertyTests,
+    );
     const env = { FC_SEED: process.env.FC_SEED ?? '2', FC_SCALE: process.env.FC_SCALE ?? '6' };
     return nodeTest(files, { ...env, ...(await setUpCouchDB()) });
   },
