@@ -17,6 +17,7 @@ import { unrefTimer } from '../platform/environment.js';
 import { startTimeout } from '../platform/timers.js';
 import type { StatsCollector } from '../stats.js';
 import { awaitLater, createAbortController, onAbort, sleep, whenSettled } from '../util/async.js';
+import { originOf } from '../util/url.js';
 import { AppQueue } from './app-queue.js';
 import { CutoffError, streamText } from './body.js';
 import { BufferedResponse, bufferResponse } from './buffered-response.js';
@@ -284,7 +285,8 @@ export class HttpClient {
     }
     const details = { ...settings, context: contextOf(url, init) };
     const request = this.#transport.send(url, { ...fetchInit, signal }, details);
-    trackRequestOrder(url, request, settings.idleTimer);
+    const { idleTimer } = settings;
+    trackRequestOrder({ origin: originOf(url), response: request, idleTimer, signal });
     if (this.#transport.usesAppFetch) void this.#appQueue.track(request, settings, signal);
     return request;
   }

@@ -2,40 +2,39 @@
 // those of other databases. A request is not stalled while that queue moves. So a response restarts
 // the timeouts of the requests that were sent after it. That is bounded, because a request only has
 // so many earlier ones.
-import { originOf } from '../util/url.js';
+import { onAbort } from '../util/async.js';
 import type { IdleTimer } from './idle-timeout.js';
 
-interface PendingRequest {
+export interface SentRequest {
+  origin: string;
+  /** Resolves when the headers have arrived. */
+  response: Promise<unknown>;
   idleTimer: IdleTimer | undefined;
+  signal: AbortSignal;
 }
 
-/** For each origin, the requests that have no response yet, in the order in which they were sent. */
-const pendingByOrigin = new Map<string, PendingRequest[]>();
+/** The requests that are waiting for a response, in the order in which they were sent. */
+const pendingRequests = new Set<SentRequest>();
 
-/**
- * Call this for every request, at the moment that it is sent.
- *
- * @param response - Resolves when the headers have arrived.
- */
-export function trackRequestOrder(
-  url: string,
-  response: Promise<unknown>,
-  idleTimer: IdleTimer | undefined,
-): void {
-  const origin = originOf(url);
-  const pending = pendingByOrigin.get(origin) ?? [];
-  const request = { idleTimer };
-  pending.push(request);
-  pendingByOrigin.set(origin, pending);
-
+/** Call this for every request, at the moment that it is sent. */
+export function trackRequestOrder(request: SentRequest): void {
+  pendingRequests.add(request);
+  // The app's `fetch` may ignore an abort, and never settle.
+  const unlink = onAbort(request.signal, () => pendingRequests.delete(request));
   const remove = () => {
-    pending.splice(pending.indexOf(request), 1);
-    if (pending.length === 0) pendingByOrigin.delete(origin);
+    unlink();
+    pendingRequests.delete(request);
   };
   const onResponse = () => {
-    const laterRequests = pending.slice(pending.indexOf(request) + 1);
-    for (const later of laterRequests) later.idleTimer?.extend();
+    for (const later of findLaterRequests(request)) later.idleTimer?.extend();
     remove();
   };
-  response.then(onResponse, remove);
+  request.response.then(onResponse, remove);
+}
+
+function findLaterRequests(request: SentRequest): SentRequest[] {
+  if (!pendingRequests.has(request)) return [];
+  const requests = Array.from(pendingRequests);
+  const laterRequests = requests.slice(requests.indexOf(request) + 1);
+  return laterRequests.filter(({ origin }) => origin === request.origin);
 }
