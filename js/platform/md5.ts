@@ -1,7 +1,10 @@
 // Computes MD5 hashes, natively in Node and with a library elsewhere. Web Crypto has no MD5.
 import { md5 } from '@noble/hashes/legacy.js';
-import type { Bytes } from './binary.js';
+import { byteLengthOf, readBytes, type BinaryData, type Bytes } from './binary.js';
 import { getNodeModule } from './environment.js';
+
+/** A `Blob` is hashed in slices of this size, so that each takes only a few milliseconds. */
+const SLICE_BYTES = 1024 * 1024;
 
 export class Md5 {
   readonly #hash = createNativeHash() ?? md5.create();
@@ -15,6 +18,22 @@ export class Md5 {
   finish(): string {
     return btoa(String.fromCharCode(...Array.from(this.#hash.digest())));
   }
+}
+
+/** Returns the digest in CouchDB's format. Rejects if the platform cannot read a `Blob`. */
+export async function computeDigest(data: BinaryData): Promise<string> {
+  const md5 = new Md5();
+  const byteLength = byteLengthOf(data);
+  for (let offset = 0; offset < byteLength; offset += SLICE_BYTES) {
+    const slice = data.slice(offset, Math.min(offset + SLICE_BYTES, byteLength));
+    md5.update(await readBytes(slice));
+  }
+  return finishDigest(md5);
+}
+
+/** Returns the hash in CouchDB's format, such as `md5-rL0Y20zC+Fzt72VPzMSk2A==`. */
+export function finishDigest(md5: Md5): string {
+  return `md5-${md5.finish()}`;
 }
 
 function createNativeHash() {

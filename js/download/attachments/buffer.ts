@@ -4,9 +4,9 @@ import { allocateBuffer, byteLengthOf, concatBinary } from '../../platform/binar
 import type { BinaryData, Bytes } from '../../platform/binary.js';
 import { isNodeBuild } from '../../platform/environment.js';
 import { gunzip } from '../../platform/gzip.js';
-import { Md5 } from '../../platform/md5.js';
+import { finishDigest, Md5 } from '../../platform/md5.js';
 import type { Attachment } from '../../protocol/types.js';
-import { findMismatch, finishDigest, type ReceivedData } from './integrity.js';
+import { findMismatch, type ReceivedData } from './integrity.js';
 
 /** In browsers, chunks move into a `Blob` at this size, because a `Blob` can be kept on disk. */
 const BLOB_THRESHOLD_BYTES = 4 * 1024 * 1024;

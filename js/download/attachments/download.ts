@@ -19,6 +19,7 @@ import {
 } from '../../http/types.js';
 import { byteLengthOf, isBytes, type BinaryData } from '../../platform/binary.js';
 import { isNodeBuild } from '../../platform/environment.js';
+import { computeDigest } from '../../platform/md5.js';
 import { isDoc, isRawBulkGetResult } from '../../protocol/bulk-get.js';
 import {
   attachmentPath,
@@ -34,7 +35,6 @@ import { getString, isArray } from '../../util/guards.js';
 import { StreamedRequest } from '../streamed-request.js';
 import { AttachmentBuffer } from './buffer.js';
 import {
-  computeDigest,
   contradictsDigest,
   findMismatch,
   integrityCheckerOf,

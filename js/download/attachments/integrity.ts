@@ -5,18 +5,15 @@
 // them. A second download tells these apart, because damage does not recur in the same place.
 import type { HttpDatabase } from '../../database/http-database.js';
 import type { Log } from '../../log.js';
-import { base64ToBytes, byteLengthOf, concatBinary, readBytes } from '../../platform/binary.js';
+import { base64ToBytes, byteLengthOf, concatBinary } from '../../platform/binary.js';
 import type { BinaryData, Bytes } from '../../platform/binary.js';
-import { Md5 } from '../../platform/md5.js';
+import { finishDigest, Md5 } from '../../platform/md5.js';
 import type { PouchInstance } from '../../pouchdb/internals.js';
 import type { Attachment } from '../../protocol/types.js';
 import { whenSettled } from '../../util/async.js';
 
 /** The downloads of one attachment: enough for a damaged one, and for two that agree. */
 const MAX_DOWNLOADS = 3;
-
-/** A `Blob` is hashed in slices of this size, so that each takes only a few milliseconds. */
-const SLICE_BYTES = 1024 * 1024;
 
 /** CouchDB's format. Other digests, such as Sync Gateway's `sha1-`, are not checked. */
 const MD5_DIGEST = /^md5-[\w+/]{22}==$/;
@@ -166,20 +163,4 @@ function tryToWrap(bytes: Bytes, contentType: string | undefined): BinaryData | 
   } catch {
     return undefined;
   }
-}
-
-/** Returns the digest in CouchDB's format. Rejects if the platform cannot read a `Blob`. */
-export async function computeDigest(data: BinaryData): Promise<string> {
-  const md5 = new Md5();
-  const byteLength = byteLengthOf(data);
-  for (let offset = 0; offset < byteLength; offset += SLICE_BYTES) {
-    const slice = data.slice(offset, Math.min(offset + SLICE_BYTES, byteLength));
-    md5.update(await readBytes(slice));
-  }
-  return finishDigest(md5);
-}
-
-/** Returns the hash in CouchDB's format, such as `md5-rL0Y20zC+Fzt72VPzMSk2A==`. */
-export function finishDigest(md5: Md5): string {
-  return `md5-${md5.finish()}`;
 }

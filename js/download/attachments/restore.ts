@@ -1,11 +1,11 @@
 // Fetches attachment data that a local database has lost, and puts it back.
 // pouchdb/attachment-storage.ts explains how it gets lost.
 import type { Database } from '../../database/database.js';
+import { computeDigest } from '../../platform/md5.js';
 import { findLostAttachments, restoreAttachment } from '../../pouchdb/attachment-storage.js';
 import { attachmentsOf } from '../../protocol/revisions.js';
 import type { Doc } from '../../protocol/types.js';
 import type { AttachmentCompleter } from './completer.js';
-import { computeDigest } from './integrity.js';
 
 /**
  * Restores the lost data of the stored revisions that have the same IDs as `docs`.

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import { test } from 'node:test';
-import { computeDigest } from '../../../js/download/attachments/integrity.js';
+import { computeDigest } from '../../../js/platform/md5.js';
 import { encodeBase64 } from '../../../js/platform/binary.js';
 
 /**
