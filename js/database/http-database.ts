@@ -343,7 +343,7 @@ export class HttpDatabase extends BaseDatabase {
 
   createWrite(settings: TransferSettings, diff: DiffFunction): WriteFunction {
     const uploader = new Uploader(this, settings, diff);
-    return (tally, { signal }) => uploader.upload(tally, signal);
+    return (tally, request) => uploader.upload(tally, request);
   }
 
   override wrapBulkDocs(implementation: Method<'bulkDocs'>): Method<'bulkDocs'> {

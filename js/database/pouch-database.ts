@@ -203,6 +203,22 @@ export class PouchDatabase extends BaseDatabase {
     return results;
   }
 
+  /**
+   * Reads a revision with attachment stubs.
+   *
+   * @returns `undefined` if that fails, as after a compaction, or if the app's code may transform
+   *   what a replication reads.
+   */
+  async readUntransformed({ id, rev }: RevisionRef): Promise<Doc | undefined> {
+    const { pouch } = this;
+    // PouchDB's `bulkGet` calls `get`.
+    const methods: MethodName[] = ['get', 'bulkGet', 'getAttachment'];
+    if (!methods.every((name) => this.isUnmodified(name))) return undefined;
+    if (isWrapped(pouch, 'get') || isWrapped(pouch, 'bulkGet')) return undefined;
+    const read = this.call(() => pouch.get(id, { rev }));
+    return read.catch(this.log.ignoreFailureOf('Reading an earlier revision'));
+  }
+
   createWrite(settings: TransferSettings): WriteFunction {
     const bulkDocs = (docs: Doc[]) =>
       this.#bulkDocsUnwrapped({ docs, new_edits: false }, { timeout: settings.options.timeout });

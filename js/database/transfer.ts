@@ -6,7 +6,7 @@ import type { RequestBody, RequestSettings } from '../http/types.js';
 import type { Log } from '../log.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
 import type { ServerInfo } from '../protocol/database-info.js';
-import type { Doc } from '../protocol/types.js';
+import type { Doc, RevisionRef } from '../protocol/types.js';
 import type { Options } from '../public-types.js';
 import type { StatsCollector } from '../stats.js';
 import type { Capabilities } from './capabilities.js';
@@ -26,6 +26,8 @@ export interface WriteRequest {
   signal: AbortSignal;
   /** Downloads the attachment data that the target has lost, and returns whether there was any. */
   restoreAttachments?: (docs: Doc[]) => Promise<boolean>;
+  /** Reads a revision from the source, with stubs. Returns `undefined` if its content is unknown. */
+  readAncestor?: (revision: RevisionRef) => Promise<Doc | undefined>;
 }
 
 /** Writes the unresolved documents of a tally. Returns the error that has ended it early, if any. */

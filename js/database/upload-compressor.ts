@@ -4,7 +4,7 @@
 // Other requests are never compressed. CouchDB 3.3 responds to a gzipped multipart request with
 // 500. A gateway that cannot read a `_revs_diff` request could report that nothing is missing, and
 // those documents would never be uploaded.
-import { hasStatus, isLoginFailure } from '../errors.js';
+import { hasStatus, inspectError, isLoginFailure } from '../errors.js';
 import { hasErrorClass } from '../http/retry-policy.js';
 import type { Log } from '../log.js';
 import type { Bytes } from '../platform/binary.js';
@@ -66,6 +66,8 @@ export class UploadCompressor {
     } catch (error) {
       // Another request would be another failed login, or would exceed the rate limit too.
       if (signal.aborted || isLoginFailure(error) || hasStatus(error, 429)) throw error;
+      // The server has read the body, so compression works.
+      if (inspectError(error).name === 'missing_stub') throw error;
       if (!capabilities.isDisabled('compressedUpload')) {
         this.#log.warn('A compressed upload failed; continuing without compression', error);
         capabilities.disable('compressedUpload', PAUSE_MS);

@@ -73,10 +73,11 @@ export class MultipartUpload {
   readonly #boundary: string;
   readonly #chunks: BinaryData[];
 
-  /** @param doc - All its attachments must have binary data. */
+  /** @param doc - All its attachments must be stubs or have binary data. */
   constructor(doc: Doc, boundary: string) {
     const stubs = attachmentsOf(doc).map(
-      ([name, attachment]) => [name, toFollowsStub(attachment)] as const,
+      ([name, attachment]) =>
+        [name, isBinary(attachment.data) ? toFollowsStub(attachment) : attachment] as const,
     );
     const json = JSON.stringify({ ...doc, _attachments: Object.fromEntries(stubs) });
     const delimiter = `--${boundary}`;
@@ -84,7 +85,10 @@ export class MultipartUpload {
     this.#boundary = boundary;
     this.#chunks = [
       encodeUtf8(`${delimiter}\r\nContent-Type: application/json\r\n\r\n${json}`),
-      ...binaryDataOf(doc).flatMap((data) => [encodeUtf8(`\r\n${delimiter}\r\n\r\n`), data]),
+      ...binaryDataOf(attachmentsOf(doc)).flatMap((data) => [
+        encodeUtf8(`\r\n${delimiter}\r\n\r\n`),
+        data,
+      ]),
       encodeUtf8(`\r\n${delimiter}--`),
     ];
     this.byteLength = totalByteLength(this.#chunks);
@@ -141,23 +145,29 @@ async function acceptsMultipart(target: Server): Promise<boolean> {
 }
 
 function isWorthMultipart(doc: Doc): boolean {
-  const binaryData = binaryDataOf(doc);
-  const isAllBinary = binaryData.length === attachmentsOf(doc).length;
-  const isLarge = totalByteLength(binaryData) > MULTIPART_THRESHOLD_BYTES;
-  // The multipart body is built from a copy, which would not be serialized in the same way.
-  const isPlain = isPlainObject(doc) && !('toJSON' in doc);
-  return isAllBinary && isLarge && isPlain && hasSafeDocumentPath(doc._id);
+  const attachments = attachmentsOf(doc);
+  const isEncodable = attachments.every(([, { data, stub }]) => isBinary(data) || stub);
+  const isLarge = binaryByteLengthOf(attachments) > MULTIPART_THRESHOLD_BYTES;
+  return isEncodable && isLarge && isCopyable(doc) && hasSafeDocumentPath(doc._id);
 }
 
-function isBinary(data: Attachment['data']): data is BinaryData {
+/** Whether a shallow copy of the document is serialized in the same way. */
+export function isCopyable(doc: Doc): boolean {
+  return isPlainObject(doc) && !('toJSON' in doc);
+}
+
+/** Returns the total size of the attachments that are neither stubs nor base64. */
+export function binaryByteLengthOf(attachments: [string, Attachment][]): number {
+  return totalByteLength(binaryDataOf(attachments));
+}
+
+export function isBinary(data: Attachment['data']): data is BinaryData {
   return isBytes(data) || (!isNodeBuild() && data instanceof Blob);
 }
 
 /** Returns the data of the attachments that are neither stubs nor base64. */
-function binaryDataOf(doc: Doc): BinaryData[] {
-  return attachmentsOf(doc)
-    .map(([, { data }]) => data)
-    .filter(isBinary);
+function binaryDataOf(attachments: [string, Attachment][]): BinaryData[] {
+  return attachments.map(([, { data }]) => data).filter(isBinary);
 }
 
 function totalByteLength(chunks: BinaryData[]): number {

@@ -1,5 +1,5 @@
 // Uploads documents to a server: those with large attachments as multipart, the others with
-// `_bulk_docs`.
+// `_bulk_docs`. Attachments that the server has are first tried as stubs.
 import { AdaptiveBatcher, BUILTIN_BATCH_SIZE, type BatchLimits } from '../http/adaptive-batcher.js';
 import { isPermanent, retryAfterOf } from '../http/retry-policy.js';
 import { findRejections, splitAtDesignDocs } from '../protocol/bulk-docs.js';
@@ -8,7 +8,7 @@ import type { Doc } from '../protocol/types.js';
 import type { StatsCollector } from '../stats.js';
 import { utf8Length } from '../util/json.js';
 import type { DiffFunction } from './revs-diff.js';
-import { HTTP_LIMITS, type Server, type TransferSettings } from './transfer.js';
+import { HTTP_LIMITS, type Server, type TransferSettings, type WriteRequest } from './transfer.js';
 import { UploadCompressor, type BulkDocsRequest } from './upload-compressor.js';
 import {
   inlineAttachments,
@@ -16,16 +16,17 @@ import {
   suspendMultipartUploads,
   type MultipartUpload,
 } from './upload-encoding.js';
-import type { WriteTally } from './write-tally.js';
+import { copyWithStubs } from './upload-stubs.js';
+import type { UploadTally, WriteTally } from './write-tally.js';
 
 const OPERATION = 'Writing documents';
 
 /** Each request is one large document. Two at a time keep the uplink busy between requests. */
 const MULTIPART_LIMITS: BatchLimits = { ...HTTP_LIMITS, maxItems: 1, maxConcurrency: 2 };
 
-/** One call of {@link Uploader.upload}. */
+/** The upload of one group of documents. */
 interface Upload {
-  tally: WriteTally;
+  tally: UploadTally;
   signal: AbortSignal;
   /** Documents whose multipart request has failed. */
   multipartFailures: Set<Doc>;
@@ -61,20 +62,38 @@ export class Uploader {
    *
    * @returns The error that has ended the upload early, if any.
    */
-  async upload(tally: WriteTally, signal: AbortSignal): Promise<unknown> {
-    const upload: Upload = { tally, signal, multipartFailures: new Set() };
+  async upload(tally: WriteTally, request: WriteRequest): Promise<unknown> {
     for (const docs of splitAtDesignDocs(tally.unresolvedDocs, this.#builtinBatchSize)) {
-      const multipartError = await this.#sendMultipart(
-        await prepareUploads(docs, this.#target),
-        upload,
-      );
-      if (multipartError) return multipartError;
-      // This includes the documents whose multipart request has failed, or was not sent.
+      const stubError = await this.#sendWithStubs(docs, tally, request);
+      if (stubError) return stubError;
+      // This includes the documents that the server has not accepted with stubs.
       const remainingDocs = docs.filter((doc) => tally.isUnresolved(doc));
-      const jsonError = await this.#sendJson(remainingDocs, upload);
-      if (jsonError) return jsonError;
+      const error = await this.#send(remainingDocs, tally, request.signal);
+      if (error) return error;
     }
     return undefined;
+  }
+
+  /** Returns an error only if requests with all data would fail too. */
+  async #sendWithStubs(docs: Doc[], tally: WriteTally, request: WriteRequest): Promise<unknown> {
+    const { signal } = request;
+    const originals = await copyWithStubs(docs, this.#target, request);
+    if (originals.size === 0) return undefined;
+    const copies = Array.from(originals.keys());
+    const error = await this.#send(copies, tally.forCopies(originals), signal);
+    if (!error || !(await this.#mayFallbackSucceed(error, signal))) return error;
+    this.#target.log.debug('An upload with attachment stubs failed; uploading their data', error);
+    return undefined;
+  }
+
+  async #send(docs: Doc[], tally: UploadTally, signal: AbortSignal): Promise<unknown> {
+    const upload: Upload = { tally, signal, multipartFailures: new Set() };
+    const multipartUploads = await prepareUploads(docs, this.#target);
+    const multipartError = await this.#sendMultipart(multipartUploads, upload);
+    if (multipartError) return multipartError;
+    // This includes the documents whose multipart request has failed, or was not sent.
+    const remainingDocs = docs.filter((doc) => tally.isUnresolved(doc));
+    return this.#sendJson(remainingDocs, upload);
   }
 
   /** Returns an error only if JSON requests would fail too. */
@@ -96,7 +115,7 @@ export class Uploader {
     for (const items of [needed.slice(0, 1), needed.slice(1)]) {
       const sizeOf = ({ byteLength }: MultipartUpload) => byteLength;
       const { fatalError } = await this.#multipartBatcher.run({ items, sizeOf, send, signal });
-      if (fatalError && !(await this.#mayJsonSucceed(fatalError, signal))) return fatalError;
+      if (fatalError && !(await this.#mayFallbackSucceed(fatalError, signal))) return fatalError;
       if (multipartFailures.size > 0) break;
     }
     return undefined;
@@ -116,11 +135,11 @@ export class Uploader {
     return requests.filter(({ doc }) => !isPresent(doc));
   }
 
-  async #mayJsonSucceed(multipartError: unknown, signal: AbortSignal): Promise<boolean> {
-    // This includes a 401 from `validate_doc_update`, which `_bulk_docs` reports for the one
-    // document.
-    if (isPermanent(multipartError)) return true;
-    if (signal.aborted || retryAfterOf(multipartError) !== undefined) return false;
+  async #mayFallbackSucceed(error: unknown, signal: AbortSignal): Promise<boolean> {
+    // This includes a 412 for a stub, and a 401 from `validate_doc_update`, which `_bulk_docs`
+    // reports for the one document.
+    if (isPermanent(error)) return true;
+    if (signal.aborted || retryAfterOf(error) !== undefined) return false;
     return this.#target.isResponding();
   }
 

@@ -9,6 +9,9 @@ export interface Sample extends RevisionRef {
   failuresBeforeUpload?: number;
 }
 
+/** The part of a tally that the requests of an upload use. */
+export type UploadTally = Pick<WriteTally, 'isUnresolved' | 'recordUpload' | 'recordFailure'>;
+
 export class WriteTally {
   readonly #unresolved: Set<Doc>;
   readonly #results: BulkDocsResult[] = [];
@@ -62,5 +65,23 @@ export class WriteTally {
   recordFailure(doc: Doc, error: unknown): void {
     this.#unresolved.delete(doc);
     this.#results.push(toErrorResult(revisionOf(doc), error));
+  }
+
+  /**
+   * Returns a tally for copies that are uploaded in place of their originals. It only records those
+   * that are accepted, because the server may accept the original of any other.
+   *
+   * @param originals - Documents of this tally, by their copies.
+   */
+  forCopies(originals: ReadonlyMap<Doc, Doc>): UploadTally {
+    const originalOf = (copy: Doc) => originals.get(copy) ?? copy;
+    return {
+      isUnresolved: (copy) => this.isUnresolved(originalOf(copy)),
+      recordUpload: (copies, rejections, failuresBeforeUpload) => {
+        const accepted = copies.filter(({ _id }) => !rejections.some(({ id }) => id === _id));
+        this.recordUpload(accepted.map(originalOf), [], failuresBeforeUpload);
+      },
+      recordFailure: () => undefined,
+    };
   }
 }

@@ -7,7 +7,7 @@ import { WriteTally, type Sample } from '../database/write-tally.js';
 import type { Method } from '../pouchdb/internals.js';
 import { isWrapped } from '../pouchdb/wrappers.js';
 import { revisionKey, revisionOf } from '../protocol/revisions.js';
-import type { BulkDocsResult, Doc } from '../protocol/types.js';
+import type { BulkDocsResult, Doc, RevisionRef } from '../protocol/types.js';
 import { isPlainObject } from '../util/clone.js';
 import type { TransferContext } from './context.js';
 import { stemRevisions } from './stem-revisions.js';
@@ -52,11 +52,13 @@ export class DocumentWriter {
   async write(request: WriteRequest): Promise<WriteResult> {
     const { docs } = request;
     const { target, options, pluginOptions } = this.#context;
+    const readAncestor = (revision: RevisionRef) => this.#readAncestor(revision);
     // A wrapper may divide the documents into several calls, and a replacement makes none.
     const calls: Call[] = [];
     const bulkDocs: Method<'bulkDocs'> = async ({ docs: sentDocs }) => {
       const tally = new WriteTally(sentDocs, (count) => this.#recordProgress(count));
-      calls.push({ sentDocs, tally, fatalError: await this.#writeUnwrapped(tally, request) });
+      const fatalError = await this.#writeUnwrapped(tally, { ...request, readAncestor });
+      calls.push({ sentDocs, tally, fatalError });
       return tally.results;
     };
     try {
@@ -75,6 +77,13 @@ export class DocumentWriter {
     } catch (error) {
       return failedWrite(error);
     }
+  }
+
+  /** Only a local source is read. What a wrapper would make of the revision is unknown. */
+  async #readAncestor(revision: RevisionRef): Promise<Doc | undefined> {
+    const { source, target } = this.#context;
+    if (!isLocal(source) || isWrapped(target.pouch, 'bulkDocs')) return undefined;
+    return source.readUntransformed(revision);
   }
 
   #recordProgress(writtenCount: number): void {

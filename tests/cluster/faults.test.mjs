@@ -5,6 +5,11 @@ import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { Cluster } from '../../scripts/lib/cluster/index.mjs';
 import { waitUntil } from '../../scripts/lib/cluster/wait-until.mjs';
+import { getPouchVariants } from '../support/parity.mjs';
+import { createLocalDb } from '../support/pouchdb.mjs';
+import { ServerDatabase, uniqueName } from '../support/server-database.mjs';
+import { assertSameDatabase, takeSnapshot } from '../support/snapshot.mjs';
+import { editNote, makeNote, swapPhotos } from '../support/suites/push-stubs.mjs';
 import { Client } from './support/client.mjs';
 
 const PLUGIN_MODES = ['withWasm', 'withoutWasm'];
@@ -100,6 +105,32 @@ describe('in a cluster', () => {
       return badNode;
     };
   }
+
+  test('a replica that has missed an edit does not resolve stubs with older data', async (t) => {
+    await cluster.heal();
+    const name = uniqueName();
+    await cluster.createDatabase(name);
+    const db = createLocalDb(t, getPouchVariants(9).withWasm);
+    const push = () => db.replicate.to(`${cluster.userUrl}/${name}`);
+    await db.put(makeNote(100_000));
+    await push();
+    await cluster.waitUntilReplicated(name);
+    badNode.network.cutOff();
+    cluster.balancer.route = () => goodNode;
+    await editNote(db, swapPhotos);
+    await push();
+    await editNote(db);
+    const uploads = [];
+    routeToBadNode(/_bulk_docs/, (url) => uploads.push(url));
+
+    await push();
+
+    await cluster.heal();
+    await cluster.waitUntilReplicated(name);
+    const database = new ServerDatabase(`${badNode.url}/${name}`);
+    assertSameDatabase(await takeSnapshot(db), await database.snapshot());
+    assert.ok(uploads.length > 1, 'the data should follow the stubs');
+  });
 
   describe('a live sync delivers every edit through', () => {
     test('a rolling restart', async (t) => {

@@ -22,8 +22,9 @@ import { pipeline } from 'node:stream/promises';
  *
  * @param {import('node:test').TestContext} t
  * @param {string} targetUrl
+ * @param {(request: RecordedRequest) => unknown} [beforeForwarding] Is awaited for each request.
  */
-export async function startRecordingProxy(t, targetUrl) {
+export async function startRecordingProxy(t, targetUrl, beforeForwarding) {
   const target = new URL(targetUrl);
   const client = target.protocol === 'https:' ? https : http;
   /** @type {RecordedRequest[]} */
@@ -46,6 +47,7 @@ export async function startRecordingProxy(t, targetUrl) {
       responseBytes: 0,
     };
     requests.push(record);
+    await beforeForwarding?.(record);
 
     const upstream = client.request(target.origin, {
       method,

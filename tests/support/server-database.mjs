@@ -147,6 +147,11 @@ export class ServerDatabase {
     );
   }
 
+  /** Starts a compaction, which removes the bodies of all revisions that are not leaves. */
+  async compact() {
+    await this.request('POST', '/_compact', {});
+  }
+
   /** @returns {Promise<number>} */
   async docCount() {
     const info = await this.request('GET', '');
