@@ -32,7 +32,7 @@ const ATTACHMENT_NAMES = ['photo.jpg', 'scans/1.png', 'a+b c%.txt', '2'];
 const SMALL_THRESHOLDS = [
   1, // The smallest attachment that is not empty.
   32 * 1024, // Affects download concurrency, and is half of the smallest `maxBufferBytes`.
-  64 * 1024, // The smallest `maxBufferBytes`.
+  64 * 1024, // The smallest `maxBufferBytes`, and the threshold for uploading stubs.
   256 * 1024, // The threshold for multipart uploads.
   1_000_000, // The target size of a request.
 ];
@@ -159,7 +159,7 @@ const edit = step('edit', {
 const attach = step('attach', {
   writer,
   id,
-  name: fc.constantFrom(...ATTACHMENT_NAMES),
+  names: fc.constantFrom(...ATTACHMENT_NAMES).map((name) => [name]),
   contentType: fc.constantFrom('image/jpeg', 'image/jpeg', 'text/plain'),
   bytes: fc.tuple(threshold, fc.constantFrom(0, -1, 1)).map(([bytes, offset]) => bytes + offset),
 });
@@ -330,6 +330,44 @@ function applyBrowser({ isBrowser, ...scenario }) {
   return configureApps(scenario, (config) => (config.fetch ? config : { ...config, isBrowser }));
 }
 
+const albumId = fc.constant('album');
+const albumPhotos = {
+  writer,
+  id: albumId,
+  contentType: fc.constantFrom('image/jpeg', 'image/jpeg', 'image/jpeg', 'text/plain'),
+  // Large enough for stubs, in JSON and in multipart uploads.
+  bytes: fc.constantFrom(70_000, 70_000, 270_000),
+};
+const albumChange = weighted(
+  [4, step('edit', { writer, id: albumId, operation: fc.constant('update') })],
+  [2, step('edit', { writer, id: albumId, operation: fc.constant('renameAttachments') })],
+  [1, step('edit', { writer, id: albumId, operation: fc.constant('attachmentConflict') })],
+  [2, step('attach', { ...albumPhotos, names: fc.constantFrom(['front'], ['back'], ['side']) })],
+  [2, step('compact', { writer })],
+  [3, replicate],
+);
+
+/** The steps of one document whose attachments are kept, replaced, renamed and in conflict. */
+const albumSteps = fc
+  .tuple(
+    step('attach', { ...albumPhotos, names: fc.constant(['front', 'back']) }),
+    replicate,
+    fc.array(albumChange, { maxLength: 16, size: 'max' }),
+  )
+  .map((parts) => parts.flat());
+
+/**
+ * Spreads the generated `album` evenly over the steps.
+ *
+ * @param {any} generated
+ */
+function applyAlbum({ steps, album, ...rest }) {
+  const allSteps = [...steps];
+  for (const [index, added] of album.entries())
+    allSteps.splice(index + Math.floor((steps.length * index) / album.length), 0, added);
+  return { ...rest, steps: allSteps };
+}
+
 /**
  * The fast-check arbitrary for entire scenarios.
  *
@@ -353,11 +391,13 @@ export const scenarios = fc
     wrappers: fc.tuple(wrapper, wrapper),
     staleNodes: fc.array(staleNode, { maxLength: 2 }),
     isBrowser: optional(35, true),
+    album: weighted([1, fc.constant([])], [1, albumSteps]),
   })
   .map(applyCompression)
   .map(applyFilters)
   .map(applyStaleNodes)
   .map(applyBrowser)
+  .map(applyAlbum)
   .map((scenario) => JSON.parse(JSON.stringify(scenario)));
 
 /**

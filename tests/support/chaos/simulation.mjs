@@ -144,7 +144,7 @@ class Simulation {
       case 'corruptDocument':
         return server.corruptDocument(step);
       case 'compact':
-        return server.database().compact();
+        return this.#write(step.writer ?? 'server', (db) => db.compact());
       case 'backUp':
         return server.backUp();
       case 'restore':

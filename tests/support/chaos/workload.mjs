@@ -25,6 +25,30 @@ const OPERATIONS = {
   longHistory: (db, doc, tag) =>
     putBranch(db, doc._id, getHistory(doc), LONG_HISTORY_REVISIONS, { text: tag }),
 
+  /** Edits a revision twice. The conflict has other data with the same names and `revpos`. */
+  async attachmentConflict(db, doc, tag) {
+    await OPERATIONS.update(db, doc, tag);
+    const attachments = Object.entries(doc._attachments ?? {}).map(
+      ([name, { content_type, length, revpos }]) => [
+        name,
+        { content_type, revpos, data: makeData(length, tag + name) },
+      ],
+    );
+    const body = { text: tag, _attachments: Object.fromEntries(attachments) };
+    await putBranch(db, doc._id, getHistory(doc), 1, body);
+  },
+
+  /**
+   * Reverses the names of the attachments. PouchDB finds the data of a stub by its digest, and keeps
+   * its `revpos`. CouchDB cannot rename a stub, so on the server this is only an update.
+   */
+  renameAttachments(db, doc, tag) {
+    if (!db.adapter) return OPERATIONS.update(db, doc, tag);
+    const stubs = Object.values(doc._attachments ?? {}).reverse();
+    const renamed = Object.keys(doc._attachments ?? {}).map((name, index) => [name, stubs[index]]);
+    return put(db, { ...doc, text: tag, _attachments: Object.fromEntries(renamed) });
+  },
+
   /** PouchDB derives a revision from the content, so different devices can produce the same one. */
   async recreate(db, doc) {
     const original = { _id: doc._id, text: 'original' };
@@ -45,17 +69,29 @@ export async function edit(db, { id, operation }, tag) {
 
 /**
  * @param {any} db
- * @param {{ id: string, name: string, contentType: string, bytes: number }} step
+ * @param {{ id: string, names: string[], contentType: string, bytes: number }} step
  * @param {string} tag
  */
-export async function attach(db, { id, name, contentType, bytes }, tag) {
+export async function attach(db, { id, names, contentType, bytes }, tag) {
   const doc = await getWinner(db, id);
-  // The pattern resembles the start of a multipart boundary, and is not valid UTF-8.
-  const data = Buffer.alloc(bytes, `${tag}\r\n--\xff`, 'latin1').toString('base64');
+  const added = names.map((name, index) => [
+    name,
+    { content_type: contentType, data: makeData(bytes, `${tag}.${index}`) },
+  ]);
   await put(db, {
     ...doc,
-    _attachments: { ...doc._attachments, [name]: { content_type: contentType, data } },
+    _attachments: { ...doc._attachments, ...Object.fromEntries(added) },
   });
+}
+
+/**
+ * Returns base64 of a pattern that resembles the start of a multipart boundary, and is not UTF-8.
+ *
+ * @param {number} bytes
+ * @param {string} tag
+ */
+function makeData(bytes, tag) {
+  return Buffer.alloc(bytes, `${tag}\r\n--\xff`, 'latin1').toString('base64');
 }
 
 /**
