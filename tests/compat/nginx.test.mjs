@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { findBrowser, missingBrowserMessage } from '../../scripts/lib/browsers.mjs';
-import { installCondaPackage } from '../../scripts/lib/conda.mjs';
+import { installNginx } from '../../scripts/lib/nginx.mjs';
 import { server } from '../couchdb/support/server.mjs';
 import { startNginx } from './support/nginx.mjs';
 import {
@@ -16,7 +16,7 @@ import {
 } from './support/round-trip.mjs';
 import { optionalTool, skipUnlessCI } from './support/tools.mjs';
 
-const { tool: installDir, skip } = await optionalTool(installCondaPackage('nginx', '1.30'));
+const { tool: installDir, skip } = await optionalTool(installNginx());
 const skipChromium = !findBrowser('chromium') && skipUnlessCI(missingBrowserMessage('chromium'));
 const baseOptions = { installDir, upstreamUrl: server.url };
 const nodeClient = createProcessClient(process.execPath);
