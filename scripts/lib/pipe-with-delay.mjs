@@ -11,7 +11,7 @@ const TIMER_TOLERANCE_MS = 0.5;
  * Forwards one direction of a connection. Data, the end of the stream and resets are all delayed,
  * and stay in order even if the latency is lowered.
  *
- * @param {import('node:net').Socket} source
+ * @param {import('node:stream').Readable} source
  * @param {import('node:net').Socket} destination
  * @param {() => number} getDueTime - Returns when something that is read now should be delivered,
  *   on the `performance.now()` clock.

@@ -1,21 +1,24 @@
 // Tests the benchmark: its arguments, its checks, the generated docs, and a run with few documents.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import { CouchDBUnavailableError } from '../../scripts/lib/couchdb.mjs';
+import { installNginx } from '../../scripts/lib/nginx.mjs';
 import { root } from '../../scripts/lib/run.mjs';
 import { withClusterServer } from '../../tools/bench/cluster-server.mjs';
 import { generateDocs } from '../../tools/bench/docs.mjs';
 import { assertSameLeaves, measureScenario } from '../../tools/bench/measure.mjs';
 import { parseOptions } from '../../tools/bench/options.mjs';
 import { readResults, saveResults } from '../../tools/bench/results.mjs';
-import { isReport, SCENARIOS } from '../../tools/bench/scenarios.mjs';
+import { isReport, SCENARIOS, VARIANTS } from '../../tools/bench/scenarios.mjs';
 import { Server } from '../../tools/bench/server.mjs';
+import { buildApp } from '../../tools/bench/site.mjs';
 import { formatDetails, formatTargets } from '../../tools/bench/tables.mjs';
 import { withTempDir } from '../../tools/shared/temp-dir.js';
+import { optionalTool } from '../compat/support/tools.mjs';
 
 /** @param {string} id */
 function getScenario(id) {
@@ -30,7 +33,14 @@ function getScenario(id) {
  * @returns {import('../../tools/bench/results.mjs').Results}
  */
 function makeResults(id, msByVariant = {}) {
-  const metrics = { requests: 9, bytesDown: 1e6, bytesUp: 1e5, rssBytes: 5e8, allocatedBytes: 2e8 };
+  const metrics = {
+    firstMs: 500,
+    requests: 9,
+    bytesDown: 1e6,
+    bytesUp: 1e5,
+    rssBytes: 5e8,
+    allocatedBytes: 2e8,
+  };
   const makeCell = (variant) => ({
     runs: (msByVariant[variant] ?? [1000, 1000, 1000]).map((ms) => ({ ms, ...metrics })),
   });
@@ -118,6 +128,28 @@ describe('the results of the benchmark', () => {
     assert.match(table, /Plugin \/ `batch_size: 1000` \| at most 1 \| 1\.50 .* \*\*missed/);
   });
 
+  test('begin with the smallest first visit in the README', () => {
+    const results = readResults();
+    Object.assign(results.scenarios, makeResults('visit-slow-4g-50').scenarios);
+    const files = generateDocs(results);
+    assert.match(files['README.md'], /measured:begin.*\n.*\n.*\n\| First visit with 50 notes/);
+    assert.match(files['docs/benchmark-chart.svg'], /First visit with 50 notes/);
+    assert.match(files['docs/benchmarks.md'], /Until the first notes.*\n.*\n.*\| 0\.50 s/);
+  });
+
+  test('of a first visit are compared with the targets for its size and connection', () => {
+    const large = formatTargets(makeResults('visit-4g-5000', { plugin: [1100, 1100, 1100] }));
+    assert.match(large, /all notes: Plugin \/ PouchDB \| at most 1 \| 1\.10 \| \*\*missed/);
+    assert.match(large, /first notes: Plugin \/ PouchDB \| at most 1 \| 1\.00 \| met/);
+    assert.match(large, /Minimal pull \| at most 1\.15 \| 1\.10 \| met/);
+    assert.match(large, /without WebAssembly \| at most 0\.9 /);
+    assert.equal(large.match(/Plugin \/ `batch_size: 1000`/g).length, 1);
+
+    const small = formatTargets(makeResults('visit-slow-4g-50'));
+    assert.match(small, /without WebAssembly \| at most 1\.05 /);
+    assert.doesNotMatch(small, /first notes|Minimal pull/);
+  });
+
   test('show a failure instead of the times of earlier runs', () => {
     const results = makeResults('tabs-indexeddb', { tuned: [7000] });
     results.scenarios['tabs-indexeddb'].cells.fourTabs.tuned.failure = 'aborted';
@@ -133,6 +165,27 @@ describe('the results of the benchmark', () => {
     assert.throws(() => assertSameLeaves({}, {}, 1), /found 0 of 1/);
   });
 });
+
+test("only the plugin's variants of the app contain the plugin", () =>
+  withTempDir(async (directory) => {
+    for (const variantId of ['builtin', 'minimal', 'plugin']) {
+      const variant = VARIANTS[variantId];
+      const outDir = join(directory, variantId);
+      await buildApp(
+        {
+          variant,
+          docCount: 1,
+          databasePath: '/db',
+          auth: { username: 'user', password: 'secret' },
+        },
+        outDir,
+      );
+      const assetsDir = join(outDir, 'assets');
+      const scripts = readdirSync(assetsDir).map((name) => readFileSync(join(assetsDir, name)));
+      const hasPlugin = scripts.some((script) => script.includes('pouchdb-fast-sync'));
+      assert.equal(hasPlugin, variant.usesPlugin, variantId);
+    }
+  }));
 
 test('the benchmark runs against CouchDB', async (t) => {
   const server = await Server.start().catch((error) => {
@@ -160,6 +213,31 @@ test('the benchmark runs against CouchDB', async (t) => {
     assert.equal(cells.localToLocal.plugin.runs[0].requests, 0);
     const { bytesDown, bytesUp } = cells.remoteToRemote.plugin.runs[0];
     assert.ok(Math.min(bytesDown, bytesUp) > 10 * 450, 'the documents should pass the proxy twice');
+  });
+
+  await t.test('with edits of a note that has a photo', async () => {
+    const scenario = { ...getScenario('photo-edit'), bytesPerSecond: undefined };
+    const cells = await measureScenario(server, scenario, 1);
+    const base64PhotoBytes = (2e6 * 4) / 3;
+    const photoCount = Math.round(cells.edit.builtin.runs[0].bytesUp / base64PhotoBytes);
+    assert.equal(photoCount, 5, 'only the pushes of the edits should be counted');
+  });
+
+  const { skip } = await optionalTool(installNginx());
+  await t.test('with a first visit', { skip }, async () => {
+    // The minimal pull needs a first, a full and a partial request for these.
+    const docCount = 300;
+    const cells = await measureScenario(
+      server,
+      { ...getScenario('visit-cable-5000'), docCount },
+      1,
+    );
+    for (const { runs } of Object.values(cells.visit)) {
+      assert.deepEqual(Object.keys(runs[0]), ['ms', 'firstMs', 'requests', 'bytesDown', 'bytesUp']);
+    }
+    const [minimal] = cells.visit.minimal.runs;
+    assert.equal(minimal.requests, 6, 'the page, its script, the feed and three batches');
+    assert.ok(minimal.bytesDown < docCount * 1000, 'the responses should be compressed');
   });
 
   await t.test('with a live sync in two tabs', async () => {

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { after, before, test } from 'node:test';
 import fc from 'fast-check';
-import { getLeafRevs } from '../../tools/bench/client.mjs';
+import { getLeafRevs } from '../../tools/bench/checks.mjs';
 import { startLatencyProxy } from '../../tools/demo/latency-proxy.mjs';
 import { fetchRemoteInfo, redactPassword } from '../../tools/demo/remote.mjs';
 import { RequestParser } from '../../tools/demo/request-parser.mjs';

@@ -5,7 +5,9 @@ import { describeOperation, getMedian } from './tables.mjs';
 const WIDTH = 760;
 const PADDING = 24;
 
-const BARS = { left: 276, right: 80, top: 58, height: 24, spacing: 40 };
+const BARS = { left: 276, right: 80, height: 20, spacing: 28 };
+
+const BAR_GROUPS = { top: 66, titleHeight: 18, spacing: 124 };
 
 const PANEL = { left: 70, top: 82, width: 270, height: 230, spacing: 370 };
 
@@ -50,20 +52,44 @@ const STYLE = `
 /** @typedef {{ svg: string, altText: string }} Chart */
 
 /**
- * Renders the median times of one row as bars.
+ * Renders the median times of first visits as groups of bars, all on the same scale.
  *
- * @param {MeasuredRow} row
+ * @param {MeasuredRow[]} rows
  * @returns {Chart}
  */
-export function renderBarChart({ title, cells }) {
-  const bars = Object.entries(BAR_LABELS).map(([variantId, label]) => ({
-    variantId,
-    label,
-    ms: getMedian(cells[variantId], 'ms'),
+export function renderBarChart(rows) {
+  const groups = rows.map(({ title, cells }) => ({
+    title,
+    bars: Object.entries(BAR_LABELS).map(([variantId, label]) => ({
+      variantId,
+      label,
+      ms: getMedian(cells[variantId], 'ms'),
+    })),
   }));
-  const maxMs = Math.max(...bars.map(({ ms }) => ms));
+  const maxMs = Math.max(...groups.flatMap(({ bars }) => bars.map(({ ms }) => ms)));
+  const elements = groups.flatMap((group, index) =>
+    renderBarGroup(group, BAR_GROUPS.top + index * BAR_GROUPS.spacing, maxMs),
+  );
+  const figures = groups.map(({ title, bars }) => {
+    const times = bars.map(({ label, ms }) => `${label} ${formatSeconds(ms)}`);
+    return `${title}: ${times.join(', ')}`;
+  });
+  return createChart({
+    title: 'From opening the app until all notes are stored',
+    figures: figures.join('; '),
+    height: BAR_GROUPS.top + groups.length * BAR_GROUPS.spacing,
+    elements,
+  });
+}
+
+/**
+ * @param {{ title: string, bars: { variantId: string, label: string, ms: number }[] }} group
+ * @param {number} top
+ * @param {number} maxMs - The time of a bar of full width.
+ */
+function renderBarGroup({ title, bars }, top, maxMs) {
   const elements = bars.flatMap(({ variantId, label, ms }, index) => {
-    const y = BARS.top + index * BARS.spacing;
+    const y = top + BAR_GROUPS.titleHeight + index * BARS.spacing;
     const middle = y + BARS.height / 2;
     const width = (ms / maxMs) * (WIDTH - BARS.left - BARS.right);
     return [
@@ -72,9 +98,7 @@ export function renderBarChart({ title, cells }) {
       text(formatSeconds(ms), { class: 'bold', x: BARS.left + width + 10, y: middle }),
     ];
   });
-  const times = bars.map(({ label, ms }) => `${label} ${formatSeconds(ms)}`);
-  const height = BARS.top + bars.length * BARS.spacing + 8;
-  return createChart({ title, figures: times.join(', '), height, elements });
+  return [text(title, { class: 'bold', x: PADDING, y: top }), ...elements];
 }
 
 /**

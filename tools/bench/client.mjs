@@ -1,7 +1,11 @@
 // The app's side of a run. This module runs in a Node child process or in a browser tab.
+import { assertEngineUse, getLeafRevs } from './checks.mjs';
 
 /** Documents per call of `bulkDocs`. Other sizes are no faster. */
 const STORE_BATCH_DOCS = 1000;
+
+/** How often `editAndPush` edits its note. */
+const EDIT_COUNT = 5;
 
 /**
  * How long a paused sync may take to report `up-to-date`, in ms. The count of pending uploads can
@@ -25,20 +29,6 @@ const STATUS_TIMEOUT_MS = 12_000;
  * @property {string} name - The local database.
  * @property {string} [adapter]
  */
-
-/**
- * Collects the leaf revisions from a changes feed that was read with `style: 'all_docs'`.
- *
- * @param {{ results: { id: string, changes: { rev: string }[] }[] }} feed
- * @returns {Record<string, string>} Sorted, space-separated revisions by document ID.
- */
-export function getLeafRevs({ results }) {
-  const entries = results.map(({ id, changes }) => {
-    const revs = changes.map(({ rev }) => rev);
-    return [id, revs.sort().join(' ')];
-  });
-  return Object.fromEntries(entries);
-}
 
 /**
  * Returns the methods that the benchmark calls remotely. `open` must be called first.
@@ -78,14 +68,21 @@ export function createClientMethods(PouchDB) {
       time(async () => {
         const replication = db.replicate.from(openSource(url), variant.options);
         await replication;
-        if (!variant.usesPlugin) return;
-        const { withoutEngine } = replication.fastSync.stats;
-        if (Boolean(withoutEngine) !== Boolean(variant.withoutWasm)) {
-          throw new Error(`stats.withoutEngine does not match the variant: ${withoutEngine}`);
-        }
+        if (variant.usesPlugin) assertEngineUse(replication.fastSync.stats, variant);
       }),
 
     push: (/** @type {string} */ url) => time(() => db.replicate.to(url, variant.options)),
+
+    put: (/** @type {object} */ doc) => db.put(doc),
+
+    editAndPush: (/** @type {{ id: string, url: string }} */ { id, url }) =>
+      time(async () => {
+        for (let edit = 1; edit <= EDIT_COUNT; edit++) {
+          const note = await db.get(id);
+          await db.put({ ...note, text: `${note.text} Edit ${edit}.` });
+          await db.replicate.to(url, variant.options);
+        }
+      }),
 
     /** @param {object[]} leaves - The content of the source, which is filled before the timing. */
     async localToLocal(leaves) {

@@ -13,6 +13,9 @@ const SMALL_TEXT_LENGTH = 220;
 /** Characters of text in a medium document, which make its JSON about 450 bytes long. */
 const MEDIUM_TEXT_LENGTH = 360;
 
+/** The size of a photo from a phone's camera, in bytes. */
+const PHOTO_BYTES = 2e6;
+
 /** Matches a paragraph of sentences, as opposed to a heading, a list, a table or code. */
 const PROSE_PATTERN = /^[A-Z][^|{}<>=]{80,}[.:]$/;
 
@@ -25,6 +28,8 @@ export const DATASETS = {
   small: (index, prose) => createPlainDoc(index, prose, SMALL_TEXT_LENGTH),
   medium: (index, prose) => createPlainDoc(index, prose, MEDIUM_TEXT_LENGTH),
   notes: createNote,
+  randomIdNotes: createRandomIdNote,
+  photoNotes: createPhotoNote,
   attachments: createFileDoc,
 };
 
@@ -93,6 +98,34 @@ function createNote(index, prose) {
 }
 
 /**
+ * Like the UUIDs of many apps, these IDs are unordered and compress poorly. Every second note has
+ * five revisions. Each has a single leaf.
+ *
+ * @param {number} index
+ * @param {string} prose
+ */
+function createRandomIdNote(index, prose) {
+  const id = `note:${md5(String(index))}`;
+  const body = { type: 'note', text: getExcerpt(prose, index, NOTE_LENGTH) };
+  const generation = index % 2 === 0 ? 1 : 5;
+  return [createLeaf(id, body, generation)];
+}
+
+/**
+ * @param {number} index
+ * @param {string} prose
+ */
+function createPhotoNote(index, prose) {
+  const id = createId('note', index);
+  const body = {
+    type: 'note',
+    text: getExcerpt(prose, index, NOTE_LENGTH),
+    _attachments: { 'photo.jpeg': createImage(id, PHOTO_BYTES) },
+  };
+  return [createLeaf(id, body)];
+}
+
+/**
  * A document has one attachment, and every third has two. They average 14 kB. Half of them are
  * text, which CouchDB stores compressed, and the others are incompressible.
  *
@@ -108,10 +141,20 @@ function createFileDoc(index, prose) {
       const data = Buffer.from(getExcerpt(prose, index, size)).toString('base64');
       return [`${position}.txt`, { content_type: 'text/plain', data }];
     }
-    const data = createHash('shake256', { outputLength: size }).update(id).digest('base64');
-    return [`${position}.jpeg`, { content_type: 'image/jpeg', data }];
+    return [`${position}.jpeg`, createImage(id, size)];
   });
   return [createLeaf(id, { type: 'file', _attachments: Object.fromEntries(entries) })];
+}
+
+/**
+ * Creates an attachment with incompressible data, in Base64.
+ *
+ * @param {string} seed
+ * @param {number} byteCount
+ */
+function createImage(seed, byteCount) {
+  const data = createHash('shake256', { outputLength: byteCount }).update(seed).digest('base64');
+  return { content_type: 'image/jpeg', data };
 }
 
 /**

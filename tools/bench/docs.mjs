@@ -5,9 +5,11 @@ import { join } from 'node:path';
 import { CliError, root } from '../../scripts/lib/run.mjs';
 import { formatKilobytes } from '../shared/format.js';
 import { renderBarChart, renderScaleChart } from './charts.mjs';
-import { isReport, SCENARIOS } from './scenarios.mjs';
+import { isReport, isVisit, SCENARIOS } from './scenarios.mjs';
 import {
+  formatAllDocuments,
   formatDetails,
+  formatFirstDocuments,
   formatScale,
   formatSpeedups,
   formatTargets,
@@ -19,16 +21,18 @@ import {
 const BAR_CHART_FILE = 'benchmark-chart.svg';
 const SCALE_CHART_FILE = 'benchmark-scale.svg';
 
-/** The scenario whose only row is the bar chart. */
-const BAR_CHART_SCENARIO = 'notes-browser';
+/** The first visits in the bar chart: one of each size. */
+const BAR_CHART_SCENARIOS = ['visit-slow-4g-50', 'visit-4g-500', 'visit-4g-5000'];
 
 /** The rows in the README, as scenario and row. */
 const README_ROWS = [
+  ...SCENARIOS.filter(isVisit).map(({ id }) => `${id} visit`),
   'notes-browser pull',
   'notes-node pull',
   'attachments-node pull',
   'reopen sync',
   'tabs-idb fourTabs',
+  'photo-edit edit',
 ];
 
 /** @typedef {import('./results.mjs').Results} Results */
@@ -48,8 +52,8 @@ export function generateDocs(allResults) {
   const results = filterResults(allResults, (scenario) => !isReport(scenario));
   const rows = listRows(results);
   const scaleRows = rows.filter(isScaleRow);
-  const barChartRow = rows.find(({ scenario }) => scenario.id === BAR_CHART_SCENARIO);
-  const barChart = barChartRow && renderBarChart(barChartRow);
+  const barChartRows = rows.filter(({ scenario }) => BAR_CHART_SCENARIOS.includes(scenario.id));
+  const barChart = barChartRows.length > 0 ? renderBarChart(barChartRows) : undefined;
   const scaleChart = scaleRows.length > 0 ? renderScaleChart(scaleRows) : undefined;
 
   return {
@@ -60,7 +64,9 @@ export function generateDocs(allResults) {
     }),
     'docs/benchmarks.md': fillSections('docs/benchmarks.md', {
       chart: formatImage(barChart, BAR_CHART_FILE),
-      times: formatTimes(rows.filter((row) => !isScaleRow(row))),
+      'all-documents': formatAllDocuments(results),
+      'first-documents': formatFirstDocuments(results),
+      times: formatTimes(rows.filter((row) => !isScaleRow(row) && !isVisit(row.scenario))),
       targets: formatTargets(results),
       'scale-chart': formatImage(scaleChart, SCALE_CHART_FILE),
       scale: formatScale(results),
@@ -130,7 +136,9 @@ function formatReadmeTable(allRows) {
   const method =
     `Medians of ${[...runCounts].join(' or ')} interleaved runs against CouchDB, with the ` +
     'fastest and the slowest in parentheses. Each run starts in a new process or browser ' +
-    'profile, and its result is checked against the server. A dash means not measured.';
+    'profile, and its result is checked against the server. A first visit lasts from opening ' +
+    'the app until all notes are stored, and includes downloading the app and the plugin. ' +
+    'A dash means not measured.';
   return `${formatTimes(rows)}\n\n${method}`;
 }
 

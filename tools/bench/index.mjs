@@ -12,7 +12,7 @@ import { describeEnvironment, readResults, saveResults } from './results.mjs';
 import { readChromiumVersion } from './runtimes.mjs';
 import { isReport } from './scenarios.mjs';
 import { Server } from './server.mjs';
-import { formatDetails, formatScale, formatTargets } from './tables.mjs';
+import { formatDetails, formatFirstDocuments, formatScale, formatTargets } from './tables.mjs';
 
 /** The type that statfs(2) reports for a file system in memory. */
 const TMPFS_MAGIC = 0x01021994;
@@ -48,7 +48,7 @@ await runScript(async () => {
  * @param {AbortSignal} signal - Once aborted, the next failure ends the loop.
  */
 async function measureAll(server, { scenarios, runs, size, write }, signal) {
-  const needsBrowser = scenarios.some(({ group }) => group === 'browser');
+  const needsBrowser = scenarios.some(({ adapter }) => adapter !== undefined);
   const browserVersions = needsBrowser ? { Chromium: await readChromiumVersion() } : {};
 
   /**
@@ -82,7 +82,12 @@ async function measureAll(server, { scenarios, runs, size, write }, signal) {
   }
 
   if (size !== 1) console.log(`The numbers of documents were ${size} times those shown.\n`);
-  const tables = [formatDetails(results), formatScale(results), formatTargets(results)];
+  const tables = [
+    formatDetails(results),
+    formatFirstDocuments(results),
+    formatScale(results),
+    formatTargets(results),
+  ];
   console.log(tables.filter(Boolean).join('\n\n'));
   if (write) writeDocs(readResults());
   if (failedIds.length > 0) throw new CliError(`These scenarios failed: ${failedIds.join(' ')}`);

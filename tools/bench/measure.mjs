@@ -7,9 +7,11 @@ import { formatSeconds } from '../shared/format.js';
 import { withTempDir } from '../shared/temp-dir.js';
 import { runVariants } from '../shared/variants.js';
 import { createLeaves } from './datasets.mjs';
+import { withLink } from './link.mjs';
 import { withPeakMemory } from './memory.mjs';
-import { withBrowserClients, withNodeClient } from './runtimes.mjs';
-import { VARIANTS } from './scenarios.mjs';
+import { withAppClient, withBrowserClients, withNodeClient } from './runtimes.mjs';
+import { isVisit, VARIANTS } from './scenarios.mjs';
+import { withSite } from './site.mjs';
 
 /** The notes that are new when an app is reopened. */
 const NEW_NOTES = { onServer: 10, onDevice: 2 };
@@ -32,18 +34,22 @@ const SCALE_METHODS = {
 /**
  * @typedef {object} RunContext
  * @property {Server} server
- * @property {import('../demo/latency-proxy.mjs').LatencyProxy} proxy
+ * @property {import('../demo/latency-proxy.mjs').LatencyProxy} [proxy] - Except for first visits.
+ * @property {import('../../scripts/lib/nginx.mjs').Nginx} [site] - Only for first visits.
  * @property {Scenario} scenario
  * @property {string} source - The name of a database that contains the scenario's documents.
  * @property {import('./scenarios.mjs').Row} row
  * @property {import('./scenarios.mjs').Variant} variant
+ * @property {string} variantId - Its key in `VARIANTS`.
  */
 
 /** @type {Record<string, (context: RunContext) => Promise<Run>>} */
 const TASKS = {
+  visit: runVisit,
   pull: runDownload,
   live: runDownload,
   push: runPush,
+  edit: runEdit,
   reopen: runReopen,
   localToLocal: runLocalToLocal,
   remoteToRemote: runRemoteToRemote,
@@ -64,6 +70,11 @@ export function measureScenario(server, scenario, runs) {
   return server.withDatabase(async (source) => {
     await server.seed(source, scenario);
     if (scenario.group === 'scale') return measureScale({ server, scenario, source }, rounds);
+    if (isVisit(scenario)) {
+      return withSite(scenario, server.getUrl(source), (site) =>
+        measureRows({ server, site, scenario, source }, rounds),
+      );
+    }
     return withProxy(server, scenario, (proxy) =>
       measureRows({ server, proxy, scenario, source }, rounds),
     );
@@ -84,7 +95,7 @@ export function assertSameLeaves(local, remote, docCount) {
 }
 
 /**
- * @param {Omit<RunContext, 'row' | 'variant'>} context
+ * @param {Omit<RunContext, 'row' | 'variant' | 'variantId'>} context
  * @param {number} runs
  */
 async function measureRows(context, runs) {
@@ -102,7 +113,12 @@ async function measureRows(context, runs) {
     if (cell.failure) return;
     context.server.prepareRun(context.scenario, row);
     try {
-      const run = await TASKS[row.task]({ ...context, row, variant: VARIANTS[variantId] });
+      const run = await TASKS[row.task]({
+        ...context,
+        row,
+        variantId,
+        variant: VARIANTS[variantId],
+      });
       cell.runs.push(run);
       console.error(`${id} ${name}: ${formatSeconds(run.ms)}`);
     } catch (error) {
@@ -181,6 +197,25 @@ function withCopy(directory, use) {
 }
 
 /**
+ * Opens the app on a new device, and waits until it has stored all documents.
+ *
+ * @param {RunContext} context
+ */
+function runVisit({ server, site, scenario, source, variant, variantId }) {
+  return withLink(site.port, scenario.link, (link) => {
+    const url = `https://127.0.0.1:${link.port}/${variantId}/`;
+    const earlierRequests = site.readAccessLog().length;
+    return withAppClient({ variant, url }, async (client) => {
+      const times = await client.call('waitForDocs');
+      const traffic = link.getTraffic();
+      const requests = site.readAccessLog().length - earlierRequests;
+      await checkResult(server, client, source, scenario.docCount);
+      return { ...times, requests, ...traffic };
+    });
+  });
+}
+
+/**
  * Fills an empty local database: with a pull, with a live sync, or with `bulkDocs` alone.
  *
  * @param {RunContext} context
@@ -206,6 +241,30 @@ function runPush(context) {
       await client.call('store', await createLeaves(scenario.dataset, 0, scenario.docCount));
       const run = await timeCall(context, [client], 'push', server.getUrl(target, proxy.port));
       await checkResult(server, client, target, scenario.docCount);
+      return run;
+    }),
+  );
+}
+
+/**
+ * Creates and pushes one note with attachments, and then times edits of its text with their pushes.
+ *
+ * @param {RunContext} context
+ */
+async function runEdit(context) {
+  const { server, proxy, scenario } = context;
+  const [{ _rev, _revisions, ...note }] = await createLeaves(scenario.dataset, 0, 1);
+  return server.withDatabase((target) =>
+    withClients(context, async ([client]) => {
+      const url = server.getUrl(target, proxy.port);
+      await client.call('put', note);
+      await client.call('push', url);
+      const run = await timeCall(context, [client], 'editAndPush', { id: note._id, url });
+      await checkResult(server, client, target, 1);
+      const uploaded = await server.readAttachments(target, note._id);
+      for (const [name, { data }] of Object.entries(note._attachments)) {
+        if (uploaded[name]?.data !== data) throw new Error(`${name} differs on the server`);
+      }
       return run;
     }),
   );

@@ -76,7 +76,8 @@ export function withBrowserClients({ variant, adapter, tabs }, use) {
     withBrowser(async (browser) => {
       const clients = [];
       while (clients.length < tabs) {
-        const client = await openTab(browser, pageUrl);
+        const page = await browser.newPage();
+        const client = await navigate(page, pageUrl);
         await client.call('open', { variant, name: 'local', adapter });
         clients.push(client);
       }
@@ -84,6 +85,24 @@ export function withBrowserClients({ variant, adapter, tabs }, use) {
       return use(clients);
     }),
   );
+}
+
+/**
+ * Starts a new browser with a new profile, and navigates to a build of the app in app/.
+ *
+ * @template T
+ * @param {{ variant: Variant, url: string }} options
+ * @param {(client: Client) => Promise<T>} use - Its client has the methods of app/main.mjs.
+ */
+export function withAppClient({ variant, url }, use) {
+  const visit = async (/** @type {import('puppeteer-core').Browser} */ browser) => {
+    const [page] = await browser.pages();
+    if (variant.withoutWasm) await page.evaluateOnNewDocument('delete globalThis.WebAssembly');
+    await sleep(BROWSER_STARTUP_MS);
+    return use(await navigate(page, url));
+  };
+  // The app's certificate is self-signed.
+  return withBrowser(visit, ['--ignore-certificate-errors']);
 }
 
 /** Returns a version such as "156.0.8078.149". */
@@ -95,15 +114,16 @@ export async function readChromiumVersion() {
 /**
  * @template T
  * @param {(browser: import('puppeteer-core').Browser) => Promise<T>} use
+ * @param {string[]} [extraFlags]
  */
-async function withBrowser(use) {
+async function withBrowser(use, extraFlags = []) {
   const executablePath = findBrowser('chromium');
   if (!executablePath) throw new CliError(missingBrowserMessage('chromium'));
   return withTempDir(async (userDataDir) => {
     const browser = await launch({
       executablePath,
       userDataDir,
-      args: CHROMIUM_FLAGS,
+      args: [...CHROMIUM_FLAGS, ...extraFlags],
       // Each call has its own timeout, with a clearer message.
       protocolTimeout: 2 * BROWSER_TIMEOUT_MS,
       // The benchmark deletes its databases before it exits.
@@ -119,12 +139,11 @@ async function withBrowser(use) {
 }
 
 /**
- * @param {import('puppeteer-core').Browser} browser
+ * @param {import('puppeteer-core').Page} page
  * @param {string} pageUrl
  * @returns {Promise<Client>}
  */
-async function openTab(browser, pageUrl) {
-  const page = await browser.newPage();
+async function navigate(page, pageUrl) {
   await page.goto(pageUrl);
   return {
     async call(method, params) {

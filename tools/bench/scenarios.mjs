@@ -21,12 +21,29 @@ const SINGLE_RUN_MIN_DOCS = 100_000;
 const TUNED_MAX_DOCS = 100_000;
 
 /**
+ * The connections of the first visits. Slow 4G is Lighthouse's default for mobile devices.
+ *
+ * @satisfies {Record<string, Scenario['link']>}
+ */
+const LINKS = {
+  'slow-4g': {
+    label: 'slow 4G',
+    downBytesPerSecond: 200_000,
+    upBytesPerSecond: 94_000,
+    rttMs: 150,
+  },
+  '4g': { label: '4G', downBytesPerSecond: 1_125_000, upBytesPerSecond: 190_000, rttMs: 70 },
+  cable: { label: 'cable', downBytesPerSecond: 6_250_000, upBytesPerSecond: 1_250_000, rttMs: 20 },
+};
+
+/**
  * @typedef {object} Variant
  * @property {string} label - In Markdown.
  * @property {boolean} usesPlugin
  * @property {object} options - Replication options.
  * @property {boolean} [withoutWasm] - Remove the global `WebAssembly` before loading the plugin.
  * @property {boolean} [usesRecipe] - Send `_bulk_get` with `r=1`, and without `revs` and `latest`.
+ * @property {boolean} [usesMinimalPull] - Run app/minimal-pull.mjs instead of a replicator.
  */
 
 /** @type {Record<string, Variant>} */
@@ -41,6 +58,7 @@ export const VARIANTS = {
     usesPlugin: true,
     options: { fastSync: { compressUploads: true } },
   },
+  minimal: { label: 'Minimal pull', usesPlugin: false, options: {}, usesMinimalPull: true },
   storage: { label: '`bulkDocs` alone', usesPlugin: false, options: {} },
 };
 
@@ -48,8 +66,8 @@ export const VARIANTS = {
  * @typedef {object} Row
  * @property {string} title - In Markdown.
  * @property {string[]} variants - Keys of `VARIANTS`.
- * @property {'pull' | 'push' | 'live' | 'reopen' | 'localToLocal' | 'remoteToRemote'} [task] -
- *   Unset in the scale scenarios.
+ * @property {'visit' | 'pull' | 'push' | 'edit' | 'live' | 'reopen' | 'localToLocal'
+ *   | 'remoteToRemote'} [task] - Unset in the scale scenarios.
  * @property {number} [tabs] - Default: 1.
  * @property {boolean} [isRoundRobin] - In a cluster: the nodes take turns with the requests. By
  *   default, the load balancer is sticky.
@@ -59,13 +77,15 @@ export const VARIANTS = {
 /**
  * @typedef {object} Scenario
  * @property {string} id
- * @property {'browser' | 'node' | 'scale' | 'reports'} group - `reports` reproduces two published
- *   reports of slow replication, in Node, and has its own section in the docs.
+ * @property {'visits' | 'browser' | 'node' | 'scale' | 'reports'} group - `reports` reproduces two
+ *   published reports of slow replication, in Node, and has its own section in the docs.
  * @property {keyof typeof import('./datasets.mjs').DATASETS} dataset
  * @property {number} docCount
  * @property {string} [adapter] - The local adapter in Chromium. Node uses LevelDB.
  * @property {number} [rttMs] - The round-trip time to the server. Default: 0.
  * @property {number} [bytesPerSecond] - The bandwidth in each direction. Default: unlimited.
+ * @property {import('./link.mjs').LinkLimits & { label: string }} [link] - The connection of a
+ *   first visit, instead of `rttMs` and `bytesPerSecond`.
  * @property {{ version: string, rttMs: number }} [cluster] - Use a three-node cluster of this
  *   CouchDB version, with this round-trip time between its nodes.
  * @property {number} [maxRuns] - Limits the runs per cell.
@@ -79,6 +99,11 @@ const TUNED_VARIANTS = ['tuned', 'plugin', 'noWasm'];
 
 /** @type {Scenario[]} */
 export const SCENARIOS = [
+  createVisitScenario('slow-4g', 50),
+  createVisitScenario('slow-4g', 500),
+  createVisitScenario('4g', 500),
+  createVisitScenario('4g', 5000),
+  createVisitScenario('cable', 5000),
   {
     id: 'notes-browser',
     group: 'browser',
@@ -195,6 +220,21 @@ export const SCENARIOS = [
       },
     },
   },
+  {
+    id: 'photo-edit',
+    group: 'node',
+    dataset: 'photoNotes',
+    docCount: 1,
+    rttMs: LINKS.cable.rttMs,
+    bytesPerSecond: LINKS.cable.upBytesPerSecond,
+    rows: {
+      edit: {
+        title: 'Five edits of a note with a 2 MB photo',
+        task: 'edit',
+        variants: ['builtin', 'plugin'],
+      },
+    },
+  },
   ...[1000, 10_000, 100_000, 1_000_000].map(createScaleScenario),
   ...['3.2.2', '3.3.1'].flatMap((version) =>
     [0, DISTANT_NODES_RTT_MS].map((rttMs) => createRecipeScenario({ version, rttMs })),
@@ -243,13 +283,23 @@ export const SCENARIOS = [
  * @property {string} scenario - An ID.
  * @property {[row: string, variant: string]} numerator
  * @property {[row: string, variant: string]} denominator
- * @property {'ms' | 'bytesDown'} [metric] - Default: `ms`.
+ * @property {'ms' | 'firstMs' | 'bytesDown' | 'bytesUp'} [metric] - Default: `ms`.
  * @property {number} [atMost]
  * @property {number} [atLeast]
  */
 
 /** @type {Target[]} */
 export const TARGETS = [
+  ...SCENARIOS.filter(isVisit).flatMap(createVisitTargets),
+  {
+    title: 'Upload for five edits of a note with a photo: PouchDB / Plugin',
+    scenario: 'photo-edit',
+    numerator: ['edit', 'builtin'],
+    denominator: ['edit', 'plugin'],
+    metric: 'bytesUp',
+    // This leaves about 10 kB for each push, including its checkpoints and all headers.
+    atLeast: 250,
+  },
   {
     title: 'Time of four tabs / one tab',
     scenario: 'tabs-idb',
@@ -324,12 +374,13 @@ export const MEMORY_TARGET_BYTES = 400e6;
  *
  * @param {Scenario} scenario
  */
-export function describeSetup({ group, docCount, adapter, rttMs, bytesPerSecond, cluster }) {
+export function describeSetup({ group, docCount, adapter, rttMs, bytesPerSecond, link, cluster }) {
+  if (link) return `${link.label}, Chromium`;
   if (cluster) return `CouchDB ${cluster.version}, ${cluster.rttMs} ms between the nodes`;
   if (group === 'scale') return `${formatCount(docCount)} documents, Node`;
   const limits = [];
   if (rttMs) limits.push(`${rttMs} ms latency`);
-  if (bytesPerSecond) limits.push(`${bytesPerSecond / 1000} kB/s`);
+  if (bytesPerSecond) limits.push(`${formatCount(bytesPerSecond / 1000)} kB/s`);
   const platform = group === 'browser' ? `Chromium with \`${adapter}\`` : 'Node';
   return `${limits.join(', ') || 'local server'}, ${platform}`;
 }
@@ -337,6 +388,70 @@ export function describeSetup({ group, docCount, adapter, rttMs, bytesPerSecond,
 /** @param {Scenario} scenario */
 export function isReport({ group }) {
   return group === 'reports';
+}
+
+/** @param {Scenario} scenario */
+export function isVisit({ group }) {
+  return group === 'visits';
+}
+
+/**
+ * @param {keyof typeof LINKS} linkId
+ * @param {number} docCount
+ * @returns {Scenario}
+ */
+function createVisitScenario(linkId, docCount) {
+  return {
+    id: `visit-${linkId}-${docCount}`,
+    group: 'visits',
+    adapter: 'idb',
+    dataset: 'randomIdNotes',
+    docCount,
+    link: LINKS[linkId],
+    rows: {
+      visit: {
+        title: `First visit with ${formatCount(docCount)} notes`,
+        task: 'visit',
+        variants: [...MAIN_VARIANTS, 'minimal'],
+      },
+    },
+  };
+}
+
+/**
+ * @param {Scenario} scenario - A first visit.
+ * @returns {Target[]}
+ */
+function createVisitTargets({ id, docCount, link, rows }) {
+  /**
+   * @param {string} variantId
+   * @param {number} atMost
+   * @param {'ms' | 'firstMs'} [metric]
+   * @returns {Target}
+   */
+  function compareWith(variantId, atMost, metric = 'ms') {
+    const notes = metric === 'firstMs' ? 'first notes' : 'all notes';
+    return {
+      title: `${rows.visit.title} on ${link.label}, ${notes}: Plugin / ${VARIANTS[variantId].label}`,
+      scenario: id,
+      numerator: ['visit', 'plugin'],
+      denominator: ['visit', variantId],
+      metric,
+      atMost,
+    };
+  }
+
+  const isSmall = docCount < 500;
+  const isLarge = docCount >= 5000;
+  const shouldEngineGain = isLarge && link === LINKS['4g'];
+  const targets = [
+    compareWith('builtin', 1),
+    compareWith('tuned', 1),
+    compareWith('noWasm', shouldEngineGain ? 0.9 : 1.05),
+  ];
+  if (isLarge) targets.push(compareWith('minimal', 1.15));
+  if (!isSmall) targets.push(compareWith('builtin', 1, 'firstMs'));
+  return targets;
 }
 
 /**

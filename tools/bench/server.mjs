@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import pMap from 'p-map';
 import { basicAuthorization, startCouchDB } from '../../scripts/lib/couchdb.mjs';
 import { CliError } from '../../scripts/lib/run.mjs';
-import { getLeafRevs } from './client.mjs';
+import { getLeafRevs } from './checks.mjs';
 import { createLeaves } from './datasets.mjs';
 
 /** Documents per request when seeding. Larger requests are hardly faster. */
@@ -130,6 +130,16 @@ export class Server {
     return getLeafRevs(feed);
   }
 
+  /**
+   * @param {string} name
+   * @param {string} id
+   * @returns {Promise<Record<string, { data: string }>>} By file name, with the data in Base64.
+   */
+  async readAttachments(name, id) {
+    const doc = await this.#request('GET', `${name}/${encodeURIComponent(id)}?attachments=true`);
+    return doc._attachments ?? {};
+  }
+
   /** Deletes the databases that are still in use, and stops the server if it was started here. */
   async close() {
     for (const name of this.#databases) await this.#deleteDatabase(name);
@@ -149,7 +159,11 @@ export class Server {
   async #request(method, path, body) {
     const response = await fetch(`${this.#url.origin}/${path}`, {
       method,
-      headers: { 'content-type': 'application/json', authorization: basicAuthorization(this.#url) },
+      headers: {
+        accept: 'application/json',
+        'content-type': 'application/json',
+        authorization: basicAuthorization(this.#url),
+      },
       body: body && JSON.stringify(body),
     });
     if (!response.ok) {

@@ -1,11 +1,21 @@
 // Formats results as Markdown tables. Scenarios without results are left out, and a table without
 // rows is an empty string.
+import { isDeepStrictEqual } from 'node:util';
 import { formatCount, formatMegabytes, formatSeconds } from '../shared/format.js';
 import { median, summarize } from '../shared/statistics.js';
-import { describeSetup, MEMORY_TARGET_BYTES, SCENARIOS, TARGETS, VARIANTS } from './scenarios.mjs';
+import {
+  describeSetup,
+  isVisit,
+  MEMORY_TARGET_BYTES,
+  SCENARIOS,
+  TARGETS,
+  VARIANTS,
+} from './scenarios.mjs';
 
 /** The columns of the table of times. The other variants appear in the details. */
 const TIME_COLUMNS = ['builtin', 'tuned', 'plugin', 'noWasm'];
+
+const VISIT_COLUMNS = [...TIME_COLUMNS, 'minimal'];
 
 const NOT_MEASURED = '–';
 
@@ -55,6 +65,40 @@ export function formatTimes(rows) {
   return formatTable(
     ['', ...TIME_COLUMNS.map((id) => VARIANTS[id].label)],
     rows.map(({ title, cells }) => [title, ...TIME_COLUMNS.map((id) => formatTime(cells[id]))]),
+  );
+}
+
+/**
+ * Formats how long the first visits took to store all documents.
+ *
+ * @param {Results} results
+ */
+export function formatAllDocuments(results) {
+  return formatVisits(results, 'Until all notes are stored', 'ms');
+}
+
+/**
+ * Formats how long the first visits took to store the first documents.
+ *
+ * @param {Results} results
+ */
+export function formatFirstDocuments(results) {
+  return formatVisits(results, 'Until the first notes are stored', 'firstMs');
+}
+
+/**
+ * @param {Results} results
+ * @param {string} heading
+ * @param {Metric} metric
+ */
+function formatVisits(results, heading, metric) {
+  const rows = listRows(results).filter(({ scenario }) => isVisit(scenario));
+  return formatTable(
+    [heading, ...VISIT_COLUMNS.map((id) => VARIANTS[id].label)],
+    rows.map(({ title, cells }) => [
+      title,
+      ...VISIT_COLUMNS.map((id) => formatTime(cells[id], metric)),
+    ]),
   );
 }
 
@@ -158,16 +202,17 @@ export function formatTargets(results) {
 
 /**
  * Formats the target that the plugin is never slower than `batch_size: 1000`, for the cell that
- * comes closest to missing it, and for every cell that does.
+ * comes closest to missing it, and for every cell that does. It leaves out those in `TARGETS`.
  *
  * @param {Results} results
  */
 function formatTunedTarget(results) {
   const comparisons = listRows(results)
     .filter(({ cells }) => cells.tuned && !cells.tuned.failure)
-    .flatMap(({ title, cells }) =>
+    .flatMap(({ scenario, rowId, title, cells }) =>
       Object.keys(cells)
         .filter((variantId) => VARIANTS[variantId].usesPlugin)
+        .filter((variantId) => !hasTunedTarget(scenario.id, rowId, variantId))
         .map((variantId) => ({
           title: `${title}: ${VARIANTS[variantId].label} / ${VARIANTS.tuned.label}`,
           ratios: getRatios(cells[variantId], cells.tuned),
@@ -177,6 +222,22 @@ function formatTunedTarget(results) {
   return comparisons
     .filter(({ ratios }, index) => index === 0 || ratios.median > 1)
     .map(({ title, ratios }) => formatRatioTarget({ title, atMost: 1 }, ratios));
+}
+
+/**
+ * Tells whether `TARGETS` compares a cell with `batch_size: 1000`.
+ *
+ * @param {string} scenarioId
+ * @param {string} rowId
+ * @param {string} variantId
+ */
+function hasTunedTarget(scenarioId, rowId, variantId) {
+  return TARGETS.some(
+    ({ scenario, numerator, denominator }) =>
+      scenario === scenarioId &&
+      isDeepStrictEqual(numerator, [rowId, variantId]) &&
+      isDeepStrictEqual(denominator, [rowId, 'tuned']),
+  );
 }
 
 /** @param {Results} results */
@@ -237,11 +298,12 @@ function formatVerdict(isMet) {
  * Formats the median with the minimum and the maximum: "6.42 s (6.30–6.91)".
  *
  * @param {Cell | undefined} cell
+ * @param {Metric} [metric]
  */
-function formatTime(cell) {
+function formatTime(cell, metric = 'ms') {
   if (!cell) return NOT_MEASURED;
   if (cell.failure) return 'failed';
-  const times = summarize(cell.runs.map(({ ms }) => ms));
+  const times = summarize(cell.runs.map((run) => run[metric]));
   if (cell.runs.length === 1) return formatSeconds(times.median);
   const [min, max] = [times.min, times.max].map((ms) => formatSeconds(ms).replace(' s', ''));
   return `${formatSeconds(times.median)} (${min}–${max})`;

@@ -1,0 +1,5 @@
+// Runs before main.mjs, in the variants that use the plugin.
+import PouchDB from 'pouchdb';
+import fastSync from '../../../dist/index.js';
+
+PouchDB.plugin(fastSync);
