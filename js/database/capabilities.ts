@@ -11,6 +11,7 @@ export const UNSUPPORTED_FEATURE_TTL_MS = 600_000;
 export type Feature =
   | 'ownFeed'
   | 'largePages'
+  | 'attachmentLookup'
   | 'bulkGet'
   | 'oneReplica'
   | 'bulkAttachments'

@@ -11,7 +11,7 @@
 //   histories. One that lags or was restored finds no ancestor, and rejects the stub.
 import { computeDigest } from '../platform/md5.js';
 import { docsOf, parseBulkGetResults } from '../protocol/bulk-get.js';
-import { attachmentsOf, historyOf } from '../protocol/revisions.js';
+import { attachmentsOf, historyOf, isCompressibleType } from '../protocol/revisions.js';
 import type { Attachment, Doc } from '../protocol/types.js';
 import type { Server, WriteRequest } from './transfer.js';
 import { binaryByteLengthOf, isBinary, isCopyable } from './upload-encoding.js';
@@ -20,6 +20,12 @@ const OPERATION = 'Looking up attachments';
 
 /** Up to this total size, uploading a document's attachments takes about as long as the lookup. */
 const LOOKUP_THRESHOLD_BYTES = 64 * 1024;
+
+/** The upload waits for the lookup, and can do without it. */
+const LOOKUP_TIMEOUT_MS = 3_000;
+
+/** How long attachments are uploaded without a lookup after one has failed. */
+const LOOKUP_PAUSE_MS = 60_000;
 
 /**
  * Copies the documents of which the server has attachments, with stubs in their place. It sends at
@@ -38,6 +44,7 @@ export async function copyWithStubs(
   const originals = new Map<Doc, Doc>();
   // The app's `fetch` only knows PouchDB's uploads, in which every attachment has data.
   if (target.transport.mayTransformBodies) return originals;
+  if (target.capabilities.isDisabled('attachmentLookup')) return originals;
   try {
     const candidates = await selectCandidates(docs, request);
     if (candidates.length === 0 || !(await target.isCouchDB())) return originals;
@@ -50,6 +57,7 @@ export async function copyWithStubs(
     }
   } catch (error) {
     target.log.debug(`${OPERATION} failed; uploading their data`, error);
+    if (!request.signal.aborted) target.capabilities.disable('attachmentLookup', LOOKUP_PAUSE_MS);
   }
   return originals;
 }
@@ -59,17 +67,23 @@ async function selectCandidates(docs: Doc[], { readAncestor }: WriteRequest): Pr
   const candidates: Doc[] = [];
   for (const doc of docs) {
     const attachments = attachmentsOf(doc);
-    if (!isWorthLookup(attachments) || !isCopyable(doc)) continue;
+    if (!isCopyable(doc) || !isWorthLookup(doc, attachments)) continue;
     const [, parentRev] = historyOf(doc);
     if (!parentRev) continue;
     const parent = await readAncestor?.({ id: doc._id, rev: parentRev });
-    if (!parent || isWorthLookup(sharedWith(parent, attachments))) candidates.push(doc);
+    if (!parent || isWorthLookup(doc, sharedWith(parent, attachments))) candidates.push(doc);
   }
   return candidates;
 }
 
-function isWorthLookup(attachments: [string, Attachment][]): boolean {
-  return binaryByteLengthOf(attachments) > LOOKUP_THRESHOLD_BYTES;
+/** The lookup downloads the document, and cannot match attachments that are stored gzipped. */
+function isWorthLookup(doc: Doc, attachments: [string, Attachment][]): boolean {
+  const comparable = attachments.filter(
+    ([, { content_type }]) => !isCompressibleType(content_type),
+  );
+  const savedBytes = binaryByteLengthOf(comparable);
+  if (savedBytes <= LOOKUP_THRESHOLD_BYTES) return false;
+  return savedBytes > JSON.stringify({ ...doc, _attachments: undefined }).length;
 }
 
 /** Returns the attachments that `ancestor` has with the same name, digest and content type. */
@@ -87,6 +101,7 @@ async function fetchLeaves(docs: Doc[], target: Server): Promise<Doc[]> {
   const response = await target.postJson('_bulk_get?revs=true&att_encoding_info=true', body, {
     operation: OPERATION,
     isOptional: true,
+    timeoutMs: LOOKUP_TIMEOUT_MS,
   });
   return parseBulkGetResults(response).flatMap((result) => docsOf(result.docs));
 }

@@ -89,3 +89,8 @@ export function createDictionary<T>(): Record<string, T> {
   Object.setPrototypeOf(dictionary, null);
   return dictionary;
 }
+
+/** Approximates CouchDB's default `compressible_types`, whose attachments it stores gzipped. */
+export function isCompressibleType(contentType = ''): boolean {
+  return /^text\/|^application\/(javascript|json|xml)\b/.test(contentType);
+}

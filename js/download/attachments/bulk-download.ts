@@ -7,7 +7,7 @@ import type { HttpDatabase } from '../../database/http-database.js';
 import { BUILTIN_BATCH_SIZE } from '../../http/adaptive-batcher.js';
 import { isNodeBuild } from '../../platform/environment.js';
 import { docsOf, parseBulkGetResults } from '../../protocol/bulk-get.js';
-import { attachmentsOf, revisionOf } from '../../protocol/revisions.js';
+import { attachmentsOf, isCompressibleType, revisionOf } from '../../protocol/revisions.js';
 import type { Doc } from '../../protocol/types.js';
 import { addReceived, attachmentKey, receiveInline, type ReceivedAttachments } from './received.js';
 import type { AttachmentScheduler } from './scheduler.js';
@@ -34,9 +34,6 @@ const BROWSER_GET_DELAY_MS = 8;
 
 /** The same in Node, which has more connections. Mostly the time that the server needs. */
 const NODE_GET_DELAY_MS = 4;
-
-/** Approximates CouchDB's default `compressible_types`. A GET returns these gzipped. */
-const COMPRESSIBLE_TYPE = /^text\/|javascript|json|xml/;
 
 export interface BulkDownloadOptions {
   source: HttpDatabase;
@@ -157,7 +154,7 @@ function toCandidate(doc: Doc): Candidate {
   for (const [, { length = Infinity, content_type = '' }] of stubs) {
     responseBytes += (length * 4) / 3;
     // Text typically compresses to a third.
-    getBytes += COMPRESSIBLE_TYPE.test(content_type) ? length / 3 : length;
+    getBytes += isCompressibleType(content_type) ? length / 3 : length;
   }
   return { doc, responseBytes, extraBytes: (responseBytes - getBytes) / stubs.length };
 }

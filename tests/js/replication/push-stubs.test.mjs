@@ -47,6 +47,41 @@ for (const [description, when] of Object.entries({
   }
 }
 
+test('does not repeat a lookup that has timed out', async (t) => {
+  const { couch, database, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
+  const remote = new withWasm(url);
+  await pushAndEdit(db, remote);
+  couch.faults.add({ when: { path: /_bulk_get/ }, times: Infinity, action: faults.hang() });
+
+  await db.replicate.to(remote);
+  await db.put({ ...(await db.get('note')), text: 'edited again' });
+  await db.replicate.to(remote);
+
+  assert.equal(couch.countRequests(/_bulk_get/), 1);
+  assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
+});
+
+for (const [description, content_type, text] of [
+  ['an attachment that CouchDB compresses', 'text/plain', 'short'],
+  ['a document that is larger than its attachment', 'image/png', 'long'.repeat(50_000)],
+]) {
+  test(`sends no lookup for ${description}`, async (t) => {
+    const { couch, url } = await setupServer(t);
+    const db = createLocalDb(t, withWasm);
+    await db.put({
+      _id: 'note',
+      _attachments: { a: { content_type, data: Buffer.alloc(100_000) } },
+    });
+    await db.replicate.to(url);
+    await db.put({ ...(await db.get('note')), text });
+
+    await db.replicate.to(url);
+
+    assert.equal(couch.countRequests(/_bulk_get/), 0);
+  });
+}
+
 test('a rejected stub does not turn off compressed uploads', async (t) => {
   const { couch, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
