@@ -119,6 +119,8 @@ interface BatchState {
   page: ChangesPage;
   /** The number of documents that the latest fetch returned. */
   fetchedCount: number;
+  /** The number of changes whose documents are still to be fetched. */
+  unfetchedCount: number;
   /** The batch has further documents to fetch. */
   hasMore: boolean;
   isCheckpointBlocked: boolean;
@@ -231,7 +233,7 @@ function onIdle(state: MachineState, error: unknown): Transition {
 }
 
 function onPage(state: MachineState, { page, isCheckpointBlocked }: InputOf<'page'>): Transition {
-  const batch = { page, fetchedCount: 0, hasMore: false, isCheckpointBlocked };
+  const batch = { page, fetchedCount: 0, unfetchedCount: 0, hasMore: false, isCheckpointBlocked };
   if (page.isEnd)
     return finishBatch(isCheckpointBlocked ? state : withLastSeq(state, page.lastSeq), batch);
   // These are the events of PouchDB's replicator, in its order.
@@ -246,8 +248,9 @@ function onPage(state: MachineState, { page, isCheckpointBlocked }: InputOf<'pag
 }
 
 function onDiffed(state: MachineState, previous: BatchState, input: InputOf<'diffed'>): Transition {
-  const batch = { ...previous, isCheckpointBlocked: input.isCheckpointBlocked };
-  return Object.keys(input.missing).length === 0 ? report(state, batch) : fetch(state, batch);
+  const unfetchedCount = Object.keys(input.missing).length;
+  const batch = { ...previous, unfetchedCount, isCheckpointBlocked: input.isCheckpointBlocked };
+  return unfetchedCount === 0 ? report(state, batch) : fetch(state, batch);
 }
 
 function onFetched(
@@ -256,7 +259,16 @@ function onFetched(
   input: InputOf<'fetched'>,
 ): Transition {
   const { docs, hasMore, isCheckpointBlocked } = input;
-  const batch = { ...previous, fetchedCount: docs.length, hasMore, isCheckpointBlocked };
+  const changeCount = new Set(docs.map(({ _id }) => _id)).size;
+  // The leaves of one change may be spread over two results.
+  const unfetchedCount = hasMore ? Math.max(1, previous.unfetchedCount - changeCount) : 0;
+  const batch = {
+    ...previous,
+    fetchedCount: docs.length,
+    unfetchedCount,
+    hasMore,
+    isCheckpointBlocked,
+  };
   const counters = { ...state.counters, docs_read: state.counters.docs_read + docs.length };
   if (docs.length === 0) return report({ ...state, counters }, batch);
   const phase: Phase = { name: 'writing', batch, deferred: undefined };
@@ -352,7 +364,7 @@ function report(
     ...counters,
     errors: [...counters.errors],
     docs,
-    ...(pending !== null && { pending }),
+    ...(pending !== null && { pending: pending + batch.unfetchedCount }),
   };
   const effects: Effect[] = [
     ...denials.map((error) => emit({ name: 'denied', error })),
