@@ -5,7 +5,7 @@ use crate::time::Timestamp;
 /// Settings of a planner. They are fixed for its lifetime.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Maximum number of requests in flight. Default: 3.
+    /// Maximum number of requests in flight. Default: 4.
     pub max_concurrency: u32,
     /// Maximum size of the documents that the host holds: the batch that it is writing, the
     /// prefetched documents, and the expected size of the responses in flight. Default: 16 MiB.
@@ -28,7 +28,7 @@ pub struct Config {
 impl Default for Config {
     fn default() -> Self {
         Self {
-            max_concurrency: 3,
+            max_concurrency: 4,
             max_buffer_bytes: 16 * 1024 * 1024,
             bulk_get_disabled_until: None,
             allow_multipart: true,

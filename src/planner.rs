@@ -18,6 +18,7 @@ mod circuit_breaker;
 mod congestion;
 mod in_flight;
 mod jitter;
+mod latency;
 mod queue;
 
 // Methods of `Planner`, grouped by topic.
@@ -26,6 +27,7 @@ mod delivery;
 mod responses;
 mod retry;
 mod scheduler;
+mod takeover;
 
 use self::bandwidth::BandwidthEstimator;
 use self::batch_size::BatchSizer;
@@ -35,6 +37,7 @@ use self::congestion::CongestionController;
 pub use self::delivery::CompletedBatch;
 use self::in_flight::InFlightRequests;
 use self::jitter::Jitter;
+use self::latency::LatencyEstimator;
 use self::queue::RevisionQueue;
 use crate::config::{Config, ServerType};
 use crate::time::Timestamp;
@@ -56,6 +59,7 @@ pub struct Planner {
     in_flight: InFlightRequests,
     batch_sizer: BatchSizer,
     bandwidth: BandwidthEstimator,
+    latency: LatencyEstimator,
     congestion: CongestionController,
     circuit_breaker: CircuitBreaker,
     multipart: MultipartSupport,
@@ -75,6 +79,7 @@ impl Planner {
             in_flight: InFlightRequests::default(),
             batch_sizer: BatchSizer::new(),
             bandwidth: BandwidthEstimator::default(),
+            latency: LatencyEstimator::default(),
             congestion: CongestionController::new(INITIAL_CONCURRENCY, config.max_concurrency),
             circuit_breaker: CircuitBreaker::new(config.bulk_get_disabled_until),
             multipart: MultipartSupport::new(

@@ -26,7 +26,7 @@ pub struct Request {
 }
 
 /// The parameters of a `_bulk_get` request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BulkGetParams {
     /// `latest=true`: if a revision has been superseded, return the leaves that descend from it.
     pub latest: bool,

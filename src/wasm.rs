@@ -16,7 +16,9 @@ use wasm_bindgen::prelude::*;
 
 use self::driver::Driver;
 use self::host::{EngineConfig, Host};
+use self::runtime::now;
 use crate::config::ServerType;
+use crate::request::RequestId;
 
 #[wasm_bindgen(typescript_custom_section)]
 const TYPESCRIPT_DECLARATIONS: &str = include_str!("wasm/types.d.ts");
@@ -87,6 +89,37 @@ impl Engine {
     /// by consecutive indices, starting at 0 for the first revision ever enqueued.
     pub fn enqueue(&self, count: u32) {
         self.driver.update(|planner| planner.enqueue(count));
+    }
+
+    /// Appends `count` revisions that the host has already requested. Returns the ID for
+    /// `finishAdoptedRequest()`.
+    #[wasm_bindgen(js_name = adoptRequest)]
+    pub fn adopt_request(&self, count: u32) -> u32 {
+        let RequestId(id) = self
+            .driver
+            .update(|planner| planner.adopt_request(count, now()));
+        id
+    }
+
+    /// Reports a result for each revision of an adopted request, and the size of their documents.
+    #[wasm_bindgen(js_name = finishAdoptedRequest)]
+    pub fn finish_adopted_request(
+        &self,
+        id: u32,
+        #[wasm_bindgen(unchecked_param_type = "RevisionResult[]")] results: &JsValue,
+        bytes: f64,
+    ) {
+        let results = convert::results_from_js(results);
+        self.driver.update(|planner| {
+            planner.handle_adopted_response(RequestId(id), &results, bytes as u64, now());
+        });
+    }
+
+    /// Counts documents that the host is writing toward the buffer, until `nextBatch()` is called.
+    #[wasm_bindgen(js_name = setDeliveredBytes)]
+    pub fn set_delivered_bytes(&self, bytes: f64) {
+        self.driver
+            .update(|planner| planner.set_delivered_bytes(bytes as u64));
     }
 
     /// Waits for the next batch of at most `maxRevisions` revisions, which must be below 2^32.

@@ -11,9 +11,8 @@ const TARGET_RESPONSE_BYTES: f64 = 1_000_000.0;
 /// document size that the server reports includes attachments, which these responses omit.
 const UNMEASURED_TARGET_RESPONSE_BYTES: f64 = 4_000_000.0;
 
-/// Target duration of a request, including the server's processing time. It keeps requests to a
-/// slow server, or over a slow link, far below the stall timeout.
-pub(super) const TARGET_REQUEST_DURATION: Duration = Duration::from_secs(1);
+/// Maximum time that one response should occupy the downlink. Little is lost if it is interrupted.
+pub(super) const MAX_DOWNLOAD_DURATION: Duration = Duration::from_secs(1);
 
 /// Maximum number of documents per request. CouchDB builds the entire response before sending it.
 const MAX_DOCS_PER_REQUEST: usize = 500;
@@ -147,6 +146,16 @@ impl BatchSizer {
         }
     }
 
+    /// Returns how long a request for `doc_count` documents takes, once that has been measured.
+    pub(super) fn expected_duration(&self, doc_count: usize) -> Option<Duration> {
+        let DocEstimate::Measured { duration_ms, .. } = self.estimate else {
+            return None;
+        };
+        Some(Duration::from_millis(
+            (duration_ms * doc_count as f64) as u64,
+        ))
+    }
+
     /// Returns how many documents are expected to fit into `bytes`.
     pub(super) fn docs_within(&self, bytes: f64) -> usize {
         (bytes / self.bytes_per_doc().max(1.0)) as usize
@@ -154,7 +163,7 @@ impl BatchSizer {
 
     /// Returns the upper bound for the number of documents in any request, which is at least 1.
     ///
-    /// `link_bytes` is how much the link transfers in [`TARGET_REQUEST_DURATION`], if known.
+    /// `link_bytes` is how much the link transfers in [`MAX_DOWNLOAD_DURATION`], if known.
     pub(super) fn max_docs(&self, in_flight_count: usize, link_bytes: Option<f64>) -> usize {
         let mut max_docs = match self.estimate {
             DocEstimate::Unknown => MAX_DOCS_OF_UNKNOWN_SIZE,
@@ -169,15 +178,21 @@ impl BatchSizer {
 
     /// Returns the preferred number of documents for a request without attachments. The
     /// `due_count` revisions are divided among the available slots, so that all slots are used.
-    pub(super) fn target_docs(&self, due_count: usize, available_slots: usize) -> usize {
-        let share = due_count
-            .div_ceil(available_slots.max(1))
-            .max(MIN_DOCS_PER_PARALLEL_REQUEST);
+    ///
+    /// `target_duration` covers the upload, the server's work and the download, so the slowest of
+    /// them limits the size.
+    pub(super) fn target_docs(
+        &self,
+        due_count: usize,
+        available_slots: usize,
+        target_duration: Duration,
+    ) -> usize {
+        let request_count = available_slots.min(due_count / MIN_DOCS_PER_PARALLEL_REQUEST);
+        let share = due_count.div_ceil(request_count.max(1));
         let within_targets = match self.estimate {
             DocEstimate::Measured { duration_ms, .. } => {
                 // If `duration_ms` is zero, the cast saturates and only the size target applies.
-                let within_duration =
-                    (TARGET_REQUEST_DURATION.as_millis() as f64 / duration_ms) as usize;
+                let within_duration = (target_duration.as_millis() as f64 / duration_ms) as usize;
                 self.docs_within(TARGET_RESPONSE_BYTES).min(within_duration)
             }
             DocEstimate::Unknown | DocEstimate::Reported { .. } => {
@@ -195,13 +210,16 @@ impl BatchSizer {
 mod tests {
     use super::*;
 
+    const ONE_SECOND: Duration = Duration::from_secs(1);
+
     #[test]
     fn divides_the_queue_among_the_available_slots() {
         let mut sizer = BatchSizer::new();
         sizer.record_response(10, 10_000, Duration::from_millis(10));
-        assert_eq!(sizer.target_docs(1000, 4), 250);
-        assert_eq!(sizer.target_docs(300, 4), 100);
-        assert_eq!(sizer.target_docs(10, 4), 10);
+        assert_eq!(sizer.target_docs(1000, 4, ONE_SECOND), 250);
+        assert_eq!(sizer.target_docs(300, 4, ONE_SECOND), 100);
+        assert_eq!(sizer.target_docs(101, 4, ONE_SECOND), 101);
+        assert_eq!(sizer.target_docs(10, 4, ONE_SECOND), 10);
     }
 
     #[test]
@@ -220,15 +238,15 @@ mod tests {
     fn requests_fewer_documents_if_they_are_large() {
         let mut sizer = BatchSizer::new();
         sizer.set_reported_doc_size(400_000.0);
-        assert_eq!(sizer.target_docs(1000, 1), 10);
+        assert_eq!(sizer.target_docs(1000, 1, ONE_SECOND), 10);
         sizer.record_response(1, 40_000_000, Duration::from_millis(100));
-        assert_eq!(sizer.target_docs(1000, 1), 1);
+        assert_eq!(sizer.target_docs(1000, 1, ONE_SECOND), 1);
     }
 
     #[test]
     fn requests_fewer_documents_from_a_slow_server() {
         let mut sizer = BatchSizer::new();
         sizer.record_response(100, 10_000, Duration::from_secs(2));
-        assert_eq!(sizer.target_docs(1000, 1), 50);
+        assert_eq!(sizer.target_docs(1000, 1, ONE_SECOND), 50);
     }
 }

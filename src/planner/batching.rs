@@ -2,7 +2,7 @@
 //! with the same request parameters as the size limits and the buffer allow.
 
 use super::Planner;
-use super::batch_size::TARGET_REQUEST_DURATION;
+use super::batch_size::MAX_DOWNLOAD_DURATION;
 use super::queue::FetchMode;
 use crate::request::RevisionIndex;
 use crate::time::Timestamp;
@@ -43,13 +43,16 @@ impl Planner {
         let (first_index, first) = due.clone().next()?;
         let candidates = due.filter(|(_, revision)| revision.mode() == first.mode());
         let has_attachments = first.mode() == FetchMode::WithAttachments;
-        let link_bytes = self.bandwidth.bytes_within(TARGET_REQUEST_DURATION);
+        let link_bytes = self.bandwidth.bytes_within(MAX_DOWNLOAD_DURATION);
 
         let target_docs = if has_attachments {
             MAX_ATTACHMENT_BATCH_DOCS
         } else {
-            self.batch_sizer
-                .target_docs(candidates.clone().count(), available_slots)
+            self.batch_sizer.target_docs(
+                candidates.clone().count(),
+                available_slots,
+                self.latency.target_request_duration(),
+            )
         };
         let max_docs = target_docs.min(self.batch_sizer.max_docs(self.in_flight.len(), link_bytes));
 

@@ -7,12 +7,9 @@ use super::Planner;
 use super::queue::RevisionState;
 use crate::request::RevisionIndex;
 
-/// Number of revisions that are delivered without waiting for the remaining ones, so that the host
-/// can write them while the download continues.
-const MIN_BATCH_SIZE: usize = 200;
-
-/// Replaces [`MIN_BATCH_SIZE`] for the first batch, so that the app can show documents early.
-const MIN_FIRST_BATCH_SIZE: usize = 50;
+/// Number of revisions that are delivered without waiting for the remaining ones. It is small,
+/// because the host only asks for a batch when it has nothing to write.
+const MIN_BATCH_SIZE: usize = 50;
 
 /// On a slow link, the documents that arrive within this time are enough for a batch. Otherwise
 /// the app would see no progress for a long time.
@@ -89,17 +86,11 @@ impl Planner {
 
     /// Returns the number of revisions that is worth a write while more are in flight.
     fn min_batch_size(&self) -> usize {
-        let is_first_batch = self.queue.front_index() == 0;
-        let min_size = if is_first_batch {
-            MIN_FIRST_BATCH_SIZE
-        } else {
-            MIN_BATCH_SIZE
-        };
         match self.bandwidth.bytes_within(SLOW_LINK_BATCH_INTERVAL) {
             Some(bytes) if self.bandwidth.is_slow() => {
-                self.batch_sizer.docs_within(bytes).clamp(1, min_size)
+                self.batch_sizer.docs_within(bytes).clamp(1, MIN_BATCH_SIZE)
             }
-            _ => min_size,
+            _ => MIN_BATCH_SIZE,
         }
     }
 

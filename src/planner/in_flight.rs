@@ -57,6 +57,10 @@ impl InFlightRequest {
         self.sent_at
     }
 
+    pub(super) fn is_receiving(&self) -> bool {
+        self.is_receiving
+    }
+
     /// Returns `true` if the documents so far have reached [`Request::max_response_bytes`].
     pub(super) fn has_reached_size_limit(&self) -> bool {
         !self.params.multipart
@@ -149,6 +153,11 @@ impl InFlightRequests {
     /// Returns `true` if the response body of any request has begun to arrive.
     pub(super) fn is_any_receiving(&self) -> bool {
         self.requests.iter().any(|request| request.is_receiving)
+    }
+
+    /// Returns the request that was sent last.
+    pub(super) fn latest(&self) -> Option<&InFlightRequest> {
+        self.requests.last()
     }
 
     /// Returns the expected size of all requested documents that have no result yet.

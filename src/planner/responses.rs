@@ -23,10 +23,15 @@ impl Planner {
         let Some(request) = self.in_flight.get_mut(id) else {
             return;
         };
-        request.record_progress(bytes);
-        if bytes > 0 {
-            self.bandwidth.on_chunk(bytes, now);
+        if bytes == 0 {
+            return;
         }
+        if !request.is_receiving() {
+            self.latency
+                .record_wait(now.saturating_duration_since(request.sent_at()));
+        }
+        request.record_progress(bytes);
+        self.bandwidth.on_chunk(bytes, now);
     }
 
     /// Reports the results for the next revisions of a request, in request order. Does nothing if

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::Planner;
 use super::in_flight::InFlightRequest;
+use super::latency::MIN_TARGET_DURATION;
 use super::queue::{AttemptFailure, FetchMode};
 use crate::error::{ErrorClass, Failure};
 use crate::request::{RequestId, RevisionIndex};
@@ -67,9 +68,12 @@ impl Planner {
 
         let has_received_docs = request.docs_received() > 0;
         let doc_count = request.docs_received() + pending.len();
+        // The connection may never last until a response to that many revisions begins.
+        let was_too_slow = failure.class == ErrorClass::Network
+            && now.saturating_duration_since(request.sent_at()) > MIN_TARGET_DURATION;
         if should_split_batch(failure.class) {
             self.batch_sizer.shrink_after_oversized_request(doc_count);
-        } else if has_received_docs {
+        } else if has_received_docs || was_too_slow {
             self.batch_sizer.shrink_after_truncated_response(doc_count);
         }
 

@@ -1,7 +1,5 @@
 //! Decides when the next request is sent, and with which parameters.
 
-use std::time::Duration;
-
 use super::Planner;
 use super::in_flight::InFlightRequest;
 use super::queue::FetchMode;
@@ -9,9 +7,9 @@ use crate::config::ServerType;
 use crate::request::{BulkGetParams, Request, RequestId};
 use crate::time::Timestamp;
 
-/// Another request is sent only if the responses in flight take less than this long to download.
-/// Otherwise it would only compete for bandwidth, and documents would arrive out of order.
-const MAX_DOWNLOAD_BACKLOG: Duration = Duration::from_millis(400);
+/// A request follows the previous one no sooner than after the expected duration of that, divided
+/// by this number. The delay is too short to limit the concurrency.
+const STAGGER_DIVISOR: u32 = 8;
 
 impl Planner {
     /// Returns the next request to send, and marks its revisions as in flight.
@@ -21,13 +19,13 @@ impl Planner {
     /// [`Self::handle_failure`].
     ///
     /// Returns `None` before [`Self::handle_server_type`], during backoff, if no revision is due,
-    /// or if the concurrency, bandwidth or buffer limit is reached.
+    /// just after another request, or if the concurrency, bandwidth or buffer limit is reached.
     pub fn poll_request(&mut self, now: Timestamp) -> Option<Request> {
         self.last_polled_at = Some(now);
         let server_type = self.server_type?;
         self.give_up_revisions(now);
         let available_slots = self.congestion.available_slots(self.in_flight.len(), now);
-        if available_slots == 0 || self.is_link_saturated() {
+        if available_slots == 0 || self.is_link_saturated() || self.staggered_until(now).is_some() {
             return None;
         }
 
@@ -53,6 +51,7 @@ impl Planner {
         let deadlines = [
             self.queue.next_retry_after(last_polled_at),
             self.congestion.blocked_until(last_polled_at),
+            self.staggered_until(last_polled_at),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -66,9 +65,24 @@ impl Planner {
         Some(request)
     }
 
+    /// Returns the time until which the latest request has the uplink to itself, if that is after
+    /// `now`. Requests that start together upload together and download together, which leaves each
+    /// direction idle in turn.
+    fn staggered_until(&self, now: Timestamp) -> Option<Timestamp> {
+        let request = self.in_flight.latest()?;
+        if request.is_receiving() || request.params().multipart {
+            return None;
+        }
+        let doc_count = request.pending_revisions().len();
+        let duration = self.batch_sizer.expected_duration(doc_count)?;
+        let delay = duration.min(self.latency.target_request_duration()) / STAGGER_DIVISOR;
+        Some(request.sent_at() + delay).filter(|&until| now < until)
+    }
+
+    /// Another request would only compete for bandwidth, and documents would arrive out of order.
     fn is_link_saturated(&self) -> bool {
         self.bandwidth
-            .bytes_within(MAX_DOWNLOAD_BACKLOG)
+            .bytes_within(self.latency.target_backlog())
             .is_some_and(|max_bytes| self.in_flight.expected_bytes() as f64 >= max_bytes)
     }
 }

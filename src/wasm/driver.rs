@@ -60,10 +60,12 @@ impl Driver {
         reader(&self.shared.state.borrow().planner)
     }
 
-    /// Applies `change` to the planner, and then acts on the planner's output.
-    pub(super) fn update(&self, change: impl FnOnce(&mut Planner)) {
-        change(&mut self.state().planner);
+    /// Applies `change` to the planner, acts on the planner's output, and returns the result of
+    /// `change`.
+    pub(super) fn update<T>(&self, change: impl FnOnce(&mut Planner) -> T) -> T {
+        let result = change(&mut self.state().planner);
         self.poll_planner();
+        result
     }
 
     /// Returns a promise for the result of [`Planner::poll_batch`]. The host must have written the

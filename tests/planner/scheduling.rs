@@ -180,3 +180,28 @@ fn sends_few_small_requests_on_a_slow_link() {
     );
     assert!(harness.poll_batch_size(1_000, false).unwrap() <= 100);
 }
+
+#[test]
+fn counts_an_adopted_request_and_only_requests_what_it_lacks() {
+    let config = Config {
+        max_concurrency: 1,
+        ..Config::default()
+    };
+    let mut harness = Harness::new(config, 0);
+    let id = harness.planner.adopt_request(3, harness.now);
+    harness.planner.enqueue(1);
+    assert_eq!(harness.poll_requests(), []);
+
+    let results = [
+        RevisionResult::Found,
+        FOUND_WITH_STUBS,
+        RevisionResult::Error,
+    ];
+    harness
+        .planner
+        .handle_adopted_response(id, &results, 200, harness.now);
+    let multipart_request = harness.expect_one_request();
+    assert_eq!(multipart_request.revisions, [1]);
+    harness.respond(&multipart_request, 5_100);
+    assert_eq!(harness.expect_one_request().revisions, [2, 3]);
+}

@@ -2,11 +2,15 @@
 //! on a virtual clock. Whatever fails, every enqueued revision must be delivered exactly once, in
 //! order, and with a result that matches the source.
 //!
+//! `throughput.rs` also runs it over links of limited bandwidth.
+//!
 //! For a longer run, use `PROPTEST_CASES=20000 cargo test --release --test simulation`.
 
+mod link;
 mod rng;
 mod server;
 mod simulation;
+mod throughput;
 
 use proptest::prelude::*;
 
