@@ -58,7 +58,7 @@ async function fetchAll(
   const options = { batcher: createReadBatcher(context), signal: controller.signal };
   const result: GetDocsResult = { ok: true, docs: [] };
   try {
-    const job = await new Downloader(context, options).enqueue(revisions);
+    const job = new Downloader(context, options).enqueue(revisions);
     while (job.hasMore) {
       const { docs, missing, omitted, failed } = await job.next(true);
       if (state.cancelled) throw cancelledError();

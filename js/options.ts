@@ -4,11 +4,11 @@ import { clone, withoutUndefined } from './util/clone.js';
 import { hasMethod, isArray, isNumber, isRecord, isString } from './util/guards.js';
 
 /**
- * Parallel requests for documents. More were not faster, because each request is large enough to
- * hide a round trip. More would also risk a lockout: if the password changes during a sync, each of
- * them is a failed login, and CouchDB 3.5 locks an account after five.
+ * Parallel requests for documents. Two keep the uplink and the downlink busy, while two wait for
+ * the server. More would risk a lockout: if the password changes during a sync, each of them is a
+ * failed login, and CouchDB 3.5 locks an account after five.
  */
-export const DEFAULT_CONCURRENCY = 3;
+export const DEFAULT_CONCURRENCY = 4;
 
 /** Limit on prefetched documents: several batches of 1 MB, and still small enough for a phone. */
 export const DEFAULT_MAX_BUFFER_BYTES = 16 * 1024 * 1024;

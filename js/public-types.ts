@@ -28,7 +28,7 @@ export interface Options {
    * uses fewer while the server is overloaded. Fallback requests after repeated failures have the
    * same limit, and are counted separately.
    *
-   * @defaultValue 3
+   * @defaultValue 4
    */
   concurrency?: number | undefined;
   /**
@@ -193,8 +193,8 @@ export interface Inspector<Statistics> {
 /** The statistics of one direction. They never contain credentials. */
 export interface Stats {
   /**
-   * Why the engine was not used, or `null` if it was, or if the source is local. Without the
-   * engine, the plugin fetches documents with the same requests as PouchDB, but in parallel.
+   * Why the engine cannot be used. It is `null` if no reason is known, or if the source is local.
+   * A pull does not wait for the engine, so a short one may end before loading it has failed.
    */
   withoutEngine: string | null;
   /** The bytes received. For JSON, this is the length of the text in UTF-16 code units. */

@@ -65,7 +65,6 @@ export function createReplicateFunctions(
     attachInspectorAndStart({
       ...common,
       pluginOptions: options.plugin,
-      databaseArgs: [source, target],
       directions: [direction],
       emitter,
     });
@@ -86,7 +85,6 @@ export function createReplicateFunctions(
     attachInspectorAndStart({
       ...common,
       pluginOptions: options.plugin,
-      databaseArgs: [first, second],
       directions: [push, pull],
       emitter,
     });

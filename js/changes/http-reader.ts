@@ -11,7 +11,7 @@
 import type { HttpDatabase } from '../database/http-database.js';
 import { badShapeError, hasStatus, type RequestContext } from '../errors.js';
 import { ReadSizer } from '../download/read-sizer.js';
-import { builtinReadSize } from '../http/adaptive-batcher.js';
+import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../http/adaptive-batcher.js';
 import { CutoffError, parseJsonResponse, streamText } from '../http/body.js';
 import { FILTERED_FEED_TIMEOUT_FACTOR } from '../http/client.js';
 import { withIdleTimeout, type IdleTimer } from '../http/idle-timeout.js';
@@ -112,6 +112,12 @@ const timeoutFactors = new WeakMap<HttpDatabase, number>();
 /** A large page may be this many times larger than the target for a page with documents. */
 const LARGE_PAGE_FACTOR = 2;
 
+/**
+ * The first documents are requested once this many rows have arrived. A feed that PouchDB would
+ * replicate in one batch is not divided.
+ */
+const FIRST_DELIVERY_ROWS = BUILTIN_BATCH_SIZE + 1;
+
 /** The parameters of one request, and how its response is read. */
 interface PageRequest extends Omit<PageParams, 'since'> {
   /** The size at which the response is cut off, if the rows have no documents. */
@@ -197,6 +203,7 @@ export class HttpChangesReader implements ChangesReader {
     }
     this.#hasCheapRows = this.#detectCheapRows();
     if (formatSeq(since) === '0' && !this.#bodySizer) this.#firstPage = [];
+    if (this.#firstPage) void this.#estimatePending();
     onAbort(signal, () => stopPolling(this));
   }
 
@@ -225,6 +232,23 @@ export class HttpChangesReader implements ChangesReader {
 
   get #timeoutFactor(): number {
     return timeoutFactors.get(this.#options.source) ?? 1;
+  }
+
+  /** Apps compute their progress from `pending`, so rows are not hurried without that number. */
+  get #awaitsFirstRows(): boolean {
+    return this.#buffer.totalCount === 0 && Boolean(this.#buffer.pendingOnServer);
+  }
+
+  /**
+   * A response only reports `pending` at its end. But from sequence 0, CouchDB's feed has one row
+   * for each document. Never rejects.
+   */
+  async #estimatePending(): Promise<void> {
+    if (!(await this.#hasCheapRows)) return;
+    const info = await this.#options.source.cachedInfo();
+    const hasStarted = this.#buffer.totalCount > 0 || this.#buffer.hasReachedEnd;
+    if (info?.doc_count === undefined || hasStarted) return;
+    this.#buffer.setPendingOnServer(info.doc_count + (info.doc_del_count ?? 0));
   }
 
   async #detectCheapRows(): Promise<boolean> {
@@ -546,6 +570,7 @@ export class HttpChangesReader implements ChangesReader {
     return {
       // A retry continues after the last sequence, so rows after it would be read twice.
       canEndWith: (row) => isSeq(getProperty(row, 'seq')),
+      getAwaitedCount: () => (this.#awaitsFirstRows ? FIRST_DELIVERY_ROWS : undefined),
       maxBytes: this.#bodySizer?.maxBytes ?? maxBytes,
       cutsOff: true,
       onResults: (rows, textLength) => {

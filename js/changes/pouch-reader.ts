@@ -9,6 +9,7 @@ import { OWN_WRITES_INTERVAL_MS, repairSeqCounter } from '../pouchdb/multi-tab.j
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RawChange, Seq } from '../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted } from '../util/async.js';
+import type { FeedDeferral } from './feed-deferral.js';
 import { openLiveFeed } from './live-feeds.js';
 import { PageQuery, type QueryResult } from './page-query.js';
 import { lateEventWaitMs, readFeed } from './read-feed.js';
@@ -23,6 +24,8 @@ export interface PouchReaderOptions extends ReaderOptions {
   maxQueryRows: number;
   /** End after this many pages that were not full, even if the app keeps adding changes. */
   maxTailReads?: number;
+  /** Only for the push of a `sync`. */
+  feedDeferral?: FeedDeferral;
 }
 
 interface LiveChange {
@@ -140,7 +143,9 @@ export class PouchChangesReader implements ChangesReader {
   }
 
   async #waitForChanges(): Promise<ChangesPage> {
-    const { signal } = this.#options;
+    const { feedDeferral, signal } = this.#options;
+    const wasEmpty = this.#phase === 'caughtUp' && this.#since === 0;
+    if (wasEmpty) await feedDeferral?.defer(() => this.#readDeferredChanges(), signal);
     throwIfAborted(signal);
     if (this.#phase !== 'listening') this.#listen();
     while (true) {
@@ -154,6 +159,19 @@ export class PouchChangesReader implements ChangesReader {
       await this.#updated.wait(signal);
       throwIfAborted(signal);
     }
+  }
+
+  /** The first query of a live feed has no limit, and would hold the bodies of all these changes. */
+  async #readDeferredChanges(): Promise<void> {
+    const { source, signal } = this.#options;
+    throwIfAborted(signal);
+    const { update_seq: currentSeq } = await source.info();
+    const { changes, lastSeq } = await this.#pageQuery.read(this.#since, seqNumber(currentSeq));
+    for (const change of changes)
+      this.#liveChanges.push({ change, pending: null, lastSeq: change.seq });
+    if (lastSeq !== this.#since)
+      this.#liveChanges.push({ change: undefined, pending: null, lastSeq });
+    this.#since = lastSeq;
   }
 
   #listen(): void {

@@ -62,12 +62,6 @@ export abstract class BaseDatabase {
   /** @throws if the app has closed its instance, which the plugin's own requests would not notice. */
   assertOpen(): void {}
 
-  /** If the plugin's own requests bypass PouchDB's setup of the instance, runs it after them. */
-  scheduleSetup(): void {}
-
-  /** Resolves when that setup, if one is running, has ended or timed out. */
-  async waitForSetup(): Promise<void> {}
-
   /** Prepares the connection, so that the first read of documents is faster. */
   prepareReads(): void {}
 

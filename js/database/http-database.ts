@@ -12,6 +12,7 @@ import { markConnectionsStale } from '../http/stale-connections.js';
 import { Transport } from '../http/transport.js';
 import {
   createHeadersLike,
+  getHeader,
   JSON_HEADERS,
   type AdapterInit,
   type HttpResponse,
@@ -22,7 +23,7 @@ import { whyUnreachable } from '../http/why-unreachable.js';
 import type { Log } from '../log.js';
 import { globals, isNodeBuild, preconnect } from '../platform/environment.js';
 import type { HttpOrigin, MethodName } from '../pouchdb/builtin-code.js';
-import { HttpSetup, runSetupOnly } from '../pouchdb/http-setup.js';
+import type { HttpSetup } from '../pouchdb/http-setup.js';
 import type { DatabaseOptions, Method, PouchInstance } from '../pouchdb/internals.js';
 import { isWrapped, withWrappers } from '../pouchdb/wrappers.js';
 import { ONE_REPLICA_BULK_GET_PATH } from '../protocol/bulk-get.js';
@@ -71,9 +72,6 @@ const CALLED_METHODS: Partial<Record<MethodName, MethodName>> = {
 
 const capabilitiesByInstance = new WeakMap<PouchInstance, Capabilities>();
 
-/** Instances whose database has existed. As in PouchDB, they never create it again. */
-const reachedInstances = new WeakSet<PouchInstance>();
-
 export interface HttpDatabaseOptions {
   pouch: PouchInstance;
   origin: HttpOrigin;
@@ -97,7 +95,7 @@ export class HttpDatabase extends BaseDatabase {
   readonly #adapterOptions: DatabaseOptions;
   readonly #adapterHeaders: Headers;
   readonly #stats: StatsCollector;
-  #setup: HttpSetup | undefined;
+  readonly #setup: HttpSetup;
   #quorumMissCount = 0;
 
   #info: Promise<DatabaseInfo> | undefined;
@@ -121,6 +119,7 @@ export class HttpDatabase extends BaseDatabase {
     this.capabilities = capabilitiesByInstance.get(pouch) ?? new Capabilities();
     capabilitiesByInstance.set(pouch, this.capabilities);
     this.#adapterOptions = origin.options;
+    this.#setup = origin.setup;
     this.#adapterHeaders = endpoint.headers;
     this.#stats = stats;
     const nodeFetch = isNodeBuild() ? createDefaultFetch(pouch, origin, this.baseUrl) : undefined;
@@ -130,7 +129,7 @@ export class HttpDatabase extends BaseDatabase {
       transport: this.#transport,
       stats,
       stallTimeoutMs,
-      onSuccess: (url, status) => this.#onSuccess(url, status),
+      onSuccess: (url, response) => this.#onSuccess(url, response),
     });
     this.#adapter = createPrivateAdapter(pouch, origin, (url, init) =>
       this.#client.fetch(url, init),
@@ -172,7 +171,6 @@ export class HttpDatabase extends BaseDatabase {
 
   /** Aborts all requests. A checkpoint that is being written gets a few more seconds. */
   override close(): void {
-    this.#setup?.close();
     this.#client.close();
   }
 
@@ -210,22 +208,12 @@ export class HttpDatabase extends BaseDatabase {
     if (this.pouch._closed) throw new Error('database is closed');
   }
 
-  /** Runs PouchDB's setup of the app's instance as soon as a request to the database succeeds. */
-  override scheduleSetup(): void {
-    const runSetup = () =>
-      this.isUnmodified('fetch') ? runSetupOnly(this.pouch) : this.pouch.info();
-    this.#setup = new HttpSetup(runSetup, this.stallTimeoutMs, this.log);
-  }
-
-  override async waitForSetup(): Promise<void> {
-    await this.#setup?.settled();
-  }
-
-  #onSuccess(url: string, status: number): void {
+  #onSuccess(url: string, response: HttpResponse): void {
     if (!url.startsWith(this.baseUrl)) return;
-    if (status === 202) this.#quorumMissCount += 1;
-    reachedInstances.add(this.pouch);
-    this.#setup?.start();
+    if (response.status === 202) this.#quorumMissCount += 1;
+    // The login page of a proxy does not show that the database exists.
+    const isPage = getHeader(response, 'content-type')?.startsWith('text/html');
+    if (!isPage) this.#setup.complete();
   }
 
   // Requests
@@ -519,7 +507,7 @@ export class HttpDatabase extends BaseDatabase {
         status,
       });
     }
-    if (status === 404 && !this.#skipsSetup && !reachedInstances.has(this.pouch)) {
+    if (status === 404 && !this.#skipsSetup && !this.#setup.isComplete) {
       // Only the app's instance may create the database, and it only does so on its first use.
       const timeoutMs = this.stallTimeoutMs;
       body = await withIdleTimeout({ context, timeoutMs }, () => this.pouch.info());

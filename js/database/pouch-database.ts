@@ -86,6 +86,12 @@ export class PouchDatabase extends BaseDatabase {
     return this.isUnmodified('changes');
   }
 
+  /** Whether the feed is PouchDB's own, and `update_seq` shows the writes of all tabs. */
+  get hasPlainFeed(): boolean {
+    const isOwnFeed = this.isUnmodified('changes') && !isWrapped(this.pouch, 'changes');
+    return isOwnFeed && !this.hasPerTabSequences;
+  }
+
   serverFor(..._methods: MethodName[]): undefined {
     return undefined;
   }

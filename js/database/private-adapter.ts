@@ -26,7 +26,7 @@ export interface Endpoint {
  */
 export function createPrivateAdapter(
   db: PouchInstance,
-  { adapter, options }: HttpOrigin,
+  { adapter, options }: Omit<HttpOrigin, 'setup'>,
   fetch?: AdapterFetch,
 ): PouchInstance {
   // The adapter assigns its methods to this object. It gets its own properties first, because an

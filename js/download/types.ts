@@ -22,6 +22,8 @@ export interface FetcherOptions extends FetcherContext {
   batcher: AdaptiveBatcher;
   /** Whether the target should be searched for attachments before they are downloaded. */
   mayReuseAttachments: () => boolean;
+  /** The caller writes documents as they arrive, so the first request should be small. */
+  startsSmall?: boolean;
   signal: AbortSignal;
 }
 

@@ -51,7 +51,7 @@ export interface HttpClientOptions {
   stats: StatsCollector;
   stallTimeoutMs: number;
   /** Is called for each 2xx response. */
-  onSuccess: (url: string, status: number) => void;
+  onSuccess: (url: string, response: HttpResponse) => void;
 }
 
 export class HttpClient {
@@ -61,7 +61,7 @@ export class HttpClient {
   readonly #databaseUrl: string;
   readonly #transport: Transport;
   readonly #stats: StatsCollector;
-  readonly #onSuccess: (url: string, status: number) => void;
+  readonly #onSuccess: (url: string, response: HttpResponse) => void;
   readonly #lockoutGuard: LockoutGuard;
   readonly #appQueue: AppQueue;
   readonly #primedResponses = new Map<string, Promise<HttpResponse>>();
@@ -226,7 +226,7 @@ export class HttpClient {
       idleTimer?.reset();
       outcome.status = response.status;
       if (!isOptional || response.status < 500) this.outages.recordResponse(response);
-      if (response.ok) this.#onSuccess(url, response.status);
+      if (response.ok) this.#onSuccess(url, response);
       if (!isCountedByCaller) this.#recordBytes(url, init, response);
       // A 401 for a write may come from `validate_doc_update`, and says nothing about the password.
       if (response.status !== 401 || isWrite(url, init)) return response;

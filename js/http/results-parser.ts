@@ -11,6 +11,9 @@ import { createTextDecoder, type Bytes, type Utf8Decoder } from '../platform/bin
  */
 const FLUSH_INTERVAL_MS = 300;
 
+/** Even if its first elements are awaited, a body that arrives within this time is not divided. */
+const AWAITED_FLUSH_DELAY_MS = 20;
+
 /** How many characters at the end of a body are checked for its closing brace. */
 const TAIL_LENGTH = 8;
 
@@ -32,10 +35,14 @@ export interface EarlyResults {
   onResults(results: unknown[], textLength: number): void;
   /** Whether a delivery may end with this element. By default, any element may. */
   canEndWith?(result: unknown): boolean;
+  /** While this returns a number, that many elements are delivered as soon as they are complete. */
+  getAwaitedCount?(): number | undefined;
   /** Elements are also delivered whenever this many bytes have arrived. Default: no limit. */
   maxBytes?: number;
   /** Stop reading after the first delivery at `maxBytes`. */
   cutsOff?: boolean;
+  /** Whether to stop reading a slow body after the latest delivery. */
+  isTooSlow?(): boolean;
 }
 
 export class ResultsParser {
@@ -78,17 +85,26 @@ export class ResultsParser {
     this.#decoder ??= createTextDecoder();
     this.#text += this.#decoder.decode(chunk, { stream: true });
     this.#byteCount += chunk.length;
+    const elapsedMs = performance.now() - this.#flushedAt;
+    const awaitedCount = this.#consumer?.getAwaitedCount?.();
     if (this.#byteCount >= this.#scanAtBytes) this.#flushAtSizeLimit();
-    else if (performance.now() - this.#flushedAt >= FLUSH_INTERVAL_MS) this.flush();
+    else if (elapsedMs >= FLUSH_INTERVAL_MS) this.#flushSlowBody();
+    else if (awaitedCount && elapsedMs >= AWAITED_FLUSH_DELAY_MS) this.#tryToDeliver(awaitedCount);
   }
 
   /** Delivers the elements that are complete, and returns whether there were any. Never throws. */
   flush(): boolean {
-    if (!this.#consumer) return false;
     this.#flushedAt = performance.now();
+    return this.#tryToDeliver();
+  }
+
+  /** @param count - How many elements to deliver, if there are that many. Default: all. */
+  #tryToDeliver(count?: number): boolean {
+    if (!this.#consumer) return false;
     try {
       this.#scan();
-      return this.#deliver(this.#consumer);
+      if (count !== undefined && this.#undelivered.length < count) return false;
+      return this.#deliver(this.#consumer, count);
     } catch {
       // The caller finds the same problem when it parses the remaining text.
       this.#consumer = undefined;
@@ -103,6 +119,11 @@ export class ResultsParser {
     return `{"results":[${this.#text.replace(/^\s*,/, '')}`;
   }
 
+  #flushSlowBody(): void {
+    const hasDelivered = this.flush();
+    this.#isCutOff = hasDelivered && this.#depth >= 0 && Boolean(this.#consumer?.isTooSlow?.());
+  }
+
   #flushAtSizeLimit(): void {
     if (!this.flush()) {
       this.#scanAtBytes = this.#byteCount * RESCAN_GROWTH_FACTOR;
@@ -114,8 +135,9 @@ export class ResultsParser {
     this.#scanAtBytes = maxBytes;
   }
 
-  #deliver(consumer: EarlyResults): boolean {
-    const isBoundary = this.#undelivered.map(({ result }) => consumer.canEndWith?.(result) ?? true);
+  #deliver(consumer: EarlyResults, maxCount = Infinity): boolean {
+    const candidates = this.#undelivered.slice(0, maxCount);
+    const isBoundary = candidates.map(({ result }) => consumer.canEndWith?.(result) ?? true);
     const elements = this.#undelivered.splice(0, isBoundary.lastIndexOf(true) + 1);
     const lastElement = elements[elements.length - 1];
     if (!lastElement) return false;

@@ -12,7 +12,7 @@ import { docsToLeaves, leavesOf, revisionOf } from '../protocol/revisions.js';
 import type { BulkDocsResult, Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
 import type { TransferContext } from './context.js';
-import { batchSizeOf } from './read-ahead.js';
+import { writesWholeBatches } from './read-ahead.js';
 import type { Stages } from './stages.js';
 import type { WriteResult } from './writer.js';
 
@@ -63,10 +63,9 @@ export class Batch {
     await yieldToEventLoop();
     const job = await this.#params.fetchJob;
     if (!job) return { docs: [], hasMore: false };
-    const { source, target, stats, log } = this.#params.context;
+    const { source, stats, log } = this.#params.context;
     const { retryQueue } = this.#params.stages;
-    // Each write to a server is a round trip, and with `batch_size` apps expect whole batches.
-    const waitForAll = target.isRemote || batchSizeOf(this.#params.context) !== undefined;
+    const waitForAll = writesWholeBatches(this.#params.context);
     const { docs, missing, omitted, failed } = await job.next(waitForAll);
     for (const { revision, error } of failed) {
       log.warn('A revision could not be fetched, and is queued for a retry', error);

@@ -57,8 +57,7 @@ export class DiffShortcuts {
     const { isTargetEmpty, hasRunBefore, isRetry, uploads, priorityRevisions } = this.#hints;
     const alreadyWritten = await priorityRevisions;
     const isSmall = changes.length <= MAX_SMALL_BATCH_CHANGES;
-    // A few changes may have been written a moment ago, and transferred by another replication.
-    if (isTargetEmpty && !isSmall && target.canSkipDiff) {
+    if (isTargetEmpty && target.canSkipDiff && (!isSmall || (await this.#isStillEmpty()))) {
       return { missing: diffForEmptyTarget(changes, alreadyWritten), failed: [] };
     }
     const mayBeNewEdits = isSmall && hasRunBefore && !isRetry && target.canSkipDiff;
@@ -69,6 +68,15 @@ export class DiffShortcuts {
     const result = await this.#diff(changes, signal);
     stats.recordWait('diff', startedAt);
     return result;
+  }
+
+  /**
+   * A few changes may have been written a moment ago, and transferred by another replication. For a
+   * local target, ruling that out takes one read instead of one for each change.
+   */
+  async #isStillEmpty(): Promise<boolean> {
+    const { target } = this.#context;
+    return !target.isRemote && target.isEmpty();
   }
 }
 

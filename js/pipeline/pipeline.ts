@@ -1,6 +1,7 @@
 // Prepares the batches of one attempt in advance. It reads pages of the changes feed, compares them
 // with the target and prefetches their documents, while earlier batches are still being written.
 // The caller takes one batch after the other, so documents are written in the order of the feed.
+import type { FeedDeferral } from '../changes/feed-deferral.js';
 import type { Interruption } from '../changes/http-reader.js';
 import { openFeed } from '../changes/open-feed.js';
 import type { ChangesPage, ChangesReader } from '../changes/types.js';
@@ -25,7 +26,12 @@ import {
 import { Batch } from './batch.js';
 import type { TransferContext } from './context.js';
 import { DiffShortcuts, type DiffHints } from './diff-shortcuts.js';
-import { batchSizeOf, MAX_QUEUED_CHANGES, maxQueuedChangesOf } from './read-ahead.js';
+import {
+  batchSizeOf,
+  MAX_QUEUED_CHANGES,
+  maxQueuedChangesOf,
+  writesWholeBatches,
+} from './read-ahead.js';
 import type { Stages } from './stages.js';
 
 /** The share of `maxBufferBytes` that is left for fetching if the feed includes documents. */
@@ -43,6 +49,8 @@ export interface PipelineOptions {
   isDiffOnly?: boolean;
   /** See `PouchReaderOptions`. */
   maxTailReads?: number;
+  /** See `PouchReaderOptions`. */
+  feedDeferral?: FeedDeferral;
   /** Is called as soon as the source has named a position, even if its page has to wait. */
   onPosition?: (seq: Seq) => void;
   /** See `HttpReaderOptions`. */
@@ -105,6 +113,7 @@ export class Pipeline {
     this.#downloader = new Downloader(withoutFeedShare(context), {
       batcher: stages.readBatcher,
       isTargetEmpty,
+      startsSmall: context.source.isRemote && !writesWholeBatches(context),
       signal,
     });
     this.#filter = createChangeFilter(context.options, (error) =>
@@ -188,6 +197,7 @@ export class Pipeline {
       targetPageBytes: maxReadTargetOf(context.pluginOptions),
       maxQueryRows: builtinReadSize(context.options.batch_size),
       maxTailReads,
+      feedDeferral: this.#options.feedDeferral,
       filter: this.#filter,
       onLateRow: (row) => this.#queueLateRow(row),
       onPosition,
@@ -286,7 +296,7 @@ export class Pipeline {
     });
   }
 
-  async #enqueueMissing(diff: DiffResult, changes: Change[]): Promise<FetchJob | undefined> {
+  #enqueueMissing(diff: DiffResult, changes: Change[]): FetchJob | undefined {
     const revisions = this.#context.target.listMissing(diff.missing, changes);
     if (revisions.length === 0 || this.#options.isDiffOnly) return undefined;
     return this.#downloader.enqueue(revisions);

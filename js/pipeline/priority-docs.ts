@@ -117,10 +117,8 @@ async function transfer(rows: DocLeaves[], params: PriorityDocsParams): Promise<
     isTargetEmpty: true,
     signal,
   });
-  const [, job] = await Promise.all([
-    recordPulled(rows),
-    downloader.enqueue(missingRevisionsOf(diffWithAllMissing(rows))),
-  ]);
+  const job = downloader.enqueue(missingRevisionsOf(diffWithAllMissing(rows)));
+  await recordPulled(rows);
   const written: RevisionRef[] = [];
   while (job.hasMore && !signal.aborted) {
     const { docs } = await job.next(false);

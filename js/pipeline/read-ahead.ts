@@ -20,6 +20,11 @@ export function batchSizeOf({ source, target, options }: TransferContext): numbe
   return source.acceptsLargeReads && target.acceptsLargeWrites ? undefined : BUILTIN_BATCH_SIZE;
 }
 
+/** Each write to a server is a round trip, and with `batch_size` apps expect whole batches. */
+export function writesWholeBatches(context: TransferContext): boolean {
+  return context.target.isRemote || batchSizeOf(context) !== undefined;
+}
+
 /** Returns how many changes may wait behind the current batch. Their documents are prefetched. */
 export function maxQueuedChangesOf(options: ReplicateOptions): number {
   const { batch_size: batchSize, batches_limit: batchesLimit } = options;

@@ -7,6 +7,7 @@
 // code counts as the app's, which only costs time.
 import { clone } from '../util/clone.js';
 import { getProperty } from '../util/guards.js';
+import { HttpSetup } from './http-setup.js';
 import {
   getCorePrototype,
   type Adapter,
@@ -49,6 +50,7 @@ export interface HttpOrigin {
   adapter: Adapter;
   /** What the adapter has received. A plugin that wraps it may have changed the app's options. */
   options: DatabaseOptions;
+  setup: HttpSetup;
 }
 
 interface InstanceRecord {
@@ -126,7 +128,7 @@ export function getHttpOrigin(db: PouchInstance): HttpOrigin | undefined {
   return readRecord(db)?.httpOrigin;
 }
 
-/** The proxy keeps the adapter's properties, such as `valid`, and does not change what it does. */
+/** The proxy keeps the adapter's properties, such as `valid`. */
 function withRecording(adapter: Adapter): Adapter {
   const isHttpAdapter = isBuiltinFunction(adapter, 'httpAdapter');
   return new Proxy(adapter, {
@@ -134,10 +136,11 @@ function withRecording(adapter: Adapter): Adapter {
       // An adapter also runs again to reconnect a database, whose methods may have been replaced.
       const isOpening = db.taskqueue?.isReady === false;
       const record = isOpening ? (readRecord(db) ?? createRecord(db)) : undefined;
-      adapter.call(db, options, callback);
+      const setup = isHttpAdapter ? new HttpSetup() : undefined;
+      adapter.call(db, setup?.createAdapterOptions(options) ?? options, callback);
       if (!record) return;
-      if (isHttpAdapter) {
-        record.httpOrigin = { adapter, options: clone(options) };
+      if (setup) {
+        record.httpOrigin = { adapter, options: clone(options), setup };
         Object.assign(record.methods, pickMethods(db, HTTP_METHODS));
       }
       // An adapter that replaces a method of pouchdb-core need not support the original.

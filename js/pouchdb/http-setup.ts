@@ -1,85 +1,34 @@
-// Triggers the one-time setup of the app's remote PouchDB instance.
+// Lets a replication count as the one-time setup of the app's remote PouchDB instance.
 //
 // PouchDB creates a missing remote database on the first use of an instance, and never again
-// (`setup` in pouchdb-adapter-http). The plugin's requests bypass the instance. If it did not
-// trigger the setup, the app's first own call would recreate a database that was deleted since.
-import type { Log } from '../log.js';
-import { sleep } from '../util/async.js';
-import type { PouchInstance } from './internals.js';
-
-/** Failed setups per replication. A gateway may reject the request every time. */
-const MAX_FAILURES = 3;
+// (`setup` in pouchdb-adapter-http). The plugin's requests bypass the instance, so the app's first
+// own call would recreate a database that was deleted since.
+import { clone } from '../util/clone.js';
+import type { DatabaseOptions } from './internals.js';
 
 export class HttpSetup {
-  readonly #runSetup: () => Promise<unknown>;
-  readonly #timeoutMs: number;
-  readonly #log: Log;
-  #failures = 0;
-  /** Set while a setup is running, and after one has succeeded. */
-  #current: { settled: Promise<void>; stopWaiting: AbortController } | undefined;
-  #isClosed = false;
+  #isComplete = false;
 
-  /**
-   * @param runSetup - Makes a call on the instance that triggers its setup.
-   * @param timeoutMs - How long to wait for the setup, whose request cannot be aborted.
-   */
-  constructor(runSetup: () => Promise<unknown>, timeoutMs: number, log: Log) {
-    this.#runSetup = runSetup;
-    this.#timeoutMs = timeoutMs;
-    this.#log = log;
+  /** Whether the database has existed, so that the instance must not create it again. */
+  get isComplete(): boolean {
+    return this.#isComplete;
+  }
+
+  /** Call this when the database has responded to a request of the plugin. */
+  complete(): void {
+    this.#isComplete = true;
   }
 
   /**
-   * Starts the setup if it is still needed. Call this right after a successful request to the
-   * database, so that the setup neither creates the database nor counts as a failed login.
+   * Returns a copy of the options for the adapter, in which `skip_setup` becomes true once the
+   * setup is complete. The adapter reads that option before each request.
    */
-  start(): void {
-    if (this.#current || this.#isClosed || this.#failures >= MAX_FAILURES) return;
-    const stopWaiting = new AbortController();
-    this.#current = { settled: sleep(this.#timeoutMs, stopWaiting.signal), stopWaiting };
-    void this.#run().then(() => stopWaiting.abort());
-  }
-
-  /** Resolves when the running setup, if any, has ended or timed out. Never rejects. */
-  async settled(): Promise<void> {
-    await this.#current?.settled;
-  }
-
-  /** Stops waiting, and prevents further setups. */
-  close(): void {
-    this.#isClosed = true;
-    this.#current?.stopWaiting.abort();
-  }
-
-  async #run(): Promise<void> {
-    try {
-      await this.#runSetup();
-    } catch (error) {
-      this.#log.debug("The setup of the app's remote PouchDB instance failed", error);
-      this.#failures += 1;
-      this.#current = undefined;
-    }
-  }
-}
-
-/**
- * Runs the setup of an instance whose `fetch` method is PouchDB's own. No request is sent if it is
- * already set up, or has `skip_setup`.
- *
- * @throws The error of the setup.
- */
-export async function runSetupOnly(db: PouchInstance): Promise<void> {
-  // `setup` is private. `fetch` awaits it and then reads `headers`, so throwing there prevents the
-  // actual request.
-  const interruption = new Error('The setup is complete');
-  const init = {
-    get headers(): Headers {
-      throw interruption;
-    },
-  };
-  try {
-    await db.fetch?.('', init);
-  } catch (error) {
-    if (error !== interruption) throw error;
+  createAdapterOptions(options: DatabaseOptions): DatabaseOptions {
+    return new Proxy(clone(options), {
+      get: (target, name): unknown =>
+        name === 'skip_setup' && this.#isComplete ? true : Reflect.get(target, name),
+      // The adapter copies a plain object, but keeps any other (`clone` in pouchdb-utils).
+      getPrototypeOf: () => HttpSetup.prototype,
+    });
   }
 }

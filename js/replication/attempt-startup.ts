@@ -99,7 +99,8 @@ export class AttemptStartup {
     const isTargetEmpty = await this.#isTargetEmpty();
     const wasServerBehind = await this.#handleServerBehind(startingPoint);
     const confirmed = this.#confirmGuess(guess, startingPoint);
-    await this.#waitForDatabases(guess, Boolean(confirmed?.start.hasRunBefore));
+    // If a known server has lost its checkpoint, the database may be gone too.
+    if (guess?.knownServer && !confirmed?.start.hasRunBefore) await this.#ensureDatabasesExist();
     if (!wasServerBehind) await this.#checkUploadRecords(startingPoint);
 
     throwIfAborted(this.#options.signal);
@@ -230,18 +231,6 @@ export class AttemptStartup {
     this.#startSpeculatively({ since: 0, isTargetEmpty: false, hasRunBefore: false });
   }
 
-  /**
-   * @param isResuming - The checkpoints have confirmed that an earlier session is being continued.
-   */
-  async #waitForDatabases(guess: Guess | undefined, isResuming: boolean): Promise<void> {
-    const { source, target } = this.#direction.context;
-    // If a known server has lost its checkpoint, the database may be gone too.
-    if (guess?.knownServer && !isResuming) await this.#ensureDatabasesExist();
-    // Apps may delete the remote database once the replication is active. A late setup would
-    // recreate it.
-    await Promise.all([source.waitForSetup(), target.waitForSetup()]);
-  }
-
   // Checkpoints
 
   /** Reads the checkpoints, and waits if another tab is catching up. */
@@ -363,6 +352,7 @@ export class AttemptStartup {
         uploads: tracker,
         priorityRevisions: this.#priorityRevisions,
       },
+      feedDeferral: isPush ? this.#direction.feedDeferral : undefined,
       onPosition: (seq) => this.#feedGuard.recordPosition(seq),
       onReconnect: (interruption) => this.#onReconnect(interruption),
       signal: controller.signal,

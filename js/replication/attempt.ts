@@ -194,6 +194,7 @@ export class Attempt implements PushAttempt {
   async #write(docs: Doc[], hasMore: boolean): Promise<TaskResult> {
     const { remoteState, isPush, context, catchUpLock, name } = this.#direction;
     await this.#pulledRecorded;
+    if (!isPush) await this.#direction.feedDeferral?.yieldToPush();
     // The source may have sent newer revisions than its feed listed.
     if (!isPush) await remoteState?.recordPulled(docsToLeaves(docs));
 
@@ -222,7 +223,7 @@ export class Attempt implements PushAttempt {
   }
 
   async #finishBatch(isUrgent: boolean): Promise<TaskResult> {
-    const { options } = this.#direction.context;
+    const { context, isPush, feedDeferral } = this.#direction;
     const batch = this.#currentBatch();
     const { changes, lastSeq, isEnd, pending } = batch.page;
     this.#direction.activeTask.advance(changes.length);
@@ -231,14 +232,16 @@ export class Attempt implements PushAttempt {
 
     this.#checkpointer.addSamples(presentChanges.flatMap(leavesOf));
     await this.#advance(lastSeq, changes, { isUrgent });
+    if (isEnd && !isPush) feedDeferral?.end();
     if (isEnd || this.#needsCheckpointPerBatch) await this.#checkpointer.flush();
+    if (isEnd && !isPush) await feedDeferral?.yieldToPush();
     if (isEnd || (this.#hasReachedEnd && !pending)) await this.#finishCatchingUp();
     if (isEnd) {
       this.#hasReachedEnd = true;
       this.#checkpointer.markCaughtUp();
       this.#feedGuard.markCaughtUp();
       this.tracker?.markCaughtUp();
-      if (!isLive(options)) throwIfSet(this.#checkpointer.localSourceError);
+      if (!isLive(context.options)) throwIfSet(this.#checkpointer.localSourceError);
     }
     return { type: 'batchFinished' };
   }

@@ -1,4 +1,5 @@
 // The state of one direction of a replication that outlives its attempts.
+import type { FeedDeferral } from '../changes/feed-deferral.js';
 import type { TransferContext } from '../pipeline/context.js';
 import { createStages, type Stages } from '../pipeline/stages.js';
 import { isLive, type BuiltinReplication, type ReplicateOptions } from '../pouchdb/internals.js';
@@ -52,6 +53,8 @@ export interface DirectionOptions {
   remoteState: RemoteState | undefined;
   /** `undefined` unless other tabs can run the same replication. */
   catchUpLock: CatchUpLock | undefined;
+  /** Only for a `sync` between a local and a remote database. */
+  feedDeferral: FeedDeferral | undefined;
   hooks: DirectionHooks;
 }
 
@@ -60,6 +63,7 @@ export class Direction {
   readonly replication: Replication;
   readonly remoteState: RemoteState | undefined;
   readonly catchUpLock: CatchUpLock | undefined;
+  readonly feedDeferral: FeedDeferral | undefined;
   readonly hooks: DirectionHooks;
   readonly stages: Stages;
   readonly restoreDetector: RestoreDetector;
@@ -73,12 +77,20 @@ export class Direction {
   #latestFeedGuard: FeedGuard | undefined;
   #hasEnded = false;
 
-  constructor({ context, replication, remoteState, catchUpLock, hooks }: DirectionOptions) {
+  constructor({
+    context,
+    replication,
+    remoteState,
+    catchUpLock,
+    feedDeferral,
+    hooks,
+  }: DirectionOptions) {
     const { source, target, options, stats } = context;
     this.context = context;
     this.replication = replication;
     this.remoteState = remoteState;
     this.catchUpLock = catchUpLock;
+    this.feedDeferral = feedDeferral;
     this.hooks = hooks;
     this.stages = createStages(context, {
       retriesInBackground: isLive(options) && Boolean(options.retry),

@@ -1,5 +1,6 @@
 // Starts the replicators of one `replicate()` or `sync()` call, and owns what they share: the two
 // databases, the knowledge about the server, and the status.
+import { FeedDeferral } from '../changes/feed-deferral.js';
 import { isLocal, openDatabase, type Database } from '../database/database.js';
 import { Log } from '../log.js';
 import { onConnectivityChange, type ConnectivityChange } from '../platform/connectivity.js';
@@ -8,7 +9,6 @@ import { detectBuild } from '../pouchdb/detect-build.js';
 import {
   isLive,
   type BuiltinReplicate,
-  type DatabaseArgument,
   type EventEmitter,
   type PouchConstructor,
   type PouchInstance,
@@ -44,8 +44,6 @@ export interface StartParams {
   builtinReplicate: BuiltinReplicate;
   /** The plugin's options. */
   pluginOptions: Options;
-  /** The instances or names that the app has passed. */
-  databaseArgs: DatabaseArgument[];
   /** A `sync` has a second direction, with the same databases in reverse. */
   directions: [DirectionParams] | [DirectionParams, DirectionParams];
   /** The object that the app holds. */
@@ -54,7 +52,7 @@ export interface StartParams {
 }
 
 export async function startReplication(params: StartParams): Promise<void> {
-  const { PouchDB, pluginOptions, databaseArgs } = params;
+  const { PouchDB, pluginOptions } = params;
   const [{ source, target, stats }] = params.directions;
   detectBuild(PouchDB);
   const log = new Log(pluginOptions.logger).child(redactedUrl(target._remote ? target : source));
@@ -65,10 +63,6 @@ export async function startReplication(params: StartParams): Promise<void> {
     target === source ? openingFirst : openDatabase(target, options),
   ]);
   for (const pouch of [source, target]) warnIfOpenedUnseen(pouch, log);
-  for (const database of new Set([first, second])) {
-    // An instance that was opened from a URL needs no setup, because the app cannot use it.
-    if (databaseArgs.includes(database.pouch)) database.scheduleSetup();
-  }
   new ReplicationGroup(params, [first, second], log).start();
 }
 
@@ -95,6 +89,7 @@ class ReplicationGroup {
   readonly #push: DirectionParams | undefined;
   readonly #status: StatusTracker;
   readonly #catchUpLock: CatchUpLock | undefined;
+  readonly #feedDeferral: FeedDeferral | undefined;
   readonly #replicators = new Map<DirectionParams, Replicator>();
   readonly #runningDirections: Set<DirectionParams>;
   #stopWatchingConnectivity: (() => void) | undefined;
@@ -118,6 +113,10 @@ class ReplicationGroup {
       pluginOptions,
     });
     this.#catchUpLock = this.#remoteState && this.#createCatchUpLock(this.#remoteState);
+    const pull = directions.find((direction) => direction !== push);
+    if (this.#remoteState && push && pull) {
+      this.#feedDeferral = new FeedDeferral(this.#remoteState.local, pull.stats);
+    }
   }
 
   start(): void {
@@ -190,6 +189,7 @@ class ReplicationGroup {
       replication,
       remoteState: this.#remoteState,
       catchUpLock: this.#catchUpLock,
+      feedDeferral: this.#feedDeferral,
       hooks,
     });
     this.#replicators.set(direction, replicator);
@@ -243,6 +243,7 @@ class ReplicationGroup {
 
   #onStopped(direction: DirectionParams): void {
     this.#runningDirections.delete(direction);
+    this.#feedDeferral?.end();
     this.#catchUpLock?.markStopped(this.#nameOf(direction));
     if (this.#runningDirections.size > 0) return;
     this.#stopWatchingConnectivity?.();

@@ -159,7 +159,8 @@ async function buildSlim() {
  * Metro would still bundle the engine into the app.
  */
 async function buildReactNative() {
-  const stub = `export function loadEngine() { throw new Error('there is no WebAssembly'); }`;
+  const stub = `export function getLoadedEngine() {}
+export async function loadEngine() { throw new Error('there is no WebAssembly'); }`;
   const { outputFiles } = await build({
     ...COMMON_OPTIONS,
     entryPoints: { 'react-native': ENTRY_FILE },

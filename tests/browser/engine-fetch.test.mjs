@@ -38,7 +38,8 @@ function isDocumentRequest({ path, bodyJSON }) {
  */
 async function warmUp(tab, url, mode) {
   const { withoutEngine } = await tab.openAndReplicate('plugin', 'indexeddb', [], 'pull', url);
-  assert.equal(withoutEngine === null, mode === 'withWasm');
+  if (mode === 'withWasm') assert.equal(withoutEngine, null);
+  else await tab.call('awaitEngineFailure', 'plugin');
 }
 
 /**

@@ -205,6 +205,17 @@ test('replicates in an esbuild bundle with code splitting, and loads one file la
   await assertAppReplicates(t, await serveApp(t, projectDir));
 });
 
+test('requests the engine after the first documents', async (t) => {
+  const { projectDir, lazyFiles } = await buildSplitApp(t);
+  const { page } = await openPage(t, chromium, await serveApp(t, projectDir));
+  const requests = await page.evaluate(() =>
+    performance.getEntriesByType('resource').map((entry) => entry.toJSON()),
+  );
+  const engine = requests.find(({ name }) => name.endsWith(lazyFiles[0]));
+  const documents = requests.find(({ name }) => name.includes('_bulk_get'));
+  assert.ok(engine.startTime > documents.startTime);
+});
+
 test('replicates without the engine if no file can be loaded lazily', async (t) => {
   const { projectDir, lazyFiles } = await buildSplitApp(t);
   for (const file of lazyFiles) await rm(join(projectDir, 'out', file));

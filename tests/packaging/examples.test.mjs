@@ -11,7 +11,13 @@ import { listFiles } from '../../scripts/lib/files.mjs';
 import { startChromium } from '../browser/support/browsers.mjs';
 import { Examples } from './support/examples.mjs';
 import { makeHtml, openIndexPage, openPage } from './support/pages.mjs';
-import { SEEDED_DOC_COUNT, SEEDED_LEAF_COUNT, startSeededServer } from './support/sync.mjs';
+import {
+  assertPulled,
+  pullOnce,
+  SEEDED_DOC_COUNT,
+  SEEDED_LEAF_COUNT,
+  startSeededServer,
+} from './support/sync.mjs';
 import {
   REPO_DIR,
   copyDistFile,
@@ -231,15 +237,11 @@ test('the /slim example loads the engine from a separate file', async (t) => {
     t,
     `import PouchDB from 'pouchdb';
     ${usage.extract('/slim')}
-    const pull = new PouchDB('notes').replicate.from('${couch.url}/notes');
-    window.outcome = pull.then(({ ok }) => ({
-      ok,
-      withoutEngine: pull.fastSync.stats.withoutEngine,
-    }));`,
+    window.outcome = (${pullOnce})(PouchDB, '${couch.url}/notes');`,
   );
   await copyDistFile(projectDir, 'engine.wasm', 'public/assets');
   const { outcome } = await openIndexPage(t, chromium, await buildWithVite(projectDir));
-  assert.deepEqual(outcome, { ok: true, withoutEngine: null });
+  assertPulled(outcome);
 });
 
 test('the getDocs(), options and progress examples work in Node', async (t) => {

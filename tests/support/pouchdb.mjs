@@ -3,9 +3,10 @@
 import { createRequire } from 'node:module';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join, sep } from 'node:path';
+import { dirname, join, sep } from 'node:path';
 import memory from 'pouchdb-adapter-memory';
-import fastSync from '../../dist/index.js';
+import fastSync, { bulkGet } from '../../dist/index.js';
+import { preloadEngine } from './preload-engine.mjs';
 
 const require = createRequire(import.meta.url);
 
@@ -24,6 +25,9 @@ const fastSyncWithoutWasm = require('../../dist/index.cjs').with({ wasm: new Uin
 
 let localDbCount = 0;
 
+// Otherwise, a race would decide which fetcher the first test of each file uses.
+await preloadEngine(loadFreshPouchDB().plugin(fastSync), bulkGet);
+
 /**
  * Loads a new instance of the PouchDB module. It shares no static properties, prototype, cookies
  * or cached server capabilities with other instances.
@@ -38,6 +42,15 @@ export function loadFreshPouchDB(version = 9) {
   clearRequireCache(packageName);
   // The installed memory adapter only supports PouchDB 9. Older versions use LevelDB.
   return version === 9 ? PouchDB.plugin(memory) : PouchDB;
+}
+
+/** Loads a new copy of the plugin, whose engine has neither loaded nor trapped. */
+export function loadFreshPlugin() {
+  const entryPath = require.resolve('../../dist/index.cjs');
+  for (const path of Object.keys(require.cache)) {
+    if (dirname(path) === dirname(entryPath)) delete require.cache[path];
+  }
+  return require(entryPath);
 }
 
 /** @param {string} packageName */

@@ -147,7 +147,7 @@ function formatSizes({ sizes }) {
   if (!sizes) return '';
   return (
     `The plugin adds ${formatKilobytes(sizes.eager, 1)} to your app, and loads its engine, another ` +
-    `${formatKilobytes(sizes.lazy, 1)}, when the first pull starts (gzipped).`
+    `${formatKilobytes(sizes.lazy, 1)}, after the first documents (gzipped).`
   );
 }
 

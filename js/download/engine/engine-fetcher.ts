@@ -11,9 +11,11 @@ import { isRecord } from '../../util/guards.js';
 import { totalJsonLength } from '../../util/json.js';
 import { addReceived, receiveInline, type ReceivedAttachments } from '../attachments/received.js';
 import { totalStubBytes } from '../attachments/stubs.js';
+import type { RevisionRead } from '../simple/revision-reader.js';
+import { toResult, type Remainder } from '../simple/simple-fetcher.js';
 import type { FetcherOptions, StubResult } from '../types.js';
 import type { RequestContent } from './engine-request.js';
-import { EngineSession } from './engine-session.js';
+import { EngineSession, type AdoptedResponse } from './engine-session.js';
 import type { EngineClass } from './load-engine.js';
 import { applyBulkGetWrappers } from './transforms.js';
 
@@ -33,6 +35,8 @@ export interface EngineFetchResult extends StubResult {
 interface QueuedRevision {
   readonly revision: RevisionRef;
   docs?: Doc[];
+  /** Set if the simple fetcher has read it. That outcome is final, and has passed the wrappers. */
+  read?: RevisionRead;
   attachments?: ReceivedAttachments;
   /** A response has said nothing about the revision. */
   wasOmitted?: boolean;
@@ -52,6 +56,15 @@ export class EngineFetcher {
       createContent: (plan) => this.#createContent(plan),
     });
     void this.#session.identifyServer();
+  }
+
+  /** Continues the work of the simple fetcher, including its requests in flight. */
+  takeOver({ segments, deliveredBytes }: Remainder): void {
+    this.#session.setDeliveredBytes(deliveredBytes);
+    for (const { revisions, reading } of segments) {
+      if (reading) this.#adoptRead(revisions, reading);
+      else this.enqueue(revisions);
+    }
   }
 
   /** Queues revisions, and starts to prefetch them. */
@@ -84,10 +97,46 @@ export class EngineFetcher {
     for (const { attachments } of delivered) {
       if (attachments) addReceived(prefetched, attachments);
     }
-    const fetchedDocs = delivered.flatMap(({ docs }) => docs ?? []);
-    const docs = await applyBulkGetWrappers(this.#options.source.pouch, fetchedDocs);
-    const count = batch.count - abandoned.length;
-    return { count, docs, prefetched, missing, omitted: [], failed: [], abandoned };
+    const adopted = toResult(delivered.flatMap(({ read }) => read ?? []));
+    return {
+      ...adopted,
+      count: batch.count - abandoned.length,
+      docs: await this.#applyWrappers(delivered),
+      prefetched,
+      missing: [...adopted.missing, ...missing],
+      abandoned,
+    };
+  }
+
+  /** Returns the documents in order. Those of the simple fetcher must not be transformed twice. */
+  async #applyWrappers(delivered: QueuedRevision[]): Promise<Doc[]> {
+    const { pouch } = this.#options.source;
+    const groups: Doc[][] = [];
+    const unwrapped: Doc[] = [];
+    for (const { docs = [], read } of delivered) {
+      if (read) groups.push(await applyBulkGetWrappers(pouch, unwrapped.splice(0)), docs);
+      else unwrapped.push(...docs);
+    }
+    groups.push(await applyBulkGetWrappers(pouch, unwrapped));
+    return groups.flat();
+  }
+
+  #adoptRead(revisions: RevisionRef[], reading: Promise<RevisionRead[]>): void {
+    const requested = revisions.map((revision) => ({ revision }));
+    this.#queue.push(...requested);
+    const response = reading.then((reads) => this.#storeReads(requested, reads));
+    this.#session.adoptRequest(requested.length, response);
+  }
+
+  async #storeReads(requested: QueuedRevision[], reads: RevisionRead[]): Promise<AdoptedResponse> {
+    const readsByRevision = new Map(reads.map((read) => [read.revision, read]));
+    const results = requested.map((queued) =>
+      storeRead(queued, readsByRevision.get(queued.revision)),
+    );
+    return {
+      results: await this.#withoutReusable(results, requested),
+      byteCount: reads.reduce((sum, read) => sum + read.byteCount, 0),
+    };
   }
 
   #at(index: number): QueuedRevision {
@@ -152,6 +201,17 @@ export class EngineFetcher {
       return new Set();
     }
   }
+}
+
+/** The engine only requests the document if the read has left it out. */
+function storeRead(queued: QueuedRevision, read: RevisionRead | undefined): RevisionResult {
+  if (!read) return 'error';
+  queued.read = read;
+  if (read.outcome.type !== 'found') return 'found';
+  const result = storeDocs(queued, read.outcome);
+  // A multipart request would not find a revision that was replaced by its descendants.
+  const isExact = read.outcome.docs.every(({ _rev }) => _rev === queued.revision.rev);
+  return isExact ? result : 'found';
 }
 
 function storeDocs(queued: QueuedRevision, outcome: RevisionOutcome | undefined): RevisionResult {

@@ -5,6 +5,7 @@ import type {
   EngineConfig,
   Host,
   PlannedRequest,
+  RevisionResult,
 } from '../../../pkg/engine.js';
 import type { HttpDatabase } from '../../database/http-database.js';
 import { RestartRequiredError } from '../../errors.js';
@@ -34,6 +35,14 @@ export interface EngineSessionOptions {
   stats: StatsCollector;
   /** Aborts all requests, and frees the engine. */
   signal: AbortSignal;
+}
+
+/** The outcome of a request that the engine has not sent itself. */
+export interface AdoptedResponse {
+  /** One for each revision, in order. */
+  results: RevisionResult[];
+  /** The size of the documents. */
+  byteCount: number;
 }
 
 /** Sends no request before {@link identifyServer} or {@link skipIdentification} is called. */
@@ -82,10 +91,28 @@ export class EngineSession {
   /** Queues the next `count` revisions. The engine starts to request them at once. */
   enqueue(count: number): void {
     if (this.#signal.aborted) return;
-    // A response that cannot be cut off may be far larger than expected.
-    if (!this.#source.transport.streamsResponses)
-      this.#engine.limitDocsPerRequest(BUILTIN_BATCH_SIZE);
+    this.#limitRequestSize();
     this.#engine.enqueue(count);
+  }
+
+  /**
+   * Queues the next `count` revisions, which the caller has already requested.
+   *
+   * @param response - If it rejects, so does {@link nextBatch}.
+   */
+  adoptRequest(count: number, response: Promise<AdoptedResponse>): void {
+    const finish = ({ results, byteCount }: AdoptedResponse) => {
+      if (!this.#signal.aborted) this.#engine.finishAdoptedRequest(id, results, byteCount);
+    };
+    response.then(finish, (error: unknown) => this.#fail(error));
+    if (this.#signal.aborted) return;
+    this.#limitRequestSize();
+    const id = this.#engine.adoptRequest(count);
+  }
+
+  /** Counts documents that the caller holds toward the buffer, until it calls {@link nextBatch}. */
+  setDeliveredBytes(byteCount: number): void {
+    if (!this.#signal.aborted) this.#engine.setDeliveredBytes(byteCount);
   }
 
   /**
@@ -106,6 +133,12 @@ export class EngineSession {
       // A call that traps does not return a promise.
       void Promise.resolve(batch).then(resolve).finally(unlink);
     });
+  }
+
+  /** A response that cannot be cut off may be far larger than expected. */
+  #limitRequestSize(): void {
+    if (!this.#source.transport.streamsResponses)
+      this.#engine.limitDocsPerRequest(BUILTIN_BATCH_SIZE);
   }
 
   #createHost({ source, stats, createContent }: EngineSessionOptions): Host {

@@ -14,12 +14,21 @@ type EngineCode = typeof import('./engine-code.js');
 
 let engineClass: Promise<EngineClass> | undefined;
 
+/** The result of `engineClass`, once it has one. */
+let loadedClass: EngineClass | undefined;
+
+/** Returns the engine if it can be used without waiting. */
+export function getLoadedEngine(): EngineClass | undefined {
+  return hasTrapped() ? undefined : loadedClass;
+}
+
 /** @throws if the code cannot be loaded, WebAssembly is blocked, or the engine has trapped. */
 export async function loadEngine(): Promise<EngineClass> {
   const code = await import('./engine-code.js');
   engineClass ??= createEngineClass(code);
   if (hasTrapped()) throw new Error('the engine trapped earlier');
-  return engineClass;
+  loadedClass = await engineClass;
+  return loadedClass;
 }
 
 async function createEngineClass(code: EngineCode): Promise<EngineClass> {

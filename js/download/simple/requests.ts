@@ -25,6 +25,8 @@ export interface RequestLimits {
   timeoutMs: number;
   /** A larger response may be cut off. It then omits the remaining revisions. */
   maxBytes: number;
+  /** The response is also cut off once this returns true. */
+  isTooSlow: () => boolean;
   onCutoff: () => void;
 }
 
@@ -79,14 +81,15 @@ async function sendBulkGet(
   source: HttpDatabase,
   path: string,
   revisions: RevisionRef[],
-  { timeoutMs, maxBytes, onCutoff }: RequestLimits,
+  { timeoutMs, maxBytes, isTooSlow, onCutoff }: RequestLimits,
 ): Promise<PartialResponse> {
   const body = JSON.stringify({ docs: revisions });
   const results: BulkGetResult[] = [];
   const onResults = (next: unknown) => {
     results.push(...validateResults(source, revisions, next));
   };
-  const earlyResults = revisions.length > 1 ? { onResults, maxBytes, cutsOff: true } : undefined;
+  const earlyResults =
+    revisions.length > 1 ? { onResults, maxBytes, isTooSlow, cutsOff: true } : undefined;
   const request = { operation: OPERATION, timeoutMs, earlyResults };
   try {
     const response = await source.postJson(path, body, request);

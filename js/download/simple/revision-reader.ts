@@ -32,6 +32,12 @@ import type { FetcherContext } from '../types.js';
 /** Revisions in one read. A page of 1,000 changes is then spread over all parallel reads. */
 export const MAX_REVISIONS_PER_READ = 250;
 
+/**
+ * A read that takes longer is better left to the engine, which delivers documents while they arrive,
+ * and keeps them if the connection breaks.
+ */
+export const SLOW_READ_MS = 2_000;
+
 /** One read is one `bulkGet`, unless that fails. Sizes are numbers of revisions. */
 const BULK_GET_LIMITS: BatchLimits = {
   maxItems: MAX_REVISIONS_PER_READ,
@@ -104,6 +110,7 @@ export class RevisionReader {
   readonly #batcher: AdaptiveBatcher;
   readonly #signal: AbortSignal;
   #consecutiveConfirmedErrors = 0;
+  #isStopped = false;
 
   constructor(context: FetcherContext, batcher: AdaptiveBatcher, signal: AbortSignal) {
     this.#context = context;
@@ -133,6 +140,14 @@ export class RevisionReader {
     return reads.sort(
       (a, b) => (positions.get(a.revision) ?? 0) - (positions.get(b.revision) ?? 0),
     );
+  }
+
+  /**
+   * Makes the current reads leave out whatever needs another request, and the rest of any response
+   * that takes longer than {@link SLOW_READ_MS}.
+   */
+  stop(): void {
+    this.#isStopped = true;
   }
 
   /** The source, if the plugin sends the requests for documents itself. */
@@ -277,7 +292,9 @@ export class RevisionReader {
     };
     const send = async (batch: RevisionRef[], timeoutMs: number) => {
       const server = this.#server;
-      const limits = { timeoutMs, maxBytes: allowance.maxBytes, onCutoff };
+      const startedAt = performance.now();
+      const isTooSlow = () => this.#isStopped && performance.now() - startedAt > SLOW_READ_MS;
+      const limits = { timeoutMs, maxBytes: allowance.maxBytes, isTooSlow, onCutoff };
       const results = server
         ? await bulkGetWithHistories(
             server.pouch,
@@ -298,7 +315,7 @@ export class RevisionReader {
       sizeOf: () => 1,
       send,
       maxItems: this.#maxRevisionsPerCall,
-      shouldStop: () => isUsedUp(allowance),
+      shouldStop: () => this.#isStopped || isUsedUp(allowance),
       signal: this.#signal,
     });
   }

@@ -40,7 +40,7 @@ test('replays a scenario with compressed uploads in the same way', async () => {
 });
 
 test("replays a scenario in which the engine calls a browser's fetch in the same way", async () => {
-  const scenario = generateScenario(46);
+  const scenario = generateScenario(17);
 
   const firstRun = await simulator.run(scenario);
   const secondRun = await simulator.run(scenario);

@@ -2,14 +2,16 @@
 // methods, without losing a document or exposing the error to the application.
 
 import assert from 'node:assert/strict';
-import { createRequire } from 'node:module';
-import { dirname } from 'node:path';
+import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { loadFreshPouchDB, createLocalDb } from '../../support/pouchdb.mjs';
+import { loadFreshPlugin, loadFreshPouchDB, createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 
-const require = createRequire(import.meta.url);
+/** A compiled module is ready before the first response arrives. */
+const ENGINE = new WebAssembly.Module(
+  new Uint8Array(readFileSync(new URL('../../../dist/engine.wasm', import.meta.url))),
+);
 const OriginalInstance = WebAssembly.Instance;
 
 /** Points at which the engine traps, as fractions of the calls that an operation makes into it. */
@@ -28,15 +30,6 @@ const DOCS = [
     makeReplicatedDoc('conflicted', [makeRev(2, branch), makeRev(1, 'f')], { branch }),
   ),
 ];
-
-/** Loads a new copy of the plugin, because a trap disables the engine of a copy permanently. */
-function loadFreshPlugin() {
-  const entryPath = require.resolve('../../../dist/index.cjs');
-  for (const path of Object.keys(require.cache)) {
-    if (dirname(path) === dirname(entryPath)) delete require.cache[path];
-  }
-  return require(entryPath);
-}
 
 /**
  * Wraps the exports of the next WebAssembly instance, to count the calls into it and to inject a
@@ -121,7 +114,7 @@ const OPERATIONS = {
 async function runWithTrap(t, operation, trapAtCall) {
   const engine = interceptEngine(trapAtCall);
   const plugin = loadFreshPlugin();
-  const PouchDB = loadFreshPouchDB().plugin(plugin);
+  const PouchDB = loadFreshPouchDB().plugin(plugin.with({ wasm: ENGINE }));
   const { database, url } = await setupServer(t);
   const db = createLocalDb(t, PouchDB);
 

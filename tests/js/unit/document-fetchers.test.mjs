@@ -91,7 +91,7 @@ function createSimpleFetcher(options) {
 async function startJobWithEngine(options, revisions) {
   const batcher = createReadBatcher(options);
   const fetcher = new Downloader(options, { batcher, signal: options.signal });
-  const job = await fetcher.enqueue(revisions);
+  const job = fetcher.enqueue(revisions);
   assert.equal(options.stats.snapshot().withoutEngine, null);
   return job;
 }

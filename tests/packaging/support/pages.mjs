@@ -61,8 +61,8 @@ export async function serveDirectory(t, dir, { contentSecurityPolicy } = {}) {
  * @param {import('node:test').TestContext} t
  * @param {import('puppeteer-core').Browser} chromium
  * @param {string} url
- * @returns {Promise<{ outcome: any, messages: string[] }>} `messages` has the page's console output
- *   and uncaught errors.
+ * @returns {Promise<{ outcome: any, messages: string[], page: import('puppeteer-core').Page }>}
+ *   `messages` has the page's console output and uncaught errors.
  */
 export async function openPage(t, chromium, url) {
   const context = await chromium.createBrowserContext();
@@ -76,7 +76,7 @@ export async function openPage(t, chromium, url) {
   try {
     await page.waitForFunction('window.outcome !== undefined', { timeout: OUTCOME_TIMEOUT_MS });
     // This also works without 'unsafe-eval': DevTools is exempt from the Content-Security-Policy.
-    return { outcome: await page.evaluate('window.outcome'), messages };
+    return { outcome: await page.evaluate('window.outcome'), messages, page };
   } catch (error) {
     throw new Error(`Failed to get the outcome of ${url}\n${messages.join('\n')}`, {
       cause: error,

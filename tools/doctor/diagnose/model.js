@@ -70,7 +70,7 @@ const PLUGIN_LARGE_PAGE_ROWS = 32_768;
 const PLUGIN_SECOND_PAGE_ROUND_TRIPS = 2;
 
 /** Concurrent document requests of the plugin. */
-const PLUGIN_CONCURRENCY = 3;
+const PLUGIN_CONCURRENCY = 4;
 
 /** Assumed number of requests that the plugin sends in addition to those for documents. */
 const PLUGIN_OTHER_REQUESTS = 10;
