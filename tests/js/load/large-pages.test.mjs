@@ -180,7 +180,7 @@ test('cuts off a large page whose rows exceed a quarter of `maxBufferBytes`', as
   const [, largePage, nextPage] = couch.log.filter(isFeed);
   assert.ok(limitOf(largePage) > BACKLOG);
   assert.ok(parseInt(nextPage.query.since, 10) * 400 < 1e6, nextPage.query.since);
-  assert.ok(changes.every((info) => info.pending <= BACKLOG - FIRST_PAGE_ROWS));
+  assert.ok(changes.every((info) => info.pending === BACKLOG - info.docs_written));
 });
 
 const FAILURES = {
