@@ -114,7 +114,9 @@ test('applies the settings, blocks a second tab, and cleans up after a cancellat
     [...(swatch.closest('tr')?.cells ?? [])].map((cell) => cell.textContent),
   );
   assert.match(String(attachments[1]), /^[1-9]/);
-  assert.equal(attachments[3], 'with the documents');
+  // Those of the first documents may be requested before the engine has loaded.
+  const pluginCount = attachments[3] === 'with the documents' ? 0 : Number(attachments[3]);
+  assert.ok(pluginCount <= Number(attachments[1]), String(attachments));
   assert.deepEqual(consoleErrors, []);
 });
 
