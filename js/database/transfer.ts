@@ -6,7 +6,7 @@ import type { RequestBody, RequestSettings } from '../http/types.js';
 import type { Log } from '../log.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
 import type { ServerInfo } from '../protocol/database-info.js';
-import type { Doc, RevisionRef } from '../protocol/types.js';
+import type { DatabaseInfo, Doc, RevisionRef } from '../protocol/types.js';
 import type { Options } from '../public-types.js';
 import type { StatsCollector } from '../stats.js';
 import type { Capabilities } from './capabilities.js';
@@ -56,6 +56,7 @@ export interface Server extends BatchServer {
   requestJson(path: string, request: JsonRequest): Promise<Record<string, unknown>>;
   postJson(path: string, body: RequestBody, request: JsonRequest): Promise<Record<string, unknown>>;
   isCouchDB(): Promise<boolean>;
+  cachedInfo(): Promise<DatabaseInfo | undefined>;
   serverInfo(): Promise<ServerInfo | undefined>;
 }
 

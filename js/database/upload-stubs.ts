@@ -8,7 +8,9 @@
 // - The base is the server's leaf from which the revision descends. The server reports its digests.
 // - Newer ancestors may reach the server before the upload does. The source reports their digests.
 // - Older ancestors are left out of the uploaded history. A replica that has the base joins the two
-//   histories. One that lags or was restored finds no ancestor, and rejects the stub.
+//   histories. One that was restored finds no ancestor, and rejects the stub.
+// - In a cluster, a replica can miss the base, and still learn its history from a conflict. There,
+//   the source must also show that no older ancestor has other data under the same name.
 import { computeDigest } from '../platform/md5.js';
 import { docsOf, parseBulkGetResults } from '../protocol/bulk-get.js';
 import { attachmentsOf, historyOf, isCompressibleType } from '../protocol/revisions.js';
@@ -26,6 +28,11 @@ const LOOKUP_TIMEOUT_MS = 3_000;
 
 /** How long attachments are uploaded without a lookup after one has failed. */
 const LOOKUP_PAUSE_MS = 60_000;
+
+/** Reading a longer history from the source may take longer than uploading the data. */
+const MAX_CHECKED_REVISIONS = 100;
+
+type NamedAttachment = [name: string, attachment: Attachment];
 
 /**
  * Copies the documents of which the server has attachments, with stubs in their place. It sends at
@@ -46,13 +53,15 @@ export async function copyWithStubs(
   if (target.transport.mayTransformBodies) return originals;
   if (target.capabilities.isDisabled('attachmentLookup')) return originals;
   try {
-    const candidates = await selectCandidates(docs, request);
-    if (candidates.length === 0 || !(await target.isCouchDB())) return originals;
+    const candidates = await selectCandidates(docs, target, request);
+    if (candidates.size === 0 || !(await target.isCouchDB())) return originals;
     if (request.signal.aborted) return originals;
-    const leaves = await fetchLeaves(candidates, target);
-    for (const doc of candidates) {
+    const leaves = await fetchLeaves(Array.from(candidates.keys()), target);
+    for (const [doc, attachments] of candidates) {
       const base = leaves.find((leaf) => isBaseOf(doc, leaf));
-      const copy = base && (await copyOntoBase(doc, base, request));
+      if (!base) continue;
+      const stubs = await findMatchingStubs(attachments, base);
+      const copy = await copyOntoBase(doc, { rev: base._rev, stubs }, request);
       if (copy) originals.set(copy, doc);
     }
   } catch (error) {
@@ -62,22 +71,48 @@ export async function copyWithStubs(
   return originals;
 }
 
-/** Returns the documents that may share enough data with their parents to be worth a lookup. */
-async function selectCandidates(docs: Doc[], { readAncestor }: WriteRequest): Promise<Doc[]> {
-  const candidates: Doc[] = [];
+/** Returns the documents that are worth a lookup, with the attachments that may become stubs. */
+async function selectCandidates(
+  docs: Doc[],
+  target: Server,
+  request: WriteRequest,
+): Promise<Map<Doc, NamedAttachment[]>> {
+  const candidates = new Map<Doc, NamedAttachment[]>();
   for (const doc of docs) {
-    const attachments = attachmentsOf(doc);
-    if (!isCopyable(doc) || !isWorthLookup(doc, attachments)) continue;
     const [, parentRev] = historyOf(doc);
-    if (!parentRev) continue;
-    const parent = await readAncestor?.({ id: doc._id, rev: parentRev });
-    if (!parent || isWorthLookup(doc, sharedWith(parent, attachments))) candidates.push(doc);
+    if (!parentRev || !isCopyable(doc) || !isWorthLookup(doc, attachmentsOf(doc))) continue;
+    const parent = await request.readAncestor?.({ id: doc._id, rev: parentRev });
+    const inherited = parent ? sharedWith(parent, attachmentsOf(doc)) : attachmentsOf(doc);
+    if (!isWorthLookup(doc, inherited)) continue;
+    const hasOneReplica = (await target.cachedInfo())?.cluster?.n === 1;
+    const attachments = hasOneReplica ? inherited : await neverReplaced(doc, inherited, request);
+    if (isWorthLookup(doc, attachments)) candidates.set(doc, attachments);
   }
   return candidates;
 }
 
+/** Returns the attachments whose names are known to have no other data in any ancestor of `doc`. */
+async function neverReplaced(
+  doc: Doc,
+  attachments: NamedAttachment[],
+  { readAncestor, signal }: WriteRequest,
+): Promise<NamedAttachment[]> {
+  const history = historyOf(doc);
+  const isStemmed = history.length !== doc._revisions?.start;
+  if (isStemmed || history.length > MAX_CHECKED_REVISIONS) return [];
+  let remaining = attachments;
+  // The oldest ancestors are the most likely to be compacted, which ends the search.
+  for (const rev of history.slice(1).reverse()) {
+    const ancestor = await readAncestor?.({ id: doc._id, rev });
+    if (!ancestor || signal.aborted) return [];
+    const addedLater = remaining.filter(([name]) => !ancestor._attachments?.[name]);
+    remaining = [...sharedWith(ancestor, remaining), ...addedLater];
+  }
+  return remaining;
+}
+
 /** The lookup downloads the document, and cannot match attachments that are stored gzipped. */
-function isWorthLookup(doc: Doc, attachments: [string, Attachment][]): boolean {
+function isWorthLookup(doc: Doc, attachments: NamedAttachment[]): boolean {
   const comparable = attachments.filter(
     ([, { content_type }]) => !isCompressibleType(content_type),
   );
@@ -87,7 +122,7 @@ function isWorthLookup(doc: Doc, attachments: [string, Attachment][]): boolean {
 }
 
 /** Returns the attachments that `ancestor` has with the same name, digest and content type. */
-function sharedWith(ancestor: Doc, attachments: [string, Attachment][]): [string, Attachment][] {
+function sharedWith(ancestor: Doc, attachments: NamedAttachment[]): NamedAttachment[] {
   return attachments.filter(([name, { digest, content_type }]) => {
     const other = ancestor._attachments?.[name];
     return other?.digest === digest && other?.content_type === content_type;
@@ -118,12 +153,12 @@ function isBaseOf(doc: Doc, leaf: Doc): boolean {
 /** Returns `undefined` if no attachment is known to be the same in all revisions since `base`. */
 async function copyOntoBase(
   doc: Doc,
-  base: Doc,
+  base: { rev: string; stubs: NamedAttachment[] },
   { readAncestor, signal }: WriteRequest,
 ): Promise<Doc | undefined> {
   const history = historyOf(doc);
-  const distance = history.indexOf(base._rev);
-  let stubs = await findMatchingStubs(doc, base);
+  const distance = history.indexOf(base.rev);
+  let { stubs } = base;
   for (const rev of history.slice(1, distance)) {
     if (stubs.length === 0 || signal.aborted) return undefined;
     const ancestor = await readAncestor?.({ id: doc._id, rev });
@@ -139,15 +174,18 @@ async function copyOntoBase(
 }
 
 /**
- * Returns the stubs of `base` that describe the data in `doc`. That data is hashed, because a
- * wrapper may have changed it without changing its `digest`.
+ * Returns the stubs of `base` that describe the data of `attachments`. That data is hashed, because
+ * a wrapper may have changed it without changing its `digest`.
  */
-async function findMatchingStubs(doc: Doc, base: Doc): Promise<[string, Attachment][]> {
-  const stubs: [string, Attachment][] = [];
-  for (const [name, stub] of attachmentsOf(base)) {
-    const { data, content_type } = doc._attachments?.[name] ?? {};
+async function findMatchingStubs(
+  attachments: NamedAttachment[],
+  base: Doc,
+): Promise<NamedAttachment[]> {
+  const stubs: NamedAttachment[] = [];
+  for (const [name, { data, content_type }] of attachments) {
+    const stub = base._attachments?.[name];
     // With an encoding, the digest is that of the compressed bytes.
-    if (!isBinary(data) || stub.encoding || stub.content_type !== content_type) continue;
+    if (!stub || !isBinary(data) || stub.encoding || stub.content_type !== content_type) continue;
     if (stub.digest === (await computeDigest(data))) stubs.push([name, stub]);
   }
   return stubs;

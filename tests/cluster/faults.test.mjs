@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { Cluster } from '../../scripts/lib/cluster/index.mjs';
 import { waitUntil } from '../../scripts/lib/cluster/wait-until.mjs';
+import { makeReplicatedDoc, makeRev } from '../support/fixtures.mjs';
 import { getPouchVariants } from '../support/parity.mjs';
 import { createLocalDb } from '../support/pouchdb.mjs';
 import { ServerDatabase, uniqueName } from '../support/server-database.mjs';
@@ -106,30 +107,55 @@ describe('in a cluster', () => {
     };
   }
 
-  test('a replica that has missed an edit does not resolve stubs with older data', async (t) => {
-    await cluster.heal();
-    const name = uniqueName();
-    await cluster.createDatabase(name);
-    const db = createLocalDb(t, getPouchVariants(9).withWasm);
-    const push = () => db.replicate.to(`${cluster.userUrl}/${name}`);
-    await db.put(makeNote(100_000));
-    await push();
-    await cluster.waitUntilReplicated(name);
-    badNode.network.cutOff();
-    cluster.balancer.route = () => goodNode;
-    await editNote(db, swapPhotos);
-    await push();
-    await editNote(db);
-    const uploads = [];
-    routeToBadNode(/_bulk_docs/, (url) => uploads.push(url));
+  describe('a replica that has missed an edit stores the right attachments', () => {
+    /**
+     * Pushes a note to all nodes, and then an edit that the bad node misses.
+     *
+     * @param {import('node:test').TestContext} t
+     * @param {(stubs: any) => any} [changeAttachments]
+     */
+    async function missEdit(t, changeAttachments) {
+      await cluster.heal();
+      const name = uniqueName();
+      await cluster.createDatabase(name);
+      const url = `${cluster.userUrl}/${name}`;
+      const db = createLocalDb(t, getPouchVariants(9).withWasm);
+      await db.put(makeNote(100_000));
+      await db.replicate.to(url);
+      await cluster.waitUntilReplicated(name);
+      badNode.network.cutOff();
+      cluster.balancer.route = () => goodNode;
+      await editNote(db, changeAttachments);
+      await db.replicate.to(url);
+      const replica = new ServerDatabase(`${badNode.url}/${name}`);
 
-    await push();
+      /** Uploads another edit to the bad node, checks its data, and returns the request count. */
+      async function pushEditToReplica() {
+        await editNote(db);
+        const uploads = [];
+        routeToBadNode(/_bulk_docs/, (path) => uploads.push(path));
+        await db.replicate.to(url);
+        await cluster.heal();
+        await cluster.waitUntilReplicated(name);
+        await db.replicate.from(url);
+        assertSameDatabase(await takeSnapshot(db), await replica.snapshot());
+        return uploads.length;
+      }
+      return { db, replica, pushEditToReplica };
+    }
 
-    await cluster.heal();
-    await cluster.waitUntilReplicated(name);
-    const database = new ServerDatabase(`${badNode.url}/${name}`);
-    assertSameDatabase(await takeSnapshot(db), await database.snapshot());
-    assert.ok(uploads.length > 1, 'the data should follow the stubs');
+    test('after it has rejected their stubs', async (t) => {
+      const { pushEditToReplica } = await missEdit(t);
+      assert.ok((await pushEditToReplica()) > 1, 'the data should follow the stubs');
+    });
+
+    test('although a conflict leads it to older data with the same revpos', async (t) => {
+      const { db, replica, pushEditToReplica } = await missEdit(t, swapPhotos);
+      const { _revs_info: history } = await db.get('note', { revs_info: true });
+      const revs = [makeRev(3, 'a'), ...history.map(({ rev }) => rev)];
+      await replica.putRevisions([makeReplicatedDoc('note', revs)]);
+      await pushEditToReplica();
+    });
   });
 
   describe('a live sync delivers every edit through', () => {

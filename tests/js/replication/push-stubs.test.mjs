@@ -47,6 +47,32 @@ for (const [description, when] of Object.entries({
   }
 }
 
+/** @type {[description: string, prepare: (db: any) => Promise<unknown>, stubCount: number][]} */
+const clusterCases = [
+  ['were never replaced', (db) => editNote(db), 2],
+  ['were added later', (db) => editNote(db, (stubs) => ({ ...stubs, side: stubs.front })), 3],
+  ['include a replaced one', (db) => editNote(db, ({ front }) => ({ front, back: front })), 1],
+  ['have a compacted ancestor', (db) => editNote(db).then(() => db.compact()), 0],
+];
+for (const [description, prepare, stubCount] of clusterCases) {
+  test(`sends ${stubCount} stubs to a cluster for photos that ${description}`, async (t) => {
+    const { database, url } = await setupServer(t);
+    database.replicaCount = 3;
+    const proxy = await startRecordingProxy(t, url);
+    const db = createLocalDb(t, withWasm);
+    await db.put(makeNote());
+    await prepare(db);
+    await db.replicate.to(proxy.url);
+    await editNote(db);
+
+    await db.replicate.to(proxy.url);
+
+    const bodies = proxy.requests(/_bulk_docs|new_edits=false/).map(({ body }) => body);
+    assert.equal(bodies.join().split(STUB).length - 1, stubCount);
+    assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
+  });
+}
+
 test('does not repeat a lookup that has timed out', async (t) => {
   const { couch, database, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
