@@ -25,6 +25,10 @@ const MAX_DOCS_IN_FIRST_REQUEST: usize = 200;
 /// This is the default `batch_size` of PouchDB's built-in replicator.
 const MAX_DOCS_OF_UNKNOWN_SIZE: usize = 100;
 
+/// Maximum number of documents per request after one has outlasted its connection. This is the
+/// default `batch_size` of PouchDB's built-in replicator.
+const MAX_DOCS_AFTER_SLOW_REQUEST: usize = 100;
+
 /// Smallest share, in documents, when the queue is divided among parallel requests. Fewer
 /// documents are not worth the overhead of another request.
 const MIN_DOCS_PER_PARALLEL_REQUEST: usize = 100;
@@ -136,6 +140,13 @@ impl BatchSizer {
     /// of the current limit. Large requests that are truncated together halve the limit only once.
     pub(super) fn shrink_after_truncated_response(&mut self, doc_count: usize) {
         self.shrink_after_oversized_request(doc_count.max(self.size_limit));
+    }
+
+    /// Lowers the size limit after the connection of a request for `doc_count` documents has broken
+    /// before the first one arrived. Halving alone could use up the retries of its revisions.
+    pub(super) fn shrink_after_slow_request(&mut self, doc_count: usize) {
+        self.shrink_after_truncated_response(doc_count);
+        self.size_limit = self.size_limit.min(MAX_DOCS_AFTER_SLOW_REQUEST);
     }
 
     /// Returns the expected size of one document without attachments.

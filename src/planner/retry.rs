@@ -73,8 +73,10 @@ impl Planner {
             && now.saturating_duration_since(request.sent_at()) > MIN_TARGET_DURATION;
         if should_split_batch(failure.class) {
             self.batch_sizer.shrink_after_oversized_request(doc_count);
-        } else if has_received_docs || was_too_slow {
+        } else if has_received_docs {
             self.batch_sizer.shrink_after_truncated_response(doc_count);
+        } else if was_too_slow {
+            self.batch_sizer.shrink_after_slow_request(doc_count);
         }
 
         for &index in pending {
@@ -111,10 +113,16 @@ impl Planner {
             }
             None => {
                 self.congestion.on_failure(now);
-                (
-                    now + self.retry_delay(first_index),
-                    AttemptFailure::Transient,
-                )
+                // On a link that keeps breaking, later revisions would otherwise take the start of
+                // each new connection, and the retry would be interrupted again.
+                let is_network_error = failure.class == ErrorClass::Network;
+                let backoff_start = if is_network_error {
+                    request.sent_at()
+                } else {
+                    now
+                };
+                let retry_at = now.max(backoff_start + self.retry_delay(first_index));
+                (retry_at, AttemptFailure::Transient)
             }
         };
         if !is_retryable(failure.class) {

@@ -96,3 +96,14 @@ fn makes_progress_over_a_link_that_breaks_every_three_seconds() {
         assert_utilization(download, 0.75);
     }
 }
+
+#[test]
+fn gives_up_no_revision_if_a_slow_uplink_keeps_breaking() {
+    for interval_ms in [2_000, 3_000, 5_000] {
+        let download = Download {
+            break_interval_ms: Some(interval_ms),
+            ..notes_over(SLOW_UPLINK)
+        };
+        assert_utilization(download, 0.5);
+    }
+}
