@@ -1,6 +1,6 @@
 // Compresses and decompresses gzip data.
-import { isBytes, type BinaryData, type Bytes } from './binary.js';
-import { getNodeModule, isNodeBuild } from './environment.js';
+import { isBytes, type Bytes } from './binary.js';
+import { getNodeModule } from './environment.js';
 
 /** Up to this size, decompressing synchronously is faster than using Node's thread pool. */
 const MAX_SYNC_BYTES = 256 * 1024;
@@ -22,14 +22,18 @@ export function canGunzip(): boolean {
 }
 
 /** @throws if the data is not valid gzip, or {@link canGunzip} is false. */
-export async function gunzip(data: BinaryData): Promise<BinaryData> {
+export async function gunzip(data: Bytes): Promise<Bytes> {
   // In Node, setting up a stream takes ten times as long as decompressing a typical attachment.
-  const result = isBytes(data) ? await gunzipWithZlib(data) : undefined;
+  const result = await gunzipWithZlib(data);
   if (isBytes(result)) return result;
-  const stream = new Blob([data]).stream().pipeThrough(new DecompressionStream('gzip'));
-  const output = await new Response(stream).blob();
-  // Before Node 20.16, zlib is not available, but PouchDB still expects a `Buffer`.
-  return isNodeBuild() ? new Uint8Array(await output.arrayBuffer()) : output;
+  const input = new ReadableStream<BufferSource>({
+    start(controller) {
+      controller.enqueue(data);
+      controller.close();
+    },
+  });
+  const output = input.pipeThrough(new DecompressionStream('gzip'));
+  return new Uint8Array(await new Response(output).arrayBuffer());
 }
 
 /** Returns `undefined` if zlib is not available. */

@@ -1,6 +1,12 @@
 // Collects the bytes of one attachment as they arrive, checks them against the document's stub, and
 // converts them to the form that PouchDB stores.
-import { allocateBuffer, byteLengthOf, concatBinary } from '../../platform/binary.js';
+import {
+  allocateBuffer,
+  byteLengthOf,
+  concatBinary,
+  isBytes,
+  readBytes,
+} from '../../platform/binary.js';
 import type { BinaryData, Bytes } from '../../platform/binary.js';
 import { isNodeBuild } from '../../platform/environment.js';
 import { gunzip } from '../../platform/gzip.js';
@@ -63,16 +69,24 @@ export class AttachmentBuffer {
    * @throws if the bytes cannot be decompressed.
    */
   async finishStored(stub: Attachment, encoding: string): Promise<ReceivedData> {
-    const { data, digest } = this.finish(stub.content_type);
     if (!encoding || encoding === 'identity') {
+      const { data, digest } = this.finish(stub.content_type);
       const mismatch = findMismatch(stub, { byteLength: this.#byteLength, digest }, false);
       return { data, digest, mismatch };
     }
     if (encoding !== 'gzip') throw new Error(`unknown encoding ${encoding}`);
     // Decompressing verifies gzip's own checksum, which also works if the digest is not CouchDB's.
-    const decoded = concatBinary([await gunzip(data)], stub.content_type);
+    const bytes = await gunzip(await this.#toBytes());
+    const decoded = concatBinary([bytes], stub.content_type);
     const actual = { byteLength: byteLengthOf(decoded), digest: undefined };
     return { data: decoded, mismatch: findMismatch(stub, actual, true) };
+  }
+
+  /** Avoids a `Blob` if it can. In Chromium, creating one takes longer than decompressing a note. */
+  async #toBytes(): Promise<Bytes> {
+    const chunks = this.#contents();
+    const [first] = chunks;
+    return chunks.length === 1 && isBytes(first) ? first : readBytes(concatBinary(chunks));
   }
 
   #contents(): BinaryData[] {

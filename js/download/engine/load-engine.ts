@@ -1,7 +1,7 @@
 // Loads, compiles and instantiates the WebAssembly module, once per process or page. This is the
 // only module that imports the engine's code, and the React Native build replaces it.
 import type { Bindings, Engine } from '../../../pkg/engine.js';
-import { decodeBase64, getTextCodecs, isBytes } from '../../platform/binary.js';
+import { base64ToBytes, getTextCodecs } from '../../platform/binary.js';
 import { isNodeBuild } from '../../platform/environment.js';
 import { gunzip } from '../../platform/gzip.js';
 import type { WasmSource } from '../../public-types.js';
@@ -58,8 +58,7 @@ async function decodeEmbeddedBytes({ gzippedBase64 }: EngineCode): Promise<Buffe
   if (gzippedBase64 === undefined) {
     throw new TypeError('fastSync: the slim build needs fastSync.with({ wasm })');
   }
-  const wasm = await gunzip(decodeBase64(gzippedBase64));
-  return isBytes(wasm) ? wasm : new Uint8Array(await wasm.arrayBuffer());
+  return gunzip(base64ToBytes(gzippedBase64));
 }
 
 function isBufferView(source: WasmSource): source is ArrayBufferView<ArrayBuffer> {
