@@ -1,11 +1,10 @@
 // Installs and runs nginx for the tests and the benchmark.
 import { execFileSync } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { installCondaPackage } from './conda.mjs';
+import { findFreePort } from './free-port.mjs';
 import { startServerProcess } from './server-process.mjs';
 
 /**
@@ -111,13 +110,4 @@ function createCertificate(installDir, outputDir) {
     ],
     { cwd: outputDir, stdio: 'pipe' },
   );
-}
-
-/** Returns an unused port. nginx cannot pick one itself, because it does not accept port 0. */
-async function findFreePort() {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
-  await once(server.close(), 'close');
-  return port;
 }
