@@ -111,6 +111,7 @@ export class Attempt implements PushAttempt {
   }
 
   async #read(isCaughtUp: boolean): Promise<TaskResult> {
+    this.#reportIdlePush();
     this.#batch = await this.#pipeline.nextBatch({
       onIdle: isCaughtUp ? this.#onIdle : undefined,
       onSkipped: (seq, echoes) => this.#skipChanges(seq, echoes),
@@ -138,8 +139,14 @@ export class Attempt implements PushAttempt {
     this.#checkpointer.addSamples(echoes.flatMap(leavesOf));
     await this.#advance(seq, [], { isUrgent: false });
     this.#direction.hooks.onChangesSkipped();
+    this.#reportIdlePush();
     // A backlog may end with changes that are filtered out.
     if (this.#hasReachedEnd) await this.#finishCatchingUp();
+  }
+
+  #reportIdlePush(): void {
+    if (!this.tracker || !this.#hasReachedEnd) return;
+    this.#direction.pushProgress?.markIdle(this.tracker.position);
   }
 
   /** Servers report this number. For a local database, it is estimated from the sequences. */
@@ -157,6 +164,7 @@ export class Attempt implements PushAttempt {
     target.assertOpen();
     const batch = this.#currentBatch();
     const { changes } = batch.page;
+    if (this.#direction.isPush) this.#direction.pushProgress?.markActive();
     const diff = await batch.diff();
     const missingCount = Object.keys(diff.missing).length;
     stats.recordDocsPresent(changes.length - missingCount);
@@ -234,7 +242,7 @@ export class Attempt implements PushAttempt {
     await this.#advance(lastSeq, changes, { isUrgent });
     if (isEnd && !isPush) feedDeferral?.end();
     if (isEnd || this.#needsCheckpointPerBatch) await this.#checkpointer.flush();
-    if (isEnd && !isPush) await feedDeferral?.yieldToPush();
+    if (isEnd && !isPush) await this.#waitForPush();
     if (isEnd || (this.#hasReachedEnd && !pending)) await this.#finishCatchingUp();
     if (isEnd) {
       this.#hasReachedEnd = true;
@@ -244,6 +252,13 @@ export class Attempt implements PushAttempt {
       if (!isLive(context.options)) throwIfSet(this.#checkpointer.localSourceError);
     }
     return { type: 'batchFinished' };
+  }
+
+  /** Keeps a pull from pausing while the push is still reading past the pulled documents. */
+  async #waitForPush(): Promise<void> {
+    const { context, feedDeferral, pushProgress } = this.#direction;
+    await feedDeferral?.yieldToPush();
+    if (context.stats.docsWritten > 0) await pushProgress?.waitUntilCurrent(this.#signal);
   }
 
   /** Whether each batch has to wait for the checkpoint of the previous one, as in PouchDB. */

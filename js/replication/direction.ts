@@ -15,6 +15,7 @@ import type { Checkpointer } from './checkpointer.js';
 import type { Replication } from './emitters.js';
 import { FeedGuard } from './feed-guard.js';
 import { OwnCheckpoint } from './own-checkpoint.js';
+import type { PushProgress } from './push-progress.js';
 import { RestoreDetector } from './restore-detector.js';
 
 /** Connects a direction with the other direction of a `sync`, and with the status. */
@@ -55,6 +56,7 @@ export interface DirectionOptions {
   catchUpLock: CatchUpLock | undefined;
   /** Only for a `sync` between a local and a remote database. */
   feedDeferral: FeedDeferral | undefined;
+  pushProgress: PushProgress | undefined;
   hooks: DirectionHooks;
 }
 
@@ -64,6 +66,7 @@ export class Direction {
   readonly remoteState: RemoteState | undefined;
   readonly catchUpLock: CatchUpLock | undefined;
   readonly feedDeferral: FeedDeferral | undefined;
+  readonly pushProgress: PushProgress | undefined;
   readonly hooks: DirectionHooks;
   readonly stages: Stages;
   readonly restoreDetector: RestoreDetector;
@@ -83,6 +86,7 @@ export class Direction {
     remoteState,
     catchUpLock,
     feedDeferral,
+    pushProgress,
     hooks,
   }: DirectionOptions) {
     const { source, target, options, stats } = context;
@@ -91,6 +95,7 @@ export class Direction {
     this.remoteState = remoteState;
     this.catchUpLock = catchUpLock;
     this.feedDeferral = feedDeferral;
+    this.pushProgress = pushProgress;
     this.hooks = hooks;
     this.stages = createStages(context, {
       retriesInBackground: isLive(options) && Boolean(options.retry),

@@ -25,6 +25,7 @@ import { redactedUrl } from '../util/url.js';
 import type { CatchUpLock, DirectionName } from './catch-up-lock.js';
 import type { DirectionHooks } from './direction.js';
 import type { Replication } from './emitters.js';
+import { PushProgress } from './push-progress.js';
 import { Replicator } from './replicator.js';
 import { createCatchUpLock } from './tab-coordination.js';
 
@@ -90,6 +91,7 @@ class ReplicationGroup {
   readonly #status: StatusTracker;
   readonly #catchUpLock: CatchUpLock | undefined;
   readonly #feedDeferral: FeedDeferral | undefined;
+  readonly #pushProgress: PushProgress | undefined;
   readonly #replicators = new Map<DirectionParams, Replicator>();
   readonly #runningDirections: Set<DirectionParams>;
   #stopWatchingConnectivity: (() => void) | undefined;
@@ -116,6 +118,7 @@ class ReplicationGroup {
     const pull = directions.find((direction) => direction !== push);
     if (this.#remoteState && push && pull) {
       this.#feedDeferral = new FeedDeferral(this.#remoteState.local, pull.stats);
+      this.#pushProgress = new PushProgress(this.#remoteState.local);
     }
   }
 
@@ -190,6 +193,7 @@ class ReplicationGroup {
       remoteState: this.#remoteState,
       catchUpLock: this.#catchUpLock,
       feedDeferral: this.#feedDeferral,
+      pushProgress: this.#pushProgress,
       hooks,
     });
     this.#replicators.set(direction, replicator);

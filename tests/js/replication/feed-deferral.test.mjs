@@ -93,3 +93,20 @@ test(
     assert.ok(database.docs.has('edit'));
   },
 );
+
+for (const [device, docs] of Object.entries({ 'a new': [], 'a used': [{ _id: 'earlier' }] })) {
+  test(`${device} device uploads an edit before the sync pauses`, TEST_OPTIONS, async (t) => {
+    const { couch, database, url } = await setupServer(t, { docs: DOC_COUNT });
+    couch.faults.add({ when: { path: /_bulk_get/ }, times: Infinity, action: faults.delay(1_000) });
+    const db = createLocalDb(t, withWasm);
+    await db.bulkDocs(docs);
+    // Without a checkpoint on the server, the pull ends right after its last write.
+    const sync = db.sync(url, { live: true, pull: { checkpoint: 'target' } });
+    t.after(() => sync.cancel());
+    await waitForEvent(sync.pull, 'change');
+
+    await Promise.all([db.put({ _id: 'edit' }), waitForEvent(sync, 'paused')]);
+
+    assert.ok(database.docs.has('edit'));
+  });
+}
