@@ -135,6 +135,8 @@ export interface HttpReaderOptions extends Omit<ReaderOptions, 'filter' | 'onLat
   source: HttpDatabase;
   /** The target size of a page whose rows include documents. It also limits large pages. */
   targetPageBytes: number;
+  /** Deliver the first rows of a backlog early, at the cost of an extra batch. */
+  hurriesFirstRows: boolean;
   /** Is called when a live feed resumes waiting for changes after a failed or aborted request. */
   onReconnect?: (interruption: Interruption) => void;
   stats: StatsCollector;
@@ -236,6 +238,7 @@ export class HttpChangesReader implements ChangesReader {
 
   /** Apps compute their progress from `pending`, so rows are not hurried without that number. */
   get #awaitsFirstRows(): boolean {
+    if (!this.#options.hurriesFirstRows) return false;
     return this.#buffer.totalCount === 0 && Boolean(this.#buffer.pendingOnServer);
   }
 

@@ -5,6 +5,7 @@
 // A body that arrives quickly and is not too large is never scanned, and goes to `JSON.parse` in
 // one piece.
 import { createTextDecoder, type Bytes, type Utf8Decoder } from '../platform/binary.js';
+import { isNodeBuild } from '../platform/environment.js';
 
 /**
  * How often complete elements are delivered. A filtered feed may send one row every few seconds.
@@ -13,6 +14,9 @@ const FLUSH_INTERVAL_MS = 300;
 
 /** Even if its first elements are awaited, a body that arrives within this time is not divided. */
 const AWAITED_FLUSH_DELAY_MS = 20;
+
+/** The same in Node, which stores a whole page so quickly that an extra batch rarely pays off. */
+const NODE_AWAITED_FLUSH_DELAY_MS = 150;
 
 /** How many characters at the end of a body are checked for its closing brace. */
 const TAIL_LENGTH = 8;
@@ -87,9 +91,10 @@ export class ResultsParser {
     this.#byteCount += chunk.length;
     const elapsedMs = performance.now() - this.#flushedAt;
     const awaitedCount = this.#consumer?.getAwaitedCount?.();
+    const awaitedDelayMs = isNodeBuild() ? NODE_AWAITED_FLUSH_DELAY_MS : AWAITED_FLUSH_DELAY_MS;
     if (this.#byteCount >= this.#scanAtBytes) this.#flushAtSizeLimit();
     else if (elapsedMs >= FLUSH_INTERVAL_MS) this.#flushSlowBody();
-    else if (awaitedCount && elapsedMs >= AWAITED_FLUSH_DELAY_MS) this.#tryToDeliver(awaitedCount);
+    else if (awaitedCount && elapsedMs >= awaitedDelayMs) this.#tryToDeliver(awaitedCount);
   }
 
   /** Delivers the elements that are complete, and returns whether there were any. Never throws. */

@@ -4,6 +4,7 @@
 import type { FeedDeferral } from '../changes/feed-deferral.js';
 import type { Interruption } from '../changes/http-reader.js';
 import { openFeed } from '../changes/open-feed.js';
+import { FIRST_PAGE_ROWS } from '../changes/page-sizer.js';
 import type { ChangesPage, ChangesReader } from '../changes/types.js';
 import { hasRevisionTrees } from '../database/database.js';
 import type { DiffResult } from '../database/revs-diff.js';
@@ -11,6 +12,7 @@ import { Downloader } from '../download/downloader.js';
 import type { FetchJob } from '../download/fetch-job.js';
 import { maxBufferBytesOf, maxReadTargetOf } from '../download/read-sizer.js';
 import { builtinReadSize } from '../http/adaptive-batcher.js';
+import { isMainThread } from '../platform/environment.js';
 import { isLive } from '../pouchdb/internals.js';
 import { createChangeFilter, includesDocs, toChangesOptions } from '../protocol/changes.js';
 import { leavesOf } from '../protocol/revisions.js';
@@ -39,6 +41,9 @@ const FETCH_BUFFER_SHARE = 3 / 4;
 
 /** A live local feed delivers changes one by one. While this many batches wait, they accumulate. */
 const MAX_QUEUED_LIVE_BATCHES = 2;
+
+/** With this many changes, one more round trip is a small part of the total time. */
+const MIN_LONG_BACKLOG_CHANGES = 2_000;
 
 export interface PipelineOptions {
   context: TransferContext;
@@ -195,6 +200,7 @@ export class Pipeline {
       // Without documents, small batches would only cost requests.
       batchSize: isDiffOnly ? undefined : batchSizeOf(context),
       targetPageBytes: maxReadTargetOf(context.pluginOptions),
+      hurriesFirstRows: !context.target.isRemote,
       maxQueryRows: builtinReadSize(context.options.batch_size),
       maxTailReads,
       feedDeferral: this.#options.feedDeferral,
@@ -208,6 +214,7 @@ export class Pipeline {
 
   async #readFeed(): Promise<void> {
     let isCaughtUp = false;
+    let isFirstBatch = true;
     while (true) {
       while (this.#isQueueFull(isCaughtUp) && !this.#signal.aborted)
         await this.#consumed.wait(this.#signal);
@@ -225,6 +232,9 @@ export class Pipeline {
       // Batches of the same document run in sequence. Waiting lets further edits merge into one
       // page.
       if (isCaughtUp) await earlierBatches;
+      if (isFirstBatch && this.#shouldFinishFirst(page))
+        await this.#waitForBatchesWith(page.changes);
+      isFirstBatch = false;
 
       if (!page.isEnd) continue;
       if (!this.#isLive) return;
@@ -232,6 +242,16 @@ export class Pipeline {
       this.#shortcuts.markCaughtUp();
       this.#downloader.markTargetNonEmpty();
     }
+  }
+
+  /**
+   * Whether the first batch should be written before more is requested. A page with an empty
+   * database has nothing to show, and prefetching competes for its link and its main thread.
+   */
+  #shouldFinishFirst({ changes, pending }: ChangesPage): boolean {
+    if (!isMainThread || !this.#options.hints?.isTargetEmpty) return false;
+    const isEarlyDelivery = changes.length < FIRST_PAGE_ROWS && !writesWholeBatches(this.#context);
+    return isEarlyDelivery && (pending ?? 0) >= MIN_LONG_BACKLOG_CHANGES;
   }
 
   #isQueueFull(isCaughtUp: boolean): boolean {
