@@ -43,7 +43,7 @@ export class FeedDeferral {
     await reading;
   }
 
-  /** Call this when the pull has caught up. */
+  /** Call this when the pull has caught up, or when another tab waits for the push. */
   end(): void {
     this.#hasEnded = true;
     this.#ended.notifyAll();

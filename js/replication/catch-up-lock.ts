@@ -60,6 +60,8 @@ export interface CatchUpLockOptions {
   getProgress: () => CatchUpProgress;
   /** Is called with the holder's progress, from 0 to 1, while a direction waits. */
   onHolderProgress: (direction: DirectionName, done: number) => void;
+  /** Is called in the holder each time that a waiting tab asks for a report. */
+  onPoll: () => void;
   log: Log;
 }
 
@@ -180,7 +182,7 @@ export class CatchUpLock {
   }
 
   async #requestLock(options: LockOptions): Promise<void> {
-    const { name } = this.#options;
+    const { name, onPoll } = this.#options;
     const controller = new AbortController();
     const isAcquired = await holdLock(name, options, controller);
     this.#request = undefined;
@@ -191,6 +193,7 @@ export class CatchUpLock {
     channel.onmessage = ({ data }) => {
       if (data !== POLL_MESSAGE) return;
       hold.hasWaiters = true;
+      onPoll();
       this.#publish();
     };
     this.#hold = hold;

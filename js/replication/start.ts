@@ -161,6 +161,8 @@ class ReplicationGroup {
         ),
       }),
       onHolderProgress: (name, done) => this.#status.showOtherTab(name === 'push', done),
+      // Unless this push advances, that of each waiting tab reads all pulled documents itself.
+      onPoll: () => this.#feedDeferral?.end(),
       log: this.#log,
     });
   }

@@ -10,7 +10,7 @@ import { CatchUpLock, type CatchUpLockOptions, type DirectionName } from './catc
 
 export interface TabCoordinationOptions extends Pick<
   CatchUpLockOptions,
-  'getProgress' | 'onHolderProgress' | 'log'
+  'getProgress' | 'onHolderProgress' | 'onPoll' | 'log'
 > {
   remoteState: RemoteState;
   directions: { name: DirectionName; options: ReplicateOptions }[];

@@ -51,6 +51,12 @@ function disableLockStealing() {
   Object.defineProperty(LockManager.prototype, 'request', { value: replacement });
 }
 
+/** Runs in a page. Makes the time limit of a deferred feed longer than that of `waitUntil`. */
+function slowDownClock() {
+  const now = performance.now.bind(performance);
+  performance.now = () => now() / 5;
+}
+
 /** Returns an action that delays requests until `resume` is called. */
 function createPause() {
   let resume = () => {};
@@ -170,6 +176,17 @@ inEachBrowser((browser) => {
       }
       assert.equal(couch.countRequests(/_bulk_docs/), 0);
       await assertSynced(waiters[0]);
+    });
+
+    test(`${title}: the push of the downloading tab advances while others wait`, async (t) => {
+      const { clients } = await setupTabs(t, browser, { adapter });
+      const [holder] = clients;
+      await holder.tab.page.evaluate(slowDownClock);
+      await startAndPause(clients);
+      await waitUntil(
+        'the restore check of a checkpoint that covers pulled documents',
+        () => holder.findRequests(/_revs_diff/).length > 0,
+      );
     });
 
     test(`${title}: an edit in a waiting tab is uploaded during the download`, async (t) => {

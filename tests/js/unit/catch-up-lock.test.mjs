@@ -73,6 +73,7 @@ async function startTab(t, { advancing = ['pull', 'push'] } = {}) {
       activity: Object.fromEntries(advancing.map((direction) => [direction, performance.now()])),
     }),
     onHolderProgress() {},
+    onPoll() {},
     log,
   });
   const controllers = { pull: new AbortController(), push: new AbortController() };
