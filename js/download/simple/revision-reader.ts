@@ -50,7 +50,7 @@ const BULK_GET_LIMITS: BatchLimits = {
 
 /**
  * Revisions in one `bulkGet` of a local database. PouchDB reads only five at a time, so larger
- * calls are no faster. Three parallel calls hold fewer documents than a batch of PouchDB.
+ * calls are no faster. Four parallel calls hold fewer documents than a batch of PouchDB.
  */
 const MAX_LOCAL_CALL_REVISIONS = 20;
 
