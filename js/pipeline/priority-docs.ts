@@ -16,12 +16,7 @@ import {
   toChangesOptions,
   type ChangesOptions,
 } from '../protocol/changes.js';
-import {
-  diffWithAllMissing,
-  docsToLeaves,
-  missingRevisionsOf,
-  revisionOf,
-} from '../protocol/revisions.js';
+import { diffWithAllMissing, missingRevisionsOf, revisionOf } from '../protocol/revisions.js';
 import type { DocLeaves, RevisionRef } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { createChildController } from '../util/async.js';
@@ -37,7 +32,7 @@ export interface PriorityDocsParams {
   stages: Stages;
   first: First;
   /** Records that the server has these revisions. It is called before they are written. */
-  recordPulled: (rows: DocLeaves[]) => Promise<void>;
+  recordPulled: (revisions: RevisionRef[]) => Promise<void>;
   signal: AbortSignal;
 }
 
@@ -118,12 +113,10 @@ async function transfer(rows: DocLeaves[], params: PriorityDocsParams): Promise<
     signal,
   });
   const job = downloader.enqueue(missingRevisionsOf(diffWithAllMissing(rows)));
-  await recordPulled(rows);
   const written: RevisionRef[] = [];
   while (job.hasMore && !signal.aborted) {
     const { docs } = await job.next(false);
-    // The source may have sent newer revisions than its feed listed.
-    await recordPulled(docsToLeaves(docs));
+    await recordPulled(docs.map(revisionOf));
     const result = await stages.writer.write({ docs, signal });
     // With `new_edits: false`, `bulkDocs` reports only failures.
     if (result.results.length === 0) written.push(...result.docs.map(revisionOf));

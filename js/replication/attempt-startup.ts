@@ -13,7 +13,7 @@ import { Pipeline } from '../pipeline/pipeline.js';
 import { replicatePriorityDocs } from '../pipeline/priority-docs.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
 import { revisionKey } from '../protocol/revisions.js';
-import type { DocLeaves, Seq } from '../protocol/types.js';
+import type { RevisionRef, Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { PushTracker } from '../uploads/push-tracker.js';
 import { scopeOf, UNFILTERED_SCOPE } from '../uploads/scope.js';
@@ -375,7 +375,7 @@ export class AttemptStartup {
   async #replicatePriorityDocs(source: HttpDatabase, first: First): Promise<Set<string>> {
     const { context, stages, remoteState, replication } = this.#direction;
     const { signal } = this.#options;
-    const recordPulled = async (rows: DocLeaves[]) => remoteState?.recordPulled(rows);
+    const recordPulled = async (revisions: RevisionRef[]) => remoteState?.recordPulled(revisions);
     try {
       const transfer = replicatePriorityDocs({
         context: { ...context, source },

@@ -7,9 +7,9 @@ import type { Batch, BatchWriteResult } from '../pipeline/batch.js';
 import type { Pipeline } from '../pipeline/pipeline.js';
 import { failedWrite } from '../pipeline/writer.js';
 import { isLive } from '../pouchdb/internals.js';
-import { docsToLeaves, leavesOf } from '../protocol/revisions.js';
+import { isMissingIn, leavesOf, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { Change, Doc, RevsDiff, Seq } from '../protocol/types.js';
+import type { Change, Doc, RevisionRef, RevsDiff, Seq } from '../protocol/types.js';
 import type { PushAttempt } from '../status/upload-counter.js';
 import type { PushTracker } from '../uploads/push-tracker.js';
 import { throwIfAborted } from '../util/async.js';
@@ -55,8 +55,8 @@ export class Attempt implements PushAttempt {
   /** Whether the current batch has sent documents to the target. */
   #hasBatchWritten = false;
   #hasReachedEnd = false;
-  /** Resolves when the upload records list the revisions that a pull is about to write. */
-  #pulledRecorded: Promise<void> | undefined;
+  /** The leaves that both databases have, of the documents that the current batch pulls. */
+  #sharedLeaves: RevisionRef[] = [];
 
   constructor(parts: AttemptParts) {
     this.since = parts.since;
@@ -174,7 +174,7 @@ export class Attempt implements PushAttempt {
       target.prefetchInfo();
     }
     await this.tracker?.recordDiff(changes, diff);
-    if (!this.#direction.isPush) await this.#recordPull(changes, diff.missing);
+    if (!this.#direction.isPush) await this.#recordPullDiff(changes, diff.missing);
     return {
       type: 'diffed',
       missing: diff.missing,
@@ -182,13 +182,20 @@ export class Attempt implements PushAttempt {
     };
   }
 
-  /** Records that the server has these changes, so that they do not count as pending uploads. */
-  async #recordPull(changes: Change[], missing: RevsDiff): Promise<void> {
+  /** Notes which leaves need no download, so that they do not count as pending uploads. */
+  async #recordPullDiff(changes: Change[], missing: RevsDiff): Promise<void> {
     const { remoteState } = this.#direction;
     const isMissing = ({ id }: Change) => Object.hasOwn(missing, id);
-    // The write has to wait for this, but the download does not.
-    this.#pulledRecorded = remoteState?.recordPulled(changes.filter(isMissing));
+    const leaves = changes.filter(isMissing).flatMap(leavesOf);
+    this.#sharedLeaves = leaves.filter((leaf) => !isMissingIn(missing, leaf));
     await remoteState?.recordShared(changes.filter((change) => !isMissing(change)));
+  }
+
+  /** The write gives the documents new local sequences, so their shared leaves are recorded too. */
+  async #recordPulled(docs: Doc[]): Promise<void> {
+    const ids = new Set(docs.map(({ _id }) => _id));
+    const sharedLeaves = this.#sharedLeaves.filter(({ id }) => ids.has(id));
+    await this.#direction.remoteState?.recordPulled([...docs.map(revisionOf), ...sharedLeaves]);
   }
 
   async #fetch(): Promise<TaskResult> {
@@ -200,11 +207,11 @@ export class Attempt implements PushAttempt {
 
   /** The state machine defers failures during a write, so they have to be part of the result. */
   async #write(docs: Doc[], hasMore: boolean): Promise<TaskResult> {
-    const { remoteState, isPush, context, catchUpLock, name } = this.#direction;
-    await this.#pulledRecorded;
-    if (!isPush) await this.#direction.feedDeferral?.yieldToPush();
-    // The source may have sent newer revisions than its feed listed.
-    if (!isPush) await remoteState?.recordPulled(docsToLeaves(docs));
+    const { feedDeferral, isPush, context, catchUpLock, name } = this.#direction;
+    if (!isPush) {
+      await feedDeferral?.yieldToPush();
+      await this.#recordPulled(docs);
+    }
 
     const checkQuorum = this.tracker?.prepareQuorumCheck();
     const startedAt = performance.now();

@@ -84,11 +84,13 @@ export class RemoteState {
   }
 
   /**
-   * Records that the server has the leaves of these rows. Call this before they are written, so
-   * that they never count as pending. Never rejects.
+   * Records that the server has these revisions. Never rejects.
+   *
+   * Call this before they are written, so that they never count as pending, but not before they are
+   * downloaded: {@link checkForRestore} cannot revoke the record of a revision that never arrives.
    */
-  async recordPulled(rows: DocLeaves[]): Promise<void> {
-    const present = rows.filter((row) => !this.wasPulled(row)).flatMap(leavesOf);
+  async recordPulled(revisions: RevisionRef[]): Promise<void> {
+    const present = revisions.filter((leaf) => !this.#recentlyPulledKeys.has(revisionKey(leaf)));
     if (present.length === 0) return;
     if (this.#recentlyPulledKeys.size > MAX_RECENT_REVISIONS) this.#recentlyPulledKeys.clear();
     for (const leaf of present) this.#recentlyPulledKeys.add(revisionKey(leaf));

@@ -584,3 +584,30 @@ for (const [description, options, failingRequest] of /** @type {const} */ ([
     assert.equal((await db.get('after-restore'))._id, 'after-restore');
   });
 }
+
+for (const [description, fastSync] of Object.entries({
+  'the feed': {},
+  'the `first` option': { first: { doc_ids: ['note'] } },
+})) {
+  test(
+    `lists a revision as pending that a restore removed after ${description} had found it`,
+    TIMEOUT,
+    async (t) => {
+      const { database, url } = await setupServer(t);
+      const restore = backUpDatabase(database);
+      const { rev } = database.put({ _id: 'note' });
+      database.onRequest = ({ path }) => {
+        if (path.endsWith('_bulk_get')) restore();
+      };
+      const db = createLocalDb(t, withoutWasm);
+      const pull = db.replicate.from(url, { ...LIVE_OPTIONS, fastSync });
+      await sleep(CATCH_UP_MS);
+      pull.cancel();
+
+      // The same revision arrives from another database.
+      await db.bulkDocs([{ _id: 'note', _rev: rev }], { new_edits: false });
+
+      assert.deepEqual(await pendingUploads(db, url), ['note']);
+    },
+  );
+}
