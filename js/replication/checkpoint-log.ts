@@ -36,6 +36,7 @@ export class CheckpointLog {
   readonly database: Database;
   readonly #options: CheckpointLogOptions;
   #lastKnown: CheckpointDoc | undefined;
+  #failuresBeforeLastKnown = 0;
   /** When `#lastKnown` was read. It is reset by the first write, which makes use of that read. */
   #readAt: number | undefined;
   #keepsHistory = false;
@@ -50,9 +51,14 @@ export class CheckpointLog {
     return this.#lastKnown;
   }
 
+  /** Whether any request to the database has failed since {@link lastKnown} was set. */
+  get hasFailedSinceLastKnown(): boolean {
+    return this.#failureCount > this.#failuresBeforeLastKnown;
+  }
+
   /** Reads the starting point. A write before this call, for `since`, discards the history. */
   async read(): Promise<CheckpointDoc | undefined> {
-    this.#lastKnown = await this.peek();
+    this.#setLastKnown(await this.peek());
     this.#readAt = performance.now();
     this.#keepsHistory = true;
     return this.#lastKnown;
@@ -160,6 +166,15 @@ export class CheckpointLog {
       { ...position, session_id: sessionId },
     );
     await this.database.putCheckpoint(doc);
+    this.#setLastKnown(doc);
+  }
+
+  #setLastKnown(doc: CheckpointDoc | undefined): void {
     this.#lastKnown = doc;
+    this.#failuresBeforeLastKnown = this.#failureCount;
+  }
+
+  get #failureCount(): number {
+    return this.database.outages?.failureCount ?? 0;
   }
 }

@@ -256,7 +256,7 @@ export class Checkpointer {
     const check = (stored: CheckpointDoc | undefined) => {
       // A write in the meantime has made the same check, and `stored` may be from before it.
       if (sourceLog.lastKnown === expected && !signal.aborted)
-        restoreDetector.checkDocument(sourceLog, stored);
+        restoreDetector.checkDocument(sourceLog, stored, { isAfterFailure: true });
     };
     sourceLog.peek().then(check).catch(onError);
   }
@@ -471,7 +471,10 @@ export class Checkpointer {
     if (this.#isOverwriting && this.#options.signal.aborted) {
       throw new RestartRequiredError('The replication ended before `since` was stored');
     }
-    this.#options.restoreDetector.checkDocument(log, stored);
+    // During a backlog, a cache and a request that always fails would restart every attempt. There,
+    // the samples and the feed guard respond to a failure.
+    const isAfterFailure = this.#hasCaughtUp && log.hasFailedSinceLastKnown;
+    this.#options.restoreDetector.checkDocument(log, stored, { isAfterFailure });
     this.#options.feedGuard.check();
   }
 }

@@ -30,8 +30,8 @@ const SAMPLES_PER_REQUEST = 100;
 
 /**
  * If a check fails more often in a row, its reads are probably stale because of a cache. It is then
- * ignored until it passes again. PouchDB never makes these checks. The lookup after a failed request
- * is never ignored, because there PouchDB compares again too.
+ * ignored until it passes again. PouchDB never makes these checks. A check after a failed request is
+ * never ignored, because there PouchDB reads its checkpoints and compares again too.
  */
 const MAX_CONSECUTIVE_ROLLBACKS = 2;
 
@@ -58,9 +58,18 @@ export class RestoreDetector {
     this.#target = target;
   }
 
-  /** @throws {RestartRequiredError} if the stored document is older than the last known one. */
-  checkDocument(log: CheckpointLog, stored: CheckpointDoc | undefined): void {
-    if (!log.isBehind(stored) || !this.#countFailure(log.database)) return;
+  /**
+   * @param isAfterFailure - The server may have been down, so even stale reads are believed.
+   * @throws {RestartRequiredError} if the stored document is older than the last known one.
+   */
+  checkDocument(
+    log: CheckpointLog,
+    stored: CheckpointDoc | undefined,
+    { isAfterFailure }: { isAfterFailure: boolean },
+  ): void {
+    if (!log.isBehind(stored)) return;
+    const isCredible = isAfterFailure || this.#countFailure(log.database);
+    if (!isCredible) return;
     if (log.wasOverwritten(stored))
       throw new RestartRequiredError('Another replication overwrote the checkpoint');
     throw new RollbackError(log.database, { isConfirmed: false });

@@ -611,3 +611,41 @@ for (const [description, fastSync] of Object.entries({
     },
   );
 }
+
+for (const direction of ['push', 'pull']) {
+  test(`a live ${direction} detects a restore that follows stale reads`, TIMEOUT, async (t) => {
+    const { couch, database, url } = await setupServer(t);
+    const restore = backUpDatabase(database);
+    const db = createLocalDb(t, withWasm);
+    const source = direction === 'push' ? db : database;
+    const replication = db.replicate[direction === 'push' ? 'to' : 'from'](url, LIVE_OPTIONS);
+    await source.put({ _id: 'first' });
+    await sleep(CATCH_UP_MS);
+
+    // After a few stale reads in a row, the routine check of the checkpoint is ignored.
+    couch.faults.add({
+      when: { method: 'GET', path: /_local/ },
+      times: Infinity,
+      action: faults.status(200, getCheckpoints(database)[0]),
+    });
+    for (const doc of makeDocs(6)) {
+      await source.put(doc);
+      await sleep(CATCH_UP_MS);
+    }
+    couch.faults.clear();
+
+    restore();
+    couch.goOffline();
+    await couch.goOnline();
+    couch.faults.add({ when: { path: /_bulk_docs/ }, action: faults.html(503) });
+    await db.put({ _id: 'last' });
+    await sleep(CATCH_UP_MS);
+
+    const pendingIds = await pendingUploads(db, url);
+    assert.deepEqual(
+      { uploaded: database.docs.size, pending: pendingIds.length },
+      direction === 'push' ? { uploaded: 8, pending: 0 } : { uploaded: 0, pending: 8 },
+    );
+    replication.cancel();
+  });
+}
