@@ -9,7 +9,7 @@ import { failedWrite } from '../pipeline/writer.js';
 import { isLive } from '../pouchdb/internals.js';
 import { isMissingIn, leavesOf, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { Change, Doc, RevisionRef, RevsDiff, Seq } from '../protocol/types.js';
+import type { Change, Doc, RevsDiff, Seq } from '../protocol/types.js';
 import type { PushAttempt } from '../status/upload-counter.js';
 import type { PushTracker } from '../uploads/push-tracker.js';
 import { throwIfAborted } from '../util/async.js';
@@ -55,8 +55,6 @@ export class Attempt implements PushAttempt {
   /** Whether the current batch has sent documents to the target. */
   #hasBatchWritten = false;
   #hasReachedEnd = false;
-  /** The leaves that both databases have, of the documents that the current batch pulls. */
-  #sharedLeaves: RevisionRef[] = [];
 
   constructor(parts: AttemptParts) {
     this.since = parts.since;
@@ -182,20 +180,15 @@ export class Attempt implements PushAttempt {
     };
   }
 
-  /** Notes which leaves need no download, so that they do not count as pending uploads. */
+  /** Records the leaves that need no download, so that they do not count as pending uploads. */
   async #recordPullDiff(changes: Change[], missing: RevsDiff): Promise<void> {
     const { remoteState } = this.#direction;
     const isMissing = ({ id }: Change) => Object.hasOwn(missing, id);
     const leaves = changes.filter(isMissing).flatMap(leavesOf);
-    this.#sharedLeaves = leaves.filter((leaf) => !isMissingIn(missing, leaf));
+    // Writing a conflict gives the document's other leaves a new local sequence too.
+    const otherLeaves = leaves.filter((leaf) => !isMissingIn(missing, leaf));
+    await remoteState?.recordPulled(otherLeaves, { writeCount: leaves.length });
     await remoteState?.recordShared(changes.filter((change) => !isMissing(change)));
-  }
-
-  /** The write gives the documents new local sequences, so their shared leaves are recorded too. */
-  async #recordPulled(docs: Doc[]): Promise<void> {
-    const ids = new Set(docs.map(({ _id }) => _id));
-    const sharedLeaves = this.#sharedLeaves.filter(({ id }) => ids.has(id));
-    await this.#direction.remoteState?.recordPulled([...docs.map(revisionOf), ...sharedLeaves]);
   }
 
   async #fetch(): Promise<TaskResult> {
@@ -207,10 +200,10 @@ export class Attempt implements PushAttempt {
 
   /** The state machine defers failures during a write, so they have to be part of the result. */
   async #write(docs: Doc[], hasMore: boolean): Promise<TaskResult> {
-    const { feedDeferral, isPush, context, catchUpLock, name } = this.#direction;
+    const { remoteState, feedDeferral, isPush, context, catchUpLock, name } = this.#direction;
     if (!isPush) {
       await feedDeferral?.yieldToPush();
-      await this.#recordPulled(docs);
+      await remoteState?.recordPulled(docs.map(revisionOf));
     }
 
     const checkQuorum = this.tracker?.prepareQuorumCheck();

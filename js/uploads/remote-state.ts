@@ -88,8 +88,13 @@ export class RemoteState {
    *
    * Call this before they are written, so that they never count as pending, but not before they are
    * downloaded: {@link checkForRestore} cannot revoke the record of a revision that never arrives.
+   *
+   * @param writeCount - At most this many revisions are written until their documents are stored.
    */
-  async recordPulled(revisions: RevisionRef[]): Promise<void> {
+  async recordPulled(
+    revisions: RevisionRef[],
+    { writeCount = revisions.length } = {},
+  ): Promise<void> {
     const present = revisions.filter((leaf) => !this.#recentlyPulledKeys.has(revisionKey(leaf)));
     if (present.length === 0) return;
     if (this.#recentlyPulledKeys.size > MAX_RECENT_REVISIONS) this.#recentlyPulledKeys.clear();
@@ -101,7 +106,7 @@ export class RemoteState {
       ]);
       // Estimate the local sequence after the write, at one sequence per revision. The hashes of
       // these revisions are kept until the watermark reaches it, so it need not be exact.
-      await recordStore.record({ present, presentSeq: updateSeq + present.length, isPulled: true });
+      await recordStore.record({ present, presentSeq: updateSeq + writeCount, isPulled: true });
     } catch (error) {
       this.local.log.warn(
         'Recording pulled revisions failed; they are pending until the next push',
