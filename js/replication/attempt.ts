@@ -238,6 +238,7 @@ export class Attempt implements PushAttempt {
     const presentChanges = await batch.finish();
     if (this.#signal.aborted) return { type: 'batchFinished' };
 
+    this.#checkpointer.addSourceChanges(changes);
     this.#checkpointer.addSamples(presentChanges.flatMap(leavesOf));
     await this.#advance(lastSeq, changes, { isUrgent });
     if (isEnd && !isPush) feedDeferral?.end();

@@ -10,12 +10,16 @@ import {
   type CheckpointDoc,
   type CheckpointPosition,
 } from '../protocol/checkpoint.js';
+import type { RevisionRef } from '../protocol/types.js';
 
 /** A response that is newer than this is still current enough to base a write on. */
 const MAX_RESPONSE_AGE_MS = 500;
 
 /** Tries of a write. A conflict means that another tab is writing the same document. */
 const MAX_WRITE_CONFLICTS = 5;
+
+/** As many as PouchDB compares in one request. */
+const MAX_RECENT_REVISIONS = 100;
 
 export interface CheckpointLogOptions {
   database: Database;
@@ -36,10 +40,11 @@ export class CheckpointLog {
   readonly database: Database;
   readonly #options: CheckpointLogOptions;
   #lastKnown: CheckpointDoc | undefined;
-  #failuresBeforeLastKnown = 0;
   /** When `#lastKnown` was read. It is reset by the first write, which makes use of that read. */
   #readAt: number | undefined;
   #keepsHistory = false;
+  #recentRevisions: RevisionRef[] = [];
+  #coveredRevisions: RevisionRef[] = [];
 
   constructor(options: CheckpointLogOptions) {
     this.database = options.database;
@@ -51,14 +56,19 @@ export class CheckpointLog {
     return this.#lastKnown;
   }
 
-  /** Whether any request to the database has failed since {@link lastKnown} was set. */
-  get hasFailedSinceLastKnown(): boolean {
-    return this.#failureCount > this.#failuresBeforeLastKnown;
+  /** The most recent revisions that the database was known to have at the last write. */
+  get coveredRevisions(): RevisionRef[] {
+    return this.#coveredRevisions;
+  }
+
+  /** Adds revisions that the database has. The next write covers them. */
+  addRevisions(revisions: RevisionRef[]): void {
+    this.#recentRevisions = [...this.#recentRevisions, ...revisions].slice(-MAX_RECENT_REVISIONS);
   }
 
   /** Reads the starting point. A write before this call, for `since`, discards the history. */
   async read(): Promise<CheckpointDoc | undefined> {
-    this.#setLastKnown(await this.peek());
+    this.#lastKnown = await this.peek();
     this.#readAt = performance.now();
     this.#keepsHistory = true;
     return this.#lastKnown;
@@ -166,15 +176,7 @@ export class CheckpointLog {
       { ...position, session_id: sessionId },
     );
     await this.database.putCheckpoint(doc);
-    this.#setLastKnown(doc);
-  }
-
-  #setLastKnown(doc: CheckpointDoc | undefined): void {
     this.#lastKnown = doc;
-    this.#failuresBeforeLastKnown = this.#failureCount;
-  }
-
-  get #failureCount(): number {
-    return this.database.outages?.failureCount ?? 0;
+    this.#coveredRevisions = this.#recentRevisions;
   }
 }

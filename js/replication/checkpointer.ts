@@ -17,8 +17,9 @@ import {
   type CheckpointDoc,
   type CheckpointPosition,
 } from '../protocol/checkpoint.js';
+import { leavesOf } from '../protocol/revisions.js';
 import { isRelativeSeq } from '../protocol/sequences.js';
-import type { Seq } from '../protocol/types.js';
+import type { DocLeaves, Seq } from '../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted } from '../util/async.js';
 import { CheckpointLog } from './checkpoint-log.js';
 import type { FeedGuard } from './feed-guard.js';
@@ -209,7 +210,16 @@ export class Checkpointer {
 
   /** Adds revisions that a remote target has, for the restore check of the next checkpoint. */
   addSamples(samples: Sample[]): void {
-    if (samples.length > 0 && this.#targetLog?.database.isRemote) this.#samples.push(samples);
+    if (samples.length === 0 || !this.#targetLog?.database.isRemote) return;
+    this.#samples.push(samples);
+    this.#targetLog.addRevisions(samples);
+  }
+
+  /** Adds rows of the source's feed, for the restore check while its checkpoint reads are stale. */
+  addSourceChanges(changes: DocLeaves[]): void {
+    // The app's own `changes` may decrypt IDs, and a lookup would reveal them.
+    if (!this.#options.source.serverFor('changes')) return;
+    this.#sourceLog?.addRevisions(changes.flatMap(leavesOf));
   }
 
   /**
@@ -253,10 +263,10 @@ export class Checkpointer {
     const expected = sourceLog?.lastKnown;
     if (!sourceLog || !expected) return;
     const { restoreDetector, onError, signal } = this.#options;
-    const check = (stored: CheckpointDoc | undefined) => {
+    const check = async (stored: CheckpointDoc | undefined) => {
       // A write in the meantime has made the same check, and `stored` may be from before it.
       if (sourceLog.lastKnown === expected && !signal.aborted)
-        restoreDetector.checkDocument(sourceLog, stored, { isAfterFailure: true });
+        await restoreDetector.checkDocument(sourceLog, stored, signal);
     };
     sourceLog.peek().then(check).catch(onError);
   }
@@ -422,7 +432,7 @@ export class Checkpointer {
     const hasLocalCheckpoint = this.#writableSourceLog?.database.isRemote === false;
     const checkSamples = restoreDetector.prepareSampleCheck(samples, signal);
     const check = async (stored: CheckpointDoc | undefined) => {
-      this.#checkWrite(targetLog, stored);
+      await this.#checkWrite(targetLog, stored);
       const checking = checkSamples();
       if (!hasLocalCheckpoint) await checking;
     };
@@ -466,16 +476,14 @@ export class Checkpointer {
   /**
    * @throws {RestartRequiredError} if the new checkpoint could cover changes that were not written.
    */
-  #checkWrite(log: CheckpointLog, stored: CheckpointDoc | undefined): void {
+  async #checkWrite(log: CheckpointLog, stored: CheckpointDoc | undefined): Promise<void> {
+    const { restoreDetector, feedGuard, signal } = this.#options;
+    await restoreDetector.checkDocument(log, stored, signal);
     // The app's `since` must not make later replications skip changes if this one never started.
-    if (this.#isOverwriting && this.#options.signal.aborted) {
+    if (this.#isOverwriting && signal.aborted) {
       throw new RestartRequiredError('The replication ended before `since` was stored');
     }
-    // During a backlog, a cache and a request that always fails would restart every attempt. There,
-    // the samples and the feed guard respond to a failure.
-    const isAfterFailure = this.#hasCaughtUp && log.hasFailedSinceLastKnown;
-    this.#options.restoreDetector.checkDocument(log, stored, { isAfterFailure });
-    this.#options.feedGuard.check();
+    feedGuard.check();
   }
 }
 

@@ -13,6 +13,7 @@ import type { Database } from '../database/database.js';
 import { findLoss, type Loss, type LossOptions } from '../database/lost-revisions.js';
 import type { Sample } from '../database/write-tally.js';
 import { RestartRequiredError } from '../errors.js';
+import { isThrottled, mayBeOutage } from '../http/retry-policy.js';
 import { withRetries } from '../http/retry.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
 import { awaitLater } from '../util/async.js';
@@ -30,10 +31,13 @@ const SAMPLES_PER_REQUEST = 100;
 
 /**
  * If a check fails more often in a row, its reads are probably stale because of a cache. It is then
- * ignored until it passes again. PouchDB never makes these checks. A check after a failed request is
- * never ignored, because there PouchDB reads its checkpoints and compares again too.
+ * ignored until it passes again. PouchDB never makes these checks. The lookup after a failed request
+ * is never ignored, because there PouchDB compares again too.
  */
 const MAX_CONSECUTIVE_ROLLBACKS = 2;
+
+/** A database stands for the check of its checkpoint document. */
+type Check = Database | 'samples' | 'covered';
 
 export class RollbackError extends RestartRequiredError {
   readonly database: Database;
@@ -51,25 +55,28 @@ export class RollbackError extends RestartRequiredError {
 /** Lives as long as the replication, because it counts failed checks across attempts. */
 export class RestoreDetector {
   readonly #target: Database;
-  /** Consecutive failures of each check. The document check is counted for each database. */
-  readonly #failuresByCheck = new Map<Database | 'samples', number>();
+  /** Consecutive failures of each check. */
+  readonly #failuresByCheck = new Map<Check, number>();
 
   constructor(target: Database) {
     this.#target = target;
   }
 
   /**
-   * @param isAfterFailure - The server may have been down, so even stale reads are believed.
+   * While reads seem to be stale, an older document only counts if the database also lacks a
+   * revision that it had at the last checkpoint.
+   *
+   * @param signal - Ends retries.
    * @throws {RestartRequiredError} if the stored document is older than the last known one.
    */
-  checkDocument(
+  async checkDocument(
     log: CheckpointLog,
     stored: CheckpointDoc | undefined,
-    { isAfterFailure }: { isAfterFailure: boolean },
-  ): void {
+    signal: AbortSignal,
+  ): Promise<void> {
     if (!log.isBehind(stored)) return;
-    const isCredible = isAfterFailure || this.#countFailure(log.database);
-    if (!isCredible) return;
+    const isCredible = this.#countFailure(log.database);
+    if (!isCredible) return this.#checkCovered(log, signal);
     if (log.wasOverwritten(stored))
       throw new RestartRequiredError('Another replication overwrote the checkpoint');
     throw new RollbackError(log.database, { isConfirmed: false });
@@ -118,37 +125,41 @@ export class RestoreDetector {
 
   /** After a failure, PouchDB uploads again what no checkpoint covers, even if it was purged. */
   async #checkAfterFailure(samples: Sample[], signal: AbortSignal): Promise<void> {
-    const loss = await this.#findFirstLoss(samples, { isSuspected: true }, signal);
+    const loss = await findFirstLoss(this.#target, samples, { isSuspected: true }, signal);
     if (loss !== 'none') throw new RollbackError(this.#target, { isConfirmed: loss === 'lost' });
   }
 
   async #checkRoutinely(samples: Sample[], signal: AbortSignal): Promise<void> {
     if (samples.length === 0) return;
-    const loss = await this.#findFirstLoss(samples, { isSuspected: false }, signal);
-    if (loss !== 'lost') {
-      this.#failuresByCheck.delete('samples');
-    } else if (this.#countFailure('samples')) {
-      throw new RollbackError(this.#target, { isConfirmed: true });
-    }
+    const loss = await findFirstLoss(this.#target, samples, { isSuspected: false }, signal);
+    this.#handleLookup('samples', this.#target, loss);
   }
 
-  async #findFirstLoss(
-    samples: Sample[],
-    options: LossOptions,
-    signal: AbortSignal,
-  ): Promise<Loss> {
-    const { log, outages } = this.#target;
-    const retryOptions = { signal, log, outages, competesWithUploads: true };
-    for (let start = 0; start < samples.length; start += SAMPLES_PER_REQUEST) {
-      const batch = samples.slice(start, start + SAMPLES_PER_REQUEST);
-      const loss = await withRetries(() => findLoss(this.#target, batch, options), retryOptions);
-      if (loss !== 'none') return loss;
+  /** Unlike a read of the document, this lookup is not cached, and asks all replicas. */
+  async #checkCovered(log: CheckpointLog, signal: AbortSignal): Promise<void> {
+    const { database, coveredRevisions } = log;
+    if (coveredRevisions.length === 0) return;
+    const lookup = findFirstLoss(database, coveredRevisions, { isSuspected: true }, signal);
+    const loss = await lookup.catch((error: unknown): Loss => {
+      if (signal.aborted || mayBeOutage(error) || isThrottled(error)) throw error;
+      // A gateway may deny the request to a user who only pulls.
+      database.log.debug('Checking for a restore failed', error);
+      return 'none';
+    });
+    this.#handleLookup('covered', database, loss);
+  }
+
+  /** @throws {RollbackError} if revisions are lost, and the check is still credible. */
+  #handleLookup(check: Check, database: Database, loss: Loss): void {
+    if (loss !== 'lost') {
+      this.#failuresByCheck.delete(check);
+    } else if (this.#countFailure(check)) {
+      throw new RollbackError(database, { isConfirmed: true });
     }
-    return 'none';
   }
 
   /** Returns whether the check is still credible. */
-  #countFailure(check: Database | 'samples'): boolean {
+  #countFailure(check: Check): boolean {
     const failures = (this.#failuresByCheck.get(check) ?? 0) + 1;
     this.#failuresByCheck.set(check, failures);
     const isCredible = failures <= MAX_CONSECUTIVE_ROLLBACKS;
@@ -156,6 +167,22 @@ export class RestoreDetector {
       this.#target.log.warn('Ignoring a check for a restore, because reads seem to be cached');
     return isCredible;
   }
+}
+
+async function findFirstLoss(
+  database: Database,
+  samples: Sample[],
+  options: LossOptions,
+  signal: AbortSignal,
+): Promise<Loss> {
+  const { log, outages } = database;
+  const retryOptions = { signal, log, outages, competesWithUploads: true };
+  for (let start = 0; start < samples.length; start += SAMPLES_PER_REQUEST) {
+    const batch = samples.slice(start, start + SAMPLES_PER_REQUEST);
+    const loss = await withRetries(() => findLoss(database, batch, options), retryOptions);
+    if (loss !== 'none') return loss;
+  }
+  return 'none';
 }
 
 /** Returns the samples that are looked up although no request has failed. */

@@ -49,6 +49,23 @@ function delayResponseBody(delayMs) {
   };
 }
 
+/** Answers all reads of checkpoints with the current one, as a cache would. */
+function cacheCheckpoint(couch, database) {
+  const action = faults.status(200, getCheckpoints(database)[0]);
+  couch.faults.add({ when: { method: 'GET', path: /_local/ }, times: Infinity, action });
+}
+
+/** Writes seven documents to the source of a live replication, until it distrusts its reads. */
+async function editWithStaleReads(source, couch, database) {
+  await source.put({ _id: 'first' });
+  await sleep(CATCH_UP_MS);
+  cacheCheckpoint(couch, database);
+  for (const doc of makeDocs(6)) {
+    await source.put(doc);
+    await sleep(CATCH_UP_MS);
+  }
+}
+
 for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   test(
     `${variant}: detects a restore while a failing document blocks the checkpoint`,
@@ -619,19 +636,7 @@ for (const direction of ['push', 'pull']) {
     const db = createLocalDb(t, withWasm);
     const source = direction === 'push' ? db : database;
     const replication = db.replicate[direction === 'push' ? 'to' : 'from'](url, LIVE_OPTIONS);
-    await source.put({ _id: 'first' });
-    await sleep(CATCH_UP_MS);
-
-    // After a few stale reads in a row, the routine check of the checkpoint is ignored.
-    couch.faults.add({
-      when: { method: 'GET', path: /_local/ },
-      times: Infinity,
-      action: faults.status(200, getCheckpoints(database)[0]),
-    });
-    for (const doc of makeDocs(6)) {
-      await source.put(doc);
-      await sleep(CATCH_UP_MS);
-    }
+    await editWithStaleReads(source, couch, database);
     couch.faults.clear();
 
     restore();
@@ -649,3 +654,45 @@ for (const direction of ['push', 'pull']) {
     replication.cancel();
   });
 }
+
+test('detects a restore during a backlog while checkpoint reads are cached', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t);
+  const restore = backUpDatabase(database);
+  const db = createLocalDb(t, withWasm);
+  await db.put({ _id: 'first' });
+  await db.replicate.to(url);
+  cacheCheckpoint(couch, database);
+  await db.bulkDocs(makeDocs(300));
+  // If the application wraps `put`, the plugin writes a checkpoint after every batch.
+  const { put } = db;
+  db.put = (...args) => put.apply(db, args);
+  const restoreAndReject = () => {
+    restore();
+    couch.faults.clear();
+    return { status: 503, headers: {}, body: '' };
+  };
+  couch.faults.add({
+    when: ({ path }) => path.endsWith('_bulk_docs') && database.docs.size > 200,
+    action: { name: 'restore', before: restoreAndReject },
+  });
+
+  await db.replicate.to(url, { batch_size: 10 });
+
+  assert.equal(database.docs.size, 301);
+});
+
+test('stale reads and a failed request do not bring back a purged document', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
+  const push = db.replicate.to(url, LIVE_OPTIONS);
+  await editWithStaleReads(db, couch, database);
+  database.purge('note-00003');
+
+  couch.faults.add({ when: { path: /_bulk_docs/ }, action: faults.html(502) });
+  await db.put({ _id: 'last' });
+  await sleep(CATCH_UP_MS);
+
+  assert.ok(database.docs.has('last'));
+  assert.ok(!database.docs.has('note-00003'));
+  push.cancel();
+});
