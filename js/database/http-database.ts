@@ -13,6 +13,7 @@ import { Transport } from '../http/transport.js';
 import {
   createHeadersLike,
   getHeader,
+  isHtml,
   JSON_HEADERS,
   type AdapterInit,
   type HttpResponse,
@@ -212,8 +213,7 @@ export class HttpDatabase extends BaseDatabase {
     if (!url.startsWith(this.baseUrl)) return;
     if (response.status === 202) this.#quorumMissCount += 1;
     // The login page of a proxy does not show that the database exists.
-    const isPage = getHeader(response, 'content-type')?.startsWith('text/html');
-    if (!isPage) this.#setup.complete();
+    if (!isHtml(getHeader(response, 'content-type'))) this.#setup.complete();
   }
 
   // Requests

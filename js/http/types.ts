@@ -76,6 +76,11 @@ export function getHeader(response: HttpResponse, name: string): string | undefi
   return response.headers?.get?.(name) ?? undefined;
 }
 
+/** Whether the value of a `Content-Type` header stands for HTML. */
+export function isHtml(contentType: string | undefined): boolean {
+  return /^text\/html/i.test(contentType ?? '');
+}
+
 /** Creates headers of the same class as `template`. Node 20 loads its own `Headers` slowly. */
 export function createHeadersLike(template: Headers, entries: [string, string][]): Headers {
   const { constructor }: { constructor: unknown } = template;

@@ -4,15 +4,22 @@
 // altered the response, the revision is requested as JSON with all attachments inline.
 import type { HttpDatabase } from '../../database/http-database.js';
 import {
+  badShapeError,
   isLoginFailure,
   isMissingRevision,
   requestError,
   type RequestContext,
 } from '../../errors.js';
 import { bodyOf, parseJsonResponse, readChunks, streamText } from '../../http/body.js';
-import { isThrottled, MIN_BYTES_PER_MS, responseStatusOf } from '../../http/retry-policy.js';
+import {
+  isThrottled,
+  mayBeOutage,
+  MIN_BYTES_PER_MS,
+  responseStatusOf,
+} from '../../http/retry-policy.js';
 import {
   getHeader,
+  isHtml,
   JSON_HEADERS,
   type HttpResponse,
   type RequestSettings,
@@ -147,6 +154,10 @@ export class AttachmentDownload {
       const received = checkBody(response, body, stub);
       // What the app's `fetch` returns for this request is what PouchDB would store.
       const isFromApp = this.#options.source.transport.mayTransformBodies;
+      if (received.mismatch === 'length' && (await this.#isProxyPage(response, stub))) {
+        if (isFromApp) throw badShapeError(this.#context, 'the response is an HTML page');
+        return undefined;
+      }
       return isFromApp ? { ...received, isAlteredByProxy: false } : received;
     };
     const send = async (hasTimedOut: boolean) => {
@@ -164,6 +175,18 @@ export class AttachmentDownload {
       }
     };
     return this.#options.scheduler.run(send, stub.length);
+  }
+
+  /**
+   * Whether a response with the wrong length is a page such as that of a captive portal. A second
+   * download cannot show that, because it gets the same page.
+   */
+  async #isProxyPage(response: HttpResponse, stub: Attachment): Promise<boolean> {
+    if (!isHtml(getHeader(response, 'content-type'))) return false;
+    if (!isHtml(stub.content_type)) return true;
+    // The attachment may be decrypted HTML. A portal would replace the database's information too.
+    const probe = this.#options.source.requestJson('', { operation: OPERATION, isOptional: true });
+    return probe.then(() => false, mayBeOutage);
   }
 
   async #readBody(
