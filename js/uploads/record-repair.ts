@@ -5,10 +5,12 @@ import { backoffDelay } from '../http/retry-policy.js';
 import { startTimeout, type Timer } from '../platform/timers.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
 import { revisionKey, toDocLeaves } from '../protocol/revisions.js';
+import type { RevisionRef } from '../protocol/types.js';
 import type { Options } from '../public-types.js';
 import { onAbort } from '../util/async.js';
 import { compareLeaves, createComparisonContext } from './leaf-comparison.js';
 import { unconfirmedLeaves } from './push-tracker.js';
+import { UploadRecordView } from './record-view.js';
 import { missingIn, watermarkOf } from './records.js';
 import type { RemoteState } from './remote-state.js';
 import { scopeOf } from './scope.js';
@@ -75,6 +77,7 @@ export class RecordRepair {
     const wasRecorded = this.#scope in state.watermarks && pushOptions.since === undefined;
     const needsComparison = comparesAll || wasRecorded;
     if (needsComparison && watermark < pushedSeq) await this.#compareAfter(watermark);
+    await this.#compareConflicts();
     return this.#compareMissing();
   }
 
@@ -99,26 +102,44 @@ export class RecordRepair {
     this.#canAdvanceWatermark = watermarkOf(await recordStore.read(), this.#scope) > from;
   }
 
+  /** Confirms the uploads that a pulled conflict has moved past the watermark. */
+  async #compareConflicts(): Promise<void> {
+    const { remoteState } = this.#options;
+    const uploads = remoteState.conflicts.takeUploads();
+    if (uploads.length === 0) return;
+    const recordStore = await remoteState.recordStore();
+    const records = await new UploadRecordView(recordStore, this.#scope).load();
+    const presentSeq = await remoteState.local.updateSeq();
+    if (uploads.every((upload) => records.isOnServer(upload, presentSeq))) return;
+    const present = await this.#findPresent(uploads);
+    await recordStore.record({ present, presentSeq });
+  }
+
   /** Returns whether no revision is recorded as missing any more. */
   async #compareMissing(): Promise<boolean> {
-    const { remoteState, pushOptions: options, pluginOptions, signal } = this.#options;
-    const recordStore = await remoteState.recordStore();
+    const recordStore = await this.#options.remoteState.recordStore();
     const missing = missingIn(await recordStore.read(), this.#scope);
     if (missing.length === 0) return true;
     if (this.#isBackingOff) return false;
 
+    const present = await this.#findPresent(missing);
+    await recordStore.record({ present });
+    return present.length === missing.length;
+  }
+
+  /** Asks the server which of the revisions it has. */
+  async #findPresent(revisions: RevisionRef[]): Promise<RevisionRef[]> {
+    const { remoteState, pushOptions: options, pluginOptions, signal } = this.#options;
     const context = createComparisonContext({
       remoteState,
       direction: 'push',
       options,
       pluginOptions,
     });
-    const rows = missing.map(toDocLeaves);
+    const rows = revisions.map(toDocLeaves);
     const diff = await context.target.createDiff(context)(rows, signal);
-    const stillMissing = new Set(unconfirmedLeaves(rows, diff).map(revisionKey));
-    const present = missing.filter((revision) => !stillMissing.has(revisionKey(revision)));
-    await recordStore.record({ present });
-    return stillMissing.size === 0;
+    const missingKeys = new Set(unconfirmedLeaves(rows, diff).map(revisionKey));
+    return revisions.filter((revision) => !missingKeys.has(revisionKey(revision)));
   }
 
   #startBackoff(): void {

@@ -17,6 +17,7 @@ import { canonicalUrl } from '../util/url.js';
 import { UploadRecordView } from './record-view.js';
 import { UploadRecordStore } from './record-store.js';
 import { scopeOf } from './scope.js';
+import { SyncConflicts } from './sync-conflicts.js';
 
 /**
  * Bounds the memory for recently pulled revisions. If more are pulled before the push reads their
@@ -48,6 +49,7 @@ export async function findRecordStore(
 export class RemoteState {
   readonly local: PouchDatabase;
   readonly remote: Database;
+  readonly conflicts = new SyncConflicts();
   #recordStore: Promise<UploadRecordStore> | undefined;
   readonly #recentlyPulledKeys = new Set<string>();
 
@@ -97,6 +99,7 @@ export class RemoteState {
   ): Promise<void> {
     const present = revisions.filter((leaf) => !this.#recentlyPulledKeys.has(revisionKey(leaf)));
     if (present.length === 0) return;
+    this.conflicts.addPulled(present);
     if (this.#recentlyPulledKeys.size > MAX_RECENT_REVISIONS) this.#recentlyPulledKeys.clear();
     for (const leaf of present) this.#recentlyPulledKeys.add(revisionKey(leaf));
     try {

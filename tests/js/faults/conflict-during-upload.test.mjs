@@ -1,0 +1,32 @@
+// A pulled conflict moves an uploaded leaf past the end of a one-shot push. It must not be pending.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { pendingUploads } from '../../../dist/index.js';
+import { faults } from '../../support/fake-couchdb/index.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import '../../support/virtual-time.mjs';
+
+const DELAYS = {
+  before: { downloadMs: 500, uploadMs: 1_500 },
+  after: { downloadMs: 1_500, uploadMs: 500 },
+};
+
+for (const [order, { downloadMs, uploadMs }] of Object.entries(DELAYS)) {
+  test(`a conflict that is pulled ${order} the upload leaves nothing pending`, async (t) => {
+    const { couch, database, url } = await setupServer(t);
+    const db = createLocalDb(t, getPouchVariants(9).withWasm);
+    database.put({ _id: 'conflicted', text: 'remote' });
+    await db.put({ _id: 'conflicted', text: 'local' });
+    // Later uploads displace the hash of the first one from the upload records.
+    await db.bulkDocs(makeDocs(1_200));
+    couch.faults.add({ when: { path: /_bulk_get/ }, action: faults.delay(downloadMs) });
+    couch.faults.add({ when: { path: /_bulk_docs/ }, action: faults.delay(uploadMs) });
+
+    await db.sync(url);
+
+    assert.deepEqual(await pendingUploads(db, url), []);
+  });
+}
