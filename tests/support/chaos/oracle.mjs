@@ -266,8 +266,13 @@ export class Oracle {
    */
   async checkComplete(missingAtStart) {
     const missing = await this.#filterStillMissing(missingAtStart);
+    // No replicator can know that its uploads were lost while its last response was in transit.
+    const lastRequestAt = this.#server.lastRequestAt(this.#user);
+    const wasLostAfterwards = (/** @type {MissingLeaf} */ leaf) =>
+      leaf.direction === 'push' && this.#wasLostInUndetectedRestore(leaf, lastRequestAt);
     const unreported = missing.filter(
-      (leaf) => !this.#deniedIds.has(leaf.id) && !this.#mayBeSkipped(leaf),
+      (leaf) =>
+        !this.#deniedIds.has(leaf.id) && !this.#mayBeSkipped(leaf) && !wasLostAfterwards(leaf),
     );
     this.#reportLeaves('false-complete', unreported, this.#wasRestored);
   }

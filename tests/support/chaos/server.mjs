@@ -47,6 +47,8 @@ export class Server {
   #checkpointReadAt = new Map();
   /** @type {Set<string>} */
   #usersWhoRacedRestore = new Set();
+  /** @type {Map<string, number>} */
+  #lastRequestAtByUser = new Map();
 
   /**
    * @param {any} deployment
@@ -66,6 +68,7 @@ export class Server {
     const gateway = new Gateway(deployment, this.#couch);
     const server = createServer({ keepAliveTimeout: 0 }, (request, response) => {
       logRequest(request, response, log);
+      this.#lastRequestAtByUser.set(getUserName(request), Date.now());
       this.#trackCheckpoint(request);
       gateway.handle(request, response);
     });
@@ -94,6 +97,15 @@ export class Server {
    */
   hidesRestoreFrom(user) {
     return this.readOnlyMode(user) === 'database' || this.#usersWhoRacedRestore.has(user);
+  }
+
+  /**
+   * Returns the time at which the user's last request arrived, or `Infinity` if there was none.
+   *
+   * @param {string} user
+   */
+  lastRequestAt(user) {
+    return this.#lastRequestAtByUser.get(user) ?? Infinity;
   }
 
   /**
