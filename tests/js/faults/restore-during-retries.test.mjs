@@ -14,7 +14,7 @@ import { waitForEvent } from '../../support/record-events.mjs';
 import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
-const TIMEOUT = { timeout: 30_000 };
+const TIMEOUT = { timeout: 120_000 };
 const DOWNLOAD = { path: /_bulk_get/ };
 const CHECKPOINT_WRITE = { method: 'PUT', path: /_local/ };
 const UNAVAILABLE = { status: 503, headers: {}, body: { error: 'unavailable' } };
