@@ -24,7 +24,7 @@ import {
   type HttpResponse,
   type RequestSettings,
 } from '../../http/types.js';
-import { byteLengthOf, isBytes, type BinaryData } from '../../platform/binary.js';
+import { byteLengthOf, isBytes, readBytes, type BinaryData } from '../../platform/binary.js';
 import { isNodeBuild } from '../../platform/environment.js';
 import { computeDigest } from '../../platform/md5.js';
 import { isDoc, isRawBulkGetResult } from '../../protocol/bulk-get.js';
@@ -55,6 +55,9 @@ const OPERATION = 'Fetching attachments';
 
 /** With `att_encoding_info`, the response shows which digests are those of compressed data. */
 const INLINE_QUERY = 'attachments=true&att_encoding_info=true';
+
+/** Enough for the first tag of a page, with some white space before it. */
+const SNIFFED_BYTES = 100;
 
 export interface DownloadOptions {
   source: HttpDatabase;
@@ -154,7 +157,7 @@ export class AttachmentDownload {
       const received = checkBody(response, body, stub);
       // What the app's `fetch` returns for this request is what PouchDB would store.
       const isFromApp = this.#options.source.transport.mayTransformBodies;
-      if (received.mismatch === 'length' && (await this.#isProxyPage(response, stub))) {
+      if (received.mismatch === 'length' && (await this.#isProxyPage(response, body, stub))) {
         if (isFromApp) throw badShapeError(this.#context, 'the response is an HTML page');
         return undefined;
       }
@@ -181,10 +184,15 @@ export class AttachmentDownload {
    * Whether a response with the wrong length is a page such as that of a captive portal. A second
    * download cannot show that, because it gets the same page.
    */
-  async #isProxyPage(response: HttpResponse, stub: Attachment): Promise<boolean> {
+  async #isProxyPage(
+    response: HttpResponse,
+    body: ResponseBody,
+    stub: Attachment,
+  ): Promise<boolean> {
     if (!isHtml(getHeader(response, 'content-type'))) return false;
-    if (!isHtml(stub.content_type)) return true;
-    // The attachment may be decrypted HTML. A portal would replace the database's information too.
+    // The header is not enough: Express and PHP label any text as HTML by default.
+    if (!isHtml(stub.content_type) && (await startsAsHtml(body.data))) return true;
+    // The attachment may be decrypted. A portal would replace the database's information too.
     const probe = this.#options.source.requestJson('', { operation: OPERATION, isOptional: true });
     return probe.then(() => false, mayBeOutage);
   }
@@ -304,6 +312,12 @@ export class AttachmentDownload {
 function readUnlessStream(response: HttpResponse): Promise<BinaryData> | undefined {
   if (bodyOf(response)) return undefined;
   return !isNodeBuild() && response.blob ? response.blob() : response.buffer?.();
+}
+
+async function startsAsHtml(data: BinaryData): Promise<boolean> {
+  const start = await readBytes(data.slice(0, Math.min(SNIFFED_BYTES, byteLengthOf(data))));
+  const text = Array.from(start, (byte) => String.fromCharCode(byte)).join('');
+  return /^\s*<(?:!doctype )?html/i.test(text);
 }
 
 /** Returns a query parameter that keeps a cache from returning its damaged copy again. */

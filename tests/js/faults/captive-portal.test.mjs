@@ -51,15 +51,17 @@ test('retries an attachment after the same page twice', async (t) => {
   assert.equal(await readStored(db), CONTENT);
 });
 
-test("stores HTML that the app's fetch has decrypted", async (t) => {
-  const { remote, db } = await setup(t, 'text/html', async (url, init) => {
-    const response = await PouchDB.fetch(url, init);
-    if (!ATTACHMENT_PATH.test(url)) return response;
-    const html = `<p>${await response.text()}</p>`;
-    return new Response(html, { headers: { 'content-type': 'text/html' } });
+for (const contentType of ['text/html', 'text/plain']) {
+  test(`stores decrypted ${contentType} that is labelled as HTML`, async (t) => {
+    const { remote, db } = await setup(t, contentType, async (url, init) => {
+      const response = await PouchDB.fetch(url, init);
+      if (!ATTACHMENT_PATH.test(url)) return response;
+      const html = `<p>${await response.text()}</p>`;
+      return new Response(html, { headers: { 'content-type': 'text/html' } });
+    });
+
+    await db.replicate.from(remote);
+
+    assert.equal(await readStored(db), `<p>${CONTENT}</p>`);
   });
-
-  await db.replicate.from(remote);
-
-  assert.equal(await readStored(db), `<p>${CONTENT}</p>`);
-});
+}
