@@ -104,7 +104,7 @@ export class RecordRepair {
 
   /** Confirms the uploads that a pulled conflict has moved past the watermark. */
   async #compareConflicts(): Promise<void> {
-    const { remoteState } = this.#options;
+    const { remoteState, pushOptions } = this.#options;
     const uploads = remoteState.conflicts.takeUploads();
     if (uploads.length === 0) return;
     const recordStore = await remoteState.recordStore();
@@ -113,6 +113,7 @@ export class RecordRepair {
     if (uploads.every((upload) => records.isOnServer(upload, presentSeq))) return;
     const present = await this.#findPresent(uploads);
     await recordStore.record({ present, presentSeq });
+    if (present.length < uploads.length) await remoteState.checkForRestore(pushOptions);
   }
 
   /** Returns whether no revision is recorded as missing any more. */

@@ -14,19 +14,41 @@ const DELAYS = {
   after: { downloadMs: 1_500, uploadMs: 500 },
 };
 
-for (const [order, { downloadMs, uploadMs }] of Object.entries(DELAYS)) {
+async function setup(t, { downloadMs, uploadMs }) {
+  const { couch, database, url } = await setupServer(t);
+  const db = createLocalDb(t, getPouchVariants(9).withWasm);
+  database.put({ _id: 'conflicted', text: 'remote' });
+  await db.put({ _id: 'conflicted', text: 'local' });
+  // Later uploads displace the hash of the first one from the upload records.
+  await db.bulkDocs(makeDocs(1_200));
+  couch.faults.add({ when: { path: /_bulk_get/ }, action: faults.delay(downloadMs) });
+  couch.faults.add({ when: { path: /_bulk_docs/ }, action: faults.delay(uploadMs) });
+  return { couch, database, db, url };
+}
+
+for (const [order, delays] of Object.entries(DELAYS)) {
   test(`a conflict that is pulled ${order} the upload leaves nothing pending`, async (t) => {
-    const { couch, database, url } = await setupServer(t);
-    const db = createLocalDb(t, getPouchVariants(9).withWasm);
-    database.put({ _id: 'conflicted', text: 'remote' });
-    await db.put({ _id: 'conflicted', text: 'local' });
-    // Later uploads displace the hash of the first one from the upload records.
-    await db.bulkDocs(makeDocs(1_200));
-    couch.faults.add({ when: { path: /_bulk_get/ }, action: faults.delay(downloadMs) });
-    couch.faults.add({ when: { path: /_bulk_docs/ }, action: faults.delay(uploadMs) });
+    const { db, url } = await setup(t, delays);
 
     await db.sync(url);
 
     assert.deepEqual(await pendingUploads(db, url), []);
   });
 }
+
+test('all uploads are pending if the lookup of a conflict reveals a restore', async (t) => {
+  const { couch, database, db, url } = await setup(t, DELAYS.after);
+  const restore = () => database.docs.clear();
+  const sync = db.sync(url);
+  sync.pull.once('change', () => {
+    couch.faults.add({
+      when: { path: /_revs_diff/ },
+      action: { name: 'restore', before: restore },
+    });
+  });
+
+  await sync;
+
+  const pendingIds = await pendingUploads(db, url);
+  assert.equal(pendingIds.length, 1_201);
+});
