@@ -263,13 +263,14 @@ export class Oracle {
    * Checks that a completed replication has transferred every leaf or reported it as denied.
    *
    * @param {MissingLeaf[]} missingAtStart
+   * @param {number} startedAt
    */
-  async checkComplete(missingAtStart) {
+  async checkComplete(missingAtStart, startedAt) {
     const missing = await this.#filterStillMissing(missingAtStart);
     // No replicator can know that its uploads were lost while its last response was in transit.
-    const lastRequestAt = this.#server.lastRequestAt(this.#user);
+    const lastRequestAt = Math.max(startedAt, this.#server.lastRequestAt(this.#user));
     const wasLostAfterwards = (/** @type {MissingLeaf} */ leaf) =>
-      leaf.direction === 'push' && this.#wasLostInUndetectedRestore(leaf, lastRequestAt);
+      leaf.direction === 'push' && this.#wasLostInUndetectedRestore(leaf, lastRequestAt + 1);
     const unreported = missing.filter(
       (leaf) =>
         !this.#deniedIds.has(leaf.id) && !this.#mayBeSkipped(leaf) && !wasLostAfterwards(leaf),

@@ -192,7 +192,7 @@ export class Session {
     if (mode === 'live')
       this.#oracle.report({ kind: 'gave-up', detail: 'a live replication completed' });
     if (options.since) return;
-    await this.#oracle.checkComplete(this.#missingAtStart);
+    await this.#oracle.checkComplete(this.#missingAtStart, this.#startedAt);
     if (direction === 'sync' && !this.#scope.covers && options.checkpoint !== false)
       this.#oracle.recordFullSync(this.#startedAt);
   }
