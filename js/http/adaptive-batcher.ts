@@ -56,6 +56,9 @@ const SPLIT_PARTS = 4;
 /** Growth of the size limit with each success. It doubles after twelve requests. */
 const SIZE_LIMIT_GROWTH = 1.06;
 
+/** While requests to a server succeed, they may take this share of their timeout. */
+const TARGET_SHARE_OF_TIMEOUT = 0.25;
+
 /** The limits of one request. Sizes are in the unit of `sizeOf`, usually bytes. */
 export interface BatchLimits {
   maxItems: number;
@@ -63,7 +66,7 @@ export interface BatchLimits {
   initialSize: number;
   minSize: number;
   maxSize: number;
-  /** The size is adjusted so that a request takes about this long. */
+  /** The size is adjusted so that a request takes about this long, or longer on a reliable server. */
   targetDurationMs: number;
   maxConcurrency: number;
 }
@@ -312,8 +315,21 @@ export class AdaptiveBatcher {
     return baseMs * this.#itemTimeoutFactor * 2 ** range.failures;
   }
 
+  /**
+   * Short requests only pay off while requests fail. If the latency exceeds the target, no size
+   * meets it, and requests shrink to the minimum without becoming faster.
+   */
+  get #targetDurationMs(): number {
+    const { targetDurationMs, maxSize } = this.#limits;
+    const { server } = this.#options;
+    const hasRecentFailure = this.isDegraded || this.#sizeLimit < maxSize;
+    if (!server || hasRecentFailure) return targetDurationMs;
+    return Math.max(targetDurationMs, server.stallTimeoutMs * TARGET_SHARE_OF_TIMEOUT);
+  }
+
   #recordSuccess(size: number, durationMs: number): void {
-    const { targetDurationMs, minSize, maxSize, maxConcurrency } = this.#limits;
+    const { minSize, maxSize, maxConcurrency } = this.#limits;
+    const targetDurationMs = this.#targetDurationMs;
     // The duration of a quick request is mostly latency, and says little about the bandwidth.
     const isMeasurable = durationMs > targetDurationMs / 2;
     const targetSize = isMeasurable
