@@ -302,6 +302,7 @@ export class AttemptStartup {
   async #checkUploadRecords({ since, sharesSession }: StartingPoint): Promise<void> {
     const { context, isPush, remoteState } = this.#direction;
     const { options } = context;
+    await remoteState?.checkInterruptedPull();
     // With `since`, or without a session in both checkpoints, nothing shows that the server still
     // has what was recorded earlier.
     if (sharesSession && options.since === undefined) return;

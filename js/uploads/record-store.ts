@@ -19,6 +19,7 @@ import type { RevisionRef } from '../protocol/types.js';
 import { isArrayOf, isNumber } from '../util/guards.js';
 import { emitRecordsChange } from './record-events.js';
 import {
+  addLastPulled,
   addMissing,
   advanceWatermark,
   createEmptyState,
@@ -125,6 +126,7 @@ export class UploadRecordStore {
         advanceWatermark(state, scope, range.to);
       }
 
+      if (update.isPulled) addLastPulled(state, present);
       if (presentSeq !== undefined && (presentSeq > previousWatermark || wasListedAsMissing)) {
         await this.#addHashes(state, present, presentSeq);
       }

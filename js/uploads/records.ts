@@ -27,6 +27,9 @@ const MAX_MISSING_REVISIONS = 10_000;
  */
 const MAX_FILTERED_WATERMARKS = 20;
 
+/** The number of revisions in `lastPulled`. It equals PouchDB's default batch size. */
+const MAX_LAST_PULLED = 100;
+
 export interface MissingRevision extends RevisionRef {
   /** The scopes in which the revision was found to be missing. */
   scopes: string[];
@@ -44,6 +47,11 @@ export interface UploadRecords {
   hashes: number[];
   /** The watermark at which `hashes` can be deleted. */
   hashesSeq: number;
+  /**
+   * The newest pulled revisions, oldest first. If their write has failed, a restore check cannot
+   * find them in the local database, and cannot look up their hashes on the server.
+   */
+  lastPulled: RevisionRef[];
   /** The number of the oldest chunk. */
   firstChunk: number;
   /** For each chunk, the watermark at which it can be deleted. */
@@ -63,6 +71,7 @@ export function createEmptyState(): UploadRecords {
     missing: [],
     hashes: [],
     hashesSeq: 0,
+    lastPulled: [],
     firstChunk: 0,
     chunkSeqs: [],
     epoch: 0,
@@ -75,7 +84,7 @@ export function createEmptyState(): UploadRecords {
  * pending.
  */
 export function parseUploadRecords(doc: Record<string, unknown>): UploadRecords {
-  const { watermarks, missing, hashes, chunkSeqs } = doc;
+  const { watermarks, missing, hashes, lastPulled, chunkSeqs } = doc;
   const isValid =
     isWatermarkTable(watermarks) &&
     isArrayOf(missing, isMissingRevisionRecord) &&
@@ -87,6 +96,7 @@ export function parseUploadRecords(doc: Record<string, unknown>): UploadRecords 
     missing,
     hashes,
     hashesSeq: getNumber(doc, 'hashesSeq') ?? 0,
+    lastPulled: isArrayOf(lastPulled, isRevisionRef) ? lastPulled : [],
     firstChunk: getNumber(doc, 'firstChunk') ?? 0,
     chunkSeqs,
     epoch: getNumber(doc, 'epoch') ?? 0,
@@ -145,6 +155,10 @@ export function addMissing(
   return true;
 }
 
+export function addLastPulled(state: UploadRecords, revisions: RevisionRef[]): void {
+  state.lastPulled = [...state.lastPulled, ...revisions].slice(-MAX_LAST_PULLED);
+}
+
 /** Moves a watermark forward, and deletes the hashes that are no longer needed. */
 export function advanceWatermark(state: UploadRecords, scope: string, seq: number): void {
   if (seq <= watermarkOf(state, scope)) return;
@@ -173,6 +187,7 @@ export function clearRecords(
 ): void {
   state.watermarks = validWatermarks;
   state.hashes = [];
+  state.lastPulled = [];
   dropOldestChunks(state, state.chunkSeqs.length);
   state.epoch = createEpoch();
 }
@@ -216,7 +231,10 @@ function isWatermarkTable(value: unknown): value is Record<string, number> {
   return isRecord(value) && Object.values(value).every(isNumber);
 }
 
+function isRevisionRef(value: unknown): value is RevisionRef {
+  return isString(getProperty(value, 'id')) && isString(getProperty(value, 'rev'));
+}
+
 function isMissingRevisionRecord(value: unknown): value is MissingRevision {
-  const hasRevision = isString(getProperty(value, 'id')) && isString(getProperty(value, 'rev'));
-  return hasRevision && isArrayOf(getProperty(value, 'scopes'), isString);
+  return isRevisionRef(value) && isArrayOf(getProperty(value, 'scopes'), isString);
 }

@@ -51,6 +51,7 @@ export class RemoteState {
   readonly remote: Database;
   readonly conflicts = new SyncConflicts();
   #recordStore: Promise<UploadRecordStore> | undefined;
+  #interruptedPullCheck: Promise<void> | undefined;
   readonly #recentlyPulledKeys = new Set<string>();
 
   constructor(local: PouchDatabase, remote: Database) {
@@ -76,6 +77,7 @@ export class RemoteState {
   /** Call this after a failure, during which the server may have been restored or replaced. */
   reset(): void {
     this.#recordStore = undefined;
+    this.#interruptedPullCheck = undefined;
     this.#recentlyPulledKeys.clear();
   }
 
@@ -89,7 +91,7 @@ export class RemoteState {
    * Records that the server has these revisions. Never rejects.
    *
    * Call this before they are written, so that they never count as pending, but not before they are
-   * downloaded: {@link checkForRestore} cannot revoke the record of a revision that never arrives.
+   * downloaded: of revisions that never arrive, {@link checkForRestore} only knows the newest.
    *
    * @param writeCount - At most this many revisions are written until their documents are stored.
    */
@@ -185,11 +187,40 @@ export class RemoteState {
     if (hasLostRevisions) await this.handleRestore();
   }
 
+  /**
+   * Checks for a restore if the last pulled revision was recorded but not written, because no
+   * checkpoint covers that record. Runs once until {@link reset} is called. Never rejects.
+   */
+  checkInterruptedPull(): Promise<void> {
+    const check = async () => {
+      const lastPulled = await this.#readLastPulled();
+      const unwritten = await this.#findUnwritten(lastPulled.slice(-1));
+      if (unwritten.length > 0) await this.checkForRestore({});
+    };
+    this.#interruptedPullCheck ??= check().catch(
+      this.local.log.ignoreFailureOf('Checking for a restore'),
+    );
+    return this.#interruptedPullCheck;
+  }
+
+  async #readLastPulled(): Promise<RevisionRef[]> {
+    const recordStore = await this.recordStore();
+    const state = await recordStore.read();
+    return state.lastPulled;
+  }
+
+  async #findUnwritten(revisions: RevisionRef[]): Promise<RevisionRef[]> {
+    const trees = await Promise.all(revisions.map(({ id }) => this.local.readRevisionTree(id)));
+    return revisions.filter(({ rev }, index) => !trees[index]?.has(rev));
+  }
+
   async #lacksRecordedRevisions(
     pushOptions: ReplicateOptions,
     options: LossOptions,
   ): Promise<boolean> {
-    const sample = await this.#sampleNewestRecorded(pushOptions);
+    const written = await this.#sampleNewestRecorded(pushOptions);
+    const unwritten = await this.#findUnwritten(await this.#readLastPulled());
+    const sample = [...written, ...unwritten];
     if (sample.length === 0) return false;
     const loss = await findLoss(this.remote, sample, options);
     return loss === 'lost';

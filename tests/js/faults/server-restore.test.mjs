@@ -696,3 +696,46 @@ test('stale reads and a failed request do not bring back a purged document', TIM
   assert.ok(!database.docs.has('note-00003'));
   push.cancel();
 });
+
+/** Makes the next `bulkDocs` of a replication return the result of `write`, and store nothing. */
+function replaceNextWrite(db, write) {
+  const { bulkDocs } = db;
+  db.bulkDocs = function (request, ...rest) {
+    if (request.new_edits !== false) return bulkDocs.call(this, request, ...rest);
+    db.bulkDocs = bulkDocs;
+    return write(request.docs);
+  };
+}
+
+for (const [outcome, write] of Object.entries({
+  failed: () => Promise.reject(new Error('The disk is full')),
+  'was denied': async (docs) =>
+    docs.map(({ _id, _rev }) => ({ id: _id, rev: _rev, error: true, name: 'forbidden' })),
+})) {
+  for (const [direction, replicate] of Object.entries({
+    pull: (db, url) => db.replicate.from(url),
+    push: (db, url) => db.replicate.to(url),
+    sync: (db, url) => db.sync(url),
+  })) {
+    test(`a ${direction} notices the loss of a revision whose write ${outcome}`, async (t) => {
+      const { database, url } = await setupServer(t);
+      const db = createLocalDb(t, withoutWasm);
+      database.put({ _id: 'earlier' });
+      await db.sync(url);
+      await db.sync(url);
+      const restore = backUpDatabase(database);
+      const { rev } = database.put({ _id: 'note' });
+      replaceNextWrite(db, write);
+      await Promise.allSettled([db.replicate.from(url)]);
+      await assert.rejects(db.get('note'), { status: 404 });
+
+      restore();
+      await replicate(db, url);
+      // The same revision arrives from another database.
+      await db.bulkDocs([{ _id: 'note', _rev: rev }], { new_edits: false });
+
+      const pendingIds = await pendingUploads(db, url);
+      assert.ok(pendingIds.includes('note'));
+    });
+  }
+}
