@@ -27,8 +27,8 @@ const MAX_MISSING_REVISIONS = 10_000;
  */
 const MAX_FILTERED_WATERMARKS = 20;
 
-/** The number of revisions in `lastPulled`. It equals PouchDB's default batch size. */
-const MAX_LAST_PULLED = 100;
+/** The number of revisions in `lastPulled`. A restore loses the newest, so a few reveal it. */
+const MAX_LAST_PULLED = 20;
 
 export interface MissingRevision extends RevisionRef {
   /** The scopes in which the revision was found to be missing. */

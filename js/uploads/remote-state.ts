@@ -210,8 +210,10 @@ export class RemoteState {
   }
 
   async #findUnwritten(revisions: RevisionRef[]): Promise<RevisionRef[]> {
-    const trees = await Promise.all(revisions.map(({ id }) => this.local.readRevisionTree(id)));
-    return revisions.filter(({ rev }, index) => !trees[index]?.has(rev));
+    const isLacking = await Promise.all(
+      revisions.map((revision) => this.local.lacksRevision(revision)),
+    );
+    return revisions.filter((_, index) => isLacking[index]);
   }
 
   async #lacksRecordedRevisions(

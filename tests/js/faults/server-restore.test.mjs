@@ -739,3 +739,20 @@ for (const [outcome, write] of Object.entries({
     });
   }
 }
+
+test('a pulled revision that both sides have pruned is not taken for a restore', async (t) => {
+  const { database, url } = await setupServer(t, { docs: 3 });
+  const db = createLocalDb(t, withoutWasm);
+  let { rev } = database.put({ _id: 'note' });
+  await db.replicate.from(url);
+  // Together, these edits exceed the default `revs_limit` of 1,000.
+  for (const editCount of [600, 600]) {
+    for (let edit = 0; edit < editCount; edit++) rev = database.put({ _id: 'note', _rev: rev }).rev;
+    await db.replicate.from(url);
+  }
+
+  // A replication without a checkpoint starts with a restore check.
+  await db.replicate.from(url, { doc_ids: ['note'] });
+
+  assert.deepEqual(await pendingUploads(db, url), []);
+});
