@@ -56,8 +56,17 @@ const SPLIT_PARTS = 4;
 /** Growth of the size limit with each success. It doubles after twelve requests. */
 const SIZE_LIMIT_GROWTH = 1.06;
 
-/** While requests to a server succeed, they may take this share of their timeout. */
-const TARGET_SHARE_OF_TIMEOUT = 0.25;
+/** Requests to a server grow while they succeed within this share of their timeout. */
+const GROW_BELOW_SHARE = 0.25;
+
+/**
+ * Successful requests only shrink above this share of their timeout. Latency, a rate limit or a
+ * slow disk delays a request of any size, so smaller ones may be no faster.
+ */
+const SHRINK_ABOVE_SHARE = 0.7;
+
+/** A failure is not late within this multiple of the fastest success, which may be all latency. */
+const LATE_FAILURE_FACTOR = 1.5;
 
 /** The limits of one request. Sizes are in the unit of `sizeOf`, usually bytes. */
 export interface BatchLimits {
@@ -66,7 +75,7 @@ export interface BatchLimits {
   initialSize: number;
   minSize: number;
   maxSize: number;
-  /** The size is adjusted so that a request takes about this long, or longer on a reliable server. */
+  /** The duration to aim for. For a server, this only applies after a request has failed late. */
   targetDurationMs: number;
   maxConcurrency: number;
 }
@@ -137,7 +146,7 @@ interface RunState<Item, Response> extends Omit<BatchResult<Item, Response>, 're
 export class AdaptiveBatcher {
   readonly #options: BatcherOptions;
   readonly #limits: BatchLimits;
-  /** The size that takes about `targetDurationMs`. */
+  /** The size that suits the speed of the successful requests. */
   #targetSize: number;
   /** The size that the server is believed to accept. */
   #sizeLimit: number;
@@ -145,7 +154,8 @@ export class AdaptiveBatcher {
   #itemTimeoutFactor = 1;
   #successesUntilRecovery = 0;
   #consecutiveItemFailures = 0;
-  #hasSucceeded = false;
+  /** An upper bound of the latency. `undefined` until a request has succeeded. */
+  #fastestSuccessMs: number | undefined;
   #backoffUntil = 0;
   /** Since when requests have only timed out. `undefined` once one has succeeded in this run. */
   #unresponsiveSince: number | undefined;
@@ -273,9 +283,11 @@ export class AdaptiveBatcher {
       state.responses.push({ start: range.start, response });
       this.#recordSuccess(size, performance.now() - startedAt);
     } catch (thrown) {
+      const durationMs = performance.now() - startedAt;
       const error = thrown || new Error('The request failed without a reason');
       const hasEnded = signal.aborted || state.fatalError;
       const decision = hasEnded ? FAIL_OPERATION : await this.#decideRetry(error, range, size);
+      if (batch.length > 1) this.#recordFailure(size, durationMs);
       this.#applyDecision(decision, state, batch, error);
     }
   }
@@ -315,34 +327,38 @@ export class AdaptiveBatcher {
     return baseMs * this.#itemTimeoutFactor * 2 ** range.failures;
   }
 
-  /**
-   * Short requests only pay off while requests fail. If the latency exceeds the target, no size
-   * meets it, and requests shrink to the minimum without becoming faster.
-   */
-  get #targetDurationMs(): number {
-    const { targetDurationMs, maxSize } = this.#limits;
-    const { server } = this.#options;
-    const hasRecentFailure = this.isDegraded || this.#sizeLimit < maxSize;
-    if (!server || hasRecentFailure) return targetDurationMs;
-    return Math.max(targetDurationMs, server.stallTimeoutMs * TARGET_SHARE_OF_TIMEOUT);
+  /** Returns the target size after a request of this size has succeeded. */
+  #nextTargetSize(size: number, durationMs: number): number {
+    const { targetDurationMs } = this.#limits;
+    const timeoutMs = this.#options.server?.stallTimeoutMs ?? 0;
+    const growBelowMs = Math.max(targetDurationMs, timeoutMs * GROW_BELOW_SHARE);
+    const shrinkAboveMs = Math.max(targetDurationMs, timeoutMs * SHRINK_ABOVE_SHARE);
+    if (durationMs > shrinkAboveMs) return (size * growBelowMs) / durationMs;
+    // The duration of a quick request is mostly latency, and says little about the bandwidth.
+    const growth = Math.min(2, growBelowMs / durationMs);
+    return Math.max(this.#targetSize, size * growth);
   }
 
   #recordSuccess(size: number, durationMs: number): void {
     const { minSize, maxSize, maxConcurrency } = this.#limits;
-    const targetDurationMs = this.#targetDurationMs;
-    // The duration of a quick request is mostly latency, and says little about the bandwidth.
-    const isMeasurable = durationMs > targetDurationMs / 2;
-    const targetSize = isMeasurable
-      ? (size * targetDurationMs) / durationMs
-      : Math.max(this.#targetSize, size * 2);
+    const targetSize = this.#nextTargetSize(size, durationMs);
     this.#targetSize = Math.max(minSize, Math.min(maxSize, targetSize));
     this.#sizeLimit = Math.min(maxSize, this.#sizeLimit * SIZE_LIMIT_GROWTH);
     if (this.isDegraded) this.#successesUntilRecovery -= 1;
     else this.#concurrency = Math.min(maxConcurrency, this.#concurrency + 1);
-    this.#hasSucceeded = true;
+    this.#fastestSuccessMs = Math.min(this.#fastestSuccessMs ?? Infinity, durationMs);
     this.#consecutiveItemFailures = 0;
     this.#unresponsiveSince = undefined;
     if (durationMs < this.#stallTimeoutMs) this.#itemTimeoutFactor = 1;
+  }
+
+  /** A request that fails late may have been too long for a gateway, or for a link that breaks. */
+  #recordFailure(size: number, durationMs: number): void {
+    const { minSize, targetDurationMs } = this.#limits;
+    const shortMs = Math.max(targetDurationMs, (this.#fastestSuccessMs ?? 0) * LATE_FAILURE_FACTOR);
+    if (durationMs <= shortMs) return;
+    const sizeInTime = (size * shortMs) / durationMs;
+    this.#sizeLimit = Math.max(minSize, Math.min(this.#sizeLimit, sizeInTime));
   }
 
   async #decideRetry(error: unknown, range: ItemRange, size: number): Promise<RetryDecision> {
@@ -455,7 +471,7 @@ export class AdaptiveBatcher {
   #failItem({ isRejection }: { isRejection: boolean }): RetryDecision {
     this.#consecutiveItemFailures += 1;
     // Once the server has accepted other items, any number of rejections is plausible.
-    const isPlausible = isRejection && this.#hasSucceeded;
+    const isPlausible = isRejection && this.#fastestSuccessMs !== undefined;
     if (isPlausible || this.#consecutiveItemFailures <= MAX_CONSECUTIVE_ITEM_FAILURES) {
       return { type: 'failItem' };
     }
