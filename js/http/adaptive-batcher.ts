@@ -12,6 +12,7 @@ import type { StatsCollector } from '../stats.js';
 import { cancelledError, sleep } from '../util/async.js';
 import { getProperty } from '../util/guards.js';
 import { Limiter } from '../util/limiter.js';
+import { RequestSizer, type SizeLimits } from './request-sizer.js';
 import {
   hasErrorClass,
   isNetworkError,
@@ -53,30 +54,9 @@ const EXTENDED_TIMEOUT_FACTOR = 8;
 /** A failed request is split into this many parts. Isolates one of 500 items in five rounds. */
 const SPLIT_PARTS = 4;
 
-/** Growth of the size limit with each success. It doubles after twelve requests. */
-const SIZE_LIMIT_GROWTH = 1.06;
-
-/** Requests to a server grow while they succeed within this share of their timeout. */
-const GROW_BELOW_SHARE = 0.25;
-
-/**
- * Successful requests only shrink above this share of their timeout. Latency, a rate limit or a
- * slow disk delays a request of any size, so smaller ones may be no faster.
- */
-const SHRINK_ABOVE_SHARE = 0.7;
-
-/** A failure is not late within this multiple of the fastest success, which may be all latency. */
-const LATE_FAILURE_FACTOR = 1.5;
-
-/** The limits of one request. Sizes are in the unit of `sizeOf`, usually bytes. */
-export interface BatchLimits {
+/** Sizes are in the unit of `sizeOf`. */
+export interface BatchLimits extends SizeLimits {
   maxItems: number;
-  /** The size of requests until the speed of the connection is known. */
-  initialSize: number;
-  minSize: number;
-  maxSize: number;
-  /** The duration to aim for. For a server, this only applies after a request has failed late. */
-  targetDurationMs: number;
   maxConcurrency: number;
 }
 
@@ -146,16 +126,12 @@ interface RunState<Item, Response> extends Omit<BatchResult<Item, Response>, 're
 export class AdaptiveBatcher {
   readonly #options: BatcherOptions;
   readonly #limits: BatchLimits;
-  /** The size that suits the speed of the successful requests. */
-  #targetSize: number;
-  /** The size that the server is believed to accept. */
-  #sizeLimit: number;
+  readonly #sizer: RequestSizer;
   #concurrency: number;
   #itemTimeoutFactor = 1;
   #successesUntilRecovery = 0;
   #consecutiveItemFailures = 0;
-  /** An upper bound of the latency. `undefined` until a request has succeeded. */
-  #fastestSuccessMs: number | undefined;
+  #hasSucceeded = false;
   #backoffUntil = 0;
   /** Since when requests have only timed out. `undefined` once one has succeeded in this run. */
   #unresponsiveSince: number | undefined;
@@ -165,8 +141,7 @@ export class AdaptiveBatcher {
   constructor(options: BatcherOptions) {
     this.#options = options;
     this.#limits = options.limits;
-    this.#targetSize = options.limits.initialSize;
-    this.#sizeLimit = options.limits.maxSize;
+    this.#sizer = new RequestSizer(options.limits, options.server?.stallTimeoutMs);
     this.#concurrency = options.limits.maxConcurrency;
   }
 
@@ -248,7 +223,7 @@ export class AdaptiveBatcher {
   ): ItemRange | undefined {
     const range = queue.shift();
     if (!range) return undefined;
-    const maxSize = Math.min(this.#targetSize, this.#sizeLimit);
+    const maxSize = this.#sizer.nextSize;
     const maxItems = Math.min(
       this.#limits.maxItems,
       itemLimit,
@@ -278,16 +253,17 @@ export class AdaptiveBatcher {
     const batch = items.slice(range.start, range.end);
     const size = state.sizes.slice(range.start, range.end).reduce((sum, next) => sum + next, 0);
     const startedAt = performance.now();
+    const endRequest = this.#sizer.startRequest(size, batch.length);
     try {
       const response = await send(batch, this.#timeoutFor(range, size));
       state.responses.push({ start: range.start, response });
-      this.#recordSuccess(size, performance.now() - startedAt);
+      endRequest('success');
+      this.#recordSuccess(performance.now() - startedAt);
     } catch (thrown) {
-      const durationMs = performance.now() - startedAt;
+      endRequest('failure');
       const error = thrown || new Error('The request failed without a reason');
       const hasEnded = signal.aborted || state.fatalError;
       const decision = hasEnded ? FAIL_OPERATION : await this.#decideRetry(error, range, size);
-      if (batch.length > 1) this.#recordFailure(size, durationMs);
       this.#applyDecision(decision, state, batch, error);
     }
   }
@@ -327,38 +303,14 @@ export class AdaptiveBatcher {
     return baseMs * this.#itemTimeoutFactor * 2 ** range.failures;
   }
 
-  /** Returns the target size after a request of this size has succeeded. */
-  #nextTargetSize(size: number, durationMs: number): number {
-    const { targetDurationMs } = this.#limits;
-    const timeoutMs = this.#options.server?.stallTimeoutMs ?? 0;
-    const growBelowMs = Math.max(targetDurationMs, timeoutMs * GROW_BELOW_SHARE);
-    const shrinkAboveMs = Math.max(targetDurationMs, timeoutMs * SHRINK_ABOVE_SHARE);
-    if (durationMs > shrinkAboveMs) return (size * growBelowMs) / durationMs;
-    // The duration of a quick request is mostly latency, and says little about the bandwidth.
-    const growth = Math.min(2, growBelowMs / durationMs);
-    return Math.max(this.#targetSize, size * growth);
-  }
-
-  #recordSuccess(size: number, durationMs: number): void {
-    const { minSize, maxSize, maxConcurrency } = this.#limits;
-    const targetSize = this.#nextTargetSize(size, durationMs);
-    this.#targetSize = Math.max(minSize, Math.min(maxSize, targetSize));
-    this.#sizeLimit = Math.min(maxSize, this.#sizeLimit * SIZE_LIMIT_GROWTH);
+  #recordSuccess(durationMs: number): void {
+    const { maxConcurrency } = this.#limits;
     if (this.isDegraded) this.#successesUntilRecovery -= 1;
     else this.#concurrency = Math.min(maxConcurrency, this.#concurrency + 1);
-    this.#fastestSuccessMs = Math.min(this.#fastestSuccessMs ?? Infinity, durationMs);
+    this.#hasSucceeded = true;
     this.#consecutiveItemFailures = 0;
     this.#unresponsiveSince = undefined;
     if (durationMs < this.#stallTimeoutMs) this.#itemTimeoutFactor = 1;
-  }
-
-  /** A request that fails late may have been too long for a gateway, or for a link that breaks. */
-  #recordFailure(size: number, durationMs: number): void {
-    const { minSize, targetDurationMs } = this.#limits;
-    const shortMs = Math.max(targetDurationMs, (this.#fastestSuccessMs ?? 0) * LATE_FAILURE_FACTOR);
-    if (durationMs <= shortMs) return;
-    const sizeInTime = (size * shortMs) / durationMs;
-    this.#sizeLimit = Math.max(minSize, Math.min(this.#sizeLimit, sizeInTime));
   }
 
   async #decideRetry(error: unknown, range: ItemRange, size: number): Promise<RetryDecision> {
@@ -428,9 +380,7 @@ export class AdaptiveBatcher {
   #isolateFailure(error: unknown, range: ItemRange, size: number): RetryDecision {
     const isAboutContent = hasErrorClass(error, 'rejected');
     if (lengthOf(range) > 1) {
-      if (!isAboutContent) {
-        this.#sizeLimit = Math.max(this.#limits.minSize, Math.min(this.#sizeLimit, size) / 2);
-      }
+      if (!isAboutContent) this.#sizer.recordRejection(size);
       return { type: 'retry', ranges: this.#split(range, error) };
     }
     const isRejection = isAboutContent || hasErrorClass(error, 'tooLarge');
@@ -471,7 +421,7 @@ export class AdaptiveBatcher {
   #failItem({ isRejection }: { isRejection: boolean }): RetryDecision {
     this.#consecutiveItemFailures += 1;
     // Once the server has accepted other items, any number of rejections is plausible.
-    const isPlausible = isRejection && this.#fastestSuccessMs !== undefined;
+    const isPlausible = isRejection && this.#hasSucceeded;
     if (isPlausible || this.#consecutiveItemFailures <= MAX_CONSECUTIVE_ITEM_FAILURES) {
       return { type: 'failItem' };
     }

@@ -1,12 +1,15 @@
-// Smaller uploads do not help against latency, so it must not be mistaken for a low bandwidth.
+// Uploads must be short on a slow link. But smaller ones do not help against latency, so it must
+// not be mistaken for a low bandwidth.
 
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { faults } from '../../support/fake-couchdb/index.mjs';
 import { makeDocs, makeLongDocs, setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
+import { Uplink } from '../../support/uplink.mjs';
 import '../../support/virtual-time.mjs';
 
 const DOC_COUNT = 3_000;
@@ -80,4 +83,67 @@ test('an upload whose connection breaks late is retried in smaller parts', async
   const [failedLength, retryLength] = uploadLengths;
   assert.equal(database.docs.size, 100);
   assert.ok(retryLength < failedLength / 2, `${retryLength} of ${failedLength} characters`);
+});
+
+test('uploads stay large behind a rate limit that delays requests', async (t) => {
+  const { couch, database, url } = await setupServer(t);
+  const PouchDB = getPouchVariants(9).withWasm;
+  const db = createLocalDb(t, PouchDB);
+  await db.bulkDocs(makeLongDocs(DOC_COUNT));
+  let lastTurn = Promise.resolve();
+  async function fetch(requestUrl, init) {
+    lastTurn = lastTurn.then(() => sleep(1_000));
+    await lastTurn;
+    return PouchDB.fetch(requestUrl, init);
+  }
+
+  await db.replicate.to(new PouchDB(url, { fetch }));
+
+  const uploadCount = couch.countRequests(/_bulk_docs/);
+  assert.equal(database.docs.size, DOC_COUNT);
+  assert.ok(uploadCount <= BUILTIN_UPLOAD_COUNT, `${uploadCount} uploads`);
+});
+
+/** Sets up a push through an uplink whose gateway ends requests after ten seconds. */
+async function setupSlowPush(t, { docCount, bytesPerSecond }) {
+  const { database, url } = await setupServer(t);
+  const PouchDB = getPouchVariants(9).withWasm;
+  const db = createLocalDb(t, PouchDB);
+  await db.bulkDocs(makeLongDocs(docCount));
+  const limits = { bytesPerSecond, roundTripMs: 100, gatewayTimeoutMs: 10_000 };
+  const uplink = new Uplink(PouchDB.fetch, limits);
+  const remote = new PouchDB(url, { fetch: (requestUrl, init) => uplink.fetch(requestUrl, init) });
+  return { database, db, remote, uplink };
+}
+
+test("no upload reaches a gateway's timeout when the bandwidth drops", async (t) => {
+  const { database, db, remote, uplink } = await setupSlowPush(t, {
+    docCount: DOC_COUNT,
+    bytesPerSecond: 150_000,
+  });
+
+  const push = db.replicate.to(remote);
+  await once(push, 'change');
+  await sleep(3_000);
+  uplink.bytesPerSecond = 20_000;
+  await push;
+
+  assert.equal(database.docs.size, DOC_COUNT);
+  assert.equal(uplink.timeoutCount, 0);
+});
+
+test("uploads do not grow back into a gateway's timeout", async (t) => {
+  const { database, db, remote, uplink } = await setupSlowPush(t, {
+    docCount: DOC_COUNT,
+    bytesPerSecond: 20_000,
+  });
+
+  const push = db.replicate.to(remote, { fastSync: { stallTimeout: 60_000 } });
+  await once(push, 'change');
+  const firstTimeoutCount = uplink.timeoutCount;
+  await push;
+
+  assert.equal(database.docs.size, DOC_COUNT);
+  assert.ok(firstTimeoutCount > 0, 'the first uploads should be too large for this link');
+  assert.equal(uplink.timeoutCount, firstTimeoutCount);
 });
