@@ -22,7 +22,6 @@ import { rejectIfLost } from '../pouchdb/lost-calls.js';
 import { isOpenInOtherTab } from '../pouchdb/multi-tab.js';
 import { bulkGetWithHistories, isWrapped, withoutWrappers } from '../pouchdb/wrappers.js';
 import { seqNumber } from '../protocol/sequences.js';
-import { generationOf } from '../protocol/revisions.js';
 import type {
   BulkDocsResult,
   BulkGetResult,
@@ -264,14 +263,6 @@ export class PouchDatabase extends BaseDatabase {
       for (const child of children) queue.push({ pos: pos + 1, ids: child });
     }
     return revisions;
-  }
-
-  /** Whether the revision is neither in its document's tree, nor old enough to have been pruned. */
-  async lacksRevision({ id, rev }: RevisionRef): Promise<boolean> {
-    const tree = await this.readRevisionTree(id);
-    if (tree.has(rev)) return false;
-    const roots = await this.call(() => this.#readRoots(id));
-    return roots.every(({ pos }) => pos <= generationOf(rev));
   }
 
   /** Whether the database has a descendant of the revision. */

@@ -231,7 +231,7 @@ export class Attempt implements PushAttempt {
   }
 
   async #finishBatch(isUrgent: boolean): Promise<TaskResult> {
-    const { context, isPush, feedDeferral } = this.#direction;
+    const { context, isPush, feedDeferral, remoteState } = this.#direction;
     const batch = this.#currentBatch();
     const { changes, lastSeq, isEnd, pending } = batch.page;
     this.#direction.activeTask.advance(changes.length);
@@ -241,10 +241,12 @@ export class Attempt implements PushAttempt {
     this.#checkpointer.addSourceChanges(changes);
     this.#checkpointer.addSamples(presentChanges.flatMap(leavesOf));
     await this.#advance(lastSeq, changes, { isUrgent });
+    const isCaughtUp = isEnd || (this.#hasReachedEnd && !pending);
+    if (isCaughtUp && !isPush) void remoteState?.confirmWrites();
     if (isEnd && !isPush) feedDeferral?.end();
     if (isEnd || this.#needsCheckpointPerBatch) await this.#checkpointer.flush();
     if (isEnd && !isPush) await this.#waitForPush();
-    if (isEnd || (this.#hasReachedEnd && !pending)) await this.#finishCatchingUp();
+    if (isCaughtUp) await this.#finishCatchingUp();
     if (isEnd) {
       this.#hasReachedEnd = true;
       this.#checkpointer.markCaughtUp();

@@ -30,6 +30,7 @@ import {
   hashRevision,
   nextChunkNumber,
   parseUploadRecords,
+  removeLastPulled,
   removeMissing,
   trimHashes,
   watermarkOf,
@@ -144,6 +145,19 @@ export class UploadRecordStore {
     return this.#update((state) => {
       if (state.epoch === epoch) advanceWatermark(state, scope, seq);
     });
+  }
+
+  /**
+   * Records which of the last pulled revisions the local database has, and returns the others.
+   *
+   * @throws if the local database cannot be read.
+   */
+  async confirmWrites(): Promise<RevisionRef[]> {
+    const { lastPulled } = await this.read();
+    const trees = await Promise.all(lastPulled.map(({ id }) => this.#local.readRevisionTree(id)));
+    const written = lastPulled.filter(({ rev }, index) => trees[index]?.has(rev));
+    if (written.length > 0) await this.#update((state) => removeLastPulled(state, written));
+    return lastPulled.filter((revision) => !written.includes(revision));
   }
 
   /** Deletes the records of missing revisions that are no longer leaves. */

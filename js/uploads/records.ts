@@ -48,8 +48,9 @@ export interface UploadRecords {
   /** The watermark at which `hashes` can be deleted. */
   hashesSeq: number;
   /**
-   * The newest pulled revisions, oldest first. If their write has failed, a restore check cannot
-   * find them in the local database, and cannot look up their hashes on the server.
+   * The newest pulled revisions whose write is not confirmed, oldest first. If it has failed, a
+   * restore check cannot find them in the local database, and cannot look up their hashes on the
+   * server.
    */
   lastPulled: RevisionRef[];
   /** The number of the oldest chunk. */
@@ -157,6 +158,11 @@ export function addMissing(
 
 export function addLastPulled(state: UploadRecords, revisions: RevisionRef[]): void {
   state.lastPulled = [...state.lastPulled, ...revisions].slice(-MAX_LAST_PULLED);
+}
+
+export function removeLastPulled(state: UploadRecords, revisions: RevisionRef[]): void {
+  const keys = new Set(revisions.map(revisionKey));
+  state.lastPulled = state.lastPulled.filter((revision) => !keys.has(revisionKey(revision)));
 }
 
 /** Moves a watermark forward, and deletes the hashes that are no longer needed. */

@@ -121,6 +121,16 @@ export class RemoteState {
   }
 
   /**
+   * Records which pulled revisions were written. Later, `revs_limit` may have pruned them, which
+   * looks like a failed write. Never rejects.
+   */
+  async confirmWrites(): Promise<void> {
+    const { log, pendingWrites } = this.local;
+    const confirmation = pendingWrites.add(this.#findUnwritten());
+    await confirmation.catch(log.ignoreFailureOf('Confirming pulled revisions'));
+  }
+
+  /**
    * Records that both databases have the leaves of these rows. Leaves that the server denied
    * earlier are removed from the list of missing revisions.
    */
@@ -188,13 +198,12 @@ export class RemoteState {
   }
 
   /**
-   * Checks for a restore if the last pulled revision was recorded but not written, because no
-   * checkpoint covers that record. Runs once until {@link reset} is called. Never rejects.
+   * Checks for a restore if a pulled revision was recorded but not written, because no checkpoint
+   * may cover that record. Runs once until {@link reset} is called. Never rejects.
    */
   checkInterruptedPull(): Promise<void> {
     const check = async () => {
-      const lastPulled = await this.#readLastPulled();
-      const unwritten = await this.#findUnwritten(lastPulled.slice(-1));
+      const unwritten = await this.#findUnwritten();
       if (unwritten.length > 0) await this.checkForRestore({});
     };
     this.#interruptedPullCheck ??= check().catch(
@@ -203,17 +212,9 @@ export class RemoteState {
     return this.#interruptedPullCheck;
   }
 
-  async #readLastPulled(): Promise<RevisionRef[]> {
+  async #findUnwritten(): Promise<RevisionRef[]> {
     const recordStore = await this.recordStore();
-    const state = await recordStore.read();
-    return state.lastPulled;
-  }
-
-  async #findUnwritten(revisions: RevisionRef[]): Promise<RevisionRef[]> {
-    const isLacking = await Promise.all(
-      revisions.map((revision) => this.local.lacksRevision(revision)),
-    );
-    return revisions.filter((_, index) => isLacking[index]);
+    return recordStore.confirmWrites();
   }
 
   async #lacksRecordedRevisions(
@@ -221,7 +222,7 @@ export class RemoteState {
     options: LossOptions,
   ): Promise<boolean> {
     const written = await this.#sampleNewestRecorded(pushOptions);
-    const unwritten = await this.#findUnwritten(await this.#readLastPulled());
+    const unwritten = await this.#findUnwritten();
     const sample = [...written, ...unwritten];
     if (sample.length === 0) return false;
     const loss = await findLoss(this.remote, sample, options);

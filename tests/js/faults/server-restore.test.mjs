@@ -11,7 +11,7 @@ import { backUpDatabase } from '../../support/backup.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
 import { waitForEvent, waitFor } from '../../support/record-events.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
-import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
 import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
@@ -755,4 +755,68 @@ test('a pulled revision that both sides have pruned is not taken for a restore',
   await db.replicate.from(url, { doc_ids: ['note'] });
 
   assert.deepEqual(await pendingUploads(db, url), []);
+});
+
+test('a pulled revision that local edits have replaced is not taken for a restore', async (t) => {
+  const { database, url } = await setupServer(t, { docs: 3 });
+  const db = createLocalDb(t, withoutWasm);
+  const { rev } = database.put({ _id: 'note' });
+  await db.replicate.from(url);
+  const revs = [rev];
+  // Together, these edits exceed the default `revs_limit` of 1,000.
+  for (const editCount of [600, 600]) {
+    for (let edit = 0; edit < editCount; edit++) revs.unshift(makeRev(revs.length + 1, 'edit'));
+    await db.bulkDocs([makeReplicatedDoc('note', revs)], { new_edits: false });
+    await db.replicate.to(url);
+  }
+
+  await db.replicate.from(url, { doc_ids: ['note'] });
+
+  assert.deepEqual(await pendingUploads(db, url), []);
+});
+
+test('the loss of an unwritten conflict below a pruned history is noticed', async (t) => {
+  const { database, url } = await setupServer(t);
+  const db = createLocalDb(t, withoutWasm);
+  const winner = makeReplicatedDoc('note', [makeRev(9, 'winner')]);
+  await db.bulkDocs([winner], { new_edits: false });
+  await db.sync(url);
+  await db.sync(url);
+  const restore = backUpDatabase(database);
+  const conflict = makeReplicatedDoc('note', [makeRev(2, 'conflict'), makeRev(1, 'root')]);
+  // The backup shares the document's revision tree, so the conflict goes into a new one.
+  database.docs.delete('note');
+  await new withoutWasm(url).bulkDocs([winner, conflict], { new_edits: false });
+  replaceNextWrite(db, () => Promise.reject(new Error('The disk is full')));
+  await assert.rejects(db.replicate.from(url));
+
+  restore();
+  await db.replicate.from(url);
+  // The same revision arrives from another database.
+  await db.bulkDocs([conflict], { new_edits: false });
+
+  assert.deepEqual(await pendingUploads(db, url), ['note']);
+});
+
+test('the loss of an unwritten revision is noticed if a later one was written', async (t) => {
+  const { database, url } = await setupServer(t, { docs: 1 });
+  const db = createLocalDb(t, withoutWasm);
+  await db.sync(url);
+  await db.sync(url);
+  const restore = backUpDatabase(database);
+  const { rev } = database.put({ _id: 'note' });
+  database.put({ _id: 'written' });
+  replaceNextWrite(db, async (docs) => {
+    await db.bulkDocs({ docs: docs.slice(1), new_edits: false });
+    throw new Error('The disk is full');
+  });
+  await assert.rejects(db.replicate.from(url));
+
+  restore();
+  await db.replicate.from(url);
+  // The same revision arrives from another database.
+  await db.bulkDocs([{ _id: 'note', _rev: rev }], { new_edits: false });
+
+  const pendingIds = await pendingUploads(db, url);
+  assert.ok(pendingIds.includes('note'));
 });
