@@ -223,7 +223,7 @@ export class AdaptiveBatcher {
   ): ItemRange | undefined {
     const range = queue.shift();
     if (!range) return undefined;
-    const maxSize = this.#sizer.nextSize;
+    const maxSize = this.#sizer.chooseSize(sizes[range.start] ?? 0);
     const maxItems = Math.min(
       this.#limits.maxItems,
       itemLimit,

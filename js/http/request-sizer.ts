@@ -11,7 +11,7 @@ const SIZE_LIMIT_GROWTH = 1.06;
 /** A request may transfer data for as long as its latency, but only for this share of its timeout. */
 const MAX_TRANSFER_SHARE = 0.1;
 
-/** A request is not timed behind one that is this many times as large, whose data may delay it. */
+/** From this ratio of sizes on, the data of the larger request may outweigh the latency. */
 const MUCH_LARGER_FACTOR = 2;
 
 /** Sizes are in any unit, usually bytes. */
@@ -31,6 +31,7 @@ export type EndRequest = (outcome: Outcome) => void;
 
 interface Timing {
   size: number;
+  itemCount: number;
   durationMs: number;
 }
 
@@ -43,7 +44,8 @@ export class RequestSizer {
   #sizeLimit: number;
   /** The largest target size since the latency was measured. */
   #peakSize: number;
-  #latencyMs = 0;
+  /** The request whose duration counts as the latency. */
+  #probe: Timing | undefined;
   /** A request that would halve the size. While it is set, the latency is being measured. */
   #slowRequest: Timing | undefined;
   readonly #requestsInFlight = new Set<{ size: number }>();
@@ -57,16 +59,20 @@ export class RequestSizer {
     this.#sizeLimit = limits.maxSize;
   }
 
-  /** The size that the next request should not exceed, unless it has a single item. */
-  get nextSize(): number {
-    if (this.#slowRequest) return this.#limits.minSize;
-    return Math.min(this.#targetSize, this.#sizeLimit);
+  /** Returns the size that the next request should not exceed, unless it has a single item. */
+  chooseSize(firstItemSize: number): number {
+    // The duration of one large item may not have been latency. Smaller items can show that.
+    if (this.#probe && this.#isMuchLarger(this.#probe.size, firstItemSize))
+      this.#slowRequest ??= this.#probe;
+    return this.#allowedSize;
   }
 
   /** Starts to time a request. */
   startRequest(size: number, itemCount: number): EndRequest {
     const isProbe = this.#isProbe(size, itemCount);
-    const mayWaitForOthers = this.#isMuchLargerInFlight(size);
+    const mayWaitForOthers = Array.from(this.#requestsInFlight).some((other) =>
+      this.#isMuchLarger(other.size, size),
+    );
     const request = { size };
     const startedAt = performance.now();
     this.#requestsInFlight.add(request);
@@ -74,7 +80,7 @@ export class RequestSizer {
       this.#requestsInFlight.delete(request);
       if (outcome === 'success') this.#raiseSizeLimit();
       if (mayWaitForOthers) return;
-      const timing = { size, durationMs: performance.now() - startedAt };
+      const timing = { size, itemCount, durationMs: performance.now() - startedAt };
       if (isProbe) this.#recordProbe(timing, outcome);
       else this.#recordRequest(timing, outcome);
     };
@@ -85,27 +91,32 @@ export class RequestSizer {
     this.#sizeLimit = Math.max(this.#limits.minSize, Math.min(this.#sizeLimit, size) / 2);
   }
 
+  get #allowedSize(): number {
+    if (this.#slowRequest) return this.#limits.minSize;
+    return Math.min(this.#targetSize, this.#sizeLimit);
+  }
+
   get #targetDurationMs(): number {
+    const latencyMs = this.#probe?.durationMs ?? 0;
     const maxTransferMs = (this.#timeoutMs ?? 0) * MAX_TRANSFER_SHARE;
-    const transferMs = Math.min(this.#latencyMs, maxTransferMs);
-    return Math.max(this.#limits.targetDurationMs, this.#latencyMs + transferMs);
+    const transferMs = Math.min(latencyMs, maxTransferMs);
+    return Math.max(this.#limits.targetDurationMs, latencyMs + transferMs);
   }
 
   /** Whether a request is as small as it can be, so that its duration counts as latency. */
   #isProbe(size: number, itemCount: number): boolean {
     const { minSize } = this.#limits;
     if (this.#timeoutMs === undefined) return false;
-    return size <= minSize || (itemCount === 1 && this.nextSize === minSize);
+    return size <= minSize || (itemCount === 1 && this.#allowedSize === minSize);
   }
 
-  #isMuchLargerInFlight(size: number): boolean {
-    const comparableSize = Math.max(size, this.#limits.minSize) * MUCH_LARGER_FACTOR;
-    return Array.from(this.#requestsInFlight).some((other) => other.size > comparableSize);
+  #isMuchLarger(size: number, otherSize: number): boolean {
+    return size > Math.max(otherSize, this.#limits.minSize) * MUCH_LARGER_FACTOR;
   }
 
   #recordProbe(probe: Timing, outcome: Outcome): void {
     if (outcome === 'failure') return;
-    this.#latencyMs = probe.durationMs;
+    this.#probe = probe;
     this.#targetSize = this.#sizeAfter(this.#slowRequest ?? probe);
     this.#peakSize = this.#targetSize;
     this.#slowRequest = undefined;
@@ -123,13 +134,23 @@ export class RequestSizer {
     this.#peakSize = Math.max(this.#peakSize, size);
   }
 
-  #sizeAfter({ size, durationMs }: Timing): number {
+  #sizeAfter(request: Timing): number {
     const { minSize, maxSize } = this.#limits;
-    const factor = this.#targetDurationMs / durationMs;
-    if (factor < 1) return Math.max(minSize, Math.min(this.#targetSize, size * factor));
+    const factor = this.#targetDurationMs / request.durationMs;
+    if (factor < 1) return Math.max(minSize, Math.min(this.#targetSize, request.size * factor));
     // The duration of a quick request is mostly latency, and says little about the bandwidth.
-    const grownSize = size * Math.min(2, factor);
+    const grownSize = this.#roundedUpSize(request) * Math.min(2, factor);
     return Math.min(maxSize, Math.max(this.#targetSize, grownSize));
+  }
+
+  /**
+   * Counts a request that had no room for another item as one of the target size. Otherwise, slow
+   * growth may never make room for that item. This is only safe if an item takes little time.
+   */
+  #roundedUpSize({ size, itemCount, durationMs }: Timing): number {
+    const wasFull = size + size / itemCount > this.#targetSize;
+    const hasQuickItems = durationMs / itemCount <= this.#limits.targetDurationMs;
+    return wasFull && hasQuickItems ? Math.max(size, this.#targetSize) : size;
   }
 
   #raiseSizeLimit(): void {

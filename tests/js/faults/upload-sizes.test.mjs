@@ -105,11 +105,11 @@ test('uploads stay large behind a rate limit that delays requests', async (t) =>
 });
 
 /** Sets up a push through an uplink whose gateway ends requests after ten seconds. */
-async function setupSlowPush(t, { docCount, bytesPerSecond }) {
+async function setupSlowPush(t, { docs = makeLongDocs(DOC_COUNT), bytesPerSecond }) {
   const { database, url } = await setupServer(t);
   const PouchDB = getPouchVariants(9).withWasm;
   const db = createLocalDb(t, PouchDB);
-  await db.bulkDocs(makeLongDocs(docCount));
+  await db.bulkDocs(docs);
   const limits = { bytesPerSecond, roundTripMs: 100, gatewayTimeoutMs: 10_000 };
   const uplink = new Uplink(PouchDB.fetch, limits);
   const remote = new PouchDB(url, { fetch: (requestUrl, init) => uplink.fetch(requestUrl, init) });
@@ -117,10 +117,7 @@ async function setupSlowPush(t, { docCount, bytesPerSecond }) {
 }
 
 test("no upload reaches a gateway's timeout when the bandwidth drops", async (t) => {
-  const { database, db, remote, uplink } = await setupSlowPush(t, {
-    docCount: DOC_COUNT,
-    bytesPerSecond: 150_000,
-  });
+  const { database, db, remote, uplink } = await setupSlowPush(t, { bytesPerSecond: 150_000 });
 
   const push = db.replicate.to(remote);
   await once(push, 'change');
@@ -133,10 +130,7 @@ test("no upload reaches a gateway's timeout when the bandwidth drops", async (t)
 });
 
 test("uploads do not grow back into a gateway's timeout", async (t) => {
-  const { database, db, remote, uplink } = await setupSlowPush(t, {
-    docCount: DOC_COUNT,
-    bytesPerSecond: 20_000,
-  });
+  const { database, db, remote, uplink } = await setupSlowPush(t, { bytesPerSecond: 20_000 });
 
   const push = db.replicate.to(remote, { fastSync: { stallTimeout: 60_000 } });
   await once(push, 'change');
@@ -146,4 +140,22 @@ test("uploads do not grow back into a gateway's timeout", async (t) => {
   assert.equal(database.docs.size, DOC_COUNT);
   assert.ok(firstTimeoutCount > 0, 'the first uploads should be too large for this link');
   assert.equal(uplink.timeoutCount, firstTimeoutCount);
+});
+
+/** Returns documents of the given size. Their IDs differ from those of `makeLongDocs`. */
+function makeLargeDocs(count, byteCount) {
+  return makeDocs(count).map(({ _id }) => ({ _id: `large-${_id}`, text: 'x'.repeat(byteCount) }));
+}
+
+test('the time for a large document is not taken for the latency of small ones', async (t) => {
+  const docs = [...makeLargeDocs(9, 400_000), ...makeLongDocs(DOC_COUNT)];
+  const { database, db, remote, uplink } = await setupSlowPush(t, {
+    docs,
+    bytesPerSecond: 150_000,
+  });
+
+  await db.replicate.to(remote);
+
+  assert.equal(database.docs.size, docs.length);
+  assert.equal(uplink.timeoutCount, 0);
 });
