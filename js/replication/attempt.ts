@@ -242,9 +242,10 @@ export class Attempt implements PushAttempt {
     this.#checkpointer.addSamples(presentChanges.flatMap(leavesOf));
     await this.#advance(lastSeq, changes, { isUrgent });
     const isCaughtUp = isEnd || (this.#hasReachedEnd && !pending);
-    if (isCaughtUp && !isPush) void remoteState?.confirmWrites();
+    const confirmation = isCaughtUp && !isPush ? remoteState?.confirmWrites() : undefined;
     if (isEnd && !isPush) feedDeferral?.end();
     if (isEnd || this.#needsCheckpointPerBatch) await this.#checkpointer.flush();
+    await confirmation;
     if (isEnd && !isPush) await this.#waitForPush();
     if (isCaughtUp) await this.#finishCatchingUp();
     if (isEnd) {

@@ -28,9 +28,9 @@ import {
   discardAfter,
   dropOldestChunks,
   hashRevision,
+  markWritten,
   nextChunkNumber,
   parseUploadRecords,
-  removeLastPulled,
   removeMissing,
   trimHashes,
   watermarkOf,
@@ -148,16 +148,17 @@ export class UploadRecordStore {
   }
 
   /**
-   * Records which of the last pulled revisions the local database has, and returns the others.
+   * Records which of the last pulled revisions were written, and returns the others.
    *
    * @throws if the local database cannot be read.
    */
   async confirmWrites(): Promise<RevisionRef[]> {
     const { lastPulled } = await this.read();
-    const trees = await Promise.all(lastPulled.map(({ id }) => this.#local.readRevisionTree(id)));
-    const written = lastPulled.filter(({ rev }, index) => trees[index]?.has(rev));
-    if (written.length > 0) await this.#update((state) => removeLastPulled(state, written));
-    return lastPulled.filter((revision) => !written.includes(revision));
+    const unconfirmed = lastPulled.filter(({ isWritten }) => !isWritten);
+    const trees = await Promise.all(unconfirmed.map(({ id }) => this.#local.readRevisionTree(id)));
+    const written = unconfirmed.filter(({ rev }, index) => trees[index]?.has(rev));
+    if (written.length > 0) await this.#update((state) => markWritten(state, written));
+    return unconfirmed.filter((revision) => !written.includes(revision));
   }
 
   /** Deletes the records of missing revisions that are no longer leaves. */

@@ -35,6 +35,11 @@ export interface MissingRevision extends RevisionRef {
   scopes: string[];
 }
 
+export interface PulledRevision extends RevisionRef {
+  /** The local database has had the revision. It may have pruned it since. */
+  isWritten?: boolean;
+}
+
 /** The contents of the records document. Its field names are stored, so they must not change. */
 export interface UploadRecords {
   /**
@@ -48,11 +53,10 @@ export interface UploadRecords {
   /** The watermark at which `hashes` can be deleted. */
   hashesSeq: number;
   /**
-   * The newest pulled revisions whose write is not confirmed, oldest first. If it has failed, a
-   * restore check cannot find them in the local database, and cannot look up their hashes on the
-   * server.
+   * The newest pulled revisions, oldest first. If their write has failed, a restore check cannot
+   * find them in the local database, and cannot look up their hashes on the server.
    */
-  lastPulled: RevisionRef[];
+  lastPulled: PulledRevision[];
   /** The number of the oldest chunk. */
   firstChunk: number;
   /** For each chunk, the watermark at which it can be deleted. */
@@ -160,9 +164,11 @@ export function addLastPulled(state: UploadRecords, revisions: RevisionRef[]): v
   state.lastPulled = [...state.lastPulled, ...revisions].slice(-MAX_LAST_PULLED);
 }
 
-export function removeLastPulled(state: UploadRecords, revisions: RevisionRef[]): void {
+export function markWritten(state: UploadRecords, revisions: RevisionRef[]): void {
   const keys = new Set(revisions.map(revisionKey));
-  state.lastPulled = state.lastPulled.filter((revision) => !keys.has(revisionKey(revision)));
+  state.lastPulled = state.lastPulled.map((revision) =>
+    keys.has(revisionKey(revision)) ? { ...revision, isWritten: true } : revision,
+  );
 }
 
 /** Moves a watermark forward, and deletes the hashes that are no longer needed. */

@@ -125,9 +125,9 @@ export class RemoteState {
    * looks like a failed write. Never rejects.
    */
   async confirmWrites(): Promise<void> {
-    const { log, pendingWrites } = this.local;
-    const confirmation = pendingWrites.add(this.#findUnwritten());
-    await confirmation.catch(log.ignoreFailureOf('Confirming pulled revisions'));
+    await this.#findUnwritten().catch(
+      this.local.log.ignoreFailureOf('Confirming pulled revisions'),
+    );
   }
 
   /**

@@ -820,3 +820,21 @@ test('the loss of an unwritten revision is noticed if a later one was written', 
   const pendingIds = await pendingUploads(db, url);
   assert.ok(pendingIds.includes('note'));
 });
+
+test('an unwritten revision is no longer looked up after 20 later ones', async (t) => {
+  const { couch, database, url } = await setupServer(t);
+  const db = createLocalDb(t, withoutWasm);
+  database.put({ _id: 'note' });
+  replaceNextWrite(db, async () => [{ id: 'note', error: true, name: 'forbidden' }]);
+  await db.replicate.from(url);
+  for (const doc of makeDocs(20)) {
+    database.put(doc);
+    await db.replicate.from(url);
+  }
+  const lookupCount = couch.countRequests(/_revs_diff/);
+
+  await db.replicate.from(url);
+
+  assert.ok(lookupCount > 0);
+  assert.equal(couch.countRequests(/_revs_diff/), lookupCount);
+});
