@@ -17,6 +17,9 @@ const CLOSED_TAB_COUNT = Number(process.env.CLOSED_TABS ?? 3);
 /** More than the ten listeners that an emitter accepts without a warning. */
 const ROUND_COUNT = 12;
 
+/** More than the six connections that a browser opens to a server over HTTP/1.1. */
+const TAB_COUNT = 7;
+
 const HOUR_MS = 3_600_000;
 const LIVE_OPTIONS = { live: true, retry: true };
 
@@ -148,6 +151,58 @@ inEachBrowser((browser) => {
       assert.deepEqual(tab.consoleErrors, []);
     },
   );
+
+  test(
+    `${browser.name}: syncs an edit with more open tabs than HTTP/1.1 has connections`,
+    requiresIdb(browser),
+    async (t) => {
+      const { couch, database, url } = await setupServer(t, { docs: 3 });
+      const site = await openSite(t, browser);
+      let tab;
+      for (let index = 0; index < TAB_COUNT; index += 1) {
+        tab = await site.newTab();
+        await tab.call('open', 'plugin', 'idb');
+        await tab.call('startReplication', 'plugin', 'sync', url, LIVE_OPTIONS);
+        await waitUntil(
+          `tab ${index} to be up to date`,
+          async () => (await tab.call('syncState', 'plugin')) === 'up-to-date',
+        );
+      }
+
+      await tab.call('bulkDocs', 'plugin', [{ _id: 'edit' }]);
+
+      await waitUntil('the edit to be pushed', () => database.docs.has('edit'));
+      const peakLongPolls = couch.peakConcurrency(/longpoll/);
+      assert.ok(peakLongPolls <= 3, `${peakLongPolls} long polls were open at the same time`);
+    },
+  );
+
+  for (const [eventName, dispatch] of Object.entries({
+    online: () => globalThis.dispatchEvent(new Event('online')),
+    visibilitychange: () => globalThis.document.dispatchEvent(new Event('visibilitychange')),
+  })) {
+    test(`${browser.name}: the ${eventName} event ends a backoff`, async (t) => {
+      const { couch, url } = await setupServer(t, { docs: 3 });
+      const outage = couch.faults.add({
+        when: { path: /_changes/ },
+        times: Infinity,
+        action: faults.status(500),
+      });
+      const tab = await openTab(t, browser);
+      await tab.call('open', 'plugin', 'indexeddb');
+      const options = { ...LIVE_OPTIONS, backoffMs: HOUR_MS };
+      await tab.call('startReplication', 'plugin', 'pull', url, options);
+      await waitUntil('the pull to pause with an error', async () => {
+        const { events } = await tab.call('replicationRecord', 'plugin');
+        return events.includes('paused with error');
+      });
+
+      outage.remove();
+      await tab.page.evaluate(dispatch);
+
+      await tab.waitForDocCount('plugin', 3);
+    });
+  }
 
   test(
     `${browser.name}: abandons stalled connections after the online event`,

@@ -19,6 +19,8 @@ const { withWasm } = getPouchVariants(9);
 /** Options for the tests that have one subtest per fault. */
 const GROUP_OPTIONS = { timeout: 60_000, concurrency: 6 };
 
+const MINUTE_MS = 60_000;
+
 const CHANGES = /_changes/;
 const BULK_GET = /_bulk_get/;
 
@@ -208,6 +210,7 @@ for (const [failure, action] of Object.entries({
   'status 403': faults.status(403, { error: 'forbidden', reason: '_writer access is required' }),
   'status 404': faults.status(404, { error: 'not_found', reason: 'missing' }),
   'status 405': faults.status(405, { error: 'method_not_allowed', reason: 'Only GET' }),
+  'status 406': faults.status(406, { error: 'Not Acceptable', reason: 'Response is multipart' }),
   'an HTML page with status 401': faults.html(401),
   'status 501': faults.status(501, { error: 'not_implemented', reason: 'not supported' }),
   'status 500': faults.status(500),
@@ -239,6 +242,44 @@ for (const [failure, action] of Object.entries({
     assertCheckpointNotAhead(outcome);
   });
 }
+
+for (const { status, minutes } of [
+  { status: 500, minutes: 1 },
+  { status: 405, minutes: 10 },
+]) {
+  test(`avoids _bulk_get for ${minutes} min after it keeps failing with ${status}`, async (t) => {
+    const { couch, url } = await setupServer(t, { docs: 30 });
+    const remote = new withWasm(url);
+    const pullUsesBulkGet = async () => {
+      couch.clearLog();
+      await createLocalDb(t, withWasm).replicate.from(remote);
+      return couch.countRequests(BULK_GET) > 0;
+    };
+    const action = faults.status(status);
+    const fault = couch.faults.add({ when: { path: BULK_GET }, times: Infinity, action });
+    await pullUsesBulkGet();
+    fault.remove();
+
+    await sleep(0.9 * minutes * MINUTE_MS);
+    assert.equal(await pullUsesBulkGet(), false);
+    await sleep(0.2 * minutes * MINUTE_MS);
+    assert.equal(await pullUsesBulkGet(), true);
+  });
+}
+
+test('resumes from the local checkpoint if the source is read-only', async (t) => {
+  const { couch, database, url } = await setupServer(t, { docs: 30 });
+  database.readOnly = true;
+  const db = createLocalDb(t, withWasm);
+  const { last_seq: lastSeq } = await db.replicate.from(url);
+  couch.clearLog();
+
+  await db.replicate.from(url);
+
+  assert.equal(database.localDocs.size, 0);
+  const feedStarts = couch.findRequests(CHANGES).map(({ query }) => query.since);
+  assert.deepEqual(new Set(feedStarts), new Set([lastSeq]));
+});
 
 test('reconnects if the server closes idle connections between pulls', async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: 30, idleTimeout: 20 });

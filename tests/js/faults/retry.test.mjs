@@ -12,7 +12,7 @@ import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-const { withWasm } = getPouchVariants(9);
+const { builtin, withWasm } = getPouchVariants(9);
 const LIVE_OPTIONS = { live: true, retry: true, back_off_function: () => 300 };
 const TIMEOUT = { timeout: 30_000 };
 const LONG_TIMEOUT = { timeout: 60_000 };
@@ -26,33 +26,52 @@ function waitUntilUpToDate(replication) {
   return waitForEvent(replication, 'paused', (error) => !error);
 }
 
+/**
+ * Pulls 60 documents into a slow database. One `_changes` request fails while batches are queued.
+ *
+ * @param {import('node:test').TestContext} t
+ * @param {any} PouchDB
+ */
+async function pullWithFailingFeed(t, PouchDB) {
+  const { couch, url } = await setupServer(t, { docs: 60 });
+  const db = createLocalDb(t, PouchDB);
+  const { bulkDocs } = db;
+  db.bulkDocs = async (...args) => {
+    await sleep(60);
+    return bulkDocs.apply(db, args);
+  };
+  couch.faults.add({
+    when: { path: /_changes.*since=30/ },
+    times: 1,
+    action: faults.status(503),
+  });
+
+  const options = { batch_size: 10, retry: true, back_off_function: () => 500 };
+  const result = await db.replicate.from(url, options);
+  return { db, url, result };
+}
+
 for (const version of /** @type {const} */ ([9, 8, 7])) {
-  // The built-in replicator ends up with only 40 of the 60 documents here, and reports `complete`.
   test(
     `PouchDB ${version}: loses no queued batch if _changes fails during a write`,
     LONG_TIMEOUT,
     async (t) => {
-      const PouchDB = getPouchVariants(version).withWasm;
-      const { couch, url } = await setupServer(t, { docs: 60 });
-      const db = createLocalDb(t, PouchDB);
-      const { bulkDocs } = db;
-      db.bulkDocs = async (...args) => {
-        await sleep(60);
-        return bulkDocs.apply(db, args);
-      };
-      couch.faults.add({
-        when: { path: /_changes.*since=30/ },
-        times: 1,
-        action: faults.status(503),
-      });
-
-      const options = { batch_size: 10, retry: true, back_off_function: () => 500 };
-      const result = await db.replicate.from(url, options);
+      const { db, result } = await pullWithFailingFeed(t, getPouchVariants(version).withWasm);
 
       assert.deepEqual([result.status, (await db.info()).doc_count], ['complete', 60]);
     },
   );
 }
+
+test('baseline: the built-in replicator loses queued batches for good', TIMEOUT, async (t) => {
+  const { db, url, result } = await pullWithFailingFeed(t, builtin);
+
+  const nextResult = await db.replicate.from(url);
+
+  assert.deepEqual([result.status, nextResult.status], ['complete', 'complete']);
+  const { doc_count: docCount } = await db.info();
+  assert.ok(docCount < 60, `${docCount} documents`);
+});
 
 test('catches up after a few documents were temporarily unreadable', LONG_TIMEOUT, async (t) => {
   // Whether a document could be skipped depends on where the new attempt starts, so two positions
