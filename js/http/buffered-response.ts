@@ -4,7 +4,7 @@ import { requestError } from '../errors.js';
 import {
   concatBinary,
   decodeUtf8,
-  isBytes,
+  readBytes,
   type BinaryData,
   type Bytes,
 } from '../platform/binary.js';
@@ -33,9 +33,8 @@ export class BufferedResponse implements HttpResponse {
     return typeof this.#content === 'string' ? this.#content : decodeUtf8(this.#content);
   }
 
-  async arrayBuffer(): Promise<ArrayBuffer | Bytes> {
-    const data = await this.blob();
-    return isBytes(data) ? data : data.arrayBuffer();
+  async arrayBuffer(): Promise<Bytes> {
+    return readBytes(await this.blob());
   }
 
   blob(): Promise<BinaryData> {

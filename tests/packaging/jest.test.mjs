@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { Examples } from './support/examples.mjs';
 import { assertPulled, pullOnce, startSeededServer } from './support/sync.mjs';
 import { createTempProject, resolveDependencyFile, runCommand } from './support/temp-projects.mjs';
 
@@ -12,13 +13,14 @@ const REGISTER_SOURCE = `
   const PouchDB = require('pouchdb');
   PouchDB.plugin(require('pouchdb-fast-sync'));`;
 
-/** What PouchDB's Node build needs in each environment, with or without the plugin. */
+const recipes = await Examples.load('docs/recipes.md');
+
+/** The configuration files of each environment. PouchDB needs them with or without the plugin. */
 const JEST_CONFIGS = {
-  node: { testEnvironment: 'node' },
+  node: {},
   jsdom: {
-    testEnvironment: 'jsdom',
-    testEnvironmentOptions: { customExportConditions: ['node'] },
-    setupFiles: ['./set-immediate.js'],
+    'jest.config.cjs': recipes.extract('// jest.config.cjs'),
+    'jest.setup.cjs': recipes.extract('// jest.setup.cjs'),
   },
 };
 
@@ -26,18 +28,19 @@ const JEST_CONFIGS = {
  * Runs one test file, and returns the directory of its project.
  *
  * @param {import('node:test').TestContext} t
- * @param {object} config
+ * @param {Record<string, string>} config - File contents by name.
  * @param {string} source
  * @throws If Jest exits with an error.
  */
 async function runJest(t, config, source) {
   const projectDir = await createTempProject(t, {
-    'package.json': JSON.stringify({ jest: { ...config, cacheDirectory: '<rootDir>/cache' } }),
-    'set-immediate.js': `globalThis.setImmediate = require('node:timers').setImmediate;`,
+    ...config,
+    'package.json': '{}',
     'app.test.js': source,
   });
   const jest = await resolveDependencyFile('jest/bin/jest.js');
-  await runCommand(process.execPath, [jest, '--no-watchman', '--testTimeout=60000'], projectDir);
+  const flags = ['--no-watchman', '--testTimeout=60000', '--cacheDirectory=cache'];
+  await runCommand(process.execPath, [jest, ...flags], projectDir);
   return projectDir;
 }
 
@@ -86,3 +89,27 @@ for (const [environment, config] of Object.entries(JEST_CONFIGS)) {
     assert.ok(couch.db('notes').docs.has('photo'));
   });
 }
+
+test("PouchDB's browser build syncs in jsdom, whose Blob has no text()", async (t) => {
+  const couch = await startSeededServer(t);
+  await runJest(
+    t,
+    { 'jest.config.cjs': `module.exports = { testEnvironment: 'jsdom' };` },
+    `// What PouchDB needs, and jsdom lacks. TextDecoder stays missing.
+    globalThis.setImmediate = require('node:timers').setImmediate;
+    globalThis.structuredClone = (value) => JSON.parse(JSON.stringify(value));
+    globalThis.fetch = require('node-fetch');
+    globalThis.Headers = fetch.Headers;
+    require('fake-indexeddb/auto');
+    const PouchDB = require('pouchdb-browser');
+    PouchDB.plugin(require('pouchdb-fast-sync'));
+
+    test('syncs', async () => {
+      const [first, second] = [new PouchDB('first'), new PouchDB('second')];
+      await first.put({ _id: 'note', text: 'Zürich 🙂' });
+      await first.sync('${couch.url}/jsdom');
+      await second.sync('${couch.url}/jsdom');
+      expect((await second.get('note')).text).toBe('Zürich 🙂');
+    });`,
+  );
+});
