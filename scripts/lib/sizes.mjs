@@ -45,7 +45,7 @@ export function reportSizes({ check }) {
  *
  * @returns {{ eager: number, lazy: number }} Sizes in gzipped bytes.
  */
-export function measureSizes() {
+function measureSizes() {
   const [engineFile] = listFiles([DIST_DIR]).filter((path) => ENGINE_FILE_PATTERN.test(path));
   return { eager: gzippedSize(join(DIST_DIR, 'index.js')), lazy: gzippedSize(engineFile) };
 }

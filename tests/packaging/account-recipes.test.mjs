@@ -1,4 +1,5 @@
-// Runs the recipes for renewing a session and for logging out in Chromium, against a real CouchDB.
+// Runs docs/login.md in Chromium, against a real CouchDB: the app through its UI, and the modules
+// behind it in situations that need exact timing.
 
 import assert from 'node:assert/strict';
 import { createHmac, randomUUID } from 'node:crypto';
@@ -14,10 +15,13 @@ import {
   ServerDatabase,
   uniqueName,
 } from '../support/server-database.mjs';
-import { buildAccountApp, startGateway } from './support/account-app.mjs';
+import { buildAccountApp, buildAccountModules, startGateway } from './support/account-app.mjs';
 
 /** Older than any session timeout that a test server is likely to have. */
 const EXPIRED_COOKIE_AGE_SECONDS = 365 * 24 * 60 * 60;
+
+/** The browser's message for a checkpoint that does not exist. See docs/troubleshooting.md. */
+const MISSING_CHECKPOINT_PATTERN = /status of 404 .*\/_local\//;
 
 /** Makes a test fail if the page never gets a result, for example because of a login loop. */
 const TEST_OPTIONS = { timeout: 120_000 };
@@ -75,36 +79,27 @@ async function makeSessionCookie(serverUrl, { name, salt }, ageSeconds) {
 }
 
 /**
- * Creates a user and a database with one document, and opens the app in a new browser profile.
+ * Creates a user, a database with one document, and a new browser profile.
  *
  * @param {TestContext} t
  * @param {Environment} environment
  */
-async function setUp(t, { server, chromium, appDir }) {
+async function setUpAccount(t, { server, chromium, appDir }) {
   const context = await chromium.createBrowserContext();
   t.after(() => context.close());
   const user = await createUser(t, server.url);
-  const database = await createTestDatabase(t, server, [{ _id: 'from-server' }]);
+  const database = await createTestDatabase(t, server, [
+    { _id: 'from-server', text: 'from the server' },
+  ]);
   await database.request('PUT', '/_security', { members: { names: [user.name] } });
-  const gateway = await startGateway(t, appDir, database.url);
+  const gateway = await startGateway(t, appDir, database.url, user.name);
 
-  /** Returns a function that runs the body of an async function in a new tab. */
-  async function openTab() {
-    const page = await context.newPage();
-    await page.goto(`${gateway.origin}/index.html`);
-    /** @type {(body: string) => Promise<any>} */
-    const run = (body) => page.evaluate(`(async () => { ${body} })()`);
-    await run(`
-      window.user = ${JSON.stringify(user)};
-      window.notes = app.openNotes(user.name);
-      window.save = (_id) => app.write(notes, () => notes.put({ _id }));
-      await notes.info();`);
-    return run;
+  async function getSessionName() {
+    const cookies = await context.cookies();
+    const cookie = cookies.map(({ name, value }) => `${name}=${value}`).join('; ');
+    const response = await fetch(`${gateway.origin}/couch/_session`, { headers: { cookie } });
+    return (await response.json()).userCtx.name;
   }
-  const run = await openTab();
-
-  const getSessionName = () =>
-    run(`return (await (await fetch('/couch/_session')).json()).userCtx.name;`);
 
   /** @param {number} ageSeconds */
   async function setCookieAge(ageSeconds) {
@@ -119,6 +114,193 @@ async function setUp(t, { server, chromium, appDir }) {
     await setCookieAge(EXPIRED_COOKIE_AGE_SECONDS);
   }
 
+  return {
+    user,
+    database,
+    gateway,
+    context,
+    getSessionName,
+    expireSession,
+    countLogins: () => gateway.requests.filter((line) => line === 'POST /_session').length,
+  };
+}
+
+/** @typedef {Awaited<ReturnType<typeof setUpAccount>>} AccountFixture */
+
+/**
+ * Opens the app in a new tab.
+ *
+ * @param {TestContext} t
+ * @param {AccountFixture} fixture
+ */
+async function openApp(t, { context, gateway, user }) {
+  const page = await context.newPage();
+  /** @type {string[]} */
+  const messages = [];
+  page.on('console', (message) => messages.push(`${message.text()} ${message.location().url}`));
+  page.on('pageerror', (error) => messages.push(String(error)));
+  await page.goto(`${gateway.origin}/index.html`);
+
+  /**
+   * Fills in a field, and submits its form.
+   *
+   * @param {string} selector
+   * @param {string} text
+   */
+  async function submit(selector, text) {
+    await page.bringToFront();
+    await page.locator(selector).fill(text);
+    await page.keyboard.press('Enter');
+  }
+
+  /** Is empty while the page reloads. */
+  const readVisibleText = () => page.evaluate('document.body.innerText').then(String, () => '');
+
+  return {
+    page,
+    messages,
+    readVisibleText,
+    /** @param {RegExp} pattern */
+    waitForText: (pattern) => waitFor(t, async () => pattern.test(await readVisibleText())),
+    /** @param {string} text */
+    addNote: (text) => submit('#text', text),
+    /** @param {string} password */
+    enterPassword: (password) => submit('#password', password),
+    async logIn(password = user.password) {
+      await page.bringToFront();
+      await page.locator('#name').fill(user.name);
+      await submit('#password', password);
+    },
+    async logOut() {
+      await page.bringToFront();
+      await page.click('#logout');
+    },
+  };
+}
+
+/**
+ * @param {ServerDatabase} database
+ * @param {string} text
+ */
+async function hasNote(database, text) {
+  const { rows } = await database.request('GET', '/_all_docs?include_docs=true');
+  return rows.some(({ doc }) => doc.text === text);
+}
+
+/** @type {Record<string, (t: TestContext, fixture: AccountFixture) => Promise<void>>} */
+const APP_SCENARIOS = {
+  async 'logs in, syncs and logs out, with only the documented messages'(t, fixture) {
+    const { database } = fixture;
+    const app = await openApp(t, fixture);
+    await app.logIn();
+    await app.waitForText(/up-to-date[^]*from the server/);
+    await app.addNote('from the device');
+    await waitFor(t, () => hasNote(database, 'from the device'));
+    await database.put({ _id: 'later', text: 'from another device' });
+    await app.waitForText(/up-to-date[^]*from another device/);
+
+    await app.logOut();
+    await app.waitForText(/Log in/);
+    assert.doesNotMatch(await app.readVisibleText(), /from the/);
+    assert.deepEqual(await app.page.evaluate('indexedDB.databases()'), []);
+    assert.equal(await fixture.getSessionName(), null);
+    const unexpected = app.messages.filter((text) => !MISSING_CHECKPOINT_PATTERN.test(text));
+    assert.deepEqual(unexpected, []);
+  },
+
+  async 'renews an expired cookie, and sends each password once'(t, fixture) {
+    const { user, database } = fixture;
+    const app = await openApp(t, fixture);
+    await app.logIn();
+    await app.waitForText(/up-to-date/);
+    await fixture.expireSession();
+    await app.addNote('after the expiry');
+    await app.waitForText(/Log in/);
+    await app.enterPassword('wrong');
+    await app.waitForText(/Name or password is incorrect/);
+    await app.addNote('during the prompt');
+    await app.enterPassword(user.password);
+
+    await waitFor(t, () => hasNote(database, 'after the expiry'));
+    await waitFor(t, () => hasNote(database, 'during the prompt'));
+    await database.put({ _id: 'later', text: 'after the renewal' });
+    await app.waitForText(/after the renewal/);
+    assert.equal(fixture.countLogins(), 3);
+  },
+
+  async 'reports a blocked cookie, instead of starting a sync'(t, fixture) {
+    fixture.gateway.route = ({ headers }) => {
+      delete headers.cookie;
+      return 'forward';
+    };
+    const app = await openApp(t, fixture);
+    await app.logIn();
+    await app.waitForText(/not authorized[^]*Log in/);
+    assert.deepEqual(await app.page.evaluate('indexedDB.databases()'), []);
+    assert.equal(fixture.countLogins(), 1);
+  },
+
+  async 'opens without the server, and uploads the edits once it is back'(t, fixture) {
+    const app = await openApp(t, fixture);
+    await app.logIn();
+    await app.waitForText(/up-to-date/);
+    fixture.gateway.route = () => 'drop';
+    await app.page.reload();
+    await app.addNote('written offline');
+    await app.waitForText(/offline, 1 not uploaded[^]*from the server/);
+
+    fixture.gateway.route = () => 'forward';
+    await app.page.evaluate(`dispatchEvent(new Event('online'))`);
+    await waitFor(t, () => hasNote(fixture.database, 'written offline'));
+  },
+
+  async 'stays logged in while a note is denied'(t, fixture) {
+    await fixture.database.rejectWrites(`doc.text === 'forbidden'`);
+    const app = await openApp(t, fixture);
+    await app.logIn();
+    await app.addNote('forbidden');
+    await app.waitForText(/1 not uploaded/);
+    await app.logOut();
+    await app.waitForText(/still logged in[^]*forbidden/);
+  },
+
+  async 'follows a login and a logout in another tab'(t, fixture) {
+    const otherTab = await openApp(t, fixture);
+    const app = await openApp(t, fixture);
+    await app.logIn();
+    await otherTab.waitForText(/from the server/);
+    await app.logOut();
+    await otherTab.waitForText(/Log in/);
+    assert.doesNotMatch(await otherTab.readVisibleText(), /from the server/);
+    assert.deepEqual(await otherTab.page.evaluate('indexedDB.databases()'), []);
+  },
+};
+
+/**
+ * Opens a page that has the app's modules, but no UI.
+ *
+ * @param {TestContext} t
+ * @param {AccountFixture} fixture
+ */
+async function openModules(t, fixture) {
+  const { user, database, gateway, context } = fixture;
+
+  /** Returns a function that runs the body of an async function in a new tab. */
+  async function openTab() {
+    const page = await context.newPage();
+    await page.goto(`${gateway.origin}/index.html`);
+    /** @type {(body: string) => Promise<any>} */
+    const run = (body) => page.evaluate(`(async () => { ${body} })()`);
+    await run(`
+      window.user = ${JSON.stringify(user)};
+      window.account = app.openAccount(user.name);
+      window.notes = account.notes;
+      window.save = (_id) => app.write(account, () => notes.put({ _id }));
+      await notes.info();`);
+    return run;
+  }
+  const run = await openTab();
+
   /** @param {string} id */
   async function isOnServer(id) {
     const { rows } = await database.request('GET', '/_all_docs');
@@ -126,16 +308,11 @@ async function setUp(t, { server, chromium, appDir }) {
   }
 
   return {
-    user,
-    database,
-    gateway,
+    ...fixture,
     run,
     openTab,
-    getSessionName,
-    expireSession,
     isOnServer,
     logIn: () => run('await app.logIn(user.name, user.password);'),
-    countLogins: () => gateway.requests.filter((line) => line === 'POST /_session').length,
     hasLocalDatabase: () => run('return (await indexedDB.databases()).length > 0;'),
 
     /**
@@ -150,26 +327,7 @@ async function setUp(t, { server, chromium, appDir }) {
   };
 }
 
-/** @typedef {Awaited<ReturnType<typeof setUp>>} Fixture */
-
-/**
- * Starts the cookie recipe. `window.ended` resolves with the status or message of its error.
- *
- * @param {Fixture} fixture
- * @param {string[]} passwords - What the user enters, before declining any further prompt.
- */
-function startCookieSync({ run }, passwords) {
-  return run(`
-    const passwords = ${JSON.stringify(passwords)};
-    window.prompts = [];
-    async function askForPassword(error) {
-      prompts.push(error.status ?? error.message);
-      await save('during-prompt-' + prompts.length);
-      return passwords.shift() ?? null;
-    }
-    window.ended = app.keepSyncing(user.name, notes, { askForPassword })
-      .then(() => 'cancelled', (error) => error.status ?? error.message);`);
-}
+/** @typedef {Awaited<ReturnType<typeof openModules>>} Fixture */
 
 /**
  * Starts the token recipe, and waits for a first upload. The page gets `window.nextToken` from its
@@ -192,7 +350,7 @@ async function startTokenSync({ user, gateway, run, saveAndWaitForUpload }) {
       if (nextToken instanceof Error) throw nextToken;
       return nextToken;
     }
-    window.startSync = () => notes.sync(app.openRemote(getToken), { live: true, retry: true });
+    window.startSync = () => notes.sync(app.openRemote(account.url, getToken), { live: true, retry: true });
     window.sync = startSync();
     window.ended = sync.catch((error) => error.status);`);
   await saveAndWaitForUpload('before-expiry');
@@ -200,34 +358,7 @@ async function startTokenSync({ user, gateway, run, saveAndWaitForUpload }) {
 }
 
 /** @type {Record<string, (t: TestContext, fixture: Fixture) => Promise<void>>} */
-const SCENARIOS = {
-  async 'an expired cookie is renewed, and each password is sent once'(t, fixture) {
-    const { user, database, run } = fixture;
-    await fixture.logIn();
-    await startCookieSync(fixture, ['wrong', user.password]);
-    await fixture.saveAndWaitForUpload('before-expiry');
-    await fixture.expireSession();
-    await fixture.saveAndWaitForUpload('after-expiry');
-
-    await waitFor(t, () => fixture.isOnServer('during-prompt-2'));
-    await database.put({ _id: 'after-renewal' });
-    await waitFor(t, () => run(`return notes.get('after-renewal').catch(() => false);`));
-    assert.deepEqual(await run('return prompts;'), [401, 'Name or password is incorrect.']);
-    assert.equal(fixture.countLogins(), 3);
-  },
-
-  async 'a blocked cookie fails the login, instead of restarting the sync'(_t, fixture) {
-    fixture.gateway.route = ({ headers }) => {
-      delete headers.cookie;
-      return 'forward';
-    };
-    await startCookieSync(fixture, [fixture.user.password]);
-    const reason = await fixture.run('return ended;');
-    assert.match(reason, /not authorized/);
-    assert.deepEqual(await fixture.run('return prompts;'), [401, reason]);
-    assert.equal(fixture.countLogins(), 1);
-  },
-
+const MODULE_SCENARIOS = {
   async 'without members, edits after the expiry are skipped until they are resent'(t, fixture) {
     const { database, run } = fixture;
     await database.request('PUT', '/_security', {});
@@ -235,16 +366,16 @@ const SCENARIOS = {
     await fixture.logIn();
     // The same happens with the built-in replicator, here for a second local database.
     await run(`
-      window.builtin = app.openNotes('builtin');
+      window.builtin = app.openAccount('builtin').notes;
       window.deniedIds = [];
       const onDenied = ({ doc }) => deniedIds.push(doc.id);
-      notes.sync(app.url, { live: true, retry: true }).on('denied', onDenied);
-      builtin.sync(app.url, { live: true, retry: true, fastSync: false }).on('denied', onDenied);`);
+      notes.sync(account.url, { live: true, retry: true }).on('denied', onDenied);
+      builtin.sync(account.url, { live: true, retry: true, fastSync: false }).on('denied', onDenied);`);
     await fixture.saveAndWaitForUpload('before-expiry');
     await fixture.expireSession();
     await run(`await save('skipped'); await builtin.put({ _id: 'builtin-skipped' });`);
     await waitFor(t, () => run('return new Set(deniedIds).size === 2;'));
-    assert.deepEqual(await run('return app.logOut(notes);'), ['skipped']);
+    assert.deepEqual(await run('return app.logOut(account);'), ['skipped']);
 
     await fixture.logIn();
     await fixture.saveAndWaitForUpload('after-login');
@@ -253,10 +384,12 @@ const SCENARIOS = {
     assert.equal(await fixture.isOnServer('builtin-skipped'), false);
     assert.equal(await fixture.isOnServer('skipped'), false);
 
-    assert.deepEqual(await run('return app.resendDenied(notes);'), []);
+    assert.deepEqual(await run('return app.resendDenied(account);'), []);
     assert.equal(await fixture.isOnServer('skipped'), true);
-    await waitFor(t, () => run('return (await app.pendingUploads(notes, app.url)).length === 0;'));
-    assert.deepEqual(await run('return app.resendDenied(notes);'), []);
+    await waitFor(t, () =>
+      run('return (await app.pendingUploads(notes, account.url)).length === 0;'),
+    );
+    assert.deepEqual(await run('return app.resendDenied(account);'), []);
   },
 
   async 'an expired token is renewed once for all requests'(t, fixture) {
@@ -288,7 +421,7 @@ const SCENARIOS = {
   async 'a logout uploads edits, deletes the database and ends the session'(_t, fixture) {
     await fixture.logIn();
     await fixture.run(`await save('unsent');`);
-    assert.deepEqual(await fixture.run('return app.logOut(notes);'), []);
+    assert.deepEqual(await fixture.run('return app.logOut(account);'), []);
     assert.equal(await fixture.isOnServer('unsent'), true);
     assert.equal(await fixture.hasLocalDatabase(), false);
     assert.equal(await fixture.getSessionName(), null);
@@ -300,7 +433,7 @@ const SCENARIOS = {
     await fixture.logIn();
     await fixture.run(`await save('unsent');`);
     fixture.gateway.route = () => 'drop';
-    await assert.rejects(fixture.run('await app.logOut(notes);'));
+    await assert.rejects(fixture.run('await app.logOut(account);'));
     await fixture.run(`await notes.get('unsent');`);
   },
 
@@ -309,17 +442,17 @@ const SCENARIOS = {
     await fixture.logIn();
     await run(`await save('unsent');`);
     await fixture.expireSession();
-    assert.equal(await run('return app.logOut(notes).catch((error) => error.status);'), 401);
+    assert.equal(await run('return app.logOut(account).catch((error) => error.status);'), 401);
     await fixture.logIn();
-    assert.deepEqual(await run('return app.logOut(notes);'), []);
+    assert.deepEqual(await run('return app.logOut(account);'), []);
     assert.equal(await fixture.isOnServer('unsent'), true);
   },
 
   async 'a logout keeps the database and the session if a document is denied'(_t, fixture) {
     await fixture.database.rejectWrites(`doc._id === 'denied'`);
     await fixture.logIn();
-    await fixture.run(`await save('denied'); await notes.sync(app.url);`);
-    assert.deepEqual(await fixture.run('return app.logOut(notes);'), ['denied']);
+    await fixture.run(`await save('denied'); await notes.sync(account.url);`);
+    assert.deepEqual(await fixture.run('return app.logOut(account);'), ['denied']);
     await fixture.run(`await notes.get('denied');`);
     assert.equal(await fixture.getSessionName(), fixture.user.name);
   },
@@ -335,14 +468,16 @@ const SCENARIOS = {
     await fixture.logIn();
     const runInOtherTab = await fixture.openTab();
     await runInOtherTab(`
-      const sync = notes.sync(app.url, { live: true, retry: true });
-      app.logouts.onmessage = ({ data }) => { if (data === notes.name) sync.cancel(); };
+      const sync = notes.sync(account.url, { live: true, retry: true });
+      addEventListener('storage', () => sync.cancel());
       window.ended = sync.catch(() => {}).then(() => true);`);
-    await startCookieSync(fixture, []);
+    await run(
+      `window.ended = app.keepSyncing(account, { onStatus() {} }).then(() => 'cancelled');`,
+    );
     await fixture.saveAndWaitForUpload('note');
     await waitFor(t, () => runInOtherTab(`return notes.get('from-server').catch(() => false);`));
 
-    assert.deepEqual(await run('return app.logOut(notes);'), []);
+    assert.deepEqual(await run('return app.logOut(account);'), []);
     assert.equal(await run('return ended;'), 'cancelled');
     assert.equal(await runInOtherTab('return ended;'), true);
     await assert.rejects(run(`await save('too-late');`));
@@ -380,17 +515,17 @@ async function assertLateEditIsKept(t, fixture, runInWritingTab) {
   const { run } = fixture;
   await fixture.logIn();
   await runInWritingTab(`
-    await new Promise((onLocked) => app.write(notes, async () => {
+    await new Promise((onLocked) => app.write(account, async () => {
       await new Promise((resolve) => { window.finishWrite = resolve; onLocked(); });
       await notes.put({ _id: 'late' });
     }));`);
-  await run('window.logout = app.logOut(notes);');
+  await run('window.logout = app.logOut(account);');
   await waitFor(t, () =>
     run(`return (await navigator.locks.query()).pending.some(({ name }) => name === notes.name);`),
   );
   await runInWritingTab('finishWrite();');
   assert.deepEqual(await run('return logout;'), ['late']);
-  assert.deepEqual(await run('return app.logOut(notes);'), []);
+  assert.deepEqual(await run('return app.logOut(account);'), []);
   assert.equal(await fixture.isOnServer('late'), true);
 }
 
@@ -401,10 +536,19 @@ test('the account recipes', { skip }, async (suite) => {
   const chromium = await startChromium();
   suite.after(() => chromium.close());
   const server = await connectToRealServer(couchdb.url);
+
   const appDir = await buildAccountApp(suite);
-  for (const [name, scenario] of Object.entries(SCENARIOS)) {
+  for (const [name, scenario] of Object.entries(APP_SCENARIOS)) {
+    await suite.test(`the app ${name}`, TEST_OPTIONS, async (t) => {
+      await scenario(t, await setUpAccount(t, { server, chromium, appDir }));
+    });
+  }
+
+  const modulesDir = await buildAccountModules(suite);
+  for (const [name, scenario] of Object.entries(MODULE_SCENARIOS)) {
     await suite.test(name, TEST_OPTIONS, async (t) => {
-      await scenario(t, await setUp(t, { server, chromium, appDir }));
+      const fixture = await setUpAccount(t, { server, chromium, appDir: modulesDir });
+      await scenario(t, await openModules(t, fixture));
     });
   }
 });

@@ -1,5 +1,5 @@
 // Runs the code examples of the README and the docs in the environments that they are written for:
-// a new Vite project, Node, a page with script tags, and the TypeScript compiler in strict mode.
+// a new Vite project, Node, and the TypeScript compiler in strict mode.
 // The examples of docs/recipes.md are tested in recipes.test.mjs.
 
 import assert from 'node:assert/strict';
@@ -11,18 +11,10 @@ import { listFiles } from '../../scripts/lib/files.mjs';
 import { startChromium } from '../browser/support/browsers.mjs';
 import { Examples } from './support/examples.mjs';
 import { makeHtml, openIndexPage, openPage } from './support/pages.mjs';
-import {
-  assertPulled,
-  pullOnce,
-  SEEDED_DOC_COUNT,
-  SEEDED_LEAF_COUNT,
-  startSeededServer,
-} from './support/sync.mjs';
+import { SEEDED_DOC_COUNT, SEEDED_LEAF_COUNT, startSeededServer } from './support/sync.mjs';
 import {
   REPO_DIR,
-  copyDistFile,
   createTempProject,
-  readDependencyFile,
   resolveDependencyFile,
   runCommand,
 } from './support/temp-projects.mjs';
@@ -32,6 +24,7 @@ import { buildWithVite, startViteDevServer } from './support/vite.mjs';
 const PAGES_WITHOUT_EXAMPLES = [
   'docs/how-it-works.md',
   'docs/differences.md',
+  'docs/requests.md',
   'docs/troubleshooting.md',
   'docs/known-issues.md',
   'docs/benchmarks.md',
@@ -157,32 +150,6 @@ test('the README and API reference examples compile with strict TypeScript', asy
   await runCommand(process.execPath, [tsc, ...flags, 'main.ts', 'reference.ts'], projectDir);
 });
 
-test('the script tag example syncs without a bundler', async (t) => {
-  const couch = await startSeededServer(t);
-  const projectDir = await createTempProject(t, {
-    'pouchdb.min.js': await readDependencyFile('pouchdb/dist/pouchdb.min.js'),
-    'index.html': makeHtml(
-      usage.extract('<script src=', couch),
-      `<script>
-        sync.on('complete', async () => {
-          window.outcome = {
-            docCount: (await db.allDocs()).rows.length,
-            usesPlugin: Boolean(sync.fastSync),
-            globalType: typeof fastSync,
-          };
-        });
-      </script>`,
-    ),
-  });
-  await copyDistFile(projectDir, 'pouchdb-fast-sync.min.js');
-  const { outcome } = await openIndexPage(t, chromium, projectDir);
-  assert.deepEqual(outcome, {
-    docCount: SEEDED_DOC_COUNT,
-    usesPlugin: true,
-    globalType: 'function',
-  });
-});
-
 test('the verify() example uploads the last edit before it destroys the database', async (t) => {
   const couch = await startSeededServer(t);
   const output = await runInNode(
@@ -229,19 +196,6 @@ test('the status example shows "Up to date", and the pendingUploads() example wa
     confirmText: '1 notes are not uploaded yet. Log out anyway?',
     showedUpToDate: true,
   });
-});
-
-test('the /slim example loads the engine from a separate file', async (t) => {
-  const couch = await startSeededServer(t);
-  const projectDir = await createViteProject(
-    t,
-    `import PouchDB from 'pouchdb';
-    ${usage.extract('/slim')}
-    window.outcome = (${pullOnce})(PouchDB, '${couch.url}/notes');`,
-  );
-  await copyDistFile(projectDir, 'engine.wasm', 'public/assets');
-  const { outcome } = await openIndexPage(t, chromium, await buildWithVite(projectDir));
-  assertPulled(outcome);
 });
 
 test('the getDocs(), options and progress examples work in Node', async (t) => {

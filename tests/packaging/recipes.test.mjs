@@ -1,6 +1,6 @@
 // Runs the code examples of docs/recipes.md against the tarball and a fake CouchDB. Most examples
-// are complete files, and have their file name in a comment on the first line. The recipes
-// that need a real CouchDB are tested in account-recipes.test.mjs.
+// are complete files, and have their file name in a comment on the first line. Those of
+// docs/login.md are compiled here, and run against a real CouchDB in account-recipes.test.mjs.
 
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
@@ -8,10 +8,16 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { startChromium } from '../browser/support/browsers.mjs';
 import { startFakeCouchDB } from '../support/fake-couchdb/index.mjs';
-import { ACCOUNT_RECIPE_FILES } from './support/account-app.mjs';
+import { extractAccountFiles } from './support/account-app.mjs';
 import { Examples } from './support/examples.mjs';
 import { makeHtml, openIndexPage, openPage, serveDirectory } from './support/pages.mjs';
-import { SEEDED_DOC_COUNT, SEEDED_LEAF_COUNT, startSeededServer } from './support/sync.mjs';
+import {
+  assertPulled,
+  pullOnce,
+  SEEDED_DOC_COUNT,
+  SEEDED_LEAF_COUNT,
+  startSeededServer,
+} from './support/sync.mjs';
 import {
   copyDistFile,
   createTempProject,
@@ -22,7 +28,26 @@ import {
 } from './support/temp-projects.mjs';
 import { buildWithVite } from './support/vite.mjs';
 
+/** The options of Vite's `vanilla-ts` template, and the two strict ones that it leaves out. */
+const STRICT_COMPILER_OPTIONS = {
+  target: 'es2023',
+  module: 'esnext',
+  moduleResolution: 'bundler',
+  lib: ['es2023', 'dom', 'dom.iterable'],
+  types: ['vite/client'],
+  skipLibCheck: true,
+  verbatimModuleSyntax: true,
+  erasableSyntaxOnly: true,
+  noEmit: true,
+  strict: true,
+  noUnusedLocals: true,
+  noUnusedParameters: true,
+  noUncheckedIndexedAccess: true,
+  exactOptionalPropertyTypes: true,
+};
+
 const recipes = await Examples.load('docs/recipes.md');
+const login = await Examples.load('docs/login.md');
 
 /** @type {import('puppeteer-core').Browser} */
 let chromium;
@@ -38,7 +63,7 @@ after(() => chromium.close());
  * @param {string[]} fileNames
  */
 function extractFiles(couch, fileNames) {
-  // The leading space keeps `worker.js` from matching `service-worker.js`.
+  // The leading space selects the comment with the file's name, and not an import of it.
   return Object.fromEntries(fileNames.map((name) => [name, recipes.extract(` ${name}`, couch)]));
 }
 
@@ -73,13 +98,19 @@ async function buildAndRun(t, projectDir) {
   return outcome;
 }
 
+/** @param {string} projectDir */
+async function runVitest(projectDir) {
+  const vitest = await resolveDependencyFile('vitest/vitest.mjs');
+  await runCommand(process.execPath, [vitest, 'run', '--testTimeout=60000'], projectDir);
+}
+
 test('the Vite recipe syncs', async (t) => {
   const couch = await startSeededServer(t);
   const script = `
-    import { sync } from './notes.js';
+    import { sync } from './notes';
     window.outcome = sync().then(({ pull }) => pull.docs_written);`;
   const projectDir = await createTempProject(t, {
-    ...extractFiles(couch, ['notes.js', 'vite.config.js']),
+    ...extractFiles(couch, ['notes.ts', 'vite.config.js']),
     'index.html': makeHtml(moduleScript(script)),
   });
   assert.equal(await buildAndRun(t, projectDir), SEEDED_LEAF_COUNT);
@@ -90,28 +121,14 @@ test("the web worker recipe shows pulled documents in the page, and pushes the p
   const showsAllNotes = `document.title === '${SEEDED_DOC_COUNT + 1} notes'`;
   const isEditOnServer = `(await fetch('${couch.url}/notes/local-note')).ok`;
   const script = `
-    import { save } from './page.js';
+    import { save } from './page';
     save({ _id: 'local-note' });
     ${pollForOutcome(`${showsAllNotes} && ${isEditOnServer}`)}`;
   const projectDir = await createTempProject(t, {
-    ...extractFiles(couch, ['notes.js', 'vite.config.js', 'worker.js', 'page.js']),
+    ...extractFiles(couch, ['notes.ts', 'vite.config.js', 'worker.ts', 'page.ts']),
     'index.html': makeHtml(moduleScript(script)),
   });
   assert.equal(await buildAndRun(t, projectDir), true);
-});
-
-test('the list recipe renders the documents that a sync pulls', async (t) => {
-  const couch = await startSeededServer(t);
-  const isListComplete = `document.querySelectorAll('li').length === ${SEEDED_DOC_COUNT}`;
-  const secondItemText = `document.querySelector('li:nth-child(2)').textContent`;
-  const script = `
-    import './list.js';
-    ${pollForOutcome(`${isListComplete} && ${secondItemText}`)}`;
-  const projectDir = await createTempProject(t, {
-    ...extractFiles(couch, ['notes.js', 'vite.config.js', 'list.js']),
-    'index.html': makeHtml(moduleScript(script)),
-  });
-  assert.equal(await buildAndRun(t, projectDir), 'edited 0');
 });
 
 test('the login recipe works with the documented CORS settings, and detects an expired session', async (t) => {
@@ -130,27 +147,30 @@ test('the login recipe works with the documented CORS settings, and detects an e
     cors: { origins: [origin], methods: settings.methods, headers: settings.headers.split(', ') },
   });
   t.after(() => couch.stop());
-  const database = couch.db('notes');
+  const database = couch.db(`userdb-${Buffer.from('anna').toString('hex')}`);
   database.put({ _id: 'note' });
   database.setSecurity({ members: { names: ['anna'] } });
 
   const script = `
-    import { endSession, logIn, openNotes } from './account.js';
-    import { keepSyncing } from './cookie.js';
+    import { endSession, logIn, openAccount } from './src/account';
+    import { keepSyncing } from './src/sync';
     const loginError = await logIn('anna', 'wrong').catch(({ message }) => message);
     await logIn('anna', 'her password');
+    const account = openAccount('anna');
+    account.notes.changes({ live: true }).once('change', async () => {
+      await endSession();
+      account.notes.put({ _id: 'after-expiry' });
+    });
     window.outcome = new Promise((resolve) => {
-      const notes = openNotes('anna');
-      keepSyncing('anna', notes, {
-        askForPassword: () => new Promise(() => resolve({ loginError, sessionExpired: true })),
-        onStart: (sync) => sync.once('change', async () => {
-          await endSession();
-          notes.put({ _id: 'after-expiry' });
-        }),
+      keepSyncing(account, {
+        onStatus() {},
+        logInAgain: () => new Promise(() => resolve({ loginError, sessionExpired: true })),
       });
     });`;
   await writeFiles(projectDir, {
-    ...extractFiles(couch, ['account.js', 'cookie.js', 'vite.config.js']),
+    'src/account.ts': login.extract('// src/account.ts', couch),
+    'src/sync.ts': login.extract('// src/sync.ts'),
+    ...extractFiles(couch, ['vite.config.js']),
     'index.html': makeHtml(moduleScript(script)),
   });
   await buildWithVite(projectDir);
@@ -171,8 +191,8 @@ test('the reopen recipe reopens a closed database when the page becomes visible'
     };
   </script>`;
   const script = `
-    import './reopen.js';
-    import { notes, sync } from './notes.js';
+    import './reopen';
+    import { notes, sync } from './notes';
     const isOpen = () => notes.info().then(() => true, () => false);
     await sync();
     for (const connection of connections) connection.close();
@@ -180,7 +200,7 @@ test('the reopen recipe reopens a closed database when the page becomes visible'
     document.dispatchEvent(new Event('visibilitychange'));
     ${pollForOutcome('wasClosed && await isOpen()')}`;
   const projectDir = await createTempProject(t, {
-    ...extractFiles(couch, ['notes.js', 'vite.config.js', 'reopen.js']),
+    ...extractFiles(couch, ['notes.ts', 'vite.config.js', 'reopen.ts']),
     'index.html': makeHtml(trackConnections, moduleScript(script)),
   });
   assert.equal(await buildAndRun(t, projectDir), true);
@@ -206,7 +226,7 @@ test('the service worker recipe syncs when it receives a message', async (t) => 
 test('the encryption recipe stores no plaintext on the server, and decrypts on pull', async (t) => {
   const couch = await startSeededServer(t);
   const script = `
-    import { notes } from './notes.js';
+    import { notes } from './notes';
     import { openEncrypted } from './encrypted.js';
     const openRemote = () => openEncrypted('${couch.url}/diary', 'a password');
     window.outcome = (async () => {
@@ -220,7 +240,7 @@ test('the encryption recipe stores no plaintext on the server, and decrypts on p
       return { text, withoutEngine: push.fastSync.stats.withoutEngine };
     })();`;
   const projectDir = await createTempProject(t, {
-    ...extractFiles(couch, ['notes.js', 'vite.config.js', 'encrypted.js']),
+    ...extractFiles(couch, ['notes.ts', 'vite.config.js', 'encrypted.js']),
     'index.html': makeHtml(moduleScript(script)),
   });
   assert.deepEqual(await buildAndRun(t, projectDir), { text: 'a secret', withoutEngine: null });
@@ -230,7 +250,7 @@ test('the encryption recipe stores no plaintext on the server, and decrypts on p
 test('the SvelteKit recipe renders on the server without loading PouchDB there', async (t) => {
   const couch = await startSeededServer(t);
   const projectDir = await createTempProject(t, {
-    ...extractFiles(couch, ['notes.js', 'src/routes/+page.svelte']),
+    ...extractFiles(couch, ['notes.ts', 'src/routes/+page.svelte']),
     'src/app.html':
       '<!doctype html><html><head>%sveltekit.head%</head><body>%sveltekit.body%</body></html>',
     'vite.config.js': `
@@ -244,7 +264,7 @@ test('the SvelteKit recipe renders on the server without loading PouchDB there',
     'utf8',
   );
   assert.match(serverModule, /notes<\/h1>/);
-  assert.doesNotMatch(serverModule, /notes\.js|pouchdb/i);
+  assert.doesNotMatch(serverModule, /\/notes|pouchdb/i);
 });
 
 test('the Node recipe pulls the database', async (t) => {
@@ -254,41 +274,98 @@ test('the Node recipe pulls the database', async (t) => {
   assert.equal(output, `${SEEDED_LEAF_COUNT} notes\n`);
 });
 
-test('the recipe for denied documents pushes them again once the server allows it', async (t) => {
+test('the script tag recipe syncs without a bundler', async (t) => {
   const couch = await startSeededServer(t);
-  const database = couch.db('notes');
-  const validator = database.put({
-    _id: '_design/read-only',
-    validate_doc_update: "function () { throw { forbidden: 'read only' }; }",
-  });
-  // The example has two pushes, separated by a comment. Await both, and allow writes in between.
-  const example = recipes
-    .extract('const deniedIds')
-    .replaceAll('notes.replicate', 'await notes.replicate')
-    .replace(
-      '// Retry later.',
-      `await new PouchDB(url).remove('_design/read-only', '${validator.rev}');\n// Retry later.`,
-    );
   const projectDir = await createTempProject(t, {
-    'main.mjs': `
-      import PouchDB from 'pouchdb';
-      import fastSync from 'pouchdb-fast-sync';
-      PouchDB.plugin(fastSync);
-      const notes = new PouchDB('notes');
-      const url = '${couch.url}/notes';
-      await notes.put({ _id: 'local-note' });
-      ${example}
-      console.log([...deniedIds].join());
-      process.exit();`,
+    'pouchdb.min.js': await readDependencyFile('pouchdb/dist/pouchdb.min.js'),
+    'index.html': makeHtml(
+      recipes.extract('<script src=', couch),
+      `<script>
+        sync.on('complete', async () => {
+          window.outcome = {
+            docCount: (await db.allDocs()).rows.length,
+            usesPlugin: Boolean(sync.fastSync),
+            globalType: typeof fastSync,
+          };
+        });
+      </script>`,
+    ),
   });
-  assert.equal(await runCommand(process.execPath, ['main.mjs'], projectDir), 'local-note\n');
-  assert.ok(database.get('local-note'));
+  await copyDistFile(projectDir, 'pouchdb-fast-sync.min.js');
+  const { outcome } = await openIndexPage(t, chromium, projectDir);
+  assert.deepEqual(outcome, {
+    docCount: SEEDED_DOC_COUNT,
+    usesPlugin: true,
+    globalType: 'function',
+  });
 });
 
+test('the /slim recipe loads the engine from a separate file', async (t) => {
+  const couch = await startSeededServer(t);
+  const script = `
+    import PouchDB from 'pouchdb';
+    ${recipes.extract('/slim')}
+    window.outcome = (${pullOnce})(PouchDB, '${couch.url}/notes');`;
+  const projectDir = await createTempProject(t, {
+    ...extractFiles(couch, ['vite.config.js']),
+    'index.html': makeHtml(moduleScript(script)),
+  });
+  await copyDistFile(projectDir, 'engine.wasm', 'public/assets');
+  assertPulled(await buildAndRun(t, projectDir));
+});
+
+test('the Vitest recipe passes, also with a server', async (t) => {
+  const couch = await startSeededServer(t);
+  const files = extractFiles(couch, ['notes.ts', 'notes.test.ts', 'vite.config.js']);
+  const projectDir = await createTempProject(t, {
+    ...files,
+    'server.test.ts': files['notes.test.ts'].replace("'server'", `'${couch.url}/uploads'`),
+  });
+  await runVitest(projectDir);
+  assert.equal(couch.db('uploads').get('first').text, 'Hello');
+});
+
+test("in Vitest, an alias to PouchDB's Node build pulls attachments with the engine", async (t) => {
+  const couch = await startSeededServer(t);
+  const config = {
+    resolve: { alias: { 'pouchdb-browser': 'pouchdb' } },
+    test: { environment: 'jsdom' },
+  };
+  const projectDir = await createTempProject(t, {
+    ...extractFiles(couch, ['notes.ts']),
+    'vitest.config.js': `export default ${JSON.stringify(config)};`,
+    'pull.test.js': `
+      import PouchDB from 'pouchdb-browser';
+      import { test } from 'vitest';
+      import { url } from './notes';
+
+      test('pulls', async () => {
+        const outcome = await (${pullOnce})(PouchDB, url);
+        process.getBuiltinModule('fs').writeFileSync('outcome.json', JSON.stringify(outcome));
+      });`,
+  });
+  await runVitest(projectDir);
+  assertPulled(JSON.parse(await readFile(join(projectDir, 'outcome.json'), 'utf8')));
+});
+
+for (const compiler of ['typescript', 'typescript5']) {
+  test(`the TypeScript recipes compile in strict mode with the package ${compiler}`, async (t) => {
+    const couch = { url: 'https://couch.example.com' };
+    const projectDir = await createTempProject(t, {
+      ...extractFiles(couch, recipes.typeScriptFileNames),
+      ...(await extractAccountFiles(login)),
+      'tsconfig.json': JSON.stringify({ compilerOptions: STRICT_COMPILER_OPTIONS }),
+    });
+    const tsc = await resolveDependencyFile(`${compiler}/bin/tsc`);
+    await runCommand(process.execPath, [tsc, '-p', '.', '--pretty', 'false'], projectDir);
+  });
+}
+
 // This test must come last, because it checks which examples the others have used.
-test('every recipe is covered by a test, except those for Angular and React Native', () => {
-  const testedElsewhere = ACCOUNT_RECIPE_FILES.map((name) => `// ${name}`);
-  const untested = recipes.unused.filter((firstLine) => !testedElsewhere.includes(firstLine));
-  // docs/recipes.md says how these two were tested.
+test('every recipe is covered by a test, unless it says otherwise', () => {
+  // jest.test.mjs runs the recipe for Jest.
+  const untested = recipes.unused.filter((firstLine) => !firstLine.startsWith('// jest.'));
+  // These are for Angular, React Native and couch_peruser.
   assert.deepEqual(untested, ['"define": { "global": "globalThis" },', '// notes.native.js']);
+  assert.deepEqual(login.unused, ['; local.ini']);
 });

@@ -8,6 +8,7 @@ import { promisify } from 'node:util';
 import { CouchDBUnavailableError } from '../../scripts/lib/couchdb.mjs';
 import { installNginx } from '../../scripts/lib/nginx.mjs';
 import { root } from '../../scripts/lib/run.mjs';
+import { measureAppSizes } from '../../tools/bench/app-size.mjs';
 import { withClusterServer } from '../../tools/bench/cluster-server.mjs';
 import { generateDocs } from '../../tools/bench/docs.mjs';
 import { assertSameLeaves, measureScenario } from '../../tools/bench/measure.mjs';
@@ -164,6 +165,14 @@ describe('the results of the benchmark', () => {
     assert.throws(() => assertSameLeaves({}, { a: '1-x' }, 1), /differ/);
     assert.throws(() => assertSameLeaves({}, {}, 1), /found 0 of 1/);
   });
+});
+
+test('the published sizes are within 3% of those of the current build', async () => {
+  const { sizes } = readResults();
+  for (const [name, bytes] of Object.entries(await measureAppSizes())) {
+    const message = `${name} is ${bytes} bytes, but tools/bench/results.json has ${sizes[name]}`;
+    assert.ok(Math.abs(bytes / sizes[name] - 1) < 0.03, message);
+  }
 });
 
 test("only the plugin's variants of the app contain the plugin", () =>

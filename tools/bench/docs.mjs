@@ -146,8 +146,9 @@ function formatReadmeTable(allRows) {
 function formatSizes({ sizes }) {
   if (!sizes) return '';
   return (
-    `The plugin adds ${formatKilobytes(sizes.eager, 1)} to your app, and loads its engine, another ` +
-    `${formatKilobytes(sizes.lazy, 1)}, after the first documents (gzipped).`
+    `A minimal Vite app ships ${formatKilobytes(sizes.withoutPlugin)} of gzipped JavaScript with ` +
+    `PouchDB alone, and ${formatKilobytes(sizes.withPlugin)} with the plugin. The engine adds ` +
+    `${formatKilobytes(sizes.engine)}, and is loaded after the first documents.`
   );
 }
 

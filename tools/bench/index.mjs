@@ -2,8 +2,8 @@
 import { statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { CliError, runScript } from '../../scripts/lib/run.mjs';
-import { measureSizes } from '../../scripts/lib/sizes.mjs';
 import { ExitCode } from '../shared/cli-error.js';
+import { measureAppSizes } from './app-size.mjs';
 import { withClusterServer } from './cluster-server.mjs';
 import { writeDocs } from './docs.mjs';
 import { measureScenario } from './measure.mjs';
@@ -63,7 +63,7 @@ async function measureAll(server, { scenarios, runs, size, write }, signal) {
   }
 
   // The sizes are published in the README, which shows no figures of the reports.
-  const sizes = scenarios.every(isReport) ? undefined : measureSizes();
+  const sizes = scenarios.every(isReport) ? undefined : await measureAppSizes();
   /** @type {import('./results.mjs').Results} */
   const results = { sizes, scenarios: {} };
   const failedIds = [];

@@ -39,7 +39,7 @@ const RESULTS_FILE = join(root, 'tools', 'bench', 'results.json');
 
 /**
  * @typedef {object} Results
- * @property {{ eager: number, lazy: number }} [sizes] - Of the plugin, in gzipped bytes.
+ * @property {import('./app-size.mjs').AppSizes} [sizes]
  * @property {Record<string, ScenarioResult>} scenarios - By ID.
  */
 

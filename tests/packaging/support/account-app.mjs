@@ -1,5 +1,5 @@
-// An app made of the account recipes in docs/recipes.md, and a gateway that serves it from the same
-// origin as a real CouchDB. The server therefore needs no CORS or cookie settings.
+// The app of docs/login.md, and a gateway that serves it from the same origin as a real CouchDB. The
+// server therefore needs no settings for CORS, cookies or couch_peruser.
 
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
@@ -12,38 +12,51 @@ import { makeHtml } from './pages.mjs';
 import { createTempProject } from './temp-projects.mjs';
 import { buildWithVite } from './vite.mjs';
 
-/** The files of docs/recipes.md that make up the app. */
-export const ACCOUNT_RECIPE_FILES = [
-  'account.js',
-  'cookie.js',
-  'resend.js',
-  'token.js',
-  'logout.js',
-];
+/** The modules of docs/login.md that other code can import. */
+const MODULE_FILES = ['account', 'sync', 'logout', 'token', 'resend'].map(
+  (name) => `src/${name}.ts`,
+);
 
 /** The path under which the gateway forwards requests to CouchDB. */
 const SERVER_PATH = '/couch';
 
 /**
- * Builds a page whose `window.app` has all exports of the recipes, and returns its directory.
+ * Returns the files of docs/login.md by their paths, and the Vite configuration that they need.
+ *
+ * @param {Examples} login
+ */
+export async function extractAccountFiles(login) {
+  const recipes = await Examples.load('docs/recipes.md');
+  const files = [...MODULE_FILES, 'src/main.ts', 'index.html'].map((path) => [
+    path,
+    login
+      .extract(` ${path}`)
+      .replace("'https://couch.example.com'", `location.origin + '${SERVER_PATH}'`),
+  ]);
+  return { ...Object.fromEntries(files), 'vite.config.js': recipes.extract('// vite.config.js') };
+}
+
+/**
+ * Builds the app as it is documented, and returns its directory.
  *
  * @param {import('node:test').TestContext} t
  */
 export async function buildAccountApp(t) {
-  const recipes = await Examples.load('docs/recipes.md');
-  const files = Object.fromEntries(
-    [...ACCOUNT_RECIPE_FILES, 'vite.config.js'].map((name) => [
-      name,
-      recipes
-        .extract(`// ${name}`)
-        .replace("'https://couch.example.com'", `location.origin + '${SERVER_PATH}'`),
-    ]),
-  );
+  const files = await extractAccountFiles(await Examples.load('docs/login.md'));
+  return buildWithVite(await createTempProject(t, files));
+}
+
+/**
+ * Builds an empty page whose `window.app` has the exports of the modules, and returns its directory.
+ *
+ * @param {import('node:test').TestContext} t
+ */
+export async function buildAccountModules(t) {
   const projectDir = await createTempProject(t, {
-    ...files,
+    ...(await extractAccountFiles(await Examples.load('docs/login.md'))),
     'app.js': `
       export { pendingUploads } from 'pouchdb-fast-sync';
-      ${ACCOUNT_RECIPE_FILES.map((name) => `export * from './${name}';`).join('\n')}`,
+      ${MODULE_FILES.map((path) => `export * from './${path}';`).join('\n')}`,
     'index.html': makeHtml(
       `<script type="module">import * as app from './app.js'; window.app = app;</script>`,
     ),
@@ -65,11 +78,13 @@ export async function buildAccountApp(t) {
  *
  * @param {import('node:test').TestContext} t
  * @param {string} appDir
- * @param {string} databaseUrl - The database that the app sees as `notes`.
+ * @param {string} databaseUrl - The database that the app sees as that of the user.
+ * @param {string} userName
  * @returns {Promise<Gateway>}
  */
-export async function startGateway(t, appDir, databaseUrl) {
+export async function startGateway(t, appDir, databaseUrl, userName) {
   const database = new URL(databaseUrl);
+  const userDatabasePath = `/userdb-${Buffer.from(userName).toString('hex')}`;
   const send = database.protocol === 'https:' ? sendSecureRequest : sendRequest;
   /** @type {Gateway} */
   const gateway = { origin: '', requests: [], route: () => 'forward' };
@@ -103,7 +118,7 @@ export async function startGateway(t, appDir, databaseUrl) {
     }
     const upstream = send(database.origin, {
       method: request.method,
-      path: path.replace(/^\/notes/, database.pathname),
+      path: path.replace(userDatabasePath, database.pathname),
       headers: { ...request.headers, host: database.host },
     });
     upstream.on('error', () => response.destroy());
