@@ -42,7 +42,15 @@ const spreadOnlyArrays = {
 };
 
 export default defineConfig(
-  globalIgnores(['.tools', 'dist', 'pkg', 'target', 'tools/doctor/dist', 'www/dist']),
+  globalIgnores([
+    '.tools',
+    'dist',
+    'examples/*/dist',
+    'pkg',
+    'target',
+    'tools/doctor/dist',
+    'www/dist',
+  ]),
   js.configs.recommended,
   {
     rules: { 'no-unused-vars': ['error', UNUSED_VARIABLE_OPTIONS] },
@@ -111,6 +119,7 @@ export default defineConfig(
   {
     // These files contain code that runs in a browser page.
     files: [
+      'examples/*/renderer/**',
       'tests/browser/**',
       'tests/packaging/**',
       'tests/tools/www.test.mjs',

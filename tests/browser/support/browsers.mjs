@@ -45,10 +45,15 @@ const BROWSER_SPECS = {
  */
 const sharedBrowsers = new Map();
 
-/** Launches Chromium with a new profile. The caller must close it. */
-export function startChromium() {
+/**
+ * Launches Chromium. The caller must close it.
+ *
+ * @param {{ userDataDir?: string }} [options] - The profile to use. The default is a new one.
+ */
+export function startChromium({ userDataDir } = {}) {
   return launch({
     ...LAUNCH_OPTIONS,
+    userDataDir,
     executablePath: requireExecutable('chromium'),
     args: CHROMIUM_FLAGS,
     waitForInitialPage: false,

@@ -1,0 +1,134 @@
+// The local database of one account, and its sync. This file has all calls to PouchDB.
+import PouchDB from 'pouchdb-browser';
+import fastSync, { pendingUploads, verify } from 'pouchdb-fast-sync';
+
+PouchDB.plugin(fastSync);
+
+/**
+ * @typedef {{ url: string, name: string }} Account The URL of a database, and a user name.
+ * @typedef {{ _id: string, _rev: string, _attachments?: object, text: string, editedAt?: number }}
+ *   Note One leaf revision of a document.
+ */
+
+/**
+ * Returns the remote database, after checking that the user may read it. The password is sent with
+ * each request, and is only kept in memory. A session cookie would be cross-site on `file://`.
+ *
+ * @param {Account} account
+ * @param {string} password
+ */
+export async function connect({ url, name }, password) {
+  const remote = new PouchDB(url, { skip_setup: true, auth: { username: name, password } });
+  try {
+    await remote.allDocs({ limit: 0 });
+  } catch (error) {
+    throw new Error(`Could not log in: ${error.message}`, { cause: error });
+  }
+  return remote;
+}
+
+export class Notebook {
+  #db;
+  #remote;
+  #sync;
+
+  /** @param {Account} account */
+  constructor({ url, name }) {
+    // With a shared database, the next user would see these notes, and upload them.
+    // The URL must be encoded, because PouchDB takes any name with `://` for a remote database.
+    this.#db = new PouchDB(`notes ${encodeURIComponent(name)} ${encodeURIComponent(url)}`);
+  }
+
+  /** Identifies the account. */
+  get id() {
+    return this.#db.name;
+  }
+
+  /**
+   * Returns the notes, most recently edited first. A document with conflicts has one entry for each
+   * leaf, so that no edit is hidden.
+   *
+   * @returns {Promise<Note[]>}
+   */
+  async list() {
+    const { rows } = await this.#db.allDocs({ include_docs: true, conflicts: true });
+    const leaves = [];
+    for (const { doc } of rows) {
+      const { _conflicts = [], ...winner } = doc;
+      leaves.push(winner);
+      for (const rev of _conflicts) leaves.push(await this.#db.get(doc._id, { rev }));
+    }
+    return leaves
+      .filter(({ text }) => typeof text === 'string')
+      .sort((a, b) => (b.editedAt ?? 0) - (a.editedAt ?? 0));
+  }
+
+  /**
+   * Saves a note, and returns its new revision. If another device has changed the note since
+   * `_rev`, `force` stores both edits as a conflict, instead of rejecting this one.
+   *
+   * @returns {Promise<Note>}
+   */
+  async save(note) {
+    const { id, rev } = await this.#db.put({ ...note, editedAt: Date.now() }, { force: true });
+    return this.#db.get(id, { rev });
+  }
+
+  /** Deletes one leaf. Edits that the user has not seen yet are kept. */
+  async remove({ _id, _rev }) {
+    await this.#db.put({ _id, _rev, _deleted: true }, { force: true });
+  }
+
+  /** @returns {Promise<Blob>} */
+  getAttachment({ _id, _rev }, name) {
+    return this.#db.getAttachment(_id, name, { rev: _rev });
+  }
+
+  /** Returns a feed of the local and the downloaded changes, which the caller must cancel. */
+  watch() {
+    return this.#db.changes({ live: true, since: 'now', return_docs: false });
+  }
+
+  /**
+   * Syncs until `stopSync()` is called. Rejects if the sync cannot continue by itself, for example
+   * with status 401 after the password has changed.
+   */
+  async sync(remote, onStatus) {
+    this.stopSync();
+    this.#remote = remote;
+    this.#sync = this.#db.sync(remote, { live: true, retry: true });
+    this.#sync.on('status', onStatus);
+    await this.#sync;
+  }
+
+  stopSync() {
+    this.#sync?.removeAllListeners('status');
+    this.#sync?.cancel();
+  }
+
+  /** Uploads everything that the server lacks. Rejects unless the server then has every edit. */
+  async uploadAll() {
+    if (!this.#remote) throw new Error('Enter your password first.');
+    // The empty `doc_ids` skips downloads.
+    const options = { repair: true, pull: { doc_ids: [] } };
+    const { missingOnRemote } = await verify(this.#db, this.#remote, options);
+    await this.#throwIfAny(missingOnRemote);
+  }
+
+  /** Deletes the local database. Rejects instead if there was an edit since `uploadAll()`. */
+  async destroy() {
+    await this.#throwIfAny(await pendingUploads(this.#db, this.#remote));
+    await this.#db.destroy();
+  }
+
+  async #throwIfAny(unconfirmedIds) {
+    if (unconfirmedIds.length === 0) return;
+    const note = (await this.list()).find(({ _id }) => unconfirmedIds.includes(_id));
+    const example = note ? `, including “${titleOf(note)}”` : '';
+    throw new Error(`The server has not accepted ${countNotes(unconfirmedIds.length)}${example}.`);
+  }
+}
+
+export const titleOf = ({ text }) => text.trim().split('\n', 1)[0].slice(0, 80) || 'Empty note';
+
+export const countNotes = (count) => (count === 1 ? '1 note' : `${count} notes`);

@@ -1,0 +1,458 @@
+// Uses examples/electron-notes as a person would, against a real CouchDB. The steps are the same in
+// Chromium and in Electron; see support/electron-notes.mjs. Each step builds on the previous one.
+
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { startCouchDB } from '../../scripts/lib/couchdb.mjs';
+import { optionalTool } from '../compat/support/tools.mjs';
+import { waitFor } from '../support/record-events.mjs';
+import {
+  connectToRealServer,
+  createTestDatabase,
+  ServerDatabase,
+  uniqueName,
+} from '../support/server-database.mjs';
+import {
+  buildApp,
+  ELECTRON,
+  electronArgs,
+  quitApp,
+  startApp,
+  startProxy,
+} from './support/electron-notes.mjs';
+import { runCommand, writeFiles } from './support/temp-projects.mjs';
+
+/** @typedef {import('node:test').TestContext} TestContext */
+
+/** Ends a step whose condition never holds. */
+const STEP_TIMEOUT_MS = 90_000;
+
+/** A denied navigation has no event. An allowed one would reach the proxy within this time. */
+const NAVIGATION_WAIT_MS = 2000;
+
+const MARKUP = '<img src=x onerror=alert`1`>';
+
+/** A PNG image that is one pixel wide. */
+const PNG_BASE64 =
+  'iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mNk+M9QDwADhgGAWjR9awAAAABJRU5ErkJggg==';
+
+const SERVER_NOTES = [
+  { _id: 'plan', text: 'Plan' },
+  { _id: 'markup', text: MARKUP },
+  {
+    _id: 'trip',
+    text: 'Trip',
+    _attachments: {
+      'map.png': { content_type: 'image/png', data: PNG_BASE64 },
+      'page.html': { content_type: 'text/html', data: btoa(MARKUP) },
+    },
+  },
+];
+
+/** Operates the app's window. */
+class App {
+  /** @type {import('puppeteer-core').Page} */
+  page;
+
+  /** @type {string[]} Uncaught errors, and console errors such as violations of the CSP. */
+  errors = [];
+
+  /** @param {string} dir */
+  constructor(dir) {
+    this.dir = dir;
+  }
+
+  async start() {
+    this.page = await startApp(this.dir);
+    this.page.on('pageerror', (error) => this.errors.push(String(error)));
+    this.page.on('console', (message) => {
+      // The browser logs each failed request, such as a 404 for the first checkpoint.
+      const isFailedRequest =
+        message.text().startsWith('Failed to load resource') &&
+        message.location().url?.startsWith('http:');
+      if (message.type() === 'error' && !isFailedRequest) this.errors.push(message.text());
+    });
+  }
+
+  async quit() {
+    if (this.page) await quitApp(this.page);
+  }
+
+  /** @param {string} selector */
+  click(selector) {
+    return this.page.locator(selector).click();
+  }
+
+  /**
+   * Waits until an element is visible, and its text or value matches.
+   *
+   * @param {string} selector
+   * @param {RegExp} [pattern]
+   */
+  async see(selector, pattern = /(?:)/) {
+    const readText = `(() => {
+      const element = document.querySelector(${JSON.stringify(selector)});
+      return element?.checkVisibility() ? (element.value ?? element.innerText) : null;
+    })()`;
+    try {
+      await this.page.waitForFunction(`${readText}?.match(${pattern})`, { polling: 50 });
+    } catch (cause) {
+      const text = await this.page.evaluate('document.body.innerText');
+      throw new Error(`${selector} does not match ${pattern}. The page is:\n${text}`, { cause });
+    }
+  }
+
+  /**
+   * Fills in fields, and submits their form.
+   *
+   * @param {string} form
+   * @param {Record<string, string>} valuesById
+   */
+  async submit(form, valuesById) {
+    await this.see(`${form} button:enabled`);
+    for (const [id, value] of Object.entries(valuesById)) {
+      await this.page.$eval(`input#${id}`, (input) => input.select());
+      await this.page.focus(`#${id}`);
+      await this.page.keyboard.sendCharacter(value);
+    }
+    await this.click(`${form} button`);
+  }
+
+  /** @param {string} title */
+  async openNote(title) {
+    await this.click(`#list button::-p-text(${JSON.stringify(title)})`);
+    await this.page.waitForSelector(`[aria-current=true]::-p-text(${JSON.stringify(title)})`);
+  }
+
+  /** @param {string} text - Is added to the end of the open note. */
+  async append(text) {
+    await this.page.focus('#text');
+    await this.page.$eval('textarea', (area) => area.setSelectionRange(area.textLength, -1));
+    await this.page.keyboard.sendCharacter(text);
+  }
+
+  /**
+   * Like `append`, but holds back the editor's timer for saving. `window.saveNow()` fires it.
+   *
+   * @param {string} text
+   */
+  async appendWithoutSaving(text) {
+    await this.page.evaluate(`{
+      const { setTimeout } = window;
+      const hold = (callback) => { window.saveNow = callback; };
+      addEventListener('input', () => { window.setTimeout = hold; }, { capture: true, once: true });
+      addEventListener('input', () => { window.setTimeout = setTimeout; }, { once: true });
+    }`);
+    await this.append(text);
+  }
+
+  /** @param {string} text */
+  async createNote(text) {
+    await this.click('#new-note');
+    await this.see('#list', /Empty note/);
+    await this.see('#text', /^$/);
+    await this.append(text);
+  }
+
+  async countDatabases() {
+    return (await this.page.evaluate(() => indexedDB.databases())).length;
+  }
+
+  /** @param {RegExp} reason */
+  async assertLogoutIsRefused(reason) {
+    await this.click('#logout');
+    await this.see('#logout-problem', reason);
+    await this.click('#stay');
+    assert.equal(await this.countDatabases(), 1);
+  }
+}
+
+/**
+ * @param {TestContext} t
+ * @param {string} serverUrl
+ */
+async function setUp(t, serverUrl) {
+  const users = new ServerDatabase(`${serverUrl}/_users`);
+  await users.request('PUT', '').catch((error) => {
+    // 412 means that the database already exists.
+    if (error.status !== 412) throw error;
+  });
+  async function createUser() {
+    const user = { name: uniqueName(), password: randomUUID() };
+    const _id = `org.couchdb.user:${user.name}`;
+    await users.put({ _id, type: 'user', roles: [], ...user });
+    t.after(async () => users.remove(await users.get(_id)));
+    return user;
+  }
+  const user = await createUser();
+  const otherUser = await createUser();
+
+  const database = await createTestDatabase(t, await connectToRealServer(serverUrl), SERVER_NOTES);
+  await database.request('PUT', '/_security', { members: { names: [user.name, otherUser.name] } });
+  const proxy = await startProxy(t, database.url);
+
+  const getServerNotes = () => database.leaves({ attachments: true });
+  return {
+    app: new App(await buildApp(t)),
+    user,
+    otherUser,
+    database,
+    proxy,
+    getServerNotes,
+    isOnServer: async (text) => (await getServerNotes()).some((note) => note.text === text),
+    editOnServer: async (id, text) => database.put({ ...(await database.get(id)), text }),
+    async changePassword() {
+      user.password = randomUUID();
+      await users.put({ ...(await users.get(`org.couchdb.user:${user.name}`)), ...user });
+    },
+  };
+}
+
+/** @typedef {(t: TestContext, fixture: Awaited<ReturnType<typeof setUp>>) => Promise<void>} Step */
+
+/** @type {Record<string, Step>} */
+const STEPS = {
+  async 'the page has no access to Node, and cannot parse text as HTML'(_t, { app }) {
+    await app.start();
+    // Load the page again, now that its errors are recorded.
+    await app.page.reload();
+    await app.see('#login');
+    assert.deepEqual(app.errors, []);
+    assert.equal(await app.page.evaluate('typeof require + typeof process'), 'undefinedundefined');
+    await assert.rejects(app.page.evaluate(`document.body.innerHTML = '${MARKUP}'`), /TrustedHTML/);
+    await app.page.reload();
+    app.errors.length = 0;
+  },
+
+  async 'an unsafe URL and a wrong password are refused'(_t, { app, proxy, user }) {
+    await app.submit('#login', { ...user, url: 'http://couch.example.com/notes' });
+    await app.see('#error', /https/);
+    await app.submit('#login', { url: proxy.url.replace('//', '//name:secret@') });
+    await app.see('#error', /must not contain/);
+    await app.submit('#login', { url: proxy.url, password: 'wrong' });
+    await app.see('#error', /incorrect/);
+    assert.equal(await app.countDatabases(), 0);
+  },
+
+  async 'a login downloads the notes, and loads the engine'(t, { app, proxy, user }) {
+    await app.submit('#login', { ...user, url: proxy.url });
+    await app.see('#status', /^Up to date$/);
+    await app.see('#list', /Plan/);
+    await app.see('#list', new RegExp(MARKUP));
+
+    const session = await app.page.createCDPSession();
+    let hasEngine = false;
+    session.on('Debugger.scriptParsed', ({ scriptLanguage }) => {
+      hasEngine ||= scriptLanguage === 'WebAssembly';
+    });
+    await session.send('Debugger.enable');
+    await waitFor(t, () => hasEngine);
+    await session.detach();
+  },
+
+  async 'edits are synced in both directions'(t, { app, isOnServer, editOnServer }) {
+    await app.openNote('Plan');
+    await app.append(' A');
+    await waitFor(t, () => isOnServer('Plan A'));
+    await editOnServer('plan', 'Plan B');
+    await app.see('#text', /^Plan B$/);
+  },
+
+  async 'attachments are synced in both directions, and are not opened as pages'(t, fixture) {
+    const { app, getServerNotes } = fixture;
+    // The CSP forbids fetching a blob URL, so record what each one refers to.
+    await app.page.evaluate(`
+      window.blobsByUrl = new Map();
+      const { createObjectURL } = URL;
+      URL.createObjectURL = (blob) => {
+        const url = createObjectURL(blob);
+        blobsByUrl.set(url, blob);
+        return url;
+      };`);
+    await app.openNote('Trip');
+    await app.page.waitForFunction(
+      `document.querySelector('#attachments img')?.naturalWidth === 1`,
+    );
+    const download = await app.page.evaluate(`(async () => {
+      const blob = blobsByUrl.get(document.querySelector('[download="page.html"]').href);
+      return { type: blob.type, text: await blob.text() };
+    })()`);
+    assert.deepEqual(download, { type: 'application/octet-stream', text: MARKUP });
+
+    await writeFiles(app.dir, { 'page.html': 'another file with the same name' });
+    await (await app.page.$('input#files')).uploadFile(join(app.dir, 'page.html'));
+    await app.see('#attachments', /2-page\.html/);
+    const getFiles = async () =>
+      (await getServerNotes()).find(({ _id }) => _id === 'trip')._attachments;
+    await waitFor(t, async () => '2-page.html' in (await getFiles()));
+    const files = await getFiles();
+    assert.equal(atob(files['2-page.html'].data), 'another file with the same name');
+    assert.equal(atob(files['page.html'].data), MARKUP);
+  },
+
+  async 'a remote change during typing keeps both edits'(t, fixture) {
+    const { app, database, isOnServer } = fixture;
+    await app.appendWithoutSaving(' here');
+    await database.put({ _id: 'trip', _rev: (await database.get('trip'))._rev, text: 'Trip away' });
+    await app.see('#list', /Trip away/);
+    await app.see('#text', /^Trip here$/);
+    await app.page.evaluate('saveNow()');
+
+    await app.see('#conflict');
+    await app.see('#list', /Conflict: Trip here/);
+    await waitFor(t, () => isOnServer('Trip here'));
+    assert.ok(await isOnServer('Trip away'));
+  },
+
+  async 'deleting one version resolves the conflict'(t, { app, database, isOnServer }) {
+    await app.openNote('Trip away');
+    await app.click('#delete-note');
+    await app.click('#confirm-delete');
+    await app.see('#text', /^Trip here$/);
+    await waitFor(t, async () => !(await isOnServer('Trip away')));
+    const { text, _attachments } = await database.get('trip');
+    assert.equal(text, 'Trip here');
+    assert.deepEqual(Object.keys(_attachments).sort(), ['2-page.html', 'map.png', 'page.html']);
+  },
+
+  async 'the status line reports an outage, and its end'(_t, { app, proxy, isOnServer }) {
+    proxy.goOffline();
+    await app.createNote('Offline');
+    await app.see('#list', /Offline/);
+    await app.see('#status', /^Offline, 1 note not uploaded$/);
+    proxy.goOnline();
+    await app.see('#status', /^Up to date$/);
+    assert.ok(await isOnServer('Offline'));
+  },
+
+  async 'a logout is refused while offline'(_t, { app, proxy }) {
+    proxy.goOffline();
+    await app.appendWithoutSaving(' again');
+    await app.assertLogoutIsRefused(/upload failed/);
+  },
+
+  async 'the last keystrokes survive a restart, which needs no connection'(_t, { app, user }) {
+    await app.appendWithoutSaving(', then closed');
+    await app.quit();
+    await app.start();
+    await app.see('#list', /Offline again, then closed/);
+    await app.see('#list', /Plan B/);
+    await app.see('#status', /^Sync is off$/);
+    await app.assertLogoutIsRefused(/password/);
+    const storage = await app.page.evaluate(() => JSON.stringify(localStorage));
+    assert.ok(!storage.includes(user.password));
+  },
+
+  async 'another user gets a separate database'(_t, fixture) {
+    const { app, proxy, otherUser, isOnServer } = fixture;
+    await app.click('#logout');
+    await app.click('#keep-notes');
+    proxy.goOnline();
+    await app.submit('#login', { ...otherUser, url: proxy.url });
+    await app.see('#status', /^Up to date$/);
+    await app.see('#list', /^Offline$/m);
+    await app.click('#logout');
+    await app.see('#login');
+    assert.equal(await isOnServer('Offline again, then closed'), false);
+  },
+
+  async 'the kept notes are uploaded after the next login'(t, { app, proxy, user, isOnServer }) {
+    await app.submit('#login', { ...user, url: `${proxy.url}/` });
+    await waitFor(t, () => isOnServer('Offline again, then closed'));
+  },
+
+  async 'the sync asks for a changed password, and continues'(t, fixture) {
+    const { app, user, isOnServer } = fixture;
+    await app.see('#status', /^Up to date$/);
+    await fixture.changePassword();
+    await app.createNote('New password');
+    await app.see('#status', /^Sync failed/);
+    await app.submit('#resume', { 'resume-password': user.password });
+    await waitFor(t, () => isOnServer('New password'));
+  },
+
+  async 'a logout is refused while the server denies a note'(_t, { app, database }) {
+    await database.rejectWrites(`doc.text === 'Denied'`);
+    await app.createNote('Denied');
+    await app.see('#list', /Denied/);
+    await app.see('#status', /^Up to date, 1 note not uploaded$/);
+    await app.assertLogoutIsRefused(/not accepted 1 note, including “Denied”/);
+  },
+
+  async 'a logout uploads the last keystrokes, and deletes the data'(_t, fixture) {
+    const { app, proxy, user, isOnServer } = fixture;
+    await app.appendWithoutSaving(' no more');
+    await app.click('#logout');
+    await app.see('#login');
+    assert.ok(await isOnServer('Denied no more'));
+    assert.equal(await app.countDatabases(), 0);
+    const storage = await app.page.evaluate(() => JSON.stringify(localStorage));
+    assert.ok(!storage.includes(user.name), storage);
+    assert.doesNotMatch(await app.page.content(), /Denied|Plan B/);
+    assert.ok(!proxy.requestedPaths.join().includes(user.password));
+  },
+
+  async 'undo and redo bring back neither a note nor a password'(_t, { app }) {
+    const values = await app.page.evaluate(() => {
+      const fields = [...document.querySelectorAll('input'), document.querySelector('textarea')];
+      const commands = [...Array(50).fill('undo'), ...Array(50).fill('redo')];
+      return commands.flatMap((command) => {
+        document.execCommand(command);
+        return fields.map(({ value }) => value);
+      });
+    });
+    assert.equal(values.join(''), '');
+  },
+};
+
+/** @type {Record<string, Step>} These steps test main.js, which Chromium does not run. */
+const MAIN_PROCESS_STEPS = {
+  async 'the renderer runs in the sandbox'(t, { app }) {
+    if (process.platform !== 'linux') return t.skip('This reads /proc.');
+    const session = await app.page.browser().target().createCDPSession();
+    const { processInfo } = await session.send('SystemInfo.getProcessInfo');
+    const renderers = processInfo.filter(({ type }) => type === 'renderer');
+    assert.notEqual(renderers.length, 0);
+    for (const { id } of renderers) {
+      assert.match(await readFile(`/proc/${id}/status`, 'utf8'), /^Seccomp:\s+2$/m);
+    }
+  },
+
+  async 'a second instance exits'(_t, { app }) {
+    await runCommand(ELECTRON, electronArgs(app.dir), app.dir);
+    await app.see('#login');
+  },
+
+  async 'new windows and navigations are denied'(_t, { app, proxy }) {
+    const url = `${proxy.url}/elsewhere`;
+    assert.equal(await app.page.evaluate(`window.open('${url}') === null`), true);
+    await app.page.evaluate(`location.href = '${url}'`);
+    await sleep(NAVIGATION_WAIT_MS);
+    assert.ok(!proxy.requestedPaths.join().includes('elsewhere'));
+    assert.match(app.page.url(), /^file:/);
+  },
+};
+
+const { tool: couchdb, skip } = await optionalTool(startCouchDB());
+
+test(`the Electron example, in ${ELECTRON ? 'Electron' : 'Chromium'}`, { skip }, async (suite) => {
+  const fixture = await setUp(suite, couchdb.url);
+  suite.after(() => couchdb.stop());
+  try {
+    for (const [name, step] of Object.entries({ ...STEPS, ...(ELECTRON && MAIN_PROCESS_STEPS) })) {
+      let hasPassed = false;
+      await suite.test(name, { timeout: STEP_TIMEOUT_MS }, async (t) => {
+        await step(t, fixture);
+        assert.deepEqual(fixture.app.errors, []);
+        hasPassed = true;
+      });
+      if (!hasPassed) break;
+    }
+  } finally {
+    await fixture.app.quit();
+  }
+});
