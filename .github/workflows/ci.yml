@@ -1,4 +1,4 @@
-# Runs .ci/run for every pull request and every push to main.
+# Runs .ci/run and the Electron example for every pull request and every push to main.
 name: CI
 
 on:
@@ -40,3 +40,43 @@ jobs:
       - run: curl -sSf https://sh.rustup.rs | sh -s -- -y --profile minimal
       - run: echo "$HOME/.cargo/bin" >> "$GITHUB_PATH"
       - run: .ci/run
+
+  # .ci/run tests the example's renderer in Chromium. This job runs the same steps in Electron.
+  electron:
+    # There is no container, because Electron's sandbox does not run as root.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        # The oldest and the newest supported version; see the example's README.
+        electron: [29, 45]
+    services:
+      couchdb:
+        image: couchdb:3.5
+        ports: ['5984:5984']
+        env:
+          COUCHDB_USER: admin
+          COUCHDB_PASSWORD: secret
+        options: >-
+          --health-cmd "curl --fail --silent http://127.0.0.1:5984/_up"
+          --health-interval 2s
+          --health-retries 30
+    env:
+      COUCH_URL: http://admin:secret@127.0.0.1:5984
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
+      - run: npm run build
+      - name: Install Electron
+        working-directory: examples/electron-notes
+        run: |
+          npm install --save-dev --ignore-scripts electron@${{ matrix.electron }}
+          node node_modules/electron/install.js
+      - name: Allow the user namespaces that the sandbox needs
+        run: sudo sysctl --write kernel.apparmor_restrict_unprivileged_userns=0
+      - run: xvfb-run --auto-servernum node --test tests/packaging/electron-notes.test.mjs
+        env:
+          ELECTRON: ${{ github.workspace }}/examples/electron-notes/node_modules/electron/dist/electron
