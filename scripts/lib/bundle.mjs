@@ -2,6 +2,9 @@
 //
 // Each entry point is one file. The main one loads the engine from a second file, when the first
 // download starts.
+//
+// A source map is five times as large as its script, so only the main ES module has one. The other
+// modules are not minified instead, which keeps their stack traces readable.
 import { readFileSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { build } from 'esbuild';
@@ -34,8 +37,6 @@ const COMMON_OPTIONS = {
   absWorkingDir: root,
   outdir: DIST_DIR,
   bundle: true,
-  minify: true,
-  sourcemap: true,
   write: false,
   // Older browsers also lack the WebAssembly features that the engine uses.
   target: 'es2022',
@@ -47,6 +48,9 @@ const COMMON_OPTIONS = {
   // With this platform, an import of one of Node's built-in modules fails the build.
   platform: 'neutral',
 };
+
+/** @satisfies {import('esbuild').BuildOptions} */
+const MAIN_ES_MODULE_OPTIONS = { format: 'esm', minify: true, sourcemap: true };
 
 /** @satisfies {import('esbuild').BuildOptions} */
 const COMMONJS_OPTIONS = {
@@ -74,7 +78,7 @@ globalThis.PouchDB?.plugin(fastSync);
 
 /** Writes dist/, and deletes the files in it that are left from earlier builds. */
 export async function bundle() {
-  const esModules = await buildMain({ format: 'esm' });
+  const esModules = await buildMain(MAIN_ES_MODULE_OPTIONS);
   const commonJsModules = await buildMain(COMMONJS_OPTIONS, EXPORT_PLUGIN_FOOTER);
   const files = [
     ...(await minifyWithTerser(esModules.outputFiles)),
@@ -96,7 +100,7 @@ export async function bundle() {
  * Builds the main entry point, and the engine that it loads lazily. The engine's file name contains
  * a hash, so that an HTTP cache cannot combine files of different versions.
  *
- * @param {typeof COMMONJS_OPTIONS | { format: 'esm' }} formatOptions
+ * @param {typeof COMMONJS_OPTIONS | typeof MAIN_ES_MODULE_OPTIONS} formatOptions
  * @param {typeof EXPORT_PLUGIN_FOOTER} [footer] Code to append to the entry point.
  */
 async function buildMain(formatOptions, footer = { js: '' }) {
@@ -165,7 +169,7 @@ export async function loadEngine() { throw new Error('there is no WebAssembly');
     ...COMMON_OPTIONS,
     entryPoints: { 'react-native': ENTRY_FILE },
     format: 'esm',
-    // Metro minifies release builds itself. esbuild may name a function `of`, and Hermes cannot
+    // This build must never be minified: esbuild may name a function `of`, and Hermes cannot
     // parse the `yield of()` that Babel makes of `await of()`.
     minify: false,
     plugins: [replaceModule(ENGINE_LOADER_PATTERN, stub)],
@@ -185,7 +189,7 @@ async function buildStandalone() {
     entryNames: 'pouchdb-fast-sync.min',
     format: 'iife',
     platform: 'browser',
-    plugins: [omitEngineBytesFromSourceMap()],
+    minify: true,
   });
   return outputFiles;
 }
