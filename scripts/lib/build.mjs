@@ -13,12 +13,14 @@ import { ensureBuildTools } from './setup.mjs';
  *
  * @param {object} [options]
  * @param {boolean} [options.dev] Skip wasm-opt, which saves time but gives a larger module.
+ * @returns The npm packages whose code is in dist/.
  */
 export async function build({ dev = false } = {}) {
   await ensureBuildTools();
   await buildEngine({ dev });
   // Imported dynamically because it needs esbuild, which may have just been installed.
   const { bundle } = await import('./bundle.mjs');
-  await bundle();
+  const bundledPackages = await bundle();
   assertNoLocalPaths(listFiles([join(root, 'dist')]));
+  return { bundledPackages };
 }

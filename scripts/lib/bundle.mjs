@@ -12,7 +12,7 @@ import { minify } from 'terser';
 import { getDeclarations } from './declarations.mjs';
 import { listFiles, writeFileIfChanged } from './files.mjs';
 import { root } from './run.mjs';
-import { createThirdPartyNotices } from './third-party-notices.mjs';
+import { createThirdPartyNotices, listBundledPackages } from './third-party-notices.mjs';
 
 /**
  * @typedef {object} OutputFile
@@ -76,10 +76,20 @@ globalThis.fastSync = Object.assign(fastSync, namedExports);
 globalThis.PouchDB?.plugin(fastSync);
 `;
 
-/** Writes dist/, and deletes the files in it that are left from earlier builds. */
+/** Apps copy the bundle for script tags without the rest of the package. */
+const STANDALONE_BANNER = {
+  js: '/*! pouchdb-fast-sync | Apache-2.0 | Includes third-party code: see dist/THIRD_PARTY_NOTICES.txt in the npm package pouchdb-fast-sync. */',
+};
+
+/**
+ * Writes dist/, and deletes the files in it that are left from earlier builds.
+ *
+ * @returns The npm packages whose code is in dist/.
+ */
 export async function bundle() {
   const esModules = await buildMain(MAIN_ES_MODULE_OPTIONS);
   const commonJsModules = await buildMain(COMMONJS_OPTIONS, EXPORT_PLUGIN_FOOTER);
+  const bundledPackages = listBundledPackages(esModules.metafiles);
   const files = [
     ...(await minifyWithTerser(esModules.outputFiles)),
     ...commonJsModules.outputFiles,
@@ -89,11 +99,12 @@ export async function bundle() {
     ...toOutputFiles({
       ...(await getDeclarations()),
       'engine.wasm': readFileSync(join(root, 'pkg', 'engine.wasm')),
-      'THIRD_PARTY_NOTICES.txt': createThirdPartyNotices(esModules.metafile),
+      'THIRD_PARTY_NOTICES.txt': createThirdPartyNotices(bundledPackages),
     }),
   ];
   for (const { path, contents } of files) writeFileIfChanged(path, contents);
   deleteStaleFiles(files);
+  return bundledPackages;
 }
 
 /**
@@ -109,6 +120,7 @@ async function buildMain(formatOptions, footer = { js: '' }) {
     ...options,
     entryPoints: [ENGINE_ENTRY_FILE],
     entryNames: 'engine-[hash]',
+    metafile: true,
     plugins: [omitEngineBytesFromSourceMap()],
   });
   const [engineFile] = engine.outputFiles.filter(({ path }) => !path.endsWith('.map'));
@@ -119,7 +131,10 @@ async function buildMain(formatOptions, footer = { js: '' }) {
     metafile: true,
     plugins: [importEngineFrom(`./${basename(engineFile.path)}`)],
   });
-  return { outputFiles: [...outputFiles, ...engine.outputFiles], metafile };
+  return {
+    outputFiles: [...outputFiles, ...engine.outputFiles],
+    metafiles: [metafile, engine.metafile],
+  };
 }
 
 /**
@@ -190,6 +205,7 @@ async function buildStandalone() {
     format: 'iife',
     platform: 'browser',
     minify: true,
+    banner: STANDALONE_BANNER,
   });
   return outputFiles;
 }
