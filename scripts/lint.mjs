@@ -35,6 +35,7 @@ const CHECKS = [
   [join(BIN_DIR, 'tsc'), ['-p', 'tsconfig.scripts.json']],
   [join(BIN_DIR, 'tsc'), ['-p', 'tsconfig.tests.json']],
   ['node', ['scripts/docs.mjs', '--check']],
+  ['node', ['scripts/api-report.mjs', '--check']],
 ];
 
 await runScript(async () => {
