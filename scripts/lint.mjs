@@ -1,10 +1,16 @@
 // Runs all static checks. It continues after a failure, so that one run reports every problem.
 //
 // Usage: npm run lint
-import { basename, join } from 'node:path';
+import { join } from 'node:path';
 import { build } from './lib/build.mjs';
-import { CliError, printBold, runInForeground, runScript } from './lib/run.mjs';
+import { runChecks } from './lib/checks.mjs';
+import { installCondaPackage, ToolUnavailableError } from './lib/conda.mjs';
+import { printBold, runScript } from './lib/run.mjs';
 import { ensureRustLinters } from './lib/setup.mjs';
+
+/** @typedef {import('./lib/checks.mjs').Check} Check */
+
+const ACTIONLINT_VERSION = '1.7.12';
 
 const BIN_DIR = join('node_modules', '.bin');
 
@@ -14,7 +20,7 @@ const DENY_WARNINGS_ARGS = ['--', '-D', 'warnings'];
 
 const DENY_DOC_WARNINGS_ENV = { RUSTDOCFLAGS: '-D warnings' };
 
-/** @type {[command: string, args: string[], env?: Record<string, string>][]} */
+/** @type {Check[]} */
 const CHECKS = [
   ['cargo', ['fmt', '--check']],
   ['cargo', ['fmt', '--check', '--manifest-path', 'scripts/bindgen/Cargo.toml']],
@@ -42,16 +48,22 @@ await runScript(async () => {
   // The type checks need the generated files in pkg/ and dist/.
   await build();
   await ensureRustLinters();
-
-  const failedChecks = [];
-  for (const [command, args, env] of CHECKS) {
-    const commandLine = [basename(command), ...args].join(' ');
-    printBold(`\n== ${commandLine}`);
-    const exitCode = await runInForeground(command, args, env);
-    if (exitCode !== 0) failedChecks.push(commandLine);
-  }
-  if (failedChecks.length > 0) {
-    throw new CliError(`These checks failed:\n  ${failedChecks.join('\n  ')}`);
-  }
-  printBold('\nAll checks passed.');
+  const workflowChecks = await setUpWorkflowChecks();
+  await runChecks([...CHECKS, ...workflowChecks]);
 });
+
+/**
+ * Installs actionlint. If that is not possible, the workflows are skipped, unless `CI` is set.
+ *
+ * @returns {Promise<Check[]>}
+ */
+async function setUpWorkflowChecks() {
+  try {
+    const installDir = await installCondaPackage('actionlint', ACTIONLINT_VERSION);
+    return [[join(installDir, 'bin', 'actionlint'), []]];
+  } catch (error) {
+    if (!(error instanceof ToolUnavailableError) || process.env.CI) throw error;
+    printBold(`The GitHub workflows are not checked. ${error.message}`);
+    return [];
+  }
+}
