@@ -5,6 +5,8 @@ on:
   pull_request:
   push:
     branches: [main]
+  # publish.yml runs it before a release.
+  workflow_call:
 
 permissions:
   contents: read
