@@ -13,7 +13,7 @@ import { describeLatency } from './format.js';
  * @typedef {object} Source
  * @property {Record<Variant, string>} urls - Its URL for each variant.
  * @property {import('./database-check.js').Auth} [auth]
- * @property {number} totalDocs
+ * @property {number} totalDocs - Including deleted documents.
  * @property {() => Promise<boolean>} hasChanged - Whether it was modified since it was checked.
  * @property {() => Promise<Record<Variant, number>>} [fetchPreflightCounts] - Available only for
  *   the sample database.
@@ -109,7 +109,7 @@ function moveCredentialsOutOfUrl() {
  * @returns {Promise<Source>}
  */
 async function prepareSampleSource(signal) {
-  const { leafCount, urls, urlsWithAttachments } = embeddedConfig;
+  const { noteCount, urls, urlsWithAttachments } = embeddedConfig;
   const body = JSON.stringify({ rttMs: Number(byId('rtt').value) });
   const response = await fetch('latency', { method: 'PUT', body, signal }).catch(() => undefined);
   signal.throwIfAborted();
@@ -118,7 +118,7 @@ async function prepareSampleSource(signal) {
   }
   return {
     urls: byId('attachments').checked ? urlsWithAttachments : urls,
-    totalDocs: leafCount,
+    totalDocs: noteCount,
     hasChanged: async () => false,
     fetchPreflightCounts: async () => (await fetch('preflights')).json(),
   };

@@ -116,8 +116,6 @@ export class ProgressView {
    */
   onProgress(variant, { docs, ms, receivedBytes }) {
     const state = this.#states[variant];
-    // Counts come from both `change` and `progress` events, and one can lag behind the other.
-    if (docs < getDocsWritten(state)) return;
     state.points.push({ ms, docs });
     const counters = formatCounters(docs, state.requests.length, receivedBytes);
     this.#updateRow(variant, { counters });
@@ -211,7 +209,7 @@ export class ProgressView {
   }
 
   /**
-   * Returns at most 0.99: the server's total excludes conflicts, so more revisions may follow.
+   * Returns at most 0.99: the sync is still running, and the database may have grown.
    *
    * @param {Variant} variant
    */

@@ -4,7 +4,7 @@ import { formatDifference } from '../tools/shared/snapshot.js';
 import { VARIANT_NAMES } from '../tools/shared/variants.js';
 import { byId, createElement, setTableRows } from './dom.js';
 import { formatSize, formatTime } from './format.js';
-import { RECENT_DOC_COUNT } from './recent-docs.js';
+import { RECENT_DOC_COUNT } from './readable-docs.js';
 
 const MAX_LISTED_DIFFERENCES = 10;
 
@@ -120,13 +120,16 @@ function createTableRows({ results, verification, preflightCounts }) {
   }
 
   addRow('Time', ({ ms }) => formatTime(ms));
-  addRow(`Time to ${RECENT_DOC_COUNT} recent documents`, ({ recentDocsMs }) =>
+  const recentDocCount = Math.min(RECENT_DOC_COUNT, results.plugin.docs);
+  addRow(`Time to ${pluralize(recentDocCount, 'recent document')}`, ({ recentDocsMs }) =>
     recentDocsMs === null ? 'missing' : formatTime(recentDocsMs),
   );
   addRow('Documents', ({ docs }) => formatCount(docs));
   addRow('Documents per second', ({ docs, ms }) => formatCount((docs / ms) * 1000));
   addRow('Requests', ({ requests }) => formatCount(requests));
-  if (preflightCounts) addRow('Preflights', (_, variant) => formatCount(preflightCounts[variant]));
+  if (preflightCounts) {
+    addRow('Additional CORS preflights', (_, variant) => formatCount(preflightCounts[variant]));
+  }
   addRow('Received', ({ receivedBytes }) => formatSize(receivedBytes));
   if (results.builtin.writeFailures || results.plugin.writeFailures) {
     addRow('Failed writes', ({ writeFailures }) => formatCount(writeFailures));
@@ -140,5 +143,5 @@ function formatVerification(verification) {
   if (!verification) return 'not compared';
   const { differences, documents, leaves } = verification;
   if (differences.length > 0) return `No: ${pluralize(differences.length, 'difference')}`;
-  return `Yes, equal: ${pluralize(documents, 'document')}, ${pluralize(leaves, 'leaf revision')}`;
+  return `Yes, equal: ${pluralize(documents, 'document')} with ${pluralize(leaves, 'leaf revision')}`;
 }

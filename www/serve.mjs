@@ -48,7 +48,6 @@ const CONTENT_TYPES = {
  *
  * @typedef {object} EmbeddedConfig
  * @property {number} noteCount
- * @property {number} leafCount
  * @property {number} attachmentCount
  * @property {number} rttMs
  * @property {number} maxRttMs
@@ -83,7 +82,6 @@ export async function serveDemo({ maxNotes, rttMs = DEFAULT_RTT_MS, port, log } 
     /** @type {EmbeddedConfig} */
     const config = {
       noteCount: counts.notes,
-      leafCount: leaves.length,
       attachmentCount: counts.attachments,
       rttMs,
       maxRttMs: MAX_RTT_MS,

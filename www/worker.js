@@ -1,14 +1,18 @@
 // The Web Worker that runs one variant. It replicates into an empty IndexedDB database and reports
 // its progress to the page. comparison.js calls its methods.
-import { createFailingFetch, measurePullWithRetry } from '../tools/demo/fault-injection.mjs';
+import {
+  countDocuments,
+  createFailingFetch,
+  measurePullWithRetry,
+} from '../tools/demo/fault-injection.mjs';
 import { measurePull } from '../tools/shared/measure.js';
 import { handleRequest } from '../tools/shared/rpc.js';
 import { takeSnapshot } from '../tools/shared/snapshot.js';
 import { VARIANTS } from '../tools/shared/variants.js';
-import { RECENT_DOC_COUNT, RecentDocsTracker } from './recent-docs.js';
+import { ReadableDocsTracker, RECENT_DOC_COUNT } from './readable-docs.js';
 import { TrafficMeter } from './traffic-meter.js';
 
-/** Minimum interval between progress events, in ms. */
+/** Minimum interval between the progress events of a snapshot, in ms. */
 const PROGRESS_INTERVAL_MS = 50;
 
 /** How long to wait for the Resource Timing API, which lists a request shortly after it, in ms. */
@@ -31,7 +35,7 @@ const EMPTY_WASM_MODULE = Uint8Array.of(0, 0x61, 0x73, 0x6d, 1, 0, 0, 0);
 /**
  * @typedef {object} PullResult
  * @property {number} ms
- * @property {number} docs
+ * @property {number} docs - Documents written, including deleted ones.
  * @property {number} writeFailures
  * @property {number} requests
  * @property {number} receivedBytes
@@ -77,23 +81,19 @@ const methods = {
     });
     const emitProgress = (/** @type {number} */ docs, /** @type {number} */ ms) =>
       emit({ progress: { docs, ms, receivedBytes: meter.receivedBytes } });
-    const recentDocs = new RecentDocsTracker();
+    const readableDocs = new ReadableDocsTracker();
     const measure = injectFailure ? measurePullWithRetry : measurePull;
 
     meter.start(url);
-    const { ms, docsWritten, writeFailures, stats } = await measure(variant, local, source, {
+    const { ms, writeFailures, stats } = await measure(variant, local, source, {
       options: injectFailure ? {} : { fastSync: { first: { limit: RECENT_DOC_COUNT } } },
-      observe(replication, elapsedMs) {
-        const onProgress = throttle(({ docs_written }) => emitProgress(docs_written, elapsedMs()));
-        replication.on('change', onProgress).on('progress', onProgress);
-        recentDocs.observe(replication, elapsedMs);
-      },
+      observe: (replication, elapsedMs) =>
+        readableDocs.observe(replication, elapsedMs, emitProgress),
     });
     await new Promise((resolve) => setTimeout(resolve, RESOURCE_TIMING_DELAY_MS));
     meter.stop();
 
-    // PouchDB's `docs_written` excludes the documents that the `first` option fetched.
-    const docs = stats && !injectFailure ? stats.docsWritten : docsWritten;
+    const docs = injectFailure ? await countDocuments(local) : readableDocs.count;
     emitProgress(docs, ms);
     return {
       ms,
@@ -101,7 +101,7 @@ const methods = {
       writeFailures,
       requests: meter.requestCount,
       receivedBytes: meter.receivedBytes,
-      recentDocsMs: await recentDocs.getReadableMs(source),
+      recentDocsMs: await readableDocs.getRecentDocsMs(source),
       withoutEngine: stats?.withoutEngine
         ? { reason: stats.withoutEngine, isWasmBlocked: isWasmBlocked() }
         : undefined,

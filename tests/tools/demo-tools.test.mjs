@@ -1,5 +1,5 @@
 // Tests the building blocks of the demos and the benchmark: traffic counting, the latency proxy,
-// the sample notes and the embedded server.
+// the sample notes, the embedded server and the terminal demo's child process.
 import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { after, before, test } from 'node:test';
@@ -11,6 +11,7 @@ import { RequestParser } from '../../tools/demo/request-parser.mjs';
 import { createSampleNotes } from '../../tools/demo/sample-notes.mjs';
 import { startServer } from '../../tools/demo/server.mjs';
 import { countTraffic } from '../../tools/demo/traffic.mjs';
+import { withChild } from '../../tools/shared/child-process.js';
 import { diffSnapshots, takeSnapshot } from '../../tools/shared/snapshot.js';
 import { propertySettings } from '../support/property-settings.mjs';
 
@@ -116,6 +117,22 @@ test('the sample notes are deterministic, and the embedded server stores them un
     getLeafRevs(await local.changes({ style: 'all_docs' })),
     getLeafRevs(await replica.changes({ style: 'all_docs' })),
   );
+});
+
+test('the terminal demo counts a document with conflicts once', async () => {
+  const { leaves, counts } = await createSampleNotes(60);
+  assert.ok(leaves.length > counts.notes);
+  const url = `${server.url}conflicts`;
+  await new PouchDB(url).bulkDocs(leaves, { new_edits: false });
+  const script = new URL('../../tools/demo/pull-child.mjs', import.meta.url);
+  for (const params of [
+    { variant: 'builtin', injectFailure: false },
+    { variant: 'plugin', injectFailure: false },
+    { variant: 'plugin', injectFailure: true },
+  ]) {
+    const { docs } = await withChild(script, (child) => child.call('pull', { ...params, url }));
+    assert.equal(docs, counts.notes, JSON.stringify(params));
+  }
 });
 
 test('the embedded server reports unknown revisions in _bulk_get as not_found', async () => {

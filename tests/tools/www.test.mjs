@@ -6,6 +6,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { createSampleNotes } from '../../tools/demo/sample-notes.mjs';
 import { startServer } from '../../tools/demo/server.mjs';
 import { buildWebDemo } from '../../scripts/lib/web-demo.mjs';
 import { serveDemo, serveStatic } from '../../www/serve.mjs';
@@ -52,11 +53,10 @@ test('runs all variants from the keyboard, reports equal databases and cleans up
   await resumeRequests();
   await waitForStatus(page, /^Done: the databases are equal/);
   const table = await readResultTable(page);
-  assert.match(table['Same database'][0], /^Yes, equal: 150 documents, \d+ leaf revisions$/);
-  assert.deepEqual(new Set(table.Documents).size, 1);
-  assert.ok(table['Time to 200 recent documents'].every((time) => /^[\d.]+\s+s$/.test(time)));
+  await assertDocumentCounts(page);
+  assert.ok(table['Time to 150 recent documents'].every((time) => /^[\d.]+\s+s$/.test(time)));
   assert.ok(Number(table.Requests[2]) < Number(table.Requests[0]), String(table.Requests));
-  assert.ok(Number(table.Preflights[0]) > 0);
+  assert.ok(Number(table['Additional CORS preflights'][0]) > 0);
   assert.equal(await page.$eval('#engine-warning', isHidden), true);
   assert.equal(await page.evaluate('document.activeElement.id'), 'result');
   assert.equal(
@@ -407,6 +407,36 @@ async function assertNoOverflow(page, name) {
     );
     assert.deepEqual(overflowing, [], `${name} at a width of ${width} px`);
   }
+}
+
+/**
+ * Asserts that the whole page shows the same number of documents for the sample database.
+ *
+ * @param {import('puppeteer-core').Page} page
+ */
+async function assertDocumentCounts(page) {
+  const { leaves } = await createSampleNotes(NOTE_COUNT);
+  assert.ok(leaves.length > NOTE_COUNT, 'some notes must have conflicts');
+  const table = await readResultTable(page);
+  assert.deepEqual(table.Documents, Array(3).fill(String(NOTE_COUNT)));
+  assert.deepEqual(table['Same database'], [
+    `Yes, equal: ${NOTE_COUNT} documents with ${leaves.length} leaf revisions`,
+  ]);
+  const texts = [
+    ...(await readTexts(page, '#sample-description, .counters')),
+    await page.$eval('#chart svg', (chart) => chart.ariaLabel),
+  ];
+  const counts = texts.join(' ').match(/\d+(?= (notes|documents))/g);
+  // The description, three bars and three lines.
+  assert.deepEqual(counts, Array(7).fill(String(NOTE_COUNT)));
+}
+
+/**
+ * @param {import('puppeteer-core').Page} page
+ * @param {string} selector
+ */
+function readTexts(page, selector) {
+  return page.$$eval(selector, (elements) => elements.map(({ textContent }) => textContent ?? ''));
 }
 
 /**

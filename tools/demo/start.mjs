@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs';
 import { withChild } from '../shared/child-process.js';
 import { CliError, ExitCode } from '../shared/cli-error.js';
-import { formatCount, formatError, formatMegabytes } from '../shared/format.js';
+import { formatCount, formatError, formatMegabytes, formatPercent } from '../shared/format.js';
 import { runVariants } from '../shared/variants.js';
 import { startLatencyProxy } from './latency-proxy.mjs';
 import { PLUGIN_PATH } from './load-pouchdb.mjs';
@@ -80,7 +80,7 @@ async function startSampleSource() {
   await proxy.setRtt(RTT_MS);
   const { leaves, counts } = await createSampleNotes();
   await seedDatabase(`${server.origin}/notes`, leaves, (written) =>
-    showStatus(`Preparing sample notes: ${formatCount(written)} of ${formatCount(leaves.length)}`),
+    showStatus(`Preparing sample notes: ${formatPercent(written / leaves.length)}`),
   );
   showStatus('');
   console.log(`
@@ -90,7 +90,7 @@ deleted, ${formatCount(counts.conflicts)} have conflicts, and ${formatCount(coun
 `);
   return {
     url: `http://127.0.0.1:${proxy.port}/notes`,
-    totalDocs: leaves.length,
+    totalDocs: counts.notes,
     embeddedServer: server,
     hasChanged: async () => false,
     async close() {

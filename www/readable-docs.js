@@ -1,5 +1,5 @@
-// Measures when the most recently changed documents become readable. On a new device, that is when
-// an app becomes usable.
+// Records when documents become readable. On a new device, an app becomes usable as soon as the most
+// recently changed ones are.
 
 /** How many recent documents must be readable. */
 export const RECENT_DOC_COUNT = 200;
@@ -10,22 +10,32 @@ export const RECENT_DOC_COUNT = 200;
  */
 const RECENT_WINDOW = 5 * RECENT_DOC_COUNT;
 
-export class RecentDocsTracker {
+export class ReadableDocsTracker {
   /** @type {Map<string, number>} */
   #readableMsById = new Map();
+
+  /**
+   * The number of documents written, including deleted ones. PouchDB's `docs_written` differs: it
+   * counts each leaf revision, and omits what the `first` option has fetched.
+   */
+  get count() {
+    return this.#readableMsById.size;
+  }
 
   /**
    * Records when the replication first writes each document.
    *
    * @param {any} replication
    * @param {() => number} elapsedMs
+   * @param {(count: number, ms: number) => void} onWrite - Called after each batch.
    */
-  observe(replication, elapsedMs) {
+  observe(replication, elapsedMs, onWrite) {
     const record = (/** @type {string[]} */ ids) => {
       const ms = elapsedMs();
       for (const id of ids) {
         if (!this.#readableMsById.has(id)) this.#readableMsById.set(id, ms);
       }
+      onWrite(this.count, ms);
     };
     replication.on('first', ({ ids }) => record(ids));
     replication.on('change', ({ docs }) => record(docs.map(({ _id }) => _id)));
@@ -38,7 +48,7 @@ export class RecentDocsTracker {
    * @returns {Promise<number | null>} When enough recent documents were readable, or `null` if too
    *   few of them arrived.
    */
-  async getReadableMs(source) {
+  async getRecentDocsMs(source) {
     const { results } = await source.changes({ descending: true, limit: RECENT_WINDOW });
     const times = results.flatMap(({ id }) => this.#readableMsById.get(id) ?? []);
     times.sort((a, b) => a - b);
