@@ -1,8 +1,7 @@
 // Draws the line chart of documents written over time, with one line per variant on shared axes.
 // All lengths are in pixels.
 import { formatCount } from '../tools/shared/format.js';
-import { VARIANT_NAMES } from '../tools/shared/variants.js';
-import { formatTime, VARIANT_LABELS } from './format.js';
+import { formatTime, VARIANT_LABELS, VARIANT_ORDER } from './format.js';
 import { AXIS_HEIGHT, createSvgElement, createTimeAxis, getTicks } from './svg.js';
 
 const HEIGHT = 260;
@@ -14,6 +13,8 @@ const PLOT_BOTTOM = HEIGHT - AXIS_HEIGHT;
 // The approximate size of a line's label.
 const LABEL_WIDTH = 170;
 const LABEL_HEIGHT = 18;
+
+const FIRST_LABEL_BASELINE = 12;
 
 /** The approximate width of one character of an axis label. */
 const CHARACTER_WIDTH = 7;
@@ -56,7 +57,7 @@ export function drawChart(container, seriesByVariant, axes) {
   }
 
   const descriptions = [];
-  for (const [index, variant] of VARIANT_NAMES.entries()) {
+  for (const [index, variant] of VARIANT_ORDER.entries()) {
     const series = seriesByVariant[variant];
     if (series.points.length === 0) continue;
     const { ms, docs } = series.points.at(-1);
@@ -68,7 +69,7 @@ export function drawChart(container, seriesByVariant, axes) {
         class: variant,
         x: overflowsRight ? width : Math.max(left, toX(ms) - LABEL_WIDTH / 2),
         // Each label has its own row, so that labels cannot overlap.
-        y: PLOT_TOP - 10 - LABEL_HEIGHT * index,
+        y: FIRST_LABEL_BASELINE + LABEL_HEIGHT * index,
         'text-anchor': overflowsRight ? 'end' : 'start',
       };
       svg.append(createSvgElement('text', attributes, `${label} ${formatTime(ms)}`));

@@ -3,7 +3,8 @@
 // touch the DOM.
 import { RpcClient } from '../tools/shared/rpc.js';
 import { diffSnapshots } from '../tools/shared/snapshot.js';
-import { runVariants, VARIANT_NAMES } from '../tools/shared/variants.js';
+import { runVariants } from '../tools/shared/variants.js';
+import { VARIANT_ORDER } from './format.js';
 
 /** This Web Lock allows only one tab at a time, because all tabs use the same database names. */
 const LOCK_NAME = 'pouchdb-fast-sync-race';
@@ -61,7 +62,7 @@ export async function runComparison(params, listener, signal) {
 /** @type {typeof runComparison} */
 async function runInWorkers({ urls, auth, injectFailure }, listener, signal) {
   signal.throwIfAborted();
-  const workers = new Map(VARIANT_NAMES.map((name) => [name, new VariantWorker(name, listener)]));
+  const workers = new Map(VARIANT_ORDER.map((name) => [name, new VariantWorker(name, listener)]));
   const onAbort = () => workers.forEach((worker) => worker.terminate(signal.reason));
   signal.addEventListener('abort', onAbort);
 
@@ -85,8 +86,7 @@ async function runInWorkers({ urls, auth, injectFailure }, listener, signal) {
   }
 
   try {
-    // Start with the plugin, so that the page shows a first result quickly.
-    const succeeded = await runVariants(pull, { names: [...VARIANT_NAMES].reverse() });
+    const succeeded = await runVariants(pull, { names: VARIANT_ORDER });
     if (!succeeded.builtin || !succeeded.plugin) return undefined;
     const expected = await workers.get('builtin').takeSnapshot();
     const actual = await workers.get('plugin').takeSnapshot();

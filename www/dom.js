@@ -19,23 +19,3 @@ export function createElement(tag, properties = {}, ...children) {
   element.append(...children);
   return element;
 }
-
-/**
- * Replaces the body of a table. A row with a single cell spans all columns.
- *
- * @param {HTMLTableElement} table
- * @param {{ header: Node | string, cells: string[] }[]} rows
- */
-export function setTableRows(table, rows) {
-  const dataColumns = table.tHead.rows[0].cells.length - 1;
-  const rowElements = rows.map(({ header, cells }) => {
-    const properties = cells.length === 1 ? { colSpan: dataColumns } : {};
-    return createElement(
-      'tr',
-      {},
-      createElement('th', { scope: 'row' }, header),
-      ...cells.map((text) => createElement('td', properties, text)),
-    );
-  });
-  table.tBodies[0].replaceChildren(...rowElements);
-}

@@ -1,11 +1,17 @@
-// Shows a comparison while it runs: a progress bar per variant, the chart and the request
-// waterfalls. Charts are hidden while they have no data.
+// Shows a comparison while it runs: a bar per variant, and the charts of documents and requests.
+// Charts are hidden while they have no data.
 import { formatCount, formatSeconds, pluralize } from '../tools/shared/format.js';
-import { VARIANT_NAMES } from '../tools/shared/variants.js';
 import { drawChart } from './chart.js';
-import { byId, createElement, setTableRows } from './dom.js';
-import { describeSyncError, formatSize, formatTime, VARIANT_LABELS } from './format.js';
-import { drawWaterfall } from './waterfall.js';
+import { byId, createElement } from './dom.js';
+import {
+  describeSyncError,
+  formatSize,
+  formatTime,
+  VARIANT_LABELS,
+  VARIANT_ORDER,
+  VARIANT_TITLES,
+} from './format.js';
+import { drawRequestCharts } from './request-chart.js';
 
 /** Minimum interval between redraws of the charts while data arrives, in ms. */
 const REDRAW_INTERVAL_MS = 250;
@@ -15,15 +21,6 @@ const CLOCK_INTERVAL_MS = 100;
 
 /** Minimum length of the time axis during a run, in ms, so that it does not rescale constantly. */
 const MIN_RUNNING_AXIS_MS = 1000;
-
-/** The row titles of the request table, in display order. */
-const REQUEST_TYPE_LABELS = {
-  feed: 'Changes feed',
-  documents: 'Documents',
-  attachments: 'Attachments',
-  checkpoints: 'Checkpoints',
-  info: 'Server and database info',
-};
 
 /**
  * @typedef {import('../tools/shared/variants.js').Variant} Variant
@@ -36,6 +33,7 @@ const REQUEST_TYPE_LABELS = {
  * @typedef {object} VariantState
  * @property {import('./chart.js').Point[]} points - Documents written over time.
  * @property {RequestTiming[]} requests
+ * @property {number} elapsedMs - The time that the variant's row shows.
  * @property {number} announcedQuarters - Progress last announced to screen readers, from 0 to 3.
  * @property {PullResult} [result] - Set when the variant has completed.
  * @property {boolean} [isDiscarded] - Set if it failed or was cancelled.
@@ -60,6 +58,7 @@ export class ProgressView {
   #redrawTimer;
 
   constructor() {
+    byId('bars').append(...VARIANT_ORDER.map(createRow));
     new ResizeObserver(() => this.#redraw()).observe(byId('output'));
   }
 
@@ -73,19 +72,19 @@ export class ProgressView {
   reset() {
     clearInterval(this.#clockTimer);
     this.#states = createStates();
-    for (const variant of VARIANT_NAMES) this.#updateRow(variant, { elapsed: '', counters: '' });
+    for (const variant of VARIANT_ORDER) this.#updateRow(variant, { elapsed: '', counters: '' });
     this.#redraw();
   }
 
   /** @param {number} totalDocs - The number of documents that each variant will replicate. */
   showWaiting(totalDocs) {
     this.#totalDocs = totalDocs;
-    for (const variant of VARIANT_NAMES) this.#updateRow(variant, { counters: 'waiting' });
+    for (const variant of VARIANT_ORDER) this.#updateRow(variant, { counters: 'waiting' });
   }
 
   /** Marks all variants that have not completed as cancelled. */
   showCancelled() {
-    for (const variant of VARIANT_NAMES) {
+    for (const variant of VARIANT_ORDER) {
       if (!this.#states[variant].result) this.#discard(variant, '', 'cancelled');
     }
     this.#redraw();
@@ -93,7 +92,7 @@ export class ProgressView {
 
   /** Shows the final time and counters of all variants that have completed. */
   showFinalCounters() {
-    for (const variant of VARIANT_NAMES) {
+    for (const variant of VARIANT_ORDER) {
       if (this.#states[variant].result) this.#showResultRow(variant);
     }
   }
@@ -104,7 +103,9 @@ export class ProgressView {
     this.#updateRow(variant, { elapsed: formatSeconds(0, 1), counters: 'connecting' });
     const startedAt = performance.now();
     this.#clockTimer = setInterval(() => {
-      this.#updateRow(variant, { elapsed: formatSeconds(performance.now() - startedAt, 1) });
+      const elapsedMs = performance.now() - startedAt;
+      this.#states[variant].elapsedMs = elapsedMs;
+      this.#updateRow(variant, { elapsed: formatSeconds(elapsedMs, 1) });
     }, CLOCK_INTERVAL_MS);
     // On a narrow screen, the progress bars are below the form.
     byId('progress').scrollIntoView({ block: 'nearest' });
@@ -146,6 +147,7 @@ export class ProgressView {
   onComplete(variant, result) {
     clearInterval(this.#clockTimer);
     this.#states[variant].result = result;
+    this.#states[variant].elapsedMs = result.ms;
     this.#showResultRow(variant);
     // The built-in replicator runs last, and verification follows.
     if (variant === 'builtin') setStatus('Comparing the copies.');
@@ -193,7 +195,7 @@ export class ProgressView {
   }
 
   /**
-   * Updates a variant's progress bar, and the texts that are specified.
+   * Updates a variant's progress, the texts that are specified, and the lengths of all bars.
    *
    * @param {Variant} variant
    * @param {{ elapsed?: string, counters?: string }} texts
@@ -206,6 +208,17 @@ export class ProgressView {
     const isDone = Boolean(this.#states[variant].result);
     bar.value = isDone ? 1 : this.#getFractionDone(variant);
     bar.ariaValueText = isDone ? 'done' : null;
+    this.#scaleBars();
+  }
+
+  /** Sets the length of each bar to its time, relative to the longest. Progress fills that length. */
+  #scaleBars() {
+    const longestMs = Math.max(...Object.values(this.#states).map(({ elapsedMs }) => elapsedMs));
+    for (const variant of VARIANT_ORDER) {
+      // Until the first sync starts, all bars are empty and have the full length.
+      const fraction = longestMs === 0 ? 1 : this.#states[variant].elapsedMs / longestMs;
+      byId(variant).querySelector('progress').style.width = `${fraction * 100}%`;
+    }
   }
 
   /**
@@ -232,22 +245,28 @@ export class ProgressView {
     const maxMs = getTimeAxisMs(states);
     const maxDocs = Math.max(this.#totalDocs, ...states.map(getDocsWritten));
     drawChart(byId('chart'), this.#states, { maxMs, maxDocs });
-    for (const variant of VARIANT_NAMES) {
-      const { requests } = this.#states[variant];
-      const container = byId(`waterfall-${variant}`);
-      const heading = container.previousElementSibling;
-      container.hidden = requests.length === 0;
-      heading.hidden = container.hidden;
-      drawWaterfall(container, requests, maxMs);
-    }
-    const rows = Object.keys(REQUEST_TYPE_LABELS).map((type) => createRequestTypeRow(type, states));
-    setTableRows(byId('request-types'), rows);
+    drawRequestCharts(byId('request-charts'), this.#states, maxMs);
   }
+}
+
+/** @param {Variant} variant */
+function createRow(variant) {
+  const title = createElement('h3', { id: `${variant}-title` }, VARIANT_TITLES[variant]);
+  const bar = createElement('progress', { value: 0 });
+  bar.setAttribute('aria-labelledby', title.id);
+  return createElement(
+    'div',
+    { id: variant, className: `variant-row ${variant}` },
+    title,
+    createElement('p', { className: 'elapsed' }),
+    bar,
+    createElement('p', { className: 'counters' }),
+  );
 }
 
 /** @returns {VariantState} */
 function createState() {
-  return { points: [], requests: [], announcedQuarters: 0 };
+  return { points: [], requests: [], elapsedMs: 0, announcedQuarters: 0 };
 }
 
 /** @returns {Record<Variant, VariantState>} */
@@ -272,25 +291,6 @@ function getTimeAxisMs(states) {
     for (const { endMs } of requests) maxMs = Math.max(maxMs, endMs);
   }
   return maxMs;
-}
-
-/**
- * @param {string} type
- * @param {VariantState[]} states - One per column.
- */
-function createRequestTypeRow(type, states) {
-  const counts = states.map(
-    ({ requests }) => requests.filter((request) => request.type === type).length,
-  );
-  const sourceHasAttachments = type === 'attachments' && counts.some((count) => count > 0);
-  const cells = states.map(({ requests, result }, column) => {
-    // A variant that completed without attachment requests received the attachments inline.
-    if (sourceHasAttachments && result && counts[column] === 0) return 'with the documents';
-    return requests.length > 0 ? formatCount(counts[column]) : '';
-  });
-  const header = document.createDocumentFragment();
-  header.append(createElement('span', { className: `swatch ${type}` }), REQUEST_TYPE_LABELS[type]);
-  return { header, cells };
 }
 
 /**

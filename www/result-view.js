@@ -1,9 +1,8 @@
 // Shows the result of a comparison: a summary, any differences between the databases, and a table.
 import { formatCount, formatRatio, pluralize } from '../tools/shared/format.js';
 import { formatDifference } from '../tools/shared/snapshot.js';
-import { VARIANT_NAMES } from '../tools/shared/variants.js';
-import { byId, createElement, setTableRows } from './dom.js';
-import { formatSize, formatTime } from './format.js';
+import { byId, createElement } from './dom.js';
+import { formatSize, formatTime, VARIANT_LABELS, VARIANT_ORDER } from './format.js';
 import { RECENT_DOC_COUNT } from './readable-docs.js';
 
 const MAX_LISTED_DIFFERENCES = 10;
@@ -39,12 +38,13 @@ export function showResult(report) {
   byId('summary').classList.toggle('error', differences.length > 0);
   showEngineWarning(results.plugin.withoutEngine);
   showDifferences(differences, sourceChanged);
-  setTableRows(byId('result-table'), createTableRows(report));
+  showTable(createTableRows(report));
 
   const section = byId('result');
   section.hidden = false;
   section.focus({ preventScroll: true });
-  section.scrollIntoView({ block: 'nearest' });
+  // The bars are part of the result, and the summary follows them.
+  byId('progress').scrollIntoView({ block: 'start' });
 }
 
 /** @param {Report} report */
@@ -105,6 +105,25 @@ function showDifferences(differences, sourceChanged) {
   byId('differences').append(createElement('ul', {}, ...items));
 }
 
+/** @param {{ header: string, cells: string[] }[]} rows - A single cell spans all variants. */
+function showTable(rows) {
+  const columnHeaders = VARIANT_ORDER.map((variant) =>
+    createElement('th', { scope: 'col', className: variant }, VARIANT_LABELS[variant]),
+  );
+  const rowElements = rows.map(({ header, cells }) => {
+    const properties = cells.length === 1 ? { colSpan: VARIANT_ORDER.length } : {};
+    return createElement(
+      'tr',
+      {},
+      createElement('th', { scope: 'row' }, header),
+      ...cells.map((text) => createElement('td', properties, text)),
+    );
+  });
+  const table = byId('result-table');
+  table.tHead.replaceChildren(createElement('tr', {}, createElement('td'), ...columnHeaders));
+  table.tBodies[0].replaceChildren(...rowElements);
+}
+
 /** @param {Report} report */
 function createTableRows({ results, verification, preflightCounts }) {
   const rows = [];
@@ -113,7 +132,7 @@ function createTableRows({ results, verification, preflightCounts }) {
    * @param {(result: PullResult, variant: Variant) => string} formatCell
    */
   function addRow(header, formatCell) {
-    const cells = VARIANT_NAMES.map((variant) =>
+    const cells = VARIANT_ORDER.map((variant) =>
       results[variant] ? formatCell(results[variant], variant) : 'failed',
     );
     rows.push({ header, cells });

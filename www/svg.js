@@ -1,4 +1,4 @@
-// SVG helpers shared by the chart and the waterfalls. All lengths are in pixels.
+// SVG helpers shared by the charts. All lengths are in pixels.
 
 /** Height of the labels below the time axis. */
 export const AXIS_HEIGHT = 20;

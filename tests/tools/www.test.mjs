@@ -9,6 +9,7 @@ import { fileURLToPath } from 'node:url';
 import { createSampleNotes } from '../../tools/demo/sample-notes.mjs';
 import { startServer } from '../../tools/demo/server.mjs';
 import { buildWebDemo } from '../../scripts/lib/web-demo.mjs';
+import { packIntoRows } from '../../www/request-chart.js';
 import { serveDemo, serveStatic } from '../../www/serve.mjs';
 import { waitFor } from '../support/record-events.mjs';
 import { setupServer } from '../support/fixtures.mjs';
@@ -55,16 +56,19 @@ test('runs all variants from the keyboard, reports equal databases and cleans up
   const table = await readResultTable(page);
   await assertDocumentCounts(page);
   assert.ok(table['Time to 150 recent documents'].every((time) => /^[\d.]+\s+s$/.test(time)));
-  assert.ok(Number(table.Requests[2]) < Number(table.Requests[0]), String(table.Requests));
-  assert.ok(Number(table['Additional CORS preflights'][0]) > 0);
+  assert.ok(Number(table.Requests[0]) < Number(table.Requests[2]), String(table.Requests));
+  assert.ok(Number(table['Additional CORS preflights'][2]) > 0);
   assert.equal(await page.$eval('#engine-warning', isHidden), true);
   assert.equal(await page.evaluate('document.activeElement.id'), 'result');
   assert.equal(
-    await page.$$eval('#waterfalls .requests, #chart .line', (lines) => lines.length > 9),
+    await page.$$eval('#request-charts .requests, #chart .line', (lines) => lines.length > 9),
     true,
   );
   const bars = await page.$$eval('progress', (elements) => elements.map((bar) => bar.value));
   assert.deepEqual(bars, [1, 1, 1]);
+  await assertVariantOrder(page);
+  await assertBarsShowTimes(page);
+  await assertRequestCounts(page);
   await assertNoOverflow(page, 'done');
   await assertStorageIsEmpty(page);
   assert.deepEqual(consoleErrors, []);
@@ -79,7 +83,7 @@ test('applies the settings, blocks a second tab, and cleans up after a cancellat
   await page.waitForFunction(
     `document.querySelector('#status').textContent === 'fast-sync is syncing.'`,
   );
-  await page.waitForSelector('#waterfall-plugin .requests.feed');
+  await page.waitForSelector('#request-charts .plugin .requests.feed');
   await assertNoOverflow(page, 'running');
 
   const otherTab = await context.newPage();
@@ -99,7 +103,7 @@ test('applies the settings, blocks a second tab, and cleans up after a cancellat
     ['cancelled', 'cancelled', 'cancelled'],
   );
   assert.deepEqual(
-    await page.$$eval('#result, #waterfall-builtin', (elements) =>
+    await page.$$eval('#result, #requests-section', (elements) =>
       elements.map((element) => /** @type {any} */ (element).hidden),
     ),
     [true, true],
@@ -110,13 +114,12 @@ test('applies the settings, blocks a second tab, and cleans up after a cancellat
   await setInput(page, 'rtt', '0');
   await page.click('#run');
   await waitForStatus(page, /^Done: the databases are equal/);
-  const attachments = await page.$eval('#request-types .attachments', (swatch) =>
-    [...(swatch.closest('tr')?.cells ?? [])].map((cell) => cell.textContent),
-  );
-  assert.match(String(attachments[1]), /^[1-9]/);
+  const plugin = await readLegend(page, 'plugin');
+  const builtin = await readLegend(page, 'builtin');
+  assert.ok(builtin.attachments > 0);
   // Those of the first documents may be requested before the engine has loaded.
-  const pluginCount = attachments[3] === 'with the documents' ? 0 : Number(attachments[3]);
-  assert.ok(pluginCount <= Number(attachments[1]), String(attachments));
+  assert.ok((plugin.attachments ?? 0) <= builtin.attachments, JSON.stringify({ plugin, builtin }));
+  await assertBarsShowTimes(page);
   assert.deepEqual(consoleErrors, []);
 });
 
@@ -224,7 +227,7 @@ test('reports how many documents the built-in replicator loses if one request fa
   await page.click('#inject-failure');
   await page.click('#run');
   await waitForStatus(page, /^Done/);
-  const [builtin, , plugin] = (await readResultTable(page)).Documents;
+  const [plugin, , builtin] = (await readResultTable(page)).Documents;
   assert.equal(plugin, '1,000');
   // The exact number depends on which requests were in flight.
   const missing = 1_000 - Number(builtin);
@@ -235,6 +238,19 @@ test('reports how many documents the built-in replicator loses if one request fa
   );
   await assertNoOverflow(page, 'injected-failure');
   await assertStorageIsEmpty(page);
+});
+
+test('stacks only the requests that run at the same time', () => {
+  const [first, overlapping, next, last] = [
+    [0, 10],
+    [5, 30],
+    [10, 20],
+    [40, 50],
+  ].map(([startMs, endMs]) => ({ type: /** @type {const} */ ('feed'), startMs, endMs }));
+  assert.deepEqual(packIntoRows([last, next, overlapping, first]), [
+    [first, next, last],
+    [overlapping],
+  ]);
 });
 
 test('responds to a request for // with 404', async () => {
@@ -429,6 +445,80 @@ async function assertDocumentCounts(page) {
   const counts = texts.join(' ').match(/\d+(?= (notes|documents))/g);
   // The description, three bars and three lines.
   assert.deepEqual(counts, Array(7).fill(String(NOTE_COUNT)));
+}
+
+/**
+ * Asserts that the bars, the table and the charts show the variants in the same order.
+ *
+ * @param {import('puppeteer-core').Page} page
+ */
+async function assertVariantOrder(page) {
+  const titles = ['PouchDB with pouchdb-fast-sync', 'PouchDB, batch_size 1000', 'PouchDB'];
+  const labels = ['fast-sync', 'batch_size 1000', 'PouchDB'];
+  assert.deepEqual(await readTexts(page, '#bars h3'), titles);
+  assert.deepEqual(await readTexts(page, '#result-table thead th'), labels);
+  const times = await readTexts(page, '.elapsed');
+  const table = await readResultTable(page);
+  assert.deepEqual(table.Time, times);
+  assert.deepEqual(
+    await readTexts(page, '#request-charts h3'),
+    titles.map((title, index) => `${title}: ${table.Requests[index]} requests`),
+  );
+  const lineLabelsFromTop = await page.$$eval('#chart text[class]', (texts) =>
+    texts
+      .sort((a, b) => a.getBoundingClientRect().top - b.getBoundingClientRect().top)
+      .map(({ textContent }) => textContent),
+  );
+  assert.deepEqual(
+    lineLabelsFromTop,
+    labels.map((label, index) => `${label} ${times[index]}`),
+  );
+}
+
+/**
+ * Asserts that the length of each bar is in proportion to the time that is shown next to it.
+ *
+ * @param {import('puppeteer-core').Page} page
+ */
+async function assertBarsShowTimes(page) {
+  const seconds = (await readTexts(page, '.elapsed')).map(parseFloat);
+  const longestSeconds = Math.max(...seconds);
+  const fullWidth = await page.$eval('#bars', ({ clientWidth }) => clientWidth);
+  const widths = await page.$$eval('progress', (bars) => bars.map((bar) => bar.clientWidth));
+  // Both times of a ratio are rounded for display, and a width is rounded to pixels.
+  const timeResolution = longestSeconds < 10 ? 0.01 : 0.1;
+  const tolerance = (timeResolution / longestSeconds) * fullWidth + 1;
+  for (const [index, width] of widths.entries()) {
+    const expected = (seconds[index] / longestSeconds) * fullWidth;
+    assert.ok(Math.abs(width - expected) <= tolerance, `${widths} px for ${seconds} s`);
+  }
+}
+
+/**
+ * Asserts that the bars, the table and the legends show the same numbers of requests.
+ *
+ * @param {import('puppeteer-core').Page} page
+ */
+async function assertRequestCounts(page) {
+  const { Requests: counts } = await readResultTable(page);
+  for (const [column, variant] of ['plugin', 'tuned', 'builtin'].entries()) {
+    const counters = await page.$eval(`#${variant} .counters`, getText);
+    assert.match(counters, new RegExp(`, ${counts[column]} requests,`));
+    const countsByType = Object.values(await readLegend(page, variant));
+    const total = countsByType.reduce((sum, count) => sum + count, 0);
+    assert.equal(total, Number(counts[column]), variant);
+  }
+}
+
+/**
+ * @param {import('puppeteer-core').Page} page
+ * @param {string} variant
+ * @returns {Promise<Record<string, number>>} The number of requests by the name of their type.
+ */
+async function readLegend(page, variant) {
+  const items = await readTexts(page, `#request-charts .${variant} .legend li`);
+  const entries = items.map((item) => item.split(' for '));
+  return Object.fromEntries(entries.map(([count, name]) => [name, Number(count)]));
 }
 
 /**
