@@ -80,7 +80,6 @@ export async function createSampleNotes(maxNotes = 3000) {
       const useImage = index % 2 === 0 && images.length > 0;
       const file = useImage ? images[index % images.length] : section.file;
       note.attach(file, await readFile(path.join(NODE_MODULES, file)));
-      counts.attachments++;
     }
     if (index % EVERY_NTH.deleted === 0) {
       note.remove();
@@ -88,6 +87,8 @@ export async function createSampleNotes(maxNotes = 3000) {
     }
     leaves.push(...note.getLeaves());
   }
+  // A note that was deleted has lost its attachment.
+  counts.attachments = leaves.filter((leaf) => leaf._attachments).length;
   return { leaves, counts };
 }
 
