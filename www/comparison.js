@@ -26,7 +26,7 @@ const INDEXEDDB_PREFIX = '_pouch_';
  * @typedef {object} ComparisonListener
  * @property {(variant: Variant) => void} onStart
  * @property {(variant: Variant, progress: import('./worker.js').Progress) => void} onProgress
- * @property {(variant: Variant, requests: import('./traffic-meter.js').RequestTiming[]) => void} onRequests
+ * @property {(variant: Variant, traffic: import('./worker.js').Traffic) => void} onTraffic
  * @property {(variant: Variant, result: PullResult) => void} onComplete
  * @property {(variant: Variant, error: Error) => void} onError
  * @property {(variant: Variant, docsRead: number) => void} onSnapshotProgress
@@ -116,9 +116,9 @@ class VariantWorker {
   constructor(variant, listener) {
     this.#variant = variant;
     this.#dbName = `pouchdb-fast-sync-page-${variant}`;
-    const onEvent = ({ progress, requests, docsRead }) => {
+    const onEvent = ({ progress, traffic, docsRead }) => {
       if (progress) listener.onProgress(variant, progress);
-      else if (requests) listener.onRequests(variant, requests);
+      else if (traffic) listener.onTraffic(variant, traffic);
       else listener.onSnapshotProgress(variant, docsRead);
     };
     this.#client = new RpcClient((request) => this.#worker.postMessage(request), onEvent);

@@ -33,6 +33,7 @@ const MIN_RUNNING_AXIS_MS = 1000;
  * @typedef {object} VariantState
  * @property {import('./chart.js').Point[]} points - Documents written over time.
  * @property {RequestTiming[]} requests
+ * @property {number} receivedBytes
  * @property {number} elapsedMs - The time that the variant's row shows.
  * @property {number} announcedQuarters - Progress last announced to screen readers, from 0 to 3.
  * @property {PullResult} [result] - Set when the variant has completed.
@@ -115,11 +116,10 @@ export class ProgressView {
    * @param {Variant} variant
    * @param {import('./worker.js').Progress} progress
    */
-  onProgress(variant, { docs, ms, receivedBytes }) {
+  onProgress(variant, { docs, ms }) {
     const state = this.#states[variant];
     state.points.push({ ms, docs });
-    const counters = formatCounters(docs, state.requests.length, receivedBytes);
-    this.#updateRow(variant, { counters });
+    this.#showRunningCounters(variant);
     // Announce only every 25%, so that a screen reader does not read out each batch.
     const quarters = Math.floor(this.#getFractionDone(variant) * 4);
     if (quarters > state.announcedQuarters) {
@@ -131,12 +131,15 @@ export class ProgressView {
 
   /**
    * @param {Variant} variant
-   * @param {RequestTiming[]} requests
+   * @param {import('./worker.js').Traffic} traffic - The new requests, and all bytes so far.
    */
-  onRequests(variant, requests) {
+  onTraffic(variant, { requests, receivedBytes }) {
+    const state = this.#states[variant];
     // The browser may still report requests after the variant has failed.
-    if (this.#states[variant].isDiscarded) return;
-    this.#states[variant].requests.push(...requests);
+    if (state.isDiscarded) return;
+    state.requests.push(...requests);
+    state.receivedBytes = receivedBytes;
+    this.#showRunningCounters(variant);
     this.#scheduleRedraw();
   }
 
@@ -172,6 +175,14 @@ export class ProgressView {
    */
   onSnapshotProgress(variant, docsRead) {
     this.#updateRow(variant, { counters: `comparing: ${formatCount(docsRead)} documents read` });
+  }
+
+  /** @param {Variant} variant */
+  #showRunningCounters(variant) {
+    const state = this.#states[variant];
+    const { requests, receivedBytes } = state;
+    const counters = formatCounters(getDocsWritten(state), requests.length, receivedBytes);
+    this.#updateRow(variant, { counters });
   }
 
   /** @param {Variant} variant */
@@ -266,7 +277,7 @@ function createRow(variant) {
 
 /** @returns {VariantState} */
 function createState() {
-  return { points: [], requests: [], elapsedMs: 0, announcedQuarters: 0 };
+  return { points: [], requests: [], receivedBytes: 0, elapsedMs: 0, announcedQuarters: 0 };
 }
 
 /** @returns {Record<Variant, VariantState>} */

@@ -22,7 +22,8 @@ const RESOURCE_TIMING_DELAY_MS = 150;
 const EMPTY_WASM_MODULE = Uint8Array.of(0, 0x61, 0x73, 0x6d, 1, 0, 0, 0);
 
 /** @typedef {import('../tools/shared/variants.js').Variant} Variant */
-/** @typedef {{ docs: number, ms: number, receivedBytes: number }} Progress */
+/** @typedef {{ docs: number, ms: number }} Progress */
+/** @typedef {{ requests: import('./traffic-meter.js').RequestTiming[], receivedBytes: number }} Traffic */
 
 /**
  * @typedef {object} PullParams
@@ -58,7 +59,9 @@ let local;
 const methods = {
   /** @param {{ variant: Variant, dbName: string }} params */
   async open({ variant, dbName }, emit) {
-    meter = new TrafficMeter((requests) => emit({ requests }));
+    meter = new TrafficMeter((requests) =>
+      emit({ traffic: { requests, receivedBytes: meter.receivedBytes } }),
+    );
     workerScope.importScripts('pouchdb.min.js', 'pouchdb.indexeddb.min.js');
     if (VARIANTS[variant].usesPlugin) workerScope.importScripts('pouchdb-fast-sync.min.js');
     PouchDB = workerScope.PouchDB;
@@ -80,7 +83,7 @@ const methods = {
       ...(injectFailure && { fetch: createFailingFetch(PouchDB.fetch, variant) }),
     });
     const emitProgress = (/** @type {number} */ docs, /** @type {number} */ ms) =>
-      emit({ progress: { docs, ms, receivedBytes: meter.receivedBytes } });
+      emit({ progress: { docs, ms } });
     const readableDocs = new ReadableDocsTracker();
     const measure = injectFailure ? measurePullWithRetry : measurePull;
 

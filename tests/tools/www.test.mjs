@@ -84,6 +84,12 @@ test('applies the settings, blocks a second tab, and cleans up after a cancellat
     `document.querySelector('#status').textContent === 'fast-sync is syncing.'`,
   );
   await page.waitForSelector('#request-charts .plugin .requests.feed');
+  // The counter follows the requests, although no document has arrived yet.
+  await page.waitForFunction(() => {
+    const [, requests] = document.querySelector('#request-charts h3').textContent.split(': ');
+    const counters = document.querySelector('#plugin .counters').textContent;
+    return counters.startsWith(`0 documents, ${requests},`);
+  });
   await assertNoOverflow(page, 'running');
 
   const otherTab = await context.newPage();
