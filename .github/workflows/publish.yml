@@ -53,7 +53,6 @@ jobs:
         with:
           # Trusted publishing needs npm 11.5.1 or later.
           node-version: 24
-          registry-url: https://registry.npmjs.org
           package-manager-cache: false
       - uses: actions/download-artifact@v8
         with:
@@ -61,8 +60,12 @@ jobs:
       - name: Publish the plugin, and then the doctor that depends on it
         env:
           # Only the first release needs this secret. Later ones use trusted publishing.
-          NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
+          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
         run: |
+          if [ -n "$NPM_TOKEN" ]; then
+            registry="$(npm config get registry)"
+            npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
+          fi
           version="${GITHUB_REF_NAME#v}"
           for name in pouchdb-fast-sync pouchdb-doctor; do
             # This lets the job run again if only the second package has failed.
