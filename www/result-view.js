@@ -65,11 +65,14 @@ function createSpeedupSummary({ results: { builtin, tuned, plugin }, verificatio
 /** @param {Report} report */
 function createFailureSummary({ results: { builtin, plugin } }) {
   const missingDocs = plugin.docs - builtin.docs;
-  if (missingDocs <= 0) return ['One request failed. PouchDB received all documents this time.'];
+  const pluginResult = `The plugin received ${pluralize(plugin.docs, 'document')}`;
+  if (missingDocs <= 0) {
+    return [`One request failed. ${pluginResult}, and PouchDB ${formatCount(builtin.docs)}.`];
+  }
   return [
     createElement('b', {}, formatCount(missingDocs)),
     'documents are missing with PouchDB alone, because one request failed. ' +
-      'A second sync did not fetch them either. With the plugin, all documents arrived.',
+      `A second sync did not fetch them either. ${pluginResult}.`,
   ];
 }
 

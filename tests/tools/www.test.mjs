@@ -240,7 +240,7 @@ test('reports how many documents the built-in replicator loses if one request fa
   assert.ok(missing > 0);
   assert.match(
     await page.$eval('#summary', getText),
-    new RegExp(`^${missing}documents are missing with PouchDB alone`),
+    new RegExp(`^${missing}documents are missing with PouchDB alone.*plugin received 1,000 `),
   );
   await assertNoOverflow(page, 'injected-failure');
   await assertStorageIsEmpty(page);
