@@ -264,6 +264,41 @@ const APP_SCENARIOS = {
     await app.waitForText(/still logged in[^]*forbidden/);
   },
 
+  async 'accepts no note, and opens no new tab as the user, while the session ends'(t, fixture) {
+    const app = await openApp(t, fixture);
+    await app.logIn();
+    await app.waitForText(/from the server/);
+    let isEndingSession = false;
+    fixture.gateway.route = ({ method }) => {
+      if (method !== 'DELETE' || isEndingSession) return 'forward';
+      isEndingSession = true;
+      return 'hold';
+    };
+    await app.logOut();
+    await waitFor(t, () => isEndingSession);
+    assert.ok(await app.page.$('[inert] #text'));
+
+    const newTab = await openApp(t, fixture);
+    await newTab.waitForText(/Log in/);
+    assert.deepEqual(await newTab.page.evaluate('indexedDB.databases()'), []);
+    assert.equal(await fixture.getSessionName(), null);
+  },
+
+  async 'ends a session that a failed request has left open'(t, fixture) {
+    const app = await openApp(t, fixture);
+    await app.logIn();
+    await app.waitForText(/from the server/);
+    fixture.gateway.route = ({ method }) => (method === 'DELETE' ? 'drop' : 'forward');
+    await app.logOut();
+    await app.waitForText(/Failed to fetch[^]*Log in/);
+    assert.deepEqual(await app.page.evaluate('indexedDB.databases()'), []);
+
+    fixture.gateway.route = () => 'forward';
+    await app.page.reload();
+    await app.waitForText(/Log in/);
+    assert.equal(await fixture.getSessionName(), null);
+  },
+
   async 'follows a login and a logout in another tab'(t, fixture) {
     const otherTab = await openApp(t, fixture);
     const app = await openApp(t, fixture);

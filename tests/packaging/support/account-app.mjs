@@ -65,12 +65,17 @@ export async function buildAccountModules(t) {
 }
 
 /**
+ * A request is forwarded, loses its connection, gets a 401, or never gets a response.
+ *
+ * @typedef {'forward' | 'drop' | 'reject' | 'hold'} Action
+ */
+
+/**
  * @typedef {object} Gateway
  * @property {string} origin
  * @property {string[]} requests - The method and path of each request for CouchDB.
- * @property {(request: import('node:http').IncomingMessage) => 'forward' | 'drop' | 'reject'} route
- *   Decides whether a request is forwarded, loses its connection, or gets a 401. It may change the
- *   request's headers. Tests can replace it at any time.
+ * @property {(request: import('node:http').IncomingMessage) => Action} route - Decides what happens
+ *   to a request, and may change its headers. Tests can replace it at any time.
  */
 
 /**
@@ -107,6 +112,7 @@ export async function startGateway(t, appDir, databaseUrl, userName) {
     const path = request.url.slice(SERVER_PATH.length);
     gateway.requests.push(`${request.method} ${path}`);
     const action = gateway.route(request);
+    if (action === 'hold') return;
     if (action === 'drop') {
       response.destroy();
       return;
