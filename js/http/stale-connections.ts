@@ -41,7 +41,7 @@ export function markConnectionsStale(url: string): void {
   const origin = originOf(url);
   if (stateByOrigin.has(origin)) return;
   stateByOrigin.set(origin, { type: 'stale' });
-  clearPreflightPool(url);
+  clearPreflightPool(origin);
 }
 
 /** Returns a promise if a probe of the server is running. It resolves when the probe has ended. */
@@ -105,8 +105,9 @@ async function tryWithShortTimeouts<T>(
 /**
  * CORS preflights have no credentials, and so use a separate pool that the probe does not reach.
  * This sends a request over each of its connections, and aborts those that get no response.
+ * They go to the root, because a private database would respond with 401, which browsers log.
  */
-function clearPreflightPool(url: string): void {
+function clearPreflightPool(origin: string): void {
   const controller = new AbortController();
   const init: RequestInit = {
     method: 'HEAD',
@@ -115,6 +116,7 @@ function clearPreflightPool(url: string): void {
     cache: 'no-store',
     signal: controller.signal,
   };
+  const url = `${origin}/`;
   for (let count = 0; count < BROWSER_POOL_SIZE; count++) void whenSettled(fetch(url, init));
   startTimeout(() => controller.abort(), PREFLIGHT_POOL_TIMEOUT_MS);
 }

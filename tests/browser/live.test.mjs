@@ -227,8 +227,9 @@ inEachBrowser((browser) => {
         // A new connection that worked before the event would mask the stalled ones.
         proxy.conditions.blockedDirection = 'both';
         let hasProbed = false;
-        proxy.server.on('request', ({ method }) => {
-          hasProbed ||= method === 'HEAD';
+        proxy.server.on('request', ({ method, url: path }) => {
+          // Without credentials, any other path may cause a 401 in the console.
+          hasProbed ||= method === 'HEAD' && path === '/';
         });
         database.bulkDocs(makeDocs(1, 100 + round));
 
