@@ -254,6 +254,20 @@ const APP_SCENARIOS = {
     await waitFor(t, () => hasNote(fixture.database, 'written offline'));
   },
 
+  async 'asks for the password if the session has expired before a logout'(t, fixture) {
+    const app = await openApp(t, fixture);
+    await app.logIn();
+    await app.waitForText(/up-to-date/);
+    await fixture.expireSession();
+    await app.logOut();
+    await app.waitForText(/session has expired[^]*Password/);
+    await app.enterPassword(fixture.user.password);
+    await waitFor(t, async () => !(await app.readVisibleText()).includes('Password'));
+    await app.logOut();
+    await app.waitForText(/^Name/);
+    assert.deepEqual(await app.page.evaluate('indexedDB.databases()'), []);
+  },
+
   async 'stays logged in while a note is denied'(t, fixture) {
     await fixture.database.rejectWrites(`doc.text === 'forbidden'`);
     const app = await openApp(t, fixture);
