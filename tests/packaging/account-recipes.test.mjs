@@ -3,8 +3,16 @@
 
 import assert from 'node:assert/strict';
 import { createHmac, randomUUID } from 'node:crypto';
+import { mkdtemp } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { test } from 'node:test';
-import { startCouchDB } from '../../scripts/lib/couchdb.mjs';
+import {
+  createSecret,
+  installCouchDB,
+  launchCouchDB,
+  startCouchDB,
+} from '../../scripts/lib/couchdb.mjs';
 import { startChromium } from '../browser/support/browsers.mjs';
 import { optionalTool } from '../compat/support/tools.mjs';
 import { waitFor } from '../support/record-events.mjs';
@@ -16,6 +24,7 @@ import {
   uniqueName,
 } from '../support/server-database.mjs';
 import { buildAccountApp, buildAccountModules, startGateway } from './support/account-app.mjs';
+import { Examples } from './support/examples.mjs';
 
 /** Older than any session timeout that a test server is likely to have. */
 const EXPIRED_COOKIE_AGE_SECONDS = 365 * 24 * 60 * 60;
@@ -298,6 +307,65 @@ const APP_SCENARIOS = {
     assert.equal(await fixture.getSessionName(), null);
   },
 
+  async 'does not recreate the database in a tab that opens during the deletion'(t, fixture) {
+    const app = await openApp(t, fixture);
+    await app.logIn();
+    await app.waitForText(/from the server/);
+    // An open connection delays the deletion.
+    await app.page.evaluate(`new Promise((resolve) => {
+      indexedDB.open('_pouch_notes-${fixture.user.name}').onsuccess = ({ target }) => {
+        window.connection = target.result;
+        connection.onversionchange = () => { window.isDeleting = true; };
+        resolve();
+      };
+    })`);
+    await app.logOut();
+    await waitFor(t, () => app.page.evaluate('window.isDeleting'));
+    const newTab = await openApp(t, fixture);
+    await app.page.evaluate('connection.close()');
+
+    await app.waitForText(/^Name/);
+    await newTab.waitForText(/^Name/);
+    assert.deepEqual(await newTab.page.evaluate('indexedDB.databases()'), []);
+  },
+
+  async 'warns a user who closes the tab during a logout'(t, fixture) {
+    const app = await openApp(t, fixture);
+    await app.logIn();
+    await app.waitForText(/up-to-date/);
+    fixture.gateway.route = () => 'hold';
+    await app.logOut();
+    await app.waitForText(/Logging out/);
+    /** @type {Promise<import('puppeteer-core').Dialog>} */
+    const nextDialog = new Promise((resolve) => app.page.once('dialog', resolve));
+    await app.page.close({ runBeforeUnload: true });
+    const dialog = await nextDialog;
+    assert.equal(dialog.type(), 'beforeunload');
+    await dialog.dismiss();
+  },
+
+  async 'can log out without the password, and keeps the notes for the next login'(t, fixture) {
+    const app = await openApp(t, fixture);
+    await app.logIn();
+    await app.waitForText(/up-to-date/);
+    await fixture.expireSession();
+    await app.addNote('after the expiry');
+    await app.waitForText(/Password[^]*after the expiry/);
+    await app.logOut();
+    await app.waitForText(/keep the notes/);
+    await app.page.click('#keep-notes');
+    await app.waitForText(/^Name[^]*Log in$/);
+
+    await app.logIn();
+    await waitFor(t, () => hasNote(fixture.database, 'after the expiry'));
+  },
+
+  async 'shows the login form if the request to end the session gets no response'(t, fixture) {
+    fixture.gateway.route = ({ method }) => (method === 'DELETE' ? 'hold' : 'forward');
+    const app = await openApp(t, fixture);
+    await app.waitForText(/timed out[^]*Log in/);
+  },
+
   async 'ends a session that a failed request has left open'(t, fixture) {
     const app = await openApp(t, fixture);
     await app.logIn();
@@ -344,7 +412,7 @@ async function openModules(t, fixture) {
       window.user = ${JSON.stringify(user)};
       window.account = app.openAccount(user.name);
       window.notes = account.notes;
-      window.save = (_id) => app.write(account, () => notes.put({ _id }));
+      window.save = (_id) => app.write(() => notes.put({ _id }));
       await notes.info();`);
     return run;
   }
@@ -564,13 +632,13 @@ async function assertLateEditIsKept(t, fixture, runInWritingTab) {
   const { run } = fixture;
   await fixture.logIn();
   await runInWritingTab(`
-    await new Promise((onLocked) => app.write(account, async () => {
+    await new Promise((onLocked) => app.write(async () => {
       await new Promise((resolve) => { window.finishWrite = resolve; onLocked(); });
       await notes.put({ _id: 'late' });
     }));`);
   await run('window.logout = app.logOut(account);');
   await waitFor(t, () =>
-    run(`return (await navigator.locks.query()).pending.some(({ name }) => name === notes.name);`),
+    run(`return (await navigator.locks.query()).pending.some(({ name }) => name === 'notes');`),
   );
   await runInWritingTab('finishWrite();');
   assert.deepEqual(await run('return logout;'), ['late']);
@@ -578,7 +646,44 @@ async function assertLateEditIsKept(t, fixture, runInWritingTab) {
   assert.equal(await fixture.isOnServer('late'), true);
 }
 
+/**
+ * Starts a CouchDB with the documented settings that also rejects all anonymous requests.
+ *
+ * @param {string} installDir
+ */
+async function launchPrivateServer(installDir) {
+  const login = await Examples.load('docs/login.md');
+  const config = [
+    '[couchdb]\nsingle_node = true',
+    '[chttpd]\nrequire_valid_user = true',
+    login.extract('; local.ini'),
+  ].join('\n');
+  const dir = await mkdtemp(join(tmpdir(), 'fast-sync-couchdb-'));
+  return launchCouchDB({ installDir, dir, isDirTemporary: true, password: createSecret(), config });
+}
+
+/**
+ * Browsers respond to a Basic challenge with their own dialog, and keep that login after a logout.
+ *
+ * @param {TestContext} t
+ * @param {AccountFixture} fixture
+ */
+async function assertNoPasswordDialog(t, fixture) {
+  const { status, headers } = await fetch(`${fixture.gateway.origin}/couch/`);
+  assert.equal(status, 401);
+  assert.doesNotMatch(headers.get('www-authenticate'), /basic/i);
+
+  const app = await openApp(t, fixture);
+  await app.waitForText(/^Name/);
+  await app.logIn();
+  await app.waitForText(/from the server/);
+  await app.logOut();
+  await app.waitForText(/^Name/);
+  assert.deepEqual(await app.page.evaluate('indexedDB.databases()'), []);
+}
+
 const { tool: couchdb, skip } = await optionalTool(startCouchDB());
+const installation = await optionalTool(installCouchDB());
 
 test('the account recipes', { skip }, async (suite) => {
   suite.after(() => couchdb.stop());
@@ -592,6 +697,15 @@ test('the account recipes', { skip }, async (suite) => {
       await scenario(t, await setUpAccount(t, { server, chromium, appDir }));
     });
   }
+
+  const privateOptions = { ...TEST_OPTIONS, skip: installation.skip };
+  await suite.test('the app works with require_valid_user', privateOptions, async (t) => {
+    const privateCouchDB = await launchPrivateServer(installation.tool);
+    suite.after(() => privateCouchDB.stop());
+    const privateServer = await connectToRealServer(privateCouchDB.url);
+    const fixture = await setUpAccount(t, { server: privateServer, chromium, appDir });
+    await assertNoPasswordDialog(t, fixture);
+  });
 
   const modulesDir = await buildAccountModules(suite);
   for (const [name, scenario] of Object.entries(MODULE_SCENARIOS)) {
