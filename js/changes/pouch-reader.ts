@@ -15,7 +15,7 @@ import { PageQuery, type QueryResult } from './page-query.js';
 import { lateEventWaitMs, readFeed } from './read-feed.js';
 import type { ChangesPage, ChangesReader, ReaderOptions } from './types.js';
 
-/** Rows of a page unless the app sets `batch_size`. Enough for several parallel uploads. */
+/** Rows of a page unless the app sets `batch_size`. Small documents fit into one upload. */
 const DEFAULT_PAGE_ROWS = 1_000;
 
 export interface PouchReaderOptions extends ReaderOptions {

@@ -7,7 +7,12 @@ import type { Log } from '../log.js';
 import { findUnreadableAttachments } from '../pouchdb/attachment-storage.js';
 import type { MethodName } from '../pouchdb/builtin-code.js';
 import type { ArgsOf, Method, PouchInstance } from '../pouchdb/internals.js';
-import { bulkGetWithHistories, isBuiltinMethod, withWrappers } from '../pouchdb/wrappers.js';
+import {
+  bulkGetWithHistories,
+  isBuiltinMethod,
+  isWrapped,
+  withWrappers,
+} from '../pouchdb/wrappers.js';
 import { isEmptyDatabase } from '../protocol/database-info.js';
 import { docsToLeaves, missingRevisionsOf, toRevsDiffRequest } from '../protocol/revisions.js';
 import type {
@@ -78,6 +83,11 @@ export abstract class BaseDatabase {
     return !this.isRemote;
   }
 
+  /** Whether the app has replaced or wrapped `changes`, and so may hide or transform rows. */
+  get hasCustomFeed(): boolean {
+    return !this.isUnmodified('changes') || isWrapped(this.pouch, 'changes');
+  }
+
   abstract id(): Promise<string>;
   abstract info(): Promise<DatabaseInfo>;
   abstract isCouchDB(): Promise<boolean>;
@@ -126,8 +136,12 @@ export abstract class BaseDatabase {
   }
 
   /** Returns the revisions in the diff of some rows, in the order in which to write them. */
-  listMissing(diff: RevsDiff, _rows: DocLeaves[]): RevisionRef[] {
-    return missingRevisionsOf(diff);
+  listMissing(diff: RevsDiff, rows: DocLeaves[]): RevisionRef[] {
+    const revisions = missingRevisionsOf(diff);
+    if (!this.isRemote) return revisions;
+    // CouchDB does not keep the order of the request in its response to `_revs_diff`.
+    const positions = new Map(rows.map(({ id }, index) => [id, index]));
+    return revisions.sort((a, b) => (positions.get(a.id) ?? 0) - (positions.get(b.id) ?? 0));
   }
 
   /** Calls `bulkGet` with its wrappers, for revisions with their histories and attachment stubs. */

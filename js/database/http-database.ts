@@ -26,7 +26,7 @@ import { globals, isNodeBuild, preconnect } from '../platform/environment.js';
 import type { HttpOrigin, MethodName } from '../pouchdb/builtin-code.js';
 import type { HttpSetup } from '../pouchdb/http-setup.js';
 import type { DatabaseOptions, Method, PouchInstance } from '../pouchdb/internals.js';
-import { isWrapped, withWrappers } from '../pouchdb/wrappers.js';
+import { withWrappers } from '../pouchdb/wrappers.js';
 import { ONE_REPLICA_BULK_GET_PATH } from '../protocol/bulk-get.js';
 import { skipToSortedRev } from '../protocol/checkpoint.js';
 import {
@@ -38,9 +38,7 @@ import {
 import type {
   DatabaseInfo,
   Doc,
-  DocLeaves,
   NewDoc,
-  RevisionRef,
   RevsDiff,
   RevsDiffRequest,
   Seq,
@@ -197,11 +195,6 @@ export class HttpDatabase extends BaseDatabase {
     return this.isUnmodified('revsDiff') && this.isUnmodified('bulkDocs');
   }
 
-  /** Whether the app has replaced or wrapped `changes`, and so may hide or transform rows. */
-  get hasCustomFeed(): boolean {
-    return !this.isUnmodified('changes') || isWrapped(this.pouch, 'changes');
-  }
-
   /**
    * @throws The same error as PouchDB's methods (`adapterFun` in pouchdb-utils) after `close()`.
    */
@@ -320,13 +313,6 @@ export class HttpDatabase extends BaseDatabase {
     const callMethod = super.createDiff(settings);
     return (...args) =>
       this.isUnmodified('revsDiff') ? sendRequests(...args) : callMethod(...args);
-  }
-
-  /** CouchDB does not keep the order of the request in its response to `_revs_diff`. */
-  override listMissing(diff: RevsDiff, rows: DocLeaves[]): RevisionRef[] {
-    const positions = new Map(rows.map(({ id }, index) => [id, index]));
-    const revisions = super.listMissing(diff, rows);
-    return revisions.sort((a, b) => (positions.get(a.id) ?? 0) - (positions.get(b.id) ?? 0));
   }
 
   createWrite(settings: TransferSettings, diff: DiffFunction): WriteFunction {

@@ -21,6 +21,7 @@ import { reserveListeners } from '../pouchdb/listener-limit.js';
 import { rejectIfLost } from '../pouchdb/lost-calls.js';
 import { isOpenInOtherTab } from '../pouchdb/multi-tab.js';
 import { bulkGetWithHistories, isWrapped, withoutWrappers } from '../pouchdb/wrappers.js';
+import { generationOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type {
   BulkDocsResult,
@@ -50,6 +51,12 @@ export const MAX_LOCAL_DOC_IDLE_MS = 15_000;
 
 /** The queue of writes for each instance of the `indexeddb` adapter. */
 const writeQueues = new WeakMap<PouchInstance, LimitFunction>();
+
+interface TreeEntry {
+  isLeaf: boolean;
+  /** `undefined` for the oldest revision that a branch has kept. */
+  parent: string | undefined;
+}
 
 export class PouchDatabase extends BaseDatabase {
   readonly outages = undefined;
@@ -88,8 +95,7 @@ export class PouchDatabase extends BaseDatabase {
 
   /** Whether the feed is PouchDB's own, and `update_seq` shows the writes of all tabs. */
   get hasPlainFeed(): boolean {
-    const isOwnFeed = this.isUnmodified('changes') && !isWrapped(this.pouch, 'changes');
-    return isOwnFeed && !this.hasPerTabSequences;
+    return !this.hasCustomFeed && !this.hasPerTabSequences;
   }
 
   serverFor(..._methods: MethodName[]): undefined {
@@ -179,14 +185,16 @@ export class PouchDatabase extends BaseDatabase {
     return this.call(() => this.pouch.revsDiff(request));
   }
 
-  override async readRevisions(revisions: RevisionRef[]): Promise<BulkGetResult[]> {
+  /** @param latest - Only for revisions that were leaves a moment ago. See {@link findLeavesOf}. */
+  override async readRevisions(revisions: RevisionRef[], latest = false): Promise<BulkGetResult[]> {
     if (this.isRemote) return super.readRevisions(revisions);
     const { pouch } = this;
-    // With `latest`, a local PouchDB throws an uncatchable error for a revision that it has stemmed.
+    // With a low `revs_limit`, a few edits are enough to stem even those.
+    const query = { revs: true, ...(latest && !pouch.__opts?.revs_limit && { latest }) } as const;
     // `bulkGet` never settles if the database is closed meanwhile, and the app's wrappers may be
     // slow.
     const read = (docs: RevisionRef[]) =>
-      this.call(() => bulkGetWithHistories(pouch, { docs, revs: true }), Infinity);
+      this.call(() => bulkGetWithHistories(pouch, { ...query, docs }), Infinity);
     const isPlain = this.isUnmodified('bulkGet') && !isWrapped(pouch, 'bulkGet');
 
     // A local `bulkGet` reports every failed read as `missing`, whereas `get` fails with a 404 only
@@ -251,16 +259,18 @@ export class PouchDatabase extends BaseDatabase {
 
   /**
    * Returns all revisions of a document, including those whose bodies were compacted away. The map
-   * is empty if the document does not exist.
+   * is empty if the document does not exist. Parents come before their children.
    */
-  async readRevisionTree(id: string): Promise<Map<string, { isLeaf: boolean }>> {
-    const revisions = new Map<string, { isLeaf: boolean }>();
+  async readRevisionTree(id: string): Promise<Map<string, TreeEntry>> {
+    const revisions = new Map<string, TreeEntry>();
+    const roots = await this.call(() => this.#readRoots(id));
     // The traversal uses a queue, because a history can be deeper than the call stack.
-    const queue = [...(await this.call(() => this.#readRoots(id)))];
-    for (const { pos, ids: node } of queue) {
+    const queue: (RevisionRoot & { parent?: string })[] = [...roots];
+    for (const { pos, ids: node, parent } of queue) {
       const [hash, , children] = node;
-      revisions.set(`${pos}-${hash}`, { isLeaf: children.length === 0 });
-      for (const child of children) queue.push({ pos: pos + 1, ids: child });
+      const rev = `${pos}-${hash}`;
+      revisions.set(rev, { isLeaf: children.length === 0, parent });
+      for (const child of children) queue.push({ pos: pos + 1, ids: child, parent: rev });
     }
     return revisions;
   }
@@ -269,6 +279,21 @@ export class PouchDatabase extends BaseDatabase {
   async hasDescendant({ id, rev }: RevisionRef): Promise<boolean> {
     const tree = await this.readRevisionTree(id);
     return tree.get(rev)?.isLeaf === false;
+  }
+
+  /**
+   * Returns the revision if it is a leaf, and otherwise the leaves that have replaced it. PouchDB's
+   * `latest` does that too, but throws an uncatchable error for a revision that it has stemmed.
+   */
+  async findLeavesOf({ id, rev }: RevisionRef): Promise<RevisionRef[]> {
+    const tree = await this.readRevisionTree(id);
+    const family = new Set([rev]);
+    for (const [candidate, { parent }] of tree) {
+      const mayFollowStemmed = !tree.has(rev) && generationOf(candidate) > generationOf(rev);
+      if (parent ? family.has(parent) : mayFollowStemmed) family.add(candidate);
+    }
+    const leaves = Array.from(family).filter((member) => tree.get(member)?.isLeaf);
+    return leaves.map((leaf) => ({ id, rev: leaf }));
   }
 
   async #readRoots(id: string): Promise<RevisionRoot[]> {

@@ -12,7 +12,12 @@ import { HTTP_LIMITS, type Server, type TransferSettings } from './transfer.js';
 const OPERATION = 'Comparing revisions';
 
 /** An entry is only an ID and its revisions, so a request has more entries and fewer bytes. */
-const DIFF_LIMITS: BatchLimits = { ...HTTP_LIMITS, maxItems: 2_000, initialSize: 250_000 };
+const DIFF_LIMITS: BatchLimits = {
+  ...HTTP_LIMITS,
+  maxItems: 2_000,
+  initialSize: 250_000,
+  maxConcurrency: 3,
+};
 
 export interface DiffResult {
   missing: RevsDiff;

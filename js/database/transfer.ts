@@ -1,5 +1,5 @@
 // What the diffs and the writes of a database have in common.
-import type { BatchLimits, BatchServer } from '../http/adaptive-batcher.js';
+import type { BatchServer } from '../http/adaptive-batcher.js';
 import type { OutageDetector } from '../http/outage-detector.js';
 import type { Transport } from '../http/transport.js';
 import type { RequestBody, RequestSettings } from '../http/types.js';
@@ -61,14 +61,10 @@ export interface Server extends BatchServer {
 }
 
 /** The limits of a request to the target, in bytes. */
-export const HTTP_LIMITS: BatchLimits = {
-  maxItems: 500,
-  // Small enough that a slow uplink completes the first request before its timeout.
-  initialSize: 600_000,
+export const HTTP_LIMITS = {
   minSize: 4_000,
   // nginx rejects bodies above 1 MB by default.
   maxSize: 1_000_000,
   // Long enough to hide a round trip, and short enough that little is lost if a request fails.
   targetDurationMs: 1_000,
-  maxConcurrency: 3,
 };

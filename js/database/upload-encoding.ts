@@ -13,12 +13,7 @@ import {
   isBytes,
 } from '../platform/binary.js';
 import type { BinaryData } from '../platform/binary.js';
-import {
-  getNodeModule,
-  getRandomSource,
-  isNodeBuild,
-  type RandomSource,
-} from '../platform/environment.js';
+import { getNodeModule, getRandomSource, isNodeBuild } from '../platform/environment.js';
 import { documentPath, hasSafeDocumentPath } from '../protocol/paths.js';
 import { attachmentsOf } from '../protocol/revisions.js';
 import type { Attachment, Doc } from '../protocol/types.js';
@@ -36,23 +31,19 @@ const UPLOADED_FIELDS = ['data', 'digest', 'content_type', 'length', 'revpos', '
 const multipartFailedAt = new Map<string, number>();
 
 /**
- * Removes the fields that PouchDB does not upload from `docs`, in place, and selects the documents
- * that should be sent as multipart. Use {@link inlineAttachments} for the others.
+ * Returns the document as PouchDB uploads it, with its attachment data in base64. The original keeps
+ * its binary data for the `change` event, unless it cannot be copied, as in PouchDB.
  */
-export async function prepareUploads(docs: Doc[], target: Server): Promise<MultipartUpload[]> {
-  docs.forEach(cleanAttachments);
-  const largeDocs = docs.filter(isWorthMultipart);
-  const randomSource = getRandomSource();
-  if (largeDocs.length === 0 || !randomSource || !(await acceptsMultipart(target))) return [];
-  return largeDocs.map((doc) => new MultipartUpload(doc, createBoundary(randomSource)));
-}
-
-/** Prepares a document for `JSON.stringify`. As in PouchDB, attachment data becomes base64. */
-export async function inlineAttachments(doc: Doc): Promise<void> {
-  for (const [, attachment] of attachmentsOf(doc)) {
+export async function withInlineAttachments(doc: Doc): Promise<Doc> {
+  if (!doc._attachments) return doc;
+  const attachments = uploadedAttachmentsOf(doc);
+  for (const [, attachment] of attachments) {
     if (attachment.data === undefined || typeof attachment.data === 'string') continue;
     attachment.data = await encodeBase64(attachment.data);
   }
+  const encoded = isCopyable(doc) ? { ...doc } : doc;
+  encoded._attachments = doc._deleted ? undefined : Object.fromEntries(attachments);
+  return encoded;
 }
 
 /** Makes uploads to this database use JSON for a while. */
@@ -67,22 +58,21 @@ export function suspendMultipartUploads(target: Server): void {
  * @see https://docs.couchdb.org/en/stable/api/document/common.html#creating-multiple-attachments
  */
 export class MultipartUpload {
-  readonly doc: Doc;
   /** The size of the whole request body. */
   readonly byteLength: number;
-  readonly #boundary: string;
+  readonly #doc: Doc;
+  readonly #boundary = createBoundary();
   readonly #chunks: BinaryData[];
 
   /** @param doc - All its attachments must be stubs or have binary data. */
-  constructor(doc: Doc, boundary: string) {
-    const stubs = attachmentsOf(doc).map(
+  constructor(doc: Doc) {
+    const stubs = uploadedAttachmentsOf(doc).map(
       ([name, attachment]) =>
         [name, isBinary(attachment.data) ? toFollowsStub(attachment) : attachment] as const,
     );
     const json = JSON.stringify({ ...doc, _attachments: Object.fromEntries(stubs) });
-    const delimiter = `--${boundary}`;
-    this.doc = doc;
-    this.#boundary = boundary;
+    const delimiter = `--${this.#boundary}`;
+    this.#doc = doc;
     this.#chunks = [
       encodeUtf8(`${delimiter}\r\nContent-Type: application/json\r\n\r\n${json}`),
       ...binaryDataOf(attachmentsOf(doc)).flatMap((data) => [
@@ -96,7 +86,7 @@ export class MultipartUpload {
 
   /** @throws {FastSyncError} unless the response confirms the document's ID and revision. */
   async send(target: Server, timeoutMs: number): Promise<void> {
-    const { _id: id, _rev: rev } = this.doc;
+    const { _id: id, _rev: rev } = this.#doc;
     const operation = 'Writing documents';
     // A stream avoids copying the chunks into one buffer.
     const stream = target.transport.supportsStreamBodies
@@ -121,20 +111,17 @@ export class MultipartUpload {
   }
 }
 
-function cleanAttachments(doc: Doc): void {
-  if (!doc._attachments) return;
-  if (doc._deleted) {
-    delete doc._attachments;
-    return;
-  }
-  for (const [name, attachment] of Object.entries(doc._attachments)) {
+/** Returns copies of the attachments without the fields that PouchDB does not upload. */
+function uploadedAttachmentsOf(doc: Doc): [string, Attachment][] {
+  return attachmentsOf(doc).map(([name, attachment]) => {
     const fields = Object.entries(attachment).filter(([field]) => UPLOADED_FIELDS.includes(field));
-    doc._attachments[name] = Object.fromEntries(fields);
-  }
+    return [name, Object.fromEntries(fields)];
+  });
 }
 
-async function acceptsMultipart(target: Server): Promise<boolean> {
-  if (target.transport.mayTransformBodies) return false;
+/** Whether a {@link MultipartUpload} can be sent to this server. */
+export async function acceptsMultipart(target: Server): Promise<boolean> {
+  if (target.transport.mayTransformBodies || !getRandomSource()) return false;
   const failedAt = multipartFailedAt.get(target.baseUrl) ?? -Infinity;
   if (performance.now() - failedAt < UNSUPPORTED_FEATURE_TTL_MS) return false;
   if (!(await target.isCouchDB())) return false;
@@ -144,7 +131,7 @@ async function acceptsMultipart(target: Server): Promise<boolean> {
   return major > 3 || (major === 3 && minor >= 3);
 }
 
-function isWorthMultipart(doc: Doc): boolean {
+export function isWorthMultipart(doc: Doc): boolean {
   const attachments = attachmentsOf(doc);
   const isEncodable = attachments.every(([, { data, stub }]) => isBinary(data) || stub);
   const isLarge = binaryByteLengthOf(attachments) > MULTIPART_THRESHOLD_BYTES;
@@ -182,7 +169,9 @@ function toFollowsStub({ content_type, revpos, data }: Attachment): Attachment {
 }
 
 /** Returns 128 random bits in hexadecimal, which will not occur in any attachment. */
-function createBoundary(randomSource: RandomSource): string {
+function createBoundary(): string {
+  const randomSource = getRandomSource();
+  if (!randomSource) throw new TypeError('The platform has no source of random numbers');
   const bytes = randomSource.getRandomValues(new Uint8Array(16));
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
 }

@@ -38,37 +38,34 @@ type NamedAttachment = [name: string, attachment: Attachment];
  * Copies the documents of which the server has attachments, with stubs in their place. It sends at
  * most one request, and never rejects: after a failure, the remaining documents get no copy.
  *
- * A copy must not share a request with a full history of its document, which would connect it to
- * the older ancestors.
- *
- * @returns The originals by their copies.
+ * @returns The copies by their originals.
  */
 export async function copyWithStubs(
   docs: Doc[],
   target: Server,
   request: WriteRequest,
 ): Promise<Map<Doc, Doc>> {
-  const originals = new Map<Doc, Doc>();
+  const copies = new Map<Doc, Doc>();
   // The app's `fetch` only knows PouchDB's uploads, in which every attachment has data.
-  if (target.transport.mayTransformBodies) return originals;
-  if (target.capabilities.isDisabled('attachmentLookup')) return originals;
+  if (target.transport.mayTransformBodies) return copies;
+  if (target.capabilities.isDisabled('attachmentLookup')) return copies;
   try {
     const candidates = await selectCandidates(docs, target, request);
-    if (candidates.size === 0 || !(await target.isCouchDB())) return originals;
-    if (request.signal.aborted) return originals;
+    if (candidates.size === 0 || !(await target.isCouchDB())) return copies;
+    if (request.signal.aborted) return copies;
     const leaves = await fetchLeaves(Array.from(candidates.keys()), target);
     for (const [doc, attachments] of candidates) {
       const base = leaves.find((leaf) => isBaseOf(doc, leaf));
       if (!base) continue;
       const stubs = await findMatchingStubs(attachments, base);
       const copy = await copyOntoBase(doc, { rev: base._rev, stubs }, request);
-      if (copy) originals.set(copy, doc);
+      if (copy) copies.set(doc, copy);
     }
   } catch (error) {
     target.log.debug(`${OPERATION} failed; uploading their data`, error);
     if (!request.signal.aborted) target.capabilities.disable('attachmentLookup', LOOKUP_PAUSE_MS);
   }
-  return originals;
+  return copies;
 }
 
 /** Returns the documents that are worth a lookup, with the attachments that may become stubs. */
@@ -81,6 +78,8 @@ async function selectCandidates(
   for (const doc of docs) {
     const [, parentRev] = historyOf(doc);
     if (!parentRev || !isCopyable(doc) || !isWorthLookup(doc, attachmentsOf(doc))) continue;
+    // The full history of another leaf would connect the copy to the older ancestors.
+    if (docs.some((other) => other !== doc && other._id === doc._id)) continue;
     const parent = await request.readAncestor?.({ id: doc._id, rev: parentRev });
     const inherited = parent ? sharedWith(parent, attachmentsOf(doc)) : attachmentsOf(doc);
     if (!isWorthLookup(doc, inherited)) continue;
@@ -158,6 +157,7 @@ async function copyOntoBase(
 ): Promise<Doc | undefined> {
   const history = historyOf(doc);
   const distance = history.indexOf(base.rev);
+  if (distance > MAX_CHECKED_REVISIONS) return undefined;
   let { stubs } = base;
   for (const rev of history.slice(1, distance)) {
     if (stubs.length === 0 || signal.aborted) return undefined;

@@ -1,35 +1,54 @@
-// Uploads documents to a server: those with large attachments as multipart, the others with
-// `_bulk_docs`. Attachments that the server has are first tried as stubs.
+// Uploads documents to a server in their order, with one request at a time. A server may only accept
+// a document after another one, and parallel uploads time each other out on a slow uplink.
+//
+// A document with large attachments is sent as multipart, and attachments that the server has are
+// sent as stubs. If that fails, the document is sent as PouchDB would send it, before any later one.
+import { throwIfSet } from '../errors.js';
 import { AdaptiveBatcher, BUILTIN_BATCH_SIZE, type BatchLimits } from '../http/adaptive-batcher.js';
 import { isPermanent, retryAfterOf } from '../http/retry-policy.js';
 import { findRejections, splitAtDesignDocs } from '../protocol/bulk-docs.js';
 import { docsToLeaves, isMissingIn, revisionOf } from '../protocol/revisions.js';
-import type { Doc } from '../protocol/types.js';
+import type { BulkDocsResult, Doc } from '../protocol/types.js';
 import type { StatsCollector } from '../stats.js';
 import { utf8Length } from '../util/json.js';
 import type { DiffFunction } from './revs-diff.js';
 import { HTTP_LIMITS, type Server, type TransferSettings, type WriteRequest } from './transfer.js';
 import { UploadCompressor, type BulkDocsRequest } from './upload-compressor.js';
 import {
-  inlineAttachments,
-  prepareUploads,
+  acceptsMultipart,
+  isWorthMultipart,
+  MultipartUpload,
   suspendMultipartUploads,
-  type MultipartUpload,
+  withInlineAttachments,
 } from './upload-encoding.js';
 import { copyWithStubs } from './upload-stubs.js';
-import type { UploadTally, WriteTally } from './write-tally.js';
+import type { WriteTally } from './write-tally.js';
 
 const OPERATION = 'Writing documents';
 
-/** Each request is one large document. Two at a time keep the uplink busy between requests. */
-const MULTIPART_LIMITS: BatchLimits = { ...HTTP_LIMITS, maxItems: 1, maxConcurrency: 2 };
+const UPLOAD_LIMITS: BatchLimits = {
+  ...HTTP_LIMITS,
+  maxItems: 1_000,
+  // Small enough that a slow uplink completes the first request before its timeout.
+  initialSize: 300_000,
+  maxConcurrency: 1,
+};
 
 /** The upload of one group of documents. */
 interface Upload {
-  tally: UploadTally;
+  tally: WriteTally;
   signal: AbortSignal;
-  /** Documents whose multipart request has failed. */
-  multipartFailures: Set<Doc>;
+  /**
+   * Copies with stubs, by their originals. A copy is removed unless the server accepts it, so that
+   * the app only sees the errors and denials of the original.
+   */
+  stubCopies: Map<Doc, Doc>;
+}
+
+interface JsonEntry {
+  doc: Doc;
+  /** What is sent for `doc`. */
+  encoded: Doc;
 }
 
 export class Uploader {
@@ -43,18 +62,14 @@ export class Uploader {
 
   constructor(target: Server, settings: TransferSettings, diff: DiffFunction) {
     const { options, stats, log } = settings;
+    const batcherOptions = { limits: UPLOAD_LIMITS, server: target, stats, log };
     this.#target = target;
     this.#diff = diff;
     this.#compressor = new UploadCompressor(target, settings, diff);
     this.#stats = stats;
     this.#builtinBatchSize = options.batch_size ?? BUILTIN_BATCH_SIZE;
-    this.#jsonBatcher = new AdaptiveBatcher({ limits: HTTP_LIMITS, server: target, stats, log });
-    this.#multipartBatcher = new AdaptiveBatcher({
-      limits: MULTIPART_LIMITS,
-      server: target,
-      stats,
-      log,
-    });
+    this.#jsonBatcher = new AdaptiveBatcher(batcherOptions);
+    this.#multipartBatcher = new AdaptiveBatcher(batcherOptions);
   }
 
   /**
@@ -63,76 +78,99 @@ export class Uploader {
    * @returns The error that has ended the upload early, if any.
    */
   async upload(tally: WriteTally, request: WriteRequest): Promise<unknown> {
-    for (const docs of splitAtDesignDocs(tally.unresolvedDocs, this.#builtinBatchSize)) {
-      const stubError = await this.#sendWithStubs(docs, tally, request);
-      if (stubError) return stubError;
-      // This includes the documents that the server has not accepted with stubs.
-      const remainingDocs = docs.filter((doc) => tally.isUnresolved(doc));
-      const error = await this.#send(remainingDocs, tally, request.signal);
-      if (error) return error;
-    }
-    return undefined;
-  }
-
-  /** Returns an error only if requests with all data would fail too. */
-  async #sendWithStubs(docs: Doc[], tally: WriteTally, request: WriteRequest): Promise<unknown> {
-    const { signal } = request;
-    const originals = await copyWithStubs(docs, this.#target, request);
-    if (originals.size === 0) return undefined;
-    const copies = Array.from(originals.keys());
-    const error = await this.#send(copies, tally.forCopies(originals), signal);
-    if (!error || !(await this.#mayFallbackSucceed(error, signal))) return error;
-    this.#target.log.debug('An upload with attachment stubs failed; uploading their data', error);
-    return undefined;
-  }
-
-  async #send(docs: Doc[], tally: UploadTally, signal: AbortSignal): Promise<unknown> {
-    const upload: Upload = { tally, signal, multipartFailures: new Set() };
-    const multipartUploads = await prepareUploads(docs, this.#target);
-    const multipartError = await this.#sendMultipart(multipartUploads, upload);
-    if (multipartError) return multipartError;
-    // This includes the documents whose multipart request has failed, or was not sent.
-    const remainingDocs = docs.filter((doc) => tally.isUnresolved(doc));
-    return this.#sendJson(remainingDocs, upload);
-  }
-
-  /** Returns an error only if JSON requests would fail too. */
-  async #sendMultipart(requests: MultipartUpload[], upload: Upload): Promise<unknown> {
-    if (requests.length === 0) return undefined;
-    const { tally, signal, multipartFailures } = upload;
-    const needed = await this.#skipPresent(requests, upload);
-    const send = async (batch: MultipartUpload[], timeoutMs: number) => {
-      for (const request of batch) {
-        multipartFailures.add(request.doc);
-        const { failureCount } = this.#target.outages;
-        await request.send(this.#target, timeoutMs);
-        multipartFailures.delete(request.doc);
-        this.#stats.recordBytesSent(request.byteLength);
-        tally.recordUpload([request.doc], [], failureCount);
+    try {
+      const stubCopies = await copyWithStubs(tally.unresolvedDocs, this.#target, request);
+      const upload = { tally, stubCopies, signal: request.signal };
+      await this.#skipPresent(upload);
+      for (const docs of splitAtDesignDocs(tally.unresolvedDocs, this.#builtinBatchSize)) {
+        await this.#sendInOrder(docs, upload);
       }
-    };
-    // The first request is sent alone, because it shows whether the server accepts multipart.
-    for (const items of [needed.slice(0, 1), needed.slice(1)]) {
-      const sizeOf = ({ byteLength }: MultipartUpload) => byteLength;
-      const { fatalError } = await this.#multipartBatcher.run({ items, sizeOf, send, signal });
-      if (fatalError && !(await this.#mayFallbackSucceed(fatalError, signal))) return fatalError;
-      if (multipartFailures.size > 0) break;
+      return undefined;
+    } catch (error) {
+      return error;
     }
-    return undefined;
   }
 
   /** An earlier attempt may have uploaded a large document just before it failed. */
-  async #skipPresent(
-    requests: MultipartUpload[],
-    { tally, signal }: Upload,
-  ): Promise<MultipartUpload[]> {
-    const docs = requests.map(({ doc }) => doc);
+  async #skipPresent(upload: Upload): Promise<void> {
+    const { tally, signal } = upload;
+    const docs = await this.#selectMultipart(tally.unresolvedDocs, upload);
+    if (docs.length === 0) return;
     const { failureCount } = this.#target.outages;
     const { missing, failed } = await this.#diff(docsToLeaves(docs), signal);
     const isPresent = (doc: Doc) =>
       !isMissingIn(missing, revisionOf(doc)) && !failed.some(({ id }) => id === doc._id);
     tally.recordUpload(docs.filter(isPresent), [], failureCount);
-    return requests.filter(({ doc }) => !isPresent(doc));
+  }
+
+  async #selectMultipart(docs: Doc[], { stubCopies }: Upload): Promise<Doc[]> {
+    const largeDocs = docs.filter((doc) => isWorthMultipart(stubCopies.get(doc) ?? doc));
+    return largeDocs.length > 0 && (await acceptsMultipart(this.#target)) ? largeDocs : [];
+  }
+
+  /** Each round resolves documents, or removes copies with stubs. */
+  async #sendInOrder(docs: Doc[], upload: Upload): Promise<void> {
+    let remaining = docs;
+    while (remaining.length > 0) {
+      const [largeDoc] = await this.#selectMultipart(remaining, upload);
+      const smallDocs = largeDoc ? remaining.slice(0, remaining.indexOf(largeDoc)) : remaining;
+      if (largeDoc && smallDocs.length === 0) await this.#sendLarge(largeDoc, upload);
+      else await this.#sendJson(smallDocs, upload);
+      remaining = remaining.filter((doc) => upload.tally.isUnresolved(doc));
+    }
+  }
+
+  async #sendLarge(doc: Doc, upload: Upload): Promise<void> {
+    const { tally } = upload;
+    await this.#sendMultipart(doc, upload);
+    if (!tally.isUnresolved(doc)) return;
+    await this.#sendJson([doc], upload);
+    const isRejected = tally.results.some(({ id }) => id === doc._id);
+    if (!tally.isUnresolved(doc) && !isRejected) suspendMultipartUploads(this.#target);
+  }
+
+  /** @throws only if a JSON request would fail too. */
+  async #sendMultipart(doc: Doc, { tally, signal, stubCopies }: Upload): Promise<void> {
+    const request = new MultipartUpload(stubCopies.get(doc) ?? doc);
+    const { fatalError } = await this.#multipartBatcher.run({
+      items: [request],
+      sizeOf: ({ byteLength }) => byteLength,
+      send: async (_items, timeoutMs) => {
+        const { failureCount } = this.#target.outages;
+        await request.send(this.#target, timeoutMs);
+        this.#stats.recordBytesSent(request.byteLength);
+        tally.recordUpload([doc], [], failureCount);
+      },
+      signal,
+    });
+    if (fatalError && !(await this.#mayFallbackSucceed(fatalError, signal))) throwIfSet(fatalError);
+  }
+
+  /** Stops as soon as a copy with stubs is not accepted, so that its original can be sent next. */
+  async #sendJson(docs: Doc[], upload: Upload): Promise<void> {
+    const { tally, signal, stubCopies } = upload;
+    const entries: JsonEntry[] = [];
+    for (const doc of docs) {
+      entries.push({ doc, encoded: await withInlineAttachments(stubCopies.get(doc) ?? doc) });
+    }
+    const copyCount = stubCopies.size;
+    const { fatalError } = await this.#jsonBatcher.run({
+      items: entries,
+      // The JSON is not kept, because it would double the batch in memory. One byte is the comma.
+      sizeOf: ({ encoded }) => utf8Length(JSON.stringify(encoded)) + 1,
+      send: (batch, timeoutMs) => this.#sendBatch(batch, timeoutMs, upload),
+      onItemFailure: ({ doc }, error) => {
+        if (stubCopies.has(doc)) stubCopies.delete(doc);
+        else tally.recordFailure(doc, error);
+      },
+      shouldStop: () => stubCopies.size < copyCount,
+      signal,
+    });
+    if (!fatalError) return;
+    const hasStubs = docs.some((doc) => stubCopies.has(doc) && tally.isUnresolved(doc));
+    if (!hasStubs || !(await this.#mayFallbackSucceed(fatalError, signal))) throwIfSet(fatalError);
+    this.#target.log.debug('An upload with stubs failed; uploading their data', fatalError);
+    stubCopies.clear();
   }
 
   async #mayFallbackSucceed(error: unknown, signal: AbortSignal): Promise<boolean> {
@@ -143,22 +181,26 @@ export class Uploader {
     return this.#target.isResponding();
   }
 
-  async #sendJson(docs: Doc[], upload: Upload): Promise<unknown> {
-    for (const doc of docs) await inlineAttachments(doc);
-    const { failedItems, fatalError } = await this.#jsonBatcher.run({
-      items: docs,
-      // The JSON is not kept, because it would double the batch in memory. One byte is the comma.
-      sizeOf: (doc) => utf8Length(JSON.stringify(doc)) + 1,
-      send: (batch, timeoutMs) => this.#postBulkDocs(batch, timeoutMs, upload),
-      signal: upload.signal,
-    });
-    for (const { item, error } of failedItems) upload.tally.recordFailure(item, error);
-    return fatalError;
+  async #sendBatch(entries: JsonEntry[], timeoutMs: number, upload: Upload): Promise<void> {
+    const { tally, signal, stubCopies } = upload;
+    const { failureCount } = this.#target.outages;
+    const encodedDocs = entries.map(({ encoded }) => encoded);
+    const rejections = await this.#postBulkDocs(encodedDocs, timeoutMs, signal);
+    const docs = entries.map(({ doc }) => doc);
+    const rejectedDocs = docs.filter(({ _id }) => rejections.some(({ id }) => id === _id));
+    if (!rejectedDocs.some((doc) => stubCopies.has(doc))) {
+      tally.recordUpload(docs, rejections, failureCount);
+      return;
+    }
+    // The other rejections may follow from that of the copy, so those documents are sent again too.
+    for (const doc of rejectedDocs) stubCopies.delete(doc);
+    const acceptedDocs = docs.filter((doc) => !rejectedDocs.includes(doc));
+    tally.recordUpload(acceptedDocs, [], failureCount);
   }
 
-  async #postBulkDocs(docs: Doc[], timeoutMs: number, upload: Upload): Promise<void> {
+  /** Returns the results of the rejected documents. */
+  #postBulkDocs(docs: Doc[], timeoutMs: number, signal: AbortSignal): Promise<BulkDocsResult[]> {
     const target = this.#target;
-    const { failureCount } = target.outages;
     const post: BulkDocsRequest['post'] = async (body, headers) => {
       const response = await target.postJson('_bulk_docs', body, {
         operation: OPERATION,
@@ -170,10 +212,6 @@ export class Uploader {
       return findRejections(response, docs, { operation: OPERATION, url: target.baseUrl });
     };
     const json = JSON.stringify({ new_edits: false, docs });
-    const rejections = await this.#compressor.send({ docs, json, signal: upload.signal, post });
-    const onlyWorksAsJson = (doc: Doc) =>
-      upload.multipartFailures.has(doc) && !rejections.some(({ id }) => id === doc._id);
-    if (docs.some(onlyWorksAsJson)) suspendMultipartUploads(target);
-    upload.tally.recordUpload(docs, rejections, failureCount);
+    return this.#compressor.send({ docs, json, signal, post });
   }
 }

@@ -9,17 +9,14 @@ export interface Sample extends RevisionRef {
   failuresBeforeUpload?: number;
 }
 
-/** The part of a tally that the requests of an upload use. */
-export type UploadTally = Pick<WriteTally, 'isUnresolved' | 'recordUpload' | 'recordFailure'>;
-
 export class WriteTally {
   readonly #unresolved: Set<Doc>;
   readonly #results: BulkDocsResult[] = [];
   readonly #samples: Sample[] = [];
-  readonly #onResponse: (writtenCount: number) => void;
+  readonly #onResponse: (writtenDocs: Doc[]) => void;
 
-  /** @param onResponse - Receives the number of documents that each response has confirmed. */
-  constructor(docs: Doc[], onResponse: (writtenCount: number) => void) {
+  /** @param onResponse - Receives the documents that each response has confirmed. */
+  constructor(docs: Doc[], onResponse: (writtenDocs: Doc[]) => void) {
     this.#unresolved = new Set(docs);
     this.#onResponse = onResponse;
   }
@@ -47,7 +44,8 @@ export class WriteTally {
   recordResponse(docs: Doc[], results: BulkDocsResult[]): void {
     for (const doc of docs) this.#unresolved.delete(doc);
     this.#results.push(...results);
-    this.#onResponse(docs.length - results.length);
+    const rejectedIds = new Set(results.filter(({ error }) => error).map(({ id }) => id));
+    this.#onResponse(docs.filter(({ _id }) => !rejectedIds.has(_id)));
   }
 
   /**
@@ -65,23 +63,5 @@ export class WriteTally {
   recordFailure(doc: Doc, error: unknown): void {
     this.#unresolved.delete(doc);
     this.#results.push(toErrorResult(revisionOf(doc), error));
-  }
-
-  /**
-   * Returns a tally for copies that are uploaded in place of their originals. It only records those
-   * that are accepted, because the server may accept the original of any other.
-   *
-   * @param originals - Documents of this tally, by their copies.
-   */
-  forCopies(originals: ReadonlyMap<Doc, Doc>): UploadTally {
-    const originalOf = (copy: Doc) => originals.get(copy) ?? copy;
-    return {
-      isUnresolved: (copy) => this.isUnresolved(originalOf(copy)),
-      recordUpload: (copies, rejections, failuresBeforeUpload) => {
-        const accepted = copies.filter(({ _id }) => !rejections.some(({ id }) => id === _id));
-        this.recordUpload(accepted.map(originalOf), [], failuresBeforeUpload);
-      },
-      recordFailure: () => undefined,
-    };
   }
 }

@@ -12,7 +12,7 @@ import { AttachmentCompleter } from './attachments/completer.js';
 import { restoreAttachments } from './attachments/restore.js';
 import { EngineFetcher } from './engine/engine-fetcher.js';
 import { getLoadedEngine, loadEngine, type EngineClass } from './engine/load-engine.js';
-import { FetchJob } from './fetch-job.js';
+import { FetchJob, type FetchJobOptions } from './fetch-job.js';
 import { SimpleFetcher } from './simple/simple-fetcher.js';
 import type { FetcherContext, FetcherOptions, StubResult } from './types.js';
 
@@ -62,10 +62,11 @@ export class Downloader {
   }
 
   /** Queues revisions, and starts to prefetch them. */
-  enqueue(revisions: readonly RevisionRef[]): FetchJob {
+  enqueue(revisions: readonly RevisionRef[], refresh?: FetchJobOptions['refresh']): FetchJob {
     throwIfAborted(this.#options.signal);
     (this.#engineFetcher ?? this.#simpleFetcher).enqueue(revisions);
-    return new FetchJob(revisions.length, {
+    return new FetchJob(revisions, {
+      refresh,
       context: this.#options,
       completer: this.#completer,
       fetchNext: (maxCount, waitForAll) => this.#next(maxCount, waitForAll),

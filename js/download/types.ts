@@ -34,9 +34,9 @@ export interface FetchResult {
    * A revision that was edited in the meantime may be replaced by the leaves that descend from it.
    */
   docs: Doc[];
-  /** Revisions that a remote source reports as missing, and for which it has sent no descendant. */
+  /** Revisions that the source reports as missing, and for which it has sent no descendant. */
   missing: RevisionRef[];
-  /** Revisions that a remote source has left out of its response without an error. */
+  /** Revisions that the source has left out of its response without an error. */
   omitted: RevisionRef[];
   /** Revisions that could not be fetched although the source responds. */
   failed: { revision: RevisionRef; error: Error }[];

@@ -86,6 +86,8 @@ export interface BatchOperation<Item, Response> {
   send: (items: Item[], timeoutMs: number) => Promise<Response>;
   /** Lowers `maxItems` of the batcher's limits. */
   maxItems?: number;
+  /** Is called for each of the result's `failedItems`, before the next request. */
+  onItemFailure?: (item: Item, error: unknown) => void;
   /** Once this returns true, no further request is made. The result omits the remaining items. */
   shouldStop?: () => boolean;
   /** Ends backoffs and prevents further requests. */
@@ -241,7 +243,7 @@ export class AdaptiveBatcher {
   }
 
   async #sendRange<Item, Response>(
-    { items, send, signal }: BatchOperation<Item, Response>,
+    { items, send, onItemFailure, signal }: BatchOperation<Item, Response>,
     state: RunState<Item, Response>,
     range: ItemRange,
   ): Promise<void> {
@@ -265,6 +267,7 @@ export class AdaptiveBatcher {
       const hasEnded = signal.aborted || state.fatalError;
       const decision = hasEnded ? FAIL_OPERATION : await this.#decideRetry(error, range, size);
       this.#applyDecision(decision, state, batch, error);
+      if (decision.type === 'failItem') for (const item of batch) onItemFailure?.(item, error);
     }
   }
 

@@ -83,17 +83,22 @@ export class Batch {
     return { docs, hasMore: job.hasMore };
   }
 
-  /** Writes documents that {@link fetch} has returned. A failure is part of the result. */
-  async write(docs: Doc[]): Promise<BatchWriteResult> {
+  /**
+   * Writes documents that {@link fetch} has returned. A failure is part of the result.
+   *
+   * @param onConfirmed - See `DocumentWriter.write`.
+   */
+  async write(docs: Doc[], onConfirmed?: (docs: Doc[]) => void): Promise<BatchWriteResult> {
     const { stages, downloader, signal } = this.#params;
     const { isAssumed } = await this.#params.diff;
     const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
-    const rawResult = await stages.writer.write({ docs, signal, restoreAttachments });
+    const rawResult = await stages.writer.write({ docs, signal, restoreAttachments }, onConfirmed);
     const result = isAssumed ? await this.#ignoreErrorsOfPresentDocs(docs, rawResult) : rawResult;
 
     // As in PouchDB, a denied document is reported to the app, and is not retried.
     const failures = result.results.filter((row) => row.error && !isDenial(row));
     this.#retryDocuments(failures);
+    if (result.results.some(isDenial)) stages.retryQueue.recordDenial();
     return {
       ...result,
       fatalError: result.fatalError ?? this.#findFatalFailure(failures, result.docs),

@@ -2,6 +2,7 @@
 // target is sent revisions that it already has, and ignores them.
 import type { DiffResult, DiffFunction } from '../database/revs-diff.js';
 import { diffWithAllMissing, revisionKey } from '../protocol/revisions.js';
+import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RevsDiff } from '../protocol/types.js';
 import type { TransferContext } from './context.js';
 
@@ -34,6 +35,7 @@ export class DiffShortcuts {
   readonly #context: TransferContext;
   readonly #diff: DiffFunction;
   #hints: DiffHints;
+  #comparesUpToSeq = -Infinity;
 
   constructor(context: TransferContext, diff: DiffFunction, hints: DiffHints) {
     this.#context = context;
@@ -44,6 +46,11 @@ export class DiffShortcuts {
   /** Call this at the end of the feed, when the two databases have been compared up to there. */
   markCaughtUp(): void {
     this.#hints = { uploads: this.#hints.uploads, hasRunBefore: true };
+  }
+
+  /** Call this if revisions up to a local sequence may have been sent before their own changes. */
+  compareUpTo(seq: number): void {
+    this.#comparesUpToSeq = seq;
   }
 
   /** Whether the change came from the target, and so need not be compared at all. */
@@ -57,10 +64,12 @@ export class DiffShortcuts {
     const { isTargetEmpty, hasRunBefore, isRetry, uploads, priorityRevisions } = this.#hints;
     const alreadyWritten = await priorityRevisions;
     const isSmall = changes.length <= MAX_SMALL_BATCH_CHANGES;
-    if (isTargetEmpty && target.canSkipDiff && (!isSmall || (await this.#isStillEmpty()))) {
+    const mayBeSent = changes.some(({ seq }) => seqNumber(seq) <= this.#comparesUpToSeq);
+    const canSkipDiff = target.canSkipDiff && !mayBeSent;
+    if (isTargetEmpty && canSkipDiff && (!isSmall || (await this.#isStillEmpty()))) {
       return { missing: diffForEmptyTarget(changes, alreadyWritten), failed: [] };
     }
-    const mayBeNewEdits = isSmall && hasRunBefore && !isRetry && target.canSkipDiff;
+    const mayBeNewEdits = isSmall && hasRunBefore && !isRetry && canSkipDiff;
     if (mayBeNewEdits && (await uploads?.areNewEdits(changes))) {
       return { missing: diffWithAllMissing(changes), failed: [], isAssumed: true };
     }

@@ -11,6 +11,7 @@ import type { DiffResult } from '../database/revs-diff.js';
 import { Downloader } from '../download/downloader.js';
 import type { FetchJob } from '../download/fetch-job.js';
 import { maxBufferBytesOf, maxReadTargetOf } from '../download/read-sizer.js';
+import type { FetchResult } from '../download/types.js';
 import { builtinReadSize } from '../http/adaptive-batcher.js';
 import { isMainThread } from '../platform/environment.js';
 import { isLive } from '../pouchdb/internals.js';
@@ -27,6 +28,7 @@ import {
 } from '../util/async.js';
 import { Batch } from './batch.js';
 import type { TransferContext } from './context.js';
+import { CurrentLeaves } from './current-leaves.js';
 import { DiffShortcuts, type DiffHints } from './diff-shortcuts.js';
 import {
   batchSizeOf,
@@ -89,9 +91,13 @@ export class Pipeline {
   readonly #filter: (change: Change) => boolean;
   readonly #reader: ChangesReader;
   readonly #shortcuts: DiffShortcuts;
+  /** Only for a local source. A server is asked with `latest=true` instead. */
+  #currentLeaves: CurrentLeaves | undefined;
 
   /** The batches that are prepared but not yet taken. */
   readonly #queue: Batch[] = [];
+  /** The latest batch of revisions from the retry queue. */
+  #retryBatch: Batch | undefined;
   /** For each document in an unfinished batch, a promise that the latest such batch resolves. */
   readonly #unfinishedById = new Map<string, Promise<void>>();
   /** Settles once the latest batch has queued its revisions, so that they are fetched in order. */
@@ -135,8 +141,8 @@ export class Pipeline {
   }
 
   /**
-   * Returns the next batch. Finish the previous one first. At the end of the feed, the revisions in
-   * the retry queue are returned as further batches.
+   * Returns the next batch. Finish the previous one first. The revisions in the retry queue are
+   * returned as further batches.
    *
    * @throws if the feed has failed, a queued revision has no tries left, or the signal aborts.
    */
@@ -153,17 +159,14 @@ export class Pipeline {
         continue;
       }
 
-      // A one-shot replication retries before its end page, and a live one while it is idle.
-      const isAtEnd = next
-        ? next.page.isEnd && !this.#isLive
-        : !this.#failure && onIdle !== undefined;
-      const retryDelayMs = isAtEnd && !retryQueue.isEmpty ? retryQueue.due().waitMs : undefined;
+      const mayRetry = this.#mayQueueRetries({ isCaughtUp: onIdle !== undefined });
+      const retryDelayMs = mayRetry ? retryQueue.due().waitMs : undefined;
       if (retryDelayMs === 0) {
         await this.#queueRetries();
         hasReportedIdle = false;
         continue;
       }
-      if (next && retryDelayMs === undefined) return this.#dequeue(next);
+      if (next && (this.#isLive || retryDelayMs === undefined)) return this.#dequeue(next);
       if (this.#failure) throw this.#failure.error;
 
       // A revision that is only missing will probably appear soon, so that does not count as idle.
@@ -213,6 +216,12 @@ export class Pipeline {
   }
 
   async #readFeed(): Promise<void> {
+    const { source, options } = this.#context;
+    if (hasRevisionTrees(source)) {
+      const startSeq = await source.updateSeq();
+      const onReplaced = (seq: number) => this.#shortcuts.compareUpTo(seq);
+      this.#currentLeaves = new CurrentLeaves({ source, options, startSeq, onReplaced });
+    }
     let isCaughtUp = false;
     let isFirstBatch = true;
     while (true) {
@@ -319,7 +328,9 @@ export class Pipeline {
   #enqueueMissing(diff: DiffResult, changes: Change[]): FetchJob | undefined {
     const revisions = this.#context.target.listMissing(diff.missing, changes);
     if (revisions.length === 0 || this.#options.isDiffOnly) return undefined;
-    return this.#downloader.enqueue(revisions);
+    const leaves = this.#currentLeaves;
+    const refresh = leaves && ((read: FetchResult) => leaves.refresh(read, this.#processedSeq));
+    return this.#downloader.enqueue(revisions, refresh);
   }
 
   /** Resolves once all batches so far that have one of these documents are finished. */
@@ -353,33 +364,41 @@ export class Pipeline {
     this.#produced.notifyAll();
   }
 
-  /** Puts the revisions that are due at the front of the queue, as one batch. */
+  /** A one-shot replication retries before its end page, and a live one however busy it is. */
+  #mayQueueRetries({ isCaughtUp }: { isCaughtUp: boolean }): boolean {
+    const { retryQueue } = this.#options.stages;
+    if (retryQueue.isEmpty || this.#queue.some((batch) => batch === this.#retryBatch)) return false;
+    if (!this.#isLive) return this.#queue[0]?.page.isEnd ?? false;
+    return !this.#failure && (isCaughtUp || retryQueue.hasDueEntries);
+  }
+
+  /** Queues the revisions that are due as one batch. */
   async #queueRetries(): Promise<void> {
     const { retryQueue } = this.#options.stages;
-    // The filter may have hidden the change that replaced a revision.
+    // The target may have received a descendant in another way.
     await this.#removeSupersededRetries(retryQueue.due().changes);
-    // Documents are delivered in the order of queueing, so batches that have arrived meanwhile go
-    // first.
-    if (this.#signal.aborted || this.#queue.some(({ page }) => !page.isEnd)) return;
+    if (this.#signal.aborted) return;
     const changes = retryQueue.isEmpty ? [] : retryQueue.due().changes;
     if (changes.length > 0) {
-      const page = { changes, lastSeq: this.#processedSeq, pending: null, isEnd: false };
-      this.#queue.unshift(this.#prepareBatch(page, []));
+      // Documents are delivered in the order of queueing, so the prepared batches go first.
+      const index = this.#isLive ? this.#queue.length : 0;
+      const lastSeq = this.#queue[index - 1]?.page.lastSeq ?? this.#processedSeq;
+      this.#retryBatch = this.#prepareBatch({ changes, lastSeq, pending: null, isEnd: false }, []);
+      this.#queue.splice(index, 0, this.#retryBatch);
     } else if (this.#queue.length === 0) {
       // The retry queue may now be empty, in which case the checkpoint can advance.
       this.#skippedSeq ??= this.#processedSeq;
     }
   }
 
-  /**
-   * A revision needs no retry if the local database has a descendant. As the target, it does not
-   * need the revision. As the source, it lists the descendant in its feed.
-   */
+  /** A revision needs no retry once a later change of its document has taken its place. */
   async #removeSupersededRetries(changes: Change[]): Promise<void> {
     const { retryQueue } = this.#options.stages;
-    const local = [this.#context.source, this.#context.target].find(hasRevisionTrees);
-    if (!local || retryQueue.isEmpty) return;
-    await retryQueue.removeSuperseded(changes, (revision) => local.hasDescendant(revision));
+    const { source, target } = this.#context;
+    if (retryQueue.isEmpty) return;
+    if (!source.isRemote) retryQueue.removeRelisted(changes);
+    else if (hasRevisionTrees(target))
+      await retryQueue.removeSuperseded(changes, (revision) => target.hasDescendant(revision));
   }
 }
 

@@ -1,9 +1,10 @@
 // Holds the revisions that could not be read or written while others could, or that the feed has
-// listed too late. They are retried at the end of the feed, and by later attempts. The checkpoint
-// does not advance while there are any.
+// listed too late. A live replication retries them when they are due, and a one-shot one at the end
+// of the feed or in a later attempt. The checkpoint does not advance while there are any.
 import { RestartRequiredError } from '../errors.js';
 import { backoffDelay } from '../http/retry-policy.js';
 import { leavesOf, revisionKey, toDocLeaves } from '../protocol/revisions.js';
+import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RevisionRef, Seq } from '../protocol/types.js';
 
 /**
@@ -44,6 +45,7 @@ export class RetryQueue {
   /** How often the source has reported each revision as missing. It outlasts a new pass. */
   readonly #missCounts = new Map<string, number>();
   #resumePoint: { seq: Seq; fingerprint: string } | undefined;
+  #hasDenialOutOfOrder = false;
 
   /**
    * @param retriesInBackground - If false, each attempt tries a failing revision once, and then
@@ -63,6 +65,26 @@ export class RetryQueue {
       if (failure) return failure.error;
     }
     return undefined;
+  }
+
+  /** Whether {@link due} has anything to do now. */
+  get hasDueEntries(): boolean {
+    const isDue = (entry: RetryEntry) => this.#mayRetry(entry) && entry.dueAt <= performance.now();
+    return Array.from(this.#entries.values()).some(isDue);
+  }
+
+  /**
+   * A document that has passed a failing one may have been denied only because the target lacked
+   * that. So once all have arrived, the feed should be read again from the checkpoint.
+   */
+  get shouldRepeatDenied(): boolean {
+    return this.#hasDenialOutOfOrder && this.isEmpty;
+  }
+
+  /** Call this if the target has denied a document of the current batch. */
+  recordDenial(): void {
+    const keys = Array.from(this.#entries.keys());
+    this.#hasDenialOutOfOrder ||= keys.some((key) => !this.#keysInBatch.has(key));
   }
 
   addFailed(revision: RevisionRef, seq: Seq, error: unknown): void {
@@ -127,6 +149,14 @@ export class RetryQueue {
     this.#keysInBatch.clear();
   }
 
+  /** Removes the revisions of earlier rows of these documents. Only for a local source's feed. */
+  removeRelisted(changes: Change[]): void {
+    const seqById = new Map(changes.map(({ id, seq }) => [id, seq]));
+    for (const [key, { revision, seq }] of this.#entries) {
+      if (seqNumber(seq) < seqNumber(seqById.get(revision.id))) this.#remove(key);
+    }
+  }
+
   /** Removes the queued revisions of these changes' documents that a descendant has replaced. */
   async removeSuperseded(
     changes: Change[],
@@ -168,6 +198,7 @@ export class RetryQueue {
       if (!this.#entries.has(key)) this.#missCounts.delete(key);
     }
     this.#entries.clear();
+    this.#hasDenialOutOfOrder = false;
     this.#keysInBatch.clear();
     this.#resumePoint = undefined;
   }

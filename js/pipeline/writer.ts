@@ -48,15 +48,21 @@ export class DocumentWriter {
    *
    * The documents are divided into requests below the wrappers of `bulkDocs`. Otherwise, a wrapper
    * would transform or encrypt a document again each time that it is retried.
+   *
+   * @param onConfirmed - Receives the documents that a response has confirmed while others are still
+   *   to be sent. The result includes them too.
    */
-  async write(request: WriteRequest): Promise<WriteResult> {
+  async write(request: WriteRequest, onConfirmed?: (docs: Doc[]) => void): Promise<WriteResult> {
     const { docs } = request;
     const { target, options, pluginOptions } = this.#context;
     const readAncestor = (revision: RevisionRef) => this.#readAncestor(revision);
     // A wrapper may divide the documents into several calls, and a replacement makes none.
     const calls: Call[] = [];
     const bulkDocs: Method<'bulkDocs'> = async ({ docs: sentDocs }) => {
-      const tally = new WriteTally(sentDocs, (count) => this.#recordProgress(count));
+      const tally = new WriteTally(sentDocs, (writtenDocs) => {
+        this.#recordProgress(writtenDocs.length);
+        if (tally.unresolvedDocs.length > 0) onConfirmed?.(originalsOf(writtenDocs, docs));
+      });
       const fatalError = await this.#writeUnwrapped(tally, { ...request, readAncestor });
       calls.push({ sentDocs, tally, fatalError });
       return tally.results;
@@ -98,7 +104,7 @@ export function failedWrite(fatalError: unknown): WriteResult {
 }
 
 /** An instance of a class would lose its `toJSON`, which may leave out private fields. */
-function copyIfPlain(doc: Doc): Doc {
+export function copyIfPlain(doc: Doc): Doc {
   return isPlainObject(doc) ? { ...doc } : doc;
 }
 
@@ -113,9 +119,13 @@ function resolvedDocs(docs: Doc[], calls: Call[], results: BulkDocsResult[]): Do
     sentDocs.filter((doc) => !tally.isUnresolved(doc)),
   );
   if (resolved.length === sentCount && sentCount === docs.length) return docs;
-  const resolvedKeys = new Set(resolved.map(revisionOf).map(revisionKey));
+  const resolvedOriginals = new Set(originalsOf(resolved, docs));
   const rejectedIds = new Set(results.filter(({ error }) => error).map(({ id }) => id));
-  return docs.filter(
-    (doc) => rejectedIds.has(doc._id) || resolvedKeys.has(revisionKey(revisionOf(doc))),
-  );
+  return docs.filter((doc) => rejectedIds.has(doc._id) || resolvedOriginals.has(doc));
+}
+
+/** Returns those of `docs` that the wrappers have turned into `sentDocs`, unless they were renamed. */
+function originalsOf(sentDocs: Doc[], docs: Doc[]): Doc[] {
+  const sentKeys = new Set(sentDocs.map(revisionOf).map(revisionKey));
+  return docs.filter((doc) => sentKeys.has(revisionKey(revisionOf(doc))));
 }

@@ -6,21 +6,20 @@ import { isDesignDocId } from './paths.js';
 import type { BulkDocsResult, Doc } from './types.js';
 
 /**
- * Divides documents into groups that have to be written one after the other. With PouchDB, a design
- * document's validation applies from the next batch on. To get the same result, it is written after
- * the other documents of its batch, and before later ones.
+ * Divides documents into consecutive groups that must not share a request. Some may be empty. With
+ * PouchDB, a design document's `validate_doc_update` applies from the next batch on. So a group ends
+ * with that batch, and starts with the validator, to make it likely that they share a request.
  *
  * @param batchSize - The `batch_size` that PouchDB would use.
  */
 export function splitAtDesignDocs(docs: Doc[], batchSize: number): Doc[][] {
   const groups: Doc[][] = [];
   let groupStart = 0;
-  for (let batchStart = 0; batchStart < docs.length; batchStart += batchSize) {
-    const batchEnd = batchStart + batchSize;
-    const designDocs = docs.slice(batchStart, batchEnd).filter(({ _id }) => isDesignDocId(_id));
-    if (designDocs.length === 0) continue;
-    const otherDocs = docs.slice(groupStart, batchEnd).filter(({ _id }) => !isDesignDocId(_id));
-    groups.push(otherDocs, designDocs);
+  for (const [index, doc] of docs.entries()) {
+    if (!isDesignDocId(doc._id) || index < groupStart) continue;
+    const batchEnd = index - (index % batchSize) + batchSize;
+    const start = doc.validate_doc_update ? index : groupStart;
+    groups.push(docs.slice(groupStart, start), docs.slice(start, batchEnd));
     groupStart = batchEnd;
   }
   return [...groups, docs.slice(groupStart)];

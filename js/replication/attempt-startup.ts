@@ -13,7 +13,7 @@ import { Pipeline } from '../pipeline/pipeline.js';
 import { replicatePriorityDocs } from '../pipeline/priority-docs.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
 import { revisionKey } from '../protocol/revisions.js';
-import type { RevisionRef, Seq } from '../protocol/types.js';
+import type { Doc, RevisionRef, Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { PushTracker } from '../uploads/push-tracker.js';
 import { scopeOf, UNFILTERED_SCOPE } from '../uploads/scope.js';
@@ -30,6 +30,8 @@ export interface StartupOptions {
   isRetry: boolean;
   /** Is called when a live replication starts to wait. */
   onIdle: (error: unknown) => void;
+  /** See `AttemptParts`. */
+  onConfirmed: (docs: Doc[]) => void;
   /** Is called if work in the background fails. */
   onError: (error: unknown) => void;
   /** Asks for a new attempt. The reason is logged. */
@@ -405,7 +407,7 @@ export class AttemptStartup {
     checkpointer: Checkpointer,
     since: Seq,
   ): Promise<Attempt> {
-    const { direction, onIdle, requestRestart, signal } = this.#options;
+    const { direction, onIdle, onConfirmed, requestRestart, signal } = this.#options;
     direction.activeTask.start(since);
     await tracker?.loadEarlierRecords();
     return new Attempt({
@@ -416,6 +418,7 @@ export class AttemptStartup {
       feedGuard: this.#feedGuard,
       tracker,
       onIdle,
+      onConfirmed,
       requestRestart,
       signal,
     });

@@ -5,7 +5,7 @@ import { isLocal } from '../database/database.js';
 import { isDenial, RestartRequiredError, throwIfSet } from '../errors.js';
 import type { Batch, BatchWriteResult } from '../pipeline/batch.js';
 import type { Pipeline } from '../pipeline/pipeline.js';
-import { failedWrite } from '../pipeline/writer.js';
+import { copyIfPlain, failedWrite } from '../pipeline/writer.js';
 import { isLive } from '../pouchdb/internals.js';
 import { isMissingIn, leavesOf, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
@@ -35,6 +35,8 @@ export interface AttemptParts {
   tracker: PushTracker | undefined;
   /** Is called when a live replication starts to wait. See `NextBatchCallbacks`. */
   onIdle: (error: unknown) => void;
+  /** Is called for each upload that is confirmed before the last one of its write. */
+  onConfirmed: (docs: Doc[]) => void;
   /** Asks for a new attempt. The reason is logged. */
   requestRestart: (reason: string) => void;
   /** Aborts when the attempt ends. */
@@ -49,6 +51,7 @@ export class Attempt implements PushAttempt {
   readonly #checkpointer: Checkpointer;
   readonly #feedGuard: FeedGuard;
   readonly #onIdle: (error: unknown) => void;
+  readonly #onConfirmed: (docs: Doc[]) => void;
   readonly #requestRestart: (reason: string) => void;
   readonly #signal: AbortSignal;
   #batch: Batch | undefined;
@@ -64,6 +67,7 @@ export class Attempt implements PushAttempt {
     this.#checkpointer = parts.checkpointer;
     this.#feedGuard = parts.feedGuard;
     this.#onIdle = parts.onIdle;
+    this.#onConfirmed = parts.onConfirmed;
     this.#requestRestart = parts.requestRestart;
     this.#signal = parts.signal;
   }
@@ -206,9 +210,16 @@ export class Attempt implements PushAttempt {
       await remoteState?.recordPulled(docs.map(revisionOf));
     }
 
+    const reportedDocs = new Set<Doc>();
+    const report = (confirmedDocs: Doc[]) => {
+      for (const doc of confirmedDocs) reportedDocs.add(doc);
+      // Listeners may change the documents, whose revisions are recorded after the write.
+      this.#onConfirmed(confirmedDocs.map(copyIfPlain));
+    };
     const checkQuorum = this.tracker?.prepareQuorumCheck();
     const startedAt = performance.now();
-    const result: BatchWriteResult = await this.#currentBatch().write(docs).catch(failedWrite);
+    const writing = this.#currentBatch().write(docs, isPush ? report : undefined);
+    const result: BatchWriteResult = await writing.catch(failedWrite);
     context.stats.recordWait('write', startedAt);
     this.#hasBatchWritten = true;
     this.#checkpointer.addSamples(result.samples);
@@ -225,7 +236,7 @@ export class Attempt implements PushAttempt {
     }
     return {
       type: 'written',
-      result: { ...result, fatalError },
+      result: { ...result, docs: result.docs.filter((doc) => !reportedDocs.has(doc)), fatalError },
       isCheckpointBlocked: this.#isCheckpointBlocked,
     };
   }
@@ -289,6 +300,8 @@ export class Attempt implements PushAttempt {
   async #advance(seq: Seq, changes: Change[], { isUrgent }: { isUrgent: boolean }): Promise<void> {
     const { source } = this.#direction.context;
     const { retryQueue } = this.#direction.stages;
+    if (retryQueue.shouldRepeatDenied)
+      throw new RestartRequiredError('Documents were denied before an earlier one had arrived');
     const isBlocked = this.#isCheckpointBlocked;
     const stableSeq = await source.stableSeq(seq);
     const hasBecomeStable = this.#direction.updateSeqStability(stableSeq !== undefined);

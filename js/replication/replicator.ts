@@ -178,6 +178,7 @@ export class Replicator {
       direction: this.#direction,
       isRetry: attempt > 1,
       onIdle: (error) => this.#dispatch({ type: 'idle', error, attempt }),
+      onConfirmed: (docs) => this.#dispatch({ type: 'confirmed', docs, attempt }),
       onError: (error) => void this.#handleError(error, attempt),
       requestRestart: (reason) => this.restart(reason),
       signal,

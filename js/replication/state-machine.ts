@@ -13,6 +13,7 @@
 // | diffing       | diffed              | fetch, if anything is missing          | fetching, emitting  |
 // | fetching      | fetched             | write, if there are documents          | writing, emitting   |
 // | writing       | written             | emit `denied` and `change`             | emitting            |
+// |               | confirmed           | emit `change`                          | writing             |
 // |               | failed, restart     | none; deferred until after `written`   | writing             |
 // | emitting      | emitted             | finishBatch                            | checkpointing       |
 // |               | ... with more docs  | fetch                                  | fetching            |
@@ -110,6 +111,8 @@ export type Input = { attempt?: number } & (
   | { type: 'started'; since: Seq }
   /** A live replication has nothing to do. `error` is set if a revision is waiting for a retry. */
   | { type: 'idle'; error?: unknown }
+  /** A part of the current write has succeeded. `written` does not repeat its documents. */
+  | { type: 'confirmed'; docs: Doc[] }
   | { type: 'eventsWithheld' }
   | { type: 'emitted' }
   | { type: 'cancel' }
@@ -117,7 +120,7 @@ export type Input = { attempt?: number } & (
 
 interface BatchState {
   page: ChangesPage;
-  /** The number of documents that the latest fetch returned. */
+  /** The number of documents that the latest fetch returned, without those that were `confirmed`. */
   fetchedCount: number;
   /** The number of changes whose documents are still to be fetched. */
   unfetchedCount: number;
@@ -192,6 +195,7 @@ function onProgress(state: MachineState, input: Input): Transition | undefined {
     case 'fetching':
       return input.type === 'fetched' ? onFetched(state, phase.batch, input) : undefined;
     case 'writing':
+      if (input.type === 'confirmed') return onConfirmed(state, phase, input.docs);
       return input.type === 'written' ? onWritten(state, phase, input) : undefined;
     case 'emitting':
       return input.type === 'emitted' ? onEmitted(state, phase) : undefined;
@@ -275,6 +279,13 @@ function onFetched(
   return [{ ...state, counters, phase }, [{ type: 'write', docs, hasMore }]];
 }
 
+function onConfirmed(state: MachineState, phase: WritePhase, docs: Doc[]): Transition {
+  const batch = { ...phase.batch, fetchedCount: phase.batch.fetchedCount - docs.length };
+  const counters = { ...state.counters, docs_written: state.counters.docs_written + docs.length };
+  const effects = emitChange(docs, counters, batch.page, batch.fetchedCount + batch.unfetchedCount);
+  return [{ ...state, counters, phase: { ...phase, batch } }, effects];
+}
+
 /** As in PouchDB, an error for a document's ID counts for all of its leaves. */
 function onWritten(state: MachineState, phase: WritePhase, input: InputOf<'written'>): Transition {
   const { docs, results, fatalError } = input.result;
@@ -356,19 +367,12 @@ function report(
   batch: BatchState,
   { writtenDocs: docs = [], denials = [], deferred }: WriteReport = {},
 ): Transition {
-  const { lastSeq, pending } = batch.page;
   // Apps may pass `last_seq` as `since`, so advance it only after all earlier changes are written.
   const isComplete = !batch.hasMore && !batch.isCheckpointBlocked && deferred?.type !== 'failed';
-  const { counters } = isComplete ? withLastSeq(state, lastSeq) : state;
-  const info = {
-    ...counters,
-    errors: [...counters.errors],
-    docs,
-    ...(pending !== null && { pending: pending + batch.unfetchedCount }),
-  };
+  const { counters } = isComplete ? withLastSeq(state, batch.page.lastSeq) : state;
   const effects: Effect[] = [
     ...denials.map((error) => emit({ name: 'denied', error })),
-    ...(docs.length > 0 ? [emit({ name: 'change', info })] : []),
+    ...emitChange(docs, counters, batch.page, batch.unfetchedCount),
     { type: 'awaitListeners', isCompleting: false },
   ];
   return [{ ...state, counters, phase: { name: 'emitting', batch, deferred } }, effects];
@@ -422,6 +426,23 @@ function createCounters(): Counters {
 
 function emit(event: ReplicationEvent): Effect {
   return { type: 'emit', event };
+}
+
+/** @param unwrittenCount - The changes of `page` that are still to be written. */
+function emitChange(
+  docs: Doc[],
+  counters: Counters,
+  page: ChangesPage,
+  unwrittenCount: number,
+): Effect[] {
+  if (docs.length === 0) return [];
+  const info = {
+    ...counters,
+    errors: [...counters.errors],
+    docs,
+    ...(page.pending !== null && { pending: page.pending + unwrittenCount }),
+  };
+  return [emit({ name: 'change', info })];
 }
 
 function emitCheckpoint(info: CheckpointInfo): Effect {

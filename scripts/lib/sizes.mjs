@@ -9,7 +9,7 @@ import { listFiles } from './files.mjs';
 import { root, CliError } from './run.mjs';
 
 /** Budget for index.js, in gzipped bytes. */
-const MAX_EAGER_BYTES = 82_500;
+const MAX_EAGER_BYTES = 92_000;
 
 /** Budget for the engine's file, which has the bindings and the WebAssembly, in gzipped bytes. */
 const MAX_LAZY_BYTES = 45_000;

@@ -11,6 +11,7 @@ import { isWrapped } from '../../pouchdb/wrappers.js';
 import { hasSafeDocumentPath } from '../../protocol/paths.js';
 import { attachmentsOf } from '../../protocol/revisions.js';
 import type { Attachment, Doc } from '../../protocol/types.js';
+import { whenSettled } from '../../util/async.js';
 import { maxBufferBytesOf } from '../read-sizer.js';
 import type { FetcherOptions } from '../types.js';
 import { BulkDownloader } from './bulk-download.js';
@@ -41,6 +42,10 @@ export class AttachmentCompleter {
   #bulkDownloader: BulkDownloader | undefined;
   /** Attachments whose data was copied from the target. */
   readonly #reused = new WeakSet<Attachment>();
+  /** Settles once all calls so far only have single attachments left to request. */
+  #preparation: Promise<unknown> = Promise.resolve();
+  /** The documents that have used up their retries since the last success. */
+  readonly #failingIds = new Set<string>();
 
   constructor(options: FetcherOptions) {
     const { pluginOptions, signal, stats, log } = options;
@@ -57,13 +62,21 @@ export class AttachmentCompleter {
    */
   async complete(docs: Doc[], prefetched: ReceivedAttachments): Promise<CompletionResult> {
     const received = new Map(prefetched);
+    // Requests keep the order of the calls. A later large one would otherwise take an earlier slot.
+    const preparation = Promise.all([this.#preparation, this.#prepare(docs, received)]);
+    this.#preparation = whenSettled(preparation);
+    await preparation;
+    return this.#readRemaining(docs, received);
+  }
+
+  /** Gets the data that needs no request of its own. */
+  async #prepare(docs: Doc[], received: ReceivedAttachments): Promise<void> {
     const incomplete = docs.filter((doc) => lackingAttachments(doc, received).length > 0);
     if (this.#options.mayReuseAttachments()) {
       const reuse = (doc: Doc) => this.#reuseFromTarget(doc, received);
       await pMap(incomplete, reuse, { concurrency: MAX_CONCURRENT_LOOKUPS });
     }
     await this.#downloadInBulk(incomplete, received);
-    return this.#readRemaining(docs, received);
   }
 
   /** Like {@link complete}, for attachments that the target is known to lack. */
@@ -122,13 +135,12 @@ export class AttachmentCompleter {
     const unreadable = await source.findUnreadableAttachments(docsWithStubs);
     const missing: Doc[] = [];
     const failed: CompletionResult['failed'] = [];
-    let consecutiveFailures = 0;
 
-    const affectsAllDocs = async (error: unknown) => {
+    const affectsAllDocs = async (doc: Doc, error: unknown) => {
       if (signal.aborted || isLoginFailure(error) || isThrottled(error)) return true;
       if (!source.isRemote || !isTransient(error)) return false;
-      consecutiveFailures += 1;
-      return consecutiveFailures > MAX_CONSECUTIVE_FAILURES || !(await server?.isResponding());
+      this.#failingIds.add(doc._id);
+      return this.#failingIds.size > MAX_CONSECUTIVE_FAILURES || !(await server?.isResponding());
     };
 
     const tryToComplete = async (doc: Doc) => {
@@ -144,9 +156,9 @@ export class AttachmentCompleter {
         await Promise.all(
           stubs.map(async ([name, stub]) => setAttachmentData(stub, await readData(name, stub))),
         );
-        consecutiveFailures = 0;
+        this.#failingIds.clear();
       } catch (error) {
-        if (await affectsAllDocs(error)) throw error;
+        if (await affectsAllDocs(doc, error)) throw error;
         const isMissing = download?.isRevisionMissing ?? (await isRevisionMissing(source, doc));
         if (isMissing) missing.push(doc);
         else failed.push({ doc, error });

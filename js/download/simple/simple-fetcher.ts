@@ -214,7 +214,7 @@ export class SimpleFetcher {
 }
 
 /** Sorts the outcomes of reads by their type. */
-export function toResult(reads: RevisionRead[]): StubResult {
+export function toResult(reads: Omit<RevisionRead, 'byteCount'>[]): StubResult {
   const result: StubResult = {
     count: reads.length,
     docs: [],

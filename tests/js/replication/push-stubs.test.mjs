@@ -195,3 +195,16 @@ testParity('emits denied once for an edit of a note with photos', async ({ db, u
 
   return { errors, failureCount: result.doc_write_failures };
 });
+
+test('does not read every revision of a long offline history', async (t) => {
+  const { database, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
+  await pushAndEdit(db, url);
+  for (let saves = 0; saves < 150; saves++) await editNote(db);
+  const { mock } = t.mock.method(db, '_get');
+
+  await db.replicate.to(url);
+
+  assert.ok(mock.callCount() < 50, `${mock.callCount()} reads`);
+  assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
+});

@@ -1,0 +1,105 @@
+// Replaces local revisions that were edited after the feed listed them with their current leaves, as
+// PouchDB's replicator does with `latest: true`. With `auto_compaction` their bodies are gone, so a
+// document that is saved often would otherwise never be sent.
+//
+// Unlike in PouchDB, the new leaf has to pass the filter, because the edit may have made it private.
+import pMap from 'p-map';
+import { PageQuery } from '../changes/page-query.js';
+import type { PouchDatabase } from '../database/pouch-database.js';
+import { createResult, MAX_REFRESHES, mergeResults } from '../download/fetch-job.js';
+import { toResult } from '../download/simple/simple-fetcher.js';
+import type { FetchResult } from '../download/types.js';
+import { BUILTIN_BATCH_SIZE } from '../http/adaptive-batcher.js';
+import { matchByDocument } from '../protocol/bulk-get.js';
+import { createChangeFilter, toChangesOptions, type FeedOptions } from '../protocol/changes.js';
+import { leavesOf, revisionKey, revisionOf } from '../protocol/revisions.js';
+import { seqNumber } from '../protocol/sequences.js';
+import type { RevisionRef, Seq } from '../protocol/types.js';
+
+/** Revision trees that are read at once. The `indexeddb` adapter reads their bodies too. */
+const MAX_CONCURRENT_LOOKUPS = 20;
+
+export interface CurrentLeavesOptions {
+  source: PouchDatabase;
+  options: FeedOptions;
+  /** The source's sequence before its feed was read. */
+  startSeq: number;
+  /** Is called if leaves up to this sequence were read in place of earlier revisions. */
+  onReplaced: (seq: number) => void;
+}
+
+export class CurrentLeaves {
+  readonly #options: CurrentLeavesOptions;
+
+  constructor(options: CurrentLeavesOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Returns `read` with the current leaves. One that the filter excludes is `omitted`, and one that
+   * is edited faster than it can be read is `missing`. A leaf without a body is left out.
+   *
+   * @param processedSeq - The changes up to here are finished.
+   */
+  async refresh(read: FetchResult, processedSeq: Seq): Promise<FetchResult> {
+    const { source, startSeq, onReplaced } = this.#options;
+    const hasChanged = (await source.updateSeq()) !== startSeq;
+    const revisions = hasChanged ? read.docs.map(revisionOf) : [];
+    let replacements = await this.#findReplacements([...revisions, ...read.missing]);
+    const docs = read.docs.filter((doc) => !replacements.has(revisionKey(revisionOf(doc))));
+    let result = createResult({ docs, failed: read.failed });
+
+    for (let tries = 0; replacements.size > 0 && tries < MAX_REFRESHES; tries++) {
+      const since = Math.max(startSeq, seqNumber(processedSeq));
+      const current = await this.#read(distinctLeaves(replacements), since);
+      onReplaced(await source.updateSeq());
+      // Another edit may have hidden a leaf from the feed, or removed its body.
+      replacements = await this.#findReplacements([...current.omitted, ...current.missing]);
+      const omitted = current.omitted.filter((leaf) => !replacements.has(revisionKey(leaf)));
+      result = mergeResults(result, { ...current, omitted });
+    }
+    return { ...result, missing: distinctLeaves(replacements) };
+  }
+
+  /** Returns the leaves that have replaced revisions, by the keys of those revisions. */
+  async #findReplacements(revisions: RevisionRef[]): Promise<Map<string, RevisionRef[]>> {
+    const replacements = new Map<string, RevisionRef[]>();
+    const lookUp = async (revision: RevisionRef) => {
+      const leaves = await this.#options.source.findLeavesOf(revision);
+      const isReplaced = leaves.some(({ rev }) => rev !== revision.rev);
+      if (isReplaced) replacements.set(revisionKey(revision), leaves);
+    };
+    await pMap(revisions, lookUp, { concurrency: MAX_CONCURRENT_LOOKUPS });
+    return replacements;
+  }
+
+  async #read(leaves: RevisionRef[], since: number): Promise<FetchResult> {
+    const { source, options } = this.#options;
+    const isFiltered =
+      Boolean(options.filter || options.selector || options.view) || source.hasCustomFeed;
+    const selected = isFiltered ? await this.#select(leaves, since) : leaves;
+    // A local `bulkGet` without documents never settles.
+    const results = selected.length > 0 ? await source.readRevisions(selected, !isFiltered) : [];
+    const outcomeOf = matchByDocument(results);
+    return toResult(leaves.map((revision) => ({ revision, outcome: outcomeOf(revision) })));
+  }
+
+  /** Returns the leaves that the replication's feed lists after `since`. */
+  async #select(leaves: RevisionRef[], since: number): Promise<RevisionRef[]> {
+    const { source, options } = this.#options;
+    const pageQuery = new PageQuery({
+      changesOptions: { ...toChangesOptions(options), doc_ids: leaves.map(({ id }) => id) },
+      maxQueryRows: BUILTIN_BATCH_SIZE,
+      filter: createChangeFilter(options),
+      query: (query) => source.changes(query),
+    });
+    const { changes } = await pageQuery.read(since, Infinity);
+    const listedKeys = new Set(changes.flatMap(leavesOf).map(revisionKey));
+    return leaves.filter((leaf) => listedKeys.has(revisionKey(leaf)));
+  }
+}
+
+function distinctLeaves(replacements: Map<string, RevisionRef[]>): RevisionRef[] {
+  const leaves = Array.from(replacements.values()).flat();
+  return Array.from(new Map(leaves.map((leaf) => [revisionKey(leaf), leaf])).values());
+}

@@ -1,0 +1,168 @@
+// Tests in which order documents arrive, and what the app is told on the way.
+
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import transformPouch from 'transform-pouch';
+import { faults } from '../../support/fake-couchdb/index.mjs';
+import { makeDocs, makeLongDocs, setupServer } from '../../support/fixtures.mjs';
+import { getPouchVariants, testParity } from '../../support/parity.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { waitFor } from '../../support/record-events.mjs';
+import { makeSizedAttachment } from '../../support/suites/push-attachments.mjs';
+import '../../support/virtual-time.mjs';
+
+const { withWasm, withoutWasm } = getPouchVariants(9);
+const UPLOAD = /_bulk_docs|new_edits=false/;
+const LIVE = { live: true, retry: true };
+
+const hasStubs = ({ bodyJSON }) => JSON.stringify(bodyJSON ?? {}).includes('"stub":true');
+
+function makePhoto(id, byteCount = 300_000) {
+  const photo = { ...makeSizedAttachment(byteCount, 1), content_type: 'image/jpeg' };
+  return { _id: id, _attachments: { photo } };
+}
+
+async function readFeedIds(db) {
+  const { results } = await db.changes({ batch_size: 5_000 });
+  return results.map(({ id }) => id);
+}
+
+for (const [description, fault] of Object.entries({
+  'a healthy server': undefined,
+  'a server without multipart': { when: { path: /new_edits=false/ }, action: faults.status(415) },
+  'a server that lacks the data of a stub': { when: hasStubs, action: faults.status(412) },
+  'a gateway that rejects stubs': { when: hasStubs, times: Infinity, action: faults.html(400) },
+  'a server that fails twice': { when: { path: UPLOAD }, times: 2, action: faults.status(502) },
+})) {
+  test(`JSON, multipart and stubs reach ${description} in feed order`, async (t) => {
+    const { couch, url } = await setupServer(t, { roundTripMs: 50 });
+    const db = createLocalDb(t, withWasm);
+    await db.put(makePhoto('edited'));
+    await db.replicate.to(url);
+    await db.bulkDocs(makeLongDocs(700));
+    await db.put({ _id: '_design/index' });
+    await db.put({ _id: 'album' });
+    await db.put(makePhoto('new'));
+    await db.put({ _id: 'folder' });
+    await db.put({ ...(await db.get('edited')), folder: 'folder' });
+    await db.bulkDocs(makeDocs(5, 700));
+    if (fault) couch.faults.add(fault);
+
+    await db.replicate.to(url);
+
+    assert.deepEqual(await readFeedIds(new withWasm(url)), await readFeedIds(db));
+    assert.equal(couch.peakConcurrency(UPLOAD), 1);
+    assert.ok(couch.log.some(hasStubs));
+  });
+}
+
+for (const isWrapped of [false, true]) {
+  const target = isWrapped ? 'a transformed database' : 'a server';
+  test(`a push to ${target} emits \`change\` for each confirmed request`, async (t) => {
+    const { couch, database, url } = await setupServer(t, { roundTripMs: 50 });
+    const db = createLocalDb(t, withWasm);
+    await db.bulkDocs(makeLongDocs(1_000));
+    const remote = new withWasm(url);
+    if (isWrapped) transformPouch.transform.call(remote, { incoming: (doc) => ({ ...doc }) });
+    const events = [];
+
+    const push = db.replicate.to(remote);
+    await push.on('change', (info) => events.push({ ...info, storedCount: database.docs.size }));
+
+    const reportedIds = events.flatMap(({ docs }) => docs.map(({ _id }) => _id));
+    assert.deepEqual(reportedIds, await readFeedIds(db));
+    assert.ok(events.length > 1);
+    assert.equal(events.length, couch.countRequests(UPLOAD));
+    for (const { docs_written, last_seq, storedCount } of events) {
+      assert.equal(docs_written, storedCount);
+      assert.ok(last_seq <= storedCount, '`last_seq` only covers confirmed changes');
+    }
+    assert.equal(events.at(-1).last_seq, 1_000);
+  });
+}
+
+testParity(
+  'the `change` events of a push have binary attachments of any size',
+  async ({ db, url }) => {
+    await db.bulkDocs([makePhoto('small', 1_000), makePhoto('large')]);
+    const docs = [];
+    await db.replicate.to(url).on('change', (info) => docs.push(...info.docs));
+    const photos = docs.map(({ _id, _attachments: { photo } }) => [
+      _id,
+      { ...photo, data: photo.data.constructor.name },
+    ]);
+    return Object.fromEntries(photos);
+  },
+  { check: ({ small }) => assert.equal(small.data, 'Buffer') },
+);
+
+for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+  for (const way of ['to', 'from']) {
+    test(`notes do not wait for later photos ${way} a server (${variant})`, async (t) => {
+      const { couch, url } = await setupServer(t);
+      const db = createLocalDb(t, PouchDB);
+      const remote = new PouchDB(url);
+      const source = way === 'to' ? db : remote;
+      await source.bulkDocs([...makeDocs(29), makePhoto('thumbnail', 1_000)]);
+      await source.bulkDocs(makeDocs(6).map(({ _id }) => makePhoto(`scan-${_id}`)));
+      couch.faults.add({ when: { path: /scan-/ }, times: Infinity, action: faults.hang() });
+
+      const replication = db.replicate[way](url);
+      const [{ docs }] = await once(replication, 'change');
+      const hasWaited = couch.log.some(({ fault, end }) => fault && end !== null);
+      replication.cancel();
+      await replication;
+
+      assert.equal(docs.length, 30);
+      assert.ok(!hasWaited, 'no request for a photo has ended');
+    });
+  }
+}
+
+test('a failed revision is retried although the push is never idle', async (t) => {
+  const { couch, database, url } = await setupServer(t, { roundTripMs: 300 });
+  const db = createLocalDb(t, withWasm);
+  const when = faults.requestContains('unlucky');
+  const fault = couch.faults.add({ when, times: Infinity, action: faults.status(500) });
+  const push = db.replicate.to(url, LIVE);
+  await once(push, 'paused');
+  await db.put({ _id: 'unlucky' });
+
+  for (const entry of makeDocs(300)) {
+    await db.put(entry);
+    await sleep(100);
+    if (database.docs.size > 0) fault.remove();
+    if (database.docs.has('unlucky')) break;
+  }
+  push.cancel();
+  await push;
+
+  assert.ok(database.docs.has('unlucky'));
+});
+
+test('a child that was denied while its parent kept failing is sent again', async (t) => {
+  const { couch, database, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
+  await db.put({ _id: 'parent' });
+  await db.put({ _id: 'child' });
+  const uploads = (entry, id) => UPLOAD.test(entry.url) && faults.requestContains(id)(entry);
+  const failure = couch.faults.add({
+    when: (entry) => uploads(entry, 'parent'),
+    times: Infinity,
+    action: faults.status(500),
+  });
+  couch.faults.add({
+    when: (entry) => uploads(entry, 'child') && !database.docs.has('parent'),
+    times: Infinity,
+    action: faults.status(201, [{ id: 'child', error: 'forbidden', reason: 'no parent' }]),
+  });
+  const push = db.replicate.to(url, LIVE);
+  t.after(() => push.cancel());
+
+  await once(push, 'denied');
+  failure.remove();
+
+  await waitFor(() => database.docs.has('child'));
+});
