@@ -210,7 +210,8 @@ export interface Stats {
   retries: number;
   /**
    * The revisions, as `id@rev`, that were skipped because the feed listed them, but the source left
-   * them out of its responses without an error. PouchDB skips those too.
+   * them out of its responses without an error. PouchDB skips those too. A push also lists an edit
+   * that has replaced a selected revision before its upload, and does not pass the filter.
    */
   goneRevisions: string[];
   /** Where the time went. */

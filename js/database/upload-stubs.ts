@@ -65,7 +65,16 @@ export async function copyWithStubs(
     target.log.debug(`${OPERATION} failed; uploading their data`, error);
     if (!request.signal.aborted) target.capabilities.disable('attachmentLookup', LOOKUP_PAUSE_MS);
   }
+  for (const doc of docs) if (!copies.has(doc)) removeCopies(copies, doc._id);
   return copies;
+}
+
+/**
+ * Removes the copies of all leaves of a document. Once one is sent with its full history, that could
+ * connect the others to the older ancestors.
+ */
+export function removeCopies(copies: Map<Doc, Doc>, id: string): void {
+  for (const original of copies.keys()) if (original._id === id) copies.delete(original);
 }
 
 /** Returns the documents that are worth a lookup, with the attachments that may become stubs. */
@@ -78,8 +87,6 @@ async function selectCandidates(
   for (const doc of docs) {
     const [, parentRev] = historyOf(doc);
     if (!parentRev || !isCopyable(doc) || !isWorthLookup(doc, attachmentsOf(doc))) continue;
-    // The full history of another leaf would connect the copy to the older ancestors.
-    if (docs.some((other) => other !== doc && other._id === doc._id)) continue;
     const parent = await request.readAncestor?.({ id: doc._id, rev: parentRev });
     const inherited = parent ? sharedWith(parent, attachmentsOf(doc)) : attachmentsOf(doc);
     if (!isWorthLookup(doc, inherited)) continue;

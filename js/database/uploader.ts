@@ -21,7 +21,7 @@ import {
   suspendMultipartUploads,
   withInlineAttachments,
 } from './upload-encoding.js';
-import { copyWithStubs } from './upload-stubs.js';
+import { copyWithStubs, removeCopies } from './upload-stubs.js';
 import type { WriteTally } from './write-tally.js';
 
 const OPERATION = 'Writing documents';
@@ -160,7 +160,7 @@ export class Uploader {
       sizeOf: ({ encoded }) => utf8Length(JSON.stringify(encoded)) + 1,
       send: (batch, timeoutMs) => this.#sendBatch(batch, timeoutMs, upload),
       onItemFailure: ({ doc }, error) => {
-        if (stubCopies.has(doc)) stubCopies.delete(doc);
+        if (stubCopies.has(doc)) removeCopies(stubCopies, doc._id);
         else tally.recordFailure(doc, error);
       },
       shouldStop: () => stubCopies.size < copyCount,
@@ -193,7 +193,7 @@ export class Uploader {
       return;
     }
     // The other rejections may follow from that of the copy, so those documents are sent again too.
-    for (const doc of rejectedDocs) stubCopies.delete(doc);
+    for (const doc of rejectedDocs) removeCopies(stubCopies, doc._id);
     const acceptedDocs = docs.filter((doc) => !rejectedDocs.includes(doc));
     tally.recordUpload(acceptedDocs, [], failureCount);
   }

@@ -87,10 +87,13 @@ export class CurrentLeaves {
   /** Returns the leaves that the replication's feed lists after `since`. */
   async #select(leaves: RevisionRef[], since: number): Promise<RevisionRef[]> {
     const { source, options } = this.#options;
+    const ids = new Set(leaves.map(({ id }) => id));
+    const passesFilter = createChangeFilter(options);
+    // With `doc_ids`, PouchDB would ignore a selector or a named filter (pouchdb-changes-filter).
     const pageQuery = new PageQuery({
-      changesOptions: { ...toChangesOptions(options), doc_ids: leaves.map(({ id }) => id) },
+      changesOptions: toChangesOptions(options),
       maxQueryRows: BUILTIN_BATCH_SIZE,
-      filter: createChangeFilter(options),
+      filter: (change) => ids.has(change.id) && passesFilter(change),
       query: (query) => source.changes(query),
     });
     const { changes } = await pageQuery.read(since, Infinity);

@@ -142,14 +142,15 @@ testParity(
     couch.limits.maxDocumentSize = 4_000;
     database.limits = couch.limits;
 
-    const { events, error } = await recordEvents(db.replicate.to(url)).ended;
+    const { events, changes, error } = await recordEvents(db.replicate.to(url)).ended;
 
     // The built-in replicator writes none of the batch, and cannot identify the document.
     if (usesPlugin) {
       assert.equal(database.docs.size, 60);
       assert.equal(error.result.errors[0].id, 'note-large');
       assert.equal(error.name, 'document_too_large');
-      assert.deepEqual(events, ['active', 'change', 'error'], 'the other documents emit a change');
+      const reportedCount = changes.reduce((sum, { docs }) => sum + docs, 0);
+      assert.equal(reportedCount, 60, 'the other documents emit a change');
     }
     return { events: events.filter((name) => name !== 'change'), status: error.status };
   },

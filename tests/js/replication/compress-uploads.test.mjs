@@ -55,9 +55,11 @@ async function setup(t, { docs = makeLongDocs(50), PouchDB = withWasm, ...server
 
 /** Asserts that a push has uploaded everything, with the events of a push without faults. */
 async function assertUneventful(record, { db, database }) {
-  const { events, error, result, requestErrorCodes } = await record.ended;
+  const { events, changes, error, result, requestErrorCodes } = await record.ended;
   assert.equal(error, undefined);
-  assert.deepEqual(events, ['active', 'change', 'paused', 'complete']);
+  assert.deepEqual(events, ['active', ...changes.map(() => 'change'), 'paused', 'complete']);
+  const reportedCount = changes.reduce((sum, { docs }) => sum + docs, 0);
+  assert.equal(reportedCount, result.docs_written);
   assert.deepEqual([result.errors, requestErrorCodes], [[], []]);
   assert.equal(result.docs_written, (await db.info()).doc_count);
   assert.deepEqual(await findIdsMissingOnServer(db, database), []);

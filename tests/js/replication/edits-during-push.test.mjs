@@ -28,10 +28,11 @@ async function setupPush(t, dbOptions, fields = {}) {
   return { ...server, db };
 }
 
-/** Runs `task` while the first request to `path` is in flight. */
+/** Runs `task` while the first request to `path` for the local documents is in flight. */
 function during(couch, path, task) {
   const before = async () => void (await task());
-  couch.faults.add({ when: { path }, action: { name: 'edit', before } });
+  const when = (entry) => path.test(entry.url) && faults.requestContains('note-00001')(entry);
+  couch.faults.add({ when, action: { name: 'edit', before } });
 }
 
 for (const [storage, dbOptions] of Object.entries({

@@ -24,6 +24,10 @@ function makePhoto(id, byteCount = 300_000) {
   return { _id: id, _attachments: { photo } };
 }
 
+function idsOfUpload({ bodyJSON, path }) {
+  return bodyJSON?.docs.map(({ _id }) => _id) ?? [path.split('/').at(-1)];
+}
+
 async function readFeedIds(db) {
   const { results } = await db.changes({ batch_size: 5_000 });
   return results.map(({ id }) => id);
@@ -48,11 +52,13 @@ for (const [description, fault] of Object.entries({
     await db.put({ _id: 'folder' });
     await db.put({ ...(await db.get('edited')), folder: 'folder' });
     await db.bulkDocs(makeDocs(5, 700));
+    couch.clearLog();
     if (fault) couch.faults.add(fault);
 
     await db.replicate.to(url);
 
-    assert.deepEqual(await readFeedIds(new withWasm(url)), await readFeedIds(db));
+    const accepted = couch.log.filter((entry) => UPLOAD.test(entry.url) && entry.status === 201);
+    assert.deepEqual(accepted.flatMap(idsOfUpload), await readFeedIds(db));
     assert.equal(couch.peakConcurrency(UPLOAD), 1);
     assert.ok(couch.log.some(hasStubs));
   });
@@ -142,27 +148,31 @@ test('a failed revision is retried although the push is never idle', async (t) =
   assert.ok(database.docs.has('unlucky'));
 });
 
-test('a child that was denied while its parent kept failing is sent again', async (t) => {
-  const { couch, database, url } = await setupServer(t);
-  const db = createLocalDb(t, withWasm);
-  await db.put({ _id: 'parent' });
-  await db.put({ _id: 'child' });
-  const uploads = (entry, id) => UPLOAD.test(entry.url) && faults.requestContains(id)(entry);
-  const failure = couch.faults.add({
-    when: (entry) => uploads(entry, 'parent'),
-    times: Infinity,
-    action: faults.status(500),
-  });
-  couch.faults.add({
-    when: (entry) => uploads(entry, 'child') && !database.docs.has('parent'),
-    times: Infinity,
-    action: faults.status(201, [{ id: 'child', error: 'forbidden', reason: 'no parent' }]),
-  });
-  const push = db.replicate.to(url, LIVE);
-  t.after(() => push.cancel());
+test(
+  'a child that was denied while its parent kept failing is sent again',
+  { timeout: 30_000 },
+  async (t) => {
+    const { couch, database, url } = await setupServer(t);
+    const db = createLocalDb(t, withWasm);
+    await db.put({ _id: 'parent' });
+    await db.put({ _id: 'child' });
+    const uploads = (entry, id) => UPLOAD.test(entry.url) && faults.requestContains(id)(entry);
+    const failure = couch.faults.add({
+      when: (entry) => uploads(entry, 'parent'),
+      times: Infinity,
+      action: faults.status(500),
+    });
+    couch.faults.add({
+      when: (entry) => uploads(entry, 'child') && !database.docs.has('parent'),
+      times: Infinity,
+      action: faults.status(201, [{ id: 'child', error: 'forbidden', reason: 'no parent' }]),
+    });
+    const push = db.replicate.to(url, LIVE);
+    t.after(() => push.cancel());
 
-  await once(push, 'denied');
-  failure.remove();
+    await once(push, 'denied');
+    failure.remove();
 
-  await waitFor(() => database.docs.has('child'));
-});
+    await waitFor(t, () => database.docs.has('child'));
+  },
+);
