@@ -23,16 +23,16 @@ async function edit(db, fields) {
 async function setupPush(t, dbOptions, fields = {}) {
   const server = await setupServer(t, { docs: 1, roundTripMs: 400 });
   const db = createLocalDb(t, withWasm, dbOptions);
-  await db.replicate.from(server.url);
-  await db.bulkDocs(makeDocs(9, 1).map((doc) => ({ ...doc, ...fields })));
+  const shared = await new withWasm(server.url).get('note-00000');
+  await db.bulkDocs([shared], { new_edits: false });
+  for (const doc of makeDocs(9, 1)) await db.put({ ...doc, ...fields });
   return { ...server, db };
 }
 
-/** Runs `task` while the first request to `path` for the local documents is in flight. */
+/** Runs `task` while the first request to `path` is in flight. */
 function during(couch, path, task) {
   const before = async () => void (await task());
-  const when = (entry) => path.test(entry.url) && faults.requestContains('note-00001')(entry);
-  couch.faults.add({ when, action: { name: 'edit', before } });
+  couch.faults.add({ when: { path }, action: { name: 'edit', before } });
 }
 
 for (const [storage, dbOptions] of Object.entries({

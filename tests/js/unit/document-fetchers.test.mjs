@@ -106,7 +106,7 @@ async function startJobWithEngine(options, revisions) {
 async function startJobWithoutEngine(options, revisions) {
   const fetcher = createSimpleFetcher(options);
   fetcher.enqueue(revisions);
-  return new FetchJob(revisions.length, {
+  return new FetchJob(revisions, {
     context: options,
     completer: new AttachmentCompleter(withBatcher(options)),
     fetchNext: (maxCount, waitForAll) => fetcher.next(maxCount, waitForAll),
