@@ -524,9 +524,12 @@ export class HttpChangesReader implements ChangesReader {
     }
   }
 
+  /** An app sets `timeout` for a slow gateway, so a page may take at least that long. */
   get #pageTimeoutMs(): number {
+    const { source, changesOptions } = this.#options;
     const filterFactor = this.#isFiltered ? FILTERED_FEED_TIMEOUT_FACTOR : 1;
-    return this.#options.source.stallTimeoutMs * filterFactor * this.#timeoutFactor;
+    const ownTimeoutMs = source.stallTimeoutMs * filterFactor * this.#timeoutFactor;
+    return Math.max(ownTimeoutMs, changesOptions.timeout || 0);
   }
 
   async #fetchPage(

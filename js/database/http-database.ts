@@ -35,6 +35,7 @@ import {
   purgeCountOf,
   type ServerInfo,
 } from '../protocol/database-info.js';
+import { documentPath } from '../protocol/paths.js';
 import type {
   DatabaseInfo,
   Doc,
@@ -69,6 +70,8 @@ const CALLED_METHODS: Partial<Record<MethodName, MethodName>> = {
   put: '_put',
 };
 
+type ProbeResult = 'responding' | 'refusing' | 'down';
+
 const capabilitiesByInstance = new WeakMap<PouchInstance, Capabilities>();
 
 export interface HttpDatabaseOptions {
@@ -96,6 +99,10 @@ export class HttpDatabase extends BaseDatabase {
   readonly #stats: StatsCollector;
   readonly #setup: HttpSetup;
   #quorumMissCount = 0;
+  /** The database once `GET /db` has worked. Until then a checkpoint, which PouchDB reads too. */
+  #probeUrl: string | undefined;
+  /** Shared by requests that fail at the same time. */
+  #runningProbe: Promise<ProbeResult> | undefined;
 
   #info: Promise<DatabaseInfo> | undefined;
   /** The result of `#info`, or `undefined` if it fails or takes too long. */
@@ -261,14 +268,40 @@ export class HttpDatabase extends BaseDatabase {
     return this.requestJson(path, { ...request, method: 'POST', body, headers });
   }
 
-  /** Sends one small request, and returns whether the server responded without a 5xx status. */
+  /** Sends one small request, and returns false if the server is down or {@link isRefusing}. */
   async isResponding(): Promise<boolean> {
+    return (await this.#probe()) === 'responding';
+  }
+
+  /** Whether a small request without documents gets a 4xx status, as after a token has expired. */
+  async isRefusing(): Promise<boolean> {
+    return this.#canDetectRefusal && (await this.#probe()) === 'refusing';
+  }
+
+  /** With `skip_setup`, a gateway may forbid `GET /db`, and still accept documents. */
+  get #canDetectRefusal(): boolean {
+    return this.#probeUrl !== undefined || !this.#skipsSetup;
+  }
+
+  #probe(): Promise<ProbeResult> {
+    this.#runningProbe ??= this.#sendProbe().finally(() => {
+      this.#runningProbe = undefined;
+    });
+    return this.#runningProbe;
+  }
+
+  async #sendProbe(): Promise<ProbeResult> {
+    const url = this.#probeUrl ?? this.baseUrl;
     try {
-      const response = await this.#get(this.baseUrl, { isOptional: true });
-      return response.status < 500;
+      const { status } = await this.#get(url, { isOptional: true });
+      if (status >= 500) return 'down';
+      const isAbsentCheckpoint = status === 404 && url !== this.baseUrl;
+      // A rate limit lets other requests pass.
+      const isRefusal = status >= 400 && status !== 429 && !isAbsentCheckpoint;
+      return isRefusal && this.#canDetectRefusal ? 'refusing' : 'responding';
     } catch (error) {
       this.log.debug('The server does not respond', error);
-      return false;
+      return 'down';
     }
   }
 
@@ -347,7 +380,10 @@ export class HttpDatabase extends BaseDatabase {
 
   getCheckpoint(id: string): Promise<Doc> {
     if (!this.isUnmodified('get')) return this.pouch.get(id).catch(rethrowWithCode);
-    const get: Method<'get'> = (...args) => this.#adapter.get(...args);
+    const get: Method<'get'> = (...args) => {
+      this.#probeUrl ??= this.baseUrl + documentPath(args[0]);
+      return this.#adapter.get(...args);
+    };
     return withWrappers(this.pouch, 'get', get)(id).catch(rethrowWithCode);
   }
 
@@ -500,6 +536,7 @@ export class HttpDatabase extends BaseDatabase {
     }
     if (!response.ok && getProperty(body, 'error')) throw statusError(context, body, { status });
     const info = parseDatabaseInfo(body);
+    if (info.update_seq !== undefined) this.#probeUrl = this.baseUrl;
     this.#latestPurgeCount = purgeCountOf(info);
     this.#initialPurgeCount ??= this.#latestPurgeCount;
     return info;

@@ -7,9 +7,10 @@ import { matchByDocument, isBulkGetResult } from '../protocol/bulk-get.js';
 import { purgeCountOf } from '../protocol/database-info.js';
 import { isMissingIn, toDocLeaves, toRevsDiffRequest } from '../protocol/revisions.js';
 import type { RevisionRef, RevsDiff } from '../protocol/types.js';
-import { getProperty, isArray, isArrayOf } from '../util/guards.js';
+import { isArrayOf } from '../util/guards.js';
 import type { Database } from './database.js';
 import type { HttpDatabase } from './http-database.js';
+import { postRevsDiff } from './revs-diff.js';
 
 /** Reading a revision downloads its body, and one that is not found is enough. */
 const MAX_CONFIRMING_READS = 10;
@@ -74,7 +75,7 @@ async function lacksOnAllReplicas(
     .catch(database.log.ignoreFailureOf(operation));
   const results = response?.results;
   if (!isArrayOf(results, isBulkGetResult)) return true;
-  const outcomeOf = matchByDocument(results);
+  const outcomeOf = matchByDocument(results, docs);
   return docs.some((revision) => outcomeOf(revision).type !== 'found');
 }
 
@@ -85,15 +86,8 @@ async function readPurgeCount(database: HttpDatabase): Promise<number> {
   return info ? purgeCountOf(info) : 0;
 }
 
-async function compare(database: Database, revisions: RevisionRef[]): Promise<RevsDiff> {
+function compare(database: Database, revisions: RevisionRef[]): Promise<RevsDiff> {
   const request = toRevsDiffRequest(revisions.map(toDocLeaves));
   const server = database.serverFor('revsDiff');
-  if (!server) return database.pouch.revsDiff(request);
-  const details = { operation: 'Comparing revisions' };
-  const response = await server.postJson('_revs_diff', JSON.stringify(request), details);
-  const entries = Object.entries(response).map(([id, entry]) => {
-    const missing = getProperty(entry, 'missing');
-    return [id, { missing: isArray(missing) ? missing.map(String) : [] }] as const;
-  });
-  return Object.fromEntries(entries);
+  return server ? postRevsDiff(server, request) : database.pouch.revsDiff(request);
 }

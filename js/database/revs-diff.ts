@@ -27,27 +27,16 @@ export interface DiffResult {
   isAssumed?: boolean;
 }
 
-/** One property of the request body. */
-interface DiffEntry {
-  id: string;
-  json: string;
-}
-
 /** Rejects if the target fails for all documents, or the signal aborts. */
 export type DiffFunction = (rows: readonly DocLeaves[], signal: AbortSignal) => Promise<DiffResult>;
 
 export function createServerDiff(target: Server, { stats, log }: TransferSettings): DiffFunction {
   const batcher = new AdaptiveBatcher({ limits: DIFF_LIMITS, server: target, stats, log });
   return async (rows, signal) => {
-    const request = toRevsDiffRequest(rows);
-    const entries = Object.entries(request).map(([id, revs]) => ({
-      id,
-      json: `${JSON.stringify(id)}:${JSON.stringify(revs)}`,
-    }));
     const { responses, failedItems, fatalError } = await batcher.run({
-      items: entries,
-      sizeOf: ({ json }) => utf8Length(json),
-      send: (batch, timeoutMs) => postRevsDiff(target, batch, request, timeoutMs),
+      items: Object.entries(toRevsDiffRequest(rows)),
+      sizeOf: (entry) => utf8Length(JSON.stringify(entry)),
+      send: (entries, timeoutMs) => postRevsDiff(target, Object.fromEntries(entries), timeoutMs),
       signal,
     });
     throwIfSet(fatalError);
@@ -55,32 +44,37 @@ export function createServerDiff(target: Server, { stats, log }: TransferSetting
     for (const response of responses) Object.assign(missing, response);
     return {
       missing,
-      failed: failedItems.map(({ item, error }) => toErrorResult({ id: item.id }, error)),
+      failed: failedItems.map(({ item: [id], error }) => toErrorResult({ id }, error)),
     };
   };
 }
 
-async function postRevsDiff(
+/**
+ * Sends one request, without retries.
+ *
+ * @throws {FastSyncError} if it fails, or the response is not about the requested documents.
+ */
+export async function postRevsDiff(
   target: Server,
-  entries: DiffEntry[],
   request: RevsDiffRequest,
-  timeoutMs: number,
+  timeoutMs?: number,
 ): Promise<RevsDiff> {
-  const body = `{${entries.map(({ json }) => json).join(',')}}`;
-  const response = await target.postJson('_revs_diff', body, {
-    operation: OPERATION,
-    timeoutMs,
-  });
+  const settings = { operation: OPERATION, timeoutMs };
+  const response = await target.postJson('_revs_diff', JSON.stringify(request), settings);
+  const invalid = (reason: string) =>
+    badShapeError({ operation: OPERATION, url: target.baseUrl }, reason);
   const diff = createDictionary<RevsDiff[string]>();
   for (const [id, entry] of Object.entries(response)) {
     const missing = getProperty(entry, 'missing');
-    if (!isArray(missing)) {
-      throw badShapeError(
-        { operation: OPERATION, url: target.baseUrl },
-        'an entry has no `missing`',
-      );
-    }
-    diff[id] = { missing: toRequestedRevs(missing, request[id]) };
+    const requested = Object.hasOwn(request, id) ? request[id] : undefined;
+    if (!isArray(missing) || getProperty(entry, 'error'))
+      throw invalid('an entry has no `missing`');
+    if (!requested) throw invalid('the response names a document that was not sent');
+    diff[id] = { missing: toRequestedRevs(missing, requested) };
+  }
+  // PHP encodes an empty object as `[]`, which PouchDB accepts. It confirms no revision.
+  if (isArray(response)) {
+    for (const [id, missing] of Object.entries(request)) diff[id] = { missing };
   }
   return diff;
 }
@@ -89,7 +83,7 @@ async function postRevsDiff(
  * CouchDB normalizes some revisions, such as those in upper case, which would then appear to be
  * present. If the response names a revision that was not requested, all requested ones are missing.
  */
-function toRequestedRevs(missing: unknown[], requested: string[] | undefined): string[] {
-  const hasUnknownRev = missing.some((rev) => !isString(rev) || !requested?.includes(rev));
-  return requested && hasUnknownRev ? requested : missing.filter(isString);
+function toRequestedRevs(missing: unknown[], requested: string[]): string[] {
+  const hasUnknownRev = missing.some((rev) => !isString(rev) || !requested.includes(rev));
+  return hasUnknownRev ? requested : missing.filter(isString);
 }

@@ -63,8 +63,10 @@ export interface BatchLimits extends SizeLimits {
 /** The properties of the server that the batcher sends requests to. */
 export interface BatchServer {
   readonly stallTimeoutMs: number;
-  /** Sends a small request, and returns whether the server responded without a 5xx status. */
+  /** Sends a small request, and returns false if the server is down or refuses it. */
   isResponding(): Promise<boolean>;
+  /** Sends a small request, and returns whether the server refuses it with a 4xx status. */
+  isRefusing(): Promise<boolean>;
 }
 
 export interface BatcherOptions {
@@ -137,8 +139,6 @@ export class AdaptiveBatcher {
   #backoffUntil = 0;
   /** Since when requests have only timed out. `undefined` once one has succeeded in this run. */
   #unresponsiveSince: number | undefined;
-  /** Shared by requests that fail at the same time. */
-  #serverProbe: Promise<boolean> | undefined;
 
   constructor(options: BatcherOptions) {
     this.#options = options;
@@ -334,7 +334,7 @@ export class AdaptiveBatcher {
     // The first network error usually means a closed keep-alive connection, or a rate limit.
     if (isNetworkError(error) && range.failures === 0) return this.#backOff(range, error);
     // Only another request can distinguish an outage from a rejection without CORS headers.
-    if (isOwnRequest && mayBeOutage(error) && !(await this.#probeServer(server))) {
+    if (isOwnRequest && mayBeOutage(error) && !(await server.isResponding())) {
       return this.#decideDuringOutage(error, range);
     }
     // It may still be a 429 without CORS headers. The items must not be blamed for that.
@@ -346,13 +346,6 @@ export class AdaptiveBatcher {
     if (this.#unresponsiveSince === undefined) return false;
     const elapsedMs = performance.now() - this.#unresponsiveSince;
     return elapsedMs >= MAX_TIMEOUTS_WITHOUT_RESPONSE * this.#stallTimeoutMs;
-  }
-
-  #probeServer(server: BatchServer): Promise<boolean> {
-    this.#serverProbe ??= server.isResponding().finally(() => {
-      this.#serverProbe = undefined;
-    });
-    return this.#serverProbe;
   }
 
   #decideAfterThrottling(error: unknown, range: ItemRange): RetryDecision {
@@ -380,7 +373,7 @@ export class AdaptiveBatcher {
   }
 
   /** The server responds to other requests, so the size or one of the items caused the failure. */
-  #isolateFailure(error: unknown, range: ItemRange, size: number): RetryDecision {
+  async #isolateFailure(error: unknown, range: ItemRange, size: number): Promise<RetryDecision> {
     const isAboutContent = hasErrorClass(error, 'rejected');
     if (lengthOf(range) > 1) {
       if (!isAboutContent) this.#sizer.recordRejection(size);
@@ -421,7 +414,9 @@ export class AdaptiveBatcher {
   }
 
   /** @param isRejection - The server rejected the item explicitly. */
-  #failItem({ isRejection }: { isRejection: boolean }): RetryDecision {
+  async #failItem({ isRejection }: { isRejection: boolean }): Promise<RetryDecision> {
+    // This is not asked before a split: a proxy that limits parallel requests may refuse it too.
+    if (isRejection && (await this.#options.server?.isRefusing())) return FAIL_OPERATION;
     this.#consecutiveItemFailures += 1;
     // Once the server has accepted other items, any number of rejections is plausible.
     const isPlausible = isRejection && this.#hasSucceeded;

@@ -4,6 +4,9 @@ import { unrefTimer } from '../platform/environment.js';
 import { startTimeout, type Timer } from '../platform/timers.js';
 import { markConnectionsStale } from './stale-connections.js';
 
+/** `setTimeout` fires at once for a longer delay, so such a timeout never expires. */
+const MAX_TIMER_MS = 2 ** 31 - 1;
+
 export interface IdleTimer {
   /** Restarts the timeout. Call this whenever data arrives. */
   reset(): void;
@@ -77,7 +80,7 @@ export function withIdleTimeout<T>(
     const idleTimer: IdleTimer = {
       reset() {
         clearTimeout(timer);
-        isRunning = !isSettled && timeoutMs !== Infinity;
+        isRunning = !isSettled && timeoutMs <= MAX_TIMER_MS;
         if (isRunning) timer = startTimeout(onTimeout, timeoutMs);
       },
       extend() {

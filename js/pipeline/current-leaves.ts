@@ -80,7 +80,7 @@ export class CurrentLeaves {
     const selected = isFiltered ? await this.#select(leaves, since) : leaves;
     // A local `bulkGet` without documents never settles.
     const results = selected.length > 0 ? await source.readRevisions(selected, !isFiltered) : [];
-    const outcomeOf = matchByDocument(results);
+    const outcomeOf = matchByDocument(results, selected);
     return toResult(leaves.map((revision) => ({ revision, outcome: outcomeOf(revision) })));
   }
 

@@ -3,6 +3,7 @@
 import { badShapeError, inspectError, summarizeError, type RequestContext } from '../errors.js';
 import { getNumber, getString, isArray, isRecord } from '../util/guards.js';
 import { isDesignDocId } from './paths.js';
+import { revisionOf } from './revisions.js';
 import type { BulkDocsResult, Doc } from './types.js';
 
 /**
@@ -45,19 +46,24 @@ export function findRejections(
       throw badShapeError(context, 'the response names a document that was not sent');
     }
     const namedLeaf = leaves.find(({ _rev }) => _rev === row.rev);
-    if (row.error) {
-      for (const doc of namedLeaf ? [namedLeaf] : leaves)
-        rejections.set(doc, toPouchError(row, doc));
-    } else if (row.rev && !namedLeaf) {
-      const error = badShapeError(
-        context,
-        `the server stored revision ${getString(row, 'rev')} instead`,
-      );
-      for (const doc of leaves)
-        rejections.set(doc, toErrorResult({ id: doc._id, rev: doc._rev }, error));
+    if (isConfirmation(row, namedLeaf)) continue;
+    const unconfirmed = badShapeError(context, `the result is ${JSON.stringify(row)}`);
+    for (const doc of namedLeaf ? [namedLeaf] : leaves) {
+      const result = row.error
+        ? toPouchError(row, doc)
+        : toErrorResult(revisionOf(doc), unconfirmed);
+      rejections.set(doc, result);
     }
   }
   return Array.from(rejections.values());
+}
+
+/** Couchbase Sync Gateway confirms a revision by naming it, without `ok`. */
+function isConfirmation(row: Record<string, unknown>, namedLeaf: Doc | undefined): boolean {
+  if (row.error || (getNumber(row, 'status') ?? 0) >= 400) return false;
+  if (row.ok) return !row.rev || namedLeaf !== undefined;
+  const suggestsFailure = ['ok', 'error', 'reason'].some((name) => name in row);
+  return namedLeaf !== undefined && !suggestsFailure;
 }
 
 /** Converts the error of a request for a single document to the format of a `bulkDocs` result. */

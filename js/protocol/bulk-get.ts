@@ -17,7 +17,7 @@ export type RevisionOutcome =
   | { type: 'found'; docs: Doc[] }
   /** The source reports that it does not have the revision. A replica may just lack it for now. */
   | { type: 'missing' }
-  /** The response says nothing about the revision, as from a gateway that hides it. */
+  /** All rows are about other requested revisions, as from a gateway that hides this one. */
   | { type: 'omitted' }
   | { type: 'error'; error: unknown };
 
@@ -26,7 +26,11 @@ export function isDoc(value: unknown): value is Doc {
 }
 
 export function isBulkGetRow(value: unknown): value is BulkGetRow {
-  return isRecord(value) && (!value.ok || isDoc(value.ok));
+  if (!isRecord(value)) return false;
+  if (value.ok) return isDoc(value.ok);
+  // A gateway may hide a document by removing it from its row.
+  const isEmptied = Object.keys(value).every((name) => name === 'ok');
+  return isEmptied || Boolean(value.missing ?? value.error);
 }
 
 export function docsOf(rows: readonly BulkGetRow[]): Doc[] {
@@ -40,7 +44,7 @@ export interface RawBulkGetResult {
 }
 
 export function isRawBulkGetResult(value: unknown): value is RawBulkGetResult {
-  return isArrayOf(getProperty(value, 'docs'), isBulkGetRow);
+  return isArrayOf(getProperty(value, 'docs'), isBulkGetRow) && !getProperty(value, 'error');
 }
 
 export function isBulkGetResult(value: unknown): value is BulkGetResult {
@@ -98,10 +102,12 @@ export function matchOneToOne(
  */
 export function matchByDocument(
   results: readonly BulkGetResult[],
+  requested: readonly RevisionRef[],
 ): (revision: RevisionRef) => RevisionOutcome {
   const rowsById = new Map<string, BulkGetRow[]>();
   for (const { id, docs } of results) rowsById.set(id, [...(rowsById.get(id) ?? []), ...docs]);
   const returnedDocs = new Set<Doc>();
+  const unansweredOutcome = outcomeOfUnanswered(rowsById, requested);
 
   return ({ id, rev }) => {
     const rows = rowsById.get(id) ?? [];
@@ -111,10 +117,28 @@ export function matchByDocument(
       for (const doc of docs) returnedDocs.add(doc);
       return { type: 'found', docs };
     }
-    const failedRow = rows.find((row) => isFailedRow(row) && (revOf(row) ?? rev) === rev);
-    if (!failedRow) return { type: 'omitted' };
+    const failedRow = rows.find((row) => isFailedRow(row) && isRowFor(row, rev));
+    if (!failedRow) return unansweredOutcome;
     return isErrorRow(failedRow) ? { type: 'error', error: failedRow.error } : { type: 'missing' };
   };
+}
+
+/** A row that matches no requested revision may report the failure of any of them. */
+function outcomeOfUnanswered(
+  rowsById: ReadonlyMap<string, BulkGetRow[]>,
+  requested: readonly RevisionRef[],
+): RevisionOutcome {
+  const matched = new Set(
+    requested.flatMap(({ id, rev }) => rowsById.get(id)?.filter((row) => isRowFor(row, rev)) ?? []),
+  );
+  const rows = Array.from(rowsById.values()).flat();
+  const unmatched = rows.find((row) => !matched.has(row));
+  if (!unmatched) return { type: 'omitted' };
+  return { type: 'error', error: unmatched.error ?? 'the response is about another revision' };
+}
+
+function isRowFor(row: BulkGetRow, rev: string): boolean {
+  return row.ok ? descendsFrom(row.ok, rev) : (revOf(row) ?? rev) === rev;
 }
 
 function revOf(row: BulkGetRow): string | undefined {
@@ -135,7 +159,7 @@ function isResultFor(
   isLatest: boolean,
 ): boolean {
   if ((result.id ?? id) !== id) return false;
-  return isLatest || result.docs.every((row) => (revOf(row) ?? rev) === rev);
+  return result.docs.every((row) => (isLatest ? isRowFor(row, rev) : (revOf(row) ?? rev) === rev));
 }
 
 function toOutcome(rows: readonly BulkGetRow[], { id, rev }: RevisionRef): RevisionOutcome {

@@ -166,13 +166,14 @@ export function buildChangesPath(query: string, page: PageParams): string {
 }
 
 export function isRawChange(row: unknown): row is RawChange {
-  return isRecord(row) && isString(row.id) && isArray(row.changes);
+  if (!isRecord(row) || row.error || !isString(row.id) || !isArray(row.changes)) return false;
+  return row.changes.every((leaf) => isString(getProperty(leaf, 'rev')));
 }
 
 /** Returns `undefined` if the body is not a page of a changes feed. */
 export function parseChangesResponse(body: unknown): ChangesResponse | undefined {
   const results = getProperty(body, 'results');
-  if (!isArrayOf(results, isRawChange)) return undefined;
+  if (!isArrayOf(results, isRawChange) || getProperty(body, 'error')) return undefined;
   const lastSeq = getProperty(body, 'last_seq');
   return {
     results,

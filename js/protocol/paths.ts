@@ -37,7 +37,7 @@ export function hasAttachmentPath(id: string, name: string): boolean {
 
 /** Returns a document's path below the database, like `encodeDocId` in pouchdb-adapter-http. */
 export function documentPath(id: string): string {
-  const prefix = isDesignDocId(id) ? DESIGN_PREFIX : '';
+  const prefix = [DESIGN_PREFIX, '_local/'].find((reserved) => id.startsWith(reserved)) ?? '';
   return prefix + encodeURIComponent(id.slice(prefix.length));
 }
 

@@ -73,10 +73,12 @@ export function diffWithAllMissing(rows: readonly DocLeaves[]): RevsDiff {
   return diff;
 }
 
+/** @throws {TypeError} if an entry has no `missing`, as PouchDB's replicator does. */
 export function missingRevisionsOf(diff: RevsDiff): RevisionRef[] {
-  return Object.entries(diff).flatMap(([id, { missing = [] }]) =>
-    missing.map((rev) => ({ id, rev })),
-  );
+  return Object.entries(diff).flatMap(([id, { missing }]) => {
+    if (!missing) throw new TypeError(`The diff of ${id} has no \`missing\``);
+    return missing.map((rev) => ({ id, rev }));
+  });
 }
 
 export function isMissingIn(diff: RevsDiff, { id, rev }: RevisionRef): boolean {

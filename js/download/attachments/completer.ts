@@ -58,7 +58,7 @@ export class AttachmentCompleter {
    * Completes `docs` in place. A document whose attachments cannot be read does not affect others.
    *
    * @param prefetched - Is used as far as it is intact.
-   * @throws if the source is down, throttles or rejects the credentials, or the signal aborts.
+   * @throws if the source is down, throttles or refuses all requests, or the signal aborts.
    */
   async complete(docs: Doc[], prefetched: ReceivedAttachments): Promise<CompletionResult> {
     const received = new Map(prefetched);
@@ -138,7 +138,8 @@ export class AttachmentCompleter {
 
     const affectsAllDocs = async (doc: Doc, error: unknown) => {
       if (signal.aborted || isLoginFailure(error) || isThrottled(error)) return true;
-      if (!source.isRemote || !isTransient(error)) return false;
+      if (!source.isRemote) return false;
+      if (!isTransient(error)) return source.serverFor()?.isRefusing();
       this.#failingIds.add(doc._id);
       return this.#failingIds.size > MAX_CONSECUTIVE_FAILURES || !(await server?.isResponding());
     };

@@ -173,7 +173,7 @@ export class AttachmentDownload {
         );
       } catch (error) {
         const mayBeWrongPath = responseStatusOf(error) === 400 || responseStatusOf(error) === 404;
-        if (mayBeWrongPath) return undefined;
+        if (mayBeWrongPath && !(await this.#options.source.isRefusing())) return undefined;
         throw error;
       }
     };

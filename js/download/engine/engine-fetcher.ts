@@ -17,7 +17,7 @@ import type { FetcherOptions, StubResult } from '../types.js';
 import type { RequestContent } from './engine-request.js';
 import { EngineSession, type AdoptedResponse } from './engine-session.js';
 import type { EngineClass } from './load-engine.js';
-import { applyBulkGetWrappers } from './transforms.js';
+import { applyBulkGetWrappers, type WrapperResult } from './transforms.js';
 
 export interface EngineFetcherOptions extends FetcherOptions {
   engineClass: EngineClass;
@@ -98,10 +98,12 @@ export class EngineFetcher {
       if (attachments) addReceived(prefetched, attachments);
     }
     const adopted = toResult(delivered.flatMap(({ read }) => read ?? []));
+    const groups = await this.#applyWrappers(delivered);
     return {
       ...adopted,
       count: batch.count - abandoned.length,
-      docs: await this.#applyWrappers(delivered),
+      docs: groups.flatMap(({ docs }) => docs),
+      failed: [adopted, ...groups].flatMap(({ failed }) => failed),
       prefetched,
       missing: [...adopted.missing, ...missing],
       abandoned,
@@ -109,16 +111,17 @@ export class EngineFetcher {
   }
 
   /** Returns the documents in order. Those of the simple fetcher must not be transformed twice. */
-  async #applyWrappers(delivered: QueuedRevision[]): Promise<Doc[]> {
+  async #applyWrappers(delivered: QueuedRevision[]): Promise<WrapperResult[]> {
     const { pouch } = this.#options.source;
-    const groups: Doc[][] = [];
+    const groups: WrapperResult[] = [];
     const unwrapped: Doc[] = [];
     for (const { docs = [], read } of delivered) {
-      if (read) groups.push(await applyBulkGetWrappers(pouch, unwrapped.splice(0)), docs);
+      if (read)
+        groups.push(await applyBulkGetWrappers(pouch, unwrapped.splice(0)), { docs, failed: [] });
       else unwrapped.push(...docs);
     }
     groups.push(await applyBulkGetWrappers(pouch, unwrapped));
-    return groups.flat();
+    return groups;
   }
 
   #adoptRead(revisions: RevisionRef[], reading: Promise<RevisionRead[]>): void {

@@ -64,7 +64,7 @@ export const postBulkGetToOneReplica: DocumentRequest = async (source, revisions
     return builtinResponse;
   }
   const found = response.results.filter(({ docs }) => docsOf(docs).length > 0);
-  const outcomeOf = matchByDocument(found);
+  const outcomeOf = matchByDocument(found, revisions);
   const lacking = revisions.filter((revision) => outcomeOf(revision).type !== 'found');
   if (lacking.length === 0 || response.isCutOff) return { results: found };
 
@@ -93,7 +93,7 @@ async function sendBulkGet(
   const request = { operation: OPERATION, timeoutMs, earlyResults };
   try {
     const response = await source.postJson(path, body, request);
-    onResults(response.results);
+    onResults(response.error ? undefined : response.results);
     return { results, isCutOff: false };
   } catch (error) {
     if (!(error instanceof CutoffError)) throw error;

@@ -226,7 +226,7 @@ export class RevisionReader {
     // More requests would only add to the load.
     const isRateLimited = hasStatus(bulkGetError, 429) || retryAfterOf(bulkGetError) !== undefined;
     if (isRateLimited || isTimeout(bulkGetError)) return false;
-    return isPermanent(bulkGetError) || server.isResponding();
+    return isPermanent(bulkGetError) ? !(await server.isRefusing()) : server.isResponding();
   }
 
   async #readSingly(revisions: RevisionRef[], allowance: Allowance): Promise<RevisionRead[]> {
@@ -302,7 +302,7 @@ export class RevisionReader {
             ({ docs }) => request(server, docs.filter(hasRev), limits),
           )
         : await this.#context.source.readRevisions(batch);
-      const outcomeOf = matchByDocument(results);
+      const outcomeOf = matchByDocument(results, batch);
       return batch.map((revision): RevisionRead => {
         const outcome = outcomeOf(revision);
         const byteCount = outcome.type === 'found' ? totalJsonLength(outcome.docs) : 0;

@@ -506,6 +506,21 @@ describe('handlers of pouchdb-wrappers that change a call', () => {
     { docs: 3, check: (ids) => assert.deepEqual(ids, ['note-00000', 'note-00002']) },
   );
 
+  testParity(
+    'an error row that a wrapper of bulkGet() returns',
+    async ({ PouchDB, db, url }) => {
+      const remote = new PouchDB(url);
+      addHandler(remote, 'bulkGet', async (next, query) => {
+        const { results } = await next(query);
+        return { results: results.map(({ id }) => ({ id, docs: [{ error: 'wrong key' }] })) };
+      });
+      await assert.rejects(db.replicate.from(remote));
+      await db.replicate.from(url);
+      return listIds(db);
+    },
+    { docs: 1, check: (ids) => assert.deepEqual(ids, ['note-00000']) },
+  );
+
   const BULK_DOCS_HANDLERS = {
     'an array instead of a request': (next, { docs }) => next(docs, { new_edits: false }),
     'one call for each document': async (next, { docs }) => {
