@@ -126,6 +126,10 @@ export async function bulkGet(
  * edited since. Only {@link verify} can find documents that the server has lost since the last
  * sync.
  *
+ * A design document does not count once the server has denied it, as CouchDB does with the indexes
+ * of a user who is no admin. Neither does a leaf that a push has skipped because PouchDB has no body
+ * for it.
+ *
  * @param db - A local database.
  * @param remote - The remote database, or its URL as it is passed to the replication.
  * @param options - The filter of the replication that uploads, if it has one.

@@ -152,7 +152,7 @@ export interface Status {
    * - `connecting`: the server has not responded yet.
    * - `syncing`: documents are being transferred.
    * - `up-to-date`: no transfer is outstanding, and `pendingUploads` has just been counted. That
-   *   count includes denied documents.
+   *   count includes denied documents, except design documents.
    * - `offline`: the server cannot be reached.
    * - `error`: something else has failed; see `error`.
    * - `stopped`: the replication was cancelled, or has ended without being known to be up to date.
@@ -323,7 +323,8 @@ export interface VerifyResult {
   missingOnLocal: string[];
   /**
    * The IDs of the documents with a leaf that the server lacks. While a cluster has no write quorum
-   * (status 202), also those of which one node may hold the only copy.
+   * (status 202), also those of which one node may hold the only copy. Design documents that the
+   * server has denied are left out, and so are leaves for which PouchDB has no body.
    */
   missingOnRemote: string[];
 }

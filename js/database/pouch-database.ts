@@ -20,7 +20,12 @@ import { guardLevelChanges } from '../pouchdb/level-changes.js';
 import { reserveListeners } from '../pouchdb/listener-limit.js';
 import { rejectIfLost } from '../pouchdb/lost-calls.js';
 import { isOpenInOtherTab } from '../pouchdb/multi-tab.js';
-import { bulkGetWithHistories, isWrapped, withoutWrappers } from '../pouchdb/wrappers.js';
+import {
+  bulkGetWithHistories,
+  getRawReader,
+  isWrapped,
+  withoutWrappers,
+} from '../pouchdb/wrappers.js';
 import { generationOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type {
@@ -294,6 +299,25 @@ export class PouchDatabase extends BaseDatabase {
     }
     const leaves = Array.from(family).filter((member) => tree.get(member)?.isLeaf);
     return leaves.map((leaf) => ({ id, rev: leaf }));
+  }
+
+  /**
+   * Whether PouchDB lists the revision as a leaf, but has not stored it. `bulkDocs` leaves such a
+   * branch behind if it rejects one edit of a document as a conflict, and accepts another one.
+   */
+  async isLeafWithoutBody({ id, rev }: RevisionRef): Promise<boolean> {
+    const tree = await this.readRevisionTree(id);
+    const leaves = Array.from(tree.values()).filter(({ isLeaf }) => isLeaf);
+    if (leaves.length < 2) return false;
+    try {
+      await this.call(() => getRawReader(this.pouch)(id, { rev }));
+      return false;
+    } catch (error) {
+      if (!hasStatus(error, 404)) throw error;
+    }
+    // The revision may just have been replaced and compacted away.
+    const currentTree = await this.readRevisionTree(id);
+    return currentTree.get(rev)?.isLeaf === true;
   }
 
   async #readRoots(id: string): Promise<RevisionRoot[]> {

@@ -3,6 +3,8 @@
 import { watchLocalChanges } from '../changes/live-feeds.js';
 import { startInterval } from '../platform/timers.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
+import { seqNumber } from '../protocol/sequences.js';
+import type { Seq } from '../protocol/types.js';
 import type { Options } from '../public-types.js';
 import { onRecordsChange } from '../uploads/record-events.js';
 import { scanPending } from '../uploads/pending.js';
@@ -19,6 +21,8 @@ export type EditTracking = 'feed' | 'poll' | 'off';
 
 /** What the counter needs from an attempt of the push. */
 export interface PushAttempt {
+  /** The checkpoint from which it has started. */
+  readonly since: Seq;
   readonly tracker: PushTracker | undefined;
   /** Waits until a checkpoint covers the revisions that were uploaded or pulled so far. */
   flushCheckpoint(): Promise<void>;
@@ -173,7 +177,11 @@ export class UploadCounter {
     // restarts. The changes of one write arrive one by one, and should share a checkpoint.
     const hasReadAllChanges = attempt.tracker.position >= (await remoteState.local.updateSeq());
     if (hasReadAllChanges) await attempt.flushCheckpoint();
-    await this.#repair.run(attempt.tracker.position, { comparesAll: isObserved() });
+    await this.#repair.run({
+      checkpointSeq: seqNumber(attempt.since),
+      pushedSeq: attempt.tracker.position,
+      comparesAll: isObserved(),
+    });
     this.#confirmedVersion = version;
   }
 

@@ -7,13 +7,15 @@ import type { TransferContext } from '../pipeline/context.js';
 import { Pipeline } from '../pipeline/pipeline.js';
 import { createStages, type Stages } from '../pipeline/stages.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
+import { revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RevisionRef, Seq } from '../protocol/types.js';
 import type { Options } from '../public-types.js';
 import { StatsCollector } from '../stats.js';
 import { createChildController } from '../util/async.js';
-import { PushTracker, unconfirmedLeaves } from './push-tracker.js';
+import { deniedRevisions, PushTracker, unconfirmedLeaves } from './push-tracker.js';
 import type { RemoteState } from './remote-state.js';
+import { selectUnsaved } from './unsaved.js';
 
 /**
  * Limits the extra reads at the end of the feed, so that a comparison finishes even if the app
@@ -30,6 +32,8 @@ export interface ComparisonParams {
   pluginOptions: Options;
   /** For a push: only compare the changes after `from` and up to `to`. */
   range?: { from: number; to: number };
+  /** For a push: a revision up to this sequence that the server lacks counts as denied. */
+  deniedUpToSeq?: number;
   /** Transfer the revisions that are missing. */
   repair?: boolean;
   onBatch?: (batch: {
@@ -120,19 +124,22 @@ class LeafComparison {
     }
   }
 
-  /** Returns the leaves that the target lacks. */
+  /** Returns the leaves that the target lacks. For a push, only those that are unsaved work. */
   async #compareBatch(
     batch: Batch,
     changes: Change[],
     stableSeq: Seq | undefined,
   ): Promise<RevisionRef[]> {
+    const { remoteState, deniedUpToSeq = 0 } = this.#params;
     const diff = await batch.diff();
     await this.#tracker?.recordDiff(changes, diff);
     await this.#tracker?.advance(changes, stableSeq);
     const unconfirmedIds = new Set(unconfirmedLeaves(changes, diff).map(({ id }) => id));
     if (unconfirmedIds.size === 0) return [];
+    const passed = changes.filter(({ seq }) => seqNumber(seq) <= deniedUpToSeq);
+    await this.#tracker?.recordDenied(unconfirmedLeaves(passed, diff));
     const checkQuorum = this.#tracker?.prepareQuorumCheck();
-    if (this.#params.repair) await transferMissing(batch);
+    if (this.#params.repair) await transferMissing(batch, this.#tracker);
     await checkQuorum?.();
 
     // Repeat the diff even without a repair. A running sync may have uploaded some of these
@@ -142,7 +149,7 @@ class LeafComparison {
     const missing = unconfirmedLeaves(unconfirmed, secondDiff);
     if (!this.#tracker) return this.#withoutLocalAncestors(missing);
     await this.#tracker.recordPresent(unconfirmed, missing);
-    return missing;
+    return selectUnsaved(remoteState.local, await remoteState.recordStore(), missing);
   }
 
   /** PouchDB's `revsDiff` also lists ancestors whose bodies were compacted away. */
@@ -155,11 +162,12 @@ class LeafComparison {
   }
 }
 
-async function transferMissing(batch: Batch): Promise<void> {
+async function transferMissing(batch: Batch, tracker: PushTracker | undefined): Promise<void> {
   while (true) {
     const { docs, hasMore } = await batch.fetch();
     if (docs.length > 0) {
       const { fatalError, results } = await batch.write(docs);
+      await tracker?.recordDenied(deniedRevisions(docs.map(revisionOf), results));
       // Rejected documents are reported as still missing, and must not end the comparison.
       const isRejection = isDenial(fatalError) || results.some((result) => result === fatalError);
       if (!isRejection) throwIfSet(fatalError);

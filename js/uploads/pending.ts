@@ -10,12 +10,14 @@ import {
 import { normalizeOptions, whyInvalid } from '../pouchdb/replication-options.js';
 import { leavesOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
+import type { RevisionRef } from '../protocol/types.js';
 import { throwIfAborted } from '../util/async.js';
 import { canonicalUrl } from '../util/url.js';
 import { UploadRecordView } from './record-view.js';
 import { readAllChanges } from './read-changes.js';
 import { findRecordStore } from './remote-state.js';
 import { scopeOf } from './scope.js';
+import { selectUnsaved } from './unsaved.js';
 
 /**
  * After this many confirmed changes, advancing the watermark is cheaper than reading them again.
@@ -100,6 +102,8 @@ export async function scanPending(
   const { watermark, epoch } = records;
 
   const ids = new Set<string>();
+  // These may have been recorded for another scope.
+  const missingLeaves: RevisionRef[] = [];
   let lastUnprocessedSeq = 0;
   let confirmedSeq = watermark;
   await readAllChanges(local, pushOptions, watermark, async (changes) => {
@@ -109,10 +113,14 @@ export async function scanPending(
     for (const change of changes) {
       const seq = seqNumber(change.seq);
       const pendingLeaves = leavesOf(change).filter((leaf) => !records.isOnServer(leaf, seq));
-      if (pendingLeaves.length > 0) ids.add(change.id);
       const isUnprocessed = pendingLeaves.some((leaf) => !records.isRecordedMissing(leaf));
-      if (isUnprocessed) lastUnprocessedSeq = Math.max(lastUnprocessedSeq, seq);
-      if (ids.size === 0 && seq !== Infinity) confirmedSeq = seq;
+      if (isUnprocessed) {
+        ids.add(change.id);
+        lastUnprocessedSeq = Math.max(lastUnprocessedSeq, seq);
+      } else {
+        missingLeaves.push(...pendingLeaves);
+      }
+      if (ids.size === 0 && missingLeaves.length === 0 && seq !== Infinity) confirmedSeq = seq;
     }
   });
 
@@ -121,7 +129,10 @@ export async function scanPending(
     : (await findRecordStore(local, remote)) !== undefined;
   if (wereRecordsReplaced) return scanPending(local, remote, pushOptions, signal);
 
-  for (const { id } of records.missing) ids.add(id);
+  if (recordStore) {
+    const missing = [...missingLeaves, ...records.missing];
+    for (const { id } of await selectUnsaved(local, recordStore, missing)) ids.add(id);
+  }
   // With per-tab sequences, another tab may still write before `confirmedSeq`.
   const shouldCompact =
     confirmedSeq - watermark >= MIN_CHANGES_TO_COMPACT && !local.hasPerTabSequences;

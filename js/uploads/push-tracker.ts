@@ -2,12 +2,14 @@
 // feed.
 import { confirmLoss } from '../database/lost-revisions.js';
 import type { DiffResult } from '../database/revs-diff.js';
+import { isDenial } from '../errors.js';
 import type { BatchWriteResult } from '../pipeline/batch.js';
 import type { UploadHints } from '../pipeline/diff-shortcuts.js';
 import type { FeedOptions } from '../protocol/changes.js';
+import { isDesignDocId } from '../protocol/paths.js';
 import { isMissingIn, leavesOf, revisionKey, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { Change, DocLeaves, RevisionRef, Seq } from '../protocol/types.js';
+import type { BulkDocsResult, Change, DocLeaves, RevisionRef, Seq } from '../protocol/types.js';
 import type { RecordUpdate } from './record-store.js';
 import { UploadRecordView } from './record-view.js';
 import type { RemoteState } from './remote-state.js';
@@ -25,6 +27,15 @@ export function unconfirmedLeaves(
   return changes
     .flatMap(leavesOf)
     .filter((leaf) => failedIds.has(leaf.id) || isMissingIn(missing, leaf));
+}
+
+/** Returns the revisions that a result of `bulkDocs` reports as denied. */
+export function deniedRevisions(
+  revisions: RevisionRef[],
+  results: BulkDocsResult[],
+): RevisionRef[] {
+  const denials = results.filter(isDenial);
+  return revisions.filter((revision) => isListedIn(denials, revision));
 }
 
 /** For each batch, call `recordDiff`, then `recordWrite` for each write, and then `advance`. */
@@ -123,16 +134,22 @@ export class PushTracker implements UploadHints {
     if (rejections.some(({ id }) => !ids.has(id))) return;
 
     const dropped = await this.#remoteState.remote.findDropped(docs);
-    const isRejected = (revision: RevisionRef) =>
-      rejections.some(({ id, rev = revision.rev }) => id === revision.id && rev === revision.rev);
     const revisions = docs.map(revisionOf);
     const missing = revisions.filter(
-      (revision) => isRejected(revision) || isMissingIn(dropped, revision),
+      (revision) => isListedIn(rejections, revision) || isMissingIn(dropped, revision),
     );
     for (const revision of revisions) this.#unconfirmed.delete(revisionKey(revision));
     for (const revision of missing) this.#unconfirmed.set(revisionKey(revision), revision);
     // Store a denial now: the batch may never finish, and an earlier confirmation must not stay
     // valid.
+    if (missing.length > 0) await this.#record({ missing }, this.#position);
+    await this.recordDenied(deniedRevisions(revisions, results));
+  }
+
+  /** Notes which of these denied revisions are design documents, which then stop being pending. */
+  async recordDenied(revisions: RevisionRef[]): Promise<void> {
+    const designDocs = revisions.filter(({ id }) => isDesignDocId(id));
+    const missing = designDocs.map((revision) => ({ ...revision, isDeniedDesignDoc: true }));
     if (missing.length > 0) await this.#record({ missing }, this.#position);
   }
 
@@ -170,6 +187,11 @@ export class PushTracker implements UploadHints {
     await recordStore.record({ ...update, scope: this.#scope, range });
     this.#position = newPosition;
   }
+}
+
+/** A result without a `rev` applies to all revisions of its document. */
+function isListedIn(results: BulkDocsResult[], revision: RevisionRef): boolean {
+  return results.some(({ id, rev = revision.rev }) => id === revision.id && rev === revision.rev);
 }
 
 function leavesOnServer(change: Change, records: UploadRecordView): RevisionRef[] {

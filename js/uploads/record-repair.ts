@@ -14,6 +14,7 @@ import { UploadRecordView } from './record-view.js';
 import { missingIn, watermarkOf } from './records.js';
 import type { RemoteState } from './remote-state.js';
 import { scopeOf } from './scope.js';
+import { selectUnsaved } from './unsaved.js';
 
 /** The delays after a repair that has left documents pending. Denied ones always stay so. */
 const BACKOFF = { initialMs: 10_000, maxMs: 600_000 };
@@ -27,6 +28,18 @@ export interface RecordRepairOptions {
   onDue: () => void;
   /** Aborts all requests, and ends the backoff. */
   signal: AbortSignal;
+}
+
+export interface RepairRequest {
+  /** The checkpoint from which the push has started. */
+  checkpointSeq: number;
+  /** The local sequence that the push has reached. */
+  pushedSeq: number;
+  /**
+   * Also compare the changes that were never recorded, because `since` has skipped them or
+   * PouchDB's own replicator has pushed them before the plugin was installed.
+   */
+  comparesAll: boolean;
 }
 
 export class RecordRepair {
@@ -47,14 +60,10 @@ export class RecordRepair {
   /**
    * Call this when the push has caught up. Without anything to repair, it sends no request. Never
    * rejects.
-   *
-   * @param pushedSeq - The local sequence that the push has reached.
-   * @param comparesAll - Also compare the changes that were never recorded, because `since` has
-   *   skipped them or PouchDB's own replicator has pushed them before the plugin was installed.
    */
-  async run(pushedSeq: number, { comparesAll }: { comparesAll: boolean }): Promise<void> {
+  async run(request: RepairRequest): Promise<void> {
     const { log } = this.#options.remoteState.local;
-    const isComplete = await this.#repair(pushedSeq, comparesAll).catch((error: unknown) => {
+    const isComplete = await this.#repair(request).catch((error: unknown) => {
       log.warn('Comparing earlier changes failed; they stay pending', error);
       return false;
     });
@@ -67,7 +76,7 @@ export class RecordRepair {
   }
 
   /** Returns false if a later run may find more documents on the server. */
-  async #repair(pushedSeq: number, comparesAll: boolean): Promise<boolean> {
+  async #repair({ checkpointSeq, pushedSeq, comparesAll }: RepairRequest): Promise<boolean> {
     const { remoteState, pushOptions } = this.#options;
     const recordStore = await remoteState.recordStore();
     const state = await recordStore.read();
@@ -76,7 +85,10 @@ export class RecordRepair {
     const watermark = watermarkOf(state, this.#scope);
     const wasRecorded = this.#scope in state.watermarks && pushOptions.since === undefined;
     const needsComparison = comparesAll || wasRecorded;
-    if (needsComparison && watermark < pushedSeq) await this.#compareAfter(watermark);
+    // PouchDB's own replicator records no denials, but its checkpoint has passed them.
+    const deniedUpToSeq = !wasRecorded && pushOptions.since === undefined ? checkpointSeq : 0;
+    if (needsComparison && watermark < pushedSeq)
+      await this.#compareAfter(watermark, deniedUpToSeq);
     await this.#compareConflicts();
     return this.#compareMissing();
   }
@@ -92,11 +104,19 @@ export class RecordRepair {
   }
 
   /** The pull of a one-shot sync may have written changes that the push has not read. */
-  async #compareAfter(from: number): Promise<void> {
+  async #compareAfter(from: number, deniedUpToSeq: number): Promise<void> {
     if (!this.#canAdvanceWatermark) return;
     const { remoteState, pushOptions: options, pluginOptions, signal } = this.#options;
     const range = { from, to: await remoteState.local.updateSeq() };
-    await compareLeaves({ remoteState, direction: 'push', options, pluginOptions, signal, range });
+    await compareLeaves({
+      remoteState,
+      direction: 'push',
+      options,
+      pluginOptions,
+      signal,
+      range,
+      deniedUpToSeq,
+    });
     // Do not repeat a comparison whose result cannot be stored.
     const recordStore = await remoteState.recordStore();
     this.#canAdvanceWatermark = watermarkOf(await recordStore.read(), this.#scope) > from;
@@ -116,10 +136,12 @@ export class RecordRepair {
     if (present.length < uploads.length) await remoteState.checkForRestore(pushOptions);
   }
 
-  /** Returns whether no revision is recorded as missing any more. */
+  /** Returns whether no unsaved work is recorded as missing any more. */
   async #compareMissing(): Promise<boolean> {
-    const recordStore = await this.#options.remoteState.recordStore();
-    const missing = missingIn(await recordStore.read(), this.#scope);
+    const { remoteState } = this.#options;
+    const recordStore = await remoteState.recordStore();
+    const recorded = missingIn(await recordStore.read(), this.#scope);
+    const missing = await selectUnsaved(remoteState.local, recordStore, recorded);
     if (missing.length === 0) return true;
     if (this.#isBackingOff) return false;
 

@@ -34,6 +34,7 @@ import {
   removeMissing,
   trimHashes,
   watermarkOf,
+  type MissingRevision,
   type UploadRecords,
 } from './records.js';
 import { UNFILTERED_SCOPE } from './scope.js';
@@ -56,7 +57,7 @@ export interface RecordUpdate {
   presentSeq?: number;
   /** `present` has come from the server, so it is not an upload that may lack a quorum. */
   isPulled?: boolean;
-  missing?: RevisionRef[];
+  missing?: MissingRevision[];
   /** Every leaf of the scope after `from` and up to `to` is on the server or listed as missing. */
   range?: { from: number; to: number };
 }

@@ -31,6 +31,11 @@ const MAX_FILTERED_WATERMARKS = 20;
 const MAX_LAST_PULLED = 20;
 
 export interface MissingRevision extends RevisionRef {
+  /** The revision belongs to a design document, and the server has denied it. */
+  isDeniedDesignDoc?: boolean;
+}
+
+interface MissingRevisionRecord extends MissingRevision {
   /** The scopes in which the revision was found to be missing. */
   scopes: string[];
 }
@@ -47,7 +52,7 @@ export interface UploadRecords {
    * advanced first.
    */
   watermarks: Record<string, number>;
-  missing: MissingRevision[];
+  missing: MissingRevisionRecord[];
   /** The hashes that are not in a chunk yet. */
   hashes: number[];
   /** The watermark at which `hashes` can be deleted. */
@@ -142,7 +147,7 @@ export function removeMissing(state: UploadRecords, revisions: RevisionRef[]): b
  */
 export function addMissing(
   state: UploadRecords,
-  revisions: RevisionRef[],
+  revisions: MissingRevision[],
   scope: string,
   afterSeq: number,
 ): boolean {
@@ -152,7 +157,7 @@ export function addMissing(
     const key = revisionKey(revision);
     const scopes = records.get(key)?.scopes ?? [];
     const otherScopes = scopes.filter((other) => other !== scope && other in state.watermarks);
-    records.set(key, { ...revision, scopes: [...otherScopes, scope] });
+    records.set(key, { ...records.get(key), ...revision, scopes: [...otherScopes, scope] });
   }
   if (records.size > MAX_MISSING_REVISIONS) return false;
   if (records.size > state.missing.length) rewindOtherFilters(state, scope, afterSeq);
@@ -247,6 +252,6 @@ function isRevisionRef(value: unknown): value is RevisionRef {
   return isString(getProperty(value, 'id')) && isString(getProperty(value, 'rev'));
 }
 
-function isMissingRevisionRecord(value: unknown): value is MissingRevision {
+function isMissingRevisionRecord(value: unknown): value is MissingRevisionRecord {
   return isRevisionRef(value) && isArrayOf(getProperty(value, 'scopes'), isString);
 }

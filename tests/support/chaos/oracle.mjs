@@ -286,7 +286,7 @@ export class Oracle {
   async checkPending(pendingUploads) {
     const missingBefore = await this.findMissing({ directions: ['push'] });
     const listedIds = new Set(await pendingUploads());
-    const missing = await this.#filterStillMissing(missingBefore);
+    const missing = await this.#filterStillMissing(missingBefore.filter(mustBeListed));
     this.#reportLeaves(
       'pending-omits-leaf',
       missing.filter((leaf) => !listedIds.has(leaf.id) && !this.#wasLostInUndetectedRestore(leaf)),
@@ -314,7 +314,7 @@ export class Oracle {
    *   the status to include them.
    */
   async checkStatus({ state, pendingUploads }, earlierUploads) {
-    const missing = await this.#filterStillMissing(earlierUploads);
+    const missing = await this.#filterStillMissing(earlierUploads.filter(mustBeListed));
     const uploads = missing.filter((leaf) => !this.#wasLostInUndetectedRestore(leaf));
     if (pendingUploads === null || pendingUploads >= getUniqueIds(uploads).length) return;
     this.report({
@@ -344,7 +344,7 @@ export class Oracle {
       const listedIds = new Set(ids);
       this.#reportLeaves(
         'verify-omits-leaf',
-        expected.filter(({ id }) => !listedIds.has(id)),
+        expected.filter((leaf) => mustBeListed(leaf) && !listedIds.has(leaf.id)),
       );
       for (const { id } of expected) listedIds.delete(id);
       if (isIdle && listedIds.size > 0)
@@ -430,4 +430,13 @@ function describeLeaves(leaves) {
     .slice(0, 3)
     .map(({ id, rev, direction = 'leaf' }) => `${direction} ${id}@${rev.slice(0, 8)}`);
   return `${examples.join(', ')} (${leaves.length} in total)`;
+}
+
+/**
+ * The server denies every design document of a device, which is then no unsaved work.
+ *
+ * @param {MissingLeaf} leaf
+ */
+function mustBeListed({ direction, id }) {
+  return direction === 'pull' || !id.startsWith('_design/');
 }

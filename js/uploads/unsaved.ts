@@ -1,0 +1,27 @@
+// Decides which of the revisions that the server lacks are reported to the app. The others stay
+// recorded as missing, because a restore check would otherwise take them for lost.
+import type { PouchDatabase } from '../database/pouch-database.js';
+import { revisionKey } from '../protocol/revisions.js';
+import type { RevisionRef } from '../protocol/types.js';
+import type { UploadRecordStore } from './record-store.js';
+
+/**
+ * Returns the revisions that are unsaved work. Two kinds are not, and would be pending for ever:
+ *
+ * - A design document that the server has denied. Every index is a design document, and CouchDB
+ *   only accepts those from admins.
+ * - A leaf without a local body.
+ */
+export async function selectUnsaved(
+  local: PouchDatabase,
+  recordStore: UploadRecordStore,
+  missing: RevisionRef[],
+): Promise<RevisionRef[]> {
+  if (missing.length === 0) return [];
+  const records = await recordStore.read();
+  const denied = records.missing.filter(({ isDeniedDesignDoc }) => isDeniedDesignDoc);
+  const deniedKeys = new Set(denied.map(revisionKey));
+  const candidates = missing.filter((revision) => !deniedKeys.has(revisionKey(revision)));
+  const lacksBody = await Promise.all(candidates.map((leaf) => local.isLeafWithoutBody(leaf)));
+  return candidates.filter((_, index) => !lacksBody[index]);
+}
