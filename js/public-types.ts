@@ -50,9 +50,9 @@ export interface Options {
    */
   stallTimeout?: number | undefined;
   /**
-   * Documents that are fetched before all others when an empty database is filled from a server.
-   * The `first` event is emitted when they can be read. It is ignored if the database is not empty,
-   * and for uploads.
+   * Documents that are fetched before all others when a pull from a server has no checkpoint yet.
+   * The `first` event is emitted when they can be read. It is ignored if the pull continues from a
+   * checkpoint or from `since`, and for uploads.
    */
   first?: First | undefined;
   /**

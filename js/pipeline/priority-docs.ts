@@ -1,5 +1,5 @@
-// Implements the `first` option: it writes a few documents before all others when an empty database
-// is filled, so that an app can show recent documents without waiting for the whole sync.
+// Implements the `first` option: it writes a few documents before all others when a pull has no
+// checkpoint, so that an app can show recent documents without waiting for the whole sync.
 //
 // These documents do not advance the checkpoint. If anything fails here, they arrive with the
 // others.
@@ -16,8 +16,8 @@ import {
   toChangesOptions,
   type ChangesOptions,
 } from '../protocol/changes.js';
-import { diffWithAllMissing, missingRevisionsOf, revisionOf } from '../protocol/revisions.js';
-import type { DocLeaves, RevisionRef } from '../protocol/types.js';
+import { isMissingIn, leavesOf, missingRevisionsOf, revisionOf } from '../protocol/revisions.js';
+import type { Doc, DocLeaves, RevisionRef } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { createChildController } from '../util/async.js';
 import { isArrayOf } from '../util/guards.js';
@@ -32,11 +32,11 @@ export interface PriorityDocsParams {
   stages: Stages;
   first: First;
   /** Records that the server has these revisions. It is called before they are written. */
-  recordPulled: (revisions: RevisionRef[]) => Promise<void>;
+  recordPulled: (revisions: RevisionRef[], writeCount?: number) => Promise<void>;
   signal: AbortSignal;
 }
 
-/** Fetches and writes the documents, and returns the revisions of batches that had no errors. */
+/** Fetches and writes the documents, and returns those revisions that the target is sure to have. */
 export async function replicatePriorityDocs(params: PriorityDocsParams): Promise<RevisionRef[]> {
   const rows = await findPriorityDocs(params);
   if (!rows || params.signal.aborted) return [];
@@ -107,19 +107,22 @@ async function readChanges(
 
 async function transfer(rows: DocLeaves[], params: PriorityDocsParams): Promise<RevisionRef[]> {
   const { context, stages, recordPulled, signal } = params;
-  const downloader = new Downloader(context, {
-    batcher: stages.readBatcher,
-    isTargetEmpty: true,
-    signal,
-  });
-  const job = downloader.enqueue(missingRevisionsOf(diffWithAllMissing(rows)));
-  const written: RevisionRef[] = [];
+  const { missing } = await stages.diff(rows, signal);
+  const leaves = rows.flatMap(leavesOf);
+  const stored = leaves.filter((leaf) => !isMissingIn(missing, leaf));
+  // Writing a conflict gives the document's other leaves a new local sequence too.
+  const otherLeaves = stored.filter(({ id }) => Object.hasOwn(missing, id));
+  await recordPulled(otherLeaves, leaves.length);
+
+  const downloader = new Downloader(context, { batcher: stages.readBatcher, signal });
+  const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
+  const job = downloader.enqueue(missingRevisionsOf(missing));
   while (job.hasMore && !signal.aborted) {
     const { docs } = await job.next(false);
     await recordPulled(docs.map(revisionOf));
-    const result = await stages.writer.write({ docs, signal });
+    const result = await stages.writer.write({ docs, signal, restoreAttachments });
     // With `new_edits: false`, `bulkDocs` reports only failures.
-    if (result.results.length === 0) written.push(...result.docs.map(revisionOf));
+    if (result.results.length === 0) stored.push(...result.docs.map(revisionOf));
   }
-  return written;
+  return stored;
 }

@@ -152,8 +152,12 @@ export class AttemptStartup {
       ? hooks.computeReplicationId(server.id, localId)
       : hooks.computeReplicationId(localId, server.id));
     const checkpoint = await readLocalCheckpoint(local, replicationId);
+    const since = checkpoint?.last_seq || 0;
+    // The `first` documents are written at once. In a database with earlier records, that must wait
+    // for the restore check, which samples the newest ones.
+    if (since === 0 && !isTargetEmpty && this.#direction.pendingFirst) return undefined;
     return {
-      since: checkpoint?.last_seq || 0,
+      since,
       isTargetEmpty,
       hasRunBefore: Boolean(checkpoint?.session_id),
       knownServer: { ...server, replicationId },
@@ -334,11 +338,10 @@ export class AttemptStartup {
 
   #startPipeline(start: PipelineStart): RunningPipeline {
     const { since, isTargetEmpty, hasRunBefore } = start;
-    const { context, stages, isPush, remoteState } = this.#direction;
-    const { source, target, pluginOptions } = context;
-    const server = source.serverFor();
-    if (pluginOptions.first && isTargetEmpty && server && !target.isRemote) {
-      this.#priorityRevisions ??= this.#replicatePriorityDocs(server, pluginOptions.first);
+    const { context, stages, isPush, remoteState, pendingFirst } = this.#direction;
+    const server = context.source.serverFor();
+    if (pendingFirst && since === 0 && server) {
+      this.#priorityRevisions ??= this.#replicatePriorityDocs(server, pendingFirst);
     }
     const tracker =
       isPush && remoteState ? new PushTracker(remoteState, context.options, since) : undefined;
@@ -374,11 +377,12 @@ export class AttemptStartup {
     }
   }
 
-  /** Implements the `first` option, and returns the keys of the revisions that were written. */
+  /** Implements the `first` option, and returns the keys of the revisions that are stored. */
   async #replicatePriorityDocs(source: HttpDatabase, first: First): Promise<Set<string>> {
-    const { context, stages, remoteState, replication } = this.#direction;
+    const { context, stages, remoteState } = this.#direction;
     const { signal } = this.#options;
-    const recordPulled = async (revisions: RevisionRef[]) => remoteState?.recordPulled(revisions);
+    const recordPulled = async (revisions: RevisionRef[], writeCount = revisions.length) =>
+      remoteState?.recordPulled(revisions, { writeCount });
     try {
       const transfer = replicatePriorityDocs({
         context: { ...context, source },
@@ -389,10 +393,10 @@ export class AttemptStartup {
       });
       // This comes second, so that the request for the feed is among the first ones.
       source.prepareReads();
-      const written = await transfer;
+      const stored = await transfer;
       if (!signal.aborted)
-        replication.emit('first', { ids: Array.from(new Set(written.map(({ id }) => id))) });
-      return new Set(written.map(revisionKey));
+        this.#direction.emitFirst(Array.from(new Set(stored.map(({ id }) => id))));
+      return new Set(stored.map(revisionKey));
     } catch (error) {
       context.log.warn(
         'Fetching the `first` documents failed; they will arrive with the others',

@@ -5,7 +5,7 @@ import { createStages, type Stages } from '../pipeline/stages.js';
 import { isLive, type BuiltinReplication, type ReplicateOptions } from '../pouchdb/internals.js';
 import { isRelativeSeq, seqNumber } from '../protocol/sequences.js';
 import type { Seq } from '../protocol/types.js';
-import type { Progress } from '../public-types.js';
+import type { First, Progress } from '../public-types.js';
 import { ActiveTask } from '../status/active-task.js';
 import { ProgressMeter } from '../status/progress.js';
 import type { Outcome } from '../status/status-tracker.js';
@@ -78,6 +78,7 @@ export class Direction {
   #unsavedSince: Seq | undefined;
   #wasSeqUnstable = false;
   #latestFeedGuard: FeedGuard | undefined;
+  #hasEmittedFirst = false;
   #hasEnded = false;
 
   constructor({
@@ -119,6 +120,16 @@ export class Direction {
   /** Whether the app has passed `since`, and it has not been stored as the checkpoint yet. */
   get hasUnsavedSince(): boolean {
     return this.#unsavedSince !== undefined;
+  }
+
+  /** The `first` option of a pull, until its event has been emitted. */
+  get pendingFirst(): First | undefined {
+    return this.isPush || this.#hasEmittedFirst ? undefined : this.context.pluginOptions.first;
+  }
+
+  emitFirst(ids: string[]): void {
+    this.#hasEmittedFirst = true;
+    this.replication.emit('first', { ids });
   }
 
   emitProgress(phase: Progress['phase']): void {
