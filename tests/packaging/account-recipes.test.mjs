@@ -196,6 +196,29 @@ async function hasNote(database, text) {
   return rows.some(({ doc }) => doc.text === text);
 }
 
+/**
+ * Asserts that the index sorts the list, is not pending, and is deleted by the logout.
+ *
+ * @param {TestContext} t
+ * @param {AccountFixture} fixture
+ * @param {{ uploadedIndexes: number }} expected
+ */
+async function assertIndexedSession(t, fixture, { uploadedIndexes }) {
+  const { database } = fixture;
+  await database.put({ _id: 'a', text: 'newer', createdAt: 2 });
+  await database.put({ _id: 'b', text: 'older', createdAt: 1 });
+  const app = await openApp(t, fixture);
+  await app.logIn();
+  await app.waitForText(/up-to-date\n[^]*newer\s+older\s+from the server/);
+  assert.match(JSON.stringify(await app.page.evaluate('indexedDB.databases()')), /mrview/);
+
+  await app.logOut();
+  await app.waitForText(/^Name/);
+  assert.deepEqual(await app.page.evaluate('indexedDB.databases()'), []);
+  const { rows } = await database.request('GET', '/_design_docs');
+  assert.equal(rows.length, uploadedIndexes);
+}
+
 /** @type {Record<string, (t: TestContext, fixture: AccountFixture) => Promise<void>>} */
 const APP_SCENARIOS = {
   async 'logs in, syncs and logs out, with only the documented messages'(t, fixture) {
@@ -215,6 +238,15 @@ const APP_SCENARIOS = {
     assert.equal(await fixture.getSessionName(), null);
     const unexpected = app.messages.filter((text) => !MISSING_CHECKPOINT_PATTERN.test(text));
     assert.deepEqual(unexpected, []);
+  },
+
+  'lists notes through an index that the server denies, and logs out': (t, fixture) =>
+    assertIndexedSession(t, fixture, { uploadedIndexes: 0 }),
+
+  async 'uploads the index of a database admin, as with couch_peruser'(t, fixture) {
+    const owner = { names: [fixture.user.name] };
+    await fixture.database.request('PUT', '/_security', { admins: owner, members: owner });
+    await assertIndexedSession(t, fixture, { uploadedIndexes: 1 });
   },
 
   async 'renews an expired cookie, and sends each password once'(t, fixture) {
@@ -252,7 +284,7 @@ const APP_SCENARIOS = {
   async 'opens without the server, and uploads the edits once it is back'(t, fixture) {
     const app = await openApp(t, fixture);
     await app.logIn();
-    await app.waitForText(/up-to-date/);
+    await app.waitForText(/up-to-date\n[^]*from the server/);
     fixture.gateway.route = () => 'drop';
     await app.page.reload();
     await app.addNote('written offline');

@@ -167,7 +167,7 @@ class App {
     await this.click('#logout');
     await this.see('#logout-problem', reason);
     await this.click('#stay');
-    assert.equal(await this.countDatabases(), 1);
+    assert.equal(await this.countDatabases(), 2, 'the notes and their index');
   }
 }
 
@@ -260,6 +260,13 @@ const STEPS = {
     await waitFor(t, () => isOnServer('Plan A'));
     await editOnServer('plan', 'Plan B');
     await app.see('#text', /^Plan B$/);
+  },
+
+  async 'the list has all notes, most recently edited first'(_t, { app, database }) {
+    const docs = Array.from({ length: 30 }, (_, day) => ({ text: `Day ${day}`, editedAt: day }));
+    await database.request('POST', '/_bulk_docs', { docs });
+    const titles = docs.map(({ text }) => text).reverse();
+    await app.see('#list', new RegExp(['^Plan B', ...titles, 'Trip'].join('\\s+')));
   },
 
   async 'attachments are synced in both directions, and are not opened as pages'(t, fixture) {

@@ -1,8 +1,10 @@
 // The local database of one account, and its sync. This file has all calls to PouchDB.
 import PouchDB from 'pouchdb-browser';
 import fastSync, { pendingUploads, verify } from 'pouchdb-fast-sync';
+import find from 'pouchdb-find';
 
 PouchDB.plugin(fastSync);
+PouchDB.plugin(find);
 
 /**
  * @typedef {{ url: string, name: string }} Account The URL of a database, and a user name.
@@ -29,6 +31,7 @@ export async function connect({ url, name }, password) {
 
 export class Notebook {
   #db;
+  #hasIndex = false;
   #remote;
   #sync;
 
@@ -51,16 +54,33 @@ export class Notebook {
    * @returns {Promise<Note[]>}
    */
   async list() {
-    const { rows } = await this.#db.allDocs({ include_docs: true, conflicts: true });
-    const leaves = [];
+    // `find()` does not return conflicts.
+    const keys = await this.#findNewestIds();
+    const { rows } = await this.#db.allDocs({ keys, include_docs: true, conflicts: true });
+    const notes = [];
     for (const { doc } of rows) {
+      if (!doc) continue; // It has just been deleted.
       const { _conflicts = [], ...winner } = doc;
-      leaves.push(winner);
+      const leaves = [winner];
       for (const rev of _conflicts) leaves.push(await this.#db.get(doc._id, { rev }));
+      leaves.sort((a, b) => (b.editedAt ?? 0) - (a.editedAt ?? 0));
+      notes.push(...leaves);
     }
-    return leaves
-      .filter(({ text }) => typeof text === 'string')
-      .sort((a, b) => (b.editedAt ?? 0) - (a.editedAt ?? 0));
+    return notes.filter(({ text }) => typeof text === 'string');
+  }
+
+  async #findNewestIds() {
+    if (!this.#hasIndex) await this.#db.createIndex({ index: { fields: ['editedAt'] } });
+    this.#hasIndex = true;
+    const { docs } = await this.#db.find({
+      // In PouchDB, this includes the documents without the field.
+      selector: { editedAt: { $gte: null } },
+      sort: [{ editedAt: 'desc' }],
+      fields: ['_id'],
+      // Without this property, the limit is 25.
+      limit: undefined,
+    });
+    return docs.map(({ _id }) => _id);
   }
 
   /**

@@ -40,7 +40,7 @@ export async function buildApp(t) {
 
   // The build uses the packages of the fixtures, which must be the ones that the example asks for.
   const { devDependencies } = JSON.parse(await readFile(join(appDir, 'package.json'), 'utf8'));
-  for (const name of ['esbuild', 'events', 'pouchdb-browser']) {
+  for (const name of ['esbuild', 'events', 'pouchdb-browser', 'pouchdb-find']) {
     const { version } = JSON.parse(await readDependencyFile(`${name}/package.json`));
     assert.equal(devDependencies[name], version, name);
   }
