@@ -7,6 +7,7 @@ import { Readable } from 'node:stream';
 import { compileFunction } from 'node:vm';
 import memory from 'pouchdb-adapter-memory';
 import { createBrowserFetch, createBrowserGlobals, useBlobAttachments } from './browser.mjs';
+import { SENT_AT_HEADER } from './network.mjs';
 
 const POUCHDB_PATH = createRequire(import.meta.url).resolve('pouchdb');
 const BROWSER_POUCHDB_PATH = createRequire(POUCHDB_PATH).resolve('./index-browser.js');
@@ -56,7 +57,10 @@ export class App {
     }
     wrapper?.wrapConstructor(this.#PouchDB);
     /** @readonly */
-    this.db = new this.#PouchDB(databaseName, { adapter: 'memory' });
+    this.db = new this.#PouchDB(databaseName, {
+      adapter: 'memory',
+      auto_compaction: config.autoCompaction,
+    });
     // Disable Node's warning, because the built-in replicator leaks a listener on every retry.
     // Leaks in the plugin are detected with `leakedListeners`.
     this.db.setMaxListeners(0);
@@ -68,6 +72,11 @@ export class App {
   /** Whether the app's `fetch` makes the gateway's error pages look like an outage. */
   get hidesErrorPages() {
     return this.#config.fetch === 'throwing';
+  }
+
+  /** Whether the app's `fetch` closes a request that is aborted. */
+  get canAbort() {
+    return this.#config.fetch !== 'buffering';
   }
 
   get isKilled() {
@@ -121,7 +130,12 @@ export class App {
   }
 
   #loadNodePouchDB() {
-    const fetch = (url, init) => (this.#isKilled ? new Promise(() => {}) : nodeFetch(url, init));
+    const fetch = (url, init) => {
+      if (this.#isKilled) return new Promise(() => {});
+      const headers = new nodeFetch.Headers(init?.headers);
+      headers.set(SENT_AT_HEADER, Date.now());
+      return nodeFetch(url, { ...init, headers });
+    };
     const replacements = new Map([['node-fetch', { ...nodeFetch, default: fetch }]]);
     return loadIsolated(POUCHDB_PATH, {}, replacements);
   }

@@ -4,6 +4,7 @@
 
 import { setMaxListeners } from 'node:events';
 import { Agent, request as httpRequest } from 'node:http';
+import { SENT_AT_HEADER } from './network.mjs';
 
 /** @import { IncomingMessage } from 'node:http' */
 
@@ -64,7 +65,7 @@ export function createBrowserFetch() {
     // The signal of a `Request` stops following the caller's when it is garbage collected.
     const signal = init?.signal ?? request.signal;
     const body = new Uint8Array(await request.arrayBuffer());
-    const headers = Object.fromEntries(request.headers);
+    const headers = { ...Object.fromEntries(request.headers), [SENT_AT_HEADER]: Date.now() };
     return send(request.url, { agent, method: request.method, headers, signal }, body);
   };
 }

@@ -56,6 +56,8 @@ export class Device {
    * whose status is observed compares those.
    */
   #mayLackRecords = false;
+  /** When the last call of `verify()` ended, or `Infinity` while it runs. */
+  #verifiedAt = -Infinity;
 
   /**
    * @param {string} user
@@ -66,10 +68,12 @@ export class Device {
     this.#user = user;
     this.#context = context;
     const { server, onViolation } = context;
-    if (wrapperKind) {
-      this.#wrapper = new Wrapper(wrapperKind);
-      server.onUpload(user, (id) => this.#checkWrapper('push', id));
-    }
+    if (wrapperKind) this.#wrapper = new Wrapper(wrapperKind);
+    server.onRequest(user, (request) => this.#findSender(request)?.onRequest(request));
+    server.onUpload(user, (ids, origin) => {
+      for (const id of ids) this.#checkWrapper('push', id);
+      this.#findSender(origin)?.onUpload(ids);
+    });
     for (const databaseName of DATABASE_NAMES) {
       this.#oracles.set(
         databaseName,
@@ -112,6 +116,35 @@ export class Device {
     });
   }
 
+  /**
+   * Returns the plugin's current replication, if nothing else can have sent the request.
+   *
+   * @param {import('./server.mjs').RequestOrigin} origin
+   */
+  #findSender({ database, sentAt }) {
+    const session = this.#sessions.get(database);
+    if (!session || !this.#app.plugin) return undefined;
+    return sentAt > Math.max(session.startedAt, this.#verifiedAt) ? session : undefined;
+  }
+
+  /**
+   * Waits until a request of this device reaches the gateway, or until the timeout.
+   *
+   * @param {string} endpoint A part of the URL.
+   * @param {number} timeoutMs
+   */
+  async waitForRequest(endpoint, timeoutMs) {
+    /** @type {() => void} */
+    let removeListener;
+    const arrival = new Promise((resolve) => {
+      removeListener = this.#context.server.onRequest(this.#user, ({ url }) => {
+        if (url.includes(endpoint)) resolve();
+      });
+    });
+    await Promise.race([arrival, sleep(timeoutMs)]);
+    removeListener();
+  }
+
   /** @param {any} doc */
   #onStore(doc) {
     if (!doc._id.startsWith('_local/')) this.#checkWrapper('pull', doc._id);
@@ -149,7 +182,12 @@ export class Device {
     await this.#sessions.get(database)?.stop();
     const log = (/** @type {string} */ line) =>
       this.#context.log(`${this.#user} ${step.direction} ${database}: ${line}`);
-    const session = new Session(this.#app, this.oracle(database), step, log);
+    const session = new Session(step, {
+      app: this.#app,
+      oracle: this.oracle(database),
+      local: this.#local,
+      log,
+    });
     this.#sessions.set(database, session);
     this.#startedReplications.push({ database, scope: session.scope });
     await session.start(this.#getUrl(database));
@@ -246,6 +284,7 @@ export class Device {
     const oracle = this.oracle(database);
     const { isIdle, repair } = conditions;
     const remote = this.#app.remote(this.#getUrl(database));
+    this.#verifiedAt = Infinity;
     try {
       await oracle.checkVerify(
         () => withTimeout(plugin.verify(db, remote, { repair })),
@@ -261,6 +300,7 @@ export class Device {
       if (!mayFail || error instanceof TimeoutError)
         oracle.report({ kind: 'verify-fails', detail: error.message });
     }
+    this.#verifiedAt = Date.now();
     await this.checkPending(database);
   }
 

@@ -29,6 +29,29 @@ export const REQUEST_FAULTS = {
   hang: faults.hang(),
 };
 
+const ROW_ERROR = { error: 'unknown_error', reason: 'timeout' };
+
+/**
+ * Results of `_bulk_get` that report a failure with other fields than CouchDB 3.5, by name. The
+ * built-in replicator fails for each of them.
+ *
+ * @type {Record<string, (id: string, rev: string) => object>}
+ */
+export const ERROR_ROWS = {
+  undefinedRev: (id) => ({ id, docs: [{ error: { ...ROW_ERROR, id, rev: 'undefined' } }] }),
+  nullRev: (id) => ({ id, docs: [{ error: { ...ROW_ERROR, id, rev: null } }] }),
+  otherRev: (id) => ({ id, docs: [{ error: { ...ROW_ERROR, id, rev: '1-0' } }] }),
+  noRev: (id) => ({ id, docs: [{ error: ROW_ERROR }] }),
+  nullId: (_id, rev) => ({ id: null, docs: [{ error: { ...ROW_ERROR, id: null, rev } }] }),
+  otherId: (_id, rev) => ({ id: 'undefined', docs: [{ error: { ...ROW_ERROR, rev } }] }),
+  flat: (id, rev) => ({ id, docs: [{ ...ROW_ERROR, id, rev }] }),
+  empty: (id) => ({ id, docs: [{ error: {} }] }),
+  notFound: (id) => ({
+    id,
+    docs: [{ error: { id, rev: 'undefined', error: 'not_found', reason: 'missing' } }],
+  }),
+};
+
 /**
  * The ways in which a gateway mishandles every compressed request, by name. Each either changes the
  * request and calls `forward`, or handles the request itself.
@@ -76,6 +99,7 @@ export class Gateway {
   #couch;
   #tokens = BURST_REQUESTS;
   #refilledAt = Date.now();
+  #refusal = { status: 0, error: undefined, until: 0 };
 
   /**
    * @param {any} deployment
@@ -86,6 +110,21 @@ export class Gateway {
     this.#couch = couch;
   }
 
+  /** The status with which every request is refused at the moment, if any. */
+  get refusalStatus() {
+    return Date.now() < this.#refusal.until ? this.#refusal.status : undefined;
+  }
+
+  /**
+   * Refuses every request, as after a token has expired.
+   *
+   * @param {{ status: number, error?: string, durationMs: number }} step `error` replaces the usual
+   *   response for the status with a JSON error of that name.
+   */
+  refuse({ status, error, durationMs }) {
+    this.#refusal = { status, error, until: Date.now() + durationMs };
+  }
+
   /**
    * @param {Request} request
    * @param {Response} response
@@ -94,6 +133,10 @@ export class Gateway {
     if (request.url.startsWith(REDIRECTED_PREFIX)) {
       response.setHeader('Location', request.url.slice(REDIRECTED_PREFIX.length));
       await respond(request, response, this.#deployment.redirectStatus);
+      return;
+    }
+    if (this.refusalStatus) {
+      await respond(request, response, this.refusalStatus, this.#refusal.error);
       return;
     }
     const status = this.#getRejectionStatus(request);
@@ -150,7 +193,7 @@ export class Gateway {
 }
 
 /**
- * @param {Request} request
+ * @param {Pick<Request, 'headers'>} request
  * @returns {string} The user name in the Basic credentials, or an empty string.
  */
 export function getUserName({ headers }) {
@@ -162,11 +205,11 @@ export function getUserName({ headers }) {
  * @param {Request} request
  * @param {Response} response
  * @param {number} status
+ * @param {string} [error] The name of a JSON error. Without one, the body is HTML.
  */
-async function respond(request, response, status) {
+async function respond(request, response, status, error = ERROR_NAMES[status]) {
   // Discard the request body. The promise rejects if the client disconnects.
   await finished(request.resume()).catch(() => {});
-  const error = ERROR_NAMES[status];
   response.statusCode = status;
   response.setHeader('Content-Type', error ? 'application/json' : 'text/html');
   response.end(

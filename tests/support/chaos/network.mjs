@@ -4,6 +4,9 @@
 import { Agent } from 'node:http';
 import { Duplex } from 'node:stream';
 
+/** The header with the time of the call of `fetch`, which shows whose request it is. */
+export const SENT_AT_HEADER = 'x-sent-at';
+
 const PACKET_BYTES = 64 * 1024;
 
 /** While a network is open, all outgoing HTTP connections of this thread go to its server. */

@@ -85,6 +85,13 @@ export class Oracle {
     return new RemoteReplica(this.#server.database(this.#databaseName));
   }
 
+  /** @param {Direction} direction */
+  #getReplicas(direction) {
+    return direction === 'push'
+      ? { source: this.#local, target: this.#remote }
+      : { source: this.#remote, target: this.#local };
+  }
+
   /**
    * Returns the leaves that each direction's source has and its target lacks.
    *
@@ -94,8 +101,7 @@ export class Oracle {
   async findMissing({ directions = ['push', 'pull'], covers = () => true } = {}) {
     const missing = [];
     for (const direction of directions) {
-      const [source, target] =
-        direction === 'push' ? [this.#local, this.#remote] : [this.#remote, this.#local];
+      const { source, target } = this.#getReplicas(direction);
       for (const leaf of await target.findMissing(await source.leaves()))
         missing.push({ ...leaf, direction });
     }
@@ -114,6 +120,28 @@ export class Oracle {
     const keys = new Set(leaves.map(directedKeyOf));
     const missing = await this.findMissing();
     return missing.filter((leaf) => keys.has(directedKeyOf(leaf)));
+  }
+
+  /**
+   * @param {MissingLeaf[]} revisions Former leaves, which edits may have replaced.
+   * @returns {Promise<MissingLeaf[]>} Those that the source still has, and that the target has
+   *   neither as a leaf nor as an ancestor.
+   */
+  async #filterNotArrived(revisions) {
+    if (revisions.length === 0) return [];
+    // With `revsLimit`, the history of a document that has arrived may not reach the revision.
+    const incompleteIds = new Set(getUniqueIds(await this.findMissing()));
+    const notArrived = [];
+    for (const direction of new Set(revisions.map((revision) => revision.direction))) {
+      const { source, target } = this.#getReplicas(direction);
+      const candidates = revisions.filter(
+        (revision) => revision.direction === direction && incompleteIds.has(revision.id),
+      );
+      const lost = new Set(await source.findMissing(candidates));
+      const missing = new Set(await target.findMissing(candidates));
+      notArrived.push(...candidates.filter((each) => missing.has(each) && !lost.has(each)));
+    }
+    return notArrived;
   }
 
   /**
@@ -183,6 +211,21 @@ export class Oracle {
     if (mode === 'database') return true;
     const uploads = await this.findMissing({ directions: ['push'] });
     return mode === 'gateway' && uploads.length > 0;
+  }
+
+  /**
+   * Returns whether an error is the gateway's temporary 401 or 403, which ends a replication.
+   *
+   * @param {{ status: number }} error
+   * @param {number} startedAt
+   */
+  isFinalRefusal({ status }, startedAt) {
+    return [401, 403].includes(status) && this.#server.hasRefusedSince(status, startedAt);
+  }
+
+  /** @param {string} id */
+  isInBusyShard(id) {
+    return Boolean(this.#server.database(this.#databaseName).isShardBusy?.(id));
   }
 
   /** @param {string} id The document ID in a `denied` event. */
@@ -260,13 +303,31 @@ export class Oracle {
   }
 
   /**
-   * Checks that a completed replication has transferred every leaf or reported it as denied.
+   * Checks that the server has the documents that precede an upload, unless it cannot store them,
+   * has lost them, or keeps failing to compare them.
+   *
+   * @param {(id: string) => boolean} precedes
+   */
+  async checkNotPassed(precedes) {
+    const outstanding = await this.findOutstanding({ directions: ['push'], covers: precedes });
+    const mayBePassed = (/** @type {Leaf} */ leaf) =>
+      this.#replacedDatabases.some((before) => before.has(leaf)) ||
+      this.#server.countFailedDiffs(this.#user, leaf.id) > 1;
+    this.#reportLeaves(
+      'upload-out-of-order',
+      outstanding.filter((leaf) => !mayBePassed(leaf)),
+    );
+  }
+
+  /**
+   * Checks that a completed replication has transferred every leaf that existed at its start, or a
+   * descendant, or has reported it as denied.
    *
    * @param {MissingLeaf[]} missingAtStart
    * @param {number} startedAt
    */
   async checkComplete(missingAtStart, startedAt) {
-    const missing = await this.#filterStillMissing(missingAtStart);
+    const missing = await this.#filterNotArrived(missingAtStart);
     // No replicator can know that its uploads were lost while its last response was in transit.
     const lastRequestAt = Math.max(startedAt, this.#server.lastRequestAt(this.#user));
     const wasLostAfterwards = (/** @type {MissingLeaf} */ leaf) =>

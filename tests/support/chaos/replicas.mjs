@@ -8,6 +8,7 @@ import { getUncompressedBytes } from '../fake-couchdb/attachments.mjs';
 PouchDB.plugin(memory);
 
 /** @typedef {{ id: string, rev: string }} Leaf */
+/** @typedef {{ seq: number, leaves: Leaf[] }} FeedRow */
 
 /**
  * The parts of a revision that must be equal in two databases.
@@ -28,29 +29,36 @@ export class LocalReplica {
   /** @type {any} */
   #db;
   #seq = 0;
-  /** @type {Map<string, Leaf[]>} */
-  #leavesById = new Map();
+  /** @type {Map<string, FeedRow>} */
+  #rowsById = new Map();
 
   /** @param {string} name The name of a database that uses the memory adapter. */
   constructor(name) {
     this.#db = new PouchDB(name, { adapter: 'memory' });
   }
 
-  /** @returns {Promise<Leaf[]>} */
-  async leaves() {
-    const { results, last_seq: seq } = await this.#db.changes({
+  /**
+   * Returns the latest row of each document in the changes feed, by ID.
+   *
+   * @returns {Promise<{ rows: ReadonlyMap<string, FeedRow>, lastSeq: number }>}
+   */
+  async feed() {
+    const { results, last_seq: lastSeq } = await this.#db.changes({
       since: this.#seq,
       style: 'all_docs',
     });
-    if (seq > this.#seq) {
-      this.#seq = seq;
-      for (const { id, changes } of results)
-        this.#leavesById.set(
-          id,
-          changes.map(({ rev }) => ({ id, rev })),
-        );
+    if (lastSeq > this.#seq) {
+      this.#seq = lastSeq;
+      for (const { id, seq, changes } of results)
+        this.#rowsById.set(id, { seq, leaves: changes.map(({ rev }) => ({ id, rev })) });
     }
-    return [...this.#leavesById.values()].flat();
+    return { rows: this.#rowsById, lastSeq: this.#seq };
+  }
+
+  /** @returns {Promise<Leaf[]>} */
+  async leaves() {
+    const { rows } = await this.feed();
+    return [...rows.values()].flatMap(({ leaves }) => leaves);
   }
 
   /**
@@ -60,7 +68,7 @@ export class LocalReplica {
    * @returns {Promise<Leaf[]>}
    */
   async findMissing(leaves) {
-    await this.leaves();
+    await this.feed();
     const missing = [];
     for (const leaf of leaves) {
       if (!(await this.#has(leaf))) missing.push(leaf);
@@ -70,7 +78,7 @@ export class LocalReplica {
 
   /** @param {Leaf} leaf */
   async #has({ id, rev }) {
-    const localLeaves = this.#leavesById.get(id) ?? [];
+    const localLeaves = this.#rowsById.get(id)?.leaves ?? [];
     if (localLeaves.some((leaf) => leaf.rev === rev)) return true;
     // `revsDiff` cannot be used, because it reports an ancestor without a stored body as missing.
     const docs = await Promise.all(localLeaves.map((leaf) => this.get(leaf)));

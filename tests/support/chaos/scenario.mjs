@@ -7,7 +7,7 @@
 import fc from 'fast-check';
 import { STALENESS_KINDS } from '../fake-couchdb/index.mjs';
 import { FILTERS } from './filters.mjs';
-import { GZIP_FAULTS, REQUEST_FAULTS } from './gateway.mjs';
+import { ERROR_ROWS, GZIP_FAULTS, REQUEST_FAULTS } from './gateway.mjs';
 import { WRAPPER_KINDS } from './wrappers.mjs';
 
 /** One name is a prefix of the other, to catch state that is looked up by URL prefix. */
@@ -369,6 +369,136 @@ function applyAlbum({ steps, album, ...rest }) {
 }
 
 /**
+ * Generates a step that runs when the next request of a device to one of the endpoints arrives, or
+ * after `delayMs` if there is none.
+ *
+ * @param {string} type
+ * @param {string[]} endpoints `/` matches every request.
+ * @param {Record<string, fc.Arbitrary<any>>} fields They must include `device`.
+ */
+function stepAtRequest(type, endpoints, fields) {
+  const atRequest = fc.constantFrom(...endpoints);
+  return step(type, { ...fields, atRequest, delayMs: fc.constant(3000) });
+}
+
+/**
+ * Generates an import, and a replication that has to transfer it.
+ *
+ * @param {number} deviceIndex
+ * @param {'push' | 'pull'} direction
+ */
+function backlog(deviceIndex, direction) {
+  return [
+    step('import', {
+      writer: fc.constant(direction === 'push' ? deviceIndex : 'server'),
+      count: fc.constantFrom(3, 20, 60),
+      textBytes: fc.constantFrom(10, 300, 3000),
+    }),
+    step('replicate', {
+      device: fc.constant(deviceIndex),
+      delayMs: fc.constant(1),
+      database: fc.constant(DATABASE_NAMES[0]),
+      direction: fc.constantFrom(direction, 'sync'),
+      mode: fc.constantFrom('once', 'once', 'retry', 'live'),
+      observesStatus: optional(50, true),
+      options: fc.record({ batch_size: optional(40, 1000, 10) }),
+    }),
+  ];
+}
+
+/**
+ * Generates a push during which documents before and after an import are edited or deleted.
+ *
+ * @param {number} deviceIndex
+ */
+function editedPush(deviceIndex) {
+  const ids = DOC_IDS.slice(0, 2);
+  const editor = fc.constant(deviceIndex);
+  const [saveFirst, saveLast] = ids.map((each) =>
+    step('edit', { writer: editor, id: fc.constant(each), operation: fc.constant('update') }),
+  );
+  const [importStep, push] = backlog(deviceIndex, 'push');
+  const change = stepAtRequest('edit', ['_revs_diff', '_revs_diff', '_bulk_docs', '/'], {
+    device: editor,
+    writer: editor,
+    id: fc.constantFrom(...ids),
+    operation: fc.constantFrom('update', 'update', 'delete', 'recreate', 'longHistory'),
+  });
+  const changes = fc.array(change, { minLength: 1, maxLength: 4 });
+  return fc.tuple(saveFirst, importStep, saveLast, push, changes).map((parts) => parts.flat());
+}
+
+/** @param {number} deviceIndex */
+function pullWithErrorRows(deviceIndex) {
+  const failRows = stepAtRequest('failRows', ['_changes'], {
+    device: fc.constant(deviceIndex),
+    row: fc.constantFrom(...Object.keys(ERROR_ROWS)),
+    durationMs,
+  });
+  return fc.tuple(...backlog(deviceIndex, 'pull'), failRows);
+}
+
+/**
+ * Generates a replication during which the gateway starts to refuse every request.
+ *
+ * @param {number} deviceIndex
+ * @param {'push' | 'pull'} direction
+ */
+function refusedTransfer(deviceIndex, direction) {
+  const endpoints = direction === 'push' ? ['_revs_diff', '_bulk_docs'] : ['_changes', '_bulk_get'];
+  const refuse = stepAtRequest('refuse', [...endpoints, '_local'], {
+    device: fc.constant(deviceIndex),
+    status: weighted(
+      // A server also uses these to reject a single document.
+      [2, fc.constantFrom(400, 403, 413)],
+      [2, fc.constantFrom(401, 404, 405, 408, 409, 412, 414, 415, 429)],
+      [1, fc.integer({ min: 400, max: 499 })],
+    ),
+    error: optional(60, 'expired_token'),
+    durationMs: fc.constantFrom(1500, 8000, 45_000),
+  });
+  return fc.tuple(...backlog(deviceIndex, direction), refuse);
+}
+
+/** Consecutive steps that disturb a running transfer, which independent steps rarely do. */
+const disturbance = fc.record({
+  // The share of the steps, in percent, that come before it.
+  position: fc.integer({ min: 0, max: 100 }),
+  steps: device.chain((index) =>
+    weighted(
+      [3, editedPush(index)],
+      [2, pullWithErrorRows(index)],
+      [2, refusedTransfer(index, 'push')],
+      [1, refusedTransfer(index, 'pull')],
+    ),
+  ),
+});
+
+/**
+ * Inserts the generated `disturbances` into the steps.
+ *
+ * @param {any} generated
+ */
+function applyDisturbances({ steps, disturbances, ...rest }) {
+  const groups = steps.map((each) => [each]);
+  for (const { position, steps: added } of disturbances)
+    groups.splice(Math.floor((groups.length * position) / 100), 0, added);
+  return { ...rest, steps: groups.flat() };
+}
+
+/**
+ * Moves the generated `autoCompaction` of each device into its apps.
+ *
+ * @param {any} generated
+ */
+function applyAutoCompaction({ autoCompaction, ...scenario }) {
+  return configureApps(scenario, (config, index) => ({
+    ...config,
+    autoCompaction: autoCompaction[index],
+  }));
+}
+
+/**
  * The fast-check arbitrary for entire scenarios.
  *
  * @type {fc.Arbitrary<any>}
@@ -392,12 +522,16 @@ export const scenarios = fc
     staleNodes: fc.array(staleNode, { maxLength: 2 }),
     isBrowser: optional(35, true),
     album: weighted([1, fc.constant([])], [1, albumSteps]),
+    disturbances: fc.array(disturbance, { maxLength: 2 }),
+    autoCompaction: fc.tuple(optional(40, true), optional(40, true)),
   })
   .map(applyCompression)
   .map(applyFilters)
   .map(applyStaleNodes)
   .map(applyBrowser)
   .map(applyAlbum)
+  .map(applyDisturbances)
+  .map(applyAutoCompaction)
   .map((scenario) => JSON.parse(JSON.stringify(scenario)));
 
 /**

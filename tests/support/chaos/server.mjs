@@ -1,16 +1,19 @@
 // The server side of a simulation: a fake CouchDB behind a gateway, and its faults.
 
+import { EventEmitter } from 'node:events';
 import { createServer } from 'node:http';
+import { isDeepStrictEqual } from 'node:util';
 import { FakeCouchDB, faults, StaleNode } from '../fake-couchdb/index.mjs';
 import { FILTER_DESIGN_DOC } from './filters.mjs';
 import {
+  ERROR_ROWS,
   Gateway,
   READ_ONLY_USER,
   REDIRECTED_PREFIX,
   REQUEST_FAULTS,
   getUserName,
 } from './gateway.mjs';
-import { Network } from './network.mjs';
+import { Network, SENT_AT_HEADER } from './network.mjs';
 import { DATABASE_NAMES } from './scenario.mjs';
 
 /** The part of the password that URL encoding does not change. Leak checks search for it. */
@@ -30,11 +33,30 @@ const CHECKPOINT_RACE_MS = 1000;
 
 /** @typedef {import('../fake-couchdb/database.mjs').Database} Database */
 
+/**
+ * @typedef {object} RequestOrigin
+ * @property {string} database Empty for `GET /`.
+ * @property {number} sentAt When the app called `fetch`.
+ */
+
+/**
+ * @typedef {object} RequestState
+ * @property {string} url
+ * @property {boolean} isUpload
+ * @property {number} [refusalStatus] Set if the gateway refuses every request.
+ * @property {() => boolean} isOpen Whether the client still waits for the response to start.
+ */
+
+/** @typedef {RequestOrigin & RequestState} ObservedRequest */
+
 /** The server of one simulation. Its methods inject faults, and tell the oracle what to expect. */
 export class Server {
   #deployment;
   #couch;
+  #gateway;
   #network;
+  /** Emits each `ObservedRequest` under the name of its user. */
+  #requests = new EventEmitter();
   #backup;
   /** @type {Set<string>} */
   #corruptIds = new Set();
@@ -49,6 +71,8 @@ export class Server {
   #usersWhoRacedRestore = new Set();
   /** @type {Map<string, number>} */
   #lastRequestAtByUser = new Map();
+  /** @type {Map<number, number>} */
+  #refusalEndByStatus = new Map();
 
   /**
    * @param {any} deployment
@@ -65,14 +89,31 @@ export class Server {
     for (const name of DATABASE_NAMES) this.#createDatabase(name);
     this.backUp();
 
-    const gateway = new Gateway(deployment, this.#couch);
+    this.#gateway = new Gateway(deployment, this.#couch);
     const server = createServer({ keepAliveTimeout: 0 }, (request, response) => {
       logRequest(request, response, log);
       this.#lastRequestAtByUser.set(getUserName(request), Date.now());
       this.#trackCheckpoint(request);
-      gateway.handle(request, response);
+      this.#emitRequest(request, response);
+      this.#gateway.handle(request, response);
     });
     this.#network = new Network(server, deployment);
+  }
+
+  /**
+   * @param {import('node:http').IncomingMessage} request
+   * @param {import('node:http').ServerResponse} response
+   */
+  #emitRequest(request, response) {
+    const { url, socket } = request;
+    if (url.startsWith(REDIRECTED_PREFIX)) return;
+    this.#requests.emit(getUserName(request), {
+      ...getOrigin(request),
+      url,
+      isUpload: /\/_bulk_docs|new_edits=false/.test(url),
+      refusalStatus: this.#gateway.refusalStatus,
+      isOpen: () => !response.headersSent && socket.readable,
+    });
   }
 
   /** @param {import('node:http').IncomingMessage} request */
@@ -106,6 +147,19 @@ export class Server {
    */
   lastRequestAt(user) {
     return this.#lastRequestAtByUser.get(user) ?? Infinity;
+  }
+
+  /**
+   * Counts a user's `_revs_diff` requests for only this document that have met a fault.
+   *
+   * @param {string} user
+   * @param {string} id
+   */
+  countFailedDiffs(user, id) {
+    const isAboutDoc = ({ bodyJSON }) => isDeepStrictEqual(Object.keys(bodyJSON), [id]);
+    const diffs = this.#couch.findRequests(/_revs_diff/);
+    return diffs.filter((diff) => diff.fault && getUserName(diff) === user && isAboutDoc(diff))
+      .length;
   }
 
   /**
@@ -199,20 +253,68 @@ export class Server {
   }
 
   /**
-   * Calls `listener` with the ID of each document that a user sends to the server.
+   * Replaces the results of about a third of the documents in JSON responses of `_bulk_get`.
+   *
+   * @param {{ row: string, durationMs: number }} step `row` is a key of `ERROR_ROWS`.
+   */
+  failRows({ row, durationMs }) {
+    const isAffected = (id) => id.charCodeAt(id.length - 1) % 3 === 2;
+    const { remove } = this.#couch.faults.add({
+      when: ({ path, headers, bodyJSON }) =>
+        path.endsWith('/_bulk_get') &&
+        !headers.accept?.includes('multipart') &&
+        !bodyJSON.docs.some(({ id }) => this.#corruptIds.has(id)),
+      times: Infinity,
+      action: faults.mapJson((json, { bodyJSON }) => ({
+        ...json,
+        results: json.results?.map((result, index) => {
+          const { id, rev } = bodyJSON.docs[index];
+          return isAffected(id) ? ERROR_ROWS[row](id, rev) : result;
+        }),
+      })),
+    });
+    setTimeout(remove, durationMs);
+  }
+
+  /**
+   * Returns whether the gateway has refused everything with this status since the given time.
+   *
+   * @param {number} status
+   * @param {number} time
+   */
+  hasRefusedSince(status, time) {
+    return this.#refusalEndByStatus.get(status) > time;
+  }
+
+  /** @param {Parameters<Gateway['refuse']>[0]} step */
+  refuse(step) {
+    this.#refusalEndByStatus.set(step.status, Date.now() + step.durationMs);
+    this.#gateway.refuse(step);
+  }
+
+  /**
+   * Calls `listener` when the headers of a user's request reach the gateway, after any redirect.
    *
    * @param {string} user
-   * @param {(id: string) => void} listener
+   * @param {(request: ObservedRequest) => void} listener
+   * @returns {() => void} Removes the listener.
+   */
+  onRequest(user, listener) {
+    this.#requests.on(user, listener);
+    return () => this.#requests.off(user, listener);
+  }
+
+  /**
+   * Calls `listener` with the document IDs of each upload of a user that passes the gateway.
+   *
+   * @param {string} user
+   * @param {(ids: string[], origin: RequestOrigin) => void} listener
    */
   onUpload(user, listener) {
     const observe = (request) => {
       if (getUserName(request) !== user) return false;
-      const { method, path, query, bodyJSON } = request;
-      if (path.endsWith('/_bulk_docs') && bodyJSON?.new_edits === false)
-        bodyJSON.docs.forEach(({ _id }) => listener(_id));
-      if (method === 'PUT' && query.new_edits) {
-        listener(decodeURIComponent(path.split('/').slice(2).join('/')));
-      }
+      const ids = getUploadedIds(request);
+      if (ids.length > 0) listener(ids, getOrigin(request));
       return false;
     };
     this.#couch.faults.add({ when: observe, times: Infinity, action: faults.hang() });
@@ -328,6 +430,26 @@ export class Server {
     }
     return database;
   }
+}
+
+/**
+ * @param {{ url?: string, headers: import('node:http').IncomingHttpHeaders }} request
+ * @returns {RequestOrigin}
+ */
+function getOrigin({ url, headers }) {
+  return { database: url.split(/[/?]/)[1], sentAt: Number(headers[SENT_AT_HEADER]) };
+}
+
+/**
+ * @param {import('../fake-couchdb/request-log.mjs').LogEntry} request
+ * @returns {string[]}
+ */
+function getUploadedIds({ method, path, query, bodyJSON }) {
+  if (path.endsWith('/_bulk_docs') && bodyJSON?.new_edits === false)
+    return bodyJSON.docs.map(({ _id }) => _id);
+  if (method === 'PUT' && query.new_edits)
+    return [decodeURIComponent(path.split('/').slice(2).join('/'))];
+  return [];
 }
 
 /** @param {{ id: string, rev: string }} revision */

@@ -4,6 +4,7 @@
 import { FILTERS } from './filters.mjs';
 import { eventually } from './runtime.mjs';
 import { SECRET } from './server.mjs';
+import { TrafficChecker } from './traffic.mjs';
 
 /** @import { App } from './app.mjs' */
 /** @import { MissingLeaf, Oracle, Scope } from './oracle.mjs' */
@@ -36,6 +37,7 @@ export class Session {
   #oracle;
   #step;
   #log;
+  #traffic;
   /** @type {Scope} */
   #scope;
   #startedAt = Date.now();
@@ -57,18 +59,26 @@ export class Session {
   #error;
 
   /**
-   * @param {App} app
-   * @param {Oracle} oracle
    * @param {any} step A step of the type `replicate`.
-   * @param {(line: string) => void} log
+   * @param {object} params
+   * @param {App} params.app
+   * @param {Oracle} params.oracle
+   * @param {import('./replicas.mjs').LocalReplica} params.local
+   * @param {(line: string) => void} params.log
    */
-  constructor(app, oracle, step, log) {
+  constructor(step, { app, oracle, local, log }) {
     this.#app = app;
     this.#oracle = oracle;
     this.#step = { options: {}, ...step };
     this.#log = log;
     const directions = step.direction === 'sync' ? ['push', 'pull'] : [step.direction];
     this.#scope = { directions, covers: createIdFilter(this.#step) };
+    const { canAbort } = app;
+    this.#traffic = new TrafficChecker({ oracle, scope: this.#scope, local, canAbort });
+  }
+
+  get startedAt() {
+    return this.#startedAt;
   }
 
   get scope() {
@@ -82,6 +92,7 @@ export class Session {
 
   /** @param {string} url */
   async start(url) {
+    await this.#traffic.recordFeedPositions();
     this.#missingAtStart = await this.#oracle.findMissing(this.#scope);
     this.#missingUploads = this.#missingAtStart.filter(({ direction }) => direction === 'push');
     const replication = this.#replicate(url);
@@ -90,7 +101,10 @@ export class Session {
       this.#step.direction === 'sync' ? [replication.push, replication.pull] : [replication];
     for (const emitter of directions) {
       emitter.on('denied', (error) => this.#oracle.recordDenied(error.id));
-      emitter.on('paused', (error) => this.#logEvent('paused', error));
+      emitter.on('paused', (error) => {
+        this.#logEvent('paused', error);
+        if (error) this.#traffic.recordError();
+      });
     }
     if (this.#step.direction === 'push') {
       replication.on('active', () => {
@@ -126,15 +140,21 @@ export class Session {
     return db.sync(remote, allOptions);
   }
 
+  /** @param {import('./server.mjs').ObservedRequest} request A request of this replication. */
+  onRequest(request) {
+    this.#traffic.checkRequest(request);
+  }
+
+  /** @param {string[]} ids The documents in an upload of this replication. */
+  async onUpload(ids) {
+    if (!this.#step.options.since) await this.#traffic.checkOrder(ids);
+  }
+
   /** Called after the app has written to the local database. */
   async onEdit() {
-    if (
-      this.#hasEnded ||
-      !this.#step.observesStatus ||
-      !this.#app.plugin ||
-      this.#step.direction === 'pull'
-    )
-      return;
+    if (this.#hasEnded) return;
+    await this.#traffic.recordFeedPositions();
+    if (!this.#step.observesStatus || !this.#app.plugin || this.#step.direction === 'pull') return;
     const uploads = await this.#oracle.findMissing({ ...this.#scope, directions: ['push'] });
     this.#missingUploads = uploads;
     for (const delayMs of [STATUS_DELAY_MS, DOWNLOAD_STATUS_DELAY_MS])
@@ -184,6 +204,7 @@ export class Session {
   /** @param {any} error */
   async #checkError(error) {
     if (this.#step.mode === 'once' || (await this.#oracle.isUnauthorized(this.#scope))) return;
+    if (this.#oracle.isFinalRefusal(error, this.#startedAt)) return;
     this.#oracle.report({ kind: 'gave-up', detail: `ended despite \`retry\`: ${error.message}` });
   }
 

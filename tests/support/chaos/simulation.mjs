@@ -98,7 +98,9 @@ class Simulation {
     const { apps, steps } = this.#scenario;
     for (const [index, device] of this.#devices.entries()) await this.#launch(device, apps[index]);
     for (const [index, step] of steps.entries()) {
-      await sleep(step.delayMs);
+      if (step.atRequest)
+        await this.#devices[step.device].waitForRequest(step.atRequest, step.delayMs);
+      else await sleep(step.delayMs);
       this.#log(JSON.stringify(step));
       this.#faultsEndAt = Math.max(this.#faultsEndAt, Date.now() + (step.durationMs ?? 0));
       await this.#runStep(step, `step${index}`);
@@ -135,6 +137,10 @@ class Simulation {
         return device.app.failFetch(step.durationMs);
       case 'failRequests':
         return server.failRequests(step);
+      case 'failRows':
+        return server.failRows(step);
+      case 'refuse':
+        return server.refuse(step);
       case 'outage':
         return server.interrupt(step.durationMs);
       case 'busyShard':
