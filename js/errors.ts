@@ -1,10 +1,10 @@
 // The plugin's error class, and the functions that create and inspect errors.
 import type { ErrorCode } from './public-types.js';
-import { getNumber, getProperty, getString, isString } from './util/guards.js';
+import { getNumber, getString, isRecord, isString } from './util/guards.js';
 import { canonicalUrl } from './util/url.js';
 
 /** CouchDB's reason for a failed login (couch_httpd_auth). Only this 401 counts toward a lockout. */
-export const WRONG_PASSWORD_REASON = 'Name or password is incorrect.';
+const WRONG_PASSWORD_REASON = 'Name or password is incorrect.';
 
 interface ErrorDetails {
   code: ErrorCode;
@@ -12,6 +12,7 @@ interface ErrorDetails {
   serverError?: string;
   name?: string;
   url?: string;
+  id?: string;
   retryAfterMs?: number;
   cause?: unknown;
 }
@@ -23,31 +24,34 @@ interface ErrorDetails {
 export class FastSyncError extends Error {
   /**
    * The server's or the browser's name for the error, such as `unauthorized` or `not_found`.
-   * Otherwise `fast_sync_error`.
+   * Otherwise `Error`, as in PouchDB.
    */
   override readonly name: string;
   /** A stable identifier. docs/troubleshooting.md explains each code. */
   readonly code: ErrorCode;
-  /** The HTTP status. As in PouchDB, it is 500 if there was no response. */
-  readonly status: number;
+  /** The HTTP status of an error response. As in PouchDB, there is none without a response. */
+  readonly status: number | undefined;
   /** The same text as `message`. */
   readonly reason: string;
   /** The `error` field of the server's response, such as `not_found`. Otherwise `true`. */
   readonly error: string | true;
   /** The URL of the database or of the request. Errors of a local database have none. */
   readonly url: string | undefined;
+  /** The ID of the document, if the error is that it could not be read. */
+  readonly id: string | undefined;
   /** The delay that the server asked for with `Retry-After`, in milliseconds. */
   readonly retryAfterMs: number | undefined;
 
   /** @hidden */
   constructor(message: string, details: ErrorDetails) {
     super(message, details.cause ? { cause: details.cause } : undefined);
-    this.name = details.name ?? details.serverError ?? 'fast_sync_error';
+    this.name = details.name ?? 'Error';
     this.code = details.code;
-    this.status = details.status || 500;
+    this.status = details.status;
     this.reason = message;
     this.error = details.serverError ?? true;
     this.url = details.url;
+    this.id = details.id;
     this.retryAfterMs = details.retryAfterMs;
   }
 }
@@ -92,7 +96,7 @@ export interface RequestContext {
 export function requestError(
   context: RequestContext,
   reason: string,
-  details: Pick<ErrorDetails, 'code' | 'status' | 'retryAfterMs' | 'cause'>,
+  details: Pick<ErrorDetails, 'code' | 'status' | 'retryAfterMs'>,
 ): FastSyncError {
   const url = canonicalUrl(context.url);
   const statusText = details.status ? ` (status ${details.status})` : '';
@@ -101,8 +105,8 @@ export function requestError(
 }
 
 /**
- * Creates the error for an unsuccessful response. If the body is a CouchDB error, its `error` and
- * `reason` become the name and message, as in `generateErrorFromResponse` of pouchdb-errors.
+ * Creates the error for an unsuccessful response. A JSON body provides the name and the message, as
+ * in `generateErrorFromResponse` of pouchdb-errors.
  *
  * Any other body gets the generic name. A proxy's 401 or 403 is therefore not mistaken for a
  * denial, and does not end a replication that has `retry` set.
@@ -115,22 +119,20 @@ export function statusError(
   details: Pick<ErrorDetails, 'status' | 'retryAfterMs'>,
 ): FastSyncError {
   const code = 'fast_sync_status';
-  const serverError = getString(body, 'error');
-  if (!serverError) {
+  if (!isRecord(body)) {
     return requestError(context, 'the response is not from CouchDB', { ...details, code });
   }
-  const bodyReason = getProperty(body, 'reason') ?? serverError;
-  const reason = isString(bodyReason) ? bodyReason : JSON.stringify(bodyReason);
-  if (!/^\w+$/.test(serverError)) {
-    return requestError(context, `${serverError}: ${reason}`, { ...details, code });
-  }
+  const { error: serverError, name = serverError ?? 'unknown' } = inspectError(body);
+  const reason = body.message ?? body.reason ?? name;
+  const message = isString(reason) ? reason : JSON.stringify(reason);
   const url = canonicalUrl(context.url);
-  return new FastSyncError(reason, { ...details, code, serverError, url });
+  return new FastSyncError(message, { ...details, code, name, serverError, url });
 }
 
-/** Creates the error for a request that got no response. `cause` is what `fetch` threw. */
+/** Creates the error for a request that got no response. It has the message that `fetch` threw. */
 export function networkError(context: RequestContext, cause: unknown): FastSyncError {
-  return requestError(context, messageOf(cause), { code: 'fast_sync_network', cause });
+  const url = canonicalUrl(context.url);
+  return new FastSyncError(messageOf(cause), { code: 'fast_sync_network', url, cause });
 }
 
 /** Creates the error for a request whose signal aborted. It is retried like a network error. */
@@ -143,19 +145,28 @@ export function badShapeError(context: RequestContext, reason: string): FastSync
   return requestError(context, reason, { code: 'fast_sync_bad_shape' });
 }
 
+/** One revision could not be read. It is no denial, because it must not end a retrying replication. */
+class RevisionError extends FastSyncError {}
+
 /**
- * Creates the error for one revision. It does not take the name of `cause`, because a denial of one
- * document must not end the replication.
+ * Creates the error for one revision. PouchDB passes on what `fetch` throws, and the server's error
+ * for a request for documents, so those keep their message. Any other message names the revision.
  */
 export function revisionError(
   { id, rev }: { id: string; rev: string },
   cause: unknown,
   code?: ErrorCode,
 ): Error {
-  const { status, url } = inspectError(cause);
+  const { name, status, url } = inspectError(cause);
   const causeCode = cause instanceof FastSyncError ? cause.code : undefined;
-  const details = { code: code ?? causeCode ?? 'fast_sync_row', status, url };
-  return new FastSyncError(`${id} at ${rev}: ${summarizeError(cause)}`, details);
+  const details = { code: code ?? causeCode ?? 'fast_sync_row', status, url, id };
+  if (details.code === 'fast_sync_status') {
+    return new RevisionError(messageOf(cause), { ...details, name });
+  }
+  const isPlatformError = cause instanceof Error && !causeCode && !status;
+  const keepsMessage = isPlatformError || causeCode === 'fast_sync_network';
+  const message = keepsMessage ? messageOf(cause) : `${id} at ${rev}: ${summarizeError(cause)}`;
+  return new RevisionError(message, details);
 }
 
 /** The properties that errors of this plugin, PouchDB, CouchDB and the platform may have. */
@@ -236,6 +247,7 @@ export function isMissingRevision(error: unknown): boolean {
  * ignores its case because Couchbase Sync Gateway capitalizes it.
  */
 export function isDenial(error: unknown): boolean {
+  if (error instanceof RevisionError) return false;
   return /^(unauthorized|forbidden)$/i.test(getString(error, 'name') ?? '');
 }
 

@@ -1,9 +1,10 @@
 // A database on a server that PouchDB's own HTTP adapter is used for. The plugin sends the requests
 // itself, except for methods that the app has replaced.
-import { hasStatus, inspectError, requestError, statusError } from '../errors.js';
+import { hasStatus, inspectError, messageOf, requestError, statusError } from '../errors.js';
 import { parseJsonResponse, readText, responseError } from '../http/body.js';
 import { HttpClient } from '../http/client.js';
 import { withIdleTimeout } from '../http/idle-timeout.js';
+import { usesBasicAuth } from '../http/lockout-guard.js';
 import type { OutageDetector } from '../http/outage-detector.js';
 import type { EarlyResults } from '../http/results-parser.js';
 import { isThrottled, markAsNetworkError } from '../http/retry-policy.js';
@@ -160,6 +161,11 @@ export class HttpDatabase extends BaseDatabase {
 
   get quorumMissCount(): number {
     return this.#quorumMissCount;
+  }
+
+  /** Whether requests are known to have a password, from PouchDB or from the app's `fetch`. */
+  get usesPassword(): boolean {
+    return usesBasicAuth(this.#adapterHeaders) || this.#client.hasSentPassword;
   }
 
   /** Which `fetch` sends the requests, and what it supports. */
@@ -526,7 +532,6 @@ export class HttpDatabase extends BaseDatabase {
     if (response.ok && body === undefined) {
       throw requestError(context, 'the response is not valid JSON', {
         code: 'fast_sync_bad_json',
-        status,
       });
     }
     if (status === 404 && !this.#skipsSetup && !this.#setup.isComplete) {
@@ -534,7 +539,8 @@ export class HttpDatabase extends BaseDatabase {
       const timeoutMs = this.stallTimeoutMs;
       body = await withIdleTimeout({ context, timeoutMs }, () => this.pouch.info());
     }
-    if (!response.ok && getProperty(body, 'error')) throw statusError(context, body, { status });
+    const isRefused = status === 401 || (!response.ok && Boolean(getProperty(body, 'error')));
+    if (isRefused) throw statusError(context, body, { status });
     const info = parseDatabaseInfo(body);
     if (info.update_seq !== undefined) this.#probeUrl = this.baseUrl;
     this.#latestPurgeCount = purgeCountOf(info);
@@ -547,7 +553,6 @@ export class HttpDatabase extends BaseDatabase {
   /** Provides the ID from an earlier session. It is used if the server does not identify itself. */
   useCachedId(id: string): void {
     this.#cachedId = id;
-    this.#client.trustCredentials();
   }
 
   /** Returns the cached result of `GET /`, or `undefined` if it failed. Never rejects. */
@@ -616,7 +621,7 @@ export class HttpDatabase extends BaseDatabase {
 
   /**
    * Rewrites an error in place before the app sees it. It removes parts of a password that PouchDB
-   * has misparsed, and in a browser it adds why the server cannot be reached.
+   * has misparsed, and in a browser it adds the setting that blocks the request.
    */
   override async explainError(error: unknown): Promise<void> {
     if (!isRecord(error)) return;
@@ -634,7 +639,10 @@ export class HttpDatabase extends BaseDatabase {
     if (error.code !== 'fast_sync_network' || hasResponded || !usesGlobalFetch) return;
     const options = { headers: [...this.#headers], signal: this.#client.signal };
     const reason = await whyUnreachable(this.baseUrl, options);
-    if (reason) Object.assign(error, { ...reason, reason: reason.message });
+    // Apps recognize an outage by the platform's message. Only a wrong setting needs more words.
+    if (!reason || reason.code === 'fast_sync_network') return;
+    const message = `${messageOf(error.cause)}. ${reason.message}`;
+    Object.assign(error, { code: reason.code, message, reason: message });
   }
 }
 

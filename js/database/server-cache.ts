@@ -14,6 +14,8 @@ export interface CachedServer {
   id: string;
   /** Whether the server is CouchDB. */
   isCouch: boolean;
+  /** Whether the requests had a password. If the app's `fetch` adds it, nothing else shows that in time. */
+  usesPassword: boolean;
 }
 
 /** With the app's own `fetch`, two instances can have the same URL but reach different servers. */
@@ -39,7 +41,7 @@ export async function cacheServer(
   // If `GET /` fails, PouchDB uses the URL as the ID. That must not replace the real ID.
   if (stored && server.id.includes('://')) return stored.id;
   if (typeof remote !== 'string') serversByInstance.set(remote, server);
-  if (stored?.id !== server.id) {
+  if (stored?.id !== server.id || stored.usesPassword !== server.usesPassword) {
     await upsertLocalDoc(local, DOC_ID, ({ servers }) => ({
       servers: { ...(isRecord(servers) ? servers : {}), [canonicalUrl(remote)]: server },
     }));
@@ -54,5 +56,7 @@ async function readStoredServer(
   const { servers } = await readLocalDoc(local, DOC_ID);
   const entry = getProperty(servers, canonicalUrl(remote));
   const id = getString(entry, 'id');
-  return id ? { id, isCouch: Boolean(getProperty(entry, 'isCouch')) } : undefined;
+  const isCouch = Boolean(getProperty(entry, 'isCouch'));
+  const usesPassword = Boolean(getProperty(entry, 'usesPassword'));
+  return id ? { id, isCouch, usesPassword } : undefined;
 }

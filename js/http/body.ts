@@ -62,7 +62,7 @@ export async function* readChunks(response: HttpResponse): AsyncGenerator<Bytes,
     // Safari cannot iterate over a web stream.
     const reader = body.getReader();
     while (true) {
-      const { done, value } = await reader.read();
+      const { done, value } = await reader.read().catch(rethrowAsFetchError);
       if (done) return;
       yield value;
     }
@@ -142,7 +142,6 @@ export function parseJsonResponse(
   if (text.trim() === 'null') throw badShapeError(context, 'the response is null');
   throw requestError(context, 'the response is not valid JSON', {
     code: 'fast_sync_bad_json',
-    status: response.status,
     retryAfterMs: retryAfterOf(response),
   });
 }
@@ -155,6 +154,12 @@ export function responseError(
 ): Error {
   const details = { status: response.status, retryAfterMs: retryAfterOf(response) };
   return statusError(context, parseJsonObject(text), details);
+}
+
+/** Chromium words a broken connection differently for a stream than for `json()`, which PouchDB uses. */
+function rethrowAsFetchError(error: unknown): never {
+  const isChromiumStreamError = error instanceof TypeError && error.message === 'network error';
+  throw isChromiumStreamError ? new TypeError('Failed to fetch', { cause: error }) : error;
 }
 
 async function discard(chunks: AsyncIterator<Bytes>): Promise<void> {

@@ -7,23 +7,18 @@
 //   #sendWithReauth  repeats a read once after a 401, because the app may have renewed its token
 //   #sendGuarded     waits for the lockout guard, and records statistics
 //   Transport.send   calls the app's, PouchDB's or the global `fetch`
-import {
-  abortedError,
-  statusError,
-  WRONG_PASSWORD_REASON,
-  type RequestContext,
-} from '../errors.js';
+import { abortedError, isWrongPassword, type RequestContext } from '../errors.js';
 import { unrefTimer } from '../platform/environment.js';
 import { startTimeout } from '../platform/timers.js';
 import type { StatsCollector } from '../stats.js';
-import { awaitLater, createAbortController, onAbort, sleep, whenSettled } from '../util/async.js';
+import { awaitLater, createAbortController, onAbort, whenSettled } from '../util/async.js';
 import { originOf } from '../util/url.js';
 import { AppQueue } from './app-queue.js';
-import { CutoffError, streamText } from './body.js';
+import { CutoffError, readText, responseError, streamText } from './body.js';
 import { BufferedResponse, bufferResponse } from './buffered-response.js';
 import { FirstContact } from './first-contact.js';
 import { withIdleTimeout } from './idle-timeout.js';
-import { LockoutGuard, usesBasicAuth, type Slot, type RequestOutcome } from './lockout-guard.js';
+import { LockoutGuard, type Slot } from './lockout-guard.js';
 import { closeIdleConnections } from './node-agent.js';
 import { OutageDetector } from './outage-detector.js';
 import { trackRequestOrder } from './request-order.js';
@@ -33,11 +28,6 @@ import { createHeadersLike, getHeader, type AdapterInit, type HttpResponse } fro
 
 /** Multiplies the timeout of a filtered feed, which sends nothing while no document matches. */
 export const FILTERED_FEED_TIMEOUT_FACTOR = 15;
-
-/**
- * Delays a request beyond the lockout limit, so that a replication that is failing can end first.
- */
-const LOCKOUT_DELAY_MS = 500;
 
 /** The grace period of a request that has timed out, as a multiple of the idle timeout. */
 const ABORT_GRACE_FACTOR = 8;
@@ -97,10 +87,8 @@ export class HttpClient {
     return this.#transport.usesAppFetch ? this.stallTimeoutMs * ABORT_GRACE_FACTOR : 0;
   }
 
-  /** Allows more parallel requests from the start, because the database was reached before. */
-  trustCredentials(): void {
-    this.#lockoutGuard.raiseLimit();
-    this.#firstContact.trustPassword();
+  get hasSentPassword(): boolean {
+    return this.#lockoutGuard.hasSentPassword;
   }
 
   /** Lets the adapter's next GET of `url` use a response that was already requested. */
@@ -167,6 +155,7 @@ export class HttpClient {
     this.#requestController.abort();
     this.#checkpointController.abort();
     this.#primedResponses.clear();
+    this.#lockoutGuard.requireLogin();
     this.#needsProbe = this.#transport.usesGlobalFetch;
     this.#requestController = createAbortController();
     this.#checkpointController = createAbortController();
@@ -200,8 +189,7 @@ export class HttpClient {
     // The app's `fetch` may append to the headers, so the first try gets a copy.
     const headers = createHeadersLike(init.headers, Array.from(init.headers));
     const response = await this.#sendGuarded(url, { ...init, headers }, signal);
-    if (response.status !== 401) return response;
-    if (usesBasicAuth(headers) || (await reportsWrongPassword(response))) return response;
+    if (response.status !== 401 || this.hasSentPassword) return response;
     return this.#sendGuarded(url, init, signal);
   }
 
@@ -214,34 +202,42 @@ export class HttpClient {
       if (!canBeProbe(url, init.method)) await this.#sendProbe(init);
     }
     const slot = await this.#acquireSlot(url, init, signal);
-    const outcome: RequestOutcome = {};
     try {
-      if (this.#lockoutGuard.isExhausted) await sleep(LOCKOUT_DELAY_MS, this.signal);
       // Nothing may be awaited between this check and sending. Another request could start a probe
       // in the meantime, and this one would then be sent over a connection that may be dead.
       while (runningProbe(url)) await runningProbe(url);
-      this.#assertSendable(url, init, signal);
+      this.#lockoutGuard.assertNotRejected();
       idleTimer?.reset();
-      const response = await this.#send(url, init, signal);
+      const response = await this.#send(url, init, signal).catch((error: unknown) => {
+        if (!isOptional) this.#recordMissingResponse(signal);
+        throw error;
+      });
       idleTimer?.reset();
-      outcome.status = response.status;
+      // The app's `fetch` may have added a password asynchronously.
+      this.#lockoutGuard.recordHeaders(init.headers);
+      // A gateway may serve the root to everyone, or to no one.
+      const isFromDatabase = url.startsWith(this.#databaseUrl);
+      if (isFromDatabase) this.#lockoutGuard.recordStatus(response.status);
       if (!isOptional || response.status < 500) this.outages.recordResponse(response);
       if (response.ok) this.#onSuccess(url, response);
       if (!isCountedByCaller) this.#recordBytes(url, init, response);
-      // A 401 for a write may come from `validate_doc_update`, and says nothing about the password.
-      if (response.status !== 401 || isWrite(url, init)) return response;
+      if (response.status !== 401) return response;
       slot?.hold();
       const rejection = await bufferResponse(response);
-      if (!isOptional && (await reportsWrongPassword(rejection))) {
-        outcome.wrongPasswordError = wrongPasswordError(url);
-      }
+      const error = responseError(rejection, await readText(rejection), contextOf(url, init));
+      if (isWrongPassword(error)) this.#lockoutGuard.recordWrongPassword(error, isFromDatabase);
       return rejection;
     } finally {
-      if (outcome.status === undefined && !isOptional) {
-        if (signal.aborted) this.outages.recordInterruption();
-        else this.outages.recordFailure();
-      }
-      slot?.release(outcome);
+      slot?.release();
+    }
+  }
+
+  #recordMissingResponse(signal: AbortSignal): void {
+    if (signal.aborted) {
+      this.outages.recordInterruption();
+    } else {
+      this.outages.recordFailure();
+      this.#lockoutGuard.requireLogin();
     }
   }
 
@@ -268,13 +264,8 @@ export class HttpClient {
     }
   }
 
-  #assertSendable(url: string, init: AdapterInit, signal: AbortSignal): void {
-    // The final checkpoint is not worth the risk of a locked account.
-    const risksLockout = this.signal.aborted && this.#lockoutGuard.isExhausted;
-    if (signal.aborted || risksLockout) throw abortedError(contextOf(url, init));
-  }
-
-  #send(url: string, init: AdapterInit, signal: AbortSignal): Promise<HttpResponse> {
+  async #send(url: string, init: AdapterInit, signal: AbortSignal): Promise<HttpResponse> {
+    if (signal.aborted) throw abortedError(contextOf(url, init));
     const { settings = {}, ...fetchInit } = init;
     for (const [name, value] of Object.entries(settings.headers ?? {})) {
       fetchInit.headers.set(name, value);
@@ -285,6 +276,7 @@ export class HttpClient {
     }
     const details = { ...settings, context: contextOf(url, init) };
     const request = this.#transport.send(url, { ...fetchInit, signal }, details);
+    this.#lockoutGuard.recordHeaders(fetchInit.headers);
     const { idleTimer } = settings;
     trackRequestOrder({ origin: originOf(url), response: request, idleTimer, signal });
     if (this.#transport.usesAppFetch) void this.#appQueue.track(request, settings, signal);
@@ -310,16 +302,4 @@ function isBulkDocsUrl(url: string): boolean {
 
 function isWrite(url: string, { method }: AdapterInit): boolean {
   return method === 'PUT' || isBulkDocsUrl(url);
-}
-
-async function reportsWrongPassword(response: HttpResponse): Promise<boolean> {
-  if (!(response instanceof BufferedResponse)) return false;
-  const text = await response.text();
-  return text.includes(WRONG_PASSWORD_REASON);
-}
-
-/** Creates the error that PouchDB reports if CouchDB rejects the password. */
-function wrongPasswordError(url: string): Error {
-  const body = { error: 'unauthorized', reason: WRONG_PASSWORD_REASON };
-  return statusError({ operation: 'Logging in', url }, body, { status: 401 });
 }

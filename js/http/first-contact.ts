@@ -30,9 +30,9 @@ const TRIES_BEFORE_OUTAGE = 2;
 
 /**
  * A host may pass on every try once the server runs, and CouchDB 3.5 locks an account after five
- * failed logins. The lockout guard allows two requests at a time.
+ * failed logins. The second try is for a dead connection.
  */
-const MAX_TRIES_WITH_NEW_PASSWORD = 2;
+const MAX_TRIES_WITH_PASSWORD = 2;
 
 /** A request that gets no response for this long is taken to be held by the host. */
 const MIN_HOLD_MS = 1_000;
@@ -46,7 +46,6 @@ export class FirstContact {
   readonly #databaseUrl: string;
   readonly #stallTimeoutMs: number;
   readonly #outages: OutageDetector;
-  #isPasswordTrusted = false;
   #hasResponded = false;
   /** When the first request was sent, as a value of `performance.now()`. */
   #startedAt: number | undefined;
@@ -62,11 +61,6 @@ export class FirstContact {
     this.#outages = outages;
   }
 
-  /** Call this if the credentials have worked before, so that a typo is unlikely. */
-  trustPassword(): void {
-    this.#isPasswordTrusted = true;
-  }
-
   /** Calls `send`, and for a GET calls it again for as long as the server may be starting. */
   async send(
     url: string,
@@ -79,8 +73,7 @@ export class FirstContact {
     let tries = 0;
     for (; isGet && this.#isWaiting && !signal.aborted; tries++) {
       if (tries >= TRIES_BEFORE_OUTAGE) this.#outages.reportSilence();
-      const mayBeWrongPassword = !this.#isPasswordTrusted && usesBasicAuth(init.headers);
-      const isLast = mayBeWrongPassword && tries + 1 >= MAX_TRIES_WITH_NEW_PASSWORD;
+      const isLast = usesBasicAuth(init.headers) && tries + 1 >= MAX_TRIES_WITH_PASSWORD;
       const response = await this.#try(url, copyForTry(init, tries), signal, send, isLast);
       if (response) return response;
     }

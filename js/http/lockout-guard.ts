@@ -1,17 +1,15 @@
-// Keeps the requests of one `sync` or `replicate` call from locking the account. CouchDB 3.5 locks
-// an account after five failed logins, and every request with a wrong password counts as one.
+// Keeps the requests of one call from locking the account. CouchDB 3.5 locks an account after five
+// failed logins, and every request with a wrong password counts as one. So requests with a password
+// are sent one at a time until it has been accepted, and none is sent after it has been rejected.
 import { startTimeout } from '../platform/timers.js';
 import { onAbort } from '../util/async.js';
-import { Limiter, type Release } from '../util/limiter.js';
+import { Limiter } from '../util/limiter.js';
 
 /**
- * Limit on consecutive 401 responses plus requests that may still get one. It is one below
- * CouchDB's lockout threshold.
+ * Limit on the requests that may still get a 401, one below CouchDB's lockout threshold. A password
+ * can change at any time, and the browser or the app's `fetch` may add one that the plugin cannot see.
  */
 const MAX_UNCONFIRMED_REQUESTS = 4;
-
-/** The same limit while this device has never reached the database, when a typo is most likely. */
-const MAX_UNCONFIRMED_FIRST_REQUESTS = 2;
 
 /**
  * Once the credentials have worked, a request without a response stops counting after this time. It
@@ -19,19 +17,11 @@ const MAX_UNCONFIRMED_FIRST_REQUESTS = 2;
  */
 const MAX_REJECTION_DELAY_MS = 2_000;
 
-export interface RequestOutcome {
-  /** `undefined` if there was no response. */
-  status?: number;
-  /** The error to report for later requests, if the response proves that the password is wrong. */
-  wrongPasswordError?: Error;
-}
-
 /** The permission to send one request. */
 export interface Slot {
   /** Keeps the slot until the request ends or is aborted, however long that takes. */
   hold(): void;
-  /** Reports the outcome of the request, and frees the slot. */
-  release(outcome: RequestOutcome): void;
+  release(): void;
 }
 
 /** Whether a request sends a password, so that it can count as a failed login. */
@@ -40,97 +30,85 @@ export function usesBasicAuth(headers: Headers): boolean {
 }
 
 export class LockoutGuard {
+  /** How long a request without a response counts toward the limit. */
+  #maxSlotTimeMs: number;
   readonly #stallTimeoutMs: number;
-  #limit = MAX_UNCONFIRMED_FIRST_REQUESTS;
-  #hasAuthenticated = false;
-  #consecutiveRejections = 0;
-  #totalRejections = 0;
+  /** Only a request shows whether the app's `fetch` adds a password. */
+  #hasSentRequest = false;
+  #hasSentPassword = false;
+  #isAccepted = false;
   #wrongPasswordError: Error | undefined;
-  readonly #limiter = new Limiter(() => Math.max(1, this.#limit - this.#consecutiveRejections));
+  readonly #limiter = new Limiter(() => (this.#isLoggingIn ? 1 : MAX_UNCONFIRMED_REQUESTS));
 
   constructor(stallTimeoutMs: number) {
     this.#stallTimeoutMs = stallTimeoutMs;
+    this.#maxSlotTimeMs = stallTimeoutMs;
   }
 
-  /** Whether the server has accepted the credentials, and has not rejected them since. */
+  /** Whether the database has accepted the credentials, with no 401 or interruption since. */
   get isAccepted(): boolean {
-    return this.#hasAuthenticated && this.#consecutiveRejections === 0;
+    return this.#isAccepted;
   }
 
-  /** Whether another 401 would exceed the limit. */
-  get isExhausted(): boolean {
-    return this.#consecutiveRejections >= this.#limit;
+  /** Whether the requests may have a password that the database has yet to accept. */
+  get #isLoggingIn(): boolean {
+    const mayUsePassword = this.#hasSentPassword || !this.#hasSentRequest;
+    return mayUsePassword && !this.#isAccepted;
   }
 
-  /** Applies the limit for credentials that have worked before. */
-  raiseLimit(): void {
-    this.#limit = MAX_UNCONFIRMED_REQUESTS;
+  get hasSentPassword(): boolean {
+    return this.#hasSentPassword;
   }
 
   /**
-   * Waits until a request may be sent. Beyond the limit, requests are still sent one at a time,
-   * because a 401 may concern only one path, or a token that has since been renewed.
+   * Waits until a request may be sent. The slot is also freed when the request is aborted, or has
+   * taken too long to be a failed login.
    *
-   * @throws if `signal` aborts, or if the limit is reached and the password is known to be wrong.
+   * @throws if `signal` aborts.
    */
   async acquire(signal: AbortSignal): Promise<Slot> {
-    const release = await this.#limiter.acquire({ signal });
-    if (this.isExhausted && this.#wrongPasswordError) {
-      release();
-      throw this.#wrongPasswordError;
-    }
-    return this.#trackRequest(release, signal);
-  }
-
-  /**
-   * Frees the slot when the request ends, is aborted, or has taken too long to be a failed login.
-   */
-  #trackRequest(release: Release, signal: AbortSignal): Slot {
-    const rejectionsBefore = this.#totalRejections;
+    const releaseCapacity = await this.#limiter.acquire({ signal });
     let removeAbortListener = () => {};
-    const free = () => {
+    const release = () => {
       clearTimeout(timer);
       removeAbortListener();
       // Deferred, so that requests that are aborted together do not make room for each other.
-      void Promise.resolve().then(release);
+      void Promise.resolve().then(releaseCapacity);
     };
-    const timer = startTimeout(free, this.#maxSlotTimeMs);
-    removeAbortListener = onAbort(signal, () => {
-      // The server has probably rejected this request too.
-      if (this.#consecutiveRejections > 0) this.#consecutiveRejections += 1;
-      free();
-    });
-    return {
-      hold: () => clearTimeout(timer),
-      release: (outcome) => {
-        this.#record(outcome, rejectionsBefore);
-        free();
-      },
-    };
+    const timer = startTimeout(release, this.#maxSlotTimeMs);
+    removeAbortListener = onAbort(signal, release);
+    return { hold: () => clearTimeout(timer), release };
   }
 
-  /** How long a request without a response counts toward the limit. */
-  get #maxSlotTimeMs(): number {
-    if (!this.#hasAuthenticated) return this.#stallTimeoutMs;
-    return Math.min(MAX_REJECTION_DELAY_MS, this.#stallTimeoutMs / 10);
+  /** @throws The server's error, if it has rejected the password. */
+  assertNotRejected(): void {
+    if (this.#wrongPasswordError) throw this.#wrongPasswordError;
   }
 
-  /** @param rejectionsBefore - The total number of 401 responses when the request was sent. */
-  #record({ status, wrongPasswordError }: RequestOutcome, rejectionsBefore: number): void {
-    if (status === 401) {
-      this.#consecutiveRejections += 1;
-      this.#totalRejections += 1;
-      this.#wrongPasswordError ??= wrongPasswordError;
-      return;
-    }
+  /** @param headers - Those that `fetch` has received, and may have changed. */
+  recordHeaders(headers: Headers): void {
+    this.#hasSentRequest = true;
+    this.#hasSentPassword ||= usesBasicAuth(headers);
+    this.#limiter.startQueuedTasks();
+  }
+
+  /** Records the status of a response from the database. */
+  recordStatus(status: number): void {
+    if (status === 401) this.requireLogin();
     // Other errors may come from a proxy that never checked the credentials.
-    const provesAuthentication = status !== undefined && (status < 400 || status === 404);
-    if (!provesAuthentication) return;
-    this.#hasAuthenticated = true;
-    this.raiseLimit();
-    // The password may have changed after this request was sent.
-    if (rejectionsBefore !== this.#totalRejections) return;
-    this.#consecutiveRejections = 0;
-    this.#wrongPasswordError = undefined;
+    if (status >= 400 && status !== 404) return;
+    this.#isAccepted = true;
+    this.#maxSlotTimeMs = Math.min(MAX_REJECTION_DELAY_MS, this.#stallTimeoutMs / 10);
+  }
+
+  /** Makes all later requests fail with `error`, unless it may only concern the server's root. */
+  recordWrongPassword(error: Error, isFromDatabase: boolean): void {
+    if (isFromDatabase || this.#isLoggingIn) this.#wrongPasswordError = error;
+    this.#hasSentPassword = true;
+  }
+
+  /** Call this if the password may have changed, for example while the device was offline. */
+  requireLogin(): void {
+    this.#isAccepted = false;
   }
 }

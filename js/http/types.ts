@@ -17,7 +17,7 @@ export interface RequestSettings {
   timeoutMs?: number;
   /** The caller's idle timer. It is paused while the request waits in the client's queue. */
   idleTimer?: IdleTimer;
-  /** The replication can continue without this request, so a 401 does not block later ones. */
+  /** The replication can continue without this request, so its failure is not an outage. */
   isOptional?: boolean;
   /** The request is one of many for single attachments. See app-queue.ts. */
   isAttachment?: boolean;

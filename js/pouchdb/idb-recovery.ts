@@ -153,8 +153,8 @@ function withStorageCode(error: unknown): unknown {
 
 function wrapError(cause: unknown, code: ErrorCode, summary: string): FastSyncError {
   const { name, status, reason, message } = inspectError(cause);
-  const detail = reason ?? message;
-  return new FastSyncError(detail ? `${summary}: ${detail}` : summary, {
+  const details = Array.from(new Set([message, reason, summary])).filter(Boolean);
+  return new FastSyncError(details.join(': '), {
     code,
     name,
     status,

@@ -1,6 +1,6 @@
 // Prepares `_bulk_docs` requests, and checks their responses against them.
 // See https://docs.couchdb.org/en/stable/api/database/bulk-api.html#db-bulk-docs
-import { badShapeError, inspectError, summarizeError, type RequestContext } from '../errors.js';
+import { badShapeError, inspectError, type RequestContext } from '../errors.js';
 import { getNumber, getString, isArray, isRecord } from '../util/guards.js';
 import { isDesignDocId } from './paths.js';
 import { revisionOf } from './revisions.js';
@@ -71,17 +71,17 @@ export function toErrorResult(
   { id, rev }: { id: string; rev?: string },
   error: unknown,
 ): BulkDocsResult {
-  const { name, status = 500, code, message } = inspectError(error);
-  // CouchDB's reason for `document_too_large` is only the document ID.
-  const reason = `${id}: ${message === id ? name : summarizeError(error)}`;
+  const { status, code, message, ...fields } = inspectError(error);
+  // PouchDB only reports an error's own properties, and the platform's errors inherit their name.
+  const name = isRecord(error) && Object.hasOwn(error, 'name') ? fields.name : 'Error';
   return {
     id,
     ...(rev && { rev }),
     error: name || 'error',
     name,
     status,
-    reason,
-    message: reason,
+    reason: message,
+    message,
     code,
   };
 }

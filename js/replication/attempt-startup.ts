@@ -195,6 +195,8 @@ export class AttemptStartup {
   async #connect(
     guess: Guess | undefined,
   ): Promise<{ replicationId: string; actualId: Promise<string> }> {
+    await this.#logIn(guess);
+
     // The responses of a known server show that the database exists, so that is not checked first.
     if (guess?.knownServer) {
       this.#startSpeculatively(guess);
@@ -204,14 +206,24 @@ export class AttemptStartup {
     // This comes first, because the feed reader learns the server's type from the same response.
     const databasesExist = awaitLater(this.#ensureDatabasesExist());
     if (guess) this.#startSpeculatively(guess);
-    // Until the password is confirmed, only two requests may be in flight (see
-    // http/lockout-guard.ts). The feed is one of them, so the server is identified afterwards.
+    // There may be a password that the plugin cannot see, and on a new device a typo is likely. So
+    // only two requests are sent at first.
     if (guess) await databasesExist;
     const actualId = this.#identify();
     this.#direction.hooks.onFirstRequestsSent();
     await databasesExist;
     if (!guess) await this.#startPushOfEmptyDatabase();
     return { replicationId: await actualId, actualId };
+  }
+
+  /** As in PouchDB, `GET /db` is the only request until it has shown that a password is valid. */
+  async #logIn(guess: Guess | undefined): Promise<void> {
+    const { source, target } = this.#direction.context;
+    // Two remote databases may belong to the same account, so they take turns.
+    for (const server of [source.serverFor(), target.serverFor()]) {
+      if (server?.usesPassword || guess?.knownServer?.usesPassword) await server?.ensureExists();
+    }
+    throwIfAborted(this.#options.signal);
   }
 
   async #ensureDatabasesExist(): Promise<void> {

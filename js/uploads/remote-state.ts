@@ -256,12 +256,13 @@ export class RemoteState {
     const { local, remote } = this;
     const id = await remote.id();
     const isCouch = await remote.isCouchDB();
+    const usesPassword = remote.serverFor()?.usesPassword ?? false;
     const url = canonicalUrl(remote.pouch);
     try {
       return new UploadRecordStore(
         local,
         url,
-        await cacheServer(local, remote.pouch, { id, isCouch }),
+        await cacheServer(local, remote.pouch, { id, isCouch, usesPassword }),
       );
     } catch (error) {
       // A full disk must not stop a push. But `findRecordStore` would still use the cached ID of

@@ -52,11 +52,12 @@ export class Limiter {
       signal?.addEventListener('abort', cancel, { once: true });
       if (hasPriority) this.#queue.unshift(task);
       else this.#queue.push(task);
-      this.#startQueuedTasks();
+      this.startQueuedTasks();
     });
   }
 
-  #startQueuedTasks(): void {
+  /** Starts the tasks that fit. Call this if the capacity has grown. */
+  startQueuedTasks(): void {
     while (true) {
       const [task] = this.#queue;
       if (!task) return;
@@ -74,7 +75,7 @@ export class Limiter {
       if (isReleased) return;
       isReleased = true;
       this.#usedCapacity -= weight;
-      this.#startQueuedTasks();
+      this.startQueuedTasks();
     };
   }
 }

@@ -176,7 +176,7 @@ for (const mode of PLUGIN_MODES) {
     });
 
     for (const direction of ['from', 'to', 'sync']) {
-      test(`a wrong password is sent at most twice, and does not lock the account: ${direction}`, async (t) => {
+      test(`a wrong password is sent once, and does not lock the account: ${direction}`, async (t) => {
         const { user, database, db } = await setupDatabases(t, PouchDB);
         const proxy = await startRecordingProxy(
           t,
@@ -194,11 +194,11 @@ for (const mode of PLUGIN_MODES) {
         // This request would fail if the account were locked.
         await requestJson('GET', withCredentials(database.url, user));
         const failureCount = countAuthFailures(proxy);
-        assert.ok(failureCount <= 2, `the server rejected ${failureCount} requests`);
+        assert.equal(failureCount, 1);
       });
     }
 
-    test('the old password is sent at most four times after a password change', async (t) => {
+    test('the old password is sent once after a password change', async (t) => {
       const { user, database, db } = await setupDatabases(t, PouchDB);
       const url = withCredentials(database.url, user);
       const proxy = await startRecordingProxy(t, url);
@@ -218,7 +218,7 @@ for (const mode of PLUGIN_MODES) {
       const [error] = await Promise.all([waitForEvent(sync, 'error'), recordEvents(sync).ended]);
       assert.equal(error.name, 'unauthorized');
       const failureCount = countAuthFailures(proxy);
-      assert.ok(failureCount <= 4, `the server rejected ${failureCount} requests`);
+      assert.equal(failureCount, 1);
     });
   });
 }

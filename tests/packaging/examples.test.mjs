@@ -316,8 +316,6 @@ test('the troubleshooting guide and the ErrorCode type list exactly the codes in
   ].filter((file) => file !== publicTypesFile);
   const sources = await Promise.all(sourceFiles.map((file) => readFile(file, 'utf8')));
   const codesInUse = findErrorCodes(sources.join('\n'));
-  // This is the default `name` of the plugin's errors, not a code.
-  codesInUse.delete('fast_sync_error');
 
   const guide = await readRepoFile('docs/troubleshooting.md');
   const firstTableColumn = guide.match(/^\| `fast_sync_.*?` \|/gm) ?? [];

@@ -3,13 +3,7 @@
 // the answer of one replica.
 import { UNSUPPORTED_FEATURE_TTL_MS } from '../../database/capabilities.js';
 import type { HttpDatabase } from '../../database/http-database.js';
-import {
-  hasStatus,
-  inspectError,
-  isWrongPassword,
-  requestError,
-  summarizeError,
-} from '../../errors.js';
+import { hasStatus, isWrongPassword, throwIfSet } from '../../errors.js';
 import {
   AdaptiveBatcher,
   BUILTIN_BATCH_SIZE,
@@ -181,8 +175,7 @@ export class RevisionReader {
       await this.#createBulkRequest(),
       allowance,
     );
-    if (fatalError && !(await this.#mayGetsSucceed(fatalError)))
-      throw withRequestContext(fatalError);
+    if (fatalError && !(await this.#mayGetsSucceed(fatalError))) throwIfSet(fatalError);
     const reads: RevisionRead[] = [];
     for (const response of responses)
       reads.push(...(await this.#confirmFailures(response, allowance)));
@@ -246,7 +239,7 @@ export class RevisionReader {
       getOpenRevs,
       allowance,
     );
-    if (fatalError) throw withRequestContext(fatalError);
+    throwIfSet(fatalError);
     return [...responses.flat(), ...failedItems.map(toFailedRead)];
   }
 
@@ -341,18 +334,4 @@ function isFound({ outcome }: RevisionRead): boolean {
 
 function toFailedRead({ item, error }: { item: RevisionRef; error: unknown }): RevisionRead {
   return { revision: item, outcome: { type: 'error', error }, byteCount: 0 };
-}
-
-/**
- * Adds the operation and the URL to an error that only has the server's message. A 401 or 403 is
- * left as it is, because apps react to its name.
- */
-function withRequestContext(error: unknown): unknown {
-  const { code, status, url, name } = inspectError(error);
-  const hasOnlyServerMessage = code === 'fast_sync_status' && name !== 'fast_sync_error';
-  if (!hasOnlyServerMessage || !url || status === 401 || status === 403) return error;
-  return requestError({ operation: 'Fetching documents', url }, summarizeError(error), {
-    code,
-    status,
-  });
 }

@@ -66,7 +66,7 @@ test('isolates an unreadable document on a server without _bulk_get', TIMEOUT, a
   couch.faults.add({ when: { path: /note-00010/ }, times: Infinity, action: faults.status(500) });
   const db = createLocalDb(t, withWasm);
 
-  await assert.rejects(db.replicate.from(url), /note-00010/);
+  await assert.rejects(db.replicate.from(url), { id: 'note-00010' });
 
   assert.equal((await db.info()).doc_count, 29);
 });

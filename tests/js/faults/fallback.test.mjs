@@ -214,7 +214,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       const db = createLocalDb(t, PouchDB);
       await db.bulkDocs([makePhotoDoc('a-photo'), ...makeDocs(20)]);
 
-      await assert.rejects(db.replicate.to(url), { message: /^a-photo: / });
+      await assert.rejects(db.replicate.to(url), { id: 'a-photo' });
 
       assert.equal(database.docs.size, 20);
     },
@@ -367,7 +367,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       const db = createLocalDb(t, PouchDB);
       const { rev } = await db.put({ _id: 'b' });
 
-      await assert.rejects(db.replicate.to(url), { message: 'b: document_too_large', rev });
+      await assert.rejects(db.replicate.to(url), { name: 'document_too_large', id: 'b', rev });
     },
   );
 

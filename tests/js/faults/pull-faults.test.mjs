@@ -111,20 +111,26 @@ const ANY_MESSAGE = /./;
  */
 const PERMANENT_FAULTS = [
   ['an HTML page with status 502', BULK_GET, faults.html(502), 'fast_sync_status', /502/],
-  ['an HTML page with status 200', CHANGES, faults.html(200), 'fast_sync_bad_json', /status 200/],
-  ['an HTML page with status 200', BULK_GET, faults.html(200), 'fast_sync_bad_json', /status 200/],
-  ['truncated JSON', CHANGES, faults.truncate(50), 'fast_sync_bad_json', /200/],
-  ['truncated JSON', BULK_GET, faults.truncate(50), 'fast_sync_bad_json', /200/],
+  ['an HTML page with status 200', CHANGES, faults.html(200), 'fast_sync_bad_json', /valid JSON/],
+  ['an HTML page with status 200', BULK_GET, faults.html(200), 'fast_sync_bad_json', /valid JSON/],
+  ['truncated JSON', CHANGES, faults.truncate(50), 'fast_sync_bad_json', /valid JSON/],
+  ['truncated JSON', BULK_GET, faults.truncate(50), 'fast_sync_bad_json', /valid JSON/],
   ['a connection reset', BULK_GET, faults.resetBeforeHandling(), 'fast_sync_network', ANY_MESSAGE],
-  ['status 429', BULK_GET, faults.status(429, undefined, RETRY_SOON), 'fast_sync_status', /429/],
+  [
+    'status 429',
+    BULK_GET,
+    faults.status(429, undefined, RETRY_SOON),
+    'fast_sync_status',
+    /^injected$/,
+  ],
   [
     'status 503',
     BULK_GET,
     faults.status(503, { error: 'unavailable', reason: 'maintenance' }, RETRY_SOON),
     'fast_sync_status',
-    /503.*maintenance/,
+    /^maintenance$/,
   ],
-  ['status 413', BULK_GET, faults.status(413), 'fast_sync_status', /413/],
+  ['status 413', BULK_GET, faults.status(413), 'fast_sync_status', /^injected$/],
   ['a body without `results`', BULK_GET, missingResults, 'fast_sync_bad_shape', /results/],
   [
     'rows without `changes`',
@@ -164,7 +170,8 @@ test('fails with a descriptive error after a permanent fault', GROUP_OPTIONS, as
       assert.equal(error.code, expectedCode, String(error.message));
       assert.match(error.message, expectedMessage);
       assert.match(error.url, /^http:\/\/127\.0\.0\.1:\d+\/db/);
-      assert.ok(error.message.includes(error.url));
+      // The server's own errors keep their message.
+      if (error.name === 'Error') assert.ok(error.message.includes(error.url));
       assert.ok(requestCount < 200, `${requestCount} requests`);
       assertCheckpointNotAhead(outcome);
     }),

@@ -92,7 +92,7 @@ for (const { description, badDoc, rejectedText, action } of [
     await db.bulkDocs([...makeDocs(50), badDoc]);
     couch.faults.add({ when: faults.requestContains(rejectedText), times: Infinity, action });
 
-    await assert.rejects(db.replicate.to(url), /note-00025/);
+    await assert.rejects(db.replicate.to(url), { id: badDoc._id });
 
     assert.equal(database.docs.size, 51);
   });

@@ -236,7 +236,7 @@ for (const [variant, startJob] of Object.entries({
             failed.map(({ revision }) => revision.id),
             [blockedId],
           );
-          assert.match(failed[0].error.message, new RegExp(blockedId));
+          assert.equal(Reflect.get(failed[0].error, 'id'), blockedId);
           const requestCount = couch.countRequests(/_bulk_get|note/);
           assert.ok(requestCount < 60, `${requestCount} requests`);
         });

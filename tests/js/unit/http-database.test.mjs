@@ -34,7 +34,7 @@ async function openRemote(t, url, stallTimeoutMs) {
 
 test('still sends reads after many writes were rejected with a 401', async (t) => {
   const { couch, url } = await setupServer(t);
-  const body = { error: 'unauthorized', reason: 'Name or password is incorrect.' };
+  const body = { error: 'unauthorized', reason: 'Only editors may write.' };
   couch.faults.add({
     when: { path: /_bulk_docs/ },
     times: Infinity,

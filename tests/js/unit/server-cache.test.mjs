@@ -19,7 +19,11 @@ const PouchDB = loadFreshPouchDB();
  * @param {string} id
  */
 function saveId(db, url, id) {
-  return cacheServer(new PouchDatabase(db, new Log()), url, { id, isCouch: true });
+  return cacheServer(new PouchDatabase(db, new Log()), url, {
+    id,
+    isCouch: true,
+    usesPassword: false,
+  });
 }
 
 /**

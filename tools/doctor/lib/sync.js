@@ -38,7 +38,8 @@ export async function runSync([url, directory], flags) {
     return result.complete ? ExitCode.SUCCESS : ExitCode.INTERRUPTED;
   } catch (error) {
     const reason = String(error.reason ?? error.message ?? error).replace(/\.$/, '');
-    throw new CliError(`${reason}. ${RESUME_HINT}`);
+    const document = error.id && !reason.includes(error.id) ? `${error.id}: ` : '';
+    throw new CliError(`${document}${reason}. ${RESUME_HINT}`);
   } finally {
     await target.close();
   }

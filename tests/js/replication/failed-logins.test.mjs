@@ -1,0 +1,142 @@
+// Tests that a wrong password is sent once. CouchDB 3.5 locks an account after five failed logins.
+
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { bulkGet, getDocs, verify } from '../../../dist/index.js';
+import { faults } from '../../support/fake-couchdb/index.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { waitForEvent } from '../../support/record-events.mjs';
+import '../../support/virtual-time.mjs';
+
+const { withWasm: PouchDB } = getPouchVariants(9);
+
+const LIVE = { live: true, retry: true };
+const BASIC = `Basic ${btoa('anna:secret')}`;
+const WRONG_PASSWORD = { error: 'unauthorized', reason: 'Name or password is incorrect.' };
+
+/** Enough for several requests. */
+const REVISIONS = makeDocs(600).map(({ _id }) => ({ id: _id, rev: '1-a' }));
+const DIFF = Object.fromEntries(REVISIONS.map(({ id, rev }) => [id, { missing: [rev] }]));
+
+const fetchWith = (authorization) => (url, init) => {
+  init.headers.set('authorization', authorization);
+  return PouchDB.fetch(url, init);
+};
+
+const REMOTES = {
+  'the URL': (url) => new PouchDB(url.replace('//', '//anna:secret@')),
+  '`auth`': (url) => new PouchDB(url, { auth: { username: 'anna', password: 'secret' } }),
+  'a header, with `skip_setup`': (url) =>
+    new PouchDB(url, { headers: { authorization: BASIC }, skip_setup: true }),
+  "the app's fetch": (url) => new PouchDB(url, { fetch: fetchWith(BASIC) }),
+};
+
+const CALLS = {
+  'a sync': (db, remote) => db.sync(remote, LIVE),
+  'a pull': (db, remote) => db.replicate.from(remote, LIVE),
+  'a push': (db, remote) => db.replicate.to(remote, LIVE),
+  'verify()': (db, remote) => verify(db, remote),
+  'getDocs()': (db, remote) => getDocs(remote, db, DIFF, {}),
+  'bulkGet()': (_db, remote) => bulkGet(remote, { docs: REVISIONS }),
+};
+
+async function setup(t) {
+  const users = { anna: { password: 'secret', roles: ['_admin'] } };
+  const { couch } = await setupServer(t, { docs: 3, users, roundTripMs: 40 });
+  const failAll = (action) => couch.faults.add({ when: {}, times: Infinity, action });
+  return { couch, url: `${couch.url}/db`, db: createLocalDb(t, PouchDB), failAll };
+}
+
+async function assertOneFailedLogin(call, rejections, status = 401) {
+  await assert.rejects(call, { status });
+  // In virtual time, this lets any request arrive that is still queued.
+  await sleep(10_000);
+  assert.equal(rejections.hits, 1);
+}
+
+for (const [place, openRemote] of Object.entries(REMOTES)) {
+  describe(`with a password in ${place}`, () => {
+    for (const [name, call] of Object.entries(CALLS)) {
+      for (const kind of ['mistyped', 'outdated']) {
+        test(`${name} sends it once if it is ${kind}`, async (t) => {
+          const { url, db, failAll } = await setup(t);
+          if (kind === 'outdated') await db.sync(openRemote(url));
+          const rejections = failAll(faults.status(401, WRONG_PASSWORD));
+
+          await assertOneFailedLogin(call(db, openRemote(url)), rejections);
+        });
+      }
+    }
+
+    for (const state of ['idle', 'offline']) {
+      test(`a live sync sends it once if it changes while the sync is ${state}`, async (t) => {
+        const { url, db, failAll } = await setup(t);
+        const sync = db.sync(openRemote(url), LIVE);
+        await sleep(5_000);
+        const outage = state === 'offline' && failAll(faults.resetBeforeHandling());
+        const rejections = failAll(faults.status(401, WRONG_PASSWORD));
+        await db.put({ _id: 'edit' });
+        if (outage) await waitForEvent(sync.push, 'requestError').then(outage.remove);
+
+        await assertOneFailedLogin(sync, rejections);
+      });
+    }
+
+    test('it is not taken for wrong if only the root rejects it', async (t) => {
+      const { couch, url, db } = await setup(t);
+      const action = faults.status(401, WRONG_PASSWORD);
+      couch.faults.add({ when: { path: /^\/$/ }, times: Infinity, action });
+
+      await db.sync(openRemote(url));
+      await db.put({ _id: 'edit' });
+      await db.replicate.to(openRemote(url));
+
+      assert.deepEqual((await verify(db, openRemote(url))).missingOnRemote, []);
+    });
+  });
+}
+
+for (const { name, status, body } of [
+  { name: 'a gateway', status: 401, body: { error: 'Unauthorized', reason: 'Invalid login' } },
+  { name: "a proxy's page", status: 401, body: '<html>' },
+  { name: 'a lockout', status: 403, body: { error: 'forbidden', reason: 'Account is locked' } },
+]) {
+  for (const place of ['the URL', "the app's fetch"]) {
+    test(`a sync with a password in ${place} stops at the first rejection by ${name}`, async (t) => {
+      const { url, db, failAll } = await setup(t);
+      await db.sync(REMOTES[place](url));
+      const rejections = failAll(faults.status(status, body));
+
+      await assertOneFailedLogin(db.sync(REMOTES[place](url)), rejections, status);
+    });
+  }
+}
+
+test("a sync sends an outdated password once if the app's fetch adds it asynchronously", async (t) => {
+  const { url, db, failAll } = await setup(t);
+  const fetch = (requestUrl, init) => sleep(5).then(() => fetchWith(BASIC)(requestUrl, init));
+  await db.sync(new PouchDB(url, { fetch }));
+  const rejections = failAll(faults.status(401, WRONG_PASSWORD));
+
+  await assertOneFailedLogin(db.sync(new PouchDB(url, { fetch })), rejections);
+});
+
+for (const [name, options] of Object.entries({
+  'a cookie': { headers: { cookie: 'session=a' } },
+  'a token': { headers: { authorization: 'Bearer a' } },
+  "a token from the app's fetch": { fetch: fetchWith('Bearer a') },
+})) {
+  test(`with ${name}, the feed does not wait for a response`, async (t) => {
+    const { couch, url, db, failAll } = await setup(t);
+    failAll(faults.hang());
+
+    const sync = db.sync(new PouchDB(url, options));
+    await sleep(1_000);
+    sync.cancel();
+
+    assert.equal(couch.countRequests(/_changes/), 1);
+  });
+}
