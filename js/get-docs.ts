@@ -30,13 +30,13 @@ export async function getDocs(
   if (!isPouchInstance(sourceDb) || !isPouchInstance(targetDb)) {
     throw new TypeError('getDocs: the first two arguments must be databases');
   }
+  const revisions = missingRevisionsOf(diffs);
   detectBuild(sourceDb.constructor);
   const stats = new StatsCollector();
   const log = new Log();
   const open = (db: PouchInstance) => openDatabase(db, { stats, log });
   const [source, target] = await Promise.all([open(sourceDb), open(targetDb)]);
   const context = { source, target, pluginOptions: {}, stats, log };
-  const revisions = missingRevisionsOf(diffs);
   try {
     return await fetchAll(context, revisions, state);
   } catch (error) {

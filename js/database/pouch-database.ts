@@ -54,6 +54,9 @@ const MAX_IDLE_MS = 60_000;
 /** The same limit for a `_local` document, which is small. */
 export const MAX_LOCAL_DOC_IDLE_MS = 15_000;
 
+/** Revision trees to read at once. The `indexeddb` adapter reads their bodies too. */
+export const MAX_CONCURRENT_TREE_READS = 20;
+
 /** The queue of writes for each instance of the `indexeddb` adapter. */
 const writeQueues = new WeakMap<PouchInstance, LimitFunction>();
 

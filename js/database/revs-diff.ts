@@ -68,7 +68,7 @@ export async function postRevsDiff(
     const missing = getProperty(entry, 'missing');
     const requested = Object.hasOwn(request, id) ? request[id] : undefined;
     if (!isArray(missing) || getProperty(entry, 'error'))
-      throw invalid('an entry has no `missing`');
+      throw invalid('an entry has an error, or no `missing`');
     if (!requested) throw invalid('the response names a document that was not sent');
     diff[id] = { missing: toRequestedRevs(missing, requested) };
   }

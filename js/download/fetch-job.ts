@@ -21,8 +21,8 @@ const BUFFER_SHARE_IN_PROGRESS = 1 / 2;
 /** A download of this size starts a group, so that earlier documents do not wait for it. */
 const LARGE_DOWNLOAD_BYTES = 256 * 1024;
 
-/** Reads of a document that is edited again each time. After these, it is left to a retry. */
-export const MAX_REFRESHES = 10;
+/** How often a document may be replaced while its attachments are read. Then it awaits a retry. */
+const MAX_REFRESHES = 5;
 
 export interface FetchJobOptions {
   context: FetcherContext;

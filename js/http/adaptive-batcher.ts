@@ -51,7 +51,7 @@ const MAX_CONSECUTIVE_ITEM_FAILURES = 10;
 /** Extends the timeout of single items after one has timed out. It may be a very large document. */
 const EXTENDED_TIMEOUT_FACTOR = 8;
 
-/** A failed request is split into this many parts. Isolates one of 500 items in five rounds. */
+/** A failed request is split into this many parts. Isolates one of 1,000 items in five rounds. */
 const SPLIT_PARTS = 4;
 
 /** Sizes are in the unit of `sizeOf`. */

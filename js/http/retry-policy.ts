@@ -46,7 +46,7 @@ const CLASS_BY_STATUS: Record<number, ErrorClass> = {
   504: 'gatewayError',
 };
 
-/** The codes of errors whose `status` is a placeholder, or does not describe the failure. */
+/** The codes of errors that no `status` describes. */
 const CLASS_BY_CODE = new Map<string | undefined, ErrorClass>([
   ['fast_sync_network', 'network'],
   ['fast_sync_stalled', 'timeout'],

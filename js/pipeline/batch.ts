@@ -8,6 +8,7 @@ import type { FetchJob } from '../download/fetch-job.js';
 import { FastSyncError, isDenial } from '../errors.js';
 import { isPermanent } from '../http/retry-policy.js';
 import { yieldToEventLoop } from '../platform/environment.js';
+import { isDesignDocId } from '../protocol/paths.js';
 import { docsToLeaves, leavesOf, revisionOf } from '../protocol/revisions.js';
 import type { BulkDocsResult, Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
@@ -77,7 +78,9 @@ export class Batch {
     }
     // PouchDB skips these too. A gateway may hide documents that the user must not read.
     for (const revision of omitted) {
-      log.warn(`Skipping ${revision.id} at ${revision.rev}, which the source has omitted`);
+      log.warn(
+        `Skipping ${revision.id} at ${revision.rev}, which the source or the filter has omitted`,
+      );
       stats.recordSkippedRevision(revision.id, revision.rev);
     }
     return { docs, hasMore: job.hasMore };
@@ -98,7 +101,9 @@ export class Batch {
     // As in PouchDB, a denied document is reported to the app, and is not retried.
     const failures = result.results.filter((row) => row.error && !isDenial(row));
     this.#retryDocuments(failures);
-    if (result.results.some(isDenial)) stages.retryQueue.recordDenial();
+    // An index is denied in any order.
+    const deniedDocs = result.results.filter((row) => isDenial(row) && !isDesignDocId(row.id));
+    if (deniedDocs.length > 0) stages.retryQueue.recordDenial();
     return {
       ...result,
       fatalError: result.fatalError ?? this.#findFatalFailure(failures, result.docs),

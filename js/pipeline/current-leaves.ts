@@ -5,8 +5,8 @@
 // Unlike in PouchDB, the new leaf has to pass the filter, because the edit may have made it private.
 import pMap from 'p-map';
 import { PageQuery } from '../changes/page-query.js';
-import type { PouchDatabase } from '../database/pouch-database.js';
-import { createResult, MAX_REFRESHES, mergeResults } from '../download/fetch-job.js';
+import { MAX_CONCURRENT_TREE_READS, type PouchDatabase } from '../database/pouch-database.js';
+import { createResult, mergeResults } from '../download/fetch-job.js';
 import { toResult } from '../download/simple/simple-fetcher.js';
 import type { FetchResult } from '../download/types.js';
 import { BUILTIN_BATCH_SIZE } from '../http/adaptive-batcher.js';
@@ -16,8 +16,8 @@ import { leavesOf, revisionKey, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { RevisionRef, Seq } from '../protocol/types.js';
 
-/** Revision trees that are read at once. The `indexeddb` adapter reads their bodies too. */
-const MAX_CONCURRENT_LOOKUPS = 20;
+/** Reads of a leaf that is replaced again each time. */
+const MAX_READ_TRIES = 5;
 
 export interface CurrentLeavesOptions {
   source: PouchDatabase;
@@ -49,7 +49,7 @@ export class CurrentLeaves {
     const docs = read.docs.filter((doc) => !replacements.has(revisionKey(revisionOf(doc))));
     let result = createResult({ docs, failed: read.failed });
 
-    for (let tries = 0; replacements.size > 0 && tries < MAX_REFRESHES; tries++) {
+    for (let tries = 0; replacements.size > 0 && tries < MAX_READ_TRIES; tries++) {
       const since = Math.max(startSeq, seqNumber(processedSeq));
       const current = await this.#read(distinctLeaves(replacements), since);
       onReplaced(await source.updateSeq());
@@ -69,7 +69,7 @@ export class CurrentLeaves {
       const isReplaced = leaves.some(({ rev }) => rev !== revision.rev);
       if (isReplaced) replacements.set(revisionKey(revision), leaves);
     };
-    await pMap(revisions, lookUp, { concurrency: MAX_CONCURRENT_LOOKUPS });
+    await pMap(revisions, lookUp, { concurrency: MAX_CONCURRENT_TREE_READS });
     return replacements;
   }
 

@@ -60,7 +60,7 @@ export function getNodeModule(name: string): object | undefined {
   return usesNodeBuild ? nodeProcess?.getBuiltinModule?.(name) : undefined;
 }
 
-export interface RandomSource {
+interface RandomSource {
   getRandomValues(bytes: Uint8Array<ArrayBuffer>): Uint8Array;
 }
 

@@ -13,29 +13,23 @@ import { Pipeline } from '../pipeline/pipeline.js';
 import { replicatePriorityDocs } from '../pipeline/priority-docs.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
 import { revisionKey } from '../protocol/revisions.js';
-import type { Doc, RevisionRef, Seq } from '../protocol/types.js';
+import type { RevisionRef, Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { PushTracker } from '../uploads/push-tracker.js';
 import { scopeOf, UNFILTERED_SCOPE } from '../uploads/scope.js';
 import { awaitLater, createChildController, throwIfAborted } from '../util/async.js';
-import { Attempt } from './attempt.js';
+import { Attempt, type AttemptCallbacks } from './attempt.js';
 import type { CatchUpWait } from './catch-up-lock.js';
 import { Checkpointer, waitForFinalCheckpoint, type StartingPoint } from './checkpointer.js';
 import type { Direction } from './direction.js';
 import { UnconfirmedFeedError, type FeedGuard } from './feed-guard.js';
 
-export interface StartupOptions {
+export interface StartupOptions extends AttemptCallbacks {
   direction: Direction;
   /** An earlier attempt of this replication has failed or was restarted. */
   isRetry: boolean;
-  /** Is called when a live replication starts to wait. */
-  onIdle: (error: unknown) => void;
-  /** See `AttemptParts`. */
-  onConfirmed: (docs: Doc[]) => void;
   /** Is called if work in the background fails. */
   onError: (error: unknown) => void;
-  /** Asks for a new attempt. The reason is logged. */
-  requestRestart: (reason: string) => void;
   /** Aborts when the attempt ends. */
   signal: AbortSignal;
 }
@@ -423,7 +417,7 @@ export class AttemptStartup {
     checkpointer: Checkpointer,
     since: Seq,
   ): Promise<Attempt> {
-    const { direction, onIdle, onConfirmed, requestRestart, signal } = this.#options;
+    const { direction, signal } = this.#options;
     direction.activeTask.start(since);
     await tracker?.loadEarlierRecords();
     return new Attempt({
@@ -433,9 +427,7 @@ export class AttemptStartup {
       checkpointer,
       feedGuard: this.#feedGuard,
       tracker,
-      onIdle,
-      onConfirmed,
-      requestRestart,
+      callbacks: this.#options,
       signal,
     });
   }

@@ -24,6 +24,15 @@ import type { Task, TaskResult } from './state-machine.js';
  */
 const MIN_BACKLOG_CHANGES = 200;
 
+export interface AttemptCallbacks {
+  /** Is called when a live replication starts to wait. See `NextBatchCallbacks`. */
+  onIdle: (error: unknown) => void;
+  /** Is called for each upload that is confirmed before the last one of its write. */
+  onConfirmed: (docs: Doc[]) => void;
+  /** Asks for a new attempt. The reason is logged. */
+  requestRestart: (reason: string) => void;
+}
+
 export interface AttemptParts {
   direction: Direction;
   /** The sequence of the checkpoint. */
@@ -33,12 +42,7 @@ export interface AttemptParts {
   feedGuard: FeedGuard;
   /** Only for a push to a server. */
   tracker: PushTracker | undefined;
-  /** Is called when a live replication starts to wait. See `NextBatchCallbacks`. */
-  onIdle: (error: unknown) => void;
-  /** Is called for each upload that is confirmed before the last one of its write. */
-  onConfirmed: (docs: Doc[]) => void;
-  /** Asks for a new attempt. The reason is logged. */
-  requestRestart: (reason: string) => void;
+  callbacks: AttemptCallbacks;
   /** Aborts when the attempt ends. */
   signal: AbortSignal;
 }
@@ -50,9 +54,7 @@ export class Attempt implements PushAttempt {
   readonly #pipeline: Pipeline;
   readonly #checkpointer: Checkpointer;
   readonly #feedGuard: FeedGuard;
-  readonly #onIdle: (error: unknown) => void;
-  readonly #onConfirmed: (docs: Doc[]) => void;
-  readonly #requestRestart: (reason: string) => void;
+  readonly #callbacks: AttemptCallbacks;
   readonly #signal: AbortSignal;
   #batch: Batch | undefined;
   /** Whether the current batch has sent documents to the target. */
@@ -66,9 +68,7 @@ export class Attempt implements PushAttempt {
     this.#pipeline = parts.pipeline;
     this.#checkpointer = parts.checkpointer;
     this.#feedGuard = parts.feedGuard;
-    this.#onIdle = parts.onIdle;
-    this.#onConfirmed = parts.onConfirmed;
-    this.#requestRestart = parts.requestRestart;
+    this.#callbacks = parts.callbacks;
     this.#signal = parts.signal;
   }
 
@@ -115,7 +115,7 @@ export class Attempt implements PushAttempt {
   async #read(isCaughtUp: boolean): Promise<TaskResult> {
     this.#reportIdlePush();
     this.#batch = await this.#pipeline.nextBatch({
-      onIdle: isCaughtUp ? this.#onIdle : undefined,
+      onIdle: isCaughtUp ? this.#callbacks.onIdle : undefined,
       onSkipped: (seq, echoes) => this.#skipChanges(seq, echoes),
     });
     this.#hasBatchWritten = false;
@@ -133,7 +133,7 @@ export class Attempt implements PushAttempt {
   async #startBacklog(): Promise<void> {
     const { catchUpLock, isPush } = this.#direction;
     if (!catchUpLock || isPush || (await catchUpLock.startBacklog())) return;
-    if (!this.#signal.aborted) this.#requestRestart('another tab is catching up');
+    if (!this.#signal.aborted) this.#callbacks.requestRestart('another tab is catching up');
     throwIfAborted(this.#signal);
   }
 
@@ -214,7 +214,7 @@ export class Attempt implements PushAttempt {
     const report = (confirmedDocs: Doc[]) => {
       for (const doc of confirmedDocs) reportedDocs.add(doc);
       // Listeners may change the documents, whose revisions are recorded after the write.
-      this.#onConfirmed(confirmedDocs.map(copyIfPlain));
+      this.#callbacks.onConfirmed(confirmedDocs.map(copyIfPlain));
     };
     const checkQuorum = this.tracker?.prepareQuorumCheck();
     const startedAt = performance.now();

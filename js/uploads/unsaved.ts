@@ -1,6 +1,7 @@
 // Decides which of the revisions that the server lacks are reported to the app. The others stay
 // recorded as missing, because a restore check would otherwise take them for lost.
-import type { PouchDatabase } from '../database/pouch-database.js';
+import pMap from 'p-map';
+import { MAX_CONCURRENT_TREE_READS, type PouchDatabase } from '../database/pouch-database.js';
 import { revisionKey } from '../protocol/revisions.js';
 import type { RevisionRef } from '../protocol/types.js';
 import type { UploadRecordStore } from './record-store.js';
@@ -22,6 +23,8 @@ export async function selectUnsaved(
   const denied = records.missing.filter(({ isDeniedDesignDoc }) => isDeniedDesignDoc);
   const deniedKeys = new Set(denied.map(revisionKey));
   const candidates = missing.filter((revision) => !deniedKeys.has(revisionKey(revision)));
-  const lacksBody = await Promise.all(candidates.map((leaf) => local.isLeafWithoutBody(leaf)));
+  const lacksBody = await pMap(candidates, (leaf) => local.isLeafWithoutBody(leaf), {
+    concurrency: MAX_CONCURRENT_TREE_READS,
+  });
   return candidates.filter((_, index) => !lacksBody[index]);
 }

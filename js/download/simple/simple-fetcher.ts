@@ -7,6 +7,7 @@ import { unrefTimer } from '../../platform/environment.js';
 import { startTimeout } from '../../platform/timers.js';
 import type { RevisionRef } from '../../protocol/types.js';
 import { awaitLater, createDeferred, throwIfAborted } from '../../util/async.js';
+import { createResult } from '../fetch-job.js';
 import { maxBufferBytesOf, maxReadTargetOf, ReadSizer } from '../read-sizer.js';
 import type { FetcherOptions, StubResult } from '../types.js';
 import {
@@ -215,14 +216,7 @@ export class SimpleFetcher {
 
 /** Sorts the outcomes of reads by their type. */
 export function toResult(reads: Omit<RevisionRead, 'byteCount'>[]): StubResult {
-  const result: StubResult = {
-    count: reads.length,
-    docs: [],
-    prefetched: new Map(),
-    missing: [],
-    omitted: [],
-    failed: [],
-  };
+  const result: StubResult = { ...createResult({}), count: reads.length, prefetched: new Map() };
   for (const { revision, outcome } of reads) {
     if (outcome.type === 'found') result.docs.push(...outcome.docs);
     else if (outcome.type === 'error')
