@@ -3,13 +3,14 @@
 //
 // A document with large attachments is sent as multipart, and attachments that the server has are
 // sent as stubs. If that fails, the document is sent as PouchDB would send it, before any later one.
-import { throwIfSet } from '../errors.js';
+import { isDenial, throwIfSet } from '../errors.js';
 import { AdaptiveBatcher, BUILTIN_BATCH_SIZE, type BatchLimits } from '../http/adaptive-batcher.js';
-import { isPermanent, retryAfterOf } from '../http/retry-policy.js';
+import { isPermanent, retryAfterOf, retryDelay } from '../http/retry-policy.js';
 import { findRejections, splitAtDesignDocs } from '../protocol/bulk-docs.js';
 import { docsToLeaves, isMissingIn, revisionOf } from '../protocol/revisions.js';
 import type { BulkDocsResult, Doc } from '../protocol/types.js';
 import type { StatsCollector } from '../stats.js';
+import { sleep } from '../util/async.js';
 import { utf8Length } from '../util/json.js';
 import type { DiffFunction } from './revs-diff.js';
 import { HTTP_LIMITS, type Server, type TransferSettings, type WriteRequest } from './transfer.js';
@@ -43,6 +44,8 @@ interface Upload {
    * the app only sees the errors and denials of the original.
    */
   stubCopies: Map<Doc, Doc>;
+  /** The remaining documents are sent as JSON, so that their data does not travel twice too. */
+  hasMultipartFailed: boolean;
 }
 
 interface JsonEntry {
@@ -80,7 +83,7 @@ export class Uploader {
   async upload(tally: WriteTally, request: WriteRequest): Promise<unknown> {
     try {
       const stubCopies = await copyWithStubs(tally.unresolvedDocs, this.#target, request);
-      const upload = { tally, stubCopies, signal: request.signal };
+      const upload = { tally, stubCopies, signal: request.signal, hasMultipartFailed: false };
       await this.#skipPresent(upload);
       for (const docs of splitAtDesignDocs(tally.unresolvedDocs, this.#builtinBatchSize)) {
         await this.#sendInOrder(docs, upload);
@@ -103,7 +106,8 @@ export class Uploader {
     tally.recordUpload(docs.filter(isPresent), [], failureCount);
   }
 
-  async #selectMultipart(docs: Doc[], { stubCopies }: Upload): Promise<Doc[]> {
+  async #selectMultipart(docs: Doc[], { stubCopies, hasMultipartFailed }: Upload): Promise<Doc[]> {
+    if (hasMultipartFailed) return [];
     const largeDocs = docs.filter((doc) => isWorthMultipart(stubCopies.get(doc) ?? doc));
     return largeDocs.length > 0 && (await acceptsMultipart(this.#target)) ? largeDocs : [];
   }
@@ -124,6 +128,7 @@ export class Uploader {
     const { tally } = upload;
     await this.#sendMultipart(doc, upload);
     if (!tally.isUnresolved(doc)) return;
+    upload.hasMultipartFailed = true;
     await this.#sendJson([doc], upload);
     const isRejected = tally.results.some(({ id }) => id === doc._id);
     if (!tally.isUnresolved(doc) && !isRejected) suspendMultipartUploads(this.#target);
@@ -174,10 +179,10 @@ export class Uploader {
   }
 
   async #mayFallbackSucceed(error: unknown, signal: AbortSignal): Promise<boolean> {
+    if (signal.aborted || retryAfterOf(error) !== undefined) return false;
     // This includes a 412 for a stub, and a 401 from `validate_doc_update`, which `_bulk_docs`
     // reports for the one document.
-    if (isPermanent(error)) return true;
-    if (signal.aborted || retryAfterOf(error) !== undefined) return false;
+    if (isPermanent(error)) return !(await this.#target.isRefusing());
     return this.#target.isResponding();
   }
 
@@ -185,9 +190,9 @@ export class Uploader {
     const { tally, signal, stubCopies } = upload;
     const { failureCount } = this.#target.outages;
     const encodedDocs = entries.map(({ encoded }) => encoded);
-    const rejections = await this.#postBulkDocs(encodedDocs, timeoutMs, signal);
+    const rejections = await this.#postAndRetryRows(encodedDocs, timeoutMs, signal);
     const docs = entries.map(({ doc }) => doc);
-    const rejectedDocs = docs.filter(({ _id }) => rejections.some(({ id }) => id === _id));
+    const rejectedDocs = selectRejected(docs, rejections);
     if (!rejectedDocs.some((doc) => stubCopies.has(doc))) {
       tally.recordUpload(docs, rejections, failureCount);
       return;
@@ -196,6 +201,23 @@ export class Uploader {
     for (const doc of rejectedDocs) removeCopies(stubCopies, doc._id);
     const acceptedDocs = docs.filter((doc) => !rejectedDocs.includes(doc));
     tally.recordUpload(acceptedDocs, [], failureCount);
+  }
+
+  /** One error row does not show that a document keeps failing, so later ones wait for a retry. */
+  async #postAndRetryRows(
+    docs: Doc[],
+    timeoutMs: number,
+    signal: AbortSignal,
+  ): Promise<BulkDocsResult[]> {
+    const rejections = await this.#postBulkDocs(docs, timeoutMs, signal);
+    const failure = rejections.find((row) => !isDenial(row));
+    if (!failure) return rejections;
+    await sleep(retryDelay(failure, 1), signal);
+    if (signal.aborted) return rejections;
+    this.#stats.recordRetry();
+    const retry = this.#postBulkDocs(selectRejected(docs, rejections), timeoutMs, signal);
+    const remaining = await retry.catch(this.#target.log.ignoreFailureOf('Retrying documents'));
+    return remaining ?? rejections;
   }
 
   /** Returns the results of the rejected documents. */
@@ -214,4 +236,8 @@ export class Uploader {
     const json = JSON.stringify({ new_edits: false, docs });
     return this.#compressor.send({ docs, json, signal, post });
   }
+}
+
+function selectRejected(docs: Doc[], rejections: BulkDocsResult[]): Doc[] {
+  return docs.filter(({ _id }) => rejections.some(({ id }) => id === _id));
 }

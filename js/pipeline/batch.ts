@@ -6,10 +6,11 @@ import type { DiffResult } from '../database/revs-diff.js';
 import type { Downloader } from '../download/downloader.js';
 import type { FetchJob } from '../download/fetch-job.js';
 import { FastSyncError, isDenial } from '../errors.js';
+import { BUILTIN_BATCH_SIZE } from '../http/adaptive-batcher.js';
 import { isPermanent } from '../http/retry-policy.js';
 import { yieldToEventLoop } from '../platform/environment.js';
 import { isDesignDocId } from '../protocol/paths.js';
-import { docsToLeaves, leavesOf, revisionOf } from '../protocol/revisions.js';
+import { docsToLeaves, generationOf, leavesOf, revisionOf } from '../protocol/revisions.js';
 import type { BulkDocsResult, Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
 import type { TransferContext } from './context.js';
@@ -92,18 +93,21 @@ export class Batch {
    * @param onConfirmed - See `DocumentWriter.write`.
    */
   async write(docs: Doc[], onConfirmed?: (docs: Doc[]) => void): Promise<BatchWriteResult> {
-    const { stages, downloader, signal } = this.#params;
+    const { context, stages, downloader, signal } = this.#params;
     const { isAssumed } = await this.#params.diff;
     const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
-    const rawResult = await stages.writer.write({ docs, signal, restoreAttachments }, onConfirmed);
-    const result = isAssumed ? await this.#ignoreErrorsOfPresentDocs(docs, rawResult) : rawResult;
+    let isDivided = (await this.#params.fetchJob)?.hasMore ?? false;
+    const rawResult = await stages.writer.write({ docs, signal, restoreAttachments }, (part) => {
+      isDivided = true;
+      onConfirmed?.(part);
+    });
+    let result = isAssumed ? await this.#ignoreErrorsOfPresentDocs(docs, rawResult) : rawResult;
+    if (isDivided && context.target.isRemote) result = await this.#retryEarlyDenials(result);
 
     // As in PouchDB, a denied document is reported to the app, and is not retried.
     const failures = result.results.filter((row) => row.error && !isDenial(row));
     this.#retryDocuments(failures);
-    // An index is denied in any order.
-    const deniedDocs = result.results.filter((row) => isDenial(row) && !isDesignDocId(row.id));
-    if (deniedDocs.length > 0) stages.retryQueue.recordDenial();
+    if (result.results.some(mayDependOnOrder)) stages.retryQueue.recordDenial();
     return {
       ...result,
       fatalError: result.fatalError ?? this.#findFatalFailure(failures, result.docs),
@@ -138,6 +142,35 @@ export class Batch {
       for (const leaf of leavesOf(change))
         this.#params.stages.retryQueue.addFailed(leaf, change.seq, failure);
     }
+  }
+
+  /**
+   * An edit moves a parent behind its children in the feed. PouchDB would send them in one request,
+   * but in a divided batch the server may deny the children. So these are not reported yet, and are
+   * sent once more.
+   */
+  async #retryEarlyDenials(result: BatchWriteResult): Promise<BatchWriteResult> {
+    const { context, stages } = this.#params;
+    const { missing } = await this.#params.diff;
+    const { changes } = this.page;
+    const batchSize = context.options.batch_size ?? BUILTIN_BATCH_SIZE;
+    const deniedIds = new Set(result.results.filter(mayDependOnOrder).map(({ id }) => id));
+    const mayBeParent = ({ id }: Change) =>
+      !deniedIds.has(id) && missing[id]?.missing?.some((rev) => generationOf(rev) > 1);
+
+    const retriedIds = new Set<string>();
+    for (const [index, change] of changes.entries()) {
+      if (!deniedIds.has(change.id)) continue;
+      const isRetry = leavesOf(change).some((leaf) => stages.retryQueue.has(leaf));
+      if (isRetry || !changes.slice(index, index + batchSize).some(mayBeParent)) continue;
+      for (const leaf of leavesOf(change)) stages.retryQueue.addLate(leaf, change.seq);
+      retriedIds.add(change.id);
+    }
+    return {
+      ...result,
+      docs: result.docs.filter(({ _id }) => !retriedIds.has(_id)),
+      results: result.results.filter(({ id }) => !retriedIds.has(id)),
+    };
   }
 
   /** Returns a failure that retrying single documents cannot resolve, if there is one. */
@@ -175,6 +208,11 @@ export class Batch {
       present: present.map(revisionOf),
     };
   }
+}
+
+/** Whether this is a denial that another document may prevent. An index is denied in any order. */
+function mayDependOnOrder(row: BulkDocsResult): boolean {
+  return isDenial(row) && !isDesignDocId(row.id);
 }
 
 function missingError({ id, rev }: RevisionRef, source: Database): Error {

@@ -83,8 +83,13 @@ export class RetryQueue {
 
   /** Call this if the target has denied a document of the current batch. */
   recordDenial(): void {
-    const keys = Array.from(this.#entries.keys());
-    this.#hasDenialOutOfOrder ||= keys.some((key) => !this.#keysInBatch.has(key));
+    for (const [key, { failure }] of this.#entries) {
+      if (failure && !this.#keysInBatch.has(key)) this.#hasDenialOutOfOrder = true;
+    }
+  }
+
+  has(revision: RevisionRef): boolean {
+    return this.#entries.has(revisionKey(revision));
   }
 
   addFailed(revision: RevisionRef, seq: Seq, error: unknown): void {
@@ -109,7 +114,7 @@ export class RetryQueue {
     this.#add({ revision, seq, failure, needsNewPass, dueAt });
   }
 
-  /** Adds a revision whose change has arrived after the rest of its page. */
+  /** Adds a revision that has not failed, but has to follow the rest of its page. */
   addLate(revision: RevisionRef, seq: Seq): void {
     this.#add({ revision, seq, failure: undefined, dueAt: 0 });
   }

@@ -2,6 +2,7 @@
 // and crypto-pouch. Each of their handlers receives the method below it, so the same handlers can
 // be applied around this plugin's implementation of a method. Any other wrapper counts as a
 // replacement, and is called as it is.
+import { isMissingRevision } from '../errors.js';
 import { docsOf } from '../protocol/bulk-get.js';
 import { revisionKey, revisionOf } from '../protocol/revisions.js';
 import type { BulkGetResult, BulkGetRow, Doc } from '../protocol/types.js';
@@ -131,7 +132,15 @@ export async function bulkGetWithHistories(
     const doc = await Promise.resolve(row.ok);
     if (!doc) return;
     row.ok = doc;
-    doc._revisions ??= histories.get(revisionKey(revisionOf(doc))) ?? (await readHistory(db, doc));
+    try {
+      doc._revisions ??=
+        histories.get(revisionKey(revisionOf(doc))) ?? (await readHistory(db, doc));
+    } catch (error) {
+      if (!isMissingRevision(error)) throw error;
+      // The revision was replaced and compacted while the wrappers ran.
+      delete row.ok;
+      row.missing = doc._rev;
+    }
   };
 
   const isPlainRead = ({ docs, attachments }: BulkGetQuery) =>

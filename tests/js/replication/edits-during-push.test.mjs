@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import transformPouch from 'transform-pouch';
 import { faults } from '../../support/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
@@ -70,6 +71,21 @@ test('sends the edit of a revision whose attachments were not read yet', async (
   await db.replicate.to(url, { fastSync: { maxBufferBytes: 400_000 } });
 
   assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
+});
+
+test('sends the edit of a revision that a transform is decrypting', async (t) => {
+  const { database, url, db } = await setupPush(t, { auto_compaction: true });
+  let editing;
+  // Like crypto-pouch, this drops the history.
+  async function outgoing({ _revisions, ...doc }) {
+    if (_revisions && doc._id === EDITED_ID) await (editing ??= db.put(doc));
+    return doc;
+  }
+  transformPouch.transform.call(db, { outgoing });
+
+  await db.replicate.to(url);
+
+  assert.equal(database.leaves(EDITED_ID)[0].rev, (await editing).rev);
 });
 
 test('does not complete without a document that is edited while its upload fails', async (t) => {

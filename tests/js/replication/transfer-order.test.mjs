@@ -127,6 +127,19 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   }
 }
 
+test('a document is not passed after a single error row', async (t) => {
+  const { couch, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
+  await db.put({ _id: 'parent' });
+  await db.put({ _id: 'child' });
+  const action = faults.status(201, [{ id: 'parent', error: 'timeout' }]);
+  couch.faults.add({ when: { path: UPLOAD }, action });
+
+  await db.replicate.to(url, { batch_size: 1 });
+
+  assert.deepEqual(await readFeedIds(new withWasm(url)), ['parent', 'child']);
+});
+
 test('a failed revision is retried although the push is never idle', async (t) => {
   const { couch, database, url } = await setupServer(t, { roundTripMs: 300 });
   const db = createLocalDb(t, withWasm);
@@ -176,3 +189,29 @@ test(
     await waitFor(t, () => database.docs.has('child'));
   },
 );
+
+for (const [description, isDenied] of Object.entries({
+  'arrive although a rename has moved their album behind them': (hasAlbum) => !hasAlbum,
+  'that are denied with or without their album are reported once': () => true,
+})) {
+  testParity(`photos ${description}`, async ({ couch, database, url, db }) => {
+    const { rev } = await db.put({ _id: 'album' });
+    for (const id of ['photo-1', 'photo-2', 'photo-3']) await db.put(makePhoto(id, 200_000));
+    await db.put({ _id: 'album', _rev: rev, title: 'renamed' });
+    const before = (entry) => {
+      const ids = idsOfUpload(entry);
+      if (!isDenied(database.docs.has('album') || ids.includes('album'))) return undefined;
+      const body = ids.filter((id) => id !== 'album').map((id) => ({ id, error: 'forbidden' }));
+      return { status: 201, headers: {}, body };
+    };
+    couch.faults.add({
+      when: { path: UPLOAD },
+      times: Infinity,
+      action: { name: 'gateway', before },
+    });
+
+    const { errors } = await db.replicate.to(url, { fastSync: { maxBufferBytes: 1_000_000 } });
+
+    return { storedCount: database.docs.size, deniedIds: errors.map(({ id }) => id).sort() };
+  });
+}
