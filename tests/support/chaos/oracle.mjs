@@ -214,12 +214,14 @@ export class Oracle {
   }
 
   /**
-   * Returns whether an error is the gateway's temporary 401 or 403, which ends a replication.
+   * Returns whether an error is a 401 or 403, which ends a replication, from a temporary refusal.
    *
    * @param {{ status: number }} error
    * @param {number} startedAt
    */
   isFinalRefusal({ status }, startedAt) {
+    // After a 404, PouchDB tries to create the database, which only an admin may do.
+    if (status === 401 && this.#server.hasRefusedSince(404, startedAt)) return true;
     return [401, 403].includes(status) && this.#server.hasRefusedSince(status, startedAt);
   }
 
@@ -304,7 +306,7 @@ export class Oracle {
 
   /**
    * Checks that the server has the documents that precede an upload, unless it cannot store them,
-   * has lost them, or keeps failing to compare them.
+   * has lost or refused them, or keeps failing to compare them.
    *
    * @param {(id: string) => boolean} precedes
    */
@@ -312,6 +314,7 @@ export class Oracle {
     const outstanding = await this.findOutstanding({ directions: ['push'], covers: precedes });
     const mayBePassed = (/** @type {Leaf} */ leaf) =>
       this.#replacedDatabases.some((before) => before.has(leaf)) ||
+      this.#server.wasRefusedAlone(leaf.id) ||
       this.#server.countFailedDiffs(this.#user, leaf.id) > 1;
     this.#reportLeaves(
       'upload-out-of-order',

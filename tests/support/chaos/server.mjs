@@ -73,6 +73,8 @@ export class Server {
   #lastRequestAtByUser = new Map();
   /** @type {Map<number, number>} */
   #refusalEndByStatus = new Map();
+  /** @type {Set<string>} */
+  #idsRefusedAlone = new Set();
 
   /**
    * @param {any} deployment
@@ -95,6 +97,7 @@ export class Server {
       this.#lastRequestAtByUser.set(getUserName(request), Date.now());
       this.#trackCheckpoint(request);
       this.#emitRequest(request, response);
+      if (this.#gateway.refusalStatus) this.#trackRefusal(request);
       this.#gateway.handle(request, response);
     });
     this.#network = new Network(server, deployment);
@@ -114,6 +117,29 @@ export class Server {
       refusalStatus: this.#gateway.refusalStatus,
       isOpen: () => !response.headersSent && socket.readable,
     });
+  }
+
+  /** @param {import('node:http').IncomingMessage} request */
+  #trackRefusal(request) {
+    const { url, headers } = request;
+    if (!/_revs_diff|_bulk_docs/.test(url) || headers['content-encoding']) return;
+    const chunks = [];
+    request.on('data', (chunk) => chunks.push(chunk));
+    request.on('end', () => {
+      const body = JSON.parse(Buffer.concat(chunks).toString());
+      const ids = body.docs?.map(({ _id }) => _id) ?? Object.keys(body);
+      if (ids.length === 1) this.#idsRefusedAlone.add(ids[0]);
+    });
+  }
+
+  /**
+   * Returns whether the gateway has refused a diff or an upload of only this document. If the
+   * refusal ends right afterwards, that looks like a rejection of the document.
+   *
+   * @param {string} id
+   */
+  wasRefusedAlone(id) {
+    return this.#idsRefusedAlone.has(id);
   }
 
   /** @param {import('node:http').IncomingMessage} request */

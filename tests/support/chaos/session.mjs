@@ -101,10 +101,8 @@ export class Session {
       this.#step.direction === 'sync' ? [replication.push, replication.pull] : [replication];
     for (const emitter of directions) {
       emitter.on('denied', (error) => this.#oracle.recordDenied(error.id));
-      emitter.on('paused', (error) => {
-        this.#logEvent('paused', error);
-        if (error) this.#traffic.recordError();
-      });
+      emitter.on('paused', (error) => this.#logEvent('paused', error));
+      emitter.on('requestError', () => this.#traffic.recordError());
     }
     if (this.#step.direction === 'push') {
       replication.on('active', () => {
