@@ -215,7 +215,7 @@ inEachBrowser((browser) => {
         [pluginError?.name, pluginError?.status, pluginError?.code],
         [builtinError.name, builtinError.status, 'fast_sync_storage_full'],
       );
-      assert.ok(pluginError.message.endsWith(builtinError.message), pluginError.message);
+      assert.ok(pluginError.message.startsWith(builtinError.message), pluginError.message);
       const docCount = await tab.call('docCount', 'plugin');
       assert.ok(docCount > 0 && docCount < 500, `expected a partial batch, got ${docCount} of 500`);
 
