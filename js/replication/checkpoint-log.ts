@@ -44,7 +44,6 @@ export class CheckpointLog {
   #readAt: number | undefined;
   #keepsHistory = false;
   #recentRevisions: RevisionRef[] = [];
-  #coveredRevisions: RevisionRef[] = [];
 
   constructor(options: CheckpointLogOptions) {
     this.database = options.database;
@@ -56,12 +55,12 @@ export class CheckpointLog {
     return this.#lastKnown;
   }
 
-  /** The most recent revisions that the database was known to have at the last write. */
-  get coveredRevisions(): RevisionRef[] {
-    return this.#coveredRevisions;
+  /** The most recent revisions that the database is known to have had. */
+  get recentRevisions(): RevisionRef[] {
+    return this.#recentRevisions;
   }
 
-  /** Adds revisions that the database has. The next write covers them. */
+  /** Adds revisions that the database has. */
   addRevisions(revisions: RevisionRef[]): void {
     this.#recentRevisions = [...this.#recentRevisions, ...revisions].slice(-MAX_RECENT_REVISIONS);
   }
@@ -177,6 +176,5 @@ export class CheckpointLog {
     );
     await this.database.putCheckpoint(doc);
     this.#lastKnown = doc;
-    this.#coveredRevisions = this.#recentRevisions;
   }
 }

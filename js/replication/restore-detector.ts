@@ -37,7 +37,7 @@ const SAMPLES_PER_REQUEST = 100;
 const MAX_CONSECUTIVE_ROLLBACKS = 2;
 
 /** A database stands for the check of its checkpoint document. */
-type Check = Database | 'samples' | 'covered';
+type Check = Database | 'samples' | 'recent';
 
 export class RollbackError extends RestartRequiredError {
   readonly database: Database;
@@ -64,7 +64,7 @@ export class RestoreDetector {
 
   /**
    * While reads seem to be stale, an older document only counts if the database also lacks a
-   * revision that it had at the last checkpoint.
+   * revision that it has had.
    *
    * @param signal - Ends retries.
    * @throws {RestartRequiredError} if the stored document is older than the last known one.
@@ -76,7 +76,7 @@ export class RestoreDetector {
   ): Promise<void> {
     if (!log.isBehind(stored)) return;
     const isCredible = this.#countFailure(log.database);
-    if (!isCredible) return this.#checkCovered(log, signal);
+    if (!isCredible) return this.#checkRecent(log, signal);
     if (log.wasOverwritten(stored))
       throw new RestartRequiredError('Another replication overwrote the checkpoint');
     throw new RollbackError(log.database, { isConfirmed: false });
@@ -136,17 +136,17 @@ export class RestoreDetector {
   }
 
   /** Unlike a read of the document, this lookup is not cached, and asks all replicas. */
-  async #checkCovered(log: CheckpointLog, signal: AbortSignal): Promise<void> {
-    const { database, coveredRevisions } = log;
-    if (coveredRevisions.length === 0) return;
-    const lookup = findFirstLoss(database, coveredRevisions, { isSuspected: true }, signal);
+  async #checkRecent(log: CheckpointLog, signal: AbortSignal): Promise<void> {
+    const { database, recentRevisions } = log;
+    if (recentRevisions.length === 0) return;
+    const lookup = findFirstLoss(database, recentRevisions, { isSuspected: true }, signal);
     const loss = await lookup.catch((error: unknown): Loss => {
       if (signal.aborted || mayBeOutage(error) || isThrottled(error)) throw error;
       // A gateway may deny the request to a user who only pulls.
       database.log.debug('Checking for a restore failed', error);
       return 'none';
     });
-    this.#handleLookup('covered', database, loss);
+    this.#handleLookup('recent', database, loss);
   }
 
   /** @throws {RollbackError} if revisions are lost, and the check is still credible. */

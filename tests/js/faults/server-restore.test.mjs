@@ -681,6 +681,24 @@ test('detects a restore during a backlog while checkpoint reads are cached', TIM
   assert.equal(database.docs.size, 301);
 });
 
+test('a pull with stale reads detects a restore just before its checkpoint', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
+  const pull = db.replicate.from(url, LIVE_OPTIONS);
+  await editWithStaleReads(database, couch, database);
+  const { docs, localDocs, seqs } = database.copy();
+  pull.once('change', () => {
+    Object.assign(database, { docs, localDocs, seqs });
+    database.put({ _id: 'reuses-sequence' });
+  });
+
+  database.bulkDocs(makeDocs(20, 100));
+  await sleep(CATCH_UP_MS);
+  pull.cancel();
+
+  await db.get('reuses-sequence');
+});
+
 test('stale reads and a failed request do not bring back a purged document', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
