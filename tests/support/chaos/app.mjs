@@ -130,10 +130,14 @@ export class App {
   }
 
   #loadNodePouchDB() {
+    const sentAtByHeaders = new WeakMap();
     const fetch = (url, init) => {
       if (this.#isKilled) return new Promise(() => {});
       const headers = new nodeFetch.Headers(init?.headers);
-      headers.set(SENT_AT_HEADER, Date.now());
+      // fetch-cookie follows a redirect with another call, which has the same headers.
+      const sentAt = sentAtByHeaders.get(init?.headers) ?? Date.now();
+      if (init?.headers) sentAtByHeaders.set(init.headers, sentAt);
+      headers.set(SENT_AT_HEADER, sentAt);
       return nodeFetch(url, { ...init, headers });
     };
     const replacements = new Map([['node-fetch', { ...nodeFetch, default: fetch }]]);

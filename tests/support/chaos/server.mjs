@@ -25,6 +25,8 @@ const USERS = ['device0', READ_ONLY_USER];
 const [MAIN_DATABASE] = DATABASE_NAMES;
 /** An upper bound for what `_bulk_docs` adds around one document. */
 const ENVELOPE_BYTES = 100;
+/** The `_bulk_docs` body with which the plugin checks the quorum. No revision fits into it. */
+const QUORUM_PROBE_BYTES = 60;
 /**
  * A replicator cannot detect a restore that happens between its read and its write of a checkpoint.
  * The oracle tolerates that only if the write follows the read within this time.
@@ -68,6 +70,10 @@ export class Server {
    */
   #checkpointReadAt = new Map();
   /** @type {Set<string>} */
+  #writtenCheckpointUrls = new Set();
+  /** @type {Map<string, number>} */
+  #lastUploadAtByUser = new Map();
+  /** @type {Set<string>} */
   #usersWhoRacedRestore = new Set();
   /** @type {Map<string, number>} */
   #lastRequestAtByUser = new Map();
@@ -108,12 +114,13 @@ export class Server {
    * @param {import('node:http').ServerResponse} response
    */
   #emitRequest(request, response) {
-    const { url, socket } = request;
+    const { url, socket, headers } = request;
     if (url.startsWith(REDIRECTED_PREFIX)) return;
+    const isQuorumProbe = Number(headers['content-length']) === QUORUM_PROBE_BYTES;
     this.#requests.emit(getUserName(request), {
       ...getOrigin(request),
       url,
-      isUpload: /\/_bulk_docs|new_edits=false/.test(url),
+      isUpload: /\/_bulk_docs|new_edits=false/.test(url) && !isQuorumProbe,
       refusalStatus: this.#gateway.refusalStatus,
       isOpen: () => !response.headersSent && socket.readable,
     });
@@ -145,14 +152,21 @@ export class Server {
   /** @param {import('node:http').IncomingMessage} request */
   #trackCheckpoint(request) {
     const { method, url } = request;
+    const user = getUserName(request);
+    if (url === `/${MAIN_DATABASE}/_bulk_docs`) this.#lastUploadAtByUser.set(user, Date.now());
     if (!url.startsWith(`/${MAIN_DATABASE}/_local/`)) return;
     if (method === 'GET') {
       this.#checkpointReadAt.set(url, Date.now());
       return;
     }
-    const readAt = this.#checkpointReadAt.get(url);
-    if (readAt <= this.#restoredAt && Date.now() - readAt < CHECKPOINT_RACE_MS)
-      this.#usersWhoRacedRestore.add(getUserName(request));
+    const racesRestore = (time) =>
+      time <= this.#restoredAt && Date.now() - time < CHECKPOINT_RACE_MS;
+    // Before the first write, a read after the upload gets a 404 with or without a restore.
+    const isFirstWrite = !this.#writtenCheckpointUrls.has(url);
+    const racesUpload = isFirstWrite && racesRestore(this.#lastUploadAtByUser.get(user));
+    if (racesUpload || racesRestore(this.#checkpointReadAt.get(url)))
+      this.#usersWhoRacedRestore.add(user);
+    this.#writtenCheckpointUrls.add(url);
   }
 
   /**
