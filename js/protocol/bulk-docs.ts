@@ -71,9 +71,12 @@ export function toErrorResult(
   { id, rev }: { id: string; rev?: string },
   error: unknown,
 ): BulkDocsResult {
-  const { status, code, message, ...fields } = inspectError(error);
+  const { status, code, ...fields } = inspectError(error);
   // PouchDB only reports an error's own properties, and the platform's errors inherit their name.
   const name = isRecord(error) && Object.hasOwn(error, 'name') ? fields.name : 'Error';
+  // PouchDB has no usable message for a proxy's error page, so that one can name the document.
+  const isErrorPage = code === 'fast_sync_status' && name === 'Error';
+  const message = isErrorPage ? `${id}: ${fields.message}` : fields.message;
   return {
     id,
     ...(rev && { rev }),

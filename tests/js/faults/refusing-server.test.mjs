@@ -127,7 +127,7 @@ for (const status of [400, 403, 413]) {
 
       const push = db.replicate.to(new withWasm(url, { skip_setup: true }), { checkpoint });
 
-      await assert.rejects(push, { status, id: 'note-00000' });
+      await assert.rejects(push, { status, id: 'note-00000', message: /note-00000/ });
       assert.equal(database.docs.size, 49);
     });
   }
