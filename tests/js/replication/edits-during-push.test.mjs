@@ -75,6 +75,7 @@ test('sends the edit of a revision whose attachments were not read yet', async (
 
 test('sends the edit of a revision that a transform is decrypting', async (t) => {
   const { database, url, db } = await setupPush(t, { auto_compaction: true });
+  /** @type {Promise<{ rev: string }>} */
   let editing;
   // Like crypto-pouch, this drops the history.
   async function outgoing({ _revisions, ...doc }) {
