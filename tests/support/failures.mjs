@@ -42,7 +42,7 @@ export const FAILURES = [
 /** Browsers retry in real time, so they get a sample. In Node, PouchDB hangs if a body breaks off. */
 export const BROWSER_FAILURES = [
   ...FAILURES.filter(({ name }) => ['no response', '401', 'a login page'].includes(name)),
-  { name: 'a broken connection', action: faults.truncate(1, { reset: true }) },
+  { name: 'a broken connection', action: faults.truncate(1, { reset: true }), breaksBody: true },
 ];
 
 /** Node's messages contain the URL, which differs between the replicators. */
