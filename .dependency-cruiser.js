@@ -13,6 +13,7 @@ const LAYERS = [
   ['changes'],
   ['download'],
   ['database'],
+  ['engine'],
   ['pouchdb'],
   ['http'],
   ['protocol'],

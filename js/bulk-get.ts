@@ -4,7 +4,7 @@
 // whole list goes to `db.bulkGet()`, so that errors and their handling are PouchDB's own.
 import { openDatabase } from './database/database.js';
 import type { HttpDatabase } from './database/http-database.js';
-import { getLoadedEngine, loadEngine } from './download/engine/load-engine.js';
+import { getLoadedEngine, loadEngine } from './engine/load-engine.js';
 import { isWrongPassword } from './errors.js';
 import { bulkGetWithEngine } from './download/engine/engine-bulk-get.js';
 import { Log } from './log.js';

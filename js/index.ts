@@ -3,7 +3,7 @@
 // Functions that return the app's documents have two signatures. The first is the public one, with
 // PouchDB's generic types. The second is the implementation signature, which is not generic.
 import { bulkGet as runBulkGet } from './bulk-get.js';
-import { setWasmSource } from './download/engine/wasm-source.js';
+import { setWasmSource } from './engine/wasm-source.js';
 import { getDocs as runGetDocs } from './get-docs.js';
 import { whyUnreachable as runWhyUnreachable } from './http/why-unreachable.js';
 import { copyOptions, validateOptions } from './options.js';

@@ -11,7 +11,7 @@ import { throwIfAborted, whenSettled } from '../util/async.js';
 import { AttachmentCompleter } from './attachments/completer.js';
 import { restoreAttachments } from './attachments/restore.js';
 import { EngineFetcher } from './engine/engine-fetcher.js';
-import { getLoadedEngine, loadEngine, type EngineClass } from './engine/load-engine.js';
+import { getLoadedEngine, loadEngine, type EngineClass } from '../engine/load-engine.js';
 import { FetchJob, type FetchJobOptions } from './fetch-job.js';
 import { SimpleFetcher } from './simple/simple-fetcher.js';
 import type { FetcherContext, FetcherOptions, StubResult } from './types.js';

@@ -24,13 +24,13 @@ const DIST_DIR = join(root, 'dist');
 
 const ENTRY_FILE = join(root, 'js', 'index.ts');
 
-const ENGINE_ENTRY_FILE = join(root, 'js', 'download', 'engine', 'engine-code.ts');
+const ENGINE_ENTRY_FILE = join(root, 'js', 'engine', 'engine-code.ts');
 
 /** Matches pkg/engine-bytes.js, which contains the WebAssembly module as base64. */
 const ENGINE_BYTES_PATTERN = /[\\/]pkg[\\/]engine-bytes\.js$/;
 
 /** Matches the only module that imports the WebAssembly and its bindings. */
-const ENGINE_LOADER_PATTERN = /[\\/]download[\\/]engine[\\/]load-engine\.ts$/;
+const ENGINE_LOADER_PATTERN = /[\\/]js[\\/]engine[\\/]load-engine\.ts$/;
 
 /** @satisfies {import('esbuild').BuildOptions} */
 const COMMON_OPTIONS = {

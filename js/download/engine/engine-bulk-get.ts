@@ -7,7 +7,7 @@ import type { RevisionResult } from '../../../pkg/engine.js';
 import type { HttpDatabase } from '../../database/http-database.js';
 import { EngineSession } from './engine-session.js';
 import type { RequestContent } from './engine-request.js';
-import { loadEngine } from './load-engine.js';
+import { loadEngine } from '../../engine/load-engine.js';
 import { decodeBase64 } from '../../platform/binary.js';
 import type { BulkGetQuery } from '../../pouchdb/internals.js';
 import { docsOf, isBulkGetResult, type RawBulkGetResult } from '../../protocol/bulk-get.js';

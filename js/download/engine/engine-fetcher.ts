@@ -16,7 +16,7 @@ import { toResult, type Remainder } from '../simple/simple-fetcher.js';
 import type { FetcherOptions, StubResult } from '../types.js';
 import type { RequestContent } from './engine-request.js';
 import { EngineSession, type AdoptedResponse } from './engine-session.js';
-import type { EngineClass } from './load-engine.js';
+import type { EngineClass } from '../../engine/load-engine.js';
 import { applyBulkGetWrappers, type WrapperResult } from './transforms.js';
 
 export interface EngineFetcherOptions extends FetcherOptions {

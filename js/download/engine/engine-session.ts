@@ -20,8 +20,8 @@ import type { StatsCollector } from '../../stats.js';
 import { cancelledError, createChildController, onAbort } from '../../util/async.js';
 import { maxBufferBytesOf } from '../read-sizer.js';
 import { EngineRequest, type RequestContent } from './engine-request.js';
-import type { EngineClass } from './load-engine.js';
-import { hasTrapped, onTrap } from './trap-guard.js';
+import type { EngineClass } from '../../engine/load-engine.js';
+import { hasTrapped, onTrap } from '../../engine/trap-guard.js';
 
 /** The engine counts revisions with 32 bits. A larger number would wrap around. */
 const MAX_REVISION_COUNT = 2 ** 32 - 1;

@@ -9,7 +9,7 @@ import { openDatabase } from '../../../js/database/database.js';
 import { Downloader } from '../../../js/download/downloader.js';
 import { AttachmentCompleter } from '../../../js/download/attachments/completer.js';
 import { FetchJob } from '../../../js/download/fetch-job.js';
-import { loadEngine } from '../../../js/download/engine/load-engine.js';
+import { loadEngine } from '../../../js/engine/load-engine.js';
 import { EngineFetcher } from '../../../js/download/engine/engine-fetcher.js';
 import { SimpleFetcher } from '../../../js/download/simple/simple-fetcher.js';
 import { createReadBatcher } from '../../../js/download/simple/revision-reader.js';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTask } from 'node:timers/promises';
-import { loadEngine } from '../../../js/download/engine/load-engine.js';
+import { loadEngine } from '../../../js/engine/load-engine.js';
 
 /** @import { EngineConfig, PlannedRequest } from '../../../pkg/engine.js' */
 

@@ -1,10 +1,10 @@
 // Loads, compiles and instantiates the WebAssembly module, once per process or page. This is the
 // only module that imports the engine's code, and the React Native build replaces it.
-import type { Bindings, Engine } from '../../../pkg/engine.js';
-import { base64ToBytes, getTextCodecs } from '../../platform/binary.js';
-import { isNodeBuild } from '../../platform/environment.js';
-import { gunzip } from '../../platform/gzip.js';
-import type { WasmSource } from '../../public-types.js';
+import type { Bindings, Engine } from '../../pkg/engine.js';
+import { base64ToBytes, getTextCodecs } from '../platform/binary.js';
+import { isNodeBuild } from '../platform/environment.js';
+import { gunzip } from '../platform/gzip.js';
+import type { WasmSource } from '../public-types.js';
 import { guardExports, hasTrapped } from './trap-guard.js';
 import { getWasmSource } from './wasm-source.js';
 
