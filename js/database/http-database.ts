@@ -155,6 +155,11 @@ export class HttpDatabase extends BaseDatabase {
     return this.#client.abortGraceMs;
   }
 
+  /** The shortest time from sending a request to its response headers, once there has been one. */
+  get roundTripMs(): number | undefined {
+    return this.#transport.roundTripMs;
+  }
+
   get outages(): OutageDetector {
     return this.#client.outages;
   }
@@ -276,12 +281,12 @@ export class HttpDatabase extends BaseDatabase {
 
   /** Sends one small request, and returns false if the server is down or {@link isRefusing}. */
   async isResponding(): Promise<boolean> {
-    return (await this.#probe()) === 'responding';
+    return (await this.probe()) === 'responding';
   }
 
   /** Whether a small request without documents gets a 4xx status, as after a token has expired. */
   async isRefusing(): Promise<boolean> {
-    return this.#canDetectRefusal && (await this.#probe()) === 'refusing';
+    return this.#canDetectRefusal && (await this.probe()) === 'refusing';
   }
 
   /** With `skip_setup`, a gateway may forbid `GET /db`, and still accept documents. */
@@ -289,7 +294,8 @@ export class HttpDatabase extends BaseDatabase {
     return this.#probeUrl !== undefined || !this.#skipsSetup;
   }
 
-  #probe(): Promise<ProbeResult> {
+  /** Sends one small request, which concurrent callers share. Never rejects. */
+  probe(): Promise<ProbeResult> {
     this.#runningProbe ??= this.#sendProbe().finally(() => {
       this.#runningProbe = undefined;
     });

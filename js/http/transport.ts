@@ -20,7 +20,7 @@ export class Transport {
   readonly #appFetch: Fetch | undefined;
   readonly #nodeFetch: Fetch | undefined;
   readonly #agentSelector: FetchInit['agent'];
-  #hasResponded = false;
+  #roundTripMs: number | undefined;
   #isUnreachable = false;
   #streamsResponses = true;
 
@@ -58,7 +58,12 @@ export class Transport {
 
   /** Whether the server has sent any response. */
   get hasResponded(): boolean {
-    return this.#hasResponded;
+    return this.#roundTripMs !== undefined;
+  }
+
+  /** The shortest time so far from calling `fetch` to the headers of its response. */
+  get roundTripMs(): number | undefined {
+    return this.#roundTripMs;
   }
 
   /**
@@ -76,6 +81,7 @@ export class Transport {
 
   /** @throws A network error, or whatever the app's `fetch` throws. */
   async send(url: string, init: AbortableInit, details: RequestDetails): Promise<HttpResponse> {
+    const sentAt = performance.now();
     const request = this.#appFetch
       ? this.#sendWithAppFetch(this.#appFetch, url, init)
       : this.#sendWithPlatformFetch(url, init, details);
@@ -83,7 +89,7 @@ export class Transport {
       this.#isUnreachable ||= !init.signal.aborted;
       throw error;
     });
-    this.#hasResponded = true;
+    this.#roundTripMs = Math.min(this.#roundTripMs ?? Infinity, performance.now() - sentAt);
     this.#isUnreachable = false;
     if (response.status === 200) {
       this.#streamsResponses &&= canStreamText(response) && !isRebuiltResponse(response);
@@ -101,7 +107,7 @@ export class Transport {
     } catch (error) {
       // Parallel requests may have hit a limit that PouchDB's would not, so retry them. Before the
       // first response that is unlikely, and the error is reported at once, as by PouchDB.
-      if (this.#hasResponded) markAsNetworkError(error);
+      if (this.hasResponded) markAsNetworkError(error);
       throw error;
     }
   }

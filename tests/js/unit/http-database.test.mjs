@@ -82,3 +82,33 @@ test('does not time out a request that is still queued', async (t) => {
   assert.equal(info.db_name, 'db');
   assert.equal(slowAcquire.mock.callCount(), 1, 'the request is not retried');
 });
+
+test('concurrent callers share one probe, which tells a refusal from an outage', async (t) => {
+  const { couch, url } = await setupServer(t);
+  const remote = await openRemote(t, url);
+  const resultByStatus = { 200: 'responding', 429: 'responding', 403: 'refusing', 502: 'down' };
+
+  for (const [status, result] of Object.entries(resultByStatus)) {
+    couch.faults.add({ when: {}, action: faults.status(Number(status)) });
+    assert.deepEqual(await Promise.all([remote.probe(), remote.probe()]), [result, result]);
+  }
+
+  assert.equal(couch.countRequests(), 4);
+});
+
+test('takes the round trip from the fastest response', async (t) => {
+  const { couch, url } = await setupServer(t);
+  const remote = await openRemote(t, url);
+  const estimates = [remote.roundTripMs];
+
+  for (const delayMs of [2_000, 100, 2_000]) {
+    couch.faults.add({ when: {}, action: faults.delay(delayMs) });
+    await remote.probe();
+    estimates.push(remote.roundTripMs);
+  }
+
+  const [initial, afterSlow, afterFast, final] = estimates;
+  assert.equal(initial, undefined);
+  assert.ok(Number(afterFast) < Number(afterSlow));
+  assert.equal(final, afterFast);
+});
