@@ -1,20 +1,18 @@
 // Implements `bulkGet()`, which returns the same result as `db.bulkGet()`. index.ts documents it.
 //
-// For a server, the engine plans the requests. If it has not loaded or gives up on any entry, the
+// For a server, the engine plans the requests. If it is unavailable or gives up on any entry, the
 // whole list goes to `db.bulkGet()`, so that errors and their handling are PouchDB's own.
 import { openDatabase } from './database/database.js';
 import type { HttpDatabase } from './database/http-database.js';
-import { getLoadedEngine, loadEngine } from './engine/load-engine.js';
+import { getLoadedEngine } from './engine/load-engine.js';
 import { isWrongPassword } from './errors.js';
 import { bulkGetWithEngine } from './download/engine/engine-bulk-get.js';
 import { Log } from './log.js';
-import { hasWebAssembly, isNodeBuild } from './platform/environment.js';
 import { detectBuild } from './pouchdb/detect-build.js';
 import { isPouchInstance, type BulkGetQuery, type PouchInstance } from './pouchdb/internals.js';
 import { isWrapped } from './pouchdb/wrappers.js';
 import type { BulkGetResponse } from './protocol/types.js';
 import { StatsCollector } from './stats.js';
-import { whenSettled } from './util/async.js';
 import { isArray, isString } from './util/guards.js';
 
 export async function bulkGet(db: unknown, query: BulkGetQuery): Promise<BulkGetResponse> {
@@ -22,10 +20,7 @@ export async function bulkGet(db: unknown, query: BulkGetQuery): Promise<BulkGet
   if (!isArray(query?.docs)) throw new TypeError('bulkGet: "docs" must be an array');
   const hasOnlyValidIds = query.docs.every((entry) => isString(entry?.id));
   if (!db._remote || query.docs.length === 0 || !hasOnlyValidIds) return db.bulkGet(query);
-  const response = (await tryEngine(db, query)) ?? (await db.bulkGet(query));
-  // The engine is downloaded for later calls, now that it cannot delay this one.
-  if (hasWebAssembly) void whenSettled(loadEngine());
-  return response;
+  return (await tryEngine(db, query)) ?? db.bulkGet(query);
 }
 
 /**
@@ -41,7 +36,7 @@ async function tryEngine(
   const database = await openDatabase(db, { stats, log: new Log() });
   try {
     const source = database.serverFor('bulkGet');
-    if (!source || !(await canUseEngine(source))) return undefined;
+    if (!source || !canUseEngine(source)) return undefined;
     if (await needsSingleRequest(source, query)) return undefined;
     return await bulkGetWithEngine(source, query, stats);
   } catch (error) {
@@ -53,12 +48,10 @@ async function tryEngine(
   }
 }
 
-async function canUseEngine(source: HttpDatabase): Promise<boolean> {
+function canUseEngine(source: HttpDatabase): boolean {
   const { pouch } = source;
   if (pouch._closed || pouch._destroyed) return false;
   if (isWrapped(pouch, 'bulkGet')) return false;
-  // Node only reads a file, and the engine cannot take over a call that PouchDB has started.
-  if (isNodeBuild()) await whenSettled(loadEngine());
   return getLoadedEngine() !== undefined;
 }
 

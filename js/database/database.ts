@@ -1,9 +1,11 @@
 // Opens a PouchDB instance as one of the two kinds of database that the plugin works with.
+import { loadEngine } from '../engine/load-engine.js';
 import type { Log } from '../log.js';
 import { DEFAULT_STALL_TIMEOUT_MS } from '../options.js';
 import { getHttpOrigin } from '../pouchdb/builtin-code.js';
 import type { PouchInstance } from '../pouchdb/internals.js';
 import type { StatsCollector } from '../stats.js';
+import { whenSettled } from '../util/async.js';
 import { HttpDatabase } from './http-database.js';
 import { PouchDatabase } from './pouch-database.js';
 import { resolveEndpoint } from './private-adapter.js';
@@ -24,6 +26,7 @@ export async function openDatabase(pouch: PouchInstance, options: OpenOptions): 
   const origin = getHttpOrigin(pouch);
   const endpoint = origin && (await resolveEndpoint(pouch, origin));
   if (!endpoint) return new PouchDatabase(pouch, log);
+  await whenSettled(loadEngine(log));
   return new HttpDatabase({ pouch, origin, endpoint, stallTimeoutMs, stats, log });
 }
 

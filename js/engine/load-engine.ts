@@ -1,20 +1,29 @@
-// Loads, compiles and instantiates the WebAssembly module, once per process or page. This is the
-// only module that imports the engine's code, and the React Native build replaces it.
-import type { Bindings, Engine } from '../../pkg/engine.js';
+// Compiles and instantiates the WebAssembly module, once per process or page. This is the only
+// module that imports the engine's code, and the React Native build replaces it.
+import { gzippedBase64 } from '../../pkg/engine-bytes.js';
+import { createBindings, type Bindings, type Engine } from '../../pkg/engine.js';
+import { messageOf } from '../errors.js';
+import { Log } from '../log.js';
 import { base64ToBytes, getTextCodecs } from '../platform/binary.js';
-import { isNodeBuild } from '../platform/environment.js';
+import { hasWebAssembly, isNodeBuild } from '../platform/environment.js';
 import { gunzip } from '../platform/gzip.js';
+import { startTimeout } from '../platform/timers.js';
 import type { WasmSource } from '../public-types.js';
+import { isString } from '../util/guards.js';
 import { guardExports, hasTrapped } from './trap-guard.js';
 import { getWasmSource } from './wasm-source.js';
 
 export type EngineClass = typeof Engine;
 
-type EngineCode = typeof import('./engine-code.js');
+/** How long to wait for a `wasm` URL. At 20 kB/s, the gzipped file takes less than half of this. */
+const MAX_DOWNLOAD_WAIT_MS = 5_000;
 
-let engineClass: Promise<EngineClass> | undefined;
+/** Only the message tells a blocked module from an invalid one. Firefox uses the abbreviation. */
+const CSP_ERROR_PATTERN = /Content.Security.Policy|\bCSP\b/i;
 
-/** The result of `engineClass`, once it has one. */
+let loading: Promise<EngineClass> | undefined;
+
+/** Also set by a download that ends after `loading` has timed out. */
 let loadedClass: EngineClass | undefined;
 
 /** Returns the engine if it can be used without waiting. */
@@ -22,21 +31,52 @@ export function getLoadedEngine(): EngineClass | undefined {
   return hasTrapped() ? undefined : loadedClass;
 }
 
-/** @throws if the code cannot be loaded, WebAssembly is blocked, or the engine has trapped. */
-export async function loadEngine(): Promise<EngineClass> {
-  const code = await import('./engine-code.js');
-  engineClass ??= createEngineClass(code);
+/**
+ * Returns the engine. The first call compiles it, which takes a few milliseconds.
+ *
+ * @param log - That of the first call gets the warning about a Content-Security-Policy.
+ * @throws if WebAssembly is missing or blocked, the `wasm` option is invalid, its URL fails or has
+ *   not loaded in time, or the engine has trapped.
+ */
+export async function loadEngine(log = new Log()): Promise<EngineClass> {
+  loading ??= loadOnce(log);
+  const engineClass = loadedClass ?? (await loading);
   if (hasTrapped()) throw new Error('the engine trapped earlier');
-  loadedClass = await engineClass;
-  return loadedClass;
+  return engineClass;
 }
 
-async function createEngineClass(code: EngineCode): Promise<EngineClass> {
+async function loadOnce(log: Log): Promise<EngineClass> {
+  if (!hasWebAssembly) throw new Error('there is no WebAssembly');
+  const source = getWasmSource() ?? (await decodeEmbeddedBytes());
+  const starting = startEngine(source, log);
+  const isUrl = isString(source) || source instanceof URL;
+  return isUrl ? limitDownloadWait(starting) : starting;
+}
+
+function limitDownloadWait(starting: Promise<EngineClass>): Promise<EngineClass> {
+  return new Promise((resolve, reject) => {
+    const giveUp = () => reject(new Error('the engine is still being downloaded'));
+    const timer = startTimeout(giveUp, MAX_DOWNLOAD_WAIT_MS);
+    starting.finally(() => clearTimeout(timer)).then(resolve, reject);
+  });
+}
+
+async function startEngine(source: WasmSource, log: Log): Promise<EngineClass> {
   const textCodecs = getTextCodecs();
   if (!textCodecs) throw new Error('there is no TextDecoder');
-  const bindings = code.createBindings({ guardExports, ...textCodecs });
-  await instantiate(bindings, getWasmSource() ?? (await decodeEmbeddedBytes(code)));
-  return bindings.Engine;
+  const bindings = createBindings({ guardExports, ...textCodecs });
+  try {
+    await instantiate(bindings, source);
+  } catch (error) {
+    if (!CSP_ERROR_PATTERN.test(messageOf(error))) throw error;
+    log.warnAboutSetup(
+      "The Content-Security-Policy blocks WebAssembly, so the sync uses PouchDB's own requests, " +
+        "which are slower. Add 'wasm-unsafe-eval' to script-src.",
+    );
+    throw new Error('the Content-Security-Policy blocks WebAssembly', { cause: error });
+  }
+  loadedClass = bindings.Engine;
+  return loadedClass;
 }
 
 async function instantiate({ init, initSync }: Bindings, source: WasmSource): Promise<unknown> {
@@ -54,7 +94,7 @@ async function instantiate({ init, initSync }: Bindings, source: WasmSource): Pr
   return init({ module_or_path: module });
 }
 
-async function decodeEmbeddedBytes({ gzippedBase64 }: EngineCode): Promise<BufferSource> {
+async function decodeEmbeddedBytes(): Promise<BufferSource> {
   if (gzippedBase64 === undefined) {
     throw new TypeError('fastSync: the slim build needs fastSync.with({ wasm })');
   }

@@ -1,7 +1,6 @@
 // Bundles js/ and pkg/ into dist/, the directory that is published.
 //
-// Each entry point is one file. The main one loads the engine from a second file, when the first
-// download starts.
+// Each entry point is one file.
 //
 // A source map is five times as large as its script, so only the main ES module has one. The other
 // modules are not minified instead, which keeps their stack traces readable.
@@ -23,8 +22,6 @@ import { createThirdPartyNotices, listBundledPackages } from './third-party-noti
 const DIST_DIR = join(root, 'dist');
 
 const ENTRY_FILE = join(root, 'js', 'index.ts');
-
-const ENGINE_ENTRY_FILE = join(root, 'js', 'engine', 'engine-code.ts');
 
 /** Matches pkg/engine-bytes.js, which contains the WebAssembly module as base64. */
 const ENGINE_BYTES_PATTERN = /[\\/]pkg[\\/]engine-bytes\.js$/;
@@ -49,23 +46,19 @@ const COMMON_OPTIONS = {
   platform: 'neutral',
 };
 
-/** @satisfies {import('esbuild').BuildOptions} */
-const MAIN_ES_MODULE_OPTIONS = { format: 'esm', minify: true, sourcemap: true };
-
-/** @satisfies {import('esbuild').BuildOptions} */
-const COMMONJS_OPTIONS = {
-  format: 'cjs',
-  outExtension: { '.js': '.cjs' },
-  // Turns `import()` into a lazy `require()`, because some hosts cannot import CommonJS files.
-  supported: { 'dynamic-import': false },
-};
-
 /**
  * Makes `require('pouchdb-fast-sync')` return the plugin function, with the other exports as its
  * properties. Given an object, `PouchDB.plugin()` would silently add its properties as methods.
  */
 const EXPORT_PLUGIN_FOOTER = {
   js: 'module.exports = (({ default: plugin, ...named }) => Object.assign(plugin, named, { default: plugin }))(module.exports);',
+};
+
+/** @satisfies {import('esbuild').BuildOptions} */
+const COMMONJS_OPTIONS = {
+  format: 'cjs',
+  outExtension: { '.js': '.cjs' },
+  footer: EXPORT_PLUGIN_FOOTER,
 };
 
 /** The entry point of the bundle for script tags. */
@@ -87,12 +80,11 @@ const STANDALONE_BANNER = {
  * @returns The npm packages whose code is in dist/.
  */
 export async function bundle() {
-  const esModules = await buildMain(MAIN_ES_MODULE_OPTIONS);
-  const commonJsModules = await buildMain(COMMONJS_OPTIONS, EXPORT_PLUGIN_FOOTER);
-  const bundledPackages = listBundledPackages(esModules.metafiles);
+  const esModule = await buildEsModule();
+  const bundledPackages = listBundledPackages(esModule.metafile);
   const files = [
-    ...(await minifyWithTerser(esModules.outputFiles)),
-    ...commonJsModules.outputFiles,
+    ...(await minifyWithTerser(esModule.outputFiles)),
+    ...(await buildCommonJs()),
     ...(await buildSlim()),
     ...(await buildReactNative()),
     ...(await buildStandalone()),
@@ -107,56 +99,48 @@ export async function bundle() {
   return bundledPackages;
 }
 
-/**
- * Builds the main entry point, and the engine that it loads lazily. The engine's file name contains
- * a hash, so that an HTTP cache cannot combine files of different versions.
- *
- * @param {typeof COMMONJS_OPTIONS | typeof MAIN_ES_MODULE_OPTIONS} formatOptions
- * @param {typeof EXPORT_PLUGIN_FOOTER} [footer] Code to append to the entry point.
- */
-async function buildMain(formatOptions, footer = { js: '' }) {
-  const options = { ...COMMON_OPTIONS, ...formatOptions };
-  const engine = await build({
-    ...options,
-    entryPoints: [ENGINE_ENTRY_FILE],
-    entryNames: 'engine-[hash]',
+/** Builds the main entry point for `import`. */
+function buildEsModule() {
+  return build({
+    ...COMMON_OPTIONS,
+    entryPoints: [ENTRY_FILE],
+    format: 'esm',
+    minify: true,
+    sourcemap: true,
     metafile: true,
     plugins: [omitEngineBytesFromSourceMap()],
   });
-  const [engineFile] = engine.outputFiles.filter(({ path }) => !path.endsWith('.map'));
-  const { outputFiles, metafile } = await build({
-    ...options,
-    entryPoints: [ENTRY_FILE],
-    footer,
-    metafile: true,
-    plugins: [importEngineFrom(`./${basename(engineFile.path)}`)],
-  });
-  return {
-    outputFiles: [...outputFiles, ...engine.outputFiles],
-    metafiles: [metafile, engine.metafile],
-  };
 }
 
 /**
- * Minifies ES modules a second time. After gzip, Terser's output is 3 kB smaller than esbuild's.
+ * Minifies an ES module a second time. After gzip, Terser's output is 3 kB smaller than esbuild's.
  *
- * @param {import('esbuild').OutputFile[]} files The modules and their source maps.
+ * @param {import('esbuild').OutputFile[]} files The module and its source map.
  * @returns {Promise<OutputFile[]>}
  */
 async function minifyWithTerser(files) {
-  const minifiedFiles = [];
-  for (const { path, text } of files.filter((file) => file.path.endsWith('.js'))) {
-    const mapPath = `${path}.map`;
-    const inputMap = files.find((file) => file.path === mapPath)?.text;
-    const { code, map } = await minify(text, {
-      module: true,
-      ecma: 2020,
-      compress: { passes: 2 },
-      sourceMap: { content: inputMap, includeSources: true, url: basename(mapPath) },
-    });
-    minifiedFiles.push({ path, contents: `${code}\n` }, { path: mapPath, contents: String(map) });
-  }
-  return minifiedFiles;
+  const [script] = files.filter(({ path }) => path.endsWith('.js'));
+  const [sourceMap] = files.filter(({ path }) => path.endsWith('.map'));
+  const { code, map } = await minify(script.text, {
+    module: true,
+    ecma: 2020,
+    compress: { passes: 2 },
+    sourceMap: { content: sourceMap.text, includeSources: true, url: basename(sourceMap.path) },
+  });
+  return [
+    { path: script.path, contents: `${code}\n` },
+    { path: sourceMap.path, contents: String(map) },
+  ];
+}
+
+/** Builds the main entry point for `require`. */
+async function buildCommonJs() {
+  const { outputFiles } = await build({
+    ...COMMON_OPTIONS,
+    ...COMMONJS_OPTIONS,
+    entryPoints: [ENTRY_FILE],
+  });
+  return outputFiles;
 }
 
 /** Builds the /slim entry point. Apps pass the WebAssembly to it with `fastSync.with({ wasm })`. */
@@ -168,7 +152,7 @@ async function buildSlim() {
   };
   const results = await Promise.all([
     build({ ...options, format: 'esm' }),
-    build({ ...options, ...COMMONJS_OPTIONS, footer: EXPORT_PLUGIN_FOOTER }),
+    build({ ...options, ...COMMONJS_OPTIONS }),
   ]);
   return results.flatMap(({ outputFiles }) => outputFiles);
 }
@@ -208,21 +192,6 @@ async function buildStandalone() {
     banner: STANDALONE_BANNER,
   });
   return outputFiles;
-}
-
-/**
- * Creates a plugin that leaves the engine out of a bundle.
- *
- * @param {string} path The built engine, relative to the bundle.
- * @returns {import('esbuild').Plugin}
- */
-function importEngineFrom(path) {
-  return {
-    name: 'import-engine-from',
-    setup({ onResolve }) {
-      onResolve({ filter: /^\.\/engine-code\.js$/ }, () => ({ path, external: true }));
-    },
-  };
 }
 
 /**

@@ -30,11 +30,11 @@ const SEPARATOR = `\n\n${'-'.repeat(80)}\n\n`;
 /**
  * Lists the npm packages whose code is in a bundle.
  *
- * @param {import('esbuild').Metafile[]} metafiles Describe builds that together include all of js/.
+ * @param {import('esbuild').Metafile} metafile Describes a build that includes all of js/.
  * @returns {BundledPackage[]}
  */
-export function listBundledPackages(metafiles) {
-  const paths = metafiles.flatMap(({ inputs }) => Object.keys(inputs));
+export function listBundledPackages(metafile) {
+  const paths = Object.keys(metafile.inputs);
   const relativeDirs = new Set(paths.flatMap((path) => PACKAGE_DIR_PATTERN.exec(path) ?? []));
   return [...relativeDirs].sort().map((relativeDir) => {
     const dir = join(root, relativeDir);

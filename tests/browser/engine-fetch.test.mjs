@@ -38,8 +38,7 @@ function isDocumentRequest({ path, bodyJSON }) {
  */
 async function warmUp(tab, url, mode) {
   const { withoutEngine } = await tab.openAndReplicate('plugin', 'indexeddb', [], 'pull', url);
-  if (mode === 'withWasm') assert.equal(withoutEngine, null);
-  else await tab.call('awaitEngineFailure', 'plugin');
+  assert.equal(withoutEngine === null, mode === 'withWasm');
 }
 
 /**

@@ -2,7 +2,7 @@
 // Between them, the tests also cover the different packages that an app can get PouchDB from.
 
 import assert from 'node:assert/strict';
-import { readdir, rm } from 'node:fs/promises';
+import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
@@ -177,12 +177,7 @@ for (const syntax of /** @type {const} */ (['import', 'require'])) {
   });
 }
 
-/**
- * Bundles an app with code splitting. Returns its directory, and the files in out/ besides main.js.
- *
- * @param {import('node:test').TestContext} t
- */
-async function buildSplitApp(t) {
+test('replicates in an esbuild bundle with code splitting, which stays one file', async (t) => {
   const projectDir = await createApp(t, {
     scriptTag: '<script type="module" src="out/main.js"></script>',
   });
@@ -194,38 +189,8 @@ async function buildSplitApp(t) {
     format: 'esm',
     splitting: true,
   });
-  const files = await readdir(join(projectDir, 'out'));
-  // main.js imports esbuild's helpers statically, from a file whose name starts with "chunk".
-  return { projectDir, lazyFiles: files.filter((file) => !/^(main|chunk)\b/.test(file)) };
-}
-
-test('replicates in an esbuild bundle with code splitting, and loads one file lazily', async (t) => {
-  const { projectDir, lazyFiles } = await buildSplitApp(t);
-  assert.equal(lazyFiles.length, 1, String(lazyFiles));
+  assert.deepEqual(await readdir(join(projectDir, 'out')), ['main.js']);
   await assertAppReplicates(t, await serveApp(t, projectDir));
-});
-
-test('requests the engine after the first documents', async (t) => {
-  const { projectDir, lazyFiles } = await buildSplitApp(t);
-  const { page } = await openPage(t, chromium, await serveApp(t, projectDir));
-  const requests = await page.evaluate(() =>
-    performance.getEntriesByType('resource').map((entry) => entry.toJSON()),
-  );
-  const engine = requests.find(({ name }) => name.endsWith(lazyFiles[0]));
-  const documents = requests.find(({ name }) => name.includes('_bulk_get'));
-  assert.ok(engine.startTime > documents.startTime);
-});
-
-test('replicates without the engine if no file can be loaded lazily', async (t) => {
-  const { projectDir, lazyFiles } = await buildSplitApp(t);
-  for (const file of lazyFiles) await rm(join(projectDir, 'out', file));
-  const { outcome, messages } = await openPage(t, chromium, await serveApp(t, projectDir));
-  assert.match(outcome.withoutEngine, /dynamically imported module/);
-  assertPulled(outcome, outcome.withoutEngine);
-  assert.deepEqual(
-    messages.filter((message) => message.startsWith('pageerror')),
-    [],
-  );
 });
 
 test('replicates in a Rollup bundle', async (t) => {

@@ -3,10 +3,9 @@
 import { createRequire } from 'node:module';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join, sep } from 'node:path';
+import { join, sep } from 'node:path';
 import memory from 'pouchdb-adapter-memory';
-import fastSync, { bulkGet } from '../../dist/index.js';
-import { preloadEngine } from './preload-engine.mjs';
+import fastSync from '../../dist/index.js';
 
 const require = createRequire(import.meta.url);
 
@@ -24,9 +23,6 @@ const POUCHDB_PACKAGES = {
 const fastSyncWithoutWasm = require('../../dist/index.cjs').with({ wasm: new Uint8Array(8) });
 
 let localDbCount = 0;
-
-// Otherwise, a race would decide which fetcher the first test of each file uses.
-await preloadEngine(loadFreshPouchDB().plugin(fastSync), bulkGet);
 
 /**
  * Loads a new instance of the PouchDB module. It shares no static properties, prototype, cookies
@@ -47,9 +43,7 @@ export function loadFreshPouchDB(version = 9) {
 /** Loads a new copy of the plugin, whose engine has neither loaded nor trapped. */
 export function loadFreshPlugin() {
   const entryPath = require.resolve('../../dist/index.cjs');
-  for (const path of Object.keys(require.cache)) {
-    if (dirname(path) === dirname(entryPath)) delete require.cache[path];
-  }
+  delete require.cache[entryPath];
   return require(entryPath);
 }
 

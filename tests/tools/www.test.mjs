@@ -123,8 +123,7 @@ test('applies the settings, blocks a second tab, and cleans up after a cancellat
   const plugin = await readLegend(page, 'plugin');
   const builtin = await readLegend(page, 'builtin');
   assert.ok(builtin.attachments > 0);
-  // Those of the first documents may be requested before the engine has loaded.
-  assert.ok((plugin.attachments ?? 0) <= builtin.attachments, JSON.stringify({ plugin, builtin }));
+  assert.ok((plugin.attachments ?? 0) < builtin.attachments, JSON.stringify({ plugin, builtin }));
   await assertBarsShowTimes(page);
   assert.deepEqual(consoleErrors, []);
 });

@@ -8,8 +8,7 @@ import { build } from 'vite';
  *
  * @typedef {object} AppSizes
  * @property {number} withoutPlugin - The script of an app that only syncs a PouchDB database.
- * @property {number} withPlugin - The same with the plugin.
- * @property {number} engine - The script that the plugin loads later.
+ * @property {number} withPlugin - The same with the plugin and its engine.
  */
 
 const APP_DIR = join(import.meta.dirname, 'app');
@@ -18,15 +17,11 @@ const APP_DIR = join(import.meta.dirname, 'app');
 export async function measureAppSizes() {
   const withoutPlugin = await measureBuild('sync-without-plugin.mjs');
   const withPlugin = await measureBuild('sync-with-plugin.mjs');
-  return {
-    withoutPlugin: withoutPlugin.entry,
-    withPlugin: withPlugin.entry,
-    engine: withPlugin.lazy,
-  };
+  return { withoutPlugin, withPlugin };
 }
 
 /**
- * Makes a production build with Vite, and returns the sizes of its entry script and of the others.
+ * Makes a production build with Vite, and returns the gzipped size of its scripts.
  *
  * @param {string} entryFile
  */
@@ -39,9 +34,6 @@ async function measureBuild(entryFile) {
     build: { write: false, rolldownOptions: { input: join(APP_DIR, entryFile) } },
   });
   const { output } = /** @type {import('vite').Rolldown.RolldownOutput} */ (result);
-  const sizes = { entry: 0, lazy: 0 };
-  for (const chunk of output.filter((file) => file.type === 'chunk')) {
-    sizes[chunk.isEntry ? 'entry' : 'lazy'] += gzipSync(chunk.code).length;
-  }
-  return sizes;
+  const scripts = output.filter((file) => file.type === 'chunk');
+  return scripts.reduce((bytes, { code }) => bytes + gzipSync(code).length, 0);
 }

@@ -147,8 +147,7 @@ function formatSizes({ sizes }) {
   if (!sizes) return '';
   return (
     `A minimal Vite app ships ${formatKilobytes(sizes.withoutPlugin)} of gzipped JavaScript with ` +
-    `PouchDB alone, and ${formatKilobytes(sizes.withPlugin)} with the plugin. The engine adds ` +
-    `${formatKilobytes(sizes.engine)}, and is loaded after the first documents.`
+    `PouchDB alone, and ${formatKilobytes(sizes.withPlugin)} with the plugin and its engine.`
   );
 }
 

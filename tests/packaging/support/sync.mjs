@@ -43,22 +43,7 @@ export async function startSeededServer(t) {
  * @param {object} [localOptions] - Options for the local database's constructor.
  */
 export async function pullOnce(PouchDB, url, localOptions) {
-  const openLocal = () => new PouchDB(`local-${Math.random().toString(36).slice(2)}`, localOptions);
-
-  // A first pull does not wait for the engine, so only a second one shows that it works.
-  let logger;
-  const engineSettled = new Promise((resolve) => {
-    const onMessage = (message) =>
-      /engine is ready|without the engine/.test(message) && resolve(message);
-    logger = { debug: onMessage, warn: onMessage };
-  });
-  const firstDb = openLocal();
-  const firstPull = firstDb.replicate.from(url, { fastSync: { logger } });
-  await firstPull;
-  if (firstPull.fastSync) await engineSettled;
-  await firstDb.destroy();
-
-  const db = openLocal();
+  const db = new PouchDB(`local-${Math.random().toString(36).slice(2)}`, localOptions);
   const replication = db.replicate.from(url);
   const result = await replication;
   const { rows } = await db.allDocs({ include_docs: true });
@@ -74,8 +59,7 @@ export async function pullOnce(PouchDB, url, localOptions) {
     // Row 0 is the document with the attachment.
     firstNoteText: rows[1].doc.text,
     attachmentText,
-    withoutEngine:
-      firstPull.fastSync?.stats.withoutEngine ?? replication.fastSync?.stats.withoutEngine,
+    withoutEngine: replication.fastSync?.stats.withoutEngine,
   };
 }
 
