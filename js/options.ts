@@ -43,10 +43,6 @@ const REPLICATION_RULES: Record<string, OptionRule> = {
     isValid: isValidFirst,
     expected: '{ limit }, { doc_ids } or { selector, limit }',
   },
-  revsLimit: {
-    isValid: (value) => isIntegerInRange(value, 20, Infinity),
-    expected: 'a whole number, 20 or more',
-  },
   compressUploads: {
     isValid: (value) => typeof value === 'boolean',
     expected: 'true or false',

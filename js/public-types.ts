@@ -56,14 +56,6 @@ export interface Options {
    */
   first?: First | undefined;
   /**
-   * The number of revisions that the history of each fetched document keeps locally: a whole
-   * number, at least 20. PouchDB takes 10 ms to write a document with 1,000 revisions, and less
-   * than 1 ms for 20.
-   *
-   * @defaultValue all that the server sends
-   */
-  revsLimit?: number | undefined;
-  /**
    * Whether to gzip the documents that are uploaded with `_bulk_docs`. Across origins, the server's
    * CORS `headers` must include `content-encoding`. If the server, a proxy or the platform does not
    * support it, or the remote database has a custom `fetch`, uploads are sent uncompressed, and the

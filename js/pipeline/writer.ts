@@ -10,7 +10,6 @@ import { revisionKey, revisionOf } from '../protocol/revisions.js';
 import type { BulkDocsResult, Doc, RevisionRef } from '../protocol/types.js';
 import { isPlainObject } from '../util/clone.js';
 import type { TransferContext } from './context.js';
-import { stemRevisions } from './stem-revisions.js';
 
 export interface WriteResult {
   /** The documents that the target has written or rejected. */
@@ -54,7 +53,7 @@ export class DocumentWriter {
    */
   async write(request: WriteRequest, onConfirmed?: (docs: Doc[]) => void): Promise<WriteResult> {
     const { docs } = request;
-    const { target, options, pluginOptions } = this.#context;
+    const { target, options } = this.#context;
     const readAncestor = (revision: RevisionRef) => this.#readAncestor(revision);
     // A wrapper may divide the documents into several calls, and a replacement makes none.
     const calls: Call[] = [];
@@ -68,8 +67,6 @@ export class DocumentWriter {
       return tally.results;
     };
     try {
-      if (pluginOptions.revsLimit && isLocal(target))
-        await stemRevisions(target, docs, pluginOptions.revsLimit);
       // Some wrappers change the documents in place.
       const input = isWrapped(target.pouch, 'bulkDocs') ? docs.map(copyIfPlain) : [...docs];
       const write = target.wrapBulkDocs(bulkDocs);

@@ -129,14 +129,10 @@ export class Oracle {
    */
   async #filterNotArrived(revisions) {
     if (revisions.length === 0) return [];
-    // With `revsLimit`, the history of a document that has arrived may not reach the revision.
-    const incompleteIds = new Set(getUniqueIds(await this.findMissing()));
     const notArrived = [];
     for (const direction of new Set(revisions.map((revision) => revision.direction))) {
       const { source, target } = this.#getReplicas(direction);
-      const candidates = revisions.filter(
-        (revision) => revision.direction === direction && incompleteIds.has(revision.id),
-      );
+      const candidates = revisions.filter((revision) => revision.direction === direction);
       const lost = new Set(await source.findMissing(candidates));
       const missing = new Set(await target.findMissing(candidates));
       notArrived.push(...candidates.filter((each) => missing.has(each) && !lost.has(each)));
@@ -426,12 +422,11 @@ export class Oracle {
    * attachments in both databases.
    *
    * @param {object} exemptions
-   * @param {boolean} exemptions.hasRevsLimit If `true`, histories may be shorter.
    * @param {Set<string>} exemptions.idsPulledByBuiltin The attachments of these documents are not
    *   compared, because the built-in replicator can store the wrong bytes (see
    *   docs/differences.md).
    */
-  async checkContents({ hasRevsLimit, idsPulledByBuiltin }) {
+  async checkContents({ idsPulledByBuiltin }) {
     const remote = this.#remote;
     const incompleteIds = new Set(getUniqueIds(await this.findMissing()));
     const remoteKeys = new Set(remote.leaves().map(keyOf));
@@ -442,14 +437,14 @@ export class Oracle {
     const unshared = [...localLeaves, ...remote.leaves()].filter(
       (leaf) => !isShared(leaf) && !incompleteIds.has(leaf.id),
     );
-    if (!hasRevsLimit) this.#reportLeaves('false-conflict', unshared);
+    this.#reportLeaves('false-conflict', unshared);
 
     for (const leaf of localLeaves.filter(isShared)) {
       const localContent = await this.#local.content(leaf);
       const remoteContent = remote.content(leaf);
       const parts = {
         body: true,
-        history: !hasRevsLimit,
+        history: true,
         attachments: !idsPulledByBuiltin.has(leaf.id),
       };
       for (const [part, isCompared] of Object.entries(parts)) {

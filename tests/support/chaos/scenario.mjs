@@ -124,7 +124,6 @@ const app = fc.record({
       { doc_ids: DOC_IDS.slice(0, 4) },
       { selector: { text: 'original' } },
     ),
-    revsLimit: optional(15, 20),
   }),
 });
 

@@ -48,7 +48,6 @@ class Simulation {
   #devices;
   #startedAt = Date.now();
   #faultsEndAt = 0;
-  #hasRevsLimit = false;
   /** The built-in replicator causes unhandled rejections, even shortly after it was stopped. */
   #builtinStoppedAt = -Infinity;
   /** @type {Set<string>} */
@@ -174,7 +173,6 @@ class Simulation {
    */
   async #launch(device, config) {
     if (device.app && !device.app.plugin) this.#builtinStoppedAt = Date.now();
-    this.#hasRevsLimit ||= config.fastSync?.revsLimit !== undefined;
     await device.launch({ ...config, replicator: this.#replicator ?? config.replicator });
   }
 
@@ -217,7 +215,6 @@ class Simulation {
       const missing = await oracle.findMissing();
       if (missing.length > 0) await device.verify(database, { isIdle: true, repair: true });
       await oracle.checkContents({
-        hasRevsLimit: this.#hasRevsLimit,
         idsPulledByBuiltin: this.#idsPulledByBuiltin,
       });
     }

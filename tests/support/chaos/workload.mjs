@@ -5,7 +5,6 @@
 import { makeReplicatedDoc, makeRev } from '../fixtures.mjs';
 import { MAX_DOCUMENT_BYTES } from './server.mjs';
 
-/** More than the smallest `revsLimit` in a scenario, so that the history is stemmed. */
 const LONG_HISTORY_REVISIONS = 30;
 
 /**
