@@ -10,7 +10,6 @@ import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RawChange, Seq } from '../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted } from '../util/async.js';
 import type { FeedDeferral } from './feed-deferral.js';
-import { openLiveFeed } from './live-feeds.js';
 import { PageQuery, type QueryResult } from './page-query.js';
 import { lateEventWaitMs, readFeed } from './read-feed.js';
 import type { ChangesPage, ChangesReader, ReaderOptions } from './types.js';
@@ -187,7 +186,7 @@ export class PouchChangesReader implements ChangesReader {
       continuous: true,
       return_docs: false,
     };
-    const feed = openLiveFeed(source, query, signal);
+    const feed = source.pouch.changes(query);
     if (!feed.on) throw new TypeError('db.changes() did not return an event emitter');
     this.#phase = 'listening';
     this.#currentFeed = feed;

@@ -96,11 +96,6 @@ export class PouchDatabase extends BaseDatabase {
     return this.pouch.adapter !== 'indexeddb';
   }
 
-  /** A shared feed would bypass a `changes` that the app has replaced. */
-  get canShareLiveFeeds(): boolean {
-    return this.isUnmodified('changes');
-  }
-
   /** Whether the feed is PouchDB's own, and `update_seq` shows the writes of all tabs. */
   get hasPlainFeed(): boolean {
     return !this.hasCustomFeed && !this.hasPerTabSequences;

@@ -4,6 +4,9 @@
 // about more than ten listeners. So the limit is raised while the plugin uses the instance.
 import type { EventEmitter } from './internals.js';
 
+/** A live feed listens for `destroyed`, and so does the query that it runs after each write. */
+export const LISTENERS_PER_FEED = 2;
+
 /** One sync needs no more listeners than PouchDB's own, so it leaves the instance unchanged. */
 const LISTENERS_OF_ONE_SYNC = 6;
 

@@ -1,7 +1,6 @@
 // The objects that `replicate()` and `sync()` return. They behave like PouchDB's classes of the
 // same names (pouchdb-replication). They are created synchronously, before the replicator
 // starts.
-import { LISTENERS_PER_FEED } from '../changes/live-feeds.js';
 import { captureZone } from '../platform/timers.js';
 import type {
   Callback,
@@ -9,7 +8,7 @@ import type {
   EventEmitterClass,
   PouchInstance,
 } from '../pouchdb/internals.js';
-import { reserveListeners } from '../pouchdb/listener-limit.js';
+import { LISTENERS_PER_FEED, reserveListeners } from '../pouchdb/listener-limit.js';
 import { callListener, type Listener } from '../util/listeners.js';
 
 type Thenable = Pick<Promise<unknown>, 'then' | 'catch'>;

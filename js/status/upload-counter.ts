@@ -1,6 +1,5 @@
 // Counts pending uploads for the status, and decides whether a push that has caught up is up to
 // date.
-import { watchLocalChanges } from '../changes/live-feeds.js';
 import { startInterval } from '../platform/timers.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
 import { seqNumber } from '../protocol/sequences.js';
@@ -12,6 +11,7 @@ import type { PushTracker } from '../uploads/push-tracker.js';
 import { RecordRepair } from '../uploads/record-repair.js';
 import type { RemoteState } from '../uploads/remote-state.js';
 import { createAbortController } from '../util/async.js';
+import { watchLocalChanges } from './local-changes.js';
 
 /** The interval between counts during a pull. Each count reads everything that was pulled since. */
 const POLL_INTERVAL_MS = 10_000;
@@ -157,7 +157,7 @@ export class UploadCounter {
     const { local } = this.#options.remoteState;
     const controller = new AbortController();
     const onError = local.log.ignoreFailureOf('Watching local edits');
-    void watchLocalChanges(local, { onChange: () => this.count(), onError }, controller.signal);
+    watchLocalChanges(local, { onChange: () => this.count(), onError }, controller.signal);
     // While this sync is idle, the upload records only change through `verify()`, another
     // replication or another tab.
     const removeRecordsListener = onRecordsChange(local.pouch, () => {
