@@ -8,7 +8,6 @@ import { assertSameDatabase, isKnownToBeDeleted } from './idb-identity.js';
 import { usesIndexedDb } from './indexed-db.js';
 import type { PouchInstance } from './internals.js';
 import { repairSeqCounter } from './multi-tab.js';
-import { isStorageFull } from './quota-probe.js';
 
 /**
  * The delay before a closed database is reopened. If the browser closed it in order to delete it,
@@ -51,11 +50,9 @@ export async function recoverFromStorageError(
   if (isKnownToBeDeleted(db)) return new DatabaseDeletedError();
 
   const cause = reopenError ?? error;
-  const { name, code, reason = '' } = inspectError(cause);
+  const { code, reason = '' } = inspectError(cause);
   const isUnexplained = code === 'fast_sync_database_silent' || /\baborted\b/.test(reason);
-  if (!isUnexplained) return withStorageCode(cause);
-  if (await isStorageFull()) return withStorageCode({ name, reason: 'QuotaExceededError' });
-  if (db.adapter === 'indexeddb') {
+  if (isUnexplained && db.adapter === 'indexeddb') {
     await repairSeqCounter(db).catch(log.ignoreFailureOf('Repairing the sequence counter'));
   }
   return withStorageCode(cause);
