@@ -147,6 +147,7 @@ describe('the results of the benchmark', () => {
     assert.equal(large.match(/Plugin \/ `batch_size: 1000`/g).length, 1);
 
     const small = formatTargets(makeResults('visit-slow-4g-50'));
+    assert.match(small, /Plugin \/ PouchDB \| at most 1\.05 /);
     assert.match(small, /without WebAssembly \| at most 1\.05 /);
     assert.doesNotMatch(small, /first notes|Minimal pull/);
   });

@@ -330,20 +330,6 @@ export const TARGETS = [
     atMost: 1.2,
   },
   {
-    title: 'Time for attachments without WebAssembly / `batch_size: 1000`, in Chromium',
-    scenario: 'attachments-browser',
-    numerator: ['pull', 'noWasm'],
-    denominator: ['pull', 'tuned'],
-    atMost: 1,
-  },
-  {
-    title: 'Time for attachments without WebAssembly / `batch_size: 1000`, in Node',
-    scenario: 'attachments-node',
-    numerator: ['pull', 'noWasm'],
-    denominator: ['pull', 'tuned'],
-    atMost: 1,
-  },
-  {
     title: 'Time of a push without / with `compressUploads`',
     scenario: 'upload',
     numerator: ['push', 'plugin'],
@@ -355,13 +341,6 @@ export const TARGETS = [
     scenario: 'cluster-balancers',
     numerator: ['roundRobin', 'plugin'],
     denominator: ['sticky', 'plugin'],
-    atMost: 1.5,
-  },
-  {
-    title: 'Time with a round-robin / a sticky load balancer, without WebAssembly',
-    scenario: 'cluster-balancers',
-    numerator: ['roundRobin', 'noWasm'],
-    denominator: ['sticky', 'noWasm'],
     atMost: 1.5,
   },
 ];
@@ -444,13 +423,16 @@ function createVisitTargets({ id, docCount, link, rows }) {
   const isSmall = docCount < 500;
   const isLarge = docCount >= 5000;
   const shouldEngineGain = isLarge && link === LINKS['4g'];
+  // With few notes, or until the first ones, the time saved barely pays for the plugin's download.
+  const maxRatio = isSmall ? 1.05 : 1;
+  const maxFirstRatio = !isLarge && link === LINKS['4g'] ? 1.05 : 1;
   const targets = [
-    compareWith('builtin', 1),
-    compareWith('tuned', 1),
+    compareWith('builtin', maxRatio),
+    compareWith('tuned', maxRatio),
     compareWith('noWasm', shouldEngineGain ? 0.9 : 1.05),
   ];
   if (isLarge) targets.push(compareWith('minimal', 1.15));
-  if (!isSmall) targets.push(compareWith('builtin', 1, 'firstMs'));
+  if (!isSmall) targets.push(compareWith('builtin', maxFirstRatio, 'firstMs'));
   return targets;
 }
 

@@ -202,7 +202,8 @@ export function formatTargets(results) {
 
 /**
  * Formats the target that the plugin is never slower than `batch_size: 1000`, for the cell that
- * comes closest to missing it, and for every cell that does. It leaves out those in `TARGETS`.
+ * comes closest to missing it, and for every cell that does. It leaves out those in `TARGETS`,
+ * and those without WebAssembly, which only have to keep up with PouchDB's defaults.
  *
  * @param {Results} results
  */
@@ -211,7 +212,7 @@ function formatTunedTarget(results) {
     .filter(({ cells }) => cells.tuned && !cells.tuned.failure)
     .flatMap(({ scenario, rowId, title, cells }) =>
       Object.keys(cells)
-        .filter((variantId) => VARIANTS[variantId].usesPlugin)
+        .filter((variantId) => VARIANTS[variantId].usesPlugin && !VARIANTS[variantId].withoutWasm)
         .filter((variantId) => !hasTunedTarget(scenario.id, rowId, variantId))
         .map((variantId) => ({
           title: `${title}: ${VARIANTS[variantId].label} / ${VARIANTS.tuned.label}`,
