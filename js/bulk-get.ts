@@ -2,9 +2,8 @@
 //
 // For a server, the engine plans the requests. If it is unavailable or gives up on any entry, the
 // whole list goes to `db.bulkGet()`, so that errors and their handling are PouchDB's own.
-import { openDatabase } from './database/database.js';
+import { chooseRoute } from './database/database.js';
 import type { HttpDatabase } from './database/http-database.js';
-import { getLoadedEngine } from './engine/load-engine.js';
 import { isWrongPassword } from './errors.js';
 import { bulkGetWithEngine } from './download/engine/engine-bulk-get.js';
 import { Log } from './log.js';
@@ -33,9 +32,9 @@ async function tryEngine(
 ): Promise<BulkGetResponse | undefined> {
   const stats = new StatsCollector();
   detectBuild(db.constructor);
-  const database = await openDatabase(db, { stats, log: new Log() });
+  const database = await chooseRoute(db, { stats, log: new Log() });
   try {
-    const source = database.serverFor('bulkGet');
+    const source = database.server;
     if (!source || !canUseEngine(source)) return undefined;
     if (await needsSingleRequest(source, query)) return undefined;
     return await bulkGetWithEngine(source, query, stats);
@@ -51,8 +50,7 @@ async function tryEngine(
 function canUseEngine(source: HttpDatabase): boolean {
   const { pouch } = source;
   if (pouch._closed || pouch._destroyed) return false;
-  if (isWrapped(pouch, 'bulkGet')) return false;
-  return getLoadedEngine() !== undefined;
+  return !isWrapped(pouch, 'bulkGet');
 }
 
 /** Servers other than CouchDB merge the results of one document, but only within one request. */

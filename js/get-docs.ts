@@ -1,12 +1,11 @@
 // Implements `getDocs()`, which fetches documents without a replication. index.ts documents it.
-import { openDatabase } from './database/database.js';
-import { RestartRequiredError } from './errors.js';
-import { Downloader } from './download/downloader.js';
-import { createReadBatcher } from './download/simple/revision-reader.js';
+import { withRoute } from './database/database.js';
+import { PouchDatabase } from './database/pouch-database.js';
+import { createDownloader } from './download/create-downloader.js';
 import type { FetcherContext } from './download/types.js';
 import { Log } from './log.js';
 import { detectBuild } from './pouchdb/detect-build.js';
-import { isPouchInstance, type PouchInstance } from './pouchdb/internals.js';
+import { isPouchInstance } from './pouchdb/internals.js';
 import { missingRevisionsOf } from './protocol/revisions.js';
 import type { Doc, RevisionRef, RevsDiff } from './protocol/types.js';
 import { StatsCollector } from './stats.js';
@@ -34,19 +33,10 @@ export async function getDocs(
   detectBuild(sourceDb.constructor);
   const stats = new StatsCollector();
   const log = new Log();
-  const open = (db: PouchInstance) => openDatabase(db, { stats, log });
-  const [source, target] = await Promise.all([open(sourceDb), open(targetDb)]);
-  const context = { source, target, pluginOptions: {}, stats, log };
-  try {
-    return await fetchAll(context, revisions, state);
-  } catch (error) {
-    if (!(error instanceof RestartRequiredError)) throw error;
-    // The engine has become unusable. The next fetcher works without it.
-    return await fetchAll(context, revisions, state);
-  } finally {
-    source.close();
-    target.close();
-  }
+  const target = new PouchDatabase(targetDb, log);
+  return withRoute(sourceDb, { stats, log }, (source) =>
+    fetchAll({ source, target, pluginOptions: {}, stats, log }, revisions, state),
+  );
 }
 
 async function fetchAll(
@@ -55,10 +45,9 @@ async function fetchAll(
   state: CancellationState,
 ): Promise<GetDocsResult> {
   const controller = createAbortController();
-  const options = { batcher: createReadBatcher(context), signal: controller.signal };
   const result: GetDocsResult = { ok: true, docs: [] };
   try {
-    const job = new Downloader(context, options).enqueue(revisions);
+    const job = createDownloader(context, { signal: controller.signal }).enqueue(revisions);
     while (job.hasMore) {
       const { docs, missing, omitted, failed } = await job.next(true);
       if (state.cancelled) throw cancelledError();

@@ -16,6 +16,14 @@ export const DEFAULT_MAX_BUFFER_BYTES = 16 * 1024 * 1024;
 /** Idle timeout of a request. Lets a live replication notice a dead connection within 30 s. */
 export const DEFAULT_STALL_TIMEOUT_MS = 20_000;
 
+/** The default `batch_size` of PouchDB's built-in replicator. */
+export const BUILTIN_BATCH_SIZE = 100;
+
+/** Returns the most documents that PouchDB's replicator would read at once, up to its default. */
+export function builtinReadSize(batchSize: number | undefined): number {
+  return Math.min(batchSize ?? BUILTIN_BATCH_SIZE, BUILTIN_BATCH_SIZE);
+}
+
 /** The longest delay that `setTimeout` accepts. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 

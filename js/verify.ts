@@ -1,6 +1,6 @@
 // Implements `verify()`, which finds the exact difference between a local and a remote database.
 // index.ts documents it.
-import { openDatabase } from './database/database.js';
+import { withRoute, type Database } from './database/database.js';
 import { PouchDatabase } from './database/pouch-database.js';
 import { hasWriteQuorum } from './database/write-quorum.js';
 import { Log } from './log.js';
@@ -44,22 +44,25 @@ export async function verify(
     log,
     stallTimeoutMs: pluginOptions.stallTimeout,
   };
-  const remoteState = new RemoteState(
-    new PouchDatabase(db, log),
-    await openDatabase(remotePouch, openOptions),
+  const compareBothWays = async (database: Database) => {
+    const remoteState = new RemoteState(new PouchDatabase(db, log), database);
+    const params = { remoteState, pluginOptions, signal, repair };
+    return {
+      missingOnLocal: await findMissing(
+        { ...params, direction: 'pull', options: pull },
+        onProgress,
+      ),
+      // Local changes come last, so that the result includes the edits that were made in the
+      // meantime.
+      missingOnRemote: await findMissing(
+        { ...params, direction: 'push', options: push },
+        onProgress,
+      ),
+    };
+  };
+  return withRoute(remotePouch, openOptions, (database) =>
+    rejectOnAbort(signal, () => compareBothWays(database)),
   );
-  const params = { remoteState, pluginOptions, signal, repair };
-  const compareBothWays = async () => ({
-    missingOnLocal: await findMissing({ ...params, direction: 'pull', options: pull }, onProgress),
-    // Local changes come last, so that the result includes the edits that were made in the
-    // meantime.
-    missingOnRemote: await findMissing({ ...params, direction: 'push', options: push }, onProgress),
-  });
-  try {
-    return await rejectOnAbort(signal, compareBothWays);
-  } finally {
-    remoteState.remote.close();
-  }
 }
 
 function openRemote(

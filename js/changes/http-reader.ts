@@ -11,7 +11,6 @@
 import type { HttpDatabase } from '../database/http-database.js';
 import { badShapeError, hasStatus, type RequestContext } from '../errors.js';
 import { ReadSizer } from '../download/read-sizer.js';
-import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../http/adaptive-batcher.js';
 import { CutoffError, parseJsonResponse, streamText } from '../http/body.js';
 import { FILTERED_FEED_TIMEOUT_FACTOR } from '../http/client.js';
 import { withIdleTimeout, type IdleTimer } from '../http/idle-timeout.js';
@@ -29,6 +28,7 @@ import {
 import { mayBeRateLimited, retry, type FailedTry } from '../http/retry.js';
 import { ACCEPT_JSON, JSON_HEADERS } from '../http/types.js';
 import type { Log } from '../log.js';
+import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../options.js';
 import {
   buildChangesPath,
   buildChangesRequest,

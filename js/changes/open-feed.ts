@@ -1,4 +1,6 @@
 // Chooses how the changes feed of a database is read.
+import type { Database } from '../database/database.js';
+import { PouchDatabase } from '../database/pouch-database.js';
 import { RestartRequiredError } from '../errors.js';
 import { isWrapped } from '../pouchdb/wrappers.js';
 import { throwIfAborted } from '../util/async.js';
@@ -7,12 +9,13 @@ import { PouchChangesReader, type PouchReaderOptions } from './pouch-reader.js';
 import type { ChangesReader } from './types.js';
 import { WrappedChangesReader } from './wrapped-reader.js';
 
-type FeedOptions = PouchReaderOptions & Omit<HttpReaderOptions, 'source'>;
+type FeedOptions = Omit<PouchReaderOptions, 'source'> &
+  Omit<HttpReaderOptions, 'source'> & { source: Database };
 
 /** Returns a reader of the changes that pass the app's wrappers and the filter. */
 export function openFeed(options: FeedOptions): ChangesReader {
-  const source = options.source.serverFor('changes');
-  if (!source || source.capabilities.isDisabled('ownFeed')) return new PouchChangesReader(options);
+  const { source } = options;
+  if (source instanceof PouchDatabase) return new PouchChangesReader({ ...options, source });
   const reader = new HttpChangesReader({ ...options, source });
   if (isWrapped(source.pouch, 'changes'))
     return new WrappedChangesReader({ ...options, source, reader });

@@ -1,6 +1,6 @@
 // Chooses the number of rows to request from a server's changes feed. Pages grow while requests
 // succeed. After repeated failures, they fall back to the request that PouchDB sends.
-import { builtinReadSize } from '../http/adaptive-batcher.js';
+import { builtinReadSize } from '../options.js';
 import type { PageParams } from '../protocol/changes.js';
 
 /** Rows of the first page. It is small, because nothing else can start before it has arrived. */

@@ -1,14 +1,17 @@
-// Reads a changes feed with `db.changes()`. It is used for local databases, for remote ones with an
-// unknown adapter, and if the app has replaced that method.
-import { isLocal, type Database } from '../database/database.js';
+// Reads a changes feed with `db.changes()`. This is the plain route.
+import { isLocal } from '../database/database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
-import { RestartRequiredError } from '../errors.js';
+import { badShapeError, RestartRequiredError } from '../errors.js';
+import { markAsNetworkError } from '../http/retry-policy.js';
+import { BUILTIN_BATCH_SIZE } from '../options.js';
 import { startInterval } from '../platform/timers.js';
-import type { ChangesFeed, ChangesQuery } from '../pouchdb/internals.js';
+import type { ChangesFeed, ChangesQuery, ChangesResult } from '../pouchdb/internals.js';
 import { OWN_WRITES_INTERVAL_MS, repairSeqCounter } from '../pouchdb/multi-tab.js';
+import { includesDocs, isRawChange } from '../protocol/changes.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RawChange, Seq } from '../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted } from '../util/async.js';
+import { canonicalUrl } from '../util/url.js';
 import type { FeedDeferral } from './feed-deferral.js';
 import { PageQuery, type QueryResult } from './page-query.js';
 import { lateEventWaitMs, readFeed } from './read-feed.js';
@@ -18,7 +21,7 @@ import type { ChangesPage, ChangesReader, ReaderOptions } from './types.js';
 const DEFAULT_PAGE_ROWS = 1_000;
 
 export interface PouchReaderOptions extends ReaderOptions {
-  source: Database;
+  source: PouchDatabase;
   /** The most rows that one query may return if it holds their bodies. */
   maxQueryRows: number;
   /** End after this many pages that were not full, even if the app keeps adding changes. */
@@ -60,8 +63,9 @@ export class PouchChangesReader implements ChangesReader {
   constructor(options: PouchReaderOptions) {
     const { source, changesOptions, batchSize, maxQueryRows, filter } = options;
     this.#options = options;
-    // Each query of a server is a round trip, so a page does not wait for many of them.
-    this.#pageRows = batchSize ?? (source.isRemote ? maxQueryRows : DEFAULT_PAGE_ROWS);
+    // Each query of a server is a round trip, so a page does not wait for several of them.
+    const hasSmallPages = source.isRemote && includesDocs(changesOptions);
+    this.#pageRows = batchSize ?? (hasSmallPages ? maxQueryRows : DEFAULT_PAGE_ROWS);
     this.#pageQuery = new PageQuery({
       changesOptions,
       maxQueryRows: source.isRemote ? this.#pageRows : maxQueryRows,
@@ -91,14 +95,21 @@ export class PouchChangesReader implements ChangesReader {
       await this.#startAtTabSeq(this.#multiTabSource);
 
     this.#pending = null;
-    const { changes, rowCount, lastSeq } = await this.#pageQuery.read(this.#since, this.#pageRows);
-    if (rowCount < this.#pageRows) this.#tailReadsLeft -= 1;
+    const maxRows = this.#nextPageRows;
+    const { changes, rowCount, lastSeq } = await this.#pageQuery.read(this.#since, maxRows);
+    if (rowCount < maxRows) this.#tailReadsLeft -= 1;
     this.#since = lastSeq;
     this.#returnedRows += changes.length;
     const isEnd = rowCount === 0;
     if (isEnd && (await this.#mayHaveSkippedRows())) return this.#readPage();
     if (isEnd) this.#phase = 'caughtUp';
     return { changes, lastSeq, pending: this.#pending, isEnd };
+  }
+
+  /** A server gets PouchDB's requests until it has shown that there is a backlog. */
+  get #nextPageRows(): number {
+    const { source, batchSize = BUILTIN_BATCH_SIZE } = this.#options;
+    return source.isRemote && this.#returnedRows < batchSize ? batchSize : this.#pageRows;
   }
 
   /** This tab's next write may have a lower sequence than the checkpoint. */
@@ -123,7 +134,8 @@ export class PouchChangesReader implements ChangesReader {
     const reading = awaitLater(readFeed(feed, { onRow, onLateRow }, waitMs, signal));
     // There is no idle limit, because a filter may read for a long time without blocking the
     // database.
-    const result = await (isLocal(source) ? source.call(() => reading, Infinity) : reading);
+    const result = await source.call(() => reading, Infinity);
+    if (source.isRemote && source.isUnmodified('changes')) assertIsPage(result, source);
     return { ...result, emitted };
   }
 
@@ -176,6 +188,7 @@ export class PouchChangesReader implements ChangesReader {
   #listen(): void {
     const { source, changesOptions, filter, signal } = this.#options;
     const fail = (error: unknown) => {
+      if (source.isRemote) markAsNetworkError(error);
       this.#failure = { error };
       this.#updated.notifyAll();
     };
@@ -185,6 +198,7 @@ export class PouchChangesReader implements ChangesReader {
       live: true,
       continuous: true,
       return_docs: false,
+      ...(source.isRemote && { batch_size: this.#options.batchSize ?? BUILTIN_BATCH_SIZE }),
     };
     const feed = source.pouch.changes(query);
     if (!feed.on) throw new TypeError('db.changes() did not return an event emitter');
@@ -229,4 +243,14 @@ export class PouchChangesReader implements ChangesReader {
     }
     this.#updated.notifyAll();
   }
+}
+
+/**
+ * PouchDB's HTTP adapter takes a response without `results` for the end of the feed. Only then does
+ * its result lack the property `last_seq` (`_changes` in pouchdb-adapter-http).
+ */
+function assertIsPage(result: ChangesResult, { pouch }: PouchDatabase): void {
+  if (Object.hasOwn(result, 'last_seq') && result.results.every(isRawChange)) return;
+  const context = { operation: 'Reading the changes', url: canonicalUrl(pouch) };
+  throw badShapeError(context, 'the response has no valid `results`');
 }

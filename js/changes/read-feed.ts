@@ -1,7 +1,7 @@
 // Takes the rows of a `db.changes()` call from its `change` events, as PouchDB's replicator does. A
 // wrapper may hide or transform rows there, and leave the call's result as it is.
 import { WithheldEventsError } from '../errors.js';
-import { BUILTIN_BATCH_SIZE } from '../http/adaptive-batcher.js';
+import { BUILTIN_BATCH_SIZE } from '../options.js';
 import type { ChangesFeed, ChangesResult } from '../pouchdb/internals.js';
 import type { RawChange } from '../protocol/types.js';
 import { Notifier, throwIfAborted } from '../util/async.js';

@@ -52,6 +52,7 @@ export class WrappedChangesReader implements ChangesReader {
     const waitMs = lateEventWaitMs(this.#returnedRows, batchSize);
     await readFeed(feed, { onRow, onLateRow }, waitMs, signal);
     const page = await reading;
+    source.assertUsable();
     this.#since = page.lastSeq;
     this.#returnedRows += changes.length;
     return { ...page, changes };

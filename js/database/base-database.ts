@@ -1,6 +1,6 @@
 // The interface of a database. The defaults go through the app's PouchDB instance, and HttpDatabase
-// overrides them with the plugin's own requests. An app can replace a method during a replication,
-// so each call decides anew.
+// overrides them with the plugin's own requests.
+import { RestartRequiredError } from '../errors.js';
 import type { OutageDetector } from '../http/outage-detector.js';
 import type { RetryOptions } from '../http/retry.js';
 import type { Log } from '../log.js';
@@ -9,11 +9,12 @@ import type { MethodName } from '../pouchdb/builtin-code.js';
 import type { ArgsOf, Method, PouchInstance } from '../pouchdb/internals.js';
 import {
   bulkGetWithHistories,
+  isBuiltinHttpMethod,
   isBuiltinMethod,
   isWrapped,
   withWrappers,
 } from '../pouchdb/wrappers.js';
-import { isEmptyDatabase } from '../protocol/database-info.js';
+import { isEmptyDatabase, purgeCountOf } from '../protocol/database-info.js';
 import { docsToLeaves, missingRevisionsOf, toRevsDiffRequest } from '../protocol/revisions.js';
 import type {
   Attachment,
@@ -27,13 +28,12 @@ import type {
   RevsDiffRequest,
   Seq,
 } from '../protocol/types.js';
+import { throwIfAborted } from '../util/async.js';
 import { getProperty } from '../util/guards.js';
 import type { DiffFunction } from './revs-diff.js';
 import type { TransferSettings, WriteFunction } from './transfer.js';
 
-export interface CheckpointRetryOptions extends Omit<RetryOptions, 'log' | 'outages'> {
-  method: 'get' | 'put';
-}
+export type CheckpointRetryOptions = Omit<RetryOptions, 'log' | 'outages'>;
 
 export abstract class BaseDatabase {
   /** The app's instance. */
@@ -45,8 +45,8 @@ export abstract class BaseDatabase {
   abstract readonly outages: OutageDetector | undefined;
   /** The number of responses with status 202. See write-quorum.ts. */
   abstract readonly quorumMissCount: number;
-  /** Whether a written revision that is missing may have been purged, rather than lost. */
-  abstract readonly mayHavePurges: boolean;
+  #initialPurgeCount: number | undefined;
+  #latestPurgeCount: number | undefined;
 
   constructor(pouch: PouchInstance, log: Log) {
     this.pouch = pouch;
@@ -54,8 +54,25 @@ export abstract class BaseDatabase {
   }
 
   /** Whether the method is PouchDB's own, with or without wrappers. */
-  protected isUnmodified(name: MethodName): boolean {
-    return isBuiltinMethod(this.pouch, name);
+  isUnmodified(name: MethodName): boolean {
+    return this.isRemote
+      ? isBuiltinHttpMethod(this.pouch, name)
+      : isBuiltinMethod(this.pouch, name);
+  }
+
+  /** Why the planned route has to be left, if it has to. Once it is set, it stays set. */
+  get whyUnusable(): string | undefined {
+    return undefined;
+  }
+
+  /**
+   * Call this before each request of the planned route, and before a prefetched result is used.
+   *
+   * @throws {RestartRequiredError} if the engine has trapped, or the app has replaced a method.
+   */
+  assertUsable(): void {
+    const reason = this.whyUnusable;
+    if (reason) throw new RestartRequiredError(reason);
   }
 
   /** Aborts the plugin's own requests. The app's instance stays open. */
@@ -73,16 +90,6 @@ export abstract class BaseDatabase {
   /** Rewrites an error of the plugin's own requests in place, before the app sees it. */
   async explainError(_error: unknown): Promise<void> {}
 
-  /** Whether a page of the feed may be larger than PouchDB's. A server may have limits. */
-  get acceptsLargeReads(): boolean {
-    return !this.isRemote;
-  }
-
-  /** The same for a diff and a write. */
-  get acceptsLargeWrites(): boolean {
-    return !this.isRemote;
-  }
-
   /** Whether the app has replaced or wrapped `changes`, and so may hide or transform rows. */
   get hasCustomFeed(): boolean {
     return !this.isUnmodified('changes') || isWrapped(this.pouch, 'changes');
@@ -93,7 +100,7 @@ export abstract class BaseDatabase {
   abstract isCouchDB(): Promise<boolean>;
 
   /** Like {@link info}, but may give up and return `undefined`. */
-  protected optionalInfo(): Promise<DatabaseInfo | undefined> {
+  optionalInfo(): Promise<DatabaseInfo | undefined> {
     return this.info();
   }
 
@@ -102,6 +109,21 @@ export abstract class BaseDatabase {
 
   /** Makes the next {@link info} call ask the database. */
   forgetInfo(): void {}
+
+  /** Whether a server may have purged a revision. True until {@link info} has shown no purge. */
+  get mayHavePurges(): boolean {
+    return this.isRemote && this.#latestPurgeCount !== 0;
+  }
+
+  /** The number of purges in the first result of {@link info}, or `Infinity` before there is one. */
+  get initialPurgeCount(): number {
+    return this.#initialPurgeCount ?? Infinity;
+  }
+
+  protected recordPurgeCount(info: DatabaseInfo): void {
+    this.#latestPurgeCount = purgeCountOf(info);
+    this.#initialPurgeCount ??= this.#latestPurgeCount;
+  }
 
   /** Checks that the database exists, and creates it if PouchDB would. */
   async ensureExists(): Promise<void> {}
@@ -122,8 +144,8 @@ export abstract class BaseDatabase {
     return download;
   }
 
-  /** Calls PouchDB's own `revsDiff`, or the app's replacement for it. */
-  protected abstract revsDiff(request: RevsDiffRequest): Promise<RevsDiff>;
+  /** Compares a few revisions with one call or request, without retries. */
+  abstract revsDiff(request: RevsDiffRequest): Promise<RevsDiff>;
 
   /** The app's own `revsDiff` may exclude documents, so it has to see every change. */
   get canSkipDiff(): boolean {
@@ -132,7 +154,10 @@ export abstract class BaseDatabase {
 
   /** Keep the function for all attempts, because it may adapt the size of its requests. */
   createDiff(_settings: TransferSettings): DiffFunction {
-    return async (rows) => ({ missing: await this.revsDiff(toRevsDiffRequest(rows)), failed: [] });
+    return async (rows, signal) => {
+      throwIfAborted(signal);
+      return { missing: await this.revsDiff(toRevsDiffRequest(rows)), failed: [] };
+    };
   }
 
   /** Returns the revisions in the diff of some rows, in the order in which to write them. */

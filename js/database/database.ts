@@ -1,14 +1,16 @@
-// Opens a PouchDB instance as one of the two kinds of database that the plugin works with.
+// Chooses the route of a PouchDB instance: HttpDatabase is the planned one, and PouchDatabase the
+// plain one.
 import { loadEngine } from '../engine/load-engine.js';
+import { messageOf } from '../errors.js';
 import type { Log } from '../log.js';
 import { DEFAULT_STALL_TIMEOUT_MS } from '../options.js';
 import { getHttpOrigin } from '../pouchdb/builtin-code.js';
 import type { PouchInstance } from '../pouchdb/internals.js';
 import type { StatsCollector } from '../stats.js';
-import { whenSettled } from '../util/async.js';
-import { HttpDatabase } from './http-database.js';
+import { findBypassedCode, HttpDatabase } from './http-database.js';
 import { PouchDatabase } from './pouch-database.js';
 import { resolveEndpoint } from './private-adapter.js';
+import { RemotePouchDatabase } from './remote-pouch-database.js';
 
 /** Either implementation of the interface in base-database.ts. */
 export type Database = HttpDatabase | PouchDatabase;
@@ -20,14 +22,46 @@ export interface OpenOptions {
   stallTimeoutMs?: number;
 }
 
-/** Sends no request. Close the result when it is no longer needed. */
-export async function openDatabase(pouch: PouchInstance, options: OpenOptions): Promise<Database> {
+/** Waits for the engine, but sends no request. Close the result when it is no longer needed. */
+export async function chooseRoute(pouch: PouchInstance, options: OpenOptions): Promise<Database> {
   const { stats, log, stallTimeoutMs = DEFAULT_STALL_TIMEOUT_MS } = options;
+  if (!pouch._remote) return new PouchDatabase(pouch, log);
   const origin = getHttpOrigin(pouch);
   const endpoint = origin && (await resolveEndpoint(pouch, origin));
-  if (!endpoint) return new PouchDatabase(pouch, log);
-  await whenSettled(loadEngine(log));
+  if (!endpoint)
+    return new RemotePouchDatabase(pouch, log, "the adapter is not known to be PouchDB's own");
+  const reason =
+    findBypassedCode(pouch) ?? (await loadEngine(log).then(() => undefined, messageOf));
+  if (reason !== undefined) return new RemotePouchDatabase(pouch, log, reason);
   return new HttpDatabase({ pouch, origin, endpoint, stallTimeoutMs, stats, log });
+}
+
+/** Returns the database, or its plain route if the planned one can no longer be used. */
+export function usableRouteOf(database: Database): Database {
+  const { pouch, log, whyUnusable: reason } = database;
+  return reason ? new RemotePouchDatabase(pouch, log, reason) : database;
+}
+
+/** Runs a task with a database, and once more if it fails because the planned route has ended. */
+export async function withRoute<T>(
+  pouch: PouchInstance,
+  options: OpenOptions,
+  task: (database: Database) => Promise<T>,
+): Promise<T> {
+  const database = await chooseRoute(pouch, options);
+  try {
+    return await task(database);
+  } catch (error) {
+    if (!database.whyUnusable) throw error;
+  } finally {
+    database.close();
+  }
+  return task(usableRouteOf(database));
+}
+
+/** Whether the database is a server on the plain route. */
+export function isPlainRemote(database: Database): database is RemotePouchDatabase {
+  return database instanceof RemotePouchDatabase;
 }
 
 /** Whether the database is on this device. A {@link PouchDatabase} may be remote too. */

@@ -1,5 +1,6 @@
-// A database on a server that PouchDB's own HTTP adapter is used for. The plugin sends the requests
-// itself, except for methods that the app has replaced.
+// A server on the planned route. The plugin sends the requests itself, in place of the methods of
+// PouchDB's HTTP adapter.
+import { hasTrapped } from '../engine/trap-guard.js';
 import { hasStatus, inspectError, messageOf, requestError, statusError } from '../errors.js';
 import { parseJsonResponse, readText, responseError } from '../http/body.js';
 import { HttpClient } from '../http/client.js';
@@ -27,15 +28,10 @@ import { globals, isNodeBuild, preconnect } from '../platform/environment.js';
 import type { HttpOrigin, MethodName } from '../pouchdb/builtin-code.js';
 import type { HttpSetup } from '../pouchdb/http-setup.js';
 import type { DatabaseOptions, Method, PouchInstance } from '../pouchdb/internals.js';
-import { withWrappers } from '../pouchdb/wrappers.js';
+import { isBuiltinHttpMethod, isWrapped, withWrappers } from '../pouchdb/wrappers.js';
 import { ONE_REPLICA_BULK_GET_PATH } from '../protocol/bulk-get.js';
 import { skipToSortedRev } from '../protocol/checkpoint.js';
-import {
-  parseDatabaseInfo,
-  parseServerInfo,
-  purgeCountOf,
-  type ServerInfo,
-} from '../protocol/database-info.js';
+import { parseDatabaseInfo, parseServerInfo, type ServerInfo } from '../protocol/database-info.js';
 import { documentPath } from '../protocol/paths.js';
 import type {
   DatabaseInfo,
@@ -52,7 +48,7 @@ import { canonicalUrl, hasMalformedCredentials, originOf, redactedUrl } from '..
 import { BaseDatabase, type CheckpointRetryOptions } from './base-database.js';
 import { Capabilities } from './capabilities.js';
 import { createDefaultFetch, createPrivateAdapter, type Endpoint } from './private-adapter.js';
-import { createServerDiff, type DiffFunction } from './revs-diff.js';
+import { createServerDiff, postRevsDiff, type DiffFunction } from './revs-diff.js';
 import type { JsonRequest, TransferSettings, WriteFunction } from './transfer.js';
 import { Uploader } from './uploader.js';
 
@@ -62,18 +58,34 @@ const OPTIONAL_RETRY_MS = 2_000;
 /** With `skip_setup`, how long the replication waits for a `GET /db` that it can do without. */
 const OPTIONAL_INFO_WAIT_MS = 5_000;
 
-/** The method that each of PouchDB's methods calls. `bulkGet` only does if `_bulk_get` fails. */
-const CALLED_METHODS: Partial<Record<MethodName, MethodName>> = {
-  bulkDocs: '_bulkDocs',
-  bulkGet: 'get',
-  changes: '_changes',
-  info: '_info',
-  put: '_put',
-};
+/** The methods that the plugin's requests stand in for. */
+const BYPASSED_METHODS: MethodName[] = [
+  'bulkDocs',
+  'bulkGet',
+  'changes',
+  'get',
+  'getAttachment',
+  'id',
+  'info',
+  'put',
+  'revsDiff',
+];
 
 type ProbeResult = 'responding' | 'refusing' | 'down';
 
 const capabilitiesByInstance = new WeakMap<PouchInstance, Capabilities>();
+
+/** Returns why the plugin's own requests would bypass code of the app, if they would. */
+export function findBypassedCode(pouch: PouchInstance): string | undefined {
+  const replaced = BYPASSED_METHODS.find((name) => !isBuiltinHttpMethod(pouch, name));
+  if (replaced) return `the method ${replaced} was replaced`;
+  // The plugin's GETs pass through the wrappers of `bulkGet`, and PouchDB's through those of `get`.
+  if (isWrapped(pouch, 'get') && !isWrapped(pouch, 'bulkGet'))
+    return 'get is wrapped, and bulkGet is not';
+  if (capabilitiesByInstance.get(pouch)?.isDisabled('ownFeed'))
+    return 'a wrapper changes the options of the feed';
+  return undefined;
+}
 
 export interface HttpDatabaseOptions {
   pouch: PouchInstance;
@@ -99,6 +111,7 @@ export class HttpDatabase extends BaseDatabase {
   readonly #adapterHeaders: Headers;
   readonly #stats: StatsCollector;
   readonly #setup: HttpSetup;
+  #whyUnusable: string | undefined;
   #quorumMissCount = 0;
   /** The database once `GET /db` has worked. Until then a checkpoint, which PouchDB reads too. */
   #probeUrl: string | undefined;
@@ -109,8 +122,6 @@ export class HttpDatabase extends BaseDatabase {
   /** The result of `#info`, or `undefined` if it fails or takes too long. */
   #timelyInfo: Promise<DatabaseInfo | undefined> | undefined;
   #hasRequestedInfo = false;
-  #initialPurgeCount: number | undefined;
-  #latestPurgeCount: number | undefined;
   #serverInfo: Promise<ServerInfo | undefined> | undefined;
   /** `GET /` failed in a way that may be temporary, so the next attempt sends it again. */
   #hasServerInfoFailed = false;
@@ -193,24 +204,13 @@ export class HttpDatabase extends BaseDatabase {
 
   // The app's instance
 
-  /** Whether the method and the one that it calls are PouchDB's own, with or without wrappers. */
-  protected override isUnmodified(name: MethodName): boolean {
-    const calledMethod = CALLED_METHODS[name] ?? name;
-    return super.isUnmodified(name) && super.isUnmodified(calledMethod);
+  get server(): HttpDatabase {
+    return this;
   }
 
-  /** Returns the server to which the plugin may send its own requests in place of these methods. */
-  serverFor(...methods: MethodName[]): HttpDatabase | undefined {
-    return methods.every((name) => this.isUnmodified(name)) ? this : undefined;
-  }
-
-  /** The plugin splits a request that is too large, but only if it sends that request itself. */
-  override get acceptsLargeReads(): boolean {
-    return this.isUnmodified('changes');
-  }
-
-  override get acceptsLargeWrites(): boolean {
-    return this.isUnmodified('revsDiff') && this.isUnmodified('bulkDocs');
+  override get whyUnusable(): string | undefined {
+    this.#whyUnusable ??= hasTrapped() ? 'the engine trapped' : findBypassedCode(this.pouch);
+    return this.#whyUnusable;
   }
 
   /**
@@ -231,6 +231,7 @@ export class HttpDatabase extends BaseDatabase {
 
   /** Sends a request to a path below the database. See {@link HttpClient.fetch} for timeouts. */
   async fetch(path: string, init: Partial<AdapterInit>): Promise<HttpResponse> {
+    this.assertUsable();
     if (!this.#adapter.fetch) throw new TypeError('The adapter has no fetch method');
     return this.#adapter.fetch(path, init);
   }
@@ -349,25 +350,17 @@ export class HttpDatabase extends BaseDatabase {
 
   // Diffs and writes
 
-  protected revsDiff(request: RevsDiffRequest): Promise<RevsDiff> {
-    return (this.isUnmodified('revsDiff') ? this.#adapter : this.pouch).revsDiff(request);
+  revsDiff(request: RevsDiffRequest): Promise<RevsDiff> {
+    return postRevsDiff(this, request);
   }
 
   override createDiff(settings: TransferSettings): DiffFunction {
-    const sendRequests = createServerDiff(this, settings);
-    const callMethod = super.createDiff(settings);
-    return (...args) =>
-      this.isUnmodified('revsDiff') ? sendRequests(...args) : callMethod(...args);
+    return createServerDiff(this, settings);
   }
 
   createWrite(settings: TransferSettings, diff: DiffFunction): WriteFunction {
     const uploader = new Uploader(this, settings, diff);
     return (tally, request) => uploader.upload(tally, request);
-  }
-
-  override wrapBulkDocs(implementation: Method<'bulkDocs'>): Method<'bulkDocs'> {
-    if (this.isUnmodified('bulkDocs')) return super.wrapBulkDocs(implementation);
-    return (...args) => this.pouch.bulkDocs(...args);
   }
 
   // Checkpoints
@@ -376,12 +369,10 @@ export class HttpDatabase extends BaseDatabase {
     return Promise.resolve(seq);
   }
 
-  /** As in PouchDB, the error of a method that the app has replaced is passed on at once. */
   override withCheckpointRetries<T>(
     task: () => Promise<T>,
-    { method, ...options }: CheckpointRetryOptions,
+    options: CheckpointRetryOptions,
   ): Promise<T> {
-    if (!this.isUnmodified(method)) return task();
     const tryTask = (isRetry: boolean) => {
       // Whatever its status, this failure would have stopped PouchDB. See feed-guard.ts.
       if (isRetry) this.outages.recordInterruption();
@@ -390,8 +381,8 @@ export class HttpDatabase extends BaseDatabase {
     return withRetries(tryTask, { ...options, log: this.log, outages: this.outages });
   }
 
-  getCheckpoint(id: string): Promise<Doc> {
-    if (!this.isUnmodified('get')) return this.pouch.get(id).catch(rethrowWithCode);
+  async getCheckpoint(id: string): Promise<Doc> {
+    this.assertUsable();
     const get: Method<'get'> = (...args) => {
       this.#probeUrl ??= this.baseUrl + documentPath(args[0]);
       return this.#adapter.get(...args);
@@ -401,10 +392,7 @@ export class HttpDatabase extends BaseDatabase {
 
   async putCheckpoint(checkpoint: NewDoc): Promise<void> {
     const put: Method<'put'> = (doc) => this.#putInTextOrder(doc);
-    const write = this.isUnmodified('put')
-      ? withWrappers(this.pouch, 'put', put)(checkpoint)
-      : this.pouch.put(checkpoint);
-    await write.catch(rethrowWithCode);
+    await withWrappers(this.pouch, 'put', put)(checkpoint).catch(rethrowWithCode);
   }
 
   /** Writes a `_local` document so that a cluster prefers it to a replica's older copy. */
@@ -422,6 +410,7 @@ export class HttpDatabase extends BaseDatabase {
 
   #put(doc: NewDoc): Promise<unknown> {
     return fromCallback((callback) => {
+      this.assertUsable();
       if (!this.#adapter._put) throw new TypeError('The adapter has no _put method');
       this.#adapter._put({ ...doc }, {}, callback);
     });
@@ -467,7 +456,6 @@ export class HttpDatabase extends BaseDatabase {
 
   /** Returns the result of `GET /db`. A valid result is cached. */
   info(): Promise<DatabaseInfo> {
-    if (!this.isUnmodified('info')) return this.pouch.info();
     if (this.#info) return this.#info;
     const info = this.#fetchInfo();
     this.#info = info;
@@ -480,27 +468,17 @@ export class HttpDatabase extends BaseDatabase {
 
   /** Like {@link info}, but returns `undefined` if the request fails or takes too long. */
   override async optionalInfo(): Promise<DatabaseInfo | undefined> {
-    const info = this.info().catch(this.log.ignoreFailureOf('Reading the database information'));
-    return this.isUnmodified('info') ? this.cachedInfo() : info;
+    this.info().catch(this.log.ignoreFailureOf('Reading the database information'));
+    return this.cachedInfo();
   }
 
   override prefetchInfo(): void {
-    if (!this.#hasRequestedInfo && this.isUnmodified('info')) void this.optionalInfo();
+    if (!this.#hasRequestedInfo) void this.optionalInfo();
   }
 
   /** Returns the result of an earlier {@link info} call, if it succeeds in time. Sends no request. */
   async cachedInfo(): Promise<DatabaseInfo | undefined> {
     return this.#timelyInfo;
-  }
-
-  /** False if the latest result of {@link info} shows no purge. True before there is one. */
-  get mayHavePurges(): boolean {
-    return this.#latestPurgeCount !== 0;
-  }
-
-  /** The number of purges in the first result of {@link info}, or `Infinity` before there is one. */
-  get initialPurgeCount(): number {
-    return this.#initialPurgeCount ?? Infinity;
   }
 
   override forgetInfo(): void {
@@ -549,8 +527,7 @@ export class HttpDatabase extends BaseDatabase {
     if (isRefused) throw statusError(context, body, { status });
     const info = parseDatabaseInfo(body);
     if (info.update_seq !== undefined) this.#probeUrl = this.baseUrl;
-    this.#latestPurgeCount = purgeCountOf(info);
-    this.#initialPurgeCount ??= this.#latestPurgeCount;
+    this.recordPurgeCount(info);
     return info;
   }
 
@@ -583,7 +560,6 @@ export class HttpDatabase extends BaseDatabase {
 
   /** Returns the same value as PouchDB's `id()`. It is cached. */
   id(): Promise<string> {
-    if (!this.isUnmodified('id')) return this.pouch.id();
     if (this.#hasServerInfoFailed) {
       this.#hasServerInfoFailed = false;
       this.#serverInfo = undefined;

@@ -6,11 +6,9 @@
 import { matchByDocument, isBulkGetResult } from '../protocol/bulk-get.js';
 import { purgeCountOf } from '../protocol/database-info.js';
 import { isMissingIn, toDocLeaves, toRevsDiffRequest } from '../protocol/revisions.js';
-import type { RevisionRef, RevsDiff } from '../protocol/types.js';
+import type { RevisionRef } from '../protocol/types.js';
 import { isArrayOf } from '../util/guards.js';
 import type { Database } from './database.js';
-import type { HttpDatabase } from './http-database.js';
-import { postRevsDiff } from './revs-diff.js';
 
 /** Reading a revision downloads its body, and one that is not found is enough. */
 const MAX_CONFIRMING_READS = 10;
@@ -36,7 +34,7 @@ export async function findLoss(
   revisions: RevisionRef[],
   options: LossOptions,
 ): Promise<Loss> {
-  const diff = await compare(database, revisions);
+  const diff = await database.revsDiff(toRevsDiffRequest(revisions.map(toDocLeaves)));
   const missing = revisions.filter((revision) => isMissingIn(diff, revision));
   return confirmLoss(database, missing, options);
 }
@@ -51,28 +49,24 @@ export async function confirmLoss(
   { isSuspected }: LossOptions,
 ): Promise<Loss> {
   if (missing.length === 0) return 'none';
-  const server = database.serverFor();
-  if (!server) return 'lost';
-  // The app's own `revsDiff` may encrypt IDs, and the plugin's request would reveal them.
-  const mayRead = database.serverFor('revsDiff') !== undefined;
-  if (mayRead && !(await lacksOnAllReplicas(server, missing))) return 'none';
-  const purgeCount = await readPurgeCount(server);
-  const earlierPurgeCount = isSuspected ? server.initialPurgeCount : 0;
+  // The app's own `revsDiff` may encrypt IDs, and another request would reveal them.
+  const mayRead = database.isUnmodified('revsDiff');
+  if (mayRead && !(await lacksOnAllReplicas(database, missing))) return 'none';
+  const purgeCount = await readPurgeCount(database);
+  const earlierPurgeCount = isSuspected ? database.initialPurgeCount : 0;
   return purgeCount > earlierPurgeCount ? 'purgedOrLost' : 'lost';
 }
 
-async function lacksOnAllReplicas(
-  database: HttpDatabase,
-  missing: RevisionRef[],
-): Promise<boolean> {
+async function lacksOnAllReplicas(database: Database, missing: RevisionRef[]): Promise<boolean> {
   const docs = missing.slice(0, MAX_CONFIRMING_READS).map(({ id, rev }) => ({ id, rev }));
   const operation = 'Confirming that revisions are missing';
-  const response = await database
-    .postJson('_bulk_get?revs=true&latest=true', JSON.stringify({ docs }), {
-      operation,
-      isOptional: true,
-    })
-    .catch(database.log.ignoreFailureOf(operation));
+  const request = database.server
+    ? database.server.postJson('_bulk_get?revs=true&latest=true', JSON.stringify({ docs }), {
+        operation,
+        isOptional: true,
+      })
+    : database.pouch.bulkGet({ docs, revs: true, latest: true });
+  const response = await request.catch(database.log.ignoreFailureOf(operation));
   const results = response?.results;
   if (!isArrayOf(results, isBulkGetResult)) return true;
   const outcomeOf = matchByDocument(results, docs);
@@ -80,14 +74,10 @@ async function lacksOnAllReplicas(
 }
 
 /** Returns 0 if the number is unknown. */
-async function readPurgeCount(database: HttpDatabase): Promise<number> {
+async function readPurgeCount(database: Database): Promise<number> {
   database.forgetInfo();
-  const info = await database.optionalInfo();
+  const info = await database
+    .optionalInfo()
+    .catch(database.log.ignoreFailureOf('Counting the purges'));
   return info ? purgeCountOf(info) : 0;
-}
-
-function compare(database: Database, revisions: RevisionRef[]): Promise<RevsDiff> {
-  const request = toRevsDiffRequest(revisions.map(toDocLeaves));
-  const server = database.serverFor('revsDiff');
-  return server ? postRevsDiff(server, request) : database.pouch.revsDiff(request);
 }

@@ -1,5 +1,5 @@
-// A database that is only accessed through the methods of its PouchDB instance. That is every local
-// database, and a remote one whose adapter is not known to be PouchDB's own.
+// A database that is only accessed through the methods of its PouchDB instance. This is the plain
+// route, which every local database takes. remote-pouch-database.ts adapts it to a server.
 import pLimit, { type LimitFunction } from 'p-limit';
 import { hasStatus } from '../errors.js';
 import type { Log } from '../log.js';
@@ -67,9 +67,10 @@ interface TreeEntry {
 }
 
 export class PouchDatabase extends BaseDatabase {
+  /** The database, if it is on the planned route. */
+  readonly server = undefined;
   readonly outages = undefined;
   readonly quorumMissCount = 0;
-  readonly mayHavePurges = false;
   readonly pendingWrites = new PendingWrites();
   /** The listeners of the app's own `db.changes()` run in the zone of a write. */
   readonly #runInZone = captureZone();
@@ -101,10 +102,6 @@ export class PouchDatabase extends BaseDatabase {
     return !this.hasCustomFeed && !this.hasPerTabSequences;
   }
 
-  serverFor(..._methods: MethodName[]): undefined {
-    return undefined;
-  }
-
   /**
    * Calls the PouchDB instance. The call is not made if the database was deleted, it is rejected if
    * PouchDB loses it, and the database is reopened if the browser has closed it.
@@ -118,7 +115,7 @@ export class PouchDatabase extends BaseDatabase {
     try {
       if (runningReopen(pouch)) await runningReopen(pouch);
       if (reopensItself || isKnownToBeDeleted(pouch)) await assertSameDatabase(pouch);
-      return await (this.isRemote ? operation() : rejectIfLost(pouch, operation(), maxIdleMs));
+      return await rejectIfLost(pouch, operation(), maxIdleMs);
     } catch (error) {
       throw await this.recoverFrom(error);
     }
@@ -184,13 +181,12 @@ export class PouchDatabase extends BaseDatabase {
     return this.call(() => this.pouch.changes(query), Infinity).finally(endReservation);
   }
 
-  protected revsDiff(request: RevsDiffRequest): Promise<RevsDiff> {
+  revsDiff(request: RevsDiffRequest): Promise<RevsDiff> {
     return this.call(() => this.pouch.revsDiff(request));
   }
 
   /** @param latest - Only for revisions that were leaves a moment ago. See {@link findLeavesOf}. */
   override async readRevisions(revisions: RevisionRef[], latest = false): Promise<BulkGetResult[]> {
-    if (this.isRemote) return super.readRevisions(revisions);
     const { pouch } = this;
     // With a low `revs_limit`, a few edits are enough to stem even those.
     const query = { revs: true, ...(latest && !pouch.__opts?.revs_limit && { latest }) } as const;
@@ -236,20 +232,19 @@ export class PouchDatabase extends BaseDatabase {
     return read.catch(this.log.ignoreFailureOf('Reading an earlier revision'));
   }
 
-  createWrite(settings: TransferSettings): WriteFunction {
-    const bulkDocs = (docs: Doc[]) =>
-      this.#bulkDocsUnwrapped({ docs, new_edits: false }, { timeout: settings.options.timeout });
-    return createPouchWrite(this.pouch, bulkDocs, settings);
+  createWrite({ options }: TransferSettings): WriteFunction {
+    return createPouchWrite(this.pouch, (docs) => this.bulkDocsUnwrapped(docs, options));
   }
 
   /**
    * Calls `bulkDocs` without its wrappers. The request is left as it is, so it can be retried. A
    * replacement gets a copy, because it may transform the documents in place.
    */
-  #bulkDocsUnwrapped(request: BulkDocsRequest, options: WriteOptions): Promise<BulkDocsResult[]> {
+  protected bulkDocsUnwrapped(docs: Doc[], { timeout }: WriteOptions): Promise<BulkDocsResult[]> {
+    const request: BulkDocsRequest = { docs, new_edits: false };
     const bulkDocs = withoutWrappers(this.pouch, 'bulkDocs');
     const isOwnMethod = this.isUnmodified('bulkDocs');
-    return this.callWrite(() => bulkDocs(isOwnMethod ? request : clone(request), options));
+    return this.callWrite(() => bulkDocs(isOwnMethod ? request : clone(request), { timeout }));
   }
 
   getCheckpoint(id: string): Promise<Doc> {

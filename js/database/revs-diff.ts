@@ -1,11 +1,11 @@
 // Asks the target which revisions it lacks.
 // See https://docs.couchdb.org/en/stable/api/database/misc.html#db-revs-diff
-import { badShapeError, throwIfSet } from '../errors.js';
+import { throwIfSet } from '../errors.js';
 import { AdaptiveBatcher, type BatchLimits } from '../http/adaptive-batcher.js';
 import { toErrorResult } from '../protocol/bulk-docs.js';
 import { createDictionary, toRevsDiffRequest } from '../protocol/revisions.js';
+import { parseRevsDiff } from '../protocol/revs-diff.js';
 import type { BulkDocsResult, DocLeaves, RevsDiff, RevsDiffRequest } from '../protocol/types.js';
-import { getProperty, isArray, isString } from '../util/guards.js';
 import { utf8Length } from '../util/json.js';
 import { HTTP_LIMITS, type Server, type TransferSettings } from './transfer.js';
 
@@ -61,29 +61,5 @@ export async function postRevsDiff(
 ): Promise<RevsDiff> {
   const settings = { operation: OPERATION, timeoutMs };
   const response = await target.postJson('_revs_diff', JSON.stringify(request), settings);
-  const invalid = (reason: string) =>
-    badShapeError({ operation: OPERATION, url: target.baseUrl }, reason);
-  const diff = createDictionary<RevsDiff[string]>();
-  for (const [id, entry] of Object.entries(response)) {
-    const missing = getProperty(entry, 'missing');
-    const requested = Object.hasOwn(request, id) ? request[id] : undefined;
-    if (!isArray(missing) || getProperty(entry, 'error'))
-      throw invalid('an entry has an error, or no `missing`');
-    if (!requested) throw invalid('the response names a document that was not sent');
-    diff[id] = { missing: toRequestedRevs(missing, requested) };
-  }
-  // PHP encodes an empty object as `[]`, which PouchDB accepts. It confirms no revision.
-  if (isArray(response)) {
-    for (const [id, missing] of Object.entries(request)) diff[id] = { missing };
-  }
-  return diff;
-}
-
-/**
- * CouchDB normalizes some revisions, such as those in upper case, which would then appear to be
- * present. If the response names a revision that was not requested, all requested ones are missing.
- */
-function toRequestedRevs(missing: unknown[], requested: string[]): string[] {
-  const hasUnknownRev = missing.some((rev) => !isString(rev) || !requested.includes(rev));
-  return hasUnknownRev ? requested : missing.filter(isString);
+  return parseRevsDiff(response, request, { operation: OPERATION, url: target.baseUrl });
 }

@@ -4,8 +4,9 @@
 // A document with large attachments is sent as multipart, and attachments that the server has are
 // sent as stubs. If that fails, the document is sent as PouchDB would send it, before any later one.
 import { isDenial, throwIfSet } from '../errors.js';
-import { AdaptiveBatcher, BUILTIN_BATCH_SIZE, type BatchLimits } from '../http/adaptive-batcher.js';
+import { AdaptiveBatcher, type BatchLimits } from '../http/adaptive-batcher.js';
 import { isPermanent, retryAfterOf, retryDelay } from '../http/retry-policy.js';
+import { BUILTIN_BATCH_SIZE } from '../options.js';
 import { findRejections, splitAtDesignDocs } from '../protocol/bulk-docs.js';
 import { docsToLeaves, isMissingIn, revisionOf } from '../protocol/revisions.js';
 import type { BulkDocsResult, Doc } from '../protocol/types.js';

@@ -20,7 +20,7 @@ const PROBES_PER_REPLICA = 2;
  * @throws if a request keeps failing in a way that may be temporary.
  */
 export async function hasWriteQuorum(database: Database, signal: AbortSignal): Promise<boolean> {
-  const server = database.serverFor();
+  const server = database.server;
   if (!server) return true;
   const info = await server.info().catch(server.log.ignoreFailureOf('Counting the replicas'));
   const replicaCount = info?.cluster?.n ?? 1;

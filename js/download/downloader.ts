@@ -2,24 +2,29 @@
 // their attachments. The simple fetcher starts at once. If the source is a server, the engine takes
 // over as soon as it has loaded, and the simple fetcher only gets the revisions that it gives up on.
 import type { HttpDatabase } from '../database/http-database.js';
-import { messageOf, RestartRequiredError } from '../errors.js';
-import type { AdaptiveBatcher } from '../http/adaptive-batcher.js';
+import { messageOf, RestartRequiredError, revisionError } from '../errors.js';
 import { hasWebAssembly, isNodeBuild } from '../platform/environment.js';
 import { averageDocBytes } from '../protocol/database-info.js';
+import { revisionOf } from '../protocol/revisions.js';
 import type { Doc, RevisionRef } from '../protocol/types.js';
 import { throwIfAborted, whenSettled } from '../util/async.js';
 import { AttachmentCompleter } from './attachments/completer.js';
 import { restoreAttachments } from './attachments/restore.js';
 import { EngineFetcher } from './engine/engine-fetcher.js';
 import { getLoadedEngine, loadEngine, type EngineClass } from '../engine/load-engine.js';
-import { FetchJob, type FetchJobOptions } from './fetch-job.js';
+import { PlainFetchJob } from './plain/fetch-job.js';
+import { createResult } from './results.js';
+import { createReadBatcher } from './simple/revision-reader.js';
 import { SimpleFetcher } from './simple/simple-fetcher.js';
-import type { FetcherContext, FetcherOptions, StubResult } from './types.js';
-
-/**
- * The methods of the source that the engine bypasses. If the app replaces one, it must be called.
- */
-const BYPASSED_METHODS = ['get', 'bulkGet', 'getAttachment'] as const;
+import type {
+  Downloader,
+  DownloaderOptions,
+  FetcherContext,
+  FetcherOptions,
+  FetchJob,
+  Refresh,
+  StubResult,
+} from './types.js';
 
 /**
  * From this average size on, documents probably have attachments, which arrive sooner with the
@@ -27,18 +32,7 @@ const BYPASSED_METHODS = ['get', 'bulkGet', 'getAttachment'] as const;
  */
 const MIN_LARGE_DOC_BYTES = 8_000;
 
-export interface DownloaderOptions {
-  /** From `createReadBatcher`. */
-  batcher: AdaptiveBatcher;
-  /** Nothing was ever written to the target, so it is not searched for attachments. */
-  isTargetEmpty?: boolean;
-  /** See `FetcherOptions`. */
-  startsSmall?: boolean;
-  /** Aborts all requests. The downloader holds WebAssembly memory until then. */
-  signal: AbortSignal;
-}
-
-export class Downloader {
+export class HttpDownloader implements Downloader {
   readonly #options: FetcherOptions;
   /** Set once the engine has taken over. */
   #engineFetcher: EngineFetcher | undefined;
@@ -52,7 +46,8 @@ export class Downloader {
 
   constructor(context: FetcherContext, options: DownloaderOptions) {
     const { source, target } = context;
-    const { batcher, signal, startsSmall, isTargetEmpty = false } = options;
+    const batcher = createReadBatcher(context);
+    const { signal, startsSmall, isTargetEmpty = false } = options;
     const mayReuseAttachments = () => source.isRemote && !target.isRemote && !this.#isTargetEmpty;
     this.#isTargetEmpty = isTargetEmpty;
     this.#options = { ...context, batcher, signal, mayReuseAttachments };
@@ -62,14 +57,27 @@ export class Downloader {
   }
 
   /** Queues revisions, and starts to prefetch them. */
-  enqueue(revisions: readonly RevisionRef[], refresh?: FetchJobOptions['refresh']): FetchJob {
+  enqueue(revisions: readonly RevisionRef[], refresh?: Refresh): FetchJob {
     throwIfAborted(this.#options.signal);
     (this.#engineFetcher ?? this.#simpleFetcher).enqueue(revisions);
-    return new FetchJob(revisions, {
+    let prefetched: StubResult['prefetched'] = new Map();
+    return new PlainFetchJob(revisions, {
       refresh,
       context: this.#options,
-      completer: this.#completer,
-      fetchNext: (maxCount, waitForAll) => this.#next(maxCount, waitForAll),
+      complete: async (docs) => {
+        const completion = await this.#completer.complete(docs, prefetched);
+        const missing = completion.missing.map(revisionOf);
+        const failed = completion.failed.map(({ doc, error }) => {
+          const revision = revisionOf(doc);
+          return { revision, error: revisionError(revision, error, 'fast_sync_attachment') };
+        });
+        return createResult({ docs: completion.complete, missing, failed });
+      },
+      fetchNext: async (maxCount, waitForAll) => {
+        const result = await this.#next(maxCount, waitForAll);
+        ({ prefetched } = result);
+        return result;
+      },
     });
   }
 
@@ -80,7 +88,10 @@ export class Downloader {
 
   /** See {@link restoreAttachments}. */
   restoreAttachments(docs: Doc[]): Promise<boolean> {
-    return restoreAttachments(this.#options.target, docs, this.#completer);
+    return restoreAttachments(this.#options.target, docs, async (doc) => {
+      const { complete } = await this.#completer.readFromSource([doc]);
+      return complete[0];
+    });
   }
 
   /** Lets the engine take over: before this returns, if it has loaded already. Never rejects. */
@@ -117,10 +128,9 @@ export class Downloader {
   /** @throws {RestartRequiredError} if the engine's requests would bypass code of the app. */
   #requireServer(): HttpDatabase {
     const { source } = this.#options;
-    const server = source.serverFor();
+    const server = source.server;
     if (!server) throw new RestartRequiredError("the adapter is not known to be PouchDB's own");
-    const replaced = BYPASSED_METHODS.find((name) => !source.serverFor(name));
-    if (replaced) throw new RestartRequiredError(`the method ${replaced} was replaced`);
+    server.assertUsable();
     return server;
   }
 

@@ -17,6 +17,49 @@ export interface FetcherContext {
   log: Log;
 }
 
+export interface DownloaderOptions {
+  /** Nothing was ever written to the target, so it is not searched for attachments. */
+  isTargetEmpty?: boolean;
+  /** The caller writes documents as they arrive, so the first request should be small. */
+  startsSmall?: boolean;
+  /** Stops all work. A downloader may hold WebAssembly memory until then. */
+  signal: AbortSignal;
+}
+
+/** Downloads the documents of one attempt, with their attachments. */
+export interface Downloader {
+  /**
+   * Queues revisions, and starts to prefetch them.
+   *
+   * @param refresh - Only for a local source.
+   */
+  enqueue(revisions: readonly RevisionRef[], refresh?: Refresh): FetchJob;
+  /** From now on, attachments are looked up on the target before they are downloaded. */
+  markTargetNonEmpty(): void;
+  /** Downloads the attachment data that the target has lost, and returns whether there was any. */
+  restoreAttachments(docs: Doc[]): Promise<boolean>;
+}
+
+/**
+ * Replaces the revisions that were edited since the feed listed them. The documents have stubs,
+ * and may be in any order. Revisions that are still `missing` were edited again.
+ */
+export type Refresh = (read: FetchResult) => Promise<FetchResult>;
+
+/** Delivers the revisions of one batch, ready to be written. */
+export interface FetchJob {
+  readonly hasMore: boolean;
+  /**
+   * Returns the next documents. Jobs must be consumed in the order in which they were created.
+   *
+   * @param waitForAll - Wait for all revisions of the job, or for as many as fit into the buffer.
+   *   Otherwise, documents are returned as soon as they are worth a write.
+   * @throws {RestartRequiredError} if the planned route can no longer be used.
+   * @throws if the source fails for all revisions, or the signal aborts.
+   */
+  next(waitForAll: boolean): Promise<FetchResult>;
+}
+
 export interface FetcherOptions extends FetcherContext {
   /** From `createReadBatcher`. */
   batcher: AdaptiveBatcher;

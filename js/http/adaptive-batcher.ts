@@ -7,6 +7,7 @@
 // split further, down to the single item that fails.
 import { hasPluginCode, hasStatus, isLoginFailure } from '../errors.js';
 import type { Log } from '../log.js';
+import { BUILTIN_BATCH_SIZE } from '../options.js';
 import { allowManyListeners } from '../platform/environment.js';
 import type { StatsCollector } from '../stats.js';
 import { cancelledError, sleep } from '../util/async.js';
@@ -27,14 +28,6 @@ import {
   retryAfterOf,
   retryDelay,
 } from './retry-policy.js';
-
-/** The default `batch_size` of PouchDB's built-in replicator. */
-export const BUILTIN_BATCH_SIZE = 100;
-
-/** Returns the most documents that PouchDB's replicator would read at once, up to its default. */
-export function builtinReadSize(batchSize: number | undefined): number {
-  return Math.min(batchSize ?? BUILTIN_BATCH_SIZE, BUILTIN_BATCH_SIZE);
-}
 
 /** Tries of a single item before it is reported as failed. Few, because it is retried later. */
 const MAX_ITEM_TRIES = 3;

@@ -3,11 +3,10 @@
 import type { ChangesPage } from '../changes/types.js';
 import type { Database } from '../database/database.js';
 import type { DiffResult } from '../database/revs-diff.js';
-import type { Downloader } from '../download/downloader.js';
-import type { FetchJob } from '../download/fetch-job.js';
+import type { Downloader, FetchJob } from '../download/types.js';
 import { FastSyncError, isDenial } from '../errors.js';
-import { BUILTIN_BATCH_SIZE } from '../http/adaptive-batcher.js';
 import { isPermanent } from '../http/retry-policy.js';
+import { BUILTIN_BATCH_SIZE } from '../options.js';
 import { yieldToEventLoop } from '../platform/environment.js';
 import { isDesignDocId } from '../protocol/paths.js';
 import { docsToLeaves, generationOf, leavesOf, revisionOf } from '../protocol/revisions.js';
@@ -34,6 +33,8 @@ export interface BatchParams {
   stages: Stages;
   downloader: Downloader;
   signal: AbortSignal;
+  /** Tells the pipeline that the diff is needed now. */
+  onStart: () => void;
   /** Tells the pipeline that the batch is finished. */
   onFinish: () => Promise<void>;
 }
@@ -55,6 +56,7 @@ export class Batch {
 
   /** Returns the revisions that the target lacks. */
   async diff(): Promise<DiffResult> {
+    this.#params.onStart();
     const result = await this.#params.diff;
     this.#retryDocuments(result.failed);
     return result;
@@ -69,6 +71,8 @@ export class Batch {
     const { retryQueue } = this.#params.stages;
     const waitForAll = writesWholeBatches(this.#params.context);
     const { docs, missing, omitted, failed } = await job.next(waitForAll);
+    // The documents may have been prefetched before the app has replaced a method.
+    source.assertUsable();
     for (const { revision, error } of failed) {
       log.warn('A revision could not be fetched, and is queued for a retry', error);
       retryQueue.addFailed(revision, this.#seqOf(revision), error);

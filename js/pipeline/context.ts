@@ -2,5 +2,8 @@
 import type { TransferSettings } from '../database/transfer.js';
 import type { FetcherContext } from '../download/types.js';
 
-/** One direction of a replication. It is the same for all attempts. */
-export type TransferContext = FetcherContext & TransferSettings;
+/** One direction of a replication, on one route. */
+export interface TransferContext extends FetcherContext, TransferSettings {
+  /** Batches have PouchDB's size, and each one starts after the checkpoint of the previous one. */
+  hasBuiltinLimits?: boolean;
+}

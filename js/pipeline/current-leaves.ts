@@ -6,10 +6,9 @@
 import pMap from 'p-map';
 import { PageQuery } from '../changes/page-query.js';
 import { MAX_CONCURRENT_TREE_READS, type PouchDatabase } from '../database/pouch-database.js';
-import { createResult, mergeResults } from '../download/fetch-job.js';
-import { toResult } from '../download/simple/simple-fetcher.js';
+import { createResult, mergeResults, toResult } from '../download/results.js';
 import type { FetchResult } from '../download/types.js';
-import { BUILTIN_BATCH_SIZE } from '../http/adaptive-batcher.js';
+import { BUILTIN_BATCH_SIZE } from '../options.js';
 import { matchByDocument } from '../protocol/bulk-get.js';
 import { createChangeFilter, toChangesOptions, type FeedOptions } from '../protocol/changes.js';
 import { leavesOf, revisionKey, revisionOf } from '../protocol/revisions.js';

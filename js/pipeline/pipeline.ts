@@ -6,13 +6,12 @@ import type { Interruption } from '../changes/http-reader.js';
 import { openFeed } from '../changes/open-feed.js';
 import { FIRST_PAGE_ROWS } from '../changes/page-sizer.js';
 import type { ChangesPage, ChangesReader } from '../changes/types.js';
-import { hasRevisionTrees } from '../database/database.js';
+import { hasRevisionTrees, isPlainRemote } from '../database/database.js';
 import type { DiffResult } from '../database/revs-diff.js';
-import { Downloader } from '../download/downloader.js';
-import type { FetchJob } from '../download/fetch-job.js';
+import { createDownloader } from '../download/create-downloader.js';
 import { maxBufferBytesOf, maxReadTargetOf } from '../download/read-sizer.js';
-import type { FetchResult } from '../download/types.js';
-import { builtinReadSize } from '../http/adaptive-batcher.js';
+import type { Downloader, FetchJob, FetchResult } from '../download/types.js';
+import { builtinReadSize } from '../options.js';
 import { isMainThread } from '../platform/environment.js';
 import { isLive } from '../pouchdb/internals.js';
 import { createChangeFilter, includesDocs, toChangesOptions } from '../protocol/changes.js';
@@ -108,6 +107,7 @@ export class Pipeline {
   #skippedSeq: Seq | undefined;
   /** The newest echoes that have not been reported yet. */
   #echoes: Change[] = [];
+  #changeCount = 0;
   #failure: { error: unknown } | undefined;
   readonly #produced = new Notifier();
   readonly #consumed = new Notifier();
@@ -121,8 +121,7 @@ export class Pipeline {
     this.#isLive = isLive(context.options);
     this.#processedSeq = options.since;
     const { isTargetEmpty } = hints;
-    this.#downloader = new Downloader(withoutFeedShare(context), {
-      batcher: stages.readBatcher,
+    this.#downloader = createDownloader(withoutFeedShare(context), {
       isTargetEmpty,
       startsSmall: context.source.isRemote && !writesWholeBatches(context),
       signal,
@@ -138,6 +137,11 @@ export class Pipeline {
   /** Whether reading the feed has failed. */
   get hasFailed(): boolean {
     return this.#failure !== undefined;
+  }
+
+  /** The number of changes that were read and need work. */
+  get changeCount(): number {
+    return this.#changeCount;
   }
 
   /**
@@ -201,7 +205,7 @@ export class Pipeline {
       changesOptions: toChangesOptions(context.options),
       since,
       // Without documents, small batches would only cost requests.
-      batchSize: isDiffOnly ? undefined : batchSizeOf(context),
+      batchSize: isDiffOnly && !context.hasBuiltinLimits ? undefined : batchSizeOf(context),
       targetPageBytes: maxReadTargetOf(context.pluginOptions),
       hurriesFirstRows: !context.target.isRemote,
       maxQueryRows: builtinReadSize(context.options.batch_size),
@@ -235,6 +239,7 @@ export class Pipeline {
       }
 
       this.#skippedSeq = undefined;
+      this.#changeCount += page.changes.length;
       const earlierBatches = this.#waitForBatchesWith(page.changes);
       this.#queue.push(this.#prepareBatch(page, this.#echoes.splice(0)));
       this.#produced.notifyAll();
@@ -294,10 +299,11 @@ export class Pipeline {
   /** Starts the diff of a page, and then the download of its missing revisions. */
   #prepareBatch(page: ChangesPage, echoes: Change[]): Batch {
     const { changes } = page;
-    // Wait until earlier batches with the same documents are written. Otherwise, their revisions
-    // would still be reported as missing, and would be fetched twice.
+    const started = createDeferred();
     const diff = awaitLater(
-      this.#waitForBatchesWith(changes).then(() => this.#shortcuts.diff(changes, this.#signal)),
+      this.#waitBeforeDiff(changes, started.promise).then(() =>
+        this.#shortcuts.diff(changes, this.#signal),
+      ),
     );
     const fetchJob = this.#lastEnqueue.then(async () => this.#enqueueMissing(await diff, changes));
     this.#lastEnqueue = whenSettled(fetchJob);
@@ -321,8 +327,22 @@ export class Pipeline {
       stages,
       downloader: this.#downloader,
       signal,
+      onStart: started.resolve,
       onFinish,
     });
+  }
+
+  /** @param started - Resolves when the caller has reached the batch. */
+  #waitBeforeDiff(changes: Change[], started: Promise<void>): Promise<unknown> {
+    const { target, hasBuiltinLimits } = this.#context;
+    if (hasBuiltinLimits && changes.length > 0) return started;
+    // Until earlier batches with the same documents are written, their revisions would still be
+    // reported as missing, and would be fetched twice.
+    const earlierBatches = this.#waitForBatchesWith(changes);
+    // On the plain route, nothing else limits parallel diffs.
+    return isPlainRemote(target)
+      ? Promise.all([earlierBatches, this.#lastEnqueue])
+      : earlierBatches;
   }
 
   #enqueueMissing(diff: DiffResult, changes: Change[]): FetchJob | undefined {

@@ -4,8 +4,8 @@
 // These documents do not advance the checkpoint. If anything fails here, they arrive with the
 // others.
 import type { HttpDatabase } from '../database/http-database.js';
+import { createDownloader } from '../download/create-downloader.js';
 import { badShapeError } from '../errors.js';
-import { Downloader } from '../download/downloader.js';
 import { maxReadTargetOf } from '../download/read-sizer.js';
 import { ACCEPT_JSON, JSON_HEADERS } from '../http/types.js';
 import {
@@ -114,7 +114,7 @@ async function transfer(rows: DocLeaves[], params: PriorityDocsParams): Promise<
   const otherLeaves = stored.filter(({ id }) => Object.hasOwn(missing, id));
   await recordPulled(otherLeaves, leaves.length);
 
-  const downloader = new Downloader(context, { batcher: stages.readBatcher, signal });
+  const downloader = createDownloader(context, { signal });
   const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
   const job = downloader.enqueue(missingRevisionsOf(missing));
   while (job.hasMore && !signal.aborted) {

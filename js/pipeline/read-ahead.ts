@@ -1,7 +1,7 @@
 // Translates PouchDB's `batch_size` and `batches_limit`, with which apps limit its memory use. Its
 // replicator stops reading the feed while `batches_limit` batches are waiting (`getChanges` in
 // pouchdb-replication).
-import { BUILTIN_BATCH_SIZE } from '../http/adaptive-batcher.js';
+import { BUILTIN_BATCH_SIZE } from '../options.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
 import type { TransferContext } from './context.js';
 
@@ -12,12 +12,12 @@ export const MAX_QUEUED_CHANGES = 4_000;
 const BUILTIN_BATCHES_LIMIT = 10;
 
 /** Returns the number of changes in a batch, or `undefined` if the plugin may choose it. */
-export function batchSizeOf({ source, target, options }: TransferContext): number | undefined {
+export function batchSizeOf({ options, hasBuiltinLimits }: TransferContext): number | undefined {
   const { batch_size: batchSize, batches_limit: batchesLimit = BUILTIN_BATCHES_LIMIT } = options;
   if (batchSize !== undefined) return batchSize;
   // A batch of the plugin's own size would be larger than all that the app allows.
   if (batchesLimit < BUILTIN_BATCHES_LIMIT) return BUILTIN_BATCH_SIZE;
-  return source.acceptsLargeReads && target.acceptsLargeWrites ? undefined : BUILTIN_BATCH_SIZE;
+  return hasBuiltinLimits ? BUILTIN_BATCH_SIZE : undefined;
 }
 
 /** Each write to a server is a round trip, and with `batch_size` apps expect whole batches. */

@@ -1,15 +1,12 @@
 // The parts of a pipeline that outlive an attempt, so that the next attempt keeps their state, such
 // as the adapted request sizes.
 import type { DiffFunction } from '../database/revs-diff.js';
-import { createReadBatcher } from '../download/simple/revision-reader.js';
-import type { AdaptiveBatcher } from '../http/adaptive-batcher.js';
 import type { TransferContext } from './context.js';
 import { RetryQueue } from './retry-queue.js';
 import { DocumentWriter } from './writer.js';
 
 export interface Stages {
   readonly diff: DiffFunction;
-  readonly readBatcher: AdaptiveBatcher;
   readonly writer: DocumentWriter;
   readonly retryQueue: RetryQueue;
 }
@@ -25,7 +22,6 @@ export function createStages(context: TransferContext, options: StageOptions = {
   const diff = context.target.createDiff(context);
   return {
     diff,
-    readBatcher: createReadBatcher(context),
     writer: new DocumentWriter(context, diff, options.onWrite),
     retryQueue: new RetryQueue(options.retriesInBackground ?? false),
   };

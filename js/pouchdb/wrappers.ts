@@ -60,6 +60,14 @@ const V4_ARGUMENTS: {
   },
 };
 
+/** The method of the HTTP adapter that each of PouchDB's methods calls. */
+const ADAPTER_METHODS: Partial<Record<MethodName, MethodName>> = {
+  bulkDocs: '_bulkDocs',
+  changes: '_changes',
+  info: '_info',
+  put: '_put',
+};
+
 export function isWrapped(db: PouchInstance, name: WrappableName): boolean {
   return unwrap(db, name).layers.length > 0;
 }
@@ -100,6 +108,12 @@ export function withWrappers<Name extends WrappableName>(
 export function isBuiltinMethod(db: PouchInstance, name: MethodName): boolean {
   const method = isWrappableName(name) ? unwrap(db, name).method : getProperty(db, name);
   return method !== undefined && method === getBuiltinMethod(db, name);
+}
+
+/** Like {@link isBuiltinMethod}, for a remote database. It checks the adapter's method too. */
+export function isBuiltinHttpMethod(db: PouchInstance, name: MethodName): boolean {
+  const adapterMethod = ADAPTER_METHODS[name];
+  return isBuiltinMethod(db, name) && (!adapterMethod || isBuiltinMethod(db, adapterMethod));
 }
 
 /** Returns a `get` that no code of the app sees, as far as the plugin can reach PouchDB's own. */

@@ -128,7 +128,7 @@ export class AttemptStartup {
   async #guessStart(): Promise<Guess | undefined> {
     const { context, hooks, remoteState } = this.#direction;
     const local = remoteState?.local;
-    const remote = remoteState?.remote.serverFor();
+    const remote = remoteState?.remote.server;
     if (!this.#mayGuess || !local || !remote) return undefined;
     const isPull = local === context.target;
     const [server, isTargetEmpty] = await Promise.all([
@@ -214,7 +214,7 @@ export class AttemptStartup {
   async #logIn(guess: Guess | undefined): Promise<void> {
     const { source, target } = this.#direction.context;
     // Two remote databases may belong to the same account, so they take turns.
-    for (const server of [source.serverFor(), target.serverFor()]) {
+    for (const server of [source.server, target.server]) {
       if (server?.usesPassword || guess?.knownServer?.usesPassword) await server?.ensureExists();
     }
     throwIfAborted(this.#options.signal);
@@ -345,9 +345,12 @@ export class AttemptStartup {
   #startPipeline(start: PipelineStart): RunningPipeline {
     const { since, isTargetEmpty, hasRunBefore } = start;
     const { context, stages, isPush, remoteState, pendingFirst } = this.#direction;
-    const server = context.source.serverFor();
+    const server = context.source.server;
     if (pendingFirst && since === 0 && server) {
       this.#priorityRevisions ??= this.#replicatePriorityDocs(server, pendingFirst);
+    } else if (pendingFirst && since === 0 && context.source.isRemote) {
+      // The plain route ignores the option, but the app may be waiting for the event.
+      this.#direction.emitFirst([]);
     }
     const tracker =
       isPush && remoteState ? new PushTracker(remoteState, context.options, since) : undefined;

@@ -3,6 +3,7 @@
 import type { ChangesPage } from '../changes/types.js';
 import { isLocal } from '../database/database.js';
 import { isDenial, RestartRequiredError, throwIfSet } from '../errors.js';
+import { BUILTIN_BATCH_SIZE } from '../options.js';
 import type { Batch, BatchWriteResult } from '../pipeline/batch.js';
 import type { Pipeline } from '../pipeline/pipeline.js';
 import { copyIfPlain, failedWrite } from '../pipeline/writer.js';
@@ -74,6 +75,11 @@ export class Attempt implements PushAttempt {
 
   get isWritingCheckpoint(): boolean {
     return this.#checkpointer.isWriting;
+  }
+
+  /** Whether the attempt is running, and has read at least one full batch of PouchDB. */
+  get hasBacklog(): boolean {
+    return !this.#signal.aborted && this.#pipeline.changeCount >= BUILTIN_BATCH_SIZE;
   }
 
   flushCheckpoint(): Promise<void> {
@@ -278,8 +284,8 @@ export class Attempt implements PushAttempt {
 
   /** Whether each batch has to wait for the checkpoint of the previous one, as in PouchDB. */
   get #needsCheckpointPerBatch(): boolean {
-    const { source, target } = this.#direction.context;
-    if (source.needsEveryCheckpoint || target.needsEveryCheckpoint) return true;
+    const { source, target, hasBuiltinLimits } = this.#direction.context;
+    if (hasBuiltinLimits || source.needsEveryCheckpoint || target.needsEveryCheckpoint) return true;
     // Only a checkpoint tells a purged upload from one that a restore has lost.
     return this.#hasBatchWritten && target.mayHavePurges;
   }

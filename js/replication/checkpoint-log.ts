@@ -86,7 +86,7 @@ export class CheckpointLog {
   /** Reads the stored document without changing {@link lastKnown}. */
   peek(): Promise<CheckpointDoc | undefined> {
     const { database, signal } = this.#options;
-    return database.withCheckpointRetries(() => this.#get(), { method: 'get', signal });
+    return database.withCheckpointRetries(() => this.#get(), { signal });
   }
 
   /** Whether a read returns the last write. It does not if a cache is in front of the server. */
@@ -117,7 +117,7 @@ export class CheckpointLog {
     };
     for (let conflicts = 0; conflicts < MAX_WRITE_CONFLICTS; conflicts++) {
       try {
-        await database.withCheckpointRetries(tryWrite, { ...retryOptions, method: 'put', signal });
+        await database.withCheckpointRetries(tryWrite, { ...retryOptions, signal });
         return true;
       } catch (error) {
         if (!hasStatus(error, 409)) throw error;

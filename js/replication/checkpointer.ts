@@ -160,7 +160,7 @@ export class Checkpointer {
     const sourceRead = this.#sourceLog && awaitLater(this.#sourceLog.read());
     const targetDoc = await this.#targetLog?.read();
     // Without a local checkpoint, a pull starts at 0 whatever the server's document says.
-    const isFirstPull = this.#targetLog && !targetDoc && source.serverFor();
+    const isFirstPull = this.#targetLog && !targetDoc && source.server;
     const sourceDoc = isFirstPull ? undefined : await sourceRead;
 
     const sharedSeq = await this.#findSharedSeq(sourceDoc, targetDoc);
@@ -217,8 +217,9 @@ export class Checkpointer {
 
   /** Adds rows of the source's feed, for the restore check while its checkpoint reads are stale. */
   addSourceChanges(changes: DocLeaves[]): void {
+    const { source } = this.#options;
     // The app's own `changes` may decrypt IDs, and a lookup would reveal them.
-    if (!this.#options.source.serverFor('changes')) return;
+    if (!source.isRemote || !source.isUnmodified('changes')) return;
     this.#sourceLog?.addRevisions(changes.flatMap(leavesOf));
   }
 

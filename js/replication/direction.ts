@@ -1,5 +1,6 @@
 // The state of one direction of a replication that outlives its attempts.
 import type { FeedDeferral } from '../changes/feed-deferral.js';
+import { isPlainRemote, type Database } from '../database/database.js';
 import type { TransferContext } from '../pipeline/context.js';
 import { createStages, type Stages } from '../pipeline/stages.js';
 import { isLive, type BuiltinReplication, type ReplicateOptions } from '../pouchdb/internals.js';
@@ -20,6 +21,8 @@ import { RestoreDetector } from './restore-detector.js';
 
 /** Connects a direction with the other direction of a `sync`, and with the status. */
 export interface DirectionHooks {
+  /** Returns the source and the target for the next attempt. */
+  chooseRoutes(): [Database, Database];
   /** Returns the ID of the checkpoint documents, given the results of the databases' `id()`. */
   computeReplicationId(sourceId: string, targetId: string): Promise<string>;
   /** Resolves when this direction may send its first requests. */
@@ -60,19 +63,25 @@ export interface DirectionOptions {
   hooks: DirectionHooks;
 }
 
+/** The parts that depend on the routes of the two databases. */
+interface Route {
+  context: TransferContext;
+  stages: Stages;
+  restoreDetector: RestoreDetector;
+}
+
 export class Direction {
-  readonly context: TransferContext;
   readonly replication: Replication;
   readonly remoteState: RemoteState | undefined;
   readonly catchUpLock: CatchUpLock | undefined;
   readonly feedDeferral: FeedDeferral | undefined;
   readonly pushProgress: PushProgress | undefined;
   readonly hooks: DirectionHooks;
-  readonly stages: Stages;
-  readonly restoreDetector: RestoreDetector;
   /** `undefined` unless the replication has a filter. */
   readonly ownCheckpoint: OwnCheckpoint | undefined;
   readonly activeTask: ActiveTask;
+  #route: Route;
+  #hasBuiltinLimits = false;
   readonly #progressMeter: ProgressMeter;
   /** The app's `since` option, until it has been stored as the checkpoint. */
   #unsavedSince: Seq | undefined;
@@ -90,23 +99,54 @@ export class Direction {
     pushProgress,
     hooks,
   }: DirectionOptions) {
-    const { source, target, options, stats } = context;
-    this.context = context;
+    const { source, options, stats } = context;
     this.replication = replication;
     this.remoteState = remoteState;
     this.catchUpLock = catchUpLock;
     this.feedDeferral = feedDeferral;
     this.pushProgress = pushProgress;
     this.hooks = hooks;
-    this.stages = createStages(context, {
-      retriesInBackground: isLive(options) && Boolean(options.retry),
-      onWrite: () => this.emitProgress('writing'),
-    });
-    this.restoreDetector = new RestoreDetector(target);
+    this.#route = this.#createRoute(context);
     this.ownCheckpoint = options.filter ? new OwnCheckpoint() : undefined;
     this.activeTask = new ActiveTask(source, isLive(options));
     this.#progressMeter = new ProgressMeter(stats);
     this.#unsavedSince = options.since;
+  }
+
+  get context(): TransferContext {
+    return this.#route.context;
+  }
+
+  get stages(): Stages {
+    return this.#route.stages;
+  }
+
+  get restoreDetector(): RestoreDetector {
+    return this.#route.restoreDetector;
+  }
+
+  /** Call this before each attempt. */
+  chooseRoute(): void {
+    const [source, target] = this.hooks.chooseRoutes();
+    const hasChanged = source !== this.context.source || target !== this.context.target;
+    const context = { ...this.context, source, target, hasBuiltinLimits: this.#hasBuiltinLimits };
+    this.#route = hasChanged ? this.#createRoute(context) : { ...this.#route, context };
+  }
+
+  /** Makes all further attempts send no larger or more parallel requests than PouchDB. */
+  useBuiltinLimits(): void {
+    this.#hasBuiltinLimits = true;
+  }
+
+  #createRoute(context: TransferContext): Route {
+    const { source, target, options, stats } = context;
+    const plainRemote = [source, target].find(isPlainRemote);
+    if (plainRemote) stats.recordEngineFallback(plainRemote.reason);
+    const stages = createStages(context, {
+      retriesInBackground: isLive(options) && Boolean(options.retry),
+      onWrite: () => this.emitProgress('writing'),
+    });
+    return { context, stages, restoreDetector: new RestoreDetector(target) };
   }
 
   get isPush(): boolean {

@@ -1,9 +1,10 @@
 // Runs one direction of a replication. It passes inputs to the state machine, runs the effects that
 // it returns, and emits the events. It also owns the abort signal of the current attempt.
-import { isLocal } from '../database/database.js';
+import { isLocal, isPlainRemote } from '../database/database.js';
 import {
   DatabaseDeletedError,
   inspectError,
+  isWrongPassword,
   requestError,
   RestartRequiredError,
   WithheldEventsError,
@@ -174,6 +175,7 @@ export class Replicator {
     if (delayMs > 0) await sleep(delayMs, signal);
     this.#startTime = new Date().toISOString();
     stats.startAttempt();
+    if (!signal.aborted) this.#direction.chooseRoute();
     this.#startup = new AttemptStartup({
       direction: this.#direction,
       isRetry: attempt > 1,
@@ -190,10 +192,12 @@ export class Replicator {
   }
 
   async #runTask(task: Task): Promise<Input> {
-    const { phase } = this.#state;
+    const { phase, attempt } = this.#state;
     const { signal } = this.#controller;
     if (!this.#attempt) throw new Error('No attempt has started');
     const result = await this.#attempt.run(task);
+    const writeError = result.type === 'written' && result.result.fatalError;
+    if (writeError && !signal.aborted) this.#restartIfAvoidable(writeError, attempt);
     const hasReachedEnd = phase.name === 'checkpointing' && phase.batch.page.isEnd;
     if (hasReachedEnd && !signal.aborted) this.#consecutiveRestarts = 0;
     return result;
@@ -230,12 +234,31 @@ export class Replicator {
     if (error instanceof RestartRequiredError) this.#restartAfter(error, attempt);
     else if (error instanceof WithheldEventsError)
       this.#dispatch({ type: 'eventsWithheld', attempt });
-    else this.#dispatch({ type: 'failed', error, attempt });
+    else if (!this.#restartIfAvoidable(error, attempt))
+      this.#dispatch({ type: 'failed', error, attempt });
+  }
+
+  /**
+   * Restarts if the next attempt will do more as PouchDB does, and returns whether it has. The
+   * planned route gives way to the plain one if it is unusable. That one gives way to PouchDB's
+   * limits after any failure in a backlog, because an error rarely shows that a limit has caused it.
+   */
+  #restartIfAvoidable(error: unknown, attempt: number): boolean {
+    if (attempt !== this.#state.attempt || isWrongPassword(error)) return false;
+    const { source, target, hasBuiltinLimits, log } = this.#direction.context;
+    if (!source.whyUnusable && !target.whyUnusable) {
+      const isPlain = isPlainRemote(source) || isPlainRemote(target);
+      if (!isPlain || hasBuiltinLimits || !this.#attempt?.hasBacklog) return false;
+      log.warn('Falling back to small, sequential requests', error);
+      this.#direction.useBuiltinLimits();
+    }
+    this.#dispatch({ type: 'restart', attempt });
+    return true;
   }
 
   async #handleRollback(error: RollbackError, attempt: number): Promise<void> {
     const { remoteState, hooks } = this.#direction;
-    if (error === this.#lastRollback || error.database !== remoteState?.remote) return;
+    if (error === this.#lastRollback || error.database.pouch !== remoteState?.remote.pouch) return;
     this.#lastRollback = error;
     // Responses from before the restore must not be recorded after the upload records were cleared.
     if (attempt === this.#state.attempt) this.#attempt?.tracker?.markStale();

@@ -1,7 +1,7 @@
 // Starts the replicators of one `replicate()` or `sync()` call, and owns what they share: the two
 // databases, the knowledge about the server, and the status.
 import { FeedDeferral } from '../changes/feed-deferral.js';
-import { isLocal, openDatabase, type Database } from '../database/database.js';
+import { chooseRoute, isLocal, usableRouteOf, type Database } from '../database/database.js';
 import { Log } from '../log.js';
 import { onConnectivityChange, type ConnectivityChange } from '../platform/connectivity.js';
 import { getHttpOrigin } from '../pouchdb/builtin-code.js';
@@ -58,10 +58,10 @@ export async function startReplication(params: StartParams): Promise<void> {
   detectBuild(PouchDB);
   const log = new Log(pluginOptions.logger).child(redactedUrl(target._remote ? target : source));
   const options = { stats, log, stallTimeoutMs: pluginOptions.stallTimeout };
-  const openingFirst = openDatabase(source, options);
+  const openingFirst = chooseRoute(source, options);
   const [first, second] = await Promise.all([
     openingFirst,
-    target === source ? openingFirst : openDatabase(target, options),
+    target === source ? openingFirst : chooseRoute(target, options),
   ]);
   for (const pouch of [source, target]) warnIfOpenedUnseen(pouch, log);
   new ReplicationGroup(params, [first, second], log).start();
@@ -82,8 +82,10 @@ function warnIfOpenedUnseen(pouch: PouchInstance, log: Log): void {
 
 class ReplicationGroup {
   readonly #params: StartParams;
-  /** The source and target of the first direction. */
+  /** The source and target of the first direction, as they were opened. */
   readonly #databases: [Database, Database];
+  /** The same two, on the routes that the next attempt takes. */
+  #routes: [Database, Database];
   readonly #log: Log;
   readonly #remoteState: RemoteState | undefined;
   /** The direction that uploads to a server, if there is one. */
@@ -101,6 +103,7 @@ class ReplicationGroup {
     const push = directions.find(({ target }) => target._remote);
     this.#params = params;
     this.#databases = databases;
+    this.#routes = databases;
     this.#log = log;
     this.#remoteState = RemoteState.between(...databases);
     this.#push = push;
@@ -177,9 +180,31 @@ class ReplicationGroup {
     return direction.stats.activity + pushPosition;
   }
 
+  /** Returns the source and the target. If a route changes, the other direction restarts too. */
+  #chooseRoutes(direction: DirectionParams): [Database, Database] {
+    const unusable = this.#routes.filter(({ whyUnusable }) => whyUnusable);
+    if (unusable.length > 0) {
+      const [first, second] = this.#routes;
+      this.#routes = [usableRouteOf(first), usableRouteOf(second)];
+      const remote = this.#routes.find(({ isRemote }) => isRemote);
+      if (this.#remoteState && remote) this.#remoteState.remote = remote;
+      // No further request would end an outage of the old route.
+      for (const { outages } of unusable) outages?.setListener(() => {});
+      this.#status.setOutage(undefined);
+      this.#restartOthers(direction, 'the route has changed');
+    }
+    const [first, second] = this.#routes;
+    return direction.source === first.pouch ? [first, second] : [second, first];
+  }
+
+  #restartOthers(reporter: DirectionParams, reason: string): void {
+    for (const direction of this.#runningDirections) {
+      if (direction !== reporter) this.#replicators.get(direction)?.restart(reason);
+    }
+  }
+
   #startDirection(direction: DirectionParams, hooks: DirectionHooks): void {
-    const [first, second] = this.#databases;
-    const [source, target] = direction.source === first.pouch ? [first, second] : [second, first];
+    const [source, target] = this.#chooseRoutes(direction);
     const context = {
       source,
       target,
@@ -210,6 +235,7 @@ class ReplicationGroup {
     const { PouchDB, builtinReplicate } = this.#params;
     const { source, target, options } = direction;
     return {
+      chooseRoutes: () => this.#chooseRoutes(direction),
       computeReplicationId: (sourceId, targetId) =>
         computeReplicationId({ PouchDB, builtinReplicate, sourceId, targetId, options }),
       waitForTurn: () => turn,
@@ -240,10 +266,7 @@ class ReplicationGroup {
   /** If one direction finds that the server was restored, the other one is affected too. */
   async #onRemoteBehind(reporter: DirectionParams): Promise<void> {
     if (!this.#remoteState) return;
-    for (const direction of this.#runningDirections) {
-      if (direction !== reporter)
-        this.#replicators.get(direction)?.restart('the server may have been restored');
-    }
+    this.#restartOthers(reporter, 'the server may have been restored');
     await this.#remoteState.checkForRestore(this.#push?.options ?? {}, { isSuspected: true });
   }
 

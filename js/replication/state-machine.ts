@@ -294,13 +294,18 @@ function onWritten(state: MachineState, phase: WritePhase, input: InputOf<'writt
   );
   const errors = docs.flatMap((doc) => errorsById.get(doc._id) ?? []);
   const unconfirmedCount = fatalError ? phase.batch.fetchedCount - docs.length : 0;
+  // After a restart, these documents are read and written again.
+  const repeatedCount = phase.deferred?.type === 'restart' ? unconfirmedCount : 0;
+  const failedCount = errorsById.size + unconfirmedCount - repeatedCount;
   const counters = {
     ...state.counters,
+    docs_read: state.counters.docs_read - repeatedCount,
     docs_written: state.counters.docs_written + docs.length - errorsById.size,
-    doc_write_failures: state.counters.doc_write_failures + errorsById.size + unconfirmedCount,
+    doc_write_failures: state.counters.doc_write_failures + failedCount,
     errors: [...state.counters.errors, ...errors],
   };
-  const batch = { ...phase.batch, isCheckpointBlocked: input.isCheckpointBlocked };
+  const isCheckpointBlocked = input.isCheckpointBlocked || Boolean(fatalError);
+  const batch = { ...phase.batch, isCheckpointBlocked };
   const writeFailure: Interruption | undefined = fatalError
     ? { type: 'failed', error: fatalError }
     : undefined;

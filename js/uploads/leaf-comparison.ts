@@ -1,6 +1,7 @@
 // Compares all leaves of a source with a target, regardless of checkpoints. `verify()` uses this,
 // and so does the sync status, for changes that the upload records do not cover. The results are
 // stored in the upload records.
+import { isPlainRemote } from '../database/database.js';
 import { isDenial, throwIfSet } from '../errors.js';
 import type { Batch } from '../pipeline/batch.js';
 import type { TransferContext } from '../pipeline/context.js';
@@ -72,6 +73,8 @@ export function createComparisonContext(
     pluginOptions: params.pluginOptions,
     stats: new StatsCollector(),
     log: local.log.child('comparison'),
+    // A comparison has no second attempt with smaller requests.
+    hasBuiltinLimits: isPlainRemote(remote),
   };
 }
 

@@ -4,7 +4,7 @@
 // misses it. The LevelDB adapters also omit a document that is edited while a page is being read.
 import { PageQuery } from '../changes/page-query.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
-import { builtinReadSize } from '../http/adaptive-batcher.js';
+import { builtinReadSize } from '../options.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
 import { createChangeFilter, toChangesOptions } from '../protocol/changes.js';
 import { toDocLeaves } from '../protocol/revisions.js';

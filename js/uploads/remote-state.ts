@@ -7,8 +7,8 @@ import type { PouchDatabase } from '../database/pouch-database.js';
 import { cacheServer, loadCachedServer } from '../database/server-cache.js';
 import { hasWriteQuorum } from '../database/write-quorum.js';
 import { hasStatus } from '../errors.js';
-import { builtinReadSize } from '../http/adaptive-batcher.js';
 import { mayBeOutage } from '../http/retry-policy.js';
+import { builtinReadSize } from '../options.js';
 import type { DatabaseArgument, ReplicateOptions } from '../pouchdb/internals.js';
 import { createChangeFilter, toChangesOptions } from '../protocol/changes.js';
 import { leavesOf, revisionKey } from '../protocol/revisions.js';
@@ -48,7 +48,8 @@ export async function findRecordStore(
 
 export class RemoteState {
   readonly local: PouchDatabase;
-  readonly remote: Database;
+  /** It is replaced if the replication changes to the plain route. */
+  remote: Database;
   readonly conflicts = new SyncConflicts();
   #recordStore: Promise<UploadRecordStore> | undefined;
   #interruptedPullCheck: Promise<void> | undefined;
@@ -256,7 +257,7 @@ export class RemoteState {
     const { local, remote } = this;
     const id = await remote.id();
     const isCouch = await remote.isCouchDB();
-    const usesPassword = remote.serverFor()?.usesPassword ?? false;
+    const usesPassword = remote.server?.usesPassword ?? false;
     const url = canonicalUrl(remote.pouch);
     try {
       return new UploadRecordStore(

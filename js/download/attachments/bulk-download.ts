@@ -4,7 +4,7 @@
 // JSON needs fewer requests than GETs, but more bytes: it repeats the document, and its data is in
 // base64 and never compressed. The measured speed decides for which documents that pays off.
 import type { HttpDatabase } from '../../database/http-database.js';
-import { BUILTIN_BATCH_SIZE } from '../../http/adaptive-batcher.js';
+import { BUILTIN_BATCH_SIZE } from '../../options.js';
 import { isNodeBuild } from '../../platform/environment.js';
 import { docsOf, parseBulkGetResults } from '../../protocol/bulk-get.js';
 import { attachmentsOf, isCompressibleType, revisionOf } from '../../protocol/revisions.js';

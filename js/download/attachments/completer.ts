@@ -86,7 +86,7 @@ export class AttachmentCompleter {
 
   /** The source, if the plugin sends the requests for attachments itself. */
   get #server(): HttpDatabase | undefined {
-    return this.#options.source.serverFor('getAttachment');
+    return this.#options.source.server;
   }
 
   /** Completes the attachments that the target's winning revision has with the same name. */
@@ -108,7 +108,7 @@ export class AttachmentCompleter {
   /** A custom `fetch`, methods and wrappers, and a failing source, only get PouchDB's requests. */
   async #downloadInBulk(docs: Doc[], received: ReceivedAttachments): Promise<void> {
     const { pluginOptions, batcher } = this.#options;
-    const source = this.#options.source.serverFor('bulkGet', 'getAttachment');
+    const source = this.#options.source.server;
     if (!source || source.transport.mayTransformBodies || isWrapped(source.pouch, 'bulkGet'))
       return;
     if (batcher.isDegraded || source.capabilities.isDisabled('bulkGet')) return;
@@ -139,7 +139,7 @@ export class AttachmentCompleter {
     const affectsAllDocs = async (doc: Doc, error: unknown) => {
       if (signal.aborted || isLoginFailure(error) || isThrottled(error)) return true;
       if (!source.isRemote) return false;
-      if (!isTransient(error)) return source.serverFor()?.isRefusing();
+      if (!isTransient(error)) return source.server?.isRefusing();
       this.#failingIds.add(doc._id);
       return this.#failingIds.size > MAX_CONSECUTIVE_FAILURES || !(await server?.isResponding());
     };

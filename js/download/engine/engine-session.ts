@@ -9,8 +9,7 @@ import type {
 } from '../../../pkg/engine.js';
 import type { HttpDatabase } from '../../database/http-database.js';
 import { RestartRequiredError } from '../../errors.js';
-import { BUILTIN_BATCH_SIZE } from '../../http/adaptive-batcher.js';
-import { DEFAULT_CONCURRENCY } from '../../options.js';
+import { BUILTIN_BATCH_SIZE, DEFAULT_CONCURRENCY } from '../../options.js';
 import { canGunzip } from '../../platform/gzip.js';
 import { startTimeout, type Timer } from '../../platform/timers.js';
 import { isWrapped } from '../../pouchdb/wrappers.js';

@@ -6,11 +6,11 @@ import type { HttpDatabase } from '../../database/http-database.js';
 import { hasStatus, isWrongPassword, throwIfSet } from '../../errors.js';
 import {
   AdaptiveBatcher,
-  BUILTIN_BATCH_SIZE,
   type BatchLimits,
   type BatchResult,
 } from '../../http/adaptive-batcher.js';
 import { isPermanent, isTimeout, responseStatusOf, retryAfterOf } from '../../http/retry-policy.js';
+import { BUILTIN_BATCH_SIZE } from '../../options.js';
 import { bulkGetWithHistories, isWrapped } from '../../pouchdb/wrappers.js';
 import { matchByDocument, type RevisionOutcome } from '../../protocol/bulk-get.js';
 import type { BulkGetEntry, RevisionRef } from '../../protocol/types.js';
@@ -92,8 +92,8 @@ type ReadResult = BatchResult<RevisionRef, RevisionRead[]>;
 export function createReadBatcher({ source, stats, log }: FetcherContext): AdaptiveBatcher {
   return new AdaptiveBatcher({
     limits: BULK_GET_LIMITS,
-    server: source.serverFor(),
-    usesAppMethod: () => !source.serverFor('bulkGet'),
+    server: source.server,
+    usesAppMethod: () => !source.server,
     stats,
     log,
   });
@@ -149,7 +149,7 @@ export class RevisionReader {
     const { source } = this.#context;
     // The plugin's GETs pass through the wrappers of `bulkGet`, and PouchDB's through those of `get`.
     const needsGetWrappers = isWrapped(source.pouch, 'get') && !isWrapped(source.pouch, 'bulkGet');
-    return needsGetWrappers ? undefined : source.serverFor('bulkGet');
+    return needsGetWrappers ? undefined : source.server;
   }
 
   get #avoidsBulkGet(): boolean {

@@ -1,14 +1,12 @@
 // Fetches documents without the engine. It is used for local sources, until the engine has loaded,
 // without WebAssembly, and for revisions that the engine has given up on.
-import { revisionError } from '../../errors.js';
-import { BUILTIN_BATCH_SIZE } from '../../http/adaptive-batcher.js';
-import { DEFAULT_CONCURRENCY } from '../../options.js';
+import { BUILTIN_BATCH_SIZE, DEFAULT_CONCURRENCY } from '../../options.js';
 import { unrefTimer } from '../../platform/environment.js';
 import { startTimeout } from '../../platform/timers.js';
 import type { RevisionRef } from '../../protocol/types.js';
 import { awaitLater, createDeferred, throwIfAborted } from '../../util/async.js';
-import { createResult } from '../fetch-job.js';
 import { maxBufferBytesOf, maxReadTargetOf, ReadSizer } from '../read-sizer.js';
+import { toResult } from '../results.js';
 import type { FetcherOptions, StubResult } from '../types.js';
 import {
   MAX_REVISIONS_PER_READ,
@@ -94,7 +92,8 @@ export class SimpleFetcher {
    */
   async next(maxCount: number, waitForAll: boolean): Promise<StubResult> {
     await this.prepareNext();
-    return toResult(await this.#dequeue(maxCount, waitForAll));
+    const reads = await this.#dequeue(maxCount, waitForAll);
+    return { ...toResult(reads), count: reads.length, prefetched: new Map() };
   }
 
   /**
@@ -212,16 +211,4 @@ export class SimpleFetcher {
   get #activeReads(): Promise<unknown>[] {
     return this.#queue.flatMap(({ reading, outcomes }) => (reading && !outcomes ? [reading] : []));
   }
-}
-
-/** Sorts the outcomes of reads by their type. */
-export function toResult(reads: Omit<RevisionRead, 'byteCount'>[]): StubResult {
-  const result: StubResult = { ...createResult({}), count: reads.length, prefetched: new Map() };
-  for (const { revision, outcome } of reads) {
-    if (outcome.type === 'found') result.docs.push(...outcome.docs);
-    else if (outcome.type === 'error')
-      result.failed.push({ revision, error: revisionError(revision, outcome.error) });
-    else result[outcome.type].push(revision);
-  }
-  return result;
 }

@@ -1,0 +1,133 @@
+// Downloads documents as PouchDB's replicator does: with `bulkGet`, and then with `getAttachment`
+// for each attachment that the target lacks. It retries no request.
+import pLimit, { type LimitFunction } from 'p-limit';
+import pMap from 'p-map';
+import type { PouchDatabase } from '../../database/pouch-database.js';
+import { affectsAllRequests } from '../../database/remote-pouch-database.js';
+import { FastSyncError, isMissingRevision, revisionError } from '../../errors.js';
+import { BUILTIN_BATCH_SIZE, DEFAULT_CONCURRENCY } from '../../options.js';
+import type { BinaryData } from '../../platform/binary.js';
+import { hasSafeDocumentPath } from '../../protocol/paths.js';
+import { attachmentsOf, revisionOf } from '../../protocol/revisions.js';
+import type { Attachment, Doc, RevisionRef } from '../../protocol/types.js';
+import { throwIfAborted } from '../../util/async.js';
+import { restoreAttachments } from '../attachments/restore.js';
+import { reuseFromTarget } from '../attachments/reuse.js';
+import { readAttachment, setAttachmentData } from '../attachments/stubs.js';
+import { maxBufferBytesOf } from '../read-sizer.js';
+import { createResult, mergeResults } from '../results.js';
+import type {
+  Downloader,
+  DownloaderOptions,
+  FetcherContext,
+  FetchJob,
+  FetchResult,
+  Refresh,
+} from '../types.js';
+import { PlainFetchJob } from './fetch-job.js';
+import { RevisionQueue } from './revision-queue.js';
+
+type PlainContext = FetcherContext & { source: PouchDatabase };
+
+export class PlainDownloader implements Downloader {
+  readonly #context: PlainContext;
+  readonly #signal: AbortSignal;
+  readonly #queue: RevisionQueue;
+  /** PouchDB requests all attachments of a batch at once. */
+  readonly #limitDocs = pLimit(BUILTIN_BATCH_SIZE);
+  readonly #limitAttachments: LimitFunction;
+  #isTargetEmpty: boolean;
+
+  constructor(context: PlainContext, { isTargetEmpty = false, signal }: DownloaderOptions) {
+    const { source, pluginOptions } = context;
+    const defaultConcurrency = source.isRemote ? Infinity : DEFAULT_CONCURRENCY;
+    this.#context = context;
+    this.#signal = signal;
+    this.#queue = new RevisionQueue(source, maxBufferBytesOf(pluginOptions), signal);
+    this.#limitAttachments = pLimit(pluginOptions.concurrency ?? defaultConcurrency);
+    this.#isTargetEmpty = isTargetEmpty;
+  }
+
+  enqueue(revisions: readonly RevisionRef[], refresh?: Refresh): FetchJob {
+    throwIfAborted(this.#signal);
+    this.#queue.enqueue(revisions);
+    return new PlainFetchJob(revisions, {
+      context: this.#context,
+      fetchNext: (maxCount, waitForAll) => this.#queue.take(maxCount, waitForAll),
+      complete: (docs) => this.#complete(docs, { mayReuse: this.#mayReuseAttachments }),
+      refresh,
+    });
+  }
+
+  markTargetNonEmpty(): void {
+    this.#isTargetEmpty = false;
+  }
+
+  restoreAttachments(docs: Doc[]): Promise<boolean> {
+    return restoreAttachments(this.#context.target, docs, async (doc) => {
+      const result = await this.#complete([doc], { mayReuse: false });
+      return result.docs[0];
+    });
+  }
+
+  get #mayReuseAttachments(): boolean {
+    const { source, target } = this.#context;
+    return source.isRemote && !target.isRemote && !this.#isTargetEmpty;
+  }
+
+  async #complete(docs: Doc[], { mayReuse }: { mayReuse: boolean }): Promise<FetchResult> {
+    const { source, target } = this.#context;
+    const docsWithStubs = docs.filter((doc) => attachmentsOf(doc).length > 0);
+    const unreadable = await source.findUnreadableAttachments(docsWithStubs);
+    const failures = new Map<Doc, FetchResult>();
+    const completeDoc = async (doc: Doc) => {
+      const stubs = attachmentsOf(doc);
+      const lacking = mayReuse ? await reuseFromTarget(target, doc._id, stubs) : stubs;
+      try {
+        await pMap(lacking, async ([name, stub]) => {
+          const isUnreadable = unreadable.includes(stub);
+          const data = isUnreadable ? dataOfUnreadable(name, stub) : await this.#read(doc, name);
+          setAttachmentData(stub, data);
+        });
+      } catch (error) {
+        failures.set(doc, await this.#toFailure(revisionOf(doc), error));
+      }
+    };
+    await Promise.all(docsWithStubs.map((doc) => this.#limitDocs(completeDoc, doc)));
+    const completed = createResult({ docs: docs.filter((doc) => !failures.has(doc)) });
+    return mergeResults(completed, ...Array.from(failures.values()));
+  }
+
+  #read(doc: Doc, name: string): Promise<BinaryData> {
+    const { source } = this.#context;
+    return this.#limitAttachments(() => {
+      throwIfAborted(this.#signal);
+      const read = () => readAttachment(source.pouch, doc, name);
+      return source.isRemote ? source.call(read) : read();
+    });
+  }
+
+  /** @throws `error`, unless it only concerns this revision. */
+  async #toFailure(revision: RevisionRef, error: unknown): Promise<FetchResult> {
+    throwIfAborted(this.#signal);
+    if (this.#context.source.isRemote && affectsAllRequests(error)) throw error;
+    if (await this.#isMissing(revision)) return createResult({ missing: [revision] });
+    const failure = { revision, error: revisionError(revision, error, 'fast_sync_attachment') };
+    return createResult({ failed: [failure] });
+  }
+
+  /** Whether the revision was edited and compacted since it was read. */
+  async #isMissing({ id, rev }: RevisionRef): Promise<boolean> {
+    const { source } = this.#context;
+    // If a proxy may have altered the path, a 404 does not mean that the revision is missing.
+    if (source.isRemote && !hasSafeDocumentPath(id)) return false;
+    return source.pouch.get(id, { rev }).then(() => false, isMissingRevision);
+  }
+}
+
+/** The `indexeddb` adapter returns the data of a revision that has never won with its stub. */
+function dataOfUnreadable(name: string, { data }: Attachment): BinaryData | string {
+  if (data !== undefined) return data;
+  const message = `The database has lost the data of ${JSON.stringify(name)}`;
+  throw new FastSyncError(message, { code: 'fast_sync_attachment', status: 404 });
+}
