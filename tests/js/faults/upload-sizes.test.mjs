@@ -7,9 +7,9 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { faults } from '../../support/fake-couchdb/index.mjs';
 import { makeDocs, makeLongDocs, setupServer } from '../../support/fixtures.mjs';
+import { setupLink } from '../../support/link.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
-import { Uplink } from '../../support/uplink.mjs';
 import '../../support/virtual-time.mjs';
 
 const DOC_COUNT = 3_000;
@@ -106,13 +106,21 @@ test('uploads stay large behind a rate limit that delays requests', async (t) =>
 
 /** Sets up a push through an uplink whose gateway ends requests after ten seconds. */
 async function setupSlowPush(t, { docs = makeLongDocs(DOC_COUNT), bytesPerSecond }) {
-  const { database, url } = await setupServer(t);
-  const PouchDB = getPouchVariants(9).withWasm;
-  const db = createLocalDb(t, PouchDB);
+  const { couch, database } = await setupServer(t);
+  const db = createLocalDb(t, getPouchVariants(9).withWasm);
   await db.bulkDocs(docs);
-  const limits = { bytesPerSecond, roundTripMs: 100, gatewayTimeoutMs: 10_000 };
-  const uplink = new Uplink(PouchDB.fetch, limits);
-  const remote = new PouchDB(url, { fetch: (requestUrl, init) => uplink.fetch(requestUrl, init) });
+  const uplink = { bytesPerSecond, roundTripMs: 100, timeoutCount: 0 };
+  async function serveWithTimeout(request, response) {
+    const timer = setTimeout(() => {
+      uplink.timeoutCount += 1;
+      request.socket.end('HTTP/1.1 504 Gateway Timeout\r\nConnection: close\r\n\r\n');
+      request.socket.destroy();
+    }, 10_000);
+    await couch.serve(request, response);
+    clearTimeout(timer);
+  }
+  const { origin } = await setupLink(t, serveWithTimeout, uplink);
+  const remote = `${origin}/${database.name}`;
   return { database, db, remote, uplink };
 }
 
