@@ -100,7 +100,6 @@ export class PushTracker implements UploadHints {
     this.#unconfirmed = new Map(
       unconfirmedLeaves(changes, diff).map((leaf) => [revisionKey(leaf), leaf]),
     );
-    this.#remoteState.conflicts.addUploads(this.#unconfirmed.values());
     const records = this.#earlierRecords;
     if (!records) return;
     const recordedLeaves = changes.flatMap((change) => leavesOnServer(change, records));

@@ -10,7 +10,6 @@ import type { Options } from '../public-types.js';
 import { onAbort } from '../util/async.js';
 import { compareLeaves, createComparisonContext } from './leaf-comparison.js';
 import { unconfirmedLeaves } from './push-tracker.js';
-import { UploadRecordView } from './record-view.js';
 import { missingIn, watermarkOf } from './records.js';
 import type { RemoteState } from './remote-state.js';
 import { scopeOf } from './scope.js';
@@ -89,7 +88,6 @@ export class RecordRepair {
     const deniedUpToSeq = !wasRecorded && pushOptions.since === undefined ? checkpointSeq : 0;
     if (needsComparison && watermark < pushedSeq)
       await this.#compareAfter(watermark, deniedUpToSeq);
-    await this.#compareConflicts();
     return this.#compareMissing();
   }
 
@@ -120,20 +118,6 @@ export class RecordRepair {
     // Do not repeat a comparison whose result cannot be stored.
     const recordStore = await remoteState.recordStore();
     this.#canAdvanceWatermark = watermarkOf(await recordStore.read(), this.#scope) > from;
-  }
-
-  /** Confirms the uploads that a pulled conflict has moved past the watermark. */
-  async #compareConflicts(): Promise<void> {
-    const { remoteState, pushOptions } = this.#options;
-    const uploads = remoteState.conflicts.takeUploads();
-    if (uploads.length === 0) return;
-    const recordStore = await remoteState.recordStore();
-    const records = await new UploadRecordView(recordStore, this.#scope).load();
-    const presentSeq = await remoteState.local.updateSeq();
-    if (uploads.every((upload) => records.isOnServer(upload, presentSeq))) return;
-    const present = await this.#findPresent(uploads);
-    await recordStore.record({ present, presentSeq });
-    if (present.length < uploads.length) await remoteState.checkForRestore(pushOptions);
   }
 
   /** Returns whether no unsaved work is recorded as missing any more. */

@@ -17,7 +17,6 @@ import { canonicalUrl } from '../util/url.js';
 import { UploadRecordView } from './record-view.js';
 import { UploadRecordStore } from './record-store.js';
 import { scopeOf } from './scope.js';
-import { SyncConflicts } from './sync-conflicts.js';
 
 /**
  * Bounds the memory for recently pulled revisions. If more are pulled before the push reads their
@@ -50,7 +49,6 @@ export class RemoteState {
   readonly local: PouchDatabase;
   /** It is replaced if the replication changes to the plain route. */
   remote: Database;
-  readonly conflicts = new SyncConflicts();
   #recordStore: Promise<UploadRecordStore> | undefined;
   #interruptedPullCheck: Promise<void> | undefined;
   readonly #recentlyPulledKeys = new Set<string>();
@@ -102,7 +100,6 @@ export class RemoteState {
   ): Promise<void> {
     const present = revisions.filter((leaf) => !this.#recentlyPulledKeys.has(revisionKey(leaf)));
     if (present.length === 0) return;
-    this.conflicts.addPulled(present);
     if (this.#recentlyPulledKeys.size > MAX_RECENT_REVISIONS) this.#recentlyPulledKeys.clear();
     for (const leaf of present) this.#recentlyPulledKeys.add(revisionKey(leaf));
     try {

@@ -238,11 +238,28 @@ export class Device {
       await this.#replicateOnce(database, direction);
     await oracle.checkConverged({}, 'not-converged');
     await this.checkPending(database);
+    if (this.#app.plugin && canSync) await this.#checkOnlyMissingArePending(database);
+  }
+
+  /**
+   * A pulled conflict can move an uploaded leaf past the end of a one-shot push. Only the next push
+   * confirms that leaf again.
+   *
+   * @param {string} database
+   */
+  async #checkOnlyMissingArePending(database) {
     const { plugin, db } = this.#app;
-    if (plugin && canSync && !this.#sessions.get(database).error)
-      await oracle.checkOnlyMissingArePending(
-        await plugin.pendingUploads(db, this.#getUrl(database)),
-      );
+    const oracle = this.oracle(database);
+    const listPending = () => plugin.pendingUploads(db, this.#getUrl(database));
+    const hasFailed = () => Boolean(this.#sessions.get(database).error);
+    if (hasFailed()) return;
+    const pendingIds = await listPending();
+    const idsWithoutConflict = pendingIds.filter((id) => !oracle.hasConflict(id));
+    await oracle.checkOnlyMissingArePending(idsWithoutConflict);
+    if (idsWithoutConflict.length === pendingIds.length) return;
+
+    await this.#replicateOnce(database, 'push');
+    if (!hasFailed()) await oracle.checkOnlyMissingArePending(await listPending());
   }
 
   /**

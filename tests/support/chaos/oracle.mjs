@@ -354,6 +354,14 @@ export class Oracle {
   }
 
   /**
+   * @param {string} id
+   * @returns {boolean} Whether the server has several leaves of the document.
+   */
+  hasConflict(id) {
+    return this.#remote.leaves().filter((leaf) => leaf.id === id).length > 1;
+  }
+
+  /**
    * Checks that no document is pending whose leaves the server has. That holds after a sync without
    * faults.
    *
