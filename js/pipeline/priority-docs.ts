@@ -4,6 +4,7 @@
 // These documents do not advance the checkpoint. If anything fails here, they arrive with the
 // others.
 import type { HttpDatabase } from '../database/http-database.js';
+import type { DiffResult } from '../database/revs-diff.js';
 import { createDownloader } from '../download/create-downloader.js';
 import { badShapeError } from '../errors.js';
 import { maxReadTargetOf } from '../download/read-sizer.js';
@@ -27,12 +28,17 @@ import type { Stages } from './stages.js';
 /** The `limit` if the option sets none. Further matches arrive with the other documents. */
 const MAX_ROWS = 1_000_000;
 
+/** Learns which revisions the server has, before they are written. */
+export interface PullObserver {
+  afterPullDiff(rows: DocLeaves[], diff: DiffResult): Promise<void>;
+  beforePullWrite(docs: Doc[]): Promise<void>;
+}
+
 export interface PriorityDocsParams {
   context: TransferContext & { source: HttpDatabase };
   stages: Stages;
   first: First;
-  /** Records that the server has these revisions. It is called before they are written. */
-  recordPulled: (revisions: RevisionRef[], writeCount?: number) => Promise<void>;
+  observer: PullObserver | undefined;
   signal: AbortSignal;
 }
 
@@ -106,20 +112,18 @@ async function readChanges(
 }
 
 async function transfer(rows: DocLeaves[], params: PriorityDocsParams): Promise<RevisionRef[]> {
-  const { context, stages, recordPulled, signal } = params;
-  const { missing } = await stages.diff(rows, signal);
-  const leaves = rows.flatMap(leavesOf);
-  const stored = leaves.filter((leaf) => !isMissingIn(missing, leaf));
-  // Writing a conflict gives the document's other leaves a new local sequence too.
-  const otherLeaves = stored.filter(({ id }) => Object.hasOwn(missing, id));
-  await recordPulled(otherLeaves, leaves.length);
+  const { context, stages, observer, signal } = params;
+  const diff = await stages.diff(rows, signal);
+  await observer?.afterPullDiff(rows, diff);
+  const { missing } = diff;
+  const stored = rows.flatMap(leavesOf).filter((leaf) => !isMissingIn(missing, leaf));
 
   const downloader = createDownloader(context, { signal });
   const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
   const job = downloader.enqueue(missingRevisionsOf(missing));
   while (job.hasMore && !signal.aborted) {
     const { docs } = await job.next(false);
-    await recordPulled(docs.map(revisionOf));
+    await observer?.beforePullWrite(docs);
     const result = await stages.writer.write({ docs, signal, restoreAttachments });
     // With `new_edits: false`, `bulkDocs` reports only failures.
     if (result.results.length === 0) stored.push(...result.docs.map(revisionOf));

@@ -13,9 +13,9 @@ import { Pipeline } from '../pipeline/pipeline.js';
 import { replicatePriorityDocs } from '../pipeline/priority-docs.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
 import { revisionKey } from '../protocol/revisions.js';
-import type { RevisionRef, Seq } from '../protocol/types.js';
+import type { Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
-import { PushTracker } from '../uploads/push-tracker.js';
+import { UploadObserver } from '../uploads/observer.js';
 import { scopeOf, UNFILTERED_SCOPE } from '../uploads/scope.js';
 import { awaitLater, createChildController, throwIfAborted } from '../util/async.js';
 import { Attempt, type AttemptCallbacks } from './attempt.js';
@@ -55,7 +55,7 @@ interface Checkpoints {
 interface RunningPipeline {
   start: PipelineStart;
   pipeline: Pipeline;
-  tracker: PushTracker | undefined;
+  observer: UploadObserver | undefined;
   controller: AbortController;
 }
 
@@ -267,7 +267,7 @@ export class AttemptStartup {
       restoreDetector,
       feedGuard: this.#feedGuard,
       ownCheckpoint,
-      prepareQuorumCheck: () => this.#running?.tracker?.prepareQuorumCheck(),
+      prepareQuorumCheck: () => this.#running?.observer?.prepareQuorumCheck(),
       onError: (error) => this.#onCheckpointError(error),
       log,
       signal,
@@ -345,15 +345,14 @@ export class AttemptStartup {
   #startPipeline(start: PipelineStart): RunningPipeline {
     const { since, isTargetEmpty, hasRunBefore } = start;
     const { context, stages, isPush, remoteState, pendingFirst } = this.#direction;
+    const observer = remoteState && new UploadObserver(remoteState, context, since);
     const server = context.source.server;
     if (pendingFirst && since === 0 && server) {
-      this.#priorityRevisions ??= this.#replicatePriorityDocs(server, pendingFirst);
+      this.#priorityRevisions ??= this.#replicatePriorityDocs(server, pendingFirst, observer);
     } else if (pendingFirst && since === 0 && context.source.isRemote) {
       // The plain route ignores the option, but the app may be waiting for the event.
       this.#direction.emitFirst([]);
     }
-    const tracker =
-      isPush && remoteState ? new PushTracker(remoteState, context.options, since) : undefined;
     const controller = createChildController(this.#options.signal);
     this.#feedGuard.startAt(since);
     const pipeline = new Pipeline({
@@ -364,7 +363,7 @@ export class AttemptStartup {
         isTargetEmpty,
         hasRunBefore,
         isRetry: this.#options.isRetry,
-        uploads: tracker,
+        uploads: observer?.hints,
         priorityRevisions: this.#priorityRevisions,
       },
       feedDeferral: isPush ? this.#direction.feedDeferral : undefined,
@@ -372,7 +371,7 @@ export class AttemptStartup {
       onReconnect: (interruption) => this.#onReconnect(interruption),
       signal: controller.signal,
     });
-    return { start, pipeline, tracker, controller };
+    return { start, pipeline, observer, controller };
   }
 
   /** The server may have been restored while the feed was interrupted. */
@@ -387,17 +386,19 @@ export class AttemptStartup {
   }
 
   /** Implements the `first` option, and returns the keys of the revisions that are stored. */
-  async #replicatePriorityDocs(source: HttpDatabase, first: First): Promise<Set<string>> {
-    const { context, stages, remoteState } = this.#direction;
+  async #replicatePriorityDocs(
+    source: HttpDatabase,
+    first: First,
+    observer: UploadObserver | undefined,
+  ): Promise<Set<string>> {
+    const { context, stages } = this.#direction;
     const { signal } = this.#options;
-    const recordPulled = async (revisions: RevisionRef[], writeCount = revisions.length) =>
-      remoteState?.recordPulled(revisions, { writeCount });
     try {
       const transfer = replicatePriorityDocs({
         context: { ...context, source },
         stages,
         first,
-        recordPulled,
+        observer,
         signal,
       });
       // This comes second, so that the request for the feed is among the first ones.
@@ -416,20 +417,20 @@ export class AttemptStartup {
   }
 
   async #createAttempt(
-    { pipeline, tracker }: RunningPipeline,
+    { pipeline, observer }: RunningPipeline,
     checkpointer: Checkpointer,
     since: Seq,
   ): Promise<Attempt> {
     const { direction, signal } = this.#options;
     direction.activeTask.start(since);
-    await tracker?.loadEarlierRecords();
+    await observer?.started();
     return new Attempt({
       direction,
       since,
       pipeline,
       checkpointer,
       feedGuard: this.#feedGuard,
-      tracker,
+      observer,
       callbacks: this.#options,
       signal,
     });

@@ -8,11 +8,11 @@ import type { Batch, BatchWriteResult } from '../pipeline/batch.js';
 import type { Pipeline } from '../pipeline/pipeline.js';
 import { copyIfPlain, failedWrite } from '../pipeline/writer.js';
 import { isLive } from '../pouchdb/internals.js';
-import { isMissingIn, leavesOf, revisionOf } from '../protocol/revisions.js';
+import { leavesOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { Change, Doc, RevsDiff, Seq } from '../protocol/types.js';
+import type { Change, Doc, Seq } from '../protocol/types.js';
 import type { PushAttempt } from '../status/upload-counter.js';
-import type { PushTracker } from '../uploads/push-tracker.js';
+import type { UploadObserver } from '../uploads/observer.js';
 import { throwIfAborted } from '../util/async.js';
 import type { Checkpointer } from './checkpointer.js';
 import type { Direction } from './direction.js';
@@ -41,8 +41,8 @@ export interface AttemptParts {
   pipeline: Pipeline;
   checkpointer: Checkpointer;
   feedGuard: FeedGuard;
-  /** Only for a push to a server. */
-  tracker: PushTracker | undefined;
+  /** `undefined` unless exactly one of the databases is remote. */
+  observer: UploadObserver | undefined;
   callbacks: AttemptCallbacks;
   /** Aborts when the attempt ends. */
   signal: AbortSignal;
@@ -50,7 +50,7 @@ export interface AttemptParts {
 
 export class Attempt implements PushAttempt {
   readonly since: Seq;
-  readonly tracker: PushTracker | undefined;
+  readonly #observer: UploadObserver | undefined;
   readonly #direction: Direction;
   readonly #pipeline: Pipeline;
   readonly #checkpointer: Checkpointer;
@@ -64,7 +64,7 @@ export class Attempt implements PushAttempt {
 
   constructor(parts: AttemptParts) {
     this.since = parts.since;
-    this.tracker = parts.tracker;
+    this.#observer = parts.observer;
     this.#direction = parts.direction;
     this.#pipeline = parts.pipeline;
     this.#checkpointer = parts.checkpointer;
@@ -80,6 +80,15 @@ export class Attempt implements PushAttempt {
   /** Whether the attempt is running, and has read at least one full batch of PouchDB. */
   get hasBacklog(): boolean {
     return !this.#signal.aborted && this.#pipeline.changeCount >= BUILTIN_BATCH_SIZE;
+  }
+
+  get pushedSeq(): number | undefined {
+    return this.#observer?.pushedSeq;
+  }
+
+  /** Call this if the server may have been restored during this attempt. */
+  markRestored(): void {
+    this.#observer?.restored();
   }
 
   flushCheckpoint(): Promise<void> {
@@ -153,8 +162,8 @@ export class Attempt implements PushAttempt {
   }
 
   #reportIdlePush(): void {
-    if (!this.tracker || !this.#hasReachedEnd) return;
-    this.#direction.pushProgress?.markIdle(this.tracker.position);
+    if (this.pushedSeq === undefined || !this.#hasReachedEnd) return;
+    this.#direction.pushProgress?.markIdle(this.pushedSeq);
   }
 
   /** Servers report this number. For a local database, it is estimated from the sequences. */
@@ -181,24 +190,12 @@ export class Attempt implements PushAttempt {
       // Whether an upload was purged can only be told from the number of purges before it.
       target.prefetchInfo();
     }
-    await this.tracker?.recordDiff(changes, diff);
-    if (!this.#direction.isPush) await this.#recordPullDiff(changes, diff.missing);
+    await this.#observer?.afterDiff(changes, diff);
     return {
       type: 'diffed',
       missing: diff.missing,
       isCheckpointBlocked: this.#isCheckpointBlocked,
     };
-  }
-
-  /** Records the leaves that need no download, so that they do not count as pending uploads. */
-  async #recordPullDiff(changes: Change[], missing: RevsDiff): Promise<void> {
-    const { remoteState } = this.#direction;
-    const isMissing = ({ id }: Change) => Object.hasOwn(missing, id);
-    const leaves = changes.filter(isMissing).flatMap(leavesOf);
-    // Writing a conflict gives the document's other leaves a new local sequence too.
-    const otherLeaves = leaves.filter((leaf) => !isMissingIn(missing, leaf));
-    await remoteState?.recordPulled(otherLeaves, { writeCount: leaves.length });
-    await remoteState?.recordShared(changes.filter((change) => !isMissing(change)));
   }
 
   async #fetch(): Promise<TaskResult> {
@@ -210,10 +207,10 @@ export class Attempt implements PushAttempt {
 
   /** The state machine defers failures during a write, so they have to be part of the result. */
   async #write(docs: Doc[], hasMore: boolean): Promise<TaskResult> {
-    const { remoteState, feedDeferral, isPush, context, catchUpLock, name } = this.#direction;
+    const { feedDeferral, isPush, context, catchUpLock, name } = this.#direction;
     if (!isPush) {
       await feedDeferral?.yieldToPush();
-      await remoteState?.recordPulled(docs.map(revisionOf));
+      await this.#observer?.beforePullWrite(docs);
     }
 
     const reportedDocs = new Set<Doc>();
@@ -222,7 +219,7 @@ export class Attempt implements PushAttempt {
       // Listeners may change the documents, whose revisions are recorded after the write.
       this.#callbacks.onConfirmed(confirmedDocs.map(copyIfPlain));
     };
-    const checkQuorum = this.tracker?.prepareQuorumCheck();
+    const checkQuorum = this.#observer?.prepareQuorumCheck();
     const startedAt = performance.now();
     const writing = this.#currentBatch().write(docs, isPush ? report : undefined);
     const result: BatchWriteResult = await writing.catch(failedWrite);
@@ -236,7 +233,7 @@ export class Attempt implements PushAttempt {
     let { fatalError } = result;
     try {
       await checkQuorum?.();
-      await this.tracker?.recordWrite(result);
+      await this.#observer?.afterWrite(result);
     } catch (error) {
       fatalError ??= error;
     }
@@ -248,7 +245,7 @@ export class Attempt implements PushAttempt {
   }
 
   async #finishBatch(isUrgent: boolean): Promise<TaskResult> {
-    const { context, isPush, feedDeferral, remoteState } = this.#direction;
+    const { context, isPush, feedDeferral } = this.#direction;
     const batch = this.#currentBatch();
     const { changes, lastSeq, isEnd, pending } = batch.page;
     this.#direction.activeTask.advance(changes.length);
@@ -259,7 +256,7 @@ export class Attempt implements PushAttempt {
     this.#checkpointer.addSamples(presentChanges.flatMap(leavesOf));
     await this.#advance(lastSeq, changes, { isUrgent });
     const isCaughtUp = isEnd || (this.#hasReachedEnd && !pending);
-    const confirmation = isCaughtUp && !isPush ? remoteState?.confirmWrites() : undefined;
+    const confirmation = isCaughtUp ? this.#observer?.caughtUp() : undefined;
     if (isEnd && !isPush) feedDeferral?.end();
     if (isEnd || this.#needsCheckpointPerBatch) await this.#checkpointer.flush();
     await confirmation;
@@ -269,7 +266,6 @@ export class Attempt implements PushAttempt {
       this.#hasReachedEnd = true;
       this.#checkpointer.markCaughtUp();
       this.#feedGuard.markCaughtUp();
-      this.tracker?.markCaughtUp();
       if (!isLive(context.options)) throwIfSet(this.#checkpointer.localSourceError);
     }
     return { type: 'batchFinished' };
@@ -325,6 +321,6 @@ export class Attempt implements PushAttempt {
     } else {
       this.#checkpointer.save(stableSeq, { isUrgent });
     }
-    await this.tracker?.advance(changes, stableSeq);
+    await this.#observer?.advanced(changes, stableSeq);
   }
 }

@@ -261,7 +261,7 @@ export class Replicator {
     if (error === this.#lastRollback || error.database.pouch !== remoteState?.remote.pouch) return;
     this.#lastRollback = error;
     // Responses from before the restore must not be recorded after the upload records were cleared.
-    if (attempt === this.#state.attempt) this.#attempt?.tracker?.markStale();
+    if (attempt === this.#state.attempt) this.#attempt?.markRestored();
     const clearing = error.isConfirmed ? remoteState.handleRestore() : undefined;
     await Promise.all([clearing, hooks.onRemoteBehind()]);
   }

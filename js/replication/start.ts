@@ -176,7 +176,7 @@ class ReplicationGroup {
 
   /** The statistics of a push omit the pulled changes that it passes, but its position does not. */
   #activityOf(direction: DirectionParams): number {
-    const pushPosition = this.#replicators.get(direction)?.attempt?.tracker?.position ?? 0;
+    const pushPosition = this.#replicators.get(direction)?.attempt?.pushedSeq ?? 0;
     return direction.stats.activity + pushPosition;
   }
 

@@ -7,7 +7,6 @@ import type { Seq } from '../protocol/types.js';
 import type { Options } from '../public-types.js';
 import { onRecordsChange } from '../uploads/record-events.js';
 import { scanPending } from '../uploads/pending.js';
-import type { PushTracker } from '../uploads/push-tracker.js';
 import { RecordRepair } from '../uploads/record-repair.js';
 import type { RemoteState } from '../uploads/remote-state.js';
 import { createAbortController } from '../util/async.js';
@@ -23,7 +22,8 @@ export type EditTracking = 'feed' | 'poll' | 'off';
 export interface PushAttempt {
   /** The checkpoint from which it has started. */
   readonly since: Seq;
-  readonly tracker: PushTracker | undefined;
+  /** The local sequence up to which it is finished. */
+  readonly pushedSeq: number | undefined;
   /** Waits until a checkpoint covers the revisions that were uploaded or pulled so far. */
   flushCheckpoint(): Promise<void>;
 }
@@ -172,14 +172,14 @@ export class UploadCounter {
   async #completeRecords(version: number): Promise<void> {
     const { remoteState, getPushAttempt, isObserved } = this.#options;
     const attempt = getPushAttempt();
-    if (!attempt?.tracker || version !== this.#version) return;
+    if (attempt?.pushedSeq === undefined || version !== this.#version) return;
     // Writing the checkpoint checks that the server still has the uploads. If not, the push
     // restarts. The changes of one write arrive one by one, and should share a checkpoint.
-    const hasReadAllChanges = attempt.tracker.position >= (await remoteState.local.updateSeq());
+    const hasReadAllChanges = attempt.pushedSeq >= (await remoteState.local.updateSeq());
     if (hasReadAllChanges) await attempt.flushCheckpoint();
     await this.#repair.run({
       checkpointSeq: seqNumber(attempt.since),
-      pushedSeq: attempt.tracker.position,
+      pushedSeq: attempt.pushedSeq,
       comparesAll: isObserved(),
     });
     this.#confirmedVersion = version;
@@ -192,7 +192,7 @@ export class UploadCounter {
     while (this.#needsCount) {
       this.#needsCount = false;
       const version = this.#confirmedVersion;
-      const pushedSeq = getPushAttempt()?.tracker?.position ?? 0;
+      const pushedSeq = getPushAttempt()?.pushedSeq ?? 0;
       const scan = await scanPending(local, remote.pouch, pushOptions, signal).catch(
         local.log.ignoreFailureOf('Counting pending uploads'),
       );

@@ -1,0 +1,81 @@
+// Keeps the upload records up to date during one pass over a changes feed. The replication loop only
+// reports its steps, and this decides what they prove about the server.
+import type { DiffResult } from '../database/revs-diff.js';
+import type { BatchWriteResult } from '../pipeline/batch.js';
+import type { TransferContext } from '../pipeline/context.js';
+import type { UploadHints } from '../pipeline/diff-shortcuts.js';
+import type { PullObserver } from '../pipeline/priority-docs.js';
+import { isMissingIn, leavesOf, revisionOf } from '../protocol/revisions.js';
+import type { Change, Doc, DocLeaves, Seq } from '../protocol/types.js';
+import { PushTracker } from './push-tracker.js';
+import type { RemoteState } from './remote-state.js';
+
+export class UploadObserver implements PullObserver {
+  readonly #remoteState: RemoteState;
+  /** `undefined` for a pull. */
+  readonly #push: PushTracker | undefined;
+
+  /** @param since - The sequence of the source at which the pass starts. */
+  constructor(remoteState: RemoteState, { target, options }: TransferContext, since: Seq) {
+    this.#remoteState = remoteState;
+    this.#push = target.isRemote ? new PushTracker(remoteState, options, since) : undefined;
+  }
+
+  /** The local sequence up to which a push is finished, or `undefined` for a pull. */
+  get pushedSeq(): number | undefined {
+    return this.#push?.position;
+  }
+
+  get hints(): UploadHints | undefined {
+    return this.#push;
+  }
+
+  /** Call this once the checkpoints have confirmed where the pass starts. */
+  async started(): Promise<void> {
+    await this.#push?.loadEarlierRecords();
+  }
+
+  afterDiff(changes: Change[], diff: DiffResult): Promise<void> {
+    return this.#push ? this.#push.recordDiff(changes, diff) : this.afterPullDiff(changes, diff);
+  }
+
+  /** Records the leaves that need no download, so that they do not count as pending uploads. */
+  async afterPullDiff(rows: DocLeaves[], { missing }: DiffResult): Promise<void> {
+    const isMissing = ({ id }: DocLeaves) => Object.hasOwn(missing, id);
+    const leaves = rows.filter(isMissing).flatMap(leavesOf);
+    // Writing a conflict gives the document's other leaves a new local sequence too.
+    const otherLeaves = leaves.filter((leaf) => !isMissingIn(missing, leaf));
+    await this.#remoteState.recordPulled(otherLeaves, { writeCount: leaves.length });
+    await this.#remoteState.recordShared(rows.filter((row) => !isMissing(row)));
+  }
+
+  /** Never rejects. */
+  beforePullWrite(docs: Doc[]): Promise<void> {
+    return this.#remoteState.recordPulled(docs.map(revisionOf));
+  }
+
+  /** See {@link PushTracker.prepareQuorumCheck}. Returns `undefined` for a pull. */
+  prepareQuorumCheck(): (() => Promise<void>) | undefined {
+    return this.#push?.prepareQuorumCheck();
+  }
+
+  async afterWrite(result: BatchWriteResult): Promise<void> {
+    await this.#push?.recordWrite(result);
+  }
+
+  /** See {@link PushTracker.advance}. */
+  async advanced(changes: Change[], seq: Seq | undefined): Promise<void> {
+    await this.#push?.advance(changes, seq);
+  }
+
+  /** Call this whenever the pass has reached the end of the feed. Never rejects. */
+  async caughtUp(): Promise<void> {
+    if (this.#push) this.#push.markCaughtUp();
+    else await this.#remoteState.confirmWrites();
+  }
+
+  /** Call this if the server may have been restored, so that earlier uploads are not recorded. */
+  restored(): void {
+    this.#push?.markStale();
+  }
+}
