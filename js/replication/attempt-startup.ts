@@ -86,7 +86,12 @@ export class AttemptStartup {
     if (this.#options.isRetry) remoteState?.reset();
     if (catchUpLock) this.#catchUpWait = await catchUpLock.startAttempt(name, this.#options.signal);
 
+    // The guess waits for the local database, which can take as long to open as a round trip.
+    const loggingIn = awaitLater(this.#logIn());
     const guess = await this.#guessStart();
+    await loggingIn;
+    // A password that the app's `fetch` adds is only known from an earlier session.
+    if (guess?.knownServer?.usesPassword) await this.#logIn({ assumesPassword: true });
     throwIfAborted(this.#options.signal);
     const { replicationId, actualId } = await this.#connect(guess);
 
@@ -189,8 +194,6 @@ export class AttemptStartup {
   async #connect(
     guess: Guess | undefined,
   ): Promise<{ replicationId: string; actualId: Promise<string> }> {
-    await this.#logIn(guess);
-
     // The responses of a known server show that the database exists, so that is not checked first.
     if (guess?.knownServer) {
       this.#startSpeculatively(guess);
@@ -211,13 +214,13 @@ export class AttemptStartup {
   }
 
   /** As in PouchDB, `GET /db` is the only request until it has shown that a password is valid. */
-  async #logIn(guess: Guess | undefined): Promise<void> {
+  async #logIn({ assumesPassword = false } = {}): Promise<void> {
     const { source, target } = this.#direction.context;
     // Two remote databases may belong to the same account, so they take turns.
     for (const server of [source.server, target.server]) {
-      if (server?.usesPassword || guess?.knownServer?.usesPassword) await server?.ensureExists();
+      throwIfAborted(this.#options.signal);
+      if (assumesPassword || server?.usesPassword) await server?.ensureExists();
     }
-    throwIfAborted(this.#options.signal);
   }
 
   async #ensureDatabasesExist(): Promise<void> {

@@ -140,3 +140,21 @@ for (const [name, options] of Object.entries({
     assert.equal(couch.countRequests(/_changes/), 1);
   });
 }
+
+for (const variant of ['builtin', 'withWasm']) {
+  test(`${variant}: the password is checked before the local database responds`, async (t) => {
+    const { couch, url } = await setup(t);
+    const db = createLocalDb(t, getPouchVariants(9)[variant]);
+    await db.info();
+    // PouchDB queues all calls until the adapter has opened the database.
+    db.taskqueue.isReady = false;
+
+    const sync = db.sync(url.replace('//', '//anna:secret@'));
+    await sleep(1_000);
+    const firstPath = couch.log[0]?.path;
+    db.taskqueue.ready(db);
+
+    assert.equal((await sync).pull.docs_written, 3);
+    assert.equal(firstPath, '/db/');
+  });
+}
