@@ -4,27 +4,35 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { damagePhoto, makeDocsWithPhoto } from '../support/damaged-attachments.mjs';
 import { DEFAULT_CORS } from '../support/fake-couchdb/cors.mjs';
+import { faults } from '../support/fake-couchdb/index.mjs';
 import { setupServer } from '../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot } from '../support/snapshot.mjs';
 import { inEachBrowser } from './support/browsers.mjs';
-import { openTab, SITE_OPTIONS_BY_MODE } from './support/harness.mjs';
+import { openTab } from './support/harness.mjs';
 
-/** Without the engine, a few attachments get one GET each, and more are requested in bulk. */
+/** Without multipart, a few attachments get one GET each, and more are requested in bulk. */
 const CASES = [
-  { path: 'multipart', mode: 'withWasm', docCount: 10 },
-  { path: 'multipart in a worker', mode: 'withWasm', docCount: 10, isInWorker: true },
-  { path: 'bulk JSON', mode: 'withoutWasm', docCount: 10 },
-  { path: 'GETs', mode: 'withoutWasm', docCount: 2 },
+  { path: 'multipart', docCount: 10 },
+  { path: 'multipart in a worker', docCount: 10, isInWorker: true },
+  { path: 'bulk JSON', rejectsMultipart: true, docCount: 10 },
+  { path: 'GETs', rejectsMultipart: true, docCount: 2 },
 ];
 
 inEachBrowser((browser) => {
-  for (const { path, mode, docCount, isInWorker } of CASES) {
+  for (const { path, rejectsMultipart, docCount, isInWorker } of CASES) {
     test(`${browser.name}, ${path}: downloads only a damaged attachment again`, async (t) => {
       const textDocs = makeDocsWithPhoto(2, { contentType: 'text/plain' }).slice(1);
       const docs = [...makeDocsWithPhoto(docCount), { ...textDocs[0], _id: 'compressed' }];
       const { couch, database, url } = await setupServer(t, { docs, cors: DEFAULT_CORS });
+      if (rejectsMultipart) {
+        couch.faults.add({
+          when: ({ headers }) => /multipart/.test(headers.accept ?? ''),
+          times: Infinity,
+          action: faults.status(406),
+        });
+      }
       const damage = damagePhoto(couch);
-      const tab = await openTab(t, browser, SITE_OPTIONS_BY_MODE[mode]);
+      const tab = await openTab(t, browser);
       const call = (command, ...args) =>
         isInWorker ? tab.call('callInWorker', command, args) : tab.call(command, ...args);
       await call('open', 'plugin', 'indexeddb');

@@ -1,5 +1,5 @@
 // In a browser, the engine calls the global `fetch` itself. Tests that its requests wait for the
-// lockout guard and for the connection probe, as those without WebAssembly do.
+// lockout guard and for the connection probe.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -29,8 +29,7 @@ function isDocumentRequest({ path, bodyJSON }) {
 }
 
 /**
- * Pulls the server's documents into a new database named `plugin`. That loads the engine, so that
- * it sends all `_bulk_get` requests of the next pull.
+ * Pulls the server's documents into a new database named `plugin`, and checks which route it takes.
  *
  * @param {Tab} tab
  * @param {string} url
@@ -111,31 +110,29 @@ inEachBrowser((browser) => {
       assert.equal(error?.status, 401);
       assert.ok(failedLogins <= MAX_FAILED_LOGINS, `${failedLogins} failed logins`);
     });
-
-    test(`${browser.name}, ${mode}: no documents are requested while the connections are probed`, async (t) => {
-      const { couch, database, url } = await setupServer(t, { docs: 1 });
-      const tab = await openTab(t, browser, siteOptions);
-      await warmUp(tab, url, mode);
-      database.bulkDocs(makeDocs(600, 1));
-      const firstRequest = holdDocumentRequest(couch);
-      await tab.call('startReplication', 'plugin', 'pull', url, {
-        fastSync: { concurrency: 1, stallTimeout: HOUR_MS },
-      });
-      await waitUntil('the first request for documents', firstRequest.hasArrived);
-
-      await startSlowProbe(tab, couch);
-      firstRequest.release();
-      const { result } = await tab.call('awaitReplication', 'plugin');
-      await tab.call('awaitReplication', 'other');
-
-      assert.equal(result?.docs_written, 600);
-      const tries = couch.log.filter(({ fault }) => fault === 'unanswered probe');
-      const laterRequests = couch.log
-        .filter(isDocumentRequest)
-        .filter(({ id }) => id > tries[0].id);
-      assert.ok(laterRequests.length > 0, 'the pull should need another request');
-      const duringProbe = laterRequests.filter(({ id }) => id < tries.at(-1).id);
-      assert.equal(duringProbe.length, 0, `${duringProbe.length} requests during the probe`);
-    });
   }
+
+  test(`${browser.name}: no documents are requested while the connections are probed`, async (t) => {
+    const { couch, database, url } = await setupServer(t, { docs: 1 });
+    const tab = await openTab(t, browser);
+    await warmUp(tab, url, 'withWasm');
+    database.bulkDocs(makeDocs(600, 1));
+    const firstRequest = holdDocumentRequest(couch);
+    await tab.call('startReplication', 'plugin', 'pull', url, {
+      fastSync: { concurrency: 1, stallTimeout: HOUR_MS },
+    });
+    await waitUntil('the first request for documents', firstRequest.hasArrived);
+
+    await startSlowProbe(tab, couch);
+    firstRequest.release();
+    const { result } = await tab.call('awaitReplication', 'plugin');
+    await tab.call('awaitReplication', 'other');
+
+    assert.equal(result?.docs_written, 600);
+    const tries = couch.log.filter(({ fault }) => fault === 'unanswered probe');
+    const laterRequests = couch.log.filter(isDocumentRequest).filter(({ id }) => id > tries[0].id);
+    assert.ok(laterRequests.length > 0, 'the pull should need another request');
+    const duringProbe = laterRequests.filter(({ id }) => id < tries.at(-1).id);
+    assert.equal(duringProbe.length, 0, `${duringProbe.length} requests during the probe`);
+  });
 });

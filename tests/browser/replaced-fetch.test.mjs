@@ -70,7 +70,8 @@ inEachBrowser((browser) => {
     for (const [kind, expectedGets] of Object.entries({
       text: PHOTO_COUNT,
       observer: PHOTO_COUNT,
-      disguisedObserver: 0,
+      // Without the engine, the requests are always those of PouchDB.
+      disguisedObserver: mode === 'withWasm' ? 0 : PHOTO_COUNT,
     })) {
       test(`${browser.name}, ${mode}: downloads each attachment once with the "${kind}" fetch`, async (t) => {
         const docs = makeDocsWithPhoto(PHOTO_COUNT, 2000);

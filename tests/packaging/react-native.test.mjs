@@ -6,6 +6,7 @@ import { readdir, readFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
+import { gzippedBase64 } from '../../pkg/engine-bytes.js';
 import {
   createTempProject,
   resolveDependencyFile,
@@ -15,8 +16,7 @@ import {
 
 const APP_DIR = new URL('react-native/', import.meta.url);
 
-/** Every base64-encoded WebAssembly module starts with this. */
-const WASM_BASE64_PREFIX = 'AGFzbQ';
+const EMBEDDED_ENGINE_PREFIX = String(gzippedBase64).slice(0, 100);
 
 /** Returns the contents of the app's source files by name. */
 async function readAppFiles() {
@@ -73,7 +73,7 @@ test('syncs and cancels a live sync in Hermes, from a Metro bundle without WebAs
   });
   const bundlePath = await bundleWithMetro(projectDir);
   const bundle = await readFile(bundlePath, 'utf8');
-  assert.ok(!bundle.includes(WASM_BASE64_PREFIX), 'the bundle should not contain WebAssembly');
+  assert.ok(!bundle.includes(EMBEDDED_ENGINE_PREFIX), 'the bundle should not contain WebAssembly');
 
   const hermes = await resolveDependencyFile('hermes-engine-cli/linux64-bin/hermes');
   const args = ['-w', '-Xes6-promise', '-Xmicrotask-queue', bundlePath];
@@ -97,5 +97,6 @@ test('syncs and cancels a live sync in Hermes, from a Metro bundle without WebAs
   });
   assert.equal(attachments.docsPulled, 20);
   assert.deepEqual(attachments.local, attachments.remote);
+  assert.deepEqual(attachments.local, attachments.builtin);
   assert.equal(attachments.local.data, btoa('\x89PNG 19'));
 });

@@ -4,6 +4,7 @@
 import { Buffer } from 'buffer';
 import { DOMException, Headers, Response } from 'whatwg-fetch';
 import { AbortController, AbortSignal } from './abort-controller';
+import { Blob, FileReader, createNativeBlob } from './blob';
 
 /**
  * @typedef {object} Timer
@@ -52,9 +53,13 @@ function runDueTimers() {
 async function fetch(url, { method = 'GET', body, signal } = {}) {
   if (signal?.aborted) throw new DOMException('Aborted', 'AbortError');
   const request = { method, url, body: body && JSON.parse(body), signal };
-  const { status, json } = await globalThis.server.handleRequest(request);
+  const { status, json, attachment } = await globalThis.server.handleRequest(request);
   if (signal?.aborted) throw new DOMException('Aborted', 'AbortError');
-  return new Response(JSON.stringify(json), { status, url });
+  if (!attachment) return new Response(JSON.stringify(json), { status, url });
+  const { data, content_type: type } = attachment;
+  const response = new Response('', { status, url, headers: { 'Content-Type': type } });
+  response.blob = async () => createNativeBlob(Buffer.from(data, 'base64'), type);
+  return response;
 }
 
 /** @param {Uint8Array} bytes */
@@ -81,6 +86,8 @@ Object.assign(globalThis, {
   atob: (base64) => Buffer.from(base64, 'base64').toString('binary'),
   AbortController,
   AbortSignal,
+  Blob,
+  FileReader,
   Headers,
   fetch: Object.assign(fetch, { polyfill: true }),
 });
