@@ -12,8 +12,7 @@ import type { HttpDatabase } from '../database/http-database.js';
 import { badShapeError, hasStatus, type RequestContext } from '../errors.js';
 import { ReadSizer } from '../download/read-sizer.js';
 import { CutoffError, parseJsonResponse, streamText } from '../http/body.js';
-import { FILTERED_FEED_TIMEOUT_FACTOR } from '../http/client.js';
-import { withIdleTimeout, type IdleTimer } from '../http/idle-timeout.js';
+import { Deadline } from '../http/deadline.js';
 import type { EarlyResults } from '../http/results-parser.js';
 import {
   isNetworkError,
@@ -73,6 +72,9 @@ const TRIES_BEFORE_HALVING = 3;
  * Limit on the extension of a page's timeout: about five minutes with the default `stallTimeout`.
  */
 const MAX_TIMEOUT_FACTOR = 16;
+
+/** Multiplies the timeout of a filtered feed, which sends nothing while no document matches. */
+const FILTERED_FEED_TIMEOUT_FACTOR = 15;
 
 /** The default heartbeat interval of PouchDB's live feeds. */
 const DEFAULT_HEARTBEAT_MS = 10_000;
@@ -505,13 +507,12 @@ export class HttpChangesReader implements ChangesReader {
     throwIfAborted(signal);
     const unlink = onAbort(signal, () => controller.abort());
     const timeoutMs = page.isLongPoll ? this.#longPollTimeoutMs : this.#pageTimeoutMs;
+    const deadline = new Deadline({ context: this.#context, timeoutMs, signal: controller.signal });
     try {
-      return await withIdleTimeout({ context: this.#context, timeoutMs, controller }, (idleTimer) =>
-        this.#fetchPage(request, page, controller.signal, idleTimer),
-      );
+      return await deadline.run(() => this.#fetchPage(request, page, deadline));
     } catch (error) {
       if (error instanceof CutoffError) {
-        controller.abort();
+        deadline.abort();
         return { results: [] };
       }
       const wasOutage = !this.#longPoll?.isReplaced && mayBeOutage(error);
@@ -520,6 +521,7 @@ export class HttpChangesReader implements ChangesReader {
       if (wasOutage) this.#options.source.outages.recordInterruption();
       throw error;
     } finally {
+      deadline.end();
       unlink();
     }
   }
@@ -535,8 +537,7 @@ export class HttpChangesReader implements ChangesReader {
   async #fetchPage(
     { query, body }: ChangesRequest,
     page: PageRequest,
-    signal: AbortSignal,
-    idleTimer: IdleTimer,
+    deadline: Deadline,
   ): Promise<unknown> {
     const { source, stats } = this.#options;
     const path = buildChangesPath(query, {
@@ -547,22 +548,19 @@ export class HttpChangesReader implements ChangesReader {
       operation: this.#context.operation,
       reportedUrl: source.baseUrl,
       headers: body === undefined ? ACCEPT_JSON : JSON_HEADERS,
-      idleTimer,
+      deadline,
       isCountedByCaller: true,
     };
     const startedAt = performance.now();
-    const response = await source.fetch(path, {
-      ...(body && { method: 'POST', body }),
-      signal,
-      settings,
-    });
+    const response = await source.fetch(path, { ...(body && { method: 'POST', body }), settings });
 
     let firstByteAt: number | undefined;
     const onProgress = () => {
       firstByteAt ??= performance.now();
-      idleTimer.reset();
+      deadline.recordData();
     };
-    const text = await streamText(response, onProgress, this.#createEarlyResults(page, signal));
+    const earlyResults = this.#createEarlyResults(page, deadline.signal);
+    const text = await streamText(response, onProgress, earlyResults);
     stats.recordBytesReceived(text.length);
 
     const endedAt = performance.now();

@@ -4,7 +4,7 @@ import { hasTrapped } from '../engine/trap-guard.js';
 import { hasStatus, inspectError, messageOf, requestError, statusError } from '../errors.js';
 import { parseJsonResponse, readText, responseError } from '../http/body.js';
 import { HttpClient } from '../http/client.js';
-import { withIdleTimeout } from '../http/idle-timeout.js';
+import { Deadline } from '../http/deadline.js';
 import { usesBasicAuth } from '../http/lockout-guard.js';
 import type { OutageDetector } from '../http/outage-detector.js';
 import type { EarlyResults } from '../http/results-parser.js';
@@ -123,6 +123,7 @@ export class HttpDatabase extends BaseDatabase {
   #timelyInfo: Promise<DatabaseInfo | undefined> | undefined;
   #hasRequestedInfo = false;
   #serverInfo: Promise<ServerInfo | undefined> | undefined;
+  #rootResponse: Promise<HttpResponse> | undefined;
   /** `GET /` failed in a way that may be temporary, so the next attempt sends it again. */
   #hasServerInfoFailed = false;
   #id: Promise<string> | undefined;
@@ -147,11 +148,14 @@ export class HttpDatabase extends BaseDatabase {
       transport: this.#transport,
       stats,
       stallTimeoutMs,
+      probe: () => this.probe(),
       onSuccess: (url, response) => this.#onSuccess(url, response),
     });
-    this.#adapter = createPrivateAdapter(pouch, origin, (url, init) =>
-      this.#client.fetch(url, init),
-    );
+    this.#adapter = createPrivateAdapter(pouch, origin, (url, init) => {
+      // The adapter's `id()` uses the response that `serverInfo()` has got.
+      if (url === this.#rootUrl && this.#rootResponse) return this.#rootResponse;
+      return this.#client.fetch(url, init);
+    });
     preconnect(this.baseUrl);
   }
 
@@ -297,6 +301,14 @@ export class HttpDatabase extends BaseDatabase {
 
   /** Sends one small request, which concurrent callers share. Never rejects. */
   probe(): Promise<ProbeResult> {
+    return this.#joinProbe().catch((error: unknown) => {
+      this.log.debug('The server does not respond', error);
+      return 'down';
+    });
+  }
+
+  /** @throws if the server is down. */
+  #joinProbe(): Promise<ProbeResult> {
     this.#runningProbe ??= this.#sendProbe().finally(() => {
       this.#runningProbe = undefined;
     });
@@ -305,30 +317,20 @@ export class HttpDatabase extends BaseDatabase {
 
   async #sendProbe(): Promise<ProbeResult> {
     const url = this.#probeUrl ?? this.baseUrl;
-    try {
-      const { status } = await this.#get(url, { isOptional: true });
-      if (status >= 500) return 'down';
-      const isAbsentCheckpoint = status === 404 && url !== this.baseUrl;
-      // A rate limit lets other requests pass.
-      const isRefusal = status >= 400 && status !== 429 && !isAbsentCheckpoint;
-      return isRefusal && this.#canDetectRefusal ? 'refusing' : 'responding';
-    } catch (error) {
-      this.log.debug('The server does not respond', error);
-      return 'down';
-    }
+    const operation = 'Checking the server';
+    const response = await this.#get(url, { operation, isOptional: true });
+    const { status } = response;
+    if (status >= 500) throw responseError(response, await readText(response), { operation, url });
+    const isAbsentCheckpoint = status === 404 && url !== this.baseUrl;
+    // A rate limit lets other requests pass.
+    const isRefusal = status >= 400 && status !== 429 && !isAbsentCheckpoint;
+    return isRefusal && this.#canDetectRefusal ? 'refusing' : 'responding';
   }
 
   override async rejectOnOutage<T>(download: Promise<T>, signal: AbortSignal): Promise<T> {
-    const settings = { operation: 'Checking the server', isOptional: true };
-    const probe = async () => {
-      const response = await this.#get(this.baseUrl, settings);
-      if (response.status < 500) return;
-      const context = { operation: settings.operation, url: this.baseUrl };
-      throw responseError(response, await readText(response), context);
-    };
     const controller = createChildController(signal);
     try {
-      const watching = this.outages.watch(probe, controller.signal);
+      const watching = this.outages.watch(() => this.#joinProbe(), controller.signal);
       return await Promise.race([download, watching.then(() => download)]);
     } finally {
       controller.abort();
@@ -421,7 +423,7 @@ export class HttpDatabase extends BaseDatabase {
       ['accept', 'application/json'],
       ...this.#headers,
     ]);
-    return this.#client.fetchBuffered(url, { headers, credentials: 'include', settings });
+    return this.#client.fetch(url, { headers, credentials: 'include', settings });
   }
 
   /** Returns the response unless its status is 5xx or asks for a retry. */
@@ -520,8 +522,9 @@ export class HttpDatabase extends BaseDatabase {
     }
     if (status === 404 && !this.#skipsSetup && !this.#setup.isComplete) {
       // Only the app's instance may create the database, and it only does so on its first use.
-      const timeoutMs = this.stallTimeoutMs;
-      body = await withIdleTimeout({ context, timeoutMs }, () => this.pouch.info());
+      const { signal } = this.#client;
+      const deadline = new Deadline({ context, timeoutMs: this.stallTimeoutMs, signal });
+      body = await deadline.run(() => this.pouch.info()).finally(() => deadline.end());
     }
     const isRefused = status === 401 || (!response.ok && Boolean(getProperty(body, 'error')));
     if (isRefused) throw statusError(context, body, { status });
@@ -569,13 +572,15 @@ export class HttpDatabase extends BaseDatabase {
     return this.#id;
   }
 
+  get #rootUrl(): string {
+    return this.baseUrl.replace(/[^/]+\/$/, '');
+  }
+
   async #fetchServerInfo(): Promise<ServerInfo | undefined> {
-    const rootUrl = this.baseUrl.replace(/[^/]+\/$/, '');
     // Without a cached ID, a failure changes the replication ID and loses the checkpoint.
     const retryMs = this.#cachedId ? 0 : OPTIONAL_RETRY_MS;
-    const request = this.#getOptional(rootUrl, 'Identifying the server', retryMs);
-    // The adapter's `id()` needs the same response.
-    this.#client.primeResponse(rootUrl, request);
+    const request = this.#getOptional(this.#rootUrl, 'Identifying the server', retryMs);
+    this.#rootResponse = request;
     try {
       const response = await request;
       return response.ok ? parseServerInfo(await response.json()) : undefined;

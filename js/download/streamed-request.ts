@@ -2,10 +2,9 @@
 import type { HttpDatabase } from '../database/http-database.js';
 import { abortedError, type RequestContext } from '../errors.js';
 import { bodyOf, responseError, streamText } from '../http/body.js';
-import { withIdleTimeout, type IdleTimer } from '../http/idle-timeout.js';
+import { Deadline } from '../http/deadline.js';
 import { markAsNetworkError } from '../http/retry-policy.js';
 import type { AdapterInit, HttpResponse } from '../http/types.js';
-import { onAbort } from '../util/async.js';
 
 export interface StreamedRequestOptions {
   source: HttpDatabase;
@@ -18,8 +17,7 @@ export interface StreamedRequestOptions {
 /** Call {@link send}, then {@link read} any number of times, and in any case {@link end}. */
 export class StreamedRequest {
   readonly #options: StreamedRequestOptions;
-  readonly #controller = new AbortController();
-  readonly #unlink: () => void;
+  readonly #deadline: Deadline;
   /** Applies until there is a response whose body shows its progress. */
   #graceMs: number;
   #hasEnded = false;
@@ -27,7 +25,7 @@ export class StreamedRequest {
   constructor(options: StreamedRequestOptions) {
     this.#options = options;
     this.#graceMs = options.source.abortGraceMs;
-    this.#unlink = onAbort(options.signal, () => this.abort());
+    this.#deadline = new Deadline(options);
   }
 
   /**
@@ -38,13 +36,13 @@ export class StreamedRequest {
    */
   async send(path: string, init: Partial<AdapterInit>): Promise<HttpResponse> {
     const { source, context } = this.#options;
-    const response = await this.#withTimeout((idleTimer) => {
-      const settings = { ...init.settings, operation: context.operation, idleTimer };
-      return source.fetch(path, { ...init, settings, signal: this.#controller.signal });
-    });
+    const settings = { ...init.settings, operation: context.operation, deadline: this.#deadline };
+    const response = await this.#withTimeout(() => source.fetch(path, { ...init, settings }));
     if (bodyOf(response)) this.#graceMs = 0;
     if (response.ok) return response;
-    const text = await this.#withTimeout((timer) => streamText(response, () => timer.reset()));
+    const text = await this.#withTimeout(() =>
+      streamText(response, () => this.#deadline.recordData()),
+    );
     throw responseError(response, text, context);
   }
 
@@ -56,10 +54,10 @@ export class StreamedRequest {
    */
   read<T>(readBody: (onData: () => void) => Promise<T>): Promise<T> {
     const { source, context } = this.#options;
-    return this.#withTimeout((idleTimer) =>
+    return this.#withTimeout(() =>
       readBody(() => {
         if (this.#hasEnded) throw abortedError(context);
-        idleTimer.reset();
+        this.#deadline.recordData();
         source.outages.recordData();
       }),
     );
@@ -72,23 +70,17 @@ export class StreamedRequest {
 
   /** Closes the connection, so that the unread rest of a response does not occupy it. */
   abort(): void {
-    this.#controller.abort();
+    this.#deadline.abort();
   }
 
   end(): void {
     this.#hasEnded = true;
-    this.#unlink();
+    this.#deadline.end();
   }
 
-  async #withTimeout<T>(
-    step: (idleTimer: IdleTimer) => Promise<T>,
-    timeoutMs = this.#options.timeoutMs,
-  ): Promise<T> {
-    const { context, signal } = this.#options;
-    if (signal.aborted) throw abortedError(context);
-    const options = { context, timeoutMs, controller: this.#controller, graceMs: this.#graceMs };
+  async #withTimeout<T>(step: () => Promise<T>, timeoutMs = this.#options.timeoutMs): Promise<T> {
     try {
-      return await withIdleTimeout(options, step);
+      return await this.#deadline.run(step, { timeoutMs, graceMs: this.#graceMs });
     } catch (error) {
       // If the connection breaks while a body is read, the platform's error has no status.
       markAsNetworkError(error);

@@ -1,17 +1,8 @@
-// Reads a response completely before its caller sees it. PouchDB's adapter has no timeout for
-// bodies, so the client reads them under its own.
+// PouchDB's adapter has no timeout for bodies, so the client reads them under its own.
 import { requestError } from '../errors.js';
-import {
-  concatBinary,
-  decodeUtf8,
-  readBytes,
-  type BinaryData,
-  type Bytes,
-} from '../platform/binary.js';
 import { parseJsonObject } from '../util/json.js';
-import { bodyOf, readChunks, readText, type ProgressCallback } from './body.js';
 import { retryAfterOf } from './retry-policy.js';
-import { getHeader, type HttpResponse } from './types.js';
+import type { HttpResponse } from './types.js';
 
 /** A response whose body is in memory, and can be read any number of times. */
 export class BufferedResponse implements HttpResponse {
@@ -19,28 +10,18 @@ export class BufferedResponse implements HttpResponse {
   readonly status: number;
   readonly url: string | undefined;
   readonly headers: HttpResponse['headers'];
-  readonly #content: string | BinaryData;
+  readonly #text: string;
 
-  constructor(response: HttpResponse, content: string | BinaryData) {
+  constructor(response: HttpResponse, text: string) {
     this.ok = response.ok;
     this.status = response.status;
     this.url = response.url;
     this.headers = response.headers;
-    this.#content = content;
+    this.#text = text;
   }
 
-  async text(): Promise<string> {
-    return typeof this.#content === 'string' ? this.#content : decodeUtf8(this.#content);
-  }
-
-  async arrayBuffer(): Promise<Bytes> {
-    return readBytes(await this.blob());
-  }
-
-  blob(): Promise<BinaryData> {
-    if (typeof this.#content !== 'string') return Promise.resolve(this.#content);
-    const type = getHeader(this, 'content-type') ?? '';
-    return Promise.resolve(new Blob([this.#content], { type }));
+  text(): Promise<string> {
+    return Promise.resolve(this.#text);
   }
 
   /**
@@ -64,20 +45,4 @@ export class BufferedResponse implements HttpResponse {
     const { status } = this;
     throw requestError(context, reason, { code: 'fast_sync_status', status, retryAfterMs });
   }
-}
-
-/** Reads the body of a response into memory. */
-export async function bufferResponse(
-  response: HttpResponse,
-  onProgress?: ProgressCallback,
-): Promise<HttpResponse> {
-  if (response instanceof BufferedResponse) return response;
-  if (!bodyOf(response)) return new BufferedResponse(response, await readText(response));
-  const contentType = getHeader(response, 'content-type') ?? '';
-  const chunks: Bytes[] = [];
-  for await (const chunk of readChunks(response)) {
-    chunks.push(chunk);
-    onProgress?.(chunk.length);
-  }
-  return new BufferedResponse(response, concatBinary(chunks, contentType));
 }

@@ -10,14 +10,14 @@ import {
   createChildController,
   createDeferred,
   Notifier,
+  onAbort,
   whenSettled,
-  type Deferred,
 } from '../util/async.js';
 import { originOf } from '../util/url.js';
 import { usesBasicAuth } from './lockout-guard.js';
 import type { OutageDetector } from './outage-detector.js';
 import { markConnectionsStale } from './stale-connections.js';
-import { createHeadersLike, type AdapterInit, type HttpResponse } from './types.js';
+import type { ClientInit, HttpResponse, Send } from './types.js';
 
 /**
  * How long a server may take to start, as a multiple of the `stallTimeout` option. By default that
@@ -37,53 +37,52 @@ const MAX_TRIES_WITH_PASSWORD = 2;
 /** A request that gets no response for this long is taken to be held by the host. */
 const MIN_HOLD_MS = 1_000;
 
-/** Each origin has only one open request, which leaves the browser's other connections free. */
-const originsWithOpenRequest = new Set<string>();
+/** The origin of each try that awaits its response, oldest first. */
+const originByTry = new Map<AbortController, string>();
 
-type Send = (init: AdapterInit, signal: AbortSignal) => Promise<HttpResponse>;
+interface FirstContactOptions {
+  databaseUrl: string;
+  stallTimeoutMs: number;
+  outages: OutageDetector;
+}
 
-export class FirstContact {
-  readonly #databaseUrl: string;
-  readonly #stallTimeoutMs: number;
-  readonly #outages: OutageDetector;
+/** Repeats a GET for as long as the server may be starting. */
+export function withFirstContact(send: Send, options: FirstContactOptions): Send {
+  const firstContact = new FirstContact(send, options);
+  return (url, init) => firstContact.send(url, init);
+}
+
+class FirstContact {
+  readonly #send: Send;
+  readonly #options: FirstContactOptions;
   #hasResponded = false;
   /** When the first request was sent, as a value of `performance.now()`. */
   #startedAt: number | undefined;
   #pendingCount = 0;
   /** Is notified when the database responds, and when no request is pending any more. */
   readonly #holdEnded = new Notifier();
-  /** For each try in flight, resolving this makes the request start another one. */
-  readonly #resendTriggers = new Set<Deferred<void>>();
+  /** Resolves, and is replaced, when a request that was kept open has got its response. */
+  #started = createDeferred<'started'>();
 
-  constructor(databaseUrl: string, stallTimeoutMs: number, outages: OutageDetector) {
-    this.#databaseUrl = databaseUrl;
-    this.#stallTimeoutMs = stallTimeoutMs;
-    this.#outages = outages;
+  constructor(send: Send, options: FirstContactOptions) {
+    this.#send = send;
+    this.#options = options;
   }
 
-  /** Calls `send`, and for a GET calls it again for as long as the server may be starting. */
-  async send(
-    url: string,
-    init: AdapterInit,
-    signal: AbortSignal,
-    send: Send,
-  ): Promise<HttpResponse> {
+  async send(url: string, init: ClientInit, tries = 1): Promise<HttpResponse> {
     this.#startedAt ??= performance.now();
     const isGet = (init.method ?? 'GET') === 'GET';
-    let tries = 0;
-    for (; isGet && this.#isWaiting && !signal.aborted; tries++) {
-      if (tries >= TRIES_BEFORE_OUTAGE) this.#outages.reportSilence();
-      const isLast = usesBasicAuth(init.headers) && tries + 1 >= MAX_TRIES_WITH_PASSWORD;
-      const response = await this.#try(url, copyForTry(init, tries), signal, send, isLast);
-      if (response) return response;
-    }
-    const request = send(tries > 0 ? copyForTry(init, tries) : init, signal);
-    return this.#hasResponded ? request : this.#track(url, request);
+    if (!isGet || !this.#isWaiting || init.signal.aborted) return this.#sendAndTrack(url, init);
+    if (tries > TRIES_BEFORE_OUTAGE) this.#options.outages.reportSilence();
+    const isLast = usesBasicAuth(init.headers) && tries >= MAX_TRIES_WITH_PASSWORD;
+    const response = await this.#try(url, init, isLast);
+    // Chromium's cache makes a request wait for an open one with the same URL.
+    return response ?? this.send(url, { ...init, cache: 'no-store' }, tries + 1);
   }
 
   get #isWaiting(): boolean {
     const elapsedMs = performance.now() - (this.#startedAt ?? Infinity);
-    return !this.#hasResponded && elapsedMs < this.#stallTimeoutMs * MAX_WAIT_FACTOR;
+    return !this.#hasResponded && elapsedMs < this.#options.stallTimeoutMs * MAX_WAIT_FACTOR;
   }
 
   /**
@@ -91,63 +90,44 @@ export class FirstContact {
    *
    * @param isLast - Wait for as long as the server may be starting, instead of for one timeout.
    */
-  async #try(
-    url: string,
-    init: AdapterInit,
-    signal: AbortSignal,
-    send: Send,
-    isLast: boolean,
-  ): Promise<HttpResponse | undefined> {
-    const { idleTimer } = init.settings ?? {};
+  async #try(url: string, init: ClientInit, isLast: boolean): Promise<HttpResponse | undefined> {
+    const { stallTimeoutMs, outages } = this.#options;
+    const { deadline, signal } = init;
     const controller = createChildController(signal);
-    const trigger = createDeferred();
-    this.#resendTriggers.add(trigger);
-    idleTimer?.interceptTimeout?.(() => {
-      if (!this.#isWaiting || !this.#resendTriggers.has(trigger)) return false;
-      if (isLast) void this.#waitForStart(controller.signal).then(() => idleTimer.reset());
-      else trigger.resolve();
-      return true;
-    });
-    const request = this.#track(url, send(init, controller.signal));
-    const isServed = request.then(isFromServer, () => false);
-    const outcome = await Promise.race([isServed, trigger.promise]);
-    this.#resendTriggers.delete(trigger);
-
-    if (outcome === undefined) {
+    const request = this.#sendAndTrack(url, { ...init, signal: controller.signal });
+    const ended = whenSettled(request).then(() => 'ended');
+    originByTry.set(controller, originOf(url));
+    onAbort(controller.signal, () => originByTry.delete(controller));
+    const wait = () =>
+      deadline.tolerateTimeout(Promise.race([ended, this.#started.promise]), () => this.#isWaiting);
+    let outcome = await wait();
+    while (isLast && outcome === 'timeout') {
+      outages.reportSilence();
+      outcome = await wait();
+    }
+    if (outcome !== 'ended') {
       markConnectionsStale(url);
       void this.#keepOpen(request, controller);
       return undefined;
     }
-    if (outcome || !this.#isHeld) return request;
-    idleTimer?.pause();
+
+    originByTry.delete(controller);
+    const isServed = await request.then(isFromServer, () => false);
+    const mayHoldOthers = this.#isWaiting && this.#pendingCount > 0;
+    if (isServed || !mayHoldOthers) return request;
     const failedAt = performance.now();
-    await this.#holdEnded.wait(signal, this.#stallTimeoutMs);
-    if (performance.now() - failedAt < Math.min(MIN_HOLD_MS, this.#stallTimeoutMs / 2)) {
-      idleTimer?.reset();
-      return request;
-    }
+    await deadline.suspendDuring(this.#holdEnded.wait(signal, stallTimeoutMs));
+    if (performance.now() - failedAt < Math.min(MIN_HOLD_MS, stallTimeoutMs / 2)) return request;
     controller.abort();
     return undefined;
   }
 
-  /** Resolves when the database has responded, or can no longer be starting. */
-  async #waitForStart(signal: AbortSignal): Promise<void> {
-    this.#outages.reportSilence();
-    while (this.#isHeld && !signal.aborted)
-      await this.#holdEnded.wait(signal, this.#stallTimeoutMs);
-  }
-
-  /** Whether the host may be holding a request. */
-  get #isHeld(): boolean {
-    return this.#isWaiting && this.#pendingCount > 0;
-  }
-
-  async #track(url: string, request: Promise<HttpResponse>): Promise<HttpResponse> {
+  async #sendAndTrack(url: string, init: ClientInit): Promise<HttpResponse> {
     this.#pendingCount += 1;
     try {
-      const response = await request;
+      const response = await this.#send(url, init);
       // A gateway may serve other paths while the database's server is still starting.
-      this.#hasResponded ||= isFromServer(response) && url.startsWith(this.#databaseUrl);
+      this.#hasResponded ||= isFromServer(response) && url.startsWith(this.#options.databaseUrl);
       return response;
     } finally {
       this.#pendingCount -= 1;
@@ -155,20 +135,23 @@ export class FirstContact {
     }
   }
 
-  /** Aborts a request that has timed out, unless it is the first. Never rejects. */
+  /**
+   * Aborts a request that has timed out, unless it is the oldest of its origin. That leaves the
+   * browser's other connections free. Never rejects.
+   */
   async #keepOpen(request: Promise<HttpResponse>, controller: AbortController): Promise<void> {
-    const origin = originOf(this.#databaseUrl);
-    if (this.#isWaiting && !originsWithOpenRequest.has(origin)) {
-      originsWithOpenRequest.add(origin);
+    const origin = originOf(this.#options.databaseUrl);
+    const [oldest] = Array.from(originByTry).find(([, other]) => other === origin) ?? [];
+    if (this.#isWaiting && oldest === controller) {
       const onResponse = (response: HttpResponse) => {
         // The host may hold later tries for just as long. But they must not add failed logins.
         if (!isFromServer(response) || response.status === 401) return;
-        for (const trigger of this.#resendTriggers) trigger.resolve();
+        this.#started.resolve('started');
+        this.#started = createDeferred();
       };
       const settled = whenSettled(request.then(onResponse));
-      const maxWaitMs = this.#stallTimeoutMs * MAX_WAIT_FACTOR;
+      const maxWaitMs = this.#options.stallTimeoutMs * MAX_WAIT_FACTOR;
       await Promise.race([settled, this.#holdEnded.wait(controller.signal, maxWaitMs)]);
-      originsWithOpenRequest.delete(origin);
     }
     controller.abort();
   }
@@ -177,12 +160,4 @@ export class FirstContact {
 /** A 5xx status may come from a proxy that cannot reach the server yet. */
 function isFromServer({ status }: HttpResponse): boolean {
   return status < 500;
-}
-
-/** @param earlierTries - How often the request was sent before. */
-function copyForTry(init: AdapterInit, earlierTries: number): AdapterInit {
-  // The app's `fetch` may append to the headers.
-  const copy = { ...init, headers: createHeadersLike(init.headers, Array.from(init.headers)) };
-  // Chromium's cache makes a request wait for an open one with the same URL.
-  return earlierTries > 0 ? { ...copy, cache: 'no-store' } : copy;
 }

@@ -3,6 +3,7 @@
 import { requestError, type RequestContext } from '../errors.js';
 import { startTimeout } from '../platform/timers.js';
 import { sleep } from '../util/async.js';
+import { hasQueueMovedSince } from './deadline.js';
 import { MAX_RETRY_DELAY_MS, retryAfterOf } from './retry-policy.js';
 import type { HttpResponse } from './types.js';
 
@@ -90,7 +91,7 @@ export class OutageDetector {
    * @param probe - Sends a small request, and throws unless its status is below 500.
    * @throws The error of a probe, if other requests have failed too.
    */
-  async watch(probe: () => Promise<void>, signal: AbortSignal): Promise<void> {
+  async watch(probe: () => Promise<unknown>, signal: AbortSignal): Promise<void> {
     let silentSince = performance.now();
     while (!signal.aborted) {
       silentSince = Math.max(silentSince, this.#lastDataAt, this.#retryAt);
@@ -104,12 +105,15 @@ export class OutageDetector {
     }
   }
 
-  async #check(probe: () => Promise<void>, signal: AbortSignal): Promise<void> {
+  async #check(probe: () => Promise<unknown>, signal: AbortSignal): Promise<void> {
     const lastDataAt = this.#lastDataAt;
+    const startedAt = performance.now();
     const wasFailing = this.#isFailing;
     const isStillSilent = () => !signal.aborted && this.#lastDataAt === lastDataAt;
     const timer = startTimeout(() => {
-      if (isStillSilent()) this.reportSilence();
+      // The probe may be queued behind the attachments of another replication.
+      const isQueued = hasQueueMovedSince(this.#context.url, startedAt);
+      if (isStillSilent() && !isQueued) this.reportSilence();
     }, this.#stallTimeoutMs * PROBE_SHARE);
     try {
       await probe();

@@ -3,14 +3,15 @@
 // a request wait for its full timeout.
 //
 // In Node, the idle connections are simply closed. A page cannot close connections, but browsers
-// close one when its request is aborted. So the next GET is sent as a probe with short timeouts,
-// and other requests to that origin wait for it.
+// close one when its request is aborted. So the next GET checks the connections with short
+// timeouts, and other requests to that origin wait for it.
 import { isNodeBuild } from '../platform/environment.js';
 import { startTimeout } from '../platform/timers.js';
-import { whenSettled } from '../util/async.js';
+import { createChildController, whenSettled } from '../util/async.js';
 import { originOf } from '../util/url.js';
 import { usesBasicAuth } from './lockout-guard.js';
 import { closeIdleConnections } from './node-agent.js';
+import type { FetchInit, Send } from './types.js';
 
 /** The number of HTTP/1.1 connections that browsers keep for each origin and credentials mode. */
 const BROWSER_POOL_SIZE = 6;
@@ -18,8 +19,8 @@ const BROWSER_POOL_SIZE = 6;
 /** The timeout of the requests that clear the pool for preflights. Enough for most round trips. */
 const PREFLIGHT_POOL_TIMEOUT_MS = 500;
 
-/** The timeouts of a probe's tries, one for each connection of the pool. */
-const PROBE_TIMEOUTS_MS = [500, 1_000, 2_000, 500, 500, 500];
+/** The timeouts of a check's tries, one for each connection of the pool. */
+const CHECK_TIMEOUTS_MS = [500, 1_000, 2_000, 500, 500, 500];
 
 /**
  * Every try may reach a slow server. Together with the final request there are four, which is fewer
@@ -27,7 +28,7 @@ const PROBE_TIMEOUTS_MS = [500, 1_000, 2_000, 500, 500, 500];
  */
 const MAX_TRIES_WITH_PASSWORD = 3;
 
-type OriginState = { type: 'stale' } | { type: 'probing'; done: Promise<unknown> };
+type OriginState = { type: 'stale' } | { type: 'checking'; done: Promise<unknown> };
 
 /** Origins whose connections are believed to work have no entry. */
 const stateByOrigin = new Map<string, OriginState>();
@@ -44,38 +45,36 @@ export function markConnectionsStale(url: string): void {
   clearPreflightPool(origin);
 }
 
-/** Returns a promise if a probe of the server is running. It resolves when the probe has ended. */
-export function runningProbe(url: string): Promise<unknown> | undefined {
+/** Returns a promise if a check of the server is running. It resolves when the check has ended. */
+export function runningConnectionCheck(url: string): Promise<unknown> | undefined {
   const state = stateByOrigin.get(originOf(url));
-  return state?.type === 'probing' ? state.done : undefined;
+  return state?.type === 'checking' ? state.done : undefined;
 }
 
 /** Whether the request is safe to repeat, and should return quickly. */
-export function canBeProbe(url: string, method = 'GET'): boolean {
+export function canCheckConnections(url: string, { method = 'GET' }: FetchInit): boolean {
   return method === 'GET' && !url.includes('feed=');
 }
 
 /**
- * Sends a request, and uses it as the probe if the server's connections are stale. Other requests
- * only wait for the short tries, so that a slow database cannot delay other databases on the same
- * server.
+ * Uses a request to check the server's connections if they are stale. Other requests only wait for
+ * the short tries, so that a slow database cannot delay other databases on the same server.
  */
-export async function sendWithProbe<T>(
-  url: string,
-  { method, headers, signal }: { method?: string; headers: Headers; signal: AbortSignal },
-  send: (signal: AbortSignal) => Promise<T>,
-): Promise<T> {
-  const origin = originOf(url);
-  const isStale = stateByOrigin.get(origin)?.type === 'stale';
-  if (!isStale || !canBeProbe(url, method)) return send(signal);
-  const maxTries = usesBasicAuth(headers) ? MAX_TRIES_WITH_PASSWORD : BROWSER_POOL_SIZE;
-  const probe = tryWithShortTimeouts(maxTries, signal, send);
-  const done = whenSettled(probe).then(() => {
-    if (signal.aborted) stateByOrigin.set(origin, { type: 'stale' });
-    else stateByOrigin.delete(origin);
-  });
-  stateByOrigin.set(origin, { type: 'probing', done });
-  return (await probe) ?? send(signal);
+export function withConnectionCheck(send: Send): Send {
+  return async (url, init) => {
+    const origin = originOf(url);
+    const isStale = stateByOrigin.get(origin)?.type === 'stale';
+    if (!isStale || !canCheckConnections(url, init)) return send(url, init);
+    const maxTries = usesBasicAuth(init.headers) ? MAX_TRIES_WITH_PASSWORD : BROWSER_POOL_SIZE;
+    const sendTry = (signal: AbortSignal) => send(url, { ...init, signal });
+    const check = tryWithShortTimeouts(maxTries, init.signal, sendTry);
+    const done = whenSettled(check).then(() => {
+      if (init.signal.aborted) stateByOrigin.set(origin, { type: 'stale' });
+      else stateByOrigin.delete(origin);
+    });
+    stateByOrigin.set(origin, { type: 'checking', done });
+    return (await init.deadline.suspendDuring(check)) ?? send(url, init);
+  };
 }
 
 /** Returns `undefined` if every try timed out. */
@@ -84,12 +83,9 @@ async function tryWithShortTimeouts<T>(
   signal: AbortSignal,
   send: (signal: AbortSignal) => Promise<T>,
 ): Promise<T | undefined> {
-  for (const timeoutMs of PROBE_TIMEOUTS_MS.slice(0, maxTries)) {
-    const controller = new AbortController();
-    const abort = () => controller.abort();
-    // This listener stays after a success, because the caller may abort while reading the body.
-    signal.addEventListener('abort', abort, { once: true });
-    const timer = startTimeout(abort, timeoutMs);
+  for (const timeoutMs of CHECK_TIMEOUTS_MS.slice(0, maxTries)) {
+    const controller = createChildController(signal);
+    const timer = startTimeout(() => controller.abort(), timeoutMs);
     try {
       return await send(controller.signal);
     } catch (error) {
@@ -103,7 +99,7 @@ async function tryWithShortTimeouts<T>(
 }
 
 /**
- * CORS preflights have no credentials, and so use a separate pool that the probe does not reach.
+ * CORS preflights have no credentials, and so use a separate pool that the check does not reach.
  * This sends a request over each of its connections, and aborts those that get no response.
  * They go to the root, because a private database would respond with 401, which browsers log.
  */

@@ -7,12 +7,11 @@ import { canStreamText } from './body.js';
 import { closeIdleConnections, getAgentSelector } from './node-agent.js';
 import { isGlobalFetchReplaced, isRebuiltResponse } from './replaced-fetch.js';
 import { markAsNetworkError } from './retry-policy.js';
-import { sendWithProbe } from './stale-connections.js';
 import type { Fetch, FetchInit, HttpResponse, RequestBody, RequestSettings } from './types.js';
 
 type AbortableInit = FetchInit & { signal: AbortSignal };
 
-interface RequestDetails extends Pick<RequestSettings, 'idleTimer' | 'callNativeFetch'> {
+interface RequestDetails extends Pick<RequestSettings, 'callNativeFetch'> {
   context: RequestContext;
 }
 
@@ -117,6 +116,8 @@ export class Transport {
     init: AbortableInit,
     details: RequestDetails,
   ): Promise<HttpResponse> {
+    // The request may be aborted because its connection is dead. Others may be dead too.
+    init.signal.addEventListener('abort', () => closeIdleConnections(url), { once: true });
     // Without a body, this header would only force a CORS preflight. Browsers keep it for reading a
     // checkpoint, because the cached preflight then also serves the PUT that follows.
     const primesPreflight = !isNodeBuild() && isLocalDocUrl(url);
@@ -162,19 +163,15 @@ export function isLocalDocUrl(url: string): boolean {
 function sendWithGlobalFetch(
   url: string,
   init: AbortableInit,
-  { idleTimer, callNativeFetch }: RequestDetails,
+  { callNativeFetch }: RequestDetails,
 ): Promise<HttpResponse> {
   // PouchDB may use a polyfill of `Headers` that the global `fetch` does not accept.
   const headers = new Headers(Array.from(init.headers));
   const body = toGlobalFetchBody(init.body);
-  return sendWithProbe(url, init, (signal) => {
-    // The tries of a probe have their own signals and timeouts.
-    if (signal === init.signal) idleTimer?.reset();
-    else idleTimer?.pause();
-    // A replacement expects a URL and options, as from PouchDB, but the engine passes a `Request`.
-    if (callNativeFetch && !isGlobalFetchReplaced()) return callNativeFetch(url, headers, signal);
-    return fetch(url, { ...init, headers, body, signal });
-  });
+  // A replacement expects a URL and options, as from PouchDB, but the engine passes a `Request`.
+  if (callNativeFetch && !isGlobalFetchReplaced())
+    return callNativeFetch(url, headers, init.signal);
+  return fetch(url, { ...init, headers, body });
 }
 
 function toGlobalFetchBody(body: RequestBody | undefined): BodyInit | undefined {

@@ -1,6 +1,7 @@
 // Requests and responses as they pass between PouchDB's HTTP adapter, the plugin and `fetch`.
+import type { RequestContext } from '../errors.js';
 import type { BinaryData, Bytes } from '../platform/binary.js';
-import type { IdleTimer } from './idle-timeout.js';
+import type { Deadline } from './deadline.js';
 import type { EarlyResults } from './results-parser.js';
 
 export type RequestBody = string | BinaryData | NodeJS.ReadableStream;
@@ -13,19 +14,19 @@ export interface RequestSettings {
   reportedUrl?: string;
   /** Headers that replace the adapter's headers. */
   headers?: Record<string, string>;
-  /** The idle timeout of a request without a signal. Defaults to the `stallTimeout` option. */
+  /** The idle timeout of a request without a `deadline`. Defaults to the `stallTimeout` option. */
   timeoutMs?: number;
-  /** The caller's idle timer. It is paused while the request waits in the client's queue. */
-  idleTimer?: IdleTimer;
+  /** That of a caller who reads the body while it arrives. Otherwise the response is buffered. */
+  deadline?: Deadline;
   /** The replication can continue without this request, so its failure is not an outage. */
   isOptional?: boolean;
-  /** The request is one of many for single attachments. See app-queue.ts. */
+  /** The request downloads attachments, so later ones may be queued behind it. See deadline.ts. */
   isAttachment?: boolean;
   /** Sends the request if the platform's own `fetch` would. The engine calls that itself. */
   callNativeFetch?: (url: string, headers: Headers, signal: AbortSignal) => Promise<Response>;
   /** The caller adds the bytes to the statistics. Otherwise, `content-length` is added. */
   isCountedByCaller?: boolean;
-  /** For a request without a signal: receives `results` while they arrive. See `streamText`. */
+  /** For a request without a `deadline`: receives `results` while they arrive. See `streamText`. */
   earlyResults?: EarlyResults;
 }
 
@@ -42,9 +43,19 @@ export interface FetchInit {
 }
 
 /** What the adapter passes to its `fetch`. The adapter passes unknown properties through. */
-export interface AdapterInit extends FetchInit {
+export interface AdapterInit extends Omit<FetchInit, 'signal'> {
   settings?: RequestSettings;
 }
+
+/** A request on its way through the steps of the client. */
+export interface ClientInit extends FetchInit {
+  signal: AbortSignal;
+  settings: RequestSettings;
+  deadline: Deadline;
+  context: RequestContext;
+}
+
+export type Send = (url: string, init: ClientInit) => Promise<HttpResponse>;
 
 /**
  * The part of `Response` that can be relied on. PouchDB only needs `ok`, `status` and `json()`, so

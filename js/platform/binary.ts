@@ -92,18 +92,10 @@ export function encodeUtf8(text: string): Bytes {
   return getBufferClass()?.from(text) ?? new TextEncoder().encode(text);
 }
 
-export async function decodeUtf8(data: BinaryData): Promise<string> {
-  if (isBytes(data)) return viewAsBuffer(data)?.toString() ?? createTextDecoder().decode(data);
-  if (typeof data.text === 'function') return data.text();
-  const { result, error } = await runFileReader((reader) => reader.readAsText(data, 'utf-8'));
-  if (typeof result !== 'string') throw error ?? new Error('Reading a Blob failed');
-  return result;
-}
-
 export async function readBytes(data: BinaryData): Promise<Bytes> {
   if (isBytes(data)) return data;
   if (typeof data.arrayBuffer === 'function') return new Uint8Array(await data.arrayBuffer());
-  const { result, error } = await runFileReader((reader) => reader.readAsArrayBuffer(data));
+  const { result, error } = await runFileReader(data);
   if (!result || typeof result === 'string') throw error ?? new Error('Reading a Blob failed');
   return new Uint8Array(result);
 }
@@ -112,11 +104,11 @@ export async function readBytes(data: BinaryData): Promise<Bytes> {
  * Resolves with a reader that has finished. The `Blob`s of React Native and of jsdom can only be
  * read in this way.
  */
-function runFileReader(startReading: (reader: FileReader) => void): Promise<FileReader> {
+function runFileReader(blob: Blob): Promise<FileReader> {
   return new Promise((resolve) => {
     const reader = new FileReader();
     reader.onloadend = () => resolve(reader);
-    startReading(reader);
+    reader.readAsArrayBuffer(blob);
   });
 }
 

@@ -1,0 +1,83 @@
+// Steps of the HTTP client. Each takes the function that sends a request, and returns another one.
+import { isWrongPassword } from '../errors.js';
+import { readText, responseError } from './body.js';
+import { BufferedResponse } from './buffered-response.js';
+import type { LockoutGuard } from './lockout-guard.js';
+import type { OutageDetector } from './outage-detector.js';
+import { runningConnectionCheck } from './stale-connections.js';
+import { createHeadersLike, type Send } from './types.js';
+
+/**
+ * The app's `fetch` may renew its token when it sees a 401. PouchDB's later requests would use
+ * the new token, but ours were sent in parallel with the old one, so each read gets a second try.
+ */
+export function withTokenRenewal(send: Send, guard: LockoutGuard): Send {
+  return async (url, init) => {
+    const response = await send(url, init);
+    const isWrite = init.method === 'PUT' || url.endsWith('/_bulk_docs');
+    if (response.status !== 401 || isWrite || guard.hasSentPassword) return response;
+    return send(url, init);
+  };
+}
+
+/** Sends a request once the guard allows it, and tells the guard about its credentials. */
+export function withLockoutGuard(send: Send, guard: LockoutGuard, databaseUrl: string): Send {
+  const sendAndRecord: Send = async (url, init) => {
+    guard.assertNotRejected();
+    // The app's `fetch` may append to the headers, so each try gets a copy.
+    const headers = createHeadersLike(init.headers, Array.from(init.headers));
+    const request = send(url, { ...init, headers });
+    if (!init.signal.aborted) guard.recordHeaders(headers);
+    const response = await request.catch((error: unknown) => {
+      if (!init.settings.isOptional && !init.signal.aborted) guard.requireLogin();
+      throw error;
+    });
+    // The app's `fetch` may have added a password asynchronously.
+    guard.recordHeaders(headers);
+    return response;
+  };
+
+  return async (url, init) => {
+    const { deadline, context, signal } = init;
+    // Like PouchDB, request single documents and attachments without a limit. Below the database,
+    // the paths of all other endpoints have a segment that starts with an underscore.
+    const needsSlot = !guard.isAccepted || url.replace(databaseUrl, '/').includes('/_');
+    const slot = needsSlot ? await deadline.suspendDuring(guard.acquire(signal)) : undefined;
+    try {
+      // Nothing may be awaited between this loop and sending. Another request could start a check
+      // in the meantime, and this one would then be sent over a connection that may be dead.
+      for (let check = runningConnectionCheck(url); check; check = runningConnectionCheck(url)) {
+        await deadline.suspendDuring(check);
+      }
+      const response = await sendAndRecord(url, init);
+      // A gateway may serve the root to everyone, or to no one.
+      const isFromDatabase = url.startsWith(databaseUrl);
+      if (isFromDatabase) guard.recordStatus(response.status);
+      if (response.status !== 401) return response;
+      slot?.hold();
+      const text = await readText(response);
+      const error = responseError(response, text, context);
+      if (isWrongPassword(error)) guard.recordWrongPassword(error, isFromDatabase);
+      return new BufferedResponse(response, text);
+    } finally {
+      slot?.release();
+    }
+  };
+}
+
+/** Reports each outcome to `outages`, except for the failures of optional requests. */
+export function withOutageDetection(send: Send, outages: OutageDetector): Send {
+  return async (url, init) => {
+    const { isOptional } = init.settings;
+    try {
+      const response = await send(url, init);
+      if (!isOptional || response.status < 500) outages.recordResponse(response);
+      return response;
+    } catch (error) {
+      if (isOptional) throw error;
+      if (init.signal.aborted) outages.recordInterruption();
+      else outages.recordFailure();
+      throw error;
+    }
+  };
+}
