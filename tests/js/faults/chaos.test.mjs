@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { describeFailure, Simulator } from '../../support/chaos/index.mjs';
-import { generateScenario } from '../../support/chaos/scenario.mjs';
+import { forceRoute, generateScenario } from '../../support/chaos/scenario.mjs';
 
 const LAST_SEED = 6;
 
@@ -16,6 +16,16 @@ for (let seed = 1; seed <= LAST_SEED; seed++) {
     const { violations } = await simulator.run(generateScenario(seed));
 
     assert.ok(violations.length === 0, describeFailure(violations, ['--seed', String(seed)]));
+  });
+}
+
+for (const [obstacle, seed] of Object.entries({ 'a size limit': 5, 'a decoded path': 10 })) {
+  test(`the plain route skips nothing while ${obstacle} stops it`, async () => {
+    const { violations, trace } = await simulator.run(forceRoute(generateScenario(seed), 'plain'));
+
+    const args = ['--seed', String(seed), '--route', 'plain'];
+    assert.ok(violations.length === 0, describeFailure(violations, args));
+    assert.ok(trace.some((line) => line.includes('All obstacles are removed')));
   });
 }
 

@@ -69,6 +69,16 @@ export class App {
     wrapper?.wrapLocal(this.db);
   }
 
+  get config() {
+    return this.#config;
+  }
+
+  /** Follows from the scenario, so a plugin that takes that route without need is not excused. */
+  get usesPlainRoute() {
+    if (!this.plugin) return false;
+    return this.#config.replicator === 'withoutWasm' || Boolean(this.#wrapper?.needsPlainRoute);
+  }
+
   /** Whether the app's `fetch` makes the gateway's error pages look like an outage. */
   get hidesErrorPages() {
     return this.#config.fetch === 'throwing';
@@ -107,6 +117,18 @@ export class App {
   }
 
   /**
+   * @param {string} direction `push`, `pull` or `sync`.
+   * @param {string} url
+   * @param {object} options
+   */
+  replicate(direction, url, options) {
+    const remote = this.remote(url);
+    if (direction === 'push') return this.db.replicate.to(remote, options);
+    if (direction === 'pull') return this.db.replicate.from(remote, options);
+    return this.db.sync(remote, options);
+  }
+
+  /**
    * Makes writes of replicated documents fail temporarily, as on a full disk.
    *
    * @param {number} durationMs
@@ -122,6 +144,16 @@ export class App {
    */
   failFetch(durationMs) {
     this.#fetchFailsUntil = Date.now() + durationMs;
+  }
+
+  /** Makes the writes of a replication succeed without changing the local database. */
+  discardWrites() {
+    this.db._bulkDocs = (_request, _options, callback) =>
+      this.#delayWrite(() => callback(null, []));
+    this.db._putLocal = ({ _id: id }, ...rest) => {
+      const callback = rest.at(-1);
+      this.#delayWrite(() => callback(null, { ok: true, id, rev: '0-1' }));
+    };
   }
 
   /** Simulates a crash: all later writes and requests are dropped. */

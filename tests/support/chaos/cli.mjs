@@ -20,6 +20,7 @@ replicator. The same seed always produces the same run.
   --shrink           reduce each failing seed to a minimal scenario, and print it
   --trace            print every step, request and event
   --replicator NAME  withWasm, withoutWasm or builtin for every app (default: generated)
+  --route NAME       planned or plain for every app; planned drops wrappers that prevent it
   --dist FOLDER      the build to test (default: dist)
   --parallel K       the number of threads (default: one per core)`;
 
@@ -36,6 +37,7 @@ function parseOptions() {
       seed: { type: 'string' },
       scenario: { type: 'string' },
       replicator: { type: 'string' },
+      route: { type: 'string' },
       dist: { type: 'string' },
       parallel: { type: 'string' },
       shrink: { type: 'boolean' },
@@ -49,6 +51,10 @@ function parseOptions() {
   }
   if (![undefined, 'withWasm', 'withoutWasm', 'builtin'].includes(values.replicator))
     throw new TypeError('--replicator must be withWasm, withoutWasm or builtin');
+  if (![undefined, 'planned', 'plain'].includes(values.route))
+    throw new TypeError('--route must be planned or plain');
+  if (values.route && values.replicator)
+    throw new TypeError('--route and --replicator cannot be combined');
   if (values.dist && !existsSync(join(values.dist, 'index.cjs')))
     throw new TypeError('--dist must be a folder with index.cjs');
   const from = Number(values.seed ?? values.from ?? 1);
@@ -92,7 +98,7 @@ async function shrink(simulator, seed, kind) {
  */
 async function main(options) {
   const cases = generateCases(options);
-  const sharedArgs = ['replicator', 'dist'].flatMap((name) =>
+  const sharedArgs = ['replicator', 'route', 'dist'].flatMap((name) =>
     options[name] ? [`--${name}`, options[name]] : [],
   );
   const totals = { passed: 0, failed: 0, sharedWithBuiltin: 0 };

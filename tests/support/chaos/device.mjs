@@ -13,6 +13,8 @@ import { Wrapper } from './wrappers.mjs';
 /** Under a rate limit, a replication without `retry` may need several calls. */
 const MAX_FINAL_ATTEMPTS = 5;
 const ATTEMPT_DELAY_MS = 5000;
+/** Long enough for the requests of a cancelled replication to end. */
+export const DRAIN_MS = 60_000;
 
 /**
  * @typedef {object} Context The state that all devices of a simulation share.
@@ -58,6 +60,7 @@ export class Device {
   #mayLackRecords = false;
   /** When the last call of `verify()` ended, or `Infinity` while it runs. */
   #verifiedAt = -Infinity;
+  #isTryingBuiltin = false;
 
   /**
    * @param {string} user
@@ -71,6 +74,7 @@ export class Device {
     if (wrapperKind) this.#wrapper = new Wrapper(wrapperKind);
     server.onRequest(user, (request) => this.#findSender(request)?.onRequest(request));
     server.onUpload(user, (ids, origin) => {
+      if (this.#isTryingBuiltin) return;
       for (const id of ids) this.#checkWrapper('push', id);
       this.#findSender(origin)?.onUpload(ids);
     });
@@ -80,6 +84,10 @@ export class Device {
         new Oracle({ server, user, databaseName, local: this.#local, onViolation }),
       );
     }
+  }
+
+  get runsBuiltin() {
+    return !this.#app.plugin || this.#isTryingBuiltin;
   }
 
   get app() {
@@ -123,7 +131,7 @@ export class Device {
    */
   #findSender({ database, sentAt }) {
     const session = this.#sessions.get(database);
-    if (!session || !this.#app.plugin) return undefined;
+    if (!session || this.runsBuiltin) return undefined;
     return sentAt > Math.max(session.startedAt, this.#verifiedAt) ? session : undefined;
   }
 
@@ -234,9 +242,11 @@ export class Device {
     const canSync =
       !(await oracle.isUnauthorized({ directions: ['push'] })) && !(await oracle.isBlocked({}));
     // An error in one direction of a sync cancels the other, so run them separately if needed.
-    for (const direction of canSync ? ['sync'] : ['pull', 'push'])
-      await this.#replicateOnce(database, direction);
-    await oracle.checkConverged({}, 'not-converged');
+    for (const direction of canSync ? ['sync'] : ['pull', 'push']) {
+      const mayFail = await this.#mayFailLikeBuiltin(database, direction);
+      const { error, scope } = await this.#replicateOnce(database, direction, { mayFail });
+      if (!error || !mayFail) await oracle.checkConverged(scope, 'not-converged');
+    }
     await this.checkPending(database);
     if (this.#app.plugin && canSync) await this.#checkOnlyMissingArePending(database);
   }
@@ -258,7 +268,8 @@ export class Device {
     await oracle.checkOnlyMissingArePending(idsWithoutConflict);
     if (idsWithoutConflict.length === pendingIds.length) return;
 
-    await this.#replicateOnce(database, 'push');
+    const mayFail = await this.#mayFailLikeBuiltin(database, 'push');
+    await this.#replicateOnce(database, 'push', { mayFail });
     if (!hasFailed()) await oracle.checkOnlyMissingArePending(await listPending());
   }
 
@@ -266,19 +277,77 @@ export class Device {
    * @param {string} database
    * @param {string} direction
    */
-  async #replicateOnce(database, direction) {
+  async #mayFailLikeBuiltin(database, direction) {
+    if (!(await this.isObstructed(database))) return false;
+    await sleep(DRAIN_MS);
+    return this.#context.server.withCopyOf(database, async () => {
+      this.#isTryingBuiltin = true;
+      const error = await this.#tryBuiltin(database, direction);
+      await sleep(DRAIN_MS);
+      this.#isTryingBuiltin = false;
+      return error !== undefined;
+    });
+  }
+
+  /**
+   * Runs the built-in replicator from the current checkpoints, and discards its local writes.
+   *
+   * @param {string} database
+   * @param {string} direction
+   * @returns {Promise<unknown>} Its error, if it fails.
+   */
+  async #tryBuiltin(database, direction) {
+    const log = (/** @type {string} */ line) =>
+      this.#context.log(`${this.#user} built-in trial: ${line}`);
+    const app = new App(
+      { ...this.#app.config, replicator: 'builtin' },
+      { databaseName: this.#databaseName, pluginPath: this.#context.pluginPath, onStore() {}, log },
+    );
+    app.discardWrites();
+    log(direction);
+    try {
+      await withTimeout(app.replicate(direction, this.#getUrl(database), {}));
+      log('complete');
+      return undefined;
+    } catch (error) {
+      log(`error: ${error.message}`);
+      return error;
+    } finally {
+      app.kill();
+    }
+  }
+
+  /**
+   * Returns whether the app is on the plain route, and an obstacle may stop it.
+   *
+   * @param {string} database
+   */
+  async isObstructed(database) {
+    return this.#app.usesPlainRoute && this.oracle(database).hasObstacles({});
+  }
+
+  /**
+   * @param {string} database
+   * @param {string} direction
+   * @param {{ mayFail: boolean }} expectation
+   * @returns {Promise<Session>} The last attempt.
+   */
+  async #replicateOnce(database, direction, { mayFail }) {
     const oracle = this.oracle(database);
     const observesStatus = this.#mayLackRecords;
+    // On the plain route, `mayFail` is the verdict of the built-in replicator.
+    const dependsOnBuiltin = !this.#app.usesPlainRoute;
     for (let attempt = 1; attempt <= MAX_FINAL_ATTEMPTS; attempt++) {
       await sleep(ATTEMPT_DELAY_MS);
       const session = await this.replicate({ database, direction, mode: 'once', observesStatus });
       await session.waitUntilCaughtUp();
       const { error, scope } = session;
-      if (!error || (await oracle.isUnauthorized(scope))) return;
+      if (!error || mayFail || (await oracle.isUnauthorized(scope))) break;
       if (!(await oracle.isBlocked(scope)))
-        oracle.report({ kind: 'one-shot-fails', detail: error.message, dependsOnBuiltin: true });
-      else if ((await oracle.findOutstanding(scope)).length === 0) return;
+        oracle.report({ kind: 'one-shot-fails', detail: error.message, dependsOnBuiltin });
+      else if ((await oracle.findOutstanding(scope)).length === 0) break;
     }
+    return this.#sessions.get(database);
   }
 
   /** @param {string} database */
@@ -295,12 +364,13 @@ export class Device {
    * @param {{ isIdle: boolean, repair?: boolean }} conditions See `Oracle.checkVerify`.
    */
   async verify(database, conditions) {
-    const { plugin, db } = this.#app;
+    const { plugin, db, usesPlainRoute } = this.#app;
     // `verify()` does not exist without the plugin, or in older builds.
     if (!plugin?.verify) return;
     const oracle = this.oracle(database);
     const { isIdle, repair } = conditions;
     const remote = this.#app.remote(this.#getUrl(database));
+    const startedAt = Date.now();
     this.#verifiedAt = Infinity;
     try {
       await oracle.checkVerify(
@@ -313,8 +383,10 @@ export class Device {
       const mayFail =
         !isIdle ||
         seesOutages ||
+        (usesPlainRoute && this.#context.server.isRateLimited) ||
         (await oracle.isUnauthorized({ directions: repair ? ['push'] : [] }));
-      if (!mayFail || error instanceof TimeoutError)
+      const mayHang = usesPlainRoute && oracle.hasHangingRequest(startedAt);
+      if (error instanceof TimeoutError ? !mayHang : !mayFail)
         oracle.report({ kind: 'verify-fails', detail: error.message });
     }
     this.#verifiedAt = Date.now();

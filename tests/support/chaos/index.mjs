@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Worker } from 'node:worker_threads';
+import { forceRoute } from './scenario.mjs';
 
 const DEFAULT_DIST_PATH = fileURLToPath(new URL('../../../dist', import.meta.url));
 /** The real time after which a simulation is aborted, in case it is stuck in a synchronous loop. */
@@ -17,6 +18,7 @@ const RUNS_PER_WORKER = 100;
 /** Runs scenarios in a worker thread, one at a time. */
 export class Simulator {
   #options;
+  #route;
   /** @type {Worker | undefined} */
   #worker;
   #runCount = 0;
@@ -25,8 +27,10 @@ export class Simulator {
    * @param {object} [options]
    * @param {string} [options.dist] The directory of the build to test.
    * @param {string} [options.replicator] Overrides the replicator of every app.
+   * @param {string} [options.route] `planned` or `plain`. Overrides the route of every app.
    */
-  constructor({ dist = DEFAULT_DIST_PATH, replicator } = {}) {
+  constructor({ dist = DEFAULT_DIST_PATH, replicator, route } = {}) {
+    this.#route = route;
     this.#options = { pluginPath: resolve(dist, 'index.cjs'), replicator };
   }
 
@@ -36,10 +40,11 @@ export class Simulator {
    * the same documents or fails in the same way, the violation is returned in `sharedWithBuiltin`
    * instead of `violations`.
    *
-   * @param {any} scenario
+   * @param {any} original A scenario.
    * @returns {Promise<Output & { sharedWithBuiltin: Output['violations'] }>}
    */
-  async run(scenario) {
+  async run(original) {
+    const scenario = this.#route ? forceRoute(original, this.#route) : original;
     const { violations, trace } = await this.#simulate(scenario, this.#options);
     const comparable = violations.filter(({ dependsOnBuiltin }) => dependsOnBuiltin);
     if (comparable.length === 0 || this.#options.replicator === 'builtin')

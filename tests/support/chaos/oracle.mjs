@@ -195,6 +195,21 @@ export class Oracle {
   }
 
   /**
+   * Returns whether PouchDB's own requests may keep failing after all transient faults have ended.
+   *
+   * @param {Scope} scope
+   */
+  async hasObstacles(scope) {
+    if (!this.#server.isAccessible(this.#databaseName)) return false;
+    return this.#server.hasRestrictiveGateway || this.isBlocked(scope);
+  }
+
+  /** @param {number} sinceTime */
+  hasHangingRequest(sinceTime) {
+    return this.#server.hasHangingRequest(this.#user, sinceTime);
+  }
+
+  /**
    * Returns whether the gateway is expected to end a replication with 401 or 403.
    *
    * @param {Scope} scope

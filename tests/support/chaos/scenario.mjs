@@ -8,7 +8,7 @@ import fc from 'fast-check';
 import { STALENESS_KINDS } from '../fake-couchdb/index.mjs';
 import { FILTERS } from './filters.mjs';
 import { ERROR_ROWS, GZIP_FAULTS, REQUEST_FAULTS } from './gateway.mjs';
-import { WRAPPER_KINDS } from './wrappers.mjs';
+import { Wrapper, WRAPPER_KINDS } from './wrappers.mjs';
 
 /** One name is a prefix of the other, to catch state that is looked up by URL prefix. */
 export const DATABASE_NAMES = ['notes', 'notes-1'];
@@ -246,6 +246,19 @@ function configureApps({ apps, steps, ...rest }, configure) {
       each.app ? { ...each, app: configure(each.app, each.device) } : each,
     ),
   };
+}
+
+/**
+ * Returns a scenario in which every app has the plugin, and takes the given route.
+ *
+ * @param {any} scenario
+ * @param {string} route `planned` or `plain`.
+ */
+export function forceRoute(scenario, route) {
+  const replicator = route === 'plain' ? 'withoutWasm' : 'withWasm';
+  const allowsRoute = (kind) => route === 'plain' || !new Wrapper(kind).needsPlainRoute;
+  const wrappers = scenario.wrappers?.map((kind) => (allowsRoute(kind) ? kind : null));
+  return configureApps({ ...scenario, wrappers }, (config) => ({ ...config, replicator }));
 }
 
 /**

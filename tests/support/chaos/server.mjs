@@ -87,7 +87,7 @@ export class Server {
    * @param {(line: string) => void} log
    */
   constructor(deployment, log) {
-    this.#deployment = deployment;
+    this.#deployment = { ...deployment };
     this.#couch = new FakeCouchDB({
       version: deployment.version,
       q: deployment.shards,
@@ -97,7 +97,7 @@ export class Server {
     for (const name of DATABASE_NAMES) this.#createDatabase(name);
     this.backUp();
 
-    this.#gateway = new Gateway(deployment, this.#couch);
+    this.#gateway = new Gateway(this.#deployment, this.#couch);
     const server = createServer({ keepAliveTimeout: 0 }, (request, response) => {
       logRequest(request, response, log);
       this.#lastRequestAtByUser.set(getUserName(request), Date.now());
@@ -220,6 +220,51 @@ export class Server {
     return `http://${user}:${PASSWORD}@couch.test${prefix}/${name}`;
   }
 
+  /** Whether the gateway can make a request fail even after all transient faults have ended. */
+  get hasRestrictiveGateway() {
+    const { maxBodyBytes, rateLimit, decodesUrls } = this.#deployment;
+    return Boolean(maxBodyBytes || rateLimit || decodesUrls);
+  }
+
+  /** Lifts all limits, and repairs the gateway's paths and the corrupt documents. */
+  removeObstacles() {
+    delete this.#deployment.maxBodyBytes;
+    delete this.#deployment.rateLimit;
+    delete this.#deployment.decodesUrls;
+    this.#couch.limits.maxDocumentSize = Infinity;
+    this.#corruptIds.clear();
+  }
+
+  /**
+   * Returns whether a request is open that will never get a response.
+   *
+   * @param {string} user
+   * @param {number} sinceTime Requests that were sent earlier are ignored.
+   */
+  hasHangingRequest(user, sinceTime) {
+    const hanging = this.#couch.log.filter(({ fault, end }) => fault === 'hang' && end === null);
+    return hanging.some(
+      (each) => getUserName(each) === user && getOrigin(each).sentAt >= sinceTime,
+    );
+  }
+
+  /**
+   * Serves a copy of a database while a task runs, and discards it afterwards.
+   *
+   * @template T
+   * @param {string} name
+   * @param {() => Promise<T>} task
+   */
+  async withCopyOf(name, task) {
+    const original = this.database(name);
+    this.#couch.databases.set(name, original.copy());
+    try {
+      return await task();
+    } finally {
+      this.#couch.databases.set(name, original);
+    }
+  }
+
   get isRateLimited() {
     return Boolean(this.#deployment.rateLimit);
   }
@@ -273,7 +318,8 @@ export class Server {
     );
     const { maxBodyBytes = Infinity } = this.#deployment;
     return (
-      jsonBytes > MAX_DOCUMENT_BYTES || jsonBytes + base64Bytes + ENVELOPE_BYTES > maxBodyBytes
+      jsonBytes > this.#couch.limits.maxDocumentSize ||
+      jsonBytes + base64Bytes + ENVELOPE_BYTES > maxBodyBytes
     );
   }
 
@@ -414,7 +460,7 @@ export class Server {
       ),
     }));
     // A restore may remove the document.
-    const exists = () => this.database().docs.has(id);
+    const exists = () => this.#corruptIds.has(id) && this.database().docs.has(id);
     this.#couch.faults.add({
       when: (request) =>
         exists() && isInBulkGet(request) && !request.headers.accept?.includes('multipart'),

@@ -12,6 +12,8 @@ import { TrafficChecker } from './traffic.mjs';
 /** Longer than PouchDB's longest backoff, which is ten minutes. */
 export const TIMEOUT_MS = 15 * 60_000;
 const CANCEL_TIMEOUT_MS = 5000;
+/** After this many failed attempts without a transient fault, a replication counts as stuck. */
+const STUCK_ATTEMPT_COUNT = 3;
 /**
  * The time within which `status` must reflect an edit. Counting the pending uploads may have to
  * wait for local writes.
@@ -55,6 +57,7 @@ export class Session {
   #idleSince = Infinity;
   #isCancelled = false;
   #hasEnded = false;
+  #failedAttemptCount = 0;
   /** @type {any} */
   #error;
 
@@ -102,7 +105,10 @@ export class Session {
     for (const emitter of directions) {
       emitter.on('denied', (error) => this.#oracle.recordDenied(error.id));
       emitter.on('paused', (error) => this.#logEvent('paused', error));
-      emitter.on('requestError', () => this.#traffic.recordError());
+      emitter.on('requestError', () => {
+        this.#failedAttemptCount += 1;
+        this.#traffic.recordError();
+      });
     }
     if (this.#step.direction === 'push') {
       replication.on('active', () => {
@@ -131,11 +137,7 @@ export class Session {
     };
     if (backoffMs)
       allOptions.back_off_function = (/** @type {number} */ previousMs) => previousMs + backoffMs;
-    const { db } = this.#app;
-    const remote = this.#app.remote(url);
-    if (direction === 'push') return db.replicate.to(remote, allOptions);
-    if (direction === 'pull') return db.replicate.from(remote, allOptions);
-    return db.sync(remote, allOptions);
+    return this.#app.replicate(direction, url, allOptions);
   }
 
   /** @param {import('./server.mjs').ObservedRequest} request A request of this replication. */
@@ -222,8 +224,9 @@ export class Session {
    */
   async waitUntilCaughtUp() {
     if (this.#step.mode === 'live' && this.#step.options.since) return;
-    const isCaughtUp = await eventually(() => this.#isCaughtUp(), TIMEOUT_MS);
-    if (isCaughtUp) return;
+    this.#failedAttemptCount = 0;
+    const isSettled = async () => (await this.#isCaughtUp()) || this.#isStuckOnPlainRoute();
+    if (await eventually(isSettled, TIMEOUT_MS)) return;
     if (this.#step.mode === 'live')
       await this.#oracle.checkConverged(this.#scope, 'live-not-converged', this.#idleSince);
     else
@@ -231,6 +234,17 @@ export class Session {
         kind: 'never-ends',
         detail: `${this.#step.direction} (${this.#step.mode})`,
       });
+  }
+
+  /**
+   * PouchDB's requests have no timeout, and do not avoid obstacles. The final sync checks whether
+   * the built-in replicator gets past those.
+   */
+  async #isStuckOnPlainRoute() {
+    if (!this.#app.usesPlainRoute) return false;
+    if (this.#oracle.hasHangingRequest(this.#startedAt)) return true;
+    const keepsFailing = this.#failedAttemptCount >= STUCK_ATTEMPT_COUNT;
+    return keepsFailing && this.#oracle.hasObstacles(this.#scope);
   }
 
   async #isCaughtUp() {

@@ -1,14 +1,12 @@
 // Runs one scenario in simulated time. It replaces globals, so it must run in a dedicated thread.
 
-import { Device } from './device.mjs';
+import { Device, DRAIN_MS } from './device.mjs';
 import { runDeterministically, sleep } from './runtime.mjs';
 import { DATABASE_NAMES } from './scenario.mjs';
 import { Server } from './server.mjs';
 import { attach, edit, importDocs } from './workload.mjs';
 
 const [MAIN_DATABASE] = DATABASE_NAMES;
-/** Long enough for the requests of a cancelled replication to end. */
-const DRAIN_MS = 60_000;
 
 /**
  * @typedef {import('./oracle.mjs').Violation} Violation
@@ -198,6 +196,10 @@ class Simulation {
     for (const device of this.#devices) device.checkListenerLeaks();
   }
 
+  /**
+   * An obstacle may stop the plain route. It must then transfer the rest from its checkpoints once
+   * the obstacle is gone.
+   */
   async #checkFinalState() {
     const pairs = this.#devices.flatMap((device, index) =>
       this.#getDatabaseNames(index).map((database) => ({ device, database })),
@@ -208,16 +210,23 @@ class Simulation {
       this.#log('Final sync');
       await device.converge(database);
     }
+    let hasObstructedDevice = false;
     for (const { device, database } of pairs) {
       this.#log('Final verify()');
       const oracle = device.oracle(database);
       await device.verify(database, { isIdle: true });
       const missing = await oracle.findMissing();
-      if (missing.length > 0) await device.verify(database, { isIdle: true, repair: true });
+      // A repair would hide what the plain route has skipped.
+      if (missing.length > 0 && (await device.isObstructed(database))) hasObstructedDevice = true;
+      else if (missing.length > 0) await device.verify(database, { isIdle: true, repair: true });
       await oracle.checkContents({
         idsPulledByBuiltin: this.#idsPulledByBuiltin,
       });
     }
+    if (!hasObstructedDevice) return;
+    this.#log('All obstacles are removed');
+    this.#server.removeObstacles();
+    await this.#checkFinalState();
   }
 
   /**
@@ -241,7 +250,7 @@ class Simulation {
   /** @param {any} error */
   #onUnhandled(error) {
     const mayBeFromBuiltin =
-      this.#devices.some(({ app }) => !app.plugin) ||
+      this.#devices.some(({ runsBuiltin }) => runsBuiltin) ||
       Date.now() - this.#builtinStoppedAt < DRAIN_MS;
     if (!mayBeFromBuiltin)
       this.#report({ kind: 'unhandled-error', detail: error?.stack ?? JSON.stringify(error) });

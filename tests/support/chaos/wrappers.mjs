@@ -19,6 +19,11 @@ export class Wrapper {
     this.#kind = kind;
   }
 
+  /** Whether the plugin would bypass this wrapper if it sent its own requests. */
+  get needsPlainRoute() {
+    return this.#kind === 'adapter';
+  }
+
   /** Whether the app has to open the remote database itself, in order to wrap it. */
   get needsRemoteInstance() {
     return this.#kind === 'remoteTransform';
