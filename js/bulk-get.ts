@@ -5,7 +5,7 @@
 import { chooseRoute } from './database/database.js';
 import type { HttpDatabase } from './database/http-database.js';
 import { isWrongPassword } from './errors.js';
-import { bulkGetWithEngine } from './download/engine/engine-bulk-get.js';
+import { plannedBulkGet } from './download/planned/planned-bulk-get.js';
 import { Log } from './log.js';
 import { detectBuild } from './pouchdb/detect-build.js';
 import { isPouchInstance, type BulkGetQuery, type PouchInstance } from './pouchdb/internals.js';
@@ -37,7 +37,7 @@ async function tryEngine(
     const source = database.server;
     if (!source || !canUseEngine(source)) return undefined;
     if (await needsSingleRequest(source, query)) return undefined;
-    return await bulkGetWithEngine(source, query, stats);
+    return await plannedBulkGet(source, query, stats);
   } catch (error) {
     // CouchDB locks a user out after five failed logins, and `db.bulkGet()` would add several.
     if (isWrongPassword(error)) throw error;

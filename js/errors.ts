@@ -84,6 +84,9 @@ export class WithheldEventsError extends FastSyncError {
   }
 }
 
+/** A multipart response is malformed. The planner then requests its attachments in another way. */
+export class InvalidPartError extends Error {}
+
 /** Describes a request for error messages. */
 export interface RequestContext {
   /** What the request is for, such as `Fetching documents`. */

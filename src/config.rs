@@ -1,48 +1,69 @@
-//! The planner's settings, and what is known about the source server in advance.
+//! The settings of a job.
 
-use crate::time::Timestamp;
+use std::time::Duration;
 
-/// Settings of a planner. They are fixed for its lifetime.
-#[derive(Clone, Debug)]
-pub struct Config {
-    /// Maximum number of requests in flight. Default: 4.
-    pub max_concurrency: u32,
-    /// Maximum size of the documents that the host holds: the batch that it is writing, the
-    /// prefetched documents, and the expected size of the responses in flight. Default: 16 MiB.
-    ///
-    /// The planner exceeds this limit only to fetch the next revisions to deliver.
-    pub max_buffer_bytes: u64,
-    /// Set if `_bulk_get` recently failed on this server. Until this time, the planner sends no
-    /// requests and leaves all revisions to the host's fallback.
-    pub bulk_get_disabled_until: Option<Timestamp>,
-    /// Whether the host can read multipart responses. If not, documents are delivered with
-    /// attachment stubs. Default: `true`.
-    pub allow_multipart: bool,
-    /// Set if multipart responses recently failed on this server. Until this time, the planner
-    /// does not request them.
-    pub multipart_disabled_until: Option<Timestamp>,
-    /// Seed for the random jitter of retry delays.
-    pub jitter_seed: u64,
+/// The default `batch_size` of PouchDB's built-in replicator. A server, a proxy and a link that
+/// work with PouchDB can handle this many documents at once.
+pub(crate) const BUILTIN_BATCH_SIZE: usize = 100;
+
+/// What the items of a job are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Documents whose revisions are compared with `_revs_diff`.
+    Diff,
+    /// Revisions to download, with their attachments.
+    Read,
+    /// Single attachments to download.
+    Attachment,
+    /// Documents to upload. There is one request at a time, in the order of the items.
+    Write,
+    /// Small requests that the host has composed, such as the lookup of a few revisions.
+    Check,
 }
 
-impl Default for Config {
-    fn default() -> Self {
+/// Settings that are fixed for the lifetime of a job.
+#[derive(Clone, Debug)]
+pub struct JobConfig {
+    /// What the items are.
+    pub kind: Kind,
+    /// The app's limit on the downloads in flight, if it has set one.
+    pub concurrency: Option<u32>,
+    /// How many connections the platform opens to one server. It queues further requests.
+    pub connections: u32,
+    /// Limits the downloads that are in flight, waiting for delivery or being written. It is only
+    /// exceeded for the next item to deliver.
+    pub max_buffer_bytes: u64,
+    /// How long an ordinary request may go without receiving data.
+    pub stall_timeout: Duration,
+    /// The shortest round trip of the host's own requests, or zero if it has sent none.
+    pub round_trip: Duration,
+    /// The size of an average document with its attachments, if the server has reported it.
+    pub reported_doc_bytes: Option<u64>,
+    /// Only CouchDB is known to accept `r=1`.
+    pub is_couchdb: bool,
+    /// Whether the server and the host support multipart bodies in the direction of this job.
+    pub allows_multipart: bool,
+    /// Whether the host can cut off a response that is larger than expected.
+    pub streams_responses: bool,
+    /// Ends the job after this many failed requests in a row, if the host has a fallback of its own.
+    pub max_failures: Option<u32>,
+}
+
+impl JobConfig {
+    /// Returns the plugin's defaults, for CouchDB and a browser.
+    pub fn new(kind: Kind) -> Self {
         Self {
-            max_concurrency: 4,
+            kind,
+            concurrency: None,
+            connections: 6,
             max_buffer_bytes: 16 * 1024 * 1024,
-            bulk_get_disabled_until: None,
-            allow_multipart: true,
-            multipart_disabled_until: None,
-            jitter_seed: 1,
+            stall_timeout: Duration::from_secs(20),
+            round_trip: Duration::ZERO,
+            reported_doc_bytes: None,
+            is_couchdb: true,
+            allows_multipart: true,
+            streams_responses: true,
+            max_failures: None,
         }
     }
-}
-
-/// The software that serves the source database, as reported by `GET /`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ServerType {
-    /// Apache CouchDB. Requests may use `r=1` and multipart responses.
-    CouchDb,
-    /// Any other or an unidentified server. Requests use neither of those features.
-    Other,
 }

@@ -11,6 +11,19 @@ pub struct Failure {
     pub status: Option<u16>,
     /// The delay that the response's `Retry-After` header asks for.
     pub retry_after: Option<Duration>,
+    /// The app's `fetch` has thrown the error, possibly on purpose.
+    pub is_from_app: bool,
+}
+
+/// The result of a small request without items.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Health {
+    /// The database works.
+    Responding,
+    /// It responds with a 4xx status, as after a token has expired.
+    Refusing,
+    /// There is no response, or one with a 5xx status.
+    Down,
 }
 
 /// A group of errors that call for the same reaction. `classifyError` in `js/http/retry-policy.ts`
@@ -23,7 +36,7 @@ pub enum ErrorClass {
     Timeout,
     /// The response is truncated, is not JSON, or does not match the request.
     InvalidResponse,
-    /// A part of a multipart response cannot be read. Only the engine finds this.
+    /// A part of a multipart response cannot be read.
     InvalidPart,
     /// The server asks the client to try again later.
     Throttled,
@@ -41,12 +54,23 @@ pub enum ErrorClass {
     Permanent,
 }
 
+impl ErrorClass {
+    /// Returns `true` if the same request may succeed if it is sent again.
+    pub(crate) fn is_transient(self) -> bool {
+        !matches!(
+            self,
+            Self::TooLarge | Self::Rejected | Self::Unsupported | Self::Permanent
+        )
+    }
+}
+
 impl From<ErrorClass> for Failure {
     fn from(class: ErrorClass) -> Self {
         Self {
             class,
             status: None,
             retry_after: None,
+            is_from_app: false,
         }
     }
 }

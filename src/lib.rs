@@ -1,63 +1,52 @@
-//! The engine of `pouchdb-fast-sync`. Given the revisions that a replication target lacks, it
-//! prefetches their documents from CouchDB with parallel `_bulk_get` requests and delivers them
-//! in order.
+//! The engine of `pouchdb-fast-sync`. It plans every request of a replication that carries
+//! revisions: diffs, downloads, attachments and uploads.
 //!
 //! # Architecture
 //!
-//! - The [`planner`] decides what to request and when. It is a sans-I/O state machine: it never
-//!   sends a request, sleeps or reads a clock, so it is deterministic and can be tested natively.
+//! - The [`planner`] sizes, orders, retries and splits requests, and delivers their results in
+//!   order. It is a sans-I/O state machine: it never sends a request, sleeps or reads a clock, so
+//!   it is deterministic and can be tested natively.
+//! - The `link` module is what a planner has learned about its remote database.
 //! - The [`multipart`] parser, also sans-I/O, splits responses that include attachments.
-//! - The `wasm` module, compiled for `wasm32` only, runs the event loop around the planner and
-//!   exports it to JavaScript.
+//! - The `wasm` module, compiled for `wasm32` only, runs the planner's commands and calls `fetch`.
 //!
-//! The JavaScript code that embeds the engine is called the *host*. The host stores document IDs
-//! and bodies; the planner refers to a revision only by its
-//! [index](request::RevisionIndex). If the planner gives up on a revision, the host fetches it
-//! with PouchDB's own methods. This is called the *fallback*. The host also detects timeouts,
-//! classifies errors, and downloads the attachments that no multipart response has delivered.
+//! The JavaScript code that embeds the engine is called the *host*. It stores IDs, bodies and
+//! errors. The planner only knows the [index](request::ItemIndex) and the size of each item.
 //!
 //! # Example
 //!
 //! ```
-//! use std::time::Duration;
-//!
-//! use pouchdb_fast_sync::config::{Config, ServerType};
-//! use pouchdb_fast_sync::planner::Planner;
-//! use pouchdb_fast_sync::request::RevisionResult::{Found, Missing};
+//! use pouchdb_fast_sync::config::{JobConfig, Kind};
+//! use pouchdb_fast_sync::planner::{Command, Event, Planner};
+//! use pouchdb_fast_sync::request::{ItemSize, Method, Outcome};
 //! use pouchdb_fast_sync::time::Timestamp;
 //!
-//! let mut now = Timestamp::from_millis(0);
-//! let mut planner = Planner::new(Config::default());
-//! planner.handle_server_type(ServerType::CouchDb);
-//! planner.enqueue(3);
+//! let now = Timestamp::from_millis(0);
+//! let mut planner = Planner::new(1);
+//! let job = planner.open(JobConfig::new(Kind::Read));
+//! planner.handle(job, Event::Enqueued(vec![ItemSize::default(); 2]), now);
+//! planner.handle(job, Event::Awaited { max_items: 2, waits_for_all: true }, now);
 //!
-//! // All three revisions fit into one request.
-//! let request = planner.poll_request(now).unwrap();
-//! assert_eq!(request.revisions, [0, 1, 2]);
-//! assert!(planner.poll_batch(3, true).is_none());
+//! // Both revisions fit into one request.
+//! let Some((_, Command::Send(first))) = planner.poll(now) else { panic!() };
+//! assert_eq!(first.method, Method::ReadOneReplica);
+//! let outcomes = vec![(0, Outcome::Done), (1, Outcome::Missing)];
+//! planner.handle(job, Event::Results { request: first.id, outcomes, bytes: 900 }, now);
+//! planner.handle(job, Event::Ended { request: first.id, failure: None }, now);
 //!
-//! // The caller sends the request and reports the response.
-//! now += Duration::from_millis(40);
-//! planner.handle_progress(request.id, 1_200, now);
-//! planner.handle_results(request.id, &[Found, Missing, Found], now);
-//! planner.handle_response_end(request.id, now);
+//! // That replica may lag, so the planner asks all of them for the missing revision.
+//! let Some((_, Command::Send(second))) = planner.poll(now) else { panic!() };
+//! assert_eq!((second.method, second.items), (Method::ReadLatest, vec![1]));
+//! let outcomes = vec![(1, Outcome::Done)];
+//! planner.handle(job, Event::Results { request: second.id, outcomes, bytes: 800 }, now);
+//! planner.handle(job, Event::Ended { request: second.id, failure: None }, now);
 //!
-//! // The missing revision may have been superseded, so the planner requests its leaves.
-//! let request = planner.poll_request(now).unwrap();
-//! assert_eq!(request.revisions, [1]);
-//! assert!(request.params.latest);
-//! now += Duration::from_millis(40);
-//! planner.handle_results(request.id, &[Missing], now);
-//! planner.handle_response_end(request.id, now);
-//!
-//! assert_eq!(planner.poll_request(now), None);
-//! let batch = planner.poll_batch(3, true).unwrap();
-//! assert_eq!(batch.count, 3);
-//! assert_eq!(batch.missing, [1]);
+//! assert_eq!(planner.poll(now), Some((job, Command::Deliver { count: 2 })));
 //! ```
 
 pub mod config;
 pub mod error;
+mod link;
 pub mod multipart;
 pub mod planner;
 pub mod request;

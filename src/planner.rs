@@ -1,139 +1,172 @@
-//! The planner decides which revisions to request, in which batches and when.
+//! The planner decides which items to request, with which method, in which batches and when.
 //!
-//! It is a sans-I/O state machine. The caller passes events to the `handle_*` methods, and after
-//! each event collects the output from the `poll_*` methods:
+//! There is one planner for each remote database. Its work comes in *jobs*. A job is a queue with
+//! its own order, buffer and retries, so one job can pass another. All jobs share the model of the
+//! link, and earlier jobs get its spare capacity first.
 //!
-//! 1. [`Planner::poll_request`] until it returns `None`, sending each request.
-//! 2. [`Planner::poll_batch`]. Once the batch is written, [`Planner::handle_batch_written`] frees
-//!    its buffer space.
-//! 3. [`Planner::poll_timeout`], setting a timer after which it polls again.
-//!
-//! See the [crate documentation](crate) for an example.
+//! The planner is a sans-I/O state machine. After each call of [`Planner::handle`], and at the time
+//! that [`Planner::poll_timeout`] returns, call [`Planner::poll`] until it returns `None`. See the
+//! [crate documentation](crate) for an example.
 
-// Components, each with its own private state.
-mod bandwidth;
-mod batch_size;
-mod capabilities;
-mod circuit_breaker;
-mod congestion;
+mod attachments;
 mod in_flight;
 mod jitter;
-mod latency;
+mod job;
 mod queue;
 
-// Methods of `Planner`, grouped by topic.
-mod batching;
-mod delivery;
-mod responses;
-mod retry;
-mod scheduler;
-mod takeover;
-
-use self::bandwidth::BandwidthEstimator;
-use self::batch_size::BatchSizer;
-use self::capabilities::MultipartSupport;
-use self::circuit_breaker::CircuitBreaker;
-use self::congestion::CongestionController;
-pub use self::delivery::CompletedBatch;
-use self::in_flight::InFlightRequests;
 use self::jitter::Jitter;
-use self::latency::LatencyEstimator;
-use self::queue::RevisionQueue;
-use crate::config::{Config, ServerType};
+use self::job::{Job, Load};
+use crate::config::JobConfig;
+use crate::error::{Failure, Health};
+use crate::link::Link;
+use crate::request::{ItemIndex, ItemSize, Method, Outcome, Request, RequestId};
 use crate::time::Timestamp;
 
-/// Initial concurrency. JavaScript opens four connections at startup and uses one for the
-/// checkpoint, so three can be reused.
-const INITIAL_CONCURRENCY: u32 = 3;
+/// Identifies a job among those of one planner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct JobId(pub(crate) u32);
 
-/// Schedules the `_bulk_get` requests for one source database.
+/// What the host reports about a job. Events about an ended request or a closed job are ignored.
+#[derive(Clone, Debug)]
+pub enum Event {
+    /// These items get the next [indices](ItemIndex).
+    Enqueued(Vec<ItemSize>),
+    /// The host has released the previous delivery, and waits for the next one.
+    Awaited {
+        /// The most items to deliver.
+        max_items: u32,
+        /// Wait for that many items, or for half of the buffer. Otherwise, items are delivered as
+        /// soon as they are worth a write.
+        waits_for_all: bool,
+    },
+    /// A part of a download has arrived.
+    Progress {
+        /// The download.
+        request: RequestId,
+        /// The size of the part.
+        bytes: u64,
+    },
+    /// Some items have an outcome. It stays valid if the request fails later.
+    Results {
+        /// The request that holds the items.
+        request: RequestId,
+        /// In any order.
+        outcomes: Vec<(ItemIndex, Outcome)>,
+        /// For documents with stubs, the size of this part of the response.
+        bytes: u64,
+    },
+    /// A request has ended. It counts as failed if an item has no outcome.
+    Ended {
+        /// That request.
+        request: RequestId,
+        /// `None` after a success.
+        failure: Option<Failure>,
+    },
+    /// The answer to [`Command::Probe`].
+    Probed(Health),
+}
+
+/// What the host has to do for a job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    /// Send this request, and report when it has [ended](Event::Ended).
+    Send(Request),
+    /// Send a small request without items, which tells an outage from a problem with the items.
+    Probe,
+    /// Log that this method is avoided for a while.
+    Disable(Method),
+    /// This item keeps failing on its own. It will be delivered, and its latest error applies.
+    FailItem(ItemIndex),
+    /// The answer to [`Event::Awaited`]: the next items need no further request.
+    Deliver {
+        /// At least 1.
+        count: u32,
+    },
+    /// The other answer to [`Event::Awaited`]: the job has failed, and should be closed.
+    Fail {
+        /// The item whose latest error has ended the job.
+        cause: ItemIndex,
+    },
+}
+
+/// Plans the requests to one remote database.
 ///
-/// Every enqueued revision is delivered exactly once and in order: as fetched, as missing, or as
-/// failed. The `now` arguments must come from one monotonic clock.
+/// Unless its job fails, every item is delivered exactly once and in order. The `now` arguments
+/// must come from one monotonic clock.
 #[derive(Debug)]
 pub struct Planner {
-    config: Config,
-    queue: RevisionQueue,
-    /// Size of the latest batch, until [`Self::handle_batch_written`] is called.
-    delivered_bytes: u64,
-    in_flight: InFlightRequests,
-    batch_sizer: BatchSizer,
-    bandwidth: BandwidthEstimator,
-    latency: LatencyEstimator,
-    congestion: CongestionController,
-    circuit_breaker: CircuitBreaker,
-    multipart: MultipartSupport,
+    link: Link,
+    jobs: Vec<(JobId, Job)>,
+    next_job_id: u32,
     jitter: Jitter,
-    /// `None` until [`Self::handle_server_type`] is called.
-    server_type: Option<ServerType>,
-    /// Time of the latest call to [`Self::poll_request`].
-    last_polled_at: Option<Timestamp>,
 }
 
 impl Planner {
-    /// Creates a planner with an empty queue.
-    pub fn new(config: Config) -> Self {
+    /// Creates a planner that knows nothing about its link. The seed randomizes retries.
+    pub fn new(jitter_seed: u64) -> Self {
         Self {
-            queue: RevisionQueue::default(),
-            delivered_bytes: 0,
-            in_flight: InFlightRequests::default(),
-            batch_sizer: BatchSizer::new(),
-            bandwidth: BandwidthEstimator::default(),
-            latency: LatencyEstimator::default(),
-            congestion: CongestionController::new(INITIAL_CONCURRENCY, config.max_concurrency),
-            circuit_breaker: CircuitBreaker::new(config.bulk_get_disabled_until),
-            multipart: MultipartSupport::new(
-                config.allow_multipart,
-                config.multipart_disabled_until,
-            ),
-            jitter: Jitter::new(config.jitter_seed),
-            server_type: None,
-            last_polled_at: None,
-            config,
+            link: Link::default(),
+            jobs: Vec::new(),
+            next_job_id: 0,
+            jitter: Jitter::new(jitter_seed),
         }
     }
 
-    /// Sets the type of the source server. Request parameters depend on it, so the planner sends
-    /// no requests before this call.
-    pub fn handle_server_type(&mut self, server_type: ServerType) {
-        self.server_type = Some(server_type);
-        if server_type != ServerType::CouchDb {
-            // PouchDB's built-in replicator never requests documents together with their
-            // attachments, so a server that works with PouchDB may not support it.
-            self.multipart.disallow();
+    /// Starts a job without items.
+    pub fn open(&mut self, config: JobConfig) -> JobId {
+        let id = JobId(self.next_job_id);
+        self.next_job_id = self.next_job_id.wrapping_add(1);
+        self.jobs.push((id, Job::new(config, self.jitter.fork())));
+        id
+    }
+
+    /// Forgets a job and its requests in flight.
+    pub fn close(&mut self, id: JobId) {
+        self.jobs.retain(|(job_id, _)| *job_id != id);
+        self.detect_idle_downlink();
+    }
+
+    /// Processes an event of a job.
+    pub fn handle(&mut self, id: JobId, event: Event, now: Timestamp) {
+        if let Some((_, job)) = self.jobs.iter_mut().find(|(job_id, _)| *job_id == id) {
+            job.handle(event, &mut self.link, now);
         }
+        self.detect_idle_downlink();
     }
 
-    /// Sets the average document size according to the source's database information, which is
-    /// `sizes.external` divided by the number of documents.
-    ///
-    /// The planner sizes its requests by this value until it has measured a response. Values that
-    /// are not positive and finite are ignored.
-    pub fn handle_average_doc_size(&mut self, bytes_per_doc: f64) {
-        self.batch_sizer.set_reported_doc_size(bytes_per_doc);
+    /// Returns the next command, and the job that it is for.
+    pub fn poll(&mut self, now: Timestamp) -> Option<(JobId, Command)> {
+        let mut load = Load::default();
+        for (_, job) in &self.jobs {
+            job.add_load(&mut load, &self.link);
+        }
+        for (position, (id, job)) in self.jobs.iter_mut().enumerate() {
+            let Some(command) = job.poll(&mut self.link, load, now) else {
+                continue;
+            };
+            let id = *id;
+            // Under a rate limit the jobs take turns, so that a pull cannot starve a push.
+            if matches!(command, Command::Send(_)) && self.link.throttle.is_pacing() {
+                let served = self.jobs.remove(position);
+                self.jobs.push(served);
+            }
+            return Some((id, command));
+        }
+        None
     }
 
-    /// Puts at most `doc_count` documents into each further request. This is for a host that cannot
-    /// cut off a response that is larger than expected.
-    pub fn limit_docs_per_request(&mut self, doc_count: u32) {
-        self.batch_sizer.set_host_limit(doc_count as usize);
+    /// Returns when to poll again if no event occurs. `polled_at` is the time of the latest poll.
+    pub fn poll_timeout(&self, polled_at: Timestamp) -> Option<Timestamp> {
+        let deadlines = self
+            .jobs
+            .iter()
+            .filter_map(|(_, job)| job.timeout(&self.link, polled_at));
+        deadlines.min()
     }
 
-    /// Appends `count` revisions to the queue. They get the next `count`
-    /// [indices](crate::request::RevisionIndex).
-    pub fn enqueue(&mut self, count: u32) {
-        self.queue.enqueue(count);
-    }
-
-    /// Returns the size of the documents that await delivery, plus the expected size of those in
-    /// flight.
-    pub fn buffered_bytes(&self) -> u64 {
-        self.queue.held_bytes() + self.in_flight.expected_bytes()
-    }
-
-    /// Returns the time until which multipart responses were last disabled, if they ever were.
-    /// Pass it to the next planner for this source as [`Config::multipart_disabled_until`].
-    pub fn multipart_disabled_until(&self) -> Option<Timestamp> {
-        self.multipart.disabled_until()
+    fn detect_idle_downlink(&mut self) {
+        if !self.jobs.iter().any(|(_, job)| job.is_receiving()) {
+            self.link.bandwidth.on_idle();
+        }
     }
 }

@@ -1,69 +1,142 @@
-//! The requests that the planner produces, and the per-revision results that it consumes.
+//! The requests that the planner produces, and the outcomes of their items.
 //!
-//! See `POST /{db}/_bulk_get` in <https://docs.couchdb.org/en/stable/api/database/bulk-api.html>.
+//! See <https://docs.couchdb.org/en/stable/replication/protocol.html>.
 
-/// Identifies a revision by its zero-based position among all revisions ever enqueued. Only the
-/// host stores the corresponding document ID and revision ID.
-pub type RevisionIndex = u32;
+use std::time::Duration;
 
-/// Identifies a request among those of one planner.
+/// Identifies an item by its zero-based position among all that were enqueued in its job.
+pub type ItemIndex = u32;
+
+/// Identifies a request among those of one job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub(crate) u32);
 
-/// A `_bulk_get` request that the caller must send.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Request {
-    /// The ID to pass to the planner with this request's progress, results and errors.
-    pub id: RequestId,
-    /// Between 1 and 500 revisions, in the order in which their results must be reported.
-    pub revisions: Vec<RevisionIndex>,
-    /// The parameters, which apply to all of the revisions.
-    pub params: BulkGetParams,
-    /// A JSON response of this size holds much larger documents than expected. The caller should
-    /// then report its complete results, if there are any, and fail the request. The planner
-    /// requests the other revisions again, and does not count that as a failure.
-    pub max_response_bytes: u64,
-}
-
-/// The parameters of a `_bulk_get` request.
+/// What an item adds to a request or a response. It is zero for a revision to download.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct BulkGetParams {
-    /// `latest=true`: if a revision has been superseded, return the leaves that descend from it.
-    pub latest: bool,
-    /// `r=1`: read from one replica of a cluster instead of waiting for a quorum.
-    pub single_replica: bool,
-    /// `attachments=true` as `multipart/mixed`: fetch the attachment data of documents that have
-    /// arrived with stubs. Whatever the results are, these documents are then delivered.
-    pub multipart: bool,
+pub struct ItemSize {
+    /// For an upload, the size as JSON, with attachments in base64.
+    pub bytes: u64,
+    /// The size of the attachments if the document can be uploaded as multipart, and otherwise 0.
+    pub binary_bytes: u64,
 }
 
-/// The result for one revision of a request.
+/// An endpoint with its parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RevisionResult {
-    /// The document arrived and needs no further request. With `latest`, there may be several.
-    Found,
-    /// The document arrived with attachment stubs.
-    FoundWithStubs(StubSizes),
-    /// The source, or the replica that responded, does not have the revision.
-    Missing,
-    /// The source returned an error other than "not found" for the revision.
-    Error,
+#[cfg_attr(
+    target_arch = "wasm32",
+    derive(serde::Serialize),
+    serde(rename_all = "camelCase")
+)]
+pub enum Method {
+    /// `_revs_diff`.
+    Diff,
+    /// `_bulk_get` with `r=1`, for exactly these revisions from the first replica that responds.
+    ReadOneReplica,
+    /// PouchDB's `_bulk_get`. With `latest=true`, a cluster waits for all replicas, and returns the
+    /// leaves of a revision that has been replaced.
+    ReadLatest,
+    /// A GET with `open_revs`, which PouchDB sends if `_bulk_get` fails.
+    ReadSingle,
+    /// `_bulk_get` as `multipart/mixed`, for all attachments of documents that have arrived.
+    MultipartAttachments,
+    /// The same as JSON, with the data in base64.
+    InlineAttachments,
+    /// PouchDB's GET for one attachment.
+    Attachment,
+    /// PouchDB's `_bulk_docs`.
+    Write,
+    /// A PUT of one document as `multipart/related`.
+    MultipartWrite,
+    /// A request that the host has composed.
+    Check,
 }
 
-impl RevisionResult {
-    /// Returns `true` if the result holds a document.
-    pub fn is_found(self) -> bool {
-        matches!(self, Self::Found | Self::FoundWithStubs(_))
+impl Method {
+    /// Returns the method to use if this one fails or is unsupported.
+    pub(crate) fn fallback(self) -> Option<Self> {
+        match self {
+            Self::ReadOneReplica => Some(Self::ReadLatest),
+            Self::ReadLatest => Some(Self::ReadSingle),
+            Self::MultipartAttachments => Some(Self::InlineAttachments),
+            Self::InlineAttachments => Some(Self::Attachment),
+            Self::MultipartWrite => Some(Self::Write),
+            Self::Diff | Self::ReadSingle | Self::Attachment | Self::Write | Self::Check => None,
+        }
+    }
+
+    /// Returns `true` for a request that PouchDB's built-in replicator never sends.
+    pub(crate) fn is_optimization(self) -> bool {
+        self != Self::ReadLatest && self.fallback().is_some()
+    }
+
+    /// Returns `true` if the response holds documents with attachment stubs.
+    pub(crate) fn is_read(self) -> bool {
+        matches!(
+            self,
+            Self::ReadOneReplica | Self::ReadLatest | Self::ReadSingle
+        )
+    }
+
+    /// Returns `true` if the response holds the attachments of several documents.
+    pub(crate) fn is_bulk_attachments(self) -> bool {
+        matches!(self, Self::MultipartAttachments | Self::InlineAttachments)
+    }
+
+    /// Returns `true` for a GET, whose path names its only item.
+    pub(crate) fn is_get(self) -> bool {
+        matches!(self, Self::ReadSingle | Self::Attachment)
+    }
+
+    /// Returns `true` if the items travel in the response.
+    pub(crate) fn is_download(self) -> bool {
+        self.is_read() || self.is_bulk_attachments() || self.is_get()
     }
 }
 
-/// Describes a document whose attachments are stubs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StubSizes {
-    /// Size of the document without the data of its attachments.
+/// A request that the host must send.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Request {
+    /// Identifies the request in the events about it.
+    pub id: RequestId,
+    /// The endpoint and its parameters.
+    pub method: Method,
+    /// At least one item, in ascending order.
+    pub items: Vec<ItemIndex>,
+    /// For [`Method::Attachment`] of a revision: a position in its latest [`Stubs::sizes`].
+    pub attachment: Option<u32>,
+    /// Whether a `_bulk_get` has `r=1`.
+    pub single_replica: bool,
+    /// How long the request may go without receiving data. `fetch` shows no progress of an upload.
+    pub timeout: Duration,
+    /// A response of this size holds much larger documents than expected. The host should then
+    /// report its complete results, and fail the request. That does not count as a failure.
+    pub max_response_bytes: Option<u64>,
+}
+
+/// What a response says about one item.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The item needs no further request.
+    Done,
+    /// The document has arrived, but lacks the data of these attachments.
+    Stubs(Stubs),
+    /// The source, or the replica that responded, does not have the revision.
+    Missing,
+    /// The response says nothing about the revision.
+    Omitted,
+    /// The item's row holds an error. An upload is sent again for each such outcome.
+    Error,
+}
+
+/// The attachments that a revision still lacks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stubs {
+    /// The size of each attachment in bytes.
+    pub sizes: Vec<u64>,
+    /// The total size of those that CouchDB stores and sends compressed.
+    pub compressible_bytes: u64,
+    /// The size of the document without their data.
     pub doc_bytes: u64,
-    /// Number of attachments.
-    pub attachment_count: u32,
-    /// Total size of the attachments.
-    pub attachment_bytes: u64,
+    /// Whether they may be requested with `_bulk_get`, which returns all attachments of a document.
+    pub allows_bulk: bool,
 }

@@ -1,56 +1,216 @@
-//! How the planner reacts to each class of error.
+//! Decides what follows from a failed request.
+//!
+//! An error rarely reveals its cause: a browser reports a 413 without CORS headers like an outage.
+//! So requests that keep failing go through the same steps, whatever the error:
+//!
+//! 1. A request that PouchDB never sends falls back to one that it does.
+//! 2. The items are split, down to the single one that fails.
+//! 3. A revision that `_bulk_get` does not deliver gets a GET.
+//!
+//! No item is blamed while a probe fails too.
 
 use std::time::Duration;
 
-use crate::error::{ErrorClass, Failure};
+use crate::config::BUILTIN_BATCH_SIZE;
+use crate::error::{ErrorClass, Failure, Health};
+use crate::request::Method;
 
+const UNAUTHORIZED: u16 = 401;
 const TOO_MANY_REQUESTS: u16 = 429;
 const SERVICE_UNAVAILABLE: u16 = 503;
 
-/// Returns the exponential backoff after `failures` consecutive failures, in whole milliseconds.
-///
-/// The delay is `initial` after the first failure and doubles with each further one. `jitter`, a
-/// number from 0 to 1, lengthens it by up to half. The result is at most `max`, and is zero if
-/// `failures` is 0.
-pub(crate) fn backoff_delay(
-    initial: Duration,
-    max: Duration,
-    failures: u32,
-    jitter: f64,
-) -> Duration {
-    let Some(doublings) = failures.checked_sub(1) else {
-        return Duration::ZERO;
-    };
-    let factor = f64::from(2_u32.saturating_pow(doublings)) * (1.0 + jitter / 2.0);
-    let delay_ms = initial.as_millis() as f64 * factor;
-    Duration::from_millis(delay_ms as u64).min(max)
+/// Tries of a single item before it is reported as failed. Few, because the host retries it later.
+const MAX_ITEM_TRIES: u32 = 3;
+
+/// Tries while the server is down or throttles. Their delays add up to about 16 s.
+const MAX_TRIES: u32 = 7;
+
+/// The app's `fetch` may throw on purpose, which PouchDB reports at once.
+const MAX_TRIES_WITH_APP_ERROR: u32 = 4;
+
+/// The delay after the first failure. Short, because most failures affect a single request.
+const INITIAL_RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// If the server asks for a longer delay, the job fails, so that the app is informed.
+pub(crate) const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Decision {
+    /// Decide again with the result of a probe.
+    Probe,
+    Retry,
+    Split,
+    /// Use [`Method::fallback`].
+    FallBack,
+    FailItem,
+    FailJob,
 }
 
-/// Returns `true` if the planner should request the revisions again, rather than leave them to the
-/// host's fallback.
-pub(crate) fn is_retryable(class: ErrorClass) -> bool {
-    match class {
-        ErrorClass::Network
-        | ErrorClass::InvalidResponse
-        | ErrorClass::Throttled
-        | ErrorClass::TooLarge
-        | ErrorClass::GatewayError
-        | ErrorClass::ServerError => true,
-        // The host does not use multipart responses, so it is more likely to succeed.
-        ErrorClass::InvalidPart => false,
-        // Each further attempt would take as long as the first.
-        ErrorClass::Timeout => false,
-        ErrorClass::Rejected | ErrorClass::Unsupported | ErrorClass::Permanent => false,
+/// A failed request, and what has preceded it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FailedTry {
+    pub(crate) failure: Failure,
+    /// The result of a probe that was sent after the failure.
+    pub(crate) health: Option<Health>,
+    pub(crate) method: Method,
+    pub(crate) item_count: usize,
+    /// How often these items have failed, including this time.
+    pub(crate) failures: u32,
+    /// Requests have only timed out for a long time.
+    pub(crate) is_silent: bool,
+    /// Retries have not helped the items before this one.
+    pub(crate) follows_failed_item: bool,
+}
+
+impl FailedTry {
+    pub(crate) fn decide(&self) -> Decision {
+        if self.failure.retry_after > Some(MAX_RETRY_DELAY) {
+            return Decision::FailJob;
+        }
+        match self.failure.class {
+            // GETs are as fast as PouchDB, so this method is not worth a retry.
+            _ if self.method == Method::InlineAttachments => Decision::FallBack,
+            ErrorClass::InvalidPart => Decision::FallBack,
+            ErrorClass::Throttled => self.after_throttling(),
+            ErrorClass::Permanent | ErrorClass::Unsupported => self.after_permanent_error(),
+            ErrorClass::Rejected | ErrorClass::TooLarge => self.after_rejection(),
+            ErrorClass::Network
+            | ErrorClass::Timeout
+            | ErrorClass::InvalidResponse
+            | ErrorClass::GatewayError
+            | ErrorClass::ServerError => self.after_transient_error(),
+        }
+    }
+
+    /// Returns `true` if the job should wait for [`retry_delay`] before its next request.
+    pub(crate) fn needs_backoff(&self, decision: Decision) -> bool {
+        // A network error may be a 429 without CORS headers, which no split would help.
+        let may_be_throttled = matches!(
+            self.failure.class,
+            ErrorClass::Network | ErrorClass::Throttled
+        );
+        decision == Decision::Retry || may_be_throttled
+    }
+
+    fn after_throttling(&self) -> Decision {
+        // Gateways also send 408 and 503 if a request takes too long.
+        let is_rate_limit =
+            self.failure.status == Some(TOO_MANY_REQUESTS) || self.failure.retry_after.is_some();
+        let may_be_too_slow = !is_rate_limit && self.failures >= MAX_ITEM_TRIES;
+        if self.failures >= MAX_TRIES {
+            let has_fallback = may_be_too_slow && self.method.fallback().is_some();
+            return match self.health {
+                None if has_fallback => Decision::Probe,
+                Some(Health::Responding) => Decision::FallBack,
+                _ => Decision::FailJob,
+            };
+        }
+        if may_be_too_slow && self.method.is_optimization() {
+            Decision::FallBack
+        } else if may_be_too_slow && self.item_count > 1 {
+            Decision::Split
+        } else {
+            Decision::Retry
+        }
+    }
+
+    /// A gateway may reject an unknown or a large request with any status, even with 401.
+    fn after_permanent_error(&self) -> Decision {
+        let next_step = if self.item_count > BUILTIN_BATCH_SIZE && !self.method.is_optimization() {
+            Decision::Split
+        } else if self.method.fallback().is_some() {
+            Decision::FallBack
+        } else if self.method.is_get() && self.failure.status != Some(UNAUTHORIZED) {
+            Decision::FailItem
+        } else {
+            return Decision::FailJob;
+        };
+        self.unless_refusing(next_step)
+    }
+
+    /// A proxy may limit parallel requests with a rejection, and would refuse a probe too. So
+    /// requests become sequential first.
+    fn after_rejection(&self) -> Decision {
+        let is_too_large = self.failure.class == ErrorClass::TooLarge;
+        if self.item_count > 1 && (is_too_large || !self.method.is_optimization()) {
+            Decision::Split
+        } else if self.method.is_optimization() && self.method.is_download() {
+            Decision::FallBack
+        } else if self.method == Method::Attachment && self.has_item_tries_left() {
+            Decision::Retry
+        } else {
+            self.unless_refusing(self.last_step())
+        }
+    }
+
+    fn after_transient_error(&self) -> Decision {
+        let is_timeout = self.failure.class == ErrorClass::Timeout;
+        if self.is_silent && self.item_count > 1 {
+            return Decision::FailJob;
+        }
+        // The first network error usually means a closed connection. A download is cheap to repeat.
+        let is_worth_repeating = self.failure.class == ErrorClass::Network
+            || (self.method.is_optimization() && self.method.is_download() && !is_timeout);
+        if is_worth_repeating && self.failures == 1 {
+            return Decision::Retry;
+        }
+        let max_tries = if self.failure.is_from_app {
+            MAX_TRIES_WITH_APP_ERROR
+        } else {
+            MAX_TRIES
+        };
+        match self.health {
+            None => Decision::Probe,
+            Some(Health::Responding) => self.isolate_transient_error(),
+            Some(_) if is_timeout || self.failures >= max_tries => Decision::FailJob,
+            Some(_) => Decision::Retry,
+        }
+    }
+
+    /// The server responds to other requests, so the method, the size or an item is the cause.
+    fn isolate_transient_error(&self) -> Decision {
+        if self.method.is_optimization() && self.method.is_download() {
+            Decision::FallBack
+        } else if self.item_count > 1 {
+            Decision::Split
+        } else if self.has_item_tries_left() {
+            Decision::Retry
+        } else if self.failure.class == ErrorClass::Timeout && self.method.is_read() {
+            // The document would take just as long with a GET.
+            Decision::FailItem
+        } else {
+            self.last_step()
+        }
+    }
+
+    fn has_item_tries_left(&self) -> bool {
+        self.failures < MAX_ITEM_TRIES && !self.follows_failed_item
+    }
+
+    fn last_step(&self) -> Decision {
+        match self.method.fallback() {
+            Some(_) => Decision::FallBack,
+            None => Decision::FailItem,
+        }
+    }
+
+    fn unless_refusing(&self, decision: Decision) -> Decision {
+        match self.health {
+            None => Decision::Probe,
+            Some(Health::Refusing) => Decision::FailJob,
+            Some(_) => decision,
+        }
     }
 }
 
-/// Returns `true` if the size of the batch may have caused the error, so that a smaller one may
-/// succeed.
-pub(crate) fn should_split_batch(class: ErrorClass) -> bool {
-    matches!(
-        class,
-        ErrorClass::Timeout | ErrorClass::GatewayError | ErrorClass::TooLarge
-    )
+/// Returns the exponential backoff after `failures` consecutive failures, in whole milliseconds.
+///
+/// It doubles with each failure. `jitter`, a number from 0 to 1, lengthens it by up to half.
+pub(crate) fn retry_delay(failures: u32, jitter: f64) -> Duration {
+    let doublings = failures.saturating_sub(1);
+    let factor = f64::from(2_u32.saturating_pow(doublings)) * (1.0 + jitter / 2.0);
+    let delay_ms = INITIAL_RETRY_DELAY.as_millis() as f64 * factor;
+    Duration::from_millis(delay_ms as u64).min(MAX_RETRY_DELAY)
 }
 
 /// The reason why a server asks for fewer requests.
@@ -80,9 +240,7 @@ mod tests {
 
     #[test]
     fn doubles_the_backoff_up_to_its_maximum() {
-        let (initial, max) = (Duration::from_millis(200), Duration::from_secs(60));
-        let delay_ms = |failures, jitter| backoff_delay(initial, max, failures, jitter).as_millis();
-        assert_eq!(delay_ms(0, 0.0), 0);
+        let delay_ms = |failures, jitter| retry_delay(failures, jitter).as_millis();
         assert_eq!(delay_ms(1, 0.0), 200);
         assert_eq!(delay_ms(1, 0.5), 250);
         assert_eq!(delay_ms(3, 1.0), 1_200);

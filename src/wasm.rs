@@ -8,16 +8,15 @@ mod host;
 mod http;
 mod interface;
 mod multipart_reader;
-mod request_task;
 mod runtime;
 
-use js_sys::Promise;
+use js_sys::{Array, Promise};
 use wasm_bindgen::prelude::*;
+use wasm_bindgen_futures::future_to_promise;
 
 use self::driver::Driver;
-use self::host::{EngineConfig, Host};
-use self::runtime::now;
-use crate::config::ServerType;
+use self::host::{Clock, JobHost, JobSettings, MultipartHost};
+use crate::planner::{Event, JobId, Planner};
 use crate::request::RequestId;
 
 #[wasm_bindgen(typescript_custom_section)]
@@ -35,10 +34,8 @@ impl rlsf::GlobalTlsfOptions for SmallAllocator {
 #[global_allocator]
 static ALLOCATOR: rlsf::GlobalTlsf<SmallAllocator> = rlsf::GlobalTlsf::new();
 
-/// Prefetches documents from one source database and delivers them in order.
-///
-/// The engine keeps its host alive, and the garbage collector cannot break a reference cycle that
-/// passes through WebAssembly. Call `cancel()` and then `free()` to release it.
+/// Plans and sends the requests to one remote database. `Event` in src/planner.rs documents what
+/// its methods report.
 #[wasm_bindgen]
 pub struct Engine {
     driver: Driver,
@@ -46,108 +43,88 @@ pub struct Engine {
 
 #[wasm_bindgen]
 impl Engine {
-    /// Creates an engine. It sends no requests until `setServerType()` is called.
+    /// Creates an engine. `seed` randomizes the delays of retries.
     #[wasm_bindgen(constructor)]
-    pub fn new(
-        #[wasm_bindgen(unchecked_param_type = "EngineConfig")] config: &EngineConfig,
-        #[wasm_bindgen(unchecked_param_type = "Host")] host: Host,
-    ) -> Engine {
-        let driver = Driver::new(convert::config_from_js(config), host);
+    pub fn new(#[wasm_bindgen(unchecked_param_type = "Clock")] clock: Clock, seed: u32) -> Engine {
+        let driver = Driver::new(Planner::new(seed.into()), clock);
         Engine { driver }
     }
 
-    /// Sets the type of the source server. Only CouchDB gets `r=1` and multipart requests.
-    #[wasm_bindgen(js_name = setServerType)]
-    pub fn set_server_type(
+    /// Starts a job, and returns its ID. The garbage collector cannot see through WebAssembly, so
+    /// `host` stays alive until the job is closed.
+    pub fn open(
         &self,
-        #[wasm_bindgen(unchecked_param_type = "'couchdb' | 'other'")] name: &str,
+        #[wasm_bindgen(unchecked_param_type = "JobSettings")] settings: &JobSettings,
+        #[wasm_bindgen(unchecked_param_type = "JobHost")] host: JobHost,
+    ) -> u32 {
+        self.driver.open(convert::config_from_js(settings), host).0
+    }
+
+    /// Ends a job. The host must abort its requests in flight.
+    pub fn close(&self, job: u32) {
+        self.driver.close(JobId(job));
+    }
+
+    /// Appends items to a job, and starts to request them.
+    pub fn enqueue(
+        &self,
+        job: u32,
+        #[wasm_bindgen(unchecked_param_type = "HostItemSize[]")] sizes: &Array,
     ) {
-        let server_type = match name {
-            "couchdb" => ServerType::CouchDb,
-            _ => ServerType::Other,
+        let sizes = sizes.iter().map(convert::size_from_js).collect();
+        self.driver.handle(JobId(job), Event::Enqueued(sizes));
+    }
+
+    /// Releases the previous delivery. The host's `deliver` or `fail` will be called once.
+    #[wasm_bindgen(js_name = awaitDelivery)]
+    pub fn await_delivery(&self, job: u32, max_items: u32, waits_for_all: bool) {
+        self.driver.handle(
+            JobId(job),
+            Event::Awaited {
+                max_items,
+                waits_for_all,
+            },
+        );
+    }
+
+    /// Reports that a part of a download has arrived.
+    #[wasm_bindgen(js_name = reportProgress)]
+    pub fn report_progress(&self, job: u32, request: u32, bytes: u32) {
+        let event = Event::Progress {
+            request: RequestId(request),
+            bytes: bytes.into(),
         };
-        self.driver
-            .update(|planner| planner.handle_server_type(server_type));
+        self.driver.handle(JobId(job), event);
     }
 
-    /// Sets the average document size in bytes that the source reports. Call this before
-    /// `setServerType()`, so that it applies to the first requests.
-    #[wasm_bindgen(js_name = setAverageDocSize)]
-    pub fn set_average_doc_size(&self, bytes: f64) {
-        self.driver
-            .update(|planner| planner.handle_average_doc_size(bytes));
-    }
-
-    /// Puts at most `count` documents into each further request.
-    #[wasm_bindgen(js_name = limitDocsPerRequest)]
-    pub fn limit_docs_per_request(&self, count: u32) {
-        self.driver
-            .update(|planner| planner.limit_docs_per_request(count));
-    }
-
-    /// Appends `count` revisions to the queue and starts fetching them. Revisions are identified
-    /// by consecutive indices, starting at 0 for the first revision ever enqueued.
-    pub fn enqueue(&self, count: u32) {
-        self.driver.update(|planner| planner.enqueue(count));
-    }
-
-    /// Appends `count` revisions that the host has already requested. Returns the ID for
-    /// `finishAdoptedRequest()`.
-    #[wasm_bindgen(js_name = adoptRequest)]
-    pub fn adopt_request(&self, count: u32) -> u32 {
-        let RequestId(id) = self
-            .driver
-            .update(|planner| planner.adopt_request(count, now()));
-        id
-    }
-
-    /// Reports a result for each revision of an adopted request, and the size of their documents.
-    #[wasm_bindgen(js_name = finishAdoptedRequest)]
-    pub fn finish_adopted_request(
+    /// Reports the outcomes of some items of a request.
+    #[wasm_bindgen(js_name = reportResults)]
+    pub fn report_results(
         &self,
-        id: u32,
-        #[wasm_bindgen(unchecked_param_type = "RevisionResult[]")] results: &JsValue,
-        bytes: f64,
+        job: u32,
+        request: u32,
+        #[wasm_bindgen(unchecked_param_type = "ItemResult[]")] results: &Array,
+        bytes: u32,
     ) {
-        let results = convert::results_from_js(results);
-        self.driver.update(|planner| {
-            planner.handle_adopted_response(RequestId(id), &results, bytes as u64, now());
-        });
+        let event = Event::Results {
+            request: RequestId(request),
+            outcomes: results.iter().map(convert::result_from_js).collect(),
+            bytes: bytes.into(),
+        };
+        self.driver.handle(JobId(job), event);
     }
 
-    /// Counts documents that the host is writing toward the buffer, until `nextBatch()` is called.
-    #[wasm_bindgen(js_name = setDeliveredBytes)]
-    pub fn set_delivered_bytes(&self, bytes: f64) {
-        self.driver
-            .update(|planner| planner.set_delivered_bytes(bytes as u64));
-    }
-
-    /// Waits for the next batch of at most `maxRevisions` revisions, which must be below 2^32.
-    /// Only one call may be pending at a time.
-    ///
-    /// If `waitForAll` is `true`, the batch holds as many revisions as are queued and fit into the
-    /// buffer. Otherwise, it is delivered as soon as it is large enough to be worth a write.
-    #[wasm_bindgen(js_name = nextBatch, unchecked_return_type = "Promise<CompletedBatch>")]
-    pub fn next_batch(
+    /// Parses a `multipart/mixed` response of `_bulk_get`. Rejects with what `host` has thrown, or
+    /// with a string if the response is malformed.
+    #[wasm_bindgen(js_name = readMultipart, unchecked_return_type = "Promise<void>")]
+    pub fn read_multipart(
         &self,
-        #[wasm_bindgen(js_name = maxRevisions)] max_revisions: usize,
-        #[wasm_bindgen(js_name = waitForAll)] wait_for_all: bool,
+        #[wasm_bindgen(unchecked_param_type = "MultipartHost")] host: MultipartHost,
+        content_type: String,
     ) -> Promise {
-        self.driver.next_batch(max_revisions, wait_for_all)
-    }
-
-    /// Returns the value for `EngineConfig.multipartDisabledUntil` of the next engine.
-    #[wasm_bindgen(js_name = multipartDisabledUntil)]
-    pub fn multipart_disabled_until(&self) -> Option<f64> {
-        let until = self
-            .driver
-            .inspect(|planner| planner.multipart_disabled_until())?;
-        Some(until.as_millis() as f64)
-    }
-
-    /// Plans no further request. The host must abort those in flight, and a pending `nextBatch()`
-    /// call never settles.
-    pub fn cancel(&self) {
-        self.driver.cancel();
+        future_to_promise(async move {
+            multipart_reader::read_multipart(host, &content_type).await?;
+            Ok(JsValue::UNDEFINED)
+        })
     }
 }

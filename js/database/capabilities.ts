@@ -5,18 +5,10 @@
  * How long a feature is avoided after the server has rejected it. One failed request in ten minutes
  * is cheap.
  */
-export const UNSUPPORTED_FEATURE_TTL_MS = 600_000;
+const UNSUPPORTED_FEATURE_TTL_MS = 600_000;
 
 /** `ownFeed` is disabled if a wrapper of `db.changes` changes its options. */
-export type Feature =
-  | 'ownFeed'
-  | 'largePages'
-  | 'attachmentLookup'
-  | 'bulkGet'
-  | 'oneReplica'
-  | 'bulkAttachments'
-  | 'multipartDownload'
-  | 'compressedUpload';
+export type Feature = 'ownFeed' | 'largePages' | 'attachmentLookup' | 'compressedUpload';
 
 export class Capabilities {
   /** Times are values of `performance.now()`. */
@@ -26,16 +18,7 @@ export class Capabilities {
     return performance.now() < (this.#disabledUntil.get(feature) ?? 0);
   }
 
-  /** Returns the time at which the feature may be tried again, if it was ever disabled. */
-  disabledUntil(feature: Feature): number | undefined {
-    return this.#disabledUntil.get(feature);
-  }
-
-  disableUntil(feature: Feature, time: number): void {
-    this.#disabledUntil.set(feature, time);
-  }
-
   disable(feature: Feature, durationMs = UNSUPPORTED_FEATURE_TTL_MS): void {
-    this.disableUntil(feature, performance.now() + durationMs);
+    this.#disabledUntil.set(feature, performance.now() + durationMs);
   }
 }

@@ -47,6 +47,7 @@ import { getProperty, isRecord } from '../util/guards.js';
 import { canonicalUrl, hasMalformedCredentials, originOf, redactedUrl } from '../util/url.js';
 import { BaseDatabase, type CheckpointRetryOptions } from './base-database.js';
 import { Capabilities } from './capabilities.js';
+import { Job } from './job.js';
 import { createDefaultFetch, createPrivateAdapter, type Endpoint } from './private-adapter.js';
 import { createServerDiff, postRevsDiff, type DiffFunction } from './revs-diff.js';
 import type { JsonRequest, TransferSettings, WriteFunction } from './transfer.js';
@@ -274,14 +275,24 @@ export class HttpDatabase extends BaseDatabase {
     return { ...earlyResults, onResults };
   }
 
-  /** Like {@link requestJson}, for a POST whose body is JSON. */
-  postJson(
+  /** Has the planner send a small POST whose body is JSON, without retries. See {@link requestJson}. */
+  async postJson(
     path: string,
     body: RequestBody,
     request: JsonRequest,
   ): Promise<Record<string, unknown>> {
-    const headers = { ...JSON_HEADERS, ...request.headers };
-    return this.requestJson(path, { ...request, method: 'POST', body, headers });
+    let response = {};
+    const job = new Job<string>({
+      server: this,
+      settings: { kind: 'check', maxFailures: 1 },
+      send: async (planned) => {
+        response = await planned.postJson(path, body, { timeoutMs: undefined, ...request });
+        planned.report(planned.items);
+      },
+      signal: this.#client.signal,
+    });
+    await job.run([path]);
+    return response;
   }
 
   /** Sends one small request, and returns false if the server is down or {@link isRefusing}. */
@@ -554,11 +565,6 @@ export class HttpDatabase extends BaseDatabase {
     // If both were requested, one positive response is enough. The other may be a round trip later.
     if (await Promise.race(this.#serverInfo ? [hasShards, welcomes()] : [hasShards])) return true;
     return (await hasShards) || welcomes();
-  }
-
-  /** Whether requests for documents may have `r=1`, which only CouchDB is known to accept. */
-  async canReadOneReplica(): Promise<boolean> {
-    return !this.capabilities.isDisabled('oneReplica') && this.isCouchDB();
   }
 
   /** Returns the same value as PouchDB's `id()`. It is cached. */

@@ -1,23 +1,14 @@
 // Asks the target which revisions it lacks.
 // See https://docs.couchdb.org/en/stable/api/database/misc.html#db-revs-diff
-import { throwIfSet } from '../errors.js';
-import { AdaptiveBatcher, type BatchLimits } from '../http/adaptive-batcher.js';
 import { toErrorResult } from '../protocol/bulk-docs.js';
 import { createDictionary, toRevsDiffRequest } from '../protocol/revisions.js';
 import { parseRevsDiff } from '../protocol/revs-diff.js';
 import type { BulkDocsResult, DocLeaves, RevsDiff, RevsDiffRequest } from '../protocol/types.js';
 import { utf8Length } from '../util/json.js';
-import { HTTP_LIMITS, type Server, type TransferSettings } from './transfer.js';
+import { Job } from './job.js';
+import type { Server, TransferSettings } from './transfer.js';
 
 const OPERATION = 'Comparing revisions';
-
-/** An entry is only an ID and its revisions, so a request has more entries and fewer bytes. */
-const DIFF_LIMITS: BatchLimits = {
-  ...HTTP_LIMITS,
-  maxItems: 2_000,
-  initialSize: 250_000,
-  maxConcurrency: 3,
-};
 
 export interface DiffResult {
   missing: RevsDiff;
@@ -30,22 +21,24 @@ export interface DiffResult {
 /** Rejects if the target fails for all documents, or the signal aborts. */
 export type DiffFunction = (rows: readonly DocLeaves[], signal: AbortSignal) => Promise<DiffResult>;
 
-export function createServerDiff(target: Server, { stats, log }: TransferSettings): DiffFunction {
-  const batcher = new AdaptiveBatcher({ limits: DIFF_LIMITS, server: target, stats, log });
+export function createServerDiff(target: Server, { stats }: TransferSettings): DiffFunction {
   return async (rows, signal) => {
-    const { responses, failedItems, fatalError } = await batcher.run({
-      items: Object.entries(toRevsDiffRequest(rows)),
-      sizeOf: (entry) => utf8Length(JSON.stringify(entry)),
-      send: (entries, timeoutMs) => postRevsDiff(target, Object.fromEntries(entries), timeoutMs),
+    const result: DiffResult = { missing: createDictionary(), failed: [] };
+    const job = new Job<[id: string, revs: string[]]>({
+      server: target,
+      settings: { kind: 'diff' },
+      sizeOf: (entry) => ({ bytes: utf8Length(JSON.stringify(entry)), binaryBytes: 0 }),
+      send: async (request) => {
+        const diff = await postRevsDiff(target, Object.fromEntries(request.items), request);
+        Object.assign(result.missing, diff);
+        request.report(request.items);
+      },
+      onItemFailure: ([id], error) => result.failed.push(toErrorResult({ id }, error)),
+      stats,
       signal,
     });
-    throwIfSet(fatalError);
-    const missing = createDictionary<RevsDiff[string]>();
-    for (const response of responses) Object.assign(missing, response);
-    return {
-      missing,
-      failed: failedItems.map(({ item: [id], error }) => toErrorResult({ id }, error)),
-    };
+    await job.run(Object.entries(toRevsDiffRequest(rows)));
+    return result;
   };
 }
 
@@ -57,9 +50,9 @@ export function createServerDiff(target: Server, { stats, log }: TransferSetting
 export async function postRevsDiff(
   target: Server,
   request: RevsDiffRequest,
-  timeoutMs?: number,
+  sender: Pick<Server, 'postJson'> = target,
 ): Promise<RevsDiff> {
-  const settings = { operation: OPERATION, timeoutMs };
-  const response = await target.postJson('_revs_diff', JSON.stringify(request), settings);
+  const settings = { operation: OPERATION };
+  const response = await sender.postJson('_revs_diff', JSON.stringify(request), settings);
   return parseRevsDiff(response, request, { operation: OPERATION, url: target.baseUrl });
 }

@@ -1,10 +1,9 @@
 // What the diffs and the writes of a database have in common.
-import type { BatchServer } from '../http/adaptive-batcher.js';
 import type { OutageDetector } from '../http/outage-detector.js';
 import type { Transport } from '../http/transport.js';
 import type { RequestBody, RequestSettings } from '../http/types.js';
 import type { Log } from '../log.js';
-import type { ReplicateOptions } from '../pouchdb/internals.js';
+import type { PouchInstance, ReplicateOptions } from '../pouchdb/internals.js';
 import type { ServerInfo } from '../protocol/database-info.js';
 import type { DatabaseInfo, Doc, RevisionRef } from '../protocol/types.js';
 import type { Options } from '../public-types.js';
@@ -24,6 +23,8 @@ export interface TransferSettings {
 export interface WriteRequest {
   docs: Doc[];
   signal: AbortSignal;
+  /** The target was not asked whether it lacks the documents. */
+  isDiffAssumed?: boolean;
   /** Downloads the attachment data that the target has lost, and returns whether there was any. */
   restoreAttachments?: (docs: Doc[]) => Promise<boolean>;
   /** Reads a revision from the source, with stubs. Returns `undefined` if its content is unknown. */
@@ -46,8 +47,11 @@ export interface JsonRequest extends Pick<
   body?: RequestBody;
 }
 
-/** The members of `HttpDatabase` with which its diffs and uploads send their requests. */
-export interface Server extends BatchServer {
+/** The members of `HttpDatabase` with which the planner's jobs send their requests. */
+export interface Server {
+  readonly pouch: PouchInstance;
+  readonly stallTimeoutMs: number;
+  readonly roundTripMs: number | undefined;
   readonly baseUrl: string;
   readonly capabilities: Capabilities;
   readonly log: Log;
@@ -55,16 +59,10 @@ export interface Server extends BatchServer {
   readonly transport: Omit<Transport, 'send'>;
   requestJson(path: string, request: JsonRequest): Promise<Record<string, unknown>>;
   postJson(path: string, body: RequestBody, request: JsonRequest): Promise<Record<string, unknown>>;
+  assertUsable(): void;
+  probe(): Promise<'responding' | 'refusing' | 'down'>;
+  isRefusing(): Promise<boolean>;
   isCouchDB(): Promise<boolean>;
   cachedInfo(): Promise<DatabaseInfo | undefined>;
   serverInfo(): Promise<ServerInfo | undefined>;
 }
-
-/** The limits of a request to the target, in bytes. */
-export const HTTP_LIMITS = {
-  minSize: 4_000,
-  // nginx rejects bodies above 1 MB by default.
-  maxSize: 1_000_000,
-  // Long enough to hide a round trip, and short enough that little is lost if a request fails.
-  targetDurationMs: 1_000,
-};

@@ -1,8 +1,7 @@
 // Encodes documents for an upload.
 //
-// Small attachments are inlined as base64, as in PouchDB. A document with large attachments is sent
-// as `multipart/related`, because base64 in JSON takes several times their size in memory, and a
-// third more on the network.
+// Attachments are inlined as base64, as in PouchDB, unless the planner chooses `multipart/related`.
+import type { HostItemSize } from '../../pkg/engine.js';
 import { badShapeError } from '../errors.js';
 import { ACCEPT_JSON } from '../http/types.js';
 import {
@@ -18,17 +17,12 @@ import { documentPath, hasSafeDocumentPath } from '../protocol/paths.js';
 import { attachmentsOf } from '../protocol/revisions.js';
 import type { Attachment, Doc } from '../protocol/types.js';
 import { isPlainObject } from '../util/clone.js';
-import { UNSUPPORTED_FEATURE_TTL_MS } from './capabilities.js';
+import { utf8Length } from '../util/json.js';
+import type { PlannedRequest } from './planned-request.js';
 import type { Server } from './transfer.js';
-
-/** Above this total size, a document's attachments are worth a request of their own. */
-const MULTIPART_THRESHOLD_BYTES = 256 * 1024;
 
 /** The fields of an attachment that PouchDB uploads (`cleanDocs` in pouchdb-core). */
 const UPLOADED_FIELDS = ['data', 'digest', 'content_type', 'length', 'revpos', 'stub'];
-
-/** When a multipart upload to each database last failed, as a value of `performance.now()`. */
-const multipartFailedAt = new Map<string, number>();
 
 /**
  * Returns the document as PouchDB uploads it, with its attachment data in base64. The original keeps
@@ -46,10 +40,17 @@ export async function withInlineAttachments(doc: Doc): Promise<Doc> {
   return encoded;
 }
 
-/** Makes uploads to this database use JSON for a while. */
-export function suspendMultipartUploads(target: Server): void {
-  target.log.warn('A multipart upload failed where JSON succeeded; using JSON for a while');
-  multipartFailedAt.set(target.baseUrl, performance.now());
+/** Returns the size of a document in a request, without encoding its attachments. */
+export function measureUpload(doc: Doc): HostItemSize {
+  const attachments = attachmentsOf(doc);
+  const entries = attachments.map(([name, attachment]) => [
+    name,
+    isBinary(attachment.data) ? { ...attachment, data: '' } : attachment,
+  ]);
+  const json = JSON.stringify(entries.length > 0 ? { ...doc, _attachments: entries } : doc);
+  const base64Bytes = Math.ceil((binaryByteLengthOf(attachments) * 4) / 3);
+  // One byte is the comma.
+  return { bytes: utf8Length(json) + base64Bytes + 1, binaryBytes: multipartBytesOf(doc) };
 }
 
 /**
@@ -85,14 +86,14 @@ export class MultipartUpload {
   }
 
   /** @throws {FastSyncError} unless the response confirms the document's ID and revision. */
-  async send(target: Server, timeoutMs: number): Promise<void> {
+  async send(target: Server, request: PlannedRequest): Promise<void> {
     const { _id: id, _rev: rev } = this.#doc;
     const operation = 'Writing documents';
     // A stream avoids copying the chunks into one buffer.
     const stream = target.transport.supportsStreamBodies
       ? getNodeModule('stream')?.Readable.from(this.#chunks, { objectMode: false })
       : undefined;
-    const result = await target.requestJson(`${documentPath(id)}?new_edits=false`, {
+    const result = await request.requestJson(`${documentPath(id)}?new_edits=false`, {
       operation,
       isUpload: true,
       method: 'PUT',
@@ -102,7 +103,6 @@ export class MultipartUpload {
         'content-type': `multipart/related; boundary=${this.#boundary}`,
         ...(stream && { 'content-length': String(this.byteLength) }),
       },
-      timeoutMs,
     });
     if (result.id !== id || result.rev !== rev || result.error) {
       const reason = `the response does not confirm ${id} at ${rev}`;
@@ -122,8 +122,6 @@ function uploadedAttachmentsOf(doc: Doc): [string, Attachment][] {
 /** Whether a {@link MultipartUpload} can be sent to this server. */
 export async function acceptsMultipart(target: Server): Promise<boolean> {
   if (target.transport.mayTransformBodies || !getRandomSource()) return false;
-  const failedAt = multipartFailedAt.get(target.baseUrl) ?? -Infinity;
-  if (performance.now() - failedAt < UNSUPPORTED_FEATURE_TTL_MS) return false;
   if (!(await target.isCouchDB())) return false;
   // Before CouchDB 3.3, a multipart PUT of a revision that the server already has never completes.
   const serverInfo = await target.serverInfo();
@@ -131,11 +129,12 @@ export async function acceptsMultipart(target: Server): Promise<boolean> {
   return major > 3 || (major === 3 && minor >= 3);
 }
 
-export function isWorthMultipart(doc: Doc): boolean {
+/** Returns the size of the binary data in a {@link MultipartUpload}, or 0 if none is possible. */
+export function multipartBytesOf(doc: Doc): number {
   const attachments = attachmentsOf(doc);
+  if (attachments.length === 0 || !isCopyable(doc) || !hasSafeDocumentPath(doc._id)) return 0;
   const isEncodable = attachments.every(([, { data, stub }]) => isBinary(data) || stub);
-  const isLarge = binaryByteLengthOf(attachments) > MULTIPART_THRESHOLD_BYTES;
-  return isEncodable && isLarge && isCopyable(doc) && hasSafeDocumentPath(doc._id);
+  return isEncodable ? binaryByteLengthOf(attachments) : 0;
 }
 
 /** Whether a shallow copy of the document is serialized in the same way. */

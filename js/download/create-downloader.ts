@@ -1,12 +1,12 @@
 // Chooses the downloader for the route of the source.
 import { HttpDatabase } from '../database/http-database.js';
-import { HttpDownloader } from './downloader.js';
 import { PlainDownloader } from './plain/plain-downloader.js';
+import { PlannedDownloader } from './planned/planned-downloader.js';
 import type { Downloader, DownloaderOptions, FetcherContext } from './types.js';
 
 export function createDownloader(context: FetcherContext, options: DownloaderOptions): Downloader {
   const { source } = context;
   return source instanceof HttpDatabase
-    ? new HttpDownloader({ ...context, source }, options)
+    ? new PlannedDownloader({ ...context, source }, options)
     : new PlainDownloader({ ...context, source }, options);
 }

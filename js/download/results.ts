@@ -8,7 +8,7 @@ export function createResult(lists: Partial<FetchResult>): FetchResult {
   return { docs: [], missing: [], omitted: [], failed: [], ...lists };
 }
 
-export function mergeResults(...results: FetchResult[]): FetchResult {
+export function mergeResults(results: FetchResult[]): FetchResult {
   return {
     docs: results.flatMap(({ docs }) => docs),
     missing: results.flatMap(({ missing }) => missing),

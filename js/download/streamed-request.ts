@@ -1,66 +1,85 @@
-// A request whose response is read while it arrives. It fails if no data arrives for too long.
+// A planned download, whose response is read while it arrives. It reports its progress to the
+// planner, and fails if no data arrives for too long.
 import type { HttpDatabase } from '../database/http-database.js';
+import type { PlannedRequest } from '../database/planned-request.js';
 import { abortedError, type RequestContext } from '../errors.js';
-import { bodyOf, responseError, streamText } from '../http/body.js';
+import {
+  bodyOf,
+  CutoffError,
+  parseJsonResponse,
+  responseError,
+  streamText,
+  type ProgressCallback,
+} from '../http/body.js';
 import { Deadline } from '../http/deadline.js';
-import { markAsNetworkError } from '../http/retry-policy.js';
+import { isNetworkError, isTimeout, markAsNetworkError } from '../http/retry-policy.js';
 import type { AdapterInit, HttpResponse } from '../http/types.js';
+import type { StatsCollector } from '../stats.js';
 
-export interface StreamedRequestOptions {
+export interface DownloadContext {
   source: HttpDatabase;
-  context: RequestContext;
-  /** How long the request may go without receiving data. */
-  timeoutMs: number;
-  signal: AbortSignal;
+  planned: PlannedRequest;
+  stats: StatsCollector;
 }
 
-/** Call {@link send}, then {@link read} any number of times, and in any case {@link end}. */
+/** Send it exactly once. */
 export class StreamedRequest {
-  readonly #options: StreamedRequestOptions;
+  readonly context: RequestContext;
+  readonly #download: DownloadContext;
   readonly #deadline: Deadline;
   /** Applies until there is a response whose body shows its progress. */
   #graceMs: number;
   #hasEnded = false;
 
-  constructor(options: StreamedRequestOptions) {
-    this.#options = options;
-    this.#graceMs = options.source.abortGraceMs;
-    this.#deadline = new Deadline(options);
+  /** @param operation - What the request is for. Used in error messages. */
+  constructor(operation: string, download: DownloadContext) {
+    const { source, planned } = download;
+    this.context = { operation, url: source.baseUrl };
+    this.#download = download;
+    this.#graceMs = source.abortGraceMs;
+    const { timeoutMs } = planned.plan;
+    this.#deadline = new Deadline({ context: this.context, timeoutMs, signal: planned.signal });
+  }
+
+  /** The size at which the response should be cut off, if any. */
+  get maxResponseBytes(): number | undefined {
+    return this.#download.planned.plan.maxResponseBytes;
   }
 
   /**
-   * Resolves when the headers of a successful response have arrived.
-   *
+   * @param readResponse - Reads a successful response with {@link read} or {@link readWhole}.
    * @throws {FastSyncError} for an error status, a timeout or a network error.
-   * @throws whatever the app's `fetch` throws.
+   * @throws whatever the app's `fetch` or `readResponse` throws.
    */
-  async send(path: string, init: Partial<AdapterInit>): Promise<HttpResponse> {
-    const { source, context } = this.#options;
-    const settings = { ...init.settings, operation: context.operation, deadline: this.#deadline };
-    const response = await this.#withTimeout(() => source.fetch(path, { ...init, settings }));
-    if (bodyOf(response)) this.#graceMs = 0;
-    if (response.ok) return response;
-    const text = await this.#withTimeout(() =>
-      streamText(response, () => this.#deadline.recordData()),
-    );
-    throw responseError(response, text, context);
+  async send<T>(
+    path: string,
+    init: Partial<AdapterInit>,
+    readResponse: (response: HttpResponse) => Promise<T>,
+  ): Promise<T> {
+    try {
+      const response = await this.#fetch(path, init);
+      return await readResponse(response).catch((error: unknown) => this.#failBody(error));
+    } finally {
+      this.#hasEnded = true;
+      this.#deadline.end();
+    }
+  }
+
+  /** Like {@link send}, for a response that holds a JSON object or array. */
+  sendForJson(path: string, init: Partial<AdapterInit>): Promise<Record<string, unknown>> {
+    return this.send(path, init, async (response) => {
+      const text = await this.read((onData) => streamText(response, onData));
+      return parseJsonResponse(response, text, this.context);
+    });
   }
 
   /**
    * Reads the body, or a part of it.
    *
-   * @param readBody - Must call `onData` whenever data arrives. That throws once the request has
-   *   ended, because the app's `fetch` may ignore an abort.
+   * @param readBody - Must call `onData` whenever data arrives.
    */
-  read<T>(readBody: (onData: () => void) => Promise<T>): Promise<T> {
-    const { source, context } = this.#options;
-    return this.#withTimeout(() =>
-      readBody(() => {
-        if (this.#hasEnded) throw abortedError(context);
-        this.#deadline.recordData();
-        source.outages.recordData();
-      }),
-    );
+  read<T>(readBody: (onData: ProgressCallback) => Promise<T>): Promise<T> {
+    return this.#withTimeout(() => readBody((byteCount) => this.recordData(byteCount)));
   }
 
   /** Reads a body that shows no progress. As in PouchDB, that has no timeout. */
@@ -68,22 +87,57 @@ export class StreamedRequest {
     return this.#withTimeout(readBody, Infinity);
   }
 
-  /** Closes the connection, so that the unread rest of a response does not occupy it. */
-  abort(): void {
+  recordData(byteCount: number): void {
+    const { source, planned, stats } = this.#download;
+    this.assertActive();
+    this.#deadline.recordData();
+    source.outages.recordData();
+    stats.recordBytesReceived(byteCount);
+    planned.reportProgress(byteCount);
+  }
+
+  /** @throws once the request has ended. The app's `fetch` may ignore an abort, and deliver more. */
+  assertActive(): void {
+    if (this.#hasEnded) throw abortedError(this.context);
+  }
+
+  async #fetch(path: string, init: Partial<AdapterInit>): Promise<HttpResponse> {
+    const { source, planned } = this.#download;
+    const settings = {
+      ...init.settings,
+      ...planned.announce(path, init.method),
+      operation: this.context.operation,
+      deadline: this.#deadline,
+      isCountedByCaller: true,
+    };
+    const response = await this.#withTimeout(() => source.fetch(path, { ...init, settings }));
+    if (bodyOf(response)) this.#graceMs = 0;
+    if (response.ok) return response;
+    const text = await this.#withTimeout(() =>
+      streamText(response, () => this.#deadline.recordData()),
+    );
+    throw responseError(response, text, this.context);
+  }
+
+  /** Closes the connection, so that the unread rest of the response does not occupy it. */
+  #failBody(error: unknown): never {
+    const { source, planned } = this.#download;
     this.#deadline.abort();
+    const wasIntended = planned.signal.aborted || error instanceof CutoffError;
+    if (!wasIntended && isTimeout(error)) source.outages.recordInterruption();
+    if (!wasIntended && isNetworkError(error)) source.outages.recordFailure();
+    throw error;
   }
 
-  end(): void {
-    this.#hasEnded = true;
-    this.#deadline.end();
-  }
-
-  async #withTimeout<T>(step: () => Promise<T>, timeoutMs = this.#options.timeoutMs): Promise<T> {
+  async #withTimeout<T>(
+    step: () => Promise<T>,
+    timeoutMs = this.#download.planned.plan.timeoutMs,
+  ): Promise<T> {
     try {
       return await this.#deadline.run(step, { timeoutMs, graceMs: this.#graceMs });
     } catch (error) {
       // If the connection breaks while a body is read, the platform's error has no status.
-      markAsNetworkError(error);
+      if (!isTimeout(error)) markAsNetworkError(error);
       throw error;
     }
   }

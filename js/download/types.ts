@@ -1,11 +1,9 @@
 // The interfaces that the document fetchers share.
 import type { Database } from '../database/database.js';
-import type { AdaptiveBatcher } from '../http/adaptive-batcher.js';
 import type { Log } from '../log.js';
 import type { Doc, RevisionRef } from '../protocol/types.js';
 import type { Options } from '../public-types.js';
 import type { StatsCollector } from '../stats.js';
-import type { ReceivedAttachments } from './attachments/received.js';
 
 export interface FetcherContext {
   source: Database;
@@ -20,8 +18,6 @@ export interface FetcherContext {
 export interface DownloaderOptions {
   /** Nothing was ever written to the target, so it is not searched for attachments. */
   isTargetEmpty?: boolean;
-  /** The caller writes documents as they arrive, so the first request should be small. */
-  startsSmall?: boolean;
   /** Stops all work. A downloader may hold WebAssembly memory until then. */
   signal: AbortSignal;
 }
@@ -60,16 +56,6 @@ export interface FetchJob {
   next(waitForAll: boolean): Promise<FetchResult>;
 }
 
-export interface FetcherOptions extends FetcherContext {
-  /** From `createReadBatcher`. */
-  batcher: AdaptiveBatcher;
-  /** Whether the target should be searched for attachments before they are downloaded. */
-  mayReuseAttachments: () => boolean;
-  /** The caller writes documents as they arrive, so the first request should be small. */
-  startsSmall?: boolean;
-  signal: AbortSignal;
-}
-
 /** The outcome for the next few revisions, in the order in which they were queued. */
 export interface FetchResult {
   /**
@@ -83,12 +69,4 @@ export interface FetchResult {
   omitted: RevisionRef[];
   /** Revisions that could not be fetched although the source responds. */
   failed: { revision: RevisionRef; error: Error }[];
-}
-
-/** What a fetcher returns. Its documents have passed the app's wrappers, and still have stubs. */
-export interface StubResult extends FetchResult {
-  /** The number of queued revisions that this result covers. */
-  count: number;
-  /** The data that has already arrived for the stubs. */
-  prefetched: ReceivedAttachments;
 }

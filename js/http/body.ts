@@ -13,7 +13,7 @@ import type { HttpResponse } from './types.js';
 /** Is called whenever part of a body arrives. */
 export type ProgressCallback = (byteCount: number) => void;
 
-/** Ends the reading of a body that is too large or too slow for its `EarlyResults`. */
+/** Ends the reading of a body that is too large for its `EarlyResults`. */
 export class CutoffError extends Error {
   constructor() {
     super('The response was cut off on purpose');

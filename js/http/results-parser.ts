@@ -45,8 +45,6 @@ export interface EarlyResults {
   maxBytes?: number;
   /** Stop reading after the first delivery at `maxBytes`. */
   cutsOff?: boolean;
-  /** Whether to stop reading a slow body after the latest delivery. */
-  isTooSlow?(): boolean;
 }
 
 export class ResultsParser {
@@ -93,7 +91,7 @@ export class ResultsParser {
     const awaitedCount = this.#consumer?.getAwaitedCount?.();
     const awaitedDelayMs = isNodeBuild() ? NODE_AWAITED_FLUSH_DELAY_MS : AWAITED_FLUSH_DELAY_MS;
     if (this.#byteCount >= this.#scanAtBytes) this.#flushAtSizeLimit();
-    else if (elapsedMs >= FLUSH_INTERVAL_MS) this.#flushSlowBody();
+    else if (elapsedMs >= FLUSH_INTERVAL_MS) this.flush();
     else if (awaitedCount && elapsedMs >= awaitedDelayMs) this.#tryToDeliver(awaitedCount);
   }
 
@@ -122,11 +120,6 @@ export class ResultsParser {
     this.#text += this.#decoder?.decode() ?? '';
     if (!this.#isInResults) return this.#text;
     return `{"results":[${this.#text.replace(/^\s*,/, '')}`;
-  }
-
-  #flushSlowBody(): void {
-    const hasDelivered = this.flush();
-    this.#isCutOff = hasDelivered && this.#depth >= 0 && Boolean(this.#consumer?.isTooSlow?.());
   }
 
   #flushAtSizeLimit(): void {

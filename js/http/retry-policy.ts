@@ -86,9 +86,6 @@ const INITIAL_RETRY_DELAY_MS = 250;
  */
 export const MAX_RETRY_DELAY_MS = 60_000;
 
-/** The slowest transfer (64 kbit/s) that timeouts allow for if progress cannot be observed. */
-export const MIN_BYTES_PER_MS = 8;
-
 const appNetworkErrors = new WeakSet<object>();
 
 /**

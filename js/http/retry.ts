@@ -1,4 +1,4 @@
-// Retries a request that cannot be split. For lists of documents, see adaptive-batcher.ts.
+// Retries a request that cannot be split. The planner retries those for lists of documents.
 import { hasStatus } from '../errors.js';
 import type { Log } from '../log.js';
 import { sleep } from '../util/async.js';
@@ -9,7 +9,6 @@ import {
   MAX_RETRY_DELAY_MS,
   MAX_TRIES,
   retryDelay,
-  type ErrorClass,
 } from './retry-policy.js';
 
 export interface FailedTry {
@@ -28,10 +27,6 @@ export interface RetryOptions {
   outages?: OutageDetector | undefined;
   /** Treat a proxy's 403 as throttling. Some proxies use it to limit parallel connections. */
   competesWithUploads?: boolean;
-  /** Replaces entries of {@link MAX_TRIES}. */
-  maxTries?: Partial<Record<ErrorClass, number>>;
-  /** Is called at the start of each backoff. */
-  onRetry?: (delayMs: number) => void;
 }
 
 /**
@@ -63,14 +58,13 @@ export function withRetries<T>(
   request: (isRetry: boolean) => Promise<T>,
   options: RetryOptions,
 ): Promise<T> {
-  const { signal, log, onRetry } = options;
+  const { signal, log } = options;
   return retry(request, async (failedTry) => {
     const { error, tries } = failedTry;
     const delayMs = retryDelay(error, tries);
     const hasTriesLeft = tries < maxTriesFor(failedTry, options);
     if (signal.aborted || !hasTriesLeft || delayMs > MAX_RETRY_DELAY_MS) throw error;
     log.debug(`Retrying a request in ${delayMs} ms`, error);
-    onRetry?.(delayMs);
     await sleep(delayMs, signal);
     if (signal.aborted) throw error;
   });
@@ -94,5 +88,5 @@ function maxTriesFor(failedTry: FailedTry, options: RetryOptions): number {
     options.competesWithUploads && errorClass === 'rejected' && hasStatus(error, 403);
   if (mayBeConnectionLimit || mayBeRateLimited(failedTry, options.outages))
     return MAX_TRIES.throttled;
-  return options.maxTries?.[errorClass] ?? MAX_TRIES[errorClass];
+  return MAX_TRIES[errorClass];
 }

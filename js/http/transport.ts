@@ -170,7 +170,7 @@ function sendWithGlobalFetch(
   const body = toGlobalFetchBody(init.body);
   // A replacement expects a URL and options, as from PouchDB, but the engine passes a `Request`.
   if (callNativeFetch && !isGlobalFetchReplaced())
-    return callNativeFetch(url, headers, init.signal);
+    return callNativeFetch(url, init.method ?? 'GET', headers, body, init.signal);
   return fetch(url, { ...init, headers, body });
 }
 

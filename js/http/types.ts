@@ -1,5 +1,6 @@
 // Requests and responses as they pass between PouchDB's HTTP adapter, the plugin and `fetch`.
 import type { RequestContext } from '../errors.js';
+import type { EngineFetch } from '../../pkg/engine.js';
 import type { BinaryData, Bytes } from '../platform/binary.js';
 import type { Deadline } from './deadline.js';
 import type { EarlyResults } from './results-parser.js';
@@ -23,7 +24,7 @@ export interface RequestSettings {
   /** The request downloads attachments, so later ones may be queued behind it. See deadline.ts. */
   isAttachment?: boolean;
   /** Sends the request if the platform's own `fetch` would. The engine calls that itself. */
-  callNativeFetch?: (url: string, headers: Headers, signal: AbortSignal) => Promise<Response>;
+  callNativeFetch?: EngineFetch;
   /** The caller adds the bytes to the statistics. Otherwise, `content-length` is added. */
   isCountedByCaller?: boolean;
   /** For a request without a `deadline`: receives `results` while they arrive. See `streamText`. */

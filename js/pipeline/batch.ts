@@ -101,7 +101,8 @@ export class Batch {
     const { isAssumed } = await this.#params.diff;
     const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
     let isDivided = (await this.#params.fetchJob)?.hasMore ?? false;
-    const rawResult = await stages.writer.write({ docs, signal, restoreAttachments }, (part) => {
+    const request = { docs, signal, restoreAttachments, isDiffAssumed: isAssumed };
+    const rawResult = await stages.writer.write(request, (part) => {
       isDivided = true;
       onConfirmed?.(part);
     });

@@ -55,7 +55,7 @@ export class CurrentLeaves {
       // Another edit may have hidden a leaf from the feed, or removed its body.
       replacements = await this.#findReplacements([...current.omitted, ...current.missing]);
       const omitted = current.omitted.filter((leaf) => !replacements.has(revisionKey(leaf)));
-      result = mergeResults(result, { ...current, omitted });
+      result = mergeResults([result, { ...current, omitted }]);
     }
     return { ...result, missing: distinctLeaves(replacements) };
   }

@@ -123,7 +123,6 @@ export class Pipeline {
     const { isTargetEmpty } = hints;
     this.#downloader = createDownloader(withoutFeedShare(context), {
       isTargetEmpty,
-      startsSmall: context.source.isRemote && !writesWholeBatches(context),
       signal,
     });
     this.#filter = createChangeFilter(context.options, (error) =>

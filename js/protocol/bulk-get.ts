@@ -64,37 +64,6 @@ export function parseBulkGetResults(body: unknown): RawBulkGetResult[] {
 }
 
 /**
- * Matches a response that must have exactly one result for each requested revision. The engine uses
- * this, and leaves servers that respond differently to {@link matchByDocument}.
- *
- * CouchDB keeps the order of the request. Other servers group results by document, so a result that
- * is not at the expected index is searched for.
- *
- * @param isLatest - The request had `latest=true`, so a descendant may replace a revision.
- * @returns One outcome for each revision, in order.
- * @throws {TypeError} if the results do not correspond to the revisions.
- */
-export function matchOneToOne(
-  results: readonly RawBulkGetResult[],
-  revisions: readonly RevisionRef[],
-  isLatest: boolean,
-): RevisionOutcome[] {
-  if (results.length !== revisions.length) {
-    throw new TypeError(`expected ${revisions.length} results, got ${results.length}`);
-  }
-  const unmatched: (RawBulkGetResult | undefined)[] = [...results];
-  return revisions.map((revision, expectedIndex) => {
-    const isMatch = (result: RawBulkGetResult | undefined) =>
-      result !== undefined && isResultFor(result, revision, isLatest);
-    const index = isMatch(unmatched[expectedIndex]) ? expectedIndex : unmatched.findIndex(isMatch);
-    const result = unmatched[index];
-    if (!result) throw new TypeError(`no result for ${revision.id} at ${revision.rev}`);
-    unmatched[index] = undefined;
-    return toOutcome(result.docs, revision);
-  });
-}
-
-/**
  * Matches a response regardless of how its rows are grouped or ordered, using the documents'
  * histories. A leaf that descends from several of the revisions is only returned for the first.
  *
@@ -151,28 +120,4 @@ function isFailedRow({ ok, missing, error }: BulkGetRow): boolean {
 
 function isErrorRow({ error }: BulkGetRow): boolean {
   return Boolean(error) && !isMissingRevision(error);
-}
-
-function isResultFor(
-  result: RawBulkGetResult,
-  { id, rev }: RevisionRef,
-  isLatest: boolean,
-): boolean {
-  if ((result.id ?? id) !== id) return false;
-  return result.docs.every((row) => (isLatest ? isRowFor(row, rev) : (revOf(row) ?? rev) === rev));
-}
-
-function toOutcome(rows: readonly BulkGetRow[], { id, rev }: RevisionRef): RevisionOutcome {
-  const docs: Doc[] = [];
-  for (const row of rows) {
-    if (row.ok) {
-      if (row.ok._id !== id) throw new TypeError(`the result for ${id} is another document`);
-      if (!row.ok._revisions) throw new TypeError(`${id} at ${rev} has no \`_revisions\``);
-      docs.push(row.ok);
-    } else if (isErrorRow(row)) {
-      return { type: 'error', error: row.error };
-    }
-  }
-  if (docs.length > 0) return { type: 'found', docs };
-  return { type: rows.some(isFailedRow) ? 'missing' : 'omitted' };
 }

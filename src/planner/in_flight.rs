@@ -1,170 +1,131 @@
-//! Tracks the progress of the requests in flight.
+//! Tracks the progress of a request in flight.
 
-use super::batching::RequestBatch;
-use crate::request::{BulkGetParams, Request, RequestId, RevisionIndex, RevisionResult};
+use std::time::Duration;
+
+use super::queue::Key;
+use crate::link::UploadSample;
+use crate::request::{ItemIndex, Method, Request, RequestId};
 use crate::time::Timestamp;
 
-/// A request that has not finished or failed yet.
 #[derive(Debug)]
-pub(super) struct InFlightRequest {
-    id: RequestId,
-    params: BulkGetParams,
-    /// The requested revisions that have no result yet.
-    pending_revisions: Vec<RevisionIndex>,
-    /// Expected size of the documents of `pending_revisions`.
-    expected_bytes: u64,
-    /// See [`Request::max_response_bytes`].
-    max_response_bytes: u64,
-    /// Number of results so far that held a document.
-    docs_received: usize,
-    /// Size of the part of the response for which results have been reported.
-    bytes_received: u64,
-    /// Size of the part of the response that has arrived since results were last reported.
-    bytes_since_last_results: u64,
+pub(super) struct InFlight {
+    request: Request,
+    /// The entries that have no outcome yet.
+    pending: Vec<Key>,
+    /// The size of the items. It is 0 for documents with stubs, whose size is unknown.
+    known_bytes: u64,
+    received_bytes: u64,
+    /// The part of `received_bytes` that belongs to items with an outcome.
+    resolved_bytes: u64,
     sent_at: Timestamp,
-    /// Whether any part of the response body has arrived.
-    is_receiving: bool,
+    /// When the first and the latest chunk of the response have arrived.
+    chunk_times: Option<(Timestamp, Timestamp)>,
 }
 
-/// Summary of the results that [`InFlightRequest::record_results`] has processed.
-pub(super) struct RecordedResults {
-    /// The revisions that the results belong to, in the same order.
-    pub(super) revisions: Vec<RevisionIndex>,
-    /// Number of results that held a document.
-    pub(super) doc_count: usize,
-    /// Average size of these documents.
-    pub(super) bytes_per_doc: u64,
-}
-
-impl InFlightRequest {
-    pub(super) fn params(&self) -> BulkGetParams {
-        self.params
+impl InFlight {
+    pub(super) fn new(
+        request: Request,
+        pending: Vec<Key>,
+        known_bytes: u64,
+        sent_at: Timestamp,
+    ) -> Self {
+        Self {
+            request,
+            pending,
+            known_bytes,
+            received_bytes: 0,
+            resolved_bytes: 0,
+            sent_at,
+            chunk_times: None,
+        }
     }
 
-    pub(super) fn pending_revisions(&self) -> &[RevisionIndex] {
-        &self.pending_revisions
+    pub(super) fn id(&self) -> RequestId {
+        self.request.id
     }
 
-    pub(super) fn docs_received(&self) -> usize {
-        self.docs_received
+    pub(super) fn method(&self) -> Method {
+        self.request.method
     }
 
-    pub(super) fn bytes_received(&self) -> u64 {
-        self.bytes_received
+    pub(super) fn item_count(&self) -> usize {
+        self.request.items.len()
+    }
+
+    pub(super) fn pending(&self) -> &[Key] {
+        &self.pending
+    }
+
+    pub(super) fn known_bytes(&self) -> u64 {
+        self.known_bytes
     }
 
     pub(super) fn sent_at(&self) -> Timestamp {
         self.sent_at
     }
 
+    pub(super) fn elapsed(&self, now: Timestamp) -> Duration {
+        now.saturating_duration_since(self.sent_at)
+    }
+
     pub(super) fn is_receiving(&self) -> bool {
-        self.is_receiving
+        self.chunk_times.is_some()
     }
 
-    /// Returns `true` if the documents so far have reached [`Request::max_response_bytes`].
+    pub(super) fn has_outcomes(&self) -> bool {
+        self.pending.len() < self.item_count()
+    }
+
+    /// Returns `true` if the host had reason to cut off the response.
     pub(super) fn has_reached_size_limit(&self) -> bool {
-        !self.params.multipart
-            && self.docs_received > 0
-            && self.bytes_received >= self.max_response_bytes
+        let limit = self.request.max_response_bytes;
+        self.has_outcomes() && limit.is_some_and(|limit| self.received_bytes >= limit)
     }
 
-    /// Records that `bytes` more bytes of the response have arrived.
-    pub(super) fn record_progress(&mut self, bytes: u64) {
-        self.bytes_since_last_results += bytes;
-        self.is_receiving |= bytes > 0;
-    }
-
-    /// Assigns `results` to the first pending revisions, which are then no longer pending.
-    pub(super) fn record_results(&mut self, results: &[RevisionResult]) -> RecordedResults {
-        let pending_count = self.pending_revisions.len();
-        let result_count = results.len().min(pending_count);
-        let still_pending = self.pending_revisions.split_off(result_count);
-        let revisions = std::mem::replace(&mut self.pending_revisions, still_pending);
-        let remaining_count = self.pending_revisions.len() as u64;
-        self.expected_bytes = self.expected_bytes * remaining_count / pending_count.max(1) as u64;
-
-        let doc_count = results.iter().filter(|result| result.is_found()).count();
-        let bytes = std::mem::take(&mut self.bytes_since_last_results);
-        self.docs_received += doc_count;
-        self.bytes_received += bytes;
-        RecordedResults {
-            revisions,
-            doc_count,
-            bytes_per_doc: bytes / doc_count.max(1) as u64,
-        }
-    }
-}
-
-/// All requests in flight. There are only a few, so lookups are linear.
-#[derive(Debug, Default)]
-pub(super) struct InFlightRequests {
-    requests: Vec<InFlightRequest>,
-    next_id: u32,
-}
-
-impl InFlightRequests {
-    /// Starts tracking a request that is sent at `now`, and returns it with a new ID.
-    pub(super) fn insert(
-        &mut self,
-        batch: RequestBatch,
-        params: BulkGetParams,
-        max_response_bytes: u64,
-        now: Timestamp,
-    ) -> Request {
-        let id = RequestId(self.next_id);
-        self.next_id += 1;
-        self.requests.push(InFlightRequest {
-            id,
-            params,
-            pending_revisions: batch.revisions.clone(),
-            expected_bytes: batch.expected_bytes,
-            max_response_bytes,
-            docs_received: 0,
-            bytes_received: 0,
-            bytes_since_last_results: 0,
-            sent_at: now,
-            is_receiving: false,
-        });
-        Request {
-            id,
-            revisions: batch.revisions,
-            params,
-            max_response_bytes,
+    /// Returns the expected size of the downloads that have no outcome yet.
+    pub(super) fn expected_bytes(&self, bytes_per_doc: u64) -> u64 {
+        let pending_count = self.pending.len() as u64;
+        if self.method().is_read() {
+            pending_count * bytes_per_doc
+        } else {
+            self.known_bytes * pending_count / self.item_count() as u64
         }
     }
 
-    pub(super) fn get_mut(&mut self, id: RequestId) -> Option<&mut InFlightRequest> {
-        self.requests.iter_mut().find(|request| request.id == id)
+    /// Returns the part of [`Self::expected_bytes`] that has yet to pass the link.
+    pub(super) fn outstanding_bytes(&self, bytes_per_doc: u64) -> u64 {
+        let arrived_bytes = self.received_bytes.saturating_sub(self.resolved_bytes);
+        self.expected_bytes(bytes_per_doc)
+            .saturating_sub(arrived_bytes)
     }
 
-    pub(super) fn remove(&mut self, id: RequestId) -> Option<InFlightRequest> {
-        let position = self.requests.iter().position(|request| request.id == id)?;
-        Some(self.requests.remove(position))
+    /// Returns the size of the response so far, and the time from its first to its latest chunk.
+    pub(super) fn download_sample(&self) -> Option<(u64, Duration)> {
+        let (first_at, latest_at) = self.chunk_times?;
+        Some((
+            self.received_bytes,
+            latest_at.saturating_duration_since(first_at),
+        ))
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.requests.len()
+    pub(super) fn upload_sample(&self, now: Timestamp) -> UploadSample {
+        UploadSample {
+            bytes: self.known_bytes as f64,
+            item_count: self.item_count(),
+            duration_ms: self.elapsed(now).as_millis() as f64,
+        }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.requests.is_empty()
+    pub(super) fn record_chunk(&mut self, bytes: u64, now: Timestamp) {
+        let first_at = self.chunk_times.map_or(now, |(first_at, _)| first_at);
+        self.chunk_times = Some((first_at, now));
+        self.received_bytes += bytes;
     }
 
-    /// Returns `true` if the response body of any request has begun to arrive.
-    pub(super) fn is_any_receiving(&self) -> bool {
-        self.requests.iter().any(|request| request.is_receiving)
-    }
-
-    /// Returns the request that was sent last.
-    pub(super) fn latest(&self) -> Option<&InFlightRequest> {
-        self.requests.last()
-    }
-
-    /// Returns the expected size of all requested documents that have no result yet.
-    pub(super) fn expected_bytes(&self) -> u64 {
-        self.requests
-            .iter()
-            .map(|request| request.expected_bytes)
-            .sum()
+    /// Records an outcome. Returns the item's entry, or `None` if it is not pending.
+    pub(super) fn resolve(&mut self, item: ItemIndex, bytes: u64) -> Option<Key> {
+        let position = self.pending.iter().position(|key| key.item == item)?;
+        self.resolved_bytes += bytes;
+        Some(self.pending.remove(position))
     }
 }

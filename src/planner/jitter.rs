@@ -1,8 +1,7 @@
-//! A deterministic source of jitter for retry delays. Jitter keeps the clients of a server from
-//! all retrying at the same moment.
+//! A deterministic source of jitter, which keeps the clients of a server from all retrying at the
+//! same moment.
 
-/// A xorshift64 random number generator whose value changes only on [`Self::advance`]. Revisions
-/// that fail together therefore get the same delay, and can share a request again.
+/// A xorshift64 random number generator.
 #[derive(Debug)]
 pub(super) struct Jitter {
     state: u64,
@@ -14,15 +13,17 @@ impl Jitter {
         Self { state: seed | 1 }
     }
 
-    /// Moves on to the next random value.
-    pub(super) fn advance(&mut self) {
+    /// Returns a generator with another sequence.
+    pub(super) fn fork(&mut self) -> Self {
+        self.draw();
+        Self::new(self.state.swap_bytes())
+    }
+
+    /// Returns a number that is at least 0 and less than 1.
+    pub(super) fn draw(&mut self) -> f64 {
         self.state ^= self.state << 13;
         self.state ^= self.state >> 7;
         self.state ^= self.state << 17;
-    }
-
-    /// Returns the current random value, which is at least 0 and less than 1.
-    pub(super) fn value(&self) -> f64 {
         (self.state % 1_000) as f64 / 1_000.0
     }
 }

@@ -6,108 +6,138 @@
 
 use std::time::Duration;
 
-use js_sys::Array;
 use serde::Serialize;
 use wasm_bindgen::prelude::*;
 
-use super::host::{EngineConfig, HostFailure, Stubs};
+use super::host::{HostFailure, HostItemSize, HostStubs, ItemResult, JobSettings};
 use super::http::bulk_get_path;
-use crate::config::Config;
-use crate::error::{ErrorClass, Failure};
+use crate::config::{JobConfig, Kind};
+use crate::error::{ErrorClass, Failure, Health};
 use crate::multipart::AttachmentHeaders;
-use crate::planner::CompletedBatch;
-use crate::request::{Request, RevisionIndex, RevisionResult, StubSizes};
-use crate::time::Timestamp;
+use crate::request::{ItemIndex, ItemSize, Method, Outcome, Request, Stubs};
 
-pub(super) fn config_from_js(config: &EngineConfig) -> Config {
-    let to_timestamp = |millis: f64| Timestamp::from_millis(millis as u64);
-    Config {
-        max_concurrency: config.max_concurrency(),
-        max_buffer_bytes: config.max_buffer_bytes() as u64,
-        bulk_get_disabled_until: config.bulk_get_disabled_until().map(to_timestamp),
-        allow_multipart: config.allow_multipart(),
-        multipart_disabled_until: config.multipart_disabled_until().map(to_timestamp),
-        jitter_seed: config.jitter_seed().into(),
+pub(super) fn config_from_js(settings: &JobSettings) -> JobConfig {
+    let kind = match settings.kind().as_str() {
+        "diff" => Kind::Diff,
+        "read" => Kind::Read,
+        "attachment" => Kind::Attachment,
+        "write" => Kind::Write,
+        _ => Kind::Check,
+    };
+    JobConfig {
+        kind,
+        concurrency: settings.concurrency(),
+        connections: settings.connections(),
+        max_buffer_bytes: settings.max_buffer_bytes() as u64,
+        stall_timeout: to_duration(settings.stall_timeout_ms()),
+        round_trip: to_duration(settings.round_trip_ms()),
+        reported_doc_bytes: settings.reported_doc_bytes().map(to_bytes),
+        is_couchdb: settings.is_couchdb(),
+        allows_multipart: settings.allows_multipart(),
+        streams_responses: settings.streams_responses(),
+        max_failures: settings.max_failures(),
     }
 }
 
-pub(super) fn failure_from_js(failure: &HostFailure) -> Failure {
+/// Reads a `HostFailure | undefined`.
+pub(super) fn failure_from_js(failure: JsValue) -> Option<Failure> {
+    if failure.is_undefined() {
+        return None;
+    }
+    let failure: HostFailure = failure.unchecked_into();
     let class = match failure.error_class().as_str() {
         "network" => ErrorClass::Network,
         "timeout" => ErrorClass::Timeout,
-        "invalidResponse" => ErrorClass::InvalidResponse,
+        "invalidPart" => ErrorClass::InvalidPart,
         "throttled" => ErrorClass::Throttled,
         "tooLarge" => ErrorClass::TooLarge,
         "gatewayError" => ErrorClass::GatewayError,
         "serverError" => ErrorClass::ServerError,
         "rejected" => ErrorClass::Rejected,
         "unsupported" => ErrorClass::Unsupported,
-        _ => ErrorClass::Permanent,
+        "permanent" => ErrorClass::Permanent,
+        _ => ErrorClass::InvalidResponse,
     };
-    let to_duration = |millis: f64| Duration::from_millis(millis as u64);
-    Failure {
+    Some(Failure {
         class,
         status: failure.status(),
         retry_after: failure.retry_after_ms().map(to_duration),
+        is_from_app: failure.is_from_app(),
+    })
+}
+
+pub(super) fn health_from_js(health: &JsValue) -> Health {
+    match health.as_string().as_deref() {
+        Some("responding") => Health::Responding,
+        Some("refusing") => Health::Refusing,
+        _ => Health::Down,
     }
 }
 
-/// Reads a `RevisionResult[]`.
-pub(super) fn results_from_js(results: &JsValue) -> Vec<RevisionResult> {
-    let results: &Array = results.unchecked_ref();
-    results.iter().map(result_from_js).collect()
+/// Reads a `HostItemSize`.
+pub(super) fn size_from_js(size: JsValue) -> ItemSize {
+    let size: HostItemSize = size.unchecked_into();
+    ItemSize {
+        bytes: to_bytes(size.bytes()),
+        binary_bytes: to_bytes(size.binary_bytes()),
+    }
 }
 
-fn result_from_js(result: JsValue) -> RevisionResult {
-    if result.is_object() {
-        let stubs: Stubs = result.unchecked_into();
-        return RevisionResult::FoundWithStubs(StubSizes {
-            doc_bytes: stubs.doc_bytes() as u64,
-            attachment_count: stubs.count(),
-            attachment_bytes: stubs.bytes() as u64,
-        });
+/// Reads an `ItemResult`.
+pub(super) fn result_from_js(result: JsValue) -> (ItemIndex, Outcome) {
+    let result: ItemResult = result.unchecked_into();
+    let value = result.outcome();
+    let outcome = match value.as_string().as_deref() {
+        None => Outcome::Stubs(stubs_from_js(value.unchecked_ref())),
+        Some("done") => Outcome::Done,
+        Some("missing") => Outcome::Missing,
+        Some("omitted") => Outcome::Omitted,
+        Some(_) => Outcome::Error,
+    };
+    (result.index(), outcome)
+}
+
+fn stubs_from_js(stubs: &HostStubs) -> Stubs {
+    let to_size = |size: JsValue| size.as_f64().map_or(0, to_bytes);
+    Stubs {
+        sizes: stubs.sizes().iter().map(to_size).collect(),
+        compressible_bytes: to_bytes(stubs.compressible_bytes()),
+        doc_bytes: to_bytes(stubs.doc_bytes()),
+        allows_bulk: stubs.allows_bulk(),
     }
-    match result.as_string().as_deref() {
-        Some("found") => RevisionResult::Found,
-        Some("missing") => RevisionResult::Missing,
-        _ => RevisionResult::Error,
-    }
+}
+
+/// A server can declare any size. Limiting it to 32 bits keeps the planner's sums from overflowing.
+fn to_bytes(bytes: f64) -> u64 {
+    u64::from(bytes as u32)
+}
+
+fn to_duration(millis: f64) -> Duration {
+    Duration::from_millis(millis as u64)
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct JsPlannedRequest<'a> {
-    revisions: &'a [RevisionIndex],
-    path: &'a str,
-    latest: bool,
-    multipart: bool,
-    max_response_bytes: f64,
+struct JsRequestPlan<'a> {
+    id: u32,
+    method: Method,
+    items: &'a [ItemIndex],
+    attachment: Option<u32>,
+    bulk_get_path: Option<String>,
+    timeout_ms: f64,
+    max_response_bytes: Option<f64>,
 }
 
-/// Creates a `PlannedRequest` object.
+/// Creates a `RequestPlan` object.
 pub(super) fn request_to_js(request: &Request) -> JsValue {
-    to_js(&JsPlannedRequest {
-        revisions: &request.revisions,
-        path: &bulk_get_path(request.params),
-        latest: request.params.latest,
-        multipart: request.params.multipart,
-        max_response_bytes: request.max_response_bytes as f64,
-    })
-}
-
-#[derive(Serialize)]
-struct JsCompletedBatch<'a> {
-    count: u32,
-    missing: &'a [RevisionIndex],
-    failed: &'a [RevisionIndex],
-}
-
-/// Creates a `CompletedBatch` object.
-pub(super) fn batch_to_js(batch: &CompletedBatch) -> JsValue {
-    to_js(&JsCompletedBatch {
-        count: batch.count,
-        missing: &batch.missing,
-        failed: &batch.failed,
+    to_js(&JsRequestPlan {
+        id: request.id.0,
+        method: request.method,
+        items: &request.items,
+        attachment: request.attachment,
+        bulk_get_path: bulk_get_path(request),
+        timeout_ms: request.timeout.as_millis() as f64,
+        max_response_bytes: request.max_response_bytes.map(|bytes| bytes as f64),
     })
 }
 
@@ -128,7 +158,7 @@ pub(super) fn headers_to_js(headers: &AttachmentHeaders) -> JsValue {
     })
 }
 
-fn to_js(value: &impl Serialize) -> JsValue {
+pub(super) fn to_js(value: &impl Serialize) -> JsValue {
     // Only 64-bit integers and maps can fail to serialize, and these types contain neither.
     serde_wasm_bindgen::to_value(value).unwrap_throw()
 }

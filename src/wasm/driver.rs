@@ -1,180 +1,136 @@
-//! The event loop around the planner. It executes the planner's requests, reports their outcome,
-//! runs the planner's timer, and resolves the promise for the next batch.
+//! The event loop around the planner. It runs the planner's commands and its timer.
 
 use std::cell::{RefCell, RefMut};
 use std::rc::Rc;
+use std::time::Duration;
 
-use js_sys::{Function, Promise};
-use wasm_bindgen::JsValue;
-use wasm_bindgen_futures::spawn_local;
+use wasm_bindgen::prelude::*;
+use wasm_bindgen_futures::{JsFuture, spawn_local};
 
 use super::convert;
-use super::host::Host;
-use super::request_task::{ResponseEvent, run_request};
+use super::host::{Clock, JobHost};
+use super::http::create_fetch;
 use super::runtime::{Timer, now};
-use crate::config::Config;
-use crate::planner::Planner;
-use crate::request::{Request, RequestId};
+use crate::config::JobConfig;
+use crate::planner::{Command, Event, JobId, Planner};
+use crate::request::Request;
+use crate::time::Timestamp;
 
-/// A shared reference to the event loop. Each request task holds a clone.
+/// Polling scans the queues, which is too costly to do for every chunk of a response.
+const PROGRESS_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// A shared reference to the event loop. Each task holds a clone.
 #[derive(Clone)]
 pub(super) struct Driver {
-    shared: Rc<Shared>,
-}
-
-struct Shared {
-    host: Host,
-    /// Must not be borrowed across an `await`, or during a host call that may call the engine.
-    state: RefCell<State>,
+    /// Must not be borrowed across an `await`, or during a call of a job's host.
+    state: Rc<RefCell<State>>,
 }
 
 struct State {
     planner: Planner,
+    hosts: Vec<(JobId, Rc<JobHost>)>,
     timer: Timer,
-    batch_waiter: Option<BatchWaiter>,
-    is_cancelled: bool,
-}
-
-/// A pending call of [`Driver::next_batch`].
-struct BatchWaiter {
-    max_revisions: usize,
-    wait_for_all: bool,
-    resolve: Function,
+    polled_at: Timestamp,
 }
 
 impl Driver {
-    pub(super) fn new(config: Config, host: Host) -> Self {
-        let state = RefCell::new(State {
-            planner: Planner::new(config),
-            timer: Timer::default(),
-            batch_waiter: None,
-            is_cancelled: false,
-        });
+    pub(super) fn new(planner: Planner, clock: Clock) -> Self {
+        let state = State {
+            planner,
+            hosts: Vec::new(),
+            timer: Timer::new(clock),
+            polled_at: now(),
+        };
         Self {
-            shared: Rc::new(Shared { host, state }),
+            state: Rc::new(RefCell::new(state)),
         }
     }
 
-    /// Calls `reader` with the planner and returns its result.
-    pub(super) fn inspect<T>(&self, reader: impl FnOnce(&Planner) -> T) -> T {
-        reader(&self.shared.state.borrow().planner)
-    }
-
-    /// Applies `change` to the planner, acts on the planner's output, and returns the result of
-    /// `change`.
-    pub(super) fn update<T>(&self, change: impl FnOnce(&mut Planner) -> T) -> T {
-        let result = change(&mut self.state().planner);
-        self.poll_planner();
-        result
-    }
-
-    /// Returns a promise for the result of [`Planner::poll_batch`]. The host must have written the
-    /// previous batch.
-    pub(super) fn next_batch(&self, max_revisions: usize, wait_for_all: bool) -> Promise {
-        self.state().planner.handle_batch_written();
-        let promise = Promise::new(&mut |resolve, _reject| {
-            self.state().batch_waiter = Some(BatchWaiter {
-                max_revisions,
-                wait_for_all,
-                resolve,
-            });
-        });
-        self.poll_planner();
-        promise
-    }
-
-    /// Stops the event loop.
-    pub(super) fn cancel(&self) {
+    pub(super) fn open(&self, config: JobConfig, host: JobHost) -> JobId {
         let mut state = self.state();
-        state.is_cancelled = true;
-        state.timer.clear();
+        let job = state.planner.open(config);
+        state.hosts.push((job, Rc::new(host)));
+        job
+    }
+
+    pub(super) fn close(&self, job: JobId) {
+        self.state().planner.close(job);
+        self.state().hosts.retain(|(id, _)| *id != job);
+        self.run_commands();
+    }
+
+    pub(super) fn handle(&self, job: JobId, event: Event) {
+        let now = now();
+        let is_progress = matches!(event, Event::Progress { .. });
+        self.state().planner.handle(job, event, now);
+        let has_just_polled = now < self.state().polled_at + PROGRESS_POLL_INTERVAL;
+        if !(is_progress && has_just_polled) {
+            self.run_commands();
+        }
     }
 
     fn state(&self) -> RefMut<'_, State> {
-        self.shared.state.borrow_mut()
+        self.state.borrow_mut()
     }
 
-    /// Starts all requests that the planner allows, delivers a batch if one is ready, and updates
-    /// the timer.
-    fn poll_planner(&self) {
-        if self.state().is_cancelled {
-            return;
-        }
-        self.start_requests();
-        if self.try_deliver_batch() {
-            // Another revision is now the next to deliver, and may exceed the buffer limit.
-            self.start_requests();
+    fn run_commands(&self) {
+        while let Some((job, host, command)) = self.poll() {
+            match command {
+                Command::Send(request) => spawn_local(self.clone().send(job, host, request)),
+                Command::Probe => spawn_local(self.clone().probe(job, host)),
+                Command::Disable(method) => host.disable(&convert::to_js(&method)).unwrap_throw(),
+                Command::FailItem(item) => host.fail_item(item).unwrap_throw(),
+                Command::Deliver { count } => host.deliver(count).unwrap_throw(),
+                Command::Fail { cause } => host.fail(cause).unwrap_throw(),
+            }
         }
         self.update_timer();
     }
 
-    fn start_requests(&self) {
+    fn poll(&self) -> Option<(JobId, Rc<JobHost>, Command)> {
+        let now = now();
         let mut state = self.state();
-        while let Some(request) = state.planner.poll_request(now()) {
-            spawn_local(self.clone().execute(request));
-        }
-    }
-
-    /// Resolves the pending batch promise if possible, and returns whether it did.
-    fn try_deliver_batch(&self) -> bool {
-        let mut state = self.state();
-        let Some(waiter) = state.batch_waiter.take() else {
-            return false;
-        };
-        match state
-            .planner
-            .poll_batch(waiter.max_revisions, waiter.wait_for_all)
-        {
-            Some(batch) => {
-                let _ = waiter
-                    .resolve
-                    .call1(&JsValue::UNDEFINED, &convert::batch_to_js(&batch));
-            }
-            None => state.batch_waiter = Some(waiter),
-        }
-        state.batch_waiter.is_none()
+        state.polled_at = now;
+        let (job, command) = state.planner.poll(now)?;
+        let (_, host) = state.hosts.iter().find(|(id, _)| *id == job)?;
+        Some((job, Rc::clone(host), command))
     }
 
     fn update_timer(&self) {
         let mut state = self.state();
-        let Some(deadline) = state.planner.poll_timeout() else {
+        let Some(deadline) = state.planner.poll_timeout(state.polled_at) else {
             state.timer.clear();
             return;
         };
         // The driver owns the timer's callback, so a strong reference would be a cycle.
-        let weak_shared = Rc::downgrade(&self.shared);
-        state.timer.set(&self.shared.host, deadline, move || {
-            if let Some(shared) = weak_shared.upgrade() {
-                Self { shared }.handle_timer();
+        let weak_state = Rc::downgrade(&self.state);
+        state.timer.set(deadline, move || {
+            if let Some(state) = weak_state.upgrade() {
+                state.borrow_mut().timer.mark_fired();
+                Self { state }.run_commands();
             }
         });
     }
 
-    fn handle_timer(&self) {
-        self.state().timer.mark_fired();
-        self.poll_planner();
+    async fn send(self, job: JobId, host: Rc<JobHost>, request: Request) {
+        // JavaScript can call a closure only while it is alive, so this outlives the request.
+        let fetch = create_fetch();
+        let sending = host.send(&convert::request_to_js(&request), fetch.as_ref());
+        let failure = JsFuture::from(sending.unwrap_throw()).await.unwrap_throw();
+        let failure = convert::failure_from_js(failure);
+        self.handle(
+            job,
+            Event::Ended {
+                request: request.id,
+                failure,
+            },
+        );
     }
 
-    async fn execute(self, request: Request) {
-        let id = request.id;
-        let driver = self.clone();
-        let emit = Rc::new(move |event| driver.handle_response_event(id, event));
-        let outcome = run_request(&self.shared.host, &request, emit).await;
-        self.update(|planner| match outcome {
-            Ok(()) => planner.handle_response_end(id, now()),
-            Err(failure) => planner.handle_failure(id, failure, now()),
-        });
-    }
-
-    fn handle_response_event(&self, id: RequestId, event: ResponseEvent) {
-        match event {
-            ResponseEvent::Progress(bytes) => {
-                // Polling scans the whole queue, which is too costly to do for every chunk.
-                self.state().planner.handle_progress(id, bytes, now());
-            }
-            ResponseEvent::Results(results) => {
-                self.update(|planner| planner.handle_results(id, &results, now()));
-            }
-        }
+    async fn probe(self, job: JobId, host: Rc<JobHost>) {
+        let health = JsFuture::from(host.probe().unwrap_throw())
+            .await
+            .unwrap_throw();
+        self.handle(job, Event::Probed(convert::health_from_js(&health)));
     }
 }

@@ -1,37 +1,14 @@
-//! Everything that the engine needs from JavaScript. `js/download/engine/` implements it, and the
-//! TypeScript compiler checks that against these declarations.
+//! Everything that the engine needs from JavaScript. `js/engine/` implements it, and the TypeScript
+//! compiler checks that against these declarations.
 
-use js_sys::{Function, Promise, Uint8Array};
+use js_sys::{Array, Function, Promise, Uint8Array};
 use wasm_bindgen::prelude::*;
 
 use super::interface::{js_interface, js_methods, js_properties};
 
-js_properties! {
-    /// The engine's settings. Points in time are values of `performance.now()`.
-    interface EngineConfig {
-        /// Maximum number of requests in flight.
-        max_concurrency as maxConcurrency: u32 as "number";
-        /// Maximum size of the documents that are prefetched or being written.
-        max_buffer_bytes as maxBufferBytes: f64 as "number";
-        /// Until this time, the engine sends no requests and reports all revisions as failed.
-        bulk_get_disabled_until as bulkGetDisabledUntil: Option<f64> as "number | undefined";
-        /// Whether the host can read multipart responses.
-        allow_multipart as allowMultipart: bool as "boolean";
-        /// Until this time, the engine does not request multipart responses.
-        multipart_disabled_until as multipartDisabledUntil: Option<f64> as "number | undefined";
-        /// Seed for the jitter of retry delays, an integer from 0 to 2^32 - 1.
-        jitter_seed as jitterSeed: u32 as "number";
-    }
-}
-
 js_methods! {
-    /// Holds all document IDs and bodies. If a method throws, the engine becomes unusable.
-    interface Host {
-        /// Creates the host's side of a request, without sending it.
-        fn create_request as createRequest(
-            plan: &JsValue as "PlannedRequest",
-        ) -> HostRequest as "HostRequest";
-
+    /// The platform's timers.
+    interface Clock {
         /// Calls `callback` once after `delay` milliseconds. Returns a function that cancels that.
         fn set_timer as setTimer(
             callback: &Closure<dyn FnMut()> as "() => void",
@@ -40,25 +17,46 @@ js_methods! {
     }
 }
 
+js_properties! {
+    /// The settings of a job. `JobConfig` in src/config.rs documents them.
+    interface JobSettings {
+        kind as kind: String as "'diff' | 'read' | 'attachment' | 'write' | 'check'";
+        concurrency as concurrency: Option<u32> as "number | undefined";
+        connections as connections: u32 as "number";
+        max_buffer_bytes as maxBufferBytes: f64 as "number";
+        stall_timeout_ms as stallTimeoutMs: f64 as "number";
+        round_trip_ms as roundTripMs: f64 as "number";
+        reported_doc_bytes as reportedDocBytes: Option<f64> as "number | undefined";
+        is_couchdb as isCouchDB: bool as "boolean";
+        allows_multipart as allowsMultipart: bool as "boolean";
+        streams_responses as streamsResponses: bool as "boolean";
+        max_failures as maxFailures: Option<u32> as "number | undefined";
+    }
+}
+
 js_methods! {
-    /// One `_bulk_get` request. The engine sends it, reads the response as JSON or in chunks, and
-    /// finishes it. A method fails the request by throwing or rejecting, as it must if no data
-    /// arrives for too long. No callback may be called after `finish`.
-    interface HostRequest {
-        /// Resolves with the `Content-Type` of a successful response. Once the request may be sent,
-        /// the host calls `fetch`, unless it has to use that of the app or of PouchDB.
+    /// Runs the commands of one job. `Command` in src/planner.rs documents them. If a method throws
+    /// or rejects, the engine becomes unusable.
+    interface JobHost {
+        /// Resolves when the request has ended. Once it may be sent, the host calls `fetch`, unless
+        /// it has to use that of the app or of PouchDB.
         fn send as send(
+            plan: &JsValue as "RequestPlan",
             fetch: &JsValue as "EngineFetch",
-        ) -> Promise as "Promise<string | undefined>";
+        ) -> Promise as "Promise<HostFailure | undefined>";
 
-        /// Stores the documents of a JSON response. Calls `progress` with the size of each chunk,
-        /// and `deliver` with the results for the next revisions. Rejects after cutting it off.
-        fn read_json as readJson(
-            progress: &Closure<dyn Fn(f64)> as "(bytes: number) => void",
-            deliver: &Closure<dyn Fn(JsValue)> as "(results: RevisionResult[]) => void",
-        ) -> Promise as "Promise<void>";
+        fn probe as probe() -> Promise as "Promise<'responding' | 'refusing' | 'down'>";
+        fn disable as disable(method: &JsValue as "RequestMethod") -> () as "void";
+        fn fail_item as failItem(item: u32 as "number") -> () as "void";
+        fn deliver as deliver(count: u32 as "number") -> () as "void";
+        fn fail as fail(cause: u32 as "number") -> () as "void";
+    }
+}
 
-        /// Resolves with the next chunk of a multipart response, or with `undefined` at its end.
+js_methods! {
+    /// Provides a multipart response, and takes its contents. A method may throw or reject.
+    interface MultipartHost {
+        /// Resolves with the next chunk, or with `undefined` at the end.
         fn read_chunk as readChunk() -> Promise as "Promise<Uint8Array | undefined>";
 
         /// Starts an attachment of the current document. Returns the function that takes its bytes.
@@ -66,43 +64,45 @@ js_methods! {
             headers: &JsValue as "PartHeaders",
         ) -> Function as "(chunk: Uint8Array) => void";
 
-        /// Ends the current document, and resolves when its attachments are stored. Throws at once
-        /// if `json` is not a document.
-        fn store_attachments as storeAttachments(
-            json: &Uint8Array as "Uint8Array",
-        ) -> Promise as "Promise<void>";
-
-        /// Ends the request. If it has `failed`, aborts it and classifies `cause`, which is what
-        /// another method has thrown, or the code of a multipart error. Must not throw.
-        fn finish as finish(
-            failed: bool as "boolean",
-            cause: &JsValue as "unknown",
-        ) -> Option<HostFailure> as "HostFailure | undefined";
+        /// Ends the current document. Throws if `json` is not a document.
+        fn end_document as endDocument(json: &Uint8Array as "Uint8Array") -> () as "void";
     }
 }
 
 js_properties! {
-    /// A failed request, as the host has classified it.
+    /// A failed request. `Failure` in src/error.rs documents it.
     interface HostFailure {
-        /// Decides whether and how the engine retries.
         error_class as errorClass: String as "'network' | 'timeout' | 'invalidResponse' \
-            | 'throttled' | 'tooLarge' | 'gatewayError' | 'serverError' | 'rejected' \
-            | 'unsupported' | 'permanent' | 'unknown'";
-        /// The HTTP status, if there was a valid response.
+            | 'invalidPart' | 'throttled' | 'tooLarge' | 'gatewayError' | 'serverError' \
+            | 'rejected' | 'unsupported' | 'permanent' | 'unknown'";
         status as status: Option<u16> as "number | undefined";
-        /// The delay that the response's `Retry-After` header asks for.
         retry_after_ms as retryAfterMs: Option<f64> as "number | undefined";
+        is_from_app as isFromApp: bool as "boolean";
     }
 }
 
 js_properties! {
-    /// The attachment stubs of a document, if the host needs the data of all of them.
-    interface Stubs {
-        /// The number of attachments.
-        count as count: u32 as "number";
-        /// Their total size in bytes.
+    /// The size of an item. `ItemSize` in src/request.rs documents it.
+    interface HostItemSize {
         bytes as bytes: f64 as "number";
-        /// The size of the document without their data, in bytes.
+        binary_bytes as binaryBytes: f64 as "number";
+    }
+}
+
+js_properties! {
+    /// What a response says about one item. `Outcome` in src/request.rs documents it.
+    interface ItemResult {
+        index as index: u32 as "number";
+        outcome as outcome: JsValue as "'done' | HostStubs | 'missing' | 'omitted' | 'error'";
+    }
+}
+
+js_properties! {
+    /// The attachments that a revision lacks. `Stubs` in src/request.rs documents them.
+    interface HostStubs {
+        sizes as sizes: Array as "number[]";
+        compressible_bytes as compressibleBytes: f64 as "number";
         doc_bytes as docBytes: f64 as "number";
+        allows_bulk as allowsBulk: bool as "boolean";
     }
 }

@@ -3,75 +3,59 @@
 //! The parser returns byte ranges of the chunk that it was given. The reader passes views of the
 //! host's original chunk to the host, so attachment data is not copied back out of WebAssembly.
 
-use js_sys::{Array, Function, Promise, Uint8Array};
+use js_sys::{Function, Uint8Array};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
 
 use super::convert;
-use super::host::HostRequest;
-use super::request_task::{ResponseEvent, TaskError};
+use super::host::MultipartHost;
 use crate::multipart::{ByteSpan, Event, MultipartError, Parser};
-use crate::request::RevisionResult;
 
-struct MultipartReader<'a> {
-    request: &'a HostRequest,
-    results: Vec<RevisionResult>,
-    /// The promises that [`HostRequest::store_attachments`] has returned.
-    pending_stores: Array,
+struct MultipartReader {
+    host: MultipartHost,
     /// The JSON of the document whose attachments are being read.
     current_doc: Option<Uint8Array>,
     /// Takes the bytes of the attachment that is being read.
     write_chunk: Option<Function>,
 }
 
-/// Reads a response to its end or to the first error, and emits the results up to there.
-pub(super) async fn read_multipart(
-    request: &HostRequest,
-    content_type: &str,
-    emit: &dyn Fn(ResponseEvent),
-) -> Result<(), TaskError> {
-    let parser = Parser::new(content_type)?;
+/// Reads a response to its end. The error is what the host has thrown, or the code of a
+/// [`MultipartError`].
+pub(super) async fn read_multipart(host: MultipartHost, content_type: &str) -> Result<(), JsValue> {
+    let mut parser = Parser::new(content_type)?;
     let mut reader = MultipartReader {
-        request,
-        results: Vec::new(),
-        pending_stores: Array::new(),
+        host,
         current_doc: None,
         write_chunk: None,
     };
-    let outcome = reader.read_body(parser, emit).await;
-    JsFuture::from(Promise::all(&reader.pending_stores)).await?;
-    emit(ResponseEvent::Results(reader.results));
-    outcome
+    loop {
+        let chunk = JsFuture::from(reader.host.read_chunk()?).await?;
+        if chunk.is_undefined() {
+            return Ok(parser.handle_end()?);
+        }
+        let chunk: Uint8Array = chunk.unchecked_into();
+        // The events before a parse error are valid, so process them before returning it.
+        let parse_result = parser.handle_chunk(&chunk.to_vec());
+        while let Some(event) = parser.poll_event() {
+            reader.handle_event(event, &chunk)?;
+        }
+        parse_result?;
+    }
 }
 
-impl MultipartReader<'_> {
-    async fn read_body(
-        &mut self,
-        mut parser: Parser,
-        emit: &dyn Fn(ResponseEvent),
-    ) -> Result<(), TaskError> {
-        loop {
-            let chunk = JsFuture::from(self.request.read_chunk()?).await?;
-            if chunk.is_undefined() {
-                return Ok(parser.handle_end()?);
-            }
-            let chunk: Uint8Array = chunk.unchecked_into();
-            emit(ResponseEvent::Progress(chunk.length().into()));
-            // The events before a parse error are valid, so process them before returning it.
-            let parse_result = parser.handle_chunk(&chunk.to_vec());
-            while let Some(event) = parser.poll_event() {
-                self.handle_event(event, &chunk)?;
-            }
-            parse_result?;
-        }
+impl From<MultipartError> for JsValue {
+    fn from(error: MultipartError) -> Self {
+        error.code().into()
     }
+}
 
-    fn handle_event(&mut self, event: Event, chunk: &Uint8Array) -> Result<(), TaskError> {
+impl MultipartReader {
+    fn handle_event(&mut self, event: Event, chunk: &Uint8Array) -> Result<(), JsValue> {
         match event {
             Event::Document(span) => self.current_doc = Some(resolve_span(span, chunk)),
             Event::AttachmentStart(headers) => {
                 let headers = convert::headers_to_js(&headers);
-                self.write_chunk = Some(self.request.open_attachment(&headers)?);
+                self.write_chunk = Some(self.host.open_attachment(&headers)?);
             }
             Event::AttachmentChunk(span) => {
                 if let Some(write_chunk) = &self.write_chunk {
@@ -80,16 +64,12 @@ impl MultipartReader<'_> {
             }
             Event::DocumentEnd => {
                 if let Some(json) = self.current_doc.take() {
-                    let store = self
-                        .request
-                        .store_attachments(&json)
+                    self.host
+                        .end_document(&json)
                         .map_err(|_| MultipartError::UnexpectedPart)?;
-                    self.pending_stores.push(&store);
-                    self.results.push(RevisionResult::Found);
                 }
             }
-            Event::ErrorPart(_) => self.results.push(RevisionResult::Error),
-            Event::AttachmentEnd | Event::End => {}
+            Event::ErrorPart(_) | Event::AttachmentEnd | Event::End => {}
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use js_sys::Function;
 use wasm_bindgen::prelude::*;
 
-use super::host::Host;
+use super::host::Clock;
 use crate::time::Timestamp;
 
 #[wasm_bindgen]
@@ -17,10 +17,10 @@ pub(super) fn now() -> Timestamp {
     Timestamp::from_millis(performance_now() as u64)
 }
 
-/// A one-shot timer that can be rescheduled. It uses [`Host::set_timer`] rather than `setTimeout`,
+/// A one-shot timer that can be rescheduled. It uses [`Clock::set_timer`] rather than `setTimeout`,
 /// so that the host can clear it if the WebAssembly instance traps.
-#[derive(Default)]
 pub(super) struct Timer {
+    clock: Clock,
     active: Option<ActiveTimer>,
 }
 
@@ -32,14 +32,16 @@ struct ActiveTimer {
 }
 
 impl Timer {
+    pub(super) fn new(clock: Clock) -> Self {
+        Self {
+            clock,
+            active: None,
+        }
+    }
+
     /// Schedules `callback` for `deadline`, replacing the previous callback. Does nothing if the
     /// timer is already set to that deadline. The callback must call [`Self::mark_fired`].
-    pub(super) fn set(
-        &mut self,
-        host: &Host,
-        deadline: Timestamp,
-        callback: impl FnOnce() + 'static,
-    ) {
+    pub(super) fn set(&mut self, deadline: Timestamp, callback: impl FnOnce() + 'static) {
         if self
             .active
             .as_ref()
@@ -52,7 +54,8 @@ impl Timer {
         let delay = deadline.saturating_duration_since(now());
         self.active = Some(ActiveTimer {
             deadline,
-            cancel: host
+            cancel: self
+                .clock
                 .set_timer(&callback, delay.as_millis() as f64)
                 .unwrap_throw(),
             _callback: callback,

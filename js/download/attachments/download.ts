@@ -1,8 +1,7 @@
-// Downloads the attachments of one revision from a server, without multipart.
+// Sends a planned request for one attachment.
 //
 // Each attachment has its own GET, as in PouchDB. If a proxy may have altered its path, or has
 // altered the response, the revision is requested as JSON with all attachments inline.
-import type { HttpDatabase } from '../../database/http-database.js';
 import {
   badShapeError,
   isLoginFailure,
@@ -10,19 +9,14 @@ import {
   requestError,
   type RequestContext,
 } from '../../errors.js';
-import { bodyOf, parseJsonResponse, readChunks, streamText } from '../../http/body.js';
-import {
-  isThrottled,
-  mayBeOutage,
-  MIN_BYTES_PER_MS,
-  responseStatusOf,
-} from '../../http/retry-policy.js';
+import { bodyOf, readChunks } from '../../http/body.js';
+import { isThrottled, mayBeOutage, responseStatusOf } from '../../http/retry-policy.js';
 import {
   getHeader,
   isHtml,
   JSON_HEADERS,
   type HttpResponse,
-  type RequestSettings,
+  type AdapterInit,
 } from '../../http/types.js';
 import { byteLengthOf, isBytes, readBytes, type BinaryData } from '../../platform/binary.js';
 import { isNodeBuild } from '../../platform/environment.js';
@@ -35,11 +29,9 @@ import {
   hasSafeAttachmentPath,
   hasSafeDocumentPath,
 } from '../../protocol/paths.js';
-import { attachmentsOf } from '../../protocol/revisions.js';
 import type { Attachment, BulkGetRow, Doc } from '../../protocol/types.js';
-import type { StatsCollector } from '../../stats.js';
 import { getString, isArray } from '../../util/guards.js';
-import { StreamedRequest } from '../streamed-request.js';
+import { StreamedRequest, type DownloadContext } from '../streamed-request.js';
 import { AttachmentBuffer } from './buffer.js';
 import {
   contradictsDigest,
@@ -48,8 +40,6 @@ import {
   receiveBase64,
   type ReceivedData,
 } from './integrity.js';
-import type { AttachmentScheduler } from './scheduler.js';
-import { totalStubBytes } from './stubs.js';
 
 const OPERATION = 'Fetching attachments';
 
@@ -59,17 +49,11 @@ const INLINE_QUERY = 'attachments=true&att_encoding_info=true';
 /** Enough for the first tag of a page, with some white space before it. */
 const SNIFFED_BYTES = 100;
 
-export interface DownloadOptions {
-  source: HttpDatabase;
-  scheduler: AttachmentScheduler;
-  stats: StatsCollector;
-  signal: AbortSignal;
-}
-
-interface DownloadRequest {
-  method?: string;
-  body?: string;
-  settings?: RequestSettings;
+/** The JSON response with all attachments of a revision, which their downloads share. */
+export interface SharedResponse {
+  attachments?: Promise<Doc['_attachments']>;
+  /** It has shown that the server no longer has the revision. */
+  isRevisionMissing?: boolean;
 }
 
 /** The body of a response to a GET, which `fetch` has already decompressed. */
@@ -81,21 +65,16 @@ interface ResponseBody {
 
 export class AttachmentDownload {
   readonly #doc: Doc;
-  readonly #options: DownloadOptions;
+  readonly #shared: SharedResponse;
+  readonly #options: DownloadContext;
   readonly #context: RequestContext;
-  #inlineAttachments: Promise<Doc['_attachments']> | undefined;
-  #isRevisionMissing = false;
 
   /** @param doc - A revision with attachment stubs. */
-  constructor(doc: Doc, options: DownloadOptions) {
+  constructor(doc: Doc, shared: SharedResponse, options: DownloadContext) {
     this.#doc = doc;
+    this.#shared = shared;
     this.#options = options;
     this.#context = { operation: OPERATION, url: options.source.baseUrl };
-  }
-
-  /** Whether a download has failed because the server no longer has the revision. */
-  get isRevisionMissing(): boolean {
-    return this.#isRevisionMissing;
   }
 
   /**
@@ -131,7 +110,8 @@ export class AttachmentDownload {
     try {
       return await this.#fetchInline(name, stub, cacheBuster);
     } catch (error) {
-      const isConclusive = this.#isRevisionMissing || isLoginFailure(error) || isThrottled(error);
+      const isConclusive =
+        this.#shared.isRevisionMissing || isLoginFailure(error) || isThrottled(error);
       if (isConclusive || !hasAttachmentPath(id, name)) throw error;
       // The JSON may be too large for the connection, and most servers do receive the path
       // unchanged.
@@ -142,7 +122,7 @@ export class AttachmentDownload {
   }
 
   /** Returns `undefined` if the path does not identify this attachment. */
-  #fetchByPath(
+  async #fetchByPath(
     name: string,
     stub: Attachment,
     cacheBuster: string,
@@ -150,7 +130,8 @@ export class AttachmentDownload {
     const { _id: id, _rev: rev } = this.#doc;
     // Without `rev`, the server would return the winning revision's attachment.
     const path = `${attachmentPath(id, name)}?rev=${encodeURIComponent(rev)}${cacheBuster}`;
-    const readResponse = async (response: HttpResponse, request: StreamedRequest) => {
+    const request = new StreamedRequest(OPERATION, this.#options);
+    const readResponse = async (response: HttpResponse) => {
       const body = await this.#readBody(response, request, stub);
       const isVerified = hasSafeAttachmentPath(id, name) || matchesDigest(response, body, stub);
       if (!isVerified) return undefined;
@@ -163,21 +144,13 @@ export class AttachmentDownload {
       }
       return isFromApp ? { ...received, isAlteredByProxy: false } : received;
     };
-    const send = async (hasTimedOut: boolean) => {
-      try {
-        return await this.#send(
-          path,
-          { settings: { isAttachment: true } },
-          hasTimedOut,
-          readResponse,
-        );
-      } catch (error) {
-        const mayBeWrongPath = responseStatusOf(error) === 400 || responseStatusOf(error) === 404;
-        if (mayBeWrongPath && !(await this.#options.source.isRefusing())) return undefined;
-        throw error;
-      }
-    };
-    return this.#options.scheduler.run(send, stub.length);
+    try {
+      return await request.send(path, { settings: { isAttachment: true } }, readResponse);
+    } catch (error) {
+      const mayBeWrongPath = responseStatusOf(error) === 400 || responseStatusOf(error) === 404;
+      if (mayBeWrongPath && !(await this.#options.source.isRefusing())) return undefined;
+      throw error;
+    }
   }
 
   /**
@@ -204,8 +177,9 @@ export class AttachmentDownload {
   ): Promise<ResponseBody> {
     const { source } = this.#options;
     const wholeBody = await request.readWhole(async () => readUnlessStream(response));
-    // React Native cannot build a `Blob` from bytes.
+    // PouchDB would store this `Blob` as it is.
     if (wholeBody && !isBytes(wholeBody)) {
+      request.recordData(byteLengthOf(wholeBody));
       const digest = await computeDigest(wholeBody).catch(
         source.log.ignoreFailureOf('Reading a Blob'),
       );
@@ -214,7 +188,7 @@ export class AttachmentDownload {
     const buffer = new AttachmentBuffer(stub.length);
     await request.read(async (onData) => {
       for await (const chunk of wholeBody ? [wholeBody] : readChunks(response)) {
-        onData();
+        onData(chunk.length);
         buffer.push(chunk);
       }
     });
@@ -223,10 +197,13 @@ export class AttachmentDownload {
 
   /** The attachments of the revision share one request, unless there is a `cacheBuster`. */
   async #fetchInline(name: string, stub: Attachment, cacheBuster = ''): Promise<ReceivedData> {
-    if (!this.#inlineAttachments || cacheBuster) {
-      this.#inlineAttachments = this.#fetchInlineAttachments(cacheBuster);
-    }
-    const { data, encoding, encoded_length } = (await this.#inlineAttachments)?.[name] ?? {};
+    const shared = this.#shared;
+    if (cacheBuster) shared.attachments = undefined;
+    shared.attachments ??= this.#fetchInlineAttachments(cacheBuster).catch((error: unknown) => {
+      shared.attachments = undefined;
+      throw error;
+    });
+    const { data, encoding, encoded_length } = (await shared.attachments)?.[name] ?? {};
     if (typeof data !== 'string') {
       throw this.#permanentError(`the response lacks the attachment ${JSON.stringify(name)}`);
     }
@@ -239,7 +216,7 @@ export class AttachmentDownload {
       ? await this.#getRevision(cacheBuster)
       : await this.#bulkGetRevision();
     if (row.ok?._id === id && row.ok._rev === rev) return row.ok._attachments;
-    this.#isRevisionMissing = row.missing === rev || isMissingRevision(row.error);
+    this.#shared.isRevisionMissing = row.missing === rev || isMissingRevision(row.error);
     throw this.#permanentError(getString(row.error, 'reason') ?? 'the response lacks the revision');
   }
 
@@ -266,43 +243,12 @@ export class AttachmentDownload {
     return isRawBulkGetResult(result) ? (result.docs[0] ?? {}) : {};
   }
 
-  #requestJson(path: string, init: DownloadRequest): Promise<Record<string, unknown>> {
-    const { scheduler, stats } = this.#options;
-    const settings = { headers: JSON_HEADERS, isAttachment: true, isCountedByCaller: true };
-    const readResponse = async (response: HttpResponse, request: StreamedRequest) => {
-      const text = await request.read((onData) => streamText(response, onData));
-      stats.recordBytesReceived(text.length);
-      return parseJsonResponse(response, text, this.#context);
-    };
-    return scheduler.run((hasTimedOut) =>
-      this.#send(path, { ...init, settings }, hasTimedOut, readResponse),
-    );
+  #requestJson(path: string, init: Partial<AdapterInit>): Promise<Record<string, unknown>> {
+    const settings = { headers: JSON_HEADERS, isAttachment: true };
+    return new StreamedRequest(OPERATION, this.#options).sendForJson(path, { ...init, settings });
   }
 
-  /** @param hasTimedOut - Whether an earlier try of this request has. */
-  async #send<T>(
-    path: string,
-    init: DownloadRequest,
-    hasTimedOut: boolean,
-    readResponse: (response: HttpResponse, request: StreamedRequest) => Promise<T>,
-  ): Promise<T> {
-    const { source, signal } = this.#options;
-    // A `fetch` that buffers responses shows no progress until the transfer is complete.
-    const transferMs = totalStubBytes(attachmentsOf(this.#doc)) / MIN_BYTES_PER_MS;
-    const request = new StreamedRequest({
-      source,
-      context: this.#context,
-      timeoutMs: source.stallTimeoutMs + (hasTimedOut ? transferMs : 0),
-      signal,
-    });
-    try {
-      return await readResponse(await request.send(path, init), request);
-    } finally {
-      request.end();
-    }
-  }
-
-  /** The status 400 prevents retries. */
+  /** Its code prevents retries. */
   #permanentError(reason: string): Error {
     return requestError(this.#context, reason, { code: 'fast_sync_attachment', status: 400 });
   }

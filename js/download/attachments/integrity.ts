@@ -50,6 +50,13 @@ class IntegrityChecker {
   /** The comparisons that are running, by the same keys. */
   readonly #comparisons = new Map<string, Promise<void>>();
 
+  /** Whether the data may be stored without a second download. */
+  accepts(stub: Attachment, received: ReceivedData): boolean {
+    if (received.mismatch) return this.#normalMismatches.has(keyOf(stub, received.mismatch));
+    this.#recordMatch(stub, received);
+    return true;
+  }
+
   /**
    * Returns the data to store, or `undefined` if all downloads differ from the stub and each other.
    *
@@ -61,10 +68,7 @@ class IntegrityChecker {
     downloadAgain: (previous: ReceivedData) => Promise<ReceivedData>,
     log: Log,
   ): Promise<ReceivedData | undefined> {
-    if (!first.mismatch) {
-      this.#recordMatch(stub, first);
-      return first;
-    }
+    if (this.accepts(stub, first) || !first.mismatch) return first;
     const key = keyOf(stub, first.mismatch);
     const runningComparison = this.#comparisons.get(key);
     if (runningComparison) await runningComparison;

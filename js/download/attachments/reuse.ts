@@ -1,30 +1,40 @@
 // Takes attachment data from the target, so that it need not be downloaded.
 import type { Database } from '../../database/database.js';
 import { isMissingRevision } from '../../errors.js';
+import type { BinaryData } from '../../platform/binary.js';
 import type { Attachment, Doc } from '../../protocol/types.js';
-import { setAttachmentData, tryToReuse } from './stubs.js';
+import { readAttachment } from './stubs.js';
 
-/**
- * Completes in place the stubs that the target's winning revision has with the same name.
- *
- * @returns The remaining stubs. Never rejects.
- */
-export async function reuseFromTarget(
+/** Returns `undefined` if the data has to be downloaded after all. */
+export type ReadFromTarget = () => Promise<BinaryData | undefined>;
+
+/** Finds the stubs that the target's winning revision has with the same name. Never rejects. */
+export async function findReusable(
   target: Database,
   id: string,
   stubs: [string, Attachment][],
-): Promise<[string, Attachment][]> {
+): Promise<Map<Attachment, ReadFromTarget>> {
+  const reusable = new Map<Attachment, ReadFromTarget>();
   const winner = await readWinner(target, id);
-  if (!winner) return stubs;
-  const remaining: [string, Attachment][] = [];
+  if (!winner) return reusable;
   for (const [name, stub] of stubs) {
     // Only the digest shows that the bytes are equal. PouchDB keeps `revpos` after a rename.
     const isEqual = Boolean(stub.digest) && winner._attachments?.[name]?.digest === stub.digest;
-    const data = isEqual ? await tryToReuse(target, winner, name) : undefined;
-    if (data) setAttachmentData(stub, data);
-    else remaining.push([name, stub]);
+    if (isEqual) reusable.set(stub, () => tryToRead(target, winner, name));
   }
-  return remaining;
+  return reusable;
+}
+
+async function tryToRead(
+  target: Database,
+  doc: Doc,
+  name: string,
+): Promise<BinaryData | undefined> {
+  const unreadable = await target.findUnreadableAttachments([doc]);
+  if (unreadable.some((attachment) => attachment === doc._attachments?.[name])) return undefined;
+  return readAttachment(target.pouch, doc, name).catch(
+    target.log.ignoreFailureOf('Reading a local attachment'),
+  );
 }
 
 async function readWinner(target: Database, id: string): Promise<Doc | undefined> {

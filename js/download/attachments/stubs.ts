@@ -1,5 +1,4 @@
 // Helpers for the entries of a document's `_attachments`.
-import type { Database } from '../../database/database.js';
 import type { PouchInstance } from '../../pouchdb/internals.js';
 import type { BinaryData } from '../../platform/binary.js';
 import type { Attachment, Doc } from '../../protocol/types.js';
@@ -22,17 +21,4 @@ export function setAttachmentData(attachment: Attachment, data: BinaryData | str
  */
 export function readAttachment(db: PouchInstance, doc: Doc, name: string): Promise<BinaryData> {
   return db.getAttachment(doc._id, name, { rev: doc._rev });
-}
-
-/** Reads an attachment that the target has. Returns `undefined` if it has to be downloaded. */
-export async function tryToReuse(
-  target: Database,
-  doc: Doc,
-  name: string,
-): Promise<BinaryData | undefined> {
-  const unreadable = await target.findUnreadableAttachments([doc]);
-  if (unreadable.some((attachment) => attachment === doc._attachments?.[name])) return undefined;
-  return readAttachment(target.pouch, doc, name).catch(
-    target.log.ignoreFailureOf('Reading a local attachment'),
-  );
 }

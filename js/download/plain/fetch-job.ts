@@ -65,7 +65,7 @@ export class PlainFetchJob implements FetchJob {
     this.#unfetchedCount -= count;
     const current = await this.#refresh(read);
     this.#groups = this.#splitIntoGroups(current.docs);
-    return mergeResults({ ...current, docs: [] }, await this.#completeNextGroup());
+    return mergeResults([{ ...current, docs: [] }, await this.#completeNextGroup()]);
   }
 
   async #refresh(read: FetchResult): Promise<FetchResult> {
@@ -116,12 +116,12 @@ export class PlainFetchJob implements FetchJob {
     for (let tries = 0; refresh && result.missing.length > 0 && tries < MAX_REFRESHES; tries++) {
       const current = await refresh(createResult({ missing: result.missing }));
       const completed = await this.#complete(current);
-      result = this.#inFeedOrder(mergeResults({ ...result, missing: [] }, completed));
+      result = this.#inFeedOrder(mergeResults([{ ...result, missing: [] }, completed]));
     }
     return result;
   }
 
   async #complete(read: FetchResult): Promise<FetchResult> {
-    return mergeResults({ ...read, docs: [] }, await this.#options.complete(read.docs));
+    return mergeResults([{ ...read, docs: [] }, await this.#options.complete(read.docs)]);
   }
 }

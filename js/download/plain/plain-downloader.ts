@@ -12,7 +12,7 @@ import { attachmentsOf, revisionOf } from '../../protocol/revisions.js';
 import type { Attachment, Doc, RevisionRef } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
 import { restoreAttachments } from '../attachments/restore.js';
-import { reuseFromTarget } from '../attachments/reuse.js';
+import { findReusable } from '../attachments/reuse.js';
 import { readAttachment, setAttachmentData } from '../attachments/stubs.js';
 import { maxBufferBytesOf } from '../read-sizer.js';
 import { createResult, mergeResults } from '../results.js';
@@ -82,12 +82,13 @@ export class PlainDownloader implements Downloader {
     const failures = new Map<Doc, FetchResult>();
     const completeDoc = async (doc: Doc) => {
       const stubs = attachmentsOf(doc);
-      const lacking = mayReuse ? await reuseFromTarget(target, doc._id, stubs) : stubs;
+      const reusable = mayReuse ? await findReusable(target, doc._id, stubs) : undefined;
       try {
-        await pMap(lacking, async ([name, stub]) => {
-          const isUnreadable = unreadable.includes(stub);
-          const data = isUnreadable ? dataOfUnreadable(name, stub) : await this.#read(doc, name);
-          setAttachmentData(stub, data);
+        await pMap(stubs, async ([name, stub]) => {
+          const stored = unreadable.includes(stub)
+            ? dataOfUnreadable(name, stub)
+            : await reusable?.get(stub)?.();
+          setAttachmentData(stub, stored ?? (await this.#read(doc, name)));
         });
       } catch (error) {
         failures.set(doc, await this.#toFailure(revisionOf(doc), error));
@@ -95,7 +96,7 @@ export class PlainDownloader implements Downloader {
     };
     await Promise.all(docsWithStubs.map((doc) => this.#limitDocs(completeDoc, doc)));
     const completed = createResult({ docs: docs.filter((doc) => !failures.has(doc)) });
-    return mergeResults(completed, ...Array.from(failures.values()));
+    return mergeResults([completed, ...Array.from(failures.values())]);
   }
 
   #read(doc: Doc, name: string): Promise<BinaryData> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 const LATENCIES_PER_REQUEST: u32 = 3;
 
 /// Lower bound for the target duration. Shorter requests would only add to the server's load.
-pub(super) const MIN_TARGET_DURATION: Duration = Duration::from_secs(1);
+const MIN_TARGET_DURATION: Duration = Duration::from_secs(1);
 
 /// Upper bound for the target duration. It is far below the default stall timeout.
 const MAX_TARGET_DURATION: Duration = Duration::from_secs(5);
@@ -17,27 +17,32 @@ const MAX_TARGET_DURATION: Duration = Duration::from_secs(5);
 /// Covers the time between two reports of the host, in which the planner sends no request.
 const BACKLOG_MARGIN: Duration = Duration::from_millis(400);
 
+/// Returns how long a request should take on a link with this latency.
+pub(super) fn target_duration_for(latency: Duration) -> Duration {
+    (latency * LATENCIES_PER_REQUEST).clamp(MIN_TARGET_DURATION, MAX_TARGET_DURATION)
+}
+
 /// The shortest wait so far. Longer ones include queues, which larger requests would only extend.
 #[derive(Debug, Default)]
-pub(super) struct LatencyEstimator {
+pub(crate) struct LatencyEstimator {
     min_wait: Option<Duration>,
 }
 
 impl LatencyEstimator {
     /// Records the time from sending a request until the first byte of its response.
-    pub(super) fn record_wait(&mut self, wait: Duration) {
+    pub(crate) fn record_wait(&mut self, wait: Duration) {
         self.min_wait = Some(self.min_wait.map_or(wait, |min_wait| min_wait.min(wait)));
     }
 
     /// Returns how long a request should take, from sending it until the end of its response.
-    pub(super) fn target_request_duration(&self) -> Duration {
-        (self.latency() * LATENCIES_PER_REQUEST).clamp(MIN_TARGET_DURATION, MAX_TARGET_DURATION)
+    pub(crate) fn target_request_duration(&self) -> Duration {
+        target_duration_for(self.latency())
     }
 
     /// Returns for how long the responses in flight should be able to occupy the downlink: until
     /// the response to the next request begins. Times the bandwidth, that is the bandwidth-delay
     /// product.
-    pub(super) fn target_backlog(&self) -> Duration {
+    pub(crate) fn target_backlog(&self) -> Duration {
         self.latency() + BACKLOG_MARGIN
     }
 

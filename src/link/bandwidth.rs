@@ -1,4 +1,4 @@
-//! Estimates the download bandwidth from the bytes that arrive on all connections together.
+//! Estimates the download bandwidth of all connections together, and that of a single one.
 
 use std::time::Duration;
 
@@ -14,15 +14,15 @@ const SAMPLE_BYTES: u64 = 256_000;
 /// thread was busy and read late. A higher sample replaces the estimate outright.
 const SLOWER_SAMPLE_WEIGHT: f64 = 0.3;
 
-/// Bandwidth, in bytes per second, below which a link counts as slow. On a slow link, the planner
-/// delivers smaller batches so that the app sees progress.
-const SLOW_LINK_BYTES_PER_SECOND: f64 = 500_000.0;
+/// A smaller response fits into a few packets, and does not show the speed of its connection.
+const MIN_RESPONSE_BYTES: u64 = 4_000;
 
 /// A moving estimate of the download bandwidth.
 #[derive(Debug, Default)]
-pub(super) struct BandwidthEstimator {
+pub(crate) struct BandwidthEstimator {
     /// `None` until the first sample is complete.
     bytes_per_ms: Option<f64>,
+    connection_bytes_per_ms: Option<f64>,
     sample_bytes: u64,
     sample_duration: Duration,
     /// Arrival time of the latest chunk, or `None` while no response is being received.
@@ -32,7 +32,7 @@ pub(super) struct BandwidthEstimator {
 impl BandwidthEstimator {
     /// Records a chunk of a response. The first chunk after an idle period is not measured,
     /// because the wait for it includes the server's processing time.
-    pub(super) fn on_chunk(&mut self, bytes: u64, now: Timestamp) {
+    pub(crate) fn on_chunk(&mut self, bytes: u64, now: Timestamp) {
         if let Some(last_chunk_at) = self.last_chunk_at {
             self.sample_bytes += bytes;
             self.sample_duration += now.saturating_duration_since(last_chunk_at);
@@ -44,37 +44,60 @@ impl BandwidthEstimator {
     }
 
     /// Records that no response is being received any more.
-    pub(super) fn on_idle(&mut self) {
+    pub(crate) fn on_idle(&mut self) {
         self.last_chunk_at = None;
     }
 
     /// Returns how many bytes the link can transfer in `duration`, or `None` without an estimate.
-    pub(super) fn bytes_within(&self, duration: Duration) -> Option<f64> {
-        Some(self.bytes_per_ms? * duration.as_millis() as f64)
+    pub(crate) fn bytes_within(&self, duration: Duration) -> Option<u64> {
+        Some((self.bytes_per_ms? * duration.as_millis() as f64) as u64)
     }
 
-    /// Returns `true` if the link is known to be slow.
-    pub(super) fn is_slow(&self) -> bool {
-        self.bytes_within(Duration::from_secs(1))
-            .is_some_and(|bytes| bytes < SLOW_LINK_BYTES_PER_SECOND)
+    /// Records that one response has delivered `bytes` in the `duration` since its first chunk.
+    pub(crate) fn on_response(&mut self, bytes: u64, duration: Duration) {
+        if bytes >= MIN_RESPONSE_BYTES {
+            self.connection_bytes_per_ms =
+                Some(update(self.connection_bytes_per_ms, bytes, duration));
+        }
+    }
+
+    /// Returns the speed of one response, or `None` without an estimate.
+    pub(crate) fn connection_bytes_per_ms(&self) -> Option<f64> {
+        self.connection_bytes_per_ms
     }
 
     fn finish_sample(&mut self) {
-        let sample = self.sample_bytes as f64 / self.sample_duration.as_millis().max(1) as f64;
-        self.bytes_per_ms = Some(match self.bytes_per_ms {
-            Some(estimate) if sample < estimate => {
-                estimate + SLOWER_SAMPLE_WEIGHT * (sample - estimate)
-            }
-            _ => sample,
-        });
+        self.bytes_per_ms = Some(update(
+            self.bytes_per_ms,
+            self.sample_bytes,
+            self.sample_duration,
+        ));
         self.sample_bytes = 0;
         self.sample_duration = Duration::ZERO;
+    }
+}
+
+fn update(bytes_per_ms: Option<f64>, bytes: u64, duration: Duration) -> f64 {
+    // The clock only has whole milliseconds.
+    let sample = bytes as f64 / (duration.as_millis() as f64).max(0.1);
+    match bytes_per_ms {
+        Some(estimate) if sample < estimate => {
+            estimate + SLOWER_SAMPLE_WEIGHT * (sample - estimate)
+        }
+        _ => sample,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl BandwidthEstimator {
+        fn is_slow(&self) -> bool {
+            self.bytes_within(Duration::from_secs(1))
+                .is_some_and(|bytes| bytes < 500_000)
+        }
+    }
 
     /// Reports `count` chunks of `bytes` bytes each, 50 ms apart.
     fn receive_chunks(estimator: &mut BandwidthEstimator, bytes: u64, start_ms: u64, count: u64) {
@@ -98,7 +121,7 @@ mod tests {
         let mut estimator = BandwidthEstimator::default();
         receive_chunks(&mut estimator, 5_000, 0, 20);
         let bytes_per_second = estimator.bytes_within(Duration::from_secs(1)).unwrap();
-        assert!((95_000.0..105_000.0).contains(&bytes_per_second));
+        assert!((95_000..105_000).contains(&bytes_per_second));
         assert!(estimator.is_slow());
     }
 

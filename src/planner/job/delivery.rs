@@ -1,0 +1,104 @@
+//! Delivers finished items in order, in batches that are worth a write to the target.
+
+use std::time::Duration;
+
+use super::Job;
+use crate::planner::Command;
+use crate::planner::attachments::LARGE_ATTACHMENT_BYTES;
+use crate::planner::queue::{Entry, State};
+use crate::time::Timestamp;
+
+/// This many items do not wait for the others. The host only asks when it has nothing to write.
+const MIN_BATCH_ITEMS: u32 = 50;
+
+/// Fewer items wait this long for others, so that the app sees progress on a slow link.
+const MAX_DELIVERY_DELAY: Duration = Duration::from_millis(300);
+
+/// The host's request for the next delivery.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Waiter {
+    max_items: u32,
+    waits_for_all: bool,
+    /// When the items that are finished will be delivered without the others.
+    deadline: Option<Timestamp>,
+}
+
+impl Waiter {
+    pub(super) fn new(max_items: u32, waits_for_all: bool) -> Self {
+        Self {
+            max_items,
+            waits_for_all,
+            deadline: None,
+        }
+    }
+
+    pub(super) fn deadline(self) -> Option<Timestamp> {
+        self.deadline
+    }
+}
+
+impl Job {
+    /// Call this if no request can be sent. `is_paused` says whether time alone may change that.
+    pub(super) fn poll_delivery(&mut self, is_paused: bool, now: Timestamp) -> Option<Command> {
+        let waiter = self.waiter?;
+        let (count, blocker) = self.count_deliverable(waiter.max_items);
+        if count == 0 {
+            // The documents that are on their way are valid, whatever has happened to later ones.
+            if blocker.is_some_and(|entry| entry.state == State::InFlight) {
+                return None;
+            }
+            let cause = self.recovery.fatal_item()?;
+            self.waiter = None;
+            return Some(Command::Fail { cause });
+        }
+
+        let is_buffer_full = self.in_flight.is_empty() && !is_paused;
+        let cannot_grow = is_buffer_full || self.recovery.fatal_item().is_some();
+        let is_ready = cannot_grow
+            || blocker.is_none_or(|blocker| self.should_pass(blocker, count, waiter, now));
+        if !is_ready {
+            let deadline = waiter.deadline.or(Some(now + MAX_DELIVERY_DELAY));
+            self.waiter = Some(Waiter { deadline, ..waiter });
+            return None;
+        }
+        self.waiter = None;
+        self.delivered_bytes = self.queue.dequeue(count);
+        Some(Command::Deliver { count })
+    }
+
+    /// Returns the number of items that could be delivered now, and the unfinished entry that
+    /// limits it. There is none if the batch is full.
+    fn count_deliverable(&self, max_items: u32) -> (u32, Option<&Entry>) {
+        // The other half of the buffer holds what is prefetched while the host writes this batch.
+        let max_bytes = self.config.max_buffer_bytes / 2;
+        let front_item = self.queue.front_item();
+        let mut total_bytes = 0;
+        for entry in self.queue.iter() {
+            let count = entry.key.item - front_item;
+            total_bytes += entry.held_bytes;
+            if count == max_items || (count > 0 && total_bytes > max_bytes) {
+                return (count, None);
+            }
+            if entry.state != State::Finished {
+                return (count, Some(entry));
+            }
+        }
+        (self.queue.item_count(), None)
+    }
+
+    /// Returns `true` if the `count` items before `blocker` should be delivered without it.
+    fn should_pass(&self, blocker: &Entry, count: u32, waiter: Waiter, now: Timestamp) -> bool {
+        if blocker.method.is_get() && blocker.size.bytes >= LARGE_ATTACHMENT_BYTES {
+            return true;
+        }
+        if waiter.waits_for_all {
+            return false;
+        }
+        // The host only reports a response in parts if it is slow.
+        let is_in_slow_response = self.in_flight.iter().any(|request| {
+            request.has_outcomes() && request.pending().first() == Some(&blocker.key)
+        });
+        let is_overdue = waiter.deadline.is_some_and(|deadline| deadline <= now);
+        count >= MIN_BATCH_ITEMS || is_in_slow_response || is_overdue
+    }
+}
