@@ -24,6 +24,8 @@ export interface PouchReaderOptions extends ReaderOptions {
   source: PouchDatabase;
   /** The most rows that one query may return if it holds their bodies. */
   maxQueryRows: number;
+  /** The first page has PouchDB's size, so that its documents are written as early as PouchDB's. */
+  startsSmall?: boolean;
   /** End after this many pages that were not full, even if the app keeps adding changes. */
   maxTailReads?: number;
   /** Only for the push of a `sync`. */
@@ -48,6 +50,7 @@ export class PouchChangesReader implements ChangesReader {
   #phase: 'catchingUp' | 'caughtUp' | 'listening' = 'catchingUp';
   #tailReadsLeft: number;
   #returnedRows = 0;
+  #hasReadPage = false;
   #currentFeed: ChangesFeed | undefined;
   /** The number of changes after the latest query, if the source reports it. */
   #pending: number | null = null;
@@ -99,6 +102,7 @@ export class PouchChangesReader implements ChangesReader {
     const { changes, rowCount, lastSeq } = await this.#pageQuery.read(this.#since, maxRows);
     if (rowCount < maxRows) this.#tailReadsLeft -= 1;
     this.#since = lastSeq;
+    this.#hasReadPage = true;
     this.#returnedRows += changes.length;
     const isEnd = rowCount === 0;
     if (isEnd && (await this.#mayHaveSkippedRows())) return this.#readPage();
@@ -108,7 +112,8 @@ export class PouchChangesReader implements ChangesReader {
 
   /** A server gets PouchDB's requests until it has shown that there is a backlog. */
   get #nextPageRows(): number {
-    const { source, batchSize = BUILTIN_BATCH_SIZE } = this.#options;
+    const { source, startsSmall, batchSize = BUILTIN_BATCH_SIZE } = this.#options;
+    if (startsSmall && !this.#hasReadPage) return batchSize;
     return source.isRemote && this.#returnedRows < batchSize ? batchSize : this.#pageRows;
   }
 

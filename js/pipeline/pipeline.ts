@@ -11,7 +11,7 @@ import type { DiffResult } from '../database/revs-diff.js';
 import { createDownloader } from '../download/create-downloader.js';
 import { maxBufferBytesOf, maxReadTargetOf } from '../download/read-sizer.js';
 import type { Downloader, FetchJob, FetchResult } from '../download/types.js';
-import { builtinReadSize } from '../options.js';
+import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../options.js';
 import { isMainThread } from '../platform/environment.js';
 import { isLive } from '../pouchdb/internals.js';
 import { createChangeFilter, includesDocs, toChangesOptions } from '../protocol/changes.js';
@@ -207,6 +207,7 @@ export class Pipeline {
       batchSize: isDiffOnly && !context.hasBuiltinLimits ? undefined : batchSizeOf(context),
       targetPageBytes: maxReadTargetOf(context.pluginOptions),
       hurriesFirstRows: !context.target.isRemote,
+      startsSmall: context.target.isRemote && !isDiffOnly,
       maxQueryRows: builtinReadSize(context.options.batch_size),
       maxTailReads,
       feedDeferral: this.#options.feedDeferral,
@@ -259,10 +260,14 @@ export class Pipeline {
 
   /**
    * Whether the first batch should be written before more is requested. A page with an empty
-   * database has nothing to show, and prefetching competes for its link and its main thread.
+   * database has nothing to show, and prefetching competes for its link and its main thread. In a
+   * push, the next diffs would compete with the first upload.
    */
   #shouldFinishFirst({ changes, pending }: ChangesPage): boolean {
-    if (!isMainThread || !this.#options.hints?.isTargetEmpty) return false;
+    const { hints, isDiffOnly } = this.#options;
+    const isPushBacklog = this.#context.target.isRemote && changes.length === BUILTIN_BATCH_SIZE;
+    if (!hints?.isTargetEmpty) return isPushBacklog && !isDiffOnly;
+    if (!isMainThread) return false;
     const isEarlyDelivery = changes.length < FIRST_PAGE_ROWS && !writesWholeBatches(this.#context);
     return isEarlyDelivery && (pending ?? 0) >= MIN_LONG_BACKLOG_CHANGES;
   }
