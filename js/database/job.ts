@@ -41,6 +41,8 @@ export interface JobOptions<Item> {
   send: (request: PlannedRequest<Item>) => Promise<void>;
   /** Is called before the next request if an item keeps failing on its own. Must not throw. */
   onItemFailure?: (item: Item, error: unknown) => void;
+  /** Is called if the planner stops using a method that keeps failing. */
+  onDisable?: () => void;
   /** Counts the retries. */
   stats?: StatsCollector;
   /** Ends the job. It holds WebAssembly memory until then, or until {@link Job.end} is called. */
@@ -136,7 +138,7 @@ export class Job<Item> {
   }
 
   #createHost(): JobHost {
-    const { server, onItemFailure } = this.#options;
+    const { server, onItemFailure, onDisable } = this.#options;
     return {
       send: (plan, fetch) => {
         const request = this.#send(plan, fetch);
@@ -144,7 +146,10 @@ export class Job<Item> {
         return request;
       },
       probe: () => server.probe(),
-      disable: (method) => server.log.warn(`${method} requests failed; avoiding them for a while`),
+      disable: (method) => {
+        onDisable?.();
+        server.log.warn(`${method} requests failed; avoiding them for a while`);
+      },
       failItem: (index) => {
         const { item, error } = this.#entryAt(index);
         onItemFailure?.(item, error);

@@ -18,11 +18,15 @@ import { attachmentsOf } from '../protocol/revisions.js';
 import type { Attachment, Doc } from '../protocol/types.js';
 import { isPlainObject } from '../util/clone.js';
 import { utf8Length } from '../util/json.js';
+import { UNSUPPORTED_FEATURE_TTL_MS } from './capabilities.js';
 import type { PlannedRequest } from './planned-request.js';
 import type { Server } from './transfer.js';
 
 /** The fields of an attachment that PouchDB uploads (`cleanDocs` in pouchdb-core). */
 const UPLOADED_FIELDS = ['data', 'digest', 'content_type', 'length', 'revpos', 'stub'];
+
+/** When multipart uploads to each URL last failed, as a value of `performance.now()`. */
+const multipartFailedAt = new Map<string, number>();
 
 /**
  * Returns the document as PouchDB uploads it, with its attachment data in base64. The original keeps
@@ -119,9 +123,16 @@ function uploadedAttachmentsOf(doc: Doc): [string, Attachment][] {
   });
 }
 
+/** Each call with a URL has a new planner, which would waste a large upload to find that out. */
+export function suspendMultipartUploads(target: Server): void {
+  multipartFailedAt.set(target.baseUrl, performance.now());
+}
+
 /** Whether a {@link MultipartUpload} can be sent to this server. */
 export async function acceptsMultipart(target: Server): Promise<boolean> {
   if (target.transport.mayTransformBodies || !getRandomSource()) return false;
+  const failedAt = multipartFailedAt.get(target.baseUrl) ?? -Infinity;
+  if (performance.now() - failedAt < UNSUPPORTED_FEATURE_TTL_MS) return false;
   if (!(await target.isCouchDB())) return false;
   // Before CouchDB 3.3, a multipart PUT of a revision that the server already has never completes.
   const serverInfo = await target.serverInfo();

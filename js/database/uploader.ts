@@ -18,6 +18,7 @@ import {
   measureUpload,
   multipartBytesOf,
   MultipartUpload,
+  suspendMultipartUploads,
   withInlineAttachments,
 } from './upload-encoding.js';
 import { copyWithStubs, removeCopies } from './upload-stubs.js';
@@ -133,6 +134,7 @@ export class Uploader {
         if (stubCopies.has(doc)) discardCopies([doc]);
         else tally.recordFailure(doc, error);
       },
+      onDisable: () => suspendMultipartUploads(this.#target),
       stats: this.#settings.stats,
       signal,
     });

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use crate::config::BUILTIN_BATCH_SIZE;
+use crate::request::Method;
 use crate::time::Timestamp;
 
 /// The window after the first failure.
@@ -28,7 +29,7 @@ pub(crate) struct Congestion {
     consecutive_failures: u32,
     /// While this is positive, requests are sequential and no larger than PouchDB's.
     successes_until_recovery: u32,
-    has_succeeded: bool,
+    latest_success: Option<Method>,
     has_item_timed_out: bool,
 }
 
@@ -55,8 +56,9 @@ impl Congestion {
         self.consecutive_failures
     }
 
-    pub(crate) fn has_succeeded(&self) -> bool {
-        self.has_succeeded
+    /// Returns the method of the latest request that has succeeded.
+    pub(crate) fn latest_success(&self) -> Option<Method> {
+        self.latest_success
     }
 
     /// Returns `true` if a single item has used up its timeouts, and no request was quick since.
@@ -65,8 +67,8 @@ impl Congestion {
     }
 
     /// `was_quick` says whether the request has ended within the ordinary timeout.
-    pub(crate) fn on_success(&mut self, was_quick: bool) {
-        self.has_succeeded = true;
+    pub(crate) fn on_success(&mut self, method: Method, was_quick: bool) {
+        self.latest_success = Some(method);
         self.has_item_timed_out &= !was_quick;
         self.consecutive_failures = 0;
         self.consecutive_successes = self.consecutive_successes.saturating_add(1);

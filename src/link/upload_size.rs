@@ -28,7 +28,11 @@ const MAX_BYTES: f64 = 12_000_000.0;
 /// Such a request may transfer data for this many latencies, which wastes 4 % of the uplink.
 const LATENCIES_PER_LONG_REQUEST: f64 = 25.0;
 
-/// The upper bound for that time, in milliseconds.
+/// PouchDB spends at least three round trips on each batch. So a request with more than a third of
+/// its documents need not take longer than usual to be as efficient.
+const MAX_LONG_REQUEST_ITEMS: usize = BUILTIN_BATCH_SIZE.div_ceil(3);
+
+/// The upper bound for the transfer of any request, in milliseconds.
 const MAX_TRANSFER_MS: f64 = 15_000.0;
 
 /// A smaller share of a request's duration cannot be told from a variation of the latency.
@@ -104,12 +108,14 @@ impl UploadSizer {
     /// Returns the size that a request with `item_count` items should not exceed.
     pub(crate) fn max_bytes(&self, item_count: usize) -> u64 {
         let bytes_per_ms = self.rate.map_or(0.0, |rate| rate.bytes_per_ms);
-        let target_bytes = if item_count > BUILTIN_BATCH_SIZE {
-            (bytes_per_ms * self.target_ms()).min(SAFE_BYTES)
-        } else {
-            let long_ms = (self.latency_ms * LATENCIES_PER_LONG_REQUEST).min(MAX_TRANSFER_MS);
-            (bytes_per_ms * long_ms.max(self.target_ms())).min(MAX_BYTES)
+        let long_ms = (self.latency_ms * LATENCIES_PER_LONG_REQUEST).min(MAX_TRANSFER_MS);
+        let allowed_ms = match item_count {
+            count if count <= MAX_LONG_REQUEST_ITEMS => long_ms,
+            count if count <= BUILTIN_BATCH_SIZE => long_ms.min(self.target_ms()),
+            _ => 0.0,
         };
+        let safe_bytes = (bytes_per_ms * self.target_ms()).min(SAFE_BYTES);
+        let target_bytes = safe_bytes.max(bytes_per_ms * allowed_ms);
         let limit_bytes = self.limit.map_or(MAX_BYTES, |limit| limit.bytes);
         target_bytes.max(self.min_bytes()).min(limit_bytes) as u64
     }

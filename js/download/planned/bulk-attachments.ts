@@ -57,16 +57,12 @@ export class BulkAttachmentRequest {
     await streamResults(this.#request, response, ({ results }) => {
       for (const copy of results.flatMap((result) => docsOf(result.docs))) {
         const doc = this.#findRequested(copy);
-        if (doc) this.received.set(doc, decodeInline(copy, doc));
+        const attachments = doc && decodeInline(copy, doc);
+        if (doc && attachments?.size) this.received.set(doc, attachments);
       }
     });
-    const data = Array.from(this.received.values()).flatMap((byName) =>
-      Array.from(byName.values()),
-    );
-    const stubs = Array.from(this.#docsByRevision.values()).flatMap(attachmentsOf);
-    if (data.filter(({ mismatch }) => !mismatch).length >= stubs.length / 2) return;
-    this.received.clear();
-    throw badShapeError(this.#request.context, 'the response lacks intact attachments');
+    if (this.received.size === 0)
+      throw badShapeError(this.#request.context, 'the response has no attachments');
   }
 
   async #readMultipart(response: HttpResponse, contentType: string): Promise<void> {

@@ -122,6 +122,7 @@ export class PlannedDownloader implements Downloader {
         pending.delete(download);
         answered.push(download);
       }
+      if (answered.some(({ docs }) => docs.length === 0)) this.#context.stats.recordRetry();
       reports.push(awaitLater(this.#reportDocs(planned, answered, byteCount)));
     };
     const onWrapperError = (error: unknown) => job.end(error);

@@ -17,7 +17,7 @@ use crate::time::Timestamp;
 /// If more items than this fail in a row, the cause is probably not in the items.
 const MAX_FAILED_ITEMS: usize = 10;
 
-/// Isolating one item takes up to this many failed requests in a row. Further ones are delayed.
+/// Isolating one item takes up to this many failed uploads in a row. Further ones are delayed.
 const MAX_UNDELAYED_FAILURES: u32 = 10;
 
 /// That delay. It bounds the requests to a server that refuses every item.
@@ -181,7 +181,8 @@ impl Job {
         };
         let congestion = link.congestion(self.config.kind);
         congestion.on_failure(now);
-        if congestion.consecutive_failures() > MAX_UNDELAYED_FAILURES && !request.has_outcomes() {
+        let is_upload = !request.method().is_download();
+        if is_upload && congestion.consecutive_failures() > MAX_UNDELAYED_FAILURES {
             recovery.delay_until(request.sent_at() + FAILING_REQUEST_INTERVAL);
         }
         if let Some(cause) = throttle_cause(failure) {
@@ -329,7 +330,11 @@ impl Job {
             self.recovery.failed_items.push(key.item);
         }
         // Once the server has accepted other items, any number of rejections is plausible.
-        let is_plausible = !failure.class.is_transient() && congestion.has_succeeded();
+        let has_accepted_others = match self.queue[key].method {
+            Method::ReadSingle => congestion.latest_success() == Some(Method::ReadSingle),
+            _ => congestion.latest_success().is_some(),
+        };
+        let is_plausible = !failure.class.is_transient() && has_accepted_others;
         if is_plausible || self.recovery.failed_items.len() <= MAX_FAILED_ITEMS {
             self.queue.abandon(key.item);
             self.commands.push_back(Command::FailItem(key.item));

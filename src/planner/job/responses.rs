@@ -132,7 +132,7 @@ impl Job {
         let duration = request.elapsed(now);
         link.throttle.on_success();
         link.congestion(kind)
-            .on_success(duration < self.config.stall_timeout);
+            .on_success(request.method(), duration < self.config.stall_timeout);
         if link.features.is_available(request.method(), now) {
             link.features.enable(request.method());
         }
