@@ -1,111 +1,103 @@
-//! Tests of when the planner delivers a batch, and of the limit on buffered bytes.
+//! Tests of when the planner delivers items, and of the limit on buffered bytes.
 
-use pouchdb_fast_sync::config::Config;
-use pouchdb_fast_sync::request::RevisionResult;
+use pouchdb_fast_sync::config::JobConfig;
+use pouchdb_fast_sync::error::ErrorClass;
+use pouchdb_fast_sync::request::Outcome;
 
-use crate::support::{Harness, network_error};
+use crate::support::{Harness, read_config, sizes_of, stubs, with_stubs};
 
-/// Returns a configuration whose buffer holds `doc_count` documents of the default size estimate.
-fn config_with_buffer_for(doc_count: u64) -> Config {
-    Config {
-        max_buffer_bytes: doc_count * 2_000,
-        ..Config::default()
+const PHOTO_BYTES: u64 = 2_000_000;
+
+fn with_buffer(max_buffer_bytes: u64) -> JobConfig {
+    JobConfig {
+        max_buffer_bytes,
+        connections: 100,
+        ..read_config()
     }
 }
 
 #[test]
 fn delivers_the_first_revisions_while_later_ones_are_in_flight() {
-    let mut harness = Harness::new(Config::default(), 600);
+    let mut harness = Harness::reading(600);
     let requests = harness.poll_requests();
-    assert_eq!(harness.poll_batch_size(600, false), None);
-    harness.respond(&requests[1], 100);
+    harness.respond(&requests[1]);
+    assert_eq!(harness.poll_delivery(600, false), None);
+    harness.respond(&requests[0]);
+    assert_eq!(harness.poll_delivery(600, true), None);
     assert_eq!(
-        harness.poll_batch_size(600, false),
-        None,
-        "the first revisions have not arrived"
+        harness.poll_delivery(600, false),
+        Some(requests[2].items[0])
     );
-    harness.respond(&requests[0], 100);
-    assert_eq!(
-        harness.poll_batch_size(600, true),
-        None,
-        "some revisions have not arrived"
-    );
-    assert_eq!(harness.poll_batch_size(600, false), Some(200));
 }
 
 #[test]
 fn delivers_full_batches_when_waiting_for_all_revisions() {
-    let mut harness = Harness::new(Config::default(), 600);
-    harness.serve(|_| None);
-    assert_eq!(harness.poll_batch_size(500, true), Some(500));
-    assert_eq!(harness.poll_batch_size(500, true), Some(100));
-    assert_eq!(harness.planner.buffered_bytes(), 0);
+    let mut harness = Harness::reading(600);
+    harness.serve_with(Harness::respond);
+    assert_eq!(harness.poll_delivery(500, true), Some(500));
+    assert_eq!(harness.poll_delivery(500, true), Some(100));
 }
 
 #[test]
-fn limits_requests_to_the_available_buffer_space() {
-    let mut harness = Harness::new(config_with_buffer_for(20), 100);
-    let requested_count: usize = harness
-        .poll_requests()
-        .iter()
-        .map(|request| request.revisions.len())
-        .sum();
-    assert!((15..=20).contains(&requested_count), "{requested_count}");
+fn delivers_a_photo_without_waiting_for_the_next() {
+    let mut harness = with_stubs(read_config(), 3, &stubs(1, PHOTO_BYTES));
+    let requests = harness.poll_requests();
+    harness.respond(&requests[0]);
+    assert_eq!(harness.poll_delivery(3, false), Some(1));
 }
 
 #[test]
-fn counts_a_batch_toward_the_buffer_until_it_is_written() {
-    let mut harness = Harness::new(config_with_buffer_for(20), 100);
-    let request = harness.expect_one_request();
-    harness.respond(&request, 2_000);
-    assert_eq!(harness.poll_batch_size(100, true), Some(10));
+fn uses_the_whole_buffer_for_photos() {
+    let config = with_buffer(PHOTO_BYTES * 25 / 2);
+    let mut harness = with_stubs(config, 30, &stubs(1, PHOTO_BYTES));
+    assert_eq!(sizes_of(&harness.poll_requests()), [1; 12]);
+}
+
+#[test]
+fn counts_a_delivery_toward_the_buffer_until_it_is_written() {
+    let config = with_buffer(PHOTO_BYTES * 25 / 2);
+    let mut harness = with_stubs(config, 30, &stubs(1, PHOTO_BYTES));
+    harness.serve_with(Harness::respond);
+    let count = harness.poll_delivery(30, true).unwrap();
     assert_eq!(harness.poll_requests(), []);
-    harness.planner.handle_batch_written();
-    assert_eq!(harness.expect_one_request().revisions.len(), 10);
+    harness.poll_delivery(1, true);
+    assert_eq!(harness.poll_requests().len(), count as usize);
+}
+
+#[test]
+fn fetches_an_item_larger_than_the_buffer_when_it_is_first_in_the_queue() {
+    let mut harness = with_stubs(with_buffer(PHOTO_BYTES / 2), 3, &stubs(1, PHOTO_BYTES));
+    for _ in 0..3 {
+        assert_eq!(harness.serve_with(Harness::respond).len(), 1);
+        harness.expect_delivery(1, &[]);
+    }
 }
 
 #[test]
 fn continues_with_smaller_requests_after_a_response_was_cut_off() {
-    let mut harness = Harness::new(Config::default(), 100);
+    let mut harness = Harness::reading(40);
     let request = harness.expect_one_request();
-    let doc_bytes = request.max_response_bytes / 4;
-    harness.respond_partially(&request, doc_bytes, 4, |_| RevisionResult::Found);
-    harness.fail(&request, network_error());
+    let max_bytes = request.max_response_bytes.unwrap();
+    harness.doc_bytes = max_bytes / 4;
+    harness.receive(&request, max_bytes, 1);
+    harness.respond_partially(&request, 4, |_| Outcome::Done);
+    harness.fail(&request, ErrorClass::Network);
 
-    let revisions: Vec<_> = harness
-        .poll_requests()
-        .into_iter()
-        .map(|request| request.revisions)
-        .collect();
-    assert_eq!(revisions, [[4], [5], [6]]);
-}
-
-#[test]
-fn fetches_a_document_larger_than_the_buffer_when_it_is_first_in_the_queue() {
-    let mut harness = Harness::new(config_with_buffer_for(1), 3);
-    for _ in 0..3 {
-        let request = harness.expect_one_request();
-        assert_eq!(request.revisions.len(), 1);
-        harness.respond(&request, 90_000);
-        assert_eq!(harness.poll_requests(), []);
-        assert_eq!(harness.poll_batch_size(10, true), Some(1));
-    }
+    let requests = harness.poll_requests();
+    assert_eq!(requests[0].items[0], 4);
+    assert!(requests.iter().all(|request| request.items.len() <= 4));
 }
 
 #[test]
 fn retries_the_first_revisions_as_a_batch_when_later_ones_fill_the_buffer() {
-    let mut harness = Harness::new(config_with_buffer_for(300), 1_000);
-    let requests = harness.poll_requests();
-    harness.fail(&requests[0], network_error());
-    for request in &requests[1..] {
-        harness.respond(request, 2_000);
+    let mut harness = Harness::new(with_buffer(600_000), 1_000);
+    harness.doc_bytes = 2_000;
+    let first = harness.poll_requests();
+    for request in &first[1..] {
+        harness.respond(request);
     }
-    while let Some(request) = harness.wait_for_request() {
-        if request.revisions.contains(&0) {
-            assert!(request.revisions.len() > 50, "{:?}", request.revisions);
-            return;
-        }
-        harness.respond(&request, 2_000);
-    }
-    panic!("the first revision was never retried");
+    harness.serve_with(Harness::respond);
+    harness.fail(&first[0], ErrorClass::Network);
+    let retry = harness.expect_one_request();
+    assert!(retry.items[0] == 0 && retry.items.len() > 10, "{retry:?}");
 }

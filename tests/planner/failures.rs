@@ -1,114 +1,162 @@
-//! Tests of which failures the planner retries, and which it leaves to the host's fallback.
+//! Tests of how the planner retries, falls back, and isolates the item that causes a failure.
 
 use std::time::Duration;
 
-use pouchdb_fast_sync::config::Config;
-use pouchdb_fast_sync::error::{ErrorClass, Failure};
-use pouchdb_fast_sync::request::RevisionResult;
+use pouchdb_fast_sync::config::{JobConfig, Kind};
+use pouchdb_fast_sync::error::ErrorClass::{
+    GatewayError, Network, Permanent, Rejected, ServerError, Timeout, TooLarge, Unsupported,
+};
+use pouchdb_fast_sync::error::Health;
+use pouchdb_fast_sync::request::Method::{
+    Attachment, InlineAttachments, MultipartAttachments, ReadLatest, ReadOneReplica, ReadSingle,
+};
+use pouchdb_fast_sync::request::{ItemSize, Outcome};
 
-use crate::support::{Harness, network_error, rate_limit_error};
+use crate::support::{Harness, methods_of, rate_limit, read_config, sizes_of, stubs, with_stubs};
 
 #[test]
-fn fails_all_revisions_after_a_few_requests_if_errors_persist() {
-    for error in [
-        ErrorClass::Rejected.into(),
-        ErrorClass::Unsupported.into(),
-        rate_limit_error(),
-        ErrorClass::ServerError.into(),
-        ErrorClass::GatewayError.into(),
-        network_error(),
-    ] {
-        let mut harness = Harness::new(Config::default(), 500);
-        let request_count = harness.serve(|_| Some(error));
-        assert!(request_count < 20, "{error:?}: {request_count} requests");
-        assert_eq!(harness.poll_batch(500, true).unwrap().failed.len(), 500);
+fn fails_the_job_soon_and_blames_no_item_while_the_probe_fails() {
+    for kind in [Kind::Diff, Kind::Read, Kind::Write, Kind::Check] {
+        for (failure, health) in [
+            (Network.into(), Health::Down),
+            (Timeout.into(), Health::Down),
+            (GatewayError.into(), Health::Down),
+            (Rejected.into(), Health::Refusing),
+            (Permanent.into(), Health::Refusing),
+            (rate_limit(None), Health::Refusing),
+        ] {
+            let mut harness = Harness::new(JobConfig::new(kind), 500);
+            harness.health = health;
+            let count = harness.serve(failure, |_| true).len();
+            assert!(count < 20, "{kind:?}, {failure:?}: {count} requests");
+            assert!(harness.has_failed());
+            assert_eq!(harness.failed_items, []);
+        }
     }
 }
 
 #[test]
-fn keeps_documents_that_arrived_before_the_failures() {
-    let mut harness = Harness::new(Config::default(), 500);
-    let first_request = harness.wait_for_request().unwrap();
-    harness.respond(&first_request, 100);
-    harness.serve(|_| Some(ErrorClass::ServerError.into()));
-    let failed = harness.poll_batch(500, true).unwrap().failed;
-    assert!(
-        failed
-            .into_iter()
-            .eq(first_request.revisions.len() as u32..500)
-    );
+fn bounds_the_requests_if_only_the_probe_succeeds() {
+    for kind in [Kind::Diff, Kind::Read, Kind::Write] {
+        for class in [Network, Timeout, ServerError, Rejected, TooLarge, Permanent] {
+            let mut harness = Harness::new(JobConfig::new(kind), 2_000);
+            let count = harness.serve(class, |_| true).len();
+            assert!(count < 100, "{kind:?}, {class:?}: {count} requests");
+            assert!(harness.has_failed(), "{kind:?}, {class:?}");
+        }
+    }
 }
 
 #[test]
-fn resumes_requests_after_the_circuit_breaker_closes() {
-    let mut harness = Harness::new(Config::default(), 10);
-    harness.serve(|_| Some(network_error()));
-    harness.planner.enqueue(1);
-    assert_eq!(harness.wait_for_request(), None);
-    harness.now += Duration::from_secs(60);
-    harness.planner.enqueue(1);
-    assert_eq!(harness.expect_one_request().revisions, [11]);
+fn stops_at_the_hosts_limit_on_failures() {
+    let config = JobConfig {
+        max_failures: Some(2),
+        ..JobConfig::new(Kind::Check)
+    };
+    let mut harness = Harness::new(config, 1);
+    assert_eq!(harness.serve(Network, |_| true).len(), 2);
+    assert!(harness.has_failed());
 }
 
 #[test]
-fn keeps_the_circuit_breaker_closed_if_a_single_revision_fails() {
-    let mut harness = Harness::new(Config::default(), 1);
-    harness.serve(|_| Some(ErrorClass::Rejected.into()));
-    harness.planner.enqueue(1);
-    assert_eq!(harness.expect_one_request().revisions, [1]);
+fn delivers_documents_that_were_in_flight_when_the_job_failed() {
+    let mut harness = Harness::reading(500);
+    harness.health = Health::Refusing;
+    let requests = harness.poll_requests();
+    harness.fail(&requests[1], Permanent);
+    assert!(!harness.has_failed());
+    harness.respond(&requests[0]);
+    harness.expect_delivery(requests[0].items.len() as u32, &[]);
+    assert!(harness.has_failed());
 }
 
 #[test]
 fn retries_only_the_remaining_revisions_of_a_truncated_response() {
-    let mut harness = Harness::new(Config::default(), 10);
-    let first_request = harness.expect_one_request();
-    harness.respond_partially(&first_request, 100, 4, |_| RevisionResult::Found);
-    harness.fail(&first_request, network_error());
-    assert_eq!(
-        harness.wait_for_request().unwrap().revisions,
-        [4, 5, 6, 7, 8, 9]
-    );
+    let mut harness = Harness::reading(10);
+    let request = harness.expect_one_request();
+    harness.respond_partially(&request, 4, |_| Outcome::Done);
+    harness.fail(&request, Network);
+    assert_eq!(harness.expect_one_request().items, [4, 5, 6, 7, 8, 9]);
 }
 
 #[test]
-fn halves_a_request_that_is_too_large() {
-    let mut harness = Harness::new(Config::default(), 100);
-    harness.serve(|request| (request.revisions.len() > 30).then(|| ErrorClass::TooLarge.into()));
-    assert_eq!(harness.poll_batch(100, true).unwrap().failed, []);
+fn splits_a_download_that_is_too_large_and_keeps_its_method() {
+    let mut harness = Harness::reading(100);
+    let requests = harness.serve(TooLarge, |request| request.items.len() > 30);
+    assert_eq!(methods_of(&requests), [ReadOneReplica]);
+    harness.expect_delivery(100, &[]);
 }
 
 #[test]
-fn leaves_a_request_that_has_timed_out_to_the_fallback() {
-    let mut harness = Harness::new(Config::default(), 1);
-    assert_eq!(harness.serve(|_| Some(ErrorClass::Timeout.into())), 1);
-    assert_eq!(harness.poll_batch(1, true).unwrap().failed, [0]);
-}
-
-#[test]
-fn sends_no_request_until_retry_after_has_elapsed() {
-    let mut harness = Harness::new(Config::default(), 10);
-    let first_request = harness.expect_one_request();
-    let error = Failure {
-        retry_after: Some(Duration::from_secs(7)),
-        ..rate_limit_error()
-    };
-    harness.fail(&first_request, error);
-    let failed_at = harness.now;
-    assert_eq!(harness.wait_for_request().unwrap().revisions.len(), 10);
-    assert_eq!(harness.now, failed_at + Duration::from_secs(7));
-}
-
-#[test]
-fn retries_only_the_revisions_that_returned_an_error() {
-    let mut harness = Harness::new(Config::default(), 10);
-    for expected_count in [10, 1, 1] {
-        let request = harness.wait_for_request().unwrap();
-        assert_eq!(request.revisions.len(), expected_count);
-        harness.respond_with(&request, 100, |revision| match revision {
-            5 => RevisionResult::Error,
-            _ => RevisionResult::Found,
-        });
+fn falls_back_then_splits_and_then_sends_a_get_for_a_bad_revision() {
+    for class in [Network, ServerError, Rejected] {
+        let mut harness = Harness::reading(100);
+        let mut requests = harness.serve(class, |request| request.items.contains(&37));
+        assert!(requests.len() < 40, "{class:?}: {requests:?}");
+        requests.retain(|request| request.items.contains(&37));
+        assert_eq!(
+            methods_of(&requests),
+            [ReadOneReplica, ReadLatest, ReadSingle]
+        );
+        assert!(sizes_of(&requests).is_sorted_by(|a, b| a >= b));
+        harness.expect_delivery(100, &[37]);
     }
-    assert_eq!(harness.wait_for_request(), None);
-    assert_eq!(harness.poll_batch(10, true).unwrap().failed, [5]);
+}
+
+#[test]
+fn avoids_an_unsupported_method_for_a_while() {
+    let mut harness = Harness::reading(10);
+    harness.serve(Unsupported, |request| request.method != ReadSingle);
+    assert_eq!(harness.disabled, [ReadOneReplica, ReadLatest]);
+    harness.expect_delivery(10, &[]);
+    for (seconds, expected) in [(1, ReadSingle), (86_400, ReadOneReplica)] {
+        harness.now += Duration::from_secs(seconds);
+        harness.planner.close(harness.job);
+        harness.job = harness.planner.open(read_config());
+        harness.enqueue(1, ItemSize::default());
+        assert_eq!(harness.expect_one_request().method, expected);
+    }
+}
+
+#[test]
+fn falls_back_from_multipart_to_inline_attachments_and_then_to_gets() {
+    for class in [Unsupported, Rejected, ServerError, Timeout, Network] {
+        let mut harness = with_stubs(read_config(), 3, &stubs(1, 2_000));
+        let requests = harness.serve(class, |request| request.method != Attachment);
+        assert_eq!(
+            methods_of(&requests),
+            [MultipartAttachments, InlineAttachments, Attachment],
+            "{class:?}"
+        );
+        harness.expect_delivery(3, &[]);
+    }
+}
+
+#[test]
+fn accepts_an_error_or_an_omission_only_for_a_revision_that_was_requested_alone() {
+    for outcome in [Outcome::Error, Outcome::Omitted] {
+        let mut harness = Harness::reading(40);
+        let requests = harness.serve_with(|harness, request| {
+            if request.items.contains(&5) {
+                harness.respond_with(request, |_| outcome.clone());
+            } else {
+                harness.respond(request);
+            }
+        });
+        let (spoiled, intact): (Vec<_>, Vec<_>) = requests
+            .into_iter()
+            .partition(|request| request.items.contains(&5));
+        assert_eq!(spoiled.last().unwrap().items, [5]);
+        assert_eq!(sizes_of(&intact).iter().sum::<usize>(), 39);
+        harness.expect_delivery(40, &[]);
+    }
+}
+
+#[test]
+fn does_not_request_each_revision_alone_if_every_row_is_an_error() {
+    let mut harness = Harness::reading(2_000);
+    let requests =
+        harness.serve_with(|harness, request| harness.respond_with(request, |_| Outcome::Error));
+    assert!(requests.len() < 200, "{} requests", requests.len());
+    harness.expect_delivery(2_000, &[]);
 }

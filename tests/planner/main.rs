@@ -5,3 +5,4 @@ mod delivery;
 mod failures;
 mod scheduling;
 mod support;
+mod uploads;

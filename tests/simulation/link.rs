@@ -3,20 +3,25 @@
 //! A request uploads its list, waits for the round trip and the server, and then downloads its
 //! documents. The transfers in each direction share its bandwidth equally.
 
-use pouchdb_fast_sync::config::{Config, ServerType};
-use pouchdb_fast_sync::error::ErrorClass;
-use pouchdb_fast_sync::planner::Planner;
-use pouchdb_fast_sync::request::{Request, RevisionResult};
+use std::time::Duration;
+
+use pouchdb_fast_sync::config::{JobConfig, Kind};
+use pouchdb_fast_sync::error::{ErrorClass, Failure, Health};
+use pouchdb_fast_sync::planner::{Command, Event, JobId, Planner};
+use pouchdb_fast_sync::request::{ItemSize, Method, Outcome, Request, Stubs};
 use pouchdb_fast_sync::time::Timestamp;
 
 /// The size of one ID and revision in a request body.
-const ENTRY_BYTES: f64 = 90.0;
+pub(crate) const ENTRY_BYTES: f64 = 90.0;
 
 /// The size of the headers of a request, and of those of a response.
 const HEADER_BYTES: f64 = 400.0;
 
 /// How often the host reports the results of a response that is still arriving.
 const RESULTS_INTERVAL_MS: u64 = 300;
+
+/// How often the driver polls the planner while responses are arriving.
+const PROGRESS_POLL_INTERVAL_MS: u64 = 20;
 
 /// Simulated time after which a download counts as stuck.
 const MAX_DURATION_MS: u64 = 600_000;
@@ -26,6 +31,8 @@ const MAX_DURATION_MS: u64 = 600_000;
 pub(crate) struct Link {
     pub(crate) downlink: f64,
     pub(crate) uplink: f64,
+    /// The limit for each response.
+    pub(crate) per_connection: f64,
     pub(crate) round_trip_ms: f64,
 }
 
@@ -35,6 +42,8 @@ pub(crate) struct Download {
     pub(crate) doc_count: u32,
     /// The size of a document on the link.
     pub(crate) doc_bytes: f64,
+    /// The size of each document's attachment, or 0 if there is none.
+    pub(crate) attachment_bytes: f64,
     pub(crate) server_ms_per_doc: f64,
     pub(crate) write_ms_per_doc: f64,
     /// All connections break at this interval.
@@ -45,10 +54,9 @@ pub(crate) struct Download {
 pub(crate) struct Report {
     /// The share of the time in which the slowest of downlink, uplink and storage did useful work.
     pub(crate) utilization: f64,
-    /// The number of documents in each request.
-    pub(crate) request_sizes: Vec<usize>,
-    /// The number of revisions that the planner has given up on.
-    pub(crate) failed_count: usize,
+    pub(crate) duration_ms: f64,
+    pub(crate) first_write_ms: Option<f64>,
+    pub(crate) request_count: usize,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -61,6 +69,9 @@ enum Phase {
 
 struct Transfer {
     request: Request,
+    /// The size of each item in the response.
+    item_bytes: f64,
+    outcome: Outcome,
     phase: Phase,
     /// What is left of the phase: milliseconds while waiting, and otherwise bytes.
     remaining: f64,
@@ -71,6 +82,8 @@ struct Transfer {
 struct Run {
     download: Download,
     planner: Planner,
+    job: JobId,
+    probe_ends_at_ms: Option<u64>,
     transfers: Vec<Transfer>,
     now_ms: u64,
     /// Whether an event has occurred after which the driver polls the planner.
@@ -82,6 +95,7 @@ struct Run {
 }
 
 impl Download {
+    /// Panics if the planner gives up a revision.
     pub(crate) fn run(self) -> Report {
         let mut run = Run::new(self);
         while run.delivered_count < self.doc_count {
@@ -92,12 +106,37 @@ impl Download {
         let duration_ms = run.write_ends_at_ms as f64;
         Report {
             utilization: self.bottleneck_ms_per_doc() * f64::from(self.doc_count) / duration_ms,
+            duration_ms,
             ..run.report
         }
     }
 
+    /// Returns the size and the outcome of one item in a response.
+    fn item_in(&self, method: Method) -> (f64, Outcome) {
+        let Self {
+            doc_bytes,
+            attachment_bytes,
+            ..
+        } = *self;
+        match method {
+            Method::Attachment => (attachment_bytes, Outcome::Done),
+            Method::MultipartAttachments => (doc_bytes + attachment_bytes, Outcome::Done),
+            Method::InlineAttachments => (doc_bytes + attachment_bytes * 4.0 / 3.0, Outcome::Done),
+            _ if attachment_bytes == 0.0 => (doc_bytes, Outcome::Done),
+            _ => {
+                let stubs = Stubs {
+                    sizes: vec![attachment_bytes as u64],
+                    compressible_bytes: 0,
+                    doc_bytes: doc_bytes as u64,
+                    allows_bulk: true,
+                };
+                (doc_bytes, Outcome::Stubs(stubs))
+            }
+        }
+    }
+
     fn bottleneck_ms_per_doc(&self) -> f64 {
-        let download_ms = self.doc_bytes / self.link.downlink;
+        let download_ms = (self.doc_bytes + self.attachment_bytes) / self.link.downlink;
         let upload_ms = ENTRY_BYTES / self.link.uplink;
         download_ms.max(upload_ms).max(self.write_ms_per_doc)
     }
@@ -105,13 +144,19 @@ impl Download {
 
 impl Run {
     fn new(download: Download) -> Self {
-        let mut planner = Planner::new(Config::default());
-        planner.handle_average_doc_size(download.doc_bytes);
-        planner.handle_server_type(ServerType::CouchDb);
-        planner.enqueue(download.doc_count);
+        let mut planner = Planner::new(1);
+        let job = planner.open(JobConfig {
+            reported_doc_bytes: Some((download.doc_bytes + download.attachment_bytes) as u64),
+            round_trip: Duration::from_millis(download.link.round_trip_ms as u64),
+            ..JobConfig::new(Kind::Read)
+        });
+        let sizes = vec![ItemSize::default(); download.doc_count as usize];
+        planner.handle(job, Event::Enqueued(sizes), Timestamp::from_millis(0));
         Self {
             download,
             planner,
+            job,
+            probe_ends_at_ms: None,
             transfers: Vec::new(),
             now_ms: 0,
             needs_poll: true,
@@ -126,30 +171,50 @@ impl Run {
         Timestamp::from_millis(self.now_ms)
     }
 
+    fn handle(&mut self, event: Event) {
+        let is_progress = matches!(event, Event::Progress { .. });
+        self.needs_poll |= !is_progress || self.now_ms % PROGRESS_POLL_INTERVAL_MS == 0;
+        self.planner.handle(self.job, event, self.now());
+    }
+
     fn poll_planner(&mut self) {
-        let has_written = self.now_ms == self.write_ends_at_ms;
-        if has_written {
-            self.planner.handle_batch_written();
+        if self.now_ms == self.write_ends_at_ms {
+            self.handle(Event::Awaited {
+                max_items: 1_000,
+                waits_for_all: false,
+            });
+        }
+        if self.probe_ends_at_ms == Some(self.now_ms) {
+            self.handle(Event::Probed(Health::Responding));
         }
         let is_timer_due = self.timeout.is_some_and(|timeout| timeout <= self.now());
-        if !(self.needs_poll || has_written || is_timer_due) {
+        if !(self.needs_poll || is_timer_due) {
             return;
         }
         self.needs_poll = false;
-        while let Some(request) = self.planner.poll_request(self.now()) {
-            self.send(request);
+        let round_trip_ms = self.download.link.round_trip_ms as u64;
+        while let Some((_, command)) = self.planner.poll(self.now()) {
+            match command {
+                Command::Send(request) => self.send(request),
+                Command::Deliver { count } => self.start_write(count),
+                Command::Probe => self.probe_ends_at_ms = Some(self.now_ms + round_trip_ms),
+                Command::Disable(_) => {}
+                Command::FailItem(_) | Command::Fail { .. } => {
+                    panic!("{command:?}: {:?}", self.download)
+                }
+            }
         }
-        if self.now_ms >= self.write_ends_at_ms {
-            self.start_write();
-        }
-        self.timeout = self.planner.poll_timeout();
+        self.timeout = self.planner.poll_timeout(self.now());
     }
 
     fn send(&mut self, request: Request) {
-        let doc_count = request.revisions.len();
-        self.report.request_sizes.push(doc_count);
+        let doc_count = request.items.len();
+        let (item_bytes, outcome) = self.download.item_in(request.method);
+        self.report.request_count += 1;
         self.transfers.push(Transfer {
             request,
+            item_bytes,
+            outcome,
             phase: Phase::Uploading,
             remaining: HEADER_BYTES + doc_count as f64 * ENTRY_BYTES,
             reported_count: 0,
@@ -157,14 +222,11 @@ impl Run {
         });
     }
 
-    fn start_write(&mut self) {
-        let Some(batch) = self.planner.poll_batch(1_000, false) else {
-            return;
-        };
-        let write_ms = f64::from(batch.count) * self.download.write_ms_per_doc;
+    fn start_write(&mut self, count: u32) {
+        let write_ms = f64::from(count) * self.download.write_ms_per_doc;
         self.write_ends_at_ms = self.now_ms + write_ms.ceil() as u64;
-        self.delivered_count += batch.count;
-        self.report.failed_count += batch.failed.len();
+        self.delivered_count += count;
+        self.report.first_write_ms.get_or_insert(self.now_ms as f64);
     }
 
     fn advance(&mut self) {
@@ -175,7 +237,8 @@ impl Run {
             ..
         } = self.download;
         let upload_bytes = link.uplink / self.count_in(Phase::Uploading);
-        let download_bytes = link.downlink / self.count_in(Phase::Downloading);
+        let shared_bytes = link.downlink / self.count_in(Phase::Downloading);
+        let download_bytes = shared_bytes.min(link.per_connection);
         let breaks = break_interval_ms.is_some_and(|interval| self.now_ms % interval == 0);
         for mut transfer in std::mem::take(&mut self.transfers) {
             if breaks {
@@ -204,11 +267,10 @@ impl Run {
     fn start_next_phase(&mut self, transfer: &mut Transfer) {
         let Download {
             link,
-            doc_bytes,
             server_ms_per_doc,
             ..
         } = self.download;
-        let doc_count = transfer.request.revisions.len() as f64;
+        let doc_count = transfer.request.items.len() as f64;
         match transfer.phase {
             Phase::Uploading => {
                 transfer.phase = Phase::Waiting;
@@ -216,15 +278,13 @@ impl Run {
             }
             Phase::Waiting => {
                 transfer.phase = Phase::Downloading;
-                transfer.remaining = HEADER_BYTES + doc_count * doc_bytes;
+                transfer.remaining = HEADER_BYTES + doc_count * transfer.item_bytes;
                 transfer.reported_at_ms = self.now_ms;
             }
             Phase::Downloading | Phase::Finished => {
                 transfer.phase = Phase::Finished;
                 self.report_results(transfer);
-                self.planner
-                    .handle_response_end(transfer.request.id, self.now());
-                self.needs_poll = true;
+                self.end(transfer, None);
             }
         }
     }
@@ -232,9 +292,15 @@ impl Run {
     fn receive(&mut self, transfer: &mut Transfer, max_bytes: f64) {
         let bytes = max_bytes.min(transfer.remaining);
         transfer.remaining -= bytes;
-        self.planner
-            .handle_progress(transfer.request.id, bytes.round() as u64, self.now());
-        if self.now_ms >= transfer.reported_at_ms + RESULTS_INTERVAL_MS {
+        self.handle(Event::Progress {
+            request: transfer.request.id,
+            bytes: bytes.round() as u64,
+        });
+        let is_streamed = matches!(
+            transfer.request.method,
+            Method::ReadOneReplica | Method::ReadLatest
+        );
+        if is_streamed && self.now_ms >= transfer.reported_at_ms + RESULTS_INTERVAL_MS {
             self.report_results(transfer);
         }
     }
@@ -243,26 +309,27 @@ impl Run {
         if transfer.phase == Phase::Downloading {
             self.report_results(&mut transfer);
         }
-        let failure = ErrorClass::Network.into();
-        self.planner
-            .handle_failure(transfer.request.id, failure, self.now());
-        self.needs_poll = true;
+        self.end(&transfer, Some(ErrorClass::Network.into()));
+    }
+
+    fn end(&mut self, transfer: &Transfer, failure: Option<Failure>) {
+        let request = transfer.request.id;
+        self.handle(Event::Ended { request, failure });
     }
 
     fn report_results(&mut self, transfer: &mut Transfer) {
-        let pending_count = (transfer.remaining / self.download.doc_bytes).ceil() as usize;
-        let arrived_count = transfer
-            .request
-            .revisions
-            .len()
-            .saturating_sub(pending_count);
-        let results = vec![RevisionResult::Found; arrived_count - transfer.reported_count];
+        let pending_count = (transfer.remaining / transfer.item_bytes).ceil() as usize;
+        let arrived_count = transfer.request.items.len().saturating_sub(pending_count);
+        let items = &transfer.request.items[transfer.reported_count..arrived_count];
         transfer.reported_count = arrived_count;
         transfer.reported_at_ms = self.now_ms;
-        if !results.is_empty() {
-            self.planner
-                .handle_results(transfer.request.id, &results, self.now());
-            self.needs_poll = true;
+        if !items.is_empty() {
+            let outcomes = items.iter().map(|&item| (item, transfer.outcome.clone()));
+            self.handle(Event::Results {
+                request: transfer.request.id,
+                outcomes: outcomes.collect(),
+                bytes: items.len() as u64 * transfer.item_bytes as u64,
+            });
         }
     }
 }

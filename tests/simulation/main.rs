@@ -1,11 +1,11 @@
-//! A property test that runs the planner against a simulated CouchDB and an unreliable network,
-//! on a virtual clock. Whatever fails, every enqueued revision must be delivered exactly once, in
-//! order, and with a result that matches the source.
+//! Property tests that run several jobs of any kind against a simulated CouchDB and an unreliable
+//! network, on a virtual clock. `host.rs` asserts what must hold for every command.
 //!
-//! `throughput.rs` also runs it over links of limited bandwidth.
+//! `throughput.rs` runs downloads over links of limited bandwidth.
 //!
-//! For a longer run, use `PROPTEST_CASES=20000 cargo test --release --test simulation`.
+//! For a longer run, use `PROPTEST_CASES=20000 cargo test --test simulation`.
 
+mod host;
 mod link;
 mod rng;
 mod server;
@@ -13,11 +13,15 @@ mod simulation;
 mod throughput;
 
 use proptest::prelude::*;
+use proptest::sample::{select, subsequence};
+use proptest::{collection, option};
 
-use pouchdb_fast_sync::config::Config;
-use pouchdb_fast_sync::time::Timestamp;
-use server::Server;
-use simulation::{Scenario, Simulation};
+use host::Workload;
+use pouchdb_fast_sync::config::{JobConfig, Kind};
+use pouchdb_fast_sync::error::{ErrorClass, Health};
+use pouchdb_fast_sync::request::Method;
+use server::{Defect, Faults, Server};
+use simulation::Simulation;
 
 /// Number of generated scenarios if `PROPTEST_CASES` is not set.
 const DEFAULT_CASES: u32 = 400;
@@ -33,64 +37,90 @@ fn proptest_config() -> ProptestConfig {
     }
 }
 
+const OPTIONAL_METHODS: &[Method] = &[
+    Method::ReadOneReplica,
+    Method::ReadLatest,
+    Method::MultipartAttachments,
+    Method::InlineAttachments,
+    Method::MultipartWrite,
+];
+
+const DEFECTS: &[Defect] = &[
+    Defect::Missing,
+    Defect::Superseded,
+    Defect::ErrorInEveryRow,
+    Defect::FailsRequest(ErrorClass::Rejected),
+    Defect::FailsRequest(ErrorClass::TooLarge),
+    Defect::FailsRequest(ErrorClass::ServerError),
+    Defect::FailsRequest(ErrorClass::Network),
+    Defect::FailsAttachments,
+];
+
 prop_compose! {
     fn arbitrary_server()(
-        is_couchdb in any::<bool>(),
-        supports_bulk_get in prop::bool::weighted(0.8),
-        supports_multipart in prop::bool::weighted(0.7),
-        max_revisions_per_request in prop_oneof![3 => Just(None), 1 => (1..20usize).prop_map(Some)],
-        stall_ms in prop_oneof![Just(900), Just(20_000)],
-        latency_ms in prop_oneof![Just(0), Just(20), Just(150)],
-        rejected_percent in prop_oneof![2 => Just(0), 1 => 1..4u64],
-        attachment_percent in prop_oneof![Just(0), Just(5), Just(60)],
-        fault_percent in prop_oneof![2 => Just(0), 1 => 1..60u64],
+        unsupported in prop_oneof![Just(vec![]), subsequence(OPTIONAL_METHODS, 1..=5)],
+        max_items in option::weighted(0.25, 1..120usize),
+        latency_ms in select(&[0, 20, 150, 1_500]),
+        doc_bytes in select(&[100, 2_000, 90_000]),
+        attachment_sizes in collection::vec(select(&[0, 3_000, 100_000, 2_000_000]), 1..4),
+        attachment_percent in select(&[0, 5, 60, 100]),
+        defects in collection::btree_map(0..60u32, select(DEFECTS), 0..6),
     ) -> Server {
         Server {
-            is_couchdb,
-            supports_bulk_get,
-            supports_multipart,
-            max_revisions_per_request,
+            unsupported,
+            max_items,
             latency_ms,
-            stall_ms,
-            rejected_percent,
+            doc_bytes,
+            attachment_sizes,
             attachment_percent,
-            fault_percent,
-            remaining_faults: fault_percent * 2,
+            defects,
         }
+    }
+}
+
+prop_compose! {
+    fn arbitrary_faults()(
+        percent in select(&[0, 3, 20, 60, 100]),
+        start_ms in 0..3_000u64,
+        duration_ms in select(&[0, 0, 500, 8_000, 1_000_000_000]),
+        outage_health in select(&[Health::Down, Health::Refusing]),
+    ) -> Faults {
+        Faults { percent, outage_ms: start_ms..start_ms + duration_ms, outage_health }
     }
 }
 
 prop_compose! {
     fn arbitrary_config()(
-        max_concurrency in 1..7u32,
-        max_buffer_bytes in prop_oneof![Just(1_000), Just(60_000), Just(900_000), Just(16 << 20)],
-        seed in any::<u64>(),
-    ) -> Config {
-        // A third of the scenarios start with features that an earlier run has disabled.
-        let has_disabled_features = seed % 3 == 0;
-        Config {
-            max_concurrency,
+        kind in prop_oneof![
+            Just(Kind::Read),
+            select(&[Kind::Diff, Kind::Attachment, Kind::Write, Kind::Check]),
+        ],
+        concurrency in option::of(1..7u32),
+        connections in select(&[6, 100]),
+        max_buffer_bytes in select(&[1_000, 60_000, 900_000, 16 << 20]),
+        [is_couchdb, allows_multipart, streams_responses] in [prop::bool::weighted(0.7); 3],
+    ) -> JobConfig {
+        JobConfig {
+            concurrency,
+            connections,
             max_buffer_bytes,
-            jitter_seed: seed,
-            bulk_get_disabled_until: has_disabled_features.then_some(Timestamp::from_millis(700)),
-            multipart_disabled_until: has_disabled_features
-                .then_some(Timestamp::from_millis(1_500)),
-            ..Config::default()
+            is_couchdb,
+            allows_multipart,
+            streams_responses,
+            ..JobConfig::new(kind)
         }
     }
 }
 
 prop_compose! {
-    fn arbitrary_scenario()(
-        seed in any::<u64>(),
-        revision_count in prop_oneof![1 => 1..4u32, 4 => 1..60u32, 2 => 60..900u32],
-        doc_bytes in prop_oneof![Just(100), Just(2_000), Just(90_000)],
-        max_batch_size in 1..600usize,
-        wait_for_all in any::<bool>(),
-        server in arbitrary_server(),
+    fn arbitrary_workload()(
         config in arbitrary_config(),
-    ) -> Scenario {
-        Scenario { seed, revision_count, doc_bytes, max_batch_size, wait_for_all, server, config }
+        item_count in prop_oneof![1 => 1..4u32, 4 => 1..60u32, 2 => 60..900u32],
+        max_items in 1..600u32,
+        waits_for_all in any::<bool>(),
+        cancelled_at_ms in option::weighted(0.1, 0..2_000u64),
+    ) -> Workload {
+        Workload { config, item_count, max_items, waits_for_all, cancelled_at_ms }
     }
 }
 
@@ -98,7 +128,26 @@ proptest! {
     #![proptest_config(proptest_config())]
 
     #[test]
-    fn delivers_every_revision_once_and_in_order(scenario in arbitrary_scenario()) {
-        Simulation::new(scenario).run();
+    fn delivers_every_item_once_and_in_order_unless_its_job_fails(
+        server in arbitrary_server(),
+        faults in arbitrary_faults(),
+        workloads in collection::vec(arbitrary_workload(), 1..5),
+        seed in any::<u64>(),
+    ) {
+        Simulation::new(&server, faults, workloads, seed).run();
+    }
+
+    #[test]
+    fn transfers_every_intact_item_despite_bad_ones(
+        server in arbitrary_server(),
+        workloads in collection::vec(arbitrary_workload(), 1..5),
+        seed in any::<u64>(),
+    ) {
+        for host in Simulation::new(&server, Faults::NONE, workloads, seed).run() {
+            prop_assert!(!host.has_failed());
+            for item in host.incomplete_deliveries() {
+                prop_assert!(!server.is_intact(item), "item {item} was given up");
+            }
+        }
     }
 }
