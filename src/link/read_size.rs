@@ -8,8 +8,9 @@ use crate::config::BUILTIN_BATCH_SIZE;
 /// CouchDB builds the entire response before sending it.
 const MAX_DOCS: usize = 500;
 
-/// The limit until a response has been timed. A page of the feed then fills all parallel requests.
-const MAX_UNTIMED_DOCS: usize = 250;
+/// Until a response has been timed, each parallel request may hold this many documents more than
+/// the previous one. Requests of equal size would end together, and leave the link idle.
+const UNTIMED_DOCS_STEP: usize = 100;
 
 /// The duration of a request for fewer documents is mostly latency.
 const MIN_TIMED_DOCS: usize = 100;
@@ -54,8 +55,9 @@ impl ReadSizer {
 
     /// Returns the most documents for a request that should take `target_duration`, including its
     /// upload and the server's work.
-    pub(crate) fn max_docs(&self, target_duration: Duration) -> usize {
-        let within_duration = self.ms_per_doc.map_or(MAX_UNTIMED_DOCS, |ms_per_doc| {
+    pub(crate) fn max_docs(&self, target_duration: Duration, reads_in_flight: usize) -> usize {
+        let untimed = UNTIMED_DOCS_STEP * (reads_in_flight + 1);
+        let within_duration = self.ms_per_doc.map_or(untimed, |ms_per_doc| {
             (target_duration.as_millis() as f64 / ms_per_doc) as usize
         });
         within_duration.max(BUILTIN_BATCH_SIZE).min(self.limit)

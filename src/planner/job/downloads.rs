@@ -212,10 +212,10 @@ impl Job {
         let request_count = free_slots.min(waiting_count / BUILTIN_BATCH_SIZE).max(1);
         let mut doc_count = waiting_count.div_ceil(request_count);
 
-        doc_count = doc_count.min(
-            link.read_size
-                .max_docs(link.latency.target_request_duration()),
-        );
+        doc_count = doc_count.min(link.read_size.max_docs(
+            link.latency.target_request_duration(),
+            self.count_in_flight(Method::is_read),
+        ));
         doc_count = link.congestion(self.config.kind).limit_items(doc_count);
         if !self.config.streams_responses {
             doc_count = doc_count.min(BUILTIN_BATCH_SIZE);
