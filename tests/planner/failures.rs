@@ -160,3 +160,13 @@ fn does_not_request_each_revision_alone_if_every_row_is_an_error() {
     assert!(requests.len() < 200, "{} requests", requests.len());
     harness.expect_delivery(2_000, &[]);
 }
+
+#[test]
+fn does_not_deliver_the_item_whose_error_has_ended_the_job() {
+    let mut harness = with_stubs(read_config(), 1, &stubs(2, 2_000_000));
+    let requests = harness.poll_requests();
+    harness.fail(&requests[0], rate_limit(Some(Duration::from_secs(86_400))));
+    harness.respond_with(&requests[1], |_| Outcome::Missing);
+    assert_eq!(harness.poll_delivery(1, true), None);
+    assert_eq!(harness.fatal_item, Some(0));
+}

@@ -79,7 +79,9 @@ impl Job {
             if count == max_items || (count > 0 && total_bytes > max_bytes) {
                 return (count, None);
             }
-            if entry.state != State::Finished {
+            // The host still needs the error of the item that has ended the job.
+            let is_fatal = self.recovery.fatal_item() == Some(entry.key.item);
+            if entry.state != State::Finished || is_fatal {
                 return (count, Some(entry));
             }
         }
