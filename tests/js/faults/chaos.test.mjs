@@ -50,7 +50,20 @@ test('replays a scenario with compressed uploads in the same way', async () => {
 });
 
 test("replays a scenario in which the engine calls a browser's fetch in the same way", async () => {
-  const scenario = generateScenario(17);
+  const app = { replicator: 'withWasm', isBrowser: true, writeMs: 1 };
+  const attach = {
+    type: 'attach',
+    delayMs: 1,
+    writer: 'server',
+    names: ['front', 'back'],
+    contentType: 'image/jpeg',
+    bytes: 5000,
+  };
+  const scenario = {
+    deployment: { shards: 2, roundTripMs: 20, bytesPerMs: 1000 },
+    apps: [app, app],
+    steps: ['note', 'visit', 'album'].map((id) => ({ ...attach, id })),
+  };
 
   const firstRun = await simulator.run(scenario);
   const secondRun = await simulator.run(scenario);

@@ -279,6 +279,9 @@ export class Device {
    */
   async #mayFailLikeBuiltin(database, direction) {
     if (!(await this.isObstructed(database))) return false;
+    // If its first `_bulk_get` fails, PouchDB sends a GET for each document until the app restarts.
+    // The trial starts without that handicap, so the app must too.
+    if (this.#context.server.isRateLimited) await this.launch(this.#app.config);
     await sleep(DRAIN_MS);
     return this.#context.server.withCopyOf(database, async () => {
       this.#isTryingBuiltin = true;

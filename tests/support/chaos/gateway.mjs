@@ -4,6 +4,8 @@ import { posix } from 'node:path';
 import { finished } from 'node:stream/promises';
 import { faults } from '../fake-couchdb/index.mjs';
 
+const RESET_IN_BODY = 'reset in body';
+
 /** Transient failures of single requests, by name. */
 export const REQUEST_FAULTS = {
   internalError: faults.status(500, {
@@ -23,11 +25,16 @@ export const REQUEST_FAULTS = {
   resetAfter: faults.resetAfterHandling(),
   truncateEarly: faults.truncate(20),
   truncateLate: faults.truncate(5000),
-  resetEarly: faults.truncate(20, { reset: true }),
-  resetLate: faults.truncate(5000, { reset: true }),
+  resetEarly: { ...faults.truncate(20, { reset: true }), name: RESET_IN_BODY },
+  resetLate: { ...faults.truncate(5000, { reset: true }), name: RESET_IN_BODY },
   delay: faults.delay(4000),
   hang: faults.hang(),
 };
+
+/** @param {import('../fake-couchdb/request-log.mjs').LogEntry} entry */
+export function isResetInBody({ fault }) {
+  return fault === RESET_IN_BODY;
+}
 
 const ROW_ERROR = { error: 'unknown_error', reason: 'timeout' };
 

@@ -8,6 +8,7 @@ import { FILTER_DESIGN_DOC } from './filters.mjs';
 import {
   ERROR_ROWS,
   Gateway,
+  isResetInBody,
   READ_ONLY_USER,
   REDIRECTED_PREFIX,
   REQUEST_FAULTS,
@@ -236,13 +237,16 @@ export class Server {
   }
 
   /**
-   * Returns whether a request is open that will never get a response.
+   * Returns whether PouchDB may wait forever for a response. That includes one whose connection was
+   * reset within the body, which its version of node-fetch does not always notice.
    *
    * @param {string} user
    * @param {number} sinceTime Requests that were sent earlier are ignored.
    */
   hasHangingRequest(user, sinceTime) {
-    const hanging = this.#couch.log.filter(({ fault, end }) => fault === 'hang' && end === null);
+    const hanging = this.#couch.log.filter(
+      (entry) => (entry.fault === 'hang' && entry.end === null) || isResetInBody(entry),
+    );
     return hanging.some(
       (each) => getUserName(each) === user && getOrigin(each).sentAt >= sinceTime,
     );

@@ -142,6 +142,8 @@ export class Session {
 
   /** @param {import('./server.mjs').ObservedRequest} request A request of this replication. */
   onRequest(request) {
+    // PouchDB replaces a failed `_bulk_get` with a GET for each document, and cannot be stopped.
+    if (this.#app.usesPlainRoute && request.url.includes('open_revs')) return;
     this.#traffic.checkRequest(request);
   }
 
