@@ -11,6 +11,7 @@ import {
   type CheckpointPosition,
 } from '../protocol/checkpoint.js';
 import type { RevisionRef } from '../protocol/types.js';
+import { throwIfAborted } from '../util/async.js';
 
 /** A response that is newer than this is still current enough to base a write on. */
 const MAX_RESPONSE_AGE_MS = 500;
@@ -29,6 +30,8 @@ export interface CheckpointLogOptions {
    * Ends retries. Requests are still sent after it aborts, so that a final checkpoint is written.
    */
   signal: AbortSignal;
+  /** No write is sent after this aborts. */
+  abandoned: AbortSignal;
 }
 
 export interface WriteOptions extends Pick<RetryOptions, 'competesWithUploads'> {
@@ -168,7 +171,8 @@ export class CheckpointLog {
   }
 
   async #put(stored: CheckpointDoc | undefined, position: CheckpointPosition): Promise<void> {
-    const { replicationId, sessionId } = this.#options;
+    const { replicationId, sessionId, abandoned } = this.#options;
+    throwIfAborted(abandoned);
     const history = this.#keepsHistory ? stored?.history : undefined;
     const doc = withEntry(
       { ...stored, _id: replicationId, history },

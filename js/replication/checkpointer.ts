@@ -1,7 +1,7 @@
 // Writes the position of one attempt to both databases, in the background. A checkpoint may lag
 // behind the documents, but is never ahead of them. Each write also checks that the database was
 // not restored.
-import { isLocal, type Database } from '../database/database.js';
+import { isLocal, isPlainRemote, type Database } from '../database/database.js';
 import type { PouchDatabase } from '../database/pouch-database.js';
 import type { Sample } from '../database/write-tally.js';
 import { inspectError, RestartRequiredError } from '../errors.js';
@@ -20,7 +20,7 @@ import {
 import { leavesOf } from '../protocol/revisions.js';
 import { isRelativeSeq } from '../protocol/sequences.js';
 import type { DocLeaves, Seq } from '../protocol/types.js';
-import { awaitLater, Notifier, onAbort, throwIfAborted } from '../util/async.js';
+import { awaitLater, Notifier, onAbort, throwIfAborted, withGracePeriod } from '../util/async.js';
 import { CheckpointLog } from './checkpoint-log.js';
 import type { FeedGuard } from './feed-guard.js';
 import type { OwnCheckpoint } from './own-checkpoint.js';
@@ -33,6 +33,12 @@ const WRITE_INTERVAL_MS = 1_000;
 
 /** The minimum delay of a checkpoint. It lets the last batches of a short transfer share one. */
 const MIN_WRITE_DELAY_MS = 200;
+
+/**
+ * How long the plain route waits for a checkpoint after its attempt has ended. PouchDB's requests
+ * have no timeout, so one that hangs would block `cancel()`, later attempts and other tabs.
+ */
+const PLAIN_ROUTE_GRACE_MS = 3_000;
 
 /** For each replication ID, the final writes of attempts that have ended. These never reject. */
 const finalWrites = new Map<string, Promise<void>>();
@@ -93,6 +99,8 @@ export class Checkpointer {
   readonly #targetLog: CheckpointLog | undefined;
   /** The database that other tabs may use too. `undefined` between two servers. */
   readonly #local: PouchDatabase | undefined;
+  /** Keeps a late response from having any effect, because another attempt may have started. */
+  readonly #abandon = new AbortController();
   #isSourceReadOnly = false;
   #localSourceError: unknown;
 
@@ -118,8 +126,9 @@ export class Checkpointer {
 
   constructor(options: CheckpointerOptions) {
     const { source, target, replicationId, mode, signal } = options;
+    const abandoned = this.#abandon.signal;
     const createLog = (database: Database) =>
-      new CheckpointLog({ database, replicationId, sessionId: this.#sessionId, signal });
+      new CheckpointLog({ database, replicationId, sessionId: this.#sessionId, signal, abandoned });
     this.#options = options;
     this.#local = [source, target].find(isLocal);
     this.#sourceLog = mode === false || mode === 'target' ? undefined : createLog(source);
@@ -164,6 +173,7 @@ export class Checkpointer {
     const sourceDoc = isFirstPull ? undefined : await sourceRead;
 
     const sharedSeq = await this.#findSharedSeq(sourceDoc, targetDoc);
+    throwIfAborted(this.#abandon.signal);
     // PouchDB stores `since: 'now'` literally until its first batch. Resuming there would skip
     // every change that was made in the meantime.
     const storedSeq = !sharedSeq || isRelativeSeq(sharedSeq) ? 0 : sharedSeq;
@@ -310,7 +320,11 @@ export class Checkpointer {
    * overwrote it, would mistake that for a restore.
    */
   #withLock<T>(mode: LockMode, task: () => Promise<T>): Promise<T> {
-    return this.#local ? this.#local.withLock(this.#options.replicationId, mode, task) : task();
+    const { source, target, replicationId, signal } = this.#options;
+    const mayHang = isPlainRemote(source) || isPlainRemote(target);
+    const grace = { signal, graceMs: PLAIN_ROUTE_GRACE_MS, onExpiry: () => this.#abandon.abort() };
+    const run = () => (mayHang ? withGracePeriod(task(), grace) : task());
+    return this.#local ? this.#local.withLock(replicationId, mode, run) : run();
   }
 
   async #findSharedSeq(
@@ -398,6 +412,7 @@ export class Checkpointer {
       return;
     }
     await this.#writeSource(position);
+    throwIfAborted(this.#abandon.signal);
     ownCheckpoint?.record(this.#sessionId, position.last_seq);
     scheduled.onWritten?.(this.fingerprint);
     for (const log of [this.#targetLog, this.#sourceLog]) {

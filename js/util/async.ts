@@ -3,7 +3,7 @@
 // React Native lacks `AbortSignal.any`, `signal.reason` and `signal.throwIfAborted`, so the plugin
 // uses these helpers instead.
 import { allowManyListeners } from '../platform/environment.js';
-import { startTimeout } from '../platform/timers.js';
+import { startTimeout, type Timer } from '../platform/timers.js';
 
 /** Creates a controller whose signal can have any number of listeners without a warning in Node. */
 export function createAbortController(): AbortController {
@@ -51,6 +51,30 @@ export function sleep(delayMs: number, signal?: AbortSignal): Promise<void> {
     };
     const timer = startTimeout(finish, delayMs);
     signal?.addEventListener('abort', finish);
+  });
+}
+
+/**
+ * Waits for work that cannot be aborted, but only for `graceMs` once `signal` has aborted. After
+ * that, it calls `onExpiry` and rejects.
+ */
+export function withGracePeriod<T>(
+  work: Promise<T>,
+  { signal, graceMs, onExpiry }: { signal: AbortSignal; graceMs: number; onExpiry: () => void },
+): Promise<T> {
+  return new Promise((resolve, reject) => {
+    let timer: Timer | undefined;
+    const expire = () => {
+      onExpiry();
+      reject(cancelledError());
+    };
+    const removeListener = onAbort(signal, () => {
+      timer = startTimeout(expire, graceMs);
+    });
+    void work.then(resolve, reject).finally(() => {
+      removeListener();
+      clearTimeout(timer);
+    });
   });
 }
 
