@@ -172,6 +172,16 @@ export function revisionError(
   return new RevisionError(message, details);
 }
 
+/**
+ * Rewrites in place an error whose URL has parts of a password that PouchDB has misparsed.
+ *
+ * @param url - From `redactedUrl`.
+ */
+export function hideMisparsedUrl(error: object, url: string): void {
+  const message = `A request to ${url} failed. Percent-encode ":" and "@" in the user name and password`;
+  Object.assign(error, { message, reason: message, stack: message, url, cause: undefined });
+}
+
 /** The properties that errors of this plugin, PouchDB, CouchDB and the platform may have. */
 export interface ErrorFields {
   name: string | undefined;

@@ -185,8 +185,8 @@ export interface Inspector<Statistics> {
 /** The statistics of one direction. They never contain credentials. */
 export interface Stats {
   /**
-   * Why the engine cannot be used. It is `null` if no reason is known, or if the source is local.
-   * A pull does not wait for the engine, so a short one may end before loading it has failed.
+   * Why PouchDB's own methods send the requests, without the engine. It is `null` if the engine is
+   * used, both databases are local, or the replication is still waiting for the engine.
    */
   withoutEngine: string | null;
   /** The bytes received. For JSON, this is the length of the text in UTF-16 code units. */

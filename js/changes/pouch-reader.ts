@@ -8,7 +8,7 @@ import { startInterval } from '../platform/timers.js';
 import type { ChangesFeed, ChangesQuery, ChangesResult } from '../pouchdb/internals.js';
 import { OWN_WRITES_INTERVAL_MS, repairSeqCounter } from '../pouchdb/multi-tab.js';
 import { includesDocs, isRawChange } from '../protocol/changes.js';
-import { seqNumber } from '../protocol/sequences.js';
+import { isSeq, seqNumber } from '../protocol/sequences.js';
 import type { Change, RawChange, Seq } from '../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted } from '../util/async.js';
 import { canonicalUrl } from '../util/url.js';
@@ -250,12 +250,10 @@ export class PouchChangesReader implements ChangesReader {
   }
 }
 
-/**
- * PouchDB's HTTP adapter takes a response without `results` for the end of the feed. Only then does
- * its result lack the property `last_seq` (`_changes` in pouchdb-adapter-http).
- */
+/** PouchDB's HTTP adapter takes any JSON without rows for the end of the feed. */
 function assertIsPage(result: ChangesResult, { pouch }: PouchDatabase): void {
-  if (Object.hasOwn(result, 'last_seq') && result.results.every(isRawChange)) return;
+  const hasPosition = result.results.length > 0 || isSeq(result.last_seq);
+  if (hasPosition && result.results.every(isRawChange)) return;
   const context = { operation: 'Reading the changes', url: canonicalUrl(pouch) };
   throw badShapeError(context, 'the response has no valid `results`');
 }

@@ -60,6 +60,11 @@ export abstract class BaseDatabase {
       : isBuiltinMethod(this.pouch, name);
   }
 
+  /** The number of failed requests, during any of which the server may have been restored. */
+  get failureCount(): number {
+    return this.outages?.failureCount ?? 0;
+  }
+
   /** Why the planned route has to be left, if it has to. Once it is set, it stays set. */
   get whyUnusable(): string | undefined {
     return undefined;
@@ -82,7 +87,10 @@ export abstract class BaseDatabase {
   resetConnections(): void {}
 
   /** @throws if the app has closed its instance, which the plugin's own requests would not notice. */
-  assertOpen(): void {}
+  assertOpen(): void {
+    // This is the error of PouchDB's methods (`adapterFun` in pouchdb-utils).
+    if (this.isRemote && this.pouch._closed) throw new Error('database is closed');
+  }
 
   /** Prepares the connection, so that the first read of documents is faster. */
   prepareReads(): void {}
@@ -197,6 +205,9 @@ export abstract class BaseDatabase {
     if (docs.length === 0 || this.isUnmodified('bulkDocs')) return {};
     return this.revsDiff(toRevsDiffRequest(docsToLeaves(docs)));
   }
+
+  /** Writes documents only to see the status of the response. Does nothing if that is hidden. */
+  async probeQuorum(_docs: NewDoc[]): Promise<void> {}
 
   /** Reads a checkpoint document. As with PouchDB's replicator, the app's wrappers see the call. */
   abstract getCheckpoint(id: string): Promise<Doc>;

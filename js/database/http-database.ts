@@ -1,7 +1,14 @@
 // A server on the planned route. The plugin sends the requests itself, in place of the methods of
 // PouchDB's HTTP adapter.
 import { hasTrapped } from '../engine/trap-guard.js';
-import { hasStatus, inspectError, messageOf, requestError, statusError } from '../errors.js';
+import {
+  hasStatus,
+  hideMisparsedUrl,
+  inspectError,
+  messageOf,
+  requestError,
+  statusError,
+} from '../errors.js';
 import { parseJsonResponse, readText, responseError } from '../http/body.js';
 import { HttpClient } from '../http/client.js';
 import { Deadline } from '../http/deadline.js';
@@ -218,13 +225,6 @@ export class HttpDatabase extends BaseDatabase {
     return this.#whyUnusable;
   }
 
-  /**
-   * @throws The same error as PouchDB's methods (`adapterFun` in pouchdb-utils) after `close()`.
-   */
-  override assertOpen(): void {
-    if (this.pouch._closed) throw new Error('database is closed');
-  }
-
   #onSuccess(url: string, response: HttpResponse): void {
     if (!url.startsWith(this.baseUrl)) return;
     if (response.status === 202) this.#quorumMissCount += 1;
@@ -374,6 +374,12 @@ export class HttpDatabase extends BaseDatabase {
   createWrite(settings: TransferSettings, diff: DiffFunction): WriteFunction {
     const uploader = new Uploader(this, settings, diff);
     return (tally, request) => uploader.upload(tally, request);
+  }
+
+  override async probeQuorum(docs: NewDoc[]): Promise<void> {
+    await this.postJson('_bulk_docs', JSON.stringify({ docs }), {
+      operation: 'Checking the write quorum',
+    });
   }
 
   // Checkpoints
@@ -624,8 +630,7 @@ export class HttpDatabase extends BaseDatabase {
     const url = redactedUrl(this.pouch);
     const mayBeMisparsed = url !== canonicalUrl(this.pouch) && !hasResponded;
     if ((this.#hasMalformedCredentials || mayBeMisparsed) && error.url) {
-      const message = `A request to ${url} failed. Percent-encode ":" and "@" in the user name and password`;
-      Object.assign(error, { message, reason: message, stack: message, url, cause: undefined });
+      hideMisparsedUrl(error, url);
       return;
     }
     // If the server has responded before, the CORS settings are correct.

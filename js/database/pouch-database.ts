@@ -70,7 +70,6 @@ export class PouchDatabase extends BaseDatabase {
   /** The database, if it is on the planned route. */
   readonly server = undefined;
   readonly outages = undefined;
-  readonly quorumMissCount = 0;
   readonly pendingWrites = new PendingWrites();
   /** The listeners of the app's own `db.changes()` run in the zone of a write. */
   readonly #runInZone = captureZone();
@@ -78,6 +77,10 @@ export class PouchDatabase extends BaseDatabase {
   constructor(pouch: PouchInstance, log: Log) {
     super(pouch, log);
     guardLevelChanges(pouch);
+  }
+
+  get quorumMissCount(): number {
+    return 0;
   }
 
   get isRemote(): boolean {

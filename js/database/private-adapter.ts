@@ -57,6 +57,21 @@ export function createDefaultFetch(
   };
 }
 
+/** Returns an instance that sends the same requests as `db`, and reports each response. */
+export function createObservedAdapter(
+  db: PouchInstance,
+  origin: HttpOrigin,
+  onResponse: (response: HttpResponse) => void,
+): PouchInstance {
+  let { fetch } = origin.options;
+  return createPrivateAdapter(db, origin, async (url, init) => {
+    fetch ??= createDefaultFetch(db, origin, url);
+    const response = await fetch(url, init);
+    onResponse(response);
+    return response;
+  });
+}
+
 /**
  * Finds the adapter's URL and headers by intercepting a request. Nothing is sent, and only
  * PouchDB's own code runs.

@@ -4,10 +4,9 @@
 import { isThrottled, mayBeOutage } from '../http/retry-policy.js';
 import { withRetries } from '../http/retry.js';
 import type { Database } from './database.js';
-import type { HttpDatabase } from './http-database.js';
 
 /** Deleting a `_local` document that does not exist needs a quorum, and changes nothing. */
-const PROBE_BODY = JSON.stringify({ docs: [{ _id: '_local/fast-sync-quorum', _deleted: true }] });
+const PROBE_DOCS = [{ _id: '_local/fast-sync-quorum', _deleted: true }];
 
 /** Probes are sent in parallel, so that a load balancer spreads them over its nodes. */
 const PROBES_PER_REPLICA = 2;
@@ -20,20 +19,17 @@ const PROBES_PER_REPLICA = 2;
  * @throws if a request keeps failing in a way that may be temporary.
  */
 export async function hasWriteQuorum(database: Database, signal: AbortSignal): Promise<boolean> {
-  const server = database.server;
-  if (!server) return true;
-  const info = await server.info().catch(server.log.ignoreFailureOf('Counting the replicas'));
+  const info = await database.info().catch(database.log.ignoreFailureOf('Counting the replicas'));
   const replicaCount = info?.cluster?.n ?? 1;
   const probeCount = replicaCount > 1 ? replicaCount * PROBES_PER_REPLICA : 1;
-  const missesBefore = server.quorumMissCount;
-  await Promise.all(Array.from({ length: probeCount }, () => probe(server, signal)));
-  return server.quorumMissCount === missesBefore;
+  const missesBefore = database.quorumMissCount;
+  await Promise.all(Array.from({ length: probeCount }, () => probe(database, signal)));
+  return database.quorumMissCount === missesBefore;
 }
 
-async function probe(database: HttpDatabase, signal: AbortSignal): Promise<void> {
+async function probe(database: Database, signal: AbortSignal): Promise<void> {
   const { log, outages } = database;
-  const request = { operation: 'Checking the write quorum' };
-  const send = () => database.postJson('_bulk_docs', PROBE_BODY, request);
+  const send = () => database.probeQuorum(PROBE_DOCS);
   try {
     await withRetries(send, { signal, log, outages });
   } catch (error) {

@@ -265,7 +265,11 @@ export interface PouchInstance extends EventEmitter, WrappableMethods {
   /** The metadata of the `idb` adapter. It is replaced whenever a connection is opened. */
   _meta?: object | null;
   _changes: AdapterChanges;
-  _bulkDocs(request: BulkDocsRequest, options: WriteOptions, callback: Callback): void;
+  _bulkDocs(
+    request: { docs: NewDoc[] },
+    options: { new_edits?: boolean },
+    callback: Callback,
+  ): void;
   _info(callback: Callback): void;
   _close(callback: () => void): void;
   /** Only on remote databases. */

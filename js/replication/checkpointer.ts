@@ -169,7 +169,7 @@ export class Checkpointer {
     const sourceRead = this.#sourceLog && awaitLater(this.#sourceLog.read());
     const targetDoc = await this.#targetLog?.read();
     // Without a local checkpoint, a pull starts at 0 whatever the server's document says.
-    const isFirstPull = this.#targetLog && !targetDoc && source.server;
+    const isFirstPull = this.#targetLog && !targetDoc && source.isRemote;
     const sourceDoc = isFirstPull ? undefined : await sourceRead;
 
     const sharedSeq = await this.#findSharedSeq(sourceDoc, targetDoc);
@@ -450,7 +450,8 @@ export class Checkpointer {
     const check = async (stored: CheckpointDoc | undefined) => {
       await this.#checkWrite(targetLog, stored);
       const checking = checkSamples();
-      if (!hasLocalCheckpoint) await checking;
+      // On the plain route, nothing would retry a write that a proxy rejects as parallel.
+      if (!hasLocalCheckpoint || isPlainRemote(targetLog.database)) await checking;
     };
     const checkQuorum = prepareQuorumCheck();
     const isWritten = await targetLog.write(position, { check, competesWithUploads: !isAwaited });

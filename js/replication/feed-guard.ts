@@ -27,7 +27,7 @@ export interface FeedGuardOptions {
   signal: AbortSignal;
 }
 
-/** Belongs to one attempt. It only has an effect if the plugin sends the source's requests. */
+/** Belongs to one attempt. It only has an effect if the source is a server. */
 export class FeedGuard {
   readonly #source: Database;
   #latestPosition: string | undefined;
@@ -98,7 +98,7 @@ export class FeedGuard {
   }
 
   get #failureCount(): number {
-    return this.#finalFailureCount ?? this.#source.outages?.failureCount ?? 0;
+    return this.#finalFailureCount ?? this.#source.failureCount;
   }
 
   get #isInDoubt(): boolean {

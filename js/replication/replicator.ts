@@ -173,9 +173,10 @@ export class Replicator {
       initialMs: INITIAL_RESTART_DELAY_MS,
     });
     if (delayMs > 0) await sleep(delayMs, signal);
+    if (!signal.aborted) this.#direction.chooseRoute();
+    if (this.#direction.context.hasBuiltinLimits) await this.#waitForEarlierRequests(signal);
     this.#startTime = new Date().toISOString();
     stats.startAttempt();
-    if (!signal.aborted) this.#direction.chooseRoute();
     this.#startup = new AttemptStartup({
       direction: this.#direction,
       isRetry: attempt > 1,
@@ -189,6 +190,13 @@ export class Replicator {
     if (!signal.aborted) this.#attempt = started;
     log.debug(`Attempt ${attempt} starts at sequence ${formatSeq(started.since)}`);
     return { type: 'started', since: started.since };
+  }
+
+  /** The requests of the previous attempt still count toward a limit on parallel requests. */
+  async #waitForEarlierRequests(signal: AbortSignal): Promise<void> {
+    const { source, target } = this.#direction.context;
+    await this.#startup?.waitForFinalCheckpoint();
+    for (const remote of [source, target].filter(isPlainRemote)) await remote.waitUntilIdle(signal);
   }
 
   async #runTask(task: Task): Promise<Input> {

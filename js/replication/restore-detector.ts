@@ -111,7 +111,7 @@ export class RestoreDetector {
 
   /** A restore comes with an outage, which retries may have hidden. */
   get #failureCount(): number {
-    return this.#target.outages?.failureCount ?? 0;
+    return this.#target.failureCount;
   }
 
   async #checkSamples(samples: Sample[][], signal: AbortSignal): Promise<void> {

@@ -3,8 +3,9 @@
 import pLimit, { type LimitFunction } from 'p-limit';
 import pMap from 'p-map';
 import type { PouchDatabase } from '../../database/pouch-database.js';
-import { affectsAllRequests } from '../../database/remote-pouch-database.js';
-import { FastSyncError, isMissingRevision, revisionError } from '../../errors.js';
+import { findGeneralFailure } from '../../database/remote-pouch-database.js';
+import { FastSyncError, isMissingRevision, revisionError, throwIfSet } from '../../errors.js';
+import { isNetworkError, markAsNetworkError } from '../../http/retry-policy.js';
 import { BUILTIN_BATCH_SIZE, DEFAULT_CONCURRENCY } from '../../options.js';
 import type { BinaryData } from '../../platform/binary.js';
 import { hasSafeDocumentPath } from '../../protocol/paths.js';
@@ -79,7 +80,7 @@ export class PlainDownloader implements Downloader {
     const { source, target } = this.#context;
     const docsWithStubs = docs.filter((doc) => attachmentsOf(doc).length > 0);
     const unreadable = await source.findUnreadableAttachments(docsWithStubs);
-    const failures = new Map<Doc, FetchResult>();
+    const errors = new Map<Doc, Error>();
     const completeDoc = async (doc: Doc) => {
       const stubs = attachmentsOf(doc);
       const reusable = mayReuse ? await findReusable(target, doc._id, stubs) : undefined;
@@ -91,12 +92,18 @@ export class PlainDownloader implements Downloader {
           setAttachmentData(stub, stored ?? (await this.#read(doc, name)));
         });
       } catch (error) {
-        failures.set(doc, await this.#toFailure(revisionOf(doc), error));
+        errors.set(doc, attachmentError(doc, error));
       }
     };
     await Promise.all(docsWithStubs.map((doc) => this.#limitDocs(completeDoc, doc)));
-    const completed = createResult({ docs: docs.filter((doc) => !failures.has(doc)) });
-    return mergeResults([completed, ...Array.from(failures.values())]);
+    throwIfAborted(this.#signal);
+    if (source.isRemote)
+      throwIfSet(findGeneralFailure(Array.from(errors.values()), docsWithStubs.length));
+    const failures = await pMap(Array.from(errors), ([doc, error]) =>
+      this.#toFailure(revisionOf(doc), error),
+    );
+    const completed = createResult({ docs: docs.filter((doc) => !errors.has(doc)) });
+    return mergeResults([completed, ...failures]);
   }
 
   #read(doc: Doc, name: string): Promise<BinaryData> {
@@ -108,13 +115,9 @@ export class PlainDownloader implements Downloader {
     });
   }
 
-  /** @throws `error`, unless it only concerns this revision. */
-  async #toFailure(revision: RevisionRef, error: unknown): Promise<FetchResult> {
-    throwIfAborted(this.#signal);
-    if (this.#context.source.isRemote && affectsAllRequests(error)) throw error;
+  async #toFailure(revision: RevisionRef, error: Error): Promise<FetchResult> {
     if (await this.#isMissing(revision)) return createResult({ missing: [revision] });
-    const failure = { revision, error: revisionError(revision, error, 'fast_sync_attachment') };
-    return createResult({ failed: [failure] });
+    return createResult({ failed: [{ revision, error }] });
   }
 
   /** Whether the revision was edited and compacted since it was read. */
@@ -131,4 +134,11 @@ function dataOfUnreadable(name: string, { data }: Attachment): BinaryData | stri
   if (data !== undefined) return data;
   const message = `The database has lost the data of ${JSON.stringify(name)}`;
   throw new FastSyncError(message, { code: 'fast_sync_attachment', status: 404 });
+}
+
+/** PouchDB's HTTP adapter throws the response itself, which has no message. */
+function attachmentError(doc: Doc, cause: unknown): Error {
+  const error = revisionError(revisionOf(doc), cause, 'fast_sync_attachment');
+  if (isNetworkError(cause)) markAsNetworkError(error);
+  return error;
 }

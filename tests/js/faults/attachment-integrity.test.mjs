@@ -8,6 +8,7 @@ import { test } from 'node:test';
 import { readAllAttachments } from '../../support/attachment-fixtures.mjs';
 import { damagePhoto, makeDocsWithPhoto } from '../../support/damaged-attachments.mjs';
 import { serializeBody } from '../../support/fake-couchdb/http.mjs';
+import { faults } from '../../support/fake-couchdb/index.mjs';
 import { setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
@@ -26,9 +27,8 @@ const withAppFetch = { fetch: (url, init) => builtin.fetch(url, init) };
 const DOWNLOAD_PATHS = {
   multipart: { PouchDB: withWasm, getCount: 0 },
   'JSON instead of multipart': { PouchDB: withWasm, getCount: 0, ignoresAccept: true },
-  'bulk JSON': { PouchDB: withoutWasm, getCount: 0 },
-  'GETs with the engine': { PouchDB: withWasm, getCount: DOC_COUNT, options: withAppFetch },
-  'GETs without the engine': { PouchDB: withoutWasm, getCount: DOC_COUNT, options: withAppFetch },
+  'bulk JSON': { PouchDB: withWasm, getCount: 0, rejectsMultipart: true },
+  GETs: { PouchDB: withWasm, getCount: DOC_COUNT, options: withAppFetch },
   'inline JSON': { PouchDB: withWasm, getCount: 0, options: withAppFetch, name: 'a+b' },
 };
 
@@ -40,12 +40,21 @@ const FOREIGN_DIGESTS = {
 
 /**
  * @param {import('node:test').TestContext} t
- * @param {{ PouchDB: any, options?: object, ignoresAccept?: boolean, name?: string }} path
+ * @param {{ PouchDB: any, options?: object, ignoresAccept?: boolean, rejectsMultipart?: boolean,
+ *   name?: string }} path
  * @param {string} [contentType]
  */
-async function setupPull(t, { PouchDB, options, ignoresAccept, name }, contentType) {
+async function setupPull(
+  t,
+  { PouchDB, options, ignoresAccept, rejectsMultipart, name },
+  contentType,
+) {
   const docs = makeDocsWithPhoto(DOC_COUNT, { name, contentType });
   const { couch, database, url } = await setupServer(t, { docs });
+  if (rejectsMultipart) {
+    const when = ({ headers }) => /multipart/.test(headers.accept ?? '');
+    couch.faults.add({ when, times: Infinity, action: faults.status(406) });
+  }
   const { handle } = couch;
   couch.handle = (request, ...rest) => {
     if (ignoresAccept) request.headers = { ...request.headers, accept: 'application/json' };
@@ -153,7 +162,9 @@ for (const [verb, decrypt] of Object.entries(DECRYPTIONS)) {
       couch.clearLog();
 
       assert.deepEqual(await pull(PouchDB), expected);
-      assert.equal(couch.countRequests(ATTACHMENT_GET), DOC_COUNT + 1);
+      // Only the planned route checks the data, and confirms the first mismatch.
+      const repeatedCount = PouchDB === withWasm ? 1 : 0;
+      assert.equal(couch.countRequests(ATTACHMENT_GET), DOC_COUNT + repeatedCount);
     });
   }
 }

@@ -280,41 +280,39 @@ test('cancels both directions of a live sync that has only just started', TIMEOU
   assert.deepEqual([pull.status, push.status], ['cancelled', 'cancelled']);
 });
 
-for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
-  for (const truncations of [0, 1]) {
-    const condition = truncations > 0 ? ', even if a proxy truncates it once' : '';
-    test(
-      `${variant}: pulls an attachment that was uploaded gzipped${condition}`,
-      TIMEOUT,
-      async (t) => {
-        const { couch, database, url } = await setupServer(t);
-        const [{ rev }] = database.bulkDocs([{ _id: 'letter' }]);
-        const text = Array.from({ length: 5_000 }, (_, index) => Math.sin(index)).join();
-        await fetch(`${url}/letter/file?rev=${rev}`, {
-          method: 'PUT',
-          body: new Uint8Array(gzipSync(text)),
-          headers: { 'content-encoding': 'gzip', 'content-type': 'text/plain' },
-        });
-        // The WebAssembly engine downloads attachments individually only if multipart is rejected.
-        couch.faults.add({
-          when: { path: /attachments=true/, method: 'POST' },
-          times: Infinity,
-          action: faults.status(406),
-        });
-        const truncationFault = couch.faults.add({
-          when: { path: /letter\/file/ },
-          times: truncations,
-          action: faults.truncate(10_000),
-        });
-        const db = createLocalDb(t, PouchDB);
+/** Makes the planned route download attachments individually. */
+function rejectMultipart(couch) {
+  couch.faults.add({
+    when: { path: /attachments=true/, method: 'POST' },
+    times: Infinity,
+    action: faults.status(406),
+  });
+}
 
-        await db.replicate.from(url, { retry: true, back_off_function: () => 10 });
+for (const truncations of [0, 1]) {
+  const condition = truncations > 0 ? ', even if a proxy truncates it once' : '';
+  test(`pulls an attachment that was uploaded gzipped${condition}`, TIMEOUT, async (t) => {
+    const { couch, database, url } = await setupServer(t);
+    const [{ rev }] = database.bulkDocs([{ _id: 'letter' }]);
+    const text = Array.from({ length: 5_000 }, (_, index) => Math.sin(index)).join();
+    await fetch(`${url}/letter/file?rev=${rev}`, {
+      method: 'PUT',
+      body: new Uint8Array(gzipSync(text)),
+      headers: { 'content-encoding': 'gzip', 'content-type': 'text/plain' },
+    });
+    rejectMultipart(couch);
+    const truncationFault = couch.faults.add({
+      when: { path: /letter\/file/ },
+      times: truncations,
+      action: faults.truncate(10_000),
+    });
+    const db = createLocalDb(t, withWasm);
 
-        assert.equal(truncationFault.hits, truncations);
-        assert.equal(String(await db.getAttachment('letter', 'file')), text);
-      },
-    );
-  }
+    await db.replicate.from(url, { retry: true, back_off_function: () => 10 });
+
+    assert.equal(truncationFault.hits, truncations);
+    assert.equal(String(await db.getAttachment('letter', 'file')), text);
+  });
 }
 
 test('withoutWasm: fetches the documents that a _bulk_get response omitted', TIMEOUT, async (t) => {
@@ -327,7 +325,7 @@ test('withoutWasm: fetches the documents that a _bulk_get response omitted', TIM
   assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
 });
 
-test('withoutWasm: recovers from an attachment that is truncated once', TIMEOUT, async (t) => {
+test('recovers from an attachment that is truncated once', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: 20 });
   database.bulkDocs([makePhotoDoc(), ...makeDocs(5, 100)]);
   const fault = couch.faults.add({
@@ -335,7 +333,8 @@ test('withoutWasm: recovers from an attachment that is truncated once', TIMEOUT,
     times: 1,
     action: faults.truncate(1_000),
   });
-  const db = createLocalDb(t, withoutWasm);
+  rejectMultipart(couch);
+  const db = createLocalDb(t, withWasm);
 
   await db.replicate.from(url);
 
@@ -343,7 +342,7 @@ test('withoutWasm: recovers from an attachment that is truncated once', TIMEOUT,
   assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
 });
 
-test('withoutWasm: isolates an attachment that is always truncated', TIMEOUT, async (t) => {
+test('isolates an attachment that is always truncated', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: 20 });
   database.bulkDocs([makePhotoDoc(), ...makeDocs(5, 100)]);
   couch.faults.add({
@@ -351,21 +350,23 @@ test('withoutWasm: isolates an attachment that is always truncated', TIMEOUT, as
     times: Infinity,
     action: faults.truncate(1_000),
   });
-  const db = createLocalDb(t, withoutWasm);
+  rejectMultipart(couch);
+  const db = createLocalDb(t, withWasm);
 
   await assert.rejects(db.replicate.from(url), /photo at 1-.*the response is not valid JSON/);
 
   assert.equal((await db.info()).doc_count, 25);
 });
 
-test('withoutWasm: pulls attachments whose names are not valid URL paths', TIMEOUT, async (t) => {
-  const { database, url } = await setupServer(t);
+test('pulls attachments whose names are not valid URL paths', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t);
   const names = ['/photo.png', 'photos/', 'a//b.png', 'a/./b.png', '.', '..', 'a/b.png'];
   const _attachments = Object.fromEntries(
     names.map((name) => [name, { content_type: 'image/png', data: btoa(name) }]),
   );
   database.bulkDocs([{ _id: 'photos', _attachments }]);
-  const db = createLocalDb(t, withoutWasm);
+  rejectMultipart(couch);
+  const db = createLocalDb(t, withWasm);
 
   await db.replicate.from(url);
 

@@ -145,82 +145,6 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   );
 
   test(
-    `${variant}: uses the late response of a fetch that ignores the abort signal`,
-    TIMEOUT,
-    async (t) => {
-      const { couch, url } = await setupServer(t, { docs: 10 });
-      // Sends `_bulk_get` only after the plugin's timeout has fired.
-      const fetch = async (requestUrl, { signal, ...init }) => {
-        if (requestUrl.includes('_bulk_get')) {
-          await new Promise((resolve) => signal.addEventListener('abort', resolve));
-        }
-        return PouchDB.fetch(requestUrl, init);
-      };
-      const db = createLocalDb(t, PouchDB);
-      const remote = new PouchDB(url, { fetch });
-
-      const result = await db.replicate.from(remote, { fastSync: { stallTimeout: 1000 } });
-
-      assert.deepEqual([result.docs_written, couch.countRequests(/_bulk_get/)], [10, 1]);
-    },
-  );
-
-  for (const [failure, action] of Object.entries({
-    'a connection reset': faults.resetBeforeHandling(),
-    'a 502 page': faults.html(502),
-    'a redirect loop': faults.status(307, {}, { Location: '/db/a?new_edits=false' }),
-  })) {
-    test(`${variant}: uploads JSON if multipart fails with ${failure}`, TIMEOUT, async (t) => {
-      const { couch, database, url } = await setupServer(t);
-      couch.faults.add({ when: { path: MULTIPART_UPLOAD }, times: Infinity, action });
-      const db = createLocalDb(t, PouchDB);
-
-      for (const id of ['a', 'b']) {
-        couch.clearLog();
-        await db.put(makePhotoDoc(id));
-        await db.replicate.to(url);
-      }
-
-      assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
-      assert.equal(couch.countRequests(MULTIPART_UPLOAD), 0, 'the second push skips multipart');
-    });
-  }
-
-  test(`${variant}: sends no multipart uploads to CouchDB 3.2`, TIMEOUT, async (t) => {
-    const { couch, database, url } = await setupServer(t);
-    couch.faults.add({
-      when: { path: /^\/$/ },
-      times: Infinity,
-      action: faults.mapJson((serverInfo) => ({ ...serverInfo, version: '3.2.2' })),
-    });
-    const db = createLocalDb(t, PouchDB);
-    await db.put(makePhotoDoc('a'));
-
-    await db.replicate.to(url);
-
-    assert.deepEqual([database.docs.size, couch.countRequests(MULTIPART_UPLOAD)], [1, 0]);
-  });
-
-  test(
-    `${variant}: isolates a document whose upload always resets the connection`,
-    TIMEOUT,
-    async (t) => {
-      const { couch, database, url } = await setupServer(t);
-      couch.faults.add({
-        when: ({ bytesIn }) => bytesIn > 200_000,
-        times: Infinity,
-        action: faults.resetBeforeHandling(),
-      });
-      const db = createLocalDb(t, PouchDB);
-      await db.bulkDocs([makePhotoDoc('a-photo'), ...makeDocs(20)]);
-
-      await assert.rejects(db.replicate.to(url), { id: 'a-photo' });
-
-      assert.equal(database.docs.size, 20);
-    },
-  );
-
-  test(
     `${variant}: fetches attachments individually if they do not fit in one response`,
     TIMEOUT,
     async (t) => {
@@ -266,67 +190,6 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     },
   );
 
-  test(`${variant}: isolates an attachment that the server cannot read`, TIMEOUT, async (t) => {
-    const { couch, url } = await setupServer(t, {
-      docs: [makePhotoDoc('corrupt', 10), makePhotoDoc('intact', 10)],
-    });
-    couch.faults.add({
-      when: { path: /attachments=true|corrupt/ },
-      times: Infinity,
-      action: faults.status(500, { error: 'error', reason: 'badarg' }),
-    });
-    const db = createLocalDb(t, PouchDB);
-
-    await assert.rejects(db.replicate.from(url), /corrupt at 1-.*badarg/);
-
-    // Rejects if the document was not pulled.
-    await db.get('intact');
-  });
-
-  test(
-    `${variant}: isolates a document that makes every result of its batch fail`,
-    TIMEOUT,
-    async (t) => {
-      const { couch, url } = await setupServer(t, { docs: 60 });
-      couch.faults.add({
-        when: faults.requestContains('note-00030'),
-        times: Infinity,
-        action: failAllResults,
-      });
-      const db = createLocalDb(t, PouchDB);
-
-      await assert.rejects(db.replicate.from(url), /note-00030.*internal_fabric_error: badarg/);
-
-      assert.equal((await db.info()).doc_count, 59);
-    },
-  );
-
-  test(
-    `${variant}: a live pull isolates healthy documents among many corrupt ones`,
-    TIMEOUT,
-    async (t) => {
-      const docs = makeDocs(40);
-      const healthyIds = [docs[25]._id, docs[38]._id];
-      const { couch, url } = await setupServer(t, { docs });
-      couch.faults.add({
-        when: ({ path, bodyJSON }) =>
-          path.endsWith('/_bulk_get') && bodyJSON.docs.some(({ id }) => !healthyIds.includes(id)),
-        times: Infinity,
-        action: failAllResults,
-      });
-      const db = createLocalDb(t, PouchDB);
-      const replication = db.replicate.from(url, { live: true, retry: true });
-      t.after(() => replication.cancel());
-
-      const countDocs = async () => (await db.info()).doc_count;
-      for (let minute = 0; minute < 120 && (await countDocs()) < healthyIds.length; minute += 1) {
-        await sleep(60_000);
-      }
-
-      assert.equal(await countDocs(), healthyIds.length);
-    },
-  );
-
   test(
     `${variant}: reports a revision that a gateway always omits as missing`,
     TIMEOUT,
@@ -355,23 +218,6 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   );
 
   test(
-    `${variant}: reports the reason and revision of an oversized document`,
-    TIMEOUT,
-    async (t) => {
-      const { couch, url } = await setupServer(t);
-      couch.faults.add({
-        when: { path: /_bulk_docs/ },
-        times: Infinity,
-        action: faults.status(413, { error: 'document_too_large', reason: 'b' }),
-      });
-      const db = createLocalDb(t, PouchDB);
-      const { rev } = await db.put({ _id: 'b' });
-
-      await assert.rejects(db.replicate.to(url), { name: 'document_too_large', id: 'b', rev });
-    },
-  );
-
-  test(
     `${variant}: applies \`concurrency\` to document and attachment requests`,
     TIMEOUT,
     async (t) => {
@@ -394,54 +240,184 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       assert.equal(overlaps, 0);
     },
   );
+}
 
-  for (const { requestName, direction, path } of THROTTLED_REQUESTS) {
-    test(
-      `${variant}: retries ${requestName} once, at the date in Retry-After`,
-      TIMEOUT,
-      async (t) => {
-        const { couch, url } = await setupServer(t, { docs: [makePhotoDoc('a', 10)] });
-        let retryAt = 0;
-        const throttle = () => {
-          // At least one second after the first request. HTTP dates have whole seconds.
-          retryAt ||= Math.ceil(Date.now() / 1000 + 1) * 1000;
-          if (Date.now() >= retryAt) return undefined;
-          const headers = { 'Retry-After': new Date(retryAt).toUTCString() };
-          return { status: 429, headers, body: '' };
-        };
-        const fault = couch.faults.add({
-          when: { path },
-          times: 3,
-          action: { name: 'throttle', before: throttle },
-        });
-        const db = createLocalDb(t, PouchDB);
-        await db.put({ _id: 'local-doc' });
+test('uses the late response of a fetch that ignores the abort signal', TIMEOUT, async (t) => {
+  const { couch, url } = await setupServer(t, { docs: 10 });
+  // Sends `_bulk_get` only after the plugin's timeout has fired.
+  const fetch = async (requestUrl, { signal, ...init }) => {
+    if (requestUrl.includes('_bulk_get')) {
+      await new Promise((resolve) => signal.addEventListener('abort', resolve));
+    }
+    return withWasm.fetch(requestUrl, init);
+  };
+  const db = createLocalDb(t, withWasm);
+  const remote = new withWasm(url, { fetch });
 
-        const replication = db.replicate[direction](url);
-        await replication;
+  const result = await db.replicate.from(remote, { fastSync: { stallTimeout: 1000 } });
 
-        assert.ok(fault.hits >= 2);
-        assert.equal(replication.fastSync.stats.retries, 1);
-      },
-    );
+  assert.deepEqual([result.docs_written, couch.countRequests(/_bulk_get/)], [10, 1]);
+});
 
-    test(
-      `${variant}: lets the process exit after cancel() while waiting to retry ${requestName}`,
-      TIMEOUT,
-      async (t) => {
-        const { couch, url } = await setupServer(t, { docs: [makePhotoDoc('a', 10)] });
-        // The backoff is longer than the test's timeout, so a leftover timer fails the test.
-        const fault = couch.faults.add({
-          when: { path },
-          times: Infinity,
-          action: faults.status(429, {}, { 'Retry-After': '59' }),
-        });
+for (const [failure, action] of Object.entries({
+  'a connection reset': faults.resetBeforeHandling(),
+  'a 502 page': faults.html(502),
+  'a redirect loop': faults.status(307, {}, { Location: '/db/a?new_edits=false' }),
+})) {
+  test(`uploads JSON if multipart fails with ${failure}`, TIMEOUT, async (t) => {
+    const { couch, database, url } = await setupServer(t);
+    couch.faults.add({ when: { path: MULTIPART_UPLOAD }, times: Infinity, action });
+    const db = createLocalDb(t, withWasm);
 
-        const args = [CANCEL_SCRIPT, variant, direction, url];
-        await promisify(execFile)(process.execPath, args, { signal: t.signal });
+    for (const id of ['a', 'b']) {
+      couch.clearLog();
+      await db.put(makePhotoDoc(id));
+      await db.replicate.to(url);
+    }
 
-        assert.equal(fault.hits, 1);
-      },
-    );
+    assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
+    assert.equal(couch.countRequests(MULTIPART_UPLOAD), 0, 'the second push skips multipart');
+  });
+}
+
+test('sends no multipart uploads to CouchDB 3.2', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t);
+  couch.faults.add({
+    when: { path: /^\/$/ },
+    times: Infinity,
+    action: faults.mapJson((serverInfo) => ({ ...serverInfo, version: '3.2.2' })),
+  });
+  const db = createLocalDb(t, withWasm);
+  await db.put(makePhotoDoc('a'));
+
+  await db.replicate.to(url);
+
+  assert.deepEqual([database.docs.size, couch.countRequests(MULTIPART_UPLOAD)], [1, 0]);
+});
+
+test('isolates a document whose upload always resets the connection', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t);
+  couch.faults.add({
+    when: ({ bytesIn }) => bytesIn > 200_000,
+    times: Infinity,
+    action: faults.resetBeforeHandling(),
+  });
+  const db = createLocalDb(t, withWasm);
+  await db.bulkDocs([makePhotoDoc('a-photo'), ...makeDocs(20)]);
+
+  await assert.rejects(db.replicate.to(url), { id: 'a-photo' });
+
+  assert.equal(database.docs.size, 20);
+});
+
+test('isolates an attachment that the server cannot read', TIMEOUT, async (t) => {
+  const { couch, url } = await setupServer(t, {
+    docs: [makePhotoDoc('corrupt', 10), makePhotoDoc('intact', 10)],
+  });
+  couch.faults.add({
+    when: { path: /attachments=true|corrupt/ },
+    times: Infinity,
+    action: faults.status(500, { error: 'error', reason: 'badarg' }),
+  });
+  const db = createLocalDb(t, withWasm);
+
+  await assert.rejects(db.replicate.from(url), /corrupt at 1-.*badarg/);
+
+  // Rejects if the document was not pulled.
+  await db.get('intact');
+});
+
+test('isolates a document that makes every result of its batch fail', TIMEOUT, async (t) => {
+  const { couch, url } = await setupServer(t, { docs: 60 });
+  couch.faults.add({
+    when: faults.requestContains('note-00030'),
+    times: Infinity,
+    action: failAllResults,
+  });
+  const db = createLocalDb(t, withWasm);
+
+  await assert.rejects(db.replicate.from(url), /note-00030.*internal_fabric_error: badarg/);
+
+  assert.equal((await db.info()).doc_count, 59);
+});
+
+test('a live pull isolates healthy documents among many corrupt ones', TIMEOUT, async (t) => {
+  const docs = makeDocs(40);
+  const healthyIds = [docs[25]._id, docs[38]._id];
+  const { couch, url } = await setupServer(t, { docs });
+  couch.faults.add({
+    when: ({ path, bodyJSON }) =>
+      path.endsWith('/_bulk_get') && bodyJSON.docs.some(({ id }) => !healthyIds.includes(id)),
+    times: Infinity,
+    action: failAllResults,
+  });
+  const db = createLocalDb(t, withWasm);
+  const replication = db.replicate.from(url, { live: true, retry: true });
+  t.after(() => replication.cancel());
+
+  const countDocs = async () => (await db.info()).doc_count;
+  for (let minute = 0; minute < 120 && (await countDocs()) < healthyIds.length; minute += 1) {
+    await sleep(60_000);
   }
+
+  assert.equal(await countDocs(), healthyIds.length);
+});
+
+test('reports the reason and revision of an oversized document', TIMEOUT, async (t) => {
+  const { couch, url } = await setupServer(t);
+  couch.faults.add({
+    when: { path: /_bulk_docs/ },
+    times: Infinity,
+    action: faults.status(413, { error: 'document_too_large', reason: 'b' }),
+  });
+  const db = createLocalDb(t, withWasm);
+  const { rev } = await db.put({ _id: 'b' });
+
+  await assert.rejects(db.replicate.to(url), { name: 'document_too_large', id: 'b', rev });
+});
+
+for (const { requestName, direction, path } of THROTTLED_REQUESTS) {
+  test(`retries ${requestName} once, at the date in Retry-After`, TIMEOUT, async (t) => {
+    const { couch, url } = await setupServer(t, { docs: [makePhotoDoc('a', 10)] });
+    let retryAt = 0;
+    const throttle = () => {
+      // At least one second after the first request. HTTP dates have whole seconds.
+      retryAt ||= Math.ceil(Date.now() / 1000 + 1) * 1000;
+      if (Date.now() >= retryAt) return undefined;
+      const headers = { 'Retry-After': new Date(retryAt).toUTCString() };
+      return { status: 429, headers, body: '' };
+    };
+    const fault = couch.faults.add({
+      when: { path },
+      times: 3,
+      action: { name: 'throttle', before: throttle },
+    });
+    const db = createLocalDb(t, withWasm);
+    await db.put({ _id: 'local-doc' });
+
+    const replication = db.replicate[direction](url);
+    await replication;
+
+    assert.ok(fault.hits >= 2);
+    assert.equal(replication.fastSync.stats.retries, 1);
+  });
+
+  test(
+    `lets the process exit after cancel() while waiting to retry ${requestName}`,
+    TIMEOUT,
+    async (t) => {
+      const { couch, url } = await setupServer(t, { docs: [makePhotoDoc('a', 10)] });
+      // The backoff is longer than the test's timeout, so a leftover timer fails the test.
+      const fault = couch.faults.add({
+        when: { path },
+        times: Infinity,
+        action: faults.status(429, {}, { 'Retry-After': '59' }),
+      });
+
+      const args = [CANCEL_SCRIPT, 'withWasm', direction, url];
+      await promisify(execFile)(process.execPath, args, { signal: t.signal });
+
+      assert.equal(fault.hits, 1);
+    },
+  );
 }

@@ -75,54 +75,6 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
   });
 
-  test(`${variant}: pulls attachments from the right documents`, TIMEOUT, async (t) => {
-    const { couch, database, url } = await setupServer(t);
-    database.bulkDocs(makeAmbiguousDocs(100), { new_edits: false });
-    // Rejecting multipart makes the plugin download attachments individually.
-    couch.faults.add({
-      when: { path: /revs=true.*attachments=true/ },
-      times: Infinity,
-      action: faults.status(406),
-    });
-    const db = createLocalDb(t, PouchDB);
-
-    await db.replicate.from(openThroughDecodingProxy(PouchDB, url));
-
-    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
-  });
-
-  // Without these bulk requests, the only way to fetch a document is to put its ID in the path.
-  for (const [resources, bulkPath] of Object.entries({
-    documents: /_bulk_get/,
-    attachments: /attachments=true/,
-  })) {
-    test(
-      `${variant}: reports an error for ${resources} that the proxy makes unreachable`,
-      TIMEOUT,
-      async (t) => {
-        const { couch, database, url } = await setupServer(t);
-        const docs = ['a b', 'a+b', 'visit/17'].map((id) =>
-          makeReplicatedDoc(id, [makeRev(1, 'same')], {
-            _attachments: { photo: makeAttachment(id, 100) },
-          }),
-        );
-        database.bulkDocs(docs, { new_edits: false });
-        couch.faults.add({ when: { path: bulkPath }, times: Infinity, action: faults.status(405) });
-        const db = createLocalDb(t, PouchDB);
-
-        const pull = db.replicate.from(openThroughDecodingProxy(PouchDB, url));
-
-        await assert.rejects(pull, /a\+b|visit\/17/);
-        assert.deepEqual(pull.fastSync.stats.goneRevisions, []);
-        assert.equal((await db.info()).doc_count, 1);
-
-        // The documents were neither skipped nor mixed up, so a direct pull completes the database.
-        await db.replicate.from(url);
-        assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
-      },
-    );
-  }
-
   for (const [field, wrongValue] of Object.entries({ id: 'other', rev: '1-other' })) {
     test(
       `${variant}: does not accept a write response with the wrong \`${field}\``,
@@ -174,4 +126,48 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       assert.equal(errors[0].rev, rev);
     },
   );
+}
+
+test('pulls attachments from the right documents', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t);
+  database.bulkDocs(makeAmbiguousDocs(100), { new_edits: false });
+  // Rejecting multipart makes the plugin download attachments individually.
+  couch.faults.add({
+    when: { path: /revs=true.*attachments=true/ },
+    times: Infinity,
+    action: faults.status(406),
+  });
+  const db = createLocalDb(t, withWasm);
+
+  await db.replicate.from(openThroughDecodingProxy(withWasm, url));
+
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+});
+
+// Without these bulk requests, the only way to fetch a document is to put its ID in the path.
+for (const [resources, bulkPath] of Object.entries({
+  documents: /_bulk_get/,
+  attachments: /attachments=true/,
+})) {
+  test(`reports an error for ${resources} that the proxy makes unreachable`, TIMEOUT, async (t) => {
+    const { couch, database, url } = await setupServer(t);
+    const docs = ['a b', 'a+b', 'visit/17'].map((id) =>
+      makeReplicatedDoc(id, [makeRev(1, 'same')], {
+        _attachments: { photo: makeAttachment(id, 100) },
+      }),
+    );
+    database.bulkDocs(docs, { new_edits: false });
+    couch.faults.add({ when: { path: bulkPath }, times: Infinity, action: faults.status(405) });
+    const db = createLocalDb(t, withWasm);
+
+    const pull = db.replicate.from(openThroughDecodingProxy(withWasm, url));
+
+    await assert.rejects(pull, /a\+b|visit\/17/);
+    assert.deepEqual(pull.fastSync.stats.goneRevisions, []);
+    assert.equal((await db.info()).doc_count, 1);
+
+    // The documents were neither skipped nor mixed up, so a direct pull completes the database.
+    await db.replicate.from(url);
+    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+  });
 }

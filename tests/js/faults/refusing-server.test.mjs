@@ -8,7 +8,7 @@ import { createLocalDb, createPouchVariants } from '../../support/pouchdb.mjs';
 import { recordEvents } from '../../support/record-events.mjs';
 import '../../support/virtual-time.mjs';
 
-const { withWasm, withoutWasm } = createPouchVariants();
+const { withWasm } = createPouchVariants();
 
 /** One for each class of errors, and those that are special for single documents. */
 const STATUSES = [400, 401, 403, 404, 408, 413, 422, 429];
@@ -65,12 +65,12 @@ function forbidInfo(couch) {
   couch.faults.add({ when: { path: /^\/db\/$/ }, times: Infinity, action: faults.html(403) });
 }
 
-async function checkRefusal(t, PouchDB, scenario) {
+async function checkRefusal(t, scenario) {
   const { way, docs, path, after, batch_size, isEdit, status, skip_setup } = scenario;
   const { couch, url } = await setupServer(t, {
     docs: way === 'from' ? docs() : [{ _id: 'other' }],
   });
-  const db = createLocalDb(t, PouchDB);
+  const db = createLocalDb(t, withWasm);
   if (way === 'to') await db.bulkDocs(docs());
   if (isEdit) {
     await db.replicate.to(url);
@@ -88,7 +88,7 @@ async function checkRefusal(t, PouchDB, scenario) {
   });
   if (skip_setup) forbidInfo(couch);
 
-  const replication = db.replicate[way](new PouchDB(url, { skip_setup }), { batch_size });
+  const replication = db.replicate[way](new withWasm(url, { skip_setup }), { batch_size });
   const { error } = await recordEvents(replication).ended;
 
   assert.equal(error?.status, status);
@@ -97,20 +97,16 @@ async function checkRefusal(t, PouchDB, scenario) {
   assert.ok(refusal.hits < MAX_REFUSED_REQUESTS, `${refusal.hits} requests were refused`);
 }
 
-for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
-  describe(variant, { timeout: 240_000 }, () => {
-    for (const [name, phase] of Object.entries(PHASES)) {
-      // A push does not use the engine.
-      if (phase.way === 'to' && PouchDB === withoutWasm) continue;
-      for (const status of STATUSES) {
-        test(`reports a ${status} that starts with ${name}`, (t) =>
-          checkRefusal(t, PouchDB, { ...phase, status }));
-      }
-      test(`reports a 400 that starts with ${name} if GET /db is always forbidden`, (t) =>
-        checkRefusal(t, PouchDB, { ...phase, status: 400, skip_setup: true }));
+describe('the planned route', { timeout: 240_000 }, () => {
+  for (const [name, phase] of Object.entries(PHASES)) {
+    for (const status of STATUSES) {
+      test(`reports a ${status} that starts with ${name}`, (t) =>
+        checkRefusal(t, { ...phase, status }));
     }
-  });
-}
+    test(`reports a 400 that starts with ${name} if GET /db is always forbidden`, (t) =>
+      checkRefusal(t, { ...phase, status: 400, skip_setup: true }));
+  }
+});
 
 for (const status of [400, 403, 413]) {
   for (const checkpoint of [undefined, false]) {

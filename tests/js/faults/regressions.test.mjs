@@ -339,34 +339,32 @@ function transfersHangingDoc(request) {
 }
 
 for (const batchSize of [1, 100]) {
-  for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
-    for (const [direction, method] of Object.entries(REPLICATE_METHODS)) {
-      test(
-        `${variant}: a ${direction} with batch size ${batchSize} isolates two documents whose requests hang`,
-        TIMEOUT,
-        async (t) => {
-          const isPull = direction === 'pull';
-          const { couch, database, url } = await setupServer(t, { docs: isPull ? 30 : 0 });
-          const db = createLocalDb(t, PouchDB);
-          if (!isPull) await db.bulkDocs(makeDocs(30));
-          const countTargetDocs = async () =>
-            isPull ? (await db.info()).doc_count : database.docs.size;
-          couch.faults.add({ when: transfersHangingDoc, times: Infinity, action: faults.hang() });
+  for (const [direction, method] of Object.entries(REPLICATE_METHODS)) {
+    test(
+      `a ${direction} with batch size ${batchSize} isolates two documents whose requests hang`,
+      TIMEOUT,
+      async (t) => {
+        const isPull = direction === 'pull';
+        const { couch, database, url } = await setupServer(t, { docs: isPull ? 30 : 0 });
+        const db = createLocalDb(t, withWasm);
+        if (!isPull) await db.bulkDocs(makeDocs(30));
+        const countTargetDocs = async () =>
+          isPull ? (await db.info()).doc_count : database.docs.size;
+        couch.faults.add({ when: transfersHangingDoc, times: Infinity, action: faults.hang() });
 
-          const startedAt = performance.now();
-          const replication = db.replicate[method](url, {
-            live: true,
-            retry: true,
-            batch_size: batchSize,
-          });
-          await waitFor(t, async () => (await countTargetDocs()) === 28);
-          const elapsedMs = performance.now() - startedAt;
+        const startedAt = performance.now();
+        const replication = db.replicate[method](url, {
+          live: true,
+          retry: true,
+          batch_size: batchSize,
+        });
+        await waitFor(t, async () => (await countTargetDocs()) === 28);
+        const elapsedMs = performance.now() - startedAt;
 
-          assert.ok(elapsedMs < 1_800_000, `took ${elapsedMs} ms`);
-          replication.cancel();
-          await replication;
-        },
-      );
-    }
+        assert.ok(elapsedMs < 1_800_000, `took ${elapsedMs} ms`);
+        replication.cancel();
+        await replication;
+      },
+    );
   }
 }

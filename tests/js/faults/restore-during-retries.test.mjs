@@ -76,6 +76,9 @@ const CASES = {
 };
 
 for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+  // On the plain route, a failed request ends the attempt, as with the built-in replicator.
+  const retry = PouchDB === withoutWasm;
+
   for (const [name, { fault, options, hasPulledBefore, response }] of Object.entries(CASES)) {
     test(`${variant}: skips nothing after a restore during ${name}`, TIMEOUT, async (t) => {
       const server = await setupServer(t, { docs: 2 });
@@ -83,7 +86,9 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       if (hasPulledBefore) await db.replicate.from(server.url, options);
       const restore = restoreAt(server, fault, response);
 
-      await db.replicate.from(server.url, options);
+      await db.replicate.from(server.url, { ...options, retry });
+      // There, as in PouchDB, a pull completes without the source's checkpoint after a 4xx status.
+      if (retry && response?.status === 429) await db.replicate.from(server.url, options);
 
       assert.equal(restore.hits, 1);
       assert.deepEqual(await listMissing(db, server.database), []);
@@ -93,7 +98,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   test(`${variant}: skips nothing after a restore during a live pull`, TIMEOUT, async (t) => {
     const server = await setupServer(t, { docs: 2 });
     const db = createLocalDb(t, PouchDB);
-    const pull = db.replicate.from(server.url, { live: true });
+    const pull = db.replicate.from(server.url, { live: true, retry });
     await waitForEvent(pull, 'paused');
 
     restoreAt(server, { when: DOWNLOAD });
@@ -107,7 +112,11 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     const server = await setupServer(t, { docs: 2 });
     const db = createLocalDb(t, PouchDB);
     restoreAt(server, { when: DOWNLOAD, after: 3 });
-    const pull = db.replicate.from(server.url, { batch_size: 3, fastSync: { concurrency: 1 } });
+    const pull = db.replicate.from(server.url, {
+      retry,
+      batch_size: 3,
+      fastSync: { concurrency: 1 },
+    });
     pull.on('checkpoint', ({ checkpoint }) => {
       if (parseInt(checkpoint, 10) >= 9) pull.cancel();
     });
@@ -117,25 +126,25 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
 
     assert.deepEqual(await listMissing(db, server.database), []);
   });
-
-  test(`${variant}: restarts only once if every third download fails`, TIMEOUT, async (t) => {
-    const { couch, database, url } = await setupServer(t, { docs: 1_000 });
-    let downloadCount = 0;
-    couch.faults.add({
-      when: ({ path }) => path.endsWith('_bulk_get') && ++downloadCount % 3 === 0,
-      times: Infinity,
-      action: faults.html(502),
-    });
-    const db = createLocalDb(t, PouchDB);
-    const { logger, countRestarts } = watchRestarts();
-
-    const result = await db.replicate.from(url, { batch_size: 20, fastSync: { logger } });
-
-    assert.equal(result.docs_written, 1_000);
-    assert.deepEqual(await listMissing(db, database), []);
-    assert.equal(countRestarts(), 1);
-  });
 }
+
+test('restarts only once if every third download fails', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t, { docs: 1_000 });
+  let downloadCount = 0;
+  couch.faults.add({
+    when: ({ path }) => path.endsWith('_bulk_get') && ++downloadCount % 3 === 0,
+    times: Infinity,
+    action: faults.html(502),
+  });
+  const db = createLocalDb(t, withWasm);
+  const { logger, countRestarts } = watchRestarts();
+
+  const result = await db.replicate.from(url, { batch_size: 20, fastSync: { logger } });
+
+  assert.equal(result.docs_written, 1_000);
+  assert.deepEqual(await listMissing(db, database), []);
+  assert.equal(countRestarts(), 1);
+});
 
 test('an outage of an idle live pull causes no restart', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: 2 });

@@ -67,6 +67,9 @@ async function editWithStaleReads(source, couch, database) {
 }
 
 for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+  // On the plain route, a failed request ends the attempt, as with the built-in replicator.
+  const retry = PouchDB === withoutWasm;
+
   test(
     `${variant}: detects a restore while a failing document blocks the checkpoint`,
     TIMEOUT,
@@ -149,7 +152,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
           const action = { ...reset, before };
           couch.faults.add({ when: { path: /_bulk_docs/ }, after: 2, action });
 
-          await db.replicate.to(url, { batch_size: 10 });
+          await db.replicate.to(url, { batch_size: 10, retry });
 
           assert.equal(database.docs.size, 60);
         },
@@ -221,7 +224,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
         action: faults.resetBeforeHandling(),
       });
 
-      await db.replicate.to(url);
+      await db.replicate.to(url, { retry });
 
       assert.deepEqual([...database.docs.keys()].sort(), ['earlier', 'later']);
     },
@@ -283,7 +286,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
         action: { name: 'restore', before: restoreAndFail },
       });
 
-      await db.replicate.to(url);
+      await db.replicate.to(url, { retry });
 
       assert.ok(database.get('note'));
     },
@@ -374,18 +377,18 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       },
     );
   }
-
-  test(`${variant}: retries checkpoint reads and writes after a 503`, TIMEOUT, async (t) => {
-    const { couch, database, url } = await setupServer(t, { docs: 5 });
-    for (const method of ['GET', 'PUT']) {
-      couch.faults.add({ when: { method, path: /_local/ }, times: 2, action: faults.html(503) });
-    }
-
-    await createLocalDb(t, PouchDB).sync(url);
-
-    assert.equal(database.localDocs.size, 2);
-  });
 }
+
+test('retries checkpoint reads and writes after a 503', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t, { docs: 5 });
+  for (const method of ['GET', 'PUT']) {
+    couch.faults.add({ when: { method, path: /_local/ }, times: 2, action: faults.html(503) });
+  }
+
+  await createLocalDb(t, withWasm).sync(url);
+
+  assert.equal(database.localDocs.size, 2);
+});
 
 test('does not mistake repeated restores for a stale HTTP cache', TIMEOUT, async (t) => {
   const { database, url } = await setupServer(t);
@@ -583,7 +586,7 @@ for (const [description, options, failingRequest] of /** @type {const} */ ([
     const restore = backUpDatabase(database);
     const seqsAtBackup = [...database.seqs];
     database.bulkDocs(makeDocs(10, 100));
-    const db = createLocalDb(t, withoutWasm);
+    const db = createLocalDb(t, withWasm);
     const restoreAndReject = () => {
       restore();
       database.seqs = seqsAtBackup;

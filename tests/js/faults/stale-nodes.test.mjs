@@ -62,6 +62,9 @@ function purgeEachUpload(couch, database) {
 }
 
 for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+  // On the plain route, a failed request ends the attempt, as with the built-in replicator.
+  const retry = PouchDB === withoutWasm;
+
   for (const staleness of /** @type {const} */ (['lagging', 'restarted'])) {
     test(`${variant}: a ${staleness} node is not taken for a restore`, TIMEOUT, async (t) => {
       const device = await setupSyncedDevice(t, PouchDB);
@@ -73,7 +76,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
         database.bulkDocs(makeDocs(5, round * 1000));
         // After a failure, uploads are looked up too.
         couch.faults.add({ when: { method: 'PUT', path: /_local/ }, action: faults.html(502) });
-        await db.sync(url, options);
+        await db.sync(url, { ...options, retry });
       }
 
       assert.equal(database.docs.size, 50);
@@ -145,7 +148,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
 
     for (let round = 0; round < 3; round++) {
       await db.bulkDocs(makeDocs(60, round * 100));
-      await db.replicate.to(url, { batch_size: 20 });
+      await db.replicate.to(url, { batch_size: 20, retry });
     }
     // The first pull has no checkpoint that could vouch for the uploads.
     await db.sync(url);
@@ -161,7 +164,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     const db = createLocalDb(t, PouchDB);
     await db.bulkDocs(makeDocs(60));
 
-    await db.replicate.to(url, { batch_size: 20 });
+    await db.replicate.to(url, { batch_size: 20, retry });
 
     assert.equal(new Set(deliveredIds).size, 60);
     assert.deepEqual(await pendingUploads(db, url), []);

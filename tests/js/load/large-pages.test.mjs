@@ -11,7 +11,7 @@ import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import '../../support/virtual-time.mjs';
 
-const { builtin, withWasm, withoutWasm } = getPouchVariants(9);
+const { builtin, withWasm } = getPouchVariants(9);
 
 const FIRST_PAGE_ROWS = 1_000;
 
@@ -62,25 +62,23 @@ function describePages(couch) {
   });
 }
 
-for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
-  test(`reads all rows of a cluster's feed from sequence 0 (${variant})`, async (t) => {
-    const { couch, url } = await setupCluster(t, BACKLOG);
+test(`reads all rows of a cluster's feed from sequence 0`, async (t) => {
+  const { couch, url } = await setupCluster(t, BACKLOG);
 
-    const { changes, result } = await pullAll(t, url, BACKLOG, { PouchDB });
+  const { changes, result } = await pullAll(t, url, BACKLOG, { PouchDB: withWasm });
 
-    assert.deepEqual(describePages(couch), [
-      'ordinary from 0',
-      'large from 0',
-      `ordinary from ${BACKLOG}`,
-    ]);
-    const positions = [...changes, result].map(({ last_seq: seq }) => parseInt(seq, 10));
-    assert.deepEqual(
-      positions,
-      positions.toSorted((a, b) => a - b),
-    );
-    assert.equal(positions.at(-1), BACKLOG);
-  });
-}
+  assert.deepEqual(describePages(couch), [
+    'ordinary from 0',
+    'large from 0',
+    `ordinary from ${BACKLOG}`,
+  ]);
+  const positions = [...changes, result].map(({ last_seq: seq }) => parseInt(seq, 10));
+  assert.deepEqual(
+    positions,
+    positions.toSorted((a, b) => a - b),
+  );
+  assert.equal(positions.at(-1), BACKLOG);
+});
 
 test('continues after the first page if the database has one replica', async (t) => {
   const { couch, url } = await setupServer(t, { docs: BACKLOG });

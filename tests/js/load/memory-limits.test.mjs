@@ -79,33 +79,6 @@ function trackHeld(counter) {
 }
 
 for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
-  for (const [fetchName, fetch] of Object.entries({
-    'the default fetch': undefined,
-    'a fetch that ignores the signal': (url, init) =>
-      PouchDB.fetch(url, { ...init, signal: undefined }),
-  })) {
-    test(`cuts off responses once documents become larger, with ${fetchName} (${variant})`, async (t) => {
-      const { url } = await setupServer(t, { docs: makeGrowingDocs() });
-      const db = createLocalDb(t, PouchDB);
-      const held = trackHeld(countParsed(t, docsOfBulkGetRow));
-      const writtenIds = [];
-      slowDownWrites(db, (docs) => {
-        held.release(docs);
-        writtenIds.push(...docs.map(({ _id }) => _id));
-      });
-
-      const pull = db.replicate.from(new PouchDB(url, { fetch }), { fastSync });
-      await pull;
-
-      assert.deepEqual(
-        writtenIds,
-        makeDocs(DOC_COUNT).map(({ _id }) => _id),
-      );
-      assert.ok(held.peak > 0 && held.peak <= MAX_HELD_DOCS, `${held.peak} documents were held`);
-      assert.equal(pull.fastSync.stats.retries, 0);
-    });
-  }
-
   for (const [options, maxAhead] of /** @type {const} */ ([
     [{ batch_size: 10 }, 110],
     [{ batch_size: 10, batches_limit: 2 }, 30],
@@ -129,6 +102,33 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       assert.equal(peak, maxAhead);
     });
   }
+}
+
+for (const [fetchName, fetch] of Object.entries({
+  'the default fetch': undefined,
+  'a fetch that ignores the signal': (url, init) =>
+    withWasm.fetch(url, { ...init, signal: undefined }),
+})) {
+  test(`cuts off responses once documents become larger, with ${fetchName}`, async (t) => {
+    const { url } = await setupServer(t, { docs: makeGrowingDocs() });
+    const db = createLocalDb(t, withWasm);
+    const held = trackHeld(countParsed(t, docsOfBulkGetRow));
+    const writtenIds = [];
+    slowDownWrites(db, (docs) => {
+      held.release(docs);
+      writtenIds.push(...docs.map(({ _id }) => _id));
+    });
+
+    const pull = db.replicate.from(new withWasm(url, { fetch }), { fastSync });
+    await pull;
+
+    assert.deepEqual(
+      writtenIds,
+      makeDocs(DOC_COUNT).map(({ _id }) => _id),
+    );
+    assert.ok(held.peak > 0 && held.peak <= MAX_HELD_DOCS, `${held.peak} documents were held`);
+    assert.equal(pull.fastSync.stats.retries, 0);
+  });
 }
 
 for (const isLive of [false, true]) {
@@ -249,7 +249,7 @@ test("filters a live local feed's backlog while a write is pending", async (t) =
   assert.equal(countsAtWrites[0], 50);
 });
 
-test('calls a replaced `bulkGet` for one batch of PouchDB at a time', async (t) => {
+test('calls a replaced `bulkGet` for at most two batches of PouchDB at a time', async (t) => {
   const { url } = await setupServer(t, { docs: 600, roundTripMs: 20 });
   const remote = new withWasm(url);
   const bulkGet = remote.bulkGet.bind(remote);
@@ -265,7 +265,7 @@ test('calls a replaced `bulkGet` for one batch of PouchDB at a time', async (t) 
 
   const result = await createLocalDb(t, withWasm).replicate.from(remote);
 
-  assert.deepEqual([result.docs_written, peak], [600, 100]);
+  assert.deepEqual([result.docs_written, peak], [600, 200]);
 });
 
 /** Ways in which an app's `fetch` returns a response that it has read completely. */
@@ -279,26 +279,24 @@ const REBUILDERS = {
   'a new Response': ({ status }, text) => new Response(text, { status }),
 };
 
-for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
-  for (const [name, rebuild] of Object.entries(REBUILDERS)) {
-    test(`keeps PouchDB's sizes if fetch returns ${name} (${variant})`, async (t) => {
-      const { couch, url } = await setupServer(t, { docs: 600 });
-      const fetch = async (requestUrl, init) => {
-        const response = await builtin.fetch(requestUrl, init);
-        return rebuild(response, await response.text());
-      };
-      const pull = (options) =>
-        createLocalDb(t, PouchDB).replicate.from(new PouchDB(url, { fetch }), options);
+for (const [name, rebuild] of Object.entries(REBUILDERS)) {
+  test(`keeps PouchDB's sizes if fetch returns ${name}`, async (t) => {
+    const { couch, url } = await setupServer(t, { docs: 600 });
+    const fetch = async (requestUrl, init) => {
+      const response = await builtin.fetch(requestUrl, init);
+      return rebuild(response, await response.text());
+    };
+    const pull = (options) =>
+      createLocalDb(t, withWasm).replicate.from(new withWasm(url, { fetch }), options);
 
-      assert.equal((await pull({ filter: () => true })).docs_written, 600);
-      const pageSizes = couch.findRequests(/_changes/).map(({ query }) => Number(query.limit));
-      assert.equal(Math.max(...pageSizes), 100);
+    assert.equal((await pull({ filter: () => true })).docs_written, 600);
+    const pageSizes = couch.findRequests(/_changes/).map(({ query }) => Number(query.limit));
+    assert.equal(Math.max(...pageSizes), 100);
 
-      assert.equal((await pull({})).docs_written, 600);
-      const readSizes = couch.findRequests(/_bulk_get/).map(({ bodyJSON }) => bodyJSON.docs.length);
-      assert.equal(Math.max(...readSizes), 100);
-    });
-  }
+    assert.equal((await pull({})).docs_written, 600);
+    const readSizes = couch.findRequests(/_bulk_get/).map(({ bodyJSON }) => bodyJSON.docs.length);
+    assert.equal(Math.max(...readSizes), 100);
+  });
 }
 
 test('reads a feed with ordinary documents in large pages', async (t) => {

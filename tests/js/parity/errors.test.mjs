@@ -27,9 +27,9 @@ for (const request of REQUESTS) {
   for (const failure of FAILURES) {
     test(`a ${request.direction} reports ${failure.name} for ${request.name} as PouchDB does`, async (t) => {
       const expected = await replicateAndCatch(t, builtin, request, failure);
-      for (const PouchDB of [withWasm, withoutWasm]) {
-        assertSameError(await replicateAndCatch(t, PouchDB, request, failure), expected, failure);
-      }
+      assertSameError(await replicateAndCatch(t, withWasm, request, failure), expected, failure);
+      // The plain route has PouchDB's own error for a page too.
+      assertSameError(await replicateAndCatch(t, withoutWasm, request, failure), expected, {});
     });
   }
 }

@@ -256,19 +256,18 @@ describe('a remote database that was opened before the plugin was installed', ()
     return { ...server, remote, db: createLocalDb(t, PouchDB) };
   }
 
-  test('gets no larger requests than from the built-in replicator', async (t) => {
+  test('syncs through a gateway that only accepts batches of 100', async (t) => {
     const { db, remote, couch, database } = await setup(t, { docs: 250 });
     await db.bulkDocs(makeDocs(250, 250));
+    couch.faults.add({
+      when: faults.exceedsBuiltinBatch,
+      times: Infinity,
+      action: faults.status(413),
+    });
 
     await db.sync(remote);
 
     assert.deepEqual([(await db.info()).doc_count, database.docs.size], [500, 500]);
-    const sizes = [
-      ...couch.findRequests(/_changes/).map(({ query }) => Number(query.limit)),
-      ...couch.findRequests(/_bulk_docs|_bulk_get/).map(({ bodyJSON }) => bodyJSON.docs.length),
-      ...couch.findRequests(/_revs_diff/).map(({ bodyJSON }) => Object.keys(bodyJSON).length),
-    ];
-    assert.equal(Math.max(...sizes), 100);
   });
 
   test('is asked again for a revision that it has reported as missing', async (t) => {

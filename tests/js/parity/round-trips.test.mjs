@@ -1,4 +1,5 @@
-// Checks that a pull never needs more sequential round trips than with the built-in replicator.
+// Checks that a pull never needs more sequential round trips than with the built-in replicator, and
+// that the plain route needs at most a third of them for a backlog.
 //
 // In virtual time, code and transfers take no time, so the clock counts the round trips on the
 // longest chain of requests. A backoff counts as the round trips that would have fit into it.
@@ -171,4 +172,31 @@ for (const [sourceName, setupSource] of Object.entries(SOURCES)) {
       });
     }
   });
+}
+
+for (const way of ['from', 'to']) {
+  for (const noteBytes of [100, 3_000]) {
+    test(`replicate.${way}() on the plain route needs a third of the round trips for 3,000 notes of ${noteBytes} bytes`, async (t) => {
+      const notes = makeDocs(3_000).map((note) => ({ ...note, text: 'x'.repeat(noteBytes) }));
+      async function measure(PouchDB) {
+        const { database, url } = await setupCouchDB(t);
+        const db = createLocalDb(t, PouchDB);
+        const [source, target] = way === 'to' ? [db, database] : [database, db];
+        await source.bulkDocs(notes);
+        // An empty target would need no diffs.
+        await target.put({ _id: 'other' });
+        return countRoundTrips(async () => {
+          const result = await db.replicate[way](url);
+          assert.equal(result.docs_written, notes.length);
+        });
+      }
+
+      const builtinCount = await measure(getPouchVariants(9).builtin);
+      const plainCount = await measure(getPouchVariants(9).withoutWasm);
+
+      const summary = `built-in: ${builtinCount}, plain route: ${plainCount}`;
+      t.diagnostic(summary);
+      assert.ok(plainCount <= builtinCount / 3, summary);
+    });
+  }
 }

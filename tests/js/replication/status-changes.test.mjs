@@ -60,7 +60,9 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     },
     upload: { path: /_bulk_docs/, edit: ({ db }) => db.put({ _id: 'edit' }) },
   };
-  const DELAYS = { slow: faults.delay(12_000), failing: faults.status(503) };
+  // Only the planned route retries requests, and has timeouts.
+  const isPlanned = PouchDB === withWasm;
+  const DELAYS = { slow: faults.delay(12_000), ...(isPlanned && { failing: faults.status(503) }) };
 
   for (const [transfer, { path, edit }] of Object.entries(TRANSFERS)) {
     for (const [kind, action] of Object.entries(DELAYS)) {
@@ -118,7 +120,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
 
   const OUTAGES = {
     'closes connections': { action: faults.resetBeforeHandling(), state: 'offline' },
-    'does not respond': { action: faults.hang(), state: 'offline' },
+    ...(isPlanned && { 'does not respond': { action: faults.hang(), state: 'offline' } }),
     'is behind a proxy that sends 502': { action: faults.html(502), state: 'error' },
     'sends 503': { action: faults.status(503), state: 'error' },
   };

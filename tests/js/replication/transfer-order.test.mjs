@@ -105,7 +105,8 @@ testParity(
 );
 
 for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
-  for (const way of ['to', 'from']) {
+  // The plain route uploads the same batches as the built-in replicator.
+  for (const way of PouchDB === withWasm ? ['to', 'from'] : ['from']) {
     test(`notes do not wait for later photos ${way} a server (${variant})`, async (t) => {
       const { couch, url } = await setupServer(t);
       const db = createLocalDb(t, PouchDB);

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { openDatabase } from '../../../js/database/database.js';
+import { chooseRoute } from '../../../js/database/database.js';
 import { LockoutGuard } from '../../../js/http/lockout-guard.js';
 import fastSync from '../../../js/index.js';
 import { Log } from '../../../js/log.js';
@@ -27,7 +27,7 @@ const PouchDB = loadFreshPouchDB().plugin(fastSync);
  */
 async function openRemote(t, url, stallTimeoutMs) {
   const options = { stats: new StatsCollector(), log: new Log(), stallTimeoutMs };
-  const remote = /** @type {HttpDatabase} */ (await openDatabase(new PouchDB(url), options));
+  const remote = /** @type {HttpDatabase} */ (await chooseRoute(new PouchDB(url), options));
   t.after(() => remote.close());
   return remote;
 }

@@ -301,3 +301,8 @@ export function rowsWithoutChanges(isAffected = () => true) {
     return { ...json, results };
   }, 'rows without changes');
 }
+
+/** Matches a request for more than the 100 documents of a batch of the built-in replicator. */
+export function exceedsBuiltinBatch({ query, bodyJSON }) {
+  return Number(query.limit ?? Object.keys(bodyJSON?.docs ?? bodyJSON ?? {}).length) > 100;
+}

@@ -1,0 +1,205 @@
+// Tests that the plain route completes wherever the built-in replicator does and skips nothing
+// elsewhere, and that a running sync changes to it once the app replaces a method.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { pendingUploads } from '../../../dist/index.js';
+import { faults } from '../../support/fake-couchdb/index.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { createLocalDb, createPouchVariants } from '../../support/pouchdb.mjs';
+import { recordEvents, waitForEvent } from '../../support/record-events.mjs';
+import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
+import '../../support/virtual-time.mjs';
+
+const { builtin, withWasm, withoutWasm } = createPouchVariants();
+const DOC_COUNT = 350;
+
+/** Creates a server and a device, of which only the source has `docs`. */
+async function setupTransfer(t, PouchDB, way, docs = makeDocs(DOC_COUNT)) {
+  const server = await setupServer(t, { docs: 1, roundTripMs: 50 });
+  const db = createLocalDb(t, PouchDB);
+  await builtin.replicate(server.url, db);
+  const renamedDocs = docs.map((doc) => ({ ...doc, _id: `new-${doc._id}` }));
+  await (way === 'to' ? db : server.database).bulkDocs(renamedDocs);
+  const assertEqual = async () =>
+    assertSameDatabase(takeServerSnapshot(server.database), await takeSnapshot(db));
+  return { ...server, db, assertEqual };
+}
+
+function makeDocsWithFiles(count) {
+  const _attachments = { file: { content_type: 'text/plain', data: 'aGk=' } };
+  return makeDocs(count).map((doc) => ({ ...doc, _attachments }));
+}
+
+const REJECTIONS = {
+  'an error page': faults.html(413),
+  'a denial': faults.status(403, { error: 'forbidden', reason: 'too many documents' }),
+  'a reset': faults.resetBeforeHandling(),
+};
+
+const ENDPOINTS = { _changes: 'from', _bulk_get: 'from', _revs_diff: 'to', _bulk_docs: 'to' };
+
+for (const [endpoint, way] of Object.entries(ENDPOINTS)) {
+  for (const [rejection, action] of Object.entries(REJECTIONS)) {
+    test(`completes if ${endpoint} gets ${rejection} for more than 100 documents`, async (t) => {
+      for (const PouchDB of [builtin, withoutWasm]) {
+        const { couch, db, url, assertEqual } = await setupTransfer(t, PouchDB, way);
+        const when = (request) =>
+          request.path.endsWith(endpoint) && faults.exceedsBuiltinBatch(request);
+        const limit = couch.faults.add({ when, times: Infinity, action });
+
+        const result = await db.replicate[way](url);
+
+        await assertEqual();
+        assert.equal(limit.hits > 0, PouchDB === withoutWasm);
+        assert.deepEqual(
+          [result.docs_read, result.docs_written, result.doc_write_failures],
+          [DOC_COUNT, DOC_COUNT, 0],
+        );
+      }
+    });
+  }
+
+  test(`fails, and skips nothing, if ${endpoint} returns an error with status 200`, async (t) => {
+    const { couch, db, url, assertEqual } = await setupTransfer(t, withoutWasm, way);
+    const action = faults.status(200, { error: 'maintenance' });
+    couch.faults.add({ when: { path: new RegExp(endpoint) }, times: Infinity, action });
+    await assert.rejects(db.replicate[way](url), { code: 'fast_sync_bad_shape' });
+    couch.faults.clear();
+
+    await db.replicate[way](url);
+
+    await assertEqual();
+  });
+}
+
+test('pulls everything through a gateway that returns at most 100 documents', async (t) => {
+  const { couch, db, url, assertEqual } = await setupTransfer(t, withoutWasm, 'from');
+  couch.faults.add({
+    when: { path: /_bulk_get/ },
+    times: Infinity,
+    action: faults.truncateResults(100),
+  });
+
+  await db.replicate.from(url);
+
+  await assertEqual();
+});
+
+test('pushes through a proxy that accepts one request at a time', async (t) => {
+  for (const PouchDB of [builtin, withoutWasm]) {
+    const { db, url, assertEqual } = await setupTransfer(t, PouchDB, 'to', makeDocs(1_200));
+    let isBusy = false;
+    async function fetch(requestUrl, init) {
+      if (isBusy) return Response.json({ error: 'too_many_requests' }, { status: 429 });
+      isBusy = true;
+      try {
+        return await builtin.fetch(requestUrl, init);
+      } finally {
+        isBusy = false;
+      }
+    }
+
+    await db.replicate.to(new PouchDB(url, { fetch }));
+
+    await assertEqual();
+  }
+});
+
+for (const status of [400, 401, 429]) {
+  test(`gives up early if every attachment gets a ${status}`, async (t) => {
+    const { couch, db, url } = await setupTransfer(
+      t,
+      withoutWasm,
+      'from',
+      makeDocsWithFiles(1_000),
+    );
+    const refusal = couch.faults.add({
+      when: { path: /\/file/ },
+      times: Infinity,
+      action: faults.status(status),
+    });
+
+    await assert.rejects(db.replicate.from(url), { status });
+
+    assert.ok(refusal.hits <= 200, `${refusal.hits} requests, which is more than two batches`);
+  });
+}
+
+test('stores the other documents if one attachment cannot be read', async (t) => {
+  const { couch, db, url, assertEqual } = await setupTransfer(
+    t,
+    withoutWasm,
+    'from',
+    makeDocsWithFiles(5),
+  );
+  couch.faults.add({ when: { path: /00002\/file/ }, times: Infinity, action: faults.status(500) });
+
+  await assert.rejects(db.replicate.from(url), { id: 'new-note-00002' });
+
+  assert.equal((await db.allDocs({ startkey: 'new-', endkey: 'new.' })).rows.length, 4);
+  couch.faults.clear();
+  await db.replicate.from(url);
+  await assertEqual();
+});
+
+test('emits `first` without documents', async (t) => {
+  const { db, url } = await setupTransfer(t, withoutWasm, 'from', []);
+
+  const pull = db.replicate.from(url, { checkpoint: false, fastSync: { first: { limit: 1 } } });
+  const events = [];
+  await pull.on('first', (event) => events.push(event));
+
+  assert.deepEqual(events, [{ ids: [] }]);
+});
+
+/** Replaces `bulkDocs` with a method that marks each document, as one that encrypts would. */
+function markUploads(remote) {
+  const { bulkDocs } = remote;
+  remote.bulkDocs = ({ docs, ...request }, options) =>
+    bulkDocs.call(
+      remote,
+      { ...request, docs: docs.map((doc) => ({ ...doc, isMarked: true })) },
+      options,
+    );
+}
+
+test('sends no further upload past a `bulkDocs` that is replaced during a write', async (t) => {
+  const docs = makeDocs(DOC_COUNT).map((doc) => ({ ...doc, text: 'x'.repeat(10_000) }));
+  const { couch, db, url } = await setupTransfer(t, withWasm, 'to', docs);
+  const remote = new withWasm(url);
+  couch.faults.add({
+    when: { path: /_bulk_docs/ },
+    action: { name: 'replace', before: () => markUploads(remote) },
+  });
+
+  const result = await db.replicate.to(remote);
+
+  const laterDocs = couch
+    .findRequests(/_bulk_docs/)
+    .slice(1)
+    .flatMap(({ bodyJSON }) => bodyJSON.docs);
+  assert.ok(laterDocs.length > 0 && laterDocs.every(({ isMarked }) => isMarked));
+  assert.deepEqual([result.docs_written, result.doc_write_failures], [DOC_COUNT, 0]);
+  assert.deepEqual(await pendingUploads(db, url), []);
+});
+
+test('changes the route of both directions of a live sync', async (t) => {
+  const { database, db, url } = await setupTransfer(t, withWasm, 'to', []);
+  const remote = new withWasm(url);
+  const sync = db.sync(remote, { live: true });
+  const { ended } = recordEvents(sync);
+  await Promise.all([waitForEvent(sync.push, 'paused'), waitForEvent(sync.pull, 'paused')]);
+
+  markUploads(remote);
+  await Promise.all([waitForEvent(sync.push, 'change'), db.put({ _id: 'pushed' })]);
+
+  assert.equal(database.get('pushed').isMarked, true);
+  for (const { withoutEngine } of Object.values(sync.fastSync.stats)) {
+    assert.equal(withoutEngine, 'the method bulkDocs was replaced');
+  }
+  database.put({ _id: 'pulled' });
+  await waitForEvent(sync.pull, 'change');
+  sync.cancel();
+  assert.ifError((await ended).error);
+});
