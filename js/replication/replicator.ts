@@ -10,6 +10,7 @@ import {
   WithheldEventsError,
 } from '../errors.js';
 import { backoffDelay, isNetworkError, markAsNetworkError } from '../http/retry-policy.js';
+import { isStorageFailure } from '../pouchdb/idb-recovery.js';
 import { isKnownToBeDeleted } from '../pouchdb/idb-identity.js';
 import { isLive } from '../pouchdb/internals.js';
 import { formatSeq } from '../protocol/sequences.js';
@@ -257,6 +258,7 @@ export class Replicator {
     if (!source.whyUnusable && !target.whyUnusable) {
       const isPlain = isPlainRemote(source) || isPlainRemote(target);
       if (!isPlain || hasBuiltinLimits || !this.#attempt?.hasBacklog) return false;
+      if (isStorageFailure(error)) return false;
       log.warn('Falling back to small, sequential requests', error);
       this.#direction.useBuiltinLimits();
     }

@@ -298,6 +298,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       const elapsedMs = performance.now() - startedAt;
 
       assert.ok(elapsedMs < 120_000, `took ${elapsedMs} ms`);
+      assert.equal(writeCount, 3, 'each pull ends at its first failed write');
     },
   );
 
