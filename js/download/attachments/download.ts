@@ -18,7 +18,7 @@ import {
   type HttpResponse,
   type AdapterInit,
 } from '../../http/types.js';
-import { byteLengthOf, isBytes, readBytes, type BinaryData } from '../../platform/binary.js';
+import { byteLengthOf, isBytes, type BinaryData } from '../../platform/binary.js';
 import { isNodeBuild } from '../../platform/environment.js';
 import { computeDigest } from '../../platform/md5.js';
 import { isDoc, isRawBulkGetResult } from '../../protocol/bulk-get.js';
@@ -38,6 +38,7 @@ import {
   findMismatch,
   integrityCheckerOf,
   receiveBase64,
+  startsAsHtml,
   type ReceivedData,
 } from './integrity.js';
 
@@ -45,9 +46,6 @@ const OPERATION = 'Fetching attachments';
 
 /** With `att_encoding_info`, the response shows which digests are those of compressed data. */
 const INLINE_QUERY = 'attachments=true&att_encoding_info=true';
-
-/** Enough for the first tag of a page, with some white space before it. */
-const SNIFFED_BYTES = 100;
 
 /** The JSON response with all attachments of a revision, which their downloads share. */
 export interface SharedResponse {
@@ -258,12 +256,6 @@ export class AttachmentDownload {
 function readUnlessStream(response: HttpResponse): Promise<BinaryData> | undefined {
   if (bodyOf(response)) return undefined;
   return !isNodeBuild() && response.blob ? response.blob() : response.buffer?.();
-}
-
-async function startsAsHtml(data: BinaryData): Promise<boolean> {
-  const start = await readBytes(data.slice(0, Math.min(SNIFFED_BYTES, byteLengthOf(data))));
-  const text = Array.from(start, (byte) => String.fromCharCode(byte)).join('');
-  return /^\s*<(?:!doctype )?html/i.test(text);
 }
 
 /** Returns a query parameter that keeps a cache from returning its damaged copy again. */

@@ -6,12 +6,15 @@ import type { PouchDatabase } from '../../database/pouch-database.js';
 import { findGeneralFailure } from '../../database/remote-pouch-database.js';
 import { FastSyncError, isMissingRevision, revisionError, throwIfSet } from '../../errors.js';
 import { isNetworkError, markAsNetworkError } from '../../http/retry-policy.js';
+import { isHtml } from '../../http/types.js';
 import { BUILTIN_BATCH_SIZE, DEFAULT_CONCURRENCY } from '../../options.js';
-import type { BinaryData } from '../../platform/binary.js';
+import { byteLengthOf, type BinaryData } from '../../platform/binary.js';
 import { hasSafeDocumentPath } from '../../protocol/paths.js';
 import { attachmentsOf, revisionOf } from '../../protocol/revisions.js';
 import type { Attachment, Doc, RevisionRef } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
+import { getProperty } from '../../util/guards.js';
+import { startsAsHtml } from '../attachments/integrity.js';
 import { restoreAttachments } from '../attachments/restore.js';
 import { findReusable } from '../attachments/reuse.js';
 import { readAttachment, setAttachmentData } from '../attachments/stubs.js';
@@ -89,7 +92,7 @@ export class PlainDownloader implements Downloader {
           const stored = unreadable.includes(stub)
             ? dataOfUnreadable(name, stub)
             : await reusable?.get(stub)?.();
-          setAttachmentData(stub, stored ?? (await this.#read(doc, name)));
+          setAttachmentData(stub, stored ?? (await this.#read(doc, name, stub)));
         });
       } catch (error) {
         errors.set(doc, attachmentError(doc, error));
@@ -106,13 +109,27 @@ export class PlainDownloader implements Downloader {
     return mergeResults([completed, ...failures]);
   }
 
-  #read(doc: Doc, name: string): Promise<BinaryData> {
+  #read(doc: Doc, name: string, stub: Attachment): Promise<BinaryData> {
     const { source } = this.#context;
-    return this.#limitAttachments(() => {
+    return this.#limitAttachments(async () => {
       throwIfAborted(this.#signal);
       const read = () => readAttachment(source.pouch, doc, name);
-      return source.isRemote ? source.call(read) : read();
+      if (!source.isRemote) return read();
+      const data = await source.call(read);
+      await this.#rejectPortalPage(data, stub);
+      return data;
     });
+  }
+
+  /** A captive portal responds with status 200, and a stored attachment is never corrected. */
+  async #rejectPortalPage(data: BinaryData, stub: Attachment): Promise<void> {
+    // PouchDB sets `type` to the response's content type, on a `Buffer` too.
+    const isLabelledAsHtml = isHtml(String(getProperty(data, 'type')));
+    if (!isLabelledAsHtml || byteLengthOf(data) === stub.length) return;
+    if (!isHtml(stub.content_type) && (await startsAsHtml(data)))
+      throw new Error('the response is an HTML page');
+    // The attachment may be decrypted. A portal would make this request fail.
+    await this.#context.source.info();
   }
 
   async #toFailure(revision: RevisionRef, error: Error): Promise<FetchResult> {

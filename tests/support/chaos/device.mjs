@@ -20,7 +20,7 @@ export const DRAIN_MS = 60_000;
  * @typedef {object} Context The state that all devices of a simulation share.
  * @property {import('./server.mjs').Server} server
  * @property {string} pluginPath
- * @property {Set<string>} idsPulledByBuiltin
+ * @property {Set<string>} possiblyDamagedIds
  * @property {(violation: import('./oracle.mjs').Violation) => void} onViolation
  * @property {(line: string) => void} log
  */
@@ -156,8 +156,11 @@ export class Device {
   /** @param {any} doc */
   #onStore(doc) {
     if (!doc._id.startsWith('_local/')) this.#checkWrapper('pull', doc._id);
+    const isUnchecked = this.#app.usesPlainRoute && doc._attachments;
+    if (isUnchecked && this.#context.server.hasTruncatedAttachment(this.#user, doc._id))
+      this.#context.possiblyDamagedIds.add(doc._id);
     if (!this.#app.plugin) {
-      this.#context.idsPulledByBuiltin.add(doc._id);
+      this.#context.possiblyDamagedIds.add(doc._id);
     } else if (doc._id.startsWith('_local/') && JSON.stringify(doc).includes(SECRET)) {
       this.#context.onViolation({ kind: 'password-leak', detail: `stored in ${doc._id}` });
     }

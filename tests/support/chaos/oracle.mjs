@@ -445,11 +445,11 @@ export class Oracle {
    * attachments in both databases.
    *
    * @param {object} exemptions
-   * @param {Set<string>} exemptions.idsPulledByBuiltin The attachments of these documents are not
+   * @param {Set<string>} exemptions.possiblyDamagedIds The attachments of these documents are not
    *   compared, because the built-in replicator can store the wrong bytes (see
-   *   docs/differences.md).
+   *   docs/differences.md), and the plain route does not notice a truncated download either.
    */
-  async checkContents({ idsPulledByBuiltin }) {
+  async checkContents({ possiblyDamagedIds }) {
     const remote = this.#remote;
     const incompleteIds = new Set(getUniqueIds(await this.findMissing()));
     const remoteKeys = new Set(remote.leaves().map(keyOf));
@@ -468,7 +468,7 @@ export class Oracle {
       const parts = {
         body: true,
         history: true,
-        attachments: !idsPulledByBuiltin.has(leaf.id),
+        attachments: !possiblyDamagedIds.has(leaf.id),
       };
       for (const [part, isCompared] of Object.entries(parts)) {
         if (isCompared && !isDeepStrictEqual(localContent[part], remoteContent[part]))

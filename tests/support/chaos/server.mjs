@@ -253,6 +253,19 @@ export class Server {
   }
 
   /**
+   * Returns whether an attachment of a document was cut short in an otherwise valid response.
+   *
+   * @param {string} user
+   * @param {string} id
+   */
+  hasTruncatedAttachment(user, id) {
+    const truncated = this.#couch.log.filter(({ fault }) => fault?.startsWith('truncate'));
+    return truncated.some(
+      (entry) => getUserName(entry) === user && decodeURIComponent(entry.path).includes(`/${id}/`),
+    );
+  }
+
+  /**
    * Serves a copy of a database while a task runs, and discards it afterwards.
    *
    * @template T

@@ -49,7 +49,7 @@ class Simulation {
   /** The built-in replicator causes unhandled rejections, even shortly after it was stopped. */
   #builtinStoppedAt = -Infinity;
   /** @type {Set<string>} */
-  #idsPulledByBuiltin = new Set();
+  #possiblyDamagedIds = new Set();
   #output;
 
   /**
@@ -66,7 +66,7 @@ class Simulation {
     const context = {
       server: this.#server,
       pluginPath,
-      idsPulledByBuiltin: this.#idsPulledByBuiltin,
+      possiblyDamagedIds: this.#possiblyDamagedIds,
       onViolation: (/** @type {Violation} */ violation) => this.#report(violation),
       log,
     };
@@ -220,7 +220,7 @@ class Simulation {
       if (missing.length > 0 && (await device.isObstructed(database))) hasObstructedDevice = true;
       else if (missing.length > 0) await device.verify(database, { isIdle: true, repair: true });
       await oracle.checkContents({
-        idsPulledByBuiltin: this.#idsPulledByBuiltin,
+        possiblyDamagedIds: this.#possiblyDamagedIds,
       });
     }
     if (!hasObstructedDevice) return;
