@@ -225,6 +225,11 @@ export function hasPluginCode(error: unknown): boolean {
   return getString(error, 'code')?.startsWith('fast_sync_') ?? false;
 }
 
+/** Whether the local database is full, closed or does not respond. */
+export function isStorageError(error: unknown): boolean {
+  return /^fast_sync_(storage|database)_/.test(getString(error, 'code') ?? '');
+}
+
 export function messageOf(error: unknown): string {
   return getString(error, 'message') ?? String(error);
 }

@@ -4,6 +4,7 @@ import { isLocal, isPlainRemote } from '../database/database.js';
 import {
   DatabaseDeletedError,
   inspectError,
+  isStorageError,
   isWrongPassword,
   requestError,
   RestartRequiredError,
@@ -205,8 +206,9 @@ export class Replicator {
     const { signal } = this.#controller;
     if (!this.#attempt) throw new Error('No attempt has started');
     const result = await this.#attempt.run(task);
-    const writeError = result.type === 'written' && result.result.fatalError;
-    if (writeError && !signal.aborted) this.#restartIfAvoidable(writeError, attempt);
+    const uploadError =
+      this.#direction.isPush && result.type === 'written' && result.result.fatalError;
+    if (uploadError && !signal.aborted) this.#restartIfAvoidable(uploadError, attempt);
     const hasReachedEnd = phase.name === 'checkpointing' && phase.batch.page.isEnd;
     if (hasReachedEnd && !signal.aborted) this.#consecutiveRestarts = 0;
     return result;
@@ -253,7 +255,8 @@ export class Replicator {
    * limits after any failure in a backlog, because an error rarely shows that a limit has caused it.
    */
   #restartIfAvoidable(error: unknown, attempt: number): boolean {
-    if (attempt !== this.#state.attempt || isWrongPassword(error)) return false;
+    if (attempt !== this.#state.attempt) return false;
+    if (isWrongPassword(error) || isStorageError(error)) return false;
     const { source, target, hasBuiltinLimits, log } = this.#direction.context;
     if (!source.whyUnusable && !target.whyUnusable) {
       const isPlain = isPlainRemote(source) || isPlainRemote(target);

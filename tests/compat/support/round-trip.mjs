@@ -48,6 +48,9 @@ const EDGE_CASE_DOCS = server
   .toStorable(makeAttachmentDocs())
   .map((doc) => ('_deleted' in doc ? { ...doc, _attachments: undefined } : doc));
 
+/** PouchDB's own requests for attachments fail if a proxy or the URL parser alters the ID. */
+const URL_SAFE_DOCS = EDGE_CASE_DOCS.filter(({ _id }) => /^[\w-]+$/.test(_id));
+
 /**
  * Asserts that the server and a second local database get exactly the documents that were pushed.
  *
@@ -56,11 +59,16 @@ const EDGE_CASE_DOCS = server
  * @param {Client} options.client
  * @param {boolean} options.useWasm
  * @param {string} [options.serverUrl] - URL of a proxy to use instead of CouchDB's own URL.
- * @param {Revision[]} [options.docs] - Defaults to `SMALL_DOCS` and `EDGE_CASE_DOCS`.
+ * @param {Revision[]} [options.docs] - Defaults to `SMALL_DOCS` and the edge cases.
  */
 export async function assertRoundTrip(
   t,
-  { client, useWasm, serverUrl = server.url, docs = [...SMALL_DOCS, ...EDGE_CASE_DOCS] },
+  {
+    client,
+    useWasm,
+    serverUrl = server.url,
+    docs = [...SMALL_DOCS, ...(useWasm ? EDGE_CASE_DOCS : URL_SAFE_DOCS)],
+  },
 ) {
   const database = await createTestDatabase(t, server);
   const url = serverUrl + new URL(database.url).pathname;

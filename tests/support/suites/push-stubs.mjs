@@ -110,7 +110,7 @@ export function defineAttachmentStubTests(server) {
   test('uploads no photo that was pulled, although its local revpos differs', async (t) => {
     const { database, push } = await setUp(t);
     await editNote(database);
-    const db = createLocalDb(t, getPouchVariants(9).withoutWasm);
+    const db = createLocalDb(t, getPouchVariants(9).withWasm);
     await getPouchVariants(9).builtin.replicate(database.url, db);
     await editNote(db);
 
