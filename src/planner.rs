@@ -71,6 +71,9 @@ pub enum Event {
 pub enum Command {
     /// Send this request, and report when it has [ended](Event::Ended).
     Send(Request),
+    /// Stop reading this response, report its complete results, and fail the request. That does not
+    /// count as a failure.
+    CutOff(RequestId),
     /// Send a small request without items, which tells an outage from a problem with the items.
     Probe,
     /// Log that this method is avoided for a while.

@@ -7,7 +7,7 @@
 //! 2. The items are split, down to the single one that fails.
 //! 3. A revision that `_bulk_get` does not deliver gets a GET.
 //!
-//! No item is blamed while a probe fails too.
+//! No item is blamed if a probe fails in the same way.
 
 use std::time::Duration;
 

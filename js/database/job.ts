@@ -67,6 +67,8 @@ export class Job<Item> {
   #firstIndex = 0;
   #delivery = createDeferred<Item[]>();
   #error: unknown;
+  /** The requests in flight that the planner has cut off. */
+  readonly #cutOffIds = new Set<number>();
   #latestRequest: Promise<unknown> | undefined;
 
   /** @throws {RestartRequiredError} if the engine has trapped. */
@@ -145,6 +147,7 @@ export class Job<Item> {
         this.#latestRequest = request;
         return request;
       },
+      cutOff: (id) => this.#cutOffIds.add(id),
       probe: () => server.probe(),
       disable: (method) => {
         onDisable?.();
@@ -175,15 +178,18 @@ export class Job<Item> {
     const entries = plan.items.map((index) => this.#entryAt(index));
     const indexes = new Map(plan.items.map((index) => [this.#entryAt(index).item, index]));
     const job = { engine: this.#engine, jobId: this.#id, server, signal };
+    const isCutOff = () => this.#cutOffIds.has(plan.id);
     try {
       server.assertUsable();
-      await send(new PlannedRequest({ ...job, plan, indexes, fetch }));
+      await send(new PlannedRequest({ ...job, plan, indexes, fetch, isCutOff }));
       return undefined;
     } catch (thrown) {
       const error = thrown || new Error('The request failed without a reason');
       for (const entry of entries) entry.error = error;
       this.#handleFailure(error);
       return describeFailure(error);
+    } finally {
+      this.#cutOffIds.delete(plan.id);
     }
   }
 

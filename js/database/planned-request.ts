@@ -6,6 +6,7 @@ import type {
   MultipartHost,
   RequestPlan,
 } from '../../pkg/engine.js';
+import { CutoffError } from '../http/body.js';
 import { JSON_HEADERS, type RequestBody, type RequestSettings } from '../http/types.js';
 import { throwIfAborted } from '../util/async.js';
 import type { JsonRequest, Server } from './transfer.js';
@@ -20,6 +21,7 @@ interface PlannedRequestParts<Item> {
   engine: Engine;
   jobId: number;
   fetch: EngineFetch;
+  isCutOff: () => boolean;
   server: Server;
   signal: AbortSignal;
 }
@@ -74,9 +76,14 @@ export class PlannedRequest<Item = unknown> {
     return this.#parts.engine.readMultipart(host, contentType);
   }
 
-  /** Reports that a part of a download has arrived. */
+  /**
+   * Reports that a part of a download has arrived.
+   *
+   * @throws {CutoffError} if the planner no longer wants the rest.
+   */
   reportProgress(byteCount: number): void {
-    const { engine, jobId } = this.#parts;
+    const { engine, jobId, isCutOff } = this.#parts;
+    if (isCutOff()) throw new CutoffError();
     if (!this.signal.aborted) engine.reportProgress(jobId, this.plan.id, byteCount);
   }
 

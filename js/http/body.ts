@@ -110,14 +110,12 @@ export async function streamText(
       onProgress(chunk.length);
       parser.push(chunk);
     }
+    if (parser.isCutOff) throw new CutoffError();
   } catch (error) {
-    parser.flush();
-    throw error;
-  }
-  if (parser.isCutOff) {
+    if (!parser.isCutOff) parser.flush();
     // If the app's `fetch` ignores the abort, an unread body would keep its connection open.
-    void whenSettled(discard(chunks));
-    throw new CutoffError();
+    if (error instanceof CutoffError) void whenSettled(discard(chunks));
+    throw error;
   }
   // A proxy may truncate a body without reporting an error.
   if (!parser.looksComplete) parser.flush();

@@ -64,7 +64,7 @@ pub(crate) struct UploadSample {
 #[derive(Clone, Copy, Debug)]
 struct Rate {
     bytes_per_ms: f64,
-    /// No request has been slow, so the link may well be faster.
+    /// Every request was mostly latency, so the link may well be faster.
     is_lower_bound: bool,
     expires_at: Timestamp,
 }
@@ -192,7 +192,8 @@ impl UploadSizer {
                 .rate
                 .is_none_or(|rate| bytes_per_ms > rate.bytes_per_ms / 2.0)
         {
-            let is_lower_bound = !is_slow && self.rate.is_none_or(|rate| rate.is_lower_bound);
+            let is_short = transfer_ms < self.target_ms() / 4.0;
+            let is_lower_bound = is_short && self.rate.is_none_or(|rate| rate.is_lower_bound);
             self.rate = Some(Rate {
                 bytes_per_ms,
                 is_lower_bound,

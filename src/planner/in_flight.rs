@@ -17,6 +17,7 @@ pub(super) struct InFlight {
     received_bytes: u64,
     /// The part of `received_bytes` that belongs to items with an outcome.
     resolved_bytes: u64,
+    is_cut_off: bool,
     sent_at: Timestamp,
     /// When the first and the latest chunk of the response have arrived.
     chunk_times: Option<(Timestamp, Timestamp)>,
@@ -35,6 +36,7 @@ impl InFlight {
             known_bytes,
             received_bytes: 0,
             resolved_bytes: 0,
+            is_cut_off: false,
             sent_at,
             chunk_times: None,
         }
@@ -77,9 +79,20 @@ impl InFlight {
     }
 
     /// Returns `true` if the host had reason to cut off the response.
-    pub(super) fn has_reached_size_limit(&self) -> bool {
+    pub(super) fn was_cut_off(&self) -> bool {
         let limit = self.request.max_response_bytes;
-        self.has_outcomes() && limit.is_some_and(|limit| self.received_bytes >= limit)
+        let has_reached_limit = limit.is_some_and(|limit| self.received_bytes >= limit);
+        self.is_cut_off || (has_reached_limit && self.has_outcomes())
+    }
+
+    /// Returns `true` if the response has yet to be cut off, and would be at its size limit.
+    pub(super) fn is_oversized(&self, bytes_per_doc: u64) -> bool {
+        let limit = self.request.max_response_bytes;
+        !self.is_cut_off && limit.is_some_and(|limit| self.expected_bytes(bytes_per_doc) > limit)
+    }
+
+    pub(super) fn mark_cut_off(&mut self) {
+        self.is_cut_off = true;
     }
 
     /// Returns the expected size of the downloads that have no outcome yet.

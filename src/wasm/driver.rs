@@ -77,6 +77,7 @@ impl Driver {
         while let Some((job, host, command)) = self.poll() {
             match command {
                 Command::Send(request) => spawn_local(self.clone().send(job, host, request)),
+                Command::CutOff(request) => host.cut_off(request.0).unwrap_throw(),
                 Command::Probe => spawn_local(self.clone().probe(job, host)),
                 Command::Disable(method) => host.disable(&convert::to_js(&method)).unwrap_throw(),
                 Command::FailItem(item) => host.fail_item(item).unwrap_throw(),

@@ -45,6 +45,7 @@ js_methods! {
             fetch: &JsValue as "EngineFetch",
         ) -> Promise as "Promise<HostFailure | undefined>";
 
+        fn cut_off as cutOff(request: u32 as "number") -> () as "void";
         fn probe as probe() -> Promise as "Promise<'responding' | 'refusing' | 'down'>";
         fn disable as disable(method: &JsValue as "RequestMethod") -> () as "void";
         fn fail_item as failItem(item: u32 as "number") -> () as "void";

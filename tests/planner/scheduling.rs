@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use pouchdb_fast_sync::config::{JobConfig, Kind};
+use pouchdb_fast_sync::error::ErrorClass;
 use pouchdb_fast_sync::planner::Command;
 use pouchdb_fast_sync::request::Method::{
     Attachment, InlineAttachments, MultipartAttachments, ReadLatest,
@@ -133,4 +134,22 @@ fn shares_a_rate_limit_without_starving_a_push() {
     }
     let upload_count = served.iter().filter(|&&job| job == push).count();
     assert!((7..=13).contains(&upload_count), "{served:?}");
+}
+
+#[test]
+fn cuts_off_later_reads_if_the_documents_are_much_larger_than_reported() {
+    let mut harness = Harness::reading(1_000);
+    let requests = harness.poll_requests();
+    harness.doc_bytes = 40_000;
+
+    harness.respond_partially(&requests[0], 1, |_| Outcome::Done);
+    harness.poll_requests();
+
+    let later_ids: Vec<_> = requests[1..].iter().map(|request| request.id).collect();
+    assert!(!later_ids.is_empty());
+    assert_eq!(harness.cut_off, later_ids);
+    for request in &requests[1..] {
+        harness.fail(request, ErrorClass::Network);
+    }
+    assert_eq!(harness.poll_requests(), []);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use pouchdb_fast_sync::config::{JobConfig, Kind};
 use pouchdb_fast_sync::error::{ErrorClass, Failure, Health};
 use pouchdb_fast_sync::planner::{Command, Event, JobId, Planner};
-use pouchdb_fast_sync::request::{ItemIndex, ItemSize, Method, Outcome, Request, Stubs};
+use pouchdb_fast_sync::request::{ItemIndex, ItemSize, Method, Outcome, Request, RequestId, Stubs};
 use pouchdb_fast_sync::time::Timestamp;
 
 /// Requests after which [`Harness::serve_with`] counts as an endless loop.
@@ -20,6 +20,7 @@ pub(crate) struct Harness {
     /// The size of each document in a response.
     pub(crate) doc_bytes: u64,
     pub(crate) failed_items: Vec<ItemIndex>,
+    pub(crate) cut_off: Vec<RequestId>,
     pub(crate) disabled: Vec<Method>,
     /// The item whose error has ended the job.
     pub(crate) fatal_item: Option<ItemIndex>,
@@ -38,6 +39,7 @@ impl Harness {
             health: Health::Responding,
             doc_bytes: 100,
             failed_items: Vec::new(),
+            cut_off: Vec::new(),
             disabled: Vec::new(),
             fatal_item: None,
             requests: Vec::new(),
@@ -196,6 +198,7 @@ impl Harness {
             assert_eq!(job, self.job);
             match command {
                 Command::Send(request) => self.requests.push(request),
+                Command::CutOff(request) => self.cut_off.push(request),
                 Command::Probe => self.handle(Event::Probed(self.health)),
                 Command::Disable(method) => self.disabled.push(method),
                 Command::FailItem(item) => self.failed_items.push(item),

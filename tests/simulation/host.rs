@@ -120,7 +120,7 @@ impl<'a> Host<'a> {
                 assert!(self.in_flight.insert(request.id, request.clone()).is_none());
                 self.check_limits(request);
             }
-            Command::Probe | Command::Disable(_) => {}
+            Command::Probe | Command::CutOff(_) | Command::Disable(_) => {}
             Command::FailItem(item) => {
                 match self.latest_probe {
                     Some(Health::Down) => assert!(self.items[item as usize].was_rejected),

@@ -199,7 +199,7 @@ impl Run {
                 Command::Deliver { count } => self.start_write(count),
                 Command::Probe => self.probe_ends_at_ms = Some(self.now_ms + round_trip_ms),
                 Command::Disable(_) => {}
-                Command::FailItem(_) | Command::Fail { .. } => {
+                Command::CutOff(_) | Command::FailItem(_) | Command::Fail { .. } => {
                     panic!("{command:?}: {:?}", self.download)
                 }
             }

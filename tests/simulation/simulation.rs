@@ -108,7 +108,10 @@ impl<'a> Simulation<'a> {
                 self.report_after(self.server.latency_ms, job, Event::Probed(health));
             }
             Command::Deliver { .. } => self.await_delivery(job),
-            Command::Disable(_) | Command::FailItem(_) | Command::Fail { .. } => {}
+            Command::CutOff(_)
+            | Command::Disable(_)
+            | Command::FailItem(_)
+            | Command::Fail { .. } => {}
         }
     }
 

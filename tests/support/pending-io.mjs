@@ -55,7 +55,9 @@ function expectsEvent(socket) {
   // A socket stops reading under backpressure. `isPaused()` cannot detect that, because it is also
   // true for a socket that is consumed through `readable` events.
   const isReading = /** @type {any} */ (socket)._handle.reading;
-  if (!isReading || socket.readableEnded) return false;
+  // `readableEnded` stays false while a paused socket holds data that has arrived before the end.
+  const hasReceivedEnd = /** @type {any} */ (socket)._readableState.ended;
+  if (!isReading || hasReceivedEnd) return false;
   return peer.destroyed || peer.writableEnded || peer.bytesWritten > socket.bytesRead;
 }
 

@@ -1,7 +1,7 @@
 // Sends a planned `_bulk_get` request for all attachments of some documents. The response is
 // multipart, or JSON with the data in base64. Whatever does not arrive intact gets a GET afterwards.
 import type { MultipartHost } from '../../../pkg/engine.js';
-import { badShapeError, InvalidPartError } from '../../errors.js';
+import { InvalidPartError } from '../../errors.js';
 import { readChunks } from '../../http/body.js';
 import { getHeader, type HttpResponse } from '../../http/types.js';
 import type { Log } from '../../log.js';
@@ -44,7 +44,8 @@ export class BulkAttachmentRequest {
     const isMultipart = this.#context.planned.plan.method === 'multipartAttachments';
     const revisions = Array.from(this.#docsByRevision.values(), revisionOf);
     const init = bulkGetInit(revisions, isMultipart ? 'multipart/mixed' : undefined);
-    return this.#request.send(path, init, (response) => {
+    const settings = { ...init.settings, isAttachment: true };
+    return this.#request.send(path, { ...init, settings }, (response) => {
       // A server may ignore the `Accept` header.
       const contentType = getHeader(response, 'content-type') ?? '';
       return contentType.startsWith('multipart/')
@@ -57,12 +58,9 @@ export class BulkAttachmentRequest {
     await streamResults(this.#request, response, ({ results }) => {
       for (const copy of results.flatMap((result) => docsOf(result.docs))) {
         const doc = this.#findRequested(copy);
-        const attachments = doc && decodeInline(copy, doc);
-        if (doc && attachments?.size) this.received.set(doc, attachments);
+        if (doc) this.received.set(doc, decodeInline(copy, doc));
       }
     });
-    if (this.received.size === 0)
-      throw badShapeError(this.#request.context, 'the response has no attachments');
   }
 
   async #readMultipart(response: HttpResponse, contentType: string): Promise<void> {

@@ -8,6 +8,7 @@
 use super::{Batch, DEFAULT_CONCURRENCY, Job, Load};
 use crate::config::BUILTIN_BATCH_SIZE;
 use crate::link::Link;
+use crate::planner::Command;
 use crate::planner::queue::{Entry, Key};
 use crate::request::Method;
 use crate::time::Timestamp;
@@ -116,6 +117,25 @@ impl Job {
             request.sent_at()
                 + duration.min(link.latency.target_request_duration()) / STAGGER_DIVISOR,
         )
+    }
+
+    /// If the documents are much larger than expected, leaves the link to the earliest of them.
+    pub(super) fn cut_off_oversized_reads(&mut self, link: &Link) {
+        let bytes_per_doc = self.bytes_per_doc(link);
+        let reads = self
+            .in_flight
+            .iter()
+            .filter(|request| request.method().is_read());
+        let earliest = reads
+            .filter_map(|request| request.pending().first().copied())
+            .min();
+        for request in &mut self.in_flight {
+            let is_later = request.pending().first().copied() > earliest;
+            if is_later && self.config.streams_responses && request.is_oversized(bytes_per_doc) {
+                request.mark_cut_off();
+                self.commands.push_back(Command::CutOff(request.id()));
+            }
+        }
     }
 
     fn avoid_disabled_methods(&mut self, link: &Link, now: Timestamp) {

@@ -166,6 +166,22 @@ impl Job {
         }
     }
 
+    pub(super) fn avoid_method(
+        &mut self,
+        method: Method,
+        is_rejected: bool,
+        link: &mut Link,
+        now: Timestamp,
+    ) {
+        if !link.features.is_available(method, now) {
+            return;
+        }
+        link.features.on_fallback(method, is_rejected, now);
+        if !link.features.is_available(method, now) {
+            self.commands.push_back(Command::Disable(method));
+        }
+    }
+
     fn record_failure(
         &mut self,
         request: &InFlight,
@@ -180,7 +196,10 @@ impl Job {
             _ => None,
         };
         let congestion = link.congestion(self.config.kind);
-        congestion.on_failure(now);
+        // A server that lacks an optimization is not congested.
+        if failure.class.is_transient() || !request.method().is_optimization() {
+            congestion.on_failure(now);
+        }
         let is_upload = !request.method().is_download();
         if is_upload && congestion.consecutive_failures() > MAX_UNDELAYED_FAILURES {
             recovery.delay_until(request.sent_at() + FAILING_REQUEST_INTERVAL);
@@ -312,11 +331,8 @@ impl Job {
             ErrorClass::Rejected => method.is_optimization(),
             _ => false,
         };
-        if !is_about_document && link.features.is_available(method, now) {
-            link.features.on_fallback(method, is_rejected, now);
-            if !link.features.is_available(method, now) {
-                self.commands.push_back(Command::Disable(method));
-            }
+        if !is_about_document {
+            self.avoid_method(method, is_rejected, link, now);
         }
         self.requeue_with_fallback(request.pending(), link, now);
     }

@@ -57,6 +57,15 @@ impl Job {
             }
         }
 
+        let done_count = outcomes
+            .iter()
+            .filter(|(_, outcome)| *outcome == Outcome::Done)
+            .count();
+        // A proxy may alter JSON, and every attachment would then be downloaded twice.
+        if method == Method::InlineAttachments && done_count < outcomes.len() / 2 {
+            self.avoid_method(method, false, link, now);
+        }
+
         let mut unconfirmed = Vec::new();
         for (item, outcome) in outcomes {
             let Some(key) = self.in_flight[position].resolve(item, bytes_per_doc) else {
@@ -74,6 +83,7 @@ impl Job {
             }
         }
         self.confirm_rows(&unconfirmed, was_alone, now);
+        self.cut_off_oversized_reads(link);
     }
 
     pub(super) fn handle_end(
@@ -89,7 +99,7 @@ impl Job {
         let request = self.in_flight.remove(position);
         if request.pending().is_empty() {
             self.record_success(&request, link, now);
-        } else if request.has_reached_size_limit() {
+        } else if request.was_cut_off() {
             for &key in request.pending() {
                 self.queue.requeue(key, 0);
             }

@@ -105,12 +105,12 @@ const MULTIPART_FAULTS = [
   {
     problem: 'is truncated in the middle of a document',
     action: faults.truncate(6000),
-    attachmentRequests: 1,
+    attachmentRequests: 0,
   },
   {
     problem: 'is truncated in its first document',
     action: faults.truncate(300),
-    attachmentRequests: 1,
+    attachmentRequests: 0,
   },
   {
     problem: 'is interrupted by a connection reset',
@@ -125,17 +125,17 @@ const MULTIPART_FAULTS = [
   {
     problem: 'has a non-numeric Content-Length',
     action: replaceInBody(/(.*)Content-Length: 500\r\n/s, '$1Content-Length: many\r\n'),
-    attachmentRequests: 1,
+    attachmentRequests: 0,
   },
   {
     problem: 'has a Content-Length that is too small',
     action: replaceInBody(/(.*)Content-Length: 500/s, '$1Content-Length: 499'),
-    attachmentRequests: 1,
+    attachmentRequests: 0,
   },
   {
     problem: 'contains a document that is not valid JSON',
     action: replaceInBody('{"_id":"note-00007"', '{_id:"note-00007"'),
-    attachmentRequests: 1,
+    attachmentRequests: 0,
   },
   {
     problem: 'contains an attachment that its document does not list',

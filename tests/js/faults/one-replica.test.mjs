@@ -1,5 +1,5 @@
-// Tests that documents are first read from one replica, with and without the engine, and that only
-// PouchDB's request decides about a revision which that does not deliver.
+// Tests that documents are first read from one replica, and that only PouchDB's request
+// decides about a revision which that does not deliver.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -9,7 +9,7 @@ import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import '../../support/virtual-time.mjs';
 
-const { withWasm, withoutWasm } = getPouchVariants(9);
+const { withWasm } = getPouchVariants(9);
 
 const ONE_REPLICA_QUERY = 'revs=true&r=1';
 const BUILTIN_QUERY = 'revs=true&latest=true';
@@ -27,25 +27,23 @@ function listQueries(couch) {
   return [...new Set(listReads(couch).map(({ query }) => query))];
 }
 
-for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
-  test(`asks a quorum only for what one replica lacks (${variant})`, async (t) => {
-    const { couch, url } = await setupServer(t, { docs: 20 });
-    const lacking = ['note-00003', 'note-00017'];
-    couch.faults.add({
-      when: readsOneReplica,
-      times: Infinity,
-      action: faults.reportMissing(lacking),
-    });
-
-    const result = await createLocalDb(t, PouchDB).replicate.from(url);
-
-    assert.equal(result.docs_written, 20);
-    assert.deepEqual(listReads(couch), [
-      { query: ONE_REPLICA_QUERY, ids: makeDocs(20).map(({ _id }) => _id) },
-      { query: BUILTIN_QUERY, ids: lacking },
-    ]);
+test(`asks a quorum only for what one replica lacks`, async (t) => {
+  const { couch, url } = await setupServer(t, { docs: 20 });
+  const lacking = ['note-00003', 'note-00017'];
+  couch.faults.add({
+    when: readsOneReplica,
+    times: Infinity,
+    action: faults.reportMissing(lacking),
   });
-}
+
+  const result = await createLocalDb(t, withWasm).replicate.from(url);
+
+  assert.equal(result.docs_written, 20);
+  assert.deepEqual(listReads(couch), [
+    { query: ONE_REPLICA_QUERY, ids: makeDocs(20).map(({ _id }) => _id) },
+    { query: BUILTIN_QUERY, ids: lacking },
+  ]);
+});
 
 const GATEWAY_RESPONSES = {
   400: faults.status(400),
@@ -65,7 +63,7 @@ for (const [response, action] of Object.entries(GATEWAY_RESPONSES)) {
       const { couch, url } = await setupServer(t, { docs });
       const fault = couch.faults.add({ when: readsOneReplica, times: Infinity, action });
 
-      const result = await createLocalDb(t, withoutWasm).replicate.from(url);
+      const result = await createLocalDb(t, withWasm).replicate.from(url);
 
       assert.equal(result.docs_written, docs);
       assert.ok(fault.hits > 0);
@@ -79,10 +77,10 @@ test('remembers that r=1 was rejected', async (t) => {
   const { couch, url } = await setupServer(t, { docs: 20 });
   const action = faults.status(400);
   const fault = couch.faults.add({ when: readsOneReplica, times: Infinity, action });
-  const remote = new withoutWasm(url);
+  const remote = new withWasm(url);
 
-  await createLocalDb(t, withoutWasm).replicate.from(remote);
-  await createLocalDb(t, withoutWasm).replicate.from(remote);
+  await createLocalDb(t, withWasm).replicate.from(remote);
+  await createLocalDb(t, withWasm).replicate.from(remote);
 
   assert.equal(fault.hits, 1);
 });
@@ -91,7 +89,7 @@ test('keeps r=1 after one closed connection', async (t) => {
   const { couch, url } = await setupServer(t, { docs: 20 });
   couch.faults.add({ when: readsOneReplica, action: faults.resetBeforeHandling() });
 
-  await createLocalDb(t, withoutWasm).replicate.from(url);
+  await createLocalDb(t, withWasm).replicate.from(url);
 
   assert.deepEqual(listQueries(couch), [ONE_REPLICA_QUERY]);
 });
@@ -104,18 +102,18 @@ test('sends r=1 only to CouchDB', async (t) => {
     action: faults.mapJson((body) => ({ ...body, couchdb: undefined, cluster: undefined })),
   });
 
-  await createLocalDb(t, withoutWasm).replicate.from(url);
+  await createLocalDb(t, withWasm).replicate.from(url);
 
   assert.deepEqual(listQueries(couch), [BUILTIN_QUERY]);
 });
 
 test("passes PouchDB's options to a replaced `bulkGet`", async (t) => {
   const { couch, url } = await setupServer(t, { docs: 20 });
-  const remote = new withoutWasm(url);
+  const remote = new withWasm(url);
   const bulkGet = remote.bulkGet.bind(remote);
   remote.bulkGet = (query) => bulkGet(query);
 
-  await createLocalDb(t, withoutWasm).replicate.from(remote);
+  await createLocalDb(t, withWasm).replicate.from(remote);
 
   assert.deepEqual(listQueries(couch), [BUILTIN_QUERY]);
 });
@@ -124,12 +122,13 @@ test('reads small attachments from one replica, and the rest with GETs', async (
   const attachment = { content_type: 'image/png', data: btoa('picture') };
   const docs = makeDocs(20).map((doc) => ({ ...doc, _attachments: { file: attachment } }));
   const { couch, url } = await setupServer(t, { docs });
+  couch.faults.add({ when: { path: /revs=true&attachments=true/ }, action: faults.status(406) });
   couch.faults.add({
     when: { path: /attachments=true.*r=1/ },
     times: Infinity,
     action: faults.reportMissing(['note-00003']),
   });
-  const db = createLocalDb(t, withoutWasm);
+  const db = createLocalDb(t, withWasm);
 
   await db.replicate.from(url);
 

@@ -138,7 +138,7 @@ test("no upload reaches a gateway's timeout when the bandwidth drops", async (t)
 });
 
 test("uploads do not grow back into a gateway's timeout", async (t) => {
-  const { database, db, remote, uplink } = await setupSlowPush(t, { bytesPerSecond: 20_000 });
+  const { database, db, remote, uplink } = await setupSlowPush(t, { bytesPerSecond: 8_000 });
 
   const push = db.replicate.to(remote, { fastSync: { stallTimeout: 60_000 } });
   await once(push, 'change');

@@ -1,4 +1,4 @@
-// Tests pulls without WebAssembly, which request small attachments in bulk as JSON. Whatever that
+// Tests pulls without multipart, which request small attachments in bulk as JSON. Whatever that
 // does not deliver intact must arrive with one GET for each attachment.
 
 import assert from 'node:assert/strict';
@@ -6,17 +6,32 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { faults } from '../../support/fake-couchdb/index.mjs';
 import { startFaultProxy } from '../../support/fault-proxy.mjs';
-import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { makeDocs, setupServer as setupCouch } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 import { collectEvents, matchRequest, waitForRequest } from './helpers.mjs';
 
-const { builtin, withoutWasm } = getPouchVariants(9);
+const { builtin, withWasm } = getPouchVariants(9);
 
 const BULK_REQUEST = /POST \/db\/_bulk_get\?attachments=true/;
 const ATTACHMENT_GET = /GET \/db\/note-\d+\/./;
+
+/**
+ * Starts a server that does not identify as CouchDB, and so gets no multipart requests.
+ *
+ * @type {typeof setupCouch}
+ */
+async function setupServer(t, options) {
+  const server = await setupCouch(t, options);
+  server.couch.faults.add({
+    when: { method: 'GET', path: /^\/(db\/?)?$/ },
+    times: Infinity,
+    action: faults.mapJson((body) => ({ ...body, couchdb: undefined, cluster: undefined })),
+  });
+  return server;
+}
 
 /**
  * @param {string} seed - Determines the content.
@@ -74,7 +89,7 @@ for (const contentType of ['image/png', 'text/plain']) {
     const docs = makeDocsWithFile(400, 1500, contentType);
     const { couch, database, url } = await setupServer(t, { docs, roundTripMs: 45 });
 
-    await pullAndCompare(createLocalDb(t, withoutWasm), url, database);
+    await pullAndCompare(createLocalDb(t, withWasm), url, database);
 
     assert.equal(couch.countRequests(ATTACHMENT_GET), 0);
     assert.ok(couch.countRequests(BULK_REQUEST) <= 8);
@@ -100,7 +115,7 @@ test('emits the same attachments as the built-in replicator', async (t) => {
   }
 
   const expected = await pullEmittedDocs(builtin);
-  const actual = await pullEmittedDocs(withoutWasm);
+  const actual = await pullEmittedDocs(withWasm);
 
   assert.equal(couch.countRequests(ATTACHMENT_GET), 0);
   assert.deepEqual(actual, expected);
@@ -110,7 +125,7 @@ test('sends many parallel GETs for attachments that are too large for bulk reque
   const docs = makeDocsWithFile(40, 60_000);
   const { couch, database, url } = await setupServer(t, { docs, roundTripMs: 45 });
 
-  await pullAndCompare(createLocalDb(t, withoutWasm), url, database);
+  await pullAndCompare(createLocalDb(t, withWasm), url, database);
 
   assert.equal(couch.countRequests(BULK_REQUEST), 0);
   assert.ok(couch.peakConcurrency(ATTACHMENT_GET) >= 16);
@@ -118,7 +133,7 @@ test('sends many parallel GETs for attachments that are too large for bulk reque
 
 test('does not download attachments again that the target has', async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: makeDocsWithFile(20, 2000) });
-  const db = createLocalDb(t, withoutWasm);
+  const db = createLocalDb(t, withWasm);
   await db.replicate.from(url);
   const { rows } = await db.allDocs({ include_docs: true });
   for (const { doc } of rows) doc._attachments.added = makeAttachment(doc._rev, 100);
@@ -137,7 +152,7 @@ test('prefers GETs, which are compressed, only on a slow connection', async (t) 
     const { couch, database, url } = await setupServer(t, { docs });
     const proxy = await startFaultProxy(url, { bytesPerSecond, oneWayDelayMs: 20 });
     t.after(() => proxy.stop());
-    await pullAndCompare(createLocalDb(t, withoutWasm), proxy.url, database);
+    await pullAndCompare(createLocalDb(t, withWasm), proxy.url, database);
     return couch.countRequests(ATTACHMENT_GET);
   }
 
@@ -150,7 +165,7 @@ test('keeps bulk responses within maxBufferBytes and concurrency', async (t) => 
   const { couch, database, url } = await setupServer(t, { docs, roundTripMs: 5 });
   const options = { maxBufferBytes: 65_536, concurrency: 2 };
 
-  await pullAndCompare(createLocalDb(t, withoutWasm), url, database, options);
+  await pullAndCompare(createLocalDb(t, withWasm), url, database, options);
 
   const sizes = couch.findRequests(BULK_REQUEST).map(({ bytesOut }) => bytesOut);
   assert.equal(couch.peakConcurrency(BULK_REQUEST), 2);
@@ -180,12 +195,12 @@ const FAILURES = {
 
 for (const [description, action] of Object.entries(FAILURES)) {
   test(`stops sending bulk requests after ${description}`, async (t) => {
-    const { couch, database, url } = await setupServer(t, { docs: makeDocsWithFile(60, 2000) });
+    const { couch, database, url } = await setupServer(t, { docs: makeDocsWithFile(60, 500) });
     couch.faults.add({ when: matchRequest(BULK_REQUEST), times: Infinity, action });
-    const remote = new withoutWasm(url);
+    const remote = new withWasm(url);
 
-    await pullAndCompare(createLocalDb(t, withoutWasm), remote, database);
-    await pullAndCompare(createLocalDb(t, withoutWasm), remote, database);
+    await pullAndCompare(createLocalDb(t, withWasm), remote, database);
+    await pullAndCompare(createLocalDb(t, withWasm), remote, database);
 
     assert.equal(couch.countRequests(BULK_REQUEST), 1);
   });
@@ -203,7 +218,7 @@ for (const [description, action] of Object.entries(SINGLE_FAILURES)) {
     const { couch, database, url } = await setupServer(t, { docs: makeDocsWithFile(60, 2000) });
     couch.faults.add({ when: matchRequest(BULK_REQUEST), times: Infinity, action });
 
-    await pullAndCompare(createLocalDb(t, withoutWasm), url, database);
+    await pullAndCompare(createLocalDb(t, withWasm), url, database);
 
     const paths = couch.findRequests(ATTACHMENT_GET).map(({ path }) => path);
     assert.deepEqual(paths, ['/db/note-00003/file']);
@@ -217,16 +232,16 @@ test('pulls through a proxy that rejects large responses', async (t) => {
   });
   t.after(() => proxy.stop());
 
-  await pullAndCompare(createLocalDb(t, withoutWasm), proxy.url, database);
+  await pullAndCompare(createLocalDb(t, withWasm), proxy.url, database);
 
   assert.ok(couch.countRequests(BULK_REQUEST) <= 5, 'the first request, and one in each slot');
 });
 
 /** @type {Record<string, (url: string) => object>} */
 const CUSTOMIZED_SOURCES = {
-  fetch: (url) => new withoutWasm(url, { fetch: (...args) => withoutWasm.fetch(...args) }),
-  getAttachment: (url) => replaceMethod(new withoutWasm(url), 'getAttachment'),
-  bulkGet: (url) => replaceMethod(new withoutWasm(url), 'bulkGet'),
+  fetch: (url) => new withWasm(url, { fetch: (...args) => withWasm.fetch(...args) }),
+  getAttachment: (url) => replaceMethod(new withWasm(url), 'getAttachment'),
+  bulkGet: (url) => replaceMethod(new withWasm(url), 'bulkGet'),
 };
 
 /**
@@ -242,7 +257,7 @@ for (const [name, createSource] of Object.entries(CUSTOMIZED_SOURCES)) {
   test(`sends one GET for each attachment if the app has its own ${name}`, async (t) => {
     const { couch, database, url } = await setupServer(t, { docs: makeDocsWithFile(20, 100) });
 
-    await pullAndCompare(createLocalDb(t, withoutWasm), createSource(url), database);
+    await pullAndCompare(createLocalDb(t, withWasm), createSource(url), database);
 
     assert.equal(couch.countRequests(BULK_REQUEST), 0);
     assert.equal(couch.countRequests(ATTACHMENT_GET), 20);
@@ -250,10 +265,10 @@ for (const [name, createSource] of Object.entries(CUSTOMIZED_SOURCES)) {
 }
 
 test('cancel() aborts a bulk request, and does not count as its failure', async (t) => {
-  const { couch, database, url } = await setupServer(t, { docs: makeDocsWithFile(60, 2000) });
+  const { couch, database, url } = await setupServer(t, { docs: makeDocsWithFile(60, 500) });
   couch.faults.add({ when: matchRequest(BULK_REQUEST), action: faults.hang() });
-  const db = createLocalDb(t, withoutWasm);
-  const remote = new withoutWasm(url);
+  const db = createLocalDb(t, withWasm);
+  const remote = new withWasm(url);
   const replication = db.replicate.from(remote);
   await waitForRequest(couch, BULK_REQUEST);
 

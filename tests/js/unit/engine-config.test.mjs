@@ -5,61 +5,55 @@ import { test } from 'node:test';
 import { setImmediate as nextTask } from 'node:timers/promises';
 import { loadEngine } from '../../../js/engine/load-engine.js';
 
-/** @import { EngineConfig, PlannedRequest } from '../../../pkg/engine.js' */
+/** @import { JobSettings, RequestPlan } from '../../../pkg/engine.js' */
 
 const Engine = await loadEngine();
 
-/** @type {EngineConfig} */
-const CONFIG = {
-  maxConcurrency: 3,
+/** @type {JobSettings} */
+const SETTINGS = {
+  kind: 'read',
+  concurrency: undefined,
+  connections: 6,
   maxBufferBytes: 16_000_000,
-  bulkGetDisabledUntil: undefined,
-  allowMultipart: true,
-  multipartDisabledUntil: undefined,
-  jitterSeed: 1,
+  stallTimeoutMs: 20_000,
+  roundTripMs: 0,
+  reportedDocBytes: 500,
+  isCouchDB: true,
+  allowsMultipart: true,
+  streamsResponses: true,
+  maxFailures: undefined,
 };
 
 /**
- * Queues 1,000 revisions in an engine whose requests never get a response.
+ * Queues 1,000 revisions, and returns their requests, which never get a response.
  *
- * @param {Partial<EngineConfig>} overrides
+ * @param {Partial<JobSettings>} overrides
  */
-async function startEngine(overrides) {
-  /** @type {PlannedRequest[]} */
+async function planRequests(overrides) {
+  /** @type {RequestPlan[]} */
   const plans = [];
   /** @type {any} */
-  const host = {
-    createRequest(plan) {
-      plans.push(plan);
-      return { send: () => new Promise(() => {}) };
-    },
-  };
-  const engine = new Engine({ ...CONFIG, ...overrides }, host);
-  engine.setServerType('couchdb');
-  engine.enqueue(1000);
+  const host = { send: (plan) => new Promise(() => plans.push(plan)) };
+  const engine = new Engine({ setTimer: () => () => {} }, 1);
+  const job = engine.open({ ...SETTINGS, ...overrides }, host);
+  engine.enqueue(job, new Array(1000).fill({ bytes: 0, binaryBytes: 0 }));
   await nextTask();
-  return { engine, plans };
+  return plans;
 }
 
-test('limits the requests by maxConcurrency', async () => {
-  const { plans } = await startEngine({ maxConcurrency: 2 });
-  assert.equal(plans.length, 2);
+test('limits the requests by concurrency', async () => {
+  assert.equal((await planRequests({ concurrency: 2 })).length, 2);
 });
 
-test('limits the revisions by maxBufferBytes, which may have a fraction', async () => {
-  const { plans } = await startEngine({ maxBufferBytes: 20_000.5 });
-  assert.equal(plans.flatMap(({ revisions }) => revisions).length, 10);
+test('limits the responses by maxBufferBytes, which may have a fraction', async () => {
+  const plans = await planRequests({ maxBufferBytes: 20_000.5 });
+  assert.deepEqual(
+    plans.map(({ maxResponseBytes }) => maxResponseBytes),
+    [5_000],
+  );
 });
 
-test('gives up on all revisions while _bulk_get is disabled', async () => {
-  const { engine, plans } = await startEngine({ bulkGetDisabledUntil: Infinity });
-  const { failed } = await engine.nextBatch(1000, true);
-  assert.deepEqual([plans.length, failed.length], [0, 1000]);
-});
-
-test('passes on the time until which multipart is disabled', async () => {
-  for (const multipartDisabledUntil of [undefined, 5000]) {
-    const { engine } = await startEngine({ multipartDisabledUntil });
-    assert.equal(engine.multipartDisabledUntil(), multipartDisabledUntil);
-  }
+test('chooses the parameters for the server, and passes on the timeout', async () => {
+  const [plan] = await planRequests({ isCouchDB: false, stallTimeoutMs: 1234 });
+  assert.deepEqual([plan.bulkGetPath, plan.timeoutMs], ['_bulk_get?revs=true&latest=true', 1234]);
 });
