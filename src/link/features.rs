@@ -44,8 +44,8 @@ impl Features {
     pub(crate) fn on_fallback(&mut self, method: Method, is_rejected: bool, now: Timestamp) {
         let previous = self.failed.iter().find(|entry| entry.method == method);
         let consecutive_failures = previous.map_or(0, |entry| entry.consecutive_failures) + 1;
-        // Without these two, every document would need a request of its own.
-        let gets_more_tries = matches!(method, Method::ReadLatest | Method::MultipartAttachments);
+        // Without `_bulk_get`, every document would need a request of its own.
+        let gets_more_tries = method == Method::ReadLatest;
         let disabled_until = if is_rejected {
             Some(now + REJECTED_DURATION)
         } else if gets_more_tries && consecutive_failures < MAX_CONSECUTIVE_FAILURES {

@@ -44,6 +44,9 @@ const MIN_SIZE_RATIO: f64 = 1.8;
 /// Up to this size, a single slow item is followed by a larger request, as there is no smaller one.
 const MAX_DOUBLED_BYTES: f64 = 100_000.0;
 
+/// A request that tests the latency differs by this factor from the previous one.
+const TRIAL_RATIO: f64 = 2.5;
+
 /// Growth of a lowered size limit with each success. It doubles after twelve requests.
 const LIMIT_GROWTH: f64 = 1.06;
 
@@ -81,6 +84,8 @@ pub(crate) struct UploadSizer {
     rate: Option<Rate>,
     /// The first of the latest slow requests, until one of another size has followed.
     slow_sample: Option<UploadSample>,
+    /// The size of the next request, if it has to test the latency.
+    trial_bytes: Option<f64>,
     /// The size that the server is believed to accept.
     limit: Option<SizeLimit>,
 }
@@ -93,6 +98,7 @@ impl UploadSizer {
         self.rate = self.rate.filter(|rate| now < rate.expires_at);
         if self.rate.is_none() {
             self.slow_sample = None;
+            self.trial_bytes = None;
         }
     }
 
@@ -117,22 +123,42 @@ impl UploadSizer {
         let safe_bytes = (bytes_per_ms * self.target_ms()).min(SAFE_BYTES);
         let target_bytes = safe_bytes.max(bytes_per_ms * allowed_ms);
         let limit_bytes = self.limit.map_or(MAX_BYTES, |limit| limit.bytes);
-        target_bytes.max(self.min_bytes()).min(limit_bytes) as u64
+        let is_untested = self.rate.is_none_or(|rate| rate.is_lower_bound);
+        let min_bytes = if is_untested {
+            INITIAL_BYTES
+        } else {
+            MIN_BYTES
+        };
+        self.trial_bytes
+            .unwrap_or(target_bytes)
+            .max(min_bytes)
+            .min(limit_bytes) as u64
     }
 
     pub(crate) fn on_success(&mut self, sample: UploadSample, now: Timestamp) {
         if let Some(limit) = &mut self.limit {
             limit.bytes = (limit.bytes * LIMIT_GROWTH).min(SAFE_BYTES);
         }
+        let previous_latency_ms = self.latency_ms;
         self.update_latency(sample);
         self.update_rate(sample, now);
-        self.slow_sample = self
-            .is_slow(sample)
-            .then(|| self.slow_sample.unwrap_or(sample));
+        // A link that has become slower between two requests looks like latency too.
+        let has_latency_jumped =
+            self.latency_ms > 2.0 * previous_latency_ms && sample.bytes > MIN_BYTES;
+        let is_slow = self.is_slow(sample);
+        let cannot_shrink = is_slow && sample.item_count == 1 && sample.bytes <= MAX_DOUBLED_BYTES;
+        self.trial_bytes = if cannot_shrink {
+            Some(sample.bytes * TRIAL_RATIO)
+        } else {
+            has_latency_jumped.then_some(sample.bytes / TRIAL_RATIO)
+        };
+        self.slow_sample =
+            (is_slow || has_latency_jumped).then(|| self.slow_sample.unwrap_or(sample));
     }
 
     /// A failure only shows that a success would have taken at least as long.
     pub(crate) fn on_failure(&mut self, sample: UploadSample, now: Timestamp) {
+        self.trial_bytes = None;
         if self.is_slow(sample) {
             self.update_rate(sample, now);
         }
@@ -144,19 +170,6 @@ impl UploadSizer {
             bytes: (bytes as f64 / 2.0).clamp(MIN_BYTES, SAFE_BYTES),
             expires_at: now + LIMIT_DURATION,
         });
-    }
-
-    fn min_bytes(&self) -> f64 {
-        if self.rate.is_none_or(|rate| rate.is_lower_bound) {
-            return INITIAL_BYTES;
-        }
-        match self.slow_sample {
-            Some(slow) if slow.item_count == 1 && slow.bytes <= MAX_DOUBLED_BYTES => {
-                // The next items may be a little larger.
-                slow.bytes * 2.5
-            }
-            _ => MIN_BYTES,
-        }
     }
 
     fn target_ms(&self) -> f64 {
