@@ -47,6 +47,9 @@ const MAX_DOUBLED_BYTES: f64 = 100_000.0;
 /// A request that tests the latency differs by this factor from the previous one.
 const TRIAL_RATIO: f64 = 2.5;
 
+/// The factor by which the latency may differ between two requests.
+const MAX_LATENCY_VARIATION: f64 = 1.5;
+
 /// Growth of a lowered size limit with each success. It doubles after twelve requests.
 const LIMIT_GROWTH: f64 = 1.06;
 
@@ -186,7 +189,15 @@ impl UploadSizer {
         };
         if let Some(slow) = self.slow_sample.take_if(has_other_size) {
             let ms_per_byte = (slow.duration_ms - sample.duration_ms) / (slow.bytes - sample.bytes);
-            self.latency_ms = (sample.duration_ms - sample.bytes * ms_per_byte).max(0.0);
+            let latency_ms = sample.duration_ms - sample.bytes * ms_per_byte;
+            // If the smaller request took much longer, the link has changed in between.
+            let is_plausible =
+                latency_ms <= slow.duration_ms.min(sample.duration_ms) * MAX_LATENCY_VARIATION;
+            self.latency_ms = if is_plausible {
+                latency_ms.max(0.0)
+            } else {
+                0.0
+            };
         } else if sample.bytes <= MIN_BYTES {
             self.latency_ms = sample.duration_ms;
         }

@@ -41,6 +41,14 @@ impl Job {
     /// Call this if no request can be sent. `is_paused` says whether time alone may change that.
     pub(super) fn poll_delivery(&mut self, is_paused: bool, now: Timestamp) -> Option<Command> {
         let waiter = self.waiter?;
+        // The host may close the job after a delivery, and the link would not learn of this success.
+        if self
+            .in_flight
+            .iter()
+            .any(|request| request.pending().is_empty() && !request.is_receiving())
+        {
+            return None;
+        }
         let (count, blocker) = self.count_deliverable(waiter.max_items);
         if count == 0 {
             // The documents that are on their way are valid, whatever has happened to later ones.
