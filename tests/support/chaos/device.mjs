@@ -284,7 +284,7 @@ export class Device {
     if (!(await this.isObstructed(database))) return false;
     // If its first `_bulk_get` fails, PouchDB sends a GET for each document until the app restarts.
     // The trial starts without that handicap, so the app must too.
-    if (this.#context.server.isRateLimited) await this.launch(this.#app.config);
+    if (this.#context.server.hasRestrictiveGateway) await this.launch(this.#app.config);
     await sleep(DRAIN_MS);
     return this.#context.server.withCopyOf(database, async () => {
       this.#isTryingBuiltin = true;
