@@ -40,6 +40,8 @@ export class StaleNode {
   constructor(database, staleness, receives = () => true) {
     this.#database = database;
     this.#replica = database.copy();
+    // Otherwise the replica could store a revision that never reaches the other nodes.
+    this.#replica.isShardBusy = (id) => Boolean(database.isShardBusy?.(id));
     this.#staleness = staleness;
     this.#receives = receives;
   }
