@@ -266,6 +266,8 @@ export class Device {
     const listPending = () => plugin.pendingUploads(db, this.#getUrl(database));
     const hasFailed = () => Boolean(this.#sessions.get(database).error);
     if (hasFailed()) return;
+    // The plain route does not retry a throttled comparison, so its documents stay pending.
+    if (this.#app.usesPlainRoute && this.#context.server.isRateLimited) return;
     const pendingIds = await listPending();
     const idsWithoutConflict = pendingIds.filter((id) => !oracle.hasConflict(id));
     await oracle.checkOnlyMissingArePending(idsWithoutConflict);
