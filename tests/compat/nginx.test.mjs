@@ -43,23 +43,9 @@ function assertUsedHttp2(nginx) {
 }
 
 for (const [mode, useWasm] of WASM_MODES) {
-  // Like the built-in replicator, the plain route needs room for 100 documents.
-  const bodyLimit = useWasm ? '32k' : '128k';
-
   test(`replicates under a sub-path, ${mode}`, { skip }, async (t) => {
     const nginx = await startNginx(t, { ...baseOptions, subPath: '/couchdb' });
     await assertRoundTrip(t, { client: nodeClient, useWasm, serverUrl: nginx.url });
-  });
-
-  test(`replicates despite a request body limit, ${mode}`, { skip }, async (t) => {
-    const nginx = await startNginx(t, { ...baseOptions, bodyLimit });
-    await assertRoundTrip(t, {
-      client: nodeClient,
-      useWasm,
-      serverUrl: nginx.url,
-      docs: SMALL_DOCS,
-    });
-    assertBodyLimitReached(nginx);
   });
 
   test(`replicates over TLS, ${mode}`, { skip }, async (t) => {
@@ -80,20 +66,32 @@ for (const [mode, useWasm] of WASM_MODES) {
       assertUsedHttp2(nginx);
     },
   );
-
-  test(
-    `replicates over HTTP/2 despite a request body limit, ${mode}`,
-    { skip: skip || skipChromium },
-    async (t) => {
-      const nginx = await startNginx(t, { ...baseOptions, tls: true, bodyLimit });
-      await assertRoundTrip(t, {
-        client: chromiumClient,
-        useWasm,
-        serverUrl: nginx.url,
-        docs: SMALL_DOCS,
-      });
-      assertUsedHttp2(nginx);
-      assertBodyLimitReached(nginx);
-    },
-  );
 }
+
+// Only the engine splits an upload. Without it, a push fails at the limit, as with PouchDB.
+test('replicates despite a request body limit', { skip }, async (t) => {
+  const nginx = await startNginx(t, { ...baseOptions, bodyLimit: '32k' });
+  await assertRoundTrip(t, {
+    client: nodeClient,
+    useWasm: true,
+    serverUrl: nginx.url,
+    docs: SMALL_DOCS,
+  });
+  assertBodyLimitReached(nginx);
+});
+
+test(
+  'replicates over HTTP/2 despite a request body limit',
+  { skip: skip || skipChromium },
+  async (t) => {
+    const nginx = await startNginx(t, { ...baseOptions, tls: true, bodyLimit: '32k' });
+    await assertRoundTrip(t, {
+      client: chromiumClient,
+      useWasm: true,
+      serverUrl: nginx.url,
+      docs: SMALL_DOCS,
+    });
+    assertUsedHttp2(nginx);
+    assertBodyLimitReached(nginx);
+  },
+);

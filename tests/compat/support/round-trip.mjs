@@ -48,8 +48,22 @@ const EDGE_CASE_DOCS = server
   .toStorable(makeAttachmentDocs())
   .map((doc) => ('_deleted' in doc ? { ...doc, _attachments: undefined } : doc));
 
-/** PouchDB's own requests for attachments fail if a proxy or the URL parser alters the ID. */
-const URL_SAFE_DOCS = EDGE_CASE_DOCS.filter(({ _id }) => /^[\w-]+$/.test(_id));
+/**
+ * Without the engine, attachments are requested with PouchDB's URLs, which fail for some names:
+ * `..` is removed from a path, and nginx decodes reserved characters under a sub-path.
+ *
+ * @param {boolean} useWasm
+ */
+function selectDocs(useWasm) {
+  const docs = [...SMALL_DOCS, ...EDGE_CASE_DOCS];
+  return useWasm ? docs : docs.filter(hasSimpleNames);
+}
+
+/** @param {Revision} doc */
+function hasSimpleNames({ _id, _attachments = {} }) {
+  const names = [_id.replace('_design/', ''), ...Object.keys(_attachments)];
+  return names.every((name) => /^\w[\w.-]*$/.test(name));
+}
 
 /**
  * Asserts that the server and a second local database get exactly the documents that were pushed.
@@ -59,16 +73,11 @@ const URL_SAFE_DOCS = EDGE_CASE_DOCS.filter(({ _id }) => /^[\w-]+$/.test(_id));
  * @param {Client} options.client
  * @param {boolean} options.useWasm
  * @param {string} [options.serverUrl] - URL of a proxy to use instead of CouchDB's own URL.
- * @param {Revision[]} [options.docs] - Defaults to `SMALL_DOCS` and the edge cases.
+ * @param {Revision[]} [options.docs] - Defaults to those of {@link selectDocs}.
  */
 export async function assertRoundTrip(
   t,
-  {
-    client,
-    useWasm,
-    serverUrl = server.url,
-    docs = [...SMALL_DOCS, ...(useWasm ? EDGE_CASE_DOCS : URL_SAFE_DOCS)],
-  },
+  { client, useWasm, serverUrl = server.url, docs = selectDocs(useWasm) },
 ) {
   const database = await createTestDatabase(t, server);
   const url = serverUrl + new URL(database.url).pathname;
