@@ -8,7 +8,6 @@ import { findUnreadableAttachments } from '../pouchdb/attachment-storage.js';
 import type { MethodName } from '../pouchdb/builtin-code.js';
 import type { ArgsOf, Method, PouchInstance } from '../pouchdb/internals.js';
 import {
-  bulkGetWithHistories,
   isBuiltinHttpMethod,
   isBuiltinMethod,
   isWrapped,
@@ -18,7 +17,6 @@ import { isEmptyDatabase, purgeCountOf } from '../protocol/database-info.js';
 import { docsToLeaves, missingRevisionsOf, toRevsDiffRequest } from '../protocol/revisions.js';
 import type {
   Attachment,
-  BulkGetResult,
   DatabaseInfo,
   Doc,
   DocLeaves,
@@ -175,11 +173,6 @@ export abstract class BaseDatabase {
     // CouchDB does not keep the order of the request in its response to `_revs_diff`.
     const positions = new Map(rows.map(({ id }, index) => [id, index]));
     return revisions.sort((a, b) => (positions.get(a.id) ?? 0) - (positions.get(b.id) ?? 0));
-  }
-
-  /** Calls `bulkGet` with its wrappers, for revisions with their histories and attachment stubs. */
-  readRevisions(revisions: RevisionRef[]): Promise<BulkGetResult[]> {
-    return bulkGetWithHistories(this.pouch, { docs: revisions, revs: true, latest: true });
   }
 
   /** Returns the attachments of `docs` that must not be read with `getAttachment`. Never rejects. */

@@ -188,8 +188,12 @@ export class PouchDatabase extends BaseDatabase {
     return this.call(() => this.pouch.revsDiff(request));
   }
 
-  /** @param latest - Only for revisions that were leaves a moment ago. See {@link findLeavesOf}. */
-  override async readRevisions(revisions: RevisionRef[], latest = false): Promise<BulkGetResult[]> {
+  /**
+   * Calls `bulkGet` with its wrappers, for revisions with their histories and attachment stubs.
+   *
+   * @param latest - Only for revisions that were leaves a moment ago. See {@link findLeavesOf}.
+   */
+  async readRevisions(revisions: RevisionRef[], latest = false): Promise<BulkGetResult[]> {
     const { pouch } = this;
     // With a low `revs_limit`, a few edits are enough to stem even those.
     const query = { revs: true, ...(latest && !pouch.__opts?.revs_limit && { latest }) } as const;

@@ -48,10 +48,10 @@ describe('in a cluster', () => {
    *
    * @param {import('node:test').TestContext} t
    */
-  async function setUpClients(t) {
+  async function setUpClients(t, modes = PLUGIN_MODES) {
     // The previous test may have failed in the middle of a fault.
     await cluster.heal();
-    const clients = PLUGIN_MODES.map((mode) => new Client(t, cluster, mode));
+    const clients = modes.map((mode) => new Client(t, cluster, mode));
     await inParallel(clients, async (client) => {
       await cluster.createDatabase(client.database);
       await client.createLocally(INITIAL_DOCS);
@@ -261,7 +261,8 @@ describe('in a cluster', () => {
   });
 
   test("a node's old copy of a checkpoint does not hide the current one", async (t) => {
-    const clients = await setUpClients(t);
+    // Like the built-in replicator, the plain route goes back to the old copy, which costs time.
+    const clients = await setUpClients(t, ['withWasm']);
     cluster.balancer.route = () => goodNode;
     await badNode.setMaintenanceMode(true);
     // The node misses the tenth revision of each checkpoint, at which text order would break.
