@@ -55,17 +55,18 @@ function callGuarded(call: () => unknown): unknown {
   try {
     return call();
   } catch (error) {
-    reportTrap(error);
+    trapError ??= new Error(`the engine trapped: ${String(error)}`);
     if (isNested) throw error;
     return RESULT_AFTER_TRAP;
   } finally {
     callDepth -= 1;
+    // Listeners may call the instance, which throws as long as it is on the stack.
+    if (!isNested) reportTrap();
   }
 }
 
-function reportTrap(cause: unknown): void {
-  if (trapError) return;
-  trapError = new Error(`the engine trapped: ${String(cause)}`);
+function reportTrap(): void {
+  if (!trapError) return;
   for (const listener of listeners) listener(trapError);
   listeners.clear();
 }
