@@ -23,7 +23,6 @@ import {
   createHeadersLike,
   getHeader,
   isHtml,
-  JSON_HEADERS,
   type AdapterInit,
   type HttpResponse,
   type RequestBody,

@@ -10,7 +10,7 @@ const MAX_DOCS: usize = 500;
 
 /// Until a response has been timed, each parallel request may hold this many documents more than
 /// the previous one. Requests of equal size would end together, and leave the link idle.
-const UNTIMED_DOCS_STEP: usize = 100;
+const UNTIMED_DOCS_STEP: usize = 110;
 
 /// The duration of a request for fewer documents is mostly latency.
 const MIN_TIMED_DOCS: usize = 100;

@@ -54,7 +54,7 @@ export class PlannedDownloader implements Downloader {
         // The app may have replaced a method since these were prefetched.
         source.assertUsable();
         remainingCount -= downloads.length;
-        return mergeResults(downloads.map(({ result }) => result));
+        return mergeResults(downloads.map((download) => download.takeResult()));
       },
     };
   }

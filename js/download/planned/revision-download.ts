@@ -21,6 +21,8 @@ import type { DownloadContext } from '../streamed-request.js';
 import type { FetchResult } from '../types.js';
 import type { ReceivedAttachments } from './bulk-attachments.js';
 
+const UNREAD: RevisionOutcome = { type: 'error', error: 'the revision was not read' };
+
 interface LackingAttachment {
   readonly doc: Doc;
   readonly name: string;
@@ -37,7 +39,7 @@ export class RevisionDownload {
   readonly revision: RevisionRef;
   readonly #source: HttpDatabase;
   /** What the latest response has said. */
-  #outcome: RevisionOutcome = { type: 'error', error: 'the revision was not read' };
+  #outcome: RevisionOutcome = UNREAD;
   /** The planner refers to these by their positions. */
   #lacking: LackingAttachment[] = [];
   #attachmentError: unknown;
@@ -70,8 +72,15 @@ export class RevisionDownload {
     };
   }
 
+  /** Also releases the documents. The error of an earlier request may still refer to this object. */
+  takeResult(): FetchResult {
+    const result = this.#result;
+    this.recordRead(UNREAD);
+    return result;
+  }
+
   /** A document is only part of the result with the data of all its attachments. */
-  get result(): FetchResult {
+  get #result(): FetchResult {
     const { revision } = this;
     if (!this.lacksAttachments) return toResult([{ revision, outcome: this.#outcome }]);
     // It may have been edited and compacted in the meantime.

@@ -51,7 +51,7 @@ test('logs a retry with its reason', async (t) => {
 
   await db.replicate.to(url, { fastSync: { logger } });
 
-  assert.match(logger.text, /^debug .* push: Retrying .*Slow down/m);
+  assert.match(logger.text, /^debug .*A request failed .*Slow down/m);
 });
 
 test("logs the engine's retries and its fallback with their reasons", async (t) => {
@@ -63,8 +63,8 @@ test("logs the engine's retries and its fallback with their reasons", async (t) 
 
   await createLocalDb(t, withWasm).replicate.from(url, { fastSync: { logger } });
 
-  assert.match(logger.text, /^debug .*A request of the engine failed .*Out of order/m);
-  assert.match(logger.text, /^warn .*The engine could not fetch 5 revisions/m);
+  assert.match(logger.text, /^debug .*A request failed .*Out of order/m);
+  assert.match(logger.text, /^warn .*readLatest requests failed/m);
 });
 
 test('logs why the engine is not used', async (t) => {
