@@ -2,10 +2,10 @@
 //
 // For a server, the engine plans the requests. If it is unavailable or gives up on any entry, the
 // whole list goes to `db.bulkGet()`, so that errors and their handling are PouchDB's own.
-import { chooseRoute } from './database/database.js';
-import type { HttpDatabase } from './database/http-database.js';
+import { chooseRoute } from './routes/choose-route.js';
+import type { HttpDatabase } from './routes/planned/http-database.js';
 import { isWrongPassword } from './errors.js';
-import { plannedBulkGet } from './download/planned/planned-bulk-get.js';
+import { plannedBulkGet } from './routes/planned/download/planned-bulk-get.js';
 import { Log } from './log.js';
 import { detectBuild } from './pouchdb/detect-build.js';
 import { isPouchInstance, type BulkGetQuery, type PouchInstance } from './pouchdb/internals.js';

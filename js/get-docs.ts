@@ -1,8 +1,8 @@
 // Implements `getDocs()`, which fetches documents without a replication. index.ts documents it.
-import { withRoute } from './database/database.js';
-import { PouchDatabase } from './database/pouch-database.js';
-import { createDownloader } from './download/create-downloader.js';
-import type { FetcherContext } from './download/types.js';
+import { withRoute } from './routes/choose-route.js';
+import { PouchDatabase } from './routes/plain/pouch-database.js';
+import { createDownloader } from './routes/download/create-downloader.js';
+import type { FetcherContext } from './routes/download/types.js';
 import { Log } from './log.js';
 import { detectBuild } from './pouchdb/detect-build.js';
 import { isPouchInstance } from './pouchdb/internals.js';

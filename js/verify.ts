@@ -1,8 +1,8 @@
 // Implements `verify()`, which finds the exact difference between a local and a remote database.
 // index.ts documents it.
-import { withRoute, type Database } from './database/database.js';
-import { PouchDatabase } from './database/pouch-database.js';
-import { hasWriteQuorum } from './database/write-quorum.js';
+import { withRoute, type Database } from './routes/choose-route.js';
+import { PouchDatabase } from './routes/plain/pouch-database.js';
+import { hasWriteQuorum } from './routes/write-quorum.js';
 import { Log } from './log.js';
 import { detectBuild } from './pouchdb/detect-build.js';
 import type {

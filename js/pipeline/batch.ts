@@ -1,9 +1,9 @@
 // One page of changes on its way to the target. Its diff and its documents are requested in
 // advance, so `diff()` and `fetch()` usually return at once.
-import type { ChangesPage } from '../changes/types.js';
-import type { Database } from '../database/database.js';
-import type { DiffResult } from '../database/revs-diff.js';
-import type { Downloader, FetchJob } from '../download/types.js';
+import type { ChangesPage } from '../routes/feed/types.js';
+import type { Database } from '../routes/choose-route.js';
+import type { DiffResult } from '../routes/planned/revs-diff.js';
+import type { Downloader, FetchJob } from '../routes/download/types.js';
 import { FastSyncError, isDenial } from '../errors.js';
 import { isPermanent } from '../http/retry-policy.js';
 import { BUILTIN_BATCH_SIZE } from '../options.js';

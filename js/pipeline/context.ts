@@ -1,6 +1,6 @@
 // What the stages of a pipeline have in common.
-import type { TransferSettings } from '../database/transfer.js';
-import type { FetcherContext } from '../download/types.js';
+import type { TransferSettings } from '../routes/transfer.js';
+import type { FetcherContext } from '../routes/download/types.js';
 
 /** One direction of a replication, on one route. */
 export interface TransferContext extends FetcherContext, TransferSettings {

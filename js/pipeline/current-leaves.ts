@@ -4,10 +4,10 @@
 //
 // Unlike in PouchDB, the new leaf has to pass the filter, because the edit may have made it private.
 import pMap from 'p-map';
-import { PageQuery } from '../changes/page-query.js';
-import { MAX_CONCURRENT_TREE_READS, type PouchDatabase } from '../database/pouch-database.js';
-import { createResult, mergeResults, toResult } from '../download/results.js';
-import type { FetchResult } from '../download/types.js';
+import { PageQuery } from '../routes/plain/page-query.js';
+import { MAX_CONCURRENT_TREE_READS, type PouchDatabase } from '../routes/plain/pouch-database.js';
+import { createResult, mergeResults, toResult } from '../routes/download/results.js';
+import type { FetchResult } from '../routes/download/types.js';
 import { BUILTIN_BATCH_SIZE } from '../options.js';
 import { matchByDocument } from '../protocol/bulk-get.js';
 import { createChangeFilter, toChangesOptions, type FeedOptions } from '../protocol/changes.js';

@@ -1,6 +1,6 @@
 // Skips the request for a diff if its result is almost certain. A wrong guess only costs time: the
 // target is sent revisions that it already has, and ignores them.
-import type { DiffResult, DiffFunction } from '../database/revs-diff.js';
+import type { DiffResult, DiffFunction } from '../routes/planned/revs-diff.js';
 import { diffWithAllMissing, revisionKey } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RevsDiff } from '../protocol/types.js';

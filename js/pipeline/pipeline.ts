@@ -1,16 +1,16 @@
 // Prepares the batches of one attempt in advance. It reads pages of the changes feed, compares them
 // with the target and prefetches their documents, while earlier batches are still being written.
 // The caller takes one batch after the other, so documents are written in the order of the feed.
-import type { FeedDeferral } from '../changes/feed-deferral.js';
-import type { Interruption } from '../changes/http-reader.js';
-import { openFeed } from '../changes/open-feed.js';
-import { FIRST_PAGE_ROWS } from '../changes/page-sizer.js';
-import type { ChangesPage, ChangesReader } from '../changes/types.js';
-import { hasRevisionTrees, isPlainRemote } from '../database/database.js';
-import type { DiffResult } from '../database/revs-diff.js';
-import { createDownloader } from '../download/create-downloader.js';
-import { maxBufferBytesOf, maxReadTargetOf } from '../download/read-sizer.js';
-import type { Downloader, FetchJob, FetchResult } from '../download/types.js';
+import type { FeedDeferral } from '../routes/plain/feed-deferral.js';
+import type { Interruption } from '../routes/planned/feed/http-reader.js';
+import { openFeed } from '../routes/feed/open-feed.js';
+import { FIRST_PAGE_ROWS } from '../routes/planned/feed/page-sizer.js';
+import type { ChangesPage, ChangesReader } from '../routes/feed/types.js';
+import { hasRevisionTrees, isPlainRemote } from '../routes/choose-route.js';
+import type { DiffResult } from '../routes/planned/revs-diff.js';
+import { createDownloader } from '../routes/download/create-downloader.js';
+import { maxBufferBytesOf, maxReadTargetOf } from '../routes/download/read-sizer.js';
+import type { Downloader, FetchJob, FetchResult } from '../routes/download/types.js';
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../options.js';
 import { isMainThread } from '../platform/environment.js';
 import { isLive } from '../pouchdb/internals.js';

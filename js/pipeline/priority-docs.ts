@@ -3,11 +3,11 @@
 //
 // These documents do not advance the checkpoint. If anything fails here, they arrive with the
 // others.
-import type { HttpDatabase } from '../database/http-database.js';
-import type { DiffResult } from '../database/revs-diff.js';
-import { createDownloader } from '../download/create-downloader.js';
+import type { HttpDatabase } from '../routes/planned/http-database.js';
+import type { DiffResult } from '../routes/planned/revs-diff.js';
+import { createDownloader } from '../routes/download/create-downloader.js';
 import { badShapeError } from '../errors.js';
-import { maxReadTargetOf } from '../download/read-sizer.js';
+import { maxReadTargetOf } from '../routes/download/read-sizer.js';
 import { ACCEPT_JSON, JSON_HEADERS } from '../http/types.js';
 import {
   buildChangesPath,

@@ -1,9 +1,9 @@
 // Writes documents to the target with `new_edits: false`, which keeps their revisions and
 // histories.
-import { isLocal } from '../database/database.js';
-import type { DiffFunction } from '../database/revs-diff.js';
-import type { WriteFunction, WriteRequest } from '../database/transfer.js';
-import { WriteTally, type Sample } from '../database/write-tally.js';
+import { isLocal } from '../routes/choose-route.js';
+import type { DiffFunction } from '../routes/planned/revs-diff.js';
+import type { WriteFunction, WriteRequest } from '../routes/transfer.js';
+import { WriteTally, type Sample } from '../routes/write-tally.js';
 import type { Method } from '../pouchdb/internals.js';
 import { isWrapped } from '../pouchdb/wrappers.js';
 import { revisionKey, revisionOf } from '../protocol/revisions.js';

@@ -4,10 +4,10 @@
 // first attempt guesses its starting point from the local checkpoint, and starts the pipeline at
 // once. Nothing is written until the server's checkpoint has confirmed the guess. If the guess was
 // wrong, that pipeline is discarded. An attempt that has to wait for another tab makes no guess.
-import type { Interruption } from '../changes/http-reader.js';
-import type { HttpDatabase } from '../database/http-database.js';
-import type { PouchDatabase } from '../database/pouch-database.js';
-import { loadCachedServer, type CachedServer } from '../database/server-cache.js';
+import type { Interruption } from '../routes/planned/feed/http-reader.js';
+import type { HttpDatabase } from '../routes/planned/http-database.js';
+import type { PouchDatabase } from '../routes/plain/pouch-database.js';
+import { loadCachedServer, type CachedServer } from '../routes/plain/server-cache.js';
 import { hasStatus, RestartRequiredError } from '../errors.js';
 import { Pipeline } from '../pipeline/pipeline.js';
 import { replicatePriorityDocs } from '../pipeline/priority-docs.js';

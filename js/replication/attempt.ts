@@ -1,7 +1,7 @@
 // One attempt of a replication: a pass over the changes feed, from a checkpoint until it completes,
 // fails or is cancelled. It runs the tasks of the state machine. attempt-startup.ts creates it.
-import type { ChangesPage } from '../changes/types.js';
-import { isLocal } from '../database/database.js';
+import type { ChangesPage } from '../routes/feed/types.js';
+import { isLocal } from '../routes/choose-route.js';
 import { isDenial, RestartRequiredError, throwIfSet } from '../errors.js';
 import { BUILTIN_BATCH_SIZE } from '../options.js';
 import type { Batch, BatchWriteResult } from '../pipeline/batch.js';

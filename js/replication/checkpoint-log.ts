@@ -1,5 +1,5 @@
 // Reads and writes the checkpoint document of one database, and remembers its last known state.
-import type { Database } from '../database/database.js';
+import type { Database } from '../routes/choose-route.js';
 import { hasStatus } from '../errors.js';
 import type { RetryOptions } from '../http/retry.js';
 import {

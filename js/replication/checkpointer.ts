@@ -1,9 +1,9 @@
 // Writes the position of one attempt to both databases, in the background. A checkpoint may lag
 // behind the documents, but is never ahead of them. Each write also checks that the database was
 // not restored.
-import { isLocal, isPlainRemote, type Database } from '../database/database.js';
-import type { PouchDatabase } from '../database/pouch-database.js';
-import type { Sample } from '../database/write-tally.js';
+import { isLocal, isPlainRemote, type Database } from '../routes/choose-route.js';
+import type { PouchDatabase } from '../routes/plain/pouch-database.js';
+import type { Sample } from '../routes/write-tally.js';
 import { inspectError, RestartRequiredError } from '../errors.js';
 import { isThrottled } from '../http/retry-policy.js';
 import type { Log } from '../log.js';

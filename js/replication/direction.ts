@@ -1,6 +1,6 @@
 // The state of one direction of a replication that outlives its attempts.
-import type { FeedDeferral } from '../changes/feed-deferral.js';
-import { isPlainRemote, type Database } from '../database/database.js';
+import type { FeedDeferral } from '../routes/plain/feed-deferral.js';
+import { isPlainRemote, type Database } from '../routes/choose-route.js';
 import type { TransferContext } from '../pipeline/context.js';
 import { createStages, type Stages } from '../pipeline/stages.js';
 import { isLive, type BuiltinReplication, type ReplicateOptions } from '../pouchdb/internals.js';

@@ -7,7 +7,7 @@
 //
 // A position is confirmed, and no longer affected by failures, once the source has stored a
 // checkpoint after reaching it. Any backup then has that position, or lacks that checkpoint.
-import type { Database } from '../database/database.js';
+import type { Database } from '../routes/choose-route.js';
 import { RestartRequiredError } from '../errors.js';
 import { formatSeq } from '../protocol/sequences.js';
 import type { Seq } from '../protocol/types.js';

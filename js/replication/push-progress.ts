@@ -3,7 +3,7 @@
 // A `sync` emits `paused` once both directions have, and apps take that to mean that their edits are
 // uploaded. But the push stays paused while it skips pulled documents, and a fast pull can end before
 // it has reached an edit behind them. PouchDB's push is active for pulled documents too.
-import type { PouchDatabase } from '../database/pouch-database.js';
+import type { PouchDatabase } from '../routes/plain/pouch-database.js';
 import { Notifier } from '../util/async.js';
 
 /** The wait ends if the push makes no progress for this long. A filter may hide the last changes. */

@@ -1,6 +1,6 @@
 // Runs one direction of a replication. It passes inputs to the state machine, runs the effects that
 // it returns, and emits the events. It also owns the abort signal of the current attempt.
-import { isLocal, isPlainRemote } from '../database/database.js';
+import { isLocal, isPlainRemote } from '../routes/choose-route.js';
 import {
   DatabaseDeletedError,
   inspectError,

@@ -9,9 +9,9 @@
 // - for revisions that needed no upload, because PouchDB compares even those that it has pulled.
 //
 // For such a backup of the source, see feed-guard.ts.
-import type { Database } from '../database/database.js';
-import { findLoss, type Loss, type LossOptions } from '../database/lost-revisions.js';
-import type { Sample } from '../database/write-tally.js';
+import type { Database } from '../routes/choose-route.js';
+import { findLoss, type Loss, type LossOptions } from '../routes/lost-revisions.js';
+import type { Sample } from '../routes/write-tally.js';
 import { RestartRequiredError } from '../errors.js';
 import { isThrottled, mayBeOutage } from '../http/retry-policy.js';
 import { withRetries } from '../http/retry.js';

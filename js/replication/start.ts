@@ -1,7 +1,7 @@
 // Starts the replicators of one `replicate()` or `sync()` call, and owns what they share: the two
 // databases, the knowledge about the server, and the status.
-import { FeedDeferral } from '../changes/feed-deferral.js';
-import { chooseRoute, isLocal, usableRouteOf, type Database } from '../database/database.js';
+import { FeedDeferral } from '../routes/plain/feed-deferral.js';
+import { chooseRoute, isLocal, usableRouteOf, type Database } from '../routes/choose-route.js';
 import { Log } from '../log.js';
 import { onConnectivityChange, type ConnectivityChange } from '../platform/connectivity.js';
 import { getHttpOrigin } from '../pouchdb/builtin-code.js';

@@ -2,7 +2,7 @@
 //
 // PouchDB's adapters warn about more than ten live feeds (`Changes` in pouchdb-utils), so all
 // statuses of an instance share one. If the adapter cannot close it, it stays open for the next use.
-import type { PouchDatabase } from '../database/pouch-database.js';
+import type { PouchDatabase } from '../routes/plain/pouch-database.js';
 import type { PouchInstance } from '../pouchdb/internals.js';
 import { LISTENERS_PER_FEED, reserveListeners } from '../pouchdb/listener-limit.js';
 import { createAbortController, onAbort } from '../util/async.js';

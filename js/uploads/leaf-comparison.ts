@@ -1,7 +1,7 @@
 // Compares all leaves of a source with a target, regardless of checkpoints. `verify()` uses this,
 // and so does the sync status, for changes that the upload records do not cover. The results are
 // stored in the upload records.
-import { isPlainRemote } from '../database/database.js';
+import { isPlainRemote } from '../routes/choose-route.js';
 import { isDenial, throwIfSet } from '../errors.js';
 import type { Batch } from '../pipeline/batch.js';
 import type { TransferContext } from '../pipeline/context.js';

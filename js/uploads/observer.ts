@@ -1,6 +1,6 @@
 // Keeps the upload records up to date during one pass over a changes feed. The replication loop only
 // reports its steps, and this decides what they prove about the server.
-import type { DiffResult } from '../database/revs-diff.js';
+import type { DiffResult } from '../routes/planned/revs-diff.js';
 import type { BatchWriteResult } from '../pipeline/batch.js';
 import type { TransferContext } from '../pipeline/context.js';
 import type { UploadHints } from '../pipeline/diff-shortcuts.js';

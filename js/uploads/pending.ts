@@ -1,5 +1,5 @@
 // Finds the documents that are not confirmed to be on the server, without sending a request.
-import { PouchDatabase } from '../database/pouch-database.js';
+import { PouchDatabase } from '../routes/plain/pouch-database.js';
 import { Log } from '../log.js';
 import {
   isPouchInstance,

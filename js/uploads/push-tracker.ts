@@ -1,7 +1,7 @@
 // Updates the upload records with the server's responses during one pass over the local changes
 // feed.
-import { confirmLoss } from '../database/lost-revisions.js';
-import type { DiffResult } from '../database/revs-diff.js';
+import { confirmLoss } from '../routes/lost-revisions.js';
+import type { DiffResult } from '../routes/planned/revs-diff.js';
 import { isDenial } from '../errors.js';
 import type { BatchWriteResult } from '../pipeline/batch.js';
 import type { UploadHints } from '../pipeline/diff-shortcuts.js';

@@ -2,8 +2,8 @@
 //
 // An edit moves a document to the end of the feed, so a reader that stops at a fixed sequence
 // misses it. The LevelDB adapters also omit a document that is edited while a page is being read.
-import { PageQuery } from '../changes/page-query.js';
-import type { PouchDatabase } from '../database/pouch-database.js';
+import { PageQuery } from '../routes/plain/page-query.js';
+import type { PouchDatabase } from '../routes/plain/pouch-database.js';
 import { builtinReadSize } from '../options.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
 import { createChangeFilter, toChangesOptions } from '../protocol/changes.js';

@@ -13,8 +13,8 @@
 // upload cannot be stored, its document stays pending. If a denial or a restore cannot be stored,
 // the records are deleted.
 import pLimit from 'p-limit';
-import { readLocalDoc, removeLocalDoc, upsertLocalDoc } from '../database/local-docs.js';
-import type { PouchDatabase } from '../database/pouch-database.js';
+import { readLocalDoc, removeLocalDoc, upsertLocalDoc } from '../routes/plain/local-docs.js';
+import type { PouchDatabase } from '../routes/plain/pouch-database.js';
 import type { RevisionRef } from '../protocol/types.js';
 import { isArrayOf, isNumber } from '../util/guards.js';
 import { emitRecordsChange } from './record-events.js';

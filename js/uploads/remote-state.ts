@@ -1,11 +1,11 @@
 // Tracks which revisions the remote database of a running replication has. Both directions of a
 // `sync` share one instance.
-import { PageQuery } from '../changes/page-query.js';
-import { isLocal, type Database } from '../database/database.js';
-import { findLoss, type LossOptions } from '../database/lost-revisions.js';
-import type { PouchDatabase } from '../database/pouch-database.js';
-import { cacheServer, loadCachedServer } from '../database/server-cache.js';
-import { hasWriteQuorum } from '../database/write-quorum.js';
+import { PageQuery } from '../routes/plain/page-query.js';
+import { isLocal, type Database } from '../routes/choose-route.js';
+import { findLoss, type LossOptions } from '../routes/lost-revisions.js';
+import type { PouchDatabase } from '../routes/plain/pouch-database.js';
+import { cacheServer, loadCachedServer } from '../routes/plain/server-cache.js';
+import { hasWriteQuorum } from '../routes/write-quorum.js';
 import { hasStatus } from '../errors.js';
 import { mayBeOutage } from '../http/retry-policy.js';
 import { builtinReadSize } from '../options.js';

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import http from 'node:http';
 import { test } from 'node:test';
-import { chooseRoute } from '../../../js/database/database.js';
-import { StreamedRequest } from '../../../js/download/streamed-request.js';
+import { chooseRoute } from '../../../js/routes/choose-route.js';
+import { StreamedRequest } from '../../../js/routes/planned/download/streamed-request.js';
 import { streamText } from '../../../js/http/body.js';
 import fastSync from '../../../js/index.js';
 import { Log } from '../../../js/log.js';
@@ -15,7 +15,7 @@ import { setupServer } from '../../support/fixtures.mjs';
 import { loadFreshPouchDB } from '../../support/pouchdb.mjs';
 import '../../support/virtual-time.mjs';
 
-/** @import { HttpDatabase } from '../../../js/database/http-database.js' */
+/** @import { HttpDatabase } from '../../../js/routes/planned/http-database.js' */
 
 const PouchDB = loadFreshPouchDB().plugin(fastSync);
 const STALLED = { code: 'fast_sync_stalled' };

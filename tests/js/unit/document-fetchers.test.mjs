@@ -4,8 +4,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { chooseRoute } from '../../../js/database/database.js';
-import { PlannedDownloader } from '../../../js/download/planned/planned-downloader.js';
+import { chooseRoute } from '../../../js/routes/choose-route.js';
+import { PlannedDownloader } from '../../../js/routes/planned/download/planned-downloader.js';
 import { LockoutGuard } from '../../../js/http/lockout-guard.js';
 import fastSync from '../../../js/index.js';
 import { Log } from '../../../js/log.js';
@@ -16,8 +16,8 @@ import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-/** @import { HttpDatabase } from '../../../js/database/http-database.js' */
-/** @import { FetcherContext, FetchResult } from '../../../js/download/types.js' */
+/** @import { HttpDatabase } from '../../../js/routes/planned/http-database.js' */
+/** @import { FetcherContext, FetchResult } from '../../../js/routes/download/types.js' */
 /** @import { Doc, RevisionRef } from '../../../js/protocol/types.js' */
 /** @import { Options } from '../../../js/public-types.js' */
 /** @import { Database } from '../../support/fake-couchdb/database.mjs' */

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { chooseRoute } from '../../../js/database/database.js';
+import { chooseRoute } from '../../../js/routes/choose-route.js';
 import { LockoutGuard } from '../../../js/http/lockout-guard.js';
 import fastSync from '../../../js/index.js';
 import { Log } from '../../../js/log.js';
@@ -13,8 +13,8 @@ import { loadFreshPouchDB } from '../../support/pouchdb.mjs';
 import { setupServer } from '../../support/fixtures.mjs';
 import '../../support/virtual-time.mjs';
 
-/** @import { HttpDatabase } from '../../../js/database/http-database.js' */
-/** @import { JsonRequest } from '../../../js/database/transfer.js' */
+/** @import { HttpDatabase } from '../../../js/routes/planned/http-database.js' */
+/** @import { JsonRequest } from '../../../js/routes/transfer.js' */
 
 const PouchDB = loadFreshPouchDB().plugin(fastSync);
 

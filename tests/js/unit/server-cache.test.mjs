@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { PouchDatabase } from '../../../js/database/pouch-database.js';
-import { cacheServer, loadCachedServer } from '../../../js/database/server-cache.js';
+import { PouchDatabase } from '../../../js/routes/plain/pouch-database.js';
+import { cacheServer, loadCachedServer } from '../../../js/routes/plain/server-cache.js';
 import { Log } from '../../../js/log.js';
 import { createLocalDb, loadFreshPouchDB } from '../../support/pouchdb.mjs';
 

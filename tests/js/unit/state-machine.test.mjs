@@ -8,7 +8,7 @@ import fc from 'fast-check';
 import { createMachine, step } from '../../../js/replication/state-machine.js';
 import { propertySettings } from '../../support/property-settings.mjs';
 
-/** @import { ChangesPage } from '../../../js/changes/types.js' */
+/** @import { ChangesPage } from '../../../js/routes/feed/types.js' */
 /** @import { Doc } from '../../../js/protocol/types.js' */
 /** @import { Effect, Input, MachineState } from '../../../js/replication/state-machine.js' */
 

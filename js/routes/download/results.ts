@@ -1,0 +1,32 @@
+// Creates and combines the results of a download.
+import { revisionError } from '../../errors.js';
+import type { RevisionOutcome } from '../../protocol/bulk-get.js';
+import type { RevisionRef } from '../../protocol/types.js';
+import type { FetchResult } from './types.js';
+
+export function createResult(lists: Partial<FetchResult>): FetchResult {
+  return { docs: [], missing: [], omitted: [], failed: [], ...lists };
+}
+
+export function mergeResults(results: FetchResult[]): FetchResult {
+  return {
+    docs: results.flatMap(({ docs }) => docs),
+    missing: results.flatMap(({ missing }) => missing),
+    omitted: results.flatMap(({ omitted }) => omitted),
+    failed: results.flatMap(({ failed }) => failed),
+  };
+}
+
+/** Sorts the outcomes of reads by their type. */
+export function toResult(
+  reads: { revision: RevisionRef; outcome: RevisionOutcome }[],
+): FetchResult {
+  const result = createResult({});
+  for (const { revision, outcome } of reads) {
+    if (outcome.type === 'found') result.docs.push(...outcome.docs);
+    else if (outcome.type === 'error')
+      result.failed.push({ revision, error: revisionError(revision, outcome.error) });
+    else result[outcome.type].push(revision);
+  }
+  return result;
+}

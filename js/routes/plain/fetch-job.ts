@@ -1,0 +1,127 @@
+// Delivers the revisions of one batch, ready to be written.
+//
+// A read limits the size of the documents, but not that of attachments which are still stubs. So
+// its result is divided into groups, and the next groups are completed while one is written.
+import { attachmentsOf } from '../../protocol/revisions.js';
+import type { Doc, RevisionRef } from '../../protocol/types.js';
+import { awaitLater } from '../../util/async.js';
+import { totalStubBytes } from '../download/stubs.js';
+import { maxBufferBytesOf } from '../download/read-sizer.js';
+import { createResult, mergeResults } from '../download/results.js';
+import type { FetcherContext, FetchJob, FetchResult, Refresh } from '../download/types.js';
+
+/** The share of the `maxBufferBytes` option for the attachments of a group of several documents. */
+const BUFFER_SHARE_PER_GROUP = 1 / 2;
+
+/** A download of this size starts a group, so that earlier documents do not wait for it. */
+const LARGE_DOWNLOAD_BYTES = 256 * 1024;
+
+/** How often a document may be replaced while its attachments are read. Then it awaits a retry. */
+const MAX_REFRESHES = 5;
+
+/** Its documents have passed the app's wrappers, and still have stubs. */
+export interface ReadResult extends FetchResult {
+  /** The number of queued revisions that this result covers. */
+  count: number;
+}
+
+export interface FetchJobOptions {
+  context: FetcherContext;
+  fetchNext: (maxCount: number, waitForAll: boolean) => Promise<ReadResult>;
+  /** Replaces the stubs with data, in place. The result keeps the order of the documents. */
+  complete: (docs: Doc[]) => Promise<FetchResult>;
+  refresh?: Refresh;
+}
+
+interface Group {
+  readonly docs: Doc[];
+  stubBytes: number;
+  completion?: Promise<FetchResult>;
+}
+
+export class PlainFetchJob implements FetchJob {
+  readonly #options: FetchJobOptions;
+  readonly #maxBufferBytes: number;
+  /** The position of each document in the feed, by ID. */
+  readonly #positions: Map<string, number>;
+  #unfetchedCount: number;
+  /** The documents of the latest read that are not delivered yet. */
+  #groups: Group[] = [];
+
+  constructor(revisions: readonly RevisionRef[], options: FetchJobOptions) {
+    this.#options = options;
+    this.#maxBufferBytes = maxBufferBytesOf(options.context.pluginOptions);
+    this.#positions = new Map(revisions.map(({ id }, index) => [id, index]));
+    this.#unfetchedCount = revisions.length;
+  }
+
+  get hasMore(): boolean {
+    return this.#unfetchedCount > 0 || this.#groups.length > 0;
+  }
+
+  async next(waitForAll: boolean): Promise<FetchResult> {
+    if (this.#groups.length > 0) return this.#completeNextGroup();
+    const { count, ...read } = await this.#options.fetchNext(this.#unfetchedCount, waitForAll);
+    this.#unfetchedCount -= count;
+    const current = await this.#refresh(read);
+    this.#groups = this.#splitIntoGroups(current.docs);
+    return mergeResults([{ ...current, docs: [] }, await this.#completeNextGroup()]);
+  }
+
+  async #refresh(read: FetchResult): Promise<FetchResult> {
+    const { refresh } = this.#options;
+    return refresh ? this.#inFeedOrder(await refresh(read)) : read;
+  }
+
+  #inFeedOrder(result: FetchResult): FetchResult {
+    const positionOf = ({ _id }: Doc) => this.#positions.get(_id) ?? 0;
+    return { ...result, docs: [...result.docs].sort((a, b) => positionOf(a) - positionOf(b)) };
+  }
+
+  /** Returns at least one group, which may be empty. */
+  #splitIntoGroups(docs: Doc[]): Group[] {
+    let group: Group = { docs: [], stubBytes: 0 };
+    const groups = [group];
+    for (const doc of docs) {
+      const stubBytes = totalStubBytes(attachmentsOf(doc));
+      const isLarge = this.#options.context.source.isRemote && stubBytes >= LARGE_DOWNLOAD_BYTES;
+      const isFull = group.stubBytes + stubBytes > this.#maxBufferBytes * BUFFER_SHARE_PER_GROUP;
+      if ((isFull || isLarge) && group.docs.length > 0) {
+        group = { docs: [], stubBytes: 0 };
+        groups.push(group);
+      }
+      group.docs.push(doc);
+      group.stubBytes += stubBytes;
+    }
+    return groups;
+  }
+
+  #completeNextGroup(): Promise<FetchResult> {
+    const group = this.#groups.shift();
+    if (!group) throw new RangeError('No documents are left');
+    group.completion ??= this.#completeGroup(group);
+    let startedBytes = group.stubBytes;
+    for (const following of this.#groups) {
+      startedBytes += following.stubBytes;
+      if (startedBytes > this.#maxBufferBytes) break;
+      following.completion ??= awaitLater(this.#completeGroup(following));
+    }
+    return group.completion;
+  }
+
+  /** An edit and a compaction may remove a revision before its attachments are read. */
+  async #completeGroup({ docs }: Group): Promise<FetchResult> {
+    const { refresh } = this.#options;
+    let result = await this.#complete(createResult({ docs }));
+    for (let tries = 0; refresh && result.missing.length > 0 && tries < MAX_REFRESHES; tries++) {
+      const current = await refresh(createResult({ missing: result.missing }));
+      const completed = await this.#complete(current);
+      result = this.#inFeedOrder(mergeResults([{ ...result, missing: [] }, completed]));
+    }
+    return result;
+  }
+
+  async #complete(read: FetchResult): Promise<FetchResult> {
+    return mergeResults([{ ...read, docs: [] }, await this.#options.complete(read.docs)]);
+  }
+}

@@ -1,0 +1,193 @@
+// Downloads the documents of one attempt from a server. All revisions are items of one job, so the
+// planner prefetches across batches, and one buffer covers documents and attachments.
+import pMap from 'p-map';
+import type { HttpDatabase } from '../http-database.js';
+import { Job } from '../job.js';
+import type { PlannedRequest } from '../planned-request.js';
+import { canGunzip } from '../../../platform/gzip.js';
+import { matchByDocument } from '../../../protocol/bulk-get.js';
+import { averageDocBytes } from '../../../protocol/database-info.js';
+import { attachmentsOf, revisionOf } from '../../../protocol/revisions.js';
+import type { BulkGetResult, Doc, RevisionRef } from '../../../protocol/types.js';
+import { awaitLater, throwIfAborted } from '../../../util/async.js';
+import { restoreAttachments } from '../../download/restore.js';
+import { totalStubBytes } from '../../download/stubs.js';
+import { maxBufferBytesOf } from '../../download/read-sizer.js';
+import { mergeResults } from '../../download/results.js';
+import type {
+  Downloader,
+  DownloaderOptions,
+  FetcherContext,
+  FetchJob,
+} from '../../download/types.js';
+import { BulkAttachmentRequest } from './bulk-attachments.js';
+import { readRevisions } from './read-revisions.js';
+import type { ResultsPart } from './results-stream.js';
+import { RevisionDownload } from './revision-download.js';
+
+/** Documents that are looked up in the target at once. */
+const MAX_CONCURRENT_LOOKUPS = 20;
+
+type Context = FetcherContext & { source: HttpDatabase };
+type Request = PlannedRequest<RevisionDownload>;
+
+export class PlannedDownloader implements Downloader {
+  readonly #context: Context;
+  readonly #signal: AbortSignal;
+  #isTargetEmpty: boolean;
+  /** Is opened for the first revisions. By then, responses have shown what the server supports. */
+  #job: Promise<Job<RevisionDownload>> | undefined;
+
+  constructor(context: Context, { isTargetEmpty = false, signal }: DownloaderOptions) {
+    this.#context = context;
+    this.#signal = signal;
+    this.#isTargetEmpty = isTargetEmpty;
+  }
+
+  enqueue(revisions: readonly RevisionRef[]): FetchJob {
+    throwIfAborted(this.#signal);
+    const { source } = this.#context;
+    const queueing = awaitLater(this.#addToJob(revisions));
+    let remainingCount = revisions.length;
+    return {
+      get hasMore() {
+        return remainingCount > 0;
+      },
+      async next(waitForAll) {
+        const job = await queueing;
+        const downloads = await job.next(remainingCount, waitForAll);
+        // The app may have replaced a method since these were prefetched.
+        source.assertUsable();
+        remainingCount -= downloads.length;
+        return mergeResults(downloads.map((download) => download.takeResult()));
+      },
+    };
+  }
+
+  markTargetNonEmpty(): void {
+    this.#isTargetEmpty = false;
+  }
+
+  restoreAttachments(docs: Doc[]): Promise<boolean> {
+    return restoreAttachments(this.#context.target, docs, (doc) => this.#complete(doc));
+  }
+
+  async #addToJob(revisions: readonly RevisionRef[]): Promise<Job<RevisionDownload>> {
+    this.#job ??= this.#openJob();
+    const job = await this.#job;
+    job.enqueue(revisions.map((revision) => new RevisionDownload(revision, this.#context.source)));
+    return job;
+  }
+
+  async #openJob(): Promise<Job<RevisionDownload>> {
+    const { source, pluginOptions, stats } = this.#context;
+    const [info, isCouchDB] = await Promise.all([source.cachedInfo(), source.isCouchDB()]);
+    const job: Job<RevisionDownload> = new Job({
+      server: source,
+      settings: {
+        kind: 'read',
+        concurrency: pluginOptions.concurrency,
+        maxBufferBytes: maxBufferBytesOf(pluginOptions),
+        reportedDocBytes: info && averageDocBytes(info),
+        isCouchDB,
+        // Multipart responses hold attachments as CouchDB stores them, which may be gzipped.
+        allowsMultipart: isCouchDB && canGunzip(),
+      },
+      send: (request) => this.#send(request, job),
+      onItemFailure: (download, error) => download.recordFailure(error),
+      stats,
+      signal: this.#signal,
+    });
+    return job;
+  }
+
+  async #send(planned: Request, job: Job<RevisionDownload>): Promise<void> {
+    const { method, attachment, bulkGetPath } = planned.plan;
+    const isBulk = method === 'multipartAttachments' || method === 'inlineAttachments';
+    if (isBulk && bulkGetPath) return this.#readAttachments(planned, bulkGetPath);
+    if (attachment === undefined) return this.#readDocs(planned, job);
+    const outcome = await planned.item.fetchAttachment(attachment, { ...this.#context, planned });
+    planned.report(planned.items, () => outcome);
+  }
+
+  async #readDocs(planned: Request, job: Job<RevisionDownload>): Promise<void> {
+    const revisions = planned.items.map(({ revision }) => revision);
+    const pending = new Set(planned.items);
+    const allResults: BulkGetResult[] = [];
+    const reports: Promise<void>[] = [];
+    const onPart = ({ results, byteCount, isLast }: ResultsPart) => {
+      allResults.push(...results);
+      const outcomeOf = matchByDocument(isLast ? allResults : results, revisions);
+      const answered: RevisionDownload[] = [];
+      for (const download of pending) {
+        const outcome = outcomeOf(download.revision);
+        // Only the whole response shows that it lacks a revision.
+        if (outcome.type !== 'found' && !isLast) continue;
+        download.recordRead(outcome);
+        pending.delete(download);
+        answered.push(download);
+      }
+      if (answered.some(({ docs }) => docs.length === 0)) this.#context.stats.recordRetry();
+      reports.push(awaitLater(this.#reportDocs(planned, answered, byteCount)));
+    };
+    const onWrapperError = (error: unknown) => job.end(error);
+    try {
+      await readRevisions(revisions, { ...this.#context, planned, onPart, onWrapperError });
+    } finally {
+      await Promise.all(reports);
+    }
+  }
+
+  async #reportDocs(
+    planned: Request,
+    downloads: RevisionDownload[],
+    byteCount: number,
+  ): Promise<void> {
+    const { target } = this.#context;
+    if (!target.isRemote && !this.#isTargetEmpty) {
+      const incomplete = downloads.filter(({ lacksAttachments }) => lacksAttachments);
+      const lookUp = (download: RevisionDownload) => download.lookUpIn(target);
+      await pMap(incomplete, lookUp, { concurrency: MAX_CONCURRENT_LOOKUPS });
+    }
+    planned.report(downloads, ({ plannerOutcome }) => plannerOutcome, byteCount);
+  }
+
+  async #readAttachments(planned: Request, path: string): Promise<void> {
+    const docs = planned.items.flatMap((download) => download.docs);
+    const request = new BulkAttachmentRequest(docs, { ...this.#context, planned });
+    let isComplete = false;
+    try {
+      await request.send(path);
+      isComplete = true;
+    } finally {
+      const answered: RevisionDownload[] = [];
+      for (const download of planned.items) {
+        const [received] = download.docs.map((doc) => request.received.get(doc));
+        if (received) download.recordBulk(received);
+        if (received || isComplete) answered.push(download);
+      }
+      planned.report(answered, ({ plannerOutcome }) => plannerOutcome);
+    }
+  }
+
+  /** Downloads the attachments of a stored revision, in a job that passes the prefetched ones. */
+  async #complete(doc: Doc): Promise<Doc | undefined> {
+    const { source, stats } = this.#context;
+    const stubs = attachmentsOf(doc);
+    const download = new RevisionDownload(revisionOf(doc), source);
+    download.recordRead({ type: 'found', docs: [doc] });
+    const job = new Job<(typeof stubs)[number]>({
+      server: source,
+      settings: { kind: 'attachment' },
+      sizeOf: (stub) => ({ bytes: totalStubBytes([stub]), binaryBytes: 0 }),
+      send: async (planned) => {
+        await download.fetchAttachment(stubs.indexOf(planned.item), { source, stats, planned });
+        planned.report(planned.items);
+      },
+      stats,
+      signal: this.#signal,
+    });
+    await job.run(stubs);
+    return download.lacksAttachments ? undefined : doc;
+  }
+}

@@ -1,0 +1,153 @@
+// What has arrived for one revision, from its first request until it is delivered.
+//
+// Its documents arrive with stubs. The data of each comes from the target if that has the same
+// bytes, and otherwise from the request that the planner chooses.
+import type { Database } from '../../choose-route.js';
+import type { HttpDatabase } from '../http-database.js';
+import type { Outcome } from '../planned-request.js';
+import { inspectError, revisionError } from '../../../errors.js';
+import type { BinaryData } from '../../../platform/binary.js';
+import { isWrapped } from '../../../pouchdb/wrappers.js';
+import type { RevisionOutcome } from '../../../protocol/bulk-get.js';
+import { attachmentsOf, isCompressibleType } from '../../../protocol/revisions.js';
+import type { Attachment, Doc, RevisionRef } from '../../../protocol/types.js';
+import { totalJsonLength } from '../../../util/json.js';
+import { AttachmentDownload, type SharedResponse } from './attachment-download.js';
+import { integrityCheckerOf, type ReceivedData } from './integrity.js';
+import { findReusable, type ReadFromTarget } from '../../download/reuse.js';
+import { setAttachmentData, totalStubBytes } from '../../download/stubs.js';
+import { createResult, toResult } from '../../download/results.js';
+import type { DownloadContext } from './streamed-request.js';
+import type { FetchResult } from '../../download/types.js';
+import type { ReceivedAttachments } from './bulk-attachments.js';
+
+const UNREAD: RevisionOutcome = { type: 'error', error: 'the revision was not read' };
+
+interface LackingAttachment {
+  readonly doc: Doc;
+  readonly name: string;
+  readonly stub: Attachment;
+  readonly shared: SharedResponse;
+  /** Set if the target has the same bytes. */
+  readFromTarget?: ReadFromTarget;
+  /** Data that has arrived in bulk, and does not match the stub. */
+  suspect?: ReceivedData;
+  isComplete?: boolean;
+}
+
+export class RevisionDownload {
+  readonly revision: RevisionRef;
+  readonly #source: HttpDatabase;
+  /** What the latest response has said. */
+  #outcome: RevisionOutcome = UNREAD;
+  /** The planner refers to these by their positions. */
+  #lacking: LackingAttachment[] = [];
+  #attachmentError: unknown;
+
+  constructor(revision: RevisionRef, source: HttpDatabase) {
+    this.revision = revision;
+    this.#source = source;
+  }
+
+  /** The revision, or the leaves that have replaced it. */
+  get docs(): Doc[] {
+    return this.#outcome.type === 'found' ? this.#outcome.docs : [];
+  }
+
+  get lacksAttachments(): boolean {
+    return this.#lacking.some(({ isComplete }) => !isComplete);
+  }
+
+  /** What the planner has to know to choose the next request. */
+  get plannerOutcome(): Outcome {
+    if (this.#outcome.type !== 'found') return this.#outcome.type;
+    if (!this.lacksAttachments) return 'done';
+    const stubs = this.#lacking.map(({ name, stub }): [string, Attachment] => [name, stub]);
+    const compressible = stubs.filter(([, stub]) => isCompressibleType(stub.content_type));
+    return {
+      sizes: stubs.map((entry) => totalStubBytes([entry])),
+      compressibleBytes: totalStubBytes(compressible),
+      docBytes: this.#allowsBulk ? totalJsonLength(this.docs) : 0,
+      allowsBulk: this.#allowsBulk,
+    };
+  }
+
+  /** Also releases the documents. The error of an earlier request may still refer to this object. */
+  takeResult(): FetchResult {
+    const result = this.#result;
+    this.recordRead(UNREAD);
+    return result;
+  }
+
+  /** A document is only part of the result with the data of all its attachments. */
+  get #result(): FetchResult {
+    const { revision } = this;
+    if (!this.lacksAttachments) return toResult([{ revision, outcome: this.#outcome }]);
+    // It may have been edited and compacted in the meantime.
+    const isMissing = this.#lacking.some(({ shared }) => shared.isRevisionMissing);
+    if (isMissing) return createResult({ missing: [revision] });
+    const error = revisionError(revision, this.#attachmentError, 'fast_sync_attachment');
+    return createResult({ failed: [{ revision, error }] });
+  }
+
+  recordRead(outcome: RevisionOutcome): void {
+    this.#outcome = outcome;
+    this.#lacking = this.docs.flatMap((doc) => {
+      const shared = {};
+      return attachmentsOf(doc).map(([name, stub]) => ({ doc, name, stub, shared }));
+    });
+  }
+
+  recordFailure(error: unknown): void {
+    if (this.lacksAttachments) this.#attachmentError = error;
+    else this.#outcome = { type: 'error', error };
+  }
+
+  /** Finds the attachments that need no download. Never rejects. */
+  async lookUpIn(target: Database): Promise<void> {
+    const reusable = await findReusable(target, this.revision.id, this.docs.flatMap(attachmentsOf));
+    for (const attachment of this.#lacking)
+      attachment.readFromTarget = reusable.get(attachment.stub);
+  }
+
+  /** Stores the intact data of a response with all attachments. */
+  recordBulk(received: ReceivedAttachments): void {
+    const checker = integrityCheckerOf(this.#source);
+    for (const attachment of this.#lacking) {
+      const data = received.get(attachment.name);
+      if (data && checker.accepts(attachment.stub, data)) complete(attachment, data.data);
+      else attachment.suspect = data;
+    }
+    this.#lacking = this.#lacking.filter(({ isComplete }) => !isComplete);
+  }
+
+  /** @throws if a request fails, and a retry may help. */
+  async fetchAttachment(position: number, context: DownloadContext): Promise<Outcome> {
+    const attachment = this.#lacking[position];
+    if (!attachment) throw new RangeError(`There is no attachment at position ${position}`);
+    const { doc, name, stub, shared, suspect } = attachment;
+    const download = new AttachmentDownload(doc, shared, context);
+    try {
+      const reused = await attachment.readFromTarget?.();
+      complete(attachment, reused ?? (await download.fetch(name, stub, suspect)));
+      return 'done';
+    } catch (error) {
+      if (inspectError(error).code !== 'fast_sync_attachment') throw error;
+      this.recordFailure(error);
+      return 'missing';
+    }
+  }
+
+  /** A custom `fetch` and wrappers only get PouchDB's requests. */
+  get #allowsBulk(): boolean {
+    const { transport, pouch } = this.#source;
+    if (transport.mayTransformBodies || isWrapped(pouch, 'bulkGet')) return false;
+    const needed = this.#lacking.filter(({ readFromTarget }) => !readFromTarget);
+    return this.docs.length === 1 && needed.length === this.docs.flatMap(attachmentsOf).length;
+  }
+}
+
+function complete(attachment: LackingAttachment, data: BinaryData | string): void {
+  setAttachmentData(attachment.stub, data);
+  attachment.isComplete = true;
+}

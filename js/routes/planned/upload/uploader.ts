@@ -1,0 +1,202 @@
+// Uploads documents to a server. The planner divides them into requests, and keeps their order.
+//
+// Attachments that the server has are sent as stubs. If that fails, the document is sent as PouchDB
+// would send it, before any later one.
+import { isDenial, RestartRequiredError } from '../../../errors.js';
+import { isPermanent, retryAfterOf } from '../../../http/retry-policy.js';
+import { BUILTIN_BATCH_SIZE } from '../../../options.js';
+import { findRejections, splitAtDesignDocs } from '../../../protocol/bulk-docs.js';
+import { docsToLeaves, isMissingIn, revisionOf } from '../../../protocol/revisions.js';
+import type { BulkDocsResult, Doc } from '../../../protocol/types.js';
+import { Job } from '../job.js';
+import type { PlannedRequest } from '../planned-request.js';
+import type { DiffFunction } from '../revs-diff.js';
+import type { Server, TransferSettings, WriteRequest } from '../../transfer.js';
+import { UploadCompressor, type BulkDocsRequest } from './upload-compressor.js';
+import {
+  acceptsMultipart,
+  measureUpload,
+  multipartBytesOf,
+  MultipartUpload,
+  suspendMultipartUploads,
+  withInlineAttachments,
+} from './upload-encoding.js';
+import { copyWithStubs, removeCopies } from './upload-stubs.js';
+import type { WriteTally } from '../../write-tally.js';
+
+const OPERATION = 'Writing documents';
+
+/** Attachments of this size are not uploaded on the guess that the server lacks them. */
+const MIN_COMPARED_BYTES = 256 * 1024;
+
+/** Ends a job, so that the next one sends the original of a copy with stubs. */
+class RejectedCopyError extends Error {}
+
+/** The upload of one group of documents. */
+interface Upload {
+  tally: WriteTally;
+  signal: AbortSignal;
+  /**
+   * Copies with stubs, by their originals. A copy is removed unless the server accepts it, so that
+   * the app only sees the errors and denials of the original.
+   */
+  stubCopies: Map<Doc, Doc>;
+  /** The documents that were sent again after an error row. */
+  retriedDocs: Set<Doc>;
+}
+
+export class Uploader {
+  readonly #target: Server;
+  readonly #settings: TransferSettings;
+  readonly #diff: DiffFunction;
+  readonly #compressor: UploadCompressor;
+
+  constructor(target: Server, settings: TransferSettings, diff: DiffFunction) {
+    this.#target = target;
+    this.#settings = settings;
+    this.#diff = diff;
+    this.#compressor = new UploadCompressor(target, settings, diff);
+  }
+
+  /**
+   * Uploads the unresolved documents of `tally`, and records the responses in it.
+   *
+   * @returns The error that has ended the upload early, if any.
+   */
+  async upload(tally: WriteTally, request: WriteRequest): Promise<unknown> {
+    const { batch_size: batchSize = BUILTIN_BATCH_SIZE } = this.#settings.options;
+    try {
+      const stubCopies = await copyWithStubs(tally.unresolvedDocs, this.#target, request);
+      const upload = { tally, stubCopies, signal: request.signal, retriedDocs: new Set<Doc>() };
+      if (request.isDiffAssumed) await this.#skipPresent(upload);
+      for (const docs of splitAtDesignDocs(tally.unresolvedDocs, batchSize)) {
+        await this.#sendInOrder(docs, upload);
+      }
+      return undefined;
+    } catch (error) {
+      return error;
+    }
+  }
+
+  /** An earlier replication may have uploaded a large document just before it ended. */
+  async #skipPresent({ tally, signal, stubCopies }: Upload): Promise<void> {
+    const isLarge = (doc: Doc) => multipartBytesOf(stubCopies.get(doc) ?? doc) > MIN_COMPARED_BYTES;
+    const docs = tally.unresolvedDocs.filter(isLarge);
+    if (docs.length === 0) return;
+    const { failureCount } = this.#target.outages;
+    const { missing, failed } = await this.#diff(docsToLeaves(docs), signal);
+    const isPresent = (doc: Doc) =>
+      !isMissingIn(missing, revisionOf(doc)) && !failed.some(({ id }) => id === doc._id);
+    tally.recordUpload(docs.filter(isPresent), [], failureCount);
+  }
+
+  /** Each round resolves all documents, or removes copies with stubs. */
+  async #sendInOrder(docs: Doc[], upload: Upload): Promise<void> {
+    const { tally, stubCopies, signal } = upload;
+    const remaining = () => docs.filter((doc) => tally.isUnresolved(doc));
+    while (remaining().length > 0) {
+      try {
+        await this.#runJob(remaining(), upload);
+      } catch (error) {
+        if (error instanceof RejectedCopyError) continue;
+        const hasStubs = remaining().some((doc) => stubCopies.has(doc));
+        if (!hasStubs || signal.aborted || !(await this.#mayOriginalsSucceed(error))) throw error;
+        this.#target.log.debug('An upload with stubs failed; uploading their data', error);
+        stubCopies.clear();
+      }
+    }
+  }
+
+  async #mayOriginalsSucceed(error: unknown): Promise<boolean> {
+    if (error instanceof RestartRequiredError || retryAfterOf(error) !== undefined) return false;
+    // This includes a 412 for a stub.
+    if (isPermanent(error)) return !(await this.#target.isRefusing());
+    return (await this.#target.probe()) === 'responding';
+  }
+
+  async #runJob(docs: Doc[], upload: Upload): Promise<void> {
+    const { tally, signal, stubCopies } = upload;
+    const hasBinaryData = docs.some((doc) => multipartBytesOf(doc) > 0);
+    const allowsMultipart = hasBinaryData && (await acceptsMultipart(this.#target));
+    const discardCopies = (rejectedDocs: Doc[]) => {
+      for (const doc of rejectedDocs) removeCopies(stubCopies, doc._id);
+      job.end(new RejectedCopyError());
+    };
+    const job: Job<Doc> = new Job({
+      server: this.#target,
+      settings: { kind: 'write', allowsMultipart },
+      sizeOf: (doc) => measureUpload(stubCopies.get(doc) ?? doc),
+      send: (request) =>
+        request.plan.method === 'multipartWrite'
+          ? this.#sendMultipart(request, upload)
+          : this.#sendJson(request, upload, discardCopies),
+      onItemFailure: (doc, error) => {
+        if (stubCopies.has(doc)) discardCopies([doc]);
+        else tally.recordFailure(doc, error);
+      },
+      onDisable: () => suspendMultipartUploads(this.#target),
+      stats: this.#settings.stats,
+      signal,
+    });
+    await job.run(docs);
+  }
+
+  async #sendMultipart(request: PlannedRequest<Doc>, { tally, stubCopies }: Upload): Promise<void> {
+    const { failureCount } = this.#target.outages;
+    const body = new MultipartUpload(stubCopies.get(request.item) ?? request.item);
+    await body.send(this.#target, request);
+    this.#settings.stats.recordBytesSent(body.byteLength);
+    tally.recordUpload(request.items, [], failureCount);
+    request.report(request.items);
+  }
+
+  async #sendJson(
+    request: PlannedRequest<Doc>,
+    upload: Upload,
+    discardCopies: (rejectedDocs: Doc[]) => void,
+  ): Promise<void> {
+    const { tally, stubCopies, retriedDocs } = upload;
+    const { failureCount } = this.#target.outages;
+    const docs = request.items;
+    const rejections = await this.#postBulkDocs(request, upload);
+    const rejectedDocs = selectRejected(docs, rejections);
+    const hasRejectedCopy = rejectedDocs.some((doc) => stubCopies.has(doc));
+    // One error row does not show that a document keeps failing, so later ones wait for a retry.
+    const errorRows = rejections.filter((row) => !isDenial(row));
+    const hasNewError = selectRejected(docs, errorRows).some((doc) => !retriedDocs.has(doc));
+
+    if (hasRejectedCopy || hasNewError) {
+      // The other rejections may follow from that one, so those documents are sent again too.
+      const acceptedDocs = docs.filter((doc) => !rejectedDocs.includes(doc));
+      tally.recordUpload(acceptedDocs, [], failureCount);
+      this.#settings.stats.recordRetry();
+      if (hasRejectedCopy) discardCopies(rejectedDocs);
+      else for (const doc of rejectedDocs) retriedDocs.add(doc);
+    } else {
+      tally.recordUpload(docs, rejections, failureCount);
+    }
+    request.report(docs, (doc) => (tally.isUnresolved(doc) ? 'error' : 'done'));
+  }
+
+  /** Returns the results of the rejected documents. */
+  async #postBulkDocs(
+    request: PlannedRequest<Doc>,
+    { stubCopies, signal }: Upload,
+  ): Promise<BulkDocsResult[]> {
+    const docs: Doc[] = [];
+    for (const doc of request.items)
+      docs.push(await withInlineAttachments(stubCopies.get(doc) ?? doc));
+    const post: BulkDocsRequest['post'] = async (body, headers) => {
+      const settings = { operation: OPERATION, isUpload: true, headers };
+      const response = await request.postJson('_bulk_docs', body, settings);
+      this.#settings.stats.recordBytesSent(body.length);
+      return findRejections(response, docs, { operation: OPERATION, url: this.#target.baseUrl });
+    };
+    const json = JSON.stringify({ new_edits: false, docs });
+    return this.#compressor.send({ docs, json, signal, post });
+  }
+}
+
+function selectRejected(docs: Doc[], rejections: BulkDocsResult[]): Doc[] {
+  return docs.filter(({ _id }) => rejections.some(({ id }) => id === _id));
+}
