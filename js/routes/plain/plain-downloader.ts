@@ -14,7 +14,7 @@ import { attachmentsOf, revisionOf } from '../../protocol/revisions.js';
 import type { Attachment, Doc, RevisionRef } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
 import { getProperty } from '../../util/guards.js';
-import { startsAsHtml } from '../planned/download/integrity.js';
+import { startsAsHtml } from '../download/sniff-html.js';
 import { restoreAttachments } from '../download/restore.js';
 import { findReusable } from '../download/reuse.js';
 import { readAttachment, setAttachmentData } from '../download/stubs.js';

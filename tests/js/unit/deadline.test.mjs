@@ -5,6 +5,8 @@ import http from 'node:http';
 import { test } from 'node:test';
 import { chooseRoute } from '../../../js/routes/choose-route.js';
 import { StreamedRequest } from '../../../js/routes/planned/download/streamed-request.js';
+import { Job } from '../../../js/routes/planned/job.js';
+import { createDeferred } from '../../../js/util/async.js';
 import { streamText } from '../../../js/http/body.js';
 import fastSync from '../../../js/index.js';
 import { Log } from '../../../js/log.js';
@@ -48,12 +50,30 @@ function allowOneConnection(t) {
 
 /** Resolves when the headers have arrived. */
 async function startDownload(source, path = 'a/photo', isAttachment = true) {
-  const context = { operation: 'Testing', url: source.baseUrl };
-  const { signal } = new AbortController();
-  const request = new StreamedRequest({ source, context, timeoutMs: 20_000, signal });
-  const response = await request.send(path, { settings: { isAttachment } });
-  const body = request.read((onData) => streamText(response, onData)).finally(() => request.end());
-  return { request, body };
+  const controller = new AbortController();
+  const headers = createDeferred();
+  let text = '';
+  async function send(planned) {
+    const request = new StreamedRequest('Testing', {
+      source,
+      planned,
+      stats: new StatsCollector(),
+    });
+    text = await request.send(path, { settings: { isAttachment } }, (response) => {
+      headers.resolve();
+      return request.read((onData) => streamText(response, onData));
+    });
+    planned.report(planned.items);
+  }
+  const job = new Job({
+    server: source,
+    settings: { kind: 'check', maxFailures: 1 },
+    send,
+    signal: controller.signal,
+  });
+  const body = job.run([path]).then(() => text);
+  await headers.promise;
+  return { request: controller, body };
 }
 
 function postDiff(remote) {

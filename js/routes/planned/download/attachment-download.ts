@@ -31,6 +31,7 @@ import {
 } from '../../../protocol/paths.js';
 import type { Attachment, BulkGetRow, Doc } from '../../../protocol/types.js';
 import { getString, isArray } from '../../../util/guards.js';
+import { startsAsHtml } from '../../download/sniff-html.js';
 import { StreamedRequest, type DownloadContext } from './streamed-request.js';
 import { AttachmentBuffer } from './attachment-buffer.js';
 import {
@@ -38,7 +39,6 @@ import {
   findMismatch,
   integrityCheckerOf,
   receiveBase64,
-  startsAsHtml,
   type ReceivedData,
 } from './integrity.js';
 

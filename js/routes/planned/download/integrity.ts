@@ -5,7 +5,7 @@
 // them. A second download tells these apart, because damage does not recur in the same place.
 import type { HttpDatabase } from '../http-database.js';
 import type { Log } from '../../../log.js';
-import { base64ToBytes, byteLengthOf, concatBinary, readBytes } from '../../../platform/binary.js';
+import { base64ToBytes, byteLengthOf, concatBinary } from '../../../platform/binary.js';
 import type { BinaryData, Bytes } from '../../../platform/binary.js';
 import { finishDigest, Md5 } from '../../../platform/md5.js';
 import type { PouchInstance } from '../../../pouchdb/internals.js';
@@ -17,9 +17,6 @@ const MAX_DOWNLOADS = 3;
 
 /** CouchDB's format. Other digests, such as Sync Gateway's `sha1-`, are not checked. */
 const MD5_DIGEST = /^md5-[\w+/]{22}==$/;
-
-/** Enough for the first tag of a page, with some white space before it. */
-const SNIFFED_BYTES = 100;
 
 /** The field of a stub that data contradicts. */
 type Mismatch = 'length' | 'digest';
@@ -123,12 +120,6 @@ function areEqual(a: ReceivedData, b: ReceivedData): boolean {
 function keyOf({ content_type = '' }: Attachment, mismatch: Mismatch): string {
   const [mediaType] = content_type.split(';');
   return `${mismatch} ${mediaType}`;
-}
-
-export async function startsAsHtml(data: BinaryData): Promise<boolean> {
-  const start = await readBytes(data.slice(0, Math.min(SNIFFED_BYTES, byteLengthOf(data))));
-  const text = Array.from(start, (byte) => String.fromCharCode(byte)).join('');
-  return /^\s*<(?:!doctype )?html/i.test(text);
 }
 
 /** Whether both digests are known and comparable, and differ. */
