@@ -3,8 +3,19 @@
 import { badShapeError, inspectError, type RequestContext } from '../errors.js';
 import { getNumber, getString, isArray, isRecord } from '../util/guards.js';
 import { isDesignDocId } from './paths.js';
-import { revisionOf } from './revisions.js';
-import type { BulkDocsResult, Doc } from './types.js';
+import { attachmentsOf, revisionOf } from './revisions.js';
+import type { Attachment, BulkDocsResult, Doc } from './types.js';
+
+/** The fields of an attachment that PouchDB uploads (`cleanDocs` in pouchdb-core). */
+const UPLOADED_FIELDS = ['data', 'digest', 'content_type', 'length', 'revpos', 'stub'];
+
+/** Returns copies of the attachments without the fields that PouchDB does not upload. */
+export function uploadedAttachmentsOf(doc: Doc): [string, Attachment][] {
+  return attachmentsOf(doc).map(([name, attachment]) => {
+    const fields = Object.entries(attachment).filter(([field]) => UPLOADED_FIELDS.includes(field));
+    return [name, Object.fromEntries(fields)];
+  });
+}
 
 /**
  * Divides documents into consecutive groups that must not share a request. Some may be empty. With

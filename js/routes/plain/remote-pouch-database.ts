@@ -19,7 +19,7 @@ import { BUILTIN_BATCH_SIZE } from '../../options.js';
 import { getHttpOrigin } from '../../pouchdb/builtin-code.js';
 import type { Method, PouchInstance } from '../../pouchdb/internals.js';
 import { bulkGetWithHistories, withoutWrappers, withWrappers } from '../../pouchdb/wrappers.js';
-import { findRejections } from '../../protocol/bulk-docs.js';
+import { findRejections, uploadedAttachmentsOf } from '../../protocol/bulk-docs.js';
 import { docsOf, isBulkGetResult } from '../../protocol/bulk-get.js';
 import { isDesignDocId } from '../../protocol/paths.js';
 import { parseRevsDiff } from '../../protocol/revs-diff.js';
@@ -179,16 +179,14 @@ export class RemotePouchDatabase extends PouchDatabase {
 
   async #upload(adapter: PouchInstance, docs: Doc[], tally: WriteTally): Promise<void> {
     const { failureCount } = this;
-    const results = await this.#post(adapter, docs, false);
+    const results = await this.#post(adapter, docs.map(copyForUpload), false);
     const rejections = findRejections(results, docs, this.#contextOf('Writing documents'));
     tally.recordUpload(docs, rejections, failureCount);
   }
 
   #post(adapter: PouchInstance, docs: NewDoc[], newEdits: false | undefined): Promise<unknown> {
-    // The adapter encodes attachments in place.
-    const request = { docs: clone(docs) };
     return this.call(() =>
-      fromCallback((callback) => adapter._bulkDocs(request, { new_edits: newEdits }, callback)),
+      fromCallback((callback) => adapter._bulkDocs({ docs }, { new_edits: newEdits }, callback)),
     );
   }
 
@@ -240,6 +238,14 @@ export function findGeneralFailure(errors: unknown[], docCount: number): unknown
     (error) =>
       hasStatus(error, 401) || hasErrorClass(error, 'network', 'throttled', 'gatewayError'),
   );
+}
+
+/** Does what `bulkDocs` does before it calls the adapter, which encodes attachments in place. */
+function copyForUpload(doc: Doc): Doc {
+  const copy = clone(doc);
+  if (copy._deleted) delete copy._attachments;
+  if (copy._attachments) copy._attachments = Object.fromEntries(uploadedAttachmentsOf(copy));
+  return copy;
 }
 
 /** Divides documents into PouchDB's batches, and joins those that are small. */

@@ -91,7 +91,7 @@ async function getOpenRevs(
   const result = { id, docs: rows };
   // Unlike `_bulk_get`, this request returns a row for a missing revision on every server.
   if (!isBulkGetResult(result) || result.docs.length === 0)
-    throw badShapeError(request.context, 'the response has no valid rows');
+    throw badShapeError(request.context, 'the response has no valid results');
   if (hasDocs(result) || hasSafeDocumentPath(id)) return result;
   const reason = 'not found under its path, which a proxy may have decoded';
   throw requestError(request.context, reason, { code: 'fast_sync_status', status: 404 });

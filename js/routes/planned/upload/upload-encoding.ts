@@ -13,6 +13,7 @@ import {
 } from '../../../platform/binary.js';
 import type { BinaryData } from '../../../platform/binary.js';
 import { getNodeModule, getRandomSource, isNodeBuild } from '../../../platform/environment.js';
+import { uploadedAttachmentsOf } from '../../../protocol/bulk-docs.js';
 import { documentPath, hasSafeDocumentPath } from '../../../protocol/paths.js';
 import { attachmentsOf } from '../../../protocol/revisions.js';
 import type { Attachment, Doc } from '../../../protocol/types.js';
@@ -21,9 +22,6 @@ import { utf8Length } from '../../../util/json.js';
 import { UNSUPPORTED_FEATURE_TTL_MS } from '../capabilities.js';
 import type { PlannedRequest } from '../planned-request.js';
 import type { Server } from '../../transfer.js';
-
-/** The fields of an attachment that PouchDB uploads (`cleanDocs` in pouchdb-core). */
-const UPLOADED_FIELDS = ['data', 'digest', 'content_type', 'length', 'revpos', 'stub'];
 
 /** When multipart uploads to each URL last failed, as a value of `performance.now()`. */
 const multipartFailedAt = new Map<string, number>();
@@ -113,14 +111,6 @@ export class MultipartUpload {
       throw badShapeError({ operation, url: target.baseUrl }, reason);
     }
   }
-}
-
-/** Returns copies of the attachments without the fields that PouchDB does not upload. */
-function uploadedAttachmentsOf(doc: Doc): [string, Attachment][] {
-  return attachmentsOf(doc).map(([name, attachment]) => {
-    const fields = Object.entries(attachment).filter(([field]) => UPLOADED_FIELDS.includes(field));
-    return [name, Object.fromEntries(fields)];
-  });
 }
 
 /** Each call with a URL has a new planner, which would waste a large upload to find that out. */
