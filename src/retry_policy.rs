@@ -56,7 +56,7 @@ pub(crate) struct FailedTry {
     pub(crate) item_count: usize,
     /// How often these items have failed, including this time.
     pub(crate) failures: u32,
-    /// Requests have only timed out for a long time.
+    /// Requests have only timed out for a long time, and nothing points to a single item.
     pub(crate) is_silent: bool,
     /// Retries have not helped the items before this one.
     pub(crate) follows_failed_item: bool,
@@ -69,7 +69,9 @@ impl FailedTry {
         }
         match self.failure.class {
             // GETs are as fast as PouchDB, so this method is not worth a retry.
-            _ if self.method == Method::InlineAttachments => Decision::FallBack,
+            class if class.is_transient() && self.method == Method::InlineAttachments => {
+                Decision::FallBack
+            }
             ErrorClass::InvalidPart => Decision::FallBack,
             ErrorClass::Throttled => self.after_throttling(),
             ErrorClass::Permanent | ErrorClass::Unsupported => self.after_permanent_error(),
@@ -134,7 +136,7 @@ impl FailedTry {
         let is_too_large = self.failure.class == ErrorClass::TooLarge;
         if self.item_count > 1 && (is_too_large || !self.method.is_optimization()) {
             Decision::Split
-        } else if self.method.is_optimization() && self.method.is_download() {
+        } else if self.method == Method::ReadOneReplica {
             Decision::FallBack
         } else if self.method == Method::Attachment && self.has_item_tries_left() {
             Decision::Retry
@@ -145,7 +147,7 @@ impl FailedTry {
 
     fn after_transient_error(&self) -> Decision {
         let is_timeout = self.failure.class == ErrorClass::Timeout;
-        if self.is_silent && self.item_count > 1 {
+        if self.is_silent {
             return Decision::FailJob;
         }
         // The first network error usually means a closed connection. A download is cheap to repeat.

@@ -292,16 +292,20 @@ impl Job {
         let max_silence = self.config.stall_timeout * MAX_SILENT_TIMEOUTS;
         let had_extended_timeout = failure.class == ErrorClass::Timeout
             && link.congestion(self.config.kind).has_item_timed_out();
+        let has_only_timed_out = self.recovery.failed_request_count >= MAX_SILENT_TIMEOUTS
+            && self
+                .recovery
+                .silent_since
+                .is_some_and(|since| now >= since + max_silence);
+        let is_isolating_item =
+            request.item_count() <= SPLIT_PARTS || !self.recovery.failed_items.is_empty();
         FailedTry {
             failure,
             health,
             method: request.method(),
             item_count: request.item_count(),
             failures: earlier_failures + 1,
-            is_silent: self
-                .recovery
-                .silent_since
-                .is_some_and(|since| now >= since + max_silence),
+            is_silent: has_only_timed_out && !is_isolating_item,
             follows_failed_item: had_extended_timeout || self.recovery.failed_items.len() > 1,
         }
     }

@@ -84,7 +84,7 @@ function postDiff(remote) {
 async function assertStallsDuring(request, download) {
   await assert.rejects(Promise.race([request, download.body]), STALLED);
   download.request.abort();
-  await assert.rejects(download.body, { code: 'fast_sync_network' });
+  await assert.rejects(download.body, /cancelled/);
 }
 
 test('attachments wait for the connection of earlier ones', async (t) => {
