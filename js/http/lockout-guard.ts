@@ -67,7 +67,7 @@ export class LockoutGuard {
    * @throws if `signal` aborts.
    */
   async acquire(signal: AbortSignal): Promise<Slot> {
-    const releaseCapacity = await this.#limiter.acquire({ signal });
+    const releaseCapacity = await this.#limiter.acquire(signal);
     let removeAbortListener = () => {};
     const release = () => {
       clearTimeout(timer);

@@ -1,27 +1,15 @@
-// A concurrency limiter whose capacity can change at any time. Unlike p-limit, it supports tasks of
-// different weights, priority for retries, and aborting a task while it is queued.
+// A concurrency limiter whose capacity can change at any time. Unlike p-limit, a task can be
+// aborted while it is queued.
 import { cancelledError } from './async.js';
 
-export interface AcquireOptions {
-  /** Removes the task from the queue. */
-  signal?: AbortSignal;
-  /** Returns the share of the capacity that the task needs, when it is next in line. Default: 1. */
-  getWeight?: () => number;
-  /** Queue the task before all others. */
-  hasPriority?: boolean;
-}
-
 /** Frees the capacity of a task. Further calls do nothing. */
-export type Release = () => void;
+type Release = () => void;
 
-interface QueuedTask {
-  getWeight: () => number;
-  start: (release: Release) => void;
-}
+type StartTask = (release: Release) => void;
 
 export class Limiter {
   readonly #getCapacity: () => number;
-  readonly #queue: QueuedTask[] = [];
+  readonly #queue: StartTask[] = [];
   #usedCapacity = 0;
 
   /** @param getCapacity - Is called whenever a task is queued or released. */
@@ -35,46 +23,39 @@ export class Limiter {
    *
    * @throws if `signal` aborts before the task has started.
    */
-  acquire({ signal, getWeight = () => 1, hasPriority }: AcquireOptions = {}): Promise<Release> {
-    if (signal?.aborted) return Promise.reject(cancelledError());
+  acquire(signal: AbortSignal): Promise<Release> {
+    if (signal.aborted) return Promise.reject(cancelledError());
     return new Promise((resolve, reject) => {
-      const task: QueuedTask = {
-        getWeight,
-        start(release) {
-          signal?.removeEventListener('abort', cancel);
-          resolve(release);
-        },
+      const start: StartTask = (release) => {
+        signal.removeEventListener('abort', cancel);
+        resolve(release);
       };
       const cancel = () => {
-        this.#queue.splice(this.#queue.indexOf(task), 1);
+        this.#queue.splice(this.#queue.indexOf(start), 1);
         reject(cancelledError());
       };
-      signal?.addEventListener('abort', cancel, { once: true });
-      if (hasPriority) this.#queue.unshift(task);
-      else this.#queue.push(task);
+      signal.addEventListener('abort', cancel, { once: true });
+      this.#queue.push(start);
       this.startQueuedTasks();
     });
   }
 
   /** Starts the tasks that fit. Call this if the capacity has grown. */
   startQueuedTasks(): void {
-    while (true) {
-      const [task] = this.#queue;
-      if (!task) return;
-      const weight = task.getWeight();
-      if (this.#usedCapacity + weight > this.#getCapacity()) return;
-      this.#queue.shift();
-      this.#usedCapacity += weight;
-      task.start(this.#createRelease(weight));
+    while (this.#usedCapacity < this.#getCapacity()) {
+      const start = this.#queue.shift();
+      if (!start) return;
+      this.#usedCapacity += 1;
+      start(this.#createRelease());
     }
   }
 
-  #createRelease(weight: number): Release {
+  #createRelease(): Release {
     let isReleased = false;
     return () => {
       if (isReleased) return;
       isReleased = true;
-      this.#usedCapacity -= weight;
+      this.#usedCapacity -= 1;
       this.startQueuedTasks();
     };
   }
