@@ -239,7 +239,7 @@ export function messageOf(error: unknown): string {
  * `error` because `reason` alone can be meaningless: for `document_too_large`, it is the document
  * ID.
  */
-export function summarizeError(error: unknown): string {
+function summarizeError(error: unknown): string {
   const fields = inspectError(error);
   const parts = [fields.error, fields.reason ?? fields.message].filter(Boolean);
   if (parts.length > 0) return parts.join(': ');

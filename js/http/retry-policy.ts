@@ -116,11 +116,6 @@ export function isPermanent(error: unknown): boolean {
   return hasErrorClass(error, 'permanent', 'unsupported');
 }
 
-/** Whether the same request may succeed if it is sent again. */
-export function isTransient(error: unknown): boolean {
-  return MAX_TRIES[classifyError(error)] > 1;
-}
-
 export function isThrottled(error: unknown): boolean {
   return hasErrorClass(error, 'throttled');
 }
@@ -149,17 +144,15 @@ export interface BackoffOptions {
   /** The delay after the first failure. */
   initialMs: number;
   maxMs?: number;
-  /** A number from 0 to 1, usually random, that lengthens the delay by up to half. */
-  jitter?: number;
 }
 
 /**
  * Returns the delay in milliseconds after `failures` consecutive failures. It doubles each time.
  */
 export function backoffDelay(failures: number, options: BackoffOptions): number {
-  const { initialMs, maxMs = MAX_RETRY_DELAY_MS, jitter = 0 } = options;
+  const { initialMs, maxMs = MAX_RETRY_DELAY_MS } = options;
   if (failures < 1) return 0;
-  return Math.min(maxMs, initialMs * 2 ** (failures - 1) * (1 + jitter / 2));
+  return Math.min(maxMs, initialMs * 2 ** (failures - 1));
 }
 
 /** Returns the delay in milliseconds before the next try. `Retry-After` takes precedence. */

@@ -25,7 +25,7 @@ export function isDoc(value: unknown): value is Doc {
   return isRecord(value) && isString(value._id) && isString(value._rev);
 }
 
-export function isBulkGetRow(value: unknown): value is BulkGetRow {
+function isBulkGetRow(value: unknown): value is BulkGetRow {
   if (!isRecord(value)) return false;
   if (value.ok) return isDoc(value.ok);
   // A gateway may hide a document by removing it from its row.

@@ -51,7 +51,6 @@ export interface JsonRequest extends Pick<
 export interface Server {
   readonly pouch: PouchInstance;
   readonly stallTimeoutMs: number;
-  readonly roundTripMs: number | undefined;
   readonly baseUrl: string;
   readonly capabilities: Capabilities;
   readonly log: Log;

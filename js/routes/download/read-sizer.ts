@@ -29,10 +29,6 @@ export class ReadSizer {
     return Math.max(1, Math.round(this.targetBytes / this.#itemBytes));
   }
 
-  expectedBytes(itemCount: number): number {
-    return itemCount * this.#itemBytes;
-  }
-
   record(itemCount: number, totalBytes: number): void {
     if (itemCount > 0 && totalBytes > 0) this.#itemBytes = totalBytes / itemCount;
   }

@@ -181,11 +181,6 @@ export class HttpDatabase extends BaseDatabase {
     return this.#client.abortGraceMs;
   }
 
-  /** The shortest time from sending a request to its response headers, once there has been one. */
-  get roundTripMs(): number | undefined {
-    return this.#transport.roundTripMs;
-  }
-
   get outages(): OutageDetector {
     return this.#client.outages;
   }

@@ -213,7 +213,7 @@ function defaultSettings(server: Server): Omit<JobSettings, 'kind'> {
     connections: isNodeBuild() ? BUILTIN_BATCH_SIZE : BROWSER_CONNECTIONS,
     maxBufferBytes: DEFAULT_MAX_BUFFER_BYTES,
     stallTimeoutMs: server.stallTimeoutMs,
-    roundTripMs: server.roundTripMs ?? 0,
+    roundTripMs: server.transport.roundTripMs ?? 0,
     reportedDocBytes: undefined,
     isCouchDB: false,
     allowsMultipart: false,

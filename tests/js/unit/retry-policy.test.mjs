@@ -23,8 +23,8 @@ test('classifies errors by code and status', () => {
 test('doubles the backoff up to its maximum', () => {
   assert.ok(backoff.length > 0);
   for (const testCase of backoff) {
-    const { failures, initialMs, maxMs, jitter } = testCase;
-    const delayMs = backoffDelay(failures, { initialMs, maxMs, jitter });
+    const { failures, initialMs, maxMs } = testCase;
+    const delayMs = backoffDelay(failures, { initialMs, maxMs });
     assert.deepEqual({ ...testCase, delayMs }, testCase);
   }
 });
