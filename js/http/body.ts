@@ -1,7 +1,7 @@
 // Reads response bodies. Features are detected on each response, because it may come from the
-// platform, node-fetch, React Native or the app's own `fetch`.
+// platform, node-fetch or the app's own `fetch`.
 import { badShapeError, requestError, statusError, type RequestContext } from '../errors.js';
-import { getTextCodecs, isBytes, type Bytes } from '../platform/binary.js';
+import { isBytes, type Bytes } from '../platform/binary.js';
 import { isBun, yieldToEventLoop } from '../platform/environment.js';
 import { whenSettled } from '../util/async.js';
 import { getProperty, hasMethod, isRecord } from '../util/guards.js';
@@ -24,7 +24,7 @@ export class CutoffError extends Error {
 const READ_METHODS = ['json', 'blob', 'buffer'] as const;
 
 /**
- * Returns the `body` property. It is `undefined` on platforms that only provide complete bodies, and
+ * Returns the `body` property. It is `undefined` if `fetch` only provides complete bodies, and
  * if the app has replaced a method that reads the body, for example to decrypt it.
  */
 export function bodyOf(response: HttpResponse): unknown {
@@ -52,7 +52,7 @@ function isReplaced(response: HttpResponse, name: (typeof READ_METHODS)[number])
 /** Whether {@link streamText} can read the body in parts. */
 export function canStreamText(response: HttpResponse): boolean {
   const body = bodyOf(response);
-  return (isWebStream(body) || isNodeStream(body)) && getTextCodecs() !== undefined;
+  return isWebStream(body) || isNodeStream(body);
 }
 
 /** Yields the body in chunks. A body that is not a stream is yielded as one chunk. */

@@ -7,8 +7,8 @@ import type { HttpResponse } from './types.js';
 
 /**
  * Whether the global `fetch` is implemented in JavaScript. Sentry and zone.js make their wrappers
- * show the source text of the function that they observe, so they count as that function. React
- * Native's own is whatwg-fetch, which marks itself as a polyfill.
+ * show the source text of the function that they observe, so they count as that function. So does
+ * whatwg-fetch, which marks itself as a polyfill.
  */
 export function isGlobalFetchReplaced(): boolean {
   const { fetch } = globals;
@@ -19,7 +19,7 @@ export function isGlobalFetchReplaced(): boolean {
 /** Whether a function has created the response, instead of passing on that of the platform. */
 export function isRebuiltResponse(response: HttpResponse): boolean {
   // The constructor sets neither the URL nor the type (Fetch Standard, section 5.5). Capacitor adds
-  // the URL afterwards. The polyfill in React Native never sets the type.
+  // the URL afterwards. A polyfill of `Response` never sets the type.
   if (!response.url) return true;
   return response.type === 'default' && isNativeFunction(globals.Response, 'Response');
 }

@@ -4,7 +4,7 @@
 // Elements are found by counting brackets, because line breaks differ between servers and versions.
 // A body that arrives quickly and is not too large is never scanned, and goes to `JSON.parse` in
 // one piece.
-import { createTextDecoder, type Bytes, type Utf8Decoder } from '../platform/binary.js';
+import { createTextDecoder, type Bytes } from '../platform/binary.js';
 import { isNodeBuild } from '../platform/environment.js';
 
 /**
@@ -49,8 +49,7 @@ export interface EarlyResults {
 
 export class ResultsParser {
   #consumer: EarlyResults | undefined;
-  /** Created on first use, because React Native has no `TextDecoder`. */
-  #decoder: Utf8Decoder | undefined;
+  readonly #decoder = createTextDecoder();
   #text = '';
   #flushedAt = performance.now();
   /** The bytes that have arrived since the last delivery at the size limit. */
@@ -84,7 +83,6 @@ export class ResultsParser {
   }
 
   push(chunk: Bytes): void {
-    this.#decoder ??= createTextDecoder();
     this.#text += this.#decoder.decode(chunk, { stream: true });
     this.#byteCount += chunk.length;
     const elapsedMs = performance.now() - this.#flushedAt;
@@ -117,7 +115,7 @@ export class ResultsParser {
 
   /** Returns the body without the elements that were delivered. */
   finish(): string {
-    this.#text += this.#decoder?.decode() ?? '';
+    this.#text += this.#decoder.decode();
     if (!this.#isInResults) return this.#text;
     return `{"results":[${this.#text.replace(/^\s*,/, '')}`;
   }

@@ -66,8 +66,8 @@ export class Transport {
   }
 
   /**
-   * Whether responses can be cut off. React Native only returns complete bodies, and a `fetch` that
-   * builds its own responses has usually read them completely.
+   * Whether responses can be cut off. A `fetch` that builds its own responses has usually read
+   * them completely.
    */
   get streamsResponses(): boolean {
     return this.#streamsResponses;

@@ -60,7 +60,7 @@ export type Send = (url: string, init: ClientInit) => Promise<HttpResponse>;
 
 /**
  * The part of `Response` that can be relied on. PouchDB only needs `ok`, `status` and `json()`, so
- * the app's `fetch` may return no more than that. node-fetch and React Native lack other members.
+ * the app's `fetch` may return no more than that. node-fetch lacks other members.
  */
 export interface HttpResponse {
   readonly ok: boolean;

@@ -5,7 +5,7 @@ export type Bytes = Uint8Array<ArrayBuffer>;
 
 export type BinaryData = Bytes | Blob;
 
-export interface Utf8Decoder {
+interface Utf8Decoder {
   decode(bytes?: Uint8Array, options?: { stream: boolean }): string;
 }
 
@@ -124,7 +124,6 @@ export async function encodeBase64(data: BinaryData): Promise<string> {
   return btoa(binaryString);
 }
 
-/** @throws in React Native, which cannot build a `Blob` from bytes. */
 export function decodeBase64(base64: string, contentType?: string): BinaryData {
   return concatBinary([base64ToBytes(base64)], contentType);
 }

@@ -8,7 +8,7 @@ const MAX_SYNC_BYTES = 256 * 1024;
 /**
  * Compresses the UTF-8 encoding of `text`.
  *
- * @throws without `CompressionStream`, as in React Native and in Safari before 16.4.
+ * @throws without `CompressionStream`, as in Safari before 16.4.
  */
 export async function gzip(text: string): Promise<Bytes> {
   const compressor = new CompressionStream('gzip');
@@ -16,7 +16,7 @@ export async function gzip(text: string): Promise<Bytes> {
   return new Uint8Array(await new Response(stream).arrayBuffer());
 }
 
-/** False in React Native, and in Safari before 16.4. */
+/** False in Safari before 16.4. */
 export function canGunzip(): boolean {
   return getNodeModule('zlib') !== undefined || typeof DecompressionStream === 'function';
 }

@@ -81,11 +81,7 @@ export class AttachmentDownload {
    *
    * @param received - Data that has arrived in another way, and is used if it is intact.
    */
-  async fetch(
-    name: string,
-    stub: Attachment,
-    received?: ReceivedData,
-  ): Promise<BinaryData | string> {
+  async fetch(name: string, stub: Attachment, received?: ReceivedData): Promise<BinaryData> {
     const { source } = this.#options;
     const first = received ?? (await this.#download(name, stub));
     const downloadAgain = (previous: ReceivedData) =>

@@ -6,7 +6,7 @@
 import type { HttpDatabase } from '../http-database.js';
 import type { Log } from '../../../log.js';
 import { base64ToBytes, byteLengthOf, concatBinary } from '../../../platform/binary.js';
-import type { BinaryData, Bytes } from '../../../platform/binary.js';
+import type { BinaryData } from '../../../platform/binary.js';
 import { finishDigest, Md5 } from '../../../platform/md5.js';
 import type { PouchInstance } from '../../../pouchdb/internals.js';
 import type { Attachment } from '../../../protocol/types.js';
@@ -22,8 +22,7 @@ const MD5_DIGEST = /^md5-[\w+/]{22}==$/;
 type Mismatch = 'length' | 'digest';
 
 export interface ReceivedData {
-  /** In a form that `bulkDocs` accepts. A string is base64. */
-  data: BinaryData | string;
+  data: BinaryData;
   /** The digest of the data in CouchDB's format, if it was computed. */
   digest?: string;
   mismatch?: Mismatch;
@@ -113,7 +112,6 @@ class IntegrityChecker {
 
 /** If the platform cannot read the data, only the lengths can be compared. */
 function areEqual(a: ReceivedData, b: ReceivedData): boolean {
-  if (typeof a.data === 'string' || typeof b.data === 'string') return a.digest === b.digest;
   return a.digest === b.digest && byteLengthOf(a.data) === byteLengthOf(b.data);
 }
 
@@ -157,14 +155,5 @@ export function receiveBase64(base64: string, stub: Attachment): ReceivedData {
   md5.update(bytes);
   const digest = finishDigest(md5);
   const mismatch = findMismatch(stub, { byteLength: bytes.length, digest }, Boolean(stub.encoding));
-  return { data: tryToWrap(bytes, stub.content_type) ?? base64, digest, mismatch };
-}
-
-/** Returns `undefined` in React Native, which cannot build a `Blob` from bytes. */
-function tryToWrap(bytes: Bytes, contentType: string | undefined): BinaryData | undefined {
-  try {
-    return concatBinary([bytes], contentType);
-  } catch {
-    return undefined;
-  }
+  return { data: concatBinary([bytes], stub.content_type), digest, mismatch };
 }

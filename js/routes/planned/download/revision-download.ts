@@ -147,7 +147,7 @@ export class RevisionDownload {
   }
 }
 
-function complete(attachment: LackingAttachment, data: BinaryData | string): void {
+function complete(attachment: LackingAttachment, data: BinaryData): void {
   setAttachmentData(attachment.stub, data);
   attachment.isComplete = true;
 }
