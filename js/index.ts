@@ -67,7 +67,7 @@ export default fastSync;
  * It has the same signature as the internal `getDocs` of pouchdb-replication.
  *
  * @param src - The database to read from. For a remote one that was opened after the plugin was
- *   installed, the WebAssembly engine plans the requests once it has loaded.
+ *   installed, the WebAssembly engine plans the requests.
  * @param target - The database that the documents are for. Attachments that it has are not
  *   downloaded.
  * @param diffs - The result of `target.revsDiff()`, such as

@@ -1,4 +1,4 @@
-// The interfaces that the document fetchers share.
+// The interfaces that the downloaders of both routes share.
 import type { Database } from '../choose-route.js';
 import type { Log } from '../../log.js';
 import type { Doc, RevisionRef } from '../../protocol/types.js';
