@@ -9,6 +9,8 @@ mod read_size;
 mod throttle;
 mod upload_size;
 
+use std::time::Duration;
+
 use self::bandwidth::BandwidthEstimator;
 use self::congestion::Congestion;
 use self::features::Features;
@@ -17,6 +19,10 @@ use self::read_size::ReadSizer;
 use self::throttle::Throttle;
 pub(crate) use self::upload_size::{UploadSample, UploadSizer};
 use crate::config::Kind;
+use crate::time::Timestamp;
+
+/// Failures stop limiting requests once there has been none for this long.
+const FAILURE_MEMORY: Duration = Duration::from_secs(30);
 
 /// The parts of the model. Each keeps its state private.
 #[derive(Debug, Default)]
@@ -33,9 +39,47 @@ pub(crate) struct Link {
     diffs: Congestion,
     downloads: Congestion,
     writes: Congestion,
+    latest_failure_at: Option<Timestamp>,
+    /// A probe has failed, and no request has succeeded since.
+    has_outage: bool,
 }
 
 impl Link {
+    pub(crate) fn on_failure(&mut self, now: Timestamp) {
+        self.latest_failure_at = Some(now);
+    }
+
+    pub(crate) fn on_outage(&mut self) {
+        self.has_outage = true;
+    }
+
+    /// The failures during an outage say nothing about the requests that the server can handle.
+    pub(crate) fn on_success(&mut self, now: Timestamp) {
+        self.throttle.on_success();
+        if std::mem::take(&mut self.has_outage) {
+            self.lift_limits();
+        }
+        self.forget_old_failures(now);
+    }
+
+    pub(crate) fn forget_old_failures(&mut self, now: Timestamp) {
+        if self
+            .latest_failure_at
+            .is_some_and(|failure_at| now >= failure_at + FAILURE_MEMORY)
+        {
+            self.lift_limits();
+        }
+    }
+
+    fn lift_limits(&mut self) {
+        self.latest_failure_at = None;
+        self.throttle.stop_pacing();
+        self.read_size.lift_limit();
+        for congestion in [&mut self.diffs, &mut self.downloads, &mut self.writes] {
+            congestion.lift_limits();
+        }
+    }
+
     pub(crate) fn congestion(&mut self, kind: Kind) -> &mut Congestion {
         match kind {
             Kind::Diff | Kind::Check => &mut self.diffs,

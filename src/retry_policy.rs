@@ -99,20 +99,16 @@ impl FailedTry {
         let is_rate_limit =
             self.failure.status == Some(TOO_MANY_REQUESTS) || self.failure.retry_after.is_some();
         let may_be_too_slow = !is_rate_limit && self.failures >= MAX_ITEM_TRIES;
-        if self.failures >= MAX_TRIES {
-            let has_fallback = may_be_too_slow && self.method.fallback().is_some();
-            return match self.health {
-                None if has_fallback => Decision::Probe,
-                Some(Health::Responding) => Decision::FallBack,
-                _ => Decision::FailJob,
-            };
-        }
-        if may_be_too_slow && self.method.is_optimization() {
-            Decision::FallBack
-        } else if may_be_too_slow && self.item_count > 1 {
-            Decision::Split
-        } else {
-            Decision::Retry
+        let is_exhausted = self.failures >= MAX_TRIES;
+        let can_fall_back =
+            self.method.is_optimization() || (is_exhausted && self.method.fallback().is_some());
+        let can_split = self.item_count > 1 && !is_exhausted;
+        match self.health {
+            None if may_be_too_slow && (can_fall_back || can_split) => Decision::Probe,
+            Some(Health::Responding) if can_fall_back => Decision::FallBack,
+            Some(Health::Responding) if can_split => Decision::Split,
+            _ if is_exhausted => Decision::FailJob,
+            _ => Decision::Retry,
         }
     }
 

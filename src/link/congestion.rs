@@ -97,6 +97,11 @@ impl Congestion {
         self.has_item_timed_out = true;
     }
 
+    pub(crate) fn lift_limits(&mut self) {
+        self.window = None;
+        self.successes_until_recovery = 0;
+    }
+
     /// Limits requests to what PouchDB sends, until enough of them have succeeded.
     pub(crate) fn degrade(&mut self) {
         self.successes_until_recovery = SUCCESSES_TO_RECOVER;

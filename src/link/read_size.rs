@@ -80,6 +80,10 @@ impl ReadSizer {
         }
     }
 
+    pub(crate) fn lift_limit(&mut self) {
+        self.limit = MAX_DOCS;
+    }
+
     /// Lowers the limit to half of a request that may have been too large.
     pub(crate) fn on_oversized(&mut self, doc_count: usize) {
         self.limit = self.limit.min(doc_count / 2).max(1);

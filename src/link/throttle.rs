@@ -62,6 +62,10 @@ impl Throttle {
             .filter(|&until| now < until)
     }
 
+    pub(crate) fn stop_pacing(&mut self) {
+        self.pacing = None;
+    }
+
     /// Records that a request was sent.
     pub(crate) fn on_sent(&mut self, now: Timestamp) {
         self.last_sent_at = Some(now);

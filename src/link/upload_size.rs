@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use super::FAILURE_MEMORY;
 use super::latency::target_duration_for;
 use crate::config::BUILTIN_BATCH_SIZE;
 use crate::time::Timestamp;
@@ -53,7 +54,7 @@ const MAX_LATENCY_VARIATION: f64 = 1.5;
 /// Growth of a lowered size limit with each success. It doubles after twelve requests.
 const LIMIT_GROWTH: f64 = 1.06;
 
-/// How long a size limit applies after the latest rejection.
+/// How long requests stay below [`SAFE_BYTES`] after a larger one has failed.
 const LIMIT_DURATION: Duration = Duration::from_secs(10 * 60);
 
 /// After this time without a measurement, the device may be on another network.
@@ -169,9 +170,14 @@ impl UploadSizer {
 
     /// Call this if the server may have rejected a request for its size.
     pub(crate) fn on_oversized(&mut self, bytes: u64, now: Timestamp) {
+        let duration = if bytes as f64 > SAFE_BYTES {
+            LIMIT_DURATION
+        } else {
+            FAILURE_MEMORY
+        };
         self.limit = Some(SizeLimit {
             bytes: (bytes as f64 / 2.0).clamp(MIN_BYTES, SAFE_BYTES),
-            expires_at: now + LIMIT_DURATION,
+            expires_at: now + duration,
         });
     }
 

@@ -16,7 +16,7 @@ use super::in_flight::InFlight;
 use super::jitter::Jitter;
 use super::queue::{Key, Queue, State};
 use super::{Command, Event};
-use crate::config::{JobConfig, Kind};
+use crate::config::{BUILTIN_BATCH_SIZE, JobConfig, Kind};
 use crate::link::Link;
 use crate::request::{ItemSize, Method, Request, RequestId};
 use crate::time::Timestamp;
@@ -78,7 +78,10 @@ impl Job {
 
     pub(super) fn handle(&mut self, event: Event, link: &mut Link, now: Timestamp) {
         match event {
-            Event::Enqueued(sizes) => self.enqueue(sizes),
+            Event::Enqueued(sizes) => {
+                link.forget_old_failures(now);
+                self.enqueue(sizes);
+            }
             Event::Awaited {
                 max_items,
                 waits_for_all,
@@ -193,16 +196,19 @@ impl Job {
             stall_timeout,
             ..
         } = self.config;
-        if batch.keys.len() > 1 || batch.method.is_bulk_attachments() {
-            let transfer_ms = link
-                .upload_size(kind)
-                .and_then(|sizer| sizer.transfer_ms(batch.bytes));
-            let allowance = Duration::from_millis(transfer_ms.unwrap_or(0.0) as u64);
-            return stall_timeout + allowance.min(stall_timeout);
-        }
-        let failures = self.queue[batch.keys[0]].failures;
         let slowest_transfer =
             stall_timeout + Duration::from_millis(batch.bytes / MIN_BYTES_PER_MS);
+        if batch.keys.len() > 1 || batch.method.is_bulk_attachments() {
+            // The uplink may have become slower, and PouchDB would not abort an upload of this size.
+            let is_builtin_upload =
+                batch.method == Method::Write && batch.keys.len() <= BUILTIN_BATCH_SIZE;
+            return if is_builtin_upload {
+                slowest_transfer
+            } else {
+                stall_timeout
+            };
+        }
+        let failures = self.queue[batch.keys[0]].failures;
         match batch.method {
             // Only a `fetch` that buffers responses hides the progress of a download.
             Method::Attachment if failures == 0 => stall_timeout,

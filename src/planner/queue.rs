@@ -157,6 +157,12 @@ impl Queue {
         entry.group = 0;
     }
 
+    /// Makes a document wait for an upload that is not multipart.
+    pub(super) fn require_json(&mut self, key: Key) {
+        self.requeue(key, 0);
+        self.entry_mut(key).size.binary_bytes = 0;
+    }
+
     /// Makes entries wait for [`SPLIT_PARTS`] separate requests.
     pub(super) fn split(&mut self, keys: &[Key]) {
         for part in keys.chunks(keys.len().div_ceil(SPLIT_PARTS).max(1)) {

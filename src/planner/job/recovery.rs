@@ -29,6 +29,12 @@ const MAX_SILENT_TIMEOUTS: u32 = 3;
 /// A download that breaks later than this may be too long for its connection.
 const MIN_INTERRUPTED_DURATION: Duration = Duration::from_secs(1);
 
+/// An unspecific failure of a smaller request does not lower the size of later ones.
+const MIN_OVERSIZED_BYTES: u64 = 64_000;
+
+/// The same for the documents of a download.
+const MIN_OVERSIZED_DOCS: usize = 50;
+
 /// The failures of a job.
 #[derive(Debug)]
 pub(super) struct Recovery {
@@ -111,6 +117,9 @@ impl Job {
     }
 
     pub(super) fn handle_probe(&mut self, health: Health, link: &mut Link, now: Timestamp) {
+        if health == Health::Down {
+            link.on_outage();
+        }
         for (request, failure) in std::mem::take(&mut self.recovery.undecided) {
             self.decide(request, failure, Some(health), link, now);
         }
@@ -189,6 +198,7 @@ impl Job {
         link: &mut Link,
         now: Timestamp,
     ) {
+        link.on_failure(now);
         let recovery = &mut self.recovery;
         recovery.failed_request_count += 1;
         recovery.silent_since = match failure.class {
@@ -313,8 +323,17 @@ impl Job {
     fn split(&mut self, request: &InFlight, failure: Failure, link: &mut Link, now: Timestamp) {
         self.queue.split(request.pending());
         link.congestion(self.config.kind).degrade();
-        // These are about the content, and smaller requests would only be slower afterwards.
-        if matches!(failure.class, ErrorClass::Rejected | ErrorClass::Permanent) {
+        let is_small = if request.method().is_read() {
+            request.item_count() < MIN_OVERSIZED_DOCS
+        } else {
+            request.known_bytes() < MIN_OVERSIZED_BYTES
+        };
+        let may_be_oversized = match failure.class {
+            ErrorClass::TooLarge | ErrorClass::Timeout => true,
+            ErrorClass::Rejected | ErrorClass::Permanent => false,
+            _ => !is_small,
+        };
+        if !may_be_oversized {
             return;
         }
         match link.upload_size(self.config.kind) {
@@ -325,6 +344,11 @@ impl Job {
 
     fn fall_back(&mut self, request: &InFlight, failure: Failure, link: &mut Link, now: Timestamp) {
         let method = request.method();
+        // Other documents may only fit into the server's limit as multipart.
+        if method == Method::MultipartWrite && failure.class == ErrorClass::TooLarge {
+            self.queue.require_json(request.pending()[0]);
+            return;
+        }
         self.recovery.has_fallen_back = true;
         // CouchDB rejects a PUT that `validate_doc_update` denies, or whose stub it cannot resolve.
         let is_about_document = method == Method::MultipartWrite

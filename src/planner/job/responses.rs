@@ -140,7 +140,7 @@ impl Job {
     fn record_success(&self, request: &InFlight, link: &mut Link, now: Timestamp) {
         let kind = self.config.kind;
         let duration = request.elapsed(now);
-        link.throttle.on_success();
+        link.on_success(now);
         link.congestion(kind)
             .on_success(request.method(), duration < self.config.stall_timeout);
         if link.features.is_available(request.method(), now) {

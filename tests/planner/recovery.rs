@@ -1,0 +1,92 @@
+//! Tests that a failure does not slow down or block the requests that follow it.
+
+use std::time::Duration;
+
+use pouchdb_fast_sync::config::{JobConfig, Kind};
+use pouchdb_fast_sync::error::{ErrorClass, Health};
+use pouchdb_fast_sync::request::{ItemSize, Method};
+
+use crate::support::{Harness, sizes_of};
+
+const NOTE: ItemSize = ItemSize {
+    bytes: 1_000,
+    binary_bytes: 0,
+};
+
+fn writing(count: usize, size: ItemSize) -> Harness {
+    let mut harness = Harness::new(JobConfig::new(Kind::Write), 0);
+    harness.enqueue(count, size);
+    harness
+}
+
+#[test]
+fn keeps_uploads_large_after_a_small_one_has_failed() {
+    let mut harness = writing(3, NOTE);
+    harness.serve(ErrorClass::GatewayError, |request| request.items.len() == 3);
+
+    harness.enqueue(100, NOTE);
+
+    assert_eq!(sizes_of(&harness.wait_for_requests()), [100]);
+}
+
+#[test]
+fn sends_parallel_downloads_again_a_minute_after_a_failure() {
+    let mut harness = Harness::reading(80);
+    harness.serve(ErrorClass::GatewayError, |request| {
+        request.items.len() == 80
+    });
+
+    harness.now += Duration::from_secs(60);
+    harness.enqueue(1_000, ItemSize::default());
+
+    assert_eq!(harness.poll_requests().len(), 4);
+}
+
+#[test]
+fn sends_parallel_downloads_again_right_after_an_outage() {
+    let mut harness = Harness::reading(80);
+    harness.health = Health::Down;
+    for _ in 0..5 {
+        let request = harness.expect_one_request();
+        harness.fail(&request, ErrorClass::Throttled);
+    }
+    let request = harness.expect_one_request();
+    harness.respond(&request);
+
+    harness.enqueue(1_000, ItemSize::default());
+
+    assert_eq!(harness.poll_requests().len(), 4);
+}
+
+#[test]
+fn lets_an_upload_finish_at_ten_kilobytes_per_second() {
+    let mut harness = writing(
+        30,
+        ItemSize {
+            bytes: 10_000,
+            ..NOTE
+        },
+    );
+
+    let request = harness.expect_one_request();
+
+    assert_eq!(request.items.len(), 30);
+    assert!(request.timeout > Duration::from_secs(30));
+}
+
+#[test]
+fn keeps_multipart_after_one_photo_was_too_large() {
+    let mut harness = writing(
+        4,
+        ItemSize {
+            bytes: 1_200_000,
+            binary_bytes: 900_000,
+        },
+    );
+
+    harness.serve(ErrorClass::TooLarge, |request| {
+        request.items[0] == 0 || request.method == Method::Write
+    });
+
+    harness.expect_delivery(4, &[0]);
+}
