@@ -84,10 +84,10 @@ export class AttemptStartup {
     const { hooks, remoteState, catchUpLock, name } = this.#direction;
     await hooks.waitForTurn();
     if (this.#options.isRetry) remoteState?.reset();
+    // Getting the lock and opening the local database can take as long as a round trip.
+    const loggingIn = awaitLater(this.#logIn());
     if (catchUpLock) this.#catchUpWait = await catchUpLock.startAttempt(name, this.#options.signal);
 
-    // The guess waits for the local database, which can take as long to open as a round trip.
-    const loggingIn = awaitLater(this.#logIn());
     const guess = await this.#guessStart();
     await loggingIn;
     // A password that the app's `fetch` adds is only known from an earlier session.
