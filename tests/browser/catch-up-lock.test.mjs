@@ -12,9 +12,12 @@ const DB_NAME = 'plugin';
 const USERS = ['anna', 'ben', 'cleo'];
 const DOC_COUNT = 600;
 
-/** Small batches let a test stop the download after a part of the documents. */
-const BATCH_OPTIONS = { batch_size: 200, fastSync: { concurrency: 1 } };
+/** The first request fills a batch, so a test can stop the download after some documents. */
+const BATCH_OPTIONS = { batch_size: 50, fastSync: { concurrency: 1 } };
 const LIVE_OPTIONS = { ...BATCH_OPTIONS, live: true, retry: true };
+
+/** A smaller batch does not count as a backlog. */
+const BACKLOG_OPTIONS = { ...LIVE_OPTIONS, batch_size: 200 };
 
 /**
  * Starts a server, and opens the same local database in one tab for each user.
@@ -211,7 +214,7 @@ inEachBrowser((browser) => {
       const { database, clients } = await setupTabs(t, browser, { adapter, docs: 0 });
       // Rows are used as they arrive, so the first page could be too small to count as a backlog.
       for (const { tab } of clients) await tab.page.evaluate(bufferResponses);
-      for (const client of clients) await client.start('sync', LIVE_OPTIONS);
+      for (const client of clients) await client.start('sync', BACKLOG_OPTIONS);
       for (const client of clients) await client.waitUntilUpToDate();
       const downloads = clients.map((client) => client.pauseDownloads(0));
       const countReads = (client) => client.findRequests(/^GET .*_local/).length;
