@@ -62,9 +62,10 @@ inEachBrowser((browser) => {
   });
 
   for (const adapter of browser.adapters) {
-    test(`${browser.name}: runs twelve live pushes of one database (${adapter})`, async (t) => {
+    test(`${browser.name}: runs nine live pushes of one database (${adapter})`, async (t) => {
       const { couch } = await setupServer(t);
-      const names = Array.from({ length: 12 }, (_, index) => `db${index}`);
+      // With the feed of their statuses, that is the most that PouchDB accepts without a warning.
+      const names = Array.from({ length: 9 }, (_, index) => `db${index}`);
       const servers = names.map((name) => couch.db(name));
       const tab = await openTab(t, browser);
       await tab.call('open', 'plugin', adapter);
