@@ -168,3 +168,16 @@ for (const [verb, decrypt] of Object.entries(DECRYPTIONS)) {
     });
   }
 }
+
+test('does not take equal truncations behind a custom fetch for decrypted data', async (t) => {
+  const photo = { content_type: 'image/png', data: btoa('photo'.repeat(100)) };
+  const { couch, database, url } = await setupServer(t, {
+    docs: [{ _id: 'a', _attachments: { photo } }],
+  });
+  couch.faults.add({ when: { path: /\/photo/ }, times: Infinity, action: faults.truncate(100) });
+  const db = createLocalDb(t, withWasm);
+
+  await db.replicate.from(new withWasm(url, withAppFetch));
+
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+});

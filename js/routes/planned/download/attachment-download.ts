@@ -10,6 +10,7 @@ import {
   type RequestContext,
 } from '../../../errors.js';
 import { bodyOf, readChunks } from '../../../http/body.js';
+import { isRebuiltResponse } from '../../../http/replaced-fetch.js';
 import { isThrottled, mayBeOutage, responseStatusOf } from '../../../http/retry-policy.js';
 import {
   getHeader,
@@ -84,14 +85,27 @@ export class AttachmentDownload {
   async fetch(name: string, stub: Attachment, received?: ReceivedData): Promise<BinaryData> {
     const { source } = this.#options;
     const first = received ?? (await this.#download(name, stub));
-    const downloadAgain = (previous: ReceivedData) =>
-      previous.isAlteredByProxy
-        ? this.#fetchInline(name, stub)
-        : this.#download(name, stub, createCacheBuster());
+    const downloadAgain = (previous: ReceivedData) => this.#downloadAgain(name, stub, previous);
     const checker = integrityCheckerOf(source);
     const intact = await checker.selectIntact(stub, first, downloadAgain, source.log);
     if (!intact) throw this.#permanentError(`every download of ${JSON.stringify(name)} is damaged`);
     return intact.data;
+  }
+
+  async #downloadAgain(
+    name: string,
+    stub: Attachment,
+    previous: ReceivedData,
+  ): Promise<ReceivedData> {
+    if (previous.isAlteredByProxy) {
+      if (!this.#options.source.transport.mayTransformBodies) return this.#fetchInline(name, stub);
+      // The app's `fetch` may get decrypted data from another URL, so JSON only repairs a truncation.
+      const inline = await this.#fetchInline(name, stub).catch((error: unknown) => {
+        if (mayBeOutage(error) || isThrottled(error)) throw error;
+      });
+      if (inline && (await startsWith(inline, previous))) return inline;
+    }
+    return this.#download(name, stub, createCacheBuster());
   }
 
   /** @param cacheBuster - Is appended to the query. */
@@ -136,7 +150,8 @@ export class AttachmentDownload {
         if (isFromApp) throw badShapeError(this.#context, 'the response is an HTML page');
         return undefined;
       }
-      return isFromApp ? { ...received, isAlteredByProxy: false } : received;
+      const mayBeTransformed = isFromApp && (isRebuiltResponse(response) || !bodyOf(response));
+      return mayBeTransformed ? { ...received, isAlteredByProxy: false } : received;
     };
     try {
       return await request.send(path, { settings: { isAttachment: true } }, readResponse);
@@ -252,6 +267,10 @@ export class AttachmentDownload {
 function readUnlessStream(response: HttpResponse): Promise<BinaryData> | undefined {
   if (bodyOf(response)) return undefined;
   return !isNodeBuild() && response.blob ? response.blob() : response.buffer?.();
+}
+
+async function startsWith(whole: ReceivedData, start: ReceivedData): Promise<boolean> {
+  return (await computeDigest(whole.data.slice(0, byteLengthOf(start.data)))) === start.digest;
 }
 
 /** Returns a query parameter that keeps a cache from returning its damaged copy again. */
