@@ -10,7 +10,6 @@ import {
   type RequestContext,
 } from '../../../errors.js';
 import { bodyOf, readChunks } from '../../../http/body.js';
-import { isRebuiltResponse } from '../../../http/replaced-fetch.js';
 import { isThrottled, mayBeOutage, responseStatusOf } from '../../../http/retry-policy.js';
 import {
   getHeader,
@@ -97,11 +96,14 @@ export class AttachmentDownload {
     stub: Attachment,
     previous: ReceivedData,
   ): Promise<ReceivedData> {
+    const { transport } = this.#options.source;
     if (previous.isAlteredByProxy) {
-      if (!this.#options.source.transport.mayTransformBodies) return this.#fetchInline(name, stub);
-      // The app's `fetch` may get decrypted data from another URL, so JSON only repairs a truncation.
+      if (!transport.mayTransformBodies) return this.#fetchInline(name, stub);
+      // The app's `fetch` may have decrypted the data, so JSON only repairs a truncation.
       const inline = await this.#fetchInline(name, stub).catch((error: unknown) => {
-        if (mayBeOutage(error) || isThrottled(error)) throw error;
+        const isWorthRetry = mayBeOutage(error) || isThrottled(error);
+        // A `fetch` that builds its own responses may not understand this one.
+        if (isWorthRetry && transport.streamsResponses) throw error;
       });
       if (inline && (await startsWith(inline, previous))) return inline;
     }
@@ -150,8 +152,7 @@ export class AttachmentDownload {
         if (isFromApp) throw badShapeError(this.#context, 'the response is an HTML page');
         return undefined;
       }
-      const mayBeTransformed = isFromApp && (isRebuiltResponse(response) || !bodyOf(response));
-      return mayBeTransformed ? { ...received, isAlteredByProxy: false } : received;
+      return received;
     };
     try {
       return await request.send(path, { settings: { isAttachment: true } }, readResponse);
