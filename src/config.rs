@@ -45,6 +45,8 @@ pub struct JobConfig {
     pub allows_multipart: bool,
     /// Whether the host can cut off a response that is larger than expected.
     pub streams_responses: bool,
+    /// Whether it also reports results while a response is arriving.
+    pub streams_results: bool,
     /// Ends the job after this many failed requests in a row, if the host has a fallback of its own.
     pub max_failures: Option<u32>,
 }
@@ -63,6 +65,7 @@ impl JobConfig {
             is_couchdb: true,
             allows_multipart: true,
             streams_responses: true,
+            streams_results: true,
             max_failures: None,
         }
     }

@@ -35,6 +35,7 @@ pub(super) fn config_from_js(settings: &JobSettings) -> JobConfig {
         is_couchdb: settings.is_couchdb(),
         allows_multipart: settings.allows_multipart(),
         streams_responses: settings.streams_responses(),
+        streams_results: settings.streams_results(),
         max_failures: settings.max_failures(),
     }
 }

@@ -30,6 +30,7 @@ js_properties! {
         is_couchdb as isCouchDB: bool as "boolean";
         allows_multipart as allowsMultipart: bool as "boolean";
         streams_responses as streamsResponses: bool as "boolean";
+        streams_results as streamsResults: bool as "boolean";
         max_failures as maxFailures: Option<u32> as "number | undefined";
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use pouchdb_fast_sync::config::{JobConfig, Kind};
 use pouchdb_fast_sync::error::{ErrorClass, Failure, Health};
 use pouchdb_fast_sync::planner::{Command, Event, JobId, Planner};
-use pouchdb_fast_sync::request::{ItemSize, Method, Outcome, Request, Stubs};
+use pouchdb_fast_sync::request::{ItemSize, Method, Outcome, Request, RequestId, Stubs};
 use pouchdb_fast_sync::time::Timestamp;
 
 /// The size of one ID and revision in a request body.
@@ -199,7 +199,8 @@ impl Run {
                 Command::Deliver { count } => self.start_write(count),
                 Command::Probe => self.probe_ends_at_ms = Some(self.now_ms + round_trip_ms),
                 Command::Disable(_) => {}
-                Command::CutOff(_) | Command::FailItem(_) | Command::Fail { .. } => {
+                Command::CutOff(id) => self.cut_off(id),
+                Command::FailItem(_) | Command::Fail { .. } => {
                     panic!("{command:?}: {:?}", self.download)
                 }
             }
@@ -220,6 +221,17 @@ impl Run {
             reported_count: 0,
             reported_at_ms: 0,
         });
+    }
+
+    fn cut_off(&mut self, id: RequestId) {
+        if let Some(position) = self
+            .transfers
+            .iter()
+            .position(|transfer| transfer.request.id == id)
+        {
+            let transfer = self.transfers.remove(position);
+            self.fail(transfer);
+        }
     }
 
     fn start_write(&mut self, count: u32) {

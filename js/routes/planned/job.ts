@@ -23,6 +23,7 @@ import { CutoffError } from '../../http/body.js';
 import { classifyError, responseStatusOf, retryAfterOf } from '../../http/retry-policy.js';
 import { BUILTIN_BATCH_SIZE, DEFAULT_MAX_BUFFER_BYTES } from '../../options.js';
 import { isNodeBuild } from '../../platform/environment.js';
+import { isWrapped } from '../../pouchdb/wrappers.js';
 import type { StatsCollector } from '../../stats.js';
 import {
   cancelledError,
@@ -218,6 +219,7 @@ function defaultSettings(server: Server): Omit<JobSettings, 'kind'> {
     isCouchDB: false,
     allowsMultipart: false,
     streamsResponses: server.transport.streamsResponses,
+    streamsResults: server.transport.streamsResponses && !isWrapped(server.pouch, 'bulkGet'),
     maxFailures: undefined,
   };
 }

@@ -37,6 +37,12 @@ const INITIAL_WINDOW_BYTES: u64 = 1_000_000;
 /// The size of a document while nothing is known. The first request then fills the window.
 const UNKNOWN_DOC_BYTES: u64 = INITIAL_WINDOW_BYTES / FIRST_REQUEST_DOCS as u64;
 
+/// A larger size that the server reports is probably that of attachments.
+const TYPICAL_DOC_BYTES: u64 = 2_000;
+
+/// Bounds the responses that the server builds in vain if it is not.
+const MAX_UNDERESTIMATE: u64 = 8;
+
 /// What a response adds to the size that the server reports: the ID, revision and history.
 const ROW_OVERHEAD_BYTES: u64 = 200;
 
@@ -88,11 +94,21 @@ impl Job {
         let reported = self
             .config
             .reported_doc_bytes
-            .map(|bytes| bytes + ROW_OVERHEAD_BYTES);
+            .map(|bytes| self.without_attachments(bytes) + ROW_OVERHEAD_BYTES);
         link.read_size
             .bytes_per_doc()
             .or(reported)
             .unwrap_or(UNKNOWN_DOC_BYTES)
+    }
+
+    /// Guesses how much of the reported size is the document, if a wrong guess can be cut off early.
+    fn without_attachments(&self, reported_bytes: u64) -> u64 {
+        if !self.config.streams_results {
+            return reported_bytes;
+        }
+        reported_bytes
+            .min(TYPICAL_DOC_BYTES)
+            .max(reported_bytes / MAX_UNDERESTIMATE)
     }
 
     pub(super) fn max_response_bytes(&self, batch: &Batch, link: &Link) -> Option<u64> {

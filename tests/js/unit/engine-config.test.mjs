@@ -21,6 +21,7 @@ const SETTINGS = {
   isCouchDB: true,
   allowsMultipart: true,
   streamsResponses: true,
+  streamsResults: true,
   maxFailures: undefined,
 };
 
