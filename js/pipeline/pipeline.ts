@@ -12,7 +12,7 @@ import { createDownloader } from '../routes/download/create-downloader.js';
 import { maxBufferBytesOf, maxReadTargetOf } from '../routes/download/read-sizer.js';
 import type { Downloader, FetchJob, FetchResult } from '../routes/download/types.js';
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../options.js';
-import { isMainThread } from '../platform/environment.js';
+import { isMainThread, yieldToEventLoop } from '../platform/environment.js';
 import { isLive } from '../pouchdb/internals.js';
 import { createChangeFilter, includesDocs, toChangesOptions } from '../protocol/changes.js';
 import { leavesOf } from '../protocol/revisions.js';
@@ -309,7 +309,11 @@ export class Pipeline {
         this.#shortcuts.diff(changes, this.#signal),
       ),
     );
-    const fetchJob = this.#lastEnqueue.then(async () => this.#enqueueMissing(await diff, changes));
+    const fetchJob = this.#lastEnqueue.then(async () => {
+      // The request for the next page goes first. It would wait on the uplink behind those for documents.
+      if (changes.length > BUILTIN_BATCH_SIZE) await yieldToEventLoop();
+      return this.#enqueueMissing(await diff, changes);
+    });
     this.#lastEnqueue = whenSettled(fetchJob);
 
     const finished = createDeferred();
