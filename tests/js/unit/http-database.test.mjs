@@ -99,12 +99,12 @@ test('concurrent callers share one probe, which tells a refusal from an outage',
 test('takes the round trip from the fastest response', async (t) => {
   const { couch, url } = await setupServer(t);
   const remote = await openRemote(t, url);
-  const estimates = [remote.roundTripMs];
+  const estimates = [remote.transport.roundTripMs];
 
   for (const delayMs of [2_000, 100, 2_000]) {
     couch.faults.add({ when: {}, action: faults.delay(delayMs) });
     await remote.probe();
-    estimates.push(remote.roundTripMs);
+    estimates.push(remote.transport.roundTripMs);
   }
 
   const [initial, afterSlow, afterFast, final] = estimates;
