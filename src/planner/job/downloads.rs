@@ -101,9 +101,11 @@ impl Job {
             .unwrap_or(UNKNOWN_DOC_BYTES)
     }
 
-    /// Guesses how much of the reported size is the document, if a wrong guess can be cut off early.
+    /// Guesses how much of the reported size is the document, if a wrong guess is harmless: it can be
+    /// cut off early, and fits into the buffer.
     fn without_attachments(&self, reported_bytes: u64) -> u64 {
-        if !self.config.streams_results {
+        let has_room = self.config.max_buffer_bytes >= MAX_UNDERESTIMATE * INITIAL_WINDOW_BYTES;
+        if !self.config.streams_results || !has_room {
             return reported_bytes;
         }
         reported_bytes
