@@ -56,6 +56,12 @@ export class Oracle {
    */
   #replacedDatabases = [];
   /**
+   * When a restore last removed each leaf from the server, by its key.
+   *
+   * @type {Map<string, number>}
+   */
+  #removedAt = new Map();
+  /**
    * `false` once the built-in replicator or the `since` option may have overwritten the checkpoints
    * that would reveal a restore.
    */
@@ -262,6 +268,8 @@ export class Oracle {
   recordRestore(replaced) {
     const before = new RemoteReplica(replaced);
     this.#replacedDatabases.push(before);
+    for (const leaf of this.#remote.findMissing(before.leaves()))
+      this.#removedAt.set(keyOf(leaf), Date.now());
     this.#undetectedRestores.push({ restoredAt: Date.now(), before });
   }
 
@@ -346,9 +354,15 @@ export class Oracle {
     const lastRequestAt = Math.max(startedAt, this.#server.lastRequestAt(this.#user));
     const wasLostAfterwards = (/** @type {MissingLeaf} */ leaf) =>
       leaf.direction === 'push' && this.#wasLostInUndetectedRestore(leaf, lastRequestAt + 1);
+    // Another device may have uploaded the leaf again after the pull had reached the end of the feed.
+    const wasRemovedMeanwhile = (/** @type {MissingLeaf} */ leaf) =>
+      leaf.direction === 'pull' && (this.#removedAt.get(keyOf(leaf)) ?? -1) >= startedAt;
     const unreported = missing.filter(
       (leaf) =>
-        !this.#deniedIds.has(leaf.id) && !this.#mayBeSkipped(leaf) && !wasLostAfterwards(leaf),
+        !this.#deniedIds.has(leaf.id) &&
+        !this.#mayBeSkipped(leaf) &&
+        !wasLostAfterwards(leaf) &&
+        !wasRemovedMeanwhile(leaf),
     );
     this.#reportLeaves('false-complete', unreported, this.#wasRestored);
   }
