@@ -347,15 +347,28 @@ export class Device {
     const dependsOnBuiltin = !this.#app.usesPlainRoute;
     for (let attempt = 1; attempt <= MAX_FINAL_ATTEMPTS; attempt++) {
       await sleep(ATTEMPT_DELAY_MS);
+      const mayLoseRace = attempt === 1 && (await this.#mayPullCorruptAncestor(oracle));
       const session = await this.replicate({ database, direction, mode: 'once', observesStatus });
       await session.waitUntilCaughtUp();
       const { error, scope } = session;
       if (!error || mayFail || (await oracle.isUnauthorized(scope))) break;
+      if (mayLoseRace) continue;
       if (!(await oracle.isBlocked(scope)))
         oracle.report({ kind: 'one-shot-fails', detail: error.message, dependsOnBuiltin });
       else if ((await oracle.findOutstanding(scope)).length === 0) break;
     }
     return this.#sessions.get(database);
+  }
+
+  /**
+   * PouchDB's `revsDiff` reports a compacted revision as missing. So the plain route, like the
+   * built-in replicator, requests it, unless the push has replaced it before the feed is read.
+   *
+   * @param {Oracle} oracle
+   */
+  async #mayPullCorruptAncestor(oracle) {
+    const { usesPlainRoute, config } = this.#app;
+    return usesPlainRoute && config.autoCompaction && oracle.hasUnsentEditOfCorruptDocument();
   }
 
   /** @param {string} database */

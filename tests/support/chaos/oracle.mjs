@@ -210,6 +210,11 @@ export class Oracle {
     return this.#server.hasRestrictiveGateway || this.isBlocked(scope);
   }
 
+  async hasUnsentEditOfCorruptDocument() {
+    const unsent = await this.findMissing({ directions: ['push'] });
+    return unsent.some(({ id }) => this.#server.isCorrupt(this.#databaseName, id));
+  }
+
   /** @param {number} sinceTime */
   hasHangingRequest(sinceTime) {
     return this.#server.hasHangingRequest(this.#user, sinceTime);
