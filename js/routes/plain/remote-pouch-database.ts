@@ -71,6 +71,8 @@ export class RemotePouchDatabase extends PouchDatabase {
   #failureCount = 0;
   /** Concurrent callers share it, because each request may count as a failed login. */
   #pendingId: Promise<string> | undefined;
+  /** Both directions share it, so that a sync starts with no more requests than PouchDB's. */
+  #pendingOptionalInfo: Promise<DatabaseInfo | undefined> | undefined;
 
   constructor(pouch: PouchInstance, log: Log, reason: string) {
     super(pouch, log);
@@ -128,9 +130,18 @@ export class RemotePouchDatabase extends PouchDatabase {
 
   /** With `skip_setup`, PouchDB's push never sends `GET /db`, so it must not depend on an answer. */
   override optionalInfo(): Promise<DatabaseInfo | undefined> {
+    if (this.#pendingOptionalInfo) return this.#pendingOptionalInfo;
     const timer = createAbortController();
     const timeout = sleep(MAX_OPTIONAL_WAIT_MS, timer.signal).then(() => undefined);
-    return Promise.race([this.info(), timeout]).finally(() => timer.abort());
+    this.#pendingOptionalInfo = Promise.race([this.info(), timeout]).finally(() => {
+      timer.abort();
+      this.forgetInfo();
+    });
+    return this.#pendingOptionalInfo;
+  }
+
+  override forgetInfo(): void {
+    this.#pendingOptionalInfo = undefined;
   }
 
   override async revsDiff(request: RevsDiffRequest): Promise<RevsDiff> {

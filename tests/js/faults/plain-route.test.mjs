@@ -86,6 +86,16 @@ test('pulls everything through a gateway that returns at most 100 documents', as
   await assertEqual();
 });
 
+test('retries the few attachments that exceed a rate limit', async (t) => {
+  const docs = makeDocsWithFiles(3);
+  const { couch, db, url, assertEqual } = await setupTransfer(t, withoutWasm, 'from', docs);
+  couch.faults.add({ when: { path: /\/file/ }, times: 2, action: faults.status(429) });
+
+  await db.replicate.from(url);
+
+  await assertEqual();
+});
+
 test('pushes through a proxy that accepts one request at a time', async (t) => {
   for (const PouchDB of [builtin, withoutWasm]) {
     const { db, url, assertEqual } = await setupTransfer(t, PouchDB, 'to', makeDocs(1_200));
