@@ -29,7 +29,10 @@ export function createServerDiff(target: Server, { stats }: TransferSettings): D
       settings: { kind: 'diff' },
       sizeOf: (entry) => ({ bytes: utf8Length(JSON.stringify(entry)), binaryBytes: 0 }),
       send: async (request) => {
-        const diff = await postRevsDiff(target, Object.fromEntries(request.items), request);
+        // With this many keys, `Object.fromEntries` is several times slower.
+        const body: RevsDiffRequest = createDictionary();
+        for (const [id, revs] of request.items) body[id] = revs;
+        const diff = await postRevsDiff(target, body, request);
         Object.assign(result.missing, diff);
         request.report(request.items);
       },
