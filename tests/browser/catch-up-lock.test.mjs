@@ -16,6 +16,9 @@ const DOC_COUNT = 600;
 const BATCH_OPTIONS = { batch_size: 50, fastSync: { concurrency: 1 } };
 const LIVE_OPTIONS = { ...BATCH_OPTIONS, live: true, retry: true };
 
+/** Both tabs read each document, which is slow in WebKit. A takeover only needs a few batches. */
+const TAKEOVER_DOC_COUNT = 3 * BATCH_OPTIONS.batch_size;
+
 /** A smaller batch does not count as a backlog. */
 const BACKLOG_OPTIONS = { ...LIVE_OPTIONS, batch_size: 200 };
 
@@ -242,7 +245,11 @@ inEachBrowser((browser) => {
 
   for (const action of [hang(), status(500)]) {
     test(`${browser.name}: another tab takes over after "${action.name}"`, async (t) => {
-      const { clients, assertSynced } = await setupTabs(t, browser, { adapter, canSteal: true });
+      const { clients, assertSynced } = await setupTabs(t, browser, {
+        adapter,
+        docs: TAKEOVER_DOC_COUNT,
+        canSteal: true,
+      });
       const [holder, waiter] = clients;
       holder.affectDownloads(action);
       // Without this, the failing tab would succeed with one GET for each document.
@@ -251,6 +258,7 @@ inEachBrowser((browser) => {
       await waitUntil('the download to start', () => holder.downloadedCount > 0);
       await waiter.start('sync', LIVE_OPTIONS);
       await waiter.waitUntilUpToDate();
+      assert.ok(waiter.downloadedCount > 0);
       await assertSynced(waiter);
     });
   }
