@@ -10,7 +10,12 @@ import {
   RestartRequiredError,
   WithheldEventsError,
 } from '../errors.js';
-import { backoffDelay, isNetworkError, markAsNetworkError } from '../http/retry-policy.js';
+import {
+  backoffDelay,
+  isNetworkError,
+  isThrottled,
+  markAsNetworkError,
+} from '../http/retry-policy.js';
 import { isStorageFailure } from '../pouchdb/idb-recovery.js';
 import { isKnownToBeDeleted } from '../pouchdb/idb-identity.js';
 import { isLive } from '../pouchdb/internals.js';
@@ -252,7 +257,8 @@ export class Replicator {
   /**
    * Restarts if the next attempt will do more as PouchDB does, and returns whether it has. The
    * planned route gives way to the plain one if it is unusable. That one gives way to PouchDB's
-   * limits after any failure in a backlog, because an error rarely shows that a limit has caused it.
+   * limits when it is throttled, and after any failure in a backlog, because an error rarely shows
+   * that a limit has caused it.
    */
   #restartIfAvoidable(error: unknown, attempt: number): boolean {
     if (attempt !== this.#state.attempt) return false;
@@ -260,8 +266,8 @@ export class Replicator {
     const { source, target, hasBuiltinLimits, log } = this.#direction.context;
     if (!source.whyUnusable && !target.whyUnusable) {
       const isPlain = isPlainRemote(source) || isPlainRemote(target);
-      if (!isPlain || hasBuiltinLimits || !this.#attempt?.hasBacklog) return false;
-      if (isStorageFailure(error)) return false;
+      if (!isPlain || hasBuiltinLimits || isStorageFailure(error)) return false;
+      if (!isThrottled(error) && !this.#attempt?.hasBacklog) return false;
       log.warn('Falling back to small, sequential requests', error);
       this.#direction.useBuiltinLimits();
     }

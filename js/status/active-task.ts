@@ -43,9 +43,9 @@ export class ActiveTask {
 
   async #addDetails(id: string, since: Seq): Promise<void> {
     const { pouch } = this.#source;
-    const info = await this.#source.optionalInfo();
+    const info = await this.#source.info();
     const task = pouch.activeTasks?.get(id);
-    if (!task || !info) return;
+    if (!task) return;
     // If the server sends no name, PouchDB fills in the URL, including its password.
     task.name = `${this.#label} from ${canonicalUrl(info.db_name ?? pouch)}`;
     task.total_items = seqNumber(info.update_seq) - (seqNumber(since) || 0);

@@ -1,18 +1,18 @@
 // Downloads documents as PouchDB's replicator does: with `bulkGet`, and then with `getAttachment`
-// for each attachment that the target lacks.
+// for each attachment that the target lacks. It retries no request.
 import pLimit, { type LimitFunction } from 'p-limit';
 import pMap from 'p-map';
 import type { PouchDatabase } from './pouch-database.js';
 import { findGeneralFailure } from './remote-pouch-database.js';
 import { FastSyncError, isMissingRevision, revisionError, throwIfSet } from '../../errors.js';
-import { isNetworkError, isThrottled, markAsNetworkError } from '../../http/retry-policy.js';
+import { isNetworkError, markAsNetworkError } from '../../http/retry-policy.js';
 import { isHtml } from '../../http/types.js';
 import { BUILTIN_BATCH_SIZE, DEFAULT_CONCURRENCY } from '../../options.js';
 import { byteLengthOf, type BinaryData } from '../../platform/binary.js';
 import { hasSafeDocumentPath } from '../../protocol/paths.js';
 import { attachmentsOf, revisionOf } from '../../protocol/revisions.js';
 import type { Attachment, Doc, RevisionRef } from '../../protocol/types.js';
-import { sleep, throwIfAborted } from '../../util/async.js';
+import { throwIfAborted } from '../../util/async.js';
 import { getProperty } from '../../util/guards.js';
 import { startsAsHtml } from '../download/sniff-html.js';
 import { restoreAttachments } from '../download/restore.js';
@@ -30,15 +30,6 @@ import type {
 } from '../download/types.js';
 import { PlainFetchJob } from './fetch-job.js';
 import { RevisionQueue } from './revision-queue.js';
-
-/**
- * Attachments are requested sooner than by PouchDB, so a few may exceed a rate limit that it stays
- * within. In a batch with at most this many, a throttled request is retried once.
- */
-const MAX_RETRIED_ATTACHMENTS = 10;
-
-/** Most rate limits count per second. */
-const RETRY_DELAY_MS = 1_000;
 
 type PlainContext = FetcherContext & { source: PouchDatabase };
 
@@ -92,13 +83,6 @@ export class PlainDownloader implements Downloader {
     const { source, target } = this.#context;
     const docsWithStubs = docs.filter((doc) => attachmentsOf(doc).length > 0);
     const unreadable = await source.findUnreadableAttachments(docsWithStubs);
-    const mayRetry = docs.flatMap(attachmentsOf).length <= MAX_RETRIED_ATTACHMENTS;
-    const read = (doc: Doc, name: string, stub: Attachment) =>
-      this.#read(doc, name, stub).catch(async (error: unknown) => {
-        if (!mayRetry || !isThrottled(error)) throw error;
-        await sleep(RETRY_DELAY_MS, this.#signal);
-        return this.#read(doc, name, stub);
-      });
     const errors = new Map<Doc, Error>();
     const completeDoc = async (doc: Doc) => {
       const stubs = attachmentsOf(doc);
@@ -108,7 +92,7 @@ export class PlainDownloader implements Downloader {
           const stored = unreadable.includes(stub)
             ? dataOfUnreadable(name, stub)
             : await reusable?.get(stub)?.();
-          setAttachmentData(stub, stored ?? (await read(doc, name, stub)));
+          setAttachmentData(stub, stored ?? (await this.#read(doc, name, stub)));
         });
       } catch (error) {
         errors.set(doc, attachmentError(doc, error));

@@ -57,6 +57,15 @@ const MAX_ISOLATED_FAILURES = 10;
 /** How long to wait for requests whose results are not needed. PouchDB has no timeouts. */
 const MAX_OPTIONAL_WAIT_MS = 5_000;
 
+/**
+ * This route reaches a rate limit sooner than PouchDB does. So after a throttled request, each
+ * result is delayed, and with it the next request. A delayed request could outlive a cancellation.
+ */
+const THROTTLED_DELAY_MS = 200;
+
+/** How long results are delayed, so that one throttled request does not slow a sync for good. */
+const THROTTLED_PERIOD_MS = 10_000;
+
 export class RemotePouchDatabase extends PouchDatabase {
   /** Why the planned route is not used. */
   readonly reason: string;
@@ -69,10 +78,9 @@ export class RemotePouchDatabase extends PouchDatabase {
   readonly #becameIdle = new Notifier();
   #quorumMissCount = 0;
   #failureCount = 0;
+  #throttledUntil = 0;
   /** Concurrent callers share it, because each request may count as a failed login. */
   #pendingId: Promise<string> | undefined;
-  /** Both directions share it, so that a sync starts with no more requests than PouchDB's. */
-  #pendingOptionalInfo: Promise<DatabaseInfo | undefined> | undefined;
 
   constructor(pouch: PouchInstance, log: Log, reason: string) {
     super(pouch, log);
@@ -102,6 +110,7 @@ export class RemotePouchDatabase extends PouchDatabase {
       this.#recordFailure(error);
       throw error;
     } finally {
+      if (performance.now() < this.#throttledUntil) await sleep(THROTTLED_DELAY_MS);
       this.#pendingCallCount -= 1;
       if (this.#pendingCallCount === 0) this.#becameIdle.notifyAll();
     }
@@ -130,18 +139,9 @@ export class RemotePouchDatabase extends PouchDatabase {
 
   /** With `skip_setup`, PouchDB's push never sends `GET /db`, so it must not depend on an answer. */
   override optionalInfo(): Promise<DatabaseInfo | undefined> {
-    if (this.#pendingOptionalInfo) return this.#pendingOptionalInfo;
     const timer = createAbortController();
     const timeout = sleep(MAX_OPTIONAL_WAIT_MS, timer.signal).then(() => undefined);
-    this.#pendingOptionalInfo = Promise.race([this.info(), timeout]).finally(() => {
-      timer.abort();
-      this.forgetInfo();
-    });
-    return this.#pendingOptionalInfo;
-  }
-
-  override forgetInfo(): void {
-    this.#pendingOptionalInfo = undefined;
+    return Promise.race([this.info(), timeout]).finally(() => timer.abort());
   }
 
   override async revsDiff(request: RevsDiffRequest): Promise<RevsDiff> {
@@ -209,6 +209,7 @@ export class RemotePouchDatabase extends PouchDatabase {
 
   #recordFailure(error: unknown): void {
     markAsNetworkError(error);
+    if (isThrottled(error)) this.#throttledUntil = performance.now() + THROTTLED_PERIOD_MS;
     if (mayBeOutage(error) || isThrottled(error)) this.#failureCount += 1;
     const mayShowPassword = this.#mayBeMisparsed && messageOf(error).includes('://');
     if (mayShowPassword && isRecord(error)) hideMisparsedUrl(error, redactedUrl(this.pouch));

@@ -86,15 +86,24 @@ test('pulls everything through a gateway that returns at most 100 documents', as
   await assertEqual();
 });
 
-test('retries the few attachments that exceed a rate limit', async (t) => {
-  const docs = makeDocsWithFiles(3);
-  const { couch, db, url, assertEqual } = await setupTransfer(t, withoutWasm, 'from', docs);
-  couch.faults.add({ when: { path: /\/file/ }, times: 2, action: faults.status(429) });
+for (const [endpoint, way] of Object.entries({ ...ENDPOINTS, file: 'from' })) {
+  test(`slows down and completes once ${endpoint} has reached a rate limit`, async (t) => {
+    const docs = makeDocsWithFiles(3);
+    const { couch, db, url, assertEqual } = await setupTransfer(t, withoutWasm, way, docs);
+    let throttledUntil;
+    const when = ({ path }) => {
+      if (!path.endsWith(`/${endpoint}`)) return false;
+      throttledUntil ??= Date.now() + 500;
+      return Date.now() < throttledUntil;
+    };
+    const limit = couch.faults.add({ when, times: Infinity, action: faults.status(429) });
 
-  await db.replicate.from(url);
+    await db.replicate[way](url);
 
-  await assertEqual();
-});
+    assert.ok(limit.hits > 0);
+    await assertEqual();
+  });
+}
 
 test('pushes through a proxy that accepts one request at a time', async (t) => {
   for (const PouchDB of [builtin, withoutWasm]) {
