@@ -18,7 +18,7 @@ import {
   type NormalizedOptions,
 } from './pouchdb/replication-options.js';
 import type { Options } from './public-types.js';
-import { defineEmitterClasses } from './replication/emitters.js';
+import { defineEmitterClasses, forwardWrites } from './replication/emitters.js';
 import { startReplication, type DirectionParams, type StartParams } from './replication/start.js';
 import { StatsCollector } from './stats.js';
 import { StatusStore } from './status/status-store.js';
@@ -50,6 +50,12 @@ export function createReplicateFunctions(
     return { source, target, options, replication, stats: new StatsCollector() };
   }
 
+  function startAlone(direction: DirectionParams, pluginOptions: Options) {
+    const emitter = direction.replication;
+    attachInspectorAndStart({ ...common, pluginOptions, directions: [direction], emitter });
+    return emitter;
+  }
+
   const replicate: ReplicateFunction = function (source, target, ...args) {
     const { options, callback } = parseArguments(args, defaults);
     if (!options.plugin || !areValid([options.oneWay], options.plugin)) {
@@ -61,14 +67,7 @@ export function createReplicateFunctions(
       options.oneWay,
       callback,
     );
-    const emitter = direction.replication;
-    attachInspectorAndStart({
-      ...common,
-      pluginOptions: options.plugin,
-      directions: [direction],
-      emitter,
-    });
-    return emitter;
+    return startAlone(direction, options.plugin);
   };
 
   const sync: ReplicateFunction = function (first, second, ...args) {
@@ -82,11 +81,18 @@ export function createReplicateFunctions(
     const pull = createDirection(secondDb, firstDb, options.pull);
     const isLive = Boolean(options.copy.live);
     const emitter = new Sync(push.replication, pull.replication, isLive, callback);
+    const pluginOptions = options.plugin;
     attachInspectorAndStart({
       ...common,
-      pluginOptions: options.plugin,
+      pluginOptions,
       directions: [push, pull],
       emitter,
+      repeat(completed) {
+        const { source, target } = completed;
+        const again = createDirection(source, target, { ...completed.options, retry: false });
+        forwardWrites(again.replication, emitter, completed === push ? 'push' : 'pull');
+        return startAlone(again, pluginOptions);
+      },
     });
     return emitter;
   };

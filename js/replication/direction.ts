@@ -39,8 +39,8 @@ export interface DirectionHooks {
   onChangesSkipped(): void;
   /** Calls the built-in `PouchDB.replicate` with the databases of this direction. */
   startBuiltinReplicator(options: ReplicateOptions): BuiltinReplication;
-  /** A one-shot replication awaits this before it completes. */
-  beforeComplete(): Promise<void>;
+  /** A one-shot replication awaits this before it completes. A rejection fails the attempt. */
+  beforeComplete(signal: AbortSignal): Promise<void>;
   /** Is called when this direction no longer needs the databases. It may be called repeatedly. */
   onStopped(): void;
   /**

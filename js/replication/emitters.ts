@@ -178,8 +178,7 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
     /** The sync is active if either direction is, and paused if both are. */
     #forwardEvents(direction: DirectionName, otherDirection: DirectionName): void {
       const replication = this[direction];
-      replication.on('change', (change: unknown) => this.emit('change', { direction, change }));
-      replication.on('denied', (doc: unknown) => this.emit('denied', { direction, doc }));
+      forwardWrites(replication, this, direction);
       replication.on('first', (info: unknown) => this.emit('first', info));
       replication.on('progress', (progress: object) =>
         this.emit('progress', { direction, ...progress }),
@@ -218,6 +217,16 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
 }
 
 type Directions = Pick<Sync, DirectionName>;
+
+/** Makes `sync` emit the `change` and `denied` events of `replication`, in PouchDB's shape. */
+export function forwardWrites(
+  replication: Replication,
+  sync: Sync,
+  direction: DirectionName,
+): void {
+  replication.on('change', (change: unknown) => sync.emit('change', { direction, change }));
+  replication.on('denied', (doc: unknown) => sync.emit('denied', { direction, doc }));
+}
 
 /** The result of a replication that was cancelled before it started. */
 function createUnstartedResult(): object {

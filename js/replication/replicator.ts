@@ -169,7 +169,7 @@ export class Replicator {
     if (effect.type === 'startAttempt') return this.#startAttempt(attempt);
     if (effect.type === 'backOff') return this.#backOff();
     if (effect.type !== 'awaitListeners') return this.#runTask(effect);
-    if (effect.isCompleting) await this.#direction.hooks.beforeComplete();
+    if (effect.isCompleting) await this.#direction.hooks.beforeComplete(this.#controller.signal);
     return { type: 'emitted' };
   }
 

@@ -20,7 +20,7 @@ import type { StatsCollector } from '../stats.js';
 import type { StatusStore } from '../status/status-store.js';
 import { StatusTracker, type Outcome } from '../status/status-tracker.js';
 import { RemoteState } from '../uploads/remote-state.js';
-import { createDeferred, whenSettled } from '../util/async.js';
+import { createDeferred, onAbort, throwIfAborted, whenSettled } from '../util/async.js';
 import { redactedUrl } from '../util/url.js';
 import type { CatchUpLock, DirectionName } from './catch-up-lock.js';
 import type { DirectionHooks } from './direction.js';
@@ -50,6 +50,8 @@ export interface StartParams {
   /** The object that the app holds. */
   emitter: EventEmitter;
   statusStore: StatusStore;
+  /** Runs a completed direction of a `sync` again, without `retry`. */
+  repeat?: (direction: DirectionParams) => Replication;
 }
 
 export async function startReplication(params: StartParams): Promise<void> {
@@ -96,6 +98,8 @@ class ReplicationGroup {
   readonly #pushProgress: PushProgress | undefined;
   readonly #replicators = new Map<DirectionParams, Replicator>();
   readonly #runningDirections: Set<DirectionParams>;
+  /** The number of restores that were known when the push completed, if it has. */
+  #restoreCountAtPush = Infinity;
   #stopWatchingConnectivity: (() => void) | undefined;
 
   constructor(params: StartParams, databases: [Database, Database], log: Log) {
@@ -249,7 +253,10 @@ class ReplicationGroup {
         if (direction === this.#push) this.#status.stopCountingUploads();
         return builtinReplicate.call(PouchDB, source, target, builtinOptions);
       },
-      beforeComplete: () => this.#status.settled(),
+      beforeComplete: async (signal) => {
+        await this.#repeatLostPush(direction, signal);
+        await this.#status.settled();
+      },
       onStopped: () => this.#onStopped(direction),
       beforeEnd: (outcome) => this.#beforeEnd(direction, outcome),
     };
@@ -270,6 +277,19 @@ class ReplicationGroup {
     await this.#remoteState.checkForRestore(this.#push?.options ?? {}, { isSuspected: true });
   }
 
+  /** A completed push cannot restart, so a pull that has found a restore since then repeats it. */
+  async #repeatLostPush(pull: DirectionParams, signal: AbortSignal): Promise<void> {
+    const { repeat } = this.#params;
+    const restoreCount = this.#remoteState?.restoreCount ?? 0;
+    if (!repeat || !this.#push || restoreCount <= this.#restoreCountAtPush) return;
+    this.#status.onTransferStarted(pull);
+    const push = repeat(this.#push);
+    onAbort(signal, () => push.cancel());
+    await push;
+    throwIfAborted(signal);
+    this.#status.onTransferEnded(pull);
+  }
+
   #onStopped(direction: DirectionParams): void {
     this.#runningDirections.delete(direction);
     this.#feedDeferral?.end();
@@ -281,6 +301,9 @@ class ReplicationGroup {
 
   /** The direction that ends last waits for the local writes of both. */
   #beforeEnd(direction: DirectionParams, outcome: Outcome): Promise<void> | undefined {
+    const hasCompleted = outcome.event === 'complete' && outcome.value.status === 'complete';
+    if (hasCompleted && direction === this.#push && this.#remoteState)
+      this.#restoreCountAtPush = this.#remoteState.restoreCount;
     this.#status.onEnded(direction, outcome);
     if (!this.#status.hasEnded) return undefined;
     const locals = this.#databases.filter(isLocal);

@@ -146,6 +146,12 @@ export class StatusTracker {
     if (direction) this.#setState(direction, 'syncing');
   }
 
+  /** Call this after a transfer that no `paused` event follows. */
+  onTransferEnded({ stats }: TrackedDirection): void {
+    const direction = this.#directions.find((candidate) => candidate.stats === stats);
+    if (direction) this.#onCaughtUp(direction);
+  }
+
   /** Call this before a direction emits its last event. */
   onEnded({ stats }: TrackedDirection, { event, value }: Outcome): void {
     const direction = this.#directions.find((candidate) => candidate.stats === stats);

@@ -52,6 +52,7 @@ export class RemoteState {
   #recordStore: Promise<UploadRecordStore> | undefined;
   #interruptedPullCheck: Promise<void> | undefined;
   readonly #recentlyPulledKeys = new Set<string>();
+  #restoreCount = 0;
 
   constructor(local: PouchDatabase, remote: Database) {
     this.local = local;
@@ -62,6 +63,11 @@ export class RemoteState {
   static between(first: Database, second: Database): RemoteState | undefined {
     const [local, remote] = first.isRemote ? [second, first] : [first, second];
     return isLocal(local) && remote.isRemote ? new RemoteState(local, remote) : undefined;
+  }
+
+  /** How often the server was found to have lost documents. */
+  get restoreCount(): number {
+    return this.#restoreCount;
   }
 
   /** Returns the record store. The first call identifies the server, which takes a request. */
@@ -141,6 +147,7 @@ export class RemoteState {
   /** Clears the upload records, because the server has lost documents. */
   async handleRestore(): Promise<void> {
     this.local.log.warn('The server may have lost documents; discarding the upload records');
+    this.#restoreCount += 1;
     this.#recentlyPulledKeys.clear();
     const recordStore = await this.recordStore();
     await recordStore.clear();

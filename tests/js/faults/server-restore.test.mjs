@@ -859,3 +859,64 @@ test('an unwritten revision is no longer looked up after 20 later ones', async (
   assert.ok(lookupCount > 0);
   assert.equal(couch.countRequests(/_revs_diff/), lookupCount);
 });
+
+/** Starts a one-shot sync, and restores the server after the push, while the pull keeps failing. */
+async function restoreAfterPush(t, PouchDB) {
+  const server = await setupServer(t, { docs: 1 });
+  const restore = backUpDatabase(server.database);
+  const db = createLocalDb(t, PouchDB);
+  await db.bulkDocs([{ _id: 'shared' }, { _id: 'private' }]);
+  const action = faults.status(500);
+  server.couch.faults.add({ when: { path: /_changes/ }, times: Infinity, action });
+  const sync = db.sync(server.url, { retry: true, push: { doc_ids: ['shared'] } });
+  await Promise.all([sync.push, waitForEvent(sync.pull, 'requestError')]);
+  restore();
+  server.couch.faults.clear();
+  return { ...server, sync };
+}
+
+for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+  for (const failureCount of [0, 5]) {
+    test(`${variant}: a sync repeats its completed push, with ${failureCount} failed uploads`, async (t) => {
+      const { couch, database, sync } = await restoreAfterPush(t, PouchDB);
+      const action = faults.status(500);
+      couch.faults.add({ when: { path: /_bulk_docs/ }, times: failureCount, action });
+      const events = [];
+      sync.on('change', ({ direction }) => events.push(direction));
+      sync.on('status', ({ state }) => {
+        if (state === 'up-to-date') events.push(state);
+      });
+
+      await sync;
+
+      assert.deepEqual([database.docs.has('shared'), database.docs.has('private')], [true, false]);
+      assert.deepEqual(events, ['pull', 'push', 'up-to-date']);
+      assert.equal(sync.fastSync.status.pendingUploads, 0);
+    });
+  }
+
+  test(`${variant}: a sync reports the denials of its repeated push`, async (t) => {
+    const { couch, sync } = await restoreAfterPush(t, PouchDB);
+    const action = faults.status(201, [{ id: 'shared', error: 'forbidden', reason: 'read-only' }]);
+    couch.faults.add({ when: { path: /_bulk_docs/ }, times: Infinity, action });
+    const denials = [];
+
+    await sync.on('denied', ({ direction, doc }) => denials.push([direction, doc.id]));
+
+    assert.deepEqual(denials, [['push', 'shared']]);
+  });
+
+  test(`${variant}: cancelling a sync stops its repeated push`, async (t) => {
+    const { couch, database, sync } = await restoreAfterPush(t, PouchDB);
+    await waitForEvent(sync.pull, 'paused', (error) => !error);
+    const action = { name: 'cancel', before: () => sync.cancel() };
+    couch.faults.add({ when: { path: /_local/ }, action });
+
+    const { pull } = await sync;
+    await sleep(CATCH_UP_MS);
+
+    assert.equal(pull.status, 'cancelled');
+    assert.equal(sync.fastSync.status.state, 'stopped');
+    assert.equal(database.docs.has('shared'), false);
+  });
+}
