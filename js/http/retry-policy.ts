@@ -128,6 +128,18 @@ export function isNetworkError(error: unknown): boolean {
   return hasErrorClass(error, 'network');
 }
 
+/**
+ * Whether `fetch` or `Response.json` has failed, rather than a method that the app has replaced. The
+ * names are those of the Fetch Standard, and of node-fetch. An attachment's error loses its name.
+ */
+export function isFetchFailure(error: unknown): boolean {
+  if (!isNetworkError(error)) return false;
+  const { name = '', code } = inspectError(error);
+  return (
+    code === 'fast_sync_attachment' || ['TypeError', 'SyntaxError', 'FetchError'].includes(name)
+  );
+}
+
 /** Returns the status of the response, or `undefined` if there was no valid response. */
 export function responseStatusOf(error: unknown): number | undefined {
   if (hasErrorClass(error, 'network', 'timeout', 'invalidResponse')) return undefined;

@@ -77,9 +77,13 @@ export class Attempt implements PushAttempt {
     return this.#checkpointer.isWriting;
   }
 
+  get isRunning(): boolean {
+    return !this.#signal.aborted;
+  }
+
   /** Whether the attempt is running, and has read at least one full batch of PouchDB. */
   get hasBacklog(): boolean {
-    return !this.#signal.aborted && this.#pipeline.changeCount >= BUILTIN_BATCH_SIZE;
+    return this.isRunning && this.#pipeline.changeCount >= BUILTIN_BATCH_SIZE;
   }
 
   get pushedSeq(): number | undefined {

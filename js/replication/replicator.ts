@@ -12,6 +12,7 @@ import {
 } from '../errors.js';
 import {
   backoffDelay,
+  isFetchFailure,
   isNetworkError,
   isThrottled,
   markAsNetworkError,
@@ -257,22 +258,33 @@ export class Replicator {
   /**
    * Restarts if the next attempt will do more as PouchDB does, and returns whether it has. The
    * planned route gives way to the plain one if it is unusable. That one gives way to PouchDB's
-   * limits when it is throttled, and after any failure in a backlog, because an error rarely shows
-   * that a limit has caused it.
+   * limits when it may be throttled, and after any failure in a backlog, because an error rarely
+   * shows that a limit has caused it.
    */
   #restartIfAvoidable(error: unknown, attempt: number): boolean {
     if (attempt !== this.#state.attempt) return false;
     if (isWrongPassword(error) || isStorageError(error)) return false;
     const { source, target, hasBuiltinLimits, log } = this.#direction.context;
     if (!source.whyUnusable && !target.whyUnusable) {
-      const isPlain = isPlainRemote(source) || isPlainRemote(target);
-      if (!isPlain || hasBuiltinLimits || isStorageFailure(error)) return false;
-      if (!isThrottled(error) && !this.#attempt?.hasBacklog) return false;
+      const remotes = [source, target].filter(isPlainRemote);
+      if (remotes.length === 0 || hasBuiltinLimits || isStorageFailure(error)) return false;
+      const mayBeThrottled = this.#mayBeThrottled(error);
+      if (!mayBeThrottled && !this.#attempt?.hasBacklog) return false;
+      if (mayBeThrottled) for (const remote of remotes) remote.slowDown();
       log.warn('Falling back to small, sequential requests', error);
       this.#direction.useBuiltinLimits();
     }
     this.#dispatch({ type: 'restart', attempt });
     return true;
+  }
+
+  /**
+   * An error page, or a missing CORS header, makes a 429 look like a network error. Before the first
+   * responses, and once a live replication has caught up, an outage is far more likely.
+   */
+  #mayBeThrottled(error: unknown): boolean {
+    const isCatchingUp = Boolean(this.#attempt?.isRunning) && !this.#state.isCaughtUp;
+    return isThrottled(error) || (isCatchingUp && isFetchFailure(error));
   }
 
   async #handleRollback(error: RollbackError, attempt: number): Promise<void> {

@@ -116,6 +116,11 @@ export class RemotePouchDatabase extends PouchDatabase {
     }
   }
 
+  /** Delays all results for a few seconds, to stay below a rate limit. */
+  slowDown(): void {
+    this.#throttledUntil = performance.now() + THROTTLED_PERIOD_MS;
+  }
+
   /** Waits for the pending requests, which cannot be aborted, but at most for a few seconds. */
   async waitUntilIdle(signal: AbortSignal): Promise<void> {
     if (this.#pendingCallCount > 0) await this.#becameIdle.wait(signal, MAX_OPTIONAL_WAIT_MS);
@@ -209,7 +214,7 @@ export class RemotePouchDatabase extends PouchDatabase {
 
   #recordFailure(error: unknown): void {
     markAsNetworkError(error);
-    if (isThrottled(error)) this.#throttledUntil = performance.now() + THROTTLED_PERIOD_MS;
+    if (isThrottled(error)) this.slowDown();
     if (mayBeOutage(error) || isThrottled(error)) this.#failureCount += 1;
     const mayShowPassword = this.#mayBeMisparsed && messageOf(error).includes('://');
     if (mayShowPassword && isRecord(error)) hideMisparsedUrl(error, redactedUrl(this.pouch));

@@ -86,23 +86,32 @@ test('pulls everything through a gateway that returns at most 100 documents', as
   await assertEqual();
 });
 
+/** To a browser, a 429 without CORS headers looks like a reset. */
+const RATE_LIMITS = {
+  'a status': faults.status(429),
+  'an error page': faults.html(429),
+  'a reset': faults.resetBeforeHandling(),
+};
+
 for (const [endpoint, way] of Object.entries({ ...ENDPOINTS, file: 'from' })) {
-  test(`slows down and completes once ${endpoint} has reached a rate limit`, async (t) => {
-    const docs = makeDocsWithFiles(3);
-    const { couch, db, url, assertEqual } = await setupTransfer(t, withoutWasm, way, docs);
-    let throttledUntil;
-    const when = ({ path }) => {
-      if (!path.endsWith(`/${endpoint}`)) return false;
-      throttledUntil ??= Date.now() + 500;
-      return Date.now() < throttledUntil;
-    };
-    const limit = couch.faults.add({ when, times: Infinity, action: faults.status(429) });
+  for (const [response, action] of Object.entries(RATE_LIMITS)) {
+    test(`slows down and completes if a rate limit answers ${endpoint} with ${response}`, async (t) => {
+      const docs = makeDocsWithFiles(3);
+      const { couch, db, url, assertEqual } = await setupTransfer(t, withoutWasm, way, docs);
+      let throttledUntil;
+      const when = ({ path }) => {
+        if (!path.endsWith(`/${endpoint}`)) return false;
+        throttledUntil ??= Date.now() + 500;
+        return Date.now() < throttledUntil;
+      };
+      const limit = couch.faults.add({ when, times: Infinity, action });
 
-    await db.replicate[way](url);
+      await db.replicate[way](url);
 
-    assert.ok(limit.hits > 0);
-    await assertEqual();
-  });
+      assert.ok(limit.hits > 0);
+      await assertEqual();
+    });
+  }
 }
 
 test('pushes through a proxy that accepts one request at a time', async (t) => {
