@@ -9,7 +9,7 @@ const MAX_DELAY_MS = 600_000;
 
 /**
  * Returns a random delay of one to two times the previous one, in milliseconds. The first delay is
- * below 2 seconds. At the maximum, delays are between 5 and 10 minutes.
+ * at most 2 seconds. At the maximum, delays are between 5 and 10 minutes.
  *
  * @param previousDelayMs - The previous delay, or 0 for the first retry after a success.
  */
@@ -17,5 +17,6 @@ export function nextAttemptDelay(previousDelayMs: number): number {
   const doubledMs = previousDelayMs ? previousDelayMs * 2 : MAX_FIRST_DELAY_MS;
   const maxMs = Math.min(doubledMs, MAX_DELAY_MS);
   const minMs = doubledMs > MAX_DELAY_MS ? MAX_DELAY_MS / 2 : previousDelayMs;
-  return Math.floor(minMs + Math.random() * (maxMs - minMs));
+  // PouchDB rounds down, so its delay of 1 ms never grows.
+  return Math.ceil(minMs + Math.random() * (maxMs - minMs));
 }

@@ -12,7 +12,7 @@ import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-const { builtin, withWasm } = getPouchVariants(9);
+const { builtin, withWasm, withoutWasm } = getPouchVariants(9);
 const LIVE_OPTIONS = { live: true, retry: true, back_off_function: () => 300 };
 const TIMEOUT = { timeout: 30_000 };
 const LONG_TIMEOUT = { timeout: 60_000 };
@@ -210,3 +210,19 @@ for (const [failure, action] of Object.entries({
     await sync;
   });
 }
+
+test('the backoff grows even if the first delay is a millisecond', TIMEOUT, async (t) => {
+  const { url } = await setupServer(t);
+  // The planned route would wait between its own retries.
+  const db = createLocalDb(t, withoutWasm);
+  const remote = new withoutWasm(url, { fetch: async () => Response.json({}, { status: 500 }) });
+  t.mock.method(Math, 'random', () => 0.0005);
+  let failureCount = 0;
+
+  const pull = db.replicate.from(remote, { retry: true });
+  pull.on('requestError', () => (failureCount += 1));
+  await sleep(1000);
+  pull.cancel();
+
+  assert.ok(failureCount > 1 && failureCount < 50, `${failureCount} attempts`);
+});
