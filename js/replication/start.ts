@@ -15,6 +15,7 @@ import {
   type ReplicateOptions,
 } from '../pouchdb/internals.js';
 import { computeReplicationId } from '../pouchdb/replication-id.js';
+import { isRelativeSeq } from '../protocol/sequences.js';
 import type { Options } from '../public-types.js';
 import type { StatsCollector } from '../stats.js';
 import type { StatusStore } from '../status/status-store.js';
@@ -282,6 +283,8 @@ class ReplicationGroup {
     const { repeat } = this.#params;
     const restoreCount = this.#remoteState?.restoreCount ?? 0;
     if (!repeat || !this.#push || restoreCount <= this.#restoreCountAtPush) return;
+    // `now` selects nothing from before the call, and a later `now` would skip the edits since.
+    if (isRelativeSeq(this.#push.options.since)) return;
     this.#status.onTransferStarted(pull);
     const push = repeat(this.#push);
     onAbort(signal, () => push.cancel());

@@ -920,3 +920,22 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     assert.equal(database.docs.has('shared'), false);
   });
 }
+
+test("a restore does not make a sync with `since: 'now'` skip a later edit", async (t) => {
+  const { couch, database, url } = await setupServer(t, { docs: 1 });
+  const restore = backUpDatabase(database);
+  const db = createLocalDb(t, withWasm);
+  await db.put({ _id: 'earlier' });
+  await db.sync(url);
+  couch.faults.add({ when: { path: /_changes/ }, times: Infinity, action: faults.status(500) });
+  const sync = db.sync(url, { retry: true, push: { since: 'now' } });
+  await Promise.all([sync.push, waitForEvent(sync.pull, 'requestError')]);
+  await db.put({ _id: 'later' });
+  restore();
+  couch.faults.clear();
+  await sync;
+
+  await db.sync(url);
+
+  assert.ok(database.docs.has('later'));
+});
