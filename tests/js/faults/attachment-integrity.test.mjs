@@ -181,3 +181,45 @@ test('does not take equal truncations behind a custom fetch for decrypted data',
 
   assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
 });
+
+/** Returns a `fetch` that builds its own responses, and takes every `?rev=` for an attachment. */
+function createBufferingFetch(mapAttachment = (bytes) => bytes) {
+  return async (url, init) => {
+    const response = await builtin.fetch(url, init);
+    const bytes = await response.buffer();
+    const body = url.includes('?rev=') ? Buffer.from(mapAttachment(bytes)) : bytes;
+    return new response.constructor(body, { status: response.status });
+  };
+}
+
+const FAILED_CHECKS = {
+  'gets a 503': faults.status(503),
+  'gets a 429': faults.status(429),
+  'is truncated too': faults.truncate(100),
+  'is reset': faults.truncate(100, { reset: true }),
+};
+
+for (const [problem, action] of Object.entries(FAILED_CHECKS)) {
+  test(`stores no truncation behind a buffering fetch while its check ${problem}`, async (t) => {
+    const { couch, database, url } = await setupServer(t, { docs: makeDocsWithPhoto(1) });
+    couch.faults.add({ when: { path: /\/photo/ }, times: Infinity, action: faults.truncate(100) });
+    couch.faults.add({ when: { path: /attachments=true/ }, times: 2, action });
+    const db = createLocalDb(t, withWasm);
+
+    await db.replicate.from(new withWasm(url, { fetch: createBufferingFetch() }));
+
+    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+  });
+}
+
+test('stores what a fetch returns that also decrypts the GET of a revision', async (t) => {
+  const { url } = await setupServer(t, { docs: makeDocsWithPhoto(DOC_COUNT) });
+  const fetch = createBufferingFetch(DECRYPTIONS.changes);
+  async function pull(Constructor) {
+    const db = createLocalDb(t, Constructor);
+    await db.replicate.from(new Constructor(url, { fetch }));
+    return readAllAttachments(db);
+  }
+
+  assert.deepEqual(await pull(withWasm), await pull(builtin));
+});

@@ -101,9 +101,7 @@ export class AttachmentDownload {
       if (!transport.mayTransformBodies) return this.#fetchInline(name, stub);
       // The app's `fetch` may have decrypted the data, so JSON only repairs a truncation.
       const inline = await this.#fetchInline(name, stub).catch((error: unknown) => {
-        const isWorthRetry = mayBeOutage(error) || isThrottled(error);
-        // A `fetch` that builds its own responses may not understand this one.
-        if (isWorthRetry && transport.streamsResponses) throw error;
+        if (mayBeOutage(error) || isThrottled(error)) throw error;
       });
       if (inline && (await startsWith(inline, previous))) return inline;
     }
@@ -238,6 +236,9 @@ export class AttachmentDownload {
       return isDoc(body) ? { ok: body } : {};
     } catch (error) {
       if (isMissingRevision(error)) return { error };
+      // A `fetch` that builds its own responses may have taken this one for an attachment.
+      const mayBeMisread = mayBeOutage(error) && !this.#options.source.transport.streamsResponses;
+      if (mayBeMisread) return this.#bulkGetRevision();
       throw error;
     }
   }
