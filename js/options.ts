@@ -55,6 +55,10 @@ const REPLICATION_RULES: Record<string, OptionRule> = {
     isValid: (value) => typeof value === 'boolean',
     expected: 'true or false',
   },
+  transparentFetch: {
+    isValid: (value) => typeof value === 'boolean',
+    expected: 'true or false',
+  },
   logger: {
     isValid: (value) => hasMethod(value, 'debug') && hasMethod(value, 'warn'),
     expected: 'an object with the methods debug and warn, such as console',

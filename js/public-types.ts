@@ -58,12 +58,21 @@ export interface Options {
   /**
    * Whether to gzip the documents that are uploaded with `_bulk_docs`. Across origins, the server's
    * CORS `headers` must include `content-encoding`. If the server, a proxy or the platform does not
-   * support it, or the remote database has a custom `fetch`, uploads are sent uncompressed, and the
-   * reason is logged to `logger`.
+   * support it, or the remote database has a custom `fetch` without `transparentFetch`, uploads are
+   * sent uncompressed, and the reason is logged to `logger`.
    *
    * @defaultValue false
    */
   compressUploads?: boolean | undefined;
+  /**
+   * Declares that the remote database's custom `fetch`, and a replaced global `fetch`, pass the
+   * bodies of requests and responses on unchanged, as when they only add a token or record traces.
+   * Attachments are then transferred as without them, and `compressUploads` applies. Never set it
+   * for a function that encrypts bodies: it would get binary ones, and might send them unencrypted.
+   *
+   * @defaultValue false
+   */
+  transparentFetch?: boolean | undefined;
   /**
    * Receives diagnostic messages, for example `console`. `debug` gets state changes, retries and
    * errors that the replication can ignore. `warn` gets fallbacks, restarts and failed attempts.

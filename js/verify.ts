@@ -39,11 +39,7 @@ export async function verify(
 
   const remotePouch = openRemote(PouchDB, remote, copy);
   const log = new Log(pluginOptions.logger).child(`${redactedUrl(remotePouch)} verify`);
-  const openOptions = {
-    stats: new StatsCollector(),
-    log,
-    stallTimeoutMs: pluginOptions.stallTimeout,
-  };
+  const openOptions = { stats: new StatsCollector(), log, pluginOptions };
   const compareBothWays = async (database: Database) => {
     const remoteState = new RemoteState(new PouchDatabase(db, log), database);
     const params = { remoteState, pluginOptions, signal, repair };

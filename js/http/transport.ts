@@ -19,6 +19,7 @@ export class Transport {
   readonly #appFetch: Fetch | undefined;
   readonly #nodeFetch: Fetch | undefined;
   readonly #agentSelector: FetchInit['agent'];
+  readonly #isTransparent: boolean;
   #roundTripMs: number | undefined;
   #isUnreachable = false;
   #streamsResponses = true;
@@ -27,11 +28,13 @@ export class Transport {
    * @param appFetch - The `fetch` option of the PouchDB instance.
    * @param nodeFetch - The adapter's default in Node. It holds the session cookies, and is already
    *   loaded, whereas the first use of Node's global `fetch` takes 60 to 100 ms.
+   * @param isTransparent - The `transparentFetch` option.
    */
-  constructor(appFetch: Fetch | undefined, nodeFetch: Fetch | undefined) {
+  constructor(appFetch: Fetch | undefined, nodeFetch: Fetch | undefined, isTransparent = false) {
     this.#appFetch = appFetch;
     this.#nodeFetch = nodeFetch;
     this.#agentSelector = nodeFetch && getAgentSelector();
+    this.#isTransparent = isTransparent;
   }
 
   get usesAppFetch(): boolean {
@@ -47,6 +50,7 @@ export class Transport {
    * So, as in PouchDB, uploads then have to be JSON strings, and each attachment needs a GET.
    */
   get mayTransformBodies(): boolean {
+    if (this.#isTransparent) return false;
     return this.usesAppFetch || (this.usesGlobalFetch && isGlobalFetchReplaced());
   }
 

@@ -60,7 +60,7 @@ export async function startReplication(params: StartParams): Promise<void> {
   const [{ source, target, stats }] = params.directions;
   detectBuild(PouchDB);
   const log = new Log(pluginOptions.logger).child(redactedUrl(target._remote ? target : source));
-  const options = { stats, log, stallTimeoutMs: pluginOptions.stallTimeout };
+  const options = { stats, log, pluginOptions };
   const openingFirst = chooseRoute(source, options);
   const [first, second] = await Promise.all([
     openingFirst,

@@ -3,9 +3,9 @@
 import { loadEngine } from '../engine/load-engine.js';
 import { messageOf } from '../errors.js';
 import type { Log } from '../log.js';
-import { DEFAULT_STALL_TIMEOUT_MS } from '../options.js';
 import { getHttpOrigin } from '../pouchdb/builtin-code.js';
 import type { PouchInstance } from '../pouchdb/internals.js';
+import type { Options } from '../public-types.js';
 import type { StatsCollector } from '../stats.js';
 import { findBypassedCode, HttpDatabase } from './planned/http-database.js';
 import { PouchDatabase } from './plain/pouch-database.js';
@@ -19,12 +19,12 @@ export interface OpenOptions {
   /** Counts the requests to a remote database. */
   stats: StatsCollector;
   log: Log;
-  stallTimeoutMs?: number;
+  pluginOptions?: Options;
 }
 
 /** Waits for the engine, but sends no request. Close the result when it is no longer needed. */
 export async function chooseRoute(pouch: PouchInstance, options: OpenOptions): Promise<Database> {
-  const { stats, log, stallTimeoutMs = DEFAULT_STALL_TIMEOUT_MS } = options;
+  const { stats, log, pluginOptions = {} } = options;
   if (!pouch._remote) return new PouchDatabase(pouch, log);
   const origin = getHttpOrigin(pouch);
   const endpoint = origin && (await resolveEndpoint(pouch, origin));
@@ -33,7 +33,7 @@ export async function chooseRoute(pouch: PouchInstance, options: OpenOptions): P
   const reason =
     findBypassedCode(pouch) ?? (await loadEngine(log).then(() => undefined, messageOf));
   if (reason !== undefined) return new RemotePouchDatabase(pouch, log, reason);
-  return new HttpDatabase({ pouch, origin, endpoint, stallTimeoutMs, stats, log });
+  return new HttpDatabase({ pouch, origin, endpoint, pluginOptions, stats, log });
 }
 
 /** Returns the database, or its plain route if the planned one can no longer be used. */

@@ -88,6 +88,21 @@ inEachBrowser((browser) => {
     }
   }
 
+  test(`${browser.name}: uses multipart in both directions with transparentFetch`, async (t) => {
+    const docs = makeDocsWithPhoto(PHOTO_COUNT, 2000);
+    const { couch, database, url } = await setupServer(t, { docs, cors: DEFAULT_CORS });
+    const tab = await openTab(t, browser);
+    await tab.page.evaluate(replaceFetch, 'observer');
+    await tab.call('open', 'plugin', 'indexeddb');
+    await tab.call('bulkDocs', 'plugin', [{ ...makeDocsWithPhoto(1, 300_000)[0], _id: 'large' }]);
+
+    await tab.call('replicate', 'plugin', 'sync', url, { fastSync: { transparentFetch: true } });
+
+    assertSameDatabase(takeServerSnapshot(database), await tab.snapshot('plugin'));
+    assert.equal(couch.countRequests(ATTACHMENT_GET), 0);
+    assert.equal(couch.countRequests(/PUT \/db\/large/), 1);
+  });
+
   for (const kind of ['text', 'boundText', 'proxiedText', 'observer', 'disguisedObserver']) {
     const isTrusted = kind === 'disguisedObserver';
     test(`${browser.name}: uploads ${isTrusted ? 'binary bodies' : 'only JSON'} with the "${kind}" fetch`, async (t) => {

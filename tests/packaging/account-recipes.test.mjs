@@ -499,7 +499,7 @@ async function startTokenSync({ user, gateway, run, saveAndWaitForUpload }) {
       if (nextToken instanceof Error) throw nextToken;
       return nextToken;
     }
-    window.startSync = () => notes.sync(app.openRemote(account.url, getToken), { live: true, retry: true });
+    window.startSync = () => app.syncWithToken(notes, app.openRemote(account.url, getToken));
     window.sync = startSync();
     window.ended = sync.catch((error) => error.status);`);
   await saveAndWaitForUpload('before-expiry');

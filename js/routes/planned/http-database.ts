@@ -30,6 +30,7 @@ import {
 } from '../../http/types.js';
 import { whyUnreachable } from '../../http/why-unreachable.js';
 import type { Log } from '../../log.js';
+import { DEFAULT_STALL_TIMEOUT_MS } from '../../options.js';
 import { globals, isNodeBuild, preconnect } from '../../platform/environment.js';
 import type { HttpOrigin, MethodName } from '../../pouchdb/builtin-code.js';
 import type { HttpSetup } from '../../pouchdb/http-setup.js';
@@ -51,6 +52,7 @@ import type {
   RevsDiffRequest,
   Seq,
 } from '../../protocol/types.js';
+import type { Options } from '../../public-types.js';
 import type { StatsCollector } from '../../stats.js';
 import { createChildController, fromCallback, sleep } from '../../util/async.js';
 import { getProperty, isRecord } from '../../util/guards.js';
@@ -102,7 +104,7 @@ export interface HttpDatabaseOptions {
   pouch: PouchInstance;
   origin: HttpOrigin;
   endpoint: Endpoint;
-  stallTimeoutMs: number;
+  pluginOptions: Options;
   stats: StatsCollector;
   log: Log;
 }
@@ -140,7 +142,7 @@ export class HttpDatabase extends BaseDatabase {
   #id: Promise<string> | undefined;
   #cachedId: string | undefined;
 
-  constructor({ pouch, origin, endpoint, stallTimeoutMs, stats, log }: HttpDatabaseOptions) {
+  constructor({ pouch, origin, endpoint, pluginOptions, stats, log }: HttpDatabaseOptions) {
     super(pouch, log);
     this.baseUrl = endpoint.baseUrl;
     this.#headers = Array.from(endpoint.headers).filter(
@@ -153,12 +155,16 @@ export class HttpDatabase extends BaseDatabase {
     this.#adapterHeaders = endpoint.headers;
     this.#stats = stats;
     const nodeFetch = isNodeBuild() ? createDefaultFetch(pouch, origin, this.baseUrl) : undefined;
-    this.#transport = new Transport(origin.options.fetch, nodeFetch);
+    this.#transport = new Transport(
+      origin.options.fetch,
+      nodeFetch,
+      pluginOptions.transparentFetch,
+    );
     this.#client = new HttpClient({
       databaseUrl: this.baseUrl,
       transport: this.#transport,
       stats,
-      stallTimeoutMs,
+      stallTimeoutMs: pluginOptions.stallTimeout ?? DEFAULT_STALL_TIMEOUT_MS,
       probe: () => this.probe(),
       onSuccess: (url, response) => this.#onSuccess(url, response),
     });

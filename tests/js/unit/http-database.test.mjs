@@ -26,7 +26,11 @@ const PouchDB = loadFreshPouchDB().plugin(fastSync);
  * @param {number} [stallTimeoutMs]
  */
 async function openRemote(t, url, stallTimeoutMs) {
-  const options = { stats: new StatsCollector(), log: new Log(), stallTimeoutMs };
+  const options = {
+    stats: new StatsCollector(),
+    log: new Log(),
+    pluginOptions: { stallTimeout: stallTimeoutMs },
+  };
   const remote = /** @type {HttpDatabase} */ (await chooseRoute(new PouchDB(url), options));
   t.after(() => remote.close());
   return remote;
