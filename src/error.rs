@@ -13,6 +13,9 @@ pub struct Failure {
     pub retry_after: Option<Duration>,
     /// The app's `fetch` has thrown the error, possibly on purpose.
     pub is_from_app: bool,
+    /// The size of the start of an attachment that the host has kept, so that the next request only
+    /// has to ask for the rest. It is 0 if this request has added nothing.
+    pub kept_bytes: u64,
 }
 
 /// The result of a small request without items.
@@ -71,6 +74,7 @@ impl From<ErrorClass> for Failure {
             status: None,
             retry_after: None,
             is_from_app: false,
+            kept_bytes: 0,
         }
     }
 }

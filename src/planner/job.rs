@@ -209,9 +209,10 @@ impl Job {
             };
         }
         let failures = self.queue[batch.keys[0]].failures;
+        let has_shown_progress = self.queue[batch.keys[0]].kept_bytes > 0;
         match batch.method {
             // Only a `fetch` that buffers responses hides the progress of a download.
-            Method::Attachment if failures == 0 => stall_timeout,
+            Method::Attachment if failures == 0 || has_shown_progress => stall_timeout,
             Method::Attachment | Method::Check => slowest_transfer,
             _ if link.congestion(kind).has_item_timed_out() => {
                 slowest_transfer * EXTENDED_TIMEOUT_FACTOR

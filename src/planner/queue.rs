@@ -38,6 +38,8 @@ pub(super) struct Entry {
     pub(super) held_bytes: u64,
     /// The failed requests since the entry was split off or changed its method.
     pub(super) failures: u32,
+    /// The furthest that an interrupted download of this attachment has got.
+    pub(super) kept_bytes: u64,
     /// Entries only share a request if they are in the same group.
     group: u32,
 }
@@ -52,6 +54,7 @@ impl Entry {
             stubs: None,
             held_bytes: 0,
             failures: 0,
+            kept_bytes: 0,
             group: 0,
         }
     }
@@ -126,6 +129,12 @@ impl Queue {
 
     pub(super) fn set_state(&mut self, key: Key, state: State) {
         self.entry_mut(key).state = state;
+    }
+
+    /// Queues the rest of an attachment, and forgets its failures.
+    pub(super) fn resume(&mut self, key: Key, kept_bytes: u64) {
+        self.entry_mut(key).kept_bytes = kept_bytes;
+        self.requeue(key, 0);
     }
 
     /// Sends no further request for any part of an item.

@@ -80,6 +80,7 @@ js_properties! {
         status as status: Option<u16> as "number | undefined";
         retry_after_ms as retryAfterMs: Option<f64> as "number | undefined";
         is_from_app as isFromApp: bool as "boolean";
+        kept_bytes as keptBytes: f64 as "number";
     }
 }
 

@@ -1,12 +1,14 @@
 //! Property tests that run several jobs of any kind against a simulated CouchDB and an unreliable
 //! network, on a virtual clock. `host.rs` asserts what must hold for every command.
 //!
-//! `throughput.rs` runs downloads over links of limited bandwidth.
+//! `throughput.rs` runs downloads over links of limited bandwidth, and `resume.rs` over links that
+//! keep breaking.
 //!
 //! For a longer run, use `PROPTEST_CASES=20000 cargo test --test simulation`.
 
 mod host;
 mod link;
+mod resume;
 mod rng;
 mod server;
 mod simulation;

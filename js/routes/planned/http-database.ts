@@ -57,8 +57,10 @@ import type { StatsCollector } from '../../stats.js';
 import { createChildController, fromCallback, sleep } from '../../util/async.js';
 import { getProperty, isRecord } from '../../util/guards.js';
 import { canonicalUrl, hasMalformedCredentials, originOf, redactedUrl } from '../../util/url.js';
+import { maxBufferBytesOf } from '../download/read-sizer.js';
 import { BaseDatabase, type CheckpointRetryOptions } from '../route.js';
 import { Capabilities } from './capabilities.js';
+import { PartialDownloads } from './download/partial-downloads.js';
 import { Job } from './job.js';
 import { createDefaultFetch, createPrivateAdapter, type Endpoint } from '../private-adapter.js';
 import { createServerDiff, postRevsDiff, type DiffFunction } from './revs-diff.js';
@@ -116,6 +118,7 @@ export class HttpDatabase extends BaseDatabase {
   /** The headers that PouchDB adds to every request, including the credentials. */
   readonly #headers: readonly [string, string][];
   readonly capabilities: Capabilities;
+  readonly partialDownloads: PartialDownloads;
 
   readonly #transport: Transport;
   readonly #client: HttpClient;
@@ -150,6 +153,7 @@ export class HttpDatabase extends BaseDatabase {
     );
     this.capabilities = capabilitiesByInstance.get(pouch) ?? new Capabilities();
     capabilitiesByInstance.set(pouch, this.capabilities);
+    this.partialDownloads = new PartialDownloads(maxBufferBytesOf(pluginOptions));
     this.#adapterOptions = origin.options;
     this.#setup = origin.setup;
     this.#adapterHeaders = endpoint.headers;
@@ -216,6 +220,7 @@ export class HttpDatabase extends BaseDatabase {
   /** Aborts all requests. A checkpoint that is being written gets a few more seconds. */
   override close(): void {
     this.#client.close();
+    this.partialDownloads.close();
   }
 
   // The app's instance

@@ -185,15 +185,16 @@ export class Job<Item> {
     const indexes = new Map(plan.items.map((index) => [this.#entryAt(index).item, index]));
     const job = { engine: this.#engine, jobId: this.#id, server, signal };
     const isCutOff = () => this.#cutOffIds.has(plan.id);
+    const request = new PlannedRequest({ ...job, plan, indexes, fetch, isCutOff });
     try {
       server.assertUsable();
-      await send(new PlannedRequest({ ...job, plan, indexes, fetch, isCutOff }));
+      await send(request);
       return undefined;
     } catch (thrown) {
       const error = thrown || new Error('The request failed without a reason');
       for (const entry of entries) entry.error = error;
       this.#handleFailure(error);
-      return describeFailure(error);
+      return describeFailure(error, request.keptBytes);
     } finally {
       this.#cutOffIds.delete(plan.id);
     }
@@ -224,11 +225,12 @@ function defaultSettings(server: Server): Omit<JobSettings, 'kind'> {
   };
 }
 
-function describeFailure(error: unknown): HostFailure {
+function describeFailure(error: unknown, keptBytes: number): HostFailure {
   return {
     errorClass: error instanceof InvalidPartError ? 'invalidPart' : classifyError(error),
     status: responseStatusOf(error),
     retryAfterMs: retryAfterOf(error),
     isFromApp: !hasPluginCode(error),
+    keptBytes,
   };
 }

@@ -33,6 +33,7 @@ export class PlannedRequest<Item = unknown> {
   /** Aborts when the job ends. */
   readonly signal: AbortSignal;
   readonly #parts: PlannedRequestParts<Item>;
+  #keptBytes = 0;
 
   constructor(parts: PlannedRequestParts<Item>) {
     this.plan = parts.plan;
@@ -46,6 +47,15 @@ export class PlannedRequest<Item = unknown> {
     const [item] = this.items;
     if (item === undefined) throw new RangeError('The request has no item');
     return item;
+  }
+
+  get keptBytes(): number {
+    return this.#keptBytes;
+  }
+
+  /** Call this before the request fails, if the next one can continue after `byteCount` bytes. */
+  reportKept(byteCount: number): void {
+    this.#keptBytes = byteCount;
   }
 
   /** Logs the request, and returns the settings with which the engine calls `fetch` for it. */

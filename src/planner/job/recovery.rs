@@ -35,6 +35,10 @@ const MIN_OVERSIZED_BYTES: u64 = 64_000;
 /// The same for the documents of a download.
 const MIN_OVERSIZED_DOCS: usize = 50;
 
+/// A download that gets this much further than ever before does not count as a failed try. That
+/// bounds the requests by the attachment's size, even if the server ignores `Range`.
+const MIN_ADVANCE_BYTES: u64 = 16 * 1024;
+
 /// The failures of a job.
 #[derive(Debug)]
 pub(super) struct Recovery {
@@ -113,7 +117,14 @@ impl Job {
         now: Timestamp,
     ) {
         self.record_failure(&request, failure, link, now);
-        self.decide(request, failure, None, link, now);
+        let key = request.pending()[0];
+        if failure.kept_bytes >= self.queue[key].kept_bytes + MIN_ADVANCE_BYTES {
+            self.queue.resume(key, failure.kept_bytes);
+            self.recovery.reset_counts();
+            self.recovery.back_off(1, request.sent_at());
+        } else {
+            self.decide(request, failure, None, link, now);
+        }
     }
 
     pub(super) fn handle_probe(&mut self, health: Health, link: &mut Link, now: Timestamp) {

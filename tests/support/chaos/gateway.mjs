@@ -25,11 +25,16 @@ export const REQUEST_FAULTS = {
   resetAfter: faults.resetAfterHandling(),
   truncateEarly: faults.truncate(20),
   truncateLate: faults.truncate(5000),
-  resetEarly: { ...faults.truncate(20, { reset: true }), name: RESET_IN_BODY },
-  resetLate: { ...faults.truncate(5000, { reset: true }), name: RESET_IN_BODY },
+  resetEarly: resetInBody(20),
+  resetLate: resetInBody(5000),
   delay: faults.delay(4000),
   hang: faults.hang(),
 };
+
+/** @param {number} afterBytes */
+export function resetInBody(afterBytes) {
+  return { ...faults.truncate(afterBytes, { reset: true }), name: RESET_IN_BODY };
+}
 
 /** @param {import('../fake-couchdb/request-log.mjs').LogEntry} entry */
 export function isResetInBody({ fault }) {

@@ -510,6 +510,33 @@ function applyAutoCompaction({ autoCompaction, ...scenario }) {
   }));
 }
 
+/** A file on the server whose downloads break, and a replication that has to transfer it. */
+const interruptedDownload = device.chain((index) =>
+  fc.tuple(
+    step('attach', {
+      writer: fc.constant('server'),
+      id,
+      names: fc.constant(['scan']),
+      contentType: albumPhotos.contentType,
+      bytes: fc.constant(300_000),
+    }),
+    step('breakDownloads', {
+      afterBytes: fc.constantFrom(5000, 70_000, 200_000),
+      durationMs: fc.constantFrom(8000, 45_000),
+    }),
+    ...backlog(index, 'pull'),
+  ),
+);
+
+/**
+ * Adds the generated `interruption` to the disturbances.
+ *
+ * @param {any} generated
+ */
+function applyInterruption({ disturbances, interruption, ...rest }) {
+  return { ...rest, disturbances: [...disturbances, { position: 50, steps: interruption }] };
+}
+
 /**
  * The fast-check arbitrary for entire scenarios.
  *
@@ -536,12 +563,14 @@ export const scenarios = fc
     album: weighted([1, fc.constant([])], [1, albumSteps]),
     disturbances: fc.array(disturbance, { maxLength: 2 }),
     autoCompaction: fc.tuple(optional(40, true), optional(40, true)),
+    interruption: weighted([3, fc.constant([])], [1, interruptedDownload]),
   })
   .map(applyCompression)
   .map(applyFilters)
   .map(applyStaleNodes)
   .map(applyBrowser)
   .map(applyAlbum)
+  .map(applyInterruption)
   .map(applyDisturbances)
   .map(applyAutoCompaction)
   .map((scenario) => JSON.parse(JSON.stringify(scenario)));

@@ -12,6 +12,7 @@ import {
   READ_ONLY_USER,
   REDIRECTED_PREFIX,
   REQUEST_FAULTS,
+  resetInBody,
   getUserName,
 } from './gateway.mjs';
 import { Network, SENT_AT_HEADER } from './network.mjs';
@@ -351,6 +352,20 @@ export class Server {
       },
       times: Infinity,
       action: REQUEST_FAULTS[fault],
+    });
+    setTimeout(remove, durationMs);
+  }
+
+  /**
+   * Closes the connection during each download of an attachment named `scan`.
+   *
+   * @param {{ afterBytes: number, durationMs: number }} step
+   */
+  breakDownloads({ afterBytes, durationMs }) {
+    const { remove } = this.#couch.faults.add({
+      when: { method: 'GET', path: /\/scan\?/ },
+      times: Infinity,
+      action: resetInBody(afterBytes),
     });
     setTimeout(remove, durationMs);
   }

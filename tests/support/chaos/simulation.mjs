@@ -134,6 +134,8 @@ class Simulation {
         return device.app.failFetch(step.durationMs);
       case 'failRequests':
         return server.failRequests(step);
+      case 'breakDownloads':
+        return server.breakDownloads(step);
       case 'failRows':
         return server.failRows(step);
       case 'refuse':

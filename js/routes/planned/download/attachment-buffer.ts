@@ -37,6 +37,10 @@ export class AttachmentBuffer {
     if (isPlausible) this.#preallocated = allocateBuffer(expectedLength);
   }
 
+  get byteLength(): number {
+    return this.#byteLength;
+  }
+
   push(chunk: Bytes): void {
     this.#md5.update(chunk);
     const offset = this.#byteLength;

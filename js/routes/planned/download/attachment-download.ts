@@ -9,7 +9,6 @@ import {
   requestError,
   type RequestContext,
 } from '../../../errors.js';
-import { bodyOf, readChunks } from '../../../http/body.js';
 import { isThrottled, mayBeOutage, responseStatusOf } from '../../../http/retry-policy.js';
 import {
   getHeader,
@@ -18,8 +17,7 @@ import {
   type HttpResponse,
   type AdapterInit,
 } from '../../../http/types.js';
-import { byteLengthOf, isBytes, type BinaryData } from '../../../platform/binary.js';
-import { isNodeBuild } from '../../../platform/environment.js';
+import { byteLengthOf, type BinaryData } from '../../../platform/binary.js';
 import { computeDigest } from '../../../platform/md5.js';
 import { isDoc, isRawBulkGetResult } from '../../../protocol/bulk-get.js';
 import {
@@ -33,7 +31,7 @@ import type { Attachment, BulkGetRow, Doc } from '../../../protocol/types.js';
 import { getString, isArray } from '../../../util/guards.js';
 import { startsAsHtml } from '../../download/sniff-html.js';
 import { StreamedRequest, type DownloadContext } from './streamed-request.js';
-import { AttachmentBuffer } from './attachment-buffer.js';
+import { AttachmentGet, OPERATION, type ResponseBody } from './attachment-get.js';
 import {
   contradictsDigest,
   findMismatch,
@@ -41,8 +39,6 @@ import {
   receiveBase64,
   type ReceivedData,
 } from './integrity.js';
-
-const OPERATION = 'Fetching attachments';
 
 /** With `att_encoding_info`, the response shows which digests are those of compressed data. */
 const INLINE_QUERY = 'attachments=true&att_encoding_info=true';
@@ -52,13 +48,6 @@ export interface SharedResponse {
   attachments?: Promise<Doc['_attachments']>;
   /** It has shown that the server no longer has the revision. */
   isRevisionMissing?: boolean;
-}
-
-/** The body of a response to a GET, which `fetch` has already decompressed. */
-interface ResponseBody {
-  data: BinaryData;
-  /** `undefined` if the platform cannot read the data. */
-  digest: string | undefined;
 }
 
 export class AttachmentDownload {
@@ -111,7 +100,7 @@ export class AttachmentDownload {
   /** @param cacheBuster - Is appended to the query. */
   async #download(name: string, stub: Attachment, cacheBuster = ''): Promise<ReceivedData> {
     const id = this.#doc._id;
-    if (hasSafeAttachmentPath(id, name)) {
+    if (hasSafeAttachmentPath(id, name) || this.#options.source.partialDownloads.has(stub)) {
       const received = await this.#fetchByPath(name, stub, cacheBuster);
       return received ?? this.#fetchInline(name, stub, cacheBuster);
     }
@@ -138,9 +127,8 @@ export class AttachmentDownload {
     const { _id: id, _rev: rev } = this.#doc;
     // Without `rev`, the server would return the winning revision's attachment.
     const path = `${attachmentPath(id, name)}?rev=${encodeURIComponent(rev)}${cacheBuster}`;
-    const request = new StreamedRequest(OPERATION, this.#options);
-    const readResponse = async (response: HttpResponse) => {
-      const body = await this.#readBody(response, request, stub);
+    try {
+      const { response, body } = await new AttachmentGet(this.#doc, stub, this.#options).send(path);
       const isVerified = hasSafeAttachmentPath(id, name) || matchesDigest(response, body, stub);
       if (!isVerified) return undefined;
       const received = checkBody(response, body, stub);
@@ -151,9 +139,6 @@ export class AttachmentDownload {
         return undefined;
       }
       return received;
-    };
-    try {
-      return await request.send(path, { settings: { isAttachment: true } }, readResponse);
     } catch (error) {
       const mayBeWrongPath = responseStatusOf(error) === 400 || responseStatusOf(error) === 404;
       if (mayBeWrongPath && !(await this.#options.source.isRefusing())) return undefined;
@@ -176,31 +161,6 @@ export class AttachmentDownload {
     // The attachment may be decrypted. A portal would replace the database's information too.
     const probe = this.#options.source.requestJson('', { operation: OPERATION, isOptional: true });
     return probe.then(() => false, mayBeOutage);
-  }
-
-  async #readBody(
-    response: HttpResponse,
-    request: StreamedRequest,
-    stub: Attachment,
-  ): Promise<ResponseBody> {
-    const { source } = this.#options;
-    const wholeBody = await request.readWhole(async () => readUnlessStream(response));
-    // PouchDB would store this `Blob` as it is.
-    if (wholeBody && !isBytes(wholeBody)) {
-      request.recordData(byteLengthOf(wholeBody));
-      const digest = await computeDigest(wholeBody).catch(
-        source.log.ignoreFailureOf('Reading a Blob'),
-      );
-      return { data: wholeBody, digest };
-    }
-    const buffer = new AttachmentBuffer(stub.length);
-    await request.read(async (onData) => {
-      for await (const chunk of wholeBody ? [wholeBody] : readChunks(response)) {
-        onData(chunk.length);
-        buffer.push(chunk);
-      }
-    });
-    return buffer.finish(stub.content_type);
   }
 
   /** The attachments of the revision share one request, unless there is a `cacheBuster`. */
@@ -263,12 +223,6 @@ export class AttachmentDownload {
   #permanentError(reason: string): Error {
     return requestError(this.#context, reason, { code: 'fast_sync_attachment', status: 400 });
   }
-}
-
-/** PouchDB only requires `blob()` of the app's response, or `buffer()` in its Node build. */
-function readUnlessStream(response: HttpResponse): Promise<BinaryData> | undefined {
-  if (bodyOf(response)) return undefined;
-  return !isNodeBuild() && response.blob ? response.blob() : response.buffer?.();
 }
 
 async function startsWith(whole: ReceivedData, start: ReceivedData): Promise<boolean> {

@@ -3,7 +3,6 @@
 // Data that does not match its stub is either damaged, or the stub describes other bytes: the
 // server may store them compressed without saying so, or a proxy or the app's `fetch` may decrypt
 // them. A second download tells these apart, because damage does not recur in the same place.
-import type { HttpDatabase } from '../http-database.js';
 import type { Log } from '../../../log.js';
 import { base64ToBytes, byteLengthOf, concatBinary } from '../../../platform/binary.js';
 import type { BinaryData } from '../../../platform/binary.js';
@@ -33,7 +32,7 @@ export interface ReceivedData {
 const checkersByInstance = new WeakMap<PouchInstance, IntegrityChecker>();
 
 /** Returns the checker that all downloads through the same PouchDB instance share. */
-export function integrityCheckerOf({ pouch }: HttpDatabase): IntegrityChecker {
+export function integrityCheckerOf({ pouch }: { pouch: PouchInstance }): IntegrityChecker {
   const checker = checkersByInstance.get(pouch) ?? new IntegrityChecker();
   checkersByInstance.set(pouch, checker);
   return checker;
@@ -118,6 +117,13 @@ function areEqual(a: ReceivedData, b: ReceivedData): boolean {
 function keyOf({ content_type = '' }: Attachment, mismatch: Mismatch): string {
   const [mediaType] = content_type.split(';');
   return `${mismatch} ${mediaType}`;
+}
+
+/** A stub that can show whether data from any origin is its own. */
+export type VerifiableStub = Attachment & { digest: string; length: number };
+
+export function isVerifiable(stub: Attachment): stub is VerifiableStub {
+  return MD5_DIGEST.test(stub.digest ?? '') && typeof stub.length === 'number';
 }
 
 /** Whether both digests are known and comparable, and differ. */

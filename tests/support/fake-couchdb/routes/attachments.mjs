@@ -31,6 +31,7 @@ export function handleAttachment(db, request, id, name) {
 
 /**
  * Sends an attachment. It is sent gzipped if it is stored that way and the client accepts gzip.
+ * Of the forms of `Range`, only `bytes=N-` is supported.
  *
  * @param {Database} db
  * @param {Request} request
@@ -55,7 +56,18 @@ function readAttachment(db, request, id, name) {
   };
   if (request.headers['if-none-match'] === headers.ETag) return { status: 304, headers };
   const body = isSentGzipped ? attachment.storedBytes : getUncompressedBytes(attachment);
-  return { status: 200, headers, body };
+  const start = Number(/^bytes=(\d+)-$/.exec(request.headers.range ?? '')?.[1] ?? 0);
+  if (start === 0 || isStoredGzipped) return { status: 200, headers, body };
+  if (start >= body.length) {
+    const reason = 'Requested range not satisfiable';
+    return { status: 416, headers: {}, body: { error: 'requested_range_not_satisfiable', reason } };
+  }
+  const range = `bytes ${start}-${body.length - 1}/${body.length}`;
+  return {
+    status: 206,
+    headers: { ...headers, 'Content-Range': range },
+    body: body.subarray(start),
+  };
 }
 
 /**
