@@ -61,6 +61,7 @@ import { maxBufferBytesOf } from '../download/read-sizer.js';
 import { BaseDatabase, type CheckpointRetryOptions } from '../route.js';
 import { Capabilities } from './capabilities.js';
 import { PartialDownloads } from './download/partial-downloads.js';
+import { SharedDownloads } from './download/shared-downloads.js';
 import { Job } from './job.js';
 import { createDefaultFetch, createPrivateAdapter, type Endpoint } from '../private-adapter.js';
 import { createServerDiff, postRevsDiff, type DiffFunction } from './revs-diff.js';
@@ -119,6 +120,7 @@ export class HttpDatabase extends BaseDatabase {
   readonly #headers: readonly [string, string][];
   readonly capabilities: Capabilities;
   readonly partialDownloads: PartialDownloads;
+  readonly sharedDownloads: SharedDownloads;
 
   readonly #transport: Transport;
   readonly #client: HttpClient;
@@ -154,6 +156,7 @@ export class HttpDatabase extends BaseDatabase {
     this.capabilities = capabilitiesByInstance.get(pouch) ?? new Capabilities();
     capabilitiesByInstance.set(pouch, this.capabilities);
     this.partialDownloads = new PartialDownloads(maxBufferBytesOf(pluginOptions));
+    this.sharedDownloads = new SharedDownloads(maxBufferBytesOf(pluginOptions));
     this.#adapterOptions = origin.options;
     this.#setup = origin.setup;
     this.#adapterHeaders = endpoint.headers;
@@ -221,6 +224,7 @@ export class HttpDatabase extends BaseDatabase {
   override close(): void {
     this.#client.close();
     this.partialDownloads.close();
+    this.sharedDownloads.close();
   }
 
   // The app's instance

@@ -71,13 +71,25 @@ export class AttachmentDownload {
    * @param received - Data that has arrived in another way, and is used if it is intact.
    */
   async fetch(name: string, stub: Attachment, received?: ReceivedData): Promise<BinaryData> {
+    const { transport, sharedDownloads } = this.#options.source;
+    const download = () => this.#fetchIntact(name, stub, received);
+    // The app's `fetch` may return other data for each document.
+    if (transport.mayTransformBodies) return (await download()).data;
+    return sharedDownloads.fetch(stub, download);
+  }
+
+  async #fetchIntact(
+    name: string,
+    stub: Attachment,
+    received?: ReceivedData,
+  ): Promise<ReceivedData> {
     const { source } = this.#options;
     const first = received ?? (await this.#download(name, stub));
     const downloadAgain = (previous: ReceivedData) => this.#downloadAgain(name, stub, previous);
     const checker = integrityCheckerOf(source);
     const intact = await checker.selectIntact(stub, first, downloadAgain, source.log);
     if (!intact) throw this.#permanentError(`every download of ${JSON.stringify(name)} is damaged`);
-    return intact.data;
+    return intact;
   }
 
   async #downloadAgain(

@@ -24,6 +24,7 @@ import { BulkAttachmentRequest } from './bulk-attachments.js';
 import { readRevisions } from './read-revisions.js';
 import type { ResultsPart } from './results-stream.js';
 import { RevisionDownload } from './revision-download.js';
+import { findSharingDocs } from './shared-downloads.js';
 
 /** Documents that are looked up in the target at once. */
 const MAX_CONCURRENT_LOOKUPS = 20;
@@ -149,6 +150,8 @@ export class PlannedDownloader implements Downloader {
       const lookUp = (download: RevisionDownload) => download.lookUpIn(target);
       await pMap(incomplete, lookUp, { concurrency: MAX_CONCURRENT_LOOKUPS });
     }
+    const sharingDocs = findSharingDocs(downloads.flatMap(({ docs }) => docs));
+    for (const download of downloads) download.recordSharing(sharingDocs);
     planned.report(downloads, ({ plannerOutcome }) => plannerOutcome, byteCount);
   }
 

@@ -43,6 +43,7 @@ export class RevisionDownload {
   /** The planner refers to these by their positions. */
   #lacking: LackingAttachment[] = [];
   #attachmentError: unknown;
+  #sharesAttachment = false;
 
   constructor(revision: RevisionRef, source: HttpDatabase) {
     this.revision = revision;
@@ -103,6 +104,11 @@ export class RevisionDownload {
     else this.#outcome = { type: 'error', error };
   }
 
+  /** Only GETs are shared, so the attachments of these documents are not requested in bulk. */
+  recordSharing(sharingDocs: Set<Doc>): void {
+    this.#sharesAttachment = this.docs.some((doc) => sharingDocs.has(doc));
+  }
+
   /** Finds the attachments that need no download. Never rejects. */
   async lookUpIn(target: Database): Promise<void> {
     const reusable = await findReusable(target, this.revision.id, this.docs.flatMap(attachmentsOf));
@@ -142,6 +148,7 @@ export class RevisionDownload {
   get #allowsBulk(): boolean {
     const { transport, pouch } = this.#source;
     if (transport.mayTransformBodies || isWrapped(pouch, 'bulkGet')) return false;
+    if (this.#sharesAttachment) return false;
     const needed = this.#lacking.filter(({ readFromTarget }) => !readFromTarget);
     return this.docs.length === 1 && needed.length === this.docs.flatMap(attachmentsOf).length;
   }
