@@ -6,8 +6,14 @@ import { isDenial, RestartRequiredError } from '../../../errors.js';
 import { isPermanent, retryAfterOf } from '../../../http/retry-policy.js';
 import { BUILTIN_BATCH_SIZE } from '../../../options.js';
 import { findRejections, splitAtDesignDocs } from '../../../protocol/bulk-docs.js';
-import { docsToLeaves, isMissingIn, revisionOf } from '../../../protocol/revisions.js';
+import {
+  attachmentsOf,
+  docsToLeaves,
+  isMissingIn,
+  revisionOf,
+} from '../../../protocol/revisions.js';
 import type { BulkDocsResult, Doc } from '../../../protocol/types.js';
+import { createChildController } from '../../../util/async.js';
 import { Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
 import type { DiffFunction } from '../revs-diff.js';
@@ -15,18 +21,20 @@ import type { Server, TransferSettings, WriteRequest } from '../../transfer.js';
 import { UploadCompressor, type BulkDocsRequest } from './upload-compressor.js';
 import {
   acceptsMultipart,
+  binaryByteLengthOf,
   measureUpload,
   multipartBytesOf,
   MultipartUpload,
   suspendMultipartUploads,
   withInlineAttachments,
 } from './upload-encoding.js';
+import { lockUploads } from './upload-locks.js';
 import { copyWithStubs, removeCopies } from './upload-stubs.js';
 import type { WriteTally } from '../../write-tally.js';
 
 const OPERATION = 'Writing documents';
 
-/** Attachments of this size are not uploaded on the guess that the server lacks them. */
+/** Attachments of this size are worth a lock, and a diff if the server may have them. */
 const MIN_COMPARED_BYTES = 256 * 1024;
 
 /** Ends a job, so that the next one sends the original of a copy with stubs. */
@@ -50,6 +58,8 @@ export class Uploader {
   readonly #settings: TransferSettings;
   readonly #diff: DiffFunction;
   readonly #compressor: UploadCompressor;
+  /** Another tab uploads the same revisions, so a prefetched diff may be outdated. */
+  #hasMetOtherTab = false;
 
   constructor(target: Server, settings: TransferSettings, diff: DiffFunction) {
     this.#target = target;
@@ -65,23 +75,26 @@ export class Uploader {
    */
   async upload(tally: WriteTally, request: WriteRequest): Promise<unknown> {
     const { batch_size: batchSize = BUILTIN_BATCH_SIZE } = this.#settings.options;
+    const locks = createChildController(request.signal);
     try {
       const stubCopies = await copyWithStubs(tally.unresolvedDocs, this.#target, request);
       const upload = { tally, stubCopies, signal: request.signal, retriedDocs: new Set<Doc>() };
-      if (request.isDiffAssumed) await this.#skipPresent(upload);
+      const largeDocs = tally.unresolvedDocs.filter((doc) => isLarge(stubCopies.get(doc) ?? doc));
+      if (await lockUploads(largeDocs, this.#target, locks.signal)) this.#hasMetOtherTab = true;
+      if (request.isDiffAssumed || this.#hasMetOtherTab) await this.#skipPresent(largeDocs, upload);
       for (const docs of splitAtDesignDocs(tally.unresolvedDocs, batchSize)) {
         await this.#sendInOrder(docs, upload);
       }
       return undefined;
     } catch (error) {
       return error;
+    } finally {
+      locks.abort();
     }
   }
 
-  /** An earlier replication may have uploaded a large document just before it ended. */
-  async #skipPresent({ tally, signal, stubCopies }: Upload): Promise<void> {
-    const isLarge = (doc: Doc) => multipartBytesOf(stubCopies.get(doc) ?? doc) > MIN_COMPARED_BYTES;
-    const docs = tally.unresolvedDocs.filter(isLarge);
+  /** Another tab may have uploaded these, or an earlier replication just before it ended. */
+  async #skipPresent(docs: Doc[], { tally, signal }: Upload): Promise<void> {
     if (docs.length === 0) return;
     const { failureCount } = this.#target.outages;
     const { missing, failed } = await this.#diff(docsToLeaves(docs), signal);
@@ -195,6 +208,10 @@ export class Uploader {
     const json = JSON.stringify({ new_edits: false, docs });
     return this.#compressor.send({ docs, json, signal, post });
   }
+}
+
+function isLarge(doc: Doc): boolean {
+  return binaryByteLengthOf(attachmentsOf(doc)) > MIN_COMPARED_BYTES;
 }
 
 function selectRejected(docs: Doc[], rejections: BulkDocsResult[]): Doc[] {
