@@ -15,7 +15,7 @@ const LAYERS = [
   ['pouchdb'],
   ['http'],
   ['protocol'],
-  ['errors', 'options', 'log', 'stats', 'public-types'],
+  ['errors', 'options', 'log', 'stats', 'progress', 'public-types'],
   ['util'],
   ['platform'],
 ];

@@ -109,7 +109,7 @@ export default defineConfig(
     rules: {
       '@typescript-eslint/no-empty-object-type': ['error', { allowObjectTypes: 'always' }],
       '@typescript-eslint/no-namespace': ['error', { allowDeclarations: true }],
-      '@typescript-eslint/no-unused-vars': ['error', { varsIgnorePattern: '^(Content|F)$' }],
+      '@typescript-eslint/no-unused-vars': ['error', { varsIgnorePattern: '^(Content|C|F)$' }],
     },
   },
   {

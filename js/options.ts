@@ -51,6 +51,10 @@ const REPLICATION_RULES: Record<string, OptionRule> = {
     isValid: isValidFirst,
     expected: '{ limit }, { doc_ids } or { selector, limit }',
   },
+  filesLast: {
+    isValid: (value) => typeof value === 'boolean',
+    expected: 'true or false',
+  },
   compressUploads: {
     isValid: (value) => typeof value === 'boolean',
     expected: 'true or false',

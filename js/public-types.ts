@@ -56,6 +56,16 @@ export interface Options {
    */
   first?: First | undefined;
   /**
+   * Whether other documents may pass a revision that has 256 KiB or more of attachments to
+   * transfer, in both directions. That revision arrives later, and as a whole. Checkpoints,
+   * `complete`, `paused` and `up-to-date` wait for it. Design documents and deletions never wait.
+   * `concurrency` and `maxBufferBytes` apply to these revisions separately. The option has no
+   * effect without the engine.
+   *
+   * @defaultValue false
+   */
+  filesLast?: boolean | undefined;
+  /**
    * Whether to gzip the documents that are uploaded with `_bulk_docs`. Across origins, the server's
    * CORS `headers` must include `content-encoding`. If the server, a proxy or the platform does not
    * support it, or the remote database has a custom `fetch` without `transparentFetch`, uploads are
@@ -118,31 +128,12 @@ export interface Logger {
   warn(message: string): void;
 }
 
-/** The argument of the `progress` event, which describes one direction. */
-export interface Progress {
-  /**
-   * `reading`: a batch of changes was read. `writing`: documents were written to the target.
-   * `complete`: the replication has ended without an error.
-   */
-  phase: 'reading' | 'writing' | 'complete';
-  /** The number of documents (leaves) written so far. */
-  docs_written: number;
-  /**
-   * The number of changes in this replication, including those still to come, or `null` if the
-   * source does not report it. It is exact for CouchDB, and an estimate for a local database. A
-   * change can result in no document, or in several.
-   */
-  total: number | null;
-  /** The number of changes that are not written yet, or `null` if the source does not report it. */
-  pending: number | null;
-  /** The estimated number of seconds left, or `null` until the speed is known. */
-  remaining: number | null;
-}
-
-/** The argument of the `progress` event of `db.sync()`. */
-export interface SyncProgress extends Progress {
-  /** `push`: from the first database to the second. `pull`: from the second to the first. */
-  direction: 'push' | 'pull';
+/** The large attachments that a replication has yet to transfer. */
+export interface FilesLeft {
+  /** The number of attachments: at least 1. */
+  count: number;
+  /** The bytes of them that have not arrived. An upload counts once the server has confirmed it. */
+  bytes: number;
 }
 
 /**
@@ -162,10 +153,26 @@ export interface Status {
    */
   state: 'connecting' | 'syncing' | 'up-to-date' | 'offline' | 'error' | 'stopped';
   /**
-   * The progress from 0 to 1. It only decreases if more than ten new changes arrive after it has
-   * reached 1, so use `state` to find out whether a transfer is running.
+   * The estimated share of the bytes that is transferred, from 0 to 1. It starts at 0 whenever
+   * there is something new to transfer, and is below 1 while the state is `syncing`. During a
+   * transfer, it only decreases if large attachments turn up that the estimate has missed.
    */
   done: number;
+  /** The estimated number of seconds left, or `null` until the speed is known. */
+  remaining: number | null;
+  /**
+   * The number of changes in the current or the latest transfer, or `null` if it is unknown. It is
+   * exact for CouchDB, and an estimate for a local database. A change can result in no document, or
+   * in several.
+   */
+  totalChanges: number | null;
+  /** How many of those changes are not written yet, or `null` if that is unknown. */
+  pendingChanges: number | null;
+  /**
+   * Is set while only revisions with large attachments (256 KiB or more) are left, and is `null`
+   * otherwise. It needs the engine, and for uploads also the `filesLast` option.
+   */
+  filesLeft: FilesLeft | null;
   /**
    * When the replication was last up to date, even in an earlier run of the app. `null` if never.
    */
@@ -367,11 +374,6 @@ declare global {
       }
 
       interface ReplicationEventEmitter<Content extends {}, C, F> {
-        /** Is emitted after each batch is read, after each write, and at the end. */
-        on(
-          event: 'progress',
-          listener: (progress: C extends SyncResult<Content> ? SyncProgress : Progress) => unknown,
-        ): this;
         /** Is emitted once, when the documents of the `first` option can be read. */
         on(event: 'first', listener: (first: { ids: string[] }) => unknown): this;
         /** Is emitted whenever `fastSync.status` changes. */

@@ -1,10 +1,12 @@
-// Collects the statistics of one direction of a replication, for `fastSync.stats` and `progress`.
+// Collects the statistics of one direction of a replication, for `fastSync.stats`.
+import { ProgressMeter } from './progress.js';
 import type { Stats } from './public-types.js';
 
 /** Error responses are much smaller than this, so retries do not count as activity. */
 const BYTES_PER_ACTIVITY = 10_000;
 
 export class StatsCollector {
+  readonly progress = new ProgressMeter();
   readonly #startedAt = performance.now();
   #endedAt: number | undefined;
   readonly #waitMs = { feed: 0, diff: 0, write: 0 };
@@ -17,41 +19,17 @@ export class StatsCollector {
 
   #engineFallbackReason: string | null = null;
 
-  #changesBeforeBatch = 0;
-  #changesInBatch = 0;
-  /** `null` if the source does not report how many changes are left. */
-  #changesAfterBatch: number | null = null;
-  /** Documents of the current batch that were written or found on the target. */
-  #docsDoneInBatch = 0;
-  /** Set from the start of an attempt until its first batch, which may repeat earlier changes. */
-  #isNewAttempt = false;
-
   get docsWritten(): number {
     return this.#docsWritten;
   }
 
-  /** All changes of the replication, including future batches. `null` if unknown. */
-  get totalChanges(): number | null {
-    if (this.#changesAfterBatch === null) return null;
-    return this.#changesBeforeBatch + this.#changesInBatch + this.#changesAfterBatch;
-  }
-
-  /** Changes that are not processed yet. `null` if unknown. */
-  get pendingChanges(): number | null {
-    return this.#changesAfterBatch === null ? null : this.knownPendingChanges;
-  }
-
-  /** Like {@link pendingChanges}, but without the changes that the source does not report. */
-  get knownPendingChanges(): number {
-    // A change with conflicts results in several documents.
-    const changesDone = Math.min(this.#changesInBatch, this.#docsDoneInBatch);
-    return this.#changesInBatch - changesDone + (this.#changesAfterBatch ?? 0);
-  }
-
   /** A number without a unit that changes while data is transferred or changes are processed. */
   get activity(): number {
-    const processedCount = this.#changesBeforeBatch + this.#docsDoneInBatch;
-    return processedCount + Math.floor(this.#bytesReceived / BYTES_PER_ACTIVITY);
+    return (
+      this.progress.processedChanges +
+      this.#docsWritten +
+      Math.floor(this.#bytesReceived / BYTES_PER_ACTIVITY)
+    );
   }
 
   recordBytesReceived(byteCount: number): void {
@@ -73,12 +51,6 @@ export class StatsCollector {
 
   recordDocsWritten(count: number): void {
     this.#docsWritten += count;
-    this.#docsDoneInBatch += count;
-  }
-
-  /** Counts documents that the target already had. */
-  recordDocsPresent(count: number): void {
-    this.#docsDoneInBatch += count;
   }
 
   recordSkippedRevision(id: string, rev: string): void {
@@ -87,30 +59,6 @@ export class StatsCollector {
 
   recordEngineFallback(reason: string): void {
     this.#engineFallbackReason = reason;
-  }
-
-  startAttempt(): void {
-    this.#isNewAttempt = true;
-  }
-
-  /** @param changesAfterBatch - `null` if the source does not report it. */
-  startBatch(changeCount: number, changesAfterBatch: number | null): void {
-    const { totalChanges } = this;
-    if (!this.#isNewAttempt) {
-      this.#changesBeforeBatch += this.#changesInBatch;
-    } else if (totalChanges !== null && changesAfterBatch !== null) {
-      // The attempt resumed at an earlier checkpoint. Keep the total, and move the position back.
-      this.#changesBeforeBatch = Math.max(0, totalChanges - changeCount - changesAfterBatch);
-    }
-    this.#isNewAttempt = false;
-    this.#changesInBatch = changeCount;
-    this.#changesAfterBatch = changesAfterBatch;
-    this.#docsDoneInBatch = 0;
-  }
-
-  /** Updates the number of remaining changes after a page that had nothing to replicate. */
-  setChangesAfterBatch(count: number): void {
-    this.#changesAfterBatch = count;
   }
 
   /** Stops the clock at the end of the replication. */

@@ -26,6 +26,8 @@ pub enum Kind {
 pub struct JobConfig {
     /// What the items are.
     pub kind: Kind,
+    /// The items are large files, which leave the link and some connections to the other jobs.
+    pub is_low_priority: bool,
     /// The app's limit on the downloads in flight, if it has set one.
     pub concurrency: Option<u32>,
     /// How many connections the platform opens to one server. It queues further requests.
@@ -56,6 +58,7 @@ impl JobConfig {
     pub fn new(kind: Kind) -> Self {
         Self {
             kind,
+            is_low_priority: false,
             concurrency: None,
             connections: 6,
             max_buffer_bytes: 16 * 1024 * 1024,

@@ -2,7 +2,8 @@
 //!
 //! There is one planner for each remote database. Its work comes in *jobs*. A job is a queue with
 //! its own order, buffer and retries, so one job can pass another. All jobs share the model of the
-//! link, and earlier jobs get its spare capacity first.
+//! link, and earlier jobs get its spare capacity first. A job with
+//! [low priority](JobConfig::is_low_priority) never makes another one wait.
 //!
 //! The planner is a sans-I/O state machine. After each call of [`Planner::handle`], and at the time
 //! that [`Planner::poll_timeout`] returns, call [`Planner::poll`] until it returns `None`. See the

@@ -3,6 +3,7 @@
 import type { ChangesPage } from '../routes/feed/types.js';
 import type { Database } from '../routes/choose-route.js';
 import type { DiffResult } from '../routes/planned/revs-diff.js';
+import { toDeferral } from '../routes/download/deferral.js';
 import type { Downloader, FetchJob } from '../routes/download/types.js';
 import { FastSyncError, isDenial } from '../errors.js';
 import { isPermanent } from '../http/retry-policy.js';
@@ -29,12 +30,16 @@ export interface BatchParams {
   diff: Promise<DiffResult>;
   /** Resolves with `undefined` if there is nothing to fetch. */
   fetchJob: Promise<FetchJob | undefined>;
+  /** The revisions were deferred, and have been transferred in the background. */
+  wasDeferred?: boolean;
+  /** The result of their upload, if the target is a server. */
+  upload?: WriteResult;
   context: TransferContext;
   stages: Stages;
   downloader: Downloader;
   signal: AbortSignal;
   /** Tells the pipeline that the diff is needed now. */
-  onStart: () => void;
+  onStart?: () => void;
   /** Tells the pipeline that the batch is finished. */
   onFinish: () => Promise<void>;
 }
@@ -47,16 +52,18 @@ export interface BatchWriteResult extends WriteResult {
 /** Revisions that fail in any step are added to the retry queue. */
 export class Batch {
   readonly page: ChangesPage;
+  readonly wasDeferred: boolean;
   readonly #params: BatchParams;
 
   constructor(params: BatchParams) {
     this.page = params.page;
+    this.wasDeferred = params.wasDeferred ?? false;
     this.#params = params;
   }
 
   /** Returns the revisions that the target lacks. */
   async diff(): Promise<DiffResult> {
-    this.#params.onStart();
+    this.#params.onStart?.();
     const result = await this.#params.diff;
     this.#retryDocuments(result.failed);
     return result;
@@ -70,9 +77,11 @@ export class Batch {
     const { source, stats, log } = this.#params.context;
     const { retryQueue } = this.#params.stages;
     const waitForAll = writesWholeBatches(this.#params.context);
-    const { docs, missing, omitted, failed } = await job.next(waitForAll);
+    const { docs, missing, omitted, failed, deferred } = await job.next(waitForAll);
     // The documents may have been prefetched before the app has replaced a method.
     source.assertUsable();
+    if (!this.wasDeferred) retryQueue.deferred.removeReplaced(docs);
+    for (const deferral of deferred) retryQueue.defer(deferral, this.#seqOf(deferral.revision));
     for (const { revision, error } of failed) {
       log.warn('A revision could not be fetched, and is queued for a retry', error);
       retryQueue.addFailed(revision, this.#seqOf(revision), error);
@@ -97,16 +106,18 @@ export class Batch {
    * @param onConfirmed - See `DocumentWriter.write`.
    */
   async write(docs: Doc[], onConfirmed?: (docs: Doc[]) => void): Promise<BatchWriteResult> {
-    const { context, stages, downloader, signal } = this.#params;
+    const { context, stages, downloader, upload, signal } = this.#params;
     const { isAssumed } = await this.#params.diff;
     const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
-    let isDivided = (await this.#params.fetchJob)?.hasMore ?? false;
+    let isDivided = this.wasDeferred || ((await this.#params.fetchJob)?.hasMore ?? false);
     const request = { docs, signal, restoreAttachments, isDiffAssumed: isAssumed };
-    const rawResult = await stages.writer.write(request, (part) => {
+    const onPart = (part: Doc[]) => {
       isDivided = true;
       onConfirmed?.(part);
-    });
+    };
+    const rawResult = upload ?? (await stages.writer.write(request, onPart));
     let result = isAssumed ? await this.#ignoreErrorsOfPresentDocs(docs, rawResult) : rawResult;
+    if (!this.wasDeferred) result = this.#deferDenials(result);
     if (isDivided && context.target.isRemote) result = await this.#retryEarlyDenials(result);
 
     // As in PouchDB, a denied document is reported to the app, and is not retried.
@@ -171,11 +182,22 @@ export class Batch {
       for (const leaf of leavesOf(change)) stages.retryQueue.addLate(leaf, change.seq);
       retriedIds.add(change.id);
     }
-    return {
-      ...result,
-      docs: result.docs.filter(({ _id }) => !retriedIds.has(_id)),
-      results: result.results.filter(({ id }) => !retriedIds.has(id)),
-    };
+    return withoutDocuments(result, retriedIds);
+  }
+
+  /**
+   * A document may be denied only because it has passed a deferred parent. So it is not reported
+   * yet, and is sent again after the deferred revisions.
+   */
+  #deferDenials(result: BatchWriteResult): BatchWriteResult {
+    const { retryQueue } = this.#params.stages;
+    if (retryQueue.deferred.isEmpty) return result;
+    const deniedIds = new Set(result.results.filter(mayDependOnOrder).map(({ id }) => id));
+    // A wrapper may have renamed documents, which then cannot be read again.
+    const isListed = (docId: string) => this.page.changes.some(({ id }) => id === docId);
+    const docs = result.docs.filter(({ _id }) => deniedIds.has(_id) && isListed(_id));
+    for (const doc of docs) retryQueue.defer(toDeferral(doc), this.#seqOf(revisionOf(doc)));
+    return withoutDocuments(result, new Set(docs.map(({ _id }) => _id)));
   }
 
   /** Returns a failure that retrying single documents cannot resolve, if there is one. */
@@ -213,6 +235,14 @@ export class Batch {
       present: present.map(revisionOf),
     };
   }
+}
+
+function withoutDocuments(result: BatchWriteResult, ids: Set<string>): BatchWriteResult {
+  return {
+    ...result,
+    docs: result.docs.filter(({ _id }) => !ids.has(_id)),
+    results: result.results.filter(({ id }) => !ids.has(id)),
+  };
 }
 
 /** Whether this is a denial that another document may prevent. An index is denied in any order. */

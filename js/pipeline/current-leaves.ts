@@ -24,7 +24,7 @@ export interface CurrentLeavesOptions {
   /** The source's sequence before its feed was read. */
   startSeq: number;
   /** Is called if leaves up to this sequence were read in place of earlier revisions. */
-  onReplaced: (seq: number) => void;
+  onReplaced?: (seq: number) => void;
 }
 
 export class CurrentLeaves {
@@ -51,7 +51,7 @@ export class CurrentLeaves {
     for (let tries = 0; replacements.size > 0 && tries < MAX_READ_TRIES; tries++) {
       const since = Math.max(startSeq, seqNumber(processedSeq));
       const current = await this.#read(distinctLeaves(replacements), since);
-      onReplaced(await source.updateSeq());
+      onReplaced?.(await source.updateSeq());
       // Another edit may have hidden a leaf from the feed, or removed its body.
       replacements = await this.#findReplacements([...current.omitted, ...current.missing]);
       const omitted = current.omitted.filter((leaf) => !replacements.has(revisionKey(leaf)));

@@ -9,6 +9,7 @@ import type { ChangesPage, ChangesReader } from '../routes/feed/types.js';
 import { hasRevisionTrees, isPlainRemote } from '../routes/choose-route.js';
 import type { DiffResult } from '../routes/planned/revs-diff.js';
 import { createDownloader } from '../routes/download/create-downloader.js';
+import { toDeferral, toExpectedFiles } from '../routes/download/deferral.js';
 import { maxBufferBytesOf, maxReadTargetOf } from '../routes/download/read-sizer.js';
 import type { Downloader, FetchJob, FetchResult } from '../routes/download/types.js';
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../options.js';
@@ -28,6 +29,7 @@ import {
 import { Batch } from './batch.js';
 import type { TransferContext } from './context.js';
 import { CurrentLeaves } from './current-leaves.js';
+import { DeferredTransfer, type DeferredTransferOptions } from './deferred-transfer.js';
 import { DiffShortcuts, type DiffHints } from './diff-shortcuts.js';
 import {
   batchSizeOf,
@@ -53,6 +55,9 @@ export interface PipelineOptions {
   hints?: DiffHints;
   /** Only compare the changes, without fetching any documents. */
   isDiffOnly?: boolean;
+  /** Let other documents pass revisions with large files. The plain route ignores this. */
+  defersFiles?: boolean;
+  prepareQuorumCheck?: DeferredTransferOptions['prepareQuorumCheck'];
   /** See `PouchReaderOptions`. */
   maxTailReads?: number;
   /** See `PouchReaderOptions`. */
@@ -92,6 +97,8 @@ export class Pipeline {
   readonly #shortcuts: DiffShortcuts;
   /** Only for a local source. A server is asked with `latest=true` instead. */
   #currentLeaves: CurrentLeaves | undefined;
+  /** Starts at the end of the feed, so that files do not compete with a backlog of notes. */
+  #deferredTransfer: DeferredTransfer | undefined;
 
   /** The batches that are prepared but not yet taken. */
   readonly #queue: Batch[] = [];
@@ -108,6 +115,8 @@ export class Pipeline {
   /** The newest echoes that have not been reported yet. */
   #echoes: Change[] = [];
   #changeCount = 0;
+  /** The changes after the latest page that was taken, if the source reports them. */
+  #pendingChanges: number | null = null;
   #failure: { error: unknown } | undefined;
   readonly #produced = new Notifier();
   readonly #consumed = new Notifier();
@@ -123,6 +132,7 @@ export class Pipeline {
     const { isTargetEmpty } = hints;
     this.#downloader = createDownloader(withoutFeedShare(context), {
       isTargetEmpty,
+      defersFiles: options.defersFiles,
       signal,
     });
     this.#filter = createChangeFilter(context.options, (error) =>
@@ -144,7 +154,7 @@ export class Pipeline {
   }
 
   /**
-   * Returns the next batch. Finish the previous one first. The revisions in the retry queue are
+   * Returns the next batch. Finish the previous one first. Retries and deferred revisions are
    * returned as further batches.
    *
    * @throws if the feed has failed, a queued revision has no tries left, or the signal aborts.
@@ -162,6 +172,11 @@ export class Pipeline {
         continue;
       }
 
+      const deferredBatch = this.#pollDeferred({
+        isAtEnd: next ? next.page.isEnd : onIdle !== undefined,
+      });
+      if (deferredBatch) return deferredBatch;
+
       const mayRetry = this.#mayQueueRetries({ isCaughtUp: onIdle !== undefined });
       const retryDelayMs = mayRetry ? retryQueue.due().waitMs : undefined;
       if (retryDelayMs === 0) {
@@ -169,12 +184,13 @@ export class Pipeline {
         hasReportedIdle = false;
         continue;
       }
-      if (next && (this.#isLive || retryDelayMs === undefined)) return this.#dequeue(next);
+      const mayEnd = this.#isLive || !retryQueue.blocksCheckpoint;
+      if (next && (mayEnd || !next.page.isEnd)) return this.#dequeue(next);
       if (this.#failure) throw this.#failure.error;
 
       // A revision that is only missing will probably appear soon, so that does not count as idle.
       const isIdle = retryDelayMs === undefined || retryQueue.firstError !== undefined;
-      if (onIdle && isIdle && !hasReportedIdle) {
+      if (onIdle && isIdle && retryQueue.deferred.isEmpty && !hasReportedIdle) {
         hasReportedIdle = true;
         onIdle(retryQueue.firstError);
       }
@@ -292,8 +308,10 @@ export class Pipeline {
   }
 
   #skip({ lastSeq, pending }: ChangesPage): void {
-    if (this.#queue.length === 0 && pending !== null)
-      this.#context.stats.setChangesAfterBatch(pending);
+    if (this.#queue.length === 0 && pending !== null) {
+      this.#pendingChanges = pending;
+      this.#context.stats.progress.setChangesAfterBatch(pending);
+    }
     this.#skippedSeq = lastSeq;
     this.#produced.notifyAll();
   }
@@ -302,6 +320,7 @@ export class Pipeline {
 
   /** Starts the diff of a page, and then the download of its missing revisions. */
   #prepareBatch(page: ChangesPage, echoes: Change[]): Batch {
+    const { context, stages, signal } = this.#options;
     const { changes } = page;
     const started = createDeferred();
     const diff = awaitLater(
@@ -323,9 +342,11 @@ export class Pipeline {
         if (this.#unfinishedById.get(id) === finished.promise) this.#unfinishedById.delete(id);
       }
       finished.resolve();
+      // A batch of retries does not list all leaves of its documents.
+      if (!context.source.isRemote && page !== this.#retryBatch?.page)
+        stages.retryQueue.deferred.removeRelisted(changes);
       return this.#recordFinished(page);
     };
-    const { context, stages, signal } = this.#options;
     return new Batch({
       page,
       echoes,
@@ -357,8 +378,11 @@ export class Pipeline {
     const revisions = this.#context.target.listMissing(diff.missing, changes);
     if (revisions.length === 0 || this.#options.isDiffOnly) return undefined;
     const leaves = this.#currentLeaves;
-    const refresh = leaves && ((read: FetchResult) => leaves.refresh(read, this.#processedSeq));
-    return this.#downloader.enqueue(revisions, refresh);
+    if (!leaves) return this.#downloader.enqueue(revisions);
+    return this.#downloader.enqueue(revisions, async (read) => {
+      const current = await leaves.refresh(read, this.#processedSeq);
+      return this.#deferLargeUploads(current, diff);
+    });
   }
 
   /** Resolves once all batches so far that have one of these documents are finished. */
@@ -370,15 +394,78 @@ export class Pipeline {
 
   #dequeue(batch: Batch): Batch {
     this.#queue.shift();
+    this.#pendingChanges = batch.page.pending ?? this.#pendingChanges;
     this.#consumed.notifyAll();
     this.#options.stages.retryQueue.startBatch(batch.page.changes);
     return batch;
   }
 
   async #recordFinished({ changes, lastSeq }: ChangesPage): Promise<void> {
-    this.#options.stages.retryQueue.finishBatch();
+    const { retryQueue } = this.#options.stages;
+    const { progress } = this.#context.stats;
+    retryQueue.finishBatch();
     this.#processedSeq = lastSeq;
+    for (const { id } of changes)
+      progress.finishDocument(id, { isDeferred: retryQueue.deferred.hasDocument(id) });
     await this.#removeSupersededRetries(changes);
+    progress.finishBatch({ hasRetries: !retryQueue.isEmpty });
+  }
+
+  // Deferred revisions
+
+  async #deferLargeUploads(read: FetchResult, { missing }: DiffResult): Promise<FetchResult> {
+    const { context, stages, defersFiles, signal } = this.#options;
+    if (!defersFiles || !context.target.server) return read;
+    // A wrapper may have renamed documents, which then cannot be read again.
+    const listed = read.docs.filter(({ _id }) => Object.hasOwn(missing, _id));
+    const large = await stages.writer.findLargeUploads(listed, signal);
+    for (const [doc, stubs] of large)
+      context.stats.progress.expectFiles(toExpectedFiles(doc, stubs));
+    return {
+      ...read,
+      docs: read.docs.filter((doc) => !large.has(doc)),
+      deferred: Array.from(large, ([doc, stubs]) => toDeferral(doc, stubs)),
+    };
+  }
+
+  /** Keeps the transfer of deferred revisions going, and returns a batch if some have arrived. */
+  #pollDeferred({ isAtEnd }: { isAtEnd: boolean }): Batch | undefined {
+    const { context, stages, defersFiles, signal } = this.#options;
+    if (isAtEnd && defersFiles) {
+      context.stats.progress.setChangesAfterBatch(0);
+      this.#deferredTransfer ??= new DeferredTransfer({
+        ...this.#options,
+        onReady: () => this.#produced.notifyAll(),
+        onError: (error) => this.stopReading(error),
+      });
+    }
+    const group = this.#deferredTransfer?.poll();
+    if (!group) return undefined;
+
+    const { changes } = group;
+    const page = {
+      changes,
+      lastSeq: this.#processedSeq,
+      pending: this.#pendingChanges,
+      isEnd: false,
+    };
+    stages.retryQueue.startBatch(changes);
+    return new Batch({
+      page,
+      echoes: [],
+      diff: Promise.resolve(group.diff),
+      fetchJob: Promise.resolve(group.fetchJob),
+      wasDeferred: true,
+      upload: group.upload,
+      context,
+      stages,
+      downloader: this.#downloader,
+      signal,
+      onFinish: () => {
+        group.finish();
+        return this.#recordFinished(page);
+      },
+    });
   }
 
   // Retries

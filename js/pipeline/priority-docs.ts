@@ -118,7 +118,10 @@ async function transfer(rows: DocLeaves[], params: PriorityDocsParams): Promise<
   const { missing } = diff;
   const stored = rows.flatMap(leavesOf).filter((leaf) => !isMissingIn(missing, leaf));
 
-  const downloader = createDownloader(context, { signal });
+  const downloader = createDownloader(context, {
+    defersFiles: context.pluginOptions.filesLast,
+    signal,
+  });
   const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
   const job = downloader.enqueue(missingRevisionsOf(missing));
   while (job.hasMore && !signal.aborted) {

@@ -6,6 +6,8 @@ import { backoffDelay } from '../http/retry-policy.js';
 import { leavesOf, revisionKey, toDocLeaves } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RevisionRef, Seq } from '../protocol/types.js';
+import type { Deferral } from '../routes/download/deferral.js';
+import { DeferredQueue } from './deferred-queue.js';
 
 /**
  * A revision counts as failed once the source has reported it as missing this often. That is after
@@ -32,12 +34,14 @@ interface RetryEntry {
 export interface DueRetries {
   /** The changes to process now. */
   changes: Change[];
-  /** The time until the next entry is due. It is 0 if `changes` is not empty. */
-  waitMs: number;
+  /** The time until the next entry is due, if any will be. It is 0 if `changes` is not empty. */
+  waitMs: number | undefined;
 }
 
 /** Lives as long as the replication, across its attempts. */
 export class RetryQueue {
+  /** Its revisions block the checkpoint too, and share the resume point. */
+  readonly deferred = new DeferredQueue();
   readonly #retriesInBackground: boolean;
   readonly #entries = new Map<string, RetryEntry>();
   /** The keys of the entries that the current batch is retrying. */
@@ -59,6 +63,10 @@ export class RetryQueue {
     return this.#entries.size === 0;
   }
 
+  get blocksCheckpoint(): boolean {
+    return !this.isEmpty || !this.deferred.isEmpty;
+  }
+
   /** The error of the first entry that has failed, or `undefined` if none has. */
   get firstError(): unknown {
     for (const { failure } of this.#entries.values()) {
@@ -78,7 +86,7 @@ export class RetryQueue {
    * that. So once all have arrived, the feed should be read again from the checkpoint.
    */
   get shouldRepeatDenied(): boolean {
-    return this.#hasDenialOutOfOrder && this.isEmpty;
+    return this.#hasDenialOutOfOrder && !this.blocksCheckpoint;
   }
 
   /** Call this if the target has denied a document of the current batch. */
@@ -119,14 +127,21 @@ export class RetryQueue {
     this.#add({ revision, seq, failure: undefined, dueAt: 0 });
   }
 
+  /** A revision that is being retried keeps its failures until its deferred transfer has ended. */
+  defer(deferral: Deferral, seq: Seq): void {
+    this.#keysInBatch.delete(revisionKey(deferral.revision));
+    this.deferred.add(deferral, seq);
+  }
+
   /**
    * Returns the entries that are due. The queue must not be empty.
    *
-   * @throws The error of an entry, if the current attempt has no tries left.
+   * @throws The error of an entry, if the current attempt has no tries left and no deferred revision.
    * @throws {RestartRequiredError} if the feed has to be read again.
    */
   due(): DueRetries {
     const eligible = Array.from(this.#entries.values()).filter((entry) => this.#mayRetry(entry));
+    if (eligible.length === 0 && !this.deferred.isEmpty) return { changes: [], waitMs: undefined };
     if (eligible.length === 0) throw this.firstError;
     const now = performance.now();
     const dueEntries = eligible.filter(({ dueAt }) => dueAt <= now);
@@ -180,7 +195,7 @@ export class RetryQueue {
    * @param fingerprint - Identifies the checkpoint documents that were written afterwards.
    */
   setResumePoint(seq: Seq, fingerprint: string | undefined): void {
-    this.#resumePoint = fingerprint && !this.isEmpty ? { seq, fingerprint } : undefined;
+    this.#resumePoint = fingerprint && this.blocksCheckpoint ? { seq, fingerprint } : undefined;
   }
 
   /**
@@ -192,7 +207,7 @@ export class RetryQueue {
   resume(fingerprint: string | undefined): Seq | undefined {
     const isUnchanged = Boolean(fingerprint) && this.#resumePoint?.fingerprint === fingerprint;
     const needsNewPass = Array.from(this.#entries.values()).some((entry) => entry.needsNewPass);
-    if (!isUnchanged || needsNewPass) this.clear();
+    if (!isUnchanged || needsNewPass || !this.blocksCheckpoint) this.clear();
     for (const entry of this.#entries.values()) entry.wasTriedInAttempt = false;
     return this.#resumePoint?.seq;
   }
@@ -203,12 +218,14 @@ export class RetryQueue {
       if (!this.#entries.has(key)) this.#missCounts.delete(key);
     }
     this.#entries.clear();
+    this.deferred.clear();
     this.#hasDenialOutOfOrder = false;
     this.#keysInBatch.clear();
     this.#resumePoint = undefined;
   }
 
-  #mayRetry({ failure, wasTriedInAttempt }: RetryEntry): boolean {
+  #mayRetry({ revision, failure, wasTriedInAttempt }: RetryEntry): boolean {
+    if (this.deferred.has(revision)) return false;
     return this.#retriesInBackground || !failure || !wasTriedInAttempt;
   }
 
@@ -221,7 +238,6 @@ export class RetryQueue {
   #remove(key: string): void {
     this.#entries.delete(key);
     this.#missCounts.delete(key);
-    if (this.isEmpty) this.#resumePoint = undefined;
   }
 }
 

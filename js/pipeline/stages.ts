@@ -14,15 +14,13 @@ export interface Stages {
 export interface StageOptions {
   /** Keep retrying failed revisions with a backoff, instead of failing the attempt. */
   retriesInBackground?: boolean;
-  /** Is called after each request or call that has written documents. */
-  onWrite?: () => void;
 }
 
 export function createStages(context: TransferContext, options: StageOptions = {}): Stages {
   const diff = context.target.createDiff(context);
   return {
     diff,
-    writer: new DocumentWriter(context, diff, options.onWrite),
+    writer: new DocumentWriter(context, diff),
     retryQueue: new RetryQueue(options.retriesInBackground ?? false),
   };
 }

@@ -2,12 +2,15 @@
 // histories.
 import { isLocal } from '../routes/choose-route.js';
 import type { DiffFunction } from '../routes/planned/revs-diff.js';
+import { hasLargeFiles } from '../routes/download/deferral.js';
+import { copyWithStubs } from '../routes/planned/upload/upload-stubs.js';
 import type { WriteFunction, WriteRequest } from '../routes/transfer.js';
 import { WriteTally, type Sample } from '../routes/write-tally.js';
 import type { Method } from '../pouchdb/internals.js';
 import { isWrapped } from '../pouchdb/wrappers.js';
-import { revisionKey, revisionOf } from '../protocol/revisions.js';
-import type { BulkDocsResult, Doc, RevisionRef } from '../protocol/types.js';
+import { attachmentsOf, revisionKey, revisionOf } from '../protocol/revisions.js';
+import type { Attachment, BulkDocsResult, Doc, RevisionRef } from '../protocol/types.js';
+import { whenSettled } from '../util/async.js';
 import { isPlainObject } from '../util/clone.js';
 import type { TransferContext } from './context.js';
 
@@ -31,13 +34,11 @@ interface Call {
 
 export class DocumentWriter {
   readonly #context: TransferContext;
-  readonly #onWrite: (() => void) | undefined;
   readonly #writeUnwrapped: WriteFunction;
+  #lowPriorityWrite: Promise<void> | undefined;
 
-  /** @param onWrite - Is called after each response of the target. */
-  constructor(context: TransferContext, diff: DiffFunction, onWrite?: () => void) {
+  constructor(context: TransferContext, diff: DiffFunction) {
     this.#context = context;
-    this.#onWrite = onWrite;
     this.#writeUnwrapped = context.target.createWrite(context, diff);
   }
 
@@ -53,13 +54,14 @@ export class DocumentWriter {
    */
   async write(request: WriteRequest, onConfirmed?: (docs: Doc[]) => void): Promise<WriteResult> {
     const { docs } = request;
-    const { target, options } = this.#context;
+    const { target, options, stats } = this.#context;
     const readAncestor = (revision: RevisionRef) => this.#readAncestor(revision);
     // A wrapper may divide the documents into several calls, and a replacement makes none.
     const calls: Call[] = [];
     const bulkDocs: Method<'bulkDocs'> = async ({ docs: sentDocs }) => {
       const tally = new WriteTally(sentDocs, (writtenDocs) => {
-        this.#recordProgress(writtenDocs.length);
+        stats.recordDocsWritten(writtenDocs.length);
+        stats.progress.recordWritten(writtenDocs.map(revisionOf));
         if (tally.unresolvedDocs.length > 0) onConfirmed?.(originalsOf(writtenDocs, docs));
       });
       const fatalError = await this.#writeUnwrapped(tally, { ...request, readAncestor });
@@ -82,16 +84,48 @@ export class DocumentWriter {
     }
   }
 
+  /** Like {@link write}, but it may run alongside that. */
+  writeWithLowPriority(request: WriteRequest): Promise<WriteResult> {
+    const writing = this.write({ ...request, isLowPriority: true });
+    this.#lowPriorityWrite = whenSettled(writing);
+    return writing;
+  }
+
+  /** An upload in flight outlasts its attempt, and the next attempt should not send it again. */
+  async waitForLowPriorityWrite(): Promise<void> {
+    await this.#lowPriorityWrite;
+  }
+
+  /**
+   * Returns the documents whose uploads would have large files, with the stubs of those.
+   *
+   * @param docs - Their data is not read yet.
+   */
+  async findLargeUploads(
+    docs: Doc[],
+    signal: AbortSignal,
+  ): Promise<Map<Doc, [string, Attachment][]>> {
+    const { server } = this.#context.target;
+    const candidates = docs.filter((doc) => hasLargeFiles(doc, attachmentsOf(doc)));
+    const readAncestor = (revision: RevisionRef) => this.#readAncestor(revision);
+    const copies =
+      server && (await copyWithStubs(candidates, server, { docs, signal, readAncestor }));
+    const uploads = new Map<Doc, [string, Attachment][]>();
+    for (const doc of candidates) {
+      const sent = copies?.get(doc) ?? doc;
+      const lacking = attachmentsOf(doc).filter(
+        ([name, stub]) => sent._attachments?.[name] === stub,
+      );
+      if (hasLargeFiles(doc, lacking)) uploads.set(doc, lacking);
+    }
+    return uploads;
+  }
+
   /** Only a local source is read. What a wrapper would make of the revision is unknown. */
   async #readAncestor(revision: RevisionRef): Promise<Doc | undefined> {
     const { source, target } = this.#context;
     if (!isLocal(source) || isWrapped(target.pouch, 'bulkDocs')) return undefined;
     return source.readUntransformed(revision);
-  }
-
-  #recordProgress(writtenCount: number): void {
-    this.#context.stats.recordDocsWritten(writtenCount);
-    this.#onWrite?.();
   }
 }
 

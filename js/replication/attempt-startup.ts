@@ -369,6 +369,8 @@ export class AttemptStartup {
         uploads: observer?.hints,
         priorityRevisions: this.#priorityRevisions,
       },
+      defersFiles: context.pluginOptions.filesLast,
+      prepareQuorumCheck: () => observer?.prepareQuorumCheck(),
       feedDeferral: isPush ? this.#direction.feedDeferral : undefined,
       onPosition: (seq) => this.#feedGuard.recordPosition(seq),
       onReconnect: (interruption) => this.#onReconnect(interruption),
@@ -419,6 +421,14 @@ export class AttemptStartup {
     }
   }
 
+  /** The feed does not show attachments, but the size of a whole database includes them. */
+  async #reportBacklogSize(): Promise<void> {
+    const { source, options, stats } = this.#direction.context;
+    if (scopeOf(options) !== UNFILTERED_SCOPE) return;
+    const info = await source.server?.cachedInfo();
+    stats.progress.setReportedBytes(info?.sizes?.external ?? 0);
+  }
+
   async #createAttempt(
     { pipeline, observer }: RunningPipeline,
     checkpointer: Checkpointer,
@@ -426,6 +436,7 @@ export class AttemptStartup {
   ): Promise<Attempt> {
     const { direction, signal } = this.#options;
     direction.activeTask.start(since);
+    if (since === 0) void this.#reportBacklogSize();
     await observer?.started();
     return new Attempt({
       direction,

@@ -77,6 +77,10 @@ export class Attempt implements PushAttempt {
     return this.#checkpointer.isWriting;
   }
 
+  get hasDeferred(): boolean {
+    return !this.#direction.stages.retryQueue.deferred.isEmpty;
+  }
+
   get isRunning(): boolean {
     return !this.#signal.aborted;
   }
@@ -119,9 +123,9 @@ export class Attempt implements PushAttempt {
     }
   }
 
-  /** Whether a revision is waiting for a retry, so that the checkpoint cannot advance. */
+  /** Whether a revision is deferred or waits for a retry, so that the checkpoint cannot advance. */
   get #isCheckpointBlocked(): boolean {
-    return !this.#direction.stages.retryQueue.isEmpty;
+    return this.#direction.stages.retryQueue.blocksCheckpoint;
   }
 
   /** @throws if the attempt has ended. */
@@ -132,19 +136,17 @@ export class Attempt implements PushAttempt {
   }
 
   async #read(isCaughtUp: boolean): Promise<TaskResult> {
+    const { progress } = this.#direction.context.stats;
+    if (this.hasDeferred) this.#direction.hooks.onRevisionsMissing();
     this.#reportIdlePush();
     this.#batch = await this.#pipeline.nextBatch({
       onIdle: isCaughtUp ? this.#callbacks.onIdle : undefined,
       onSkipped: (seq, echoes) => this.#skipChanges(seq, echoes),
     });
     this.#hasBatchWritten = false;
-    const { page } = this.#batch;
+    const { page, wasDeferred } = this.#batch;
     if (page.changes.length >= MIN_BACKLOG_CHANGES) await this.#startBacklog();
-    this.#direction.context.stats.startBatch(
-      page.changes.length,
-      await this.#countChangesAfter(page),
-    );
-    if (!page.isEnd) this.#direction.emitProgress('reading');
+    if (!wasDeferred) progress.startBatch(page.changes.length, await this.#countChangesAfter(page));
     return { type: 'page', page, isCheckpointBlocked: this.#isCheckpointBlocked };
   }
 
@@ -188,7 +190,7 @@ export class Attempt implements PushAttempt {
     if (this.#direction.isPush) this.#direction.pushProgress?.markActive();
     const diff = await batch.diff();
     const missingCount = Object.keys(diff.missing).length;
-    stats.recordDocsPresent(changes.length - missingCount);
+    stats.progress.recordPresent(changes.length - missingCount);
     if (missingCount > 0 && !this.#signal.aborted) {
       this.#direction.hooks.onRevisionsMissing();
       // Whether an upload was purged can only be told from the number of purges before it.
@@ -252,7 +254,7 @@ export class Attempt implements PushAttempt {
     const { context, isPush, feedDeferral } = this.#direction;
     const batch = this.#currentBatch();
     const { changes, lastSeq, isEnd, pending } = batch.page;
-    this.#direction.activeTask.advance(changes.length);
+    if (!batch.wasDeferred) this.#direction.activeTask.advance(changes.length);
     const presentChanges = await batch.finish();
     if (this.#signal.aborted) return { type: 'batchFinished' };
 
@@ -293,13 +295,13 @@ export class Attempt implements PushAttempt {
   /** Lets the tabs that wait for this one continue from its checkpoint. */
   async #finishCatchingUp(): Promise<void> {
     const { catchUpLock, name } = this.#direction;
-    if (!catchUpLock?.isCatchingUp(name)) return;
+    if (!catchUpLock?.isCatchingUp(name) || this.hasDeferred) return;
     await this.#checkpointer.flush();
     if (!this.#signal.aborted) catchUpLock.markCaughtUp(name);
   }
 
   /**
-   * Records that every change up to `seq` is written, denied, or queued for a retry.
+   * Records that every change up to `seq` is written, denied, deferred, or queued for a retry.
    *
    * @param changes - The changes that were processed since the last call.
    */

@@ -12,6 +12,7 @@
 // change that it would have transferred itself. Otherwise it continues from its own starting point.
 // Nothing else depends on the lock, so a lost message or a stolen lock only costs time.
 import type { Log } from '../log.js';
+import type { Progress } from '../status/status-progress.js';
 import { awaitLater, Notifier, onAbort, sleep, throwIfAborted } from '../util/async.js';
 import { getProperty, isRecord } from '../util/guards.js';
 import { holdLock } from '../util/web-locks.js';
@@ -36,8 +37,8 @@ const POLL_MESSAGE = 'poll';
 export type DirectionName = 'pull' | 'push';
 
 export interface CatchUpProgress {
-  /** The `done` of the status, if its state is `syncing`. */
-  done: number | undefined;
+  /** That of the status, if its state is `syncing`. */
+  progress: Progress | undefined;
   /** For each direction, a number that changes whenever it advances. */
   activity: Partial<Record<DirectionName, number>>;
 }
@@ -58,8 +59,8 @@ export interface CatchUpLockOptions {
   /** The directions that select the same changes in every tab. */
   shareableDirections: DirectionName[];
   getProgress: () => CatchUpProgress;
-  /** Is called with the holder's progress, from 0 to 1, while a direction waits. */
-  onHolderProgress: (direction: DirectionName, done: number) => void;
+  /** Is called with the holder's progress while a direction waits. */
+  onHolderProgress: (direction: DirectionName, progress: Progress) => void;
   /** Is called in the holder each time that a waiting tab asks for a report. */
   onPoll: () => void;
   log: Log;
@@ -241,7 +242,7 @@ export class CatchUpLock {
       wasPollAnswered = true;
       isOver = !hasToWait(direction, report);
       if (isOver) ended.notifyAll();
-      else if (report.done !== undefined) onHolderProgress(direction, report.done);
+      else if (report.progress) onHolderProgress(direction, report.progress);
     };
 
     log.debug(`The ${direction} waits for another tab to catch up`);

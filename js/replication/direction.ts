@@ -6,9 +6,8 @@ import { createStages, type Stages } from '../pipeline/stages.js';
 import { isLive, type BuiltinReplication, type ReplicateOptions } from '../pouchdb/internals.js';
 import { isRelativeSeq, seqNumber } from '../protocol/sequences.js';
 import type { Seq } from '../protocol/types.js';
-import type { First, Progress } from '../public-types.js';
+import type { First } from '../public-types.js';
 import { ActiveTask } from '../status/active-task.js';
-import { ProgressMeter } from '../status/progress.js';
 import type { Outcome } from '../status/status-tracker.js';
 import type { RemoteState } from '../uploads/remote-state.js';
 import type { CatchUpLock, DirectionName } from './catch-up-lock.js';
@@ -82,13 +81,11 @@ export class Direction {
   readonly activeTask: ActiveTask;
   #route: Route;
   #hasBuiltinLimits = false;
-  readonly #progressMeter: ProgressMeter;
   /** The app's `since` option, until it has been stored as the checkpoint. */
   #unsavedSince: Seq | undefined;
   #wasSeqUnstable = false;
   #latestFeedGuard: FeedGuard | undefined;
   #hasEmittedFirst = false;
-  #hasEnded = false;
 
   constructor({
     context,
@@ -99,7 +96,7 @@ export class Direction {
     pushProgress,
     hooks,
   }: DirectionOptions) {
-    const { source, options, stats } = context;
+    const { source, options } = context;
     this.replication = replication;
     this.remoteState = remoteState;
     this.catchUpLock = catchUpLock;
@@ -109,7 +106,6 @@ export class Direction {
     this.#route = this.#createRoute(context);
     this.ownCheckpoint = options.filter ? new OwnCheckpoint() : undefined;
     this.activeTask = new ActiveTask(source, isLive(options));
-    this.#progressMeter = new ProgressMeter(stats);
     this.#unsavedSince = options.since;
   }
 
@@ -144,7 +140,6 @@ export class Direction {
     if (plainRemote) stats.recordEngineFallback(plainRemote.reason);
     const stages = createStages(context, {
       retriesInBackground: isLive(options) && Boolean(options.retry),
-      onWrite: () => this.emitProgress('writing'),
     });
     return { context, stages, restoreDetector: new RestoreDetector(target) };
   }
@@ -172,13 +167,8 @@ export class Direction {
     this.replication.emit('first', { ids });
   }
 
-  emitProgress(phase: Progress['phase']): void {
-    if (!this.#hasEnded) this.replication.emit('progress', this.#progressMeter.measure(phase));
-  }
-
   /** Emits the last event: at once as in PouchDB, unless local writes are pending. */
   end(outcome: Outcome): void {
-    this.#hasEnded = true;
     const emit = () => this.replication.end(outcome.event, outcome.value);
     const writing = this.hooks.beforeEnd(outcome);
     if (writing) void writing.then(emit);

@@ -180,9 +180,6 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
       const replication = this[direction];
       forwardWrites(replication, this, direction);
       replication.on('first', (info: unknown) => this.emit('first', info));
-      replication.on('progress', (progress: object) =>
-        this.emit('progress', { direction, ...progress }),
-      );
       replication.on('active', () => {
         this.#activities[direction] = { type: 'active' };
         if (this.#activities[otherDirection].type !== 'active') this.emit('active', { direction });

@@ -103,11 +103,11 @@ export class Replicator {
    */
   wakeUp(isNewNetwork: boolean): void {
     const { phase, isCaughtUp } = this.#state;
-    const hasLostCheckpoint = isNewNetwork && Boolean(this.#attempt?.isWritingCheckpoint);
+    const isBusy = Boolean(this.#attempt?.isWritingCheckpoint || this.#attempt?.hasDeferred);
     if (phase.name === 'backingOff') {
       this.#lastBackoffMs = 0;
       this.#retryRequested.notifyAll();
-    } else if (phase.name === 'reading' && isCaughtUp && !hasLostCheckpoint) {
+    } else if (phase.name === 'reading' && isCaughtUp && !(isNewNetwork && isBusy)) {
       this.#attempt?.pollNow();
     } else if (isNewNetwork && !isStopping(this.#state)) {
       this.#direction.context.log.debug('Restarting', 'the network has changed');
@@ -184,7 +184,7 @@ export class Replicator {
     if (!signal.aborted) this.#direction.chooseRoute();
     if (this.#direction.context.hasBuiltinLimits) await this.#waitForEarlierRequests(signal);
     this.#startTime = new Date().toISOString();
-    stats.startAttempt();
+    stats.progress.startAttempt();
     this.#startup = new AttemptStartup({
       direction: this.#direction,
       isRetry: attempt > 1,
@@ -341,8 +341,7 @@ export class Replicator {
         this.#emitWithState('denied', event.error);
         break;
       case 'change':
-        this.#lastBackoffMs = 0;
-        this.#emitWithState('change', { ok: true, start_time: this.#startTime, ...event.info });
+        this.#emitChange(event);
         break;
       case 'requestError':
         context.log.warn('The replication has failed, and will retry', event.failure.error);
@@ -352,6 +351,14 @@ export class Replicator {
         this.#emitPaused(event.failure);
         break;
     }
+  }
+
+  #emitChange({ info }: Extract<ReplicationEvent, { name: 'change' }>): void {
+    const { deferred } = this.#direction.stages.retryQueue;
+    const change = { ok: true, start_time: this.#startTime, ...info };
+    if (change.pending !== undefined) change.pending += deferred.countOthers(info.docs);
+    this.#lastBackoffMs = 0;
+    this.#emitWithState('change', change);
   }
 
   #emitPaused(failure: Failure | undefined): void {
@@ -384,7 +391,6 @@ export class Replicator {
   #complete(result: ReplicationResult): void {
     this.#direction.context.stats.end();
     const resultWithTimes = this.#withTimes(result);
-    this.#direction.emitProgress('complete');
     this.#direction.end({ event: 'complete', value: resultWithTimes });
   }
 

@@ -163,12 +163,12 @@ class ReplicationGroup {
       remoteState,
       directions: directions.map((direction) => ({ ...direction, name: this.#nameOf(direction) })),
       getProgress: () => ({
-        done: this.#status.doneIfSyncing,
+        progress: this.#status.progressIfSyncing,
         activity: Object.fromEntries(
           directions.map((direction) => [this.#nameOf(direction), this.#activityOf(direction)]),
         ),
       }),
-      onHolderProgress: (name, done) => this.#status.showOtherTab(name === 'push', done),
+      onHolderProgress: (name, progress) => this.#status.showOtherTab(name === 'push', progress),
       // Unless this push advances, that of each waiting tab reads all pulled documents itself.
       onPoll: () => this.#feedDeferral?.end(),
       log: this.#log,

@@ -91,7 +91,7 @@ export type Effect =
   | { type: 'complete'; result: ReplicationResult }
   | { type: 'fail'; failure: Failure };
 
-/** `isCheckpointBlocked`: a revision is waiting for a retry, so `last_seq` must not advance. */
+/** `isCheckpointBlocked`: a revision is deferred or awaits a retry, so `last_seq` must not advance. */
 export type TaskResult =
   | { type: 'page'; page: ChangesPage; isCheckpointBlocked: boolean }
   | { type: 'diffed'; missing: RevsDiff; isCheckpointBlocked: boolean }

@@ -25,6 +25,8 @@ export interface WriteRequest {
   signal: AbortSignal;
   /** The target was not asked whether it lacks the documents. */
   isDiffAssumed?: boolean;
+  /** Start no request while other documents are being uploaded. */
+  isLowPriority?: boolean;
   /** Downloads the attachment data that the target has lost, and returns whether there was any. */
   restoreAttachments?: (docs: Doc[]) => Promise<boolean>;
   /** Reads a revision from the source, with stubs. Returns `undefined` if its content is unknown. */

@@ -1,11 +1,12 @@
 // Holds the value of `fastSync.status`. It exists before the rest of the plugin is loaded, so that
 // an app can read the status at once.
 import type { Status } from '../public-types.js';
+import { UNKNOWN_PROGRESS } from './status-progress.js';
 
 export class StatusStore {
   #current: Status = {
     state: 'connecting',
-    done: 0,
+    ...UNKNOWN_PROGRESS,
     lastSync: null,
     pendingUploads: null,
     error: null,

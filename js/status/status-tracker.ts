@@ -3,7 +3,7 @@
 import { hasErrorClass } from '../http/retry-policy.js';
 import { globals } from '../platform/environment.js';
 import { isLive, type EventEmitter, type ReplicateOptions } from '../pouchdb/internals.js';
-import type { Options, Progress, Status } from '../public-types.js';
+import type { Options, Status } from '../public-types.js';
 import type { StatsCollector } from '../stats.js';
 import type { RemoteState } from '../uploads/remote-state.js';
 import { scopeOf } from '../uploads/scope.js';
@@ -11,6 +11,7 @@ import { hash } from '../util/hash.js';
 import { callListener, type Listener } from '../util/listeners.js';
 import { canonicalUrl } from '../util/url.js';
 import { loadStatus, saveStatus, type SavedStatus } from './saved-status.js';
+import { combineEstimates, smooth, UNKNOWN_PROGRESS, type Progress } from './status-progress.js';
 import type { StatusStore } from './status-store.js';
 import { UploadCounter, type EditTracking, type PushAttempt } from './upload-counter.js';
 
@@ -18,12 +19,6 @@ type State = Status['state'];
 
 /** The minimum time between two saves of the progress. A change of state is always saved. */
 const SAVE_INTERVAL_MS = 1_000;
-
-/**
- * Up to this many changes after a complete sync do not restart the progress. They are written at
- * once, so it would only jump to 0 and back.
- */
-const MAX_CHANGES_WITHOUT_PROGRESS = 10;
 
 /** If the two directions differ, the state that comes first in this list is shown. */
 const STATE_PRIORITY: State[] = [
@@ -64,8 +59,6 @@ interface DirectionStatus {
   error: Error | null;
   readonly stats: StatsCollector;
   readonly isPush: boolean;
-  /** The total number of changes when the direction last caught up. */
-  baselineChanges: number;
 }
 
 export class StatusTracker {
@@ -85,7 +78,8 @@ export class StatusTracker {
   /** The progress of an earlier run of the app that was interrupted. */
   #resumedDone = 0;
   /** The progress of the tab that this replication waits for, or has waited for. */
-  #otherTabDone: number | undefined;
+  #otherTab: Progress | undefined;
+  #progress = UNKNOWN_PROGRESS;
   /** Set while the server does not respond, but the replication still waits for it. */
   #outage: Error | undefined;
   /** Everything was exchanged, so the progress of the next backlog starts at 0. */
@@ -123,9 +117,9 @@ export class StatusTracker {
     store.whenObserved(() => this.#activate());
   }
 
-  /** The progress from 0 to 1, or `undefined` if nothing is being transferred. */
-  get doneIfSyncing(): number | undefined {
-    return this.#transferState === 'syncing' ? this.#store.current.done : undefined;
+  /** `undefined` if nothing is being transferred. */
+  get progressIfSyncing(): Progress | undefined {
+    return this.#transferState === 'syncing' ? this.#progress : undefined;
   }
 
   /** Whether all directions have ended. */
@@ -134,9 +128,9 @@ export class StatusTracker {
   }
 
   /** Shows the progress of another tab, while one direction waits for it. */
-  showOtherTab(isPush: boolean, done: number): void {
+  showOtherTab(isPush: boolean, progress: Progress): void {
     const direction = this.#directions.find((candidate) => candidate.isPush === isPush);
-    this.#otherTabDone = done;
+    this.#otherTab = progress;
     if (direction) this.#setState(direction, 'syncing');
   }
 
@@ -195,7 +189,7 @@ export class StatusTracker {
 
   #track({ replication, stats }: TrackedDirection, isPush: boolean): DirectionStatus {
     const state = replication.cancelled ? 'stopped' : 'connecting';
-    const direction: DirectionStatus = { state, error: null, stats, isPush, baselineChanges: 0 };
+    const direction: DirectionStatus = { state, error: null, stats, isPush };
 
     // The listeners are prepended, so that the app's listeners see the status that their event
     // causes.
@@ -203,9 +197,8 @@ export class StatusTracker {
       // A live pull also becomes active for changes that the push has just uploaded.
       if (isPush || direction.state !== 'up-to-date') this.#setState(direction, 'syncing');
     });
-    replication.prependListener('progress', ({ phase }: Progress) => {
-      if (phase === 'writing') this.#setState(direction, 'syncing');
-      else this.#update();
+    stats.progress.setListener(() => {
+      if (!this.hasEnded) this.#publish();
     });
     replication.prependListener('paused', (error: Error | undefined) => {
       if (!error) this.#onCaughtUp(direction);
@@ -225,12 +218,14 @@ export class StatusTracker {
   }
 
   #onCaughtUp(direction: DirectionStatus): void {
-    direction.baselineChanges = direction.stats.totalChanges ?? 0;
+    direction.stats.progress.setChangesAfterBatch(0);
     // A push that has restarted pauses again without having been active, so the state does not
     // change.
     const isRepeated = direction.isPush && this.#transferState === 'up-to-date';
     if (isRepeated) this.#counter?.confirm();
     this.#setState(direction, 'up-to-date');
+    if (this.#transferState !== 'up-to-date') return;
+    for (const { stats } of this.#directions) stats.progress.startBacklog();
   }
 
   #activate(): void {
@@ -252,7 +247,8 @@ export class StatusTracker {
   }
 
   #save({ local }: RemoteState): void {
-    const status = { done: this.#store.current.done, lastSync: this.#lastSync?.getTime() };
+    const done = this.#wasComplete ? 1 : this.#progress.done;
+    const status = { done, lastSync: this.#lastSync?.getTime() };
     if (status.done === this.#saved?.done && status.lastSync === this.#saved.lastSync) return;
     this.#saved = status;
     this.#savedAt = performance.now();
@@ -307,27 +303,30 @@ export class StatusTracker {
     return isFirstCount && !counter.hasUnprocessedChanges ? 'connecting' : 'syncing';
   }
 
-  /** Whether a transfer is running that is large enough to show its progress. */
-  get #hasBacklog(): boolean {
-    if (this.#transferState !== 'syncing') return false;
-    const isLarge = ({ state, stats }: DirectionStatus) =>
-      state === 'syncing' && stats.knownPendingChanges > MAX_CHANGES_WITHOUT_PROGRESS;
-    return this.#directions.some(isLarge) || (this.#otherTabDone ?? 1) < 1;
+  #nextProgress(visibleState: State): Progress {
+    if (this.#transferState === 'up-to-date') {
+      this.#wasComplete = true;
+      this.#resumedDone = 0;
+      this.#otherTab = undefined;
+    } else if (this.#transferState === 'syncing' && this.#wasComplete) {
+      this.#wasComplete = false;
+      this.#progress = UNKNOWN_PROGRESS;
+    }
+    if (!this.#wasComplete) return this.#measureProgress();
+    // An edit may be counted before the push has read it.
+    if (visibleState === 'syncing')
+      return this.#progress.done < 1 ? this.#progress : UNKNOWN_PROGRESS;
+    const { totalChanges } = this.#progress;
+    return { done: 1, remaining: 0, totalChanges, pendingChanges: 0, filesLeft: null };
   }
 
-  /** Returns the next value of `done`. It only decreases when a new backlog starts. */
-  #advanceProgress(): number {
-    const isNewTransfer = this.#wasComplete && this.#hasBacklog;
-    this.#wasComplete =
-      this.#transferState === 'up-to-date' || (this.#wasComplete && !isNewTransfer);
-    if (this.#wasComplete) {
-      this.#resumedDone = 0;
-      this.#otherTabDone = undefined;
-      return 1;
-    }
-    const ownDone = this.#resumedDone + (1 - this.#resumedDone) * fractionDone(this.#directions);
-    const done = Math.max(ownDone, this.#otherTabDone ?? 0);
-    return isNewTransfer ? done : Math.max(this.#store.current.done, done);
+  #measureProgress(): Progress {
+    const estimates = this.#directions.map(({ stats }) => stats.progress.estimate());
+    const own = combineEstimates(estimates, this.#resumedDone);
+    if (own.totalChanges === null && this.#otherTab) return this.#otherTab;
+    const hasFiles =
+      own.totalChanges !== null && estimates.some((estimate) => estimate?.hasPendingFiles);
+    return smooth(own, this.#progress.done, hasFiles);
   }
 
   #publish(): void {
@@ -337,9 +336,10 @@ export class StatusTracker {
     const outage = isWaiting ? this.#outage : undefined;
     const state = outage ? 'offline' : this.#visibleState();
     if (state === 'up-to-date') this.#lastSync = this.#transferStateSince;
+    this.#progress = this.#nextProgress(state);
     const status: Status = {
       state,
-      done: this.#advanceProgress(),
+      ...this.#progress,
       lastSync: this.#lastSync,
       pendingUploads: this.#counter?.pendingCount ?? null,
       error: outage ?? this.#dominantDirection.error,
@@ -362,23 +362,15 @@ export class StatusTracker {
   }
 }
 
-/** Returns a number from 0 to 1. */
-function fractionDone(directions: DirectionStatus[]): number {
-  let totalChanges = 0;
-  let pendingChanges = 0;
-  for (const { stats, baselineChanges } of directions) {
-    // A direction that has not read its feed yet may have any number of changes.
-    if (stats.totalChanges === null) return 0;
-    totalChanges += stats.totalChanges - baselineChanges;
-    pendingChanges += stats.pendingChanges ?? 0;
-  }
-  return totalChanges > 0 ? Math.max(0, 1 - pendingChanges / totalChanges) : 0;
-}
-
+/** The remaining time alone is no change, because it differs each time that it is computed. */
 function isSameStatus(a: Status, b: Status): boolean {
   return (
     a.state === b.state &&
     a.done === b.done &&
+    a.totalChanges === b.totalChanges &&
+    a.pendingChanges === b.pendingChanges &&
+    a.filesLeft?.count === b.filesLeft?.count &&
+    a.filesLeft?.bytes === b.filesLeft?.bytes &&
     a.lastSync === b.lastSync &&
     a.pendingUploads === b.pendingUploads &&
     a.error === b.error

@@ -31,10 +31,12 @@ const MIN_BYTES_PER_MS: u64 = 8;
 /// Extends the timeout of single items after one has timed out. It may be a very large document.
 const EXTENDED_TIMEOUT_FACTOR: u32 = 8;
 
-/// What all jobs together have in flight.
+/// What the jobs with normal priority have in flight.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Load {
     diff_count: usize,
+    download_count: usize,
+    has_uploads: bool,
     /// The bytes that have yet to pass the downlink.
     download_bytes: u64,
 }
@@ -135,10 +137,20 @@ impl Job {
     }
 
     pub(super) fn add_load(&self, load: &mut Load, link: &Link) {
+        if self.config.is_low_priority {
+            return;
+        }
+        if self.config.kind == Kind::Write && self.recovery.fatal_item().is_none() {
+            load.has_uploads |= self
+                .queue
+                .iter()
+                .any(|entry| entry.state != State::Finished);
+        }
         for request in &self.in_flight {
             if request.method() == Method::Diff {
                 load.diff_count += 1;
             } else if request.method().is_download() {
+                load.download_count += 1;
                 load.download_bytes += request.outstanding_bytes(self.bytes_per_doc(link));
             }
         }

@@ -26,6 +26,7 @@ pub(super) fn config_from_js(settings: &JobSettings) -> JobConfig {
     };
     JobConfig {
         kind,
+        is_low_priority: settings.is_low_priority(),
         concurrency: settings.concurrency(),
         connections: settings.connections(),
         max_buffer_bytes: settings.max_buffer_bytes() as u64,

@@ -21,6 +21,7 @@ js_properties! {
     /// The settings of a job. `JobConfig` in src/config.rs documents them.
     interface JobSettings {
         kind as kind: String as "'diff' | 'read' | 'attachment' | 'write' | 'check'";
+        is_low_priority as isLowPriority: bool as "boolean";
         concurrency as concurrency: Option<u32> as "number | undefined";
         connections as connections: u32 as "number";
         max_buffer_bytes as maxBufferBytes: f64 as "number";

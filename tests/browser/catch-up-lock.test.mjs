@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { hang, status } from '../support/fake-couchdb/faults.mjs';
-import { makeDocs, setupServer } from '../support/fixtures.mjs';
+import { makeDocs, makeFileDoc, setupServer } from '../support/fixtures.mjs';
 import { inEachBrowser, requiresIdb } from './support/browsers.mjs';
 import { openDevTools, openSite, waitUntil } from './support/harness.mjs';
 
@@ -166,6 +166,22 @@ async function startAndPause(clients, options = LIVE_OPTIONS) {
 inEachBrowser((browser) => {
   for (const adapter of browser.adapters) {
     const title = `${browser.name}, ${adapter}`;
+
+    test(`${title}: with filesLast, a tab keeps the lock until the files have arrived`, async (t) => {
+      const docs = [makeFileDoc('scan', 300_000), ...makeDocs(20)];
+      const { couch, clients, assertSynced } = await setupTabs(t, browser, { adapter, docs });
+      const { action, resume } = createPause();
+      couch.faults.add({ when: { path: /scan/ }, times: Infinity, action });
+      for (const client of clients) {
+        await client.start('sync', { live: true, retry: true, fastSync: { filesLast: true } });
+        await waitUntil('one file to be left', () => client.tab.call('countFilesLeft', DB_NAME));
+      }
+      resume();
+      for (const client of clients) await client.waitUntilUpToDate();
+
+      assert.equal(couch.countRequests(/^GET .*scan/), 1);
+      await assertSynced(clients[1]);
+    });
 
     test(`${title}: one tab downloads, and the others show its progress`, async (t) => {
       const { couch, clients, assertSynced } = await setupTabs(t, browser, { adapter });

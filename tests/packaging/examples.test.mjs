@@ -9,6 +9,7 @@ import { after, before, test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { listFiles } from '../../scripts/lib/files.mjs';
 import { startChromium } from '../browser/support/browsers.mjs';
+import { makeFileDoc } from '../support/fixtures.mjs';
 import { Examples } from './support/examples.mjs';
 import { makeHtml, openIndexPage, openPage } from './support/pages.mjs';
 import { SEEDED_DOC_COUNT, SEEDED_LEAF_COUNT, startSeededServer } from './support/sync.mjs';
@@ -82,24 +83,28 @@ function findErrorCodes(text) {
 for (const mode of ['production', 'development']) {
   test(`the README example syncs and shows progress in a Vite project, in ${mode}`, async (t) => {
     const couch = await startSeededServer(t);
+    couch.db('notes').bulkDocs(['a', 'b'].map((id) => makeFileDoc(id, 300_000)));
     const projectDir = await createViteProject(
       t,
       `${readme.extract('// main.js', couch)}
       ${readme.extract('const bar')}
       const barValues = [];
+      const labels = [];
       sync.on('status', async ({ state }) => {
         barValues.push(bar.value);
+        labels.push(label.textContent);
         if (state !== 'up-to-date') return;
-        const outcome = { finalBarValue: bar.value, barValues };
+        const outcome = { finalBarValue: bar.value, barValues, labels };
         const { rows } = await db.allDocs();
-        if (rows.length === ${SEEDED_DOC_COUNT}) window.outcome = outcome;
+        if (rows.length === ${SEEDED_DOC_COUNT + 2}) window.outcome = outcome;
       });`,
     );
     const { outcome } =
       mode === 'production'
         ? await openIndexPage(t, chromium, await buildWithVite(projectDir))
         : await openPage(t, chromium, await startViteDevServer(t, projectDir));
-    const { finalBarValue, barValues } = outcome;
+    const { finalBarValue, barValues, labels } = outcome;
+    assert.ok(labels.includes('Notes are ready, 2 files to go'), `${labels}`);
     assert.equal(finalBarValue, 1);
     assert.ok(barValues.length > 0 && barValues.every((value) => value >= 0 && value <= 1));
   });
@@ -220,18 +225,18 @@ test('the getDocs(), options and progress examples work in Node', async (t) => {
     ${usage.extract('import { getDocs')}
     ${usage.extract('fastSync.with({ concurrency')}
 
-    let lastProgress;
-    await new PouchDB('progress').replicate.from(url).on('progress', (progress) => {
-      lastProgress = progress;
+    let lastStatus;
+    await new PouchDB('progress').replicate.from(url).on('status', (status) => {
+      lastStatus = status;
     });
     const hasHistory = results[0].docs[0].ok._revisions.start > 0;
-    console.log(JSON.stringify({ ok, docCount: docs.length, hasHistory, lastProgress }));
+    console.log(JSON.stringify({ ok, docCount: docs.length, hasHistory, lastStatus }));
     process.exit();`,
   );
-  const { lastProgress, ...fetchResults } = JSON.parse(output);
+  const { lastStatus, ...fetchResults } = JSON.parse(output);
   assert.deepEqual(fetchResults, { ok: true, docCount: SEEDED_LEAF_COUNT, hasHistory: true });
-  const documentedProgress = new Function(`return (${usage.extract("{ phase: 'writing'")}\n)`)();
-  assert.deepEqual(Object.keys(lastProgress), Object.keys(documentedProgress));
+  const documentedStatus = new Function(`return (${usage.extract("{ state: 'syncing'")}\n)`)();
+  assert.deepEqual(Object.keys(lastStatus), Object.keys(documentedStatus));
 });
 
 test("the README's example of bulkGet() and getDocs() copies a revision", async (t) => {

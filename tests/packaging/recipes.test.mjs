@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { startChromium } from '../browser/support/browsers.mjs';
 import { startFakeCouchDB } from '../support/fake-couchdb/index.mjs';
+import { makeFileDoc } from '../support/fixtures.mjs';
 import { extractAccountFiles } from './support/account-app.mjs';
 import { Examples } from './support/examples.mjs';
 import { makeHtml, openIndexPage, openPage, serveDirectory } from './support/pages.mjs';
@@ -245,6 +246,35 @@ test('the encryption recipe stores no plaintext on the server, and decrypts on p
   });
   assert.deepEqual(await buildAndRun(t, projectDir), { text: 'a secret', withoutEngine: null });
   assert.doesNotMatch(JSON.stringify(couch.db('diary').get('diary')), /secret/);
+});
+
+test('the recipe for files on demand only downloads the file that is opened', async (t) => {
+  const couch = await startSeededServer(t);
+  couch.db('notes').bulkDocs(['file:a', 'file:b'].map((id) => makeFileDoc(id, 300_000)));
+  const script = `
+    import { notes, url } from './notes';
+    import { openFile, syncNotes } from './files.js';
+    const countDocs = async () => (await notes.allDocs()).rows.length;
+    window.outcome = (async () => {
+      const sync = syncNotes();
+      await new Promise((resolve) => sync.once('paused', resolve));
+      const counts = [await countDocs()];
+      await openFile('file:a', 'photo');
+      const { size } = await openFile('file:a', 'photo');
+      counts.push(await countDocs());
+      const deleted = new Promise((resolve) => sync.pull.once('change', resolve));
+      await new notes.constructor(url).remove(await notes.get('file:a'));
+      await deleted;
+      counts.push(await countDocs());
+      return { size, counts };
+    })();`;
+  const projectDir = await createTempProject(t, {
+    ...extractFiles(couch, ['notes.ts', 'vite.config.js', 'files.js']),
+    'index.html': makeHtml(moduleScript(script)),
+  });
+  const counts = [SEEDED_DOC_COUNT, SEEDED_DOC_COUNT + 1, SEEDED_DOC_COUNT];
+  assert.deepEqual(await buildAndRun(t, projectDir), { size: 300_000, counts });
+  assert.equal(couch.countRequests(/^GET .*file%3A.\/photo/), 1);
 });
 
 test('the SvelteKit recipe renders on the server without loading PouchDB there', async (t) => {

@@ -39,7 +39,7 @@ const API_USAGE = `
   const url = 'http://couch/notes';
 
   const pull = db.replicate.from(url, { live: true, fastSync: { maxBufferBytes: 8e6 } });
-  pull.on('progress', (progress) => { const count: number = progress.docs_written; });
+  pull.on('status', ({ filesLeft }) => { const count: number | undefined = filesLeft?.count; });
   pull.on('change', (change) => { const count: number = change.docs_written; });
   const bytes: number | undefined = pull.fastSync?.stats.bytes;
   db.sync(url, { fastSync: false }).cancel();

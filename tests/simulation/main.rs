@@ -8,6 +8,7 @@
 
 mod host;
 mod link;
+mod priority;
 mod resume;
 mod rng;
 mod server;
@@ -97,12 +98,14 @@ prop_compose! {
             Just(Kind::Read),
             select(&[Kind::Diff, Kind::Attachment, Kind::Write, Kind::Check]),
         ],
+        is_low_priority in prop::bool::weighted(0.3),
         concurrency in option::of(1..7u32),
         connections in select(&[6, 100]),
         max_buffer_bytes in select(&[1_000, 60_000, 900_000, 16 << 20]),
         [is_couchdb, allows_multipart, streams_responses] in [prop::bool::weighted(0.7); 3],
     ) -> JobConfig {
         JobConfig {
+            is_low_priority,
             concurrency,
             connections,
             max_buffer_bytes,

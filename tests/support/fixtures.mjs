@@ -71,3 +71,14 @@ export function makeRev(generation, seed) {
   const hash = createHash('md5').update(`${generation} ${seed}`).digest('hex');
   return `${generation}-${hash}`;
 }
+
+/**
+ * Returns a document with one attachment, named `photo`, whose bytes depend on the ID.
+ *
+ * @param {string} id
+ * @param {number} byteLength
+ */
+export function makeFileDoc(id, byteLength) {
+  const data = Buffer.alloc(byteLength, id).toString('base64');
+  return { _id: id, _attachments: { photo: { content_type: 'image/jpeg', data } } };
+}

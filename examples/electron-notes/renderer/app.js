@@ -45,10 +45,16 @@ function forgetAccount() {
   showScreen();
 }
 
-function showStatus({ state, done, pendingUploads, error }) {
+function describeProgress(done, filesLeft) {
+  if (!filesLeft) return `Syncing ${Math.floor(done * 100)} %`;
+  const files = filesLeft.count === 1 ? '1 file' : `${filesLeft.count} files`;
+  return `Notes are ready, ${files} to go`;
+}
+
+function showStatus({ state, done, filesLeft, pendingUploads, error }) {
   const text = {
     connecting: 'Connecting',
-    syncing: `Syncing ${Math.floor(done * 100)} %`,
+    syncing: describeProgress(done, filesLeft),
     'up-to-date': 'Up to date',
     offline: 'Offline',
     error: `Sync failed: ${error?.message}`,

@@ -116,7 +116,7 @@ export class Notebook {
   async sync(remote, onStatus) {
     this.stopSync();
     this.#remote = remote;
-    this.#sync = this.#db.sync(remote, { live: true, retry: true });
+    this.#sync = this.#db.sync(remote, { live: true, retry: true, fastSync: { filesLast: true } });
     this.#sync.on('status', onStatus);
     await this.#sync;
   }

@@ -5,7 +5,7 @@ import type { RevisionRef } from '../../protocol/types.js';
 import type { FetchResult } from './types.js';
 
 export function createResult(lists: Partial<FetchResult>): FetchResult {
-  return { docs: [], missing: [], omitted: [], failed: [], ...lists };
+  return { docs: [], missing: [], omitted: [], failed: [], deferred: [], ...lists };
 }
 
 export function mergeResults(results: FetchResult[]): FetchResult {
@@ -14,6 +14,7 @@ export function mergeResults(results: FetchResult[]): FetchResult {
     missing: results.flatMap(({ missing }) => missing),
     omitted: results.flatMap(({ omitted }) => omitted),
     failed: results.flatMap(({ failed }) => failed),
+    deferred: results.flatMap(({ deferred }) => deferred),
   };
 }
 

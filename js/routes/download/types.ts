@@ -4,6 +4,7 @@ import type { Log } from '../../log.js';
 import type { Doc, RevisionRef } from '../../protocol/types.js';
 import type { Options } from '../../public-types.js';
 import type { StatsCollector } from '../../stats.js';
+import type { Deferral } from './deferral.js';
 
 export interface FetcherContext {
   source: Database;
@@ -18,6 +19,12 @@ export interface FetcherContext {
 export interface DownloaderOptions {
   /** Nothing was ever written to the target, so it is not searched for attachments. */
   isTargetEmpty?: boolean;
+  /** Report revisions with large files as `deferred`. This and the next two need the planner. */
+  defersFiles?: boolean;
+  /** Leave the link to other downloads while there are any. */
+  isLowPriority?: boolean;
+  /** Is asked before an attachment's request. If it returns false, the revision has no result. */
+  isNeeded?: (revision: RevisionRef, digest: string | undefined) => boolean;
   /** Stops all work. A downloader may hold WebAssembly memory until then. */
   signal: AbortSignal;
 }
@@ -69,4 +76,6 @@ export interface FetchResult {
   omitted: RevisionRef[];
   /** Revisions that could not be fetched although the source responds. */
   failed: { revision: RevisionRef; error: Error }[];
+  /** Revisions that were left for later, because they have large files. */
+  deferred: Deferral[];
 }

@@ -5,6 +5,7 @@
 import { attachmentsOf } from '../../protocol/revisions.js';
 import type { Doc, RevisionRef } from '../../protocol/types.js';
 import { awaitLater } from '../../util/async.js';
+import { toExpectedFiles } from '../download/deferral.js';
 import { totalStubBytes } from '../download/stubs.js';
 import { maxBufferBytesOf } from '../download/read-sizer.js';
 import { createResult, mergeResults } from '../download/results.js';
@@ -23,6 +24,7 @@ const MAX_REFRESHES = 5;
 export interface ReadResult extends FetchResult {
   /** The number of queued revisions that this result covers. */
   count: number;
+  byteCount: number;
 }
 
 export interface FetchJobOptions {
@@ -31,6 +33,8 @@ export interface FetchJobOptions {
   /** Replaces the stubs with data, in place. The result keeps the order of the documents. */
   complete: (docs: Doc[]) => Promise<FetchResult>;
   refresh?: Refresh;
+  /** The files of deferred revisions were announced when they were deferred. */
+  isLowPriority: boolean;
 }
 
 interface Group {
@@ -61,11 +65,23 @@ export class PlainFetchJob implements FetchJob {
 
   async next(waitForAll: boolean): Promise<FetchResult> {
     if (this.#groups.length > 0) return this.#completeNextGroup();
-    const { count, ...read } = await this.#options.fetchNext(this.#unfetchedCount, waitForAll);
+    const { count, byteCount, ...read } = await this.#options.fetchNext(
+      this.#unfetchedCount,
+      waitForAll,
+    );
     this.#unfetchedCount -= count;
     const current = await this.#refresh(read);
+    this.#options.context.stats.progress.recordRead(count, byteCount);
+    if (!this.#options.isLowPriority) this.#announceFiles(current.docs);
     this.#groups = this.#splitIntoGroups(current.docs);
     return mergeResults([{ ...current, docs: [] }, await this.#completeNextGroup()]);
+  }
+
+  /** The target may have these attachments, so the app is not told that files are left. */
+  #announceFiles(docs: Doc[]): void {
+    const { progress } = this.#options.context.stats;
+    for (const doc of docs.filter(({ _attachments }) => _attachments))
+      progress.expectFiles({ ...toExpectedFiles(doc, attachmentsOf(doc)), isLarge: false });
   }
 
   async #refresh(read: FetchResult): Promise<FetchResult> {

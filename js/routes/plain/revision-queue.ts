@@ -75,7 +75,7 @@ export class RevisionQueue {
     const reads = this.#buffered.splice(0, count);
     this.#bufferedBytes -= takenBytes;
     void this.#readAhead();
-    return { ...toResult(reads), count };
+    return { ...toResult(reads), count, byteCount: takenBytes };
   }
 
   /** Reads until the buffer is full or nothing is left. Never rejects. */

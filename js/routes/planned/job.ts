@@ -211,6 +211,7 @@ export class Job<Item> {
 
 function defaultSettings(server: Server): Omit<JobSettings, 'kind'> {
   return {
+    isLowPriority: false,
     concurrency: undefined,
     connections: isNodeBuild() ? BUILTIN_BATCH_SIZE : BROWSER_CONNECTIONS,
     maxBufferBytes: DEFAULT_MAX_BUFFER_BYTES,

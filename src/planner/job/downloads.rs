@@ -59,6 +59,10 @@ const RESPONSE_BUFFER_DIVISOR: u64 = 8;
 /// by this number. The delay is too short to limit the concurrency.
 const STAGGER_DIVISOR: u32 = 8;
 
+/// Downloads with low priority use the platform's connections divided by this number. The others
+/// stay free for the feed, an upload of a file, and edits.
+const LOW_PRIORITY_DIVISOR: u32 = 2;
+
 impl Job {
     pub(super) fn next_download(
         &mut self,
@@ -190,6 +194,13 @@ impl Job {
     }
 
     fn has_bandwidth_for(&self, first: &Entry, link: &Link, load: Load) -> bool {
+        if self.config.is_low_priority {
+            // One request always runs, so that steady edits cannot starve the files.
+            let spare_connections = (self.config.connections / LOW_PRIORITY_DIVISOR) as usize;
+            let is_link_spare =
+                load.download_count == 0 && self.in_flight.len() < spare_connections;
+            return is_link_spare || self.in_flight.is_empty();
+        }
         let window_bytes = link.bandwidth.bytes_within(link.latency.target_backlog());
         if load.download_bytes < window_bytes.unwrap_or(INITIAL_WINDOW_BYTES).max(1) {
             return true;

@@ -1,7 +1,8 @@
 //! Selects the next request whose items travel in its body: a diff or an upload.
 //!
 //! There is one upload at a time, in the order of the items. A server may only accept a document
-//! after another one, and parallel uploads time each other out on a slow uplink.
+//! after another one, and parallel uploads time each other out on a slow uplink. Only a file
+//! with low priority that is already in flight shares the uplink with other documents.
 
 use super::{Batch, DEFAULT_CONCURRENCY, Job, Load};
 use crate::config::Kind;
@@ -30,7 +31,7 @@ impl Job {
             ),
             _ => (self.in_flight.is_empty(), MAX_WRITE_ITEMS),
         };
-        if !has_slot {
+        if !has_slot || (self.config.is_low_priority && load.has_uploads) {
             return None;
         }
         let max_items = congestion.limit_items(max_items);

@@ -79,7 +79,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       });
     }
 
-    test(`keeps \`done\` at 1 for a single ${transfer} (${variant})`, TEST_OPTIONS, async (t) => {
+    test(`restarts \`done\` for a single ${transfer} (${variant})`, TEST_OPTIONS, async (t) => {
       const setup = await startIdleSync(t, PouchDB);
 
       await edit(setup);
@@ -87,7 +87,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       await sleep(1);
 
       const shown = new Set(setup.statuses.map(({ state, done }) => `${state} ${done}`));
-      assert.deepEqual([...shown], ['syncing 1', 'up-to-date 1']);
+      assert.deepEqual([...shown], ['syncing 0', 'syncing 0.99', 'up-to-date 1']);
     });
   }
 

@@ -69,7 +69,7 @@ async function startTab(t, { advancing = ['pull', 'push'] } = {}) {
     directions,
     shareableDirections: directions,
     getProgress: () => ({
-      done: 0.5,
+      progress: undefined,
       activity: Object.fromEntries(advancing.map((direction) => [direction, performance.now()])),
     }),
     onHolderProgress() {},

@@ -12,6 +12,7 @@ const Engine = await loadEngine();
 /** @type {JobSettings} */
 const SETTINGS = {
   kind: 'read',
+  isLowPriority: false,
   concurrency: undefined,
   connections: 6,
   maxBufferBytes: 16_000_000,

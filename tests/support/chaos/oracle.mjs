@@ -332,17 +332,19 @@ export class Oracle {
    * Checks that the server has the documents that precede an upload, unless it cannot store them,
    * has lost or refused them, or keeps failing to compare them.
    *
+   * @param {(leaf: Leaf) => Promise<boolean>} mayBeDeferred
    * @param {(id: string) => boolean} precedes
    */
-  async checkNotPassed(precedes) {
+  async checkNotPassed(mayBeDeferred, precedes) {
     const outstanding = await this.findOutstanding({ directions: ['push'], covers: precedes });
     const mayBePassed = (/** @type {Leaf} */ leaf) =>
       this.#replacedDatabases.some((before) => before.has(leaf)) ||
       this.#server.wasRefusedAlone(leaf.id) ||
       this.#server.countFailedDiffs(this.#user, leaf.id) > 1;
+    const isDeferred = await Promise.all(outstanding.map(mayBeDeferred));
     this.#reportLeaves(
       'upload-out-of-order',
-      outstanding.filter((leaf) => !mayBePassed(leaf)),
+      outstanding.filter((leaf, index) => !mayBePassed(leaf) && !isDeferred[index]),
     );
   }
 

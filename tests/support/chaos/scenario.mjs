@@ -499,6 +499,59 @@ function applyDisturbances({ steps, disturbances, ...rest }) {
 }
 
 /**
+ * Generates large files before an import, and changes or restarts during their transfer.
+ *
+ * @param {number} deviceIndex
+ * @param {'push' | 'pull'} direction
+ */
+function disturbedFiles(deviceIndex, direction) {
+  const ids = DOC_IDS.slice(0, 2);
+  const where = {
+    device: fc.constant(deviceIndex),
+    writer: fc.constant(direction === 'push' ? deviceIndex : 'server'),
+    id: fc.constantFrom(...ids),
+  };
+  const photo = {
+    ...where,
+    names: fc.constant(['photo.jpg']),
+    contentType: fc.constant('image/jpeg'),
+    bytes: fc.constant(270_000),
+  };
+  const endpoints = [...ids, '_local'];
+  const operation = fc.constantFrom('update', 'delete', 'attachmentConflict', 'removeAttachments');
+  const change = weighted(
+    [3, stepAtRequest('edit', endpoints, { ...where, operation })],
+    [1, stepAtRequest('attach', endpoints, photo)],
+    [1, stepAtRequest('restart', endpoints, { device: where.device, app })],
+  );
+  const files = ids.map((each) => step('attach', { ...photo, id: fc.constant(each) }));
+  const changes = fc.array(change, { maxLength: 3 });
+  return fc
+    .tuple(...files, ...backlog(deviceIndex, direction), changes)
+    .map((parts) => parts.flat());
+}
+
+const fileTransfer = fc.record({
+  position: fc.integer({ min: 0, max: 100 }),
+  steps: device.chain((index) =>
+    fc.oneof(disturbedFiles(index, 'push'), disturbedFiles(index, 'pull')),
+  ),
+});
+
+/**
+ * Inserts the generated `fileTransfers`, and moves the `filesLast` of each device into its apps.
+ *
+ * @param {any} generated
+ */
+function applyFiles({ filesLast, fileTransfers, ...rest }) {
+  const scenario = applyDisturbances({ ...rest, disturbances: fileTransfers });
+  return configureApps(scenario, (config, index) => ({
+    ...config,
+    fastSync: { ...config.fastSync, filesLast: filesLast[index] },
+  }));
+}
+
+/**
  * Moves the generated `autoCompaction` of each device into its apps.
  *
  * @param {any} generated
@@ -564,6 +617,8 @@ export const scenarios = fc
     disturbances: fc.array(disturbance, { maxLength: 2 }),
     autoCompaction: fc.tuple(optional(40, true), optional(40, true)),
     interruption: weighted([3, fc.constant([])], [1, interruptedDownload]),
+    filesLast: fc.tuple(optional(50, true), optional(50, true)),
+    fileTransfers: fc.array(fileTransfer, { maxLength: 1 }),
   })
   .map(applyCompression)
   .map(applyFilters)
@@ -572,6 +627,7 @@ export const scenarios = fc
   .map(applyAlbum)
   .map(applyInterruption)
   .map(applyDisturbances)
+  .map(applyFiles)
   .map(applyAutoCompaction)
   .map((scenario) => JSON.parse(JSON.stringify(scenario)));
 

@@ -77,7 +77,14 @@ export class Session {
     const directions = step.direction === 'sync' ? ['push', 'pull'] : [step.direction];
     this.#scope = { directions, covers: createIdFilter(this.#step) };
     const { canAbort } = app;
-    this.#traffic = new TrafficChecker({ oracle, scope: this.#scope, local, canAbort });
+    const defersFiles = Boolean(app.config.fastSync?.filesLast) && !app.usesPlainRoute;
+    this.#traffic = new TrafficChecker({
+      oracle,
+      scope: this.#scope,
+      local,
+      canAbort,
+      defersFiles,
+    });
   }
 
   get startedAt() {

@@ -9,11 +9,15 @@ const BASE_REFUSED_REQUESTS = 50;
 /** Each error that the app has received allows for the requests of another attempt. */
 const REFUSED_REQUESTS_PER_ERROR = 10;
 
+/** With `filesLast`, a document with attachments of this size may be passed. */
+const LARGE_FILE_BYTES = 256 * 1024;
+
 export class TrafficChecker {
   #oracle;
   #scope;
   #local;
   #canAbort;
+  #defersFiles;
   /**
    * The earliest position that each document may have had in the local feed during the replication.
    *
@@ -31,8 +35,8 @@ export class TrafficChecker {
    * @type {Set<number>}
    */
   #failingSeqs = new Set();
-  /** @type {ObservedRequest | undefined} */
-  #lastUpload;
+  /** @type {ObservedRequest[]} */
+  #openUploads = [];
   #refusedCount = 0;
   #errorCount = 0;
 
@@ -42,12 +46,14 @@ export class TrafficChecker {
    * @param {Scope} params.scope
    * @param {import('./replicas.mjs').LocalReplica} params.local
    * @param {boolean} params.canAbort If `false`, a request stays open after its timeout.
+   * @param {boolean} params.defersFiles Whether the `filesLast` option has an effect.
    */
-  constructor({ oracle, scope, local, canAbort }) {
+  constructor({ oracle, scope, local, canAbort, defersFiles }) {
     this.#oracle = oracle;
     this.#scope = scope;
     this.#local = local;
     this.#canAbort = canAbort;
+    this.#defersFiles = defersFiles;
   }
 
   /** Call this before the replication starts, and after each edit. */
@@ -71,9 +77,11 @@ export class TrafficChecker {
   checkRequest(request) {
     if (request.refusalStatus) this.#countRefusal();
     if (!request.isUpload) return;
-    if (this.#canAbort && this.#lastUpload?.isOpen())
+    const maxUploads = this.#defersFiles ? 2 : 1;
+    this.#openUploads = this.#openUploads.filter((upload) => upload.isOpen());
+    if (this.#canAbort && this.#openUploads.length >= maxUploads)
       this.#oracle.report({ kind: 'parallel-uploads', detail: 'the previous one is still open' });
-    this.#lastUpload = request;
+    this.#openUploads = [...this.#openUploads, request].slice(-maxUploads);
   }
 
   #countRefusal() {
@@ -100,10 +108,21 @@ export class TrafficChecker {
     const reachedSeq = Math.max(...ids.map((id) => this.#firstSeqs.get(id)));
     const sentIds = new Set(ids);
     const { covers = () => true } = this.#scope;
-    await this.#oracle.checkNotPassed((id) => {
-      const { seq } = rows.get(id);
-      return seq < reachedSeq && covers(id) && !sentIds.has(id) && !this.#failingSeqs.has(seq);
-    });
+    await this.#oracle.checkNotPassed(
+      (leaf) => this.#mayBeDeferred(leaf),
+      (id) => {
+        const { seq } = rows.get(id);
+        return seq < reachedSeq && covers(id) && !sentIds.has(id) && !this.#failingSeqs.has(seq);
+      },
+    );
+  }
+
+  /** @param {import('./replicas.mjs').Leaf} leaf */
+  async #mayBeDeferred(leaf) {
+    if (!this.#defersFiles) return false;
+    const { _attachments = {} } = await this.#local.get(leaf);
+    const bytes = Object.values(_attachments).reduce((sum, { length }) => sum + length, 0);
+    return bytes >= LARGE_FILE_BYTES;
   }
 
   /**

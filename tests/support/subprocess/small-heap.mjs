@@ -22,6 +22,15 @@ const steps = {
     await db.replicate.from(url, { filter, fastSync: { first: { limit: 1_000 } } });
     return (await db.info()).doc_count;
   },
+  async waitingFiles() {
+    const pull = db.replicate.from(url, { fastSync: { filesLast: true } });
+    const count = await new Promise((resolve) => {
+      pull.on('status', ({ filesLeft }) => filesLeft && resolve(filesLeft.count));
+    });
+    pull.cancel();
+    await pull;
+    return count;
+  },
   pendingUploads: async () => (await pendingUploads(db, copyUrl, { filter })).length,
   filteredPush: () => countWritten(db.replicate.to(copyUrl, { filter })),
   verify: async () => (await verify(db, url, { filter })).missingOnLocal.length,

@@ -60,7 +60,7 @@ async function pull(source, target, options) {
     interrupted = true;
     replication.cancel();
   });
-  replication.on('progress', ({ total, pending, remaining }) => {
+  replication.on('status', ({ totalChanges: total, pendingChanges: pending, remaining }) => {
     if (!total) return;
     const timeLeft = remaining ? `, ${formatApproximateDuration(remaining)} left` : '';
     showStatus(formatProgressBar(total - pending, total) + timeLeft);

@@ -100,6 +100,7 @@ export class AttachmentGet {
     start: AttachmentBuffer | undefined,
   ): Promise<ResponseBody> {
     const { log } = this.#context.source;
+    const { progress } = this.#context.stats;
     const wholeBody = await request.readWhole(async () => readUnlessStream(response));
     // PouchDB would store this `Blob` as it is.
     if (wholeBody && !isBytes(wholeBody)) {
@@ -114,6 +115,7 @@ export class AttachmentGet {
           onData(chunk.length);
           buffer.push(chunk);
           this.#hasReceivedData = true;
+          progress.recordArrived(this.#doc._id, this.#stub.digest, buffer.byteLength);
         }
       });
     } catch (error) {

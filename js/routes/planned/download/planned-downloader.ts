@@ -34,19 +34,19 @@ type Request = PlannedRequest<RevisionDownload>;
 
 export class PlannedDownloader implements Downloader {
   readonly #context: Context;
-  readonly #signal: AbortSignal;
+  readonly #options: DownloaderOptions;
   #isTargetEmpty: boolean;
   /** Is opened for the first revisions. By then, responses have shown what the server supports. */
   #job: Promise<Job<RevisionDownload>> | undefined;
 
-  constructor(context: Context, { isTargetEmpty = false, signal }: DownloaderOptions) {
+  constructor(context: Context, options: DownloaderOptions) {
     this.#context = context;
-    this.#signal = signal;
-    this.#isTargetEmpty = isTargetEmpty;
+    this.#options = options;
+    this.#isTargetEmpty = options.isTargetEmpty ?? false;
   }
 
   enqueue(revisions: readonly RevisionRef[]): FetchJob {
-    throwIfAborted(this.#signal);
+    throwIfAborted(this.#options.signal);
     const { source } = this.#context;
     const queueing = awaitLater(this.#addToJob(revisions));
     let remainingCount = revisions.length;
@@ -87,6 +87,7 @@ export class PlannedDownloader implements Downloader {
       server: source,
       settings: {
         kind: 'read',
+        isLowPriority: this.#options.isLowPriority ?? false,
         concurrency: pluginOptions.concurrency,
         maxBufferBytes: maxBufferBytesOf(pluginOptions),
         reportedDocBytes: info && averageDocBytes(info),
@@ -97,7 +98,7 @@ export class PlannedDownloader implements Downloader {
       send: (request) => this.#send(request, job),
       onItemFailure: (download, error) => download.recordFailure(error),
       stats,
-      signal: this.#signal,
+      signal: this.#options.signal,
     });
     return job;
   }
@@ -107,6 +108,8 @@ export class PlannedDownloader implements Downloader {
     const isBulk = method === 'multipartAttachments' || method === 'inlineAttachments';
     if (isBulk && bulkGetPath) return this.#readAttachments(planned, bulkGetPath);
     if (attachment === undefined) return this.#readDocs(planned, job);
+    const { isNeeded } = this.#options;
+    if (isNeeded && planned.item.skipUnless(isNeeded)) return planned.report(planned.items);
     const outcome = await planned.item.fetchAttachment(attachment, { ...this.#context, planned });
     planned.report(planned.items, () => outcome);
   }
@@ -144,14 +147,19 @@ export class PlannedDownloader implements Downloader {
     downloads: RevisionDownload[],
     byteCount: number,
   ): Promise<void> {
-    const { target } = this.#context;
+    const { target, stats } = this.#context;
+    const incomplete = downloads.filter(({ lacksAttachments }) => lacksAttachments);
     if (!target.isRemote && !this.#isTargetEmpty) {
-      const incomplete = downloads.filter(({ lacksAttachments }) => lacksAttachments);
       const lookUp = (download: RevisionDownload) => download.lookUpIn(target);
       await pMap(incomplete, lookUp, { concurrency: MAX_CONCURRENT_LOOKUPS });
     }
     const sharingDocs = findSharingDocs(downloads.flatMap(({ docs }) => docs));
     for (const download of downloads) download.recordSharing(sharingDocs);
+    stats.progress.recordRead(downloads.length, byteCount);
+    for (const download of incomplete) {
+      download.announceFiles(stats.progress);
+      if (this.#options.defersFiles) download.deferIfLarge();
+    }
     planned.report(downloads, ({ plannerOutcome }) => plannerOutcome, byteCount);
   }
 
@@ -188,7 +196,7 @@ export class PlannedDownloader implements Downloader {
         planned.report(planned.items);
       },
       stats,
-      signal: this.#signal,
+      signal: this.#options.signal,
     });
     await job.run(stubs);
     return download.lacksAttachments ? undefined : doc;

@@ -14,11 +14,13 @@ import type { Attachment, Doc, RevisionRef } from '../../../protocol/types.js';
 import { totalJsonLength } from '../../../util/json.js';
 import { AttachmentDownload, type SharedResponse } from './attachment-download.js';
 import { integrityCheckerOf, type ReceivedData } from './integrity.js';
+import type { ProgressMeter } from '../../../progress.js';
+import { hasLargeFiles, toDeferral, toExpectedFiles } from '../../download/deferral.js';
 import { findReusable, type ReadFromTarget } from '../../download/reuse.js';
 import { setAttachmentData, totalStubBytes } from '../../download/stubs.js';
 import { createResult, toResult } from '../../download/results.js';
 import type { DownloadContext } from './streamed-request.js';
-import type { FetchResult } from '../../download/types.js';
+import type { DownloaderOptions, FetchResult } from '../../download/types.js';
 import type { ReceivedAttachments } from './bulk-attachments.js';
 
 const UNREAD: RevisionOutcome = { type: 'error', error: 'the revision was not read' };
@@ -44,6 +46,8 @@ export class RevisionDownload {
   #lacking: LackingAttachment[] = [];
   #attachmentError: unknown;
   #sharesAttachment = false;
+  /** Set if the attachments are not downloaded. It takes the place of the documents. */
+  #skipped: FetchResult | undefined;
 
   constructor(revision: RevisionRef, source: HttpDatabase) {
     this.revision = revision;
@@ -61,6 +65,7 @@ export class RevisionDownload {
 
   /** What the planner has to know to choose the next request. */
   get plannerOutcome(): Outcome {
+    if (this.#skipped) return 'done';
     if (this.#outcome.type !== 'found') return this.#outcome.type;
     if (!this.lacksAttachments) return 'done';
     const stubs = this.#lacking.map(({ name, stub }): [string, Attachment] => [name, stub]);
@@ -75,7 +80,7 @@ export class RevisionDownload {
 
   /** Also releases the documents. The error of an earlier request may still refer to this object. */
   takeResult(): FetchResult {
-    const result = this.#result;
+    const result = this.#skipped ?? this.#result;
     this.recordRead(UNREAD);
     return result;
   }
@@ -116,6 +121,25 @@ export class RevisionDownload {
       attachment.readFromTarget = reusable.get(attachment.stub);
   }
 
+  /** Reports the attachments that need a download. Call this after {@link lookUpIn}. */
+  announceFiles(progress: ProgressMeter): void {
+    for (const doc of this.docs) progress.expectFiles(toExpectedFiles(doc, this.#neededBy(doc)));
+  }
+
+  /** Ends the download if it has large files. Call this after {@link lookUpIn}. */
+  deferIfLarge(): void {
+    if (!this.docs.every((doc) => hasLargeFiles(doc, this.#neededBy(doc)))) return;
+    const deferred = this.docs.map((doc) => toDeferral(doc, this.#neededBy(doc)));
+    this.#skipped = createResult({ deferred });
+  }
+
+  /** Ends the download without a result if no attachment is needed, and returns whether it has. */
+  skipUnless(isNeeded: NonNullable<DownloaderOptions['isNeeded']>): boolean {
+    if (this.#lacking.some(({ stub }) => isNeeded(this.revision, stub.digest))) return false;
+    this.#skipped = createResult({});
+    return true;
+  }
+
   /** Stores the intact data of a response with all attachments. */
   recordBulk(received: ReceivedAttachments): void {
     const checker = integrityCheckerOf(this.#source);
@@ -142,6 +166,11 @@ export class RevisionDownload {
       this.recordFailure(error);
       return 'missing';
     }
+  }
+
+  #neededBy(doc: Doc): [string, Attachment][] {
+    const needed = this.#lacking.filter((entry) => entry.doc === doc && !entry.readFromTarget);
+    return needed.map(({ name, stub }) => [name, stub]);
   }
 
   /** A custom `fetch` and wrappers only get PouchDB's requests. */

@@ -15,6 +15,7 @@ import { computeDigest } from '../../../platform/md5.js';
 import { docsOf, parseBulkGetResults } from '../../../protocol/bulk-get.js';
 import { attachmentsOf, historyOf, isCompressibleType } from '../../../protocol/revisions.js';
 import type { Attachment, Doc } from '../../../protocol/types.js';
+import { totalStubBytes } from '../../download/stubs.js';
 import type { Server, WriteRequest } from '../../transfer.js';
 import { binaryByteLengthOf, isBinary, isCopyable } from './upload-encoding.js';
 
@@ -38,6 +39,7 @@ type NamedAttachment = [name: string, attachment: Attachment];
  * Copies the documents of which the server has attachments, with stubs in their place. It sends at
  * most one request, and never rejects: after a failure, the remaining documents get no copy.
  *
+ * @param docs - If their data is not read yet, the copies predict what an upload would leave out.
  * @returns The copies by their originals.
  */
 export async function copyWithStubs(
@@ -122,7 +124,7 @@ function isWorthLookup(doc: Doc, attachments: NamedAttachment[]): boolean {
   const comparable = attachments.filter(
     ([, { content_type }]) => !isCompressibleType(content_type),
   );
-  const savedBytes = binaryByteLengthOf(comparable);
+  const savedBytes = Math.max(binaryByteLengthOf(comparable), totalStubBytes(comparable));
   if (savedBytes <= LOOKUP_THRESHOLD_BYTES) return false;
   return savedBytes > JSON.stringify({ ...doc, _attachments: undefined }).length;
 }
@@ -189,11 +191,14 @@ async function findMatchingStubs(
   base: Doc,
 ): Promise<NamedAttachment[]> {
   const stubs: NamedAttachment[] = [];
-  for (const [name, { data, content_type }] of attachments) {
+  for (const [name, { data, digest, content_type }] of attachments) {
     const stub = base._attachments?.[name];
     // With an encoding, the digest is that of the compressed bytes.
-    if (!stub || !isBinary(data) || stub.encoding || stub.content_type !== content_type) continue;
-    if (stub.digest === (await computeDigest(data))) stubs.push([name, stub]);
+    if (!stub || stub.encoding || stub.content_type !== content_type) continue;
+    const isEqual = isBinary(data)
+      ? stub.digest === (await computeDigest(data))
+      : data === undefined && stub.digest === digest;
+    if (isEqual) stubs.push([name, stub]);
   }
   return stubs;
 }

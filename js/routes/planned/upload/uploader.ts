@@ -44,6 +44,7 @@ class RejectedCopyError extends Error {}
 interface Upload {
   tally: WriteTally;
   signal: AbortSignal;
+  isLowPriority: boolean;
   /**
    * Copies with stubs, by their originals. A copy is removed unless the server accepts it, so that
    * the app only sees the errors and denials of the original.
@@ -78,7 +79,8 @@ export class Uploader {
     const locks = createChildController(request.signal);
     try {
       const stubCopies = await copyWithStubs(tally.unresolvedDocs, this.#target, request);
-      const upload = { tally, stubCopies, signal: request.signal, retriedDocs: new Set<Doc>() };
+      const { signal, isLowPriority = false } = request;
+      const upload = { tally, stubCopies, signal, isLowPriority, retriedDocs: new Set<Doc>() };
       const largeDocs = tally.unresolvedDocs.filter((doc) => isLarge(stubCopies.get(doc) ?? doc));
       if (await lockUploads(largeDocs, this.#target, locks.signal)) this.#hasMetOtherTab = true;
       if (request.isDiffAssumed || this.#hasMetOtherTab) await this.#skipPresent(largeDocs, upload);
@@ -137,7 +139,7 @@ export class Uploader {
     };
     const job: Job<Doc> = new Job({
       server: this.#target,
-      settings: { kind: 'write', allowsMultipart },
+      settings: { kind: 'write', allowsMultipart, isLowPriority: upload.isLowPriority },
       sizeOf: (doc) => measureUpload(stubCopies.get(doc) ?? doc),
       send: (request) =>
         request.plan.method === 'multipartWrite'

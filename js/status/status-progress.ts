@@ -1,0 +1,60 @@
+// Combines the estimates of both directions into the fields of the status that show progress.
+import type { Estimate } from '../progress.js';
+import type { Status } from '../public-types.js';
+
+/** Until everything is confirmed, `done` does not round to 100 %. */
+const MAX_INCOMPLETE_DONE = 0.99;
+
+/** `done` does not follow a smaller decrease of the estimate. */
+const MAX_OVERSTATEMENT = 0.15;
+
+export type Progress = Pick<
+  Status,
+  'done' | 'remaining' | 'totalChanges' | 'pendingChanges' | 'filesLeft'
+>;
+
+export const UNKNOWN_PROGRESS: Progress = {
+  done: 0,
+  remaining: null,
+  totalChanges: null,
+  pendingChanges: null,
+  filesLeft: null,
+};
+
+/**
+ * @param estimates - A direction without one may have any number of changes.
+ * @param resumedDone - What an earlier run of the app has transferred of this backlog.
+ */
+export function combineEstimates(
+  estimates: (Estimate | undefined)[],
+  resumedDone: number,
+): Progress {
+  if (!estimates.every((estimate) => estimate !== undefined))
+    return { ...UNKNOWN_PROGRESS, done: resumedDone };
+  const sum = (valueOf: (estimate: Estimate) => number) =>
+    estimates.reduce((total, estimate) => total + valueOf(estimate), 0);
+
+  const fraction =
+    sum(({ doneBytes }) => doneBytes) /
+    Math.max(
+      1,
+      sum(({ totalBytes }) => totalBytes),
+    );
+  const seconds = estimates.map(({ remainingSeconds }) => remainingSeconds);
+  const count = sum(({ filesLeft }) => filesLeft?.count ?? 0);
+  const bytes = sum(({ filesLeft }) => filesLeft?.bytes ?? 0);
+  const areOnlyFilesLeft = count > 0 && estimates.every(({ filesLeft }) => filesLeft);
+  return {
+    done: Math.min(resumedDone + (1 - resumedDone) * fraction, MAX_INCOMPLETE_DONE),
+    remaining: seconds.every((value) => value !== null) ? Math.max(...seconds) : null,
+    totalChanges: sum(({ totalChanges }) => totalChanges),
+    pendingChanges: sum(({ pendingChanges }) => pendingChanges),
+    filesLeft: areOnlyFilesLeft ? { count, bytes } : null,
+  };
+}
+
+/** Keeps `done` from decreasing, unless large files have turned up that make it clearly false. */
+export function smooth(progress: Progress, previousDone: number, hasFiles: boolean): Progress {
+  const wasOverstated = hasFiles && previousDone - progress.done > MAX_OVERSTATEMENT;
+  return wasOverstated ? progress : { ...progress, done: Math.max(previousDone, progress.done) };
+}
