@@ -127,6 +127,12 @@ export class Gateway {
     return Date.now() < this.#refusal.until ? this.#refusal.status : undefined;
   }
 
+  /** Whether the rate limit will reject the next request. */
+  get isThrottling() {
+    const { rateLimit } = this.#deployment;
+    return Boolean(rateLimit) && this.#countTokens(rateLimit.perSecond) < 1;
+  }
+
   /**
    * Refuses every request, as after a token has expired.
    *
@@ -189,15 +195,20 @@ export class Gateway {
     return undefined;
   }
 
+  /** @param {number} perSecond */
+  #countTokens(perSecond) {
+    const refill = ((Date.now() - this.#refilledAt) * perSecond) / 1000;
+    return Math.min(BURST_REQUESTS, this.#tokens + refill);
+  }
+
   /**
    * Takes a token from the rate limiter's bucket, and returns whether one was available.
    *
    * @param {number} perSecond
    */
   #takeToken(perSecond) {
-    const refill = ((Date.now() - this.#refilledAt) * perSecond) / 1000;
+    this.#tokens = this.#countTokens(perSecond);
     this.#refilledAt = Date.now();
-    this.#tokens = Math.min(BURST_REQUESTS, this.#tokens + refill);
     if (this.#tokens < 1) return false;
     this.#tokens -= 1;
     return true;

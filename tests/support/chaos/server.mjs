@@ -83,6 +83,8 @@ export class Server {
   #refusalEndByStatus = new Map();
   /** @type {Set<string>} */
   #idsRefusedAlone = new Set();
+  /** @type {Set<string>} */
+  #idsThrottledAlone = new Set();
 
   /**
    * @param {any} deployment
@@ -105,7 +107,8 @@ export class Server {
       this.#lastRequestAtByUser.set(getUserName(request), Date.now());
       this.#trackCheckpoint(request);
       this.#emitRequest(request, response);
-      if (this.#gateway.refusalStatus) this.#trackRefusal(request);
+      const { refusalStatus, isThrottling } = this.#gateway;
+      if (refusalStatus || isThrottling) this.#trackRefusal(request, Boolean(refusalStatus));
       this.#gateway.handle(request, response);
     });
     this.#network = new Network(server, deployment);
@@ -128,8 +131,11 @@ export class Server {
     });
   }
 
-  /** @param {import('node:http').IncomingMessage} request */
-  #trackRefusal(request) {
+  /**
+   * @param {import('node:http').IncomingMessage} request
+   * @param {boolean} isFinal Otherwise a rate limit is the cause, and the request deserves a retry.
+   */
+  #trackRefusal(request, isFinal) {
     const { url, headers } = request;
     if (!/_revs_diff|_bulk_docs/.test(url) || headers['content-encoding']) return;
     const chunks = [];
@@ -137,7 +143,9 @@ export class Server {
     request.on('end', () => {
       const body = JSON.parse(Buffer.concat(chunks).toString());
       const ids = body.docs?.map(({ _id }) => _id) ?? Object.keys(body);
-      if (ids.length === 1) this.#idsRefusedAlone.add(ids[0]);
+      if (ids.length !== 1) return;
+      if (isFinal || this.#idsThrottledAlone.has(ids[0])) this.#idsRefusedAlone.add(ids[0]);
+      else this.#idsThrottledAlone.add(ids[0]);
     });
   }
 
