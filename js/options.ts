@@ -33,6 +33,11 @@ interface OptionRule {
   expected: string;
 }
 
+const BOOLEAN_RULE: OptionRule = {
+  isValid: (value) => typeof value === 'boolean',
+  expected: 'true or false',
+};
+
 /** The rules for options that can be set for a single replication. */
 const REPLICATION_RULES: Record<string, OptionRule> = {
   concurrency: {
@@ -51,18 +56,9 @@ const REPLICATION_RULES: Record<string, OptionRule> = {
     isValid: isValidFirst,
     expected: '{ limit }, { doc_ids } or { selector, limit }',
   },
-  filesLast: {
-    isValid: (value) => typeof value === 'boolean',
-    expected: 'true or false',
-  },
-  compressUploads: {
-    isValid: (value) => typeof value === 'boolean',
-    expected: 'true or false',
-  },
-  transparentFetch: {
-    isValid: (value) => typeof value === 'boolean',
-    expected: 'true or false',
-  },
+  filesLast: BOOLEAN_RULE,
+  compressUploads: BOOLEAN_RULE,
+  transparentFetch: BOOLEAN_RULE,
   logger: {
     isValid: (value) => hasMethod(value, 'debug') && hasMethod(value, 'warn'),
     expected: 'an object with the methods debug and warn, such as console',

@@ -10,11 +10,11 @@ const ASSUMED_DOC_BYTES = 1_000;
 const REPORT_INTERVAL_MS = 100;
 
 /** The attachments of one revision that have to be transferred. */
-export interface ExpectedFiles {
+export interface LackingFiles {
   revision: { id: string; rev: string };
-  /** The files of these revisions are no longer expected. */
+  /** The revision and its ancestors. */
   history: string[];
-  stubs: { digest?: string; length?: number }[];
+  files: { digest: string | undefined; bytes: number }[];
   /** Whether the revision counts as a file for the app, rather than as a note. */
   isLarge: boolean;
 }
@@ -114,13 +114,14 @@ export class ProgressMeter {
     this.#report();
   }
 
-  /** Call this for each document of a batch, before {@link finishBatch}. */
-  finishDocument(id: string, { isDeferred }: { isDeferred: boolean }): void {
-    if (!isDeferred) this.#finishFiles(id, () => true);
-    else if (this.#files.has(id)) this.#deferredIds.add(id);
-  }
-
-  finishBatch({ hasRetries }: { hasRetries: boolean }): void {
+  finishBatch(
+    docs: { id: string; isDeferred: boolean }[],
+    { hasRetries }: { hasRetries: boolean },
+  ): void {
+    for (const { id, isDeferred } of docs) {
+      if (!isDeferred) this.#setFiles(id, []);
+      else if (this.#files.has(id)) this.#deferredIds.add(id);
+    }
     this.#docsDoneInBatch = this.#changesInBatch;
     this.#hasRetries = hasRetries;
     this.#report();
@@ -150,12 +151,14 @@ export class ProgressMeter {
     this.#backlog.readBytes += byteCount;
   }
 
-  expectFiles({ revision: { id, rev }, history, stubs, isLarge }: ExpectedFiles): void {
+  expectFiles({ revision: { id, rev }, history, files: added, isLarge }: LackingFiles): void {
+    // A deferred revision is read again for its transfer, and is still a file then.
+    if (!isLarge && this.#deferredIds.has(id)) return;
     const earlier = this.#files.get(id) ?? [];
-    const files = earlier.filter((file) => file.rev !== rev && !history.includes(file.rev));
-    for (const { digest, length } of stubs) {
+    const files = earlier.filter((file) => !history.includes(file.rev));
+    for (const { digest, bytes } of added) {
       const arrivedBytes = earlier.find((file) => file.digest === digest)?.arrivedBytes ?? 0;
-      files.push({ rev, digest, bytes: Number(length) || 0, arrivedBytes, isLarge });
+      files.push({ rev, digest, bytes, arrivedBytes, isLarge });
     }
     this.#backlog.fileBytes += totalBytesOf(files) - totalBytesOf(earlier);
     this.#setFiles(id, files);
@@ -172,7 +175,8 @@ export class ProgressMeter {
   recordWritten(revisions: { id: string; rev: string }[]): void {
     for (const { id, rev } of revisions) {
       if (!this.#deferredIds.has(id)) this.#docsDoneInBatch += 1;
-      this.#finishFiles(id, (file) => file.rev === rev);
+      const otherFiles = this.#files.get(id)?.filter((file) => file.rev !== rev);
+      this.#setFiles(id, otherFiles ?? []);
     }
     this.#report();
   }
@@ -240,11 +244,6 @@ export class ProgressMeter {
     return ((totalBytes - doneBytes) / transferredBytes) * (elapsedMs / 1000);
   }
 
-  #finishFiles(id: string, isFinished: (file: PendingFile) => boolean): void {
-    const pending = this.#files.get(id)?.filter((file) => !isFinished(file));
-    if (pending) this.#setFiles(id, pending);
-  }
-
   #setFiles(id: string, files: PendingFile[]): void {
     if (files.length > 0) {
       this.#files.set(id, files);
@@ -260,6 +259,6 @@ export class ProgressMeter {
   }
 }
 
-function totalBytesOf(files: PendingFile[]): number {
+export function totalBytesOf(files: { bytes: number }[]): number {
   return files.reduce((sum, { bytes }) => sum + bytes, 0);
 }

@@ -3,7 +3,7 @@
 import type { ChangesPage } from '../routes/feed/types.js';
 import type { Database } from '../routes/choose-route.js';
 import type { DiffResult } from '../routes/planned/revs-diff.js';
-import { toDeferral } from '../routes/download/deferral.js';
+import { toLackingFiles } from '../routes/download/lacking-files.js';
 import type { Downloader, FetchJob } from '../routes/download/types.js';
 import { FastSyncError, isDenial } from '../errors.js';
 import { isPermanent } from '../http/retry-policy.js';
@@ -81,7 +81,7 @@ export class Batch {
     // The documents may have been prefetched before the app has replaced a method.
     source.assertUsable();
     if (!this.wasDeferred) retryQueue.deferred.removeReplaced(docs);
-    for (const deferral of deferred) retryQueue.defer(deferral, this.#seqOf(deferral.revision));
+    for (const lacking of deferred) retryQueue.defer(lacking, this.#seqOf(lacking.revision));
     for (const { revision, error } of failed) {
       log.warn('A revision could not be fetched, and is queued for a retry', error);
       retryQueue.addFailed(revision, this.#seqOf(revision), error);
@@ -196,7 +196,7 @@ export class Batch {
     // A wrapper may have renamed documents, which then cannot be read again.
     const isListed = (docId: string) => this.page.changes.some(({ id }) => id === docId);
     const docs = result.docs.filter(({ _id }) => deniedIds.has(_id) && isListed(_id));
-    for (const doc of docs) retryQueue.defer(toDeferral(doc), this.#seqOf(revisionOf(doc)));
+    for (const doc of docs) retryQueue.defer(toLackingFiles(doc, []), this.#seqOf(revisionOf(doc)));
     return withoutDocuments(result, new Set(docs.map(({ _id }) => _id)));
   }
 

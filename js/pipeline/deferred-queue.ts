@@ -1,11 +1,11 @@
 // Holds the revisions that other documents have passed because of the `filesLast` option. It only
 // exists in memory, so the checkpoint does not advance while there are any.
-import { descendsFrom } from '../protocol/revisions.js';
+import { historyOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
-import type { Deferral } from '../routes/download/deferral.js';
+import type { LackingFiles } from '../progress.js';
 
-export interface DeferredRevision extends Omit<Deferral, 'history'> {
+export interface DeferredRevision extends Pick<LackingFiles, 'revision' | 'files'> {
   /** The sequence of the change that listed the revision. */
   seq: Seq;
   /** Is shared with the deferred ancestors that this revision has replaced. */
@@ -46,12 +46,12 @@ export class DeferredQueue {
   }
 
   /** A revision takes the place of its ancestor, so that steady edits cannot starve a document. */
-  add({ history, ...deferral }: Deferral, seq: Seq): void {
-    const { id } = deferral.revision;
-    const ancestor = this.#entriesOf(id).find(({ revision }) => history.includes(revision.rev));
+  add({ revision, history, files }: LackingFiles, seq: Seq): void {
+    const { id } = revision;
+    const ancestor = this.#entriesOf(id).find((entry) => history.includes(entry.revision.rev));
     const others = this.#entriesOf(id).filter((entry) => entry !== ancestor);
     const branch = ancestor?.branch ?? Symbol();
-    this.#entriesById.set(id, [...others, { ...deferral, seq, branch }]);
+    this.#entriesById.set(id, [...others, { revision, files, seq, branch }]);
   }
 
   /** Removes a revision after its transfer. What is left of its document moves to the end. */
@@ -66,7 +66,7 @@ export class DeferredQueue {
   /** Removes the ancestors of documents that are transferred without waiting. */
   removeReplaced(docs: Doc[]): void {
     for (const doc of docs)
-      this.#remove(doc._id, ({ revision }) => descendsFrom(doc, revision.rev));
+      this.#remove(doc._id, ({ revision }) => historyOf(doc).includes(revision.rev));
   }
 
   /**

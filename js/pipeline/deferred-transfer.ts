@@ -3,6 +3,7 @@
 // Only the slow steps run here: the diff, the download, and the upload to a server. Each group then
 // becomes a batch, so local writes, events, retries and checkpoints take their usual path.
 import { builtinReadSize } from '../options.js';
+import { totalBytesOf } from '../progress.js';
 import { diffWithAllMissing, isMissingIn, revisionOf, toDocLeaves } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RevisionRef } from '../protocol/types.js';
@@ -106,7 +107,8 @@ export class DeferredTransfer {
     let groupBytes = 0;
     const groups = [group];
     for (const entry of this.#queue.oldest(MAX_ROUND_REVISIONS)) {
-      const isFull = groupBytes + entry.bytes > maxBytes || group.length === maxCount;
+      const bytes = totalBytesOf(entry.files);
+      const isFull = groupBytes + bytes > maxBytes || group.length === maxCount;
       if (isFull && group.length > 0) {
         if (!context.source.isRemote) break;
         group = [];
@@ -114,7 +116,7 @@ export class DeferredTransfer {
         groups.push(group);
       }
       group.push(entry);
-      groupBytes += entry.bytes;
+      groupBytes += bytes;
     }
     return groups;
   }
@@ -181,7 +183,7 @@ export class DeferredTransfer {
   #isNeeded(revision: RevisionRef, digest: string | undefined): boolean {
     const entry = this.#round.get(revision.id);
     if (!entry || this.#queue.has(revision)) return true;
-    return this.#queue.currentOf(entry)?.digests.includes(digest) ?? false;
+    return this.#queue.currentOf(entry)?.files.some((file) => file.digest === digest) ?? false;
   }
 }
 

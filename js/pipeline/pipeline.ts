@@ -9,7 +9,6 @@ import type { ChangesPage, ChangesReader } from '../routes/feed/types.js';
 import { hasRevisionTrees, isPlainRemote } from '../routes/choose-route.js';
 import type { DiffResult } from '../routes/planned/revs-diff.js';
 import { createDownloader } from '../routes/download/create-downloader.js';
-import { toDeferral, toExpectedFiles } from '../routes/download/deferral.js';
 import { maxBufferBytesOf, maxReadTargetOf } from '../routes/download/read-sizer.js';
 import type { Downloader, FetchJob, FetchResult } from '../routes/download/types.js';
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../options.js';
@@ -172,6 +171,7 @@ export class Pipeline {
         continue;
       }
 
+      if (next?.page.isEnd) this.#pendingChanges &&= 0;
       const deferredBatch = this.#pollDeferred({
         isAtEnd: next ? next.page.isEnd : onIdle !== undefined,
       });
@@ -405,10 +405,9 @@ export class Pipeline {
     const { progress } = this.#context.stats;
     retryQueue.finishBatch();
     this.#processedSeq = lastSeq;
-    for (const { id } of changes)
-      progress.finishDocument(id, { isDeferred: retryQueue.deferred.hasDocument(id) });
     await this.#removeSupersededRetries(changes);
-    progress.finishBatch({ hasRetries: !retryQueue.isEmpty });
+    const docs = changes.map(({ id }) => ({ id, isDeferred: retryQueue.deferred.hasDocument(id) }));
+    progress.finishBatch(docs, { hasRetries: !retryQueue.isEmpty });
   }
 
   // Deferred revisions
@@ -419,20 +418,16 @@ export class Pipeline {
     // A wrapper may have renamed documents, which then cannot be read again.
     const listed = read.docs.filter(({ _id }) => Object.hasOwn(missing, _id));
     const large = await stages.writer.findLargeUploads(listed, signal);
-    for (const [doc, stubs] of large)
-      context.stats.progress.expectFiles(toExpectedFiles(doc, stubs));
-    return {
-      ...read,
-      docs: read.docs.filter((doc) => !large.has(doc)),
-      deferred: Array.from(large, ([doc, stubs]) => toDeferral(doc, stubs)),
-    };
+    const deferred = Array.from(large.values());
+    for (const lacking of deferred) context.stats.progress.expectFiles(lacking);
+    return { ...read, docs: read.docs.filter((doc) => !large.has(doc)), deferred };
   }
 
   /** Keeps the transfer of deferred revisions going, and returns a batch if some have arrived. */
   #pollDeferred({ isAtEnd }: { isAtEnd: boolean }): Batch | undefined {
     const { context, stages, defersFiles, signal } = this.#options;
     if (isAtEnd && defersFiles) {
-      context.stats.progress.setChangesAfterBatch(0);
+      context.stats.progress.setChangesAfterBatch(this.#pendingChanges ?? 0);
       this.#deferredTransfer ??= new DeferredTransfer({
         ...this.#options,
         onReady: () => this.#produced.notifyAll(),

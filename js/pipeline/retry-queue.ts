@@ -6,7 +6,7 @@ import { backoffDelay } from '../http/retry-policy.js';
 import { leavesOf, revisionKey, toDocLeaves } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RevisionRef, Seq } from '../protocol/types.js';
-import type { Deferral } from '../routes/download/deferral.js';
+import type { LackingFiles } from '../progress.js';
 import { DeferredQueue } from './deferred-queue.js';
 
 /**
@@ -128,9 +128,9 @@ export class RetryQueue {
   }
 
   /** A revision that is being retried keeps its failures until its deferred transfer has ended. */
-  defer(deferral: Deferral, seq: Seq): void {
-    this.#keysInBatch.delete(revisionKey(deferral.revision));
-    this.deferred.add(deferral, seq);
+  defer(lacking: LackingFiles, seq: Seq): void {
+    this.#keysInBatch.delete(revisionKey(lacking.revision));
+    this.deferred.add(lacking, seq);
   }
 
   /**

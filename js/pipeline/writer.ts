@@ -2,14 +2,15 @@
 // histories.
 import { isLocal } from '../routes/choose-route.js';
 import type { DiffFunction } from '../routes/planned/revs-diff.js';
-import { hasLargeFiles } from '../routes/download/deferral.js';
+import { toLackingFiles } from '../routes/download/lacking-files.js';
+import type { LackingFiles } from '../progress.js';
 import { copyWithStubs } from '../routes/planned/upload/upload-stubs.js';
 import type { WriteFunction, WriteRequest } from '../routes/transfer.js';
 import { WriteTally, type Sample } from '../routes/write-tally.js';
 import type { Method } from '../pouchdb/internals.js';
 import { isWrapped } from '../pouchdb/wrappers.js';
 import { attachmentsOf, revisionKey, revisionOf } from '../protocol/revisions.js';
-import type { Attachment, BulkDocsResult, Doc, RevisionRef } from '../protocol/types.js';
+import type { BulkDocsResult, Doc, RevisionRef } from '../protocol/types.js';
 import { whenSettled } from '../util/async.js';
 import { isPlainObject } from '../util/clone.js';
 import type { TransferContext } from './context.js';
@@ -97,26 +98,24 @@ export class DocumentWriter {
   }
 
   /**
-   * Returns the documents whose uploads would have large files, with the stubs of those.
+   * Returns the documents whose uploads would have large files.
    *
    * @param docs - Their data is not read yet.
    */
-  async findLargeUploads(
-    docs: Doc[],
-    signal: AbortSignal,
-  ): Promise<Map<Doc, [string, Attachment][]>> {
+  async findLargeUploads(docs: Doc[], signal: AbortSignal): Promise<Map<Doc, LackingFiles>> {
     const { server } = this.#context.target;
-    const candidates = docs.filter((doc) => hasLargeFiles(doc, attachmentsOf(doc)));
+    const candidates = docs.filter(
+      (doc) => doc._attachments && toLackingFiles(doc, attachmentsOf(doc)).isLarge,
+    );
     const readAncestor = (revision: RevisionRef) => this.#readAncestor(revision);
     const copies =
       server && (await copyWithStubs(candidates, server, { docs, signal, readAncestor }));
-    const uploads = new Map<Doc, [string, Attachment][]>();
+    const uploads = new Map<Doc, LackingFiles>();
     for (const doc of candidates) {
       const sent = copies?.get(doc) ?? doc;
-      const lacking = attachmentsOf(doc).filter(
-        ([name, stub]) => sent._attachments?.[name] === stub,
-      );
-      if (hasLargeFiles(doc, lacking)) uploads.set(doc, lacking);
+      const stubs = attachmentsOf(doc).filter(([name, stub]) => sent._attachments?.[name] === stub);
+      const lacking = toLackingFiles(doc, stubs);
+      if (lacking.isLarge) uploads.set(doc, lacking);
     }
     return uploads;
   }

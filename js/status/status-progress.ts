@@ -5,7 +5,7 @@ import type { Status } from '../public-types.js';
 /** Until everything is confirmed, `done` does not round to 100 %. */
 const MAX_INCOMPLETE_DONE = 0.99;
 
-/** `done` does not follow a smaller decrease of the estimate. */
+/** `done` only decreases if files turn up that lower the estimate by more than this. */
 const MAX_OVERSTATEMENT = 0.15;
 
 export type Progress = Pick<
@@ -28,33 +28,29 @@ export const UNKNOWN_PROGRESS: Progress = {
 export function combineEstimates(
   estimates: (Estimate | undefined)[],
   resumedDone: number,
+  previousDone: number,
 ): Progress {
   if (!estimates.every((estimate) => estimate !== undefined))
-    return { ...UNKNOWN_PROGRESS, done: resumedDone };
+    return { ...UNKNOWN_PROGRESS, done: Math.max(previousDone, resumedDone) };
   const sum = (valueOf: (estimate: Estimate) => number) =>
     estimates.reduce((total, estimate) => total + valueOf(estimate), 0);
 
-  const fraction =
-    sum(({ doneBytes }) => doneBytes) /
-    Math.max(
-      1,
-      sum(({ totalBytes }) => totalBytes),
-    );
+  const doneBytes = sum((estimate) => estimate.doneBytes);
+  const totalBytes = sum((estimate) => estimate.totalBytes);
+  const fraction = doneBytes / Math.max(1, totalBytes);
+  const done = Math.min(resumedDone + (1 - resumedDone) * fraction, MAX_INCOMPLETE_DONE);
+  const hasFiles = estimates.some(({ hasPendingFiles }) => hasPendingFiles);
+  const wasOverstated = hasFiles && previousDone - done > MAX_OVERSTATEMENT;
+
   const seconds = estimates.map(({ remainingSeconds }) => remainingSeconds);
   const count = sum(({ filesLeft }) => filesLeft?.count ?? 0);
   const bytes = sum(({ filesLeft }) => filesLeft?.bytes ?? 0);
   const areOnlyFilesLeft = count > 0 && estimates.every(({ filesLeft }) => filesLeft);
   return {
-    done: Math.min(resumedDone + (1 - resumedDone) * fraction, MAX_INCOMPLETE_DONE),
+    done: wasOverstated ? done : Math.max(previousDone, done),
     remaining: seconds.every((value) => value !== null) ? Math.max(...seconds) : null,
     totalChanges: sum(({ totalChanges }) => totalChanges),
     pendingChanges: sum(({ pendingChanges }) => pendingChanges),
     filesLeft: areOnlyFilesLeft ? { count, bytes } : null,
   };
-}
-
-/** Keeps `done` from decreasing, unless large files have turned up that make it clearly false. */
-export function smooth(progress: Progress, previousDone: number, hasFiles: boolean): Progress {
-  const wasOverstated = hasFiles && previousDone - progress.done > MAX_OVERSTATEMENT;
-  return wasOverstated ? progress : { ...progress, done: Math.max(previousDone, progress.done) };
 }

@@ -11,7 +11,7 @@ import { hash } from '../util/hash.js';
 import { callListener, type Listener } from '../util/listeners.js';
 import { canonicalUrl } from '../util/url.js';
 import { loadStatus, saveStatus, type SavedStatus } from './saved-status.js';
-import { combineEstimates, smooth, UNKNOWN_PROGRESS, type Progress } from './status-progress.js';
+import { combineEstimates, UNKNOWN_PROGRESS, type Progress } from './status-progress.js';
 import type { StatusStore } from './status-store.js';
 import { UploadCounter, type EditTracking, type PushAttempt } from './upload-counter.js';
 
@@ -322,11 +322,8 @@ export class StatusTracker {
 
   #measureProgress(): Progress {
     const estimates = this.#directions.map(({ stats }) => stats.progress.estimate());
-    const own = combineEstimates(estimates, this.#resumedDone);
-    if (own.totalChanges === null && this.#otherTab) return this.#otherTab;
-    const hasFiles =
-      own.totalChanges !== null && estimates.some((estimate) => estimate?.hasPendingFiles);
-    return smooth(own, this.#progress.done, hasFiles);
+    const own = combineEstimates(estimates, this.#resumedDone, this.#progress.done);
+    return own.totalChanges === null && this.#otherTab ? this.#otherTab : own;
   }
 
   #publish(): void {

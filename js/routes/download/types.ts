@@ -4,7 +4,7 @@ import type { Log } from '../../log.js';
 import type { Doc, RevisionRef } from '../../protocol/types.js';
 import type { Options } from '../../public-types.js';
 import type { StatsCollector } from '../../stats.js';
-import type { Deferral } from './deferral.js';
+import type { LackingFiles } from '../../progress.js';
 
 export interface FetcherContext {
   source: Database;
@@ -77,5 +77,5 @@ export interface FetchResult {
   /** Revisions that could not be fetched although the source responds. */
   failed: { revision: RevisionRef; error: Error }[];
   /** Revisions that were left for later, because they have large files. */
-  deferred: Deferral[];
+  deferred: LackingFiles[];
 }

@@ -5,7 +5,7 @@
 import { attachmentsOf } from '../../protocol/revisions.js';
 import type { Doc, RevisionRef } from '../../protocol/types.js';
 import { awaitLater } from '../../util/async.js';
-import { toExpectedFiles } from '../download/deferral.js';
+import { MIN_LARGE_BYTES, toLackingFiles } from '../download/lacking-files.js';
 import { totalStubBytes } from '../download/stubs.js';
 import { maxBufferBytesOf } from '../download/read-sizer.js';
 import { createResult, mergeResults } from '../download/results.js';
@@ -13,9 +13,6 @@ import type { FetcherContext, FetchJob, FetchResult, Refresh } from '../download
 
 /** The share of the `maxBufferBytes` option for the attachments of a group of several documents. */
 const BUFFER_SHARE_PER_GROUP = 1 / 2;
-
-/** A download of this size starts a group, so that earlier documents do not wait for it. */
-const LARGE_DOWNLOAD_BYTES = 256 * 1024;
 
 /** How often a document may be replaced while its attachments are read. Then it awaits a retry. */
 const MAX_REFRESHES = 5;
@@ -33,8 +30,6 @@ export interface FetchJobOptions {
   /** Replaces the stubs with data, in place. The result keeps the order of the documents. */
   complete: (docs: Doc[]) => Promise<FetchResult>;
   refresh?: Refresh;
-  /** The files of deferred revisions were announced when they were deferred. */
-  isLowPriority: boolean;
 }
 
 interface Group {
@@ -72,7 +67,7 @@ export class PlainFetchJob implements FetchJob {
     this.#unfetchedCount -= count;
     const current = await this.#refresh(read);
     this.#options.context.stats.progress.recordRead(count, byteCount);
-    if (!this.#options.isLowPriority) this.#announceFiles(current.docs);
+    this.#announceFiles(current.docs);
     this.#groups = this.#splitIntoGroups(current.docs);
     return mergeResults([{ ...current, docs: [] }, await this.#completeNextGroup()]);
   }
@@ -81,7 +76,7 @@ export class PlainFetchJob implements FetchJob {
   #announceFiles(docs: Doc[]): void {
     const { progress } = this.#options.context.stats;
     for (const doc of docs.filter(({ _attachments }) => _attachments))
-      progress.expectFiles({ ...toExpectedFiles(doc, attachmentsOf(doc)), isLarge: false });
+      progress.expectFiles({ ...toLackingFiles(doc, attachmentsOf(doc)), isLarge: false });
   }
 
   async #refresh(read: FetchResult): Promise<FetchResult> {
@@ -100,7 +95,8 @@ export class PlainFetchJob implements FetchJob {
     const groups = [group];
     for (const doc of docs) {
       const stubBytes = totalStubBytes(attachmentsOf(doc));
-      const isLarge = this.#options.context.source.isRemote && stubBytes >= LARGE_DOWNLOAD_BYTES;
+      // A large download starts a group, so that earlier documents do not wait for it.
+      const isLarge = this.#options.context.source.isRemote && stubBytes >= MIN_LARGE_BYTES;
       const isFull = group.stubBytes + stubBytes > this.#maxBufferBytes * BUFFER_SHARE_PER_GROUP;
       if ((isFull || isLarge) && group.docs.length > 0) {
         group = { docs: [], stubBytes: 0 };

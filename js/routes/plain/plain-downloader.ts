@@ -40,18 +40,15 @@ export class PlainDownloader implements Downloader {
   /** PouchDB requests all attachments of a batch at once. */
   readonly #limitDocs = pLimit(BUILTIN_BATCH_SIZE);
   readonly #limitAttachments: LimitFunction;
-  readonly #isLowPriority: boolean;
   #isTargetEmpty: boolean;
 
-  constructor(context: PlainContext, options: DownloaderOptions) {
-    const { isTargetEmpty = false, isLowPriority = false, signal } = options;
+  constructor(context: PlainContext, { isTargetEmpty = false, signal }: DownloaderOptions) {
     const { source, pluginOptions } = context;
     const defaultConcurrency = source.isRemote ? Infinity : DEFAULT_CONCURRENCY;
     this.#context = context;
     this.#signal = signal;
     this.#queue = new RevisionQueue(source, maxBufferBytesOf(pluginOptions), signal);
     this.#limitAttachments = pLimit(pluginOptions.concurrency ?? defaultConcurrency);
-    this.#isLowPriority = isLowPriority;
     this.#isTargetEmpty = isTargetEmpty;
   }
 
@@ -63,7 +60,6 @@ export class PlainDownloader implements Downloader {
       fetchNext: (maxCount, waitForAll) => this.#queue.take(maxCount, waitForAll),
       complete: (docs) => this.#complete(docs, { mayReuse: this.#mayReuseAttachments }),
       refresh,
-      isLowPriority: this.#isLowPriority,
     });
   }
 

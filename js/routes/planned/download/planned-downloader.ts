@@ -157,8 +157,10 @@ export class PlannedDownloader implements Downloader {
     for (const download of downloads) download.recordSharing(sharingDocs);
     stats.progress.recordRead(downloads.length, byteCount);
     for (const download of incomplete) {
-      download.announceFiles(stats.progress);
-      if (this.#options.defersFiles) download.deferIfLarge();
+      const leaves = download.listLackingFiles();
+      for (const lacking of leaves) stats.progress.expectFiles(lacking);
+      if (this.#options.defersFiles && leaves.every(({ isLarge }) => isLarge))
+        download.defer(leaves);
     }
     planned.report(downloads, ({ plannerOutcome }) => plannerOutcome, byteCount);
   }

@@ -14,8 +14,8 @@ import type { Attachment, Doc, RevisionRef } from '../../../protocol/types.js';
 import { totalJsonLength } from '../../../util/json.js';
 import { AttachmentDownload, type SharedResponse } from './attachment-download.js';
 import { integrityCheckerOf, type ReceivedData } from './integrity.js';
-import type { ProgressMeter } from '../../../progress.js';
-import { hasLargeFiles, toDeferral, toExpectedFiles } from '../../download/deferral.js';
+import type { LackingFiles } from '../../../progress.js';
+import { toLackingFiles } from '../../download/lacking-files.js';
 import { findReusable, type ReadFromTarget } from '../../download/reuse.js';
 import { setAttachmentData, totalStubBytes } from '../../download/stubs.js';
 import { createResult, toResult } from '../../download/results.js';
@@ -121,15 +121,13 @@ export class RevisionDownload {
       attachment.readFromTarget = reusable.get(attachment.stub);
   }
 
-  /** Reports the attachments that need a download. Call this after {@link lookUpIn}. */
-  announceFiles(progress: ProgressMeter): void {
-    for (const doc of this.docs) progress.expectFiles(toExpectedFiles(doc, this.#neededBy(doc)));
+  /** Returns the attachments that need a download. Call this after {@link lookUpIn}. */
+  listLackingFiles(): LackingFiles[] {
+    return this.docs.map((doc) => toLackingFiles(doc, this.#neededBy(doc)));
   }
 
-  /** Ends the download if it has large files. Call this after {@link lookUpIn}. */
-  deferIfLarge(): void {
-    if (!this.docs.every((doc) => hasLargeFiles(doc, this.#neededBy(doc)))) return;
-    const deferred = this.docs.map((doc) => toDeferral(doc, this.#neededBy(doc)));
+  /** Ends the download without the attachments. */
+  defer(deferred: LackingFiles[]): void {
     this.#skipped = createResult({ deferred });
   }
 

@@ -14,6 +14,7 @@ import {
 } from '../../../protocol/revisions.js';
 import type { BulkDocsResult, Doc } from '../../../protocol/types.js';
 import { createChildController } from '../../../util/async.js';
+import { MIN_LARGE_BYTES } from '../../download/lacking-files.js';
 import { Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
 import type { DiffFunction } from '../revs-diff.js';
@@ -33,9 +34,6 @@ import { copyWithStubs, removeCopies } from './upload-stubs.js';
 import type { WriteTally } from '../../write-tally.js';
 
 const OPERATION = 'Writing documents';
-
-/** Attachments of this size are worth a lock, and a diff if the server may have them. */
-const MIN_COMPARED_BYTES = 256 * 1024;
 
 /** Ends a job, so that the next one sends the original of a copy with stubs. */
 class RejectedCopyError extends Error {}
@@ -212,8 +210,9 @@ export class Uploader {
   }
 }
 
+/** Whether the document is worth a lock, and a diff if the server may have it. */
 function isLarge(doc: Doc): boolean {
-  return binaryByteLengthOf(attachmentsOf(doc)) > MIN_COMPARED_BYTES;
+  return binaryByteLengthOf(attachmentsOf(doc)) >= MIN_LARGE_BYTES;
 }
 
 function selectRejected(docs: Doc[], rejections: BulkDocsResult[]): Doc[] {
