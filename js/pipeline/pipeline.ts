@@ -6,13 +6,14 @@ import type { Interruption } from '../routes/planned/feed/http-reader.js';
 import { openFeed } from '../routes/feed/open-feed.js';
 import { FIRST_PAGE_ROWS } from '../routes/planned/feed/page-sizer.js';
 import type { ChangesPage, ChangesReader } from '../routes/feed/types.js';
-import { hasRevisionTrees, isPlainRemote } from '../routes/choose-route.js';
+import { hasRevisionTrees, isLocal, isPlainRemote } from '../routes/choose-route.js';
 import type { DiffResult } from '../routes/planned/revs-diff.js';
 import { createDownloader } from '../routes/download/create-downloader.js';
 import { maxBufferBytesOf, maxReadTargetOf } from '../routes/download/read-sizer.js';
 import type { Downloader, FetchJob, FetchResult } from '../routes/download/types.js';
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../options.js';
 import { isMainThread, yieldToEventLoop } from '../platform/environment.js';
+import { hasOpenIndex } from '../pouchdb/indexes.js';
 import { isLive } from '../pouchdb/internals.js';
 import { createChangeFilter, includesDocs, toChangesOptions } from '../protocol/changes.js';
 import { leavesOf } from '../protocol/revisions.js';
@@ -236,7 +237,7 @@ export class Pipeline {
   }
 
   async #readFeed(): Promise<void> {
-    const { source, options } = this.#context;
+    const { source, target, options } = this.#context;
     if (hasRevisionTrees(source)) {
       const startSeq = await source.updateSeq();
       const onReplaced = (seq: number) => this.#shortcuts.compareUpTo(seq);
@@ -262,8 +263,10 @@ export class Pipeline {
       // Batches of the same document run in sequence. Waiting lets further edits merge into one
       // page.
       if (isCaughtUp) await earlierBatches;
-      if (isFirstBatch && this.#shouldFinishFirst(page))
+      if (isFirstBatch && this.#shouldFinishFirst(page)) {
         await this.#waitForBatchesWith(page.changes);
+        if (isLocal(target)) await target.indexPause;
+      }
       isFirstBatch = false;
 
       if (!page.isEnd) continue;
@@ -277,10 +280,11 @@ export class Pipeline {
   /**
    * Whether the first batch should be written before more is requested. A page with an empty
    * database has nothing to show, and prefetching competes for its link and its main thread. In a
-   * push, the next diffs would compete with the first upload.
+   * push, the next diffs would compete with the first upload, and in a pull with an index.
    */
   #shouldFinishFirst({ changes, pending }: ChangesPage): boolean {
     const { hints, isDiffOnly } = this.#options;
+    if (pending && hasOpenIndex(this.#context.target.pouch)) return true;
     const isPushBacklog = this.#context.target.isRemote && changes.length === BUILTIN_BATCH_SIZE;
     if (!hints?.isTargetEmpty) return isPushBacklog && !isDiffOnly;
     if (!isMainThread) return false;

@@ -279,6 +279,9 @@ export interface PouchInstance extends EventEmitter, WrappableMethods {
   _removeLocal?(doc: NewDoc, options: object, callback: Callback): void;
   _getRevisionTree?(id: string, callback: Callback<RevisionRoot[]>): void;
 
+  /** The indexes that `query` or pouchdb-find have opened. `seq` is set at the end of an update. */
+  readonly _cachedViews?: Record<string, Promise<{ name: string; seq: number }>>;
+
   /** Set by pouchdb-wrappers 5. */
   readonly _handlers?: V5Handlers;
   readonly _originals?: Partial<WrappableMethods>;

@@ -1,0 +1,80 @@
+// Tests that a list with an index shows its first rows during a long pull.
+
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { test } from 'node:test';
+import { setupServer } from '../../support/fixtures.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import '../../support/virtual-time.mjs';
+
+const DOC_COUNT = 500;
+const OPTIONS = { batch_size: 100 };
+
+const { withWasm } = getPouchVariants(9);
+
+async function createIndexedDb(t, PouchDB) {
+  const db = createLocalDb(t, PouchDB);
+  const map = 'function (doc) { emit(doc.text); }';
+  await db.put({ _id: '_design/list', views: { list: { map } } });
+  await db.query('list');
+  return db;
+}
+
+for (const version of /** @type {const} */ ([7, 8, 9])) {
+  for (const variant of ['withWasm', 'withoutWasm']) {
+    test(`PouchDB ${version} ${variant}: a query returns before the second write`, async (t) => {
+      const { url } = await setupServer(t, { docs: DOC_COUNT });
+      const db = await createIndexedDb(t, getPouchVariants(version)[variant]);
+
+      const pull = db.replicate.from(url, OPTIONS);
+      const [{ docs_written: firstCount }] = await once(pull, 'change');
+      const { rows } = await db.query('list');
+      const result = await pull;
+
+      assert.equal(rows.length, firstCount);
+      assert.equal(result.docs_written, DOC_COUNT);
+    });
+  }
+}
+
+for (const [description, onChange] of Object.entries({
+  'is not queried': () => {},
+  'never catches up': (db, view) => db.emit('indexing', { view }),
+})) {
+  test(`a pull completes if an index ${description}`, async (t) => {
+    const { url } = await setupServer(t, { docs: DOC_COUNT });
+    const db = await createIndexedDb(t, withWasm);
+    const [[{ view }]] = await Promise.all([once(db, 'indexing'), db.query('list')]);
+
+    const result = await db.replicate.from(url, OPTIONS).on('change', () => onChange(db, view));
+
+    assert.equal(result.docs_written, DOC_COUNT);
+    assert.equal(db.listenerCount('indexing'), 0);
+  });
+}
+
+test('a pull that is cancelled while it waits for an index writes nothing more', async (t) => {
+  const { url } = await setupServer(t, { docs: DOC_COUNT });
+  const db = await createIndexedDb(t, withWasm);
+  const pull = db.replicate.from(url, OPTIONS);
+  await once(pull, 'change');
+  const before = await db.info();
+
+  pull.cancel();
+  await pull;
+
+  assert.deepEqual(await db.info(), before);
+  assert.equal(db.listenerCount('indexing'), 0);
+});
+
+test('a pull does not wait for a query if there is no index', async (t) => {
+  const { url } = await setupServer(t, { docs: DOC_COUNT });
+  const db = createLocalDb(t, withWasm);
+  const events = [];
+  db.on('newListener', (event) => events.push(event));
+
+  await db.replicate.from(url, OPTIONS);
+
+  assert.ok(!events.includes('indexing'));
+});
