@@ -10,6 +10,7 @@ import { installNginx } from '../../scripts/lib/nginx.mjs';
 import { root } from '../../scripts/lib/run.mjs';
 import { measureAppSizes } from '../../tools/bench/app-size.mjs';
 import { withClusterServer } from '../../tools/bench/cluster-server.mjs';
+import { createLeaves } from '../../tools/bench/datasets.mjs';
 import { generateDocs } from '../../tools/bench/docs.mjs';
 import { assertSameLeaves, measureScenario } from '../../tools/bench/measure.mjs';
 import { parseOptions } from '../../tools/bench/options.mjs';
@@ -36,6 +37,7 @@ function getScenario(id) {
 function makeResults(id, msByVariant = {}) {
   const metrics = {
     firstMs: 500,
+    notesMs: 700,
     requests: 9,
     bytesDown: 1e6,
     bytesUp: 1e5,
@@ -152,6 +154,11 @@ describe('the results of the benchmark', () => {
     assert.doesNotMatch(small, /first notes|Minimal pull/);
   });
 
+  test('of the notebook show the notes apart from the files', () => {
+    const page = generateDocs(makeResults('notebook'))['docs/benchmarks.md'];
+    assert.match(page, /\| Plugin with `filesLast` \| 0\.70 s \| 1\.00 s \|/);
+  });
+
   test('show a failure instead of the times of earlier runs', () => {
     const results = makeResults('tabs-indexeddb', { tuned: [7000] });
     results.scenarios['tabs-indexeddb'].cells.fourTabs.tuned.failure = 'aborted';
@@ -166,6 +173,16 @@ describe('the results of the benchmark', () => {
     assert.throws(() => assertSameLeaves({}, { a: '1-x' }, 1), /differ/);
     assert.throws(() => assertSameLeaves({}, {}, 1), /found 0 of 1/);
   });
+});
+
+test('the notebook has 2,000 notes and 50 MB of files', async () => {
+  const { dataset, docCount } = getScenario('notebook');
+  /** @type {any[]} */
+  const leaves = await createLeaves(dataset, 0, docCount);
+  const files = leaves.flatMap(({ _attachments = {} }) => Object.values(_attachments));
+  const byteCount = files.reduce((sum, { data }) => sum + Buffer.byteLength(data, 'base64'), 0);
+  assert.equal(leaves.length - files.length, 2000);
+  assert.equal(byteCount, 50e6);
 });
 
 test('the published sizes are within 3% of those of the current build', async () => {
@@ -248,6 +265,14 @@ test('the benchmark runs against CouchDB', async (t) => {
     const [minimal] = cells.visit.minimal.runs;
     assert.equal(minimal.requests, 6, 'the page, its script, the feed and three batches');
     assert.ok(minimal.bytesDown < docCount * 1000, 'the responses should be compressed');
+  });
+
+  await t.test('with a notebook', { skip }, async () => {
+    const scenario = structuredClone(getScenario('notebook'));
+    scenario.rows.visit.variants = ['plugin'];
+    const cells = await measureScenario(server, { ...scenario, docCount: 50 }, 1);
+    const [run] = cells.visit.plugin.runs;
+    assert.ok(run.notesMs <= run.ms, 'the notes should be timed too');
   });
 
   await t.test('with a live sync in two tabs', async () => {

@@ -16,6 +16,12 @@ const MEDIUM_TEXT_LENGTH = 360;
 /** The size of a photo from a phone's camera, in bytes. */
 const PHOTO_BYTES = 2e6;
 
+/** In the notebook, one file follows this many notes. */
+const NOTES_PER_FILE = 40;
+
+/** The sizes of the notebook's files, in bytes. */
+const FILE_BYTES = { screenshot: 3e5, photo: 1.5e6, scan: 7e6 };
+
 /** Matches a paragraph of sentences, as opposed to a heading, a list, a table or code. */
 const PROSE_PATTERN = /^[A-Z][^|{}<>=]{80,}[.:]$/;
 
@@ -31,6 +37,7 @@ export const DATASETS = {
   randomIdNotes: createRandomIdNote,
   photoNotes: createPhotoNote,
   attachments: createFileDoc,
+  notebook: createNotebookDoc,
 };
 
 /** @type {Promise<string> | undefined} */
@@ -144,6 +151,33 @@ function createFileDoc(index, prose) {
     return [`${position}.jpeg`, createImage(id, size)];
   });
   return [createLeaf(id, { type: 'file', _attachments: Object.fromEntries(entries) })];
+}
+
+/**
+ * Notes and files have the same kind of ID. CouchDB sorts the documents of a write, so a prefix
+ * would put all files at one end of the feed.
+ *
+ * @param {number} index
+ * @param {string} prose
+ */
+function createNotebookDoc(index, prose) {
+  const id = md5(String(index));
+  const groupSize = NOTES_PER_FILE + 1;
+  if (index % groupSize < NOTES_PER_FILE) {
+    return [createLeaf(id, { type: 'note', text: getExcerpt(prose, index, NOTE_LENGTH) })];
+  }
+  const image = createImage(id, getFileBytes(Math.floor(index / groupSize)));
+  return [createLeaf(id, { type: 'file', _attachments: { 'file.jpeg': image } })];
+}
+
+/**
+ * Of 50 files, 30 are screenshots, 18 are photos and 2 are scans, which makes 50 MB.
+ *
+ * @param {number} fileIndex
+ */
+function getFileBytes(fileIndex) {
+  if (fileIndex % 25 === 13) return FILE_BYTES.scan;
+  return fileIndex % 5 < 3 ? FILE_BYTES.screenshot : FILE_BYTES.photo;
 }
 
 /**

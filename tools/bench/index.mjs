@@ -12,7 +12,13 @@ import { describeEnvironment, readResults, saveResults } from './results.mjs';
 import { readChromiumVersion } from './runtimes.mjs';
 import { isReport } from './scenarios.mjs';
 import { Server } from './server.mjs';
-import { formatDetails, formatFirstDocuments, formatScale, formatTargets } from './tables.mjs';
+import {
+  formatDetails,
+  formatFirstDocuments,
+  formatNotebook,
+  formatScale,
+  formatTargets,
+} from './tables.mjs';
 
 /** The type that statfs(2) reports for a file system in memory. */
 const TMPFS_MAGIC = 0x01021994;
@@ -85,6 +91,7 @@ async function measureAll(server, { scenarios, runs, size, write }, signal) {
   const tables = [
     formatDetails(results),
     formatFirstDocuments(results),
+    formatNotebook(results),
     formatScale(results),
     formatTargets(results),
   ];

@@ -10,7 +10,7 @@ import { createLeaves } from './datasets.mjs';
 import { withLink } from './link.mjs';
 import { withPeakMemory } from './memory.mjs';
 import { withAppClient, withBrowserClients, withNodeClient } from './runtimes.mjs';
-import { isVisit, VARIANTS } from './scenarios.mjs';
+import { VARIANTS } from './scenarios.mjs';
 import { withSite } from './site.mjs';
 
 /** The notes that are new when an app is reopened. */
@@ -70,7 +70,7 @@ export function measureScenario(server, scenario, runs) {
   return server.withDatabase(async (source) => {
     await server.seed(source, scenario);
     if (scenario.group === 'scale') return measureScale({ server, scenario, source }, rounds);
-    if (isVisit(scenario)) {
+    if (scenario.link) {
       return withSite(scenario, server.getUrl(source), (site) =>
         measureRows({ server, site, scenario, source }, rounds),
       );

@@ -12,6 +12,7 @@ const RESULTS_FILE = join(root, 'tools', 'bench', 'results.json');
  * @typedef {object} Run
  * @property {number} ms
  * @property {number} [firstMs] - For a first visit: the time until the first documents were stored.
+ * @property {number} [notesMs] - For a first visit with files: the time until all notes were stored.
  * @property {number | null} [idleMs] - For a live sync: the time until both directions were idle,
  *   or `null` if the status of a tab did not become `up-to-date`.
  * @property {number} [requests] - Including CORS preflights.

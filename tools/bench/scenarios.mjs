@@ -58,6 +58,11 @@ export const VARIANTS = {
     usesPlugin: true,
     options: { fastSync: { compressUploads: true } },
   },
+  filesLast: {
+    label: 'Plugin with `filesLast`',
+    usesPlugin: true,
+    options: { fastSync: { filesLast: true } },
+  },
   minimal: { label: 'Minimal pull', usesPlugin: false, options: {}, usesMinimalPull: true },
   storage: { label: '`bulkDocs` alone', usesPlugin: false, options: {} },
 };
@@ -104,6 +109,21 @@ export const SCENARIOS = [
   createVisitScenario('4g', 500),
   createVisitScenario('4g', 5000),
   createVisitScenario('cable', 5000),
+  {
+    id: 'notebook',
+    group: 'browser',
+    adapter: 'idb',
+    dataset: 'notebook',
+    docCount: 2050,
+    link: LINKS['4g'],
+    rows: {
+      visit: {
+        title: 'First visit with 2,000 notes and 50 MB of files',
+        task: 'visit',
+        variants: ['builtin', 'tuned', 'plugin', 'filesLast'],
+      },
+    },
+  },
   {
     id: 'notes-browser',
     group: 'browser',
@@ -283,7 +303,7 @@ export const SCENARIOS = [
  * @property {string} scenario - An ID.
  * @property {[row: string, variant: string]} numerator
  * @property {[row: string, variant: string]} denominator
- * @property {'ms' | 'firstMs' | 'bytesDown' | 'bytesUp'} [metric] - Default: `ms`.
+ * @property {'ms' | 'firstMs' | 'notesMs' | 'bytesDown' | 'bytesUp'} [metric] - Default: `ms`.
  * @property {number} [atMost]
  * @property {number} [atLeast]
  */
@@ -291,6 +311,21 @@ export const SCENARIOS = [
 /** @type {Target[]} */
 export const TARGETS = [
   ...SCENARIOS.filter(isVisit).flatMap(createVisitTargets),
+  {
+    title: 'Notebook, all notes readable: PouchDB / Plugin with `filesLast`',
+    scenario: 'notebook',
+    numerator: ['visit', 'builtin'],
+    denominator: ['visit', 'filesLast'],
+    metric: 'notesMs',
+    atLeast: 10,
+  },
+  {
+    title: 'Notebook, everything stored: with / without `filesLast`',
+    scenario: 'notebook',
+    numerator: ['visit', 'filesLast'],
+    denominator: ['visit', 'plugin'],
+    atMost: 1.05,
+  },
   {
     title: 'Upload for five edits of a note with a photo: PouchDB / Plugin',
     scenario: 'photo-edit',

@@ -103,6 +103,24 @@ function formatVisits(results, heading, metric) {
 }
 
 /**
+ * Formats how long the notebook took until its notes, and its files too, were stored.
+ *
+ * @param {Results} results
+ */
+export function formatNotebook(results) {
+  const row = listRows(results).find(({ scenario }) => scenario.id === 'notebook');
+  if (!row) return '';
+  return formatTable(
+    [row.title, 'All notes readable', 'Everything stored'],
+    Object.entries(row.cells).map(([variantId, cell]) => [
+      VARIANTS[variantId].label,
+      formatMedian(cell, 'notesMs', formatSeconds),
+      formatMedian(cell, 'ms', formatSeconds),
+    ]),
+  );
+}
+
+/**
  * Formats the times of all variants that the rows have, and how many times faster than the built-in
  * replicator some of them are.
  *

@@ -16,23 +16,30 @@ globalThis.client = {
 };
 
 /**
- * @returns {Promise<{ ms: number, firstMs: number }>} The times from the start of the navigation
- *   until all documents, and the first ones, were stored.
+ * @returns {Promise<{ ms: number, firstMs: number, notesMs?: number }>} The times from the start of
+ *   the navigation until all documents, the first ones and, if there are files, all notes were stored.
  */
 async function timeDownload() {
   const writeTimesMs = [];
-  const onWrite = () => writeTimesMs.push(Math.ceil(performance.now()));
+  /** @type {Record<string, number>} */
+  const lastMsByType = {};
+  const onWrite = (docs = []) => {
+    const ms = Math.ceil(performance.now());
+    writeTimesMs.push(ms);
+    for (const { type } of docs) lastMsByType[type] = ms;
+  };
   const url = location.origin + databasePath;
   if (globalThis.USES_MINIMAL_PULL) await pullMinimally(db, { url, auth }, onWrite);
   else await syncUntilStored(url, onWrite);
-  return { ms: writeTimesMs.at(-1), firstMs: writeTimesMs[0] };
+  const result = { ms: writeTimesMs.at(-1), firstMs: writeTimesMs[0] };
+  return lastMsByType.file ? { ...result, notesMs: lastMsByType.note } : result;
 }
 
 /**
  * Runs a live sync until it has stored all documents.
  *
  * @param {string} url
- * @param {() => void} onWrite - Called after each batch of documents has been stored.
+ * @param {(docs: object[]) => void} onWrite - Called after each batch of documents has been stored.
  */
 async function syncUntilStored(url, onWrite) {
   const remote = new PouchDB(url, { auth });
@@ -42,7 +49,7 @@ async function syncUntilStored(url, onWrite) {
     sync.on('error', reject);
     sync.on('change', ({ direction, change }) => {
       if (direction !== 'pull') return;
-      onWrite();
+      onWrite(change.docs);
       if (change.docs_written >= docCount) resolve(undefined);
     });
   });
