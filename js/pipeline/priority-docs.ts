@@ -6,6 +6,7 @@
 import type { HttpDatabase } from '../routes/planned/http-database.js';
 import type { DiffResult } from '../routes/planned/revs-diff.js';
 import { createDownloader } from '../routes/download/create-downloader.js';
+import type { Downloader } from '../routes/download/types.js';
 import { badShapeError } from '../errors.js';
 import { maxReadTargetOf } from '../routes/download/read-sizer.js';
 import { ACCEPT_JSON, JSON_HEADERS } from '../http/types.js';
@@ -48,7 +49,9 @@ export async function replicatePriorityDocs(params: PriorityDocsParams): Promise
   if (!rows || params.signal.aborted) return [];
   const controller = createChildController(params.signal);
   try {
-    return await transfer(rows, { ...params, signal: controller.signal });
+    const defersFiles = params.context.pluginOptions.filesLast;
+    const downloader = createDownloader(params.context, { defersFiles, signal: controller.signal });
+    return await transfer(rows, downloader, params);
   } finally {
     controller.abort();
   }
@@ -111,17 +114,17 @@ async function readChanges(
   return matches;
 }
 
-async function transfer(rows: DocLeaves[], params: PriorityDocsParams): Promise<RevisionRef[]> {
-  const { context, stages, observer, signal } = params;
+async function transfer(
+  rows: DocLeaves[],
+  downloader: Downloader,
+  params: PriorityDocsParams,
+): Promise<RevisionRef[]> {
+  const { stages, observer, signal } = params;
   const diff = await stages.diff(rows, signal);
   await observer?.afterPullDiff(rows, diff);
   const { missing } = diff;
   const stored = rows.flatMap(leavesOf).filter((leaf) => !isMissingIn(missing, leaf));
 
-  const downloader = createDownloader(context, {
-    defersFiles: context.pluginOptions.filesLast,
-    signal,
-  });
   const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
   const job = downloader.enqueue(missingRevisionsOf(missing));
   while (job.hasMore && !signal.aborted) {

@@ -38,6 +38,21 @@ for (const version of /** @type {const} */ ([7, 8, 9])) {
   }
 }
 
+test('a query returns the `first` documents before the next write', async (t) => {
+  const { url } = await setupServer(t, { docs: DOC_COUNT });
+  const db = await createIndexedDb(t, withWasm);
+
+  const pull = db.replicate.from(url, { ...OPTIONS, fastSync: { first: { limit: 20 } } });
+  await once(pull, 'first');
+  await new Promise((resolve) => {
+    setTimeout(resolve, 100);
+  });
+  const { rows } = await db.query('list');
+  await pull;
+
+  assert.equal(rows.length, 20);
+});
+
 for (const [description, onChange] of Object.entries({
   'is not queried': () => {},
   'never catches up': (db, view) => db.emit('indexing', { view }),
