@@ -23,7 +23,6 @@ interface PendingFile {
   rev: string;
   digest: string | undefined;
   bytes: number;
-  arrivedBytes: number;
   isLarge: boolean;
 }
 
@@ -63,13 +62,14 @@ export class ProgressMeter {
   #docsDoneInBatch = 0;
   /** Set from the start of an attempt until its first batch, which may repeat earlier changes. */
   #isNewAttempt = false;
-  #hasRetries = false;
 
   #backlog = createBacklog(0);
   /** The attachments that are not written yet, by document ID. */
   readonly #files = new Map<string, PendingFile[]>();
-  /** The documents with pending files whose batches are finished. */
-  readonly #deferredIds = new Set<string>();
+  /** By digest, because equal attachments share a download. */
+  readonly #arrivedBytes = new Map<string | undefined, number>();
+  /** The documents that are not written although their batches are finished. */
+  readonly #waitingIds = new Set<string>();
   /** The state after the first bytes of the attempt. The time before that was only waiting. */
   #rateBaseline: { time: number; doneBytes: number } | undefined;
 
@@ -88,7 +88,7 @@ export class ProgressMeter {
   startBacklog(): void {
     this.#backlog = createBacklog(this.processedChanges);
     this.#files.clear();
-    this.#deferredIds.clear();
+    this.#waitingIds.clear();
     this.#rateBaseline = undefined;
   }
 
@@ -114,16 +114,17 @@ export class ProgressMeter {
     this.#report();
   }
 
-  finishBatch(
-    docs: { id: string; isDeferred: boolean }[],
-    { hasRetries }: { hasRetries: boolean },
-  ): void {
-    for (const { id, isDeferred } of docs) {
-      if (!isDeferred) this.#setFiles(id, []);
-      else if (this.#files.has(id)) this.#deferredIds.add(id);
+  /** @param waitingIds - Those of the batch's documents that are deferred or await a retry. */
+  finishBatch(ids: string[], waitingIds: Set<string>): void {
+    for (const id of ids) {
+      if (waitingIds.has(id)) this.#waitingIds.add(id);
+      else this.#setFiles(id, []);
     }
     this.#docsDoneInBatch = this.#changesInBatch;
-    this.#hasRetries = hasRetries;
+    const files = Array.from(this.#files.values()).flat();
+    const unusedDigests = new Set(this.#arrivedBytes.keys());
+    for (const { digest } of files) unusedDigests.delete(digest);
+    for (const digest of unusedDigests) this.#arrivedBytes.delete(digest);
     this.#report();
   }
 
@@ -145,36 +146,32 @@ export class ProgressMeter {
     this.#backlog.presentDocs += count;
   }
 
-  /** Counts documents that were read with attachment stubs. */
+  /** Counts documents that were read with stubs. Call {@link expectFiles} for them first. */
   recordRead(count: number, byteCount: number): void {
     this.#backlog.readDocs += count;
     this.#backlog.readBytes += byteCount;
+    this.#report();
   }
 
   expectFiles({ revision: { id, rev }, history, files: added, isLarge }: LackingFiles): void {
     // A deferred revision is read again for its transfer, and is still a file then.
-    if (!isLarge && this.#deferredIds.has(id)) return;
+    if (!isLarge && this.#waitingIds.has(id)) return;
     const earlier = this.#files.get(id) ?? [];
     const files = earlier.filter((file) => !history.includes(file.rev));
-    for (const { digest, bytes } of added) {
-      const arrivedBytes = earlier.find((file) => file.digest === digest)?.arrivedBytes ?? 0;
-      files.push({ rev, digest, bytes, arrivedBytes, isLarge });
-    }
+    for (const { digest, bytes } of added) files.push({ rev, digest, bytes, isLarge });
     this.#backlog.fileBytes += totalBytesOf(files) - totalBytesOf(earlier);
     this.#setFiles(id, files);
   }
 
   /** @param byteCount - How much of the attachment has arrived in total. */
-  recordArrived(id: string, digest: string | undefined, byteCount: number): void {
-    for (const file of this.#files.get(id) ?? []) {
-      if (file.digest === digest) file.arrivedBytes = Math.min(byteCount, file.bytes);
-    }
+  recordArrived(digest: string | undefined, byteCount: number): void {
+    if (digest) this.#arrivedBytes.set(digest, byteCount);
     if (performance.now() - this.#reportedAt >= REPORT_INTERVAL_MS) this.#report();
   }
 
   recordWritten(revisions: { id: string; rev: string }[]): void {
     for (const { id, rev } of revisions) {
-      if (!this.#deferredIds.has(id)) this.#docsDoneInBatch += 1;
+      if (!this.#waitingIds.has(id)) this.#docsDoneInBatch += 1;
       const otherFiles = this.#files.get(id)?.filter((file) => file.rev !== rev);
       this.#setFiles(id, otherFiles ?? []);
     }
@@ -187,13 +184,13 @@ export class ProgressMeter {
     const { earlierChanges, readDocs, readBytes, fileBytes } = this.#backlog;
     const totalChanges = this.#totalChanges - earlierChanges;
     const doneChanges = this.processedChanges - earlierChanges;
-    const pendingChanges = totalChanges - doneChanges + this.#deferredIds.size;
+    const pendingChanges = totalChanges - doneChanges + this.#waitingIds.size;
 
     const { pendingBytes, largeDocs, largeFiles } = this.#countPendingFiles();
     const docBytes = readBytes > 0 && readDocs > 0 ? readBytes / readDocs : ASSUMED_DOC_BYTES;
     const doneBytes = doneChanges * docBytes + fileBytes - pendingBytes;
     const totalBytes = this.#estimateTotalBytes(totalChanges, doneChanges, docBytes);
-    const areOnlyFilesLeft = pendingChanges <= largeDocs && !this.#hasRetries;
+    const areOnlyFilesLeft = pendingChanges <= largeDocs;
     return {
       totalChanges,
       pendingChanges: Math.min(pendingChanges, totalChanges),
@@ -215,8 +212,8 @@ export class ProgressMeter {
     const counts = { pendingBytes: 0, largeDocs: 0, largeFiles: 0 };
     for (const files of this.#files.values()) {
       if (files.some(({ isLarge }) => isLarge)) counts.largeDocs += 1;
-      for (const { bytes, arrivedBytes, isLarge } of files) {
-        counts.pendingBytes += bytes - arrivedBytes;
+      for (const { bytes, digest, isLarge } of files) {
+        counts.pendingBytes += Math.max(0, bytes - (this.#arrivedBytes.get(digest) ?? 0));
         if (isLarge) counts.largeFiles += 1;
       }
     }
@@ -249,7 +246,7 @@ export class ProgressMeter {
       this.#files.set(id, files);
     } else {
       this.#files.delete(id);
-      this.#deferredIds.delete(id);
+      this.#waitingIds.delete(id);
     }
   }
 

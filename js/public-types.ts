@@ -163,14 +163,15 @@ export interface Status {
   /**
    * The number of changes in the current or the latest transfer, or `null` if it is unknown. It is
    * exact for CouchDB, and an estimate for a local database. A change can result in no document, or
-   * in several.
+   * in several. A live `sync` also counts its own uploads when the server's feed lists them.
    */
   totalChanges: number | null;
   /** How many of those changes are not written yet, or `null` if that is unknown. */
   pendingChanges: number | null;
   /**
-   * Is set while only revisions with large attachments (256 KiB or more) are left, and is `null`
-   * otherwise. It needs the engine, and for uploads also the `filesLast` option.
+   * Is set while the state is `syncing`, and only revisions with large attachments (256 KiB or
+   * more) are left. Otherwise `null`. Without the engine, and in a push without `filesLast`, only
+   * the attachments of new documents are recognized.
    */
   filesLeft: FilesLeft | null;
   /**

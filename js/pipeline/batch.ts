@@ -30,9 +30,9 @@ export interface BatchParams {
   diff: Promise<DiffResult>;
   /** Resolves with `undefined` if there is nothing to fetch. */
   fetchJob: Promise<FetchJob | undefined>;
-  /** The revisions were deferred, and have been transferred in the background. */
-  wasDeferred?: boolean;
-  /** The result of their upload, if the target is a server. */
+  /** Where the changes come from. Deferred ones have already been transferred in the background. */
+  origin: 'feed' | 'retries' | 'deferred';
+  /** The result of that transfer, if the target is a server. */
   upload?: WriteResult;
   context: TransferContext;
   stages: Stages;
@@ -52,12 +52,14 @@ export interface BatchWriteResult extends WriteResult {
 /** Revisions that fail in any step are added to the retry queue. */
 export class Batch {
   readonly page: ChangesPage;
-  readonly wasDeferred: boolean;
+  readonly origin: BatchParams['origin'];
   readonly #params: BatchParams;
+  /** Tombstones that wait for the next result, which may have another leaf of their document. */
+  readonly #heldBack: Doc[] = [];
 
   constructor(params: BatchParams) {
     this.page = params.page;
-    this.wasDeferred = params.wasDeferred ?? false;
+    this.origin = params.origin;
     this.#params = params;
   }
 
@@ -80,7 +82,7 @@ export class Batch {
     const { docs, missing, omitted, failed, deferred } = await job.next(waitForAll);
     // The documents may have been prefetched before the app has replaced a method.
     source.assertUsable();
-    if (!this.wasDeferred) retryQueue.deferred.removeReplaced(docs);
+    if (this.origin !== 'deferred') retryQueue.deferred.removeReplaced(docs);
     for (const lacking of deferred) retryQueue.defer(lacking, this.#seqOf(lacking.revision));
     for (const { revision, error } of failed) {
       log.warn('A revision could not be fetched, and is queued for a retry', error);
@@ -97,7 +99,8 @@ export class Batch {
       );
       stats.recordSkippedRevision(revision.id, revision.rev);
     }
-    return { docs, hasMore: job.hasMore };
+    const { hasMore } = job;
+    return { docs: this.#withoutEarlyTombstones(docs, hasMore), hasMore };
   }
 
   /**
@@ -109,7 +112,7 @@ export class Batch {
     const { context, stages, downloader, upload, signal } = this.#params;
     const { isAssumed } = await this.#params.diff;
     const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
-    let isDivided = this.wasDeferred || ((await this.#params.fetchJob)?.hasMore ?? false);
+    let isDivided = upload !== undefined || ((await this.#params.fetchJob)?.hasMore ?? false);
     const request = { docs, signal, restoreAttachments, isDiffAssumed: isAssumed };
     const onPart = (part: Doc[]) => {
       isDivided = true;
@@ -117,7 +120,7 @@ export class Batch {
     };
     const rawResult = upload ?? (await stages.writer.write(request, onPart));
     let result = isAssumed ? await this.#ignoreErrorsOfPresentDocs(docs, rawResult) : rawResult;
-    if (!this.wasDeferred) result = this.#deferDenials(result);
+    if (this.origin !== 'deferred') result = this.#deferDenials(result);
     if (isDivided && context.target.isRemote) result = await this.#retryEarlyDenials(result);
 
     // As in PouchDB, a denied document is reported to the app, and is not retried.
@@ -143,6 +146,34 @@ export class Batch {
 
   #seqOf({ id }: RevisionRef): Seq {
     return this.page.changes.find((change) => change.id === id)?.seq ?? this.page.lastSeq;
+  }
+
+  /**
+   * A conflict is resolved by deleting a leaf. If that tombstone passed a surviving leaf with large
+   * files, the target would report the whole document as deleted until they have arrived.
+   */
+  #withoutEarlyTombstones(fetched: Doc[], hasMore: boolean): Doc[] {
+    if (this.origin !== 'feed') return fetched;
+    const { retryQueue } = this.#params.stages;
+    const survivors = this.page.changes.filter(
+      ({ changes, deleted }) => changes.length > 1 && !deleted,
+    );
+    const survivingIds = new Set(survivors.map(({ id }) => id));
+    const docs = [...this.#heldBack.splice(0), ...fetched];
+    const lastId = docs[docs.length - 1]?._id;
+    const ready: Doc[] = [];
+    for (const doc of docs) {
+      if (!doc._deleted || !survivingIds.has(doc._id)) ready.push(doc);
+      else if (retryQueue.deferred.hasDocument(doc._id)) this.#defer(doc);
+      else if (hasMore && doc._id === lastId) this.#heldBack.push(doc);
+      else ready.push(doc);
+    }
+    return ready;
+  }
+
+  /** Makes a document without large files follow the deferred revisions. */
+  #defer(doc: Doc): void {
+    this.#params.stages.retryQueue.defer(toLackingFiles(doc, []), this.#seqOf(revisionOf(doc)));
   }
 
   /** Queues every leaf of the failed documents. The next diff drops those that the target has. */
@@ -196,7 +227,7 @@ export class Batch {
     // A wrapper may have renamed documents, which then cannot be read again.
     const isListed = (docId: string) => this.page.changes.some(({ id }) => id === docId);
     const docs = result.docs.filter(({ _id }) => deniedIds.has(_id) && isListed(_id));
-    for (const doc of docs) retryQueue.defer(toLackingFiles(doc, []), this.#seqOf(revisionOf(doc)));
+    for (const doc of docs) this.#defer(doc);
     return withoutDocuments(result, new Set(docs.map(({ _id }) => _id)));
   }
 

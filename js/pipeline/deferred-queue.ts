@@ -15,9 +15,15 @@ export interface DeferredRevision extends Pick<LackingFiles, 'revision' | 'files
 export class DeferredQueue {
   /** No list is empty. The oldest document comes first. */
   readonly #entriesById = new Map<string, DeferredRevision[]>();
+  #isUploading = false;
 
   get isEmpty(): boolean {
-    return this.#entriesById.size === 0;
+    return this.#entriesById.size === 0 && !this.#isUploading;
+  }
+
+  /** An upload cannot be taken back, so it counts even after its revisions have been removed. */
+  setUploading(isUploading: boolean): void {
+    this.#isUploading = isUploading;
   }
 
   /** Returns the number of documents in the queue that are not among `docs`. */

@@ -56,8 +56,8 @@ export class DeferredTransfer {
   readonly #options: DeferredTransferOptions;
   readonly #queue: DeferredQueue;
   readonly #downloader: Downloader;
-  /** The revisions that are being transferred, by ID. It is empty between two rounds. */
-  readonly #round = new Map<string, DeferredRevision>();
+  /** The revisions that are being transferred, by ID. `undefined` between two rounds. */
+  #round: Map<string, DeferredRevision> | undefined;
   #ready: TransferredGroup | undefined;
   readonly #finished = new Notifier();
 
@@ -78,7 +78,7 @@ export class DeferredTransfer {
    */
   poll(): TransferredGroup | undefined {
     const { onReady, onError } = this.#options;
-    if (this.#round.size === 0 && !this.#queue.isEmpty) this.#runRound().then(onReady, onError);
+    if (!this.#round && !this.#queue.isEmpty) this.#runRound().then(onReady, onError);
     const group = this.#ready;
     this.#ready = undefined;
     return group;
@@ -87,15 +87,16 @@ export class DeferredTransfer {
   async #runRound(): Promise<void> {
     const { context, stages, signal } = this.#options;
     const groups = this.#selectGroups();
-    for (const entry of groups.flat()) this.#round.set(entry.revision.id, entry);
+    this.#round = new Map(groups.flat().map((entry) => [entry.revision.id, entry]));
     await stages.writer.waitForLowPriorityWrite();
     const diff = await stages.diff(groups.flat().map(toChange), signal);
     const downloads = groups.map((group) => ({ group, job: this.#enqueue(group, diff) }));
     for (const { group, job } of downloads) {
+      this.#queue.setUploading(context.target.isRemote);
       const fetched = await context.source.rejectOnOutage(fetchAll(job), signal);
       await this.#deliver(group, diff, fetched);
     }
-    this.#round.clear();
+    this.#round = undefined;
   }
 
   #selectGroups(): DeferredRevision[][] {
@@ -144,6 +145,7 @@ export class DeferredTransfer {
     const next = async () => (upload ? fetched : this.#withoutReplaced(fetched));
     const finish = () => {
       for (const entry of group) this.#queue.finish(entry);
+      this.#queue.setUploading(false);
       this.#finished.notifyAll();
     };
     const fetchJob = { hasMore: false, next };
@@ -175,13 +177,13 @@ export class DeferredTransfer {
   }
 
   #wasRemoved(id: string): boolean {
-    const entry = this.#round.get(id);
+    const entry = this.#round?.get(id);
     return entry !== undefined && !this.#queue.currentOf(entry);
   }
 
   /** A replaced revision is still worth its download if the descendant can reuse the attachment. */
   #isNeeded(revision: RevisionRef, digest: string | undefined): boolean {
-    const entry = this.#round.get(revision.id);
+    const entry = this.#round?.get(revision.id);
     if (!entry || this.#queue.has(revision)) return true;
     return this.#queue.currentOf(entry)?.files.some((file) => file.digest === digest) ?? false;
   }

@@ -102,8 +102,6 @@ export class Pipeline {
 
   /** The batches that are prepared but not yet taken. */
   readonly #queue: Batch[] = [];
-  /** The latest batch of revisions from the retry queue. */
-  #retryBatch: Batch | undefined;
   /** For each document in an unfinished batch, a promise that the latest such batch resolves. */
   readonly #unfinishedById = new Map<string, Promise<void>>();
   /** Settles once the latest batch has queued its revisions, so that they are fetched in order. */
@@ -258,14 +256,14 @@ export class Pipeline {
       this.#skippedSeq = undefined;
       this.#changeCount += page.changes.length;
       const earlierBatches = this.#waitForBatchesWith(page.changes);
-      this.#queue.push(this.#prepareBatch(page, this.#echoes.splice(0)));
+      this.#queue.push(this.#prepareBatch(page, 'feed'));
       this.#produced.notifyAll();
       // Batches of the same document run in sequence. Waiting lets further edits merge into one
       // page.
       if (isCaughtUp) await earlierBatches;
       if (isFirstBatch && this.#shouldFinishFirst(page)) {
         await this.#waitForBatchesWith(page.changes);
-        if (isLocal(target)) await target.indexPause;
+        if (isLocal(target)) await target.indexPause.wait();
       }
       isFirstBatch = false;
 
@@ -323,7 +321,7 @@ export class Pipeline {
   // Batches
 
   /** Starts the diff of a page, and then the download of its missing revisions. */
-  #prepareBatch(page: ChangesPage, echoes: Change[]): Batch {
+  #prepareBatch(page: ChangesPage, origin: 'feed' | 'retries'): Batch {
     const { context, stages, signal } = this.#options;
     const { changes } = page;
     const started = createDeferred();
@@ -347,13 +345,14 @@ export class Pipeline {
       }
       finished.resolve();
       // A batch of retries does not list all leaves of its documents.
-      if (!context.source.isRemote && page !== this.#retryBatch?.page)
+      if (!context.source.isRemote && origin === 'feed')
         stages.retryQueue.deferred.removeRelisted(changes);
       return this.#recordFinished(page);
     };
     return new Batch({
       page,
-      echoes,
+      origin,
+      echoes: origin === 'feed' ? this.#echoes.splice(0) : [],
       diff,
       fetchJob,
       context,
@@ -410,8 +409,8 @@ export class Pipeline {
     retryQueue.finishBatch();
     this.#processedSeq = lastSeq;
     await this.#removeSupersededRetries(changes);
-    const docs = changes.map(({ id }) => ({ id, isDeferred: retryQueue.deferred.hasDocument(id) }));
-    progress.finishBatch(docs, { hasRetries: !retryQueue.isEmpty });
+    const ids = changes.map(({ id }) => id);
+    progress.finishBatch(ids, retryQueue.selectWaiting(ids));
   }
 
   // Deferred revisions
@@ -454,7 +453,7 @@ export class Pipeline {
       echoes: [],
       diff: Promise.resolve(group.diff),
       fetchJob: Promise.resolve(group.fetchJob),
-      wasDeferred: true,
+      origin: 'deferred',
       upload: group.upload,
       context,
       stages,
@@ -481,7 +480,7 @@ export class Pipeline {
   /** A one-shot replication retries before its end page, and a live one however busy it is. */
   #mayQueueRetries({ isCaughtUp }: { isCaughtUp: boolean }): boolean {
     const { retryQueue } = this.#options.stages;
-    if (retryQueue.isEmpty || this.#queue.some((batch) => batch === this.#retryBatch)) return false;
+    if (retryQueue.isEmpty || this.#queue.some(({ origin }) => origin === 'retries')) return false;
     if (!this.#isLive) return this.#queue[0]?.page.isEnd ?? false;
     return !this.#failure && (isCaughtUp || retryQueue.hasDueEntries);
   }
@@ -497,8 +496,8 @@ export class Pipeline {
       // Documents are delivered in the order of queueing, so the prepared batches go first.
       const index = this.#isLive ? this.#queue.length : 0;
       const lastSeq = this.#queue[index - 1]?.page.lastSeq ?? this.#processedSeq;
-      this.#retryBatch = this.#prepareBatch({ changes, lastSeq, pending: null, isEnd: false }, []);
-      this.#queue.splice(index, 0, this.#retryBatch);
+      const page = { changes, lastSeq, pending: null, isEnd: false };
+      this.#queue.splice(index, 0, this.#prepareBatch(page, 'retries'));
     } else if (this.#queue.length === 0) {
       // The retry queue may now be empty, in which case the checkpoint can advance.
       this.#skippedSeq ??= this.#processedSeq;

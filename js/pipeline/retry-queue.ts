@@ -100,6 +100,12 @@ export class RetryQueue {
     return this.#entries.has(revisionKey(revision));
   }
 
+  /** Returns those of the documents that are deferred or await a retry. */
+  selectWaiting(ids: string[]): Set<string> {
+    const retriedIds = new Set(Array.from(this.#entries.values(), ({ revision }) => revision.id));
+    return new Set(ids.filter((id) => retriedIds.has(id) || this.deferred.hasDocument(id)));
+  }
+
   addFailed(revision: RevisionRef, seq: Seq, error: unknown): void {
     const count = (this.#entries.get(revisionKey(revision))?.failure?.count ?? 0) + 1;
     const dueAt = this.#retriesInBackground ? afterBackoff(count) : 0;

@@ -4,7 +4,8 @@
 // follow each other without a gap, it never gets there. See `updateViewInQueue` in
 // pouchdb-abstract-mapreduce. `activeTasks` is of no use here: it does not name the database, and
 // version 7 lacks it.
-import { createChildController, Notifier, sleep } from '../util/async.js';
+import type { Doc } from '../protocol/types.js';
+import { createChildController, Notifier, sleep, whenSettled } from '../util/async.js';
 import { getString } from '../util/guards.js';
 import type { PouchInstance } from './internals.js';
 import { reserveListeners } from './listener-limit.js';
@@ -12,8 +13,14 @@ import { reserveListeners } from './listener-limit.js';
 /** The time for an app to react to a write. The built-in replicator's gaps on 4G are as long. */
 const MAX_QUERY_DELAY_MS = 300;
 
-/** By then, an index has read a batch. Further writes do not keep it from storing that batch. */
-const MAX_WAIT_MS = 1_000;
+/** An app may delay its query, so a pause without one is repeated after the next write. */
+const MAX_PAUSES = 3;
+
+/** A write of fewer documents is an edit, or has little for a list to show. */
+const MIN_LISTED_DOCS = 10;
+
+/** Enough for an index to read the few writes before the pause. */
+const MAX_WAIT_MS = 3_000;
 
 /** No event reports the end of an update. */
 const POLL_INTERVAL_MS = 25;
@@ -23,31 +30,42 @@ export function hasOpenIndex(pouch: PouchInstance): boolean {
   return Object.keys(pouch._cachedViews ?? {}).length > 0;
 }
 
-/**
- * If the app queries an index soon, waits until that index is up to date. It resolves after
- * {@link MAX_WAIT_MS} at the latest, or when the signal aborts.
- *
- * @throws if `readUpdateSeq` fails, or an index could not be opened.
- */
-export async function waitForQueriedIndex(
-  pouch: PouchInstance,
-  readUpdateSeq: () => Promise<number>,
-  signal: AbortSignal,
-): Promise<void> {
-  const controller = createChildController(signal);
-  const waitForUpdate = async () => {
-    const name = await nextUpdatedIndex(pouch, controller.signal);
+/** Pauses the writes of a backlog, so that the app's first query with an index can return. */
+export class IndexPause {
+  readonly #pouch: PouchInstance;
+  readonly #readUpdateSeq: () => Promise<number>;
+  #remainingPauses = MAX_PAUSES;
+  #pause: Promise<void> | undefined;
+
+  constructor(pouch: PouchInstance, readUpdateSeq: () => Promise<number>) {
+    this.#pouch = pouch;
+    this.#readUpdateSeq = readUpdateSeq;
+  }
+
+  /** Only the next write waits, because the app may query in the `change` event of this one. */
+  recordWrite(docs: Doc[], signal: AbortSignal): void {
+    if (this.#remainingPauses === 0 || !hasOpenIndex(this.#pouch)) return;
+    if (docs.filter(({ _deleted }) => !_deleted).length < MIN_LISTED_DOCS) return;
+    this.#remainingPauses -= 1;
+    const controller = createChildController(signal);
+    const timeout = sleep(MAX_WAIT_MS, controller.signal);
+    const pause = Promise.race([this.#waitForQueriedIndex(controller.signal), timeout]);
+    this.#pause = whenSettled(pause).then(() => controller.abort());
+  }
+
+  /** Resolves when the current pause has ended, if there is one. Never rejects. */
+  async wait(): Promise<void> {
+    await this.#pause;
+  }
+
+  async #waitForQueriedIndex(signal: AbortSignal): Promise<void> {
+    const name = await nextUpdatedIndex(this.#pouch, signal);
     if (name === undefined) return;
-    const updateSeq = await readUpdateSeq();
-    const views = await Promise.all(Object.values(pouch._cachedViews ?? {}));
+    this.#remainingPauses = 0;
+    const updateSeq = await this.#readUpdateSeq();
+    const views = await Promise.all(Object.values(this.#pouch._cachedViews ?? {}));
     const isBehind = () => views.some((view) => view.name === name && view.seq < updateSeq);
-    while (isBehind() && !controller.signal.aborted)
-      await sleep(POLL_INTERVAL_MS, controller.signal);
-  };
-  try {
-    await Promise.race([waitForUpdate(), sleep(MAX_WAIT_MS, controller.signal)]);
-  } finally {
-    controller.abort();
+    while (isBehind() && !signal.aborted) await sleep(POLL_INTERVAL_MS, signal);
   }
 }
 

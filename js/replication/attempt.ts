@@ -144,9 +144,10 @@ export class Attempt implements PushAttempt {
       onSkipped: (seq, echoes) => this.#skipChanges(seq, echoes),
     });
     this.#hasBatchWritten = false;
-    const { page, wasDeferred } = this.#batch;
+    const { page, origin } = this.#batch;
     if (page.changes.length >= MIN_BACKLOG_CHANGES) await this.#startBacklog();
-    if (!wasDeferred) progress.startBatch(page.changes.length, await this.#countChangesAfter(page));
+    if (origin === 'feed')
+      progress.startBatch(page.changes.length, await this.#countChangesAfter(page));
     return { type: 'page', page, isCheckpointBlocked: this.#isCheckpointBlocked };
   }
 
@@ -161,7 +162,7 @@ export class Attempt implements PushAttempt {
   async #skipChanges(seq: Seq, echoes: Change[]): Promise<void> {
     this.#checkpointer.addSamples(echoes.flatMap(leavesOf));
     await this.#advance(seq, [], { isUrgent: false });
-    this.#direction.hooks.onChangesSkipped();
+    this.#direction.hooks.onAdvanced();
     this.#reportIdlePush();
     // A backlog may end with changes that are filtered out.
     if (this.#hasReachedEnd) await this.#finishCatchingUp();
@@ -254,13 +255,14 @@ export class Attempt implements PushAttempt {
     const { context, isPush, feedDeferral } = this.#direction;
     const batch = this.#currentBatch();
     const { changes, lastSeq, isEnd, pending } = batch.page;
-    if (!batch.wasDeferred) this.#direction.activeTask.advance(changes.length);
+    if (batch.origin === 'feed') this.#direction.activeTask.advance(changes.length);
     const presentChanges = await batch.finish();
     if (this.#signal.aborted) return { type: 'batchFinished' };
 
     this.#checkpointer.addSourceChanges(changes);
     this.#checkpointer.addSamples(presentChanges.flatMap(leavesOf));
     await this.#advance(lastSeq, changes, { isUrgent });
+    if (this.hasDeferred) this.#direction.hooks.onAdvanced();
     const isCaughtUp = isEnd || (this.#hasReachedEnd && !pending);
     const confirmation = isCaughtUp ? this.#observer?.caughtUp() : undefined;
     if (isEnd && !isPush) feedDeferral?.end();

@@ -34,8 +34,8 @@ export interface DirectionHooks {
   onRemoteBehind(): Promise<void>;
   /** Is called when a diff has found revisions to transfer. */
   onRevisionsMissing(): void;
-  /** Is called when changes that needed no work were passed without an event. */
-  onChangesSkipped(): void;
+  /** Is called after changes that no `paused` follows: they needed no work, or files wait. */
+  onAdvanced(): void;
   /** Calls the built-in `PouchDB.replicate` with the databases of this direction. */
   startBuiltinReplicator(options: ReplicateOptions): BuiltinReplication;
   /** A one-shot replication awaits this before it completes. A rejection fails the attempt. */

@@ -247,7 +247,7 @@ class ReplicationGroup {
       onFirstRequestsSent,
       onRemoteBehind: () => this.#onRemoteBehind(direction),
       onRevisionsMissing: () => this.#status.onTransferStarted(direction),
-      onChangesSkipped: () => {
+      onAdvanced: () => {
         if (direction === this.#push) this.#status.onPushAdvanced();
       },
       startBuiltinReplicator: (builtinOptions) => {

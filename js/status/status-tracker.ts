@@ -172,12 +172,11 @@ export class StatusTracker {
     if (this.#transferState === 'up-to-date') await this.#counter?.settled();
   }
 
-  /**
-   * Call this when the push has advanced past changes that needed no upload. It emits no event for
-   * them.
-   */
+  /** Call this when the push has advanced, and no `paused` event follows soon. */
   onPushAdvanced(): void {
     if (this.#transferState === 'up-to-date') this.#counter?.confirm();
+    else if (this.#directions.some(({ isPush, state }) => isPush && state === 'syncing'))
+      this.#counter?.countSoon();
   }
 
   /** Makes the number of pending uploads unknown, because the push no longer records them. */
@@ -312,7 +311,12 @@ export class StatusTracker {
       this.#wasComplete = false;
       this.#progress = UNKNOWN_PROGRESS;
     }
-    if (!this.#wasComplete) return this.#measureProgress();
+    if (!this.#wasComplete) {
+      const progress = this.#measureProgress();
+      return visibleState === 'syncing'
+        ? progress
+        : { ...progress, remaining: null, filesLeft: null };
+    }
     // An edit may be counted before the push has read it.
     if (visibleState === 'syncing')
       return this.#progress.done < 1 ? this.#progress : UNKNOWN_PROGRESS;

@@ -9,11 +9,14 @@ import { onRecordsChange } from '../uploads/record-events.js';
 import { scanPending } from '../uploads/pending.js';
 import { RecordRepair } from '../uploads/record-repair.js';
 import type { RemoteState } from '../uploads/remote-state.js';
-import { createAbortController } from '../util/async.js';
+import { createAbortController, sleep } from '../util/async.js';
 import { watchLocalChanges } from './local-changes.js';
 
 /** The interval between counts during a pull. Each count reads everything that was pulled since. */
 const POLL_INTERVAL_MS = 10_000;
+
+/** During a push, a pause between two counts is this many times as long as a count. */
+const PAUSE_FACTOR = 20;
 
 /** When to count: after each local change, at an interval, or never. */
 export type EditTracking = 'feed' | 'poll' | 'off';
@@ -58,6 +61,8 @@ export class UploadCounter {
   #countedVersion: number | undefined;
 
   #needsCount = false;
+  #isCountScheduled = false;
+  #lastCountMs = 0;
   #runningCount: Promise<void> | undefined;
   #lastConfirmation = Promise.resolve();
   #tracking: EditTracking = 'off';
@@ -114,6 +119,17 @@ export class UploadCounter {
     if (!this.#options.isObserved()) return;
     this.#needsCount = true;
     this.#runningCount ??= this.#countUntilCurrent();
+  }
+
+  /** Counts after a pause, so that counting many documents again and again cannot slow a push. */
+  countSoon(): void {
+    if (this.#isCountScheduled) return;
+    this.#isCountScheduled = true;
+    const { signal } = this.#repairController;
+    void sleep(this.#lastCountMs * PAUSE_FACTOR, signal).then(() => {
+      this.#isCountScheduled = false;
+      if (!signal.aborted) this.count();
+    });
   }
 
   /** Waits for the work that is in progress. */
@@ -193,10 +209,12 @@ export class UploadCounter {
       this.#needsCount = false;
       const version = this.#confirmedVersion;
       const pushedSeq = getPushAttempt()?.pushedSeq ?? 0;
+      const startedAt = performance.now();
       const scan = await scanPending(local, remote.pouch, pushOptions, signal).catch(
         local.log.ignoreFailureOf('Counting pending uploads'),
       );
       if (signal.aborted) break;
+      this.#lastCountMs = performance.now() - startedAt;
       this.#pendingCount = scan?.ids.size ?? null;
       this.#hasUnprocessedChanges = !scan || scan.lastUnprocessedSeq > pushedSeq;
       this.#countedVersion = version;

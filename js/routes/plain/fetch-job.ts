@@ -2,7 +2,7 @@
 //
 // A read limits the size of the documents, but not that of attachments which are still stubs. So
 // its result is divided into groups, and the next groups are completed while one is written.
-import { attachmentsOf } from '../../protocol/revisions.js';
+import { attachmentsOf, generationOf } from '../../protocol/revisions.js';
 import type { Doc, RevisionRef } from '../../protocol/types.js';
 import { awaitLater } from '../../util/async.js';
 import { MIN_LARGE_BYTES, toLackingFiles } from '../download/lacking-files.js';
@@ -66,17 +66,20 @@ export class PlainFetchJob implements FetchJob {
     );
     this.#unfetchedCount -= count;
     const current = await this.#refresh(read);
-    this.#options.context.stats.progress.recordRead(count, byteCount);
     this.#announceFiles(current.docs);
+    this.#options.context.stats.progress.recordRead(count, byteCount);
     this.#groups = this.#splitIntoGroups(current.docs);
     return mergeResults([{ ...current, docs: [] }, await this.#completeNextGroup()]);
   }
 
-  /** The target may have these attachments, so the app is not told that files are left. */
+  /** The target may have the attachments of an edit, so those are not reported as files. */
   #announceFiles(docs: Doc[]): void {
     const { progress } = this.#options.context.stats;
-    for (const doc of docs.filter(({ _attachments }) => _attachments))
-      progress.expectFiles({ ...toLackingFiles(doc, attachmentsOf(doc)), isLarge: false });
+    for (const doc of docs.filter(({ _attachments }) => _attachments)) {
+      const lacking = toLackingFiles(doc, attachmentsOf(doc));
+      const isLarge = lacking.isLarge && generationOf(doc._rev) === 1;
+      progress.expectFiles({ ...lacking, isLarge });
+    }
   }
 
   async #refresh(read: FetchResult): Promise<FetchResult> {

@@ -8,7 +8,7 @@ import type { MethodName } from '../../pouchdb/builtin-code.js';
 import { assertSameDatabase, isKnownToBeDeleted } from '../../pouchdb/idb-identity.js';
 import { recoverFromStorageError, runningReopen } from '../../pouchdb/idb-recovery.js';
 import { getIndexedDbName, usesIndexedDb } from '../../pouchdb/indexed-db.js';
-import { hasOpenIndex, waitForQueriedIndex } from '../../pouchdb/indexes.js';
+import { IndexPause } from '../../pouchdb/indexes.js';
 import type {
   BulkDocsRequest,
   ChangesQuery,
@@ -72,9 +72,9 @@ export class PouchDatabase extends BaseDatabase {
   readonly server = undefined;
   readonly outages = undefined;
   readonly pendingWrites = new PendingWrites();
+  readonly indexPause = new IndexPause(this.pouch, () => this.updateSeq());
   /** The listeners of the app's own `db.changes()` run in the zone of a write. */
   readonly #runInZone = captureZone();
-  #indexPause: Promise<void> | undefined;
 
   constructor(pouch: PouchInstance, log: Log) {
     super(pouch, log);
@@ -83,11 +83,6 @@ export class PouchDatabase extends BaseDatabase {
 
   get quorumMissCount(): number {
     return 0;
-  }
-
-  /** The pause of {@link createWrite}, once it has begun. Never rejects. */
-  get indexPause(): Promise<void> | undefined {
-    return this.#indexPause;
   }
 
   get isRemote(): boolean {
@@ -246,21 +241,10 @@ export class PouchDatabase extends BaseDatabase {
     return read.catch(this.log.ignoreFailureOf('Reading an earlier revision'));
   }
 
-  /** If the app uses an index, the writes pause once, so that it can show the first documents. */
   createWrite({ options }: TransferSettings): WriteFunction {
-    const write = createPouchWrite(this.pouch, (docs) => this.bulkDocsUnwrapped(docs, options));
-    return async (tally, request) => {
-      await this.#indexPause;
-      const fatalError = await write(tally, request);
-      // Only the next write waits, because the app may query in the `change` event of this one.
-      if (hasOpenIndex(this.pouch)) this.#indexPause ??= this.#waitForIndex(request.signal);
-      return fatalError;
-    };
-  }
-
-  #waitForIndex(signal: AbortSignal): Promise<void> {
-    const waiting = waitForQueriedIndex(this.pouch, () => this.updateSeq(), signal);
-    return waiting.catch(this.log.ignoreFailureOf('Waiting for an index'));
+    return createPouchWrite(this.pouch, this.indexPause, (docs) =>
+      this.bulkDocsUnwrapped(docs, options),
+    );
   }
 
   /**

@@ -2,6 +2,7 @@
 import { hasStatus } from '../../errors.js';
 import { isMainThread, yieldToEventLoop } from '../../platform/environment.js';
 import { splitIntoSafeWrites } from '../../pouchdb/attachment-storage.js';
+import type { IndexPause } from '../../pouchdb/indexes.js';
 import type { PouchInstance } from '../../pouchdb/internals.js';
 import type { BulkDocsResult, Doc } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
@@ -17,6 +18,7 @@ const MAIN_THREAD_LIMITS = { firstCount: 100, minCount: 25, maxCount: 250, targe
 
 export function createPouchWrite(
   pouch: PouchInstance,
+  indexPause: IndexPause,
   bulkDocs: (docs: Doc[]) => Promise<BulkDocsResult[]>,
 ): WriteFunction {
   // In Node and in workers, one large write is faster than many small ones.
@@ -29,12 +31,14 @@ export function createPouchWrite(
         return bulkDocs(docs);
       });
     const run = async (docs: Doc[]) => {
+      await indexPause.wait();
       throwIfAborted(signal);
       const startedAt = performance.now();
       await yieldToEventLoop();
       const results: BulkDocsResult[][] = [];
       for (const group of splitIntoSafeWrites(pouch, docs)) results.push(await writeGroup(group));
       tally.recordResponse(docs, results.flat());
+      indexPause.recordWrite(docs, signal);
       if (docs.length === docsPerCall) {
         docsPerCall = fittingCount(docs.length, performance.now() - startedAt);
       }

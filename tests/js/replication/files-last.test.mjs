@@ -101,6 +101,7 @@ for (const direction of ['pull', 'push']) {
     assert.deepEqual([state, pendingChanges], ['syncing', 2]);
     assert.deepEqual(filesLeft, { count: 2, bytes: 2 * FILE_BYTES });
     assert.ok(done < 0.1, `${done}`);
+    assert.equal(replication.fastSync.status.pendingUploads, direction === 'push' ? 2 : null);
     const pendingUploads = await replication.fastSync.pendingUploads();
     assert.deepEqual(pendingUploads.sort(), direction === 'push' ? ['file-a', 'file-b'] : []);
 
@@ -198,6 +199,24 @@ for (const direction of ['pull', 'push']) {
     await assertSynced();
   });
 
+  test(`a note never seems deleted while its conflict is resolved (${direction})`, async (t) => {
+    const { source, target, start, holdFiles, assertSynced } = await setup(t, direction, [
+      { _id: 'file-a' },
+    ]);
+    await start();
+    await source.remove(await source.get('file-a'));
+    await source.bulkDocs([{ ...FILES[0], _rev: `1-${'f'.repeat(32)}` }], { new_edits: false });
+    const files = holdFiles();
+    const replication = start();
+    await files.started();
+    await sleep(3000);
+
+    assert.ok(await has(target, 'file-a'));
+    files.release();
+    await replication;
+    await assertSynced();
+  });
+
   test(`a failing file stops no other, and is reported (${direction})`, async (t) => {
     const { couch, target, start, isTransfer, assertSynced } = await setup(t, direction, NOTEBOOK);
     const when = (entry) => isTransfer(entry) && faults.requestContains('file-a')(entry);
@@ -207,6 +226,8 @@ for (const direction of ['pull', 'push']) {
 
     const replication = start(LIVE);
     assert.ok(await waitForEvent(replication, 'paused'));
+    const { done, pendingChanges, filesLeft } = replication.fastSync.status;
+    assert.deepEqual([done < 0.9, pendingChanges, filesLeft], [true, 1, null]);
     fault.remove();
     await waitForEvent(replication, 'paused', (error) => !error);
     await assertSynced();
@@ -250,6 +271,23 @@ test('does not write a file that was deleted during its download', async (t) => 
   await waitForEvent(replication, 'paused');
 
   assert.equal(await has(target, 'file-a'), false);
+});
+
+test('repeats a deletion that was denied because it passed the upload of its file', async (t) => {
+  const { source, target, start, holdFiles } = await setup(t, 'push', [FILES[0]]);
+  const validation = 'function (doc, old) { if (doc._deleted && !old) throw { forbidden: "no" }; }';
+  await target.put({ _id: '_design/owner', validate_doc_update: validation });
+  const files = holdFiles();
+  const replication = start(LIVE);
+  const denied = collectEvents(replication, 'denied');
+  await files.started();
+  await source.remove(await source.get('file-a'));
+  await sleep(3000);
+  files.release();
+  await sleep(3000);
+
+  assert.deepEqual(denied, []);
+  await assert.rejects(target.get('file-a'), { reason: 'deleted' });
 });
 
 test('does not upload a file that was made private while it waited', async (t) => {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
-import { setupServer } from '../../support/fixtures.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import '../../support/virtual-time.mjs';
@@ -51,6 +51,22 @@ test('a query returns the `first` documents before the next write', async (t) =>
   await pull;
 
   assert.equal(rows.length, 20);
+});
+
+test('a delayed query returns early, even if the feed starts with deletions', async (t) => {
+  const deletions = makeDocs(300, DOC_COUNT).map(({ _id }) => ({ _id, _deleted: true }));
+  const { url } = await setupServer(t, { docs: [...deletions, ...makeDocs(DOC_COUNT)] });
+  const db = await createIndexedDb(t, withWasm);
+
+  const pull = db.replicate.from(url, OPTIONS);
+  await once(pull, 'change');
+  await new Promise((resolve) => {
+    setTimeout(resolve, 500);
+  });
+  const { rows } = await db.query('list');
+  await pull;
+
+  assert.ok(rows.length > 0 && rows.length < DOC_COUNT, `${rows.length} rows`);
 });
 
 for (const [description, onChange] of Object.entries({

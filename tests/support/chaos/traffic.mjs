@@ -120,7 +120,9 @@ export class TrafficChecker {
   /** @param {import('./replicas.mjs').Leaf} leaf */
   async #mayBeDeferred(leaf) {
     if (!this.#defersFiles) return false;
-    const { _attachments = {} } = await this.#local.get(leaf);
+    const { _attachments = {}, _deleted } = await this.#local.get(leaf);
+    // The tombstone of a conflict follows the other leaves.
+    if (_deleted) return (await this.#local.feed()).rows.get(leaf.id).leaves.length > 1;
     const bytes = Object.values(_attachments).reduce((sum, { length }) => sum + length, 0);
     return bytes >= LARGE_FILE_BYTES;
   }

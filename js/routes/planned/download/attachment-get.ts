@@ -115,7 +115,7 @@ export class AttachmentGet {
           onData(chunk.length);
           buffer.push(chunk);
           this.#hasReceivedData = true;
-          progress.recordArrived(this.#doc._id, this.#stub.digest, buffer.byteLength);
+          progress.recordArrived(this.#stub.digest, buffer.byteLength);
         }
       });
     } catch (error) {

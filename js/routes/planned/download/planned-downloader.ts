@@ -155,13 +155,13 @@ export class PlannedDownloader implements Downloader {
     }
     const sharingDocs = findSharingDocs(downloads.flatMap(({ docs }) => docs));
     for (const download of downloads) download.recordSharing(sharingDocs);
-    stats.progress.recordRead(downloads.length, byteCount);
     for (const download of incomplete) {
       const leaves = download.listLackingFiles();
       for (const lacking of leaves) stats.progress.expectFiles(lacking);
       if (this.#options.defersFiles && leaves.every(({ isLarge }) => isLarge))
         download.defer(leaves);
     }
+    stats.progress.recordRead(downloads.length, byteCount);
     planned.report(downloads, ({ plannerOutcome }) => plannerOutcome, byteCount);
   }
 

@@ -4,7 +4,6 @@
 // An upload may take minutes, and shows no progress. So a tab waits as long as the holder answers
 // over a BroadcastChannel.
 import { globals, isNodeBuild } from '../../../platform/environment.js';
-import { revisionKey, revisionOf } from '../../../protocol/revisions.js';
 import type { Doc } from '../../../protocol/types.js';
 import { createChildController, onAbort, sleep, throwIfAborted } from '../../../util/async.js';
 import { redactedUrl } from '../../../util/url.js';
@@ -18,7 +17,8 @@ const QUESTION = 'uploading?';
 const ANSWER = 'uploading';
 
 /**
- * Acquires a lock for each revision, and holds them until `signal` aborts.
+ * Acquires a lock for each document, and holds them until `signal` aborts. Tabs may have read
+ * different revisions with the same attachments.
  *
  * @returns Whether another tab has held any of them.
  * @throws if the signal aborts first.
@@ -30,7 +30,7 @@ export async function lockUploads(
 ): Promise<boolean> {
   if (isNodeBuild() || !globals.navigator?.locks || !globals.BroadcastChannel) return false;
   const prefix = `pouchdb-fast-sync upload ${redactedUrl(target.pouch)}`;
-  const names = new Set(docs.map((doc) => `${prefix} ${revisionKey(revisionOf(doc))}`));
+  const names = new Set(docs.map((doc) => `${prefix} ${doc._id}`));
   let wasContended = false;
   let isHolderFrozen = false;
   // The same order in all tabs prevents a deadlock.

@@ -76,11 +76,14 @@ export class Uploader {
     const { batch_size: batchSize = BUILTIN_BATCH_SIZE } = this.#settings.options;
     const locks = createChildController(request.signal);
     try {
-      const stubCopies = await copyWithStubs(tally.unresolvedDocs, this.#target, request);
+      let stubCopies = await copyWithStubs(tally.unresolvedDocs, this.#target, request);
+      const largeDocs = tally.unresolvedDocs.filter((doc) => isLarge(stubCopies.get(doc) ?? doc));
+      if (await lockUploads(largeDocs, this.#target, locks.signal)) {
+        this.#hasMetOtherTab = true;
+        stubCopies = await copyWithStubs(tally.unresolvedDocs, this.#target, request);
+      }
       const { signal, isLowPriority = false } = request;
       const upload = { tally, stubCopies, signal, isLowPriority, retriedDocs: new Set<Doc>() };
-      const largeDocs = tally.unresolvedDocs.filter((doc) => isLarge(stubCopies.get(doc) ?? doc));
-      if (await lockUploads(largeDocs, this.#target, locks.signal)) this.#hasMetOtherTab = true;
       if (request.isDiffAssumed || this.#hasMetOtherTab) await this.#skipPresent(largeDocs, upload);
       for (const docs of splitAtDesignDocs(tally.unresolvedDocs, batchSize)) {
         await this.#sendInOrder(docs, upload);
