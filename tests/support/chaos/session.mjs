@@ -77,7 +77,8 @@ export class Session {
     const directions = step.direction === 'sync' ? ['push', 'pull'] : [step.direction];
     this.#scope = { directions, covers: createIdFilter(this.#step) };
     const { canAbort } = app;
-    const defersFiles = Boolean(app.config.fastSync?.filesLast) && !app.usesPlainRoute;
+    const defersFiles =
+      Boolean(app.config.fastSync?.filesLast) && app.config.replicator === 'withWasm';
     this.#traffic = new TrafficChecker({
       oracle,
       scope: this.#scope,
