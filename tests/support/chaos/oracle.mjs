@@ -232,7 +232,9 @@ export class Oracle {
     // Even a push without documents writes a checkpoint.
     if (mode === 'database') return true;
     const uploads = await this.findMissing({ directions: ['push'] });
-    return mode === 'gateway' && uploads.length > 0;
+    // A stale node reports pulled revisions as missing, and PouchDB uploads those too.
+    const hasStaleNode = Boolean(this.#server.database(this.#databaseName).staleNode);
+    return mode === 'gateway' && (uploads.length > 0 || hasStaleNode);
   }
 
   /**
