@@ -2,7 +2,7 @@
 // Chromium and in Electron; see support/electron-notes.mjs. Each step builds on the previous one.
 
 import assert from 'node:assert/strict';
-import { randomUUID } from 'node:crypto';
+import { randomBytes, randomUUID } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -324,6 +324,22 @@ const STEPS = {
     const { text, _attachments } = await database.get('trip');
     assert.equal(text, 'Trip here');
     assert.deepEqual(Object.keys(_attachments).sort(), ['2-page.html', 'map.png', 'page.html']);
+  },
+
+  async 'a note passes large files, which the status line counts'(_t, { app, database, proxy }) {
+    const release = proxy.hold(/scan\.pdf/);
+    for (const _id of ['Invoice', 'Receipt']) {
+      const data = randomBytes(1_000_000).toString('base64');
+      const _attachments = { 'scan.pdf': { content_type: 'application/pdf', data } };
+      await database.put({ _id, text: _id, _attachments });
+    }
+    await database.put({ _id: 'tax', text: 'Tax return' });
+    await app.see('#list', /Tax return/);
+    await app.see('#status', /^Notes are ready, 2 files to go$/);
+    release();
+    await app.see('#status', /^Up to date$/);
+    await app.see('#list', /Invoice/);
+    await app.see('#list', /Receipt/);
   },
 
   async 'the status line reports an outage, and its end'(_t, { app, proxy, isOnServer }) {

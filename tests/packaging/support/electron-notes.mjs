@@ -110,6 +110,8 @@ export async function startProxy(t, databaseUrl) {
   /** @type {string[]} */
   const requestedPaths = [];
   let isOnline = true;
+  /** @type {{ pattern: RegExp, released: Promise<void> } | undefined} */
+  let held;
 
   /**
    * @param {import('node:http').IncomingMessage} request
@@ -123,6 +125,7 @@ export async function startProxy(t, databaseUrl) {
       response.writeHead(204, corsHeaders).end();
       return;
     }
+    if (held?.pattern.test(path)) await held.released;
     const { origin, ...headers } = request.headers;
     headers.host = database.host;
     const upstream = send(database.origin, { method, path, headers });
@@ -149,6 +152,19 @@ export async function startProxy(t, databaseUrl) {
   return {
     url: `http://127.0.0.1:${port}${database.pathname}`,
     requestedPaths,
+    /**
+     * Delays the requests whose paths match, until the returned function is called.
+     *
+     * @param {RegExp} pattern
+     */
+    hold(pattern) {
+      let release = () => {};
+      const released = new Promise((resolve) => {
+        release = () => resolve(undefined);
+      });
+      held = { pattern, released };
+      return release;
+    },
     goOffline() {
       isOnline = false;
       server.closeAllConnections();
