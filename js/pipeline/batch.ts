@@ -149,31 +149,25 @@ export class Batch {
   }
 
   /**
-   * A conflict is resolved by deleting a leaf. If that tombstone passed a surviving leaf with large
-   * files, the target would report the whole document as deleted until they have arrived.
+   * A conflict is resolved by deleting a leaf. If that tombstone passed the surviving leaf, the
+   * target would report the whole document as deleted until that has arrived.
    */
   #withoutEarlyTombstones(fetched: Doc[], hasMore: boolean): Doc[] {
-    if (this.origin !== 'feed') return fetched;
+    if (this.origin === 'deferred') return fetched;
     const { retryQueue } = this.#params.stages;
-    const survivors = this.page.changes.filter(
-      ({ changes, deleted }) => changes.length > 1 && !deleted,
-    );
-    const survivingIds = new Set(survivors.map(({ id }) => id));
+    const deletions = this.page.changes.filter(({ deleted }) => deleted);
+    const deletedIds = new Set(deletions.map(({ id }) => id));
     const docs = [...this.#heldBack.splice(0), ...fetched];
     const lastId = docs[docs.length - 1]?._id;
     const ready: Doc[] = [];
     for (const doc of docs) {
-      if (!doc._deleted || !survivingIds.has(doc._id)) ready.push(doc);
-      else if (retryQueue.deferred.hasDocument(doc._id)) this.#defer(doc);
+      const revision = revisionOf(doc);
+      if (!doc._deleted || deletedIds.has(doc._id)) ready.push(doc);
+      else if (retryQueue.hasOtherBranch(doc)) retryQueue.addLast(revision, this.#seqOf(revision));
       else if (hasMore && doc._id === lastId) this.#heldBack.push(doc);
       else ready.push(doc);
     }
     return ready;
-  }
-
-  /** Makes a document without large files follow the deferred revisions. */
-  #defer(doc: Doc): void {
-    this.#params.stages.retryQueue.defer(toLackingFiles(doc, []), this.#seqOf(revisionOf(doc)));
   }
 
   /** Queues every leaf of the failed documents. The next diff drops those that the target has. */
@@ -227,7 +221,7 @@ export class Batch {
     // A wrapper may have renamed documents, which then cannot be read again.
     const isListed = (docId: string) => this.page.changes.some(({ id }) => id === docId);
     const docs = result.docs.filter(({ _id }) => deniedIds.has(_id) && isListed(_id));
-    for (const doc of docs) this.#defer(doc);
+    for (const doc of docs) retryQueue.defer(toLackingFiles(doc, []), this.#seqOf(revisionOf(doc)));
     return withoutDocuments(result, new Set(docs.map(({ _id }) => _id)));
   }
 

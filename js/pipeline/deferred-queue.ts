@@ -40,6 +40,10 @@ export class DeferredQueue {
     return this.#entriesOf(id).some(({ revision }) => revision.rev === rev);
   }
 
+  revisionsOf(id: string): RevisionRef[] {
+    return this.#entriesOf(id).map(({ revision }) => revision);
+  }
+
   /** Returns the entry or the descendant that has replaced it, if that is still in the queue. */
   currentOf({ revision, branch }: DeferredRevision): DeferredRevision | undefined {
     return this.#entriesOf(revision.id).find((entry) => entry.branch === branch);

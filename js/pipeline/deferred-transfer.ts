@@ -94,7 +94,7 @@ export class DeferredTransfer {
     for (const { group, job } of downloads) {
       this.#queue.setUploading(context.target.isRemote);
       const fetched = await context.source.rejectOnOutage(fetchAll(job), signal);
-      await this.#deliver(group, diff, fetched);
+      await this.#deliver(group, diff, this.#withoutEarlyTombstones(fetched));
     }
     this.#round = undefined;
   }
@@ -135,6 +135,14 @@ export class DeferredTransfer {
     const startSeq = Math.min(...group.map(({ seq }) => seqNumber(seq)));
     const leaves = new CurrentLeaves({ source, options, startSeq });
     return (read) => leaves.refresh(read, startSeq);
+  }
+
+  /** A leaf may have been deleted while it waited. Its tombstone is retried after the other leaves. */
+  #withoutEarlyTombstones(fetched: FetchResult): FetchResult {
+    const { retryQueue } = this.#options.stages;
+    const early = fetched.docs.filter((doc) => doc._deleted && retryQueue.hasOtherBranch(doc));
+    const docs = fetched.docs.filter((doc) => !early.includes(doc));
+    return { ...fetched, docs, missing: [...fetched.missing, ...early.map(revisionOf)] };
   }
 
   /** Resolves when the batch of the group is finished. */

@@ -345,8 +345,7 @@ export class Pipeline {
       }
       finished.resolve();
       // A batch of retries does not list all leaves of its documents.
-      if (!context.source.isRemote && origin === 'feed')
-        stages.retryQueue.deferred.removeRelisted(changes);
+      if (!context.source.isRemote && origin === 'feed') stages.retryQueue.removeRelisted(changes);
       return this.#recordFinished(page);
     };
     return new Batch({
@@ -504,13 +503,12 @@ export class Pipeline {
     }
   }
 
-  /** A revision needs no retry once a later change of its document has taken its place. */
+  /** A pulled revision needs no retry once the target has a descendant. */
   async #removeSupersededRetries(changes: Change[]): Promise<void> {
     const { retryQueue } = this.#options.stages;
     const { source, target } = this.#context;
     if (retryQueue.isEmpty) return;
-    if (!source.isRemote) retryQueue.removeRelisted(changes);
-    else if (hasRevisionTrees(target))
+    if (source.isRemote && hasRevisionTrees(target))
       await retryQueue.removeSuperseded(changes, (revision) => target.hasDescendant(revision));
   }
 }

@@ -18,7 +18,13 @@ import {
   toChangesOptions,
   type ChangesOptions,
 } from '../protocol/changes.js';
-import { isMissingIn, leavesOf, missingRevisionsOf, revisionOf } from '../protocol/revisions.js';
+import {
+  isMissingIn,
+  leavesOf,
+  missingRevisionsOf,
+  revisionKey,
+  revisionOf,
+} from '../protocol/revisions.js';
 import type { Doc, DocLeaves, RevisionRef } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { createChildController } from '../util/async.js';
@@ -126,13 +132,27 @@ async function transfer(
   const stored = rows.flatMap(leavesOf).filter((leaf) => !isMissingIn(missing, leaf));
 
   const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
-  const job = downloader.enqueue(missingRevisionsOf(missing));
-  while (job.hasMore && !signal.aborted) {
-    const { docs } = await job.next(false);
+  const write = async (docs: Doc[]) => {
+    if (docs.length === 0) return;
     await observer?.beforePullWrite(docs);
     const result = await stages.writer.write({ docs, signal, restoreAttachments });
     // With `new_edits: false`, `bulkDocs` reports only failures.
     if (result.results.length === 0) stored.push(...result.docs.map(revisionOf));
+  };
+
+  const revisions = missingRevisionsOf(missing);
+  const job = downloader.enqueue(revisions);
+  const tombstones: Doc[] = [];
+  while (job.hasMore && !signal.aborted) {
+    const { docs } = await job.next(false);
+    tombstones.push(...docs.filter(({ _deleted }) => _deleted));
+    await write(docs.filter(({ _deleted }) => !_deleted));
   }
+
+  // Without its surviving leaf, the tombstone of a conflict would delete the document.
+  const arrivedKeys = new Set([...stored, ...tombstones.map(revisionOf)].map(revisionKey));
+  const lacking = revisions.filter((revision) => !arrivedKeys.has(revisionKey(revision)));
+  const incompleteIds = new Set(lacking.map(({ id }) => id));
+  await write(tombstones.filter(({ _id }) => !incompleteIds.has(_id)));
   return stored;
 }

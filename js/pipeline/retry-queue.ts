@@ -3,9 +3,9 @@
 // of the feed or in a later attempt. The checkpoint does not advance while there are any.
 import { RestartRequiredError } from '../errors.js';
 import { backoffDelay } from '../http/retry-policy.js';
-import { leavesOf, revisionKey, toDocLeaves } from '../protocol/revisions.js';
+import { descendsFrom, leavesOf, revisionKey, toDocLeaves } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { Change, RevisionRef, Seq } from '../protocol/types.js';
+import type { Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
 import type { LackingFiles } from '../progress.js';
 import { DeferredQueue } from './deferred-queue.js';
 
@@ -27,6 +27,8 @@ interface RetryEntry {
   failure: { error: unknown; count: number } | undefined;
   /** The next try is to read the feed again from the checkpoint. */
   needsNewPass?: boolean;
+  /** It is not due before the other revisions of its document have left both queues. */
+  isLast?: boolean;
   dueAt: number;
   wasTriedInAttempt: boolean;
 }
@@ -100,6 +102,15 @@ export class RetryQueue {
     return this.#entries.has(revisionKey(revision));
   }
 
+  /** Whether a revision that conflicts with `doc` is deferred, or awaits a retry in a later batch. */
+  hasOtherBranch(doc: Doc): boolean {
+    const retried = this.#revisionsOf(doc._id).filter(
+      (revision) => !this.#keysInBatch.has(revisionKey(revision)),
+    );
+    const waiting = [...retried, ...this.deferred.revisionsOf(doc._id)];
+    return waiting.some(({ rev }) => !descendsFrom(doc, rev));
+  }
+
   /** Returns those of the documents that are deferred or await a retry. */
   selectWaiting(ids: string[]): Set<string> {
     const retriedIds = new Set(Array.from(this.#entries.values(), ({ revision }) => revision.id));
@@ -131,6 +142,11 @@ export class RetryQueue {
   /** Adds a revision that has not failed, but has to follow the rest of its page. */
   addLate(revision: RevisionRef, seq: Seq): void {
     this.#add({ revision, seq, failure: undefined, dueAt: 0 });
+  }
+
+  /** Adds a revision that has not failed, but has to follow the other leaves of its document. */
+  addLast(revision: RevisionRef, seq: Seq): void {
+    this.#add({ revision, seq, failure: undefined, isLast: true, dueAt: 0 });
   }
 
   /** A revision that is being retried keeps its failures until its deferred transfer has ended. */
@@ -177,6 +193,7 @@ export class RetryQueue {
 
   /** Removes the revisions of earlier rows of these documents. Only for a local source's feed. */
   removeRelisted(changes: Change[]): void {
+    this.deferred.removeRelisted(changes);
     const seqById = new Map(changes.map(({ id, seq }) => [id, seq]));
     for (const [key, { revision, seq }] of this.#entries) {
       if (seqNumber(seq) < seqNumber(seqById.get(revision.id))) this.#remove(key);
@@ -230,7 +247,16 @@ export class RetryQueue {
     this.#resumePoint = undefined;
   }
 
-  #mayRetry({ revision, failure, wasTriedInAttempt }: RetryEntry): boolean {
+  /** Leaves out those that only wait for others. */
+  #revisionsOf(id: string): RevisionRef[] {
+    return Array.from(this.#entries.values())
+      .filter(({ revision, isLast }) => revision.id === id && !isLast)
+      .map(({ revision }) => revision);
+  }
+
+  #mayRetry({ revision, failure, isLast, wasTriedInAttempt }: RetryEntry): boolean {
+    if (isLast)
+      return !this.deferred.hasDocument(revision.id) && this.#revisionsOf(revision.id).length === 0;
     if (this.deferred.has(revision)) return false;
     return this.#retriesInBackground || !failure || !wasTriedInAttempt;
   }

@@ -30,7 +30,9 @@ export function createPouchWrite(
         if (!hasStatus(error, 412) || !(await restoreAttachments?.(docs))) throw error;
         return bulkDocs(docs);
       });
-    const run = async (docs: Doc[]) => {
+    const run = async (part: Doc[]) => {
+      const docs = part.filter((doc) => tally.isUnresolved(doc));
+      if (docs.length === 0) return;
       await indexPause.wait();
       throwIfAborted(signal);
       const startedAt = performance.now();

@@ -33,6 +33,16 @@ function has(db, id) {
   return db.get(id).then(Boolean, () => false);
 }
 
+/** Returns a list to which the ID of each document is added when the feed shows it as deleted. */
+function watchDeletions(t, db) {
+  const ids = [];
+  const feed = db.changes({ live: true }).on('change', ({ id, deleted }) => {
+    if (deleted) ids.push(id);
+  });
+  t.after(() => feed.cancel());
+  return ids;
+}
+
 async function edit(db, id, fields) {
   await db.put({ ...(await db.get(id)), ...fields });
 }
@@ -199,23 +209,56 @@ for (const direction of ['pull', 'push']) {
     await assertSynced();
   });
 
-  test(`a note never seems deleted while its conflict is resolved (${direction})`, async (t) => {
-    const { source, target, start, holdFiles, assertSynced } = await setup(t, direction, [
-      { _id: 'file-a' },
-    ]);
-    await start();
-    await source.remove(await source.get('file-a'));
-    await source.bulkDocs([{ ...FILES[0], _rev: `1-${'f'.repeat(32)}` }], { new_edits: false });
+  test(`a note never seems deleted if one of two waiting leaves is (${direction})`, async (t) => {
+    const { source, target, start, holdFiles, assertSynced } = await setup(t, direction, FILES);
+    const first = await source.get('file-b');
+    const conflict = { ...makeFileDoc('file-b', FILE_BYTES + 1), _rev: `1-${'f'.repeat(32)}` };
+    await source.bulkDocs([conflict], { new_edits: false });
     const files = holdFiles();
-    const replication = start();
+    const deletions = watchDeletions(t, target);
+    const replication = start({ batch_size: 1 });
     await files.started();
-    await sleep(3000);
-
-    assert.ok(await has(target, 'file-a'));
+    await source.remove(first);
     files.release();
     await replication;
+    await start();
+
+    assert.deepEqual(deletions, []);
     await assertSynced();
   });
+
+  for (const { name, PouchDB, fastSync } of [
+    { name: 'filesLast', PouchDB: withWasm, fastSync: { filesLast: true } },
+    { name: 'first', PouchDB: withWasm, fastSync: { filesLast: true, first: { limit: 1 } } },
+    { name: 'in order', PouchDB: withWasm, fastSync: {} },
+    { name: 'plain route', PouchDB: withoutWasm, fastSync: {} },
+  ]) {
+    for (const digit of ['0', 'f']) {
+      const variant = `${direction}, ${name}, survivor ${digit}`;
+      test(`a note never seems deleted while its conflict is resolved (${variant})`, async (t) => {
+        const { couch, source, target, start, isTransfer, assertSynced } = await setup(
+          t,
+          direction,
+          [{ _id: 'file-a' }],
+          { PouchDB },
+        );
+        await source.remove(await source.get('file-a'));
+        const survivor = { ...FILES[0], _rev: `2-${digit.repeat(32)}` };
+        await source.bulkDocs([survivor], { new_edits: false });
+        const deletions = watchDeletions(t, target);
+        const action = faults.status(direction === 'push' ? 413 : 500);
+        const fault = couch.faults.add({ when: isTransfer, times: Infinity, action });
+        await assert.rejects(start({ fastSync }));
+        const replication = start({ ...LIVE, fastSync });
+        await sleep(120_000);
+        fault.remove();
+        await waitForEvent(replication, 'paused', (error) => !error);
+
+        assert.deepEqual(deletions, []);
+        await assertSynced();
+      });
+    }
+  }
 
   test(`a failing file stops no other, and is reported (${direction})`, async (t) => {
     const { couch, target, start, isTransfer, assertSynced } = await setup(t, direction, NOTEBOOK);

@@ -35,8 +35,8 @@ import type { WriteTally } from '../../write-tally.js';
 
 const OPERATION = 'Writing documents';
 
-/** Ends a job, so that the next one sends the original of a copy with stubs. */
-class RejectedCopyError extends Error {}
+/** Ends a job, so that the next one sends the original of a copy, or leaves out a tombstone. */
+class OutdatedJobError extends Error {}
 
 /** The upload of one group of documents. */
 interface Upload {
@@ -106,7 +106,7 @@ export class Uploader {
     tally.recordUpload(docs.filter(isPresent), [], failureCount);
   }
 
-  /** Each round resolves all documents, or removes copies with stubs. */
+  /** Each round resolves documents, or removes copies with stubs. */
   async #sendInOrder(docs: Doc[], upload: Upload): Promise<void> {
     const { tally, stubCopies, signal } = upload;
     const remaining = () => docs.filter((doc) => tally.isUnresolved(doc));
@@ -114,7 +114,7 @@ export class Uploader {
       try {
         await this.#runJob(remaining(), upload);
       } catch (error) {
-        if (error instanceof RejectedCopyError) continue;
+        if (error instanceof OutdatedJobError) continue;
         const hasStubs = remaining().some((doc) => stubCopies.has(doc));
         if (!hasStubs || signal.aborted || !(await this.#mayOriginalsSucceed(error))) throw error;
         this.#target.log.debug('An upload with stubs failed; uploading their data', error);
@@ -136,7 +136,7 @@ export class Uploader {
     const allowsMultipart = hasBinaryData && (await acceptsMultipart(this.#target));
     const discardCopies = (rejectedDocs: Doc[]) => {
       for (const doc of rejectedDocs) removeCopies(stubCopies, doc._id);
-      job.end(new RejectedCopyError());
+      job.end(new OutdatedJobError());
     };
     const job: Job<Doc> = new Job({
       server: this.#target,
@@ -147,8 +147,9 @@ export class Uploader {
           ? this.#sendMultipart(request, upload)
           : this.#sendJson(request, upload, discardCopies),
       onItemFailure: (doc, error) => {
-        if (stubCopies.has(doc)) discardCopies([doc]);
-        else tally.recordFailure(doc, error);
+        if (stubCopies.has(doc)) return discardCopies([doc]);
+        const tombstones = tally.recordFailure(doc, error);
+        if (tombstones.length > 0) job.end(new OutdatedJobError());
       },
       onDisable: () => suspendMultipartUploads(this.#target),
       stats: this.#settings.stats,
