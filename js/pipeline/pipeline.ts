@@ -23,6 +23,7 @@ import {
   awaitLater,
   createDeferred,
   Notifier,
+  sleep,
   throwIfAborted,
   whenSettled,
 } from '../util/async.js';
@@ -44,6 +45,9 @@ const FETCH_BUFFER_SHARE = 3 / 4;
 
 /** A live local feed delivers changes one by one. While this many batches wait, they accumulate. */
 const MAX_QUEUED_LIVE_BATCHES = 2;
+
+/** Long enough for a local feed to deliver a hundred rows, and too short to notice in an edit. */
+const ECHO_DELAY_MS = 10;
 
 /** With this many changes, one more round trip is a small part of the total time. */
 const MIN_LONG_BACKLOG_CHANGES = 2_000;
@@ -250,6 +254,7 @@ export class Pipeline {
       const page = await this.#readRelevantChanges();
       if (page.changes.length === 0 && !page.isEnd) {
         this.#skip(page);
+        if (isCaughtUp) await this.#letEchoesAccumulate(page);
         continue;
       }
 
@@ -265,7 +270,9 @@ export class Pipeline {
         await this.#waitForBatchesWith(page.changes);
         if (isLocal(target)) await target.indexPause.wait();
       }
-      isFirstBatch = false;
+      // Deletions give an index nothing to show, so the next batch counts as the first.
+      const hasOnlyDeletions = page.changes.every(({ deleted }) => deleted);
+      isFirstBatch &&= hasOnlyDeletions && hasOpenIndex(target.pouch);
 
       if (!page.isEnd) continue;
       if (!this.#isLive) return;
@@ -316,6 +323,15 @@ export class Pipeline {
     }
     this.#skippedSeq = lastSeq;
     this.#produced.notifyAll();
+  }
+
+  /** A live feed delivers a pulled backlog row by row, and each page costs a local write. */
+  async #letEchoesAccumulate({ lastSeq }: ChangesPage): Promise<void> {
+    const { source } = this.#context;
+    const hasFewEchoes = this.#echoes.length > 0 && this.#echoes.length < BUILTIN_BATCH_SIZE;
+    if (!hasFewEchoes || !isLocal(source)) return;
+    const unreadCount = (await source.updateSeq()) - seqNumber(lastSeq);
+    if (unreadCount >= BUILTIN_BATCH_SIZE) await sleep(ECHO_DELAY_MS, this.#signal);
   }
 
   // Batches

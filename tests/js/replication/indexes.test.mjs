@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
+import { waitForEvent } from '../../support/record-events.mjs';
 import '../../support/virtual-time.mjs';
 
 const DOC_COUNT = 500;
@@ -19,6 +20,14 @@ async function createIndexedDb(t, PouchDB) {
   await db.put({ _id: '_design/list', views: { list: { map } } });
   await db.query('list');
   return db;
+}
+
+/** The feed starts with 300 deletions. A single write would be ordered by ID. */
+async function setupServerWithDeletions(t) {
+  const deletions = makeDocs(300, DOC_COUNT).map(({ _id }) => ({ _id, _deleted: true }));
+  const server = await setupServer(t, { docs: deletions });
+  server.database.bulkDocs(makeDocs(DOC_COUNT));
+  return server;
 }
 
 for (const version of /** @type {const} */ ([7, 8, 9])) {
@@ -54,8 +63,7 @@ test('a query returns the `first` documents before the next write', async (t) =>
 });
 
 test('a delayed query returns early, even if the feed starts with deletions', async (t) => {
-  const deletions = makeDocs(300, DOC_COUNT).map(({ _id }) => ({ _id, _deleted: true }));
-  const { url } = await setupServer(t, { docs: [...deletions, ...makeDocs(DOC_COUNT)] });
+  const { url } = await setupServerWithDeletions(t);
   const db = await createIndexedDb(t, withWasm);
 
   const pull = db.replicate.from(url, OPTIONS);
@@ -67,6 +75,21 @@ test('a delayed query returns early, even if the feed starts with deletions', as
   await pull;
 
   assert.ok(rows.length > 0 && rows.length < DOC_COUNT, `${rows.length} rows`);
+});
+
+test('nothing is prefetched until more than deletions are written', async (t) => {
+  const { couch, url } = await setupServerWithDeletions(t);
+  const db = await createIndexedDb(t, withWasm);
+
+  const pull = db.replicate.from(url, OPTIONS);
+  const change = await waitForEvent(pull, 'change', ({ docs }) => docs.some(({ text }) => text));
+  await new Promise((resolve) => {
+    setTimeout(resolve, 100);
+  });
+  const requested = couch.log.flatMap(({ bodyJSON }) => bodyJSON?.docs ?? []);
+  await pull;
+
+  assert.equal(requested.length, change.docs_written);
 });
 
 for (const [description, onChange] of Object.entries({
