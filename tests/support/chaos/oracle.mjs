@@ -158,7 +158,19 @@ export class Oracle {
       return this.#server.isCorrupt(this.#databaseName, leaf.id) ? 'error' : undefined;
     const doc = await this.#local.get(leaf);
     if (this.#server.isTooLarge(doc)) return 'error';
+    if (doc._deleted && (await this.#hasOversizedSurvivor(leaf.id))) return 'error';
     return this.#server.denies(this.#user, doc) ? 'denied' : undefined;
+  }
+
+  /**
+   * A tombstone must not pass such a leaf. PouchDB sends both in one request, which is refused.
+   *
+   * @param {string} docId
+   */
+  async #hasOversizedSurvivor(docId) {
+    const unsent = await this.findMissing({ directions: ['push'], covers: (id) => id === docId });
+    const docs = await Promise.all(unsent.map((leaf) => this.#local.get(leaf)));
+    return docs.some((doc) => !doc._deleted && this.#server.isTooLarge(doc));
   }
 
   /** @param {MissingLeaf[]} leaves */
