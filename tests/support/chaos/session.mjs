@@ -237,6 +237,9 @@ export class Session {
     this.#failedAttemptCount = 0;
     const isSettled = async () => (await this.#isCaughtUp()) || this.#isStuckOnPlainRoute();
     if (await eventually(isSettled, TIMEOUT_MS)) return;
+    // Each of the attempts that show this may follow the longest backoff.
+    const mayBeStuck = this.#app.usesPlainRoute && (await this.#oracle.hasObstacles(this.#scope));
+    if (mayBeStuck && (await eventually(isSettled, (STUCK_ATTEMPT_COUNT - 1) * TIMEOUT_MS))) return;
     if (this.#step.mode === 'live')
       await this.#oracle.checkConverged(this.#scope, 'live-not-converged', this.#idleSince);
     else
