@@ -162,6 +162,17 @@ async function openApp(t, { context, gateway, user }) {
     await page.keyboard.press('Enter');
   }
 
+  /**
+   * Uses the keyboard, because a click misses if a refresh of the list moves the button.
+   *
+   * @param {string} selector
+   */
+  async function pressButton(selector) {
+    await page.bringToFront();
+    await page.focus(selector);
+    await page.keyboard.press('Enter');
+  }
+
   /** Is empty while the page reloads. */
   const readVisibleText = () => page.evaluate('document.body.innerText').then(String, () => '');
 
@@ -180,10 +191,8 @@ async function openApp(t, { context, gateway, user }) {
       await page.locator('#name').fill(user.name);
       await submit('#password', password);
     },
-    async logOut() {
-      await page.bringToFront();
-      await page.click('#logout');
-    },
+    logOut: () => pressButton('#logout'),
+    logOutKeepingNotes: () => pressButton('#keep-notes'),
   };
 }
 
@@ -385,7 +394,7 @@ const APP_SCENARIOS = {
     await app.waitForText(/Password[^]*after the expiry/);
     await app.logOut();
     await app.waitForText(/keep the notes/);
-    await app.page.click('#keep-notes');
+    await app.logOutKeepingNotes();
     await app.waitForText(/^Name[^]*Log in$/);
 
     await app.logIn();
