@@ -1,4 +1,4 @@
-// Writes the reports in api/, which show every change to the published types in a review.
+// Writes the reports in docs/api-reports/, which show changes to the published types in a review.
 //
 // Usage: npm run api-report [-- --check]
 //   --check  Do not write the files, but fail if one is out of date.
@@ -10,8 +10,12 @@ import { writeFileIfChanged } from './lib/files.mjs';
 import { CliError, root, runScript } from './lib/run.mjs';
 
 const PACKAGES = [
-  { dir: '.', types: 'dist/index.d.ts', report: 'api/pouchdb-fast-sync.api.md' },
-  { dir: 'tools/doctor', types: 'tools/doctor/index.d.ts', report: 'api/pouchdb-doctor.api.md' },
+  { dir: '.', types: 'dist/index.d.ts', report: 'docs/api-reports/pouchdb-fast-sync.api.md' },
+  {
+    dir: 'tools/doctor',
+    types: 'tools/doctor/index.d.ts',
+    report: 'docs/api-reports/pouchdb-doctor.api.md',
+  },
 ];
 
 await runScript(async () => {

@@ -18,15 +18,21 @@ const WASM_TARGET_ARGS = ['--target', 'wasm32-unknown-unknown'];
 
 const DENY_WARNINGS_ARGS = ['--', '-D', 'warnings'];
 
+const CLIPPY_ENV = { CLIPPY_CONF_DIR: 'src' };
+
 const DENY_DOC_WARNINGS_ENV = { RUSTDOCFLAGS: '-D warnings' };
 
 /** @type {Check[]} */
 const CHECKS = [
   ['cargo', ['fmt', '--check']],
   ['cargo', ['fmt', '--check', '--manifest-path', 'scripts/bindgen/Cargo.toml']],
-  ['cargo', ['clippy', '--quiet', '--locked', '--all-targets', ...DENY_WARNINGS_ARGS]],
+  ['cargo', ['clippy', '--quiet', '--locked', '--all-targets', ...DENY_WARNINGS_ARGS], CLIPPY_ENV],
   // Only the library is checked for WebAssembly, because the tests need a native target.
-  ['cargo', ['clippy', '--quiet', '--locked', '--lib', ...WASM_TARGET_ARGS, ...DENY_WARNINGS_ARGS]],
+  [
+    'cargo',
+    ['clippy', '--quiet', '--locked', '--lib', ...WASM_TARGET_ARGS, ...DENY_WARNINGS_ARGS],
+    CLIPPY_ENV,
+  ],
   ['cargo', ['doc', '--quiet', '--locked', '--no-deps'], DENY_DOC_WARNINGS_ENV],
   [
     'cargo',
@@ -35,11 +41,11 @@ const CHECKS = [
   ],
   [join(BIN_DIR, 'prettier'), ['--check', '.']],
   [join(BIN_DIR, 'eslint'), ['.']],
-  [join(BIN_DIR, 'depcruise'), ['js']],
-  // This emits the declarations that tsconfig.tests.json needs, so it must come first.
-  [join(BIN_DIR, 'tsc'), ['-p', 'tsconfig.json']],
-  [join(BIN_DIR, 'tsc'), ['-p', 'tsconfig.scripts.json']],
-  [join(BIN_DIR, 'tsc'), ['-p', 'tsconfig.tests.json']],
+  [join(BIN_DIR, 'depcruise'), ['--config', 'scripts/layers.config.mjs', 'js']],
+  // This emits the declarations that the tests need, so it must come first.
+  [join(BIN_DIR, 'tsc'), ['-p', 'js']],
+  [join(BIN_DIR, 'tsc'), ['-p', 'scripts']],
+  [join(BIN_DIR, 'tsc'), ['-p', 'tests']],
   ['node', ['scripts/docs.mjs', '--check']],
   ['node', ['scripts/api-report.mjs', '--check']],
 ];

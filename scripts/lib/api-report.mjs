@@ -31,7 +31,10 @@ function reportExports(packageDir, declarationFile) {
       mainEntryPointFilePath: declarationFile,
       newlineKind: 'lf',
       compiler: {
-        overrideTsconfig: { extends: join(root, 'tsconfig.base.json'), files: [declarationFile] },
+        overrideTsconfig: {
+          extends: join(root, 'scripts', 'tsconfig.base.json'),
+          files: [declarationFile],
+        },
       },
       apiReport: {
         enabled: true,

@@ -10,9 +10,7 @@ const CACHE_FILE = join(root, 'target', 'declarations.json');
 /** The files and directories that affect the declarations, relative to the repository root. */
 const INPUT_PATHS = [
   'js',
-  'tsconfig.json',
-  'tsconfig.base.json',
-  'tsconfig.declarations.json',
+  'scripts/tsconfig.base.json',
   'package-lock.json',
   'scripts/lib/declarations.mjs',
 ];
@@ -62,7 +60,7 @@ async function bundleDeclarations() {
     filePath: join(root, 'js', 'index.ts'),
     output: { inlineDeclareGlobals: true, exportReferencedTypes: false, noBanner: true },
   };
-  const preferredConfigPath = join(root, 'tsconfig.declarations.json');
+  const preferredConfigPath = join(root, 'js', 'tsconfig.declarations.json');
   const [bundle] = generateDtsBundle([entry], { preferredConfigPath });
   // js/index.ts exports only the type of this class, but the bundler also exports it as a value.
   const body = bundle.replace('export declare class FastSyncError', 'declare class FastSyncError');

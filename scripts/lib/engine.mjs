@@ -20,7 +20,6 @@ const INPUT_PATHS = [
   'src',
   'Cargo.toml',
   'Cargo.lock',
-  'rust-toolchain.toml',
   'scripts/bindgen',
   'scripts/lib/engine.mjs',
   'scripts/lib/local-paths.mjs',
