@@ -49,7 +49,10 @@ export class UploadObserver implements PullObserver {
     await this.#remoteState.recordShared(rows.filter((row) => !isMissing(row)));
   }
 
-  /** Never rejects. */
+  /**
+   * Stores the record first. Otherwise, another tab would show each batch of a first sync as pending
+   * uploads. Never rejects.
+   */
   beforePullWrite(docs: Doc[]): Promise<void> {
     return this.#remoteState.recordPulled(docs.map(revisionOf));
   }

@@ -1,5 +1,6 @@
 //! Converts between the planner's types and JavaScript values. Inputs are read with getters, and
-//! outputs are written with serde, in the shapes of `types.d.ts`.
+//! outputs are written with serde, in the shapes of `types.d.ts`. Its deserializer would add the
+//! formatting of floats to the engine.
 //!
 //! Document bodies are never converted. Another JSON implementation could change large integers,
 //! lone surrogates or the order of keys.

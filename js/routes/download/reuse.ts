@@ -1,4 +1,8 @@
 // Takes attachment data from the target, so that it need not be downloaded.
+//
+// The data is written again, as in PouchDB: with a stub, `change` events would lack it, and a
+// compaction could delete it. `atts_since` cannot replace the comparison of digests, because it
+// misses conflicts, and PouchDB raises the `revpos` of unchanged attachments.
 import type { Database } from '../choose-route.js';
 import { isMissingRevision } from '../../errors.js';
 import type { BinaryData } from '../../platform/binary.js';
