@@ -67,3 +67,14 @@ test('a checkpoint that was given up is not written after a late response', asyn
   assert.equal(delay.hits, 1);
   assert.equal(couch.countRequests(/^PUT .*_local/), 0);
 });
+
+test('a download that hangs is not given up after `stallTimeout`', async (t) => {
+  const { couch, url } = await setupServer(t, { docs: 3 });
+  couch.faults.add({ when: { path: /_bulk_get/ }, action: faults.hang() });
+  const db = createLocalDb(t, withoutWasm);
+
+  const pull = db.replicate.from(url, { fastSync: { stallTimeout: 1000 } });
+
+  assert.equal(await ends(pull), false);
+  pull.cancel();
+});
