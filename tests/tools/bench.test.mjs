@@ -1,8 +1,8 @@
 // Tests the benchmark: its arguments, its checks, the generated docs, and a run with few documents.
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
-import { readdirSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { execFile, execFileSync } from 'node:child_process';
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import { CouchDBUnavailableError } from '../../scripts/lib/couchdb.mjs';
@@ -14,11 +14,11 @@ import { createLeaves } from '../../tools/bench/datasets.mjs';
 import { generateDocs } from '../../tools/bench/docs.mjs';
 import { assertSameLeaves, measureScenario } from '../../tools/bench/measure.mjs';
 import { parseOptions } from '../../tools/bench/options.mjs';
-import { readResults, saveResults } from '../../tools/bench/results.mjs';
-import { isReport, SCENARIOS, VARIANTS } from '../../tools/bench/scenarios.mjs';
+import { readCleanCommit, readResults, saveResults } from '../../tools/bench/results.mjs';
+import { SCENARIOS, VARIANTS } from '../../tools/bench/scenarios.mjs';
 import { Server } from '../../tools/bench/server.mjs';
 import { buildApp } from '../../tools/bench/site.mjs';
-import { formatDetails, formatTargets } from '../../tools/bench/tables.mjs';
+import { formatTargets } from '../../tools/bench/tables.mjs';
 import { withTempDir } from '../../tools/shared/temp-dir.js';
 import { optionalTool } from '../compat/support/tools.mjs';
 
@@ -37,7 +37,7 @@ function getScenario(id) {
 function makeResults(id, msByVariant = {}) {
   const metrics = {
     firstMs: 500,
-    notesMs: 700,
+    ...(id === 'notebook' && { notesMs: 700 }),
     requests: 9,
     bytesDown: 1e6,
     bytesUp: 1e5,
@@ -51,16 +51,21 @@ function makeResults(id, msByVariant = {}) {
     rowId,
     Object.fromEntries(variants.map((variant) => [variant, makeCell(variant)])),
   ]);
-  const environment = { date: '2000-01-01', hardware: '1 core', versions: { Node: '20' } };
+  const environment = {
+    commit: 'abc1234',
+    date: '2000-01-01',
+    hardware: '1 core',
+    versions: { Node: '20' },
+  };
   return { scenarios: { [id]: { ...environment, cells: Object.fromEntries(rows) } } };
 }
 
 describe('the arguments of the benchmark', () => {
   test('select groups and scenarios, each once', () => {
-    const { scenarios } = parseOptions(['scale', 'upload', 'scale-1000']);
+    const { scenarios } = parseOptions(['node', 'notebook', 'upload']);
     assert.deepEqual(
       scenarios.map(({ id }) => id),
-      ['scale-1000', 'scale-10000', 'scale-100000', 'scale-1000000', 'upload'],
+      ['attachments-node', 'reopen', 'upload', 'notebook'],
     );
     assert.deepEqual(parseOptions([]).scenarios, SCENARIOS);
   });
@@ -76,7 +81,7 @@ describe('the arguments of the benchmark', () => {
 });
 
 describe('the results of the benchmark', () => {
-  test('match the README, docs/benchmarks.md and the charts', () => {
+  test('match the README, docs/benchmarks.md and the chart', () => {
     for (const [path, content] of Object.entries(generateDocs(readResults()))) {
       const message = `${path} is out of date: run \`npm run bench -- --docs\``;
       assert.equal(readFileSync(join(root, path), 'utf8'), content, message);
@@ -86,27 +91,52 @@ describe('the results of the benchmark', () => {
   test('can be published for any single scenario', () => {
     for (const { id } of SCENARIOS) {
       const files = generateDocs(makeResults(id));
-      assert.match(files['docs/benchmarks.md'], /\| 1\.00 s \(1\.00–1\.00\) \|/);
+      assert.match(
+        files['docs/benchmarks.md'],
+        id === 'cluster-balancers'
+          ? /balancer \| at most 1\.5 \| 1\.00 /
+          : /\| 1\.00 s \(1\.00–1\.00\) \|/,
+      );
       for (const content of Object.values(files)) assert.doesNotMatch(content, /NaN|undefined s/);
     }
   });
 
-  test('of the reports change no other figures', () => {
-    const results = readResults();
-    const before = generateDocs(results);
-    for (const { id } of SCENARIOS.filter(isReport)) {
-      Object.assign(results.scenarios, makeResults(id, { builtin: [3000, 4000, 9000] }).scenarios);
-    }
-    const after = generateDocs(results);
-    const page = 'docs/benchmarks.md';
-    assert.match(after[page], /\| Remote to remote .* \| 4\.0 \|\n/);
-    for (const files of [before, after]) {
-      files[page] = files[page]
-        .replace(/## The original reports[^]*?\n## /, '')
-        .replace(/environment:begin[^]*environment:end/, '');
-    }
-    assert.deepEqual(after, before);
+  test('of a full run fill every comparison, and name one machine and commit', () => {
+    const scenarios = Object.assign({}, ...SCENARIOS.map(({ id }) => makeResults(id).scenarios));
+    const files = generateDocs({ scenarios });
+    assert.deepEqual(files['docs/benchmarks.md'].match(/^- Commit .*/gm), [
+      '- Commit abc1234, measured on 2000-01-01: 1 core, Node 20.',
+    ]);
+    assert.equal(files['README.md'].match(/( \| [\d.]+ s){3} \|$/gm).length, 7);
+    assert.doesNotMatch(Object.values(files).join(), /\| not measured|different machines/);
+
+    scenarios.upload.commit = 'def5678';
+    assert.match(generateDocs({ scenarios })['README.md'], /different machines or commits/);
   });
+
+  test('are only saved if the sources are those of a commit', () =>
+    withTempDir(async (cwd) => {
+      const settings = ['user.name=Test', 'user.email=test@example.com', 'commit.gpgSign=false'];
+      const flags = settings.flatMap((setting) => ['-c', setting]);
+      const git = (...args) => execFileSync('git', [...flags, ...args], { cwd, encoding: 'utf8' });
+      const write = (path, content) => {
+        mkdirSync(dirname(join(cwd, path)), { recursive: true });
+        writeFileSync(join(cwd, path), content);
+      };
+      git('init', '--quiet');
+      assert.throws(() => readCleanCommit(cwd), /needs a Git clone/);
+      write('js/index.ts', 'committed');
+      git('add', '.');
+      git('commit', '--message', 'Start');
+
+      const outputs = ['tools/bench/results.json', ...Object.keys(generateDocs(readResults()))];
+      for (const path of outputs) write(path, 'generated');
+      assert.equal(readCleanCommit(cwd), git('log', '--format=%h').trim());
+
+      write('js/index.ts', 'edited');
+      write('js/new.ts', 'untracked');
+      assert.throws(() => readCleanCommit(cwd), /js\/index\.ts\n.*js\/new\.ts/);
+    }));
 
   test('are merged with those that were saved earlier', () =>
     withTempDir(async (directory) => {
@@ -137,34 +167,34 @@ describe('the results of the benchmark', () => {
     const files = generateDocs(results);
     assert.match(files['README.md'], /measured:begin.*\n.*\n.*\n\| First visit with 50 notes/);
     assert.match(files['docs/benchmark-chart.svg'], /First visit with 50 notes/);
-    assert.match(files['docs/benchmarks.md'], /Until the first notes.*\n.*\n.*\| 0\.50 s/);
   });
 
   test('of a first visit are compared with the targets for its size and connection', () => {
     const large = formatTargets(makeResults('visit-4g-5000', { plugin: [1100, 1100, 1100] }));
-    assert.match(large, /all notes: Plugin \/ PouchDB \| at most 1 \| 1\.10 \| \*\*missed/);
-    assert.match(large, /first notes: Plugin \/ PouchDB \| at most 1 \| 1\.00 \| met/);
+    assert.match(
+      large,
+      /All 5,000 notes on 4G: Plugin \/ PouchDB \| at most 1 \| 1\.10 \| \*\*missed/,
+    );
+    assert.match(
+      large,
+      /First of 5,000 notes on 4G: Plugin \/ PouchDB \| at most 1 \| 1\.00 \| met/,
+    );
     assert.match(large, /Minimal pull \| at most 1\.15 \| 1\.10 \| met/);
     assert.match(large, /without WebAssembly \| at most 0\.9 /);
     assert.equal(large.match(/Plugin \/ `batch_size: 1000`/g).length, 1);
 
     const small = formatTargets(makeResults('visit-slow-4g-50'));
     assert.match(small, /Plugin \/ PouchDB \| at most 1\.05 /);
-    assert.match(small, /without WebAssembly \| at most 1\.05 /);
-    assert.doesNotMatch(small, /first notes|Minimal pull/);
+    assert.match(small, /`batch_size: 1000` \| at most 1\.05 /);
+    assert.doesNotMatch(small, /First of|Minimal pull/);
   });
 
   test('of the notebook show the notes apart from the files', () => {
-    const page = generateDocs(makeResults('notebook'))['docs/benchmarks.md'];
-    assert.match(page, /\| Plugin with `filesLast` \| 0\.70 s \| 1\.00 s \|/);
-  });
-
-  test('show a failure instead of the times of earlier runs', () => {
-    const results = makeResults('tabs-indexeddb', { tuned: [7000] });
-    results.scenarios['tabs-indexeddb'].cells.fourTabs.tuned.failure = 'aborted';
-    assert.match(formatDetails(results), /\| failed \|[^]*run 2 of .* failed: aborted/);
-    assert.doesNotMatch(formatDetails(results), /7\.00/);
-    assert.equal(formatTargets(results), '');
+    const results = makeResults('notebook');
+    for (const run of results.scenarios.notebook.cells.visit.filesLast.runs) run.notesMs = 200;
+    const files = generateDocs(results);
+    assert.match(files['README.md'], /`filesLast` \| 0\.70 s \| 0\.70 s \| 0\.20 s \|/);
+    assert.match(files['docs/benchmarks.md'], /`filesLast`: 1\.00 s[^]*`filesLast`: 0\.20 s/);
   });
 
   test('are rejected if a leaf or a document is missing', () => {
@@ -223,14 +253,17 @@ test('the benchmark runs against CouchDB', async (t) => {
   t.after(() => server.close());
 
   await t.test('in Node, from the command line', async () => {
-    const ids = process.platform === 'linux' ? ['reopen', 'scale-1000'] : ['reopen'];
+    const ids =
+      process.platform === 'linux'
+        ? ['reopen', 'attachments-node', 'scale']
+        : ['reopen', 'attachments-node'];
     const { stdout } = await promisify(execFile)(
       process.execPath,
-      ['tools/bench/index.mjs', '--runs', '1', '--size', '0.01', ...ids],
+      ['tools/bench/index.mjs', '--runs', '1', '--size', '0.001', ...ids],
       { cwd: root, env: { ...process.env, COUCH_URL: server.getUrl('') } },
     );
     assert.match(stdout, /\| Plugin without WebAssembly \| [\d.]+ s \|/);
-    if (ids.includes('scale-1000')) assert.match(stdout, /`verify\(\)` \| 1 \|.* \d+ MB \|/);
+    if (ids.includes('scale')) assert.match(stdout, /`verify\(\)` \|.* \d+ MB \|/);
   });
 
   await t.test('in four directions', async () => {
@@ -242,23 +275,11 @@ test('the benchmark runs against CouchDB', async (t) => {
     assert.ok(Math.min(bytesDown, bytesUp) > 10 * 450, 'the documents should pass the proxy twice');
   });
 
-  await t.test('with edits of a note that has a photo', async () => {
-    const scenario = { ...getScenario('photo-edit'), bytesPerSecond: undefined };
-    const cells = await measureScenario(server, scenario, 1);
-    const base64PhotoBytes = (2e6 * 4) / 3;
-    const photoCount = Math.round(cells.edit.builtin.runs[0].bytesUp / base64PhotoBytes);
-    assert.equal(photoCount, 5, 'only the pushes of the edits should be counted');
-  });
-
   const { skip } = await optionalTool(installNginx());
   await t.test('with a first visit', { skip }, async () => {
     // The minimal pull needs a first, a full and a partial request for these.
     const docCount = 300;
-    const cells = await measureScenario(
-      server,
-      { ...getScenario('visit-cable-5000'), docCount },
-      1,
-    );
+    const cells = await measureScenario(server, { ...getScenario('visit-4g-5000'), docCount }, 1);
     for (const { runs } of Object.values(cells.visit)) {
       assert.deepEqual(Object.keys(runs[0]), ['ms', 'firstMs', 'requests', 'bytesDown', 'bytesUp']);
     }

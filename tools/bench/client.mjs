@@ -4,23 +4,12 @@ import { assertEngineUse, getLeafRevs } from './checks.mjs';
 /** Documents per call of `bulkDocs`. Other sizes are no faster. */
 const STORE_BATCH_DOCS = 1000;
 
-/** How often `editAndPush` edits its note. */
-const EDIT_COUNT = 5;
-
-/**
- * How long a paused sync may take to report `up-to-date`, in ms. The count of pending uploads can
- * be ten seconds old.
- */
-const STATUS_TIMEOUT_MS = 12_000;
-
 /**
  * Times are in milliseconds since the epoch, so that those of several tabs can be compared.
  *
  * @typedef {object} Timing
  * @property {number} startedAt
  * @property {number} endedAt
- * @property {number | null} [idleAt] - When a live sync had nothing left to do, or `null` if it
- *   paused, but its status did not become `up-to-date`.
  */
 
 /**
@@ -72,17 +61,6 @@ export function createClientMethods(PouchDB) {
       }),
 
     push: (/** @type {string} */ url) => time(() => db.replicate.to(url, variant.options)),
-
-    put: (/** @type {object} */ doc) => db.put(doc),
-
-    editAndPush: (/** @type {{ id: string, url: string }} */ { id, url }) =>
-      time(async () => {
-        for (let edit = 1; edit <= EDIT_COUNT; edit++) {
-          const note = await db.get(id);
-          await db.put({ ...note, text: `${note.text} Edit ${edit}.` });
-          await db.replicate.to(url, variant.options);
-        }
-      }),
 
     /** @param {object[]} leaves - The content of the source, which is filled before the timing. */
     async localToLocal(leaves) {
@@ -157,20 +135,15 @@ function timeLiveSync(db, url, { options, usesPlugin }) {
   const pausedAt = {};
   // The built-in replicator has no status.
   let isUpToDate = !usesPlugin;
-  let statusTimer;
 
   return new Promise((resolve, reject) => {
     function resolveIfIdle() {
-      clearTimeout(statusTimer);
-      if (!pausedAt.pull || !pausedAt.push) return;
-      const timing = { startedAt, endedAt: pausedAt.pull };
-      if (isUpToDate) resolve({ ...timing, idleAt: now() });
-      else statusTimer = setTimeout(() => resolve({ ...timing, idleAt: null }), STATUS_TIMEOUT_MS);
+      const isIdle = pausedAt.pull && pausedAt.push && isUpToDate;
+      if (isIdle) resolve({ startedAt, endedAt: pausedAt.pull });
     }
     for (const direction of ['pull', 'push']) {
       sync[direction].on('active', () => {
         delete pausedAt[direction];
-        clearTimeout(statusTimer);
       });
       sync[direction].on('paused', (error) => {
         if (error) delete pausedAt[direction];

@@ -1,42 +1,34 @@
-// Generates the charts, and the figures in the README and docs/benchmarks.md. In those two files,
+// Generates the chart, and the figures in the README and docs/benchmarks.md. In those two files,
 // only the text between `<!-- NAME:begin -->` and `<!-- NAME:end -->` is replaced.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { CliError, root } from '../../scripts/lib/run.mjs';
 import { formatKilobytes } from '../shared/format.js';
-import { renderBarChart, renderScaleChart } from './charts.mjs';
-import { isReport, isVisit, SCENARIOS } from './scenarios.mjs';
-import {
-  formatAllDocuments,
-  formatDetails,
-  formatFirstDocuments,
-  formatNotebook,
-  formatScale,
-  formatSpeedups,
-  formatTargets,
-  formatTimes,
-  isScaleRow,
-  listRows,
-} from './tables.mjs';
+import { renderBarChart } from './charts.mjs';
+import { formatMedians, formatScale, formatTargets, formatTimes, listRows } from './tables.mjs';
 
-const BAR_CHART_FILE = 'benchmark-chart.svg';
-const SCALE_CHART_FILE = 'benchmark-scale.svg';
+/** The files that are generated, wholly or in part, by their paths in the repository. */
+export const DOC_PATHS = {
+  readme: 'README.md',
+  page: 'docs/benchmarks.md',
+  chart: 'docs/benchmark-chart.svg',
+};
 
 /** The first visits in the bar chart: one of each size. */
-const BAR_CHART_SCENARIOS = ['visit-slow-4g-50', 'visit-4g-500', 'visit-4g-5000'];
+const CHART_SCENARIOS = ['visit-slow-4g-50', 'visit-4g-500', 'visit-4g-5000'];
 
 /** The rows in the README, as scenario and row. */
 const README_ROWS = [
-  ...SCENARIOS.filter(isVisit).map(({ id }) => `${id} visit`),
-  'notes-browser pull',
-  'notes-node pull',
-  'attachments-node pull',
+  'visit-slow-4g-50 visit',
+  'visit-4g-5000 visit',
+  'notebook visit',
   'reopen sync',
-  'tabs-idb fourTabs',
-  'photo-edit edit',
+  'cluster-3.3.1-166ms pull',
+  'couchdb-160 pull',
 ];
 
 /** @typedef {import('./results.mjs').Results} Results */
+/** @typedef {import('./results.mjs').ScenarioResult} ScenarioResult */
 
 /** @param {Results} results */
 export function writeDocs(results) {
@@ -46,61 +38,35 @@ export function writeDocs(results) {
 }
 
 /**
- * @param {Results} allResults
+ * @param {Results} results
  * @returns {Record<string, string>} The content of each file, by its path in the repository.
  */
-export function generateDocs(allResults) {
-  const results = filterResults(allResults, (scenario) => !isReport(scenario));
+export function generateDocs(results) {
   const rows = listRows(results);
-  const scaleRows = rows.filter(isScaleRow);
-  const barChartRows = rows.filter(({ scenario }) => BAR_CHART_SCENARIOS.includes(scenario.id));
-  const barChart = barChartRows.length > 0 ? renderBarChart(barChartRows) : undefined;
-  const scaleChart = scaleRows.length > 0 ? renderScaleChart(scaleRows) : undefined;
+  const getRowsOf = (/** @type {string[]} */ ...groups) =>
+    rows.filter(({ scenario }) => groups.includes(scenario.group));
+  const readmeRows = rows.filter((row) => README_ROWS.includes(`${row.scenario.id} ${row.rowId}`));
+  const chartRows = rows.filter(({ scenario }) => CHART_SCENARIOS.includes(scenario.id));
+  const chart = renderBarChart(chartRows);
 
   return {
-    'README.md': fillSections('README.md', {
-      chart: formatImage(barChart, `docs/${BAR_CHART_FILE}`),
-      measured: formatReadmeTable(rows),
+    [DOC_PATHS.readme]: fillSections(DOC_PATHS.readme, {
+      chart: `![${chart.altText}](${DOC_PATHS.chart})`,
+      measured: formatMedians(readmeRows) + formatSeriesWarning(results),
       sizes: formatSizes(results),
     }),
-    'docs/benchmarks.md': fillSections('docs/benchmarks.md', {
-      chart: formatImage(barChart, BAR_CHART_FILE),
-      'all-documents': formatAllDocuments(results),
-      'first-documents': formatFirstDocuments(results),
-      notebook: formatNotebook(results),
-      times: formatTimes(rows.filter((row) => !isScaleRow(row) && !row.scenario.link)),
-      targets: formatTargets(results),
-      'scale-chart': formatImage(scaleChart, SCALE_CHART_FILE),
+    [DOC_PATHS.page]: fillSections(DOC_PATHS.page, {
+      environment: listSeries(results).map(formatSeries).join('\n') + formatSeriesWarning(results),
+      visits: [
+        formatTimes(getRowsOf('visits'), 'Until everything is stored'),
+        formatTimes(rows, 'Until all notes are readable', 'notesMs'),
+      ].join('\n\n'),
+      times: formatTimes(getRowsOf('browser', 'node'), ''),
+      reports: formatTimes(getRowsOf('reports'), ''),
       scale: formatScale(results),
-      details: formatDetails(results),
-      ...formatReportSections(filterResults(allResults, isReport)),
-      environment: formatEnvironments(allResults),
+      targets: formatTargets(results),
     }),
-    ...(barChart && { [`docs/${BAR_CHART_FILE}`]: barChart.svg }),
-    ...(scaleChart && { [`docs/${SCALE_CHART_FILE}`]: scaleChart.svg }),
-  };
-}
-
-/**
- * @param {Results} results
- * @param {(scenario: import('./scenarios.mjs').Scenario) => boolean} predicate
- * @returns {Results}
- */
-function filterResults(results, predicate) {
-  const ids = SCENARIOS.filter(predicate).map(({ id }) => id);
-  const entries = Object.entries(results.scenarios).filter(([id]) => ids.includes(id));
-  return { ...results, scenarios: Object.fromEntries(entries) };
-}
-
-/** @param {Results} results - Those of the group `reports`. */
-function formatReportSections(results) {
-  const rows = listRows(results);
-  const clusterRows = rows.filter(({ scenario }) => scenario.cluster);
-  const directionRows = rows.filter(({ scenario }) => !scenario.cluster);
-  return {
-    cluster: formatSpeedups(clusterRows, ['recipe', 'plugin']),
-    directions: formatSpeedups(directionRows, ['plugin']),
-    'report-targets': formatTargets(results),
+    [DOC_PATHS.chart]: chart.svg,
   };
 }
 
@@ -122,28 +88,6 @@ function fillSections(path, sections) {
   return markdown;
 }
 
-/**
- * @param {import('./charts.mjs').Chart | undefined} chart
- * @param {string} url
- */
-function formatImage(chart, url) {
-  return chart ? `![${chart.altText}](${url})` : '';
-}
-
-/** @param {import('./tables.mjs').MeasuredRow[]} allRows */
-function formatReadmeTable(allRows) {
-  const rows = allRows.filter((row) => README_ROWS.includes(`${row.scenario.id} ${row.rowId}`));
-  if (rows.length === 0) return '';
-  const runCounts = new Set(rows.map(({ cells }) => cells.plugin.runs.length));
-  const method =
-    `Medians of ${[...runCounts].join(' or ')} interleaved runs against CouchDB, with the ` +
-    'fastest and the slowest in parentheses. Each run starts in a new process or browser ' +
-    'profile, and its result is checked against the server. A first visit lasts from opening ' +
-    'the app until all notes are stored, and includes downloading the app and the plugin. ' +
-    'A dash means not measured.';
-  return `${formatTimes(rows)}\n\n${method}`;
-}
-
 /** @param {Results} results */
 function formatSizes({ sizes }) {
   if (!sizes) return '';
@@ -154,18 +98,34 @@ function formatSizes({ sizes }) {
 }
 
 /**
- * Lists each distinct environment with the scenarios that were measured in it.
+ * Groups the scenarios that were measured on the same machine and at the same commit.
  *
  * @param {Results} results
+ * @returns {ScenarioResult[][]}
  */
-function formatEnvironments({ scenarios }) {
-  /** @type {Map<string, string[]>} */
-  const idsByEnvironment = new Map();
-  for (const [id, { date, hardware, versions }] of Object.entries(scenarios)) {
-    const products = Object.entries(versions).map((entry) => entry.join(' '));
-    const environment = `${date}, on ${hardware}, with ${products.join(', ')}`;
-    idsByEnvironment.set(environment, [...(idsByEnvironment.get(environment) ?? []), `\`${id}\``]);
+function listSeries({ scenarios }) {
+  /** @type {Record<string, ScenarioResult[]>} */
+  const series = {};
+  for (const result of Object.values(scenarios)) {
+    const key = `${result.commit} ${result.hardware}`;
+    series[key] ??= [];
+    series[key].push(result);
   }
-  const items = [...idsByEnvironment].map(([text, ids]) => `- ${text}: ${ids.join(', ')}`);
-  return items.join('\n');
+  return Object.values(series);
+}
+
+/** @param {ScenarioResult[]} series */
+function formatSeries(series) {
+  const [{ commit, hardware }] = series;
+  const listDistinct = (/** @type {string[]} */ texts) => [...new Set(texts)].sort().join(', ');
+  const dates = listDistinct(series.map(({ date }) => date));
+  const versions = series.flatMap((result) => Object.entries(result.versions));
+  const products = listDistinct(versions.map((entry) => entry.join(' ')));
+  return `- Commit ${commit}, measured on ${dates}: ${hardware}, ${products}.`;
+}
+
+/** @param {Results} results */
+function formatSeriesWarning(results) {
+  if (listSeries(results).length <= 1) return '';
+  return '\n\nThe rows come from different machines or commits, so only compare times within a row.';
 }

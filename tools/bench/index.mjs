@@ -8,17 +8,10 @@ import { withClusterServer } from './cluster-server.mjs';
 import { writeDocs } from './docs.mjs';
 import { measureScenario } from './measure.mjs';
 import { HELP, parseOptions } from './options.mjs';
-import { describeEnvironment, readResults, saveResults } from './results.mjs';
+import { describeEnvironment, readCleanCommit, readResults, saveResults } from './results.mjs';
 import { readChromiumVersion } from './runtimes.mjs';
-import { isReport } from './scenarios.mjs';
 import { Server } from './server.mjs';
-import {
-  formatDetails,
-  formatFirstDocuments,
-  formatNotebook,
-  formatScale,
-  formatTargets,
-} from './tables.mjs';
+import { formatDetails, formatScale, formatTargets } from './tables.mjs';
 
 /** The type that statfs(2) reports for a file system in memory. */
 const TMPFS_MAGIC = 0x01021994;
@@ -30,6 +23,7 @@ await runScript(async () => {
   if (options.write && statfsSync(tmpdir()).type === TMPFS_MAGIC) {
     throw new CliError('The temporary directory is in memory. Set TMPDIR to one on a disk.');
   }
+  const commit = options.write ? readCleanCommit() : undefined;
 
   const server = await Server.start();
   const interruption = new AbortController();
@@ -40,7 +34,7 @@ await runScript(async () => {
   };
   process.once('SIGINT', interrupt).once('SIGTERM', interrupt);
   try {
-    await measureAll(server, options, interruption.signal);
+    await measureAll(server, { ...options, commit }, interruption.signal);
   } finally {
     await server.close();
   }
@@ -50,10 +44,10 @@ await runScript(async () => {
  * Measures the scenarios and prints the results. A scenario that fails does not stop the others.
  *
  * @param {Server} server
- * @param {import('./options.mjs').Options} options
+ * @param {import('./options.mjs').Options & { commit?: string }} options
  * @param {AbortSignal} signal - Once aborted, the next failure ends the loop.
  */
-async function measureAll(server, { scenarios, runs, size, write }, signal) {
+async function measureAll(server, { scenarios, runs, size, write, commit }, signal) {
   const needsBrowser = scenarios.some(({ adapter }) => adapter !== undefined);
   const browserVersions = needsBrowser ? { Chromium: await readChromiumVersion() } : {};
 
@@ -65,11 +59,10 @@ async function measureAll(server, { scenarios, runs, size, write }, signal) {
     const docCount = Math.ceil(scenario.docCount * size);
     const cells = await measureScenario(scenarioServer, { ...scenario, docCount }, runs);
     const versions = { CouchDB: await scenarioServer.readVersion(), ...browserVersions };
-    return { ...describeEnvironment(versions), cells };
+    return { commit, ...describeEnvironment(versions), cells };
   }
 
-  // The sizes are published in the README, which shows no figures of the reports.
-  const sizes = scenarios.every(isReport) ? undefined : await measureAppSizes();
+  const sizes = write ? await measureAppSizes() : undefined;
   /** @type {import('./results.mjs').Results} */
   const results = { sizes, scenarios: {} };
   const failedIds = [];
@@ -88,13 +81,7 @@ async function measureAll(server, { scenarios, runs, size, write }, signal) {
   }
 
   if (size !== 1) console.log(`The numbers of documents were ${size} times those shown.\n`);
-  const tables = [
-    formatDetails(results),
-    formatFirstDocuments(results),
-    formatNotebook(results),
-    formatScale(results),
-    formatTargets(results),
-  ];
+  const tables = [formatDetails(results), formatScale(results), formatTargets(results)];
   console.log(tables.filter(Boolean).join('\n\n'));
   if (write) writeDocs(readResults());
   if (failedIds.length > 0) throw new CliError(`These scenarios failed: ${failedIds.join(' ')}`);

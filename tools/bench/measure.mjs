@@ -16,7 +16,7 @@ import { withSite } from './site.mjs';
 /** The notes that are new when an app is reopened. */
 const NEW_NOTES = { onServer: 10, onDevice: 2 };
 
-/** The client's method for each row of a scale scenario. */
+/** The client's method for each row of the scale scenario. */
 const SCALE_METHODS = {
   firstSync: 'sync',
   secondSync: 'sync',
@@ -49,7 +49,6 @@ const TASKS = {
   pull: runDownload,
   live: runDownload,
   push: runPush,
-  edit: runEdit,
   reopen: runReopen,
   localToLocal: runLocalToLocal,
   remoteToRemote: runRemoteToRemote,
@@ -63,13 +62,13 @@ const TASKS = {
  * @param {Scenario} scenario
  * @param {number} runs
  * @returns {Promise<Cells>}
- * @throws If a run fails or leaves the wrong documents, unless its row allows that.
+ * @throws If a run fails or leaves the wrong documents.
  */
 export function measureScenario(server, scenario, runs) {
   const rounds = Math.min(runs, scenario.maxRuns ?? runs);
   return server.withDatabase(async (source) => {
     await server.seed(source, scenario);
-    if (scenario.group === 'scale') return measureScale({ server, scenario, source }, rounds);
+    if (scenario.group === 'scale') return measureScale({ server, scenario, source });
     if (scenario.link) {
       return withSite(scenario, server.getUrl(source), (site) =>
         measureRows({ server, site, scenario, source }, rounds),
@@ -110,7 +109,6 @@ async function measureRows(context, runs) {
     const [rowId, variantId] = name.split(' ');
     const row = rows[rowId];
     const cell = cells[rowId][variantId];
-    if (cell.failure) return;
     context.server.prepareRun(context.scenario, row);
     try {
       const run = await TASKS[row.task]({
@@ -122,10 +120,7 @@ async function measureRows(context, runs) {
       cell.runs.push(run);
       console.error(`${id} ${name}: ${formatSeconds(run.ms)}`);
     } catch (error) {
-      const message = `${id} ${name} failed: ${error.message}`;
-      if (!row.mayFail?.includes(variantId)) throw new CliError(message, { cause: error });
-      cell.failure = error.message;
-      console.error(message);
+      throw new CliError(`${id} ${name} failed: ${error.message}`, { cause: error });
     }
   }
 
@@ -134,12 +129,11 @@ async function measureRows(context, runs) {
 }
 
 /**
- * Runs the rows of each variant on one local database, each in a new process.
+ * Runs the rows once, on one local database, each in a new process.
  *
  * @param {Pick<RunContext, 'server' | 'scenario' | 'source'>} context
- * @param {number} runs
  */
-async function measureScale({ server, scenario, source }, runs) {
+async function measureScale({ server, scenario, source }) {
   if (process.platform !== 'linux') throw new CliError('Measuring memory needs Linux.');
   const cells = createCells(scenario);
 
@@ -161,27 +155,20 @@ async function measureScale({ server, scenario, source }, runs) {
     return run;
   }
 
-  const runVariant = (/** @type {string} */ variantId) =>
-    withTempDir(async (directory) => {
-      for (const [rowId, { variants }] of Object.entries(scenario.rows)) {
-        if (!variants.includes(variantId)) continue;
-        const runIn = (/** @type {string} */ path) =>
-          withNodeClient({ variant: VARIANTS[variantId], directory: path }, (client) =>
-            runOperation(client, SCALE_METHODS[rowId]),
-          );
-        // This call compacts the upload records, which would leave less work for the second sync.
-        const run = await (rowId === 'pendingUploads'
-          ? withCopy(directory, runIn)
-          : runIn(directory));
-        cells[rowId][variantId].runs.push(run);
-        console.error(`${scenario.id} ${rowId} ${variantId}: ${formatSeconds(run.ms)}`);
-      }
-    });
-
-  const names = scenario.rows.firstSync.variants;
-  for (let round = 0; round < runs; round++) {
-    await runVariants(runVariant, { names, rotateBy: round });
-  }
+  await withTempDir(async (directory) => {
+    for (const rowId of Object.keys(scenario.rows)) {
+      const runIn = (/** @type {string} */ path) =>
+        withNodeClient({ variant: VARIANTS.plugin, directory: path }, (client) =>
+          runOperation(client, SCALE_METHODS[rowId]),
+        );
+      // This call compacts the upload records, which would leave less work for the second sync.
+      const run = await (rowId === 'pendingUploads'
+        ? withCopy(directory, runIn)
+        : runIn(directory));
+      cells[rowId].plugin.runs.push(run);
+      console.error(`${scenario.id} ${rowId}: ${formatSeconds(run.ms)}`);
+    }
+  });
   return cells;
 }
 
@@ -241,30 +228,6 @@ function runPush(context) {
       await client.call('store', await createLeaves(scenario.dataset, 0, scenario.docCount));
       const run = await timeCall(context, [client], 'push', server.getUrl(target, proxy.port));
       await checkResult(server, client, target, scenario.docCount);
-      return run;
-    }),
-  );
-}
-
-/**
- * Creates and pushes one note with attachments, and then times edits of its text with their pushes.
- *
- * @param {RunContext} context
- */
-async function runEdit(context) {
-  const { server, proxy, scenario } = context;
-  const [{ _rev, _revisions, ...note }] = await createLeaves(scenario.dataset, 0, 1);
-  return server.withDatabase((target) =>
-    withClients(context, async ([client]) => {
-      const url = server.getUrl(target, proxy.port);
-      await client.call('put', note);
-      await client.call('push', url);
-      const run = await timeCall(context, [client], 'editAndPush', { id: note._id, url });
-      await checkResult(server, client, target, 1);
-      const uploaded = await server.readAttachments(target, note._id);
-      for (const [name, { data }] of Object.entries(note._attachments)) {
-        if (uploaded[name]?.data !== data) throw new Error(`${name} differs on the server`);
-      }
       return run;
     }),
   );
@@ -361,18 +324,15 @@ async function timeCall({ proxy, scenario }, clients, method, params) {
 }
 
 /**
- * Returns the durations from the start of the first client to the end of the last.
+ * Returns the time from the start of the first client to the end of the last.
  *
  * @param {Timing[]} timings
  * @returns {Run}
  */
 function toDurations(timings) {
   const startedAt = Math.min(...timings.map((timing) => timing.startedAt));
-  const getMsUntil = (/** @type {keyof Timing} */ event) =>
-    Math.ceil(Math.max(...timings.map((timing) => timing[event])) - startedAt);
-  const ms = getMsUntil('endedAt');
-  if (timings.some(({ idleAt }) => idleAt === null)) return { ms, idleMs: null };
-  return timings[0].idleAt ? { ms, idleMs: getMsUntil('idleAt') } : { ms };
+  const endedAt = Math.max(...timings.map((timing) => timing.endedAt));
+  return { ms: Math.ceil(endedAt - startedAt) };
 }
 
 /**

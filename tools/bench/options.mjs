@@ -14,7 +14,8 @@ cluster-* always start their own servers.
 ${GROUPS.map((group) => `  ${group.padEnd(9)} ${listIds(group)}`).join('\n')}
 
 Options:
-  --write        Save each scenario in tools/bench/results.json, and update the docs
+  --write        Save each scenario in tools/bench/results.json, and update the docs.
+                 The results name their commit, so all other changes must be committed
   --docs         Only update the docs from tools/bench/results.json
   --runs N       Runs per variant (default: ${DEFAULT_RUNS}; the slowest scenarios have fewer)
   --size FACTOR  Multiply the numbers of documents, for example by 0.01 for a quick check

@@ -3,18 +3,18 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import { join } from 'node:path';
 import { format, resolveConfig } from 'prettier';
-import { root } from '../../scripts/lib/run.mjs';
+import { captureOutput, CliError, root } from '../../scripts/lib/run.mjs';
+import { DOC_PATHS } from './docs.mjs';
 import { SCENARIOS } from './scenarios.mjs';
 
-const RESULTS_FILE = join(root, 'tools', 'bench', 'results.json');
+const RESULTS_PATH = 'tools/bench/results.json';
+const RESULTS_FILE = join(root, RESULTS_PATH);
 
 /**
  * @typedef {object} Run
  * @property {number} ms
  * @property {number} [firstMs] - For a first visit: the time until the first documents were stored.
  * @property {number} [notesMs] - For a first visit with files: the time until all notes were stored.
- * @property {number | null} [idleMs] - For a live sync: the time until both directions were idle,
- *   or `null` if the status of a tab did not become `up-to-date`.
  * @property {number} [requests] - Including CORS preflights.
  * @property {number} [bytesDown]
  * @property {number} [bytesUp]
@@ -25,13 +25,13 @@ const RESULTS_FILE = join(root, 'tools', 'bench', 'results.json');
 /**
  * @typedef {object} Cell
  * @property {Run[]} runs - One per round.
- * @property {string} [failure] - Why the next run failed. The cell was not run again.
  */
 
 /** @typedef {Record<string, Record<string, Cell>>} Cells By row and variant. */
 
 /**
  * @typedef {object} ScenarioResult
+ * @property {string} [commit] - The abbreviated hash. Only results that are saved have one.
  * @property {string} date
  * @property {string} hardware
  * @property {Record<string, string>} versions - By product.
@@ -58,9 +58,24 @@ export async function saveResults(update, file = RESULTS_FILE) {
   const stored = readResults(file);
   const merged = { ...stored.scenarios, ...update.scenarios };
   const scenarios = Object.fromEntries(SCENARIOS.map(({ id }) => [id, merged[id]]));
-  const json = JSON.stringify({ sizes: update.sizes ?? stored.sizes, scenarios });
+  const json = JSON.stringify({ sizes: update.sizes, scenarios });
   const config = await resolveConfig(RESULTS_FILE);
   writeFileSync(file, await format(json, { ...config, parser: 'json' }));
+}
+
+/**
+ * Returns the abbreviated hash of the commit that is checked out.
+ *
+ * @throws If any file differs from that commit, except for those that the benchmark writes.
+ */
+export function readCleanCommit(directory = root) {
+  const git = (/** @type {string[]} */ ...args) => captureOutput('git', ['-C', directory, ...args]);
+  const exclusions = [RESULTS_PATH, ...Object.values(DOC_PATHS)].map((path) => `:!${path}`);
+  const commit = git('rev-parse', '--short', 'HEAD');
+  const changes = git('status', '--porcelain', '--untracked-files=all', '--', ...exclusions);
+  if (commit === null || changes === null) throw new CliError('--write needs a Git clone.');
+  if (changes) throw new CliError(`Commit these changes before you use --write:\n${changes}`);
+  return commit;
 }
 
 /**

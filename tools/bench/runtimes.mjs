@@ -14,8 +14,8 @@ const NODE_CHILD_SCRIPT = new URL('./node-child.mjs', import.meta.url);
 /** How long to wait before timing, in ms. A new browser is busy starting its own processes. */
 const BROWSER_STARTUP_MS = 1500;
 
-/** The limit for one call in a tab, in ms. The slowest takes about half a minute. */
-const BROWSER_TIMEOUT_MS = 120_000;
+/** The limit for one call in a tab, in ms. The slowest takes about a minute. */
+const BROWSER_TIMEOUT_MS = 300_000;
 
 /** The limit for a Node process, in ms. A million documents take a few minutes. */
 const NODE_TIMEOUT_MS = 1_200_000;
@@ -35,7 +35,6 @@ const PAGE_HTML = `<!doctype html>
 <title>Benchmark</title>
 <link rel="icon" href="data:,">
 <script src="/node_modules/pouchdb/dist/pouchdb.min.js"></script>
-<script src="/node_modules/pouchdb/dist/pouchdb.indexeddb.min.js"></script>
 <script type="module">
   import { createClientMethods } from '/tools/bench/client.mjs';
   globalThis.client = createClientMethods(PouchDB);

@@ -8,17 +8,11 @@ import { VARIANTS as SHARED_VARIANTS } from '../shared/variants.js';
 /** Runs per cell. The median of five is not affected by two outliers. */
 export const DEFAULT_RUNS = 5;
 
-/** Runs per cell with distant cluster nodes. Such a run can take minutes, but mostly waits. */
+/** Runs per cell if a run can take minutes. It then mostly waits for the network, and varies little. */
 const SLOW_RUNS = 3;
 
 /** The round-trip time between the cluster's nodes in the report of the `r=1` recipe, in ms. */
 const DISTANT_NODES_RTT_MS = 166;
-
-/** From this size on, a scale scenario runs only once, because a run takes minutes. */
-const SINGLE_RUN_MIN_DOCS = 100_000;
-
-/** The largest size at which the scale scenarios also run the built-in replicator. */
-const TUNED_MAX_DOCS = 100_000;
 
 /**
  * The connections of the first visits. Slow 4G is Lighthouse's default for mobile devices.
@@ -70,13 +64,13 @@ export const VARIANTS = {
 /**
  * @typedef {object} Row
  * @property {string} title - In Markdown.
- * @property {string[]} variants - Keys of `VARIANTS`.
- * @property {'visit' | 'pull' | 'push' | 'edit' | 'live' | 'reopen' | 'localToLocal'
- *   | 'remoteToRemote'} [task] - Unset in the scale scenarios.
+ * @property {string[]} variants - Keys of `VARIANTS`. A row without `COMPARED_VARIANTS` only serves
+ *   a target.
+ * @property {'visit' | 'pull' | 'push' | 'live' | 'reopen' | 'localToLocal'
+ *   | 'remoteToRemote'} [task] - Unset in the scale scenario.
  * @property {number} [tabs] - Default: 1.
  * @property {boolean} [isRoundRobin] - In a cluster: the nodes take turns with the requests. By
  *   default, the load balancer is sticky.
- * @property {string[]} [mayFail] - Variants whose failure is a result rather than an error.
  */
 
 /**
@@ -97,66 +91,28 @@ export const VARIANTS = {
  * @property {Record<string, Row>} rows
  */
 
-const MAIN_VARIANTS = ['builtin', 'tuned', 'plugin', 'noWasm'];
-
-/** For rows in which the default batch size would take long, and show nothing new. */
-const TUNED_VARIANTS = ['tuned', 'plugin', 'noWasm'];
+/** The columns of every published comparison. */
+export const COMPARED_VARIANTS = ['builtin', 'tuned', 'plugin'];
 
 /** @type {Scenario[]} */
 export const SCENARIOS = [
   createVisitScenario('slow-4g', 50),
-  createVisitScenario('slow-4g', 500),
   createVisitScenario('4g', 500),
-  createVisitScenario('4g', 5000),
-  createVisitScenario('cable', 5000),
+  createVisitScenario('4g', 5000, ['noWasm', 'minimal']),
+  createVisitScenario('cable', 5000, ['minimal']),
   {
     id: 'notebook',
-    group: 'browser',
+    group: 'visits',
     adapter: 'idb',
     dataset: 'notebook',
     docCount: 2050,
     link: LINKS['4g'],
+    maxRuns: SLOW_RUNS,
     rows: {
       visit: {
         title: 'First visit with 2,000 notes and 50 MB of files',
         task: 'visit',
-        variants: ['builtin', 'tuned', 'plugin', 'filesLast'],
-      },
-    },
-  },
-  {
-    id: 'notes-browser',
-    group: 'browser',
-    adapter: 'idb',
-    dataset: 'notes',
-    docCount: 10_000,
-    rttMs: 45,
-    rows: {
-      pull: { title: 'First pull of 10,000 notes of 1 kB', task: 'pull', variants: MAIN_VARIANTS },
-    },
-  },
-  {
-    id: 'notes-node',
-    group: 'node',
-    dataset: 'notes',
-    docCount: 10_000,
-    rttMs: 45,
-    rows: {
-      pull: { title: 'First pull of 10,000 notes of 1 kB', task: 'pull', variants: TUNED_VARIANTS },
-    },
-  },
-  {
-    id: 'attachments-browser',
-    group: 'browser',
-    adapter: 'idb',
-    dataset: 'attachments',
-    docCount: 400,
-    rttMs: 45,
-    rows: {
-      pull: {
-        title: 'First pull of 400 documents with attachments',
-        task: 'pull',
-        variants: TUNED_VARIANTS,
+        variants: [...COMPARED_VARIANTS, 'filesLast'],
       },
     },
   },
@@ -170,7 +126,7 @@ export const SCENARIOS = [
       pull: {
         title: 'First pull of 400 documents with attachments',
         task: 'pull',
-        variants: MAIN_VARIANTS,
+        variants: [...COMPARED_VARIANTS, 'noWasm'],
       },
     },
   },
@@ -181,7 +137,11 @@ export const SCENARIOS = [
     docCount: 1000,
     rttMs: 166,
     rows: {
-      sync: { title: 'Reopened app with 12 new notes', task: 'reopen', variants: MAIN_VARIANTS },
+      sync: {
+        title: 'Reopened app with 12 new notes',
+        task: 'reopen',
+        variants: COMPARED_VARIANTS,
+      },
     },
   },
   {
@@ -194,35 +154,18 @@ export const SCENARIOS = [
       pull: {
         title: 'First pull of 10,000 documents',
         task: 'pull',
-        variants: ['tuned', 'plugin', 'storage'],
+        variants: ['plugin', 'storage'],
       },
       oneTab: {
         title: 'Live sync of 10,000 documents, one tab',
         task: 'live',
-        variants: ['tuned', 'plugin'],
+        variants: ['plugin'],
       },
       fourTabs: {
         title: 'Live sync of 10,000 documents, four tabs',
         task: 'live',
         tabs: 4,
-        variants: ['tuned', 'plugin'],
-      },
-    },
-  },
-  {
-    id: 'tabs-indexeddb',
-    group: 'browser',
-    adapter: 'indexeddb',
-    dataset: 'small',
-    docCount: 10_000,
-    rows: {
-      fourTabs: {
-        title: 'Live sync of 10,000 documents, four tabs',
-        task: 'live',
-        tabs: 4,
-        variants: ['tuned', 'plugin'],
-        // This adapter can assign the same sequence to the writes of two tabs.
-        mayFail: ['tuned'],
+        variants: COMPARED_VARIANTS,
       },
     },
   },
@@ -236,29 +179,24 @@ export const SCENARIOS = [
       push: {
         title: 'Push of 2,000 notes of 1 kB',
         task: 'push',
-        variants: ['tuned', 'plugin', 'compressed'],
+        variants: [...COMPARED_VARIANTS, 'compressed'],
       },
     },
   },
   {
-    id: 'photo-edit',
-    group: 'node',
-    dataset: 'photoNotes',
-    docCount: 1,
-    rttMs: LINKS.cable.rttMs,
-    bytesPerSecond: LINKS.cable.upBytesPerSecond,
+    id: 'scale-1000000',
+    group: 'scale',
+    dataset: 'small',
+    docCount: 1_000_000,
     rows: {
-      edit: {
-        title: 'Five edits of a note with a 2 MB photo',
-        task: 'edit',
-        variants: ['builtin', 'plugin'],
-      },
+      firstSync: { title: 'First sync', variants: ['plugin'] },
+      pendingUploads: { title: '`pendingUploads()`', variants: ['plugin'] },
+      secondSync: { title: 'Second sync', variants: ['plugin'] },
+      verify: { title: '`verify()`', variants: ['plugin'] },
     },
   },
-  ...[1000, 10_000, 100_000, 1_000_000].map(createScaleScenario),
-  ...['3.2.2', '3.3.1'].flatMap((version) =>
-    [0, DISTANT_NODES_RTT_MS].map((rttMs) => createRecipeScenario({ version, rttMs })),
-  ),
+  createRecipeScenario('3.2.2'),
+  createRecipeScenario('3.3.1'),
   {
     id: 'cluster-balancers',
     group: 'reports',
@@ -267,12 +205,12 @@ export const SCENARIOS = [
     cluster: { version: '3.3.1', rttMs: DISTANT_NODES_RTT_MS },
     maxRuns: SLOW_RUNS,
     rows: {
-      sticky: { title: '10,000 notes, sticky', task: 'pull', variants: TUNED_VARIANTS },
+      sticky: { title: '10,000 notes, sticky', task: 'pull', variants: ['plugin'] },
       roundRobin: {
         title: '10,000 notes, round robin',
         task: 'pull',
         isRoundRobin: true,
-        variants: TUNED_VARIANTS,
+        variants: ['plugin'],
       },
     },
   },
@@ -283,13 +221,25 @@ export const SCENARIOS = [
     docCount: 1000,
     rttMs: 45,
     rows: {
-      localToLocal: { title: 'Local to local', task: 'localToLocal', variants: MAIN_VARIANTS },
-      push: { title: 'Local to remote', task: 'push', variants: MAIN_VARIANTS },
-      pull: { title: 'Remote to local', task: 'pull', variants: MAIN_VARIANTS },
+      localToLocal: {
+        title: '1,000 documents, local to local',
+        task: 'localToLocal',
+        variants: COMPARED_VARIANTS,
+      },
+      push: {
+        title: '1,000 documents, local to remote',
+        task: 'push',
+        variants: COMPARED_VARIANTS,
+      },
+      pull: {
+        title: '1,000 documents, remote to local',
+        task: 'pull',
+        variants: COMPARED_VARIANTS,
+      },
       remoteToRemote: {
-        title: 'Remote to remote',
+        title: '1,000 documents, remote to remote',
         task: 'remoteToRemote',
-        variants: MAIN_VARIANTS,
+        variants: COMPARED_VARIANTS,
       },
     },
   },
@@ -303,14 +253,26 @@ export const SCENARIOS = [
  * @property {string} scenario - An ID.
  * @property {[row: string, variant: string]} numerator
  * @property {[row: string, variant: string]} denominator
- * @property {'ms' | 'firstMs' | 'notesMs' | 'bytesDown' | 'bytesUp'} [metric] - Default: `ms`.
+ * @property {'ms' | 'firstMs' | 'notesMs' | 'bytesDown'} [metric] - Default: `ms`.
  * @property {number} [atMost]
  * @property {number} [atLeast]
+ * @property {boolean} [isHiddenIfMet]
  */
 
 /** @type {Target[]} */
 export const TARGETS = [
-  ...SCENARIOS.filter(isVisit).flatMap(createVisitTargets),
+  // With few notes, or until the first ones, the time saved barely pays for the plugin's download.
+  createVisitTarget('visit-slow-4g-50', 'builtin', 1.05),
+  createVisitTarget('visit-slow-4g-50', 'tuned', 1.05),
+  createVisitTarget('visit-4g-500', 'builtin', 1),
+  createVisitTarget('visit-4g-500', 'builtin', 1.05, 'firstMs'),
+  createVisitTarget('visit-4g-5000', 'builtin', 1),
+  createVisitTarget('visit-4g-5000', 'noWasm', 0.9),
+  createVisitTarget('visit-4g-5000', 'minimal', 1.15),
+  createVisitTarget('visit-4g-5000', 'builtin', 1, 'firstMs'),
+  createVisitTarget('visit-cable-5000', 'builtin', 1),
+  createVisitTarget('visit-cable-5000', 'minimal', 1.15),
+  createVisitTarget('visit-cable-5000', 'builtin', 1, 'firstMs'),
   {
     title: 'Notebook, all notes readable: PouchDB / Plugin with `filesLast`',
     scenario: 'notebook',
@@ -325,15 +287,6 @@ export const TARGETS = [
     numerator: ['visit', 'filesLast'],
     denominator: ['visit', 'plugin'],
     atMost: 1.05,
-  },
-  {
-    title: 'Upload for five edits of a note with a photo: PouchDB / Plugin',
-    scenario: 'photo-edit',
-    numerator: ['edit', 'builtin'],
-    denominator: ['edit', 'plugin'],
-    metric: 'bytesUp',
-    // This leaves about 10 kB for each push, including its checkpoints and all headers.
-    atLeast: 250,
   },
   {
     title: 'Time of four tabs / one tab',
@@ -378,17 +331,28 @@ export const TARGETS = [
     denominator: ['sticky', 'plugin'],
     atMost: 1.5,
   },
+  ...SCENARIOS.filter(({ id }) => id !== 'visit-slow-4g-50').flatMap(createTunedTargets),
 ];
 
-/** The limit for the peak memory of every operation in the largest scale scenario, in bytes. */
+/** The limit for the peak memory of every operation in the scale scenario, in bytes. */
 export const MEMORY_TARGET_BYTES = 400e6;
+
+/**
+ * Returns a row's title with its scenario's setup.
+ *
+ * @param {Scenario} scenario
+ * @param {Row} row
+ */
+export function describeRow(scenario, row) {
+  return `${row.title} (${describeSetup(scenario)})`;
+}
 
 /**
  * Describes a scenario's connection and platform: "45 ms latency, Chromium with `idb`".
  *
  * @param {Scenario} scenario
  */
-export function describeSetup({ group, docCount, adapter, rttMs, bytesPerSecond, link, cluster }) {
+function describeSetup({ group, docCount, adapter, rttMs, bytesPerSecond, link, cluster }) {
   if (link) return `${link.label}, Chromium`;
   if (cluster) return `CouchDB ${cluster.version}, ${cluster.rttMs} ms between the nodes`;
   if (group === 'scale') return `${formatCount(docCount)} documents, Node`;
@@ -399,22 +363,13 @@ export function describeSetup({ group, docCount, adapter, rttMs, bytesPerSecond,
   return `${limits.join(', ') || 'local server'}, ${platform}`;
 }
 
-/** @param {Scenario} scenario */
-export function isReport({ group }) {
-  return group === 'reports';
-}
-
-/** @param {Scenario} scenario */
-export function isVisit({ group }) {
-  return group === 'visits';
-}
-
 /**
  * @param {keyof typeof LINKS} linkId
  * @param {number} docCount
+ * @param {string[]} [otherVariants]
  * @returns {Scenario}
  */
-function createVisitScenario(linkId, docCount) {
+function createVisitScenario(linkId, docCount, otherVariants = []) {
   return {
     id: `visit-${linkId}-${docCount}`,
     group: 'visits',
@@ -426,92 +381,72 @@ function createVisitScenario(linkId, docCount) {
       visit: {
         title: `First visit with ${formatCount(docCount)} notes`,
         task: 'visit',
-        variants: [...MAIN_VARIANTS, 'minimal'],
+        variants: [...COMPARED_VARIANTS, ...otherVariants],
       },
     },
   };
 }
 
 /**
- * @param {Scenario} scenario - A first visit.
- * @returns {Target[]}
+ * @param {string} scenarioId - A first visit.
+ * @param {string} variantId - What the plugin is compared with.
+ * @param {number} atMost
+ * @param {'ms' | 'firstMs'} [metric]
+ * @returns {Target}
  */
-function createVisitTargets({ id, docCount, link, rows }) {
-  /**
-   * @param {string} variantId
-   * @param {number} atMost
-   * @param {'ms' | 'firstMs'} [metric]
-   * @returns {Target}
-   */
-  function compareWith(variantId, atMost, metric = 'ms') {
-    const notes = metric === 'firstMs' ? 'first notes' : 'all notes';
-    return {
-      title: `${rows.visit.title} on ${link.label}, ${notes}: Plugin / ${VARIANTS[variantId].label}`,
-      scenario: id,
-      numerator: ['visit', 'plugin'],
-      denominator: ['visit', variantId],
-      metric,
-      atMost,
-    };
-  }
-
-  const isSmall = docCount < 500;
-  const isLarge = docCount >= 5000;
-  const shouldEngineGain = isLarge && link === LINKS['4g'];
-  // With few notes, or until the first ones, the time saved barely pays for the plugin's download.
-  const maxRatio = isSmall ? 1.05 : 1;
-  const maxFirstRatio = !isLarge && link === LINKS['4g'] ? 1.05 : 1;
-  const targets = [
-    compareWith('builtin', maxRatio),
-    compareWith('tuned', maxRatio),
-    compareWith('noWasm', shouldEngineGain ? 0.9 : 1.05),
-  ];
-  if (isLarge) targets.push(compareWith('minimal', 1.15));
-  if (!isSmall) targets.push(compareWith('builtin', maxFirstRatio, 'firstMs'));
-  return targets;
+function createVisitTarget(scenarioId, variantId, atMost, metric = 'ms') {
+  const { docCount, link } = SCENARIOS.find(({ id }) => id === scenarioId);
+  const notes = `${metric === 'firstMs' ? 'First of' : 'All'} ${formatCount(docCount)} notes`;
+  return {
+    title: `${notes} on ${link.label}: Plugin / ${VARIANTS[variantId].label}`,
+    scenario: scenarioId,
+    numerator: ['visit', 'plugin'],
+    denominator: ['visit', variantId],
+    metric,
+    atMost,
+  };
 }
 
 /**
- * @param {Scenario['cluster']} cluster
+ * With its engine, the plugin should never be slower than `batch_size: 1000`.
+ *
+ * @param {Scenario} scenario
+ * @returns {Target[]}
+ */
+function createTunedTargets(scenario) {
+  const rows = Object.entries(scenario.rows).filter(([, row]) => row.variants.includes('tuned'));
+  return rows.flatMap(([rowId, row]) =>
+    row.variants
+      .filter((id) => VARIANTS[id].usesPlugin && !VARIANTS[id].withoutWasm)
+      .map((id) => ({
+        title: `${describeRow(scenario, row)}: ${VARIANTS[id].label} / ${VARIANTS.tuned.label}`,
+        scenario: scenario.id,
+        numerator: [rowId, id],
+        denominator: [rowId, 'tuned'],
+        atMost: 1,
+        isHiddenIfMet: true,
+      })),
+  );
+}
+
+/**
+ * @param {string} version - Of CouchDB.
  * @returns {Scenario}
  */
-function createRecipeScenario(cluster) {
+function createRecipeScenario(version) {
   return {
-    id: `cluster-${cluster.version}-${cluster.rttMs}ms`,
+    id: `cluster-${version}-${DISTANT_NODES_RTT_MS}ms`,
     group: 'reports',
     dataset: 'notes',
     docCount: 1000,
-    cluster,
-    maxRuns: cluster.rttMs > 0 ? SLOW_RUNS : undefined,
+    cluster: { version, rttMs: DISTANT_NODES_RTT_MS },
+    maxRuns: SLOW_RUNS,
     rows: {
       pull: {
-        title: '1,000 notes, sticky',
+        title: '1,000 notes from a cluster',
         task: 'pull',
-        variants: ['builtin', 'tuned', 'recipe', 'plugin', 'noWasm'],
+        variants: [...COMPARED_VARIANTS, 'recipe'],
       },
-    },
-  };
-}
-
-/**
- * @param {number} docCount
- * @returns {Scenario}
- */
-function createScaleScenario(docCount) {
-  return {
-    id: `scale-${docCount}`,
-    group: 'scale',
-    dataset: 'small',
-    docCount,
-    maxRuns: docCount >= SINGLE_RUN_MIN_DOCS ? 1 : undefined,
-    rows: {
-      firstSync: {
-        title: 'First sync',
-        variants: docCount <= TUNED_MAX_DOCS ? ['tuned', 'plugin'] : ['plugin'],
-      },
-      pendingUploads: { title: '`pendingUploads()`', variants: ['plugin'] },
-      secondSync: { title: 'Second sync', variants: ['plugin'] },
-      verify: { title: '`verify()`', variants: ['plugin'] },
     },
   };
 }
