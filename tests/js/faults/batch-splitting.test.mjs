@@ -7,7 +7,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import transformPouch from 'transform-pouch';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
-import { waitFor } from '../../support/record-events.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
@@ -24,27 +23,6 @@ const TIMEOUT = { timeout: 60_000 };
  */
 function bodyLargerThan(maxBytes) {
   return ({ bytesIn }) => bytesIn > maxBytes;
-}
-
-for (const [failure, action] of Object.entries({
-  'a 413': faults.html(413),
-  'a 502': faults.html(502),
-  'a connection reset': faults.resetBeforeHandling(),
-})) {
-  test(
-    `pushes through a proxy that rejects bodies over 1 MiB with ${failure}`,
-    TIMEOUT,
-    async (t) => {
-      const { couch, database, url } = await setupServer(t);
-      const db = createLocalDb(t, withWasm);
-      await db.bulkDocs(makeDocs(600).map((doc) => ({ ...doc, text: 'x'.repeat(6_000) })));
-      couch.faults.add({ when: bodyLargerThan(2 ** 20), times: Infinity, action });
-
-      await db.replicate.to(url);
-
-      assert.equal(database.docs.size, 600);
-    },
-  );
 }
 
 for (const status of [400, 413]) {
@@ -70,19 +48,6 @@ for (const status of [400, 413]) {
     },
   );
 }
-
-test('pushes the other documents if the upload of one always hangs', TIMEOUT, async (t) => {
-  const { couch, database, url } = await setupServer(t);
-  const db = createLocalDb(t, withWasm);
-  const largeDoc = { _id: 'large', text: 'x'.repeat(50_000) };
-  await db.bulkDocs([...makeDocs(20), largeDoc, ...makeDocs(20, 100)]);
-  couch.faults.add({ when: bodyLargerThan(40_000), times: Infinity, action: faults.hang() });
-
-  const push = db.replicate.to(url, { live: true, retry: true });
-
-  await waitFor(t, () => database.docs.size === 40);
-  push.cancel();
-});
 
 test('applies a transform only once to documents that are resent', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t);

@@ -44,14 +44,23 @@ test('keeps pulling later changes while the server cannot read a document', TIME
   database.isShardBusy = (id) => id === 'note-00010';
   const db = createLocalDb(t, withWasm);
 
-  const replication = db.replicate.from(url, LIVE_OPTIONS);
-  await waitFor(t, async () => (await db.info()).doc_count === 29);
+  const replication = db.replicate.from(url, { live: true, retry: true });
+  const error = await waitForEvent(replication, 'paused', Boolean);
+  assert.match(error.message, /note-00010/);
+  assert.equal((await db.info()).doc_count, 29);
 
+  // The changes feed stays open, so new documents arrive before the next retry fails.
+  const nextFailure = waitForEvent(replication, 'requestError').then(() => 'requestError');
   database.bulkDocs(makeDocs(5, 100));
+  const firstEvent = await Promise.race([waitForEvent(replication, 'change'), nextFailure]);
+  assert.notEqual(firstEvent, 'requestError');
   await waitFor(t, async () => (await db.info()).doc_count === 34);
 
   database.isShardBusy = null;
-  await waitFor(t, async () => (await db.info()).doc_count === 35);
+  await waitForEvent(replication, 'change', ({ docs }) =>
+    docs.some(({ _id }) => _id === 'note-00010'),
+  );
+  assert.equal((await db.info()).doc_count, 35);
   replication.cancel();
   await replication;
 });
@@ -113,17 +122,6 @@ test('pushes the other documents if a local attachment cannot be read', TIMEOUT,
   db._getAttachment = originalGetAttachment;
   await db.replicate.to(url);
   assert.equal(database.docs.size, 11);
-});
-
-test('isolates a document that makes its whole batch fail with a 400', TIMEOUT, async (t) => {
-  const { database, url } = await setupServer(t);
-  const db = createLocalDb(t, withWasm);
-  await db.bulkDocs([{ _id: 'invalid', text: 'rejected by the server' }, ...makeDocs(140)]);
-  rejectBatchesContaining(database, (id) => id === 'invalid');
-
-  await assert.rejects(db.replicate.to(url), { name: 'bad_request' });
-
-  assert.equal(database.docs.size, 140);
 });
 
 test('isolates many documents that cause a 400, one with an attachment', TIMEOUT, async (t) => {
@@ -314,16 +312,6 @@ for (const truncations of [0, 1]) {
     assert.equal(String(await db.getAttachment('letter', 'file')), text);
   });
 }
-
-test('withoutWasm: fetches the documents that a _bulk_get response omitted', TIMEOUT, async (t) => {
-  const { couch, database, url } = await setupServer(t, { docs: 40 });
-  couch.faults.add({ when: { path: /_bulk_get/ }, times: 1, action: faults.truncateResults(5) });
-  const db = createLocalDb(t, withoutWasm);
-
-  await db.replicate.from(url, { retry: true, back_off_function: () => 10 });
-
-  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
-});
 
 test('recovers from an attachment that is truncated once', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: 20 });

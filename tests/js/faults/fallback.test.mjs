@@ -363,19 +363,6 @@ test('a live pull isolates healthy documents among many corrupt ones', TIMEOUT, 
   assert.equal(await countDocs(), healthyIds.length);
 });
 
-test('reports the reason and revision of an oversized document', TIMEOUT, async (t) => {
-  const { couch, url } = await setupServer(t);
-  couch.faults.add({
-    when: { path: /_bulk_docs/ },
-    times: Infinity,
-    action: faults.status(413, { error: 'document_too_large', reason: 'b' }),
-  });
-  const db = createLocalDb(t, withWasm);
-  const { rev } = await db.put({ _id: 'b' });
-
-  await assert.rejects(db.replicate.to(url), { name: 'document_too_large', id: 'b', rev });
-});
-
 for (const { requestName, direction, path } of THROTTLED_REQUESTS) {
   test(`retries ${requestName} once, at the date in Retry-After`, TIMEOUT, async (t) => {
     const { couch, url } = await setupServer(t, { docs: [makePhotoDoc('a', 10)] });

@@ -38,25 +38,6 @@ function replaceResult(id, makeResultDocs) {
   }));
 }
 
-test('retries only the revisions that a lagging replica lacks, with a full quorum', async (t) => {
-  const { couch, database, url } = await setupServer(t, { docs: 120 });
-  const laggingIds = ['note-00003', 'note-00070', 'note-00119'];
-  database.simulateReplicaLag(laggingIds);
-  const db = createLocalDb(t, withWasm);
-
-  const replication = db.replicate.from(url);
-  const result = await replication;
-
-  assert.equal(result.docs_written, 120);
-  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
-  const retries = couch.findRequests(BULK_GET).filter(({ query }) => query.latest === 'true');
-  const retriedIds = retries.flatMap(({ bodyJSON }) => bodyJSON.docs.map(({ id }) => id));
-  assert.deepEqual(retriedIds.sort(), laggingIds);
-  // Without the parameter `r`, CouchDB uses its default read quorum.
-  assert.ok(retries.every(({ query }) => query.r === undefined));
-  assert.deepEqual(replication.fastSync.stats.goneRevisions, []);
-});
-
 test('completes if every read from a single replica finds nothing', async (t) => {
   const { database, url } = await setupServer(t, { docs: 300 });
   database.simulateReplicaLag(() => true);

@@ -7,6 +7,7 @@ import { faults } from '../../support/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
+import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
 const { withWasm } = getPouchVariants(9);
@@ -28,17 +29,21 @@ function listQueries(couch) {
 }
 
 test(`asks a quorum only for what one replica lacks`, async (t) => {
-  const { couch, url } = await setupServer(t, { docs: 20 });
+  const { couch, database, url } = await setupServer(t, { docs: 20 });
   const lacking = ['note-00003', 'note-00017'];
   couch.faults.add({
     when: readsOneReplica,
     times: Infinity,
     action: faults.reportMissing(lacking),
   });
+  const db = createLocalDb(t, withWasm);
 
-  const result = await createLocalDb(t, withWasm).replicate.from(url);
+  const pull = db.replicate.from(url);
+  const result = await pull;
 
   assert.equal(result.docs_written, 20);
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+  assert.deepEqual(pull.fastSync.stats.goneRevisions, []);
   assert.deepEqual(listReads(couch), [
     { query: ONE_REPLICA_QUERY, ids: makeDocs(20).map(({ _id }) => _id) },
     { query: BUILTIN_QUERY, ids: lacking },

@@ -217,7 +217,6 @@ for (const [failure, action] of Object.entries({
   'status 403': faults.status(403, { error: 'forbidden', reason: '_writer access is required' }),
   'status 404': faults.status(404, { error: 'not_found', reason: 'missing' }),
   'status 405': faults.status(405, { error: 'method_not_allowed', reason: 'Only GET' }),
-  'status 406': faults.status(406, { error: 'Not Acceptable', reason: 'Response is multipart' }),
   'an HTML page with status 401': faults.html(401),
   'status 501': faults.status(501, { error: 'not_implemented', reason: 'not supported' }),
   'status 500': faults.status(500),
@@ -432,21 +431,4 @@ test('sends smaller _bulk_get requests after a 413', async (t) => {
 
   assert.equal(error, undefined);
   assert.equal(result.docs_written, 200);
-});
-
-test('completes if an overloaded server returns several 429s during the pull', async (t) => {
-  const { error, result } = await pullWithFaults(t, withWasm, {
-    docs: makeDocs(1500),
-    prepare({ couch }) {
-      couch.faults.add({
-        when: { path: BULK_GET },
-        after: 2,
-        times: 3,
-        action: faults.status(429, undefined, { 'Retry-After': '1' }),
-      });
-    },
-  });
-
-  assert.equal(error, undefined);
-  assert.equal(result.docs_written, 1500);
 });

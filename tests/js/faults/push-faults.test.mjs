@@ -148,7 +148,8 @@ testParity(
     if (usesPlugin) {
       assert.equal(database.docs.size, 60);
       assert.equal(error.result.errors[0].id, 'note-large');
-      assert.equal(error.name, 'document_too_large');
+      const { _id, _rev } = await db.get('note-large');
+      assert.deepEqual([error.name, error.id, error.rev], ['document_too_large', _id, _rev]);
       const reportedCount = changes.reduce((sum, { docs }) => sum + docs, 0);
       assert.equal(reportedCount, 60, 'the other documents emit a change');
     }

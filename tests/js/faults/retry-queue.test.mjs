@@ -185,30 +185,6 @@ test('withoutWasm: retries a document whose attachment is briefly missing', TIME
   assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
 });
 
-test('pulls new changes while a failed document waits for its retry', TIMEOUT, async (t) => {
-  const { database, url } = await setupServer(t, { docs: 20 });
-  database.isShardBusy = (id) => id === FAILING_ID;
-  const db = createLocalDb(t, withWasm);
-
-  const replication = db.replicate.from(url, { live: true, retry: true });
-  const error = await waitForEvent(replication, 'paused', (error) => Boolean(error));
-  assert.match(error.message, new RegExp(FAILING_ID));
-  assert.equal((await db.info()).doc_count, 19);
-
-  // The changes feed stays open, so a new document arrives before the next retry fails.
-  const nextFailure = waitForEvent(replication, 'requestError').then(() => 'requestError');
-  database.bulkDocs([{ _id: 'new' }]);
-  const firstEvent = await Promise.race([waitForEvent(replication, 'change'), nextFailure]);
-  assert.notEqual(firstEvent, 'requestError');
-
-  database.isShardBusy = null;
-  await waitForEvent(replication, 'change', ({ docs }) =>
-    docs.some(({ _id }) => _id === FAILING_ID),
-  );
-  replication.cancel();
-  await replication;
-});
-
 for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   test(
     `${variant}: keeps retrying a revision if the feed repeats an older one`,

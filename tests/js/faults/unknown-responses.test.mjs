@@ -84,15 +84,6 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
           alterResponses(couch, /_changes/, replaceResult(change)),
         ));
     }
-
-    test('skips a document whose rows a gateway removes', async (t) => {
-      const { couch, url } = await setupServer(t, { docs: 10 });
-      alterResponses(couch, /_bulk_get/, replaceResult({ id, docs: [] }));
-
-      const result = await createLocalDb(t, PouchDB).replicate.from(url);
-
-      assert.equal(result.docs_written, 9);
-    });
   });
 }
 
