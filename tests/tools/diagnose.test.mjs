@@ -198,6 +198,29 @@ test('rejects with a clear error if the database cannot be diagnosed', async (t)
   });
 });
 
+test('tells a locked account from a missing permission', async (t) => {
+  const { couch, url } = await setupServer(t, { docs: 1 });
+  const cases = [
+    {
+      reason: 'Account is temporarily locked due to multiple authentication failures',
+      expected: { code: 'locked', status: 403, message: /has locked this account.*five minutes/ },
+    },
+    {
+      reason: 'You are not allowed to access this db.',
+      expected: { code: 'forbidden', status: 403, message: /not allowed to read/ },
+    },
+  ];
+  for (const { reason, expected } of cases) {
+    for (const skip_setup of [true, false]) {
+      const body = { error: 'forbidden', reason };
+      couch.clearLog();
+      couch.faults.add({ when: () => true, action: faults.status(403, body) });
+      await assert.rejects(diagnose(new PouchDB(url, { skip_setup })), expected);
+      assert.equal(couch.countRequests(), 1);
+    }
+  }
+});
+
 test('returns a partial result when aborted', async (t) => {
   const controller = new AbortController();
   const stepNames = [];

@@ -221,6 +221,7 @@ test('sorts findings by impact and includes the measured values in their text', 
     '1,249 of 1,272 documents are deleted, and every new device fetches them all.',
   );
   assert.ok(tombstones.share > 0.8 && tombstones.share <= 1);
+  assert.match(tombstones.advice, /purge.*may upload the tombstones again/);
 });
 
 test('predicts the time of a first sync within a factor of 1.5', () => {

@@ -76,7 +76,15 @@ export interface Finding {
 
 /** The error that {@link diagnose} throws. */
 export interface DiagnosisError extends Error {
-  code: 'unreachable' | 'unauthorized' | 'forbidden' | 'not_found' | 'not_couchdb' | 'filter';
+  /** `locked` means that CouchDB refuses the user for a while, after too many failed logins. */
+  code:
+    | 'unreachable'
+    | 'unauthorized'
+    | 'locked'
+    | 'forbidden'
+    | 'not_found'
+    | 'not_couchdb'
+    | 'filter';
   /** The HTTP status, or 0 if there was no response. */
   status: number;
 }

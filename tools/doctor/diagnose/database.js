@@ -16,6 +16,9 @@ import { createDiagnosisError } from './errors.js';
  * @property {number} replicas - Copies of each shard, or 1 if the server does not report it.
  */
 
+/** Only its reason tells the lockout of CouchDB 3.4 and later from another 403 (couch_httpd_auth). */
+const LOCKOUT_REASON_PATTERN = /^Account is temporarily locked/;
+
 /**
  * @param {TimingClient} client
  * @param {string} url - The database's URL without credentials.
@@ -30,6 +33,10 @@ export async function fetchDatabaseInfo(client, url, auth) {
       ? 'does not accept this user and password'
       : 'requires a user and password';
     throw createDiagnosisError('unauthorized', status, `${url} ${problem} (401).`);
+  }
+  if (status === 403 && LOCKOUT_REASON_PATTERN.test(json?.reason)) {
+    const message = `${url} has locked this account after too many failed logins (403). By default, that lasts up to five minutes. Stop any app that still sends an old password, and try again then.`;
+    throw createDiagnosisError('locked', status, message);
   }
   if (status === 403) {
     const message = `This user is not allowed to read ${url} (403).`;

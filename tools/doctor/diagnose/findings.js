@@ -44,6 +44,9 @@ const THRESHOLDS = {
   attachmentFraction: 0.8,
 };
 
+const TOMBSTONE_WARNING =
+  'Either way, existing devices may upload the tombstones again, or documents whose deletion they have missed. So let each device finish a sync first, and give it a new local database afterwards.';
+
 /** Above this document size, in bytes, the per-document thresholds grow in proportion. */
 const LARGE_DOC_BYTES = 10_000;
 
@@ -92,8 +95,8 @@ const RULES = {
     describe: ({ database }, { rows }) => ({
       text: `${formatCount(database.deletedCount)} of ${formatCount(rows)} documents are deleted, and every new device fetches them all.`,
       advice: database.docCount
-        ? 'Replicate the remaining documents into a new database, or purge the deleted ones.'
-        : 'Start with a new database, or purge them.',
+        ? `Replicate the remaining documents into a new database, or purge the deleted ones. ${TOMBSTONE_WARNING}`
+        : `Start with a new database, or purge them. ${TOMBSTONE_WARNING}`,
     }),
   },
 
