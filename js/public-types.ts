@@ -186,8 +186,30 @@ export interface Status {
    */
   pendingUploads: number | null;
   /** The error in the states `offline` and `error`. Otherwise `null`. */
-  error: Error | null;
+  error: StatusError | null;
 }
+
+/** The error of a {@link Status}. It comes from the plugin, PouchDB, or the app's own `fetch`. */
+export interface StatusError extends Error {
+  /**
+   * An {@link ErrorCode} for the plugin's errors. Other errors have none, or keep their own, such as
+   * `ECONNREFUSED` or a native module's number.
+   */
+  readonly code?: ErrorCode | (string & {}) | number | undefined;
+  /** The status of the server's response or of PouchDB's error, such as 401. An outage has none. */
+  readonly status?: number | undefined;
+}
+
+/**
+ * The listener of an event, for `on`, `once`, `addListener`, `prependListener` and
+ * `prependOnceListener`. PouchDB's own events keep their types. Remove it with `removeListener`,
+ * because not every build of PouchDB has `off`.
+ */
+export type Listener<Name> = Name extends 'first'
+  ? (first: { ids: string[] }) => unknown
+  : Name extends 'status'
+    ? (status: Status) => unknown
+    : Parameters<EventEmitter['once']>[1];
 
 /** The `fastSync` property of a replication or a sync. */
 export interface Inspector<Statistics> {
@@ -376,9 +398,16 @@ declare global {
 
       interface ReplicationEventEmitter<Content extends {}, C, F> {
         /** Is emitted once, when the documents of the `first` option can be read. */
-        on(event: 'first', listener: (first: { ids: string[] }) => unknown): this;
+        on(event: 'first', listener: Listener<'first'>): this;
         /** Is emitted whenever `fastSync.status` changes. */
-        on(event: 'status', listener: (status: Status) => unknown): this;
+        on(event: 'status', listener: Listener<'status'>): this;
+        once<Name extends string | symbol>(event: Name, listener: Listener<Name>): this;
+        addListener<Name extends string | symbol>(event: Name, listener: Listener<Name>): this;
+        prependListener<Name extends string | symbol>(event: Name, listener: Listener<Name>): this;
+        prependOnceListener<Name extends string | symbol>(
+          event: Name,
+          listener: Listener<Name>,
+        ): this;
       }
 
       interface Replication<Content extends {}> {

@@ -71,9 +71,11 @@ function describePouchDbInterfaces(project) {
 
     const signatures = pouchInterface.children?.flatMap((member) => member.signatures ?? []) ?? [];
     for (const signature of signatures) {
+      const method = signature.parent;
       signature.inheritedFrom = undefined;
-      // The overloads of `on()` for PouchDB's own events have no doc comments.
+      // Of all listener methods, only the overloads of `on()` for the plugin's events have comments.
       if (!signature.comment) project.removeReflection(signature);
+      if (!method.signatures?.length) project.removeReflection(method);
     }
   }
 }

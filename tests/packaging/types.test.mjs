@@ -29,6 +29,23 @@ const COMMON_COMPILER_OPTIONS = {
 /** The plugin's entry points, by the base name of the source file that tests each. */
 const ENTRY_POINTS = { main: 'pouchdb-fast-sync', slim: 'pouchdb-fast-sync/slim' };
 
+const LISTENER_METHODS = ['on', 'once', 'addListener', 'prependListener', 'prependOnceListener'];
+
+/** @param {string} method - An expression such as `sync.once`. */
+const generateListeners = (method) => `
+  ${method}('first', ({ ids }) => ids.map((id) => id.trim())).cancel();
+  ${method}('status', ({ error }) => {
+    const status: number | undefined = error?.status;
+    const asError: Error | null = error;
+    return error?.code === 'fast_sync_network' || error?.code === 'ECONNREFUSED';
+  });
+  ${method}('paused', (error: {}) => error);
+  // @ts-expect-error The listener is for another event.
+  ${method}('first', (status: { done: number }) => status);
+  // @ts-expect-error An outage has no status.
+  ${method}('status', ({ error }) => error?.status.toFixed());
+`;
+
 /** TypeScript code that uses the plugin's API. It is only compiled, never run. */
 const API_USAGE = `
   PouchDB.plugin(fastSync);
@@ -44,6 +61,15 @@ const API_USAGE = `
   const bytes: number | undefined = pull.fastSync?.stats.bytes;
   db.sync(url, { fastSync: false }).cancel();
   PouchDB.replicate(url, db, { batch_size: 7, fastSync: {} }).cancel();
+
+  const sync = db.sync(url);
+  declare const either: typeof pull | typeof sync;
+  ${LISTENER_METHODS.flatMap((name) => [`pull.${name}`, `sync.${name}`, `either.${name}`])
+    .map(generateListeners)
+    .join('')}
+  sync.removeListener('status', (status: { done: number }) => status);
+  sync.once('checkpoint', (info: object) => info);
+  const emitter: EventEmitter = sync;
 
   const fetched: Promise<{ ok: boolean; docs: object[] }> =
     getDocs(db, db, { a: { missing: ['1-x'] } }, { cancelled: false });

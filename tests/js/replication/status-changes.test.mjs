@@ -118,6 +118,25 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     assert.ok(statuses.every(({ state }) => state !== 'error'));
   });
 
+  test(`has the code and status of any error (${variant})`, TEST_OPTIONS, async (t) => {
+    const { couch, url } = await setupServer(t, { docs: 1 });
+    const readFailure = async (remote) => {
+      const pull = createLocalDb(t, PouchDB).replicate.from(remote);
+      await assert.rejects(pull);
+      const { error } = pull.fastSync.status;
+      assert.equal(error instanceof Error, true);
+      return [error.code, error.status];
+    };
+    couch.faults.add({ when: () => true, times: Infinity, action: faults.status(401) });
+    const failingFetch = () => Promise.reject(Object.assign(new Error('native'), { code: -1009 }));
+
+    assert.deepEqual(await readFailure(url), [isPlanned ? 'fast_sync_status' : undefined, 401]);
+    assert.deepEqual(await readFailure(new PouchDB(url, { fetch: failingFetch })), [
+      -1009,
+      undefined,
+    ]);
+  });
+
   const OUTAGES = {
     'closes connections': { action: faults.resetBeforeHandling(), state: 'offline' },
     ...(isPlanned && { 'does not respond': { action: faults.hang(), state: 'offline' } }),
