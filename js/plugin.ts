@@ -2,7 +2,11 @@
 // database call. No module of PouchDB is patched. With `fastSync: false`, the built-in functions
 // run.
 import { Log } from './log.js';
-import { isBuiltinFunction, recordNewDatabases } from './pouchdb/builtin-code.js';
+import {
+  HIDDEN_SOURCE_ADVICE,
+  isBuiltinFunction,
+  recordNewDatabases,
+} from './pouchdb/builtin-code.js';
 import {
   isPouchConstructor,
   type PouchConstructor,
@@ -50,8 +54,9 @@ export function install(PouchDB: unknown, defaults: Options): void {
   const replaced = FUNCTION_NAMES.find((name) => !isBuiltinFunction(builtin[name], name));
   if (replaced) {
     log.warnAboutSetup(
-      `Other code has replaced PouchDB.${replaced}, so PouchDB's built-in replicator runs instead ` +
-        'of this plugin. Call PouchDB.plugin(fastSync) before you install other plugins.',
+      `PouchDB.${replaced} is not recognized, so PouchDB's built-in replicator runs instead of ` +
+        'this plugin. If other code has replaced it, call PouchDB.plugin(fastSync) before you ' +
+        `install other plugins. ${HIDDEN_SOURCE_ADVICE}`,
     );
     return;
   }

@@ -92,6 +92,10 @@ const SIGNATURES = {
   },
 } satisfies Record<string, Signature>;
 
+/** The end of a warning that a function was not recognized as PouchDB's own. */
+export const HIDDEN_SOURCE_ADVICE =
+  'If your bundle is compiled to bytecode or obfuscated, keep PouchDB out of it.';
+
 export function isBuiltinFunction(value: unknown, kind: keyof typeof SIGNATURES): boolean {
   const { source, name, parameterCount } = SIGNATURES[kind];
   if (typeof value !== 'function' || value.length !== parameterCount) return false;

@@ -4,7 +4,7 @@ import { FeedDeferral } from '../routes/plain/feed-deferral.js';
 import { chooseRoute, isLocal, usableRouteOf, type Database } from '../routes/choose-route.js';
 import { Log } from '../log.js';
 import { onConnectivityChange, type ConnectivityChange } from '../platform/connectivity.js';
-import { getHttpOrigin } from '../pouchdb/builtin-code.js';
+import { getHttpOrigin, HIDDEN_SOURCE_ADVICE } from '../pouchdb/builtin-code.js';
 import { detectBuild } from '../pouchdb/detect-build.js';
 import {
   isLive,
@@ -79,7 +79,8 @@ function warnIfOpenedUnseen(pouch: PouchInstance, log: Log): void {
   log.warnAboutSetup(
     "The database was opened, or PouchDB's HTTP adapter was replaced, before this plugin was " +
       "installed. So the sync uses PouchDB's own requests, which are slower. Call " +
-      'PouchDB.plugin(fastSync) before you install other plugins or open a database.',
+      'PouchDB.plugin(fastSync) before you install other plugins or open a database. ' +
+      HIDDEN_SOURCE_ADVICE,
   );
 }
 

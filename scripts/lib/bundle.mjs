@@ -49,6 +49,8 @@ const COMMON_OPTIONS = {
 /**
  * Makes `require('pouchdb-fast-sync')` return the plugin function, with the other exports as its
  * properties. Given an object, `PouchDB.plugin()` would silently add its properties as methods.
+ * So `require` must never resolve to an ES module: package.json has no `module` field, and the
+ * build for React Native is CommonJS.
  */
 const EXPORT_PLUGIN_FOOTER = {
   js: 'module.exports = (({ default: plugin, ...named }) => Object.assign(plugin, named, { default: plugin }))(module.exports);',
@@ -166,8 +168,8 @@ async function buildReactNative() {
 export async function loadEngine() { throw new Error('there is no WebAssembly'); }`;
   const { outputFiles } = await build({
     ...COMMON_OPTIONS,
+    ...COMMONJS_OPTIONS,
     entryPoints: { 'react-native': ENTRY_FILE },
-    format: 'esm',
     // This build must never be minified: esbuild may name a function `of`, and Hermes cannot
     // parse the `yield of()` that Babel makes of `await of()`.
     minify: false,

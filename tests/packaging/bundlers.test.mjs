@@ -13,6 +13,8 @@ import {
   INSTALLED_DIST_DIR,
   createTempProject,
   importDependency,
+  resolveDependencyFile,
+  runCommand,
   writeFiles,
 } from './support/temp-projects.mjs';
 
@@ -163,6 +165,19 @@ for (const syntax of /** @type {const} */ (['import', 'require'])) {
     assert.deepEqual(stats.toJson().errors, []);
     assert.deepEqual(stats.toJson().warnings, []);
     await assertAppReplicates(t, await serveApp(t, projectDir));
+  });
+
+  // Parcel ignores `exports`, and would prefer a `module` field to `main` even for `require`.
+  // The fixtures pin @lezer/lr, with whose latest version Parcel 2.16 does not start.
+  test(`replicates in a Parcel bundle (${syntax})`, async (t) => {
+    const projectDir = await createApp(t, {
+      syntax,
+      scriptTag: '<script type="module" src="main.js"></script>',
+    });
+    const parcel = await resolveDependencyFile('parcel/lib/bin.js');
+    const flags = ['--cache-dir', 'cache', '--dist-dir', 'dist', '--no-source-maps'];
+    await runCommand(process.execPath, [parcel, 'build', 'index.html', ...flags], projectDir);
+    await assertAppReplicates(t, await serveApp(t, join(projectDir, 'dist')));
   });
 
   test(`replicates in a single-file esbuild bundle (${syntax})`, async (t) => {

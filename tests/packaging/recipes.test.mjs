@@ -7,7 +7,8 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { startChromium } from '../browser/support/browsers.mjs';
-import { startFakeCouchDB } from '../support/fake-couchdb/index.mjs';
+import { waitUntil } from '../browser/support/harness.mjs';
+import { faults, startFakeCouchDB } from '../support/fake-couchdb/index.mjs';
 import { makeFileDoc } from '../support/fixtures.mjs';
 import { extractAccountFiles } from './support/account-app.mjs';
 import { Examples } from './support/examples.mjs';
@@ -22,6 +23,7 @@ import {
 import {
   copyDistFile,
   createTempProject,
+  importDependency,
   readDependencyFile,
   resolveDependencyFile,
   runCommand,
@@ -29,13 +31,14 @@ import {
 } from './support/temp-projects.mjs';
 import { buildWithVite } from './support/vite.mjs';
 
-/** The options of Vite's `vanilla-ts` template, and the two strict ones that it leaves out. */
+/** The options of Vite's `react-ts` template, and the two strict ones that it leaves out. */
 const STRICT_COMPILER_OPTIONS = {
   target: 'es2023',
   module: 'esnext',
   moduleResolution: 'bundler',
   lib: ['es2023', 'dom', 'dom.iterable'],
   types: ['vite/client'],
+  jsx: 'react-jsx',
   skipLibCheck: true,
   verbatimModuleSyntax: true,
   erasableSyntaxOnly: true,
@@ -103,6 +106,25 @@ async function buildAndRun(t, projectDir) {
 async function runVitest(projectDir) {
   const vitest = await resolveDependencyFile('vitest/vitest.mjs');
   await runCommand(process.execPath, [vitest, 'run', '--testTimeout=60000'], projectDir);
+}
+
+/**
+ * Returns a map that always has the database name of each open long poll, by request ID.
+ *
+ * @param {import('puppeteer-core').Page} page
+ */
+async function trackLongPolls(page) {
+  /** @type {Map<string, string>} */
+  const dbNames = new Map();
+  const session = await page.createCDPSession();
+  session.on('Network.requestWillBeSent', ({ requestId, request }) => {
+    const dbName = /(\w+)\/_changes.*longpoll/.exec(request.url)?.[1];
+    if (dbName) dbNames.set(requestId, dbName);
+  });
+  session.on('Network.loadingFinished', ({ requestId }) => dbNames.delete(requestId));
+  session.on('Network.loadingFailed', ({ requestId }) => dbNames.delete(requestId));
+  await session.send('Network.enable');
+  return dbNames;
 }
 
 test('the Vite recipe syncs', async (t) => {
@@ -277,6 +299,87 @@ test('the recipe for files on demand only downloads the file that is opened', as
   assert.equal(couch.countRequests(/^GET .*file%3A.\/photo/), 1);
 });
 
+test('the React recipe runs one sync in StrictMode, for the current database', async (t) => {
+  const couch = await startSeededServer(t);
+  couch.db('other').put({ _id: 'other-note' });
+  const projectDir = await createTempProject(t, {
+    ...extractFiles(couch, ['notes.ts', 'use-sync.ts', 'SyncStatus.tsx']),
+    'index.html': makeHtml('<main></main><script src="out.js"></script>'),
+    'main.jsx': `
+      import PouchDB from 'pouchdb-browser';
+      import { StrictMode } from 'react';
+      import { flushSync } from 'react-dom';
+      import { createRoot } from 'react-dom/client';
+      import { notes } from './notes';
+      import { SyncStatus } from './SyncStatus';
+
+      window.syncs = [];
+      const { sync } = PouchDB;
+      PouchDB.sync = function (...args) {
+        syncs.push(sync.apply(this, args));
+        return syncs.at(-1);
+      };
+      window.dbs = { notes, other: new PouchDB('other') };
+      window.root = createRoot(document.querySelector('main'));
+      window.show = (name, key) => {
+        const status = <SyncStatus key={key} db={dbs[name]} url={'${couch.url}/' + name} />;
+        flushSync(() => root.render(<StrictMode>{status}</StrictMode>));
+      };
+      window.outcome = true;`,
+  });
+  const esbuild = await importDependency('esbuild');
+  await esbuild.build({
+    absWorkingDir: projectDir,
+    entryPoints: ['main.jsx'],
+    outfile: 'out.js',
+    bundle: true,
+    jsx: 'automatic',
+    // StrictMode has no effect in a production build.
+    define: { global: 'globalThis', 'process.env.NODE_ENV': '"development"' },
+  });
+  const { page, messages } = await openIndexPage(t, chromium, projectDir);
+  const openFeeds = await trackLongPolls(page);
+  const waitForFeeds = (...dbNames) =>
+    waitUntil(
+      `long polls for [${dbNames}]`,
+      () => [...openFeeds.values()].join() === dbNames.join(),
+    );
+  const waitForText = (text) => page.waitForFunction(`document.body.innerText === '${text}'`);
+  const readStates = () => page.evaluate('syncs.map((sync) => sync.fastSync.status.state)');
+  const countDocs = (name) =>
+    page.evaluate(`dbs.${name}.allDocs().then(({ rows }) => rows.length)`);
+
+  await page.evaluate(`show('notes')`);
+  await waitForText('up-to-date');
+  await waitForFeeds('notes');
+  assert.deepEqual(await readStates(), ['stopped', 'up-to-date']);
+
+  await page.evaluate(`show('other')`);
+  await waitForFeeds('other');
+  await waitForText('up-to-date');
+  assert.deepEqual(await readStates(), ['stopped', 'stopped', 'up-to-date']);
+  assert.deepEqual([await countDocs('notes'), await countDocs('other')], [SEEDED_DOC_COUNT, 1]);
+
+  const expiry = couch.faults.add({
+    when: { method: 'POST' },
+    times: Infinity,
+    action: faults.status(401, { error: 'unauthorized', reason: 'The session has expired.' }),
+  });
+  await page.evaluate(`dbs.other.put({ _id: 'edit' })`);
+  await waitForText('Please log in again.');
+  await waitForFeeds();
+  expiry.remove();
+  await page.evaluate(`show('other', 'after the login')`);
+  await waitForText('up-to-date');
+  await waitForFeeds('other');
+  assert.ok(couch.db('other').docs.has('edit'));
+
+  await page.evaluate('root.unmount()');
+  await waitForFeeds();
+  assert.ok(await page.evaluate('syncs.every((sync) => sync.canceled)'));
+  assert.doesNotMatch(messages.join('\n'), /^(pageerror|warn)/m);
+});
+
 test('the SvelteKit recipe renders on the server without loading PouchDB there', async (t) => {
   const couch = await startSeededServer(t);
   const projectDir = await createTempProject(t, {
@@ -393,8 +496,10 @@ for (const compiler of ['typescript', 'typescript5']) {
 
 // This test must come last, because it checks which examples the others have used.
 test('every recipe is covered by a test, unless it says otherwise', () => {
-  // jest.test.mjs runs the recipe for Jest.
-  const untested = recipes.unused.filter((firstLine) => !firstLine.startsWith('// jest.'));
+  // jest.test.mjs runs the recipe for Jest, and protected-bundles.test.mjs the one for bytecode.
+  const untested = recipes.unused.filter(
+    (firstLine) => !/^\/\/ (jest|build-main)\./.test(firstLine),
+  );
   // These are for Angular, React Native and couch_peruser.
   assert.deepEqual(untested, ['"define": { "global": "globalThis" },', '// notes.native.js']);
   assert.deepEqual(login.unused, ['; local.ini']);
