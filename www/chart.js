@@ -81,7 +81,7 @@ export function drawChart(container, seriesByVariant, axes) {
 }
 
 /**
- * Creates a line with a dot at its end, and a ring where the recent documents became readable.
+ * Creates a line with a dot at its end, and a ring at the result's `readableMs`.
  *
  * @param {string} variant - Used as the CSS class.
  * @param {Series} series
@@ -95,10 +95,10 @@ function createLine(variant, { points, result }, { toX, toY }) {
     createSvgElement('path', { class: `line ${variant}`, d: pathData }),
     createSvgElement('circle', { class: variant, cx: toX(end.ms), cy: toY(end.docs), r: 4 }),
   ];
-  const recentDocsMs = result?.recentDocsMs;
-  if (recentDocsMs) {
-    const docs = points.findLast(({ ms }) => ms <= recentDocsMs)?.docs ?? 0;
-    const ring = { class: `recent ${variant}`, cx: toX(recentDocsMs), cy: toY(docs), r: 6 };
+  const readableMs = result?.readableMs;
+  if (readableMs) {
+    const docs = points.findLast(({ ms }) => ms <= readableMs)?.docs ?? 0;
+    const ring = { class: `recent ${variant}`, cx: toX(readableMs), cy: toY(docs), r: 6 };
     elements.push(createSvgElement('circle', ring));
   }
   return elements;

@@ -19,7 +19,7 @@ const INDEXEDDB_PREFIX = '_pouch_';
  * @typedef {object} ComparisonParams
  * @property {Record<Variant, string>} urls - The source database for each variant.
  * @property {import('./database-check.js').Auth} [auth]
- * @property {boolean} injectFailure - Make one request of each variant fail.
+ * @property {import('../tools/demo/pull-modes.mjs').PullMode} mode
  */
 
 /**
@@ -60,7 +60,7 @@ export async function runComparison(params, listener, signal) {
 }
 
 /** @type {typeof runComparison} */
-async function runInWorkers({ urls, auth, injectFailure }, listener, signal) {
+async function runInWorkers({ urls, auth, mode }, listener, signal) {
   signal.throwIfAborted();
   const workers = new Map(VARIANT_ORDER.map((name) => [name, new VariantWorker(name, listener)]));
   const onAbort = () => workers.forEach((worker) => worker.terminate(signal.reason));
@@ -75,7 +75,7 @@ async function runInWorkers({ urls, auth, injectFailure }, listener, signal) {
     try {
       await worker.open();
       listener.onStart(variant);
-      const result = await worker.pull({ variant, url: urls[variant], auth, injectFailure });
+      const result = await worker.pull({ variant, url: urls[variant], auth, mode });
       listener.onComplete(variant, result);
       return true;
     } catch (error) {

@@ -1,6 +1,6 @@
-// The form that selects what to sync. The sample database is offered only if serve.mjs has embedded
-// its configuration in the page. Nothing that the user enters is stored.
-import { formatCount } from '../tools/shared/format.js';
+// The form that selects what to sync. The samples are offered only if serve.mjs has embedded
+// their configuration in the page. Nothing that the user enters is stored.
+import { runVariants } from '../tools/shared/variants.js';
 import { fetchDatabaseInfo, FormError, parseDatabaseUrl } from './database-check.js';
 import { byId } from './dom.js';
 import { describeLatency } from './format.js';
@@ -16,7 +16,7 @@ import { describeLatency } from './format.js';
  * @property {number} totalDocs - Including deleted documents.
  * @property {() => Promise<boolean>} hasChanged - Whether it was modified since it was checked.
  * @property {() => Promise<Record<Variant, number>>} [fetchPreflightCounts] - Available only for
- *   the sample database.
+ *   the samples.
  */
 
 /** @type {import('./serve.mjs').EmbeddedConfig | null} */
@@ -31,14 +31,20 @@ export function initForm() {
 }
 
 /**
- * Checks the selected database and returns it. For the sample database, this also sets the latency.
+ * Checks the selected database and returns it. For a sample, this also sets the link's limits.
  *
  * @param {AbortSignal} signal
  * @returns {Promise<Source>}
  * @throws {FormError}
  */
 export function prepareSource(signal) {
-  return isSampleSelected() ? prepareSampleSource(signal) : prepareCustomSource(signal);
+  return getSelectedSample() ? prepareSampleSource(signal) : prepareCustomSource(signal);
+}
+
+/** @returns {import('../tools/demo/pull-modes.mjs').PullMode} */
+export function getPullMode() {
+  if (getSelectedSample() === 'notebook') return 'notebook';
+  return byId('inject-failure').checked ? 'failure' : 'normal';
 }
 
 /**
@@ -61,26 +67,27 @@ export function clearFormError() {
 }
 
 function initSampleFields() {
-  const { noteCount, attachmentCount, rttMs, maxRttMs } = embeddedConfig;
-  byId('sample-description').textContent =
-    `${formatCount(noteCount)} notes on an embedded server on this machine. ` +
-    'Some are edited, deleted or in conflict. A real CouchDB is faster.';
-  byId('attachments-count').textContent = `(${formatCount(attachmentCount)} notes)`;
+  const { rttMs, maxRttMs } = embeddedConfig;
   Object.assign(byId('rtt'), { max: maxRttMs, value: rttMs });
   byId('rtt').addEventListener('input', updateLatencyLabels);
   updateLatencyLabels();
   byId('sources').hidden = false;
   byId('sources').addEventListener('change', updateVisibleFields);
-  byId('source-sample').checked = true;
+  byId('source-notes').checked = true;
 }
 
-function isSampleSelected() {
-  return Boolean(embeddedConfig) && byId('source-sample').checked;
+/** @returns {import('../tools/demo/samples.mjs').SampleName | ''} Empty for the user's database. */
+function getSelectedSample() {
+  return embeddedConfig ? byId('form').elements.source.value : '';
 }
 
 function updateVisibleFields() {
-  byId('sample-fields').hidden = !isSampleSelected();
-  byId('custom-fields').hidden = isSampleSelected();
+  const sample = getSelectedSample();
+  if (sample)
+    byId('sample-description').textContent = `${embeddedConfig.samples[sample].description}.`;
+  byId('sample-fields').hidden = !sample;
+  byId('custom-fields').hidden = Boolean(sample);
+  byId('failure-field').hidden = sample === 'notebook';
   clearFormError();
 }
 
@@ -109,16 +116,17 @@ function moveCredentialsOutOfUrl() {
  * @returns {Promise<Source>}
  */
 async function prepareSampleSource(signal) {
-  const { noteCount, urls, urlsWithAttachments } = embeddedConfig;
-  const body = JSON.stringify({ rttMs: Number(byId('rtt').value) });
-  const response = await fetch('latency', { method: 'PUT', body, signal }).catch(() => undefined);
+  const { samples, origins } = embeddedConfig;
+  const sample = getSelectedSample();
+  const body = JSON.stringify({ sample, rttMs: Number(byId('rtt').value) });
+  const response = await fetch('link', { method: 'PUT', body, signal }).catch(() => undefined);
   signal.throwIfAborted();
   if (!response?.ok) {
     throw new FormError('The embedded server has stopped. Restart it with: npm run www', 'rtt');
   }
   return {
-    urls: byId('attachments').checked ? urlsWithAttachments : urls,
-    totalDocs: noteCount,
+    urls: await runVariants(async (variant) => `${origins[variant]}/${sample}`),
+    totalDocs: samples[sample].totalDocs,
     hasChanged: async () => false,
     fetchPreflightCounts: async () => (await fetch('preflights')).json(),
   };

@@ -3,7 +3,7 @@ import { BusyError, runComparison } from './comparison.js';
 import { FormError } from './database-check.js';
 import { addDoctorPanel } from './doctor-panel.js';
 import { byId } from './dom.js';
-import { clearFormError, initForm, prepareSource, showFormError } from './form.js';
+import { clearFormError, getPullMode, initForm, prepareSource, showFormError } from './form.js';
 import { ProgressView, setStatus } from './progress-view.js';
 import { hideResult, showResult } from './result-view.js';
 
@@ -62,8 +62,8 @@ async function start() {
  * @param {AbortSignal} signal
  */
 async function compareAndShowResult(source, signal) {
-  const injectFailure = byId('inject-failure').checked;
-  const params = { urls: source.urls, auth: source.auth, injectFailure };
+  const mode = getPullMode();
+  const params = { urls: source.urls, auth: source.auth, mode };
   const hasResults = () => {
     const { builtin, plugin } = progressView.getResults();
     return Boolean(builtin && plugin);
@@ -82,9 +82,9 @@ async function compareAndShowResult(source, signal) {
   const preflightCounts = await source.fetchPreflightCounts?.();
   progressView.showFinalCounters();
   const results = progressView.getResults();
-  showResult({ results, verification, preflightCounts, sourceChanged, injectFailure });
+  showResult({ results, verification, preflightCounts, sourceChanged, mode });
 
-  if (injectFailure) setStatus('Done.');
+  if (mode === 'failure') setStatus('Done.');
   else if (!verification) setStatus('The comparison was cancelled.');
   else if (databasesDiffer) setStatus('Done: the databases differ.');
   else setStatus('Done: the databases are equal.');

@@ -16,7 +16,7 @@ const MAX_LISTED_DIFFERENCES = 10;
  * @property {import('./comparison.js').Verification} [verification] - Unset if it was cancelled.
  * @property {Record<Variant, number>} [preflightCounts]
  * @property {boolean} sourceChanged - Whether the source was modified during the comparison.
- * @property {boolean} injectFailure - Whether one request of each variant was made to fail.
+ * @property {import('../tools/demo/pull-modes.mjs').PullMode} mode
  */
 
 /** Hides the result of the previous run. */
@@ -30,10 +30,10 @@ export function hideResult() {
  * @param {Report} report
  */
 export function showResult(report) {
-  const { results, verification, sourceChanged, injectFailure } = report;
+  const { results, verification, sourceChanged, mode } = report;
   // After an injected failure, differences are expected. The summary counts the missing documents.
-  const differences = injectFailure ? [] : (verification?.differences ?? []);
-  const summary = injectFailure ? createFailureSummary(report) : createSpeedupSummary(report);
+  const differences = mode === 'failure' ? [] : (verification?.differences ?? []);
+  const summary = mode === 'failure' ? createFailureSummary(report) : createSpeedupSummary(report);
   byId('summary').replaceChildren(...summary);
   byId('summary').classList.toggle('error', differences.length > 0);
   showEngineWarning(results.plugin.withoutEngine);
@@ -43,22 +43,25 @@ export function showResult(report) {
   const section = byId('result');
   section.hidden = false;
   section.focus({ preventScroll: true });
-  // The bars are part of the result, and the summary follows them.
-  byId('progress').scrollIntoView({ block: 'start' });
+  // On a narrow screen, the result is below the form and the bars.
+  byId('result-table').scrollIntoView({ block: 'nearest' });
+  byId('summary').scrollIntoView({ block: 'nearest' });
 }
 
 /** @param {Report} report */
-function createSpeedupSummary({ results: { builtin, tuned, plugin }, verification }) {
+function createSpeedupSummary({ results: { builtin, tuned, plugin }, verification, mode }) {
   if (verification?.differences.length > 0) return ['The databases are not the same.'];
+  const metric = mode === 'notebook' ? 'readableMs' : 'ms';
+  const scope = mode === 'notebook' ? ' until all notes are readable' : '';
   const formatSpeedup = (/** @type {PullResult} */ other) =>
-    `${formatRatio(other.ms / plugin.ms)}×`;
+    `${formatRatio(other[metric] / plugin[metric])}×`;
   const overTuned = tuned
     ? `, and ${formatSpeedup(tuned)} as fast as with a batch_size of 1000`
     : '';
   const equality = verification ? 'The databases are equal.' : 'The databases were not compared.';
   return [
     createElement('b', {}, formatSpeedup(builtin)),
-    `as fast as PouchDB${overTuned}. ${equality}`,
+    `as fast as PouchDB${scope}${overTuned}. ${equality}`,
   ];
 }
 
@@ -128,7 +131,7 @@ function showTable(rows) {
 }
 
 /** @param {Report} report */
-function createTableRows({ results, verification, preflightCounts }) {
+function createTableRows({ results, verification, preflightCounts, mode }) {
   const rows = [];
   /**
    * @param {string} header
@@ -141,13 +144,12 @@ function createTableRows({ results, verification, preflightCounts }) {
     rows.push({ header, cells });
   }
 
-  addRow('Time', ({ ms }) => formatTime(ms));
-  const recentDocCount = Math.min(RECENT_DOC_COUNT, results.plugin.docs);
-  addRow(`Time to ${pluralize(recentDocCount, 'recent document')}`, ({ recentDocsMs }) =>
-    recentDocsMs === null ? 'missing' : formatTime(recentDocsMs),
+  const recentDocs = pluralize(Math.min(RECENT_DOC_COUNT, results.plugin.docs), 'recent document');
+  addRow(`${mode === 'notebook' ? 'All notes' : recentDocs} readable`, ({ readableMs }) =>
+    readableMs === null ? 'missing' : formatTime(readableMs),
   );
+  addRow('Everything stored', ({ ms }) => formatTime(ms));
   addRow('Documents', ({ docs }) => formatCount(docs));
-  addRow('Documents per second', ({ docs, ms }) => formatCount((docs / ms) * 1000));
   addRow('Requests', ({ requests }) => formatCount(requests));
   if (preflightCounts) {
     addRow('Additional CORS preflights', (_, variant) => formatCount(preflightCounts[variant]));

@@ -1,7 +1,7 @@
-// The server of `npm run www`. It serves the built page, and sample notes from the embedded server
+// The server of `npm run www`. It serves the built page, and the samples from the embedded server
 // with a latency that the page can change.
 //
-// It tells the page about the sample database by inserting JSON into index.html. On any other
+// It tells the page about the sample databases by inserting JSON into index.html. On any other
 // static host that JSON is absent, so the page offers only the user's own database.
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
@@ -11,23 +11,14 @@ import process from 'node:process';
 import { json } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { startLatencyProxy } from '../tools/demo/latency-proxy.mjs';
-import { createSampleNotes } from '../tools/demo/sample-notes.mjs';
-import { requestJson, seedDatabase } from '../tools/demo/seed.mjs';
-import { startServer } from '../tools/demo/server.mjs';
-import { formatCount } from '../tools/shared/format.js';
+import { startLinkProcess } from '../tools/demo/link-process.mjs';
+import { RTT_MS, startSampleServer } from '../tools/demo/samples.mjs';
 import { runVariants } from '../tools/shared/variants.js';
 
 const DIST_DIR = fileURLToPath(new URL('dist/', import.meta.url));
 
-/** The initial round-trip time in ms, typical between neighboring countries. */
-const DEFAULT_RTT_MS = 45;
-
 /** The highest round-trip time that the page may set, in ms. */
 const MAX_RTT_MS = 400;
-
-/** Documents to fetch when warming up the embedded server. */
-const WARMUP_DOCS = 500;
 
 /** @type {Record<string, string>} */
 const CONTENT_TYPES = {
@@ -38,60 +29,42 @@ const CONTENT_TYPES = {
 
 /**
  * @typedef {import('../tools/shared/variants.js').Variant} Variant
- * @typedef {Record<Variant, import('../tools/demo/latency-proxy.mjs').LatencyProxy>} Proxies
+ * @typedef {Record<Variant, import('../tools/demo/link-process.mjs').LinkProcess>} Links
+ * @typedef {Awaited<ReturnType<typeof startSampleServer>>} SampleServer
  * @typedef {{ url: string, stop: () => Promise<void> }} Site
  * @typedef {{ status: number, body: object }} ApiResponse
  */
 
 /**
- * The details of the sample database that the page uses.
+ * The details of the sample databases that the page uses.
  *
  * @typedef {object} EmbeddedConfig
- * @property {number} noteCount
- * @property {number} attachmentCount
+ * @property {SampleServer['samples']} samples
  * @property {number} rttMs
  * @property {number} maxRttMs
- * @property {Record<Variant, string>} urls - The database without attachments.
- * @property {Record<Variant, string>} urlsWithAttachments
+ * @property {Record<Variant, string>} origins - Where each variant reaches the server.
  */
 
 /**
- * Serves the built page together with the sample database.
+ * Serves the built page together with the sample databases.
  *
- * @param {{ maxNotes?: number, rttMs?: number, port?: number, log?: (line: string) => void }}
- *   [options]
+ * @param {{ maxNotes?: number, rttMs?: number, port?: number }} [options]
  * @returns {Promise<Site>}
  */
-export async function serveDemo({ maxNotes, rttMs = DEFAULT_RTT_MS, port, log } = {}) {
-  const server = await startServer();
+export async function serveDemo({ maxNotes, rttMs = RTT_MS, port } = {}) {
+  const server = await startSampleServer(maxNotes);
   // With its own origin, no variant benefits from another's open connections or cached preflights.
-  const proxies = await runVariants(() => startLatencyProxy({ port: server.port }));
+  const links = await runVariants(() => startLinkProcess(server.couch));
   const stopBackend = () =>
-    Promise.all([...Object.values(proxies), server].map((child) => child.stop()));
-  const getUrls = (/** @type {string} */ dbName) =>
-    runVariants(async (variant) => `http://127.0.0.1:${proxies[variant].port}/${dbName}`);
+    Promise.all([...Object.values(links), server.couch].map((part) => part.stop()));
 
   try {
-    const { leaves, counts } = await createSampleNotes(maxNotes);
-    log?.(`Preparing an embedded server with ${formatCount(counts.notes)} notes`);
-    const leavesWithoutAttachments = leaves.map(({ _attachments, ...doc }) => doc);
-    await seedAndWarmUp(`${server.origin}/notes`, leavesWithoutAttachments);
-    await seedAndWarmUp(`${server.origin}/notes-with-files`, leaves);
-    await resetProxies(proxies, rttMs);
-
-    /** @type {EmbeddedConfig} */
-    const config = {
-      noteCount: counts.notes,
-      attachmentCount: counts.attachments,
-      rttMs,
-      maxRttMs: MAX_RTT_MS,
-      urls: await getUrls('notes'),
-      urlsWithAttachments: await getUrls('notes-with-files'),
-    };
+    const origins = await runVariants(async (variant) => `http://127.0.0.1:${links[variant].port}`);
+    const config = { samples: server.samples, rttMs, maxRttMs: MAX_RTT_MS, origins };
     const site = await serveStatic({
       port,
       config,
-      handleApi: (request) => handleApiRequest(request, proxies),
+      handleApi: (request) => handleApiRequest(request, server, links),
     });
     return {
       url: site.url,
@@ -166,53 +139,31 @@ async function readStaticFile(url, config) {
 /**
  * Handles the two requests that the page sends before and after a comparison:
  *
- * - `PUT /latency` with `{ "rttMs": 45 }` sets the latency and resets the counters.
+ * - `PUT /link` with `{ "sample": "notes", "rttMs": 45 }` sets the limits and resets the counters.
  * - `GET /preflights` returns each variant's CORS preflights, which browsers hide from pages.
  *
  * @param {import('node:http').IncomingMessage} request
- * @param {Proxies} proxies
+ * @param {SampleServer} server
+ * @param {Links} links
  * @returns {Promise<ApiResponse | undefined>}
  */
-async function handleApiRequest(request, proxies) {
-  if (request.method === 'PUT' && request.url === '/latency') {
-    const { rttMs } = /** @type {{ rttMs: number }} */ (await json(request));
+async function handleApiRequest(request, server, links) {
+  if (request.method === 'PUT' && request.url === '/link') {
+    const { sample, rttMs } = /** @type {{ sample: string, rttMs: number }} */ (
+      await json(request)
+    );
     const isValid = rttMs >= 0 && rttMs <= MAX_RTT_MS;
     if (!isValid) return { status: 400, body: { reason: `rttMs must be from 0 to ${MAX_RTT_MS}` } };
-    await resetProxies(proxies, rttMs);
+    const { bytesPerSecond } = server.samples[sample];
+    await runVariants((variant) => links[variant].reset({ roundTripMs: rttMs, bytesPerSecond }));
+    server.couch.clearLog();
     return { status: 200, body: { rttMs } };
   }
   if (request.method === 'GET' && request.url === '/preflights') {
-    const countPreflights = async (variant) => (await proxies[variant].getCounters()).preflights;
+    const countPreflights = async (variant) => (await links[variant].getTraffic()).preflights;
     return { status: 200, body: await runVariants(countPreflights) };
   }
   return undefined;
-}
-
-/**
- * @param {Proxies} proxies
- * @param {number} rttMs
- */
-async function resetProxies(proxies, rttMs) {
-  for (const proxy of Object.values(proxies)) {
-    await proxy.setRtt(rttMs);
-    await proxy.resetCounters();
-  }
-}
-
-/**
- * Fills a database, and exercises the server's replication endpoints so that the first variant does
- * not pay for their JIT warm-up.
- *
- * @param {string} dbUrl
- * @param {object[]} leaves
- */
-async function seedAndWarmUp(dbUrl, leaves) {
-  await seedDatabase(dbUrl, leaves);
-  const { results } = await requestJson('GET', `${dbUrl}/_changes?style=all_docs`);
-  const docs = results
-    .slice(0, WARMUP_DOCS)
-    .map(({ id, changes }) => ({ id, rev: changes[0].rev }));
-  await requestJson('POST', `${dbUrl}/_bulk_get?revs=true&attachments=true`, { docs });
 }
 
 /** @returns {Promise<number>} The exit code. */
@@ -228,9 +179,10 @@ async function main() {
   const port = Number(values.port ?? 0);
   const maxNotes = values.notes === undefined ? undefined : Number(values.notes);
 
+  console.log('Preparing the samples');
   let site;
   try {
-    site = await serveDemo({ port, maxNotes, log: console.log });
+    site = await serveDemo({ port, maxNotes });
   } catch (error) {
     if (error.code !== 'EADDRINUSE') throw error;
     console.error(`Port ${port} is in use. Try another one: npm run www -- --port ${port + 1}`);

@@ -1,11 +1,6 @@
 // The Web Worker that runs one variant. It replicates into an empty IndexedDB database and reports
 // its progress to the page. comparison.js calls its methods.
-import {
-  countDocuments,
-  createFailingFetch,
-  measurePullWithRetry,
-} from '../tools/demo/fault-injection.mjs';
-import { measurePull } from '../tools/shared/measure.js';
+import { countDocuments, createFailingFetch, PULL_MODES } from '../tools/demo/pull-modes.mjs';
 import { handleRequest } from '../tools/shared/rpc.js';
 import { takeSnapshot } from '../tools/shared/snapshot.js';
 import { VARIANTS } from '../tools/shared/variants.js';
@@ -30,7 +25,7 @@ const EMPTY_WASM_MODULE = Uint8Array.of(0, 0x61, 0x73, 0x6d, 1, 0, 0, 0);
  * @property {Variant} variant
  * @property {string} url
  * @property {import('./database-check.js').Auth} [auth]
- * @property {boolean} injectFailure - Make one request fail.
+ * @property {import('../tools/demo/pull-modes.mjs').PullMode} mode
  */
 
 /**
@@ -40,7 +35,8 @@ const EMPTY_WASM_MODULE = Uint8Array.of(0, 0x61, 0x73, 0x6d, 1, 0, 0, 0);
  * @property {number} writeFailures
  * @property {number} requests
  * @property {number} receivedBytes
- * @property {number | null} recentDocsMs - When the recent documents became readable, if they did.
+ * @property {number | null} readableMs - When the recent documents, or all notes of the notebook,
+ *   became readable, if they did.
  * @property {{ reason: string, isWasmBlocked: boolean }} [withoutEngine] - Set if the plugin could
  *   not use its WebAssembly engine.
  */
@@ -75,28 +71,27 @@ const methods = {
    * @param {PullParams} params
    * @returns {Promise<PullResult>}
    */
-  async pull({ variant, url, auth, injectFailure }, emit) {
+  async pull({ variant, url, auth, mode }, emit) {
     const source = new PouchDB(url, {
       // Never create the database, even if it has been deleted since the page checked it.
       skip_setup: true,
       auth,
-      ...(injectFailure && { fetch: createFailingFetch(PouchDB.fetch, variant) }),
+      ...(mode === 'failure' && { fetch: createFailingFetch(PouchDB.fetch, variant) }),
     });
     const emitProgress = (/** @type {number} */ docs, /** @type {number} */ ms) =>
       emit({ progress: { docs, ms } });
     const readableDocs = new ReadableDocsTracker();
-    const measure = injectFailure ? measurePullWithRetry : measurePull;
 
     meter.start(url);
-    const { ms, writeFailures, stats } = await measure(variant, local, source, {
-      options: injectFailure ? {} : { fastSync: { first: { limit: RECENT_DOC_COUNT } } },
+    const { ms, notesMs, writeFailures, stats } = await PULL_MODES[mode](variant, local, source, {
+      options: mode === 'normal' ? { fastSync: { first: { limit: RECENT_DOC_COUNT } } } : {},
       observe: (replication, elapsedMs) =>
         readableDocs.observe(replication, elapsedMs, emitProgress),
     });
     await new Promise((resolve) => setTimeout(resolve, RESOURCE_TIMING_DELAY_MS));
     meter.stop();
 
-    const docs = injectFailure ? await countDocuments(local) : readableDocs.count;
+    const docs = mode === 'failure' ? await countDocuments(local) : readableDocs.count;
     emitProgress(docs, ms);
     return {
       ms,
@@ -104,7 +99,7 @@ const methods = {
       writeFailures,
       requests: meter.requestCount,
       receivedBytes: meter.receivedBytes,
-      recentDocsMs: await readableDocs.getRecentDocsMs(source),
+      readableMs: notesMs ?? (await readableDocs.getRecentDocsMs(source)),
       withoutEngine: stats?.withoutEngine
         ? { reason: stats.withoutEngine, isWasmBlocked: isWasmBlocked() }
         : undefined,

@@ -1,5 +1,5 @@
-// An in-process express-pouchdb, as in PouchDB Server. Unlike the fake CouchDB and the demo's
-// server, it does not claim to be CouchDB. Its `_bulk_get` only responds with JSON.
+// An in-process express-pouchdb, as in PouchDB Server. Unlike the fake CouchDB, it does not
+// claim to be CouchDB. Its `_bulk_get` only responds with JSON.
 
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';

@@ -7,10 +7,10 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { createSampleNotes } from '../../tools/demo/sample-notes.mjs';
-import { startServer } from '../../tools/demo/server.mjs';
 import { buildWebDemo } from '../../scripts/lib/web-demo.mjs';
 import { packIntoRows } from '../../www/request-chart.js';
 import { serveDemo, serveStatic } from '../../www/serve.mjs';
+import { startFakeCouchDB } from '../support/fake-couchdb/index.mjs';
 import { waitFor } from '../support/record-events.mjs';
 import { setupServer } from '../support/fixtures.mjs';
 import { startChromium } from '../browser/support/browsers.mjs';
@@ -19,6 +19,9 @@ const SCREENSHOT_DIR = fileURLToPath(new URL('../../target/screenshots/', import
 const CREDENTIALS = { user: 'anna', password: 'p@ss: wörd' };
 const NOTE_COUNT = 150;
 
+/** What a browser's toolbars leave of a window that is 720 px high. */
+const VIEWPORT = { width: 1280, height: 600 };
+
 /** @type {import('puppeteer-core').Browser} */
 let chromium;
 /** @type {import('../../www/serve.mjs').Site} */
@@ -26,7 +29,7 @@ let site;
 /**
  * A server that requires a login and has a small database.
  *
- * @type {import('../../tools/demo/server.mjs').EmbeddedServer}
+ * @type {import('../support/fake-couchdb/index.mjs').FakeCouchDB}
  */
 let couch;
 
@@ -35,11 +38,12 @@ before(async () => {
   [chromium, site, couch] = await Promise.all([
     startChromium(),
     serveDemo({ maxNotes: NOTE_COUNT, rttMs: 20 }),
-    startServer(CREDENTIALS),
+    startFakeCouchDB({
+      users: { [CREDENTIALS.user]: { password: CREDENTIALS.password, roles: ['_admin'] } },
+    }),
   ]);
   const docs = Array.from({ length: 40 }, (_, n) => ({ _id: `note-${n}`, n, text: 'Zürich 🙂' }));
-  await requestAsUser('PUT', '/notes');
-  await requestAsUser('POST', '/notes/_bulk_docs', { docs });
+  couch.db('notes').bulkDocs(docs);
 });
 after(() => Promise.all([chromium?.close(), site?.stop(), couch?.stop()]));
 
@@ -54,8 +58,9 @@ test('runs all variants from the keyboard, reports equal databases and cleans up
   await resumeRequests();
   await waitForStatus(page, /^Done: the databases are equal/);
   const table = await readResultTable(page);
+  await assertResultIsVisible(page);
   await assertDocumentCounts(page);
-  assert.ok(table['Time to 150 recent documents'].every((time) => /^[\d.]+\s+s$/.test(time)));
+  assert.ok(table['150 recent documents readable'].every((time) => /^[\d.]+\s+s$/.test(time)));
   assert.ok(Number(table.Requests[0]) < Number(table.Requests[2]), String(table.Requests));
   assert.ok(Number(table['Additional CORS preflights'][2]) > 0);
   assert.equal(await page.$eval('#engine-warning', isHidden), true);
@@ -74,9 +79,27 @@ test('runs all variants from the keyboard, reports equal databases and cleans up
   assert.deepEqual(consoleErrors, []);
 });
 
+test('shows when the notes of the notebook are readable, and when its files are stored', async (t) => {
+  const { page, consoleErrors } = await openPage(t, site.url);
+  await page.focus('#sources input');
+  await page.keyboard.press('ArrowRight');
+  assert.match(await page.$eval('#sample-description', getText), /^147 notes among 1 MB of files/);
+  await page.focus('#run');
+  await page.keyboard.press('Enter');
+  await waitForStatus(page, /^Done: the databases are equal/);
+  await assertResultIsVisible(page);
+  assert.match(await page.$eval('#summary', getText), /^[\d.]+×.* until all notes are readable/);
+  const table = await readResultTable(page);
+  for (const time of [...table['All notes readable'], ...table['Everything stored']]) {
+    assert.match(time, /^[\d.]+\ss$/);
+  }
+  await assertNoOverflow(page, 'notebook');
+  await assertStorageIsEmpty(page);
+  assert.deepEqual(consoleErrors, []);
+});
+
 test('applies the settings, blocks a second tab, and cleans up after a cancellation', async (t) => {
   const { page, context, consoleErrors } = await openPage(t, site.url);
-  await page.click('#attachments');
   await setInput(page, 'rtt', '400');
   const resumeRequests = await pauseDocumentRequests(page);
   await page.click('#run');
@@ -131,7 +154,7 @@ test('applies the settings, blocks a second tab, and cleans up after a cancellat
 test('explains invalid input and creates no database', async (t) => {
   const { page } = await openPage(t, site.url);
   await page.focus('#sources input');
-  await page.keyboard.press('ArrowRight');
+  await page.keyboard.press('ArrowLeft');
   assert.equal(await page.$eval('#custom-fields', isHidden), false);
   const noCorsOrigin = await startHttpServer(t, (_request, response) => response.end('{}'));
   const noCredentialsOrigin = await startHttpServer(t, (_request, response) =>
@@ -147,17 +170,17 @@ test('explains invalid input and creates no database', async (t) => {
   /** @type {[url: string, user: string, password: string, message: RegExp, focusedId: string][]} */
   const cases = [
     ['notes', '', '', /not a URL/, 'url'],
-    [couch.origin, '', '', /is a server\. Add the name/, 'url'],
-    [`${couch.origin}/notes`, '', '', /requires a user and a password \(401\)/, 'user'],
+    [couch.url, '', '', /is a server\. Add the name/, 'url'],
+    [`${couch.url}/notes`, '', '', /requires a user and a password \(401\)/, 'user'],
     [
-      `${couch.origin}/notes`,
+      `${couch.url}/notes`,
       'anna',
       'wrong',
       /does not accept “anna” and this password \(401\)/,
       'password',
     ],
     [
-      `${couch.origin}/missing`,
+      `${couch.url}/missing`,
       'anna',
       CREDENTIALS.password,
       /There is no database at .*missing \(404\)\. Nothing was created/,
@@ -180,13 +203,13 @@ test('explains invalid input and creates no database', async (t) => {
     assert.equal(await page.evaluate('document.activeElement.id'), focusedId);
   }
   await assertNoOverflow(page, 'form-error');
-  assert.equal((await requestAsUser('GET', '/missing')).status, 404);
+  assert.equal(couch.databases.has('missing'), false);
 });
 
 test('reports a failed sync without charts, and clears the report on the next run', async (t) => {
   const { page } = await openPage(t, site.url);
   await page.focus('#sources input');
-  await page.keyboard.press('ArrowRight');
+  await page.keyboard.press('ArrowLeft');
   // This server passes the page's initial check, but rejects all other requests.
   const brokenOrigin = await startHttpServer(t, (request, response) => {
     response
@@ -271,12 +294,12 @@ test('syncs a password-protected database from a static host without storing the
   t.after(() => host.stop());
   const { page, consoleErrors } = await openPage(t, `${host.url}index.html`);
   assert.equal(await page.$eval('#sample-fields', isHidden), true);
-  const url = `${couch.origin.replace('//', `//anna:${encodeURIComponent(CREDENTIALS.password)}@`)}/notes`;
+  const url = `${couch.url.replace('//', `//anna:${encodeURIComponent(CREDENTIALS.password)}@`)}/notes`;
   await page.type('#url', url);
   await page.keyboard.press('Enter');
   await waitForStatus(page, /^Done: the databases are equal/);
   assert.deepEqual((await readResultTable(page)).Documents, ['40', '40', '40']);
-  assert.equal(await page.$eval('#url', getValue), `${couch.origin}/notes`);
+  assert.equal(await page.$eval('#url', getValue), `${couch.url}/notes`);
   assert.equal(await page.$eval('#password', getValue), CREDENTIALS.password);
   await assertNoOverflow(page, 'custom-database');
   await assertStorageIsEmpty(page);
@@ -288,7 +311,7 @@ test('warns if the Content-Security-Policy blocks WebAssembly', async (t) => {
   const host = await serveStatic({ headers: { 'content-security-policy': "script-src 'self'" } });
   t.after(() => host.stop());
   const { page } = await openPage(t, host.url);
-  await setInput(page, 'url', `${couch.origin}/notes`);
+  await setInput(page, 'url', `${couch.url}/notes`);
   await setInput(page, 'user', CREDENTIALS.user);
   await setInput(page, 'password', CREDENTIALS.password);
   await page.click('#run');
@@ -338,7 +361,7 @@ async function openPage(t, url) {
   t.after(() => context.close());
   const page = await context.newPage();
   page.setDefaultTimeout(60_000);
-  await page.setViewport({ width: 1280, height: 800 });
+  await page.setViewport(VIEWPORT);
   /** @type {string[]} */
   const consoleErrors = [];
   page.on('console', (message) => {
@@ -361,7 +384,7 @@ async function openPage(t, url) {
  * @param {number} lastSeq
  */
 function delayBuiltinRetry(t, server, lastSeq) {
-  // The seventh page is the last one before the failure in tools/demo/fault-injection.mjs. Only
+  // The seventh page is the last one before the failure in tools/demo/pull-modes.mjs. Only
   // the built-in replicator uses pages of 100 rows.
   const findSeventhPage = () =>
     server
@@ -414,8 +437,8 @@ async function saveScreenshots(page, name) {
  * @param {string} name - Identifies the page's state in screenshots and failure messages.
  */
 async function assertNoOverflow(page, name) {
-  for (const width of [360, 1280]) {
-    await page.setViewport({ width, height: 800 });
+  for (const width of [360, VIEWPORT.width]) {
+    await page.setViewport({ ...VIEWPORT, width });
     // The charts are redrawn one frame after a resize.
     await page.evaluate(
       () => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))),
@@ -427,6 +450,19 @@ async function assertNoOverflow(page, name) {
         .map(({ id, scrollWidth }) => `${id} ${scrollWidth}`),
     );
     assert.deepEqual(overflowing, [], `${name} at a width of ${width} px`);
+  }
+}
+
+/**
+ * Asserts that the button, the bars and the result are visible without scrolling.
+ *
+ * @param {import('puppeteer-core').Page} page
+ */
+async function assertResultIsVisible(page) {
+  assert.equal(await page.evaluate('scrollY'), 0);
+  for (const selector of ['#run', '#bars', '#summary', '#result-table']) {
+    const bottom = await page.$eval(selector, (element) => element.getBoundingClientRect().bottom);
+    assert.ok(bottom > 0 && bottom <= VIEWPORT.height, `${selector} ends at ${bottom} px`);
   }
 }
 
@@ -464,7 +500,7 @@ async function assertVariantOrder(page) {
   assert.deepEqual(await readTexts(page, '#result-table thead th'), labels);
   const times = await readTexts(page, '.elapsed');
   const table = await readResultTable(page);
-  assert.deepEqual(table.Time, times);
+  assert.deepEqual(table['Everything stored'], times);
   assert.deepEqual(
     await readTexts(page, '#request-charts h3'),
     titles.map((title, index) => `${title}: ${table.Requests[index]} requests`),
@@ -608,22 +644,6 @@ async function startHttpServer(t, listener) {
     server.closeAllConnections();
   });
   return `http://127.0.0.1:${/** @type {import('node:net').AddressInfo} */ (server.address()).port}`;
-}
-
-/**
- * Sends an authenticated request to the password-protected server.
- *
- * @param {string} method
- * @param {string} path
- * @param {object} [body]
- */
-async function requestAsUser(method, path, body) {
-  const authorization = `Basic ${Buffer.from(`${CREDENTIALS.user}:${CREDENTIALS.password}`).toString('base64')}`;
-  return fetch(couch.origin + path, {
-    method,
-    headers: { 'content-type': 'application/json', authorization },
-    body: body && JSON.stringify(body),
-  });
 }
 
 const isHidden = (/** @type {any} */ element) => element.offsetParent === null;

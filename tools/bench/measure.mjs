@@ -1,13 +1,11 @@
 // Measures a scenario, and checks the result of every run against the server.
 import { cp } from 'node:fs/promises';
 import { CliError } from '../../scripts/lib/run.mjs';
-import { startFaultProxy } from '../../tests/support/fault-proxy.mjs';
-import { startLatencyProxy } from '../demo/latency-proxy.mjs';
+import { startLinkProcess } from '../demo/link-process.mjs';
 import { formatSeconds } from '../shared/format.js';
 import { withTempDir } from '../shared/temp-dir.js';
 import { runVariants } from '../shared/variants.js';
 import { createLeaves } from './datasets.mjs';
-import { withLink } from './link.mjs';
 import { withPeakMemory } from './memory.mjs';
 import { withAppClient, withBrowserClients, withNodeClient } from './runtimes.mjs';
 import { VARIANTS } from './scenarios.mjs';
@@ -34,7 +32,7 @@ const SCALE_METHODS = {
 /**
  * @typedef {object} RunContext
  * @property {Server} server
- * @property {import('../demo/latency-proxy.mjs').LatencyProxy} [proxy] - Except for first visits.
+ * @property {import('../demo/link-process.mjs').LinkProcess} [proxy] - Except for first visits.
  * @property {import('../../scripts/lib/nginx.mjs').Nginx} [site] - Only for first visits.
  * @property {Scenario} scenario
  * @property {string} source - The name of a database that contains the scenario's documents.
@@ -74,7 +72,8 @@ export function measureScenario(server, scenario, runs) {
         measureRows({ server, site, scenario, source }, rounds),
       );
     }
-    return withProxy(server, scenario, (proxy) =>
+    const { hostname, port } = new URL(server.getUrl(''));
+    return withLink({ host: hostname, port: Number(port || 80) }, (proxy) =>
       measureRows({ server, proxy, scenario, source }, rounds),
     );
   });
@@ -189,15 +188,17 @@ function withCopy(directory, use) {
  * @param {RunContext} context
  */
 function runVisit({ server, site, scenario, source, variant, variantId }) {
-  return withLink(site.port, scenario.link, (link) => {
+  return withLink(site, async (link) => {
+    const { rttMs, downBytesPerSecond, upBytesPerSecond } = scenario.link;
+    await link.reset({ roundTripMs: rttMs, bytesPerSecond: downBytesPerSecond, upBytesPerSecond });
     const url = `https://127.0.0.1:${link.port}/${variantId}/`;
     const earlierRequests = site.readAccessLog().length;
     return withAppClient({ variant, url }, async (client) => {
       const times = await client.call('waitForDocs');
-      const traffic = link.getTraffic();
+      const { bytesDown, bytesUp } = await link.getTraffic();
       const requests = site.readAccessLog().length - earlierRequests;
       await checkResult(server, client, source, scenario.docCount);
-      return { ...times, requests, ...traffic };
+      return { ...times, requests, bytesDown, bytesUp };
     });
   });
 }
@@ -278,7 +279,7 @@ function runReopen(context) {
     withTempDir(async (directory) => {
       const url = server.getUrl(name, proxy.port);
       await server.seed(name, scenario);
-      await proxy.setRtt(0);
+      await proxy.reset({});
       await withNodeClient({ variant, directory }, async (client) => {
         await client.call('sync', url);
         // Only the second sync moves the push's checkpoint past the pulled notes.
@@ -315,11 +316,10 @@ function withClients({ scenario: { group, adapter }, row: { tabs = 1 }, variant 
  * @param {unknown} params
  * @returns {Promise<Run>}
  */
-async function timeCall({ proxy, scenario }, clients, method, params) {
-  await proxy.setRtt(scenario.rttMs ?? 0);
-  await proxy.resetCounters();
+async function timeCall(context, clients, method, params) {
+  await resetLink(context);
   const timings = await Promise.all(clients.map((client) => client.call(method, params)));
-  const { requests, bytesDown, bytesUp } = await proxy.getCounters();
+  const { requests, bytesDown, bytesUp } = await context.proxy.getTraffic();
   return { ...toDurations(timings), requests, bytesDown, bytesUp };
 }
 
@@ -350,25 +350,24 @@ async function checkResult(server, client, name, docCount) {
 }
 
 /**
- * Starts the proxy that adds latency and counts traffic, and behind it, if the scenario needs it,
- * the proxy that limits the bandwidth.
+ * Starts a link to a server, and stops it when `use` settles.
  *
  * @template T
- * @param {Server} server
- * @param {Scenario} scenario
- * @param {(proxy: RunContext['proxy']) => Promise<T>} use
+ * @param {{ host?: string, port: number }} target
+ * @param {(link: RunContext['proxy']) => Promise<T>} use
  */
-async function withProxy(server, { bytesPerSecond }, use) {
-  const serverUrl = server.getUrl('');
-  const throttle = bytesPerSecond ? await startFaultProxy(serverUrl, { bytesPerSecond }) : null;
-  const { hostname, port } = new URL(throttle?.url ?? serverUrl);
-  const proxy = await startLatencyProxy({ host: hostname, port: Number(port || 80) });
+async function withLink(target, use) {
+  const link = await startLinkProcess(target);
   try {
-    return await use(proxy);
+    return await use(link);
   } finally {
-    await proxy.stop();
-    await throttle?.stop();
+    await link.stop();
   }
+}
+
+/** @param {RunContext} context */
+function resetLink({ proxy, scenario: { rttMs, bytesPerSecond } }) {
+  return proxy.reset({ roundTripMs: rttMs, bytesPerSecond });
 }
 
 /**

@@ -17,32 +17,55 @@ const MIN_SIGNIFICANT_SPEEDUP = 1.05;
  *
  * @typedef {Partial<import('./pull-child.mjs').PullResult> & {
  *   snapshot?: import('../shared/snapshot.js').Snapshot,
- *   serverCpuMs?: number,
  *   error?: string,
  * }} Result
  */
 
 /** @typedef {Record<Variant, Result>} Results */
 
+/** For each mode, the columns of the table, and the time that the headline compares. */
+const LAYOUTS = /** @type {const} */ ({
+  normal: {
+    columns: {
+      time: ({ ms }) => formatSeconds(ms),
+      requests: ({ requests }) => formatCount(requests),
+      traffic: ({ bytes }) => formatMegabytes(bytes),
+    },
+    metric: 'ms',
+    claim: 'was fastest',
+  },
+  notebook: {
+    columns: {
+      'notes readable': ({ notesMs }) => formatSeconds(notesMs),
+      'everything stored': ({ ms }) => formatSeconds(ms),
+    },
+    metric: 'notesMs',
+    claim: 'had the notes first',
+  },
+});
+
 /**
  * Returns the fastest variant, or `undefined` if fewer than two succeeded.
  *
  * @param {Results} results
+ * @param {'ms' | 'notesMs'} [metric]
  */
-export function findFastest(results) {
+export function findFastest(results, metric = 'ms') {
   const succeeded = VARIANT_NAMES.filter((variant) => !results[variant].error);
   if (succeeded.length < 2) return undefined;
-  return succeeded.sort((a, b) => results[a].ms - results[b].ms)[0];
+  return succeeded.sort((a, b) => results[a][metric] - results[b][metric])[0];
 }
 
 /**
- * Prints the time and traffic of each variant, and how its database differs from the one that the
+ * Prints the measurements of each variant, and how its database differs from the one that the
  * built-in replicator produced.
  *
  * @param {Results} results
+ * @param {keyof typeof LAYOUTS} mode
  * @returns {boolean} Whether all variants succeeded and produced equal databases.
  */
-export function printComparison(results) {
+export function printComparison(results, mode) {
+  const { columns } = LAYOUTS[mode];
   /** @type {Map<Variant, Difference[]>} */
   const differences = new Map();
   for (const variant of VARIANT_NAMES) {
@@ -51,25 +74,22 @@ export function printComparison(results) {
   }
 
   const rows = VARIANT_NAMES.map((variant) => {
-    const { ms, requests, bytes, error } = results[variant];
-    if (error) return [VARIANT_LABELS[variant], 'failed', '', '', ''];
+    const result = results[variant];
     return [
       VARIANT_LABELS[variant],
-      formatSeconds(ms),
-      formatCount(requests),
-      formatMegabytes(bytes),
+      ...Object.values(columns).map((format) => (result.error ? 'failed' : format(result))),
       variant === 'builtin' ? '' : formatEquality(differences.get(variant)),
     ];
   });
   // Separate the table from the progress bars.
   if (process.stdout.isTTY) console.log('');
-  console.log(`${formatTable(['', 'time', 'requests', 'traffic', 'same database'], rows)}\n`);
+  console.log(`${formatTable(['', ...Object.keys(columns), 'same database'], rows)}\n`);
 
   for (const variant of VARIANT_NAMES) {
     const { error } = results[variant];
     if (error) console.log(`${VARIANT_LABELS[variant]} failed: ${error}`);
   }
-  printSpeedups(results);
+  printSpeedups(results, mode);
   for (const [variant, variantDifferences] of differences) {
     if (variantDifferences.length > 0) printDifferences(variant, variantDifferences);
   }
@@ -107,17 +127,21 @@ function formatEquality(differences) {
   return differences.length > 0 ? `NO, ${formatCount(differences.length)} differ` : 'yes';
 }
 
-/** @param {Results} results */
-function printSpeedups(results) {
-  const fastest = findFastest(results);
+/**
+ * @param {Results} results
+ * @param {keyof typeof LAYOUTS} mode
+ */
+function printSpeedups(results, mode) {
+  const { metric, claim } = LAYOUTS[mode];
+  const fastest = findFastest(results, metric);
   if (!fastest) return;
   const others = VARIANT_NAMES.filter((variant) => variant !== fastest && !results[variant].error);
   const comparisons = others.map((variant) => {
-    const ratio = results[variant].ms / results[fastest].ms;
+    const ratio = results[variant][metric] / results[fastest][metric];
     const speedup = ratio < MIN_SIGNIFICANT_SPEEDUP ? 'about' : `${formatRatio(ratio)} times`;
     return `${speedup} as fast as ${VARIANT_LABELS[variant]}`;
   });
-  const headline = applyStyle('boldGreen', `${VARIANT_LABELS[fastest]} was fastest`);
+  const headline = applyStyle('boldGreen', `${VARIANT_LABELS[fastest]} ${claim}`);
   console.log(`${headline}: ${comparisons.join(',\nand ')}.`);
 }
 

@@ -34,6 +34,9 @@ const IMAGE_TYPES = {
   '.jpeg': 'image/jpeg',
 };
 
+/** @type {Promise<import('node:fs').Dirent[]> | undefined} */
+let entriesPromise;
+
 /** @typedef {{ title: string, text: string, file: string }} Section */
 
 /**
@@ -238,7 +241,8 @@ async function readSections() {
  * @param {(fileName: string) => boolean} matches
  */
 async function findFiles(matches) {
-  const entries = await readdir(NODE_MODULES, { recursive: true, withFileTypes: true });
+  entriesPromise ??= readdir(NODE_MODULES, { recursive: true, withFileTypes: true });
+  const entries = await entriesPromise;
   return entries
     .filter((entry) => entry.isFile() && matches(entry.name))
     .map((entry) => path.join(entry.parentPath ?? entry.path, entry.name))

@@ -14,6 +14,7 @@ import { VARIANTS } from './variants.js';
 /**
  * @typedef {object} Measurement
  * @property {number} ms - Duration of the replication.
+ * @property {number} [notesMs] - In the demos' notebook, the time until all notes were stored.
  * @property {number} docsWritten - Revisions written. For a two-way sync, those that were pulled.
  * @property {number} writeFailures - Revisions that the target rejected.
  * @property {any} [stats] - `replication.fastSync.stats`, if the plugin ran the replication.

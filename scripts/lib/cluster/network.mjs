@@ -3,11 +3,11 @@
 // Each node has a port mapper of its own. Instead of another node's port, it returns that of a relay
 // for this pair of nodes, so all traffic between the nodes passes through this process.
 import net from 'node:net';
-import { pipeWithDelay } from '../pipe-with-delay.mjs';
+import { Link } from '../link.mjs';
 import { HOST, listen } from './listen.mjs';
 import { startPortMapper } from './port-mapper.mjs';
 
-const SOCKET_OPTIONS = { allowHalfOpen: true, noDelay: true };
+const SOCKET_OPTIONS = { noDelay: true };
 
 /** One node's connection to the network. */
 export class NetworkInterface {
@@ -83,9 +83,13 @@ export class NetworkInterface {
       return;
     }
     const outgoing = net.connect({ host: HOST, port: peer.#registration.port, ...SOCKET_OPTIONS });
-    const getDueTime = () => performance.now() + Math.max(this.rttMs, peer.rttMs) / 2;
-    pipeWithDelay(incoming, outgoing, getDueTime);
-    pipeWithDelay(outgoing, incoming, getDueTime);
+    const getRttMs = () => Math.max(this.rttMs, peer.rttMs);
+    const link = new Link({
+      get roundTripMs() {
+        return getRttMs();
+      },
+    });
+    link.connect(incoming, outgoing);
     for (const socket of [incoming, outgoing]) {
       this.#track(socket);
       peer.#track(socket);

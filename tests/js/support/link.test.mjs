@@ -4,6 +4,9 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import http from 'node:http';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { HOST, listen } from '../../../scripts/lib/cluster/listen.mjs';
+import { startLink } from '../../../scripts/lib/link.mjs';
 import { setupLink } from '../../support/link.mjs';
 import '../../support/virtual-time.mjs';
 
@@ -44,6 +47,11 @@ for (const [name, { limits = {}, transfers, seconds }] of Object.entries({
     transfers: [{ up: 300_000 }, { down: 100_000 }],
     seconds: [3.2, 1.2],
   },
+  'the uplink can be slower': {
+    limits: { upBytesPerSecond: 50_000 },
+    transfers: [{ up: 100_000 }, { down: 100_000 }],
+    seconds: [2.2, 1.2],
+  },
   'headers use bandwidth': {
     transfers: [{ headers: { cookie: 'x'.repeat(10_000) } }],
     seconds: [0.3],
@@ -72,4 +80,34 @@ test('a response arrives in pieces, and uses no bandwidth once it is aborted', a
   assert.equal(await measure(origin, { down: 100_000 }), 1.2);
   assert.equal(exchanges[0].request, 'POST /1000000');
   assert.ok(exchanges[0].receivedBytes < 3_000);
+});
+
+test('a handshake costs a round trip, and a waiting sender loses no bandwidth', async (t) => {
+  const server = await listen(http.createServer(respond));
+  const link = await startLink(server, LIMITS, { hasHandshake: true });
+  t.after(link.close);
+  t.after(server.close);
+
+  assert.equal(await measure(`http://${HOST}:${link.port}`, { up: 200_000, down: 300_000 }), 5.4);
+});
+
+test('data stays in order if the latency is lowered', async (t) => {
+  const limits = { roundTripMs: 200 };
+  async function respondInParts(_request, response) {
+    response.write('first ');
+    await sleep(10);
+    limits.roundTripMs = 0;
+    response.end('second');
+  }
+  const { origin } = await setupLink(t, respondInParts, limits);
+
+  const response = await send(origin, {});
+
+  assert.equal((await response.toArray()).join(''), 'first second');
+});
+
+test("a reset by the server ends the client's connection", async (t) => {
+  const { origin } = await setupLink(t, ({ socket }) => socket.resetAndDestroy(), LIMITS);
+
+  await assert.rejects(send(origin, {}), { code: 'ECONNRESET' });
 });

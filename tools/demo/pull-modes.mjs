@@ -1,8 +1,18 @@
-// Injects one server error into a live replication, to show which documents each variant loses.
-// Runs in Node and in browsers.
+// The ways in which both demos pull a database. Runs in Node and in browsers.
 import { measurePull } from '../shared/measure.js';
 
 /** @typedef {import('../shared/variants.js').Variant} Variant */
+
+/** @typedef {keyof typeof PULL_MODES} PullMode */
+
+/** The function that measures a pull in each mode. */
+export const PULL_MODES = {
+  normal: measurePull,
+  // Shows how long notes wait for files.
+  notebook: measureNotebookPull,
+  // Shows which documents are lost. The source must use `createFailingFetch`.
+  failure: measurePullWithRetry,
+};
 
 /**
  * Which `_changes` request fails, counting from 1. It must be sent while documents are in flight,
@@ -40,7 +50,7 @@ export function createFailingFetch(fetch, variant) {
  *
  * @type {typeof measurePull}
  */
-export async function measurePullWithRetry(variant, local, source, { options, observe } = {}) {
+async function measurePullWithRetry(variant, local, source, { options, observe } = {}) {
   const livePull = await measurePull(variant, local, source, {
     options: { ...options, live: true, retry: true },
     observe(replication, elapsedMs) {
@@ -52,6 +62,25 @@ export async function measurePullWithRetry(variant, local, source, { options, ob
   });
   const secondPull = await measurePull(variant, local, source, { options });
   return { ...livePull, ms: livePull.ms + secondPull.ms };
+}
+
+/**
+ * Like `measurePull`, but with the plugin's `filesLast` option. The result includes `notesMs`.
+ *
+ * @type {typeof measurePull}
+ */
+async function measureNotebookPull(variant, local, source, { options, observe } = {}) {
+  let notesMs;
+  const measurement = await measurePull(variant, local, source, {
+    options: { ...options, fastSync: { filesLast: true } },
+    observe(replication, elapsedMs) {
+      observe?.(replication, elapsedMs);
+      replication.on('change', ({ docs }) => {
+        if (docs.some(({ type }) => type === 'note')) notesMs = elapsedMs();
+      });
+    },
+  });
+  return { ...measurement, notesMs };
 }
 
 /**
