@@ -257,9 +257,9 @@ inEachBrowser((browser) => {
       });
       await waitUntil('the checkpoint', () => couch.countRequests(/^PUT .*_local/) > 0);
       // The delay makes the requests overlap.
-      proxy.conditions.oneWayDelayMs = 200;
+      proxy.conditions.roundTripMs = 400;
       await tab.page.evaluate(fillConnectionPool, proxy.url);
-      proxy.conditions.oneWayDelayMs = 0;
+      proxy.conditions.roundTripMs = 0;
 
       proxy.stallConnections();
       await tab.dispatchOnlineEvent();

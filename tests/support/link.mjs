@@ -7,7 +7,7 @@ import { startLink } from '../../scripts/lib/link.mjs';
 /** @typedef {import('../../scripts/lib/link.mjs').Exchange} Exchange */
 /** @typedef {import('../../scripts/lib/link.mjs').LinkLimits} LinkLimits */
 
-const OPTIONS = {
+export const TEST_LINK_OPTIONS = {
   // In Node, the built-in replicator opens a connection for each request, so handshakes would give
   // the plugin an advantage that it does not have in a browser.
   hasHandshake: false,
@@ -27,7 +27,7 @@ const OPTIONS = {
  */
 export async function setupLink(t, listener, limits) {
   const server = await listen(http.createServer({ keepAliveTimeout: 0 }, listener));
-  const { port, close, exchanges } = await startLink(server, limits, OPTIONS);
+  const { port, close, exchanges } = await startLink(server, limits, TEST_LINK_OPTIONS);
   t.after(close);
   t.after(server.close);
   return { origin: `http://${HOST}:${port}`, exchanges };

@@ -110,8 +110,7 @@ for (const [step, requestPattern] of Object.entries(SYNC_STEPS)) {
       proxy.conditions.responseFault = ({ method, path }) => {
         if (hasStalled || !requestPattern.test(`${method} ${path}`)) return undefined;
         hasStalled = true;
-        // A negative byte count withholds the response headers too.
-        if (stalledPart === 'response') return { stallAfterBytes: -1 };
+        if (stalledPart === 'response') return { isStalled: true };
         proxy.stallConnections();
         return undefined;
       };

@@ -150,7 +150,7 @@ test('prefers GETs, which are compressed, only on a slow connection', async (t) 
   async function countGets(bytesPerSecond) {
     const docs = makeDocsWithFile(100, 1500, 'text/plain');
     const { couch, database, url } = await setupServer(t, { docs });
-    const proxy = await startFaultProxy(url, { bytesPerSecond, oneWayDelayMs: 20 });
+    const proxy = await startFaultProxy(url, { bytesPerSecond, roundTripMs: 40 });
     t.after(() => proxy.stop());
     await pullAndCompare(createLocalDb(t, withWasm), proxy.url, database);
     return couch.countRequests(ATTACHMENT_GET);
