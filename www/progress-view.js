@@ -216,9 +216,11 @@ export class ProgressView {
     if (elapsed !== undefined) row.querySelector('.elapsed').textContent = elapsed;
     if (counters !== undefined) row.querySelector('.counters').textContent = counters;
     const bar = row.querySelector('progress');
-    const isDone = Boolean(this.#states[variant].result);
-    bar.value = isDone ? 1 : this.#getFractionDone(variant);
-    bar.ariaValueText = isDone ? 'done' : null;
+    const { result } = this.#states[variant];
+    bar.value = result ? 1 : this.#getFractionDone(variant);
+    bar.ariaValueText = result ? 'done' : null;
+    const solidFraction = result?.notesMs ? result.notesMs / result.ms : 1;
+    bar.style.setProperty('--solid-length', `${solidFraction * 100}%`);
     this.#scaleBars();
   }
 

@@ -31,6 +31,7 @@ const EMPTY_WASM_MODULE = Uint8Array.of(0, 0x61, 0x73, 0x6d, 1, 0, 0, 0);
 /**
  * @typedef {object} PullResult
  * @property {number} ms
+ * @property {number} [notesMs] - In the notebook, when only files were left.
  * @property {number} docs - Documents written, including deleted ones.
  * @property {number} writeFailures
  * @property {number} requests
@@ -95,6 +96,7 @@ const methods = {
     emitProgress(docs, ms);
     return {
       ms,
+      notesMs,
       docs,
       writeFailures,
       requests: meter.requestCount,
