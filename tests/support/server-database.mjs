@@ -193,8 +193,11 @@ export class ServerDatabase {
     const leaves = await this.leaves({ attachments: true });
     return takeSnapshot({
       info: () => this.request('GET', ''),
-      changes: () =>
-        this.request('GET', '/_changes?style=all_docs&include_docs=true&conflicts=true'),
+      // A cluster may repeat rows on later pages, so the first one has all of them.
+      changes: ({ since }) =>
+        since
+          ? { results: [] }
+          : this.request('GET', '/_changes?style=all_docs&include_docs=true&conflicts=true'),
       get: (id) => leaves.filter((leaf) => leaf._id === id).map((leaf) => ({ ok: leaf })),
     });
   }

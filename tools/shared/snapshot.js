@@ -5,18 +5,24 @@
 // how the revision tree is stored. It is plain data, so it can be sent between processes.
 
 /**
- * @typedef {object} LeafSnapshot
+ * @typedef {object} LeafContent
  * @property {boolean} deleted
- * @property {string} body - Hash of the body and the revision history.
- * @property {string} attachments - Hash of their names, types and data. Empty if there are none.
+ * @property {{ start: number, ids: string[] }} revisions
+ * @property {string} body - A serialization that does not depend on the order of keys.
+ * @property {Record<string, { content_type: string, bytes?: string }>} attachments - `bytes` is
+ *   base64, and unset if the database lacks the data.
  */
 
 /**
- * @typedef {object} DocumentSnapshot
+ * @template Leaf
+ * @typedef {object} Document
  * @property {string} winner - The winning revision.
  * @property {boolean} deleted
- * @property {Record<string, LeafSnapshot>} leaves - By revision.
+ * @property {string[]} conflicts - The losing leaves that are not deleted, sorted.
+ * @property {Record<string, Leaf | null>} leaves - By revision. `null` if it cannot be read.
  */
+
+/** @typedef {Document<{ body: string, attachments: string }>} DocumentSnapshot With hashed leaves. */
 
 /** @typedef {Record<string, DocumentSnapshot>} Snapshot By document ID. */
 
@@ -44,25 +50,39 @@ export async function takeSnapshot(db, onProgress) {
   // No prototype, because "constructor" is a valid document ID.
   /** @type {Snapshot} */
   const snapshot = Object.create(null);
+  let docsRead = 0;
+  for await (const batch of readDocuments(db)) {
+    await Promise.all(
+      batch.map(async ([id, doc]) => {
+        snapshot[id] = await hashLeaves(doc);
+      }),
+    );
+    docsRead += batch.length;
+    onProgress?.(docsRead);
+  }
+  return snapshot;
+}
+
+/**
+ * Reads everything that a snapshot covers, in batches.
+ *
+ * @param {Pick<PouchDB.Database, 'changes' | 'get'>} db
+ * @returns {AsyncGenerator<[id: string, doc: Document<LeafContent>][]>}
+ */
+export async function* readDocuments(db) {
   /** @type {string | number} */
   let since = 0;
-  let docsRead = 0;
   while (true) {
     const page = await db.changes({
       since,
       limit: DOCS_PER_BATCH,
       style: 'all_docs',
       include_docs: true,
+      conflicts: true,
     });
-    if (page.results.length === 0) return snapshot;
-    await Promise.all(
-      page.results.map(async (change) => {
-        snapshot[change.id] = await snapshotDocument(db, change);
-      }),
-    );
+    if (page.results.length === 0) return;
+    yield Promise.all(page.results.map((change) => readDocument(db, change)));
     since = page.last_seq;
-    docsRead += page.results.length;
-    onProgress?.(docsRead);
   }
 }
 
@@ -128,9 +148,9 @@ function* diffDocument(id, expected, actual) {
   for (const rev of expectedRevs) {
     const expectedLeaf = expected.leaves[rev];
     const actualLeaf = actual.leaves[rev];
-    if (expectedLeaf.body !== actualLeaf.body || expectedLeaf.deleted !== actualLeaf.deleted) {
+    if (expectedLeaf?.body !== actualLeaf?.body) {
       yield { id, rev, kind: 'body' };
-    } else if (expectedLeaf.attachments !== actualLeaf.attachments) {
+    } else if (expectedLeaf?.attachments !== actualLeaf?.attachments) {
       yield { id, rev, kind: 'attachments', isLosingLeaf: rev !== expected.winner };
     }
   }
@@ -139,39 +159,49 @@ function* diffDocument(id, expected, actual) {
 /**
  * @param {any} db
  * @param {PouchDB.Core.ChangesResponseChange<{}>} change
- * @returns {Promise<DocumentSnapshot>}
+ * @returns {Promise<[id: string, doc: Document<LeafContent>]>}
  */
-async function snapshotDocument(db, { id, changes, doc, deleted }) {
-  const results = await db.get(id, {
-    open_revs: changes.map(({ rev }) => rev),
-    revs: true,
-    attachments: true,
-  });
-  /** @type {DocumentSnapshot['leaves']} */
-  const leaves = {};
-  for (const result of results) {
-    if (result.ok) leaves[result.ok._rev] = await snapshotLeaf(result.ok);
-    else leaves[result.missing] = { deleted: false, body: 'missing', attachments: '' };
+async function readDocument(db, { id, changes, doc, deleted = false }) {
+  const revs = changes.map(({ rev }) => rev).sort();
+  const results = await db.get(id, { open_revs: revs, revs: true, attachments: true });
+  const leaves = Object.fromEntries(revs.map((rev) => [rev, null]));
+  for (const { ok: leaf } of results) {
+    if (leaf?._id === id) leaves[leaf._rev] = getLeafContent(leaf);
   }
-  return { winner: doc._rev, deleted: Boolean(deleted), leaves };
+  return [id, { winner: doc._rev, deleted, conflicts: doc._conflicts?.toSorted() ?? [], leaves }];
 }
 
 /**
  * @param {Record<string, any>} leaf
- * @returns {Promise<LeafSnapshot>}
+ * @returns {LeafContent}
  */
-async function snapshotLeaf({ _attachments = {}, ...doc }) {
-  const attachments = Object.keys(_attachments)
-    .sort()
-    .map((name) => {
-      const { content_type, data, stub } = _attachments[name];
-      return [name, content_type, stub ? 'stub' : data];
-    });
+function getLeafContent({ _id, _rev, _deleted, _revisions, _attachments = {}, ...body }) {
+  const attachments = Object.entries(_attachments).map(([name, { content_type, data }]) => [
+    name,
+    { content_type, bytes: data },
+  ]);
   return {
-    deleted: Boolean(doc._deleted),
-    body: await hash(toCanonicalJson(doc)),
-    attachments: attachments.length > 0 ? await hash(toCanonicalJson(attachments)) : '',
+    deleted: Boolean(_deleted),
+    revisions: _revisions,
+    body: toCanonicalJson(body),
+    attachments: Object.fromEntries(attachments),
   };
+}
+
+/**
+ * @param {Document<LeafContent>} doc
+ * @returns {Promise<DocumentSnapshot>}
+ */
+async function hashLeaves(doc) {
+  /** @type {DocumentSnapshot['leaves']} */
+  const leaves = {};
+  for (const [rev, leaf] of Object.entries(doc.leaves)) {
+    leaves[rev] = leaf && {
+      body: await hash([leaf.deleted, leaf.revisions, leaf.body]),
+      attachments: await hash(leaf.attachments),
+    };
+  }
+  return { ...doc, leaves };
 }
 
 /**
@@ -179,7 +209,7 @@ async function snapshotLeaf({ _attachments = {}, ...doc }) {
  *
  * @param {unknown} root
  */
-function toCanonicalJson(root) {
+export function toCanonicalJson(root) {
   return JSON.stringify(root, (_key, value) => {
     if (value === null || typeof value !== 'object' || Array.isArray(value)) return value;
     // Use an array of entries, because an object always puts integer-like keys first.
@@ -188,8 +218,9 @@ function toCanonicalJson(root) {
   });
 }
 
-/** @param {string} text */
-async function hash(text) {
+/** @param {object} value */
+async function hash(value) {
+  const text = toCanonicalJson(value);
   // Pages served over plain HTTP from another machine have no `crypto.subtle`.
   if (!crypto.subtle) return text;
   const digest = await crypto.subtle.digest('SHA-256', new TextEncoder().encode(text));

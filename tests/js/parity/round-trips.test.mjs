@@ -142,7 +142,7 @@ async function pullWithEachReplicator(t, source, workload) {
     await editNotes(source.database, notes);
   }
   const expected = await source.takeSnapshot();
-  assert.equal(expected.docCount, workload.noteCount);
+  assert.equal(expected.docs.size, workload.noteCount);
 
   /** @type {Record<string, number>} */
   const counts = {};

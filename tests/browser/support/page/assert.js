@@ -18,15 +18,4 @@ function equal(actual, expected, message) {
   ok(Object.is(actual, expected), `${message}: expected ${expected}, got ${actual}`);
 }
 
-/**
- * Compares the values as JSON, so the order of keys matters.
- *
- * @param {unknown} actual
- * @param {unknown} expected
- * @param {string} message
- */
-function deepEqual(actual, expected, message) {
-  equal(JSON.stringify(actual), JSON.stringify(expected), message);
-}
-
-export default { ok, equal, deepEqual };
+export default { ok, equal };
