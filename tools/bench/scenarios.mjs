@@ -83,7 +83,8 @@ export const VARIANTS = {
  * @property {string} [adapter] - The local adapter in Chromium. Node uses LevelDB.
  * @property {number} [rttMs] - The round-trip time to the server. Default: 0.
  * @property {number} [bytesPerSecond] - The bandwidth in each direction. Default: unlimited.
- * @property {(typeof LINKS)[keyof typeof LINKS]} [link] - The connection of a
+ * @property {{ label: string, downBytesPerSecond: number, upBytesPerSecond: number, rttMs: number }}
+ *   [link] - The connection of a
  *   first visit, instead of `rttMs` and `bytesPerSecond`.
  * @property {{ version: string, rttMs: number }} [cluster] - Use a three-node cluster of this
  *   CouchDB version, with this round-trip time between its nodes.
