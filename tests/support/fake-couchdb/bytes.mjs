@@ -34,7 +34,14 @@ export function gunzip(bytes) {
 
 /** @param {string} text */
 export function crc32(text) {
-  return zlib.crc32(/** @type {any} */ (Buffer.from(text)));
+  // The demos run on this server, and `zlib.crc32` needs Node 20.15.
+  const polynomial = 0xedb88320;
+  let crc = ~0;
+  for (const byte of Buffer.from(text)) {
+    crc ^= byte;
+    for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? polynomial : 0);
+  }
+  return ~crc >>> 0;
 }
 
 /**
