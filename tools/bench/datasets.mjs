@@ -13,9 +13,6 @@ const SMALL_TEXT_LENGTH = 220;
 /** Characters of text in a medium document, which make its JSON about 450 bytes long. */
 const MEDIUM_TEXT_LENGTH = 360;
 
-/** The size of a photo from a phone's camera, in bytes. */
-const PHOTO_BYTES = 2e6;
-
 /** In the notebook, one file follows this many notes. */
 const NOTES_PER_FILE = 40;
 
@@ -35,7 +32,6 @@ export const DATASETS = {
   medium: (index, prose) => createPlainDoc(index, prose, MEDIUM_TEXT_LENGTH),
   notes: createNote,
   randomIdNotes: createRandomIdNote,
-  photoNotes: createPhotoNote,
   attachments: createFileDoc,
   notebook: createNotebookDoc,
 };
@@ -116,20 +112,6 @@ function createRandomIdNote(index, prose) {
   const body = { type: 'note', text: getExcerpt(prose, index, NOTE_LENGTH) };
   const generation = index % 2 === 0 ? 1 : 5;
   return [createLeaf(id, body, generation)];
-}
-
-/**
- * @param {number} index
- * @param {string} prose
- */
-function createPhotoNote(index, prose) {
-  const id = createId('note', index);
-  const body = {
-    type: 'note',
-    text: getExcerpt(prose, index, NOTE_LENGTH),
-    _attachments: { 'photo.jpeg': createImage(id, PHOTO_BYTES) },
-  };
-  return [createLeaf(id, body)];
 }
 
 /**

@@ -130,16 +130,6 @@ export class Server {
     return getLeafRevs(feed);
   }
 
-  /**
-   * @param {string} name
-   * @param {string} id
-   * @returns {Promise<Record<string, { data: string }>>} By file name, with the data in Base64.
-   */
-  async readAttachments(name, id) {
-    const doc = await this.#request('GET', `${name}/${encodeURIComponent(id)}?attachments=true`);
-    return doc._attachments ?? {};
-  }
-
   /** Deletes the databases that are still in use, and stops the server if it was started here. */
   async close() {
     for (const name of this.#databases) await this.#deleteDatabase(name);
