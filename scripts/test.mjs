@@ -1,14 +1,17 @@
 // Builds the package and runs the selected test suites, one after another.
 //
-// Usage: npm test [-- SUITE_OR_GROUP...]
+// Usage: npm test [-- SUITE_OR_GROUP_OR_FILE...]
 import { readdirSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
+import { SLOW_FILES } from '../tests/slow-files.mjs';
 import { findBrowser, missingBrowserMessage } from './lib/browsers.mjs';
 import { build } from './lib/build.mjs';
 import { CouchDBUnavailableError, installCouchDB, startCouchDB } from './lib/couchdb.mjs';
-import { CliError, lastLines, printBold, root, runScript } from './lib/run.mjs';
+import { writeFileIfChanged } from './lib/files.mjs';
+import { CliError, printBold, root, runScript } from './lib/run.mjs';
 import { checkNodeVersion, ensureRust } from './lib/setup.mjs';
+import { describeCounts, omitPassedTests, summarize } from './lib/test-report.mjs';
 import { runWithWatchdog } from './lib/watchdog.mjs';
 
 /**
@@ -25,22 +28,28 @@ const BROWSER_CONCURRENCY = CONCURRENCY / 2;
 
 const PRELOAD_URL = new URL('../tests/support/preload.mjs', import.meta.url);
 
-/** The directories of the `js` suite, relative to tests/. */
-const JS_TEST_DIRS = ['js/parity', 'js/replication', 'js/support', 'js/unit'];
+const JS_FILES = listTests(
+  'js/faults',
+  'js/load',
+  'js/parity',
+  'js/replication',
+  'js/support',
+  'js/unit',
+);
 
-/** The directories of the `stress` suite, whose tests take as long as all the others in tests/js. */
-const STRESS_TEST_DIRS = ['js/faults', 'js/load'];
+const CHROMIUM_FILES = listTests('browser', 'browser/chromium');
 
 /** Matches the imports that identify a test file as containing property tests. */
 const PROPERTY_TEST_IMPORT_PATTERN = /\/(property-settings|attachments-differential)\.mjs/;
 
-/** Number of lines that the summary repeats from the end of a failed suite's output. */
-const MAX_FAILURE_LINES = 150;
+/** Has the complete output of each suite, with the duration of every test. */
+const LOG_DIR = join(root, 'target', 'test-logs');
 
 /** The conventional exit code of an interrupted process: 128 plus the number of SIGINT. */
 const EXIT_CODE_INTERRUPTED = 130;
 
 /** @typedef {import('./lib/watchdog.mjs').Command} Command */
+/** @typedef {import('./lib/test-report.mjs').SuiteStatus} SuiteStatus */
 
 /** Thrown if a suite needs a browser that is not installed. */
 class BrowserUnavailableError extends Error {}
@@ -66,14 +75,16 @@ const SUITES = {
     };
     return { executable: 'cargo', args: ['test', '--quiet', '--locked', '--no-fail-fast'], env };
   },
-  js: () => nodeTest(listTests(...JS_TEST_DIRS)),
-  chromium() {
-    const files = listTests('browser', 'browser/chromium');
-    return nodeTest(files, setUpBrowser('chromium'), BROWSER_CONCURRENCY);
-  },
+  js: () => nodeTest(JS_FILES.filter((file) => !isSlow(file))),
+  chromium: () =>
+    browserTest(
+      'chromium',
+      CHROMIUM_FILES.filter((file) => !isSlow(file)),
+    ),
   couchdb: async () => nodeTest(listTests('couchdb'), await setUpCouchDB()),
   tarball: () => nodeTest(listTests('tarball')),
-  stress: () => nodeTest(listTests(...STRESS_TEST_DIRS)),
+  stress: () => nodeTest(JS_FILES.filter(isSlow)),
+  'chromium-slow': () => browserTest('chromium', CHROMIUM_FILES.filter(isSlow)),
   async cluster() {
     await installCouchDB();
     return nodeTest(listTests('cluster'));
@@ -84,15 +95,13 @@ const SUITES = {
     args: ['tests/support/chaos/cli.mjs', '--from=7', '--to=200'],
   }),
   async property() {
-    const files = listTests(...JS_TEST_DIRS, ...STRESS_TEST_DIRS, 'couchdb').filter(
-      hasPropertyTests,
-    );
+    const files = [...JS_FILES, ...listTests('couchdb')].filter(hasPropertyTests);
     const env = { FC_SEED: process.env.FC_SEED ?? '2', FC_SCALE: process.env.FC_SCALE ?? '6' };
     return nodeTest(files, { ...env, ...(await setUpCouchDB()) });
   },
   tools: () => nodeTest(listTests('tools'), setUpBrowser('chromium')),
-  firefox: () => nodeTest(listTests('browser'), setUpBrowser('firefox'), BROWSER_CONCURRENCY),
-  webkit: () => nodeTest(listTests('browser'), setUpBrowser('webkit'), BROWSER_CONCURRENCY),
+  firefox: () => browserTest('firefox', listTests('browser')),
+  webkit: () => browserTest('webkit', listTests('browser')),
   packaging: () => nodeTest(listTests('packaging'), setUpBrowser('chromium')),
   compat: async () => nodeTest(listTests('compat'), await setUpCouchDB()),
 };
@@ -127,51 +136,47 @@ await runScript(async () => {
 });
 
 /**
- * @param {string[]} names Names of suites and groups, from the command line.
- * @returns {string[]} The selected suites in the order of `SUITES`, or `DEFAULT_SUITES` if `names`
- *   is empty.
+ * @param {string[]} names Suites, groups and test files, from the command line.
+ * @returns {string[]} The selected suites, or `DEFAULT_SUITES` if `names` is empty. A file counts
+ *   as a suite of its own.
  * @throws {CliError} If a name is unknown.
  */
 function selectSuites(names) {
   if (names.length === 0) return DEFAULT_SUITES;
   const suites = names.flatMap((name) => SUITE_GROUPS.get(name) ?? [name]);
-  const unknownSuite = suites.find((suite) => !ALL_SUITES.includes(suite));
+  const unknownSuite = suites.find((suite) => !ALL_SUITES.includes(suite) && !isTestFile(suite));
   if (unknownSuite !== undefined) {
-    const validNames = [...ALL_SUITES, ...SUITE_GROUPS.keys()];
-    throw new CliError(`Unknown suite "${unknownSuite}". Choose from: ${validNames.join(', ')}`);
+    const validNames = [...ALL_SUITES, ...SUITE_GROUPS.keys()].join(', ');
+    throw new CliError(
+      `Unknown suite "${unknownSuite}". Name a *.test.mjs file, or: ${validNames}`,
+    );
   }
-  return ALL_SUITES.filter((suite) => suites.includes(suite));
+  return [...new Set(suites)];
 }
 
 /**
- * Runs the suites and prints a summary.
+ * Runs the suites, and prints the result of each.
  *
  * @param {string[]} suites
  * @param {AbortSignal} signal
- * @throws {CliError} If a suite fails.
+ * @returns {Promise<number>} The exit code.
  */
 async function runSuites(suites, signal) {
-  const results = [];
+  printBold(`Testing ${suites.join(', ')}`);
+  if (suites === DEFAULT_SUITES) {
+    console.log('This takes up to five minutes. `npm run test:all` adds the slower suites.');
+  }
+  /** @type {Map<string, SuiteStatus>} */
+  const statusBySuite = new Map();
   for (const suite of suites) {
-    printBold(`\n== ${suite}`);
-    results.push({ suite, ...(await runSuite(suite, signal)) });
+    const { status, details } = await runSuite(suite, signal);
+    const separator = status === 'passed' ? ' ' : '\n';
+    console.log(`${suite}: ${status}${separator}${details}`);
+    statusBySuite.set(suite, status);
     signal.throwIfAborted();
   }
-
-  printBold('\n== Summary');
-  for (const { suite, status, details } of results) {
-    printBold(`${suite}: ${status}`);
-    if (details) console.log(`${details}\n`);
-  }
-  if (suites === DEFAULT_SUITES) {
-    console.log(`\n\`npm run test:all\` also runs these suites: ${EXTENDED_SUITES.join(', ')}`);
-  }
-  const failedSuites = results
-    .filter(({ status }) => status === 'FAILED')
-    .map(({ suite }) => suite);
-  if (failedSuites.length > 0)
-    throw new CliError(`These suites failed: ${failedSuites.join(', ')}`);
-  printBold(`\nPassed in ${Math.round(process.uptime())} s`);
+  printBold(summarize(statusBySuite, Math.round(process.uptime())));
+  return [...statusBySuite.values()].includes('FAILED') ? 1 : 0;
 }
 
 /**
@@ -179,15 +184,18 @@ async function runSuites(suites, signal) {
  *
  * @param {string} suite
  * @param {AbortSignal} signal
- * @returns {Promise<{ status: 'ok' | 'FAILED' | 'SKIPPED', details?: string }>}
+ * @returns {Promise<{ status: SuiteStatus, details: string }>}
  */
 async function runSuite(suite, signal) {
+  const startSeconds = process.uptime();
   try {
-    const command = await SUITES[suite]();
+    const command = isTestFile(suite) ? nodeTest([suite]) : await SUITES[suite]();
     signal.throwIfAborted();
     const { hasPassed, output } = await runWithWatchdog(command, signal);
-    if (hasPassed) return { status: 'ok' };
-    return { status: 'FAILED', details: lastLines(output, MAX_FAILURE_LINES) };
+    writeFileIfChanged(join(LOG_DIR, `${basename(suite)}.log`), output);
+    if (!hasPassed) return { status: 'FAILED', details: omitPassedTests(output) };
+    const seconds = Math.round(process.uptime() - startSeconds);
+    return { status: 'passed', details: `in ${seconds} s ${describeCounts(output)}` };
   } catch (error) {
     const isUnavailable =
       error instanceof BrowserUnavailableError || error instanceof CouchDBUnavailableError;
@@ -215,6 +223,14 @@ function nodeTest(files, env, concurrency = CONCURRENCY) {
 }
 
 /**
+ * @param {import('./lib/browsers.mjs').BrowserId} browserId
+ * @param {string[]} files
+ */
+function browserTest(browserId, files) {
+  return nodeTest(files, setUpBrowser(browserId), BROWSER_CONCURRENCY);
+}
+
+/**
  * @param {string[]} directories Relative to tests/. Subdirectories are not searched.
  * @returns {string[]} The paths of the test files, relative to the repository root.
  */
@@ -222,7 +238,17 @@ function listTests(...directories) {
   return directories
     .map((directory) => join('tests', directory))
     .flatMap((directory) => readdirSync(join(root, directory)).map((name) => join(directory, name)))
-    .filter((file) => file.endsWith('.test.mjs'));
+    .filter(isTestFile);
+}
+
+/** @param {string} name */
+function isTestFile(name) {
+  return name.endsWith('.test.mjs');
+}
+
+/** @param {string} file A path relative to the repository root. */
+function isSlow(file) {
+  return SLOW_FILES.some((name) => file === join('tests', `${name}.test.mjs`));
 }
 
 /** @param {string} file A path relative to the repository root. */

@@ -19,7 +19,7 @@ const SHUTDOWN_TIMEOUT_MS = 5_000;
  */
 
 /**
- * Runs a command in a new process group, and prints its output.
+ * Runs a command in a new process group, and collects its output.
  *
  * @param {Command} command
  * @param {AbortSignal} signal Interrupts the command.
@@ -36,26 +36,19 @@ export async function runWithWatchdog({ executable, args, env }, signal) {
   /** @type {Promise<void> | undefined} */
   let interruption;
 
-  /** @param {string} text */
-  const print = (text) => {
-    output += text;
-    process.stdout.write(text);
-  };
   const interrupt = () => {
     interruption ??= interruptProcessGroup(child);
   };
   const watchdog = setTimeout(() => {
     const processes = captureOutput('ps', ['-ww', '-o', 'args=', '-g', String(child.pid)]);
-    print(
-      `\nNo output for ${MAX_SILENCE_MS / 1000} s. Still running:\n${processes ?? executable}\n`,
-    );
+    output += `\nNo output for ${MAX_SILENCE_MS / 1000} s. Still running:\n${processes ?? executable}\n`;
     interrupt();
   }, MAX_SILENCE_MS);
   signal.addEventListener('abort', interrupt);
   for (const stream of [child.stdout, child.stderr]) {
     stream.setEncoding('utf8').on('data', (text) => {
       watchdog.refresh();
-      print(text);
+      output += text;
     });
   }
 

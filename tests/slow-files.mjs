@@ -1,0 +1,58 @@
+// The files in tests/js and tests/browser that `npm test` leaves to `npm run test:all`, so that it
+// ends within five minutes on two cores. All other files in those folders run by default.
+//
+// The main test against a kind of data loss does not belong here, however slow it is.
+
+/** Paths below tests/, without `.test.mjs`. */
+export const SLOW_FILES = [
+  // Speed, traffic and memory.
+  'js/faults/rate-limit',
+  'js/faults/upload-sizes',
+  'js/load/large-pages',
+  'js/load/link-grid',
+  'js/load/long-running',
+  'js/load/many-syncs',
+  'js/load/small-heap',
+  'js/parity/attachment-traffic',
+  'js/parity/requests',
+  'js/parity/round-trips',
+  'js/replication/bulk-attachments',
+  'js/replication/indexes',
+  'browser/chromium/first-batch',
+
+  // Faults that can only stop or delay a replication, and how they are reported.
+  'js/faults/engine-loading',
+  'js/faults/gateways',
+  'js/faults/plain-route-hangs',
+  'js/faults/refusing-server',
+  'js/faults/request-queues',
+  'js/faults/sleeping-host',
+  'js/faults/stalled-connections',
+  'js/parity/errors',
+  'js/replication/attachment-fallbacks',
+  'js/replication/progress',
+  'js/replication/status-changes',
+  'browser/errors',
+  'browser/unreachable',
+  'browser/waiting',
+
+  // Variants and random combinations of what the default suites test.
+  'js/faults/chaos',
+  'js/faults/regressions',
+  'js/parity/fetcher-parity',
+  'js/parity/generated-options',
+  'js/replication/environments',
+  'js/replication/first-sync-properties',
+  'js/replication/push-attachments',
+  'browser/chromium/resumed-downloads',
+  'browser/compress-uploads',
+  'browser/engine-fetch',
+  'browser/platform',
+  'browser/zones',
+
+  // Browser tests that wait for real timeouts.
+  'browser/catch-up-lock',
+  'browser/chromium/storage',
+  'browser/chromium/upload-locks',
+  'browser/live',
+];
