@@ -5,6 +5,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { createApiReport } from './lib/api-report.mjs';
 import { build } from './lib/build.mjs';
 import { writeFileIfChanged } from './lib/files.mjs';
 import { CliError, root, runScript } from './lib/run.mjs';
@@ -21,8 +22,6 @@ const PACKAGES = [
 await runScript(async () => {
   const { values: options } = parseArgs({ options: { check: { type: 'boolean' } } });
   await build();
-  // Imported dynamically because it needs API Extractor, which may have just been installed.
-  const { createApiReport } = await import('./lib/api-report.mjs');
 
   for (const { dir, types, report } of PACKAGES) {
     const markdown = createApiReport(join(root, dir), join(root, types));

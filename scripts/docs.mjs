@@ -5,17 +5,14 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { generateApiReference } from './api-docs/generate.mjs';
 import { writeFileIfChanged } from './lib/files.mjs';
 import { CliError, root, runScript } from './lib/run.mjs';
-import { ensureBuildTools } from './lib/setup.mjs';
 
 const API_REFERENCE_FILE = join(root, 'docs', 'api.md');
 
 await runScript(async () => {
   const { values: options } = parseArgs({ options: { check: { type: 'boolean' } } });
-  await ensureBuildTools();
-  // Imported dynamically because it needs TypeDoc, which may have just been installed.
-  const { generateApiReference } = await import('./api-docs/generate.mjs');
   const markdown = await generateApiReference();
 
   if (!options.check) {

@@ -10,7 +10,7 @@ import { build } from './lib/build.mjs';
 import { CouchDBUnavailableError, installCouchDB, startCouchDB } from './lib/couchdb.mjs';
 import { writeFileIfChanged } from './lib/files.mjs';
 import { CliError, printBold, root, runScript } from './lib/run.mjs';
-import { checkNodeVersion, ensureRust } from './lib/setup.mjs';
+import { ensureRust } from './lib/setup.mjs';
 import { describeCounts, omitPassedTests, summarize } from './lib/test-report.mjs';
 import { runWithWatchdog } from './lib/watchdog.mjs';
 
@@ -115,7 +115,6 @@ const SUITE_GROUPS = new Map([
 ]);
 
 await runScript(async () => {
-  checkNodeVersion();
   const suites = selectSuites(process.argv.slice(2));
   const needsBuild = suites.some((suite) => suite !== 'rust');
   if (needsBuild) await build();

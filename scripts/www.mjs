@@ -4,11 +4,10 @@
 // Usage: npm run www [-- --port N --notes N]
 import { build } from './lib/build.mjs';
 import { runInForeground, runScript } from './lib/run.mjs';
+import { buildWebDemo } from './lib/web-demo.mjs';
 
 await runScript(async () => {
   await build();
-  // Imported dynamically because it needs esbuild, which `build` may have just installed.
-  const { buildWebDemo } = await import('./lib/web-demo.mjs');
   await buildWebDemo();
   return runInForeground(process.execPath, ['www/serve.mjs', ...process.argv.slice(2)]);
 });

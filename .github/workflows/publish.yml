@@ -21,6 +21,7 @@ jobs:
         with:
           node-version: 24
           package-manager-cache: false
+      - run: node scripts/install.mjs
       - run: node scripts/check-release.mjs "$GITHUB_REF_NAME" "$GITHUB_REPOSITORY"
       # The tests also use the newest stable Rust. The runner's own can be older.
       - run: rustup update stable

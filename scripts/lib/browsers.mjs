@@ -1,29 +1,40 @@
 // Locates the installed browsers for the tests and the benchmark.
-import { existsSync } from 'node:fs';
 import { machine } from 'node:os';
-import { delimiter, join } from 'node:path';
+import { join } from 'node:path';
+import which from 'which';
 
 /** @typedef {'chromium' | 'firefox' | 'webkit'} BrowserId */
 
-/** For each browser: the Debian packages that provide it, and the paths to try, in order. */
+/** For each browser: the Debian packages that provide it, and the commands and paths to try, in order. */
 const BROWSERS = {
   chromium: {
     debianPackages: 'chromium',
     listCandidates: () => [
-      ...findOnPath(['chromium', 'chromium-browser', 'google-chrome', 'google-chrome-stable']),
+      'chromium',
+      'chromium-browser',
+      'google-chrome',
+      'google-chrome-stable',
       '/Applications/Google Chrome.app/Contents/MacOS/Google Chrome',
+      '/Applications/Chromium.app/Contents/MacOS/Chromium',
+      ...listWindowsPaths('Google/Chrome/Application/chrome.exe'),
+      ...listWindowsPaths('Microsoft/Edge/Application/msedge.exe'),
     ],
   },
   firefox: {
     debianPackages: 'firefox-esr',
-    listCandidates: () => findOnPath(['firefox', 'firefox-esr']),
+    listCandidates: () => [
+      'firefox',
+      'firefox-esr',
+      '/Applications/Firefox.app/Contents/MacOS/firefox',
+      ...listWindowsPaths('Mozilla Firefox/firefox.exe'),
+    ],
   },
   webkit: {
     debianPackages: 'webkit2gtk-driver xvfb',
     listCandidates() {
       // The tests control WebKitGTK through WebDriver, on a virtual display.
       const requiredCommands = ['WebKitWebDriver', 'Xvfb'];
-      if (requiredCommands.some((command) => findOnPath([command]).length === 0)) return [];
+      if (!requiredCommands.every(findExecutable)) return [];
       return ['4.1', '6.0'].map(
         (version) => `/usr/lib/${machine()}-linux-gnu/webkit2gtk-${version}/MiniBrowser`,
       );
@@ -41,7 +52,7 @@ const BROWSERS = {
 export function findBrowser(browserId) {
   const configuredPath = process.env[browserId.toUpperCase()];
   if (configuredPath) return configuredPath;
-  return BROWSERS[browserId].listCandidates().find((path) => existsSync(path));
+  return BROWSERS[browserId].listCandidates().map(findExecutable).find(Boolean);
 }
 
 /**
@@ -50,21 +61,25 @@ export function findBrowser(browserId) {
  * @param {BrowserId} browserId
  */
 export function missingBrowserMessage(browserId) {
-  return (
-    `${browserId} was not found. Set ${browserId.toUpperCase()} to its path or, on Debian, run: ` +
-    `sudo apt-get install ${BROWSERS[browserId].debianPackages}`
-  );
+  const { debianPackages } = BROWSERS[browserId];
+  const variable = browserId.toUpperCase();
+  const message = `${browserId} was not found. Install it, or set ${variable} to its path.`;
+  if (process.platform !== 'linux') return message;
+  return `${message} On Debian, run: sudo apt-get install ${debianPackages}`;
+}
+
+/** @param {string} command A name to search for in `PATH`, or an absolute path. */
+function findExecutable(command) {
+  return which.sync(command, { nothrow: true }) ?? undefined;
 }
 
 /**
- * Searches the directories in `PATH` for commands.
+ * Lists the places where Windows may have installed a program. Other systems have none.
  *
- * @param {string[]} commands
- * @returns {string[]} The paths of all matches, in the order of `commands`.
+ * @param {string} relativePath
  */
-function findOnPath(commands) {
-  const directories = (process.env.PATH ?? '').split(delimiter);
-  return commands
-    .flatMap((command) => directories.map((directory) => join(directory, command)))
-    .filter((path) => existsSync(path));
+function listWindowsPaths(relativePath) {
+  return ['ProgramFiles', 'ProgramFiles(x86)', 'LocalAppData']
+    .flatMap((variable) => process.env[variable] ?? [])
+    .map((directory) => join(directory, relativePath));
 }

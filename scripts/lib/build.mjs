@@ -1,14 +1,15 @@
 // Runs all steps of the build. The Rust crate is compiled only if its inputs have changed, so the
 // other scripts can afford to build every time they start.
 import { join } from 'node:path';
+import { bundle } from './bundle.mjs';
 import { buildEngine } from './engine.mjs';
 import { listFiles } from './files.mjs';
 import { assertNoLocalPaths } from './local-paths.mjs';
 import { root } from './run.mjs';
-import { ensureBuildTools } from './setup.mjs';
+import { ensureRust } from './setup.mjs';
 
 /**
- * Installs missing build tools, compiles the Rust crate into pkg/, and bundles the package into
+ * Installs missing Rust tools, compiles the Rust crate into pkg/, and bundles the package into
  * dist/.
  *
  * @param {object} [options]
@@ -16,10 +17,8 @@ import { ensureBuildTools } from './setup.mjs';
  * @returns The npm packages whose code is in dist/.
  */
 export async function build({ dev = false } = {}) {
-  await ensureBuildTools();
+  await ensureRust();
   await buildEngine({ dev });
-  // Imported dynamically because it needs esbuild, which may have just been installed.
-  const { bundle } = await import('./bundle.mjs');
   const bundledPackages = await bundle();
   assertNoLocalPaths(listFiles([join(root, 'dist')]));
   return { bundledPackages };

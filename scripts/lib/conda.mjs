@@ -1,7 +1,8 @@
 // Installs programs from conda-forge into .tools/. Requires micromamba on the PATH.
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import { captureOutput, CliError, root, runLogged } from './run.mjs';
+import which from 'which';
+import { CliError, root, runLogged } from './run.mjs';
 
 const TOOLS_DIR = join(root, '.tools');
 
@@ -18,12 +19,16 @@ export class ToolUnavailableError extends CliError {}
  * @param {string} name
  * @param {string} version A full version, or a prefix such as `1.3`.
  * @returns {Promise<string>} The environment's directory. Executables are in its `bin` directory.
- * @throws {ToolUnavailableError} If micromamba is missing or the installation fails.
+ * @throws {ToolUnavailableError} On Windows, if micromamba is missing, or if the installation fails.
  */
 export async function installCondaPackage(name, version) {
+  // There, symlinks need a privilege, environments have another layout, and servers lack `sh`.
+  if (process.platform === 'win32') {
+    throw new ToolUnavailableError(`The scripts cannot install ${name} on Windows`);
+  }
   const installPath = join(TOOLS_DIR, `${name}-${version}`);
   if (existsSync(installPath)) return installPath;
-  if (captureOutput('micromamba', ['--version']) === null) {
+  if (!which.sync('micromamba', { nothrow: true })) {
     throw new ToolUnavailableError(
       `Installing ${name} ${version} requires micromamba on the PATH (https://mamba.readthedocs.io)`,
     );

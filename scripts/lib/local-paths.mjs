@@ -2,7 +2,7 @@
 // embeds the path of every source file that can panic.
 import { readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
-import { dirname, relative } from 'node:path';
+import { dirname, relative, sep } from 'node:path';
 import { captureOutput, CliError, root } from './run.mjs';
 
 /** Separates the flags in `CARGO_ENCODED_RUSTFLAGS`. */
@@ -50,7 +50,7 @@ export function createPathRemapEnv() {
 export function assertNoLocalPaths(files) {
   const localPaths = [findRustSysroot(), homedir(), root]
     .filter((path) => path.length >= MIN_SEARCHED_PATH_LENGTH)
-    .map((path) => `${path}/`);
+    .map((path) => path + sep);
   for (const file of files) {
     const content = readFileSync(file);
     const leakedPath = localPaths.find((path) => content.includes(path));

@@ -1,12 +1,8 @@
 // Helpers for all scripts: the repository root, child processes, and console output.
-//
-// This module is loaded before the npm packages are installed, so it may import only Node's
-// built-in modules.
-import { spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
 import { appendFileSync, mkdirSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { execa, execaSync } from 'execa';
 
 /** The absolute path of the repository root. The helpers below run their commands there. */
 export const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
@@ -36,12 +32,8 @@ export function printBold(text) {
  * @returns {string | null} The trimmed output, or `null` if the command is not found or fails.
  */
 export function captureOutput(command, args) {
-  const { status, stdout } = spawnSync(command, args, {
-    cwd: root,
-    encoding: 'utf8',
-    stdio: ['ignore', 'pipe', 'ignore'],
-  });
-  return status === 0 ? stdout.trim() : null;
+  const { failed, stdout } = execaSync(command, args, { cwd: root, reject: false });
+  return failed ? null : stdout.trim();
 }
 
 /**
@@ -54,13 +46,16 @@ export function captureOutput(command, args) {
  *   if the command cannot be started.
  */
 export async function runInForeground(command, args, env) {
-  const child = spawn(command, args, {
+  const result = await execa(command, args, {
     cwd: root,
+    env,
     stdio: 'inherit',
-    env: { ...process.env, ...env },
+    reject: false,
+    // The command receives Ctrl-C from the terminal, and must not be killed while it handles that.
+    cleanup: false,
   });
-  const [exitCode] = await once(child, 'close');
-  return exitCode ?? 1;
+  if (result instanceof Error && result.code) throw result;
+  return result.exitCode ?? 1;
 }
 
 /**
@@ -77,25 +72,20 @@ export async function runLogged(command, args, env) {
   mkdirSync(dirname(SETUP_LOG_FILE), { recursive: true });
   appendFileSync(SETUP_LOG_FILE, `== ${commandLine}\n`);
 
-  const child = spawn(command, args, {
+  const subprocess = execa(command, args, {
     cwd: root,
-    stdio: ['ignore', 'pipe', 'pipe'],
-    env: { ...process.env, ...env },
+    env,
+    stdin: 'ignore',
+    all: true,
+    reject: false,
   });
-  let output = '';
-  for (const stream of [child.stdout, child.stderr]) {
-    stream.setEncoding('utf8').on('data', (chunk) => {
-      output += chunk;
-      appendFileSync(SETUP_LOG_FILE, chunk);
-    });
-  }
+  subprocess.all.on('data', (chunk) => appendFileSync(SETUP_LOG_FILE, chunk));
 
-  const [exitCode, exitSignal] = await once(child, 'close');
-  if (exitCode === 0) return;
+  const { failed, shortMessage, all: output } = await subprocess;
+  if (!failed) return;
   const logPath = relative(process.cwd(), SETUP_LOG_FILE);
   throw new CliError(
-    `\`${commandLine}\` exited with ${exitCode ?? exitSignal}. Its full output is in ${logPath}\n` +
-      lastLines(output, MAX_FAILURE_LINES),
+    `${shortMessage}\nIts full output is in ${logPath}\n${lastLines(output, MAX_FAILURE_LINES)}`,
   );
 }
 

@@ -1,73 +1,15 @@
-// Checks for the tools that the build and the tests need. What rustup or npm provides is installed
-// if it is missing. For a system package, the error message explains how to install it.
-//
-// This module installs the npm packages, so it must not import any.
+// Checks for the Rust tools that the build and the tests need. What rustup provides is installed if
+// it is missing. For a system package, the error message explains how to install it.
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { captureOutput, CliError, printBold, root, runLogged } from './run.mjs';
+import { isOlderVersion } from './versions.mjs';
 
-const MIN_NODE_VERSION = '20.11';
 const WASM_TARGET = 'wasm32-unknown-unknown';
 const RUST_LINTERS = [
   { command: 'cargo-fmt', component: 'rustfmt' },
   { command: 'cargo-clippy', component: 'clippy' },
 ];
-
-/**
- * Checks the Node version, and installs Rust and the npm packages if they are missing.
- *
- * @throws {CliError} If a tool is too old or cannot be installed.
- */
-export async function ensureBuildTools() {
-  checkNodeVersion();
-  await ensureRust();
-  await ensureNpmPackages();
-}
-
-/**
- * Checks that the scripts support the running version of Node.
- *
- * @throws {CliError} If Node is too old.
- */
-export function checkNodeVersion() {
-  const version = process.versions.node;
-  if (isOlderVersion(version, MIN_NODE_VERSION)) {
-    throw new CliError(
-      `Node ${MIN_NODE_VERSION} or later is required (found ${version}). See https://nodejs.org`,
-    );
-  }
-}
-
-/** Runs `npm ci`, unless node_modules already matches package-lock.json. */
-async function ensureNpmPackages() {
-  if (areNpmPackagesUpToDate()) return;
-  printBold('Installing npm packages into node_modules');
-  // The packages' install scripts would download or compile binaries that are not needed.
-  await runLogged('npm', ['ci', '--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error']);
-}
-
-/**
- * Compares the installed package versions with package-lock.json. Modification times would be
- * unreliable, because a Git checkout resets them.
- */
-function areNpmPackagesUpToDate() {
-  const installedLockfile = join(root, 'node_modules', '.package-lock.json');
-  if (!existsSync(installedLockfile)) return false;
-  const expectedPackages = readLockfilePackages(join(root, 'package-lock.json'));
-  const installedPackages = readLockfilePackages(installedLockfile);
-  // The empty path is this package itself. Optional packages may be meant for other platforms.
-  return Object.entries(expectedPackages)
-    .filter(([path, { optional }]) => path !== '' && !optional)
-    .every(([path, { version }]) => installedPackages[path]?.version === version);
-}
-
-/**
- * @param {string} lockfile
- * @returns {Record<string, { version?: string, optional?: boolean }>} Packages by install path.
- */
-function readLockfilePackages(lockfile) {
-  return JSON.parse(readFileSync(lockfile, 'utf8')).packages;
-}
 
 /**
  * Installs the Rust toolchain and the WebAssembly target if they are missing.
@@ -77,12 +19,18 @@ function readLockfilePackages(lockfile) {
 export async function ensureRust() {
   if (!isInstalled('cargo')) await installRustToolchain();
   checkRustVersion();
-  if (!isInstalled('cc')) {
-    throw new CliError(
-      'Cargo needs a C linker (cc). On Debian or Ubuntu, run: sudo apt-get install gcc libc6-dev',
-    );
-  }
+  checkLinker();
   await ensureWasmTarget();
+}
+
+function checkLinker() {
+  // Visual Studio's linker is not on the PATH. rustc finds it, or explains how to install it.
+  if (process.platform === 'win32' || isInstalled('cc')) return;
+  const advice =
+    process.platform === 'darwin'
+      ? 'Run: xcode-select --install'
+      : 'On Debian or Ubuntu, run: sudo apt-get install gcc libc6-dev';
+  throw new CliError(`Cargo needs a C linker (cc). ${advice}`);
 }
 
 async function installRustToolchain() {
@@ -145,19 +93,11 @@ async function addWithRustup(kind, name) {
   await runLogged('rustup', [kind, 'add', name]);
 }
 
-/** @param {string} command */
+/**
+ * Runs the command, because rustup and macOS put placeholders for missing tools on the PATH.
+ *
+ * @param {string} command
+ */
 function isInstalled(command) {
   return captureOutput(command, ['--version']) !== null;
-}
-
-/**
- * Compares two versions by their major and minor numbers. Patch numbers are ignored.
- *
- * @param {string} version
- * @param {string} minVersion
- */
-function isOlderVersion(version, minVersion) {
-  const [major, minor = 0] = version.split('.').map(Number);
-  const [minMajor, minMinor = 0] = minVersion.split('.').map(Number);
-  return major === minMajor ? minor < minMinor : major < minMajor;
 }

@@ -12,6 +12,12 @@ const MAX_SILENCE_MS = 600_000;
 const SHUTDOWN_TIMEOUT_MS = 5_000;
 
 /**
+ * On Windows, killing the command is enough: Node and Cargo put their child processes into a job
+ * object, which ends with its owner.
+ */
+const HAS_PROCESS_GROUPS = process.platform !== 'win32';
+
+/**
  * @typedef {object} Command
  * @property {string} executable
  * @property {string[]} args
@@ -30,7 +36,7 @@ export async function runWithWatchdog({ executable, args, env }, signal) {
     cwd: root,
     env: { ...process.env, ...env },
     stdio: ['ignore', 'pipe', 'pipe'],
-    detached: true,
+    detached: HAS_PROCESS_GROUPS,
   });
   let output = '';
   /** @type {Promise<void> | undefined} */
@@ -82,7 +88,8 @@ async function interruptProcessGroup(groupLeader) {
  */
 function killProcessGroup(groupLeader, signal) {
   try {
-    process.kill(-Number(groupLeader.pid), signal);
+    if (HAS_PROCESS_GROUPS) process.kill(-Number(groupLeader.pid), signal);
+    else groupLeader.kill(signal);
   } catch {
     // All processes in the group have already exited.
   }
