@@ -85,6 +85,12 @@ function pairSocket(socket) {
 subscribe('net.client.socket', trackSocket);
 subscribe('net.server.socket', trackSocket);
 
+// Track the output of a child process that has exited. On Windows, its pipes close later.
+subscribe('child_process', ({ process: child }) => {
+  child.once('exit', () => backgroundJobs.add(child));
+  child.once('close', () => backgroundJobs.delete(child));
+});
+
 // Track LevelDB operations, which run on the thread pool.
 createHook({
   init(id, type) {

@@ -18,8 +18,8 @@ const MODULE_FORMATS = [
     imports: `import PouchDB from 'pouchdb';
       import fastSync, { verify } from 'pouchdb-fast-sync';`,
     stackFrames: [
-      /pouchdb-fast-sync\/js\/options\.ts:\d+/,
-      /pouchdb-fast-sync\/js\/verify\.ts:\d+/,
+      /pouchdb-fast-sync[\\/]js[\\/]options\.ts:\d+/,
+      /pouchdb-fast-sync[\\/]js[\\/]verify\.ts:\d+/,
     ],
   },
   {
@@ -34,7 +34,12 @@ const MODULE_FORMATS = [
 
 const appDir = await mkdtemp(join(tmpdir(), 'pouchdb-fast-sync-smoke-'));
 const packageDir = await unpackInto(appDir);
-await symlink(join(root, 'node_modules', 'pouchdb'), join(appDir, 'node_modules', 'pouchdb'));
+// Unlike a symlink, a junction needs no privilege on Windows. Other systems ignore the type.
+await symlink(
+  join(root, 'node_modules', 'pouchdb'),
+  join(appDir, 'node_modules', 'pouchdb'),
+  'junction',
+);
 after(() => rm(appDir, { recursive: true, force: true }));
 
 /**

@@ -2,7 +2,8 @@
 //
 //   node replicate-and-exit.mjs from|to|sync URL [live]
 //
-// A live replication is cancelled once it has caught up. SIGINT cancels any replication.
+// A live replication is cancelled once it has caught up. The end of stdin, which must be a pipe,
+// cancels any replication. A signal would kill the process on Windows.
 
 import fastSync from '../../../dist/index.js';
 import { loadFreshPouchDB } from '../pouchdb.mjs';
@@ -21,7 +22,9 @@ const options = mode === 'live' ? { live: true, retry: true } : {};
 const replication =
   direction === 'sync' ? db.sync(url, options) : db.replicate[direction](url, options);
 if (options.live) replication.once('paused', () => setImmediate(() => replication.cancel()));
-process.once('SIGINT', () => replication.cancel());
+process.stdin.once('end', () => replication.cancel());
+process.stdin.resume();
+process.stdin.unref();
 const status = await replication.then(
   (result) => (result.push ?? result).status,
   () => 'error',
