@@ -1,4 +1,5 @@
-# Runs .ci/run and the Electron example for every pull request and every push to main.
+# Runs .ci/run, the commands on macOS and Windows, and the Electron example for every pull request
+# and every push to main.
 name: CI
 
 on:
@@ -42,6 +43,25 @@ jobs:
       - run: curl -sSf https://sh.rustup.rs | sh -s -- -y --profile minimal
       - run: echo "$HOME/.cargo/bin" >> "$GITHUB_PATH"
       - run: .ci/run
+
+  # What a contributor runs in a fresh clone. The runners have rustup, a linker and Chrome.
+  desktop:
+    strategy:
+      fail-fast: false
+      matrix:
+        # macos-latest is Apple Silicon.
+        os: [macos-latest, windows-latest]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+      - run: npm start
+      # These runners have no service containers, so only Linux tests against a real CouchDB.
+      - name: npm test, without the couchdb suite
+        run: npm test -- rust js chromium tarball
 
   # .ci/run tests the example's renderer in Chromium. This job runs the same steps in Electron.
   electron:
