@@ -51,7 +51,7 @@ const BROWSERS = {
  */
 export function findBrowser(browserId) {
   const configuredPath = process.env[browserId.toUpperCase()];
-  if (configuredPath) return configuredPath;
+  if (configuredPath) return findExecutable(configuredPath);
   return BROWSERS[browserId].listCandidates().map(findExecutable).find(Boolean);
 }
 

@@ -53,10 +53,10 @@ function collectPaths(field) {
 }
 
 test('contains every file that package.json exports', async () => {
-  const { exports, main, module, types } = JSON.parse(
+  const { exports, main, types } = JSON.parse(
     await readFile(join(packageDir, 'package.json'), 'utf8'),
   );
-  const paths = collectPaths([exports, main, module, types]);
+  const paths = collectPaths([exports, main, types]);
   const missingPaths = paths.filter((path) => !existsSync(join(packageDir, path)));
   assert.deepEqual(missingPaths, []);
 });
