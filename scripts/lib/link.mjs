@@ -7,6 +7,8 @@ import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { HOST, listen } from './cluster/listen.mjs';
 
+/** @typedef {import('node:stream').Duplex} Duplex */
+
 /**
  * The latency and the bandwidth may be changed at any time.
  *
@@ -121,8 +123,8 @@ export class Link {
   /**
    * Forwards the data of two sockets to each other, until one of them closes.
    *
-   * @param {net.Socket} client
-   * @param {net.Socket} server
+   * @param {Duplex} client
+   * @param {Duplex} server
    * @param {(byteCount: number) => void} [onClientReceive]
    */
   connect(client, server, onClientReceive) {
@@ -158,7 +160,7 @@ class Channel {
   /**
    * The flows that have data to send, and their senders.
    *
-   * @type {Map<Flow, net.Socket>}
+   * @type {Map<Flow, Duplex>}
    */
   #flows = new Map();
   #updatedAt = 0;
@@ -180,7 +182,7 @@ class Channel {
 
   /**
    * @param {Flow} flow
-   * @param {net.Socket} sender
+   * @param {Duplex} sender
    */
   carry(flow, sender) {
     // An error is followed by `close`.

@@ -1,19 +1,21 @@
-// An in-memory replacement for TCP, with latency and limited bandwidth. Node's HTTP client and
-// server run on it unchanged.
+// An in-memory replacement for TCP, behind the simulated link. Real sockets would not be
+// deterministic. Node's HTTP client and server run on it unchanged.
 
 import { Agent } from 'node:http';
 import { Duplex } from 'node:stream';
+import { Link } from '../../../scripts/lib/link.mjs';
 
 /** The header with the time of the call of `fetch`, which shows whose request it is. */
 export const SENT_AT_HEADER = 'x-sent-at';
 
-const PACKET_BYTES = 64 * 1024;
+/** Smaller pieces would need more timers, and so more real time. */
+const MAX_PIECE_INTERVAL_MS = 50;
 
 /** While a network is open, all outgoing HTTP connections of this thread go to its server. */
 export class Network {
   #server;
-  #upstream;
-  #downstream;
+  #link;
+  #roundTripMs;
   #createConnection = /** @type {any} */ (Agent.prototype).createConnection;
   /** @type {Set<Socket>} */
   #sockets = new Set();
@@ -23,10 +25,11 @@ export class Network {
    * @param {import('node:http').Server} server
    * @param {{ roundTripMs: number, bytesPerMs: number }} options
    */
-  constructor(server, options) {
+  constructor(server, { roundTripMs, bytesPerMs }) {
     this.#server = server;
-    this.#upstream = new Channel(options);
-    this.#downstream = new Channel(options);
+    this.#roundTripMs = roundTripMs;
+    const limits = { roundTripMs, bytesPerSecond: bytesPerMs * 1000 };
+    this.#link = new Link(limits, { maxPieceIntervalMs: MAX_PIECE_INTERVAL_MS });
     Object.assign(Agent.prototype, { createConnection: () => this.#connect() });
   }
 
@@ -45,12 +48,14 @@ export class Network {
   }
 
   #connect() {
-    const [client, server] = Socket.pair(this.#upstream, this.#downstream);
+    const [client, clientEnd] = Socket.pair();
     if (Date.now() < this.#downUntil) {
       const error = Object.assign(new Error('connect ECONNREFUSED'), { code: 'ECONNREFUSED' });
-      this.#downstream.send(0, () => client.destroy(error));
+      setTimeout(() => client.destroy(error), this.#roundTripMs);
       return client;
     }
+    const [server, serverEnd] = Socket.pair();
+    this.#link.connect(clientEnd, serverEnd);
     this.#sockets.add(server);
     server.on('close', () => this.#sockets.delete(server));
     this.#server.emit('connection', server);
@@ -58,88 +63,40 @@ export class Network {
   }
 }
 
-/**
- * One direction of the network. All connections share its bandwidth, and packets arrive in order.
- */
-class Channel {
-  #latencyMs;
-  #bytesPerMs;
-  #busyUntil = 0;
-
-  /** @param {{ roundTripMs: number, bytesPerMs: number }} options */
-  constructor({ roundTripMs, bytesPerMs }) {
-    this.#latencyMs = roundTripMs / 2;
-    this.#bytesPerMs = bytesPerMs;
-  }
-
-  /**
-   * Sends a packet.
-   *
-   * @param {number} bytes
-   * @param {() => void} onArrival
-   * @returns {number} The milliseconds until the packet has been transmitted, excluding latency.
-   */
-  send(bytes, onArrival) {
-    this.#busyUntil = Math.max(this.#busyUntil, Date.now()) + bytes / this.#bytesPerMs;
-    const sendMs = Math.floor(this.#busyUntil - Date.now());
-    setTimeout(onArrival, sendMs + this.#latencyMs);
-    return sendMs;
-  }
-}
-
+/** One end of a connection without any delay. */
 class Socket extends Duplex {
-  #channel;
   /** @type {Socket} */
   #peer;
+  /** @type {(() => void) | undefined} */
+  #resumePeer;
 
-  /**
-   * @param {Channel} upstream
-   * @param {Channel} downstream
-   * @returns {[client: Socket, server: Socket]}
-   */
-  static pair(upstream, downstream) {
-    const client = new Socket(upstream);
-    const server = new Socket(downstream);
-    client.#peer = server;
-    server.#peer = client;
-    return [client, server];
+  static pair() {
+    const first = new Socket({ allowHalfOpen: false });
+    const second = new Socket({ allowHalfOpen: false });
+    first.#peer = second;
+    second.#peer = first;
+    return [first, second];
   }
 
-  /** @param {Channel} channel The channel for outgoing packets. */
-  constructor(channel) {
-    super({ allowHalfOpen: false });
-    this.#channel = channel;
+  _read() {
+    const resumePeer = this.#resumePeer;
+    this.#resumePeer = undefined;
+    resumePeer?.();
   }
-
-  _read() {}
 
   /**
    * @param {{ chunk: Uint8Array }[]} chunks
    * @param {() => void} callback
    */
   _writev(chunks, callback) {
-    this.#send(Buffer.concat(chunks.map(({ chunk }) => chunk)), callback);
-  }
-
-  /**
-   * @param {Buffer} bytes
-   * @param {() => void} callback
-   */
-  #send(bytes, callback) {
-    if (bytes.length === 0 || this.destroyed) {
-      callback();
-      return;
-    }
-    const packet = bytes.subarray(0, PACKET_BYTES);
-    const sendMs = this.#channel.send(packet.length, () => this.#peer.push(packet));
-    const sendRest = () => this.#send(bytes.subarray(PACKET_BYTES), callback);
-    if (sendMs === 0) sendRest();
-    else setTimeout(sendRest, sendMs);
+    const hasRoom = this.#peer.push(Buffer.concat(chunks.map(({ chunk }) => chunk)));
+    if (hasRoom || this.#peer.destroyed) callback();
+    else this.#peer.#resumePeer = callback;
   }
 
   /** @param {() => void} callback */
   _final(callback) {
-    this.#sendEnd();
+    this.#peer.push(null);
     callback();
   }
 
@@ -148,12 +105,10 @@ class Socket extends Duplex {
    * @param {(error: Error | null) => void} callback
    */
   _destroy(error, callback) {
-    if (!this.writableFinished) this.#sendEnd();
+    this.#peer.push(null);
+    // A write of the peer may be waiting for room.
+    this._read();
     callback(error);
-  }
-
-  #sendEnd() {
-    this.#channel.send(0, () => this.#peer.push(null));
   }
 
   // Methods of net.Socket that Node's HTTP agent calls.
