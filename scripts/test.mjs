@@ -39,6 +39,8 @@ const JS_FILES = listTests(
 
 const CHROMIUM_FILES = listTests('browser', 'browser/chromium');
 
+const COUCHDB_FILES = listTests('couchdb');
+
 /** Matches the imports that identify a test file as containing property tests. */
 const PROPERTY_TEST_IMPORT_PATTERN = /\/(property-settings|attachments-differential)\.mjs/;
 
@@ -75,16 +77,13 @@ const SUITES = {
     };
     return { executable: 'cargo', args: ['test', '--quiet', '--locked', '--no-fail-fast'], env };
   },
-  js: () => nodeTest(JS_FILES.filter((file) => !isSlow(file))),
-  chromium: () =>
-    browserTest(
-      'chromium',
-      CHROMIUM_FILES.filter((file) => !isSlow(file)),
-    ),
-  couchdb: async () => nodeTest(listTests('couchdb'), await setUpCouchDB()),
+  js: () => nodeTest(JS_FILES.filter(isQuick)),
+  chromium: () => browserTest('chromium', CHROMIUM_FILES.filter(isQuick)),
+  couchdb: async () => nodeTest(COUCHDB_FILES.filter(isQuick), await setUpCouchDB()),
   tarball: () => nodeTest(listTests('tarball')),
   stress: () => nodeTest(JS_FILES.filter(isSlow)),
   'chromium-slow': () => browserTest('chromium', CHROMIUM_FILES.filter(isSlow)),
+  'couchdb-slow': async () => nodeTest(COUCHDB_FILES.filter(isSlow), await setUpCouchDB()),
   async cluster() {
     await installCouchDB();
     return nodeTest(listTests('cluster'));
@@ -95,7 +94,7 @@ const SUITES = {
     args: ['tests/support/chaos/cli.mjs', '--from=7', '--to=200'],
   }),
   async property() {
-    const files = [...JS_FILES, ...listTests('couchdb')].filter(hasPropertyTests);
+    const files = [...JS_FILES, ...COUCHDB_FILES].filter(hasPropertyTests);
     const env = { FC_SEED: process.env.FC_SEED ?? '2', FC_SCALE: process.env.FC_SCALE ?? '6' };
     return nodeTest(files, { ...env, ...(await setUpCouchDB()) });
   },
@@ -243,6 +242,11 @@ function listTests(...directories) {
 /** @param {string} name */
 function isTestFile(name) {
   return name.endsWith('.test.mjs');
+}
+
+/** @param {string} file A path relative to the repository root. */
+function isQuick(file) {
+  return !isSlow(file);
 }
 
 /** @param {string} file A path relative to the repository root. */

@@ -1,5 +1,5 @@
-// The files in tests/js and tests/browser that `npm test` leaves to `npm run test:all`, so that it
-// ends within five minutes on two cores. All other files in those folders run by default.
+// The files in tests/js, tests/browser and tests/couchdb that wait for `npm run test:all`, so that
+// `npm test` ends within five minutes on two cores. All other files there run by default.
 //
 // The main test against a kind of data loss does not belong here, however slow it is.
 
@@ -27,6 +27,7 @@ export const SLOW_FILES = [
   'js/faults/engine-loading',
   'js/faults/gateways',
   'js/faults/plain-route-hangs',
+  'js/faults/plain-route-limits',
   'js/faults/refusing-server',
   'js/faults/request-queues',
   'js/faults/sleeping-host',
@@ -53,11 +54,15 @@ export const SLOW_FILES = [
   'js/replication/environments',
   'js/replication/first-sync-properties',
   'js/replication/push-attachments',
+  'browser/attachment-integrity',
   'browser/chromium/resumed-downloads',
   'browser/compress-uploads',
   'browser/engine-fetch',
+  'browser/planned-requests',
   'browser/platform',
   'browser/zones',
+  'couchdb/bulk-get',
+  'couchdb/checkpoints',
 
   // Browser tests that wait for real timeouts.
   'browser/catch-up-lock',

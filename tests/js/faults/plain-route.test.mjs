@@ -5,61 +5,15 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { pendingUploads } from '../../../dist/index.js';
 import { faults } from '../../support/fake-couchdb/index.mjs';
-import { makeDocs, setupServer } from '../../support/fixtures.mjs';
-import { createLocalDb, createPouchVariants } from '../../support/pouchdb.mjs';
+import { makeDocs } from '../../support/fixtures.mjs';
+import { createPouchVariants } from '../../support/pouchdb.mjs';
 import { recordEvents, waitForEvent } from '../../support/record-events.mjs';
-import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
+import { DOC_COUNT, ENDPOINTS, makeDocsWithFiles, setupTransfer } from './transfer-fixtures.mjs';
 
-const { builtin, withWasm, withoutWasm } = createPouchVariants();
-const DOC_COUNT = 350;
-
-/** Creates a server and a device, of which only the source has `docs`. */
-async function setupTransfer(t, PouchDB, way, docs = makeDocs(DOC_COUNT)) {
-  const server = await setupServer(t, { docs: 1, roundTripMs: 50 });
-  const db = createLocalDb(t, PouchDB);
-  await builtin.replicate(server.url, db);
-  const renamedDocs = docs.map((doc) => ({ ...doc, _id: `new-${doc._id}` }));
-  await (way === 'to' ? db : server.database).bulkDocs(renamedDocs);
-  const assertEqual = async () =>
-    assertSameDatabase(takeServerSnapshot(server.database), await takeSnapshot(db));
-  return { ...server, db, assertEqual };
-}
-
-function makeDocsWithFiles(count) {
-  const _attachments = { file: { content_type: 'text/plain', data: 'aGk=' } };
-  return makeDocs(count).map((doc) => ({ ...doc, _attachments }));
-}
-
-const REJECTIONS = {
-  'an error page': faults.html(413),
-  'a denial': faults.status(403, { error: 'forbidden', reason: 'too many documents' }),
-  'a reset': faults.resetBeforeHandling(),
-};
-
-const ENDPOINTS = { _changes: 'from', _bulk_get: 'from', _revs_diff: 'to', _bulk_docs: 'to' };
+const { withWasm, withoutWasm } = createPouchVariants();
 
 for (const [endpoint, way] of Object.entries(ENDPOINTS)) {
-  for (const [rejection, action] of Object.entries(REJECTIONS)) {
-    test(`completes if ${endpoint} gets ${rejection} for more than 100 documents`, async (t) => {
-      for (const PouchDB of [builtin, withoutWasm]) {
-        const { couch, db, url, assertEqual } = await setupTransfer(t, PouchDB, way);
-        const when = (request) =>
-          request.path.endsWith(endpoint) && faults.exceedsBuiltinBatch(request);
-        const limit = couch.faults.add({ when, times: Infinity, action });
-
-        const result = await db.replicate[way](url);
-
-        await assertEqual();
-        assert.equal(limit.hits > 0, PouchDB === withoutWasm);
-        assert.deepEqual(
-          [result.docs_read, result.docs_written, result.doc_write_failures],
-          [DOC_COUNT, DOC_COUNT, 0],
-        );
-      }
-    });
-  }
-
   test(`fails, and skips nothing, if ${endpoint} returns an error with status 200`, async (t) => {
     const { couch, db, url, assertEqual } = await setupTransfer(t, withoutWasm, way);
     const action = faults.status(200, { error: 'maintenance' });
@@ -84,54 +38,6 @@ test('pulls everything through a gateway that returns at most 100 documents', as
   await db.replicate.from(url);
 
   await assertEqual();
-});
-
-/** To a browser, a 429 without CORS headers looks like a reset. */
-const RATE_LIMITS = {
-  'a status': faults.status(429),
-  'an error page': faults.html(429),
-  'a reset': faults.resetBeforeHandling(),
-};
-
-for (const [endpoint, way] of Object.entries({ ...ENDPOINTS, file: 'from' })) {
-  for (const [response, action] of Object.entries(RATE_LIMITS)) {
-    test(`slows down and completes if a rate limit answers ${endpoint} with ${response}`, async (t) => {
-      const docs = makeDocsWithFiles(3);
-      const { couch, db, url, assertEqual } = await setupTransfer(t, withoutWasm, way, docs);
-      let throttledUntil;
-      const when = ({ path }) => {
-        if (!path.endsWith(`/${endpoint}`)) return false;
-        throttledUntil ??= Date.now() + 500;
-        return Date.now() < throttledUntil;
-      };
-      const limit = couch.faults.add({ when, times: Infinity, action });
-
-      await db.replicate[way](url);
-
-      assert.ok(limit.hits > 0);
-      await assertEqual();
-    });
-  }
-}
-
-test('pushes through a proxy that accepts one request at a time', async (t) => {
-  for (const PouchDB of [builtin, withoutWasm]) {
-    const { db, url, assertEqual } = await setupTransfer(t, PouchDB, 'to', makeDocs(1_200));
-    let isBusy = false;
-    async function fetch(requestUrl, init) {
-      if (isBusy) return Response.json({ error: 'too_many_requests' }, { status: 429 });
-      isBusy = true;
-      try {
-        return await builtin.fetch(requestUrl, init);
-      } finally {
-        isBusy = false;
-      }
-    }
-
-    await db.replicate.to(new PouchDB(url, { fetch }));
-
-    await assertEqual();
-  }
 });
 
 for (const status of [400, 401, 429]) {
