@@ -5,7 +5,7 @@
 // TLS passes through. It has no packet loss, slow start or half-closed connections.
 import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { HOST, listen } from './cluster/listen.mjs';
+import { HOST, listen } from './listen.mjs';
 
 /** @typedef {import('node:stream').Duplex} Duplex */
 
@@ -64,7 +64,7 @@ const TIMER_TOLERANCE_MS = 0.5;
  * @param {{ host?: string, port: number }} target
  * @param {LinkLimits} limits
  * @param {LinkOptions} [options]
- * @returns {Promise<import('./cluster/listen.mjs').Listener & { exchanges: Exchange[] }>}
+ * @returns {Promise<import('./listen.mjs').Listener & { exchanges: Exchange[] }>}
  */
 export async function startLink({ host = HOST, port }, limits, options = {}) {
   const link = new Link(limits, options);

@@ -95,7 +95,7 @@ export async function runLogged(command, args, env) {
  * @param {string} text
  * @param {number} lineCount
  */
-export function lastLines(text, lineCount) {
+function lastLines(text, lineCount) {
   return text.trimEnd().split('\n').slice(-lineCount).join('\n');
 }
 

@@ -11,7 +11,7 @@
 import { once } from 'node:events';
 import http from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { HOST, listen } from '../../scripts/lib/cluster/listen.mjs';
+import { HOST, listen } from '../../scripts/lib/listen.mjs';
 import { startLink } from '../../scripts/lib/link.mjs';
 import { TEST_LINK_OPTIONS } from './link.mjs';
 

@@ -1,7 +1,7 @@
 // Puts an HTTP request listener behind the simulated link. Use it with virtual time.
 
 import http from 'node:http';
-import { HOST, listen } from '../../scripts/lib/cluster/listen.mjs';
+import { HOST, listen } from '../../scripts/lib/listen.mjs';
 import { startLink } from '../../scripts/lib/link.mjs';
 
 /** @typedef {import('../../scripts/lib/link.mjs').Exchange} Exchange */

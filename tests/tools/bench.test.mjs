@@ -12,13 +12,14 @@ import { measureAppSizes } from '../../tools/bench/app-size.mjs';
 import { withClusterServer } from '../../tools/bench/cluster-server.mjs';
 import { createLeaves } from '../../tools/bench/datasets.mjs';
 import { generateDocs } from '../../tools/bench/docs.mjs';
-import { assertSameLeaves, measureScenario } from '../../tools/bench/measure.mjs';
+import { measureScenario } from '../../tools/bench/measure.mjs';
 import { parseOptions } from '../../tools/bench/options.mjs';
 import { readCleanCommit, readResults, saveResults } from '../../tools/bench/results.mjs';
 import { SCENARIOS, VARIANTS } from '../../tools/bench/scenarios.mjs';
 import { Server } from '../../tools/bench/server.mjs';
 import { buildApp } from '../../tools/bench/site.mjs';
 import { formatTargets } from '../../tools/bench/tables.mjs';
+import { assertSameLeaves } from '../../tools/shared/snapshot.js';
 import { withTempDir } from '../../tools/shared/temp-dir.js';
 import { optionalTool } from '../compat/support/tools.mjs';
 

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { startLink } from '../../scripts/lib/link.mjs';
 import { diagnose } from '../../tools/doctor/index.js';
 import {
   addRateLimit,
@@ -42,8 +43,18 @@ const PouchDB = loadFreshPouchDB();
  * @param {Scenario} [scenario]
  */
 async function runDiagnosis(t, scenario = {}) {
-  const { degrade, writeDelayMs = 0, options, docs = 400, ...serverOptions } = scenario;
-  const { couch, database, url } = await setupServer(t, serverOptions);
+  const {
+    degrade,
+    writeDelayMs = 0,
+    options,
+    docs = 400,
+    roundTripMs,
+    ...serverOptions
+  } = scenario;
+  const { couch, database } = await setupServer(t, serverOptions);
+  const link = await startLink(couch, { roundTripMs }, { hasHandshake: true });
+  t.after(link.close);
+  const url = `http://127.0.0.1:${link.port}/${database.name}`;
   if (typeof docs === 'number') database.bulkDocs(makeDocs(docs), { new_edits: true });
   else database.bulkDocs(docs, { new_edits: false });
   degrade?.(couch);
@@ -75,8 +86,8 @@ const SCENARIOS_BY_FINDING = {
   histories: { docs: makeEditedDocs(90, 120), degrade: faultOn(/revs=true/, faults.delay(50)) },
   filter: { degrade: (couch) => addSlowFilter(couch, 2), options: { filter: 'app/mine' } },
   limit: { degrade: (couch) => addRateLimit(couch, 4) },
-  connections: { degrade: disableKeepAlive, roundTripMs: 15, connectionLatency: true },
-  distance: { roundTripMs: 70, connectionLatency: true },
+  connections: { degrade: disableKeepAlive, roundTripMs: 15 },
+  distance: { roundTripMs: 70 },
   local: { writeDelayMs: 6, docs: 100 },
 };
 

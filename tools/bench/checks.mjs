@@ -1,18 +1,4 @@
-// Helpers for checking the result of a run, in Node and in browsers.
-
-/**
- * Collects the leaf revisions from a changes feed that was read with `style: 'all_docs'`.
- *
- * @param {{ results: { id: string, changes: { rev: string }[] }[] }} feed
- * @returns {Record<string, string>} Sorted, space-separated revisions by document ID.
- */
-export function getLeafRevs({ results }) {
-  const entries = results.map(({ id, changes }) => {
-    const revs = changes.map(({ rev }) => rev);
-    return [id, revs.sort().join(' ')];
-  });
-  return Object.fromEntries(entries);
-}
+// Checks that a run took the intended route, in Node and in browsers.
 
 /**
  * @param {{ withoutEngine: string | null }} stats - Those of a finished pull with the plugin.

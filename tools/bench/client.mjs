@@ -1,5 +1,6 @@
 // The app's side of a run. This module runs in a Node child process or in a browser tab.
-import { assertEngineUse, getLeafRevs } from './checks.mjs';
+import { getLeafRevs } from '../shared/snapshot.js';
+import { assertEngineUse } from './checks.mjs';
 
 /** Documents per call of `bulkDocs`. Other sizes are no faster. */
 const STORE_BATCH_DOCS = 1000;
@@ -16,7 +17,6 @@ const STORE_BATCH_DOCS = 1000;
  * @typedef {object} ClientOptions
  * @property {import('./scenarios.mjs').Variant} variant
  * @property {string} name - The local database.
- * @property {string} [adapter]
  */
 
 /**
@@ -47,7 +47,7 @@ export function createClientMethods(PouchDB) {
         plugin = await import(new URL('../../dist/index.js', import.meta.url).href);
         PouchDB.plugin(plugin.default);
       }
-      db = new PouchDB(options.name, { adapter: options.adapter });
+      db = new PouchDB(options.name);
       await db.info();
     },
 
@@ -64,7 +64,7 @@ export function createClientMethods(PouchDB) {
 
     /** @param {object[]} leaves - The content of the source, which is filled before the timing. */
     async localToLocal(leaves) {
-      const source = new PouchDB(`${db.name}-source`, { adapter: db.adapter });
+      const source = new PouchDB(`${db.name}-source`);
       await storeLeaves(source, leaves);
       const timing = await time(() => db.replicate.from(source, variant.options));
       await source.close();

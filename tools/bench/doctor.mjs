@@ -6,6 +6,7 @@
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { startLink } from '../../scripts/lib/link.mjs';
 import {
   addSlowFilter,
   disableKeepAlive,
@@ -94,10 +95,13 @@ async function checkScenarios(selectedName) {
   const rows = [];
   for (const [name, { docs, roundTripMs, degrade, doctorArgs = [] }] of Object.entries(SCENARIOS)) {
     if (selectedName && name !== selectedName) continue;
-    const couch = await startFakeCouchDB({ roundTripMs, connectionLatency: true });
+    const couch = await startFakeCouchDB();
+    const link = await startLink(couch, { roundTripMs }, { hasHandshake: true });
+    const url = `http://127.0.0.1:${link.port}/db`;
     couch.db('db').bulkDocs(docs, { new_edits: !docs[0]._rev });
     degrade?.(couch);
-    rows.push(...(await checkPredictions(name, [couch.dbUrl('db'), ...doctorArgs])));
+    rows.push(...(await checkPredictions(name, [url, ...doctorArgs])));
+    link.close();
     await couch.stop();
   }
   return rows;

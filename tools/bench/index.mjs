@@ -48,7 +48,7 @@ await runScript(async () => {
  * @param {AbortSignal} signal - Once aborted, the next failure ends the loop.
  */
 async function measureAll(server, { scenarios, runs, size, write, commit }, signal) {
-  const needsBrowser = scenarios.some(({ adapter }) => adapter !== undefined);
+  const needsBrowser = scenarios.some(({ group }) => group === 'browser' || group === 'visits');
   const browserVersions = needsBrowser ? { Chromium: await readChromiumVersion() } : {};
 
   /**

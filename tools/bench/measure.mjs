@@ -3,6 +3,7 @@ import { cp } from 'node:fs/promises';
 import { CliError } from '../../scripts/lib/run.mjs';
 import { startLinkProcess } from '../demo/link-process.mjs';
 import { formatSeconds } from '../shared/format.js';
+import { assertSameLeaves } from '../shared/snapshot.js';
 import { withTempDir } from '../shared/temp-dir.js';
 import { runVariants } from '../shared/variants.js';
 import { createLeaves } from './datasets.mjs';
@@ -77,19 +78,6 @@ export function measureScenario(server, scenario, runs) {
       measureRows({ server, proxy, scenario, source }, rounds),
     );
   });
-}
-
-/**
- * @param {Record<string, string>} local - Leaf revisions by document ID.
- * @param {Record<string, string>} remote
- * @param {number} docCount - How many documents both should have.
- * @throws If the databases differ.
- */
-export function assertSameLeaves(local, remote, docCount) {
-  const ids = Object.keys({ ...local, ...remote });
-  const differing = ids.filter((id) => local[id] !== remote[id]);
-  if (differing.length > 0) throw new Error(`${differing.length} documents differ from the server`);
-  if (ids.length !== docCount) throw new Error(`found ${ids.length} of ${docCount} documents`);
 }
 
 /**
@@ -300,8 +288,8 @@ function runReopen(context) {
  * @param {RunContext} context
  * @param {(clients: Client[]) => Promise<Run>} use
  */
-function withClients({ scenario: { group, adapter }, row: { tabs = 1 }, variant }, use) {
-  if (group === 'browser') return withBrowserClients({ variant, adapter, tabs }, use);
+function withClients({ scenario: { group }, row: { tabs = 1 }, variant }, use) {
+  if (group === 'browser') return withBrowserClients({ variant, tabs }, use);
   return withTempDir((directory) =>
     withNodeClient({ variant, directory }, (client) => use([client])),
   );

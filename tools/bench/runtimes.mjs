@@ -69,17 +69,17 @@ export function withNodeClient({ variant, directory }, use) {
  * window would keep IndexedDB in memory, and a reused profile would cache preflights.
  *
  * @template T
- * @param {{ variant: Variant, adapter: string, tabs: number }} options
+ * @param {{ variant: Variant, tabs: number }} options
  * @param {(clients: Client[]) => Promise<T>} use
  */
-export function withBrowserClients({ variant, adapter, tabs }, use) {
+export function withBrowserClients({ variant, tabs }, use) {
   return withPageServer((pageUrl) =>
     withBrowser(async (browser) => {
       const clients = [];
       while (clients.length < tabs) {
         const page = await browser.newPage();
         const client = await navigate(page, pageUrl);
-        await client.call('open', { variant, name: 'local', adapter });
+        await client.call('open', { variant, name: 'local' });
         clients.push(client);
       }
       await sleep(BROWSER_STARTUP_MS);
@@ -183,7 +183,7 @@ function callInPage(method, params, timeoutMs) {
 async function withPageServer(use) {
   const app = express();
   app.get('/', (_request, response) => response.send(PAGE_HTML));
-  for (const directory of ['/dist', '/tools/bench', '/node_modules/pouchdb/dist']) {
+  for (const directory of ['/dist', '/tools', '/node_modules/pouchdb/dist']) {
     app.use(directory, express.static(join(root, directory)));
   }
   const server = app.listen(0, '127.0.0.1');

@@ -80,7 +80,6 @@ export const VARIANTS = {
  *   published reports of slow replication, in Node, and has its own section in the docs.
  * @property {keyof typeof import('./datasets.mjs').DATASETS} dataset
  * @property {number} docCount
- * @property {string} [adapter] - The local adapter in Chromium. Node uses LevelDB.
  * @property {number} [rttMs] - The round-trip time to the server. Default: 0.
  * @property {number} [bytesPerSecond] - The bandwidth in each direction. Default: unlimited.
  * @property {{ label: string, downBytesPerSecond: number, upBytesPerSecond: number, rttMs: number }}
@@ -104,7 +103,6 @@ export const SCENARIOS = [
   {
     id: 'notebook',
     group: 'visits',
-    adapter: 'idb',
     dataset: 'notebook',
     docCount: 2050,
     link: LINKS['4g'],
@@ -148,7 +146,6 @@ export const SCENARIOS = [
   {
     id: 'tabs-idb',
     group: 'browser',
-    adapter: 'idb',
     dataset: 'small',
     docCount: 10_000,
     rows: {
@@ -353,14 +350,14 @@ export function describeRow(scenario, row) {
  *
  * @param {Scenario} scenario
  */
-function describeSetup({ group, docCount, adapter, rttMs, bytesPerSecond, link, cluster }) {
+function describeSetup({ group, docCount, rttMs, bytesPerSecond, link, cluster }) {
   if (link) return `${link.label}, Chromium`;
   if (cluster) return `CouchDB ${cluster.version}, ${cluster.rttMs} ms between the nodes`;
   if (group === 'scale') return `${formatCount(docCount)} documents, Node`;
   const limits = [];
   if (rttMs) limits.push(`${rttMs} ms latency`);
   if (bytesPerSecond) limits.push(`${formatCount(bytesPerSecond / 1000)} kB/s`);
-  const platform = group === 'browser' ? `Chromium with \`${adapter}\`` : 'Node';
+  const platform = group === 'browser' ? 'Chromium with `idb`' : 'Node';
   return `${limits.join(', ') || 'local server'}, ${platform}`;
 }
 
@@ -374,7 +371,6 @@ function createVisitScenario(linkId, docCount, otherVariants = []) {
   return {
     id: `visit-${linkId}-${docCount}`,
     group: 'visits',
-    adapter: 'idb',
     dataset: 'randomIdNotes',
     docCount,
     link: LINKS[linkId],

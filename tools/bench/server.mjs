@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import pMap from 'p-map';
 import { basicAuthorization, startCouchDB } from '../../scripts/lib/couchdb.mjs';
 import { CliError } from '../../scripts/lib/run.mjs';
-import { getLeafRevs } from './checks.mjs';
+import { getLeafRevs } from '../shared/snapshot.js';
 import { createLeaves } from './datasets.mjs';
 
 /** Documents per request when seeding. Larger requests are hardly faster. */

@@ -107,6 +107,34 @@ export function diffSnapshots(expected, actual) {
 }
 
 /**
+ * Collects the leaf revisions from a changes feed that was read with `style: 'all_docs'`. Unlike a
+ * snapshot, this needs no request for each document.
+ *
+ * @param {{ results: { id: string, changes: { rev: string }[] }[] }} feed
+ * @returns {Record<string, string>} Sorted, space-separated revisions by document ID.
+ */
+export function getLeafRevs({ results }) {
+  const entries = results.map(({ id, changes }) => {
+    const revs = changes.map(({ rev }) => rev);
+    return [id, revs.sort().join(' ')];
+  });
+  return Object.fromEntries(entries);
+}
+
+/**
+ * @param {Record<string, string>} local - Leaf revisions by document ID.
+ * @param {Record<string, string>} remote
+ * @param {number} docCount - How many documents both should have.
+ * @throws If the databases differ.
+ */
+export function assertSameLeaves(local, remote, docCount) {
+  const ids = Object.keys({ ...local, ...remote });
+  const differing = ids.filter((id) => local[id] !== remote[id]);
+  if (differing.length > 0) throw new Error(`${differing.length} documents differ from the server`);
+  if (ids.length !== docCount) throw new Error(`found ${ids.length} of ${docCount} documents`);
+}
+
+/**
  * Describes a difference in one line.
  *
  * @param {Difference} difference

@@ -1,7 +1,7 @@
 // An HTTP load balancer with health checks, as in CouchDB's recommended setup with HAProxy.
 import http from 'node:http';
 import { pipeline } from 'node:stream';
-import { HOST, listen } from './listen.mjs';
+import { HOST, listen } from '../listen.mjs';
 
 /** In milliseconds. Until the next check, requests for a node that has stopped get a 502. */
 const HEALTH_CHECK_INTERVAL_MS = 1_000;
@@ -26,7 +26,7 @@ export class LoadBalancer {
   #turn = 0;
   /** @type {NodeJS.Timeout | undefined} */
   #healthTimer;
-  /** @type {import('./listen.mjs').Listener | undefined} */
+  /** @type {import('../listen.mjs').Listener | undefined} */
   #listener;
 
   /** @param {ClusterNode[]} nodes */

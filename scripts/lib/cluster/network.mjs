@@ -4,7 +4,7 @@
 // for this pair of nodes, so all traffic between the nodes passes through this process.
 import net from 'node:net';
 import { Link } from '../link.mjs';
-import { HOST, listen } from './listen.mjs';
+import { HOST, listen } from '../listen.mjs';
 import { startPortMapper } from './port-mapper.mjs';
 
 const SOCKET_OPTIONS = { noDelay: true };
@@ -19,7 +19,7 @@ export class NetworkInterface {
   #registration;
   /** @type {Set<net.Socket>} */
   #sockets = new Set();
-  /** @type {import('./listen.mjs').Listener[]} */
+  /** @type {import('../listen.mjs').Listener[]} */
   #listeners = [];
 
   /**

@@ -1,7 +1,7 @@
 // One CouchDB node of a cluster.
 import { mkdirSync, rmSync } from 'node:fs';
 import { basicAuthorization, launchCouchDB } from '../couchdb.mjs';
-import { HOST } from './listen.mjs';
+import { HOST } from '../listen.mjs';
 
 /** In milliseconds. A node can wait forever for another one that has just been cut off. */
 const REQUEST_TIMEOUT_MS = 30_000;

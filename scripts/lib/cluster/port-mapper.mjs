@@ -2,7 +2,7 @@
 // https://www.erlang.org/doc/apps/erts/erl_dist_protocol.html#epmd-protocol
 import { randomInt } from 'node:crypto';
 import net from 'node:net';
-import { listen } from './listen.mjs';
+import { listen } from '../listen.mjs';
 
 const ALIVE2_REQ = 120;
 const ALIVE2_RESP = 121;

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import http from 'node:http';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { HOST, listen } from '../../../scripts/lib/cluster/listen.mjs';
+import { HOST, listen } from '../../../scripts/lib/listen.mjs';
 import { startLink } from '../../../scripts/lib/link.mjs';
 import { setupLink } from '../../support/link.mjs';
 import '../../support/virtual-time.mjs';

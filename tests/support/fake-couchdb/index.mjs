@@ -28,7 +28,6 @@ export { StaleNode, STALENESS_KINDS } from './stale-node.mjs';
 /**
  * @typedef {object} FakeCouchDBOptions
  * @property {number} [roundTripMs] Round-trip time in milliseconds, added to every request.
- * @property {boolean} [connectionLatency] Whether a new connection costs an extra round trip.
  * @property {number} [idleTimeout] Milliseconds after which an idle connection is closed. The
  *   default, 0, keeps it open.
  * @property {string} [version] The version that the server reports.
@@ -42,8 +41,6 @@ export { StaleNode, STALENESS_KINDS } from './stale-node.mjs';
 /**
  * @typedef {object} Connection
  * @property {number} id Connections are numbered from 1, in the order in which they were opened.
- * @property {number} openedAt From `performance.now()`.
- * @property {boolean} isEstablished Whether the latency of the handshake has been applied.
  * @property {NodeJS.Timeout} [idleTimer]
  */
 
@@ -101,7 +98,6 @@ export class FakeCouchDB {
   /** @param {FakeCouchDBOptions} options */
   constructor(options) {
     this.roundTripMs = options.roundTripMs ?? 0;
-    this.connectionLatency = options.connectionLatency ?? false;
     this.idleTimeout = options.idleTimeout ?? 0;
     this.version = options.version ?? '3.5.2-ad30249';
     this.uuid = options.uuid ?? randomBytes(16).toString('hex');
@@ -237,7 +233,7 @@ export class FakeCouchDB {
    */
   async serve(req, res) {
     const { socket } = req;
-    const connection = this.#connections.get(socket) ?? { id: 0, openedAt: 0, isEstablished: true };
+    const connection = this.#connections.get(socket) ?? { id: 0 };
     clearTimeout(connection.idleTimer);
     const controller = new AbortController();
     const { signal } = controller;
@@ -253,10 +249,6 @@ export class FakeCouchDB {
       preflight: req.method === 'OPTIONS' && 'access-control-request-method' in req.headers,
     });
     try {
-      if (this.connectionLatency && !connection.isEstablished) {
-        connection.isEstablished = true;
-        await sleep(Math.max(0, connection.openedAt + this.roundTripMs - performance.now()));
-      }
       const body = await readBody(req, this.limits.maxRequestSize);
       entry.bytesIn = body?.length ?? 0;
       await this.#waitOneWayLatency();
@@ -371,8 +363,6 @@ export class FakeCouchDB {
     this.#lastConnectionId += 1;
     this.#connections.set(socket, {
       id: this.#lastConnectionId,
-      openedAt: performance.now(),
-      isEstablished: false,
     });
     socket.setNoDelay(true);
     socket.on('close', () => {

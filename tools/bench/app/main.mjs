@@ -1,7 +1,8 @@
 // The app of a first visit. It starts to sync as soon as it has loaded. The globals in capitals are
 // replaced when site.mjs builds it.
 import PouchDB from 'pouchdb';
-import { assertEngineUse, getLeafRevs } from '../checks.mjs';
+import { getLeafRevs } from '../../shared/snapshot.js';
+import { assertEngineUse } from '../checks.mjs';
 import { pullMinimally } from './minimal-pull.mjs';
 
 /** @type {import('../site.mjs').AppConfig} */

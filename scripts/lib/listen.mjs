@@ -1,4 +1,4 @@
-// Runs the servers around a cluster's nodes on loopback.
+// Runs the servers of tests and tools on loopback.
 import { once } from 'node:events';
 
 export const HOST = '127.0.0.1';
@@ -21,7 +21,7 @@ export async function listen(server) {
   server.on('connection', (socket) => {
     sockets.add(socket);
     socket.on('close', () => sockets.delete(socket));
-    // Nodes are killed on purpose, which resets their connections.
+    // Peers are killed on purpose, which resets their connections.
     socket.on('error', () => socket.destroy());
   });
   await once(server.listen(0, HOST), 'listening');
