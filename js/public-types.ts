@@ -200,16 +200,11 @@ export interface StatusError extends Error {
   readonly status?: number | undefined;
 }
 
-/**
- * The listener of an event, for `on`, `once`, `addListener`, `prependListener` and
- * `prependOnceListener`. PouchDB's own events keep their types. Remove it with `removeListener`,
- * because not every build of PouchDB has `off`.
- */
-export type Listener<Name> = Name extends 'first'
-  ? (first: { ids: string[] }) => unknown
-  : Name extends 'status'
-    ? (status: Status) => unknown
-    : Parameters<EventEmitter['once']>[1];
+/** Receives the IDs of the documents that the `first` option has written. */
+export type FirstListener = (first: { ids: string[] }) => unknown;
+
+/** Receives the new status. Remove it with `removeListener`: not every build of PouchDB has `off`. */
+export type StatusListener = (status: Status) => unknown;
 
 /** The `fastSync` property of a replication or a sync. */
 export interface Inspector<Statistics> {
@@ -398,16 +393,23 @@ declare global {
 
       interface ReplicationEventEmitter<Content extends {}, C, F> {
         /** Is emitted once, when the documents of the `first` option can be read. */
-        on(event: 'first', listener: Listener<'first'>): this;
+        on(event: 'first', listener: FirstListener): this;
         /** Is emitted whenever `fastSync.status` changes. */
-        on(event: 'status', listener: Listener<'status'>): this;
-        once<Name extends string | symbol>(event: Name, listener: Listener<Name>): this;
-        addListener<Name extends string | symbol>(event: Name, listener: Listener<Name>): this;
-        prependListener<Name extends string | symbol>(event: Name, listener: Listener<Name>): this;
-        prependOnceListener<Name extends string | symbol>(
-          event: Name,
-          listener: Listener<Name>,
-        ): this;
+        on(event: 'status', listener: StatusListener): this;
+
+        // These hide the methods of EventEmitter, so each repeats its signature for other events.
+        once(event: 'first', listener: FirstListener): this;
+        once(event: 'status', listener: StatusListener): this;
+        once(...args: Parameters<EventEmitter['once']>): this;
+        addListener(event: 'first', listener: FirstListener): this;
+        addListener(event: 'status', listener: StatusListener): this;
+        addListener(...args: Parameters<EventEmitter['once']>): this;
+        prependListener(event: 'first', listener: FirstListener): this;
+        prependListener(event: 'status', listener: StatusListener): this;
+        prependListener(...args: Parameters<EventEmitter['once']>): this;
+        prependOnceListener(event: 'first', listener: FirstListener): this;
+        prependOnceListener(event: 'status', listener: StatusListener): this;
+        prependOnceListener(...args: Parameters<EventEmitter['once']>): this;
       }
 
       interface Replication<Content extends {}> {

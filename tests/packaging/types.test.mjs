@@ -40,8 +40,8 @@ const generateListeners = (method) => `
     return error?.code === 'fast_sync_network' || error?.code === 'ECONNREFUSED';
   });
   ${method}('paused', (error: {}) => error);
-  // @ts-expect-error The listener is for another event.
-  ${method}('first', (status: { done: number }) => status);
+  // @ts-expect-error That field belongs to another event.
+  ${method}('first', (first) => first.done);
   // @ts-expect-error An outage has no status.
   ${method}('status', ({ error }) => error?.status.toFixed());
 `;
@@ -69,6 +69,8 @@ const API_USAGE = `
     .join('')}
   sync.removeListener('status', (status: { done: number }) => status);
   sync.once('checkpoint', (info: object) => info);
+  const waitFor = <Name extends string,>(name: Name) => new Promise((resolve) => sync.once(name, resolve));
+  new Promise<void>((resolve) => sync.once('first', resolve));
   const emitter: EventEmitter = sync;
 
   const fetched: Promise<{ ok: boolean; docs: object[] }> =
