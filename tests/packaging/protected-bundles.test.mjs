@@ -19,7 +19,7 @@ const recipes = await Examples.load('docs/recipes.md');
 const BUILD_SCRIPT = recipes.extract('// build-main.mjs');
 
 /** Only LevelDB's native module stays outside of this bundle. */
-const BUILD_SCRIPT_WITH_POUCHDB = BUILD_SCRIPT.replace(/external: .*/, "external: ['leveldown'],");
+const BUILD_SCRIPT_WITH_POUCHDB = BUILD_SCRIPT.replace(/packages: .*/, "external: ['leveldown'],");
 
 /** @type {import('puppeteer-core').Browser} */
 let chromium;
