@@ -23,7 +23,8 @@ const MIN_BYTES: f64 = 4_000.0;
 /// nginx rejects bodies above 1 MB by default (`client_max_body_size`).
 const SAFE_BYTES: f64 = 1_000_000.0;
 
-/// The limit for a request that has no more documents than one of PouchDB.
+/// The limit for a request that has no more documents than one of PouchDB. Its body is held
+/// in memory, and is sent again after a failure.
 const MAX_BYTES: f64 = 12_000_000.0;
 
 /// Such a request may transfer data for this many latencies, which wastes 4 % of the uplink.
@@ -33,7 +34,8 @@ const LATENCIES_PER_LONG_REQUEST: f64 = 25.0;
 /// its documents need not take longer than usual to be as efficient.
 const MAX_LONG_REQUEST_ITEMS: usize = BUILTIN_BATCH_SIZE.div_ceil(3);
 
-/// The upper bound for the transfer of any request, in milliseconds.
+/// The upper bound for the transfer of any request, in milliseconds. The link can become four
+/// times slower before a gateway's usual timeout of a minute is reached.
 const MAX_TRANSFER_MS: f64 = 15_000.0;
 
 /// A smaller share of a request's duration cannot be told from a variation of the latency.

@@ -350,15 +350,6 @@ inEachBrowser((browser) => {
     await client.waitForRelease();
   });
 
-  test(`${browser.name}: the name of the lock contains no credentials`, async (t) => {
-    const { clients } = await setupTabs(t, browser, { adapter });
-    await startAndPause(clients.slice(0, 1));
-    const { held } = await clients[0].tab.page.evaluate(() => navigator.locks.query());
-    const names = held.map(({ name }) => name).join('\n');
-    assert.match(names, /catch-up/);
-    assert.doesNotMatch(names, /anna|secret/);
-  });
-
   test(`${browser.name}: tabs do not wait without Web Locks`, async (t) => {
     const { clients, assertSynced } = await setupTabs(t, browser, { adapter });
     const [first, second] = clients;

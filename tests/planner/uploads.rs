@@ -61,7 +61,11 @@ impl Uplink {
             let duration = Duration::from_millis(
                 self.round_trip_ms + self.server_ms + bytes / self.bytes_per_ms,
             );
-            assert!(duration < request.timeout, "{request:?}");
+            assert!(
+                duration < request.timeout,
+                "{bytes} bytes take {duration:?}, but the timeout is {:?}",
+                request.timeout
+            );
             harness.now += duration;
             harness.respond(request);
         });
@@ -114,8 +118,21 @@ fn exceeds_one_megabyte_only_with_no_more_documents_than_pouchdb() {
         let sizes = sizes_of(&FAST_AND_DISTANT.push(3_000, json(bytes)));
         let max_count = *sizes.iter().max().unwrap() as u64;
         let is_large = max_count * bytes > 1 << 20;
-        assert_eq!(is_large, 100 * bytes > 1 << 20, "{bytes}: {sizes:?}");
-        assert_eq!(is_large, max_count <= 100, "{bytes}: {sizes:?}");
+        let message = format!("the largest request has {max_count} documents of {bytes} bytes");
+        assert_eq!(is_large, 100 * bytes > 1 << 20, "{message}");
+        assert_eq!(is_large, max_count <= 100, "{message}");
+    }
+}
+
+#[test]
+fn limits_an_upload_to_1000_documents_and_12_megabytes_on_any_link() {
+    for (bytes, expected_count) in [(100, 1_000), (1_000_000, 12)] {
+        let sizes = sizes_of(&FAST_AND_DISTANT.push(3_000, json(bytes)));
+        let max_count = *sizes.iter().max().unwrap();
+        assert_eq!(
+            max_count, expected_count,
+            "documents of {bytes} bytes in the largest request"
+        );
     }
 }
 

@@ -196,6 +196,9 @@ async function readDocument(db, { id, changes, doc, deleted = false }) {
   for (const { ok: leaf } of results) {
     if (leaf?._id === id) leaves[leaf._rev] = getLeafContent(leaf);
   }
+  if (Object.keys(leaves).join() !== revs.join()) {
+    throw new Error(`The leaves of ${JSON.stringify(id)} differ from its row in the changes feed`);
+  }
   return [id, { winner: doc._rev, deleted, conflicts: doc._conflicts?.toSorted() ?? [], leaves }];
 }
 

@@ -11,7 +11,7 @@ use crate::planner::attachments::LARGE_ATTACHMENT_BYTES;
 use crate::request::{ItemSize, Method};
 use crate::time::Timestamp;
 
-/// The documents in one `_bulk_docs`.
+/// The documents in one `_bulk_docs`. By default, a batch of the host has no more.
 const MAX_WRITE_ITEMS: usize = 1_000;
 
 /// The documents in one `_revs_diff`. Each is only an ID and its revisions.

@@ -95,6 +95,7 @@ for (const { endpoint, name, respond } of [
     respond: () => ({ [id]: { missing: [], ...failure } }),
   },
   { endpoint: '_revs_diff', name: 'a list', respond: () => [] },
+  { endpoint: '_bulk_docs', name: 'an object', respond: () => ({}) },
   { endpoint: '_bulk_docs', name: 'only an ID', respond: () => [{ id }] },
   { endpoint: '_bulk_docs', name: 'a reason', respond: (rev) => [{ id, rev, reason: 'timeout' }] },
   { endpoint: '_bulk_docs', name: 'an error status', respond: (rev) => [{ id, rev, status: 500 }] },

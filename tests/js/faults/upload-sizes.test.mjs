@@ -134,7 +134,7 @@ test("no upload reaches a gateway's timeout when the bandwidth drops", async (t)
   await push;
 
   assert.equal(database.docs.size, DOC_COUNT);
-  assert.equal(uplink.timeoutCount, 0);
+  assert.equal(uplink.timeoutCount, 0, "no upload should reach the gateway's timeout");
 });
 
 test("uploads do not grow back into a gateway's timeout", async (t) => {
@@ -165,5 +165,5 @@ test('the time for a large document is not taken for the latency of small ones',
   await db.replicate.to(remote);
 
   assert.equal(database.docs.size, docs.length);
-  assert.equal(uplink.timeoutCount, 0);
+  assert.equal(uplink.timeoutCount, 0, "no upload should reach the gateway's timeout");
 });
