@@ -1,9 +1,9 @@
 // Builds the package and runs the selected test suites, one after another.
 //
 // Usage: npm test [-- SUITE_OR_GROUP_OR_FILE...]
-import { readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { basename, join } from 'node:path';
+import { basename, join, resolve } from 'node:path';
 import { SLOW_FILES } from '../tests/slow-files.mjs';
 import { findBrowser, missingBrowserMessage } from './lib/browsers.mjs';
 import { build } from './lib/build.mjs';
@@ -146,7 +146,7 @@ function selectSuites(names) {
   if (unknownSuite !== undefined) {
     const validNames = [...ALL_SUITES, ...SUITE_GROUPS.keys()].join(', ');
     throw new CliError(
-      `Unknown suite "${unknownSuite}". Name a *.test.mjs file, or: ${validNames}`,
+      `"${unknownSuite}" is neither an existing *.test.mjs file, nor one of: ${validNames}`,
     );
   }
   return [...new Set(suites)];
@@ -157,7 +157,7 @@ function selectSuites(names) {
  *
  * @param {string[]} suites
  * @param {AbortSignal} signal
- * @returns {Promise<number>} The exit code.
+ * @returns {Promise<number>} The exit code. It is 1 if a suite has failed, or if all were skipped.
  */
 async function runSuites(suites, signal) {
   printBold(`Testing ${suites.join(', ')}`);
@@ -168,13 +168,14 @@ async function runSuites(suites, signal) {
   const statusBySuite = new Map();
   for (const suite of suites) {
     const { status, details } = await runSuite(suite, signal);
+    signal.throwIfAborted();
     const separator = status === 'passed' ? ' ' : '\n';
     console.log(`${suite}: ${status}${separator}${details}`);
     statusBySuite.set(suite, status);
-    signal.throwIfAborted();
   }
   printBold(summarize(statusBySuite, Math.round(process.uptime())));
-  return [...statusBySuite.values()].includes('FAILED') ? 1 : 0;
+  const statuses = [...statusBySuite.values()];
+  return statuses.includes('passed') && !statuses.includes('FAILED') ? 0 : 1;
 }
 
 /**
@@ -241,7 +242,7 @@ function listTests(...directories) {
 
 /** @param {string} name */
 function isTestFile(name) {
-  return name.endsWith('.test.mjs');
+  return name.endsWith('.test.mjs') && existsSync(resolve(root, name));
 }
 
 /** @param {string} file A path relative to the repository root. */

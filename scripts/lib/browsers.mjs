@@ -63,6 +63,7 @@ export function findBrowser(browserId) {
 export function missingBrowserMessage(browserId) {
   const { debianPackages } = BROWSERS[browserId];
   const variable = browserId.toUpperCase();
+  if (process.env[variable]) return `${variable}=${process.env[variable]} is not an executable.`;
   const message = `${browserId} was not found. Install it, or set ${variable} to its path.`;
   if (process.platform !== 'linux') return message;
   return `${message} On Debian, run: sudo apt-get install ${debianPackages}`;

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { test } from 'node:test';
 import GithubSlugger from 'github-slugger';
 import { listFiles } from '../../scripts/lib/files.mjs';
@@ -46,6 +46,15 @@ test('every relative link leads to a file and its heading', () => {
       if (!anchor) continue;
       const anchors = listAnchors(readFileSync(target, 'utf8'));
       assert.ok(anchors.includes(anchor), `${page} links to ${path}#${anchor}`);
+    }
+  }
+});
+
+test("no published page links to a contributors' page, which the tarball lacks", () => {
+  const paths = ['README.md', 'CHANGELOG.md', 'docs'].map((page) => join(root, page));
+  for (const page of listFiles(paths, '.md')) {
+    for (const [, path] of readFileSync(page, 'utf8').matchAll(RELATIVE_LINK_PATTERN)) {
+      assert.ok(!CONTRIBUTOR_PAGES.includes(basename(path)), `${page} links to ${path}`);
     }
   }
 });
