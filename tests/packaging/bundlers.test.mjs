@@ -175,7 +175,8 @@ for (const syntax of /** @type {const} */ (['import', 'require'])) {
       scriptTag: '<script type="module" src="main.js"></script>',
     });
     const parcel = await resolveDependencyFile('parcel/lib/bin.js');
-    const flags = ['--cache-dir', 'cache', '--dist-dir', 'dist', '--no-source-maps'];
+    // For its cache, Parcel would scan the directories that other tests are deleting.
+    const flags = ['--no-cache', '--cache-dir', 'cache', '--dist-dir', 'dist', '--no-source-maps'];
     await runCommand(process.execPath, [parcel, 'build', 'index.html', ...flags], projectDir);
     await assertAppReplicates(t, await serveApp(t, join(projectDir, 'dist')));
   });
