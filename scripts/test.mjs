@@ -162,7 +162,7 @@ function selectSuites(names) {
 async function runSuites(suites, signal) {
   printBold(`Testing ${suites.join(', ')}`);
   if (suites === DEFAULT_SUITES) {
-    console.log('This takes up to five minutes. `npm run test:all` adds the slower suites.');
+    console.log('This takes several minutes. `npm run test:all` adds the slower suites.');
   }
   /** @type {Map<string, SuiteStatus>} */
   const statusBySuite = new Map();

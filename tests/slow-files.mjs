@@ -1,5 +1,5 @@
 // The files in tests/js, tests/browser and tests/couchdb that wait for `npm run test:all`, so that
-// `npm test` ends within five minutes on two cores. All other files there run by default.
+// `npm test` takes about five minutes on two cores. All other files there run by default.
 //
 // The main test against a kind of data loss does not belong here, however slow it is.
 
@@ -20,6 +20,7 @@ export const SLOW_FILES = [
   'js/replication/bulk-attachments',
   'js/replication/indexes',
   'js/replication/startup',
+  'js/replication/transparent-fetch',
   'browser/chromium/first-batch',
 
   // Faults that can only stop or delay a replication, and how they are reported.
@@ -31,13 +32,19 @@ export const SLOW_FILES = [
   'js/faults/refusing-server',
   'js/faults/request-queues',
   'js/faults/sleeping-host',
+  'js/faults/slow-rejections',
   'js/faults/stalled-connections',
   'js/parity/errors',
+  'js/parity/old-events-polyfill',
   'js/replication/attachment-fallbacks',
   'js/replication/failed-logins',
   'js/replication/progress',
+  'js/replication/reactive-proxy',
   'js/replication/status-changes',
   'js/replication/sync-state',
+  'js/unit/deadline',
+  'js/unit/http-database',
+  'js/unit/restart-limit',
   'browser/errors',
   'browser/unreachable',
   'browser/waiting',
@@ -49,9 +56,11 @@ export const SLOW_FILES = [
   'js/parity/generated-options',
   'js/parity/sync',
   'js/replication/attachments',
+  'js/replication/compress-uploads',
   'js/replication/environments',
   'js/replication/first-sync-properties',
   'js/replication/push-attachments',
+  'js/unit/document-fetchers',
   'browser/attachment-integrity',
   'browser/chromium/resumed-downloads',
   'browser/compress-uploads',
@@ -61,6 +70,14 @@ export const SLOW_FILES = [
   'browser/zones',
   'couchdb/bulk-get',
   'couchdb/checkpoints',
+
+  // Tests of the test helpers.
+  'js/support/fake-couchdb-faults',
+  'js/support/fault-proxy',
+  'js/support/link',
+  'js/support/virtual-time',
+  'js/unit/virtual-time-with-tsx',
+  'couchdb/fake-couchdb',
 
   // Browser tests that wait for real timeouts.
   'browser/catch-up-lock',
