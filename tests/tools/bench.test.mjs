@@ -109,7 +109,7 @@ describe('the results of the benchmark', () => {
       '- Commit abc1234, measured on 2000-01-01: 1 core, Node 20.',
     ]);
     assert.equal(files['README.md'].match(/( \| [\d.]+ s){3} \|$/gm).length, 7);
-    assert.doesNotMatch(Object.values(files).join(), /\| not measured|different machines/);
+    assert.doesNotMatch(Object.values(files).join(), /different machines/);
 
     scenarios.upload.commit = 'def5678';
     assert.match(generateDocs({ scenarios })['README.md'], /different machines or commits/);

@@ -189,11 +189,10 @@ function formatVerdict(isMet) {
 /**
  * Formats the median with the minimum and the maximum: "6.42 s (6.30–6.91)".
  *
- * @param {Cell | undefined} cell
+ * @param {Cell} cell
  * @param {Metric} [metric]
  */
 function formatTime(cell, metric = 'ms') {
-  if (!cell) return 'not measured';
   const times = summarize(cell.runs.map((run) => run[metric]));
   if (cell.runs.length === 1) return formatSeconds(times.median);
   const [min, max] = [times.min, times.max].map((ms) => formatSeconds(ms).replace(' s', ''));
