@@ -16,6 +16,15 @@ const STARTUP_POLL_INTERVAL_MS = 100;
 const RESULT_POLL_INTERVAL_MS = 20;
 
 /**
+ * Makes JavaScriptCore compile all JavaScript, because its interpreter (LLInt) can crash the page.
+ *
+ * In WebKitGTK 2.50.6 on x86-64, `restoreStackPointerAfterCall` of LowLevelInterpreter.asm takes two
+ * instructions to set the stack pointer. A signal between them overwrites the caller's variables,
+ * and JavaScriptCore sends one whenever it has compiled a WebAssembly function.
+ */
+const JAVASCRIPTCORE_OPTIONS = { JSC_useLLInt: 'false' };
+
+/**
  * Launches WebKit on a virtual X display. The caller must close it.
  *
  * @param {string} executablePath - Path of the browser, not of the driver.
@@ -29,7 +38,12 @@ export async function launchWebKit(executablePath) {
   const [display] = await once(xvfb.stdout, 'data', { signal: AbortSignal.timeout(TIMEOUT_MS) });
 
   const port = await findFreePort();
-  const env = { ...process.env, DISPLAY: `:${Number(display)}`, GDK_BACKEND: 'x11' };
+  const env = {
+    ...process.env,
+    ...JAVASCRIPTCORE_OPTIONS,
+    DISPLAY: `:${Number(display)}`,
+    GDK_BACKEND: 'x11',
+  };
   const driver = spawn('WebKitWebDriver', [`--port=${port}`], { stdio: 'ignore', env });
   // This also ends the browser, which exits when it loses its display.
   const killProcesses = () => {
