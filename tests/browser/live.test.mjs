@@ -53,6 +53,27 @@ inEachBrowser((browser) => {
     });
   }
 
+  test(`${browser.name}: a push uploads its tab's write at a sequence that it has passed`, async (t) => {
+    const { database, url } = await setupServer(t, { docs: 0 });
+    const site = await openSite(t, browser);
+    const syncingTab = await site.newTab();
+    const otherTab = await site.newTab();
+    for (const tab of [syncingTab, otherTab]) await tab.call('open', 'plugin', 'indexeddb');
+    await syncingTab.call('startReplication', 'plugin', 'sync', url, LIVE_OPTIONS);
+    await waitUntil(
+      'the sync to be up to date',
+      async () => (await syncingTab.call('syncState', 'plugin')) === 'up-to-date',
+    );
+    // Each edit frees the sequence of the one before. The syncing tab's counter stays in that gap.
+    const edits = Array.from({ length: 20 }, (_, index) => ({ _id: 'draft', text: `${index}` }));
+    await otherTab.call('updateDocs', 'plugin', edits);
+    await waitUntil('the upload of the draft', () => database.docs.has('draft'));
+
+    await syncingTab.call('bulkDocs', 'plugin', [{ _id: 'note' }]);
+
+    await waitUntil('the upload of the note', () => database.docs.has('note'));
+  });
+
   for (const writer of ['another tab', 'its own tab']) {
     test(`${browser.name}: one of many pushes uploads ${writer}'s write at an earlier sequence`, async (t) => {
       const { couch } = await setupServer(t, { docs: 0 });
