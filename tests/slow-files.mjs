@@ -82,6 +82,5 @@ export const SLOW_FILES = [
   // Browser tests that wait for real timeouts.
   'browser/catch-up-lock',
   'browser/chromium/storage',
-  'browser/chromium/upload-locks',
   'browser/live',
 ];

@@ -13,7 +13,6 @@ import {
   revisionOf,
 } from '../../../protocol/revisions.js';
 import type { BulkDocsResult, Doc } from '../../../protocol/types.js';
-import { createChildController } from '../../../util/async.js';
 import { MIN_LARGE_BYTES } from '../../download/lacking-files.js';
 import { Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
@@ -29,7 +28,6 @@ import {
   suspendMultipartUploads,
   withInlineAttachments,
 } from './upload-encoding.js';
-import { lockUploads } from './upload-locks.js';
 import { copyWithStubs, removeCopies } from './upload-stubs.js';
 import type { WriteTally } from '../../write-tally.js';
 
@@ -57,8 +55,6 @@ export class Uploader {
   readonly #settings: TransferSettings;
   readonly #diff: DiffFunction;
   readonly #compressor: UploadCompressor;
-  /** Another tab uploads the same revisions, so a prefetched diff may be outdated. */
-  #hasMetOtherTab = false;
 
   constructor(target: Server, settings: TransferSettings, diff: DiffFunction) {
     this.#target = target;
@@ -74,30 +70,23 @@ export class Uploader {
    */
   async upload(tally: WriteTally, request: WriteRequest): Promise<unknown> {
     const { batch_size: batchSize = BUILTIN_BATCH_SIZE } = this.#settings.options;
-    const locks = createChildController(request.signal);
     try {
-      let stubCopies = await copyWithStubs(tally.unresolvedDocs, this.#target, request);
-      const largeDocs = tally.unresolvedDocs.filter((doc) => isLarge(stubCopies.get(doc) ?? doc));
-      if (await lockUploads(largeDocs, this.#target, locks.signal)) {
-        this.#hasMetOtherTab = true;
-        stubCopies = await copyWithStubs(tally.unresolvedDocs, this.#target, request);
-      }
+      const stubCopies = await copyWithStubs(tally.unresolvedDocs, this.#target, request);
       const { signal, isLowPriority = false } = request;
       const upload = { tally, stubCopies, signal, isLowPriority, retriedDocs: new Set<Doc>() };
-      if (request.isDiffAssumed || this.#hasMetOtherTab) await this.#skipPresent(largeDocs, upload);
+      if (request.isDiffAssumed) await this.#skipPresent(upload);
       for (const docs of splitAtDesignDocs(tally.unresolvedDocs, batchSize)) {
         await this.#sendInOrder(docs, upload);
       }
       return undefined;
     } catch (error) {
       return error;
-    } finally {
-      locks.abort();
     }
   }
 
-  /** Another tab may have uploaded these, or an earlier replication just before it ended. */
-  async #skipPresent(docs: Doc[], { tally, signal }: Upload): Promise<void> {
+  /** Another tab may have uploaded large documents, or a replication just before it ended. */
+  async #skipPresent({ tally, stubCopies, signal }: Upload): Promise<void> {
+    const docs = tally.unresolvedDocs.filter((doc) => isLarge(stubCopies.get(doc) ?? doc));
     if (docs.length === 0) return;
     const { failureCount } = this.#target.outages;
     const { missing, failed } = await this.#diff(docsToLeaves(docs), signal);
@@ -214,7 +203,7 @@ export class Uploader {
   }
 }
 
-/** Whether the document is worth a lock, and a diff if the server may have it. */
+/** Whether the document is worth a diff if the server may have it. */
 function isLarge(doc: Doc): boolean {
   return binaryByteLengthOf(attachmentsOf(doc)) >= MIN_LARGE_BYTES;
 }
