@@ -43,7 +43,7 @@ pub struct JobConfig {
     pub reported_doc_bytes: Option<u64>,
     /// Only CouchDB is known to accept `r=1`.
     pub is_couchdb: bool,
-    /// Whether the server and the host support multipart bodies in the direction of this job.
+    /// Whether the server and the host support multipart responses.
     pub allows_multipart: bool,
     /// Whether the host can cut off a response that is larger than expected.
     pub streams_responses: bool,

@@ -20,7 +20,7 @@ use self::job::{Job, Load};
 use crate::config::JobConfig;
 use crate::error::{Failure, Health};
 use crate::link::Link;
-use crate::request::{ItemIndex, ItemSize, Method, Outcome, Request, RequestId};
+use crate::request::{ItemIndex, Method, Outcome, Request, RequestId};
 use crate::time::Timestamp;
 
 /// Identifies a job among those of one planner.
@@ -31,7 +31,10 @@ pub struct JobId(pub(crate) u32);
 #[derive(Clone, Debug)]
 pub enum Event {
     /// These items get the next [indices](ItemIndex).
-    Enqueued(Vec<ItemSize>),
+    ///
+    /// Each number is the bytes that an item adds to a request or a response. An upload counts its
+    /// attachments as base64, and a revision to download counts as zero.
+    Enqueued(Vec<u64>),
     /// The host has released the previous delivery, and waits for the next one.
     Awaited {
         /// The most items to deliver.

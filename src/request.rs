@@ -11,15 +11,6 @@ pub type ItemIndex = u32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub(crate) u32);
 
-/// What an item adds to a request or a response. It is zero for a revision to download.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ItemSize {
-    /// For an upload, the size as JSON, with attachments in base64.
-    pub bytes: u64,
-    /// The size of the attachments if the document can be uploaded as multipart, and otherwise 0.
-    pub binary_bytes: u64,
-}
-
 /// An endpoint with its parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(
@@ -45,8 +36,6 @@ pub enum Method {
     Attachment,
     /// PouchDB's `_bulk_docs`.
     Write,
-    /// A PUT of one document as `multipart/related`.
-    MultipartWrite,
     /// A request that the host has composed.
     Check,
 }
@@ -59,12 +48,12 @@ impl Method {
             Self::ReadLatest => Some(Self::ReadSingle),
             Self::MultipartAttachments => Some(Self::InlineAttachments),
             Self::InlineAttachments => Some(Self::Attachment),
-            Self::MultipartWrite => Some(Self::Write),
             Self::Diff | Self::ReadSingle | Self::Attachment | Self::Write | Self::Check => None,
         }
     }
 
-    /// Returns `true` for a request that PouchDB's built-in replicator never sends.
+    /// Returns `true` for a request that PouchDB's built-in replicator never sends. It is always a
+    /// download: a write that a gateway has misread could not be undone by a fallback.
     pub(crate) fn is_optimization(self) -> bool {
         self != Self::ReadLatest && self.fallback().is_some()
     }

@@ -148,7 +148,7 @@ impl FailedTry {
         }
         // The first network error usually means a closed connection. A download is cheap to repeat.
         let is_worth_repeating = self.failure.class == ErrorClass::Network
-            || (self.method.is_optimization() && self.method.is_download() && !is_timeout);
+            || (self.method.is_optimization() && !is_timeout);
         if is_worth_repeating && self.failures == 1 {
             return Decision::Retry;
         }
@@ -167,7 +167,7 @@ impl FailedTry {
 
     /// The server responds to other requests, so the method, the size or an item is the cause.
     fn isolate_transient_error(&self) -> Decision {
-        if self.method.is_optimization() && self.method.is_download() {
+        if self.method.is_optimization() {
             Decision::FallBack
         } else if self.item_count > 1 {
             Decision::Split

@@ -65,11 +65,11 @@ impl Engine {
         self.driver.close(JobId(job));
     }
 
-    /// Appends items to a job, and starts to request them.
+    /// Appends items with these sizes in bytes to a job, and starts to request them.
     pub fn enqueue(
         &self,
         job: u32,
-        #[wasm_bindgen(unchecked_param_type = "HostItemSize[]")] sizes: &Array,
+        #[wasm_bindgen(unchecked_param_type = "number[]")] sizes: &Array,
     ) {
         let sizes = sizes.iter().map(convert::size_from_js).collect();
         self.driver.handle(JobId(job), Event::Enqueued(sizes));

@@ -1,13 +1,12 @@
 // The lowest layer of the HTTP client. It sends one request with the app's `fetch` if there is one,
 // otherwise with PouchDB's `fetch` in Node, and with the global `fetch` elsewhere.
 import { inspectError, networkError, type RequestContext } from '../errors.js';
-import { isBytes } from '../platform/binary.js';
 import { isNodeBuild } from '../platform/environment.js';
 import { canStreamText } from './body.js';
 import { closeIdleConnections, getAgentSelector } from './node-agent.js';
 import { isGlobalFetchReplaced, isRebuiltResponse } from './replaced-fetch.js';
 import { markAsNetworkError } from './retry-policy.js';
-import type { Fetch, FetchInit, HttpResponse, RequestBody, RequestSettings } from './types.js';
+import type { Fetch, FetchInit, HttpResponse, RequestSettings } from './types.js';
 
 type AbortableInit = FetchInit & { signal: AbortSignal };
 
@@ -52,11 +51,6 @@ export class Transport {
   get mayTransformBodies(): boolean {
     if (this.#isTransparent) return false;
     return this.usesAppFetch || (this.usesGlobalFetch && isGlobalFetchReplaced());
-  }
-
-  /** Whether a request body may be a Node stream. */
-  get supportsStreamBodies(): boolean {
-    return !this.#appFetch && Boolean(this.#agentSelector);
   }
 
   /** Whether the server has sent any response. */
@@ -171,15 +165,8 @@ function sendWithGlobalFetch(
 ): Promise<HttpResponse> {
   // PouchDB may use a polyfill of `Headers` that the global `fetch` does not accept.
   const headers = new Headers(Array.from(init.headers));
-  const body = toGlobalFetchBody(init.body);
   // A replacement expects a URL and options, as from PouchDB, but the engine passes a `Request`.
   if (callNativeFetch && !isGlobalFetchReplaced())
-    return callNativeFetch(url, init.method ?? 'GET', headers, body, init.signal);
-  return fetch(url, { ...init, headers, body });
-}
-
-function toGlobalFetchBody(body: RequestBody | undefined): BodyInit | undefined {
-  if (body === undefined || typeof body === 'string' || isBytes(body)) return body;
-  if ('pipe' in body) throw new TypeError('The global fetch cannot send a Node stream');
-  return body;
+    return callNativeFetch(url, init.method ?? 'GET', headers, init.body, init.signal);
+  return fetch(url, { ...init, headers });
 }

@@ -5,7 +5,8 @@ import type { BinaryData, Bytes } from '../platform/binary.js';
 import type { Deadline } from './deadline.js';
 import type { EarlyResults } from './results-parser.js';
 
-export type RequestBody = string | BinaryData | NodeJS.ReadableStream;
+/** JSON, as text or gzipped. */
+export type RequestBody = string | Bytes;
 
 /** The plugin's settings for one request. They are removed before the request is sent. */
 export interface RequestSettings {

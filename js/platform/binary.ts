@@ -88,10 +88,6 @@ export function createTextDecoder(): Utf8Decoder {
   return new Decoder();
 }
 
-export function encodeUtf8(text: string): Bytes {
-  return getBufferClass()?.from(text) ?? new TextEncoder().encode(text);
-}
-
 export async function readBytes(data: BinaryData): Promise<Bytes> {
   if (isBytes(data)) return data;
   if (typeof data.arrayBuffer === 'function') return new Uint8Array(await data.arrayBuffer());

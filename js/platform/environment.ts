@@ -47,7 +47,6 @@ interface NodeModules {
   events: typeof import('node:events');
   http: typeof import('node:http');
   https: typeof import('node:https');
-  stream: typeof import('node:stream');
   util: typeof import('node:util');
   zlib: typeof import('node:zlib');
 }
@@ -58,15 +57,6 @@ export function getNodeModule<Name extends keyof NodeModules>(
 ): NodeModules[Name] | undefined;
 export function getNodeModule(name: string): object | undefined {
   return usesNodeBuild ? nodeProcess?.getBuiltinModule?.(name) : undefined;
-}
-
-interface RandomSource {
-  getRandomValues(bytes: Uint8Array<ArrayBuffer>): Uint8Array;
-}
-
-/** Returns a secure source of random numbers, if there is one. Older Electron has no global one. */
-export function getRandomSource(): RandomSource | undefined {
-  return globals.crypto ?? getNodeModule('crypto')?.webcrypto;
 }
 
 /** Turns off Node's leak warning, which is printed once a signal has more than ten listeners. */

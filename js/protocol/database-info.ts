@@ -6,7 +6,6 @@ import type { DatabaseInfo } from './types.js';
 /** What a server reports about itself at `GET /`. */
 export interface ServerInfo {
   uuid: string | undefined;
-  version: string | undefined;
   isCouchDB: boolean;
 }
 
@@ -15,7 +14,6 @@ export function parseServerInfo(body: unknown): ServerInfo {
   const isSyncGateway = /sync gateway/i.test(JSON.stringify(body));
   return {
     uuid: getString(body, 'uuid'),
-    version: getString(body, 'version'),
     isCouchDB: getString(body, 'couchdb') === 'Welcome' && !isSyncGateway,
   };
 }

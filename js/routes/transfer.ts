@@ -4,7 +4,6 @@ import type { Transport } from '../http/transport.js';
 import type { RequestBody, RequestSettings } from '../http/types.js';
 import type { Log } from '../log.js';
 import type { PouchInstance, ReplicateOptions } from '../pouchdb/internals.js';
-import type { ServerInfo } from '../protocol/database-info.js';
 import type { DatabaseInfo, Doc, RevisionRef } from '../protocol/types.js';
 import type { Options } from '../public-types.js';
 import type { StatsCollector } from '../stats.js';
@@ -65,5 +64,4 @@ export interface Server {
   isRefusing(): Promise<boolean>;
   isCouchDB(): Promise<boolean>;
   cachedInfo(): Promise<DatabaseInfo | undefined>;
-  serverInfo(): Promise<ServerInfo | undefined>;
 }

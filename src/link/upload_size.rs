@@ -108,15 +108,6 @@ impl UploadSizer {
         }
     }
 
-    pub(crate) fn latency_ms(&self) -> f64 {
-        self.latency_ms
-    }
-
-    /// Returns how long `bytes` occupy the uplink, or `None` if the rate is unknown.
-    pub(crate) fn transfer_ms(&self, bytes: u64) -> Option<f64> {
-        Some(bytes as f64 / self.rate?.bytes_per_ms)
-    }
-
     /// Returns the size that a request with `item_count` items should not exceed.
     pub(crate) fn max_bytes(&self, item_count: usize) -> u64 {
         let bytes_per_ms = self.rate.map_or(0.0, |rate| rate.bytes_per_ms);

@@ -18,7 +18,7 @@ use super::queue::{Key, Queue, State};
 use super::{Command, Event};
 use crate::config::{BUILTIN_BATCH_SIZE, JobConfig, Kind};
 use crate::link::Link;
-use crate::request::{ItemSize, Method, Request, RequestId};
+use crate::request::{Method, Request, RequestId};
 use crate::time::Timestamp;
 
 /// Parallel POSTs. Two keep the uplink and the downlink busy, while two wait for the server. More
@@ -160,7 +160,7 @@ impl Job {
         self.in_flight.iter().any(InFlight::is_receiving)
     }
 
-    fn enqueue(&mut self, sizes: Vec<ItemSize>) {
+    fn enqueue(&mut self, sizes: Vec<u64>) {
         let method = match self.config.kind {
             Kind::Diff => Method::Diff,
             Kind::Read if self.config.is_couchdb => Method::ReadOneReplica,

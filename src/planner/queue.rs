@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::ops::Index;
 
-use crate::request::{ItemIndex, ItemSize, Method, Stubs};
+use crate::request::{ItemIndex, Method, Stubs};
 
 /// A failed request is split into this many parts. That isolates one of 1,000 items in five rounds.
 pub(super) const SPLIT_PARTS: usize = 4;
@@ -31,7 +31,8 @@ pub(super) struct Entry {
     pub(super) key: Key,
     pub(super) state: State,
     pub(super) method: Method,
-    pub(super) size: ItemSize,
+    /// What the entry adds to a request or a response, or zero if that is unknown.
+    pub(super) bytes: u64,
     /// Set while the method is one for attachments in bulk.
     pub(super) stubs: Option<Box<Stubs>>,
     /// The size of what the host has downloaded for this entry.
@@ -45,12 +46,12 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    fn new(key: Key, method: Method, size: ItemSize) -> Self {
+    fn new(key: Key, method: Method, bytes: u64) -> Self {
         Self {
             key,
             state: State::Waiting,
             method,
-            size,
+            bytes,
             stubs: None,
             held_bytes: 0,
             failures: 0,
@@ -71,13 +72,13 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    pub(super) fn enqueue(&mut self, method: Method, size: ItemSize) {
+    pub(super) fn enqueue(&mut self, method: Method, bytes: u64) {
         let key = Key {
             item: self.enqueued_count,
             attachment: None,
         };
         self.enqueued_count += 1;
-        self.entries.push_back(Entry::new(key, method, size));
+        self.entries.push_back(Entry::new(key, method, bytes));
     }
 
     /// Removes the first `count` items, and returns the size of their downloads.
@@ -166,12 +167,6 @@ impl Queue {
         entry.group = 0;
     }
 
-    /// Makes a document wait for an upload that is not multipart.
-    pub(super) fn require_json(&mut self, key: Key) {
-        self.requeue(key, 0);
-        self.entry_mut(key).size.binary_bytes = 0;
-    }
-
     /// Makes entries wait for [`SPLIT_PARTS`] separate requests.
     pub(super) fn split(&mut self, keys: &[Key]) {
         for part in keys.chunks(keys.len().div_ceil(SPLIT_PARTS).max(1)) {
@@ -188,7 +183,7 @@ impl Queue {
         if method.is_bulk_attachments() {
             self.requeue_as(key, method);
             let entry = self.entry_mut(key);
-            entry.size.bytes = stubs.doc_bytes + stubs.sizes.iter().sum::<u64>();
+            entry.bytes = stubs.doc_bytes + stubs.sizes.iter().sum::<u64>();
             entry.stubs = Some(Box::new(stubs));
             return;
         }
@@ -199,12 +194,8 @@ impl Queue {
                 attachment: Some(offset as u32),
                 ..key
             };
-            let size = ItemSize {
-                bytes,
-                binary_bytes: 0,
-            };
             self.entries
-                .insert(first_position + offset, Entry::new(key, method, size));
+                .insert(first_position + offset, Entry::new(key, method, bytes));
         }
     }
 

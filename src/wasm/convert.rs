@@ -10,12 +10,12 @@ use std::time::Duration;
 use serde::Serialize;
 use wasm_bindgen::prelude::*;
 
-use super::host::{HostFailure, HostItemSize, HostStubs, ItemResult, JobSettings};
+use super::host::{HostFailure, HostStubs, ItemResult, JobSettings};
 use super::http::bulk_get_path;
 use crate::config::{JobConfig, Kind};
 use crate::error::{ErrorClass, Failure, Health};
 use crate::multipart::AttachmentHeaders;
-use crate::request::{ItemIndex, ItemSize, Method, Outcome, Request, Stubs};
+use crate::request::{ItemIndex, Method, Outcome, Request, Stubs};
 
 pub(super) fn config_from_js(settings: &JobSettings) -> JobConfig {
     let kind = match settings.kind().as_str() {
@@ -78,13 +78,9 @@ pub(super) fn health_from_js(health: &JsValue) -> Health {
     }
 }
 
-/// Reads a `HostItemSize`.
-pub(super) fn size_from_js(size: JsValue) -> ItemSize {
-    let size: HostItemSize = size.unchecked_into();
-    ItemSize {
-        bytes: to_bytes(size.bytes()),
-        binary_bytes: to_bytes(size.binary_bytes()),
-    }
+/// Reads a size in bytes.
+pub(super) fn size_from_js(size: JsValue) -> u64 {
+    size.as_f64().map_or(0, to_bytes)
 }
 
 /// Reads an `ItemResult`.
@@ -102,9 +98,8 @@ pub(super) fn result_from_js(result: JsValue) -> (ItemIndex, Outcome) {
 }
 
 fn stubs_from_js(stubs: &HostStubs) -> Stubs {
-    let to_size = |size: JsValue| size.as_f64().map_or(0, to_bytes);
     Stubs {
-        sizes: stubs.sizes().iter().map(to_size).collect(),
+        sizes: stubs.sizes().iter().map(size_from_js).collect(),
         compressible_bytes: to_bytes(stubs.compressible_bytes()),
         doc_bytes: to_bytes(stubs.doc_bytes()),
         allows_bulk: stubs.allows_bulk(),

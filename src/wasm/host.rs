@@ -86,14 +86,6 @@ js_properties! {
 }
 
 js_properties! {
-    /// The size of an item. `ItemSize` in src/request.rs documents it.
-    interface HostItemSize {
-        bytes as bytes: f64 as "number";
-        binary_bytes as binaryBytes: f64 as "number";
-    }
-}
-
-js_properties! {
     /// What a response says about one item. `Outcome` in src/request.rs documents it.
     interface ItemResult {
         index as index: u32 as "number";

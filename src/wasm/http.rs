@@ -42,7 +42,6 @@ fn build_request(
 ) -> Result<web_sys::Request, JsValue> {
     let method = match method {
         "POST" => HttpMethod::POST,
-        "PUT" => HttpMethod::PUT,
         _ => HttpMethod::GET,
     };
     let request = RequestBuilder::new(url)

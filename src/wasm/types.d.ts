@@ -11,7 +11,6 @@ export type RequestMethod =
   | 'inlineAttachments'
   | 'attachment'
   | 'write'
-  | 'multipartWrite'
   | 'check';
 
 /** A request that the engine has planned. `Request` in src/request.rs documents it. */
@@ -34,7 +33,7 @@ export interface PartHeaders {
   contentLength: number | undefined;
 }
 
-/** Sends a GET, POST or PUT with the global `fetch`, and includes the user's cookies. */
+/** Sends a GET or POST with the global `fetch`, and includes the user's cookies. */
 export type EngineFetch = (
   url: string,
   method: string,

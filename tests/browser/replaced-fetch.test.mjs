@@ -88,7 +88,7 @@ inEachBrowser((browser) => {
     }
   }
 
-  test(`${browser.name}: uses multipart in both directions with transparentFetch`, async (t) => {
+  test(`${browser.name}: downloads attachments in bulk with transparentFetch`, async (t) => {
     const docs = makeDocsWithPhoto(PHOTO_COUNT, 2000);
     const { couch, database, url } = await setupServer(t, { docs, cors: DEFAULT_CORS });
     const tab = await openTab(t, browser);
@@ -100,7 +100,6 @@ inEachBrowser((browser) => {
 
     assertSameDatabase(takeServerSnapshot(database), await tab.snapshot('plugin'));
     assert.equal(couch.countRequests(ATTACHMENT_GET), 0);
-    assert.equal(couch.countRequests(/PUT \/db\/large/), 1);
   });
 
   for (const kind of ['text', 'boundText', 'proxiedText', 'observer', 'disguisedObserver']) {
@@ -118,8 +117,7 @@ inEachBrowser((browser) => {
 
       assertSameDatabase(await tab.snapshot('plugin'), takeServerSnapshot(database));
       const isCompressed = couch.log.some(({ headers }) => headers['content-encoding']);
-      const isMultipart = couch.countRequests(/PUT \/db\/large/) > 0;
-      assert.deepEqual([isCompressed, isMultipart], [isTrusted, isTrusted]);
+      assert.equal(isCompressed, isTrusted);
     });
   }
 });

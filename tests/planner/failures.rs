@@ -10,7 +10,7 @@ use pouchdb_fast_sync::error::Health;
 use pouchdb_fast_sync::request::Method::{
     Attachment, InlineAttachments, MultipartAttachments, ReadLatest, ReadOneReplica, ReadSingle,
 };
-use pouchdb_fast_sync::request::{ItemSize, Outcome};
+use pouchdb_fast_sync::request::Outcome;
 
 use crate::support::{Harness, methods_of, rate_limit, read_config, sizes_of, stubs, with_stubs};
 
@@ -113,7 +113,7 @@ fn avoids_an_unsupported_method_for_a_while() {
         harness.now += Duration::from_secs(seconds);
         harness.planner.close(harness.job);
         harness.job = harness.planner.open(read_config());
-        harness.enqueue(1, ItemSize::default());
+        harness.enqueue(1, 0);
         assert_eq!(harness.expect_one_request().method, expected);
     }
 }

@@ -4,27 +4,23 @@ use std::time::Duration;
 
 use pouchdb_fast_sync::config::{JobConfig, Kind};
 use pouchdb_fast_sync::error::{ErrorClass, Health};
-use pouchdb_fast_sync::request::{ItemSize, Method};
 
 use crate::support::{Harness, sizes_of};
 
-const NOTE: ItemSize = ItemSize {
-    bytes: 1_000,
-    binary_bytes: 0,
-};
+const NOTE_BYTES: u64 = 1_000;
 
-fn writing(count: usize, size: ItemSize) -> Harness {
+fn writing(count: usize, item_bytes: u64) -> Harness {
     let mut harness = Harness::new(JobConfig::new(Kind::Write), 0);
-    harness.enqueue(count, size);
+    harness.enqueue(count, item_bytes);
     harness
 }
 
 #[test]
 fn keeps_uploads_large_after_a_small_one_has_failed() {
-    let mut harness = writing(3, NOTE);
+    let mut harness = writing(3, NOTE_BYTES);
     harness.serve(ErrorClass::GatewayError, |request| request.items.len() == 3);
 
-    harness.enqueue(100, NOTE);
+    harness.enqueue(100, NOTE_BYTES);
 
     assert_eq!(sizes_of(&harness.wait_for_requests()), [100]);
 }
@@ -37,7 +33,7 @@ fn sends_parallel_downloads_again_a_minute_after_a_failure() {
     });
 
     harness.now += Duration::from_secs(60);
-    harness.enqueue(1_000, ItemSize::default());
+    harness.enqueue(1_000, 0);
 
     assert_eq!(harness.poll_requests().len(), 4);
 }
@@ -53,40 +49,17 @@ fn sends_parallel_downloads_again_right_after_an_outage() {
     let request = harness.expect_one_request();
     harness.respond(&request);
 
-    harness.enqueue(1_000, ItemSize::default());
+    harness.enqueue(1_000, 0);
 
     assert_eq!(harness.poll_requests().len(), 4);
 }
 
 #[test]
 fn lets_an_upload_finish_at_ten_kilobytes_per_second() {
-    let mut harness = writing(
-        30,
-        ItemSize {
-            bytes: 10_000,
-            ..NOTE
-        },
-    );
+    let mut harness = writing(30, 10_000);
 
     let request = harness.expect_one_request();
 
     assert_eq!(request.items.len(), 30);
     assert!(request.timeout > Duration::from_secs(30));
-}
-
-#[test]
-fn keeps_multipart_after_one_photo_was_too_large() {
-    let mut harness = writing(
-        4,
-        ItemSize {
-            bytes: 1_200_000,
-            binary_bytes: 900_000,
-        },
-    );
-
-    harness.serve(ErrorClass::TooLarge, |request| {
-        request.items[0] == 0 || request.method == Method::Write
-    });
-
-    harness.expect_delivery(4, &[0]);
 }

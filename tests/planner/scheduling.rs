@@ -8,7 +8,7 @@ use pouchdb_fast_sync::planner::Command;
 use pouchdb_fast_sync::request::Method::{
     Attachment, InlineAttachments, MultipartAttachments, ReadLatest,
 };
-use pouchdb_fast_sync::request::{ItemSize, Outcome, Stubs};
+use pouchdb_fast_sync::request::{Outcome, Stubs};
 
 use crate::support::{Harness, methods_of, rate_limit, read_config, stubs, with_stubs};
 
@@ -109,16 +109,10 @@ fn shares_a_rate_limit_without_starving_a_push() {
     let retry_after = Duration::from_secs(7);
     harness.fail(&request, rate_limit(Some(retry_after)));
     let mut earliest = harness.now + retry_after;
-    harness.enqueue(1_000, ItemSize::default());
+    harness.enqueue(1_000, 0);
     let push = harness.planner.open(JobConfig::new(Kind::Write));
     harness.job = push;
-    harness.enqueue(
-        1_000,
-        ItemSize {
-            bytes: 5_000_000,
-            binary_bytes: 0,
-        },
-    );
+    harness.enqueue(1_000, 5_000_000);
 
     let mut served = Vec::new();
     while served.len() < 20 {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use pouchdb_fast_sync::config::{JobConfig, Kind};
 use pouchdb_fast_sync::error::{ErrorClass, Failure, Health};
 use pouchdb_fast_sync::planner::{Command, Event, JobId, Planner};
-use pouchdb_fast_sync::request::{ItemIndex, ItemSize, Method, Outcome, Request, RequestId, Stubs};
+use pouchdb_fast_sync::request::{ItemIndex, Method, Outcome, Request, RequestId, Stubs};
 use pouchdb_fast_sync::time::Timestamp;
 
 /// Requests after which [`Harness::serve_with`] counts as an endless loop.
@@ -45,7 +45,7 @@ impl Harness {
             requests: Vec::new(),
             delivery: None,
         };
-        harness.enqueue(count, ItemSize::default());
+        harness.enqueue(count, 0);
         harness
     }
 
@@ -54,8 +54,8 @@ impl Harness {
         Self::new(read_config(), count)
     }
 
-    pub(crate) fn enqueue(&mut self, count: usize, size: ItemSize) {
-        self.handle(Event::Enqueued(vec![size; count]));
+    pub(crate) fn enqueue(&mut self, count: usize, item_bytes: u64) {
+        self.handle(Event::Enqueued(vec![item_bytes; count]));
     }
 
     pub(crate) fn handle(&mut self, event: Event) {

@@ -1,30 +1,15 @@
-//! Tests of the size and the method of uploads and diffs.
+//! Tests of the size of uploads and diffs.
 
 use std::time::Duration;
 
 use pouchdb_fast_sync::config::{JobConfig, Kind};
-use pouchdb_fast_sync::error::{ErrorClass, Failure};
-use pouchdb_fast_sync::request::Method::{MultipartWrite, Write};
-use pouchdb_fast_sync::request::{ItemSize, Outcome, Request};
+use pouchdb_fast_sync::error::ErrorClass;
+use pouchdb_fast_sync::request::{Outcome, Request};
 
-use crate::support::{Harness, methods_of, sizes_of};
+use crate::support::{Harness, sizes_of};
 
-const NOTE: ItemSize = json(2_000);
-const PHOTO: ItemSize = with_attachment(600_000);
-
-const fn json(bytes: u64) -> ItemSize {
-    ItemSize {
-        bytes,
-        binary_bytes: 0,
-    }
-}
-
-const fn with_attachment(binary_bytes: u64) -> ItemSize {
-    ItemSize {
-        bytes: 200 + binary_bytes * 4 / 3,
-        binary_bytes,
-    }
-}
+const NOTE_BYTES: u64 = 2_000;
+const PHOTO_BYTES: u64 = 800_000;
 
 struct Uplink {
     round_trip_ms: u64,
@@ -46,18 +31,15 @@ const FAST_AND_DISTANT: Uplink = Uplink {
 
 impl Uplink {
     /// Uploads `count` documents, and returns the requests.
-    fn push(&self, count: usize, size: ItemSize) -> Vec<Request> {
+    fn push(&self, count: usize, item_bytes: u64) -> Vec<Request> {
         let config = JobConfig {
             round_trip: Duration::from_millis(self.round_trip_ms),
             ..JobConfig::new(Kind::Write)
         };
         let mut harness = Harness::new(config, 0);
-        harness.enqueue(count, size);
+        harness.enqueue(count, item_bytes);
         let requests = harness.serve_with(|harness, request| {
-            let bytes = match request.method {
-                MultipartWrite => size.binary_bytes,
-                _ => request.items.len() as u64 * size.bytes,
-            };
+            let bytes = request.items.len() as u64 * item_bytes;
             let duration = Duration::from_millis(
                 self.round_trip_ms + self.server_ms + bytes / self.bytes_per_ms,
             );
@@ -74,9 +56,9 @@ impl Uplink {
     }
 }
 
-fn job_with(kind: Kind, count: usize, size: ItemSize) -> Harness {
+fn job_with(kind: Kind, count: usize, item_bytes: u64) -> Harness {
     let mut harness = Harness::new(JobConfig::new(kind), 0);
-    harness.enqueue(count, size);
+    harness.enqueue(count, item_bytes);
     harness
 }
 
@@ -88,8 +70,8 @@ fn median_size(requests: &[Request]) -> u64 {
 
 #[test]
 fn keeps_uploads_short_but_the_uplink_busy_if_the_rate_is_low() {
-    let requests = SLOW.push(2_000, NOTE);
-    let transfer_ms = median_size(&requests) * NOTE.bytes / SLOW.bytes_per_ms;
+    let requests = SLOW.push(2_000, NOTE_BYTES);
+    let transfer_ms = median_size(&requests) * NOTE_BYTES / SLOW.bytes_per_ms;
     assert!(
         (10 * SLOW.round_trip_ms..10_000).contains(&transfer_ms),
         "{transfer_ms} ms"
@@ -106,7 +88,7 @@ fn keeps_uploads_large_if_they_are_slow_because_of_latency() {
                 server_ms,
                 ..FAST_AND_DISTANT
             };
-            let sizes = sizes_of(&uplink.push(5_000, NOTE));
+            let sizes = sizes_of(&uplink.push(5_000, NOTE_BYTES));
             assert!(sizes.len() <= 25, "{server_ms} ms: {sizes:?}");
         }
     }
@@ -115,7 +97,7 @@ fn keeps_uploads_large_if_they_are_slow_because_of_latency() {
 #[test]
 fn exceeds_one_megabyte_only_with_no_more_documents_than_pouchdb() {
     for bytes in [500, 5_000, 40_000, 200_000] {
-        let sizes = sizes_of(&FAST_AND_DISTANT.push(3_000, json(bytes)));
+        let sizes = sizes_of(&FAST_AND_DISTANT.push(3_000, bytes));
         let max_count = *sizes.iter().max().unwrap() as u64;
         let is_large = max_count * bytes > 1 << 20;
         let message = format!("the largest request has {max_count} documents of {bytes} bytes");
@@ -127,7 +109,7 @@ fn exceeds_one_megabyte_only_with_no_more_documents_than_pouchdb() {
 #[test]
 fn limits_an_upload_to_1000_documents_and_12_megabytes_on_any_link() {
     for (bytes, expected_count) in [(100, 1_000), (1_000_000, 12)] {
-        let sizes = sizes_of(&FAST_AND_DISTANT.push(3_000, json(bytes)));
+        let sizes = sizes_of(&FAST_AND_DISTANT.push(3_000, bytes));
         let max_count = *sizes.iter().max().unwrap();
         assert_eq!(
             max_count, expected_count,
@@ -141,7 +123,7 @@ fn remembers_a_limit_on_the_size_of_a_body() {
     // Without CORS headers, a browser reports a 413 as a network error.
     for class in [ErrorClass::TooLarge, ErrorClass::Network] {
         for kind in [Kind::Write, Kind::Diff] {
-            let mut harness = job_with(kind, 3_000, NOTE);
+            let mut harness = job_with(kind, 3_000, NOTE_BYTES);
             let requests = harness.serve(class, |request| request.items.len() > 50);
             let sizes = sizes_of(&requests);
             let rejected_count = sizes.iter().filter(|&&size| size > 50).count();
@@ -159,37 +141,22 @@ fn remembers_a_limit_on_the_size_of_a_body() {
 }
 
 #[test]
-fn uploads_as_multipart_if_base64_takes_longer_than_further_requests() {
-    assert_eq!(methods_of(&SLOW.push(30, PHOTO)), [MultipartWrite]);
-    assert_eq!(methods_of(&SLOW.push(30, with_attachment(3_000))), [Write]);
-    assert!(FAST_AND_DISTANT.push(30, PHOTO).len() <= 6);
-    let videos = FAST_AND_DISTANT.push(5, with_attachment(30_000_000));
-    assert_eq!(methods_of(&videos), [MultipartWrite]);
+fn uploads_photos_together_only_if_the_uplink_is_fast() {
+    assert_eq!(sizes_of(&SLOW.push(30, PHOTO_BYTES)), [1; 30]);
+    assert!(FAST_AND_DISTANT.push(30, PHOTO_BYTES).len() <= 6);
 }
 
 #[test]
-fn falls_back_to_json_and_disables_multipart_unless_the_document_was_denied() {
-    let denied = Failure {
-        status: Some(403),
-        ..ErrorClass::Permanent.into()
-    };
-    for failure in [
-        denied,
-        ErrorClass::Unsupported.into(),
-        ErrorClass::Network.into(),
-    ] {
-        let mut harness = job_with(Kind::Write, 3, PHOTO);
-        let requests = harness.serve(failure, |request| request.method == MultipartWrite);
-        assert_eq!(methods_of(&requests), [MultipartWrite, Write]);
-        assert_eq!(harness.disabled.is_empty(), failure == denied);
-        harness.expect_delivery(3, &[]);
+fn uploads_a_document_that_exceeds_every_limit_on_its_own() {
+    for uplink in [SLOW, FAST_AND_DISTANT] {
+        assert_eq!(sizes_of(&uplink.push(3, 140_000_000)), [1; 3]);
     }
 }
 
 #[test]
 fn isolates_a_rejected_document_in_few_requests() {
     for kind in [Kind::Write, Kind::Diff] {
-        let mut harness = job_with(kind, 1_000, json(100));
+        let mut harness = job_with(kind, 1_000, 100);
         let requests = harness.serve(ErrorClass::Rejected, |request| request.items.contains(&617));
         assert!(requests.len() < 40, "{:?}", sizes_of(&requests));
         harness.expect_delivery(1_000, &[617]);
@@ -198,7 +165,7 @@ fn isolates_a_rejected_document_in_few_requests() {
 
 #[test]
 fn uploads_only_the_document_with_an_error_row_again() {
-    let mut harness = job_with(Kind::Write, 10, NOTE);
+    let mut harness = job_with(Kind::Write, 10, NOTE_BYTES);
     let request = harness.expect_one_request();
     harness.respond_with(&request, |item| match item {
         5 => Outcome::Error,
@@ -209,18 +176,18 @@ fn uploads_only_the_document_with_an_error_row_again() {
 
 #[test]
 fn compares_a_page_of_the_feed_in_one_request() {
-    let mut harness = job_with(Kind::Diff, 1_000, json(80));
+    let mut harness = job_with(Kind::Diff, 1_000, 80);
     assert_eq!(sizes_of(&harness.poll_requests()), [1_000]);
 }
 
 #[test]
 fn limits_the_parallel_diffs_of_all_jobs_together() {
-    let mut harness = job_with(Kind::Diff, 50_000, json(80));
+    let mut harness = job_with(Kind::Diff, 50_000, 80);
     // CouchDB locks an account after five failed logins.
     assert!((2..5).contains(&harness.poll_requests().len()));
     let first_job = harness.job;
     harness.job = harness.planner.open(JobConfig::new(Kind::Diff));
-    harness.enqueue(1, json(80));
+    harness.enqueue(1, 80);
     assert_eq!(harness.wait_for_requests(), []);
     harness.planner.close(first_job);
     assert_eq!(harness.expect_one_request().items, [0]);

@@ -190,11 +190,8 @@ impl<'a> Host<'a> {
     fn check_limits(&self, request: &Request) {
         let config = &self.workload.config;
         assert!(config.is_couchdb || !request.single_replica);
-        let is_multipart = matches!(
-            request.method,
-            Method::MultipartAttachments | Method::MultipartWrite
-        );
-        assert!(config.allows_multipart || !is_multipart);
+        assert!(config.allows_multipart || request.method != Method::MultipartAttachments);
+        assert_eq!(config.kind == Kind::Write, request.method == Method::Write);
         match config.kind {
             Kind::Read | Kind::Attachment => {
                 assert!(self.in_flight.len() as u32 <= config.concurrency.unwrap_or(u32::MAX));

@@ -8,7 +8,7 @@ use std::time::Duration;
 use pouchdb_fast_sync::config::{JobConfig, Kind};
 use pouchdb_fast_sync::error::{ErrorClass, Failure, Health};
 use pouchdb_fast_sync::planner::{Command, Event, JobId, Planner};
-use pouchdb_fast_sync::request::{ItemSize, Method, Outcome, Request, RequestId, Stubs};
+use pouchdb_fast_sync::request::{Method, Outcome, Request, RequestId, Stubs};
 use pouchdb_fast_sync::time::Timestamp;
 
 /// The size of one ID and revision in a request body.
@@ -150,7 +150,7 @@ impl Run {
             round_trip: Duration::from_millis(download.link.round_trip_ms as u64),
             ..JobConfig::new(Kind::Read)
         });
-        let sizes = vec![ItemSize::default(); download.doc_count as usize];
+        let sizes = vec![0; download.doc_count as usize];
         planner.handle(job, Event::Enqueued(sizes), Timestamp::from_millis(0));
         Self {
             download,

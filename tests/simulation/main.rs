@@ -45,7 +45,6 @@ const OPTIONAL_METHODS: &[Method] = &[
     Method::ReadLatest,
     Method::MultipartAttachments,
     Method::InlineAttachments,
-    Method::MultipartWrite,
 ];
 
 const DEFECTS: &[Defect] = &[
@@ -61,7 +60,7 @@ const DEFECTS: &[Defect] = &[
 
 prop_compose! {
     fn arbitrary_server()(
-        unsupported in prop_oneof![Just(vec![]), subsequence(OPTIONAL_METHODS, 1..=5)],
+        unsupported in prop_oneof![Just(vec![]), subsequence(OPTIONAL_METHODS, 1..=4)],
         max_items in option::weighted(0.25, 1..120usize),
         latency_ms in select(&[0, 20, 150, 1_500]),
         doc_bytes in select(&[100, 2_000, 90_000]),

@@ -2,7 +2,7 @@
 
 use pouchdb_fast_sync::config::{JobConfig, Kind};
 use pouchdb_fast_sync::planner::{Command, Event, JobId, Planner};
-use pouchdb_fast_sync::request::{ItemSize, Outcome, Request};
+use pouchdb_fast_sync::request::{Outcome, Request};
 use pouchdb_fast_sync::time::Timestamp;
 
 const FILE_COUNT: usize = 6;
@@ -13,11 +13,7 @@ fn now() -> Timestamp {
 
 fn open(planner: &mut Planner, config: JobConfig, count: usize, bytes: u64) -> JobId {
     let job = planner.open(config);
-    let size = ItemSize {
-        bytes,
-        binary_bytes: bytes,
-    };
-    planner.handle(job, Event::Enqueued(vec![size; count]), now());
+    planner.handle(job, Event::Enqueued(vec![bytes; count]), now());
     job
 }
 

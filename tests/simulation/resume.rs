@@ -3,7 +3,6 @@
 use pouchdb_fast_sync::config::{JobConfig, Kind};
 use pouchdb_fast_sync::error::{ErrorClass, Failure, Health};
 use pouchdb_fast_sync::planner::{Command, Event, Planner};
-use pouchdb_fast_sync::request::ItemSize;
 use pouchdb_fast_sync::time::Timestamp;
 
 const MB: u64 = 1_000_000;
@@ -20,11 +19,7 @@ fn download(class: ErrorClass, kept_after: impl Fn(u64) -> u64) -> End {
     let mut planner = Planner::new(1);
     let mut now = Timestamp::from_millis(0);
     let job = planner.open(JobConfig::new(Kind::Attachment));
-    let size = ItemSize {
-        bytes: FILE_BYTES,
-        binary_bytes: 0,
-    };
-    planner.handle(job, Event::Enqueued(vec![size]), now);
+    planner.handle(job, Event::Enqueued(vec![FILE_BYTES]), now);
     let mut tries = 0;
     while tries < 100 {
         let Some((_, command)) = planner.poll(now) else {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pouchdb_fast_sync::config::Kind;
 use pouchdb_fast_sync::error::{ErrorClass, Failure, Health};
-use pouchdb_fast_sync::request::{ItemIndex, ItemSize, Method, Outcome, Request, Stubs};
+use pouchdb_fast_sync::request::{ItemIndex, Method, Outcome, Request, Stubs};
 use pouchdb_fast_sync::time::Timestamp;
 
 use crate::rng::Rng;
@@ -83,20 +83,14 @@ impl Server {
     }
 
     /// Returns the size with which the host enqueues an item.
-    pub(crate) fn item_size(&self, kind: Kind, item: ItemIndex) -> ItemSize {
+    pub(crate) fn item_size(&self, kind: Kind, item: ItemIndex) -> u64 {
         let data_bytes = self.attachment_bytes();
-        let (bytes, binary_bytes) = match kind {
-            Kind::Read => (0, 0),
-            Kind::Diff | Kind::Check => (80, 0),
-            Kind::Attachment => (self.attachment_sizes[0], 0),
-            Kind::Write if self.has_attachments(item) => {
-                (self.doc_bytes + data_bytes * 4 / 3, data_bytes)
-            }
-            Kind::Write => (self.doc_bytes, 0),
-        };
-        ItemSize {
-            bytes,
-            binary_bytes,
+        match kind {
+            Kind::Read => 0,
+            Kind::Diff | Kind::Check => 80,
+            Kind::Attachment => self.attachment_sizes[0],
+            Kind::Write if self.has_attachments(item) => self.doc_bytes + data_bytes * 4 / 3,
+            Kind::Write => self.doc_bytes,
         }
     }
 

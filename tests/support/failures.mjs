@@ -18,7 +18,7 @@ export const REQUESTS = [
   { direction: 'pull', name: 'the feed', when: { path: /_changes/ } },
   { direction: 'pull', name: 'downloads', when: { path: /_bulk_get|open_revs/ } },
   { direction: 'push', name: 'diffs', when: { path: /_revs_diff/ } },
-  { direction: 'push', name: 'uploads', when: { path: /_bulk_docs|new_edits/ } },
+  { direction: 'push', name: 'uploads', when: { path: /_bulk_docs/ } },
 ];
 
 const couchError = (status, error) => faults.status(status, { error, reason: 'The reason' });

@@ -5,7 +5,7 @@
  * How long a feature is avoided after the server has rejected it. One failed request in ten minutes
  * is cheap.
  */
-export const UNSUPPORTED_FEATURE_TTL_MS = 600_000;
+const UNSUPPORTED_FEATURE_TTL_MS = 600_000;
 
 /** `ownFeed` is disabled if a wrapper of `db.changes` changes its options. */
 export type Feature = 'ownFeed' | 'largePages' | 'attachmentLookup' | 'compressedUpload';

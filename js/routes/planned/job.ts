@@ -6,7 +6,6 @@ import type {
   Engine,
   EngineFetch,
   HostFailure,
-  HostItemSize,
   JobHost,
   JobSettings,
   RequestPlan,
@@ -37,18 +36,15 @@ import type { Server } from '../transfer.js';
 /** Over HTTP/1.1, browsers open this many connections to a server. Node has no limit. */
 const BROWSER_CONNECTIONS = 6;
 
-const UNKNOWN_SIZE: HostItemSize = { bytes: 0, binaryBytes: 0 };
-
 export interface JobOptions<Item> {
   server: Server;
   settings: Pick<JobSettings, 'kind'> & Partial<JobSettings>;
-  sizeOf?: (item: Item) => HostItemSize;
+  /** Returns the bytes that an item adds to a request or a response, if they are known. */
+  sizeOf?: (item: Item) => number;
   /** Sends one request without retries, and reports the outcome of each item to it. */
   send: (request: PlannedRequest<Item>) => Promise<void>;
   /** Is called before the next request if an item keeps failing on its own. Must not throw. */
   onItemFailure?: (item: Item, error: unknown) => void;
-  /** Is called if the planner stops using a method that keeps failing. */
-  onDisable?: () => void;
   /** Counts the retries. */
   stats?: StatsCollector;
   /** Ends the job. It holds WebAssembly memory until then, or until {@link Job.end} is called. */
@@ -109,7 +105,7 @@ export class Job<Item> {
 
   /** Queues items. The planner starts to request them at once. */
   enqueue(items: readonly Item[]): void {
-    const { sizeOf = () => UNKNOWN_SIZE } = this.#options;
+    const { sizeOf = () => 0 } = this.#options;
     const sizes = items.map(sizeOf);
     for (const item of items) this.#entries.push({ item });
     this.#engine.enqueue(this.#id, sizes);
@@ -146,7 +142,7 @@ export class Job<Item> {
   }
 
   #createHost(): JobHost {
-    const { server, onItemFailure, onDisable } = this.#options;
+    const { server, onItemFailure } = this.#options;
     return {
       send: (plan, fetch) => {
         const request = this.#send(plan, fetch);
@@ -156,7 +152,6 @@ export class Job<Item> {
       cutOff: (id) => this.#cutOffIds.add(id),
       probe: () => server.probe(),
       disable: (method) => {
-        onDisable?.();
         server.log.warn(`${method} requests failed; avoiding them for a while`);
       },
       failItem: (index) => {

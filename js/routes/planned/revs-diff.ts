@@ -27,7 +27,7 @@ export function createServerDiff(target: Server, { stats }: TransferSettings): D
     const job = new Job<[id: string, revs: string[]]>({
       server: target,
       settings: { kind: 'diff' },
-      sizeOf: (entry) => ({ bytes: utf8Length(JSON.stringify(entry)), binaryBytes: 0 }),
+      sizeOf: (entry) => utf8Length(JSON.stringify(entry)),
       send: async (request) => {
         // With this many keys, `Object.fromEntries` is several times slower.
         const body: RevsDiffRequest = createDictionary();

@@ -98,7 +98,7 @@ impl Job {
 
     /// Returns `true` if the `count` items before `blocker` should be delivered without it.
     fn should_pass(&self, blocker: &Entry, count: u32, waiter: Waiter, now: Timestamp) -> bool {
-        if blocker.method.is_get() && blocker.size.bytes >= LARGE_ATTACHMENT_BYTES {
+        if blocker.method.is_get() && blocker.bytes >= LARGE_ATTACHMENT_BYTES {
             return true;
         }
         if waiter.waits_for_all {

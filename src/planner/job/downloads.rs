@@ -83,7 +83,7 @@ impl Job {
             Batch {
                 method: first.method,
                 keys: vec![first.key],
-                bytes: first.size.bytes,
+                bytes: first.bytes,
             }
         } else if first.method.is_read() {
             self.select_docs(first, free_slots, link)
@@ -288,7 +288,7 @@ impl Job {
     /// Divides the waiting attachments among the free slots.
     fn select_attachments(&self, first: &Entry, free_slots: usize, link: &mut Link) -> Batch {
         let candidates = self.queue.batch_candidates(first);
-        let waiting_bytes: u64 = candidates.clone().map(|entry| entry.size.bytes).sum();
+        let waiting_bytes: u64 = candidates.clone().map(|entry| entry.bytes).sum();
         let share_bytes = (waiting_bytes / free_slots as u64).max(MIN_SHARE_BYTES);
         let method_bytes = match first.method {
             Method::MultipartAttachments => MAX_MULTIPART_BYTES,
@@ -307,11 +307,11 @@ impl Job {
             bytes: 0,
         };
         for entry in candidates.take(max_docs) {
-            if !batch.keys.is_empty() && batch.bytes + entry.size.bytes > max_bytes {
+            if !batch.keys.is_empty() && batch.bytes + entry.bytes > max_bytes {
                 break;
             }
             batch.keys.push(entry.key);
-            batch.bytes += entry.size.bytes;
+            batch.bytes += entry.bytes;
         }
         batch
     }

@@ -52,7 +52,6 @@ pub(super) struct Recovery {
     failed_request_count: u32,
     /// Since when requests have only timed out.
     silent_since: Option<Timestamp>,
-    has_fallen_back: bool,
     fatal_item: Option<ItemIndex>,
 }
 
@@ -65,7 +64,6 @@ impl Recovery {
             failed_items: Vec::new(),
             failed_request_count: 0,
             silent_since: None,
-            has_fallen_back: false,
             fatal_item: None,
         }
     }
@@ -83,11 +81,6 @@ impl Recovery {
     /// Returns the item whose error has ended the job, if any has.
     pub(super) fn fatal_item(&self) -> Option<ItemIndex> {
         self.fatal_item
-    }
-
-    /// Returns `true` once a request had to be repeated with another method.
-    pub(super) fn has_fallen_back(&self) -> bool {
-        self.has_fallen_back
     }
 
     /// Call this if the next failure will not be in a row with the earlier ones.
@@ -355,24 +348,12 @@ impl Job {
 
     fn fall_back(&mut self, request: &InFlight, failure: Failure, link: &mut Link, now: Timestamp) {
         let method = request.method();
-        // Other documents may only fit into the server's limit as multipart.
-        if method == Method::MultipartWrite && failure.class == ErrorClass::TooLarge {
-            self.queue.require_json(request.pending()[0]);
-            return;
-        }
-        self.recovery.has_fallen_back = true;
-        // CouchDB rejects a PUT that `validate_doc_update` denies, or whose stub it cannot resolve.
-        let is_about_document = method == Method::MultipartWrite
-            && failure.class == ErrorClass::Permanent
-            && matches!(failure.status, Some(401 | 403 | 412));
         let is_rejected = match failure.class {
             ErrorClass::Permanent | ErrorClass::Unsupported => true,
             ErrorClass::Rejected => method.is_optimization(),
             _ => false,
         };
-        if !is_about_document {
-            self.avoid_method(method, is_rejected, link, now);
-        }
+        self.avoid_method(method, is_rejected, link, now);
         self.requeue_with_fallback(request.pending(), link, now);
     }
 

@@ -73,7 +73,7 @@ impl Job {
             };
             if method.is_download() && is_found(&outcome) {
                 self.queue
-                    .add_held_bytes(key, bytes_per_doc.max(self.queue[key].size.bytes));
+                    .add_held_bytes(key, bytes_per_doc.max(self.queue[key].bytes));
             }
             let is_final_read = matches!(method, Method::ReadLatest | Method::ReadSingle);
             if is_final_read && matches!(outcome, Outcome::Error | Outcome::Omitted) {

@@ -125,19 +125,13 @@ test('pushes the other documents if a local attachment cannot be read', TIMEOUT,
 });
 
 test('isolates many documents that cause a 400, one with an attachment', TIMEOUT, async (t) => {
-  const { couch, database, url } = await setupServer(t);
+  const { database, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
   const photo = { content_type: 'image/jpeg', data: Buffer.alloc(300_000, 1) };
   await db.bulkDocs([...makeDocs(30), { _id: 'invalid', _attachments: { photo } }]);
   await db.bulkDocs(makeDocs(70, 100));
   // 21 of the 101 documents are invalid: the one with the photo, and notes 110 to 129.
   rejectBatchesContaining(database, (id) => id === 'invalid' || /^note-001[1-2]/.test(id));
-  // A document with a large attachment is uploaded with its own PUT request.
-  couch.faults.add({
-    when: { method: 'PUT', path: /invalid/ },
-    times: Infinity,
-    action: faults.status(400, { error: 'bad_request', reason: 'invalid UTF-8 JSON' }),
-  });
 
   await assert.rejects(db.replicate.to(url, { batch_size: 50 }), { name: 'bad_request' });
 

@@ -16,8 +16,6 @@ import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
 const TIMEOUT = { timeout: 45_000 };
-/** Matches the URL of a multipart upload, `PUT /db/id?new_edits=false`. */
-const MULTIPART_UPLOAD = /new_edits=false/;
 /** The default `batch_size` of the built-in replicator. */
 const BUILTIN_BATCH_SIZE = 100;
 /** Server contents for tests that need `_revs_diff`, which the plugin skips for an empty target. */
@@ -53,7 +51,7 @@ function makeAttachment(sizeBytes, fillByte = 1) {
  * Creates a document with one attachment named `file`.
  *
  * @param {string} id
- * @param {number} [sizeBytes] - The default is large enough for a multipart upload.
+ * @param {number} [sizeBytes]
  */
 function makePhotoDoc(id, sizeBytes = 300_000) {
   return { _id: id, _attachments: { file: makeAttachment(sizeBytes) } };
@@ -257,42 +255,6 @@ test('uses the late response of a fetch that ignores the abort signal', TIMEOUT,
   const result = await db.replicate.from(remote, { fastSync: { stallTimeout: 1000 } });
 
   assert.deepEqual([result.docs_written, couch.countRequests(/_bulk_get/)], [10, 1]);
-});
-
-for (const [failure, action] of Object.entries({
-  'a connection reset': faults.resetBeforeHandling(),
-  'a 502 page': faults.html(502),
-  'a redirect loop': faults.status(307, {}, { Location: '/db/a?new_edits=false' }),
-})) {
-  test(`uploads JSON if multipart fails with ${failure}`, TIMEOUT, async (t) => {
-    const { couch, database, url } = await setupServer(t);
-    couch.faults.add({ when: { path: MULTIPART_UPLOAD }, times: Infinity, action });
-    const db = createLocalDb(t, withWasm);
-
-    for (const id of ['a', 'b']) {
-      couch.clearLog();
-      await db.put(makePhotoDoc(id));
-      await db.replicate.to(url);
-    }
-
-    assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
-    assert.equal(couch.countRequests(MULTIPART_UPLOAD), 0, 'the second push skips multipart');
-  });
-}
-
-test('sends no multipart uploads to CouchDB 3.2', TIMEOUT, async (t) => {
-  const { couch, database, url } = await setupServer(t);
-  couch.faults.add({
-    when: { path: /^\/$/ },
-    times: Infinity,
-    action: faults.mapJson((serverInfo) => ({ ...serverInfo, version: '3.2.2' })),
-  });
-  const db = createLocalDb(t, withWasm);
-  await db.put(makePhotoDoc('a'));
-
-  await db.replicate.to(url);
-
-  assert.deepEqual([database.docs.size, couch.countRequests(MULTIPART_UPLOAD)], [1, 0]);
 });
 
 test('isolates a document whose upload always resets the connection', TIMEOUT, async (t) => {

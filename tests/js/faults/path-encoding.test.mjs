@@ -87,13 +87,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
         await db.bulkDocs([makeReplicatedDoc('photo', [rev], { _attachments })], {
           new_edits: false,
         });
-        // Both the multipart upload and the fallback to `_bulk_docs` return the wrong result.
         const wrongResult = { ok: true, id: 'photo', rev, [field]: wrongValue };
-        couch.faults.add({
-          when: { path: /new_edits=false/ },
-          times: Infinity,
-          action: faults.status(201, wrongResult),
-        });
         const bulkDocsFault = couch.faults.add({
           when: { path: /_bulk_docs/ },
           times: Infinity,

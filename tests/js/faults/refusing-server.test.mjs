@@ -31,17 +31,17 @@ const PHASES = {
     after: 1,
     batch_size: 100,
   },
-  'a JSON upload': {
+  'an upload of notes': {
     way: 'to',
     docs: () => makeDocs(300),
     path: /_bulk_docs/,
     after: 1,
     batch_size: 100,
   },
-  'a multipart upload': {
+  'an upload of photos': {
     way: 'to',
     docs: () => makePhotos(6, 270_000),
-    path: /new_edits/,
+    path: /_bulk_docs/,
     after: 1,
   },
   'an upload with stubs': {

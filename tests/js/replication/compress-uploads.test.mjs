@@ -101,15 +101,22 @@ test('can be enabled globally, and disabled for one replication', async (t) => {
   assert.deepEqual(uploads().map(isCompressed), [true, false]);
 });
 
-test('does not compress small or multipart requests', async (t) => {
-  const file = { content_type: 'text/plain', data: Buffer.alloc(300_000, 'x') };
-  const docs = [...makeDocs(3), { _id: 'large', _attachments: { file } }];
-  const context = await setup(t, { docs });
+test('does not compress small requests', async (t) => {
+  const context = await setup(t, { docs: makeDocs(3) });
 
   await assertUneventful(context.push(), context);
 
-  assert.equal(context.couch.countRequests(/^PUT \/db\/large/), 1);
   assert.ok(!context.couch.log.some(isCompressed));
+});
+
+test('uploads an incompressible photo in little more than its own size', async (t) => {
+  const photo = { content_type: 'image/jpeg', data: randomBytes(600_000) };
+  const context = await setup(t, { docs: [{ _id: 'photo', _attachments: { photo } }] });
+
+  await assertUneventful(context.push(), context);
+
+  const sentBytes = context.uploads().reduce((sum, { bytesIn }) => sum + bytesIn, 0);
+  assert.ok(sentBytes < photo.data.length * 1.02, `${sentBytes} bytes`);
 });
 
 /** @type {[problem: string, action: any, reason: RegExp][]} */

@@ -67,7 +67,7 @@ for (const [description, prepare, stubCount] of clusterCases) {
 
     await db.replicate.to(proxy.url);
 
-    const bodies = proxy.requests(/_bulk_docs|new_edits=false/).map(({ body }) => body);
+    const bodies = proxy.requests(/_bulk_docs/).map(({ body }) => body);
     assert.equal(bodies.join().split(STUB).length - 1, stubCount);
     assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
   });

@@ -14,7 +14,7 @@ import { makeSizedAttachment } from '../../support/suites/push-attachments.mjs';
 import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
-const UPLOAD = /_bulk_docs|new_edits=false/;
+const UPLOAD = /_bulk_docs/;
 const LIVE = { live: true, retry: true };
 
 const hasStubs = ({ bodyJSON }) => JSON.stringify(bodyJSON ?? {}).includes('"stub":true');
@@ -24,8 +24,8 @@ function makePhoto(id, byteCount = 300_000) {
   return { _id: id, _attachments: { photo } };
 }
 
-function idsOfUpload({ bodyJSON, path }) {
-  return bodyJSON?.docs.map(({ _id }) => _id) ?? [path.split('/').at(-1)];
+function idsOfUpload({ bodyJSON }) {
+  return bodyJSON.docs.map(({ _id }) => _id);
 }
 
 async function readFeedIds(db) {
@@ -35,12 +35,11 @@ async function readFeedIds(db) {
 
 for (const [description, fault] of Object.entries({
   'a healthy server': undefined,
-  'a server without multipart': { when: { path: /new_edits=false/ }, action: faults.status(415) },
   'a server that lacks the data of a stub': { when: hasStubs, action: faults.status(412) },
   'a gateway that rejects stubs': { when: hasStubs, times: Infinity, action: faults.html(400) },
   'a server that fails twice': { when: { path: UPLOAD }, times: 2, action: faults.status(502) },
 })) {
-  test(`JSON, multipart and stubs reach ${description} in feed order`, async (t) => {
+  test(`notes, photos and stubs reach ${description} in feed order`, async (t) => {
     const { couch, url } = await setupServer(t, { roundTripMs: 50 });
     const db = createLocalDb(t, withWasm);
     await db.put(makePhoto('edited'));

@@ -38,7 +38,7 @@ async function planRequests(overrides) {
   const host = { send: (plan) => new Promise(() => plans.push(plan)) };
   const engine = new Engine({ setTimer: () => () => {} }, 1);
   const job = engine.open({ ...SETTINGS, ...overrides }, host);
-  engine.enqueue(job, new Array(1000).fill({ bytes: 0, binaryBytes: 0 }));
+  engine.enqueue(job, new Array(1000).fill(0));
   await nextTask();
   return plans;
 }

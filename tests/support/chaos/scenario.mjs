@@ -33,7 +33,7 @@ const SMALL_THRESHOLDS = [
   1, // The smallest attachment that is not empty.
   32 * 1024, // Affects download concurrency, and is half of the smallest `maxBufferBytes`.
   64 * 1024, // The smallest `maxBufferBytes`, and the threshold for uploading stubs.
-  256 * 1024, // The threshold for multipart uploads.
+  256 * 1024, // The threshold for large attachments.
   1_000_000, // The target size of a request.
 ];
 /** Larger thresholds cost far more CPU time, so they are generated less often. */
@@ -347,7 +347,7 @@ const albumPhotos = {
   writer,
   id: albumId,
   contentType: fc.constantFrom('image/jpeg', 'image/jpeg', 'image/jpeg', 'text/plain'),
-  // Large enough for stubs, in JSON and in multipart uploads.
+  // Large enough for stubs.
   bytes: fc.constantFrom(70_000, 70_000, 270_000),
 };
 const albumChange = weighted(

@@ -125,7 +125,7 @@ export class Server {
     this.#requests.emit(getUserName(request), {
       ...getOrigin(request),
       url,
-      isUpload: /\/_bulk_docs|new_edits=false/.test(url) && !isQuorumProbe,
+      isUpload: /\/_bulk_docs/.test(url) && !isQuorumProbe,
       refusalStatus: this.#gateway.refusalStatus,
       isOpen: () => !response.headersSent && socket.readable,
     });
@@ -570,11 +570,9 @@ function getOrigin({ url, headers }) {
  * @param {import('../fake-couchdb/request-log.mjs').LogEntry} request
  * @returns {string[]}
  */
-function getUploadedIds({ method, path, query, bodyJSON }) {
+function getUploadedIds({ path, bodyJSON }) {
   if (path.endsWith('/_bulk_docs') && bodyJSON?.new_edits === false)
     return bodyJSON.docs.map(({ _id }) => _id);
-  if (method === 'PUT' && query.new_edits)
-    return [decodeURIComponent(path.split('/').slice(2).join('/'))];
   return [];
 }
 

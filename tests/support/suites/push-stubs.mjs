@@ -14,7 +14,7 @@ import { createTestDatabase } from '../server-database.mjs';
 import { assertSameDatabase, takeSnapshot } from '../snapshot.mjs';
 import { makeSizedAttachment } from './push-attachments.mjs';
 
-const UPLOAD = /_bulk_docs|new_edits=false/;
+const UPLOAD = /_bulk_docs/;
 const PHOTO_BYTES = 300_000;
 
 /** @param {number} seed Different seeds give different content. */

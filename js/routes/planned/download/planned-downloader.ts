@@ -192,7 +192,7 @@ export class PlannedDownloader implements Downloader {
     const job = new Job<(typeof stubs)[number]>({
       server: source,
       settings: { kind: 'attachment' },
-      sizeOf: (stub) => ({ bytes: totalStubBytes([stub]), binaryBytes: 0 }),
+      sizeOf: (stub) => totalStubBytes([stub]),
       send: async (planned) => {
         await download.fetchAttachment(stubs.indexOf(planned.item), { source, stats, planned });
         planned.report(planned.items);

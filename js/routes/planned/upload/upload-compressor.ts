@@ -1,9 +1,8 @@
 // Implements the `compressUploads` option: gzips `_bulk_docs` requests, and repeats them
 // uncompressed if that fails.
 //
-// Other requests are never compressed. CouchDB 3.3 responds to a gzipped multipart request with
-// 500. A gateway that cannot read a `_revs_diff` request could report that nothing is missing, and
-// those documents would never be uploaded.
+// Other requests are never compressed. A gateway that cannot read a `_revs_diff` request could
+// report that nothing is missing, and those documents would never be uploaded.
 import { hasStatus, inspectError, isLoginFailure } from '../../../errors.js';
 import { hasErrorClass } from '../../../http/retry-policy.js';
 import type { Log } from '../../../log.js';

@@ -19,15 +19,7 @@ import type { PlannedRequest } from '../planned-request.js';
 import type { DiffFunction } from '../revs-diff.js';
 import type { Server, TransferSettings, WriteRequest } from '../../transfer.js';
 import { UploadCompressor, type BulkDocsRequest } from './upload-compressor.js';
-import {
-  acceptsMultipart,
-  binaryByteLengthOf,
-  measureUpload,
-  multipartBytesOf,
-  MultipartUpload,
-  suspendMultipartUploads,
-  withInlineAttachments,
-} from './upload-encoding.js';
+import { binaryByteLengthOf, measureUpload, withInlineAttachments } from './upload-encoding.js';
 import { copyWithStubs, removeCopies } from './upload-stubs.js';
 import type { WriteTally } from '../../write-tally.js';
 
@@ -121,42 +113,27 @@ export class Uploader {
 
   async #runJob(docs: Doc[], upload: Upload): Promise<void> {
     const { tally, signal, stubCopies } = upload;
-    const hasBinaryData = docs.some((doc) => multipartBytesOf(doc) > 0);
-    const allowsMultipart = hasBinaryData && (await acceptsMultipart(this.#target));
     const discardCopies = (rejectedDocs: Doc[]) => {
       for (const doc of rejectedDocs) removeCopies(stubCopies, doc._id);
       job.end(new OutdatedJobError());
     };
     const job: Job<Doc> = new Job({
       server: this.#target,
-      settings: { kind: 'write', allowsMultipart, isLowPriority: upload.isLowPriority },
+      settings: { kind: 'write', isLowPriority: upload.isLowPriority },
       sizeOf: (doc) => measureUpload(stubCopies.get(doc) ?? doc),
-      send: (request) =>
-        request.plan.method === 'multipartWrite'
-          ? this.#sendMultipart(request, upload)
-          : this.#sendJson(request, upload, discardCopies),
+      send: (request) => this.#send(request, upload, discardCopies),
       onItemFailure: (doc, error) => {
         if (stubCopies.has(doc)) return discardCopies([doc]);
         const tombstones = tally.recordFailure(doc, error);
         if (tombstones.length > 0) job.end(new OutdatedJobError());
       },
-      onDisable: () => suspendMultipartUploads(this.#target),
       stats: this.#settings.stats,
       signal,
     });
     await job.run(docs);
   }
 
-  async #sendMultipart(request: PlannedRequest<Doc>, { tally, stubCopies }: Upload): Promise<void> {
-    const { failureCount } = this.#target.outages;
-    const body = new MultipartUpload(stubCopies.get(request.item) ?? request.item);
-    await body.send(this.#target, request);
-    this.#settings.stats.recordBytesSent(body.byteLength);
-    tally.recordUpload(request.items, [], failureCount);
-    request.report(request.items);
-  }
-
-  async #sendJson(
+  async #send(
     request: PlannedRequest<Doc>,
     upload: Upload,
     discardCopies: (rejectedDocs: Doc[]) => void,
