@@ -70,6 +70,8 @@ export class ProgressMeter {
   readonly #arrivedBytes = new Map<string | undefined, number>();
   /** The documents that are not written although their batches are finished. */
   readonly #waitingIds = new Set<string>();
+  /** Those of them that only wait for the files of other documents. */
+  readonly #heldIds = new Set<string>();
   /** The state after the first bytes of the attempt. The time before that was only waiting. */
   #rateBaseline: { time: number; doneBytes: number } | undefined;
 
@@ -89,6 +91,7 @@ export class ProgressMeter {
     this.#backlog = createBacklog(this.processedChanges);
     this.#files.clear();
     this.#waitingIds.clear();
+    this.#heldIds.clear();
     this.#rateBaseline = undefined;
   }
 
@@ -114,11 +117,16 @@ export class ProgressMeter {
     this.#report();
   }
 
-  /** @param waitingIds - Those of the batch's documents that are deferred or await a retry. */
-  finishBatch(ids: string[], waitingIds: Set<string>): void {
+  /**
+   * @param waitingIds - Those of the batch's documents that are deferred or await a retry.
+   * @param heldIds - The waiting documents that only follow the files of others.
+   */
+  finishBatch(ids: string[], waitingIds: Set<string>, heldIds: Set<string>): void {
     for (const id of ids) {
+      if (!waitingIds.has(id) || heldIds.has(id)) this.#setFiles(id, []);
       if (waitingIds.has(id)) this.#waitingIds.add(id);
-      else this.#setFiles(id, []);
+      if (heldIds.has(id)) this.#heldIds.add(id);
+      else this.#heldIds.delete(id);
     }
     this.#docsDoneInBatch = this.#changesInBatch;
     const files = Array.from(this.#files.values()).flat();
@@ -190,7 +198,7 @@ export class ProgressMeter {
     const docBytes = readBytes > 0 && readDocs > 0 ? readBytes / readDocs : ASSUMED_DOC_BYTES;
     const doneBytes = doneChanges * docBytes + fileBytes - pendingBytes;
     const totalBytes = this.#estimateTotalBytes(totalChanges, doneChanges, docBytes);
-    const areOnlyFilesLeft = pendingChanges <= largeDocs;
+    const areOnlyFilesLeft = pendingChanges <= largeDocs + this.#heldIds.size;
     return {
       totalChanges,
       pendingChanges: Math.min(pendingChanges, totalChanges),
@@ -247,6 +255,7 @@ export class ProgressMeter {
     } else {
       this.#files.delete(id);
       this.#waitingIds.delete(id);
+      this.#heldIds.delete(id);
     }
   }
 

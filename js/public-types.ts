@@ -58,9 +58,10 @@ export interface Options {
   /**
    * Whether other documents may pass a revision that has 256 KiB or more of attachments to
    * transfer, in both directions. That revision arrives later, and as a whole. Checkpoints,
-   * `complete`, `paused` and `up-to-date` wait for it. Design documents and deletions never wait.
-   * `concurrency` and `maxBufferBytes` apply to these revisions separately. The option has no
-   * effect without the engine.
+   * `complete`, `paused` and `up-to-date` wait for it. So do the other leaves of its document, and
+   * in a push the deletions after it. Design documents never wait. `concurrency` and
+   * `maxBufferBytes` apply to these revisions separately. The option has no effect without the
+   * engine.
    *
    * @defaultValue false
    */
@@ -170,8 +171,8 @@ export interface Status {
   pendingChanges: number | null;
   /**
    * Is set while the state is `syncing`, and only revisions with large attachments (256 KiB or
-   * more) are left. Otherwise `null`. Without the engine, and in a push without `filesLast`, only
-   * the attachments of new documents are recognized.
+   * more) are left, and deletions that wait for them. Otherwise `null`. Without the engine, and in a
+   * push without `filesLast`, only the attachments of new documents are recognized.
    */
   filesLeft: FilesLeft | null;
   /**

@@ -9,11 +9,13 @@ import { FastSyncError, isDenial } from '../errors.js';
 import { isPermanent } from '../http/retry-policy.js';
 import { BUILTIN_BATCH_SIZE } from '../options.js';
 import { yieldToEventLoop } from '../platform/environment.js';
+import { findEarlyLeaves, groupById } from '../protocol/leaves.js';
 import { isDesignDocId } from '../protocol/paths.js';
 import { docsToLeaves, generationOf, leavesOf, revisionOf } from '../protocol/revisions.js';
 import type { BulkDocsResult, Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
 import type { TransferContext } from './context.js';
+import { LeafCollector } from './leaf-collector.js';
 import { writesWholeBatches } from './read-ahead.js';
 import type { Stages } from './stages.js';
 import type { WriteResult } from './writer.js';
@@ -54,8 +56,7 @@ export class Batch {
   readonly page: ChangesPage;
   readonly origin: BatchParams['origin'];
   readonly #params: BatchParams;
-  /** Tombstones that wait for the next result, which may have another leaf of their document. */
-  readonly #heldBack: Doc[] = [];
+  readonly #collector = new LeafCollector();
 
   constructor(params: BatchParams) {
     this.page = params.page;
@@ -78,12 +79,16 @@ export class Batch {
     if (!job) return { docs: [], hasMore: false };
     const { source, stats, log } = this.#params.context;
     const { retryQueue } = this.#params.stages;
+    const diff = await this.#params.diff;
     const waitForAll = writesWholeBatches(this.#params.context);
     const { docs, missing, omitted, failed, deferred } = await job.next(waitForAll);
     // The documents may have been prefetched before the app has replaced a method.
     source.assertUsable();
-    if (this.origin !== 'deferred') retryQueue.deferred.removeReplaced(docs);
-    for (const lacking of deferred) retryQueue.defer(lacking, this.#seqOf(lacking.revision));
+    for (const lacking of deferred) {
+      const seq = this.#seqOf(lacking.revision);
+      retryQueue.defer(lacking, seq);
+      if (!source.isRemote) retryQueue.deletionOrder.addFile(lacking.revision.id, seq);
+    }
     for (const { revision, error } of failed) {
       log.warn('A revision could not be fetched, and is queued for a retry', error);
       retryQueue.addFailed(revision, this.#seqOf(revision), error);
@@ -100,7 +105,8 @@ export class Batch {
       stats.recordSkippedRevision(revision.id, revision.rev);
     }
     const { hasMore } = job;
-    return { docs: this.#withoutEarlyTombstones(docs, hasMore), hasMore };
+    const complete = this.#collector.add(docs, diff.missing, { hasMore });
+    return { docs: this.#withoutWaiting(complete), hasMore };
   }
 
   /**
@@ -148,26 +154,37 @@ export class Batch {
     return this.page.changes.find((change) => change.id === id)?.seq ?? this.page.lastSeq;
   }
 
-  /**
-   * A conflict is resolved by deleting a leaf. If that tombstone passed the surviving leaf, the
-   * target would report the whole document as deleted until that has arrived.
-   */
-  #withoutEarlyTombstones(fetched: Doc[], hasMore: boolean): Doc[] {
-    if (this.origin === 'deferred') return fetched;
+  /** Queues the revisions that have to wait for another leaf or for a file, and returns the rest. */
+  #withoutWaiting(docs: Doc[]): Doc[] {
     const { retryQueue } = this.#params.stages;
-    const deletions = this.page.changes.filter(({ deleted }) => deleted);
-    const deletedIds = new Set(deletions.map(({ id }) => id));
-    const docs = [...this.#heldBack.splice(0), ...fetched];
-    const lastId = docs[docs.length - 1]?._id;
+    if (this.origin === 'deferred' || !retryQueue.blocksCheckpoint) return docs;
+    const { deferred, deletionOrder } = retryQueue;
+    const retried = retryQueue.waitingLeaves({ includesBatch: false });
+    const earlyDeletions = new Set(deletionOrder.addDeletions(docs, this.page.changes));
     const ready: Doc[] = [];
-    for (const doc of docs) {
-      const revision = revisionOf(doc);
-      if (!doc._deleted || deletedIds.has(doc._id)) ready.push(doc);
-      else if (retryQueue.hasOtherBranch(doc)) retryQueue.addLast(revision, this.#seqOf(revision));
-      else if (hasMore && doc._id === lastId) this.#heldBack.push(doc);
-      else ready.push(doc);
+    for (const [id, leaves] of groupById(docs, ({ _id }) => _id)) {
+      const earlyLeaves = findEarlyLeaves(leaves, retried.get(id) ?? []);
+      const joining = deferred.selectJoining(id, leaves);
+      for (const doc of leaves) {
+        if (earlyLeaves.includes(doc) || earlyDeletions.has(doc)) this.#hold(doc);
+        else if (joining.includes(doc)) this.#defer(doc);
+        else ready.push(doc);
+      }
     }
+    deferred.removeReplaced(ready);
     return ready;
+  }
+
+  #hold(doc: Doc): void {
+    const { retryQueue } = this.#params.stages;
+    retryQueue.deferred.removeReplaced([doc]);
+    retryQueue.hold(doc, this.#seqOf(revisionOf(doc)));
+  }
+
+  /** Defers a revision that has no large files to transfer itself. */
+  #defer(doc: Doc): void {
+    const leaf = { ...toLackingFiles(doc, []), isDeleted: doc._deleted };
+    this.#params.stages.retryQueue.defer(leaf, this.#seqOf(leaf.revision));
   }
 
   /** Queues every leaf of the failed documents. The next diff drops those that the target has. */
@@ -221,7 +238,7 @@ export class Batch {
     // A wrapper may have renamed documents, which then cannot be read again.
     const isListed = (docId: string) => this.page.changes.some(({ id }) => id === docId);
     const docs = result.docs.filter(({ _id }) => deniedIds.has(_id) && isListed(_id));
-    for (const doc of docs) retryQueue.defer(toLackingFiles(doc, []), this.#seqOf(revisionOf(doc)));
+    for (const doc of docs) this.#defer(doc);
     return withoutDocuments(result, new Set(docs.map(({ _id }) => _id)));
   }
 

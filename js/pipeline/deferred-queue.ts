@@ -1,11 +1,12 @@
 // Holds the revisions that other documents have passed because of the `filesLast` option. It only
 // exists in memory, so the checkpoint does not advance while there are any.
+import { findEarlyLeaves, otherBranchesOf, type WaitingLeaf } from '../protocol/leaves.js';
 import { historyOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
 import type { LackingFiles } from '../progress.js';
 
-export interface DeferredRevision extends Pick<LackingFiles, 'revision' | 'files'> {
+export interface DeferredRevision extends WaitingLeaf, Pick<LackingFiles, 'files'> {
   /** The sequence of the change that listed the revision. */
   seq: Seq;
   /** Is shared with the deferred ancestors that this revision has replaced. */
@@ -16,6 +17,7 @@ export class DeferredQueue {
   /** No list is empty. The oldest document comes first. */
   readonly #entriesById = new Map<string, DeferredRevision[]>();
   #isUploading = false;
+  #idsInTransfer = new Set<string>();
 
   get isEmpty(): boolean {
     return this.#entriesById.size === 0 && !this.#isUploading;
@@ -24,6 +26,19 @@ export class DeferredQueue {
   /** An upload cannot be taken back, so it counts even after its revisions have been removed. */
   setUploading(isUploading: boolean): void {
     this.#isUploading = isUploading;
+  }
+
+  setIdsInTransfer(ids: string[]): void {
+    this.#idsInTransfer = new Set(ids);
+  }
+
+  /**
+   * Returns those leaves of a document that have to wait with its deferred ones. A winner that is
+   * too late for their transfer goes ahead, or they would have to be transferred again with it.
+   */
+  selectJoining(id: string, leaves: Doc[]): Doc[] {
+    if (this.#idsInTransfer.has(id)) return findEarlyLeaves(leaves, this.#entriesOf(id));
+    return otherBranchesOf(leaves, this.#entriesOf(id)).length > 0 ? leaves : [];
   }
 
   /** Returns the number of documents in the queue that are not among `docs`. */
@@ -40,8 +55,8 @@ export class DeferredQueue {
     return this.#entriesOf(id).some(({ revision }) => revision.rev === rev);
   }
 
-  revisionsOf(id: string): RevisionRef[] {
-    return this.#entriesOf(id).map(({ revision }) => revision);
+  leavesOf(id: string): WaitingLeaf[] {
+    return [...this.#entriesOf(id)];
   }
 
   /** Returns the entry or the descendant that has replaced it, if that is still in the queue. */
@@ -49,19 +64,18 @@ export class DeferredQueue {
     return this.#entriesOf(revision.id).find((entry) => entry.branch === branch);
   }
 
-  /** Returns one revision of each of the oldest documents. Further leaves often share its files. */
-  oldest(maxCount: number): DeferredRevision[] {
-    const lists = Array.from(this.#entriesById.values()).slice(0, maxCount);
-    return lists.flatMap((entries) => entries.slice(0, 1));
+  /** Returns the leaves of each of the oldest documents. */
+  oldest(maxCount: number): DeferredRevision[][] {
+    return Array.from(this.#entriesById.values()).slice(0, maxCount);
   }
 
   /** A revision takes the place of its ancestor, so that steady edits cannot starve a document. */
-  add({ revision, history, files }: LackingFiles, seq: Seq): void {
+  add({ revision, history, files, isDeleted }: LackingFiles & WaitingLeaf, seq: Seq): void {
     const { id } = revision;
     const ancestor = this.#entriesOf(id).find((entry) => history.includes(entry.revision.rev));
     const others = this.#entriesOf(id).filter((entry) => entry !== ancestor);
     const branch = ancestor?.branch ?? Symbol();
-    this.#entriesById.set(id, [...others, { revision, files, seq, branch }]);
+    this.#entriesById.set(id, [...others, { revision, files, isDeleted, seq, branch }]);
   }
 
   /** Removes a revision after its transfer. What is left of its document moves to the end. */

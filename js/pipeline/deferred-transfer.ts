@@ -1,12 +1,25 @@
 // Transfers deferred revisions in the background, in jobs that the planner gives a low priority.
 //
 // Only the slow steps run here: the diff, the download, and the upload to a server. Each group then
-// becomes a batch, so local writes, events, retries and checkpoints take their usual path.
+// becomes a batch, so local writes, events, retries and checkpoints take their usual path. The leaves
+// of a document are always in the same group.
 import { builtinReadSize } from '../options.js';
 import { totalBytesOf } from '../progress.js';
-import { diffWithAllMissing, isMissingIn, revisionOf, toDocLeaves } from '../protocol/revisions.js';
+import {
+  findEarlyLeaves,
+  groupById,
+  toChanges,
+  withWinnersFirst,
+  type WaitingLeaf,
+} from '../protocol/leaves.js';
+import {
+  descendsFrom,
+  diffWithAllMissing,
+  isMissingIn,
+  revisionOf,
+} from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { Change, RevisionRef } from '../protocol/types.js';
+import type { Change, Doc, RevisionRef } from '../protocol/types.js';
 import { hasRevisionTrees } from '../routes/choose-route.js';
 import { createDownloader } from '../routes/download/create-downloader.js';
 import { maxBufferBytesOf } from '../routes/download/read-sizer.js';
@@ -20,8 +33,8 @@ import type { DeferredQueue, DeferredRevision } from './deferred-queue.js';
 import type { Stages } from './stages.js';
 import type { WriteResult } from './writer.js';
 
-/** The revisions that share a diff. The link is idle for a round trip between two rounds. */
-const MAX_ROUND_REVISIONS = 500;
+/** The documents that share a diff. The link is idle for a round trip between two rounds. */
+const MAX_ROUND_DOCS = 500;
 
 /** The share of `maxBufferBytes` for a group of downloads. A failed attempt loses the group. */
 const DOWNLOAD_GROUP_SHARE = 1 / 16;
@@ -57,7 +70,7 @@ export class DeferredTransfer {
   readonly #queue: DeferredQueue;
   readonly #downloader: Downloader;
   /** The revisions that are being transferred, by ID. `undefined` between two rounds. */
-  #round: Map<string, DeferredRevision> | undefined;
+  #round: Map<string, DeferredRevision[]> | undefined;
   #ready: TransferredGroup | undefined;
   readonly #finished = new Notifier();
 
@@ -87,16 +100,18 @@ export class DeferredTransfer {
   async #runRound(): Promise<void> {
     const { context, stages, signal } = this.#options;
     const groups = this.#selectGroups();
-    this.#round = new Map(groups.flat().map((entry) => [entry.revision.id, entry]));
+    this.#round = groupById(groups.flat(), ({ revision }) => revision.id);
+    this.#queue.setIdsInTransfer(Array.from(this.#round.keys()));
     await stages.writer.waitForLowPriorityWrite();
-    const diff = await stages.diff(groups.flat().map(toChange), signal);
+    const diff = await stages.diff(toChanges(groups.flat()), signal);
     const downloads = groups.map((group) => ({ group, job: this.#enqueue(group, diff) }));
     for (const { group, job } of downloads) {
       this.#queue.setUploading(context.target.isRemote);
       const fetched = await context.source.rejectOnOutage(fetchAll(job), signal);
-      await this.#deliver(group, diff, this.#withoutEarlyTombstones(fetched));
+      await this.#deliver(group, diff, fetched);
     }
     this.#round = undefined;
+    this.#queue.setIdsInTransfer([]);
   }
 
   #selectGroups(): DeferredRevision[][] {
@@ -107,16 +122,16 @@ export class DeferredTransfer {
     let group: DeferredRevision[] = [];
     let groupBytes = 0;
     const groups = [group];
-    for (const entry of this.#queue.oldest(MAX_ROUND_REVISIONS)) {
-      const bytes = totalBytesOf(entry.files);
-      const isFull = groupBytes + bytes > maxBytes || group.length === maxCount;
+    for (const leaves of this.#queue.oldest(MAX_ROUND_DOCS)) {
+      const bytes = totalBytesOf(leaves.flatMap(({ files }) => files));
+      const isFull = groupBytes + bytes > maxBytes || group.length >= maxCount;
       if (isFull && group.length > 0) {
         if (!context.source.isRemote) break;
         group = [];
         groupBytes = 0;
         groups.push(group);
       }
-      group.push(entry);
+      group.push(...leaves);
       groupBytes += bytes;
     }
     return groups;
@@ -137,35 +152,68 @@ export class DeferredTransfer {
     return (read) => leaves.refresh(read, startSeq);
   }
 
-  /** A leaf may have been deleted while it waited. Its tombstone is retried after the other leaves. */
-  #withoutEarlyTombstones(fetched: FetchResult): FetchResult {
+  /** A leaf may have failed, and a document may have got another leaf or a tombstone meanwhile. */
+  #findEarly(fetched: FetchResult, changes: Change[], diff: DiffResult): Set<Doc> {
     const { retryQueue } = this.#options.stages;
-    const early = fetched.docs.filter((doc) => doc._deleted && retryQueue.hasOtherBranch(doc));
-    const docs = fetched.docs.filter((doc) => !early.includes(doc));
-    return { ...fetched, docs, missing: [...fetched.missing, ...early.map(revisionOf)] };
+    const retried = retryQueue.waitingLeaves({ includesBatch: true });
+    const unread = [...fetched.failed, ...fetched.missing.map((revision) => ({ revision }))];
+    const early = retryQueue.deletionOrder.addDeletions(fetched.docs, changes);
+    for (const [id, leaves] of groupById(fetched.docs, ({ _id }) => _id)) {
+      const waiting = [
+        ...(retried.get(id) ?? []),
+        ...unread.filter(({ revision }) => revision.id === id),
+        ...this.#deferredRivalsOf(id, leaves, diff),
+      ];
+      early.push(...findEarlyLeaves(leaves, waiting));
+    }
+    return new Set(early);
+  }
+
+  /** Leaves out what the target has, and later edits of the winner, which only make that old. */
+  #deferredRivalsOf(id: string, leaves: Doc[], { missing }: DiffResult): WaitingLeaf[] {
+    const [winner] = withWinnersFirst(leaves);
+    const winnerEntry = winner && this.#entryOf(winner);
+    const successor = winnerEntry && this.#queue.currentOf(winnerEntry);
+    const present = this.#entriesOf(id).filter(({ revision }) => !isMissingIn(missing, revision));
+    const isPresent = ({ rev }: RevisionRef) =>
+      present.some(({ revision }) => revision.rev === rev);
+    return this.#queue
+      .leavesOf(id)
+      .filter((leaf) => leaf !== successor && !isPresent(leaf.revision));
   }
 
   /** Resolves when the batch of the group is finished. */
   async #deliver(group: DeferredRevision[], diff: DiffResult, fetched: FetchResult): Promise<void> {
-    const { onReady, signal } = this.#options;
-    const upload = await this.#upload(fetched);
-    const changes = group.map(toChange);
-    const next = async () => (upload ? fetched : this.#withoutReplaced(fetched));
+    const { context, stages, onReady, signal } = this.#options;
+    const changes = toChanges(group);
+    let early = new Set<Doc>();
+    const withoutEarly = (result: FetchResult) => {
+      early = this.#findEarly(result, changes, diff);
+      return { ...result, docs: result.docs.filter((doc) => !early.has(doc)) };
+    };
+    // A local write waits for its batch, and until then the feed may bring further leaves.
+    const sent = context.target.isRemote ? withoutEarly(fetched) : undefined;
+    const upload = sent && (await this.#upload(sent));
+    const next = async () => sent ?? withoutEarly(await this.#withoutReplaced(fetched));
     const finish = () => {
+      for (const doc of early) {
+        const change = changes.find(({ id }) => id === doc._id);
+        if (change) stages.retryQueue.hold(doc, change.seq);
+      }
       for (const entry of group) this.#queue.finish(entry);
       this.#queue.setUploading(false);
       this.#finished.notifyAll();
     };
     const fetchJob = { hasMore: false, next };
-    this.#ready = { changes, diff: selectDiff(diff, changes), fetchJob, upload, finish };
+    this.#ready = { changes, diff: selectDiff(diff, group), fetchJob, upload, finish };
     onReady();
     await this.#finished.wait(signal);
     throwIfAborted(signal);
   }
 
   async #upload({ docs }: FetchResult): Promise<WriteResult | undefined> {
-    const { context, stages, prepareQuorumCheck, signal } = this.#options;
-    if (!context.target.isRemote || docs.length === 0) return undefined;
+    const { stages, prepareQuorumCheck, signal } = this.#options;
+    if (docs.length === 0) return undefined;
     const checkQuorum = prepareQuorumCheck?.();
     const result = await stages.writer.writeWithLowPriority({ docs, signal });
     await checkQuorum?.();
@@ -179,31 +227,35 @@ export class DeferredTransfer {
     for (const doc of fetched.docs) {
       const hasDescendant =
         hasRevisionTrees(target) && (await target.hasDescendant(revisionOf(doc)));
-      if (!hasDescendant && !this.#wasRemoved(doc._id)) docs.push(doc);
+      if (!hasDescendant && !this.#wasRemoved(doc)) docs.push(doc);
     }
     return { ...fetched, docs };
   }
 
-  #wasRemoved(id: string): boolean {
-    const entry = this.#round?.get(id);
+  #entriesOf(id: string): DeferredRevision[] {
+    return this.#round?.get(id) ?? [];
+  }
+
+  #entryOf(doc: Doc): DeferredRevision | undefined {
+    return this.#entriesOf(doc._id).find(({ revision }) => descendsFrom(doc, revision.rev));
+  }
+
+  #wasRemoved(doc: Doc): boolean {
+    const entry = this.#entryOf(doc);
     return entry !== undefined && !this.#queue.currentOf(entry);
   }
 
   /** A replaced revision is still worth its download if the descendant can reuse the attachment. */
   #isNeeded(revision: RevisionRef, digest: string | undefined): boolean {
-    const entry = this.#round?.get(revision.id);
+    const entry = this.#entriesOf(revision.id).find((leaf) => leaf.revision.rev === revision.rev);
     if (!entry || this.#queue.has(revision)) return true;
     return this.#queue.currentOf(entry)?.files.some((file) => file.digest === digest) ?? false;
   }
 }
 
-function toChange({ revision, seq }: DeferredRevision): Change {
-  return { ...toDocLeaves(revision), seq };
-}
-
-function selectDiff({ missing, failed }: DiffResult, changes: Change[]): DiffResult {
-  const missingChanges = changes.filter(({ id }) => Object.hasOwn(missing, id));
-  return { missing: diffWithAllMissing(missingChanges), failed };
+function selectDiff({ missing, failed }: DiffResult, group: DeferredRevision[]): DiffResult {
+  const lacking = group.filter(({ revision }) => isMissingIn(missing, revision));
+  return { missing: diffWithAllMissing(toChanges(lacking)), failed };
 }
 
 async function fetchAll(job: FetchJob): Promise<FetchResult> {

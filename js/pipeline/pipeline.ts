@@ -425,7 +425,7 @@ export class Pipeline {
     this.#processedSeq = lastSeq;
     await this.#removeSupersededRetries(changes);
     const ids = changes.map(({ id }) => id);
-    progress.finishBatch(ids, retryQueue.selectWaiting(ids));
+    progress.finishBatch(ids, retryQueue.selectWaiting(ids), retryQueue.heldIds());
   }
 
   // Deferred revisions

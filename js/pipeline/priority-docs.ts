@@ -18,18 +18,13 @@ import {
   toChangesOptions,
   type ChangesOptions,
 } from '../protocol/changes.js';
-import {
-  isMissingIn,
-  leavesOf,
-  missingRevisionsOf,
-  revisionKey,
-  revisionOf,
-} from '../protocol/revisions.js';
+import { isMissingIn, leavesOf, missingRevisionsOf, revisionOf } from '../protocol/revisions.js';
 import type { Doc, DocLeaves, RevisionRef } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { createChildController } from '../util/async.js';
 import { isArrayOf } from '../util/guards.js';
 import type { TransferContext } from './context.js';
+import { LeafCollector } from './leaf-collector.js';
 import type { Stages } from './stages.js';
 
 /** The `limit` if the option sets none. Further matches arrive with the other documents. */
@@ -140,19 +135,17 @@ async function transfer(
     if (result.results.length === 0) stored.push(...result.docs.map(revisionOf));
   };
 
-  const revisions = missingRevisionsOf(missing);
-  const job = downloader.enqueue(revisions);
-  const tombstones: Doc[] = [];
+  const job = downloader.enqueue(missingRevisionsOf(missing));
+  const collector = new LeafCollector();
+  // The leaf that has not arrived may be the winner, so the others are not written either.
+  const incompleteIds = new Set<string>();
   while (job.hasMore && !signal.aborted) {
-    const { docs } = await job.next(false);
-    tombstones.push(...docs.filter(({ _deleted }) => _deleted));
-    await write(docs.filter(({ _deleted }) => !_deleted));
+    const result = await job.next(false);
+    for (const { id } of [...result.missing, ...result.omitted]) incompleteIds.add(id);
+    for (const { revision } of [...result.failed, ...result.deferred])
+      incompleteIds.add(revision.id);
+    const docs = collector.add(result.docs, missing, job);
+    await write(docs.filter(({ _id }) => !incompleteIds.has(_id)));
   }
-
-  // Without its surviving leaf, the tombstone of a conflict would delete the document.
-  const arrivedKeys = new Set([...stored, ...tombstones.map(revisionOf)].map(revisionKey));
-  const lacking = revisions.filter((revision) => !arrivedKeys.has(revisionKey(revision)));
-  const incompleteIds = new Set(lacking.map(({ id }) => id));
-  await write(tombstones.filter(({ _id }) => !incompleteIds.has(_id)));
   return stored;
 }

@@ -1,13 +1,18 @@
 // Holds the revisions that could not be read or written while others could, or that the feed has
 // listed too late. A live replication retries them when they are due, and a one-shot one at the end
 // of the feed or in a later attempt. The checkpoint does not advance while there are any.
+//
+// It also has the revisions that are held, because they must not pass another leaf of their document
+// or a deferred file. All queued leaves of a document are retried together.
 import { RestartRequiredError } from '../errors.js';
 import { backoffDelay } from '../http/retry-policy.js';
-import { descendsFrom, leavesOf, revisionKey, toDocLeaves } from '../protocol/revisions.js';
+import { groupById, toChanges, type WaitingLeaf } from '../protocol/leaves.js';
+import { leavesOf, revisionKey, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
 import type { LackingFiles } from '../progress.js';
 import { DeferredQueue } from './deferred-queue.js';
+import { DeletionOrder } from './deletion-order.js';
 
 /**
  * A revision counts as failed once the source has reported it as missing this often. That is after
@@ -19,16 +24,15 @@ const FAILING_MISS_COUNT = 3;
 const INITIAL_BACKOFF_MS = 4_000;
 
 /** Times are values of `performance.now()`. */
-interface RetryEntry {
-  revision: RevisionRef;
+interface RetryEntry extends WaitingLeaf {
   /** The sequence of the change that listed the revision. */
   seq: Seq;
   /** `undefined` while the next try is expected to succeed. */
   failure: { error: unknown; count: number } | undefined;
   /** The next try is to read the feed again from the checkpoint. */
   needsNewPass?: boolean;
-  /** It is not due before the other revisions of its document have left both queues. */
-  isLast?: boolean;
+  /** It only waits for other revisions. */
+  isHeld?: boolean;
   dueAt: number;
   wasTriedInAttempt: boolean;
 }
@@ -44,10 +48,14 @@ export interface DueRetries {
 export class RetryQueue {
   /** Its revisions block the checkpoint too, and share the resume point. */
   readonly deferred = new DeferredQueue();
+  /** Has the deferred files of a push until they are uploaded, even while they await a retry. */
+  readonly deletionOrder = new DeletionOrder();
   readonly #retriesInBackground: boolean;
   readonly #entries = new Map<string, RetryEntry>();
   /** The keys of the entries that the current batch is retrying. */
   #keysInBatch = new Set<string>();
+  /** The changes of the current batch, or of the one that a failed attempt has left unfinished. */
+  #changesInBatch: Change[] = [];
   /** How often the source has reported each revision as missing. It outlasts a new pass. */
   readonly #missCounts = new Map<string, number>();
   #resumePoint: { seq: Seq; fingerprint: string } | undefined;
@@ -79,8 +87,7 @@ export class RetryQueue {
 
   /** Whether {@link due} has anything to do now. */
   get hasDueEntries(): boolean {
-    const isDue = (entry: RetryEntry) => this.#mayRetry(entry) && entry.dueAt <= performance.now();
-    return Array.from(this.#entries.values()).some(isDue);
+    return this.#eligibleEntries().some(({ dueAt }) => dueAt <= performance.now());
   }
 
   /**
@@ -102,19 +109,27 @@ export class RetryQueue {
     return this.#entries.has(revisionKey(revision));
   }
 
-  /** Whether a revision that conflicts with `doc` is deferred, or awaits a retry in a later batch. */
-  hasOtherBranch(doc: Doc): boolean {
-    const retried = this.#revisionsOf(doc._id).filter(
-      (revision) => !this.#keysInBatch.has(revisionKey(revision)),
-    );
-    const waiting = [...retried, ...this.deferred.revisionsOf(doc._id)];
-    return waiting.some(({ rev }) => !descendsFrom(doc, rev));
+  /** Returns the queued leaves by document ID, except for those that are deferred too. */
+  waitingLeaves({ includesBatch }: { includesBatch: boolean }): Map<string, WaitingLeaf[]> {
+    const leaves = Array.from(this.#entries)
+      .filter(([key]) => includesBatch || !this.#keysInBatch.has(key))
+      .map(([, entry]) => entry)
+      .filter(({ revision }) => !this.deferred.has(revision));
+    return groupById(leaves, ({ revision }) => revision.id);
   }
 
   /** Returns those of the documents that are deferred or await a retry. */
   selectWaiting(ids: string[]): Set<string> {
     const retriedIds = new Set(Array.from(this.#entries.values(), ({ revision }) => revision.id));
     return new Set(ids.filter((id) => retriedIds.has(id) || this.deferred.hasDocument(id)));
+  }
+
+  /** Returns the documents that only wait for others, such as deletions behind a file. */
+  heldIds(): Set<string> {
+    const retriedIds = this.#retriedIds();
+    const isHeld = ({ revision: { id } }: RetryEntry) =>
+      !retriedIds.has(id) && !this.deferred.hasDocument(id);
+    return idsOf(Array.from(this.#entries.values()).filter(isHeld));
   }
 
   addFailed(revision: RevisionRef, seq: Seq, error: unknown): void {
@@ -144,13 +159,13 @@ export class RetryQueue {
     this.#add({ revision, seq, failure: undefined, dueAt: 0 });
   }
 
-  /** Adds a revision that has not failed, but has to follow the other leaves of its document. */
-  addLast(revision: RevisionRef, seq: Seq): void {
-    this.#add({ revision, seq, failure: undefined, isLast: true, dueAt: 0 });
+  /** Adds a revision that has not failed, but must not pass another leaf or a deferred file. */
+  hold(doc: Doc, seq: Seq): void {
+    this.#addHeld({ revision: revisionOf(doc), isDeleted: doc._deleted }, seq);
   }
 
   /** A revision that is being retried keeps its failures until its deferred transfer has ended. */
-  defer(lacking: LackingFiles, seq: Seq): void {
+  defer(lacking: LackingFiles & WaitingLeaf, seq: Seq): void {
     this.#keysInBatch.delete(revisionKey(lacking.revision));
     this.deferred.add(lacking, seq);
   }
@@ -162,16 +177,19 @@ export class RetryQueue {
    * @throws {RestartRequiredError} if the feed has to be read again.
    */
   due(): DueRetries {
-    const eligible = Array.from(this.#entries.values()).filter((entry) => this.#mayRetry(entry));
+    const eligible = this.#eligibleEntries();
     if (eligible.length === 0 && !this.deferred.isEmpty) return { changes: [], waitMs: undefined };
     if (eligible.length === 0) throw this.firstError;
     const now = performance.now();
-    const dueEntries = eligible.filter(({ dueAt }) => dueAt <= now);
+    const dueIds = idsOf(eligible.filter(({ dueAt }) => dueAt <= now));
+    const dueEntries = Array.from(this.#entries.values()).filter(({ revision }) =>
+      dueIds.has(revision.id),
+    );
     if (dueEntries.some(({ needsNewPass }) => needsNewPass))
       throw new RestartRequiredError('A revision is missing on the source');
     const nextDueAt = eligible.reduce((earliest, { dueAt }) => Math.min(earliest, dueAt), Infinity);
     return {
-      changes: dueEntries.map(({ revision, seq }) => ({ ...toDocLeaves(revision), seq })),
+      changes: toChanges(dueEntries),
       waitMs: Math.max(0, Math.ceil(nextDueAt - now)),
     };
   }
@@ -182,13 +200,14 @@ export class RetryQueue {
   }
 
   startBatch(changes: Change[]): void {
+    this.#changesInBatch = changes;
     this.#keysInBatch = new Set(this.isEmpty ? [] : changes.flatMap(leavesOf).map(revisionKey));
   }
 
   /** Removes the revisions that the batch has tried, unless it has added them again. */
   finishBatch(): void {
     for (const key of this.#keysInBatch) this.#remove(key);
-    this.#keysInBatch.clear();
+    this.#endBatch();
   }
 
   /** Removes the revisions of earlier rows of these documents. Only for a local source's feed. */
@@ -231,6 +250,8 @@ export class RetryQueue {
     const isUnchanged = Boolean(fingerprint) && this.#resumePoint?.fingerprint === fingerprint;
     const needsNewPass = Array.from(this.#entries.values()).some((entry) => entry.needsNewPass);
     if (!isUnchanged || needsNewPass || !this.blocksCheckpoint) this.clear();
+    this.#holdUnfinishedLeaves();
+    this.#endBatch();
     for (const entry of this.#entries.values()) entry.wasTriedInAttempt = false;
     return this.#resumePoint?.seq;
   }
@@ -243,22 +264,45 @@ export class RetryQueue {
     this.#entries.clear();
     this.deferred.clear();
     this.#hasDenialOutOfOrder = false;
-    this.#keysInBatch.clear();
+    this.#endBatch();
     this.#resumePoint = undefined;
   }
 
-  /** Leaves out those that only wait for others. */
-  #revisionsOf(id: string): RevisionRef[] {
-    return Array.from(this.#entries.values())
-      .filter(({ revision, isLast }) => revision.id === id && !isLast)
-      .map(({ revision }) => revision);
+  #endBatch(): void {
+    this.#keysInBatch.clear();
+    this.#changesInBatch = [];
+    const retriedIds = this.#retriedIds();
+    this.deletionOrder.retainFiles((id) => retriedIds.has(id) || this.deferred.hasDocument(id));
   }
 
-  #mayRetry({ revision, failure, isLast, wasTriedInAttempt }: RetryEntry): boolean {
-    if (isLast)
-      return !this.deferred.hasDocument(revision.id) && this.#revisionsOf(revision.id).length === 0;
-    if (this.deferred.has(revision)) return false;
-    return this.#retriesInBackground || !failure || !wasTriedInAttempt;
+  /** A retry may come before the feed has repeated the unfinished batch, which has the winner. */
+  #holdUnfinishedLeaves(): void {
+    const queuedIds = idsOf(Array.from(this.#entries.values()));
+    for (const change of this.#changesInBatch.filter(({ id }) => queuedIds.has(id))) {
+      const others = leavesOf(change).filter((leaf) => !this.has(leaf));
+      for (const revision of others) this.#addHeld({ revision }, change.seq);
+    }
+  }
+
+  /** Returns the documents that have an entry which is not just held. */
+  #retriedIds(): Set<string> {
+    return idsOf(Array.from(this.#entries.values()).filter(({ isHeld }) => !isHeld));
+  }
+
+  /** Returns the entries that may start a retry of their document, once they are due. */
+  #eligibleEntries(): RetryEntry[] {
+    const retriedIds = this.#retriedIds();
+    return Array.from(this.#entries.values()).filter((entry) => {
+      const { revision, seq, failure, isHeld, isDeleted, wasTriedInAttempt } = entry;
+      if (this.deferred.hasDocument(revision.id)) return false;
+      if (isDeleted && this.deletionOrder.hasFileBefore(seq)) return false;
+      if (isHeld) return !retriedIds.has(revision.id);
+      return this.#retriesInBackground || !failure || !wasTriedInAttempt;
+    });
+  }
+
+  #addHeld(leaf: WaitingLeaf, seq: Seq): void {
+    this.#add({ ...leaf, seq, failure: undefined, isHeld: true, dueAt: 0 });
   }
 
   #add(entry: Omit<RetryEntry, 'wasTriedInAttempt'>): void {
@@ -271,6 +315,10 @@ export class RetryQueue {
     this.#entries.delete(key);
     this.#missCounts.delete(key);
   }
+}
+
+function idsOf(entries: RetryEntry[]): Set<string> {
+  return new Set(entries.map(({ revision }) => revision.id));
 }
 
 /** Returns the time of the next try, as a value of `performance.now()`. */

@@ -1,6 +1,7 @@
 // Tracks which documents of one write the target has responded for.
 import { isDenial } from '../errors.js';
 import { toErrorResult } from '../protocol/bulk-docs.js';
+import { withWinnersFirst } from '../protocol/leaves.js';
 import { revisionOf } from '../protocol/revisions.js';
 import type { BulkDocsResult, Doc, RevisionRef } from '../protocol/types.js';
 
@@ -18,7 +19,7 @@ export class WriteTally {
 
   /** @param onResponse - Receives the documents that each response has confirmed. */
   constructor(docs: Doc[], onResponse: (writtenDocs: Doc[]) => void) {
-    this.#unresolved = new Set(withTombstonesLast(docs));
+    this.#unresolved = new Set(withWinnersFirst(docs));
     this.#onResponse = onResponse;
   }
 
@@ -45,6 +46,7 @@ export class WriteTally {
   recordResponse(docs: Doc[], results: BulkDocsResult[]): void {
     for (const doc of docs) this.#unresolved.delete(doc);
     this.#results.push(...results);
+    this.#failOtherLeaves(results);
     const rejectedIds = new Set(results.filter(({ error }) => error).map(({ id }) => id));
     this.#onResponse(docs.filter(({ _id }) => !rejectedIds.has(_id)));
   }
@@ -60,42 +62,24 @@ export class WriteTally {
     this.recordResponse(docs, rejections);
   }
 
-  /**
-   * Records that the request for this single document keeps failing.
-   *
-   * @returns The unsent tombstones of its other leaves. They fail with it, and must not be written.
-   */
-  recordFailure(doc: Doc, error: unknown): Doc[] {
-    const isTombstone = (other: Doc) => other !== doc && other._deleted && other._id === doc._id;
-    const isRetried = !isDenial(toErrorResult(revisionOf(doc), error));
-    const tombstones = isRetried ? this.unresolvedDocs.filter(isTombstone) : [];
-    for (const failed of [doc, ...tombstones]) {
-      this.#unresolved.delete(failed);
-      this.#results.push(toErrorResult(revisionOf(failed), error));
-    }
-    return tombstones;
+  /** Records that the request for this single document keeps failing. */
+  recordFailure(doc: Doc, error: unknown): void {
+    const result = toErrorResult(revisionOf(doc), error);
+    this.#unresolved.delete(doc);
+    this.#results.push(result);
+    this.#failOtherLeaves([result]);
   }
-}
 
-/**
- * Moves each tombstone behind the surviving leaves of its document. A write may be divided between
- * them, and with only the tombstone, the document would seem deleted.
- */
-function withTombstonesLast(docs: Doc[]): Doc[] {
-  const survivors = docs.filter(({ _deleted }) => !_deleted);
-  const lastSurvivors = new Map(survivors.map((doc) => [doc._id, doc]));
-  const tombstonesById = new Map<string, Doc[]>();
-  const ordered: Doc[] = [];
-  for (const doc of docs) {
-    const tombstones = tombstonesById.get(doc._id) ?? [];
-    if (doc === lastSurvivors.get(doc._id)) {
-      lastSurvivors.delete(doc._id);
-      ordered.push(doc, ...tombstones);
-    } else if (doc._deleted && lastSurvivors.has(doc._id)) {
-      tombstonesById.set(doc._id, [...tombstones, doc]);
-    } else {
-      ordered.push(doc);
+  /** The unsent leaves of a document fail with an earlier one, because they must not pass it. */
+  #failOtherLeaves(results: BulkDocsResult[]): void {
+    const failures = results.filter((row) => row.error && !isDenial(row));
+    if (failures.length === 0) return;
+    const failuresById = new Map(failures.map((failure) => [failure.id, failure]));
+    for (const doc of this.#unresolved) {
+      const failure = failuresById.get(doc._id);
+      if (!failure) continue;
+      this.#unresolved.delete(doc);
+      this.#results.push(toErrorResult(revisionOf(doc), failure));
     }
   }
-  return ordered;
 }

@@ -4,6 +4,7 @@ import { isMainThread, yieldToEventLoop } from '../../platform/environment.js';
 import { splitIntoSafeWrites } from '../../pouchdb/attachment-storage.js';
 import type { IndexPause } from '../../pouchdb/indexes.js';
 import type { PouchInstance } from '../../pouchdb/internals.js';
+import { takeWholeDocuments } from '../../protocol/leaves.js';
 import type { BulkDocsResult, Doc } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
 import { isolateFailures } from './isolate-failures.js';
@@ -41,7 +42,7 @@ export function createPouchWrite(
       for (const group of splitIntoSafeWrites(pouch, docs)) results.push(await writeGroup(group));
       tally.recordResponse(docs, results.flat());
       indexPause.recordWrite(docs, signal);
-      if (docs.length === docsPerCall) {
+      if (docs.length >= docsPerCall) {
         docsPerCall = fittingCount(docs.length, performance.now() - startedAt);
       }
     };
@@ -49,7 +50,7 @@ export function createPouchWrite(
     const queue = tally.unresolvedDocs;
     try {
       while (queue.length > 0)
-        await isolateFailures(queue.splice(0, docsPerCall), { run, onFailure });
+        await isolateFailures(takeWholeDocuments(queue, docsPerCall), { run, onFailure });
       return undefined;
     } catch (error) {
       return error || new Error('The write failed without a reason');

@@ -21,6 +21,7 @@ import type { Method, PouchInstance } from '../../pouchdb/internals.js';
 import { bulkGetWithHistories, withoutWrappers, withWrappers } from '../../pouchdb/wrappers.js';
 import { findRejections, uploadedAttachmentsOf } from '../../protocol/bulk-docs.js';
 import { docsOf, isBulkGetResult } from '../../protocol/bulk-get.js';
+import { takeWholeDocuments } from '../../protocol/leaves.js';
 import { isDesignDocId } from '../../protocol/paths.js';
 import { parseRevsDiff } from '../../protocol/revs-diff.js';
 import type {
@@ -268,8 +269,9 @@ function copyForUpload(doc: Doc): Doc {
 /** Divides documents into PouchDB's batches, and joins those that are small. */
 function splitIntoUploads(docs: Doc[], batchSize = BUILTIN_BATCH_SIZE): Doc[][] {
   const uploads: { docs: Doc[]; byteCount: number }[] = [];
-  for (let start = 0; start < docs.length; start += batchSize) {
-    const batch = docs.slice(start, start + batchSize);
+  const queue = [...docs];
+  while (queue.length > 0) {
+    const batch = takeWholeDocuments(queue, batchSize);
     // With PouchDB, a design document validates the documents from the next batch on.
     const staysAlone = batch.some((doc) => doc._attachments ?? isDesignDocId(doc._id));
     const byteCount = staysAlone ? Infinity : totalJsonLength(batch);

@@ -1,4 +1,5 @@
 // Tests the `filesLast` option, with which other documents pass revisions that have large files.
+// With or without it, a delay may only make a document old or absent.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -41,6 +42,32 @@ function watchDeletions(t, db) {
   });
   t.after(() => feed.cancel());
   return ids;
+}
+
+/** Returns a leaf of `file-a`. Each digit of `branch` stands for a revision, oldest first. */
+function makeLeaf(branch, fields = {}) {
+  const ids = [...branch].reverse().map((digit) => digit.repeat(32));
+  const _revisions = { start: ids.length, ids };
+  return { ...fields, _id: 'file-a', _rev: `${ids.length}-${ids[0]}`, _revisions, branch };
+}
+
+function addLeaves(db, ...leaves) {
+  return db.bulkDocs(leaves, { new_edits: false });
+}
+
+/** Returns a set to which the branch of each winner of `file-a` is added. */
+function watchWinners(t, db) {
+  const branches = new Set();
+  const feed = db.changes({ live: true, include_docs: true }).on('change', ({ id, doc }) => {
+    if (id === 'file-a') branches.add(doc.branch);
+  });
+  t.after(() => feed.cancel());
+  return branches;
+}
+
+async function rename(db, id, newId) {
+  await db.put(makeFileDoc(newId, FILE_BYTES));
+  await db.remove(await db.get(id));
 }
 
 async function edit(db, id, fields) {
@@ -233,6 +260,34 @@ for (const direction of ['pull', 'push']) {
     { name: 'in order', PouchDB: withWasm, fastSync: {} },
     { name: 'plain route', PouchDB: withoutWasm, fastSync: {} },
   ]) {
+    test(`no loser is shown while the winner is slow or fails (${direction}, ${name})`, async (t) => {
+      const { couch, source, target, start, isTransfer, holdFiles, assertSynced } = await setup(
+        t,
+        direction,
+        [],
+        { PouchDB },
+      );
+      await addLeaves(source, makeLeaf('12'), makeLeaf('1345', FILES[0]), makeLeaf('1f'));
+      const winners = watchWinners(t, target);
+      const action = faults.status(direction === 'push' ? 413 : 500);
+      const fault = couch.faults.add({ when: isTransfer, times: Infinity, action });
+      await assert.rejects(start({ fastSync, batch_size: 1 }));
+      const replication = start({ ...LIVE, fastSync });
+      await sleep(20_000);
+      await addLeaves(source, makeLeaf('126', { _deleted: true }), makeLeaf('17'));
+      await sleep(20_000);
+      fault.remove();
+      const files = holdFiles();
+      await files.started();
+      await sleep(3000);
+      assert.equal(await has(target, 'file-a'), false);
+      files.release();
+      await waitForEvent(replication, 'paused', (error) => !error);
+
+      await assertSynced();
+      assert.deepEqual([...winners], ['1345']);
+    });
+
     for (const digit of ['0', 'f']) {
       const variant = `${direction}, ${name}, survivor ${digit}`;
       test(`a note never seems deleted while its conflict is resolved (${variant})`, async (t) => {
@@ -259,6 +314,54 @@ for (const direction of ['pull', 'push']) {
       });
     }
   }
+
+  for (const { name, leaf, winner } of [
+    { name: 'another loser', leaf: makeLeaf('16'), winner: '134' },
+    { name: "the loser's tombstone", leaf: makeLeaf('12ef', { _deleted: true }), winner: '134' },
+    { name: "the winner's tombstone", leaf: makeLeaf('1346', { _deleted: true }), winner: '12' },
+    { name: 'a new photo', leaf: makeLeaf('1346', FILES[1]), winner: '1346' },
+    { name: 'a new winner', leaf: makeLeaf('1678', FILES[1]), winner: '1678' },
+  ]) {
+    test(`only the winner is shown if a waiting conflict gets ${name} (${direction})`, async (t) => {
+      const { source, target, start, holdFiles, assertSynced } = await setup(t, direction, [
+        makeFileDoc('file-first', FILE_BYTES),
+      ]);
+      await addLeaves(source, makeLeaf('12'), makeLeaf('134', FILES[0]));
+      const winners = watchWinners(t, target);
+      const files = holdFiles();
+      const replication = start({ ...LIVE, batch_size: 1 });
+      await files.started();
+      await addLeaves(source, leaf);
+      await sleep(3000);
+      assert.equal(await has(target, 'file-a'), winner === '12');
+      files.release();
+      await waitForEvent(replication, 'paused');
+
+      await assertSynced();
+      // A download in flight may still deliver the winner's parent.
+      assert.deepEqual(
+        [...winners].filter((branch) => !winner.startsWith(branch)),
+        [],
+      );
+      assert.deepEqual(await replication.fastSync.pendingUploads(), []);
+    });
+  }
+
+  test(`a winner waits for its loser's file, unless that keeps failing (${direction})`, async (t) => {
+    const { couch, source, target, start, isTransfer } = await setup(t, direction, []);
+    await addLeaves(source, makeLeaf('12', FILES[0]), makeLeaf('134'));
+    couch.faults.add({ when: isTransfer, times: Infinity, action: faults.status(500) });
+    await source.put({ _id: 'note' });
+    const replication = start();
+    const changes = collectEvents(replication, 'change');
+    await assert.rejects(replication);
+
+    assert.deepEqual(
+      changes[0].docs.map(({ _id }) => _id),
+      ['note'],
+    );
+    assert.equal((await target.get('file-a')).branch, '134');
+  });
 
   test(`a failing file stops no other, and is reported (${direction})`, async (t) => {
     const { couch, target, start, isTransfer, assertSynced } = await setup(t, direction, NOTEBOOK);
@@ -331,6 +434,76 @@ test('repeats a deletion that was denied because it passed the upload of its fil
 
   assert.deepEqual(denied, []);
   await assert.rejects(target.get('file-a'), { reason: 'deleted' });
+});
+
+test('does not send a loser after an error row for its winner', async (t) => {
+  const { couch, source, target, start, isTransfer } = await setup(t, 'push', []);
+  const winner = makeLeaf('134', FILES[0]);
+  await addLeaves(source, makeLeaf('12'), winner);
+  const row = { id: 'file-a', rev: winner._rev, error: 'unknown_error', reason: 'badarg' };
+  const hasBoth = ({ bodyJSON }) => bodyJSON?.docs?.length === 2;
+  couch.faults.add({ when: hasBoth, times: Infinity, action: faults.status(413) });
+  couch.faults.add({ when: isTransfer, times: Infinity, action: faults.status(201, [row]) });
+  await assert.rejects(start({ fastSync: {} }));
+
+  assert.equal(await has(target, 'file-a'), false);
+});
+
+for (const [name, change] of Object.entries({
+  unchanged: async () => {},
+  edited: (db) => edit(db, 'file-copy', { title: 'new' }),
+  'renamed again': (db) => rename(db, 'file-copy', 'file-final'),
+})) {
+  test(`a deletion waits for a slow or failing copy, which is ${name}`, async (t) => {
+    const { couch, source, target, start, isTransfer, holdFiles, assertSynced } = await setup(
+      t,
+      'push',
+      [FILES[0], { _id: 'obsolete' }],
+    );
+    await start();
+    await source.remove(await source.get('obsolete'));
+    await rename(source, 'file-a', 'file-copy');
+    const fault = couch.faults.add({
+      when: isTransfer,
+      times: Infinity,
+      action: faults.status(413),
+    });
+    await assert.rejects(start(), { status: 413 });
+    const replication = start(LIVE);
+    assert.ok(await waitForEvent(replication, 'paused'));
+    await change(source);
+    await sleep(20_000);
+    fault.remove();
+    const files = holdFiles();
+    await files.started();
+    await source.put({ _id: 'note' });
+    await sleep(3000);
+
+    assert.deepEqual(
+      (await target.allDocs()).rows.map(({ id }) => id),
+      ['file-a', 'note'],
+    );
+    assert.ok((await replication.fastSync.pendingUploads()).includes('file-a'));
+    files.release();
+    await waitForEvent(replication, 'paused', (error) => !error);
+    await assertSynced();
+    assert.deepEqual(await replication.fastSync.pendingUploads(), []);
+  });
+}
+
+test('a deletion does not wait for a later file', async (t) => {
+  const { couch, source, target, start, isTransfer } = await setup(t, 'push', [FILES[0]]);
+  await start();
+  await rename(source, 'file-a', 'file-copy');
+  await source.put(FILES[1]);
+  const when = (entry) => isTransfer(entry) && faults.requestContains('file-b')(entry);
+  couch.faults.add({ when, times: Infinity, action: faults.status(413) });
+  await assert.rejects(start(), { status: 413 });
+
+  assert.deepEqual(
+    (await target.allDocs()).rows.map(({ id }) => id),
+    ['file-copy'],
+  );
 });
 
 test('does not upload a file that was made private while it waited', async (t) => {

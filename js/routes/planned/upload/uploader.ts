@@ -25,7 +25,7 @@ import type { WriteTally } from '../../write-tally.js';
 
 const OPERATION = 'Writing documents';
 
-/** Ends a job, so that the next one sends the original of a copy, or leaves out a tombstone. */
+/** Ends a job, so that the next one sends the original of a copy, or leaves out a failed leaf. */
 class OutdatedJobError extends Error {}
 
 /** The upload of one group of documents. */
@@ -121,11 +121,14 @@ export class Uploader {
       server: this.#target,
       settings: { kind: 'write', isLowPriority: upload.isLowPriority },
       sizeOf: (doc) => measureUpload(stubCopies.get(doc) ?? doc),
-      send: (request) => this.#send(request, upload, discardCopies),
+      send: async (request) => {
+        const hasFailedLeaf = request.items.some((doc) => !tally.isUnresolved(doc));
+        if (hasFailedLeaf) job.end(new OutdatedJobError());
+        else await this.#send(request, upload, discardCopies);
+      },
       onItemFailure: (doc, error) => {
         if (stubCopies.has(doc)) return discardCopies([doc]);
-        const tombstones = tally.recordFailure(doc, error);
-        if (tombstones.length > 0) job.end(new OutdatedJobError());
+        tally.recordFailure(doc, error);
       },
       stats: this.#settings.stats,
       signal,
