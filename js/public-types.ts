@@ -70,7 +70,8 @@ export interface Options {
    * Whether to gzip the documents that are uploaded with `_bulk_docs`. Across origins, the server's
    * CORS `headers` must include `content-encoding`. If the server, a proxy or the platform does not
    * support it, or the remote database has a custom `fetch` without `transparentFetch`, uploads are
-   * sent uncompressed, and the reason is logged to `logger`.
+   * sent uncompressed, and the reason is logged to `logger`. For photos, compression wins back
+   * nearly all of the third that base64 adds.
    *
    * @defaultValue false
    */

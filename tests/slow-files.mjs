@@ -12,6 +12,7 @@ export const SLOW_FILES = [
   'js/load/link-grid',
   'js/load/long-running',
   'js/load/many-syncs',
+  'js/load/large-upload',
   'js/load/memory-limits',
   'js/load/small-heap',
   'js/parity/attachment-traffic',

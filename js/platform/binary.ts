@@ -17,6 +17,9 @@ interface TextCodecs {
 /** Bytes per call of `String.fromCharCode`. Engines limit the number of arguments of a call. */
 const BASE64_CHUNK_BYTES = 32_768;
 
+/** A multiple of three, so that only the last part of a base64 text has padding. */
+const BASE64_PART_BYTES = 3 * 256 * 1024;
+
 interface NodeBuffer extends Bytes {
   toString(encoding?: 'base64'): string;
 }
@@ -88,6 +91,10 @@ export function createTextDecoder(): Utf8Decoder {
   return new Decoder();
 }
 
+export function encodeUtf8(text: string): Bytes {
+  return getBufferClass()?.from(text) ?? new TextEncoder().encode(text);
+}
+
 export async function readBytes(data: BinaryData): Promise<Bytes> {
   if (isBytes(data)) return data;
   if (typeof data.arrayBuffer === 'function') return new Uint8Array(await data.arrayBuffer());
@@ -118,6 +125,19 @@ export async function encodeBase64(data: BinaryData): Promise<string> {
     binaryString += Reflect.apply(String.fromCharCode, undefined, chunk);
   }
   return btoa(binaryString);
+}
+
+/** Returns consecutive parts of the base64 text, without reading a `Blob` into memory as a whole. */
+export async function encodeBase64InParts(data: BinaryData): Promise<string[]> {
+  const isLarge = byteLengthOf(data) > BASE64_PART_BYTES;
+  if (!isLarge) return [await encodeBase64(data)];
+  const parts: string[] = [];
+  for (let start = 0; start < byteLengthOf(data); start += BASE64_PART_BYTES) {
+    const end = start + BASE64_PART_BYTES;
+    const slice = isBytes(data) ? data.subarray(start, end) : data.slice(start, end);
+    parts.push(await encodeBase64(slice));
+  }
+  return parts;
 }
 
 export function decodeBase64(base64: string, contentType?: string): BinaryData {

@@ -1,19 +1,30 @@
 // Compresses and decompresses gzip data.
-import { isBytes, type Bytes } from './binary.js';
+import { encodeUtf8, isBytes, type Bytes } from './binary.js';
 import { getNodeModule } from './environment.js';
 
 /** Up to this size, decompressing synchronously is faster than using Node's thread pool. */
 const MAX_SYNC_BYTES = 256 * 1024;
 
 /**
- * Compresses the UTF-8 encoding of `text`.
+ * Compresses the UTF-8 encoding of a text, which is given in parts that split no character.
  *
  * @throws without `CompressionStream`, as in Safari before 16.4.
  */
-export async function gzip(text: string): Promise<Bytes> {
-  const compressor = new CompressionStream('gzip');
-  const stream = new Blob([text]).stream().pipeThrough(compressor);
-  return new Uint8Array(await new Response(stream).arrayBuffer());
+export async function gzip(textParts: readonly string[]): Promise<Bytes> {
+  const { readable, writable } = new CompressionStream('gzip');
+  const reading = new Response(readable).arrayBuffer();
+  const [compressed] = await Promise.all([reading, writeText(writable, textParts)]);
+  return new Uint8Array(compressed);
+}
+
+/** Encodes one part at a time, so that the text is never copied as a whole. */
+async function writeText(
+  stream: WritableStream<BufferSource>,
+  parts: readonly string[],
+): Promise<void> {
+  const writer = stream.getWriter();
+  for (const part of parts) await writer.write(encodeUtf8(part));
+  await writer.close();
 }
 
 /** False in Safari before 16.4. */

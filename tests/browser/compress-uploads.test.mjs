@@ -1,6 +1,7 @@
 // Tests the `compressUploads` option across origins, where CORS has to allow `content-encoding`.
 
 import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
 import { test } from 'node:test';
 import { DEFAULT_CORS } from '../support/fake-couchdb/cors.mjs';
 import { makeLongDocs, setupServer } from '../support/fixtures.mjs';
@@ -8,6 +9,7 @@ import { inEachBrowser } from './support/browsers.mjs';
 import { openTab } from './support/harness.mjs';
 
 const DOCS = makeLongDocs(30);
+const PHOTO_BYTES = 2_000_000;
 
 const CASES = [
   { name: 'allows', headers: [...DEFAULT_CORS.headers, 'content-encoding'], encoding: 'gzip' },
@@ -15,6 +17,26 @@ const CASES = [
 ];
 
 inEachBrowser((browser) => {
+  test(`${browser.name}: compresses a photo to little more than its own size`, async (t) => {
+    const cors = { headers: [...DEFAULT_CORS.headers, 'content-encoding'] };
+    const { couch, database, url } = await setupServer(t, { cors });
+    const data = randomBytes(PHOTO_BYTES).toString('base64');
+    const photo = { content_type: 'image/jpeg', data };
+    const tab = await openTab(t, browser);
+    await tab.call('open', 'plugin', 'indexeddb');
+    await tab.call('bulkDocs', 'plugin', [{ _id: 'note', _attachments: { photo } }]);
+
+    await tab.call('replicate', 'plugin', 'push', url, { fastSync: { compressUploads: true } });
+
+    assert.ok(
+      database.dump().note.leaves[0].attachments.photo.bytes === data,
+      'the photo is intact',
+    );
+    const sentBytes = couch.log.reduce((sum, { bytesIn }) => sum + bytesIn, 0);
+    t.diagnostic(`${sentBytes} bytes`);
+    assert.ok(sentBytes < PHOTO_BYTES * 1.05, `${sentBytes} bytes`);
+  });
+
   for (const { name, headers, encoding } of CASES) {
     test(`${browser.name}: pushes with compressUploads if CORS ${name} the header`, async (t) => {
       const { couch, database, url } = await setupServer(t, { cors: { headers } });

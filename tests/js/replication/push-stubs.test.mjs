@@ -124,7 +124,8 @@ test('a rejected stub does not turn off compressed uploads', async (t) => {
   await db.replicate.to(proxy.url, { fastSync: { compressUploads: true } });
 
   const encodings = proxy.requests(/_bulk_docs/).map(({ headers }) => headers['content-encoding']);
-  assert.deepEqual(encodings, ['gzip', 'gzip']);
+  // With its data, the photo needs a request of its own.
+  assert.deepEqual(encodings, ['gzip', 'gzip', 'gzip']);
 });
 
 test('sends neither lookups nor stubs to express-pouchdb', async (t) => {

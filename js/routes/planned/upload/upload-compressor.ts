@@ -28,9 +28,10 @@ const PAUSE_MS = 60_000;
 
 export interface BulkDocsRequest {
   docs: Doc[];
-  json: string;
+  /** The body. A compressed request never needs it as one string. */
+  jsonParts: string[];
   signal: AbortSignal;
-  /** Sends `json` or its compressed form, and returns the results of the rejected documents. */
+  /** Sends the body or its compressed form, and returns the results of the rejected documents. */
   post: (body: string | Bytes, headers?: Record<string, string>) => Promise<BulkDocsResult[]>;
 }
 
@@ -54,12 +55,14 @@ export class UploadCompressor {
 
   /** Sends the request, compressed if possible, and returns the result of its `post`. */
   async send(request: BulkDocsRequest): Promise<BulkDocsResult[]> {
-    const { json, signal, post } = request;
+    const { jsonParts, signal, post } = request;
     const { capabilities } = this.#target;
     const isAvailable = this.#isEnabled && !capabilities.isDisabled('compressedUpload');
-    if (!isAvailable || json.length < MIN_BODY_CHARS) return post(json);
+    const charCount = jsonParts.reduce((sum, part) => sum + part.length, 0);
+    const postUncompressed = () => post(jsonParts.join(''));
+    if (!isAvailable || charCount < MIN_BODY_CHARS) return postUncompressed();
     // Documents that the server already has cannot show whether compression works.
-    if ((await this.#lookUpSample(request)) !== 'missing') return post(json);
+    if ((await this.#lookUpSample(request)) !== 'missing') return postUncompressed();
     try {
       return await this.#sendCompressed(request);
     } catch (error) {
@@ -74,15 +77,15 @@ export class UploadCompressor {
       // These call for a smaller request or a delay, which the caller's retry provides.
       if (hasErrorClass(error, 'timeout', 'throttled')) throw error;
     }
-    const rejections = await post(json);
+    const rejections = await postUncompressed();
     this.#log.warn('Only uncompressed uploads work. CORS or a proxy may block content-encoding');
     capabilities.disable('compressedUpload');
     return rejections;
   }
 
   async #sendCompressed(request: BulkDocsRequest): Promise<BulkDocsResult[]> {
-    const { json, signal, post } = request;
-    const body = await gzip(json);
+    const { jsonParts, signal, post } = request;
+    const body = await gzip(jsonParts);
     if (signal.aborted) throw cancelledError();
     const rejections = await post(body, { 'content-encoding': 'gzip' });
     // A response that names a document shows that the body was read. An empty list does not: it

@@ -2,7 +2,13 @@
 //
 // Attachments are inlined as base64, as in PouchDB. `multipart/related` would be smaller, but a
 // gateway that only reads JSON stores an empty revision for it, which can become the winner.
-import { byteLengthOf, encodeBase64, isBytes, type BinaryData } from '../../../platform/binary.js';
+import {
+  byteLengthOf,
+  encodeBase64,
+  encodeBase64InParts,
+  isBytes,
+  type BinaryData,
+} from '../../../platform/binary.js';
 import { isNodeBuild } from '../../../platform/environment.js';
 import { uploadedAttachmentsOf } from '../../../protocol/bulk-docs.js';
 import { attachmentsOf } from '../../../protocol/revisions.js';
@@ -11,10 +17,48 @@ import { isPlainObject } from '../../../util/clone.js';
 import { utf8Length } from '../../../util/json.js';
 
 /**
+ * Returns the JSON of a `_bulk_docs` request, as consecutive parts that split no character.
+ *
+ * The planner sends a very large document on its own. Its base64 does not pass through
+ * `JSON.stringify`, which would hold another copy of it in memory.
+ */
+export async function encodeBulkDocs(docs: Doc[]): Promise<string[]> {
+  const onlyDoc = docs.length === 1 ? docs[0] : undefined;
+  if (onlyDoc?._attachments && !onlyDoc._deleted && isCopyable(onlyDoc)) {
+    return ['{"new_edits":false,"docs":[', ...(await encodeDoc(onlyDoc)), ']}'];
+  }
+  const inlined: Doc[] = [];
+  for (const doc of docs) inlined.push(await withInlineAttachments(doc));
+  return [JSON.stringify({ new_edits: false, docs: inlined })];
+}
+
+async function encodeDoc(doc: Doc): Promise<string[]> {
+  const parts = [openMember(doc, '_attachments'), '{'];
+  for (const [index, [name, attachment]] of uploadedAttachmentsOf(doc).entries()) {
+    if (index > 0) parts.push(',');
+    parts.push(`${JSON.stringify(name)}:`, ...(await encodeAttachment(attachment)));
+  }
+  return [...parts, '}}'];
+}
+
+async function encodeAttachment(attachment: Attachment): Promise<string[]> {
+  const { data } = attachment;
+  if (data === undefined || typeof data === 'string') return [JSON.stringify(attachment)];
+  return [openMember(attachment, 'data'), '"', ...(await encodeBase64InParts(data)), '"}'];
+}
+
+/** Returns the JSON of `object` with `name` as its last member, up to the colon after that name. */
+function openMember(object: object, name: string): string {
+  const otherMembers = JSON.stringify({ ...object, [name]: undefined }).slice(1, -1);
+  const separator = otherMembers ? ',' : '';
+  return `{${otherMembers}${separator}"${name}":`;
+}
+
+/**
  * Returns the document as PouchDB uploads it, with its attachment data in base64. The original keeps
  * its binary data for the `change` event, unless it cannot be copied, as in PouchDB.
  */
-export async function withInlineAttachments(doc: Doc): Promise<Doc> {
+async function withInlineAttachments(doc: Doc): Promise<Doc> {
   if (!doc._attachments) return doc;
   const attachments = uploadedAttachmentsOf(doc);
   for (const [, attachment] of attachments) {

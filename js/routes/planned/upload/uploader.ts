@@ -19,7 +19,7 @@ import type { PlannedRequest } from '../planned-request.js';
 import type { DiffFunction } from '../revs-diff.js';
 import type { Server, TransferSettings, WriteRequest } from '../../transfer.js';
 import { UploadCompressor, type BulkDocsRequest } from './upload-compressor.js';
-import { binaryByteLengthOf, measureUpload, withInlineAttachments } from './upload-encoding.js';
+import { binaryByteLengthOf, encodeBulkDocs, measureUpload } from './upload-encoding.js';
 import { copyWithStubs, removeCopies } from './upload-stubs.js';
 import type { WriteTally } from '../../write-tally.js';
 
@@ -169,17 +169,15 @@ export class Uploader {
     request: PlannedRequest<Doc>,
     { stubCopies, signal }: Upload,
   ): Promise<BulkDocsResult[]> {
-    const docs: Doc[] = [];
-    for (const doc of request.items)
-      docs.push(await withInlineAttachments(stubCopies.get(doc) ?? doc));
+    const docs = request.items.map((doc) => stubCopies.get(doc) ?? doc);
     const post: BulkDocsRequest['post'] = async (body, headers) => {
       const settings = { operation: OPERATION, isUpload: true, headers };
       const response = await request.postJson('_bulk_docs', body, settings);
       this.#settings.stats.recordBytesSent(body.length);
       return findRejections(response, docs, { operation: OPERATION, url: this.#target.baseUrl });
     };
-    const json = JSON.stringify({ new_edits: false, docs });
-    return this.#compressor.send({ docs, json, signal, post });
+    const jsonParts = await encodeBulkDocs(docs);
+    return this.#compressor.send({ docs, jsonParts, signal, post });
   }
 }
 
