@@ -29,15 +29,6 @@ import { badRequest, CouchError } from './errors.mjs';
  *   client already has them.
  */
 
-/**
- * Returns the bytes of an attachment with `follows: true` from the request's next MIME part.
- *
- * @callback PartReader
- * @param {string} name
- * @param {Record<string, any>} json The attachment's entry in `_attachments`.
- * @returns {Buffer}
- */
-
 /** The default of CouchDB's `[attachments] compression_level`. */
 const COMPRESSION_LEVEL = 8;
 
@@ -56,10 +47,9 @@ const BASE64_PATTERN = /^[A-Za-z0-9+/\s]*={0,2}\s*$/;
  * @param {Buffer} upload.bytes
  * @param {number} [upload.revpos]
  * @param {'identity' | 'gzip'} [upload.encoding] The encoding of `bytes`.
- * @param {number} [upload.length] The uncompressed size, if `bytes` is gzipped.
  * @returns {Attachment}
  */
-export function createAttachment({ name, type, bytes, revpos = 0, encoding = 'identity', length }) {
+export function createAttachment({ name, type, bytes, revpos = 0, encoding = 'identity' }) {
   const isAlreadyGzipped = encoding === 'gzip';
   const shouldCompress = !isAlreadyGzipped && COMPRESSIBLE_TYPES.test(type);
   const storedBytes = shouldCompress ? gzip(bytes, COMPRESSION_LEVEL) : bytes;
@@ -69,7 +59,7 @@ export function createAttachment({ name, type, bytes, revpos = 0, encoding = 'id
     revpos,
     encoding: shouldCompress ? 'gzip' : encoding,
     storedBytes,
-    length: isAlreadyGzipped ? (length ?? bytes.length) : bytes.length,
+    length: bytes.length,
     md5: md5(storedBytes, 'base64'),
   };
 }
@@ -95,20 +85,14 @@ export function validateAttachmentName(name) {
  *
  * @param {string} name
  * @param {Record<string, any>} json
- * @param {PartReader} readPart
  * @returns {Attachment | AttachmentStub}
  * @throws 400 if the name or the data is invalid.
  */
-export function attachmentFromJson(name, json, readPart) {
+export function attachmentFromJson(name, json) {
   validateAttachmentName(name);
   const type = json.content_type ?? 'application/octet-stream';
   const { revpos } = json;
   if (json.stub) return { name, type, revpos, stub: true };
-  if (json.follows) {
-    const bytes = readPart(name, json);
-    const encoding = json.encoding === 'gzip' ? 'gzip' : 'identity';
-    return createAttachment({ name, type, bytes, revpos, encoding, length: json.length });
-  }
   if (json.data == null || !BASE64_PATTERN.test(json.data)) {
     throw badRequest(`Invalid attachment data for ${name}`);
   }

@@ -7,7 +7,7 @@ import { isJsonObject } from './http.mjs';
 import { getRevPath, walkToRoot } from './rev-tree.mjs';
 import { parseRev, parseRevId } from './revs.mjs';
 
-/** @import { Attachment, AttachmentFormat, AttachmentStub, PartReader } from './attachments.mjs' */
+/** @import { Attachment, AttachmentFormat, AttachmentStub } from './attachments.mjs' */
 /** @import { RevNode, RevPath, RevTree } from './rev-tree.mjs' */
 /** @import { Rev } from './revs.mjs' */
 
@@ -69,11 +69,10 @@ export function validateDocId(id) {
  * @param {object} [options]
  * @param {string} [options.id] The ID from the URL, which takes precedence over `_id`.
  * @param {number} [options.maxBytes] The maximum size of the body as JSON.
- * @param {PartReader} [options.readPart] Required for attachments with `follows: true`.
  * @returns {IncomingDoc}
  * @throws 400 if the document is malformed, or 413 if it is too large.
  */
-export function documentFromJson(json, { id, maxBytes = Infinity, readPart = rejectPart } = {}) {
+export function documentFromJson(json, { id, maxBytes = Infinity } = {}) {
   if (!isJsonObject(json)) throw badRequest('Document must be a JSON object');
   /** @type {IncomingDoc} */
   const doc = { id: id ?? '', revs: { start: 0, ids: [] }, deleted: false, body: {}, atts: [] };
@@ -95,7 +94,7 @@ export function documentFromJson(json, { id, maxBytes = Infinity, readPart = rej
       doc.deleted = value;
     } else if (key === '_attachments') {
       doc.atts = Object.entries(value ?? {}).map(([name, attachmentJson]) =>
-        attachmentFromJson(name, attachmentJson, readPart),
+        attachmentFromJson(name, attachmentJson),
       );
     } else if (!key.startsWith('_') || STORED_FIELDS.has(key)) {
       bodyEntries.push([key, value]);
@@ -122,15 +121,6 @@ function parseRevisionsField(revisions) {
     return parseRevId(id);
   });
   return { start: revisions.start, ids };
-}
-
-/**
- * The `PartReader` for requests that are not multipart.
- *
- * @returns {never}
- */
-function rejectPart() {
-  throw badRequest('an attachment with `follows` requires a multipart/related body');
 }
 
 /**

@@ -1,11 +1,9 @@
-// Builds multipart responses with exactly the byte layout that CouchDB uses, and parses
-// `multipart/related` requests.
+// Builds multipart responses with exactly the byte layout that CouchDB uses.
 
 import { randomBytes } from 'node:crypto';
 import { isSentAsStub } from './attachments.mjs';
 import { concat } from './bytes.mjs';
 import { documentToJson } from './document.mjs';
-import { badRequest } from './errors.mjs';
 
 /** @import { DocFormat } from './document.mjs' */
 /** @import { FakeResponse } from './http.mjs' */
@@ -151,33 +149,4 @@ function encodeRevision(id, node, requestedFormat, boundary) {
 
 function generateBoundary() {
   return randomBytes(16).toString('hex');
-}
-
-/**
- * Returns the body of each part of a multipart request, in order.
- *
- * @param {string} contentType
- * @param {Buffer} body
- * @returns {Buffer[]}
- * @throws 400 if the boundary parameter or the closing boundary is missing.
- */
-export function parseMultipart(contentType, body) {
-  const boundary = /boundary="?([^";]+)"?/.exec(contentType)?.[1];
-  if (!boundary) throw badRequest('multipart content type has no boundary');
-  const delimiter = Buffer.from(`\r\n--${boundary}`);
-  // The first boundary may be at the very start of the body, without a line break before it.
-  const bytes = concat([Buffer.from(CRLF), body]);
-  const partBodies = [];
-  let delimiterOffset = bytes.indexOf(delimiter);
-  while (delimiterOffset >= 0) {
-    const partOffset = delimiterOffset + delimiter.length;
-    if (bytes.subarray(partOffset, partOffset + 2).toString() === '--') return partBodies;
-    delimiterOffset = bytes.indexOf(delimiter, partOffset);
-    if (delimiterOffset < 0) break;
-    // `part` starts with the boundary's line break, so the search also works without headers.
-    const part = bytes.subarray(partOffset, delimiterOffset);
-    const headerTerminator = CRLF + CRLF;
-    partBodies.push(part.subarray(part.indexOf(headerTerminator) + headerTerminator.length));
-  }
-  throw badRequest('multipart body has no closing boundary');
 }

@@ -1,7 +1,6 @@
-// The endpoint `/{db}/{id}`: reads, writes and deletes a single document, as JSON or multipart.
+// The endpoint `/{db}/{id}`: reads, writes and deletes a single document. Reads may be multipart.
 // This includes `_local` documents.
 
-import { md5 } from '../bytes.mjs';
 import { requireUndeletedWinner } from '../database.mjs';
 import {
   documentFromJson,
@@ -12,7 +11,7 @@ import {
 } from '../document.mjs';
 import { badRequest, CouchError, methodNotAllowed, notFound } from '../errors.mjs';
 import { computeEtag } from '../http.mjs';
-import { buildDocumentMultipart, buildOpenRevsMultipart, parseMultipart } from '../multipart.mjs';
+import { buildDocumentMultipart, buildOpenRevsMultipart } from '../multipart.mjs';
 import { getNewestRev } from '../rev-tree.mjs';
 import { compareRevs, parseRev, parseRevs } from '../revs.mjs';
 import { writeEdits, writeLocalDoc, writeReplicatedDocs } from '../writes.mjs';
@@ -135,7 +134,7 @@ function compareOpenRevs(a, b) {
  * @returns {FakeResponse}
  */
 function writeDocument(db, request, id) {
-  const doc = parseRequestDocument(request, id, db.limits.maxDocumentSize);
+  const doc = documentFromJson(request.json(), { id, maxBytes: db.limits.maxDocumentSize });
   const requestedRev = getRequestedRev(request);
   if (requestedRev !== undefined) {
     const parsedRev = parseRev(requestedRev);
@@ -155,49 +154,6 @@ function writeDocument(db, request, id) {
     headers: { ETag: `"${rev}"`, Location: getDocumentUrl(db, request, id) },
     body: { ok: true, id, rev },
   };
-}
-
-/**
- * Parses the document in a JSON or `multipart/related` request.
- *
- * @param {Request} request
- * @param {string} id
- * @param {number | undefined} maxBytes
- */
-function parseRequestDocument(request, id, maxBytes) {
-  const contentType = request.headers['content-type'] ?? '';
-  if (!contentType.startsWith('multipart/related')) {
-    return documentFromJson(request.json(), { id, maxBytes });
-  }
-  const [jsonPart, ...attachmentParts] = parseMultipart(contentType, request.bytes());
-  return documentFromJson(JSON.parse(jsonPart.toString()), {
-    id,
-    maxBytes,
-    // CouchDB matches parts to attachments by their order, and ignores the parts' file names.
-    readPart(name, attachmentJson) {
-      const bytes = attachmentParts.shift();
-      if (!bytes) throw badRequest(`no MIME part for attachment ${name}`);
-      validateAttachmentPart(bytes, attachmentJson);
-      return bytes;
-    },
-  });
-}
-
-/**
- * Throws unless a MIME part has the length and the digest that the document declares.
- *
- * @param {Buffer} bytes
- * @param {Record<string, any>} attachmentJson The attachment's entry in `_attachments`.
- */
-function validateAttachmentPart(bytes, attachmentJson) {
-  const { encoding, length, encoded_length: encodedLength, digest } = attachmentJson;
-  const expectedLength = encoding ? (encodedLength ?? length) : length;
-  if (bytes.length > expectedLength) throw badRequest('attachment longer than expected');
-  if (bytes.length < expectedLength) throw badRequest('attachment shorter than expected');
-  const expectedMd5 = digest && !encoding ? digest.replace(/^md5-/, '') : null;
-  if (expectedMd5 && expectedMd5 !== md5(bytes, 'base64')) {
-    throw new CouchError(500, 'unknown_error', 'md5_mismatch');
-  }
 }
 
 /**
