@@ -9,6 +9,7 @@ import { BufferedResponse } from './buffered-response.js';
 import { Deadline } from './deadline.js';
 import { withFirstContact } from './first-contact.js';
 import { LockoutGuard } from './lockout-guard.js';
+import { withSlotRevocation } from './longpoll-slots.js';
 import { withLockoutGuard, withOutageDetection, withTokenRenewal } from './middleware.js';
 import { OutageDetector } from './outage-detector.js';
 import {
@@ -64,6 +65,7 @@ export class HttpClient {
 
     // A request passes these steps from the last to the first.
     let send: Send = (url, init) => this.#transmit(url, init);
+    send = withSlotRevocation(send, stallTimeoutMs);
     if (transport.usesGlobalFetch) send = withConnectionCheck(send);
     send = withOutageDetection(send, this.outages);
     send = withLockoutGuard(send, this.#lockoutGuard, databaseUrl);

@@ -167,11 +167,53 @@ inEachBrowser((browser) => {
       );
 
       const peakLongPolls = couch.peakConcurrency(/longpoll/);
-      // Long polls may use half of the browser's six connections to a server.
-      assert.ok(peakLongPolls <= 3, `${peakLongPolls} long polls were open at the same time`);
+      // Long polls may use all but one of the browser's six connections to a server.
+      assert.ok(peakLongPolls <= 5, `${peakLongPolls} long polls were open at the same time`);
       assert.deepEqual(tab.consoleErrors, []);
     },
   );
+
+  for (const owner of ['its own tab', 'another tab']) {
+    test(`${browser.name}: syncs during a slow upload, with five long polls in ${owner}`, async (t) => {
+      const { couch, database, url } = await setupServer(t, { docs: 3 });
+      const site = await openSite(t, browser);
+      const liveTab = await site.newTab();
+      const tab = owner === 'another tab' ? await site.newTab() : liveTab;
+      const dbNames = Array.from({ length: 5 }, (_, index) => `plugin-${index}`);
+      const waitForLongPolls = () =>
+        waitUntil('five long polls', () => {
+          const longPolls = couch.findRequests(/^GET .*longpoll/);
+          return longPolls.filter(({ end }) => end === null).length === 5;
+        });
+      for (const dbName of dbNames) {
+        couch.db(dbName).bulkDocs(makeDocs(1));
+        await liveTab.call('open', dbName, 'indexeddb');
+        await liveTab.call('startReplication', dbName, 'sync', couch.dbUrl(dbName), { live: true });
+      }
+      await waitForLongPolls();
+      let finishUpload = (_response) => {};
+      const before = () => new Promise((resolve) => (finishUpload = resolve));
+      const when = { method: 'POST', path: /_bulk_docs/ };
+      const upload = couch.faults.add({ when, action: { name: 'slow', before } });
+      await liveTab.call('bulkDocs', dbNames[4], [{ _id: 'large', text: 'x'.repeat(1_000_000) }]);
+      await waitUntil('the upload', () => upload.hits > 0);
+      await tab.call('open', 'plugin', 'indexeddb');
+      await tab.call('bulkDocs', 'plugin', [{ _id: 'note' }]);
+
+      const options = { live: true, fastSync: { stallTimeout: 2_000 } };
+      await tab.call('startReplication', 'plugin', 'sync', url, options);
+
+      await waitUntil('the download', async () => (await tab.call('docCount', 'plugin')) === 4);
+      await waitUntil('the upload of the note', () => database.docs.has('note'));
+      finishUpload();
+      await waitUntil('the slow upload', () => couch.db(dbNames[4]).docs.has('large'));
+      await waitForLongPolls();
+      assert.equal(couch.countRequests(/^POST \/plugin-4\/_bulk_docs/), 1);
+      for (const dbName of dbNames) {
+        assert.equal((await liveTab.call('replicationRecord', dbName)).error, undefined);
+      }
+    });
+  }
 
   test(
     `${browser.name}: syncs an edit with more open tabs than HTTP/1.1 has connections`,
@@ -194,7 +236,7 @@ inEachBrowser((browser) => {
 
       await waitUntil('the edit to be pushed', () => database.docs.has('edit'));
       const peakLongPolls = couch.peakConcurrency(/longpoll/);
-      assert.ok(peakLongPolls <= 3, `${peakLongPolls} long polls were open at the same time`);
+      assert.ok(peakLongPolls <= 5, `${peakLongPolls} long polls were open at the same time`);
     },
   );
 

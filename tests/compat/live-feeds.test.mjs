@@ -15,7 +15,7 @@ import { optionalTool, skipUnlessCI } from './support/tools.mjs';
 const { tool: installDir, skip } = await optionalTool(installNginx());
 const skipChromium = !findBrowser('chromium') && skipUnlessCI(missingBrowserMessage('chromium'));
 
-const DB_NAMES = ['a', 'b', 'c', 'd', 'e'];
+const DB_NAMES = ['a', 'b', 'c', 'd', 'e', 'f'];
 
 /** More requests than a feed needs to catch up, so one that sends them is polling. */
 const POLLING_REQUEST_COUNT = 3;
@@ -33,17 +33,17 @@ const TIMED_CROSS_ORIGIN = { pageHost: 'localhost', header: 'add_header Timing-A
  * }>}
  */
 const SETUPS = {
-  'HTTP/1.1': { longPolls: 3, tls: false },
-  'HTTP/2': { longPolls: 5 },
-  'HTTP/2 across origins': { longPolls: 3, pageHost: 'localhost' },
-  'HTTP/2 across origins, with Timing-Allow-Origin': { longPolls: 5, ...TIMED_CROSS_ORIGIN },
+  'HTTP/1.1': { longPolls: 5, tls: false },
+  'HTTP/2': { longPolls: 6 },
+  'HTTP/2 across origins': { longPolls: 5, pageHost: 'localhost' },
+  'HTTP/2 across origins, with Timing-Allow-Origin': { longPolls: 6, ...TIMED_CROSS_ORIGIN },
   'HTTP/2, with a full timing buffer': {
-    longPolls: 3,
+    longPolls: 5,
     ...TIMED_CROSS_ORIGIN,
     script: FILL_TIMING_BUFFER,
   },
   'HTTP/2, with a timing buffer that was cleared': {
-    longPolls: 5,
+    longPolls: 6,
     ...TIMED_CROSS_ORIGIN,
     script: `${FILL_TIMING_BUFFER}.then(() => performance.clearResourceTimings())`,
   },
@@ -71,7 +71,7 @@ for (const [title, setup] of Object.entries(SETUPS)) {
   const { longPolls, tls = true, pageHost = '127.0.0.1', header = '', script = '' } = setup;
   const options = { skip: skip || skipChromium };
 
-  test(`${longPolls} of 5 idle databases use long polling over ${title}`, options, async (t) => {
+  test(`${longPolls} of 6 idle databases use long polling over ${title}`, options, async (t) => {
     const { couch } = await setupServer(t, { docs: 0 });
     const directives = `
       location = /app { return 200 '<!doctype html><link rel="icon" href="data:,">'; }

@@ -13,6 +13,7 @@ import { badShapeError, hasStatus, type RequestContext } from '../../../errors.j
 import { ReadSizer } from '../../download/read-sizer.js';
 import { CutoffError, parseJsonResponse, streamText } from '../../../http/body.js';
 import { Deadline } from '../../../http/deadline.js';
+import { nextPollDelayMs, stopPolling, tryAcquireSlot } from '../../../http/longpoll-slots.js';
 import type { EarlyResults } from '../../../http/results-parser.js';
 import {
   isNetworkError,
@@ -46,7 +47,6 @@ import { getProperty } from '../../../util/guards.js';
 import { totalJsonLength } from '../../../util/json.js';
 import { originOf } from '../../../util/url.js';
 import { ChangeBuffer } from './change-buffer.js';
-import { nextPollDelayMs, stopPolling, tryAcquireSlot } from './longpoll-slots.js';
 import { PageSizer } from './page-sizer.js';
 import { RepeatedStart } from './repeated-start.js';
 import type { ChangesPage, ChangesReader, ReaderOptions } from '../../feed/types.js';
@@ -452,8 +452,8 @@ export class HttpChangesReader implements ChangesReader {
 
   /** Returns `undefined` if a normal request has to follow. */
   async #tryLongPoll(): Promise<ChangesResponse | undefined> {
-    const releaseSlot = await tryAcquireSlot(this, this.#origin);
-    if (!releaseSlot) {
+    const slot = await tryAcquireSlot(this, this.#origin);
+    if (!slot) {
       await this.#sleep(nextPollDelayMs());
       return undefined;
     }
@@ -461,6 +461,7 @@ export class HttpChangesReader implements ChangesReader {
     const request = bufferingOrigins.has(this.#origin) ? withServerTimeout : withHeartbeat;
     const longPoll = { controller: new AbortController(), isReplaced: false };
     this.#longPoll = longPoll;
+    const unlink = onAbort(slot.signal, () => this.pollNow());
     try {
       const page = { limit: this.#sizer.rows, isLongPoll: true };
       // A proxy may end a long poll with a response of its own, which parses to `undefined`.
@@ -470,7 +471,8 @@ export class HttpChangesReader implements ChangesReader {
       return undefined;
     } finally {
       this.#longPoll = undefined;
-      releaseSlot();
+      unlink();
+      slot.abort();
     }
   }
 
