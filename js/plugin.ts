@@ -23,6 +23,12 @@ const FUNCTION_NAMES = ['replicate', 'sync'] as const;
 /** The key of the {@link Installation} on PouchDB's prototype. All builds of the plugin share it. */
 const INSTALLATION_KEY = Symbol.for('pouchdb-fast-sync installation');
 
+/** PouchDB 7 has replaced `ajax` with `fetch`, on which the plugin's requests are built. */
+const MIN_POUCHDB_VERSION = 7;
+
+/** The prototypes of older versions that a warning has named. */
+const unsupportedPrototypes = new WeakSet<object>();
+
 interface Installation {
   builtin: ReplicateFunctions;
   /** Installing the plugin again only replaces these, so wrappers that were added since remain. */
@@ -31,7 +37,8 @@ interface Installation {
 
 /**
  * If other code has already replaced one of PouchDB's two functions, this only logs a warning. That
- * code would either be lost, or would keep calling the built-in replicator.
+ * code would either be lost, or would keep calling the built-in replicator. A PouchDB below
+ * version 7 is left unchanged too.
  *
  * @param defaults - The options for every replication.
  * @throws {TypeError} if this PouchDB has no replication.
@@ -50,6 +57,11 @@ export function install(PouchDB: unknown, defaults: Options): void {
   }
 
   const log = new Log(defaults.logger);
+  if (parseInt(PouchDB.version ?? '', 10) < MIN_POUCHDB_VERSION) {
+    warnAboutVersionOnce(PouchDB, log);
+    return;
+  }
+
   const builtin = { replicate: PouchDB.replicate, sync: PouchDB.sync };
   const replaced = FUNCTION_NAMES.find((name) => !isBuiltinFunction(builtin[name], name));
   if (replaced) {
@@ -66,6 +78,16 @@ export function install(PouchDB: unknown, defaults: Options): void {
   replaceFunctions(PouchDB, installation);
   recordNewDatabases(PouchDB);
   registerTabOnOpen(PouchDB, log);
+}
+
+/** The bundle for script tags installs itself, and the app may install it again with options. */
+function warnAboutVersionOnce({ prototype, version }: PouchConstructor, log: Log): void {
+  if (unsupportedPrototypes.has(prototype)) return;
+  unsupportedPrototypes.add(prototype);
+  log.warnAboutSetup(
+    `PouchDB ${version} is not supported, so its built-in replicator runs instead of this ` +
+      'plugin. Upgrade to PouchDB 7.3.1 or later.',
+  );
 }
 
 function replaceFunctions(PouchDB: PouchConstructor, installation: Installation): void {

@@ -335,6 +335,8 @@ export type BuiltinReplicate = ReplicateFunction<
 export interface PouchConstructor extends Partial<ReplicateFunctions> {
   new (name: string, options?: DatabaseOptions): PouchInstance;
   readonly prototype: object & { sync: (this: PouchInstance, ...args: unknown[]) => unknown };
+  /** Such as `9.0.0`. */
+  readonly version?: string;
   readonly adapters?: Record<string, Adapter | undefined>;
   /** Adds an adapter to `adapters`. */
   adapter: (this: unknown, name: string, adapter: Adapter, isPreferred?: boolean) => void;
