@@ -43,14 +43,6 @@ const PNG_BASE64 =
 const SERVER_NOTES = [
   { _id: 'plan', text: 'Plan' },
   { _id: 'markup', text: MARKUP },
-  {
-    _id: 'trip',
-    text: 'Trip',
-    _attachments: {
-      'map.png': { content_type: 'image/png', data: PNG_BASE64 },
-      'page.html': { content_type: 'text/html', data: btoa(MARKUP) },
-    },
-  },
 ];
 
 /** Operates the app's window. */
@@ -193,6 +185,17 @@ async function setUp(t, serverUrl) {
 
   const database = await createTestDatabase(t, await connectToRealServer(serverUrl), SERVER_NOTES);
   await database.request('PUT', '/_security', { members: { names: [user.name, otherUser.name] } });
+  /** Saves a file as the app does, and returns its entry for the `files` of a note. */
+  async function putFile(name, content_type, data) {
+    const id = `file-${name}`;
+    await database.put({ _id: id, _attachments: { content: { content_type, data } } });
+    return { id, rev: (await database.get(id))._rev, name };
+  }
+  const files = [
+    await putFile('map.png', 'image/png', PNG_BASE64),
+    await putFile('page.html', 'text/html', btoa(MARKUP)),
+  ];
+  await database.put({ _id: 'trip', text: 'Trip', files });
   const proxy = await startProxy(t, database.url);
 
   const getServerNotes = () => database.leaves({ attachments: true });
@@ -202,7 +205,14 @@ async function setUp(t, serverUrl) {
     otherUser,
     database,
     proxy,
-    getServerNotes,
+    putFile,
+    /** Returns the data of a note's files in base64, with `undefined` for those that are absent. */
+    async getServerFiles(note) {
+      const docs = await getServerNotes();
+      return note.files.map(
+        ({ id }) => docs.find(({ _id }) => _id === id)?._attachments?.content.data,
+      );
+    },
     isOnServer: async (text) => (await getServerNotes()).some((note) => note.text === text),
     editOnServer: async (id, text) => database.put({ ...(await database.get(id)), text }),
     async changePassword() {
@@ -270,7 +280,7 @@ const STEPS = {
   },
 
   async 'attachments are synced in both directions, and are not opened as pages'(t, fixture) {
-    const { app, getServerNotes } = fixture;
+    const { app, database, getServerFiles } = fixture;
     // The CSP forbids fetching a blob URL, so record what each one refers to.
     await app.page.evaluate(`
       window.blobsByUrl = new Map();
@@ -292,19 +302,22 @@ const STEPS = {
 
     await writeFiles(app.dir, { 'page.html': 'another file with the same name' });
     await (await app.page.$('input#files')).uploadFile(join(app.dir, 'page.html'));
-    await app.see('#attachments', /2-page\.html/);
-    const getFiles = async () =>
-      (await getServerNotes()).find(({ _id }) => _id === 'trip')._attachments;
-    await waitFor(t, async () => '2-page.html' in (await getFiles()));
-    const files = await getFiles();
-    assert.equal(atob(files['2-page.html'].data), 'another file with the same name');
-    assert.equal(atob(files['page.html'].data), MARKUP);
+    await app.see('#attachments', /page\.html\s+page\.html/);
+    await waitFor(t, async () => (await database.get('trip')).files.length === 3);
+    const note = await database.get('trip');
+    assert.equal(note._attachments, undefined);
+    await waitFor(t, async () => (await getServerFiles(note)).every(Boolean));
+    assert.deepEqual(await getServerFiles(note), [
+      PNG_BASE64,
+      btoa(MARKUP),
+      btoa('another file with the same name'),
+    ]);
   },
 
   async 'a remote change during typing keeps both edits'(t, fixture) {
-    const { app, database, isOnServer } = fixture;
+    const { app, editOnServer, isOnServer } = fixture;
     await app.appendWithoutSaving(' here');
-    await database.put({ _id: 'trip', _rev: (await database.get('trip'))._rev, text: 'Trip away' });
+    await editOnServer('trip', 'Trip away');
     await app.see('#list', /Trip away/);
     await app.see('#text', /^Trip here$/);
     await app.page.evaluate('saveNow()');
@@ -315,38 +328,52 @@ const STEPS = {
     assert.ok(await isOnServer('Trip away'));
   },
 
-  async 'deleting one version resolves the conflict'(t, { app, database, isOnServer }) {
+  async 'deleting one version resolves the conflict, and keeps the shared files'(t, fixture) {
+    const { app, database, getServerFiles, isOnServer } = fixture;
     await app.openNote('Trip away');
     await app.click('#delete-note');
     await app.click('#confirm-delete');
     await app.see('#text', /^Trip here$/);
     await waitFor(t, async () => !(await isOnServer('Trip away')));
-    const { text, _attachments } = await database.get('trip');
-    assert.equal(text, 'Trip here');
-    assert.deepEqual(Object.keys(_attachments).sort(), ['2-page.html', 'map.png', 'page.html']);
+    await app.see('#status', /^Up to date$/);
+    const note = await database.get('trip');
+    assert.equal(note.text, 'Trip here');
+    assert.deepEqual((await getServerFiles(note)).map(Boolean), [true, true, true]);
   },
 
-  async 'a note passes large files, which the status line counts'(_t, { app, database, proxy }) {
-    const release = proxy.hold(/scan\.pdf/);
+  async 'notes can be read, edited and deleted before their files arrive'(t, fixture) {
+    const { app, database, proxy, putFile, getServerFiles, isOnServer } = fixture;
+    const release = proxy.hold(/\.pdf/);
     for (const _id of ['Invoice', 'Receipt']) {
       const data = randomBytes(1_000_000).toString('base64');
-      const _attachments = { 'scan.pdf': { content_type: 'application/pdf', data } };
-      await database.put({ _id, text: _id, _attachments });
+      const files = [await putFile(`${_id}.pdf`, 'application/pdf', data)];
+      await database.put({ _id, text: _id, files });
     }
-    await database.put({ _id: 'tax', text: 'Tax return' });
-    await app.see('#list', /Tax return/);
     await app.see('#status', /^Notes are ready, 2 files to go$/);
-    release();
-    await app.see('#status', /^Up to date$/);
     await app.see('#list', /Invoice/);
     await app.see('#list', /Receipt/);
+
+    const receipt = await database.get('Receipt');
+    await app.openNote('Receipt');
+    await app.click('#delete-note');
+    await app.click('#confirm-delete');
+    await waitFor(t, async () => !(await getServerFiles(receipt)).some(Boolean));
+    await app.see('#list', /^(?![^]*Receipt)/);
+
+    await app.openNote('Invoice');
+    await app.see('#attachments', /^Invoice\.pdf \(not downloaded yet\)$/);
+    await app.append(' paid');
+    await waitFor(t, () => isOnServer('Invoice paid'));
+    release();
+    await app.see('#attachments a', /^Invoice\.pdf$/);
+    await app.see('#status', /^Up to date$/);
   },
 
   async 'the status line reports an outage, and its end'(_t, { app, proxy, isOnServer }) {
     proxy.goOffline();
     await app.createNote('Offline');
     await app.see('#list', /Offline/);
-    await app.see('#status', /^Offline, 1 note not uploaded$/);
+    await app.see('#status', /^Offline, 1 change not uploaded$/);
     proxy.goOnline();
     await app.see('#status', /^Up to date$/);
     assert.ok(await isOnServer('Offline'));
@@ -402,8 +429,8 @@ const STEPS = {
     await database.rejectWrites(`doc.text === 'Denied'`);
     await app.createNote('Denied');
     await app.see('#list', /Denied/);
-    await app.see('#status', /^Up to date, 1 note not uploaded$/);
-    await app.assertLogoutIsRefused(/not accepted 1 note, including “Denied”/);
+    await app.see('#status', /^Up to date, 1 change not uploaded$/);
+    await app.assertLogoutIsRefused(/not accepted 1 change, including “Denied”/);
   },
 
   async 'a logout uploads the last keystrokes, and deletes the data'(_t, fixture) {

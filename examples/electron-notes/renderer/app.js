@@ -1,6 +1,6 @@
 // The login, the status line and the logout.
 import { closeEditor, openEditor, saveEdits } from './editor.js';
-import { connect, countNotes, Notebook } from './notebook.js';
+import { connect, countChanges, Notebook } from './notebook.js';
 import { element, handle, resetField, showError } from './page.js';
 
 /** The key in localStorage of the database URL and the user name. The password is never stored. */
@@ -60,7 +60,7 @@ function showStatus({ state, done, filesLeft, pendingUploads, error }) {
     error: `Sync failed: ${error?.message}`,
     stopped: 'Sync is off',
   }[state];
-  const pending = pendingUploads ? `, ${countNotes(pendingUploads)} not uploaded` : '';
+  const pending = pendingUploads ? `, ${countChanges(pendingUploads)} not uploaded` : '';
   element('status').textContent = text + pending;
 }
 

@@ -1,5 +1,5 @@
 // The list of notes, and the editor for the open note.
-import { addFiles, showAttachments } from './attachments.js';
+import { showAttachments } from './attachments.js';
 import { titleOf } from './notebook.js';
 import { element, handle, resetField, showError } from './page.js';
 
@@ -167,7 +167,10 @@ handle(element('files'), 'change', ({ target }) => {
   target.value = '';
   return enqueue(async () => {
     if (!openNote) throw new Error('The note was deleted on another device.');
-    await save({ _attachments: addFiles(openNote, files) });
+    for (const file of files) {
+      const saved = await notebook.saveFile(file);
+      await save({ files: [...(openNote.files ?? []), saved] });
+    }
   });
 });
 

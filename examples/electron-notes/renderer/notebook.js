@@ -1,4 +1,7 @@
 // The local database of one account, and its sync. This file has all calls to PouchDB.
+//
+// Each file is a document of its own, which is never edited. A revision is synced as a whole, so
+// the text of a note would otherwise wait for its attachments.
 import PouchDB from 'pouchdb-browser';
 import fastSync, { pendingUploads, verify } from 'pouchdb-fast-sync';
 import find from 'pouchdb-find';
@@ -6,9 +9,13 @@ import find from 'pouchdb-find';
 PouchDB.plugin(fastSync);
 PouchDB.plugin(find);
 
+/** The name of the only attachment of a file's document. */
+const CONTENT = 'content';
+
 /**
  * @typedef {{ url: string, name: string }} Account The URL of a database, and a user name.
- * @typedef {{ _id: string, _rev: string, _attachments?: object, text: string, editedAt?: number }}
+ * @typedef {{ id: string, rev: string, name: string }} FileRef Refers to the document of a file.
+ * @typedef {{ _id: string, _rev: string, files?: FileRef[], text: string, editedAt?: number }}
  *   Note One leaf revision of a document.
  */
 
@@ -94,14 +101,51 @@ export class Notebook {
     return this.#db.get(id, { rev });
   }
 
-  /** Deletes one leaf. Edits that the user has not seen yet are kept. */
-  async remove({ _id, _rev }) {
+  /**
+   * Deletes one leaf, and the files that no other version has. Edits that the user has not seen yet
+   * are kept.
+   */
+  async remove({ _id, _rev, files = [] }) {
+    await this.#removeLeaf(_id, _rev);
+    const keptFiles = (await this.list()).flatMap((note) => note.files ?? []);
+    for (const { id, rev } of files) {
+      if (!keptFiles.some((file) => file.id === id)) await this.#removeLeaf(id, rev);
+    }
+  }
+
+  /** With `force`, this also works for a file that is not downloaded yet. */
+  async #removeLeaf(_id, _rev) {
     await this.#db.put({ _id, _rev, _deleted: true }, { force: true });
   }
 
+  /**
+   * @param {File} file
+   * @returns {Promise<FileRef>}
+   */
+  async saveFile(file) {
+    const content = { content_type: file.type || 'application/octet-stream', data: file };
+    const doc = { _id: `file-${crypto.randomUUID()}`, _attachments: { [CONTENT]: content } };
+    const { id, rev } = await this.#db.put(doc);
+    return { id, rev, name: file.name };
+  }
+
+  /**
+   * Adds the `state` of each file: `stored`, `waiting` for its download, or `deleted`.
+   *
+   * @param {FileRef[]} files
+   */
+  async withStates(files) {
+    const { rows } = await this.#db.allDocs({ keys: files.map(({ id }) => id) });
+    return files.map((file, index) => {
+      const { value } = rows[index];
+      if (!value) return { ...file, state: 'waiting' };
+      return { ...file, state: value.deleted ? 'deleted' : 'stored' };
+    });
+  }
+
   /** @returns {Promise<Blob>} */
-  getAttachment({ _id, _rev }, name) {
-    return this.#db.getAttachment(_id, name, { rev: _rev });
+  readFile({ id, rev }) {
+    return this.#db.getAttachment(id, CONTENT, { rev });
   }
 
   /** Returns a feed of the local and the downloaded changes, which the caller must cancel. */
@@ -135,20 +179,26 @@ export class Notebook {
     await this.#throwIfAny(missingOnRemote);
   }
 
-  /** Deletes the local database. Rejects instead if there was an edit since `uploadAll()`. */
+  /** Deletes the local database. Rejects instead unless `verify()` finds every edit on the server. */
   async destroy() {
+    await this.uploadAll();
+    // An edit may have been saved during that comparison.
     await this.#throwIfAny(await pendingUploads(this.#db, this.#remote));
     await this.#db.destroy();
   }
 
   async #throwIfAny(unconfirmedIds) {
     if (unconfirmedIds.length === 0) return;
-    const note = (await this.list()).find(({ _id }) => unconfirmedIds.includes(_id));
+    const isUnconfirmed = ({ _id, files = [] }) =>
+      unconfirmedIds.includes(_id) || files.some(({ id }) => unconfirmedIds.includes(id));
+    const note = (await this.list()).find(isUnconfirmed);
     const example = note ? `, including “${titleOf(note)}”` : '';
-    throw new Error(`The server has not accepted ${countNotes(unconfirmedIds.length)}${example}.`);
+    throw new Error(
+      `The server has not accepted ${countChanges(unconfirmedIds.length)}${example}.`,
+    );
   }
 }
 
 export const titleOf = ({ text }) => text.trim().split('\n', 1)[0].slice(0, 80) || 'Empty note';
 
-export const countNotes = (count) => (count === 1 ? '1 note' : `${count} notes`);
+export const countChanges = (count) => (count === 1 ? '1 change' : `${count} changes`);
