@@ -9,6 +9,12 @@ const ASSUMED_DOC_BYTES = 1_000;
 /** The minimum time between two reports of arriving data. */
 const REPORT_INTERVAL_MS = 100;
 
+/** The time for fewer bytes is mostly latency, and says little about a large transfer. */
+const MIN_RATE_SAMPLE_BYTES = 256 * 1024;
+
+/** A smaller sample is only extrapolated to this many times its size. */
+const MAX_EXTRAPOLATION = 10;
+
 /** The attachments of one revision that have to be transferred. */
 export interface LackingFiles {
   revision: { id: string; rev: string };
@@ -26,16 +32,31 @@ interface PendingFile {
   isLarge: boolean;
 }
 
+interface PendingFileCounts {
+  pendingBytes: number;
+  /** The size of the attachments of the largest document. */
+  maxDocBytes: number;
+  largeDocs: number;
+  largeFiles: Estimate['largeFiles'];
+}
+
+interface RateSample {
+  time: number;
+  doneBytes: number;
+}
+
 export interface Estimate {
   totalChanges: number;
   pendingChanges: number;
   doneBytes: number;
   totalBytes: number;
   hasPendingFiles: boolean;
-  /** `null` until the speed is known. */
+  /** `null` while the speed is unknown. */
   remainingSeconds: number | null;
-  /** `null` while other changes are pending too. */
-  filesLeft: { count: number; bytes: number } | null;
+  /** The pending attachments of revisions that count as files. */
+  largeFiles: { count: number; bytes: number };
+  /** The pending changes that neither have such attachments nor wait for them. */
+  otherChanges: number;
 }
 
 /** The counts that start again with each backlog. */
@@ -72,8 +93,8 @@ export class ProgressMeter {
   readonly #waitingIds = new Set<string>();
   /** Those of them that only wait for the files of other documents. */
   readonly #heldIds = new Set<string>();
-  /** The state after the first bytes of the attempt. The time before that was only waiting. */
-  #rateBaseline: { time: number; doneBytes: number } | undefined;
+  /** The first and the latest progress of the attempt. The time before the first was only waiting. */
+  #rateSamples: { first: RateSample; last: RateSample } | undefined;
 
   /** The changes that were written, found on the target or deferred. */
   get processedChanges(): number {
@@ -92,12 +113,12 @@ export class ProgressMeter {
     this.#files.clear();
     this.#waitingIds.clear();
     this.#heldIds.clear();
-    this.#rateBaseline = undefined;
+    this.#rateSamples = undefined;
   }
 
   startAttempt(): void {
     this.#isNewAttempt = true;
-    this.#rateBaseline = undefined;
+    this.#rateSamples = undefined;
   }
 
   /** @param changesAfterBatch - `null` if the source does not report it. */
@@ -194,19 +215,20 @@ export class ProgressMeter {
     const doneChanges = this.processedChanges - earlierChanges;
     const pendingChanges = totalChanges - doneChanges + this.#waitingIds.size;
 
-    const { pendingBytes, largeDocs, largeFiles } = this.#countPendingFiles();
+    const { pendingBytes, maxDocBytes, largeDocs, largeFiles } = this.#countPendingFiles();
     const docBytes = readBytes > 0 && readDocs > 0 ? readBytes / readDocs : ASSUMED_DOC_BYTES;
     const doneBytes = doneChanges * docBytes + fileBytes - pendingBytes;
     const totalBytes = this.#estimateTotalBytes(totalChanges, doneChanges, docBytes);
-    const areOnlyFilesLeft = pendingChanges <= largeDocs + this.#heldIds.size;
+    this.#sampleRate(doneBytes, totalBytes);
     return {
       totalChanges,
       pendingChanges: Math.min(pendingChanges, totalChanges),
       doneBytes,
       totalBytes,
       hasPendingFiles: pendingBytes > 0,
-      remainingSeconds: this.#estimateSeconds(doneBytes, totalBytes),
-      filesLeft: areOnlyFilesLeft ? { count: largeFiles, bytes: pendingBytes } : null,
+      remainingSeconds: pendingChanges > 0 ? this.#estimateSeconds(totalBytes, maxDocBytes) : 0,
+      largeFiles,
+      otherChanges: Math.max(0, pendingChanges - largeDocs - this.#heldIds.size),
     };
   }
 
@@ -216,13 +238,18 @@ export class ProgressMeter {
     return this.#changesBeforeBatch + this.#changesInBatch + this.#changesAfterBatch;
   }
 
-  #countPendingFiles(): { pendingBytes: number; largeDocs: number; largeFiles: number } {
-    const counts = { pendingBytes: 0, largeDocs: 0, largeFiles: 0 };
+  #countPendingFiles(): PendingFileCounts {
+    const largeFiles = { count: 0, bytes: 0 };
+    const counts = { pendingBytes: 0, maxDocBytes: 0, largeDocs: 0, largeFiles };
     for (const files of this.#files.values()) {
       if (files.some(({ isLarge }) => isLarge)) counts.largeDocs += 1;
+      counts.maxDocBytes = Math.max(counts.maxDocBytes, totalBytesOf(files));
       for (const { bytes, digest, isLarge } of files) {
-        counts.pendingBytes += Math.max(0, bytes - (this.#arrivedBytes.get(digest) ?? 0));
-        if (isLarge) counts.largeFiles += 1;
+        const pendingBytes = Math.max(0, bytes - (this.#arrivedBytes.get(digest) ?? 0));
+        counts.pendingBytes += pendingBytes;
+        if (!isLarge) continue;
+        largeFiles.count += 1;
+        largeFiles.bytes += pendingBytes;
       }
     }
     return counts;
@@ -238,15 +265,31 @@ export class ProgressMeter {
     return knownBytes + (fileBytes / seenChanges) * (totalChanges - seenChanges);
   }
 
-  #estimateSeconds(doneBytes: number, totalBytes: number): number | null {
-    if (doneBytes >= totalBytes) return 0;
-    if (doneBytes <= 0) return null;
-    const time = performance.now();
-    this.#rateBaseline ??= { time, doneBytes };
-    const elapsedMs = time - this.#rateBaseline.time;
-    const transferredBytes = doneBytes - this.#rateBaseline.doneBytes;
-    if (elapsedMs <= 0 || transferredBytes <= 0) return null;
-    return ((totalBytes - doneBytes) / transferredBytes) * (elapsedMs / 1000);
+  /** The time during which this direction has nothing to transfer does not count. */
+  #sampleRate(doneBytes: number, totalBytes: number): void {
+    if (doneBytes <= 0 || doneBytes >= totalBytes) {
+      this.#rateSamples = undefined;
+    } else if (doneBytes !== this.#rateSamples?.last.doneBytes) {
+      const last = { time: performance.now(), doneBytes };
+      this.#rateSamples = { first: this.#rateSamples?.first ?? last, last };
+    }
+  }
+
+  /** Returns `null` if too little was measured, or if the transfer should have ended by now. */
+  #estimateSeconds(totalBytes: number, maxDocBytes: number): number | null {
+    if (!this.#rateSamples) return null;
+    const { first, last } = this.#rateSamples;
+    const measuredBytes = last.doneBytes - first.doneBytes;
+    const remainingBytes = totalBytes - last.doneBytes;
+    if (measuredBytes < Math.min(MIN_RATE_SAMPLE_BYTES, remainingBytes / MAX_EXTRAPOLATION))
+      return null;
+    // An upload shows no progress until it ends, so it may have taken most of the measured time.
+    const showsProgress = this.#arrivedBytes.size > 0;
+    if (!showsProgress && measuredBytes < maxDocBytes) return null;
+
+    const endTime = last.time + (remainingBytes / measuredBytes) * (last.time - first.time);
+    const remainingMs = endTime - performance.now();
+    return remainingMs > 0 ? remainingMs / 1000 : null;
   }
 
   #setFiles(id: string, files: PendingFile[]): void {

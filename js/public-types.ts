@@ -140,16 +140,17 @@ export interface FilesLeft {
 
 /**
  * A summary of a replication for an app's status line. For `db.sync()`, it covers both directions.
+ * A value that is not kept up to date is `null`. The last status says how the replication has ended.
  */
 export interface Status {
   /**
    * - `connecting`: the server has not responded yet.
    * - `syncing`: documents are being transferred.
-   * - `up-to-date`: no transfer is outstanding, and `pendingUploads` has just been counted. That
+   * - `up-to-date`: no transfer is outstanding, and `pendingUploads` is current or `null`. That
    *   count includes denied documents, except design documents.
    * - `offline`: the server cannot be reached.
    * - `error`: something else has failed; see `error`.
-   * - `stopped`: the replication was cancelled, or has ended without being known to be up to date.
+   * - `stopped`: the replication was cancelled, or has completed while uploads may be pending.
    *
    * With `retry`, the replication continues by itself after `offline` and `error`.
    */
@@ -160,7 +161,10 @@ export interface Status {
    * transfer, it only decreases if large attachments turn up that the estimate has missed.
    */
   done: number;
-  /** The estimated number of seconds left, or `null` until the speed is known. */
+  /**
+   * The estimated number of seconds left when this status was emitted. It is `null` until enough
+   * was transferred to know the speed, and unless the state is `syncing` or `up-to-date`.
+   */
   remaining: number | null;
   /**
    * The number of changes in the current or the latest transfer, or `null` if it is unknown. It is
@@ -168,23 +172,28 @@ export interface Status {
    * in several. A live `sync` also counts its own uploads when the server's feed lists them.
    */
   totalChanges: number | null;
-  /** How many of those changes are not written yet, or `null` if that is unknown. */
+  /**
+   * How many of those changes are not written yet. It is `null` if that is unknown, as while
+   * offline, and after an error or `cancel()` has ended the replication.
+   */
   pendingChanges: number | null;
   /**
    * Is set while the state is `syncing`, and only revisions with large attachments (256 KiB or
    * more) are left, and deletions that wait for them. Otherwise `null`. Without the engine, and in a
-   * push without `filesLast`, only the attachments of new documents are recognized.
+   * push without `filesLast`, only the attachments of new documents are recognized. Once set, it
+   * stays so while up to 20 later changes are in transit.
    */
   filesLeft: FilesLeft | null;
   /**
-   * When the replication was last up to date, even in an earlier run of the app. `null` if never.
+   * When the replication last became up to date, or `null` if that is unknown. It is kept across
+   * runs once the app has used the status while this replication was running.
    */
   lastSync: Date | null;
   /**
    * The number of documents that are waiting for their upload; see {@link pendingUploads}. It is
-   * `null` until the first count, and if the plugin does not upload to a server. It is updated after
-   * each edit, and every ten seconds during a download. Before you delete data, call
-   * {@link pendingUploads} or {@link verify} instead.
+   * `null` until the first count, after the replication has ended, and if the plugin does not upload
+   * to a server. It is updated after each edit and each response, during a download within ten
+   * seconds. Before you delete data, call {@link verify} instead.
    */
   pendingUploads: number | null;
   /** The error in the states `offline` and `error`. Otherwise `null`. */

@@ -17,7 +17,7 @@ import {
   whyInvalid,
   type NormalizedOptions,
 } from './pouchdb/replication-options.js';
-import type { Options } from './public-types.js';
+import type { Options, Status } from './public-types.js';
 import { defineEmitterClasses, forwardWrites } from './replication/emitters.js';
 import { startReplication, type DirectionParams, type StartParams } from './replication/start.js';
 import { StatsCollector } from './stats.js';
@@ -140,7 +140,23 @@ function attachInspectorAndStart(params: Omit<StartParams, 'statusStore'>): void
   // A reactive proxy, as in Vue, can only wrap the value of a configurable property.
   const value = createInspector(directions, statusStore);
   Object.defineProperty(emitter, 'fastSync', { value, configurable: true });
+  for (const { replication } of directions) {
+    replication.prependListener('complete', () => {
+      if (directions.every((direction) => direction.replication.cancelled))
+        showEarlyEnd({ emitter, statusStore }, { state: 'stopped', error: null });
+    });
+  }
   void startAfterReturn({ ...params, statusStore });
+}
+
+/** Updates the status of a replication that ends before anything else has done so. */
+function showEarlyEnd(
+  { emitter, statusStore }: Pick<StartParams, 'emitter' | 'statusStore'>,
+  end: Pick<Status, 'state' | 'error'>,
+): void {
+  if (statusStore.current.state !== 'connecting') return;
+  statusStore.set({ ...statusStore.current, ...end });
+  emitter.emit('status', statusStore.current);
 }
 
 async function startAfterReturn(params: StartParams): Promise<void> {
@@ -150,6 +166,8 @@ async function startAfterReturn(params: StartParams): Promise<void> {
     await Promise.resolve().then(() => startReplication(params));
   } catch (error) {
     new Log(params.pluginOptions.logger).warn('Starting the replication failed', error);
+    const statusError = error instanceof Error ? error : new Error(String(error));
+    showEarlyEnd(params, { state: 'error', error: statusError });
     const remaining = params.directions.filter(({ replication }) => !replication.cancelled);
     for (const { replication } of remaining) replication.end('error', error);
   }

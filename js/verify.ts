@@ -102,7 +102,7 @@ async function findMissing(
     // The latest local changes were not compared, or only with a node that is cut off. Unless
     // confirmed as uploaded, they count as missing.
     const pending = await scanPending(remoteState.local, remoteState.remote.pouch, options, signal);
-    for (const id of pending.ids) ids.add(id);
+    for (const id of pending.revsById.keys()) ids.add(id);
   }
   return Array.from(ids).sort();
 }

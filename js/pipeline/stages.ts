@@ -3,7 +3,7 @@
 import type { DiffFunction } from '../routes/planned/revs-diff.js';
 import type { TransferContext } from './context.js';
 import { RetryQueue } from './retry-queue.js';
-import { DocumentWriter } from './writer.js';
+import { DocumentWriter, type WriteListener } from './writer.js';
 
 export interface Stages {
   readonly diff: DiffFunction;
@@ -14,13 +14,14 @@ export interface Stages {
 export interface StageOptions {
   /** Keep retrying failed revisions with a backoff, instead of failing the attempt. */
   retriesInBackground?: boolean;
+  onWritten?: WriteListener;
 }
 
 export function createStages(context: TransferContext, options: StageOptions = {}): Stages {
   const diff = context.target.createDiff(context);
   return {
     diff,
-    writer: new DocumentWriter(context, diff),
+    writer: new DocumentWriter(context, diff, options.onWritten),
     retryQueue: new RetryQueue(options.retriesInBackground ?? false),
   };
 }

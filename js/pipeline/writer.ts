@@ -33,13 +33,18 @@ interface Call {
   fatalError: unknown;
 }
 
+/** Receives the revisions that one response of the target has confirmed. */
+export type WriteListener = (revisions: RevisionRef[]) => void;
+
 export class DocumentWriter {
   readonly #context: TransferContext;
   readonly #writeUnwrapped: WriteFunction;
+  readonly #onWritten: WriteListener | undefined;
   #lowPriorityWrite: Promise<void> | undefined;
 
-  constructor(context: TransferContext, diff: DiffFunction) {
+  constructor(context: TransferContext, diff: DiffFunction, onWritten?: WriteListener) {
     this.#context = context;
+    this.#onWritten = onWritten;
     this.#writeUnwrapped = context.target.createWrite(context, diff);
   }
 
@@ -62,7 +67,9 @@ export class DocumentWriter {
     const bulkDocs: Method<'bulkDocs'> = async ({ docs: sentDocs }) => {
       const tally = new WriteTally(sentDocs, (writtenDocs) => {
         stats.recordDocsWritten(writtenDocs.length);
-        stats.progress.recordWritten(writtenDocs.map(revisionOf));
+        const revisions = writtenDocs.map(revisionOf);
+        stats.progress.recordWritten(revisions);
+        this.#onWritten?.(revisions);
         if (tally.unresolvedDocs.length > 0) onConfirmed?.(originalsOf(writtenDocs, docs));
       });
       const fatalError = await this.#writeUnwrapped(tally, { ...request, readAncestor });

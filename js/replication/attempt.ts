@@ -8,7 +8,7 @@ import type { Batch, BatchWriteResult } from '../pipeline/batch.js';
 import type { Pipeline } from '../pipeline/pipeline.js';
 import { copyIfPlain, failedWrite } from '../pipeline/writer.js';
 import { isLive } from '../pouchdb/internals.js';
-import { leavesOf } from '../protocol/revisions.js';
+import { isMissingIn, leavesOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, Seq } from '../protocol/types.js';
 import type { PushAttempt } from '../status/upload-counter.js';
@@ -198,6 +198,10 @@ export class Attempt implements PushAttempt {
       target.prefetchInfo();
     }
     await this.#observer?.afterDiff(changes, diff);
+    if (this.#direction.isPush && diff.failed.length === 0 && !this.#signal.aborted) {
+      const present = changes.flatMap(leavesOf).filter((leaf) => !isMissingIn(diff.missing, leaf));
+      this.#direction.hooks.onPresent(present);
+    }
     return {
       type: 'diffed',
       missing: diff.missing,
@@ -262,7 +266,6 @@ export class Attempt implements PushAttempt {
     this.#checkpointer.addSourceChanges(changes);
     this.#checkpointer.addSamples(presentChanges.flatMap(leavesOf));
     await this.#advance(lastSeq, changes, { isUrgent });
-    if (this.hasDeferred) this.#direction.hooks.onAdvanced();
     const isCaughtUp = isEnd || (this.#hasReachedEnd && !pending);
     const confirmation = isCaughtUp ? this.#observer?.caughtUp() : undefined;
     if (isEnd && !isPush) feedDeferral?.end();

@@ -5,7 +5,7 @@ import type { TransferContext } from '../pipeline/context.js';
 import { createStages, type Stages } from '../pipeline/stages.js';
 import { isLive, type BuiltinReplication, type ReplicateOptions } from '../pouchdb/internals.js';
 import { isRelativeSeq, seqNumber } from '../protocol/sequences.js';
-import type { Seq } from '../protocol/types.js';
+import type { RevisionRef, Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { ActiveTask } from '../status/active-task.js';
 import type { Outcome } from '../status/status-tracker.js';
@@ -34,7 +34,9 @@ export interface DirectionHooks {
   onRemoteBehind(): Promise<void>;
   /** Is called when a diff has found revisions to transfer. */
   onRevisionsMissing(): void;
-  /** Is called after changes that no `paused` follows: they needed no work, or files wait. */
+  /** Is called for each response which shows that the target has these revisions. */
+  onPresent(revisions: RevisionRef[]): void;
+  /** Is called after changes that needed no work, which no `paused` follows. */
   onAdvanced(): void;
   /** Calls the built-in `PouchDB.replicate` with the databases of this direction. */
   startBuiltinReplicator(options: ReplicateOptions): BuiltinReplication;
@@ -140,6 +142,7 @@ export class Direction {
     if (plainRemote) stats.recordEngineFallback(plainRemote.reason);
     const stages = createStages(context, {
       retriesInBackground: isLive(options) && Boolean(options.retry),
+      onWritten: (revisions) => this.hooks.onPresent(revisions),
     });
     return { context, stages, restoreDetector: new RestoreDetector(target) };
   }

@@ -248,11 +248,14 @@ class ReplicationGroup {
       onFirstRequestsSent,
       onRemoteBehind: () => this.#onRemoteBehind(direction),
       onRevisionsMissing: () => this.#status.onTransferStarted(direction),
+      onPresent: (revisions) => {
+        if (direction === this.#push) this.#status.onUploadsConfirmed(revisions);
+      },
       onAdvanced: () => {
         if (direction === this.#push) this.#status.onPushAdvanced();
       },
       startBuiltinReplicator: (builtinOptions) => {
-        if (direction === this.#push) this.#status.stopCountingUploads();
+        this.#status.onHandedOver(direction);
         return builtinReplicate.call(PouchDB, source, target, builtinOptions);
       },
       beforeComplete: async (signal) => {

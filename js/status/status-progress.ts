@@ -8,6 +8,9 @@ const MAX_INCOMPLETE_DONE = 0.99;
 /** `done` only decreases if files turn up that lower the estimate by more than this. */
 const MAX_OVERSTATEMENT = 0.15;
 
+/** `filesLeft` stays set during this many later changes, so that an edit does not hide it. */
+const MAX_PASSING_CHANGES = 20;
+
 export type Progress = Pick<
   Status,
   'done' | 'remaining' | 'totalChanges' | 'pendingChanges' | 'filesLeft'
@@ -28,7 +31,7 @@ export const UNKNOWN_PROGRESS: Progress = {
 export function combineEstimates(
   estimates: (Estimate | undefined)[],
   resumedDone: number,
-  previousDone: number,
+  { done: previousDone, filesLeft: previousFilesLeft }: Progress,
 ): Progress {
   if (!estimates.every((estimate) => estimate !== undefined))
     return { ...UNKNOWN_PROGRESS, done: Math.max(previousDone, resumedDone) };
@@ -43,9 +46,11 @@ export function combineEstimates(
   const wasOverstated = hasFiles && previousDone - done > MAX_OVERSTATEMENT;
 
   const seconds = estimates.map(({ remainingSeconds }) => remainingSeconds);
-  const count = sum(({ filesLeft }) => filesLeft?.count ?? 0);
-  const bytes = sum(({ filesLeft }) => filesLeft?.bytes ?? 0);
-  const areOnlyFilesLeft = count > 0 && estimates.every(({ filesLeft }) => filesLeft);
+  const count = sum(({ largeFiles }) => largeFiles.count);
+  const bytes = sum(({ largeFiles }) => largeFiles.bytes);
+  const otherChanges = sum((estimate) => estimate.otherChanges);
+  const maxOtherChanges = previousFilesLeft ? MAX_PASSING_CHANGES : 0;
+  const areOnlyFilesLeft = count > 0 && otherChanges <= maxOtherChanges;
   return {
     done: wasOverstated ? done : Math.max(previousDone, done),
     remaining: seconds.every((value) => value !== null) ? Math.max(...seconds) : null,

@@ -1,14 +1,15 @@
 // Derives `fastSync.status` from the events of a replication, or of both directions of a `sync`.
-// Pending uploads are only counted, and the status is only saved, once the app observes it.
+// Pending uploads are only counted while the app observes it, and it is only saved if the app has
+// ever done so. A value that is not kept up to date is `null`.
 import { hasErrorClass } from '../http/retry-policy.js';
 import { globals } from '../platform/environment.js';
 import { isLive, type EventEmitter, type ReplicateOptions } from '../pouchdb/internals.js';
+import type { RevisionRef } from '../protocol/types.js';
 import type { Options, Status } from '../public-types.js';
 import type { StatsCollector } from '../stats.js';
 import type { RemoteState } from '../uploads/remote-state.js';
 import { scopeOf } from '../uploads/scope.js';
 import { hash } from '../util/hash.js';
-import { callListener, type Listener } from '../util/listeners.js';
 import { canonicalUrl } from '../util/url.js';
 import { loadStatus, saveStatus, type SavedStatus } from './saved-status.js';
 import { combineEstimates, UNKNOWN_PROGRESS, type Progress } from './status-progress.js';
@@ -59,6 +60,8 @@ interface DirectionStatus {
   error: Error | null;
   readonly stats: StatsCollector;
   readonly isPush: boolean;
+  /** The built-in replicator has taken over, so the progress is unknown. */
+  isHandedOver?: boolean;
 }
 
 export class StatusTracker {
@@ -71,6 +74,8 @@ export class StatusTracker {
   readonly #directions: DirectionStatus[];
   readonly #isLive: boolean;
   #runningCount: number;
+  /** The app's last event is due, so the status cannot wait for the saved one. */
+  #isFinal = false;
 
   /** The combined state of the directions, regardless of pending uploads. */
   #transferState: State = 'connecting';
@@ -88,8 +93,6 @@ export class StatusTracker {
   #loading: Promise<void> | undefined;
   #saved: SavedStatus | undefined;
   #savedAt = performance.now();
-  /** A replication removes its listeners when it ends, but a last count may still follow. */
-  #finalListeners: Listener[] = [];
 
   constructor(options: StatusTrackerOptions) {
     const { emitter, store, directions, push, remoteState, pluginOptions, getPushAttempt } =
@@ -100,20 +103,23 @@ export class StatusTracker {
     const remoteUrl = remoteState && canonicalUrl(remoteState.remote.pouch);
     const scopes = directions.map((direction) => scopeOf(direction.options));
     this.#key = hash(JSON.stringify([remoteUrl, Boolean(push), scopes]));
-    if (remoteState && push) {
+    this.#runningCount = directions.filter(({ replication }) => !replication.cancelled).length;
+    if (remoteState && push && !this.hasEnded) {
+      const pull = directions.find((direction) => direction !== push);
       const onCount = () => this.#publish();
       this.#counter = new UploadCounter({
         remoteState,
         pushOptions: push.options,
         pluginOptions,
         getPushAttempt,
+        getPulledCount: () => pull?.stats.docsWritten ?? 0,
         isObserved: () => store.isObserved,
         onCount,
       });
     }
     this.#isLive = directions.some((direction) => isLive(direction.options));
-    this.#runningCount = directions.filter(({ replication }) => !replication.cancelled).length;
     this.#directions = directions.map((direction) => this.#track(direction, direction === push));
+    if (remoteState && !this.hasEnded) this.#loading = this.#load(remoteState);
     store.whenObserved(() => this.#activate());
   }
 
@@ -150,11 +156,15 @@ export class StatusTracker {
   onEnded({ stats }: TrackedDirection, { event, value }: Outcome): void {
     const direction = this.#directions.find((candidate) => candidate.stats === stats);
     if (!direction) return;
+    this.#runningCount -= 1;
+    // A `sync` reports an error without waiting for its other direction.
+    if (event === 'error' || this.hasEnded) {
+      this.#counter?.stop();
+      this.#isFinal = true;
+    }
     if (event === 'error') this.#setError(direction, value);
     else if (value.status === 'cancelled') this.#setState(direction, 'stopped');
-    this.#finalListeners = this.#emitter.rawListeners('status');
-    this.#runningCount -= 1;
-    this.#update();
+    else this.#update();
   }
 
   /** Shows `offline` before any direction has failed. `undefined` ends that. */
@@ -175,14 +185,22 @@ export class StatusTracker {
   /** Call this when the push has advanced, and no `paused` event follows soon. */
   onPushAdvanced(): void {
     if (this.#transferState === 'up-to-date') this.#counter?.confirm();
-    else if (this.#directions.some(({ isPush, state }) => isPush && state === 'syncing'))
-      this.#counter?.countSoon();
   }
 
-  /** Makes the number of pending uploads unknown, because the push no longer records them. */
-  stopCountingUploads(): void {
-    this.#counter?.stop();
-    this.#counter = undefined;
+  /** Call this when a response to the push shows that the server has these revisions. */
+  onUploadsConfirmed(revisions: RevisionRef[]): void {
+    if (!this.hasEnded) this.#counter?.subtract(revisions);
+  }
+
+  /** Call this when the built-in replicator takes over, which records no progress and no uploads. */
+  onHandedOver({ stats }: TrackedDirection): void {
+    const direction = this.#directions.find((candidate) => candidate.stats === stats);
+    if (!direction) return;
+    direction.isHandedOver = true;
+    if (direction.isPush) {
+      this.#counter?.stop();
+      this.#counter = undefined;
+    }
     this.#publish();
   }
 
@@ -228,10 +246,10 @@ export class StatusTracker {
   }
 
   #activate(): void {
-    if (!this.#remoteState) return;
-    this.#loading = this.#load(this.#remoteState);
-    this.#counter?.invalidate();
+    if (this.hasEnded) return;
+    if (!this.#loading) this.#counter?.setEditTracking(this.#editTracking);
     this.#recount();
+    this.#save();
   }
 
   async #load({ local }: RemoteState): Promise<void> {
@@ -241,11 +259,16 @@ export class StatusTracker {
     if (saved?.done === 1) this.#wasComplete = true;
     else if (saved?.done !== undefined && !this.#wasComplete) this.#resumedDone = saved.done;
     if (saved?.lastSync) this.#lastSync ??= new Date(saved.lastSync);
+    if (saved?.done !== undefined) this.#saved = saved;
     this.#loading = undefined;
     this.#update();
   }
 
-  #save({ local }: RemoteState): void {
+  /** A status that was saved once is kept current, even if this replication is not observed. */
+  #save(): void {
+    const isInUse = this.#store.isObserved || this.#saved !== undefined;
+    if (!this.#remoteState || this.#loading || !isInUse) return;
+    const { local } = this.#remoteState;
     const done = this.#wasComplete ? 1 : this.#progress.done;
     const status = { done, lastSync: this.#lastSync?.getTime() };
     if (status.done === this.#saved?.done && status.lastSync === this.#saved.lastSync) return;
@@ -279,9 +302,8 @@ export class StatusTracker {
       this.#transferStateSince = new Date();
       this.#counter?.invalidate();
     }
-    if (this.hasEnded) this.#counter?.stopRepairs();
     if (this.#store.isObserved) this.#counter?.setEditTracking(this.#editTracking);
-    if (state === 'stopped' && this.#store.isObserved) this.#counter?.stop();
+    if (state === 'stopped') this.#counter?.stop();
     else if (hasChanged) this.#recount();
     this.#publish();
   }
@@ -294,29 +316,36 @@ export class StatusTracker {
   /** `up-to-date` requires a count that started after both directions had caught up. */
   #visibleState(): State {
     const counter = this.#counter;
-    if (this.#transferState !== 'up-to-date' || !counter || counter.isUpToDate)
-      return this.#transferState;
-    if (this.hasEnded) return 'stopped';
+    if (this.#transferState !== 'up-to-date' || !counter) return this.#transferState;
+    // After the end, `pendingUploads` can no longer show that documents were denied.
+    if (this.hasEnded)
+      return counter.isUpToDate && !counter.hasFoundPending ? 'up-to-date' : 'stopped';
+    if (counter.isUpToDate) return 'up-to-date';
     // Do not show `syncing` for a moment if a sync starts with nothing to do.
-    const isFirstCount = this.#store.current.state === 'connecting' && this.#store.isObserved;
+    const isFirstCount = this.#store.current.state === 'connecting';
     return isFirstCount && !counter.hasUnprocessedChanges ? 'connecting' : 'syncing';
   }
 
   #nextProgress(visibleState: State): Progress {
+    const progress = this.#transferProgress(visibleState);
+    if (visibleState === 'syncing' || visibleState === 'up-to-date') return progress;
+    // Changes that await a retry are still counted. A 0 may only mean that the feed has failed.
+    const isRetrying = visibleState === 'error' && !this.#isFinal && progress.pendingChanges !== 0;
+    const pendingChanges = isRetrying ? progress.pendingChanges : null;
+    return { ...progress, remaining: null, pendingChanges, filesLeft: null };
+  }
+
+  #transferProgress(visibleState: State): Progress {
+    const hasWork = this.#transferState === 'syncing' || this.#counter?.hasUnprocessedChanges;
     if (this.#transferState === 'up-to-date') {
       this.#wasComplete = true;
       this.#resumedDone = 0;
       this.#otherTab = undefined;
-    } else if (this.#transferState === 'syncing' && this.#wasComplete) {
+    } else if (hasWork && this.#wasComplete) {
       this.#wasComplete = false;
       this.#progress = UNKNOWN_PROGRESS;
     }
-    if (!this.#wasComplete) {
-      const progress = this.#measureProgress();
-      return visibleState === 'syncing'
-        ? progress
-        : { ...progress, remaining: null, filesLeft: null };
-    }
+    if (!this.#wasComplete) return this.#measureProgress();
     // An edit may be counted before the push has read it.
     if (visibleState === 'syncing')
       return this.#progress.done < 1 ? this.#progress : UNKNOWN_PROGRESS;
@@ -325,13 +354,15 @@ export class StatusTracker {
   }
 
   #measureProgress(): Progress {
-    const estimates = this.#directions.map(({ stats }) => stats.progress.estimate());
-    const own = combineEstimates(estimates, this.#resumedDone, this.#progress.done);
+    const estimates = this.#directions.map(({ stats, isHandedOver }) =>
+      isHandedOver ? undefined : stats.progress.estimate(),
+    );
+    const own = combineEstimates(estimates, this.#resumedDone, this.#progress);
     return own.totalChanges === null && this.#otherTab ? this.#otherTab : own;
   }
 
   #publish(): void {
-    if (this.#loading) return;
+    if (this.#loading && !this.#isFinal) return;
     const previous = this.#store.current;
     const isWaiting = this.#transferState === 'connecting' || this.#transferState === 'syncing';
     const outage = isWaiting ? this.#outage : undefined;
@@ -349,17 +380,8 @@ export class StatusTracker {
     this.#store.set(status);
     const isSaveDue =
       state !== previous.state || performance.now() - this.#savedAt > SAVE_INTERVAL_MS;
-    if (this.#remoteState && this.#store.isObserved && isSaveDue) this.#save(this.#remoteState);
-    this.#emit(status);
-  }
-
-  #emit(status: Status): void {
-    const attached = this.#emitter.rawListeners('status');
-    const removed = this.hasEnded
-      ? this.#finalListeners.filter((listener) => !attached.includes(listener))
-      : [];
+    if (isSaveDue) this.#save();
     this.#emitter.emit('status', status);
-    for (const listener of removed) callListener(listener, this.#emitter, [status]);
   }
 }
 

@@ -1,9 +1,9 @@
 // Counts pending uploads for the status, and decides whether a push that has caught up is up to
 // date.
 import { startInterval } from '../platform/timers.js';
-import type { ReplicateOptions } from '../pouchdb/internals.js';
+import { isLive, type ReplicateOptions } from '../pouchdb/internals.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { Seq } from '../protocol/types.js';
+import type { RevisionRef, Seq } from '../protocol/types.js';
 import type { Options } from '../public-types.js';
 import { onRecordsChange } from '../uploads/record-events.js';
 import { scanPending } from '../uploads/pending.js';
@@ -11,11 +11,15 @@ import { RecordRepair } from '../uploads/record-repair.js';
 import type { RemoteState } from '../uploads/remote-state.js';
 import { createAbortController, sleep } from '../util/async.js';
 import { watchLocalChanges } from './local-changes.js';
+import { PendingCount } from './pending-count.js';
 
 /** The interval between counts during a pull. Each count reads everything that was pulled since. */
 const POLL_INTERVAL_MS = 10_000;
 
-/** During a push, a pause between two counts is this many times as long as a count. */
+/** The interval between checks for an edit during a pull. Each only reads the local sequence. */
+const EDIT_CHECK_INTERVAL_MS = 500;
+
+/** During a transfer, a pause between two counts is this many times as long as a count. */
 const PAUSE_FACTOR = 20;
 
 /** When to count: after each local change, at an interval, or never. */
@@ -38,20 +42,26 @@ export interface UploadCounterOptions {
   pluginOptions: Options;
   /** Returns the latest attempt of the push that has started. */
   getPushAttempt: () => PushAttempt | undefined;
-  /** Whether the app observes the status. Until it does, nothing is counted. */
+  /** Returns how many revisions the pull of the same `sync` has written. */
+  getPulledCount: () => number;
+  /** Whether the app observes the status. Until it does, the count is not kept up to date. */
   isObserved: () => boolean;
-  /** Is called after each count. */
+  /** Is called when the count or {@link UploadCounter.isUpToDate} may have changed. */
   onCount: () => void;
 }
 
 export class UploadCounter {
   readonly #options: UploadCounterOptions;
   readonly #controller = createAbortController();
-  /** Aborts before `#controller`, because a last count may follow the end of the replication. */
-  readonly #repairController = createAbortController();
   readonly #repair: RecordRepair;
-  #pendingCount: number | null = null;
+  readonly #pending = new PendingCount();
   #hasUnprocessedChanges = false;
+  readonly #editsAtStart: Promise<number | undefined>;
+
+  /** The confirmations in `#pending` are only valid while none of these values changes. */
+  #confirmationBasis: unknown[] = [];
+  /** Whether `#pending` already includes what the push stores in the records next. */
+  #isAheadOfRecords = false;
 
   /** Is incremented whenever the state of the replication changes. */
   #version = 0;
@@ -78,13 +88,19 @@ export class UploadCounter {
       onDue: () => {
         if (this.#confirmedVersion === this.#version) this.confirm();
       },
-      signal: this.#repairController.signal,
+      signal: this.#controller.signal,
     });
+    this.#editsAtStart = this.#countEdits();
   }
 
-  /** The last count. It is `null` before the first one, and if the database could not be read. */
+  /** `null` before the first count, after {@link stop}, and if the database could not be read. */
   get pendingCount(): number | null {
-    return this.#pendingCount;
+    return this.#controller.signal.aborted ? null : this.#pending.value;
+  }
+
+  /** Whether the last count was above 0. */
+  get hasFoundPending(): boolean {
+    return Boolean(this.#pending.value);
   }
 
   /** Whether the last count found a change that the push has not reached yet. */
@@ -107,29 +123,24 @@ export class UploadCounter {
    */
   confirm(): void {
     const version = this.#version;
-    const { log } = this.#options.remoteState.local;
-    this.#lastConfirmation = this.#lastConfirmation
-      .then(() => this.#completeRecords(version))
-      .catch(log.ignoreFailureOf('Confirming the uploads'))
-      .then(() => this.count());
+    this.#lastConfirmation = this.#lastConfirmation.then(() => this.#confirm(version));
   }
 
   /** Counts now, or after the count that is in progress. */
   count(): void {
-    if (!this.#options.isObserved()) return;
-    this.#needsCount = true;
-    this.#runningCount ??= this.#countUntilCurrent();
+    if (this.#options.isObserved()) this.#startCount();
   }
 
-  /** Counts after a pause, so that counting many documents again and again cannot slow a push. */
-  countSoon(): void {
-    if (this.#isCountScheduled) return;
-    this.#isCountScheduled = true;
-    const { signal } = this.#repairController;
-    void sleep(this.#lastCountMs * PAUSE_FACTOR, signal).then(() => {
-      this.#isCountScheduled = false;
-      if (!signal.aborted) this.count();
-    });
+  /** Counts down by revisions that a response of the server has confirmed. */
+  subtract(revisions: RevisionRef[]): void {
+    this.#checkConfirmations();
+    const { remote } = this.#options.remoteState;
+    // A replaced `bulkDocs` may drop documents, and status 202 confirms nothing.
+    const isFromServer = Boolean(remote.server) || remote.isUnmodified('bulkDocs');
+    if (revisions.length === 0 || !isFromServer || remote.quorumMissCount > 0) return;
+    this.#pending.addConfirmations(revisions);
+    this.#isAheadOfRecords = true;
+    this.#options.onCount();
   }
 
   /** Waits for the work that is in progress. */
@@ -151,21 +162,61 @@ export class UploadCounter {
     }
   }
 
-  /** Call this when the replication has ended. */
-  stopRepairs(): void {
-    this.#repairController.abort();
-  }
-
   stop(): void {
-    this.stopRepairs();
     this.setEditTracking('off');
     this.#controller.abort();
   }
 
+  #startCount(): void {
+    if (this.#controller.signal.aborted) return;
+    this.#needsCount = true;
+    this.#runningCount ??= this.#countUntilCurrent();
+  }
+
+  /** Counts after a pause, so that counting many documents repeatedly cannot slow a transfer. */
+  #countSoon(): void {
+    if (this.#isCountScheduled) return;
+    this.#isCountScheduled = true;
+    void sleep(this.#lastCountMs * PAUSE_FACTOR, this.#controller.signal).then(() => {
+      this.#isCountScheduled = false;
+      this.count();
+    });
+  }
+
+  /** Counts again, without the confirmations, if the server may have lost those revisions. */
+  #checkConfirmations(): void {
+    const { remoteState, getPushAttempt } = this.#options;
+    const hasMissedQuorum = remoteState.remote.quorumMissCount > 0;
+    const previous = this.#confirmationBasis;
+    this.#confirmationBasis = [getPushAttempt(), remoteState.restoreCount, hasMissedQuorum];
+    if (previous.every((value, index) => value === this.#confirmationBasis[index])) return;
+    this.#pending.clearConfirmations();
+    this.count();
+  }
+
+  /** Returns the number of local writes apart from the pull's, or `undefined` after a failure. */
+  async #countEdits(): Promise<number | undefined> {
+    const { local } = this.#options.remoteState;
+    const seq = await local.updateSeq().catch(local.log.ignoreFailureOf('Checking for edits'));
+    return seq === undefined ? undefined : seq - this.#options.getPulledCount();
+  }
+
   /** Returns a function that stops it. */
   #countAtIntervals(): () => void {
-    const timer = startInterval(() => this.count(), POLL_INTERVAL_MS);
-    return () => clearInterval(timer);
+    let lastCheck = this.#countEdits();
+    const checkForEdits = async () => {
+      const previousCheck = lastCheck;
+      lastCheck = this.#countEdits();
+      const [before, now] = await Promise.all([previousCheck, lastCheck]);
+      if (now !== before) this.#countSoon();
+    };
+    const editTimer = startInterval(() => void checkForEdits(), EDIT_CHECK_INTERVAL_MS);
+    // The sequence does not show what other tabs have uploaded, or with some adapters, written.
+    const countTimer = startInterval(() => this.count(), POLL_INTERVAL_MS);
+    return () => {
+      clearInterval(editTimer);
+      clearInterval(countTimer);
+    };
   }
 
   /** Returns a function that stops it. */
@@ -174,31 +225,60 @@ export class UploadCounter {
     const controller = new AbortController();
     const onError = local.log.ignoreFailureOf('Watching local edits');
     watchLocalChanges(local, { onChange: () => this.count(), onError }, controller.signal);
-    // While this sync is idle, the upload records only change through `verify()`, another
-    // replication or another tab.
-    const removeRecordsListener = onRecordsChange(local.pouch, () => {
-      if (this.#confirmedVersion === this.#version) this.count();
-    });
+    const removeRecordsListener = onRecordsChange(local.pouch, () => this.#onRecordsChange());
     return () => {
       controller.abort();
       removeRecordsListener();
     };
   }
 
-  async #completeRecords(version: number): Promise<void> {
+  /** The records also change through `verify()`, another replication or another tab. */
+  #onRecordsChange(): void {
+    if (this.#confirmedVersion === this.#version) this.count();
+    else if (this.#isAheadOfRecords) this.#checkConfirmations();
+    else this.#countSoon();
+    this.#isAheadOfRecords = false;
+  }
+
+  async #confirm(version: number): Promise<void> {
+    const { remoteState, pushOptions, isObserved, onCount } = this.#options;
+    const areRecordsComplete = await this.#completeRecords(version).catch(
+      remoteState.local.log.ignoreFailureOf('Confirming the uploads'),
+    );
+    if (this.#controller.signal.aborted) return;
+    // A count reads all pulled changes. Unless it is shown, it is only needed to tell whether a
+    // one-shot replication leaves documents behind.
+    const mayLeavePending =
+      !isLive(pushOptions) && (!areRecordsComplete || (await this.#wasEditedSinceStart()));
+    if (mayLeavePending || isObserved()) {
+      this.#startCount();
+    } else {
+      this.#countedVersion = this.#confirmedVersion;
+      onCount();
+    }
+  }
+
+  async #wasEditedSinceStart(): Promise<boolean> {
+    const edits = await this.#countEdits();
+    return edits === undefined || edits !== (await this.#editsAtStart);
+  }
+
+  /** Returns false if the records may still list documents as missing. */
+  async #completeRecords(version: number): Promise<boolean> {
     const { remoteState, getPushAttempt, isObserved } = this.#options;
     const attempt = getPushAttempt();
-    if (attempt?.pushedSeq === undefined || version !== this.#version) return;
+    if (attempt?.pushedSeq === undefined || version !== this.#version) return false;
     // Writing the checkpoint checks that the server still has the uploads. If not, the push
     // restarts. The changes of one write arrive one by one, and should share a checkpoint.
     const hasReadAllChanges = attempt.pushedSeq >= (await remoteState.local.updateSeq());
     if (hasReadAllChanges) await attempt.flushCheckpoint();
-    await this.#repair.run({
+    const isComplete = await this.#repair.run({
       checkpointSeq: seqNumber(attempt.since),
       pushedSeq: attempt.pushedSeq,
       comparesAll: isObserved(),
     });
     this.#confirmedVersion = version;
+    return isComplete;
   }
 
   async #countUntilCurrent(): Promise<void> {
@@ -210,12 +290,15 @@ export class UploadCounter {
       const version = this.#confirmedVersion;
       const pushedSeq = getPushAttempt()?.pushedSeq ?? 0;
       const startedAt = performance.now();
+      if (version === this.#version) this.#pending.clearConfirmations();
+      this.#pending.startScan();
       const scan = await scanPending(local, remote.pouch, pushOptions, signal).catch(
         local.log.ignoreFailureOf('Counting pending uploads'),
       );
       if (signal.aborted) break;
       this.#lastCountMs = performance.now() - startedAt;
-      this.#pendingCount = scan?.ids.size ?? null;
+      if (this.#confirmationBasis.length > 0) this.#checkConfirmations();
+      this.#pending.finishScan(scan);
       this.#hasUnprocessedChanges = !scan || scan.lastUnprocessedSeq > pushedSeq;
       this.#countedVersion = version;
       onCount();

@@ -25,8 +25,8 @@ import { selectUnsaved } from './unsaved.js';
 const MIN_CHANGES_TO_COMPACT = 1_000;
 
 export interface PendingScan {
-  /** The IDs of the documents with a leaf that is not confirmed to be on the server. */
-  ids: Set<string>;
+  /** The leaves that are not confirmed to be on the server, by document ID. */
+  revsById: Map<string, string[]>;
   /**
    * The sequence of the last pending change that no push has processed yet, or 0 if there is none.
    */
@@ -65,8 +65,8 @@ async function listPending(
   remote: DatabaseArgument,
   pushOptions: ReplicateOptions,
 ): Promise<string[]> {
-  const { ids } = await scanPending(new PouchDatabase(db, new Log()), remote, pushOptions);
-  return Array.from(ids);
+  const { revsById } = await scanPending(new PouchDatabase(db, new Log()), remote, pushOptions);
+  return Array.from(revsById.keys());
 }
 
 /** @throws {TypeError} if PouchDB cannot replicate with these options. */
@@ -101,7 +101,7 @@ export async function scanPending(
   const records = await new UploadRecordView(recordStore, scope).load();
   const { watermark, epoch } = records;
 
-  const ids = new Set<string>();
+  const revsById = new Map<string, string[]>();
   // These may have been recorded for another scope.
   const missingLeaves: RevisionRef[] = [];
   let lastUnprocessedSeq = 0;
@@ -115,12 +115,13 @@ export async function scanPending(
       const pendingLeaves = leavesOf(change).filter((leaf) => !records.isOnServer(leaf, seq));
       const isUnprocessed = pendingLeaves.some((leaf) => !records.isRecordedMissing(leaf));
       if (isUnprocessed) {
-        ids.add(change.id);
+        const revs = pendingLeaves.map(({ rev }) => rev);
+        revsById.set(change.id, revs);
         lastUnprocessedSeq = Math.max(lastUnprocessedSeq, seq);
       } else {
         missingLeaves.push(...pendingLeaves);
       }
-      if (ids.size === 0 && missingLeaves.length === 0 && seq !== Infinity) confirmedSeq = seq;
+      if (revsById.size === 0 && missingLeaves.length === 0 && seq !== Infinity) confirmedSeq = seq;
     }
   });
 
@@ -131,11 +132,12 @@ export async function scanPending(
 
   if (recordStore) {
     const missing = [...missingLeaves, ...records.missing];
-    for (const { id } of await selectUnsaved(local, recordStore, missing)) ids.add(id);
+    for (const { id, rev } of await selectUnsaved(local, recordStore, missing))
+      revsById.set(id, [...(revsById.get(id) ?? []), rev]);
   }
   // With per-tab sequences, another tab may still write before `confirmedSeq`.
   const shouldCompact =
     confirmedSeq - watermark >= MIN_CHANGES_TO_COMPACT && !local.hasPerTabSequences;
   if (shouldCompact) await recordStore?.compact(scope, confirmedSeq, epoch);
-  return { ids, lastUnprocessedSeq };
+  return { revsById, lastUnprocessedSeq };
 }

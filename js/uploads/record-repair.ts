@@ -59,8 +59,10 @@ export class RecordRepair {
   /**
    * Call this when the push has caught up. Without anything to repair, it sends no request. Never
    * rejects.
+   *
+   * @returns False if documents have stayed pending.
    */
-  async run(request: RepairRequest): Promise<void> {
+  async run(request: RepairRequest): Promise<boolean> {
     const { log } = this.#options.remoteState.local;
     const isComplete = await this.#repair(request).catch((error: unknown) => {
       log.warn('Comparing earlier changes failed; they stay pending', error);
@@ -68,6 +70,7 @@ export class RecordRepair {
     });
     if (isComplete) this.#incompleteRuns = 0;
     else this.#startBackoff();
+    return isComplete;
   }
 
   get #isBackingOff(): boolean {

@@ -9,6 +9,7 @@ import { after, before, test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { listFiles } from '../../scripts/lib/files.mjs';
 import { startChromium } from '../browser/support/browsers.mjs';
+import { faults } from '../support/fake-couchdb/index.mjs';
 import { makeFileDoc } from '../support/fixtures.mjs';
 import { Examples } from './support/examples.mjs';
 import { makeHtml, openIndexPage, openPage } from './support/pages.mjs';
@@ -110,6 +111,33 @@ for (const mode of ['production', 'development']) {
   });
 }
 
+test('the README example shows an outage and an error', async (t) => {
+  const couch = await startSeededServer(t);
+  const projectDir = await createViteProject(
+    t,
+    `${readme.extract('// main.js', couch)}
+    ${readme.extract('const bar')}
+    sync.on('paused', () => { window.outcome = true; });`,
+  );
+  const { page } = await openIndexPage(t, chromium, await buildWithVite(projectDir));
+
+  await couch.goOffline();
+  await page.waitForSelector('p::-p-text(Offline)');
+  const action = faults.status(401, { error: 'unauthorized', reason: 'expired' });
+  couch.faults.add({ when: ({ method }) => method !== 'OPTIONS', times: Infinity, action });
+  await couch.goOnline();
+  await page.waitForSelector('p::-p-text(Sync failed)');
+});
+
+test('no example destroys a database without verify()', async () => {
+  const pages = [join(REPO_DIR, 'README.md'), ...listFiles([join(REPO_DIR, 'docs')], '.md')];
+  for (const page of pages) {
+    for (const code of (await readFile(page, 'utf8')).match(/^```[^]*?^```/gm) ?? []) {
+      if (code.includes('.destroy(')) assert.match(code, /await verify\([^]*\.destroy\(/, page);
+    }
+  }
+});
+
 test("the README's first example syncs with the plugin", async (t) => {
   const couch = await startSeededServer(t);
   // The example extends an app that already has `PouchDB` and `db`.
@@ -190,15 +218,15 @@ test('the status example shows "Up to date", and the pendingUploads() example wa
     }
 
     await db.put({ _id: 'local-note' });
-    let confirmText;
-    const confirm = (text) => { confirmText = text; };
+    let alertText;
+    const alert = (text) => { alertText = text; };
     ${usage.extract('import { pendingUploads', couch)}
-    window.outcome = { ids, confirmText, showedUpToDate: statusTexts.has('Up to date') };`,
+    window.outcome = { ids, alertText, showedUpToDate: statusTexts.has('Up to date') };`,
   );
   const { outcome } = await openIndexPage(t, chromium, await buildWithVite(projectDir));
   assert.deepEqual(outcome, {
     ids: ['local-note'],
-    confirmText: '1 notes are not uploaded yet. Log out anyway?',
+    alertText: '1 notes are not uploaded yet.',
     showedUpToDate: true,
   });
 });

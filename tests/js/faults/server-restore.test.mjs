@@ -883,15 +883,14 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       couch.faults.add({ when: { path: /_bulk_docs/ }, times: failureCount, action });
       const events = [];
       sync.on('change', ({ direction }) => events.push(direction));
-      sync.on('status', ({ state }) => {
-        if (state === 'up-to-date') events.push(state);
+      sync.on('status', ({ state, pendingUploads }) => {
+        if (state === 'up-to-date') events.push(`${state} ${pendingUploads}`);
       });
 
       await sync;
 
       assert.deepEqual([database.docs.has('shared'), database.docs.has('private')], [true, false]);
-      assert.deepEqual(events, ['pull', 'push', 'up-to-date']);
-      assert.equal(sync.fastSync.status.pendingUploads, 0);
+      assert.deepEqual(events, ['pull', 'push', 'up-to-date 0', 'up-to-date null']);
     });
   }
 

@@ -61,7 +61,7 @@ async function pull(source, target, options) {
     replication.cancel();
   });
   replication.on('status', ({ totalChanges: total, pendingChanges: pending, remaining }) => {
-    if (!total) return;
+    if (!total || pending === null) return;
     const timeLeft = remaining ? `, ${formatApproximateDuration(remaining)} left` : '';
     showStatus(formatProgressBar(total - pending, total) + timeLeft);
   });
