@@ -171,6 +171,9 @@ export async function verify(
  * its CORS settings are wrong, but one to three small requests reveal it. They never make the
  * browser ask for a password. It works without installing the plugin.
  *
+ * Up to two of them lack the credentials, unless the server accepts `options.headers`. A firewall
+ * may count those as failed logins, so call this to check a setup, and not after every error.
+ *
  * @param url - The URL of the database, without credentials.
  * @param options - The headers of the failed request, and a signal.
  * @returns The reason, or `null` if the server can be reached now. Outside of browsers it is always

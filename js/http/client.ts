@@ -87,6 +87,11 @@ export class HttpClient {
     return this.#options.transport.usesAppFetch ? this.stallTimeoutMs * ABORT_GRACE_FACTOR : 0;
   }
 
+  /** Whether the database has accepted the credentials, with no 401 or interruption since. */
+  get isLoggedIn(): boolean {
+    return this.#lockoutGuard.isAccepted;
+  }
+
   get hasSentPassword(): boolean {
     return this.#lockoutGuard.hasSentPassword;
   }

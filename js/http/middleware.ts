@@ -10,13 +10,14 @@ import { createHeadersLike, type Send } from './types.js';
 /**
  * The app's `fetch` may renew its token when it sees a 401. PouchDB's later requests would use
  * the new token, but ours were sent in parallel with the old one, so each read gets a second try.
+ * An optional one does not, because a gateway may refuse it with any token, as it does `GET /`.
  */
 export function withTokenRenewal(send: Send, guard: LockoutGuard): Send {
   return async (url, init) => {
     const response = await send(url, init);
     const isWrite = init.method === 'PUT' || url.endsWith('/_bulk_docs');
-    if (response.status !== 401 || isWrite || guard.hasSentPassword) return response;
-    return send(url, init);
+    const mayRepeat = !isWrite && !init.settings.isOptional && !guard.hasSentPassword;
+    return response.status === 401 && mayRepeat ? send(url, init) : response;
   };
 }
 

@@ -16,9 +16,6 @@ import type { FetchInit, Send } from './types.js';
 /** The number of HTTP/1.1 connections that browsers keep for each origin and credentials mode. */
 const BROWSER_POOL_SIZE = 6;
 
-/** The timeout of the requests that clear the pool for preflights. Enough for most round trips. */
-const PREFLIGHT_POOL_TIMEOUT_MS = 500;
-
 /** The timeouts of a check's tries, one for each connection of the pool. */
 const CHECK_TIMEOUTS_MS = [500, 1_000, 2_000, 500, 500, 500];
 
@@ -42,7 +39,6 @@ export function markConnectionsStale(url: string): void {
   const origin = originOf(url);
   if (stateByOrigin.has(origin)) return;
   stateByOrigin.set(origin, { type: 'stale' });
-  clearPreflightPool(origin);
 }
 
 /** Returns a promise if a check of the server is running. It resolves when the check has ended. */
@@ -96,23 +92,4 @@ async function tryWithShortTimeouts<T>(
     }
   }
   return undefined;
-}
-
-/**
- * CORS preflights have no credentials, and so use a separate pool that the check does not reach.
- * This sends a request over each of its connections, and aborts those that get no response.
- * They go to the root, because a private database would respond with 401, which browsers log.
- */
-function clearPreflightPool(origin: string): void {
-  const controller = new AbortController();
-  const init: RequestInit = {
-    method: 'HEAD',
-    mode: 'no-cors',
-    credentials: 'omit',
-    cache: 'no-store',
-    signal: controller.signal,
-  };
-  const url = `${origin}/`;
-  for (let count = 0; count < BROWSER_POOL_SIZE; count++) void whenSettled(fetch(url, init));
-  startTimeout(() => controller.abort(), PREFLIGHT_POOL_TIMEOUT_MS);
 }

@@ -1,13 +1,10 @@
 // Finds out why a page cannot reach a server. Browsers report an outage, a CORS error and a CSP
 // violation the same way, but one to three small requests can distinguish them.
-//
-// If a server returns 401 for a request that may carry stored credentials, the browser can show a
-// login dialog. Such a request is therefore only sent after the same one without credentials has
-// been accepted.
 import { globals } from '../platform/environment.js';
 import { startTimeout } from '../platform/timers.js';
 import type { UnreachableReason, WhyUnreachableOptions } from '../public-types.js';
 import { onAbort, sleep } from '../util/async.js';
+import { isGlobalFetchReplaced } from './replaced-fetch.js';
 
 /** The limit for all requests together. It bounds how long an error report can be delayed. */
 const TIMEOUT_MS = 15_000;
@@ -15,28 +12,88 @@ const TIMEOUT_MS = 15_000;
 /** Sends one request to the server, and returns `undefined` if it fails. */
 type Probe = (init: RequestInit) => Promise<Response | undefined>;
 
-/** Implements the public function of the same name, which index.ts documents. */
-export async function whyUnreachable(
+/** Returns a response if the check succeeds. */
+type Check = (probe: Probe) => Promise<Response | undefined>;
+
+interface Checks {
+  /** Whether the server responds. In `no-cors` mode, the page need not be allowed to read that. */
+  connect: Check;
+  /** Whether the page may read the server's responses. */
+  read: Check;
+}
+
+/**
+ * Implements the public function of the same name, which index.ts documents.
+ *
+ * If a server returns 401 for a request that may carry stored credentials, the browser can show a
+ * login dialog. Such a request is therefore only sent after the same one without them was accepted.
+ */
+export function whyUnreachable(
   url: string,
   { headers, signal }: WhyUnreachableOptions = {},
+): Promise<UnreachableReason | null> {
+  return diagnose(url, signal, {
+    async connect(probe) {
+      const response = headers && (await probe({ headers, credentials: 'omit' }));
+      return response ?? probe({ mode: 'no-cors', credentials: 'omit' });
+    },
+    async read(probe) {
+      const response = await probe({ headers, credentials: 'omit' });
+      if (!response || response.status === 401) return response;
+      return probe({ headers, credentials: 'include' });
+    },
+  });
+}
+
+/**
+ * Like {@link whyUnreachable}, for a replication. Every request has all of its credentials, because
+ * any other would be a failed login. Where that rules out `no-cors`, a CORS error is reported as an
+ * outage.
+ */
+export function diagnoseWithCredentials(
+  url: string,
+  headers: [string, string][],
+  signal: AbortSignal,
+): Promise<UnreachableReason | null> {
+  const mode = headers.length > 0 || mayLoseCredentialsWithoutCors() ? 'cors' : 'no-cors';
+  return diagnose(url, signal, {
+    connect: (probe) => probe({ mode, headers, credentials: 'include' }),
+    read: (probe) => probe({ headers, credentials: 'include' }),
+  });
+}
+
+/**
+ * A `no-cors` request drops the headers that a wrapper of `fetch` or a service worker adds, and
+ * with `Cross-Origin-Embedder-Policy: credentialless` also its cookies.
+ */
+function mayLoseCredentialsWithoutCors(): boolean {
+  if (isGlobalFetchReplaced() || globalThis.crossOriginIsolated) return true;
+  try {
+    return Boolean(navigator.serviceWorker.controller);
+  } catch {
+    // Insecure pages and sandboxed frames have no service workers.
+    return false;
+  }
+}
+
+async function diagnose(
+  url: string,
+  signal: AbortSignal | undefined,
+  { connect, read }: Checks,
 ): Promise<UnreachableReason | null> {
   if (!globals.location || signal?.aborted) return null;
   const serverUrl = new URL(url);
   const controller = new AbortController();
   const timer = startTimeout(() => controller.abort(), TIMEOUT_MS);
   const unlink = signal && onAbort(signal, () => controller.abort());
-  const defaults: RequestInit = {
-    credentials: 'omit',
-    cache: 'no-store',
-    signal: controller.signal,
-  };
+  const defaults: RequestInit = { cache: 'no-store', signal: controller.signal };
   const probe: Probe = (init) => fetch(url, { ...defaults, ...init }).catch(() => undefined);
   try {
-    const connectionProblem = await checkConnection(serverUrl, probe);
+    const connectionProblem = await checkConnection(serverUrl, () => connect(probe));
     if (connectionProblem) return connectionProblem;
     if (serverUrl.origin === globalThis.origin) return null;
-    const isReadable = await checkCors(probe, headers);
-    if (isReadable || controller.signal.aborted) return null;
+    const response = await read(probe);
+    if (response || controller.signal.aborted) return null;
     return { code: 'fast_sync_cors', message: corsAdvice(serverUrl.origin) };
   } finally {
     clearTimeout(timer);
@@ -45,15 +102,17 @@ export async function whyUnreachable(
 }
 
 /** Returns `undefined` if the server sends any response. */
-async function checkConnection(url: URL, probe: Probe): Promise<UnreachableReason | undefined> {
+async function checkConnection(
+  url: URL,
+  connect: () => Promise<Response | undefined>,
+): Promise<UnreachableReason | undefined> {
   let isBlockedByCsp = false;
   const onViolation = ({ blockedURI }: SecurityPolicyViolationEvent) => {
     isBlockedByCsp ||= blockedURI.startsWith(url.origin);
   };
   globalThis.addEventListener('securitypolicyviolation', onViolation);
   try {
-    // A `no-cors` request succeeds even if the page may not read the response.
-    if (await probe({ mode: 'no-cors' })) return undefined;
+    if (await connect()) return undefined;
     // Browsers dispatch the violation event after the request has failed.
     await sleep(0);
   } finally {
@@ -64,14 +123,6 @@ async function checkConnection(url: URL, probe: Probe): Promise<UnreachableReaso
     code: 'fast_sync_blocked',
     message: `The Content-Security-Policy of this page blocks ${url.origin}. Add it to connect-src.`,
   };
-}
-
-/** Returns whether the page may read the server's responses. */
-async function checkCors(probe: Probe, headers: HeadersInit | undefined): Promise<boolean> {
-  const response = await probe({ headers });
-  if (!response) return false;
-  if (response.status === 401) return true;
-  return (await probe({ headers, credentials: 'include' })) !== undefined;
 }
 
 function explainMissingResponse({ origin, protocol, hostname }: URL): UnreachableReason {

@@ -286,13 +286,12 @@ inEachBrowser((browser) => {
       for (let round = 0; round < 5; round += 1) {
         await tab.waitForDocCount('plugin', 3 + round);
         proxy.stallConnections();
-        // Also block new connections until the page has reacted to the event with HEAD requests.
+        // Also block new connections until the page has reacted to the event with a request.
         // A new connection that worked before the event would mask the stalled ones.
         proxy.conditions.blockedDirection = 'both';
         let hasProbed = false;
-        proxy.server.on('request', ({ method, url: path }) => {
-          // Without credentials, any other path may cause a 401 in the console.
-          hasProbed ||= method === 'HEAD' && path === '/';
+        proxy.server.on('request', ({ url: path }) => {
+          hasProbed ||= !path.includes('longpoll');
         });
         database.bulkDocs(makeDocs(1, 100 + round));
 

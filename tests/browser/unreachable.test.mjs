@@ -1,10 +1,11 @@
 // Tests how the plugin diagnoses a server that a page cannot reach, and that its diagnostic
-// requests never make the browser show a password dialog.
+// requests cause neither a failed login nor a password dialog.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import http from 'node:http';
 import { test } from 'node:test';
+import { faults } from '../support/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../support/fixtures.mjs';
 import { inEachBrowser } from './support/browsers.mjs';
 import { openDevTools, openTab, waitUntil } from './support/harness.mjs';
@@ -146,6 +147,53 @@ inEachBrowser((browser) => {
     assert.match(message, /connect-src/);
   });
 
+  const password = 'Секрет@1';
+  const authorization = `Basic ${Buffer.from(`anna:${password}`).toString('base64')}`;
+  for (const [place, remoteOptions] of Object.entries({
+    '`auth`': { auth: { username: 'anna', password } },
+    'a header': { headers: { authorization } },
+    'a cookie': {},
+  })) {
+    test(`${browser.name}: with credentials in ${place}, outages and network changes add no failed login`, async (t) => {
+      const users = { anna: { password, roles: ['_admin'] } };
+      const { couch, database } = await setupServer(t, { docs: 3, users });
+      const url = `${couch.url}/db`;
+      const tab = await openTab(t, browser);
+      if (place === 'a cookie') await tab.call('logIn', couch.url, 'anna', password);
+      await tab.call('open', 'plugin', browser.adapters[0]);
+      couch.clearLog();
+
+      const outage = couch.faults.add({
+        when: {},
+        times: Infinity,
+        action: faults.resetBeforeHandling(),
+      });
+      const { error } = await tab.call('replicate', 'plugin', 'pull', url, {}, remoteOptions);
+      assert.equal(error.code, 'fast_sync_network');
+      outage.remove();
+
+      const root = couch.faults.add({
+        when: { path: /^\/$/ },
+        times: Infinity,
+        action: faults.status(401),
+      });
+      await tab.call('startReplication', 'plugin', 'pull', url, LIVE_OPTIONS, remoteOptions);
+      await tab.waitForDocCount('plugin', 3);
+      await tab.dispatchOnlineEvent();
+      database.bulkDocs(makeDocs(1, 100));
+      await tab.waitForDocCount('plugin', 4);
+
+      const anonymous = couch
+        .findRequests()
+        .filter(({ headers }) => !headers.authorization && !headers.cookie);
+      assert.deepEqual(
+        anonymous.map((request) => request.url),
+        [],
+      );
+      assert.equal(root.hits, 1);
+    });
+  }
+
   // The remaining tests observe password dialogs, which is only possible in Chromium.
   if (browser.name !== 'Chromium') return;
 
@@ -231,10 +279,8 @@ inEachBrowser((browser) => {
     await tab.dispatchOnlineEvent();
     const { error } = await tab.call('awaitReplication', 'plugin');
     assert.equal(error?.status, 401);
-    // The sync's regular requests are GETs. Its connection probes are HEADs.
-    const rejectedGets = proxy.rejectedRequests.filter((request) => request.startsWith('GET'));
     assert.ok(dialogs.count > 0);
-    assert.equal(dialogs.count, rejectedGets.length);
+    assert.equal(dialogs.count, proxy.rejectedRequests.length);
     assert.ok(dialogs.count <= 3, proxy.rejectedRequests.join('\n'));
   });
 });

@@ -8,7 +8,7 @@
 const UNSUPPORTED_FEATURE_TTL_MS = 600_000;
 
 /** `ownFeed` is disabled if a wrapper of `db.changes` changes its options. */
-export type Feature = 'ownFeed' | 'largePages' | 'attachmentLookup' | 'compressedUpload';
+export type Feature = 'ownFeed' | 'largePages' | 'optionalInfo' | 'attachmentLookup' | 'compressedUpload';
 
 export class Capabilities {
   /** Times are values of `performance.now()`. */

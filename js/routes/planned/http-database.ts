@@ -28,7 +28,7 @@ import {
   type RequestBody,
   type RequestSettings,
 } from '../../http/types.js';
-import { whyUnreachable } from '../../http/why-unreachable.js';
+import { diagnoseWithCredentials } from '../../http/why-unreachable.js';
 import type { Log } from '../../log.js';
 import { DEFAULT_STALL_TIMEOUT_MS } from '../../options.js';
 import { globals, isNodeBuild, preconnect } from '../../platform/environment.js';
@@ -144,6 +144,8 @@ export class HttpDatabase extends BaseDatabase {
   #rootResponse: Promise<HttpResponse> | undefined;
   /** `GET /` failed in a way that may be temporary, so the next attempt sends it again. */
   #hasServerInfoFailed = false;
+  /** `GET /` got a 401. Sending it again after each network change would add failed logins. */
+  #isRootRefused = false;
   #id: Promise<string> | undefined;
   #cachedId: string | undefined;
 
@@ -216,6 +218,7 @@ export class HttpDatabase extends BaseDatabase {
     markConnectionsStale(this.baseUrl);
     this.#client.resetConnections();
     this.forgetInfo();
+    if (this.#isRootRefused) return;
     this.#serverInfo = undefined;
     this.#id = undefined;
   }
@@ -500,6 +503,7 @@ export class HttpDatabase extends BaseDatabase {
 
   /** Like {@link info}, but returns `undefined` if the request fails or takes too long. */
   override async optionalInfo(): Promise<DatabaseInfo | undefined> {
+    if (this.capabilities.isDisabled('optionalInfo')) return this.cachedInfo();
     this.info().catch(this.log.ignoreFailureOf('Reading the database information'));
     return this.cachedInfo();
   }
@@ -540,10 +544,14 @@ export class HttpDatabase extends BaseDatabase {
     this.#hasRequestedInfo = true;
     const operation = 'Reading the database information';
     const context = { operation, url: this.baseUrl };
+    // Otherwise, a 401 may only mean that a session has expired.
+    const isRefusalFinal = usesBasicAuth(this.#adapterHeaders) || this.#client.isLoggedIn;
     const response = this.#skipsSetup
       ? await this.#getOptional(this.baseUrl, operation, OPTIONAL_RETRY_MS)
       : await this.#getWithRetries(this.baseUrl, { operation });
     const { status } = response;
+    if (status === 401 && this.#skipsSetup && isRefusalFinal)
+      this.capabilities.disable('optionalInfo');
     let body = await response.json().catch(() => undefined);
     if (response.ok && body === undefined) {
       throw requestError(context, 'the response is not valid JSON', {
@@ -608,6 +616,7 @@ export class HttpDatabase extends BaseDatabase {
     this.#rootResponse = request;
     try {
       const response = await request;
+      this.#isRootRefused = response.status === 401;
       return response.ok ? parseServerInfo(await response.json()) : undefined;
     } catch (error) {
       this.log.debug('Identifying the server failed; continuing without it', error);
@@ -648,8 +657,8 @@ export class HttpDatabase extends BaseDatabase {
     }
     // If the server has responded before, the CORS settings are correct.
     if (error.code !== 'fast_sync_network' || hasResponded || !usesGlobalFetch) return;
-    const options = { headers: [...this.#headers], signal: this.#client.signal };
-    const reason = await whyUnreachable(this.baseUrl, options);
+    const { signal } = this.#client;
+    const reason = await diagnoseWithCredentials(this.baseUrl, [...this.#headers], signal);
     // Apps recognize an outage by the platform's message. Only a wrong setting needs more words.
     if (!reason || reason.code === 'fast_sync_network') return;
     const message = `${messageOf(error.cause)}. ${reason.message}`;

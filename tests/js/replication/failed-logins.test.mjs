@@ -1,4 +1,5 @@
-// Tests that a wrong password is sent once. CouchDB 3.5 locks an account after five failed logins.
+// Tests that a wrong password is sent once, and that valid credentials add no failed login. After
+// five of those, CouchDB 3.5 locks an account, and a firewall may ban the address.
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -158,3 +159,57 @@ for (const variant of ['builtin', 'withWasm']) {
     assert.equal(firstPath, '/db/');
   });
 }
+
+const CREDENTIALS = {
+  ...REMOTES,
+  '`auth`, not in ASCII': (url) =>
+    new PouchDB(url, { auth: { username: 'гость', password: 'Секрет@1' } }),
+  'a cookie': (url) => new PouchDB(url, { headers: { cookie: 'session=a' } }),
+  "a token from the app's fetch": (url) => new PouchDB(url, { fetch: fetchWith('Bearer a') }),
+};
+
+for (const [place, openRemote] of Object.entries(CREDENTIALS)) {
+  test(`with credentials in ${place}, every request has them, and a closed root gets one`, async (t) => {
+    const roles = ['_admin'];
+    const users = { anna: { password: 'secret', roles }, гость: { password: 'Секрет@1', roles } };
+    const isPassword = !/cookie|token/.test(place);
+    const { couch } = await setupServer(t, { docs: 3, ...(isPassword && { users }) });
+    const remote = openRemote(`${couch.url}/db`);
+    const db = createLocalDb(t, PouchDB);
+    await db.put({ _id: 'edit' });
+    // This request is PouchDB's own.
+    await remote.info();
+    const root = couch.faults.add({
+      when: { path: /^\/$/ },
+      times: Infinity,
+      action: faults.status(401),
+    });
+    // These failures cause probes.
+    for (const path of [/_bulk_get/, /_bulk_docs/]) {
+      couch.faults.add({ when: { path }, times: 2, action: faults.html(502) });
+    }
+
+    await db.sync(remote);
+
+    const credentials = couch.log.map(({ headers }) => headers.authorization ?? headers.cookie);
+    assert.equal(new Set(credentials).size, 1);
+    assert.equal(root.hits, 1);
+  });
+}
+
+test('pushes with `skip_setup` do not repeat a `GET /db` that got a 401', async (t) => {
+  const { couch, url, db } = await setup(t);
+  const remote = REMOTES['a header, with `skip_setup`'](url);
+  const refusals = couch.faults.add({
+    when: { path: /^\/db\/$/ },
+    times: Infinity,
+    action: faults.status(401),
+  });
+
+  for (const _id of ['a', 'b', 'c']) {
+    await db.put({ _id });
+    await db.replicate.to(remote);
+  }
+
+  assert.equal(refusals.hits, 1);
+});
