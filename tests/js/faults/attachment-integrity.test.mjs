@@ -105,7 +105,7 @@ for (const [pathName, path] of Object.entries(DOWNLOAD_PATHS)) {
 
     await pullAndCompare();
 
-    assert.ok(couch.countRequests(/&_=/) <= (path.ignoresAccept ? 1 : 0));
+    assert.equal(couch.countRequests(/&_=/), 0);
   });
 
   for (const [description, mapDigest] of Object.entries(FOREIGN_DIGESTS)) {

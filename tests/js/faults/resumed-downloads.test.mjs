@@ -1,5 +1,5 @@
 // Tests that an interrupted attachment continues with `Range`, and arrives intact whatever a server
-// or a proxy makes of that header.
+// or a proxy makes of that header, and whichever response headers it hides.
 
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
@@ -19,9 +19,9 @@ const BREAK = faults.truncate(150_000, { reset: true });
 const isDownload = ({ path }) => path.startsWith('/db/file/');
 const hasRange = ({ headers }) => Boolean(headers.range);
 
-async function setupPull(t, { contentType = 'image/png', files = [FILE] } = {}) {
+async function setupPull(t, { contentType = 'image/png', files = [FILE], name = 'scan' } = {}) {
   const entries = files.map((file, index) => [
-    `scan-${index}`,
+    `${name}-${index}`,
     { content_type: contentType, data: file.toString('base64') },
   ]);
   const docs = [{ _id: 'file', _attachments: Object.fromEntries(entries) }];
@@ -133,3 +133,69 @@ for (const transparentFetch of [false, true]) {
     assert.equal(couch.log.some(hasRange), transparentFetch);
   });
 }
+
+/** Leaves only the headers that `fetch` and PouchDB need. */
+const HIDE_HEADERS = alter(({ headers }) => {
+  const isNeeded = ([name]) => /^content-(type|encoding)$/i.test(name);
+  return { headers: Object.fromEntries(Object.entries(headers).filter(isNeeded)) };
+});
+
+const HIDE_HEADERS_AND_BREAK = alter((response) => ({
+  ...HIDE_HEADERS.after(response),
+  truncateAfterBytes: 150_000,
+  resetAfterBody: true,
+}));
+
+for (const [contentType, ranges] of Object.entries({
+  'text/csv': [false, false],
+  'image/png': [false, true],
+})) {
+  test(`without optional headers, ${contentType} takes one more request after a break`, async (t) => {
+    const { couch, pullAndCompare } = await setupPull(t, { contentType });
+    couch.faults.add({ when: isDownload, action: HIDE_HEADERS_AND_BREAK });
+    couch.faults.add({ when: isDownload, times: Infinity, action: HIDE_HEADERS });
+
+    await pullAndCompare();
+
+    assert.deepEqual(couch.log.filter(isDownload).map(hasRange), ranges);
+  });
+}
+
+test('a compressed file with an unsafe name needs no ETag if its JSON is too large', async (t) => {
+  const { couch, pullAndCompare, countStarts } = await setupPull(t, {
+    contentType: 'text/csv',
+    name: 'a+b',
+  });
+  couch.faults.add({ when: { path: /attachments=true/ }, times: Infinity, action: BREAK });
+  couch.faults.add({ when: isDownload, times: Infinity, action: HIDE_HEADERS });
+
+  await pullAndCompare();
+
+  assert.equal(countStarts(), 1);
+});
+
+test('a complete download is kept if the one that has to confirm it breaks', async (t) => {
+  const { couch, pullAndCompare, countStarts } = await setupPull(t, { contentType: 'text/csv' });
+  couch.faults.add({
+    when: { path: /att_encoding_info/ },
+    times: Infinity,
+    action: faults.status(400),
+  });
+  couch.faults.add({ when: { path: /&_=/ }, action: BREAK });
+  couch.faults.add({ when: isDownload, times: Infinity, action: HIDE_HEADERS });
+
+  await pullAndCompare();
+
+  assert.equal(countStarts(), 3);
+});
+
+test("a proxy's `Accept-Ranges: none` does not excuse a damaged photo", async (t) => {
+  const { couch, pullAndCompare } = await setupPull(t);
+  const action = alter(({ headers }) => ({
+    headers: { ...headers, 'Accept-Ranges': 'none' },
+    body: Buffer.alloc(FILE.length),
+  }));
+  couch.faults.add({ when: isDownload, action });
+
+  await pullAndCompare();
+});

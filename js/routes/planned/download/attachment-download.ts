@@ -2,6 +2,8 @@
 //
 // Each attachment has its own GET, as in PouchDB. If a proxy may have altered its path, or has
 // altered the response, the revision is requested as JSON with all attachments inline.
+//
+// Response headers only save requests, because a proxy or CORS may hide any of them.
 import {
   badShapeError,
   isLoginFailure,
@@ -27,6 +29,7 @@ import {
   hasSafeAttachmentPath,
   hasSafeDocumentPath,
 } from '../../../protocol/paths.js';
+import { attachmentsOf, isCompressibleType } from '../../../protocol/revisions.js';
 import type { Attachment, BulkGetRow, Doc } from '../../../protocol/types.js';
 import { getString, isArray } from '../../../util/guards.js';
 import { startsAsHtml } from '../../download/sniff-html.js';
@@ -41,23 +44,30 @@ import {
 } from './integrity.js';
 
 /** With `att_encoding_info`, the response shows which digests are those of compressed data. */
-const INLINE_QUERY = 'attachments=true&att_encoding_info=true';
+const ENCODING_QUERY = 'att_encoding_info=true';
 
-/** The JSON response with all attachments of a revision, which their downloads share. */
-export interface SharedResponse {
+const INLINE_QUERY = `attachments=true&${ENCODING_QUERY}`;
+
+/** What the downloads of a revision's attachments share, for all of their tries. */
+export interface SharedResponses {
+  /** All attachments with their data, from a JSON response. */
   attachments?: Promise<Doc['_attachments']>;
-  /** It has shown that the server no longer has the revision. */
+  /** All stubs with their encodings. */
+  encodings?: Promise<Doc['_attachments']>;
+  /** Complete data that has yet to be checked, by attachment name. A failed check keeps it. */
+  readonly unchecked: Map<string, ReceivedData>;
+  /** A response has shown that the server no longer has the revision. */
   isRevisionMissing?: boolean;
 }
 
 export class AttachmentDownload {
   readonly #doc: Doc;
-  readonly #shared: SharedResponse;
+  readonly #shared: SharedResponses;
   readonly #options: DownloadContext;
   readonly #context: RequestContext;
 
   /** @param doc - A revision with attachment stubs. */
-  constructor(doc: Doc, shared: SharedResponse, options: DownloadContext) {
+  constructor(doc: Doc, shared: SharedResponses, options: DownloadContext) {
     this.#doc = doc;
     this.#shared = shared;
     this.#options = options;
@@ -67,27 +77,26 @@ export class AttachmentDownload {
   /**
    * Returns the attachment's data in a form that `bulkDocs` accepts. Data that does not match the
    * stub is downloaded again.
-   *
-   * @param received - Data that has arrived in another way, and is used if it is intact.
    */
-  async fetch(name: string, stub: Attachment, received?: ReceivedData): Promise<BinaryData> {
+  async fetch(name: string, stub: Attachment): Promise<BinaryData> {
     const { transport, sharedDownloads } = this.#options.source;
-    const download = () => this.#fetchIntact(name, stub, received);
+    const download = () => this.#fetchIntact(name, stub);
     // The app's `fetch` may return other data for each document.
     if (transport.mayTransformBodies) return (await download()).data;
     return sharedDownloads.fetch(stub, download);
   }
 
-  async #fetchIntact(
-    name: string,
-    stub: Attachment,
-    received?: ReceivedData,
-  ): Promise<ReceivedData> {
+  async #fetchIntact(name: string, stub: Attachment): Promise<ReceivedData> {
     const { source } = this.#options;
-    const first = received ?? (await this.#download(name, stub));
-    const downloadAgain = (previous: ReceivedData) => this.#downloadAgain(name, stub, previous);
-    const checker = integrityCheckerOf(source);
-    const intact = await checker.selectIntact(stub, first, downloadAgain, source.log);
+    const { unchecked } = this.#shared;
+    const first = unchecked.get(name) ?? (await this.#download(name, stub));
+    unchecked.set(name, first);
+    const checks = {
+      isStoredEncoded: () => this.#isStoredEncoded(name),
+      downloadAgain: (previous: ReceivedData) => this.#downloadAgain(name, stub, previous),
+    };
+    const intact = await integrityCheckerOf(source).selectIntact(stub, first, checks, source.log);
+    unchecked.delete(name);
     if (!intact) throw this.#permanentError(`every download of ${JSON.stringify(name)} is damaged`);
     return intact;
   }
@@ -139,9 +148,15 @@ export class AttachmentDownload {
     const { _id: id, _rev: rev } = this.#doc;
     // Without `rev`, the server would return the winning revision's attachment.
     const path = `${attachmentPath(id, name)}?rev=${encodeURIComponent(rev)}${cacheBuster}`;
+    const { partialDownloads } = this.#options.source;
+    // CouchDB ignores `Range` for compressed data, and with that header, browsers accept no gzip.
+    if (partialDownloads.has(stub) && (await this.#isStoredEncoded(name)))
+      partialDownloads.take(stub);
     try {
       const { response, body } = await new AttachmentGet(this.#doc, stub, this.#options).send(path);
-      const isVerified = hasSafeAttachmentPath(id, name) || matchesDigest(response, body, stub);
+      const isVerified =
+        hasSafeAttachmentPath(id, name) ||
+        (await this.#holdsAttachment(response, body, name, stub));
       if (!isVerified) return undefined;
       const received = checkBody(response, body, stub);
       // What the app's `fetch` returns for this request is what PouchDB would store.
@@ -155,6 +170,37 @@ export class AttachmentDownload {
       const mayBeWrongPath = responseStatusOf(error) === 400 || responseStatusOf(error) === 404;
       if (mayBeWrongPath && !(await this.#options.source.isRefusing())) return undefined;
       throw error;
+    }
+  }
+
+  /** Whether the response for a path that a proxy may have altered is that of this attachment. */
+  async #holdsAttachment(
+    response: HttpResponse,
+    { data, digest }: ResponseBody,
+    name: string,
+    stub: Attachment,
+  ): Promise<boolean> {
+    // CouchDB's ETag is the stub's digest, even for compressed data.
+    const md5 = /"([\w+/]{22}==)"/.exec(getHeader(response, 'etag') ?? '')?.[1];
+    if (md5) return stub.digest === `md5-${md5}`;
+    if (!contradictsDigest(digest, stub.digest)) return true;
+    // The query names the revision, so only one of its other attachments can take this one's place.
+    const isAmbiguous = attachmentsOf(this.#doc).some(
+      ([, other]) => other.digest !== stub.digest && decodedLengthOf(other) === stub.length,
+    );
+    return byteLengthOf(data) === stub.length && !isAmbiguous && this.#isStoredEncoded(name);
+  }
+
+  /** Asks whether the server stores the attachment compressed. Returns false if that fails. */
+  async #isStoredEncoded(name: string): Promise<boolean> {
+    const shared = this.#shared;
+    shared.encodings ??= this.#readAttachments(ENCODING_QUERY);
+    try {
+      return (await shared.encodings)?.[name]?.encoding === 'gzip';
+    } catch (error) {
+      shared.encodings = undefined;
+      this.#options.source.log.debug('Reading the encodings of attachments failed', error);
+      return false;
     }
   }
 
@@ -179,10 +225,12 @@ export class AttachmentDownload {
   async #fetchInline(name: string, stub: Attachment, cacheBuster = ''): Promise<ReceivedData> {
     const shared = this.#shared;
     if (cacheBuster) shared.attachments = undefined;
-    shared.attachments ??= this.#fetchInlineAttachments(cacheBuster).catch((error: unknown) => {
-      shared.attachments = undefined;
-      throw error;
-    });
+    shared.attachments ??= this.#readAttachments(INLINE_QUERY, cacheBuster).catch(
+      (error: unknown) => {
+        shared.attachments = undefined;
+        throw error;
+      },
+    );
     const { data, encoding, encoded_length } = (await shared.attachments)?.[name] ?? {};
     if (typeof data !== 'string') {
       throw this.#permanentError(`the response lacks the attachment ${JSON.stringify(name)}`);
@@ -190,35 +238,35 @@ export class AttachmentDownload {
     return receiveBase64(data, { ...stub, encoding, encoded_length });
   }
 
-  async #fetchInlineAttachments(cacheBuster: string): Promise<Doc['_attachments']> {
+  async #readAttachments(query: string, cacheBuster = ''): Promise<Doc['_attachments']> {
     const { _id: id, _rev: rev } = this.#doc;
     const row = hasSafeDocumentPath(id)
-      ? await this.#getRevision(cacheBuster)
-      : await this.#bulkGetRevision();
+      ? await this.#getRevision(query, cacheBuster)
+      : await this.#bulkGetRevision(query);
     if (row.ok?._id === id && row.ok._rev === rev) return row.ok._attachments;
     this.#shared.isRevisionMissing = row.missing === rev || isMissingRevision(row.error);
     throw this.#permanentError(getString(row.error, 'reason') ?? 'the response lacks the revision');
   }
 
-  async #getRevision(cacheBuster: string): Promise<BulkGetRow> {
+  async #getRevision(query: string, cacheBuster: string): Promise<BulkGetRow> {
     const { _id: id, _rev: rev } = this.#doc;
     try {
-      const query = `rev=${encodeURIComponent(rev)}&${INLINE_QUERY}${cacheBuster}`;
-      const body = await this.#requestJson(`${documentPath(id)}?${query}`, {});
+      const path = `${documentPath(id)}?rev=${encodeURIComponent(rev)}&${query}${cacheBuster}`;
+      const body = await this.#requestJson(path, {});
       return isDoc(body) ? { ok: body } : {};
     } catch (error) {
       if (isMissingRevision(error)) return { error };
       // A `fetch` that builds its own responses may have taken this one for an attachment.
       const mayBeMisread = mayBeOutage(error) && !this.#options.source.transport.streamsResponses;
-      if (mayBeMisread) return this.#bulkGetRevision();
+      if (mayBeMisread) return this.#bulkGetRevision(query);
       throw error;
     }
   }
 
   /** Sends the ID in the body, where a proxy does not alter it. */
-  async #bulkGetRevision(): Promise<BulkGetRow> {
+  async #bulkGetRevision(query: string): Promise<BulkGetRow> {
     const body = JSON.stringify({ docs: [{ id: this.#doc._id, rev: this.#doc._rev }] });
-    const { results } = await this.#requestJson(`_bulk_get?${INLINE_QUERY}`, {
+    const { results } = await this.#requestJson(`_bulk_get?${query}`, {
       method: 'POST',
       body,
     });
@@ -237,6 +285,11 @@ export class AttachmentDownload {
   }
 }
 
+/** An attachment loses its `length` when its data has arrived. */
+function decodedLengthOf({ length, data }: Attachment): number | undefined {
+  return data === undefined || typeof data === 'string' ? length : byteLengthOf(data);
+}
+
 async function startsWith(whole: ReceivedData, start: ReceivedData): Promise<boolean> {
   return (await computeDigest(whole.data.slice(0, byteLengthOf(start.data)))) === start.digest;
 }
@@ -250,13 +303,14 @@ function createCacheBuster(): string {
 function checkBody(response: HttpResponse, body: ResponseBody, stub: Attachment): ReceivedData {
   const { data, digest } = body;
   const byteLength = byteLengthOf(data);
-  // Across origins, CouchDB only exposes `Accept-Ranges`, which is `none` for compressed data.
-  const isStoredEncoded = Boolean(stub.encoding) || getHeader(response, 'accept-ranges') === 'none';
-  // Only a compressed body has fewer bytes on the network than it yields.
+  // If a client uploaded gzipped data, `length` is the size on the network, which yields more bytes.
   const contentLength = Number(getHeader(response, 'content-length'));
-  const encodedLength =
-    isStoredEncoded && contentLength > 0 && contentLength < byteLength ? contentLength : undefined;
-  const described = { encoded_length: encodedLength, ...stub };
+  const wasUploadedEncoded = contentLength === stub.length && contentLength < byteLength;
+  // CouchDB has no ranges of compressed data. But a proxy may send this header for all types.
+  const wasEncodedByServer =
+    getHeader(response, 'accept-ranges') === 'none' && isCompressibleType(stub.content_type);
+  const isStoredEncoded = Boolean(stub.encoding) || wasUploadedEncoded || wasEncodedByServer;
+  const described = wasUploadedEncoded ? { ...stub, encoded_length: contentLength } : stub;
   const mismatch = findMismatch(described, { byteLength, digest }, isStoredEncoded);
   if (!mismatch) return { data, digest, mismatch };
   const isAlteredByProxy = mismatch === 'length' || contradictsContentMd5(response, body);
@@ -268,17 +322,4 @@ function contradictsContentMd5(response: HttpResponse, { digest }: ResponseBody)
   const md5 = getHeader(response, 'content-md5');
   if (!md5 || getHeader(response, 'content-encoding')) return false;
   return contradictsDigest(digest, `md5-${md5}`);
-}
-
-/**
- * Returns false if the response is known to hold another attachment. CouchDB's ETag is the stub's
- * digest, so this also works for compressed attachments.
- */
-function matchesDigest(
-  response: HttpResponse,
-  { digest }: ResponseBody,
-  stub: Attachment,
-): boolean {
-  const md5 = /"([\w+/]{22}==)"/.exec(getHeader(response, 'etag') ?? '')?.[1];
-  return md5 ? stub.digest === `md5-${md5}` : !contradictsDigest(digest, stub.digest);
 }

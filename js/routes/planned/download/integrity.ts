@@ -1,8 +1,8 @@
 // Decides whether downloaded attachment data may be stored.
 //
 // Data that does not match its stub is either damaged, or the stub describes other bytes: the
-// server may store them compressed without saying so, or a proxy or the app's `fetch` may decrypt
-// them. A second download tells these apart, because damage does not recur in the same place.
+// server may store them compressed, or a proxy or the app's `fetch` may decrypt them. Unless the
+// server confirms the former, a second download decides: damage does not recur in the same place.
 import type { Log } from '../../../log.js';
 import { base64ToBytes, byteLengthOf, concatBinary } from '../../../platform/binary.js';
 import type { BinaryData } from '../../../platform/binary.js';
@@ -27,6 +27,13 @@ export interface ReceivedData {
   mismatch?: Mismatch;
   /** A proxy has altered the response to the attachment's GET, and would do so again. */
   isAlteredByProxy?: boolean;
+}
+
+/** The requests that can explain a mismatch. */
+export interface MismatchChecks {
+  /** Asks whether the server stores the attachment compressed. Never rejects. */
+  isStoredEncoded: () => Promise<boolean>;
+  downloadAgain: (previous: ReceivedData) => Promise<ReceivedData>;
 }
 
 const checkersByInstance = new WeakMap<PouchInstance, IntegrityChecker>();
@@ -63,7 +70,7 @@ class IntegrityChecker {
   async selectIntact(
     stub: Attachment,
     first: ReceivedData,
-    downloadAgain: (previous: ReceivedData) => Promise<ReceivedData>,
+    checks: MismatchChecks,
     log: Log,
   ): Promise<ReceivedData | undefined> {
     if (this.accepts(stub, first) || !first.mismatch) return first;
@@ -72,8 +79,7 @@ class IntegrityChecker {
     if (runningComparison) await runningComparison;
     if (this.#normalMismatches.has(key)) return first;
 
-    log.warn(`An attachment does not match its ${first.mismatch}; downloading it again`);
-    const comparison = this.#compareDownloads(stub, first, downloadAgain);
+    const comparison = this.#resolveMismatch(stub, first, checks, log);
     this.#comparisons.set(key, whenSettled(comparison));
     try {
       return await comparison;
@@ -86,6 +92,20 @@ class IntegrityChecker {
     if (digest === undefined) return;
     this.#normalMismatches.delete(keyOf(stub, 'length'));
     if (digest === stub.digest) this.#normalMismatches.delete(keyOf(stub, 'digest'));
+  }
+
+  async #resolveMismatch(
+    stub: Attachment,
+    first: ReceivedData,
+    { isStoredEncoded, downloadAgain }: MismatchChecks,
+    log: Log,
+  ): Promise<ReceivedData | undefined> {
+    if (first.mismatch === 'digest' && (await isStoredEncoded())) {
+      this.#normalMismatches.add(keyOf(stub, 'digest'));
+      return first;
+    }
+    log.warn('An attachment does not match its stub; downloading it again');
+    return this.#compareDownloads(stub, first, downloadAgain);
   }
 
   async #compareDownloads(

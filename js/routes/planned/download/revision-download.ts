@@ -12,8 +12,8 @@ import type { RevisionOutcome } from '../../../protocol/bulk-get.js';
 import { attachmentsOf, isCompressibleType } from '../../../protocol/revisions.js';
 import type { Attachment, Doc, RevisionRef } from '../../../protocol/types.js';
 import { totalJsonLength } from '../../../util/json.js';
-import { AttachmentDownload, type SharedResponse } from './attachment-download.js';
-import { integrityCheckerOf, type ReceivedData } from './integrity.js';
+import { AttachmentDownload, type SharedResponses } from './attachment-download.js';
+import { integrityCheckerOf } from './integrity.js';
 import type { LackingFiles } from '../../../progress.js';
 import { toLackingFiles } from '../../download/lacking-files.js';
 import { findReusable, type ReadFromTarget } from '../../download/reuse.js';
@@ -29,11 +29,9 @@ interface LackingAttachment {
   readonly doc: Doc;
   readonly name: string;
   readonly stub: Attachment;
-  readonly shared: SharedResponse;
+  readonly shared: SharedResponses;
   /** Set if the target has the same bytes. */
   readFromTarget?: ReadFromTarget;
-  /** Data that has arrived in bulk, and does not match the stub. */
-  suspect?: ReceivedData;
   isComplete?: boolean;
 }
 
@@ -99,7 +97,7 @@ export class RevisionDownload {
   recordRead(outcome: RevisionOutcome): void {
     this.#outcome = outcome;
     this.#lacking = this.docs.flatMap((doc) => {
-      const shared = {};
+      const shared: SharedResponses = { unchecked: new Map() };
       return attachmentsOf(doc).map(([name, stub]) => ({ doc, name, stub, shared }));
     });
   }
@@ -143,8 +141,9 @@ export class RevisionDownload {
     const checker = integrityCheckerOf(this.#source);
     for (const attachment of this.#lacking) {
       const data = received.get(attachment.name);
-      if (data && checker.accepts(attachment.stub, data)) complete(attachment, data.data);
-      else attachment.suspect = data;
+      if (!data) continue;
+      if (checker.accepts(attachment.stub, data)) complete(attachment, data.data);
+      else attachment.shared.unchecked.set(attachment.name, data);
     }
     this.#lacking = this.#lacking.filter(({ isComplete }) => !isComplete);
   }
@@ -153,11 +152,11 @@ export class RevisionDownload {
   async fetchAttachment(position: number, context: DownloadContext): Promise<Outcome> {
     const attachment = this.#lacking[position];
     if (!attachment) throw new RangeError(`There is no attachment at position ${position}`);
-    const { doc, name, stub, shared, suspect } = attachment;
+    const { doc, name, stub, shared } = attachment;
     const download = new AttachmentDownload(doc, shared, context);
     try {
       const reused = await attachment.readFromTarget?.();
-      complete(attachment, reused ?? (await download.fetch(name, stub, suspect)));
+      complete(attachment, reused ?? (await download.fetch(name, stub)));
       return 'done';
     } catch (error) {
       if (inspectError(error).code !== 'fast_sync_attachment') throw error;
