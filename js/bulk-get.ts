@@ -1,11 +1,15 @@
 // Implements `bulkGet()`, which returns the same result as `db.bulkGet()`. index.ts documents it.
 //
 // For a server, the engine plans the requests. If it is unavailable or gives up on any entry, the
-// whole list goes to `db.bulkGet()`, so that errors and their handling are PouchDB's own.
+// whole list is requested at once, as by PouchDB.
 import { chooseRoute } from './routes/choose-route.js';
 import type { HttpDatabase } from './routes/planned/http-database.js';
 import { isWrongPassword } from './errors.js';
-import { plannedBulkGet } from './routes/planned/download/planned-bulk-get.js';
+import {
+  groupById,
+  plannedBulkGet,
+  unsplitBulkGet,
+} from './routes/planned/download/planned-bulk-get.js';
 import { Log } from './log.js';
 import { detectBuild } from './pouchdb/detect-build.js';
 import { isPouchInstance, type BulkGetQuery, type PouchInstance } from './pouchdb/internals.js';
@@ -24,7 +28,7 @@ export async function bulkGet(db: unknown, query: BulkGetQuery): Promise<BulkGet
 
 /**
  * @returns `undefined` if `db.bulkGet()` must handle the call.
- * @throws if the server rejects the password.
+ * @throws if the server rejects the password, or `_bulk_get` fails after it has worked.
  */
 async function tryEngine(
   db: PouchInstance,
@@ -36,12 +40,7 @@ async function tryEngine(
   try {
     const source = database.server;
     if (!source || !canUseEngine(source)) return undefined;
-    if (await needsSingleRequest(source, query)) return undefined;
-    return await plannedBulkGet(source, query, stats);
-  } catch (error) {
-    // CouchDB locks a user out after five failed logins, and `db.bulkGet()` would add several.
-    if (isWrongPassword(error)) throw error;
-    return undefined;
+    return await request(source, query, stats);
   } finally {
     database.close();
   }
@@ -53,10 +52,24 @@ function canUseEngine(source: HttpDatabase): boolean {
   return !isWrapped(pouch, 'bulkGet');
 }
 
+async function request(
+  source: HttpDatabase,
+  query: BulkGetQuery,
+  stats: StatsCollector,
+): Promise<BulkGetResponse | undefined> {
+  const { hasServedBulkGet } = source.capabilities;
+  try {
+    if (canSplit(query)) return await plannedBulkGet(source, query, stats);
+  } catch (error) {
+    // CouchDB locks a user out after five failed logins, and `db.bulkGet()` would add several.
+    if (isWrongPassword(error)) throw error;
+  }
+  // `db.bulkGet()` has not seen the earlier success. It would take a failure for a lack of support,
+  // and resolve without the documents.
+  return hasServedBulkGet && !source.whyUnusable ? unsplitBulkGet(source, query) : undefined;
+}
+
 /** Servers other than CouchDB merge the results of one document, but only within one request. */
-async function needsSingleRequest(source: HttpDatabase, { docs }: BulkGetQuery): Promise<boolean> {
-  const hasRepeatedIds = new Set(docs.map(({ id }) => id)).size < docs.length;
-  if (!hasRepeatedIds) return false;
-  const serverInfo = await source.serverInfo();
-  return serverInfo !== undefined && !serverInfo.isCouchDB;
+function canSplit({ docs }: BulkGetQuery): boolean {
+  return groupById(docs).length === new Set(docs.map(({ id }) => id)).size;
 }

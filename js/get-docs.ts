@@ -1,13 +1,23 @@
 // Implements `getDocs()`, which fetches documents without a replication. index.ts documents it.
-import { withRoute } from './routes/choose-route.js';
-import { PouchDatabase } from './routes/plain/pouch-database.js';
-import { createDownloader } from './routes/download/create-downloader.js';
+//
+// The engine downloads what it can. Every other revision is read with `bulkGet`, as by `getDocs` in
+// pouchdb-replication, so that the same rows decide about `ok`.
+import pMap from 'p-map';
+import { hasRevisionTrees, withRoute } from './routes/choose-route.js';
+import { PlainDownloader } from './routes/plain/plain-downloader.js';
+import { MAX_CONCURRENT_TREE_READS, PouchDatabase } from './routes/plain/pouch-database.js';
+import { RemotePouchDatabase } from './routes/plain/remote-pouch-database.js';
+import { PlannedDownloader } from './routes/planned/download/planned-downloader.js';
+import { HttpDatabase } from './routes/planned/http-database.js';
 import type { FetcherContext } from './routes/download/types.js';
+import { inspectError, revisionError, throwIfSet } from './errors.js';
 import { Log } from './log.js';
 import { detectBuild } from './pouchdb/detect-build.js';
 import { isPouchInstance } from './pouchdb/internals.js';
+import { bulkGetWithHistories } from './pouchdb/wrappers.js';
+import { docsOf } from './protocol/bulk-get.js';
 import { missingRevisionsOf } from './protocol/revisions.js';
-import type { Doc, RevisionRef, RevsDiff } from './protocol/types.js';
+import type { BulkGetResult, Doc, RevisionRef, RevsDiff } from './protocol/types.js';
 import { StatsCollector } from './stats.js';
 import { cancelledError, createAbortController } from './util/async.js';
 
@@ -20,6 +30,12 @@ interface CancellationState {
   cancelled?: boolean;
 }
 
+interface CallContext extends Omit<FetcherContext, 'source'> {
+  state: CancellationState;
+  /** Aborts when the call has ended. */
+  signal: AbortSignal;
+}
+
 export async function getDocs(
   sourceDb: unknown,
   targetDb: unknown,
@@ -30,34 +46,96 @@ export async function getDocs(
     throw new TypeError('getDocs: the first two arguments must be databases');
   }
   const revisions = missingRevisionsOf(diffs);
+  if (revisions.length === 0) return { ok: true, docs: [] };
   detectBuild(sourceDb.constructor);
   const stats = new StatsCollector();
   const log = new Log();
   const target = new PouchDatabase(targetDb, log);
-  return withRoute(sourceDb, { stats, log }, (source) =>
-    fetchAll({ source, target, pluginOptions: {}, stats, log }, revisions, state),
-  );
-}
-
-async function fetchAll(
-  context: FetcherContext,
-  revisions: RevisionRef[],
-  state: CancellationState,
-): Promise<GetDocsResult> {
   const controller = createAbortController();
-  const result: GetDocsResult = { ok: true, docs: [] };
+  const context = { target, pluginOptions: {}, stats, log, state, signal: controller.signal };
   try {
-    const job = createDownloader(context, { signal: controller.signal }).enqueue(revisions);
-    while (job.hasMore) {
-      const { docs, missing, omitted, failed } = await job.next(true);
-      if (state.cancelled) throw cancelledError();
-      for (const doc of docs) result.docs.push(doc);
-      result.ok &&= [missing, omitted, failed].every((list) => list.length === 0);
-      const [firstFailure] = failed;
-      if (firstFailure && result.docs.length === 0) throw firstFailure.error;
-    }
-    return result;
+    return await withRoute(sourceDb, { stats, log }, (source) =>
+      source instanceof HttpDatabase
+        ? fetchPlanned(source, revisions, context)
+        : fetchPlain(source, revisions, context),
+    );
   } finally {
     controller.abort();
   }
+}
+
+async function fetchPlanned(
+  source: HttpDatabase,
+  revisions: RevisionRef[],
+  context: CallContext,
+): Promise<GetDocsResult> {
+  const { state, signal, log } = context;
+  source.assertOpen();
+  const downloader = new PlannedDownloader({ ...context, source }, { signal, readsLatest: true });
+  const job = downloader.enqueue(revisions);
+  const docs: Doc[] = [];
+  const undelivered: RevisionRef[] = [];
+  while (job.hasMore) {
+    const result = await job.next(true);
+    if (state.cancelled) throw cancelledError();
+    for (const doc of result.docs) docs.push(doc);
+    for (const revision of result.missing) undelivered.push(revision);
+    for (const { revision, error } of result.failed) {
+      if (!mayBeErrorRow(source, error)) throw error;
+      undelivered.push(revision);
+    }
+  }
+  if (undelivered.length === 0) return { ok: true, docs };
+  const plainSource = new RemotePouchDatabase(source.pouch, log, 'revisions were not delivered');
+  const rest = await fetchPlain(plainSource, undelivered, context);
+  return { ok: rest.ok, docs: docs.concat(rest.docs) };
+}
+
+/** Without `_bulk_get`, PouchDB also turns the failed request for a document into a row. */
+function mayBeErrorRow({ capabilities }: HttpDatabase, error: Error): boolean {
+  const { code } = inspectError(error);
+  if (code === 'fast_sync_attachment') return false;
+  return code === 'fast_sync_row' || !capabilities.hasServedBulkGet;
+}
+
+async function fetchPlain(
+  source: PouchDatabase,
+  revisions: RevisionRef[],
+  context: CallContext,
+): Promise<GetDocsResult> {
+  const { state, signal } = context;
+  const results = await readLatest(source, revisions);
+  if (state.cancelled) throw cancelledError();
+  const rows = results.flatMap((result) => result.docs);
+  const downloader = new PlainDownloader({ ...context, source }, { signal });
+  const { docs, missing, failed } = await downloader.addAttachments(docsOf(rows));
+  throwIfSet(failed[0]?.error);
+  const [compacted] = missing;
+  if (compacted) throw revisionError(compacted, { status: 404 }, 'fast_sync_attachment');
+  return { ok: rows.every(({ error }) => !error), docs };
+}
+
+async function readLatest(
+  source: PouchDatabase,
+  revisions: RevisionRef[],
+): Promise<BulkGetResult[]> {
+  if (source.isRemote) return source.readRevisions(revisions);
+  const docs = hasRevisionTrees(source) ? await replaceStemmed(source, revisions) : revisions;
+  // A local `bulkGet` without documents never settles.
+  if (docs.length === 0) return [];
+  const query = { docs, revs: true, latest: true };
+  return source.call(() => bulkGetWithHistories(source.pouch, query), Infinity);
+}
+
+/** With `latest`, PouchDB throws an uncatchable error for a revision that a document's tree lacks. */
+async function replaceStemmed(
+  source: PouchDatabase,
+  revisions: RevisionRef[],
+): Promise<RevisionRef[]> {
+  const replace = async (revision: RevisionRef) => {
+    const tree = await source.readRevisionTree(revision.id);
+    return tree.size === 0 || tree.has(revision.rev) ? [revision] : source.findLeavesOf(revision);
+  };
+  const replacements = await pMap(revisions, replace, { concurrency: MAX_CONCURRENT_TREE_READS });
+  return replacements.flat();
 }

@@ -64,7 +64,8 @@ export default fastSync;
  * Fetches the revisions that a `revsDiff` result lists, with their histories and attachments. It
  * writes no documents. The whole result is held in memory.
  *
- * It has the same signature as the internal `getDocs` of pouchdb-replication.
+ * It has the signature and the result of the internal `getDocs` of pouchdb-replication. Unlike that
+ * one, it never gives a conflicting revision the attachment data of the winner.
  *
  * @param src - The database to read from. For a remote one that was opened after the plugin was
  *   installed, the WebAssembly engine plans the requests.
@@ -73,8 +74,8 @@ export default fastSync;
  * @param diffs - The result of `target.revsDiff()`, such as
  *   `{ 'note-1': { missing: ['2-7c4e'] } }`.
  * @param state - Set `cancelled` to reject the call when the next documents arrive.
- * @throws {@link FastSyncError} if the source is unavailable, or a revision fails before any
- *   document has arrived.
+ * @throws {@link FastSyncError} if the source is unavailable, a `_bulk_get` request keeps failing,
+ *   or any attachment cannot be read.
  * @throws `Error` with the message `cancelled` if `state.cancelled` was set.
  */
 export function getDocs<Content extends object = object>(

@@ -297,12 +297,15 @@ export type ErrorCode =
 
 /** The result of {@link getDocs}. */
 export interface GetDocsResult<Content extends object> {
-  /** `false` if a revision could not be fetched, or if a remote source no longer has it. */
+  /**
+   * `false` if `bulkGet` has an error for a revision, as CouchDB does for one that it lacks. As in
+   * PouchDB, a revision that a local source lacks, or that a gateway omits, is only left out.
+   */
   ok: boolean;
   /**
    * The documents with `_revisions`, ready for `bulkDocs(docs, { new_edits: false })`. Attachment
    * data is a `Buffer` in Node, and a `Blob` in browsers. A revision that was edited in the
-   * meantime may be replaced by the leaves that descend from it.
+   * meantime is replaced by its latest descendant, as with `latest: true`.
    */
   docs: Array<PouchDB.Core.Document<Content> & PouchDB.Core.GetMeta>;
 }

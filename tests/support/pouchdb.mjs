@@ -1,9 +1,10 @@
 // Creates isolated PouchDB constructors, with or without the plugin, and temporary local databases.
 
 import { createRequire } from 'node:module';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, sep } from 'node:path';
+import { compileFunction } from 'node:vm';
 import memory from 'pouchdb-adapter-memory';
 import fastSync from '../../dist/index.js';
 
@@ -38,6 +39,13 @@ export function loadFreshPouchDB(version = 9) {
   clearRequireCache(packageName);
   // The installed memory adapter only supports PouchDB 9. Older versions use LevelDB.
   return version === 9 ? PouchDB.plugin(memory) : PouchDB;
+}
+
+/** Returns `getDocs` of the installed PouchDB, which does not export it. */
+export function loadBuiltinGetDocs() {
+  const filename = require.resolve('pouchdb');
+  const source = `${readFileSync(filename, 'utf8')}\nreturn getDocs;`;
+  return compileFunction(source, ['require', 'module'], { filename })(createRequire(filename), {});
 }
 
 /** Loads a new copy of the plugin, whose engine has neither loaded nor trapped. */

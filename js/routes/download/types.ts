@@ -25,6 +25,11 @@ export interface DownloaderOptions {
   isLowPriority?: boolean;
   /** Is asked before an attachment's request. If it returns false, the revision has no result. */
   isNeeded?: (revision: RevisionRef, digest: string | undefined) => boolean;
+  /**
+   * No feed will report later edits, so the planner always reads with `latest=true`. That works with
+   * any server, so it is not identified, and only its response shows whether it supports multipart.
+   */
+  readsLatest?: boolean;
   /** Stops all work. A downloader may hold WebAssembly memory until then. */
   signal: AbortSignal;
 }

@@ -58,9 +58,14 @@ export class PlainDownloader implements Downloader {
     return new PlainFetchJob(revisions, {
       context: this.#context,
       fetchNext: (maxCount, waitForAll) => this.#queue.take(maxCount, waitForAll),
-      complete: (docs) => this.#complete(docs, { mayReuse: this.#mayReuseAttachments }),
+      complete: (docs) => this.addAttachments(docs),
       refresh,
     });
+  }
+
+  /** Replaces the stubs with data, in place. The result keeps the order of the documents. */
+  addAttachments(docs: Doc[]): Promise<FetchResult> {
+    return this.#complete(docs, { mayReuse: this.#mayReuseAttachments });
   }
 
   markTargetNonEmpty(): void {

@@ -8,11 +8,25 @@
 const UNSUPPORTED_FEATURE_TTL_MS = 600_000;
 
 /** `ownFeed` is disabled if a wrapper of `db.changes` changes its options. */
-export type Feature = 'ownFeed' | 'largePages' | 'optionalInfo' | 'attachmentLookup' | 'compressedUpload';
+export type Feature =
+  'ownFeed' | 'largePages' | 'optionalInfo' | 'attachmentLookup' | 'compressedUpload';
 
 export class Capabilities {
   /** Times are values of `performance.now()`. */
   readonly #disabledUntil = new Map<Feature, number>();
+  #hasServedBulkGet = false;
+
+  /**
+   * Whether `_bulk_get` has succeeded once. From then on, PouchDB rejects if it fails, instead of
+   * sending a GET for each document (`supportsBulkGetMap` in pouchdb-adapter-http).
+   */
+  get hasServedBulkGet(): boolean {
+    return this.#hasServedBulkGet;
+  }
+
+  recordBulkGet(): void {
+    this.#hasServedBulkGet = true;
+  }
 
   isDisabled(feature: Feature): boolean {
     return performance.now() < (this.#disabledUntil.get(feature) ?? 0);

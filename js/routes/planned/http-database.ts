@@ -245,7 +245,9 @@ export class HttpDatabase extends BaseDatabase {
     if (!url.startsWith(this.baseUrl)) return;
     if (response.status === 202) this.#quorumMissCount += 1;
     // The login page of a proxy does not show that the database exists.
-    if (!isHtml(getHeader(response, 'content-type'))) this.#setup.complete();
+    if (isHtml(getHeader(response, 'content-type'))) return;
+    this.#setup.complete();
+    if (url.startsWith(`${this.baseUrl}_bulk_get`)) this.capabilities.recordBulkGet();
   }
 
   // Requests

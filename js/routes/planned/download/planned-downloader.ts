@@ -82,7 +82,11 @@ export class PlannedDownloader implements Downloader {
 
   async #openJob(): Promise<Job<RevisionDownload>> {
     const { source, pluginOptions, stats } = this.#context;
-    const [info, isCouchDB] = await Promise.all([source.cachedInfo(), source.isCouchDB()]);
+    const { readsLatest = false } = this.#options;
+    const [info, isCouchDB] = await Promise.all([
+      source.cachedInfo(),
+      !readsLatest && source.isCouchDB(),
+    ]);
     const job: Job<RevisionDownload> = new Job({
       server: source,
       settings: {
@@ -93,7 +97,7 @@ export class PlannedDownloader implements Downloader {
         reportedDocBytes: info && averageDocBytes(info),
         isCouchDB,
         // Multipart responses hold attachments as CouchDB stores them, which may be gzipped.
-        allowsMultipart: isCouchDB && canGunzip(),
+        allowsMultipart: (isCouchDB || readsLatest) && canGunzip(),
       },
       send: (request) => this.#send(request, job),
       onItemFailure: (download, error) => download.recordFailure(error),
