@@ -196,7 +196,10 @@ export interface Status {
    * seconds. Before you delete data, call {@link verify} instead.
    */
   pendingUploads: number | null;
-  /** The error in the states `offline` and `error`. Otherwise `null`. */
+  /**
+   * The error in the states `offline` and `error`. In `syncing`, it is that of a document which keeps
+   * failing while others are transferred. Otherwise `null`.
+   */
   error: StatusError | null;
 }
 

@@ -3,6 +3,7 @@
 
 mod bandwidth;
 mod congestion;
+mod failed_items;
 mod features;
 mod latency;
 mod read_size;
@@ -13,6 +14,7 @@ use std::time::Duration;
 
 use self::bandwidth::BandwidthEstimator;
 use self::congestion::Congestion;
+pub(crate) use self::failed_items::MAX_FAILED_ITEMS;
 use self::features::Features;
 use self::latency::LatencyEstimator;
 use self::read_size::ReadSizer;

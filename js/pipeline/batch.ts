@@ -15,15 +15,11 @@ import { docsToLeaves, generationOf, leavesOf, revisionOf } from '../protocol/re
 import type { BulkDocsResult, Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
 import type { TransferContext } from './context.js';
+import type { FailureRun } from './failure-run.js';
 import { LeafCollector } from './leaf-collector.js';
 import { writesWholeBatches } from './read-ahead.js';
 import type { Stages } from './stages.js';
-import type { WriteResult } from './writer.js';
-
-/**
- * If a write of more documents than this rejects all of them, the cause is not in the documents.
- */
-const MAX_ISOLATED_REJECTIONS = 10;
+import type { WriteCallbacks, WriteResult } from './writer.js';
 
 export interface BatchParams {
   page: ChangesPage;
@@ -39,6 +35,7 @@ export interface BatchParams {
   context: TransferContext;
   stages: Stages;
   downloader: Downloader;
+  failureRun: FailureRun;
   signal: AbortSignal;
   /** Tells the pipeline that the diff is needed now. */
   onStart?: () => void;
@@ -69,6 +66,12 @@ export class Batch {
     this.#params.onStart?.();
     const result = await this.#params.diff;
     this.#retryDocuments(result.failed);
+    const { context, stages } = this.#params;
+    // A document that was not read may be a file, which no deletion must pass.
+    if (context.pluginOptions.filesLast && !context.source.isRemote) {
+      for (const row of result.failed)
+        stages.retryQueue.deletionOrder.addFile(row.id, this.#seqOf(row));
+    }
     return result;
   }
 
@@ -111,10 +114,11 @@ export class Batch {
 
   /**
    * Writes documents that {@link fetch} has returned. A failure is part of the result.
-   *
-   * @param onConfirmed - See `DocumentWriter.write`.
    */
-  async write(docs: Doc[], onConfirmed?: (docs: Doc[]) => void): Promise<BatchWriteResult> {
+  async write(
+    docs: Doc[],
+    { onConfirmed, onFailed }: WriteCallbacks = {},
+  ): Promise<BatchWriteResult> {
     const { context, stages, downloader, upload, signal } = this.#params;
     const { isAssumed } = await this.#params.diff;
     const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
@@ -124,19 +128,18 @@ export class Batch {
       isDivided = true;
       onConfirmed?.(part);
     };
-    const rawResult = upload ?? (await stages.writer.write(request, onPart));
+    const rawResult =
+      upload ?? (await stages.writer.write(request, { onConfirmed: onPart, onFailed }));
     let result = isAssumed ? await this.#ignoreErrorsOfPresentDocs(docs, rawResult) : rawResult;
     if (this.origin !== 'deferred') result = this.#deferDenials(result);
     if (isDivided && context.target.isRemote) result = await this.#retryEarlyDenials(result);
 
     // As in PouchDB, a denied document is reported to the app, and is not retried.
     const failures = result.results.filter((row) => row.error && !isDenial(row));
+    const fatalError = result.fatalError ?? this.#findFatalFailure(failures, result.docs);
     this.#retryDocuments(failures);
     if (result.results.some(mayDependOnOrder)) stages.retryQueue.recordDenial();
-    return {
-      ...result,
-      fatalError: result.fatalError ?? this.#findFatalFailure(failures, result.docs),
-    };
+    return { ...result, fatalError };
   }
 
   /** Finishes the batch, and returns the changes that the target already had. */
@@ -150,7 +153,7 @@ export class Batch {
     return [...page.changes.filter(isPresent), ...echoes];
   }
 
-  #seqOf({ id }: RevisionRef): Seq {
+  #seqOf({ id }: { id: string }): Seq {
     return this.page.changes.find((change) => change.id === id)?.seq ?? this.page.lastSeq;
   }
 
@@ -248,9 +251,15 @@ export class Batch {
     const unknownFailure = failures.find(
       ({ id }) => !this.page.changes.some((change) => change.id === id),
     );
-    const haveAllFailed =
-      failures.length > MAX_ISOLATED_REJECTIONS && failures.length >= docs.length;
-    return unknownFailure ?? (haveAllFailed ? failures[0] : undefined);
+    if (unknownFailure) return unknownFailure;
+    const { failureRun, stages } = this.#params;
+    if (failures.length < docs.length) {
+      failureRun.end();
+      return undefined;
+    }
+    // Retries have their own backoff.
+    const isNew = ({ id, rev = '' }: BulkDocsResult) => !stages.retryQueue.has({ id, rev });
+    return failureRun.add(failures.filter(isNew));
   }
 
   /**

@@ -58,6 +58,8 @@ export interface DeferredTransferOptions {
   stages: Stages;
   /** See `PushTracker.prepareQuorumCheck`. */
   prepareQuorumCheck?: () => (() => Promise<void>) | undefined;
+  /** See `WriteCallbacks.onFailed`. */
+  onDocumentFailed?: (error: unknown) => void;
   /** Is called when {@link DeferredTransfer.poll} has something to do. */
   onReady: () => void;
   onError: (error: unknown) => void;
@@ -212,10 +214,10 @@ export class DeferredTransfer {
   }
 
   async #upload({ docs }: FetchResult): Promise<WriteResult | undefined> {
-    const { stages, prepareQuorumCheck, signal } = this.#options;
+    const { stages, prepareQuorumCheck, onDocumentFailed: onFailed, signal } = this.#options;
     if (docs.length === 0) return undefined;
     const checkQuorum = prepareQuorumCheck?.();
-    const result = await stages.writer.writeWithLowPriority({ docs, signal });
+    const result = await stages.writer.writeWithLowPriority({ docs, signal }, { onFailed });
     await checkQuorum?.();
     return result;
   }

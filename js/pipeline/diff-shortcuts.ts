@@ -1,9 +1,11 @@
 // Skips the request for a diff if its result is almost certain. A wrong guess only costs time: the
 // target is sent revisions that it already has, and ignores them.
 import type { DiffResult, DiffFunction } from '../routes/planned/revs-diff.js';
-import { diffWithAllMissing, revisionKey } from '../protocol/revisions.js';
+import { messageOf } from '../errors.js';
+import { toErrorResult } from '../protocol/bulk-docs.js';
+import { diffWithAllMissing, leavesOf, revisionKey } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { Change, RevsDiff } from '../protocol/types.js';
+import type { BulkDocsResult, Change, RevsDiff } from '../protocol/types.js';
 import type { TransferContext } from './context.js';
 
 /** Up to this many changes look like edits by a person, rather than like an import. */
@@ -25,6 +27,8 @@ export interface DiffHints {
   hasRunBefore?: boolean;
   /** An earlier attempt has failed, so every change is compared until the end of the feed. */
   isRetry?: boolean;
+  /** See `RetryQueue.listFailuresToPass`. */
+  failuresToPass?: Map<string, unknown>;
   /** Only for a push to a server. */
   uploads?: UploadHints;
   /** The keys of the revisions that the `first` option has already written. */
@@ -34,12 +38,14 @@ export interface DiffHints {
 export class DiffShortcuts {
   readonly #context: TransferContext;
   readonly #diff: DiffFunction;
+  readonly #failuresToPass: DiffHints['failuresToPass'];
   #hints: DiffHints;
   #comparesUpToSeq = -Infinity;
 
   constructor(context: TransferContext, diff: DiffFunction, hints: DiffHints) {
     this.#context = context;
     this.#diff = diff;
+    this.#failuresToPass = hints.failuresToPass;
     this.#hints = hints;
   }
 
@@ -57,6 +63,16 @@ export class DiffShortcuts {
   isEcho(change: Change): boolean {
     const { uploads, isRetry } = this.#hints;
     return Boolean(!isRetry && uploads?.isEcho(change) && this.#context.target.canSkipDiff);
+  }
+
+  /** Like {@link diff}, but the documents that have ended an earlier attempt fail without a request. */
+  async diffUnlessFailing(changes: Change[], signal: AbortSignal): Promise<DiffResult> {
+    if (!this.#failuresToPass?.size) return this.diff(changes, signal);
+    const failed = changes.flatMap((change) => this.#earlierFailureOf(change) ?? []);
+    const failedIds = new Set(failed.map(({ id }) => id));
+    const others = changes.filter(({ id }) => !failedIds.has(id));
+    const result = await this.diff(others, signal);
+    return { ...result, failed: [...failed, ...result.failed] };
   }
 
   async diff(changes: Change[], signal: AbortSignal): Promise<DiffResult> {
@@ -77,6 +93,15 @@ export class DiffShortcuts {
     const result = await this.#diff(changes, signal);
     stats.recordWait('diff', startedAt);
     return result;
+  }
+
+  #earlierFailureOf(change: Change): BulkDocsResult | undefined {
+    const errors = leavesOf(change).map((leaf) => this.#failuresToPass?.get(revisionKey(leaf)));
+    const error = errors.find(Boolean);
+    if (!error) return undefined;
+    // The message already names the document.
+    const message = messageOf(error);
+    return { ...toErrorResult(change, error), message, reason: message };
   }
 
   /**

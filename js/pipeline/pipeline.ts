@@ -32,6 +32,7 @@ import type { TransferContext } from './context.js';
 import { CurrentLeaves } from './current-leaves.js';
 import { DeferredTransfer, type DeferredTransferOptions } from './deferred-transfer.js';
 import { DiffShortcuts, type DiffHints } from './diff-shortcuts.js';
+import { FailureRun } from './failure-run.js';
 import {
   batchSizeOf,
   MAX_QUEUED_CHANGES,
@@ -62,6 +63,7 @@ export interface PipelineOptions {
   /** Let other documents pass revisions with large files. The plain route ignores this. */
   defersFiles?: boolean;
   prepareQuorumCheck?: DeferredTransferOptions['prepareQuorumCheck'];
+  onDocumentFailed?: DeferredTransferOptions['onDocumentFailed'];
   /** See `PouchReaderOptions`. */
   maxTailReads?: number;
   /** See `PouchReaderOptions`. */
@@ -99,6 +101,7 @@ export class Pipeline {
   readonly #filter: (change: Change) => boolean;
   readonly #reader: ChangesReader;
   readonly #shortcuts: DiffShortcuts;
+  readonly #failureRun = new FailureRun();
   /** Only for a local source. A server is asked with `latest=true` instead. */
   #currentLeaves: CurrentLeaves | undefined;
   /** Starts at the end of the feed, so that files do not compete with a backlog of notes. */
@@ -195,6 +198,7 @@ export class Pipeline {
       const isIdle = retryDelayMs === undefined || retryQueue.firstError !== undefined;
       if (onIdle && isIdle && retryQueue.deferred.isEmpty && !hasReportedIdle) {
         hasReportedIdle = true;
+        retryQueue.takeUnreportedError();
         onIdle(retryQueue.firstError);
       }
       await this.#produced.wait(this.#signal, retryDelayMs);
@@ -343,7 +347,9 @@ export class Pipeline {
     const started = createDeferred();
     const diff = awaitLater(
       this.#waitBeforeDiff(changes, started.promise).then(() =>
-        this.#shortcuts.diff(changes, this.#signal),
+        origin === 'feed'
+          ? this.#shortcuts.diffUnlessFailing(changes, signal)
+          : this.#shortcuts.diff(changes, signal),
       ),
     );
     const fetchJob = this.#lastEnqueue.then(async () => {
@@ -373,6 +379,7 @@ export class Pipeline {
       context,
       stages,
       downloader: this.#downloader,
+      failureRun: this.#failureRun,
       signal,
       onStart: started.resolve,
       onFinish,
@@ -473,6 +480,7 @@ export class Pipeline {
       context,
       stages,
       downloader: this.#downloader,
+      failureRun: this.#failureRun,
       signal,
       onFinish: () => {
         group.finish();
@@ -506,7 +514,7 @@ export class Pipeline {
     // The target may have received a descendant in another way.
     await this.#removeSupersededRetries(retryQueue.due().changes);
     if (this.#signal.aborted) return;
-    const changes = retryQueue.isEmpty ? [] : retryQueue.due().changes;
+    const changes = retryQueue.isEmpty ? [] : retryQueue.takeDue();
     if (changes.length > 0) {
       // Documents are delivered in the order of queueing, so the prepared batches go first.
       const index = this.#isLive ? this.#queue.length : 0;

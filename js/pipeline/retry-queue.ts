@@ -5,7 +5,6 @@
 // It also has the revisions that are held, because they must not pass another leaf of their document
 // or a deferred file. All queued leaves of a document are retried together.
 import { RestartRequiredError } from '../errors.js';
-import { backoffDelay } from '../http/retry-policy.js';
 import { groupById, toChanges, type WaitingLeaf } from '../protocol/leaves.js';
 import { leavesOf, revisionKey, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
@@ -13,6 +12,8 @@ import type { Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
 import type { LackingFiles } from '../progress.js';
 import { DeferredQueue } from './deferred-queue.js';
 import { DeletionOrder } from './deletion-order.js';
+import { MAX_FAILED_DOCS } from './failure-run.js';
+import { afterBackoff, RetryRounds } from './retry-rounds.js';
 
 /**
  * A revision counts as failed once the source has reported it as missing this often. That is after
@@ -20,25 +21,23 @@ import { DeletionOrder } from './deletion-order.js';
  */
 const FAILING_MISS_COUNT = 3;
 
-/** The first delay before a failed revision is retried. Quick retries have already failed. */
-const INITIAL_BACKOFF_MS = 4_000;
-
 /** Times are values of `performance.now()`. */
 interface RetryEntry extends WaitingLeaf {
   /** The sequence of the change that listed the revision. */
   seq: Seq;
   /** `undefined` while the next try is expected to succeed. */
-  failure: { error: unknown; count: number } | undefined;
+  failure: { error: unknown } | undefined;
   /** The next try is to read the feed again from the checkpoint. */
   needsNewPass?: boolean;
   /** It only waits for other revisions. */
   isHeld?: boolean;
-  dueAt: number;
+  /** `inRounds` leaves the time to {@link RetryRounds}. */
+  dueAt: number | 'inRounds';
   wasTriedInAttempt: boolean;
 }
 
 export interface DueRetries {
-  /** The changes to process now. */
+  /** The changes that may be retried now. */
   changes: Change[];
   /** The time until the next entry is due, if any will be. It is 0 if `changes` is not empty. */
   waitMs: number | undefined;
@@ -60,6 +59,8 @@ export class RetryQueue {
   readonly #missCounts = new Map<string, number>();
   #resumePoint: { seq: Seq; fingerprint: string } | undefined;
   #hasDenialOutOfOrder = false;
+  readonly #rounds = new RetryRounds();
+  #unreportedError: unknown;
 
   /**
    * @param retriesInBackground - If false, each attempt tries a failing revision once, and then
@@ -87,7 +88,24 @@ export class RetryQueue {
 
   /** Whether {@link due} has anything to do now. */
   get hasDueEntries(): boolean {
-    return this.#eligibleEntries().some(({ dueAt }) => dueAt <= performance.now());
+    return this.#eligibleEntries().some((entry) => this.#dueAtOf(entry) <= performance.now());
+  }
+
+  /** Returns the error of a revision that has failed since the last call, if any has. */
+  takeUnreportedError(): unknown {
+    const error = this.#unreportedError;
+    this.#unreportedError = undefined;
+    return error;
+  }
+
+  /**
+   * Returns the revisions that the next attempt should pass, with their errors, by key. So many
+   * would end it again before it reaches any later document.
+   */
+  listFailuresToPass(): Map<string, unknown> {
+    const failing = Array.from(this.#entries).filter(([, { dueAt }]) => dueAt === 'inRounds');
+    if (failing.length < MAX_FAILED_DOCS) return new Map();
+    return new Map(failing.map(([key, { failure }]) => [key, failure?.error]));
   }
 
   /**
@@ -133,9 +151,10 @@ export class RetryQueue {
   }
 
   addFailed(revision: RevisionRef, seq: Seq, error: unknown): void {
-    const count = (this.#entries.get(revisionKey(revision))?.failure?.count ?? 0) + 1;
-    const dueAt = this.#retriesInBackground ? afterBackoff(count) : 0;
-    this.#add({ revision, seq, failure: { error, count }, dueAt });
+    if (this.firstError === undefined) this.#rounds.restart();
+    else this.#rounds.recordFailure(revision.id);
+    const dueAt = this.#retriesInBackground ? 'inRounds' : 0;
+    this.#add({ revision, seq, failure: { error }, dueAt });
   }
 
   /**
@@ -147,7 +166,7 @@ export class RetryQueue {
     const key = revisionKey(revision);
     const count = (this.#missCounts.get(key) ?? 0) + 1;
     this.#missCounts.set(key, count);
-    const failure = count >= FAILING_MISS_COUNT ? { error, count } : undefined;
+    const failure = count >= FAILING_MISS_COUNT ? { error } : undefined;
     const needsNewPass = count > 1 && Number.isInteger(Math.log2(count));
     // The backoff between attempts applies to a failure that ends the attempt.
     const dueAt = failure && !this.#retriesInBackground ? 0 : afterBackoff(count - 1);
@@ -181,22 +200,43 @@ export class RetryQueue {
     if (eligible.length === 0 && !this.deferred.isEmpty) return { changes: [], waitMs: undefined };
     if (eligible.length === 0) throw this.firstError;
     const now = performance.now();
-    const dueIds = idsOf(eligible.filter(({ dueAt }) => dueAt <= now));
+    const dueIds = idsOf(eligible.filter((entry) => this.#dueAtOf(entry) <= now));
     const dueEntries = Array.from(this.#entries.values()).filter(({ revision }) =>
       dueIds.has(revision.id),
     );
     if (dueEntries.some(({ needsNewPass }) => needsNewPass))
       throw new RestartRequiredError('A revision is missing on the source');
-    const nextDueAt = eligible.reduce((earliest, { dueAt }) => Math.min(earliest, dueAt), Infinity);
+    const nextDueAt = eligible.reduce(
+      (earliest, entry) => Math.min(earliest, this.#dueAtOf(entry)),
+      Infinity,
+    );
     return {
       changes: toChanges(dueEntries),
       waitMs: Math.max(0, Math.ceil(nextDueAt - now)),
     };
   }
 
+  /**
+   * Returns the changes for a batch of retries. Of the failing documents, that may be only one.
+   *
+   * @throws like {@link due}.
+   */
+  takeDue(): Change[] {
+    const now = performance.now();
+    const dueEntries = this.#eligibleEntries().filter((entry) => this.#dueAtOf(entry) <= now);
+    const failingIds = idsOf(dueEntries.filter(({ dueAt }) => dueAt === 'inRounds'));
+    const { changes } = this.due();
+    if (failingIds.size === 0) return changes;
+    const selectedIds = new Set(this.#rounds.take(Array.from(failingIds)));
+    return changes.filter(({ id }) => selectedIds.has(id) || !failingIds.has(id));
+  }
+
   /** Ends the backoff of every entry. */
   retryNow(): void {
-    for (const entry of this.#entries.values()) entry.dueAt = 0;
+    this.#rounds.retryNow();
+    for (const entry of this.#entries.values()) {
+      if (entry.dueAt !== 'inRounds') entry.dueAt = 0;
+    }
   }
 
   startBatch(changes: Change[]): void {
@@ -206,7 +246,11 @@ export class RetryQueue {
 
   /** Removes the revisions that the batch has tried, unless it has added them again. */
   finishBatch(): void {
-    for (const key of this.#keysInBatch) this.#remove(key);
+    for (const key of this.#keysInBatch) {
+      const entry = this.#entries.get(key);
+      if (entry?.failure) this.#rounds.recordSuccess(entry.revision.id);
+      this.#remove(key);
+    }
     this.#endBatch();
   }
 
@@ -253,6 +297,7 @@ export class RetryQueue {
     this.#holdUnfinishedLeaves();
     this.#endBatch();
     for (const entry of this.#entries.values()) entry.wasTriedInAttempt = false;
+    this.#unreportedError = undefined;
     return this.#resumePoint?.seq;
   }
 
@@ -301,6 +346,10 @@ export class RetryQueue {
     });
   }
 
+  #dueAtOf({ dueAt }: RetryEntry): number {
+    return dueAt === 'inRounds' ? this.#rounds.dueAt : dueAt;
+  }
+
   #addHeld(leaf: WaitingLeaf, seq: Seq): void {
     this.#add({ ...leaf, seq, failure: undefined, isHeld: true, dueAt: 0 });
   }
@@ -309,6 +358,7 @@ export class RetryQueue {
     const key = revisionKey(entry.revision);
     this.#keysInBatch.delete(key);
     this.#entries.set(key, { ...entry, wasTriedInAttempt: true });
+    this.#unreportedError ??= entry.failure?.error;
   }
 
   #remove(key: string): void {
@@ -319,9 +369,4 @@ export class RetryQueue {
 
 function idsOf(entries: RetryEntry[]): Set<string> {
   return new Set(entries.map(({ revision }) => revision.id));
-}
-
-/** Returns the time of the next try, as a value of `performance.now()`. */
-function afterBackoff(failureCount: number): number {
-  return performance.now() + backoffDelay(failureCount, { initialMs: INITIAL_BACKOFF_MS });
 }

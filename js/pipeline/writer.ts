@@ -25,6 +25,14 @@ export interface WriteResult {
   samples: Sample[];
 }
 
+/** They are only called while other documents are still to be sent. The result repeats their news. */
+export interface WriteCallbacks {
+  /** Receives the documents that a response has confirmed. */
+  onConfirmed?: (docs: Doc[]) => void;
+  /** Receives the first document that has used up its tries. */
+  onFailed?: (failure: BulkDocsResult) => void;
+}
+
 /** A call of `bulkDocs` that has passed the wrappers. */
 interface Call {
   /** The documents after the wrappers, which may have copied, reordered or dropped some. */
@@ -54,24 +62,25 @@ export class DocumentWriter {
    *
    * The documents are divided into requests below the wrappers of `bulkDocs`. Otherwise, a wrapper
    * would transform or encrypt a document again each time that it is retried.
-   *
-   * @param onConfirmed - Receives the documents that a response has confirmed while others are still
-   *   to be sent. The result includes them too.
    */
-  async write(request: WriteRequest, onConfirmed?: (docs: Doc[]) => void): Promise<WriteResult> {
+  async write(
+    request: WriteRequest,
+    { onConfirmed, onFailed }: WriteCallbacks = {},
+  ): Promise<WriteResult> {
     const { docs } = request;
     const { target, options, stats } = this.#context;
     const readAncestor = (revision: RevisionRef) => this.#readAncestor(revision);
     // A wrapper may divide the documents into several calls, and a replacement makes none.
     const calls: Call[] = [];
     const bulkDocs: Method<'bulkDocs'> = async ({ docs: sentDocs }) => {
-      const tally = new WriteTally(sentDocs, (writtenDocs) => {
+      const onResponse = (writtenDocs: Doc[]) => {
         stats.recordDocsWritten(writtenDocs.length);
         const revisions = writtenDocs.map(revisionOf);
         stats.progress.recordWritten(revisions);
         this.#onWritten?.(revisions);
         if (tally.unresolvedDocs.length > 0) onConfirmed?.(originalsOf(writtenDocs, docs));
-      });
+      };
+      const tally = new WriteTally(sentDocs, onResponse, onFailed);
       const fatalError = await this.#writeUnwrapped(tally, { ...request, readAncestor });
       calls.push({ sentDocs, tally, fatalError });
       return tally.results;
@@ -93,8 +102,8 @@ export class DocumentWriter {
   }
 
   /** Like {@link write}, but it may run alongside that. */
-  writeWithLowPriority(request: WriteRequest): Promise<WriteResult> {
-    const writing = this.write({ ...request, isLowPriority: true });
+  writeWithLowPriority(request: WriteRequest, callbacks: WriteCallbacks): Promise<WriteResult> {
+    const writing = this.write({ ...request, isLowPriority: true }, callbacks);
     this.#lowPriorityWrite = whenSettled(writing);
     return writing;
   }

@@ -63,6 +63,7 @@ export class AttemptStartup {
   readonly #options: StartupOptions;
   readonly #direction: Direction;
   readonly #feedGuard: FeedGuard;
+  readonly #failuresToPass: Map<string, unknown>;
   /** The pipeline that was started from a guess. */
   #speculative: RunningPipeline | undefined;
   #priorityRevisions: Promise<Set<string>> | undefined;
@@ -77,6 +78,7 @@ export class AttemptStartup {
     this.#options = options;
     this.#direction = options.direction;
     this.#feedGuard = options.direction.createFeedGuard(options.signal);
+    this.#failuresToPass = options.direction.stages.retryQueue.listFailuresToPass();
   }
 
   /** @throws if a database fails, or the signal aborts. */
@@ -366,11 +368,13 @@ export class AttemptStartup {
         isTargetEmpty,
         hasRunBefore,
         isRetry: this.#options.isRetry,
+        failuresToPass: this.#failuresToPass,
         uploads: observer?.hints,
         priorityRevisions: this.#priorityRevisions,
       },
       defersFiles: context.pluginOptions.filesLast,
       prepareQuorumCheck: () => observer?.prepareQuorumCheck(),
+      onDocumentFailed: this.#options.onDocumentFailed,
       feedDeferral: isPush ? this.#direction.feedDeferral : undefined,
       onPosition: (seq) => this.#feedGuard.recordPosition(seq),
       onReconnect: (interruption) => this.#onReconnect(interruption),

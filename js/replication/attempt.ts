@@ -30,6 +30,10 @@ export interface AttemptCallbacks {
   onIdle: (error: unknown) => void;
   /** Is called for each upload that is confirmed before the last one of its write. */
   onConfirmed: (docs: Doc[]) => void;
+  /** Is called if a document has used up its tries, and the attempt continues with others. */
+  onDocumentFailed: (error: unknown) => void;
+  /** Is called while deferred revisions are transferred, which no batch announces. */
+  onTransferring: () => void;
   /** Asks for a new attempt. The reason is logged. */
   requestRestart: (reason: string) => void;
 }
@@ -135,9 +139,19 @@ export class Attempt implements PushAttempt {
     return this.#batch;
   }
 
+  /** Call this before further work. Without any, the end of the attempt or `onIdle` has the error. */
+  #reportFailure(): void {
+    const error = this.#direction.stages.retryQueue.takeUnreportedError();
+    if (error) this.#callbacks.onDocumentFailed(error);
+  }
+
   async #read(isCaughtUp: boolean): Promise<TaskResult> {
     const { progress } = this.#direction.context.stats;
-    if (this.hasDeferred) this.#direction.hooks.onRevisionsMissing();
+    if (this.hasDeferred) {
+      this.#direction.hooks.onRevisionsMissing();
+      this.#callbacks.onTransferring();
+      this.#reportFailure();
+    }
     this.#reportIdlePush();
     this.#batch = await this.#pipeline.nextBatch({
       onIdle: isCaughtUp ? this.#callbacks.onIdle : undefined,
@@ -184,6 +198,7 @@ export class Attempt implements PushAttempt {
 
   async #diff(): Promise<TaskResult> {
     const { source, target, stats } = this.#direction.context;
+    this.#reportFailure();
     source.assertOpen();
     target.assertOpen();
     const batch = this.#currentBatch();
@@ -211,6 +226,7 @@ export class Attempt implements PushAttempt {
 
   async #fetch(): Promise<TaskResult> {
     const { source } = this.#direction.context;
+    this.#reportFailure();
     const fetching = this.#currentBatch().fetch();
     const { docs, hasMore } = await source.rejectOnOutage(fetching, this.#signal);
     return { type: 'fetched', docs, hasMore, isCheckpointBlocked: this.#isCheckpointBlocked };
@@ -230,9 +246,12 @@ export class Attempt implements PushAttempt {
       // Listeners may change the documents, whose revisions are recorded after the write.
       this.#callbacks.onConfirmed(confirmedDocs.map(copyIfPlain));
     };
+    const callbacks = isPush
+      ? { onConfirmed: report, onFailed: this.#callbacks.onDocumentFailed }
+      : {};
     const checkQuorum = this.#observer?.prepareQuorumCheck();
     const startedAt = performance.now();
-    const writing = this.#currentBatch().write(docs, isPush ? report : undefined);
+    const writing = this.#currentBatch().write(docs, callbacks);
     const result: BatchWriteResult = await writing.catch(failedWrite);
     context.stats.recordWait('write', startedAt);
     this.#hasBatchWritten = true;

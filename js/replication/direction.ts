@@ -38,6 +38,8 @@ export interface DirectionHooks {
   onPresent(revisions: RevisionRef[]): void;
   /** Is called after changes that needed no work, which no `paused` follows. */
   onAdvanced(): void;
+  /** Is called with the error of a document that keeps failing, and with `null` once none does. */
+  onDocumentError(error: Error | null): void;
   /** Calls the built-in `PouchDB.replicate` with the databases of this direction. */
   startBuiltinReplicator(options: ReplicateOptions): BuiltinReplication;
   /** A one-shot replication awaits this before it completes. A rejection fails the attempt. */

@@ -175,19 +175,29 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
       this.pull.cancel();
     }
 
-    /** The sync is active if either direction is, and paused if both are. */
+    /**
+     * The sync is active if either direction is, and paused if both are. An error does not wait for
+     * the other direction's transfer, which may take hours. `active` then follows at once.
+     */
     #forwardEvents(direction: DirectionName, otherDirection: DirectionName): void {
       const replication = this[direction];
       forwardWrites(replication, this, direction);
       replication.on('first', (info: unknown) => this.emit('first', info));
       replication.on('active', () => {
+        const isFirstEvent = this.#activities[direction].type === 'starting';
         this.#activities[direction] = { type: 'active' };
-        if (this.#activities[otherDirection].type !== 'active') this.emit('active', { direction });
+        const other = this.#activities[otherDirection];
+        if (isFirstEvent && other.type === 'paused' && other.error)
+          this.emit('paused', other.error);
+        if (other.type !== 'active' && !this.canceled) this.emit('active', { direction });
       });
       replication.on('paused', (error: unknown) => {
         this.#activities[direction] = { type: 'paused', error };
         const other = this.#activities[otherDirection];
         if (other.type === 'paused') this.emit('paused', error ?? other.error);
+        if (other.type !== 'active' || !error) return;
+        this.emit('paused', error);
+        if (!this.canceled) this.emit('active', { direction: otherDirection });
       });
     }
 

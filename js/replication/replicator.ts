@@ -32,6 +32,7 @@ import { handOver } from './hand-over.js';
 import { RollbackError } from './restore-detector.js';
 import {
   createMachine,
+  failureOf,
   isStopping,
   step,
   type Counters,
@@ -69,6 +70,8 @@ export class Replicator {
   #consecutiveRestarts = 0;
   /** A failed checkpoint is reported both to `onError` and to the task that awaits it. */
   #lastRollback: RollbackError | undefined;
+  /** The error of a failing document that the status shows. */
+  #documentError: unknown;
 
   constructor(options: DirectionOptions) {
     const replicateOptions = options.context.options;
@@ -190,6 +193,11 @@ export class Replicator {
       isRetry: attempt > 1,
       onIdle: (error) => this.#dispatch({ type: 'idle', error, attempt }),
       onConfirmed: (docs) => this.#dispatch({ type: 'confirmed', docs, attempt }),
+      onDocumentFailed: (error) => {
+        if (!signal.aborted) this.#showDocumentError(error);
+        this.#dispatch({ type: 'documentFailed', error, attempt });
+      },
+      onTransferring: () => this.#dispatch({ type: 'transferring', attempt }),
       onError: (error) => void this.#handleError(error, attempt),
       requestRestart: (reason) => this.restart(reason),
       signal,
@@ -217,6 +225,10 @@ export class Replicator {
     if (uploadError && !signal.aborted) this.#restartIfAvoidable(uploadError, attempt);
     const hasReachedEnd = phase.name === 'checkpointing' && phase.batch.page.isEnd;
     if (hasReachedEnd && !signal.aborted) this.#consecutiveRestarts = 0;
+    // A new attempt only queues its failing documents again in the course of a batch.
+    const { firstError } = this.#direction.stages.retryQueue;
+    const isCurrent = firstError !== undefined || task.type === 'finishBatch';
+    if (isCurrent && !signal.aborted) this.#showDocumentError(firstError);
     return result;
   }
 
@@ -351,6 +363,14 @@ export class Replicator {
         this.#emitPaused(event.failure);
         break;
     }
+  }
+
+  /** @param error - `undefined` if no document is failing. */
+  #showDocumentError(error: unknown): void {
+    if (error === this.#documentError) return;
+    this.#documentError = error;
+    const publicError = error === undefined ? null : toPublicError(failureOf(this.#state, error));
+    this.#direction.hooks.onDocumentError(publicError);
   }
 
   #emitChange({ info }: Extract<ReplicationEvent, { name: 'change' }>): void {

@@ -254,6 +254,7 @@ class ReplicationGroup {
       onAdvanced: () => {
         if (direction === this.#push) this.#status.onPushAdvanced();
       },
+      onDocumentError: (error) => this.#status.setDocumentError(direction, error),
       startBuiltinReplicator: (builtinOptions) => {
         this.#status.onHandedOver(direction);
         return builtinReplicate.call(PouchDB, source, target, builtinOptions);

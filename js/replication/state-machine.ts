@@ -9,6 +9,7 @@
 // | reading       | page with changes   | emit `active`, diff                    | diffing             |
 // |               | page at the end     | finishBatch                            | checkpointing       |
 // |               | idle                | emit `paused`                          | reading             |
+// |               | transferring        | emit `active`                          | reading             |
 // |               | eventsWithheld      | handOver                               | ended               |
 // | diffing       | diffed              | fetch, if anything is missing          | fetching, emitting  |
 // | fetching      | fetched             | write, if there are documents          | writing, emitting   |
@@ -24,6 +25,7 @@
 // | cancelling    | any result          | complete, as cancelled                 | ended               |
 // | any other     | failed, with retry  | emit `requestError` and `paused`, wait | backingOff          |
 // |               | failed, otherwise   | fail                                   | ended               |
+// |               | documentFailed      | emit `paused` and `active`             | the same            |
 // |               | restart             | startAttempt, keeping the counters     | starting            |
 // |               | cancel              | complete, as cancelled                 | ended               |
 //
@@ -113,6 +115,10 @@ export type Input = { attempt?: number } & (
   | { type: 'idle'; error?: unknown }
   /** A part of the current write has succeeded. `written` does not repeat its documents. */
   | { type: 'confirmed'; docs: Doc[] }
+  /** A document has used up its tries, and others are still being transferred. */
+  | { type: 'documentFailed'; error: unknown }
+  /** Deferred revisions are on their way. */
+  | { type: 'transferring' }
   | { type: 'eventsWithheld' }
   | { type: 'emitted' }
   | { type: 'cancel' }
@@ -173,6 +179,7 @@ export function step(state: MachineState, input: Input): Transition {
   if (isStale || state.phase.name === 'ended') return [state, []];
   if (input.type === 'cancel') return onCancel(state);
   if (input.type === 'failed' || input.type === 'restart') return onInterruption(state, input);
+  if (input.type === 'documentFailed') return onDocumentFailed(state, input.error);
   return onProgress(state, input) ?? [state, []];
 }
 
@@ -188,6 +195,7 @@ function onProgress(state: MachineState, input: Input): Transition | undefined {
       return input.type === 'started' ? read(withLastSeq(state, input.since)) : undefined;
     case 'reading':
       if (input.type === 'idle') return onIdle(state, input.error);
+      if (input.type === 'transferring') return onTransferring(state);
       if (input.type === 'eventsWithheld') return handOver(state);
       return input.type === 'page' ? onPage(state, input) : undefined;
     case 'diffing':
@@ -234,6 +242,18 @@ function onIdle(state: MachineState, error: unknown): Transition {
   const failure = failureOf(state, error);
   const effects = [emit({ name: 'requestError', failure }), emit({ name: 'paused', failure })];
   return [{ ...state, publicState: 'stopped' }, effects];
+}
+
+/** `paused` is PouchDB's only event for an error that does not end the replication. */
+function onDocumentFailed(state: MachineState, error: unknown): Transition {
+  if (state.publicState !== 'active' || isStopping(state)) return [state, []];
+  const failure = failureOf(state, error);
+  return [{ ...state }, [emit({ name: 'paused', failure }), emit({ name: 'active' })]];
+}
+
+function onTransferring(state: MachineState): Transition {
+  if (state.publicState === 'active') return [state, []];
+  return [{ ...state, publicState: 'active' }, [emit({ name: 'active' })]];
 }
 
 function onPage(state: MachineState, { page, isCheckpointBlocked }: InputOf<'page'>): Transition {
@@ -417,7 +437,8 @@ function fail(state: MachineState, error: unknown): Transition {
   return [{ ...state, phase, publicState: 'stopped', counters: createCounters() }, effects];
 }
 
-function failureOf({ counters }: MachineState, error: unknown): Failure {
+/** Returns the error with the result that PouchDB would attach to it now. */
+export function failureOf({ counters }: MachineState, error: unknown): Failure {
   return { error, result: { ok: false, ...counters, status: 'aborting' } };
 }
 

@@ -16,11 +16,20 @@ export class WriteTally {
   readonly #results: BulkDocsResult[] = [];
   readonly #samples: Sample[] = [];
   readonly #onResponse: (writtenDocs: Doc[]) => void;
+  #onFirstFailure: ((failure: BulkDocsResult) => void) | undefined;
 
-  /** @param onResponse - Receives the documents that each response has confirmed. */
-  constructor(docs: Doc[], onResponse: (writtenDocs: Doc[]) => void) {
+  /**
+   * @param onResponse - Receives the documents that each response has confirmed.
+   * @param onFirstFailure - Is not called for a denial, or if no document is left to write.
+   */
+  constructor(
+    docs: Doc[],
+    onResponse: (writtenDocs: Doc[]) => void,
+    onFirstFailure?: (failure: BulkDocsResult) => void,
+  ) {
     this.#unresolved = new Set(withWinnersFirst(docs));
     this.#onResponse = onResponse;
+    this.#onFirstFailure = onFirstFailure;
   }
 
   /** The documents that are neither written nor rejected yet, in the order of writing. */
@@ -46,7 +55,7 @@ export class WriteTally {
   recordResponse(docs: Doc[], results: BulkDocsResult[]): void {
     for (const doc of docs) this.#unresolved.delete(doc);
     this.#results.push(...results);
-    this.#failOtherLeaves(results);
+    this.#handleFailures(results);
     const rejectedIds = new Set(results.filter(({ error }) => error).map(({ id }) => id));
     this.#onResponse(docs.filter(({ _id }) => !rejectedIds.has(_id)));
   }
@@ -67,13 +76,20 @@ export class WriteTally {
     const result = toErrorResult(revisionOf(doc), error);
     this.#unresolved.delete(doc);
     this.#results.push(result);
-    this.#failOtherLeaves([result]);
+    this.#handleFailures([result]);
+  }
+
+  #handleFailures(results: BulkDocsResult[]): void {
+    const failures = results.filter((row) => row.error && !isDenial(row));
+    const [first] = failures;
+    if (!first) return;
+    this.#failOtherLeaves(failures);
+    if (this.#unresolved.size > 0) this.#onFirstFailure?.(first);
+    this.#onFirstFailure = undefined;
   }
 
   /** The unsent leaves of a document fail with an earlier one, because they must not pass it. */
-  #failOtherLeaves(results: BulkDocsResult[]): void {
-    const failures = results.filter((row) => row.error && !isDenial(row));
-    if (failures.length === 0) return;
+  #failOtherLeaves(failures: BulkDocsResult[]): void {
     const failuresById = new Map(failures.map((failure) => [failure.id, failure]));
     for (const doc of this.#unresolved) {
       const failure = failuresById.get(doc._id);

@@ -58,6 +58,8 @@ export interface StatusTrackerOptions {
 interface DirectionStatus {
   state: State;
   error: Error | null;
+  /** The error of a document that keeps failing. It outlasts the transfer of others. */
+  documentError?: Error | null;
   readonly stats: StatsCollector;
   readonly isPush: boolean;
   /** The built-in replicator has taken over, so the progress is unknown. */
@@ -167,6 +169,14 @@ export class StatusTracker {
     else this.#update();
   }
 
+  /** Shows the error of a document that keeps failing, even in the state `syncing`. */
+  setDocumentError({ stats }: TrackedDirection, error: Error | null): void {
+    const direction = this.#directions.find((candidate) => candidate.stats === stats);
+    if (!direction) return;
+    direction.documentError = error;
+    this.#publish();
+  }
+
   /** Shows `offline` before any direction has failed. `undefined` ends that. */
   setOutage(error: Error | undefined): void {
     this.#outage = error;
@@ -235,6 +245,7 @@ export class StatusTracker {
   }
 
   #onCaughtUp(direction: DirectionStatus): void {
+    direction.documentError = null;
     direction.stats.progress.setChangesAfterBatch(0);
     // A push that has restarted pauses again without having been active, so the state does not
     // change.
@@ -284,6 +295,11 @@ export class StatusTracker {
     return this.#directions.reduce((first, second) =>
       priorityOf(second) < priorityOf(first) ? second : first,
     );
+  }
+
+  get #error(): Error | null {
+    if (this.#transferState !== 'syncing') return this.#dominantDirection.error;
+    return this.#directions.map(({ documentError }) => documentError).find(Boolean) ?? null;
   }
 
   get #editTracking(): EditTracking {
@@ -374,7 +390,7 @@ export class StatusTracker {
       ...this.#progress,
       lastSync: this.#lastSync,
       pendingUploads: this.#counter?.pendingCount ?? null,
-      error: outage ?? this.#dominantDirection.error,
+      error: outage ?? this.#error,
     };
     if (isSameStatus(status, previous)) return;
     this.#store.set(status);

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use super::failed_items::FailedItems;
 use crate::config::BUILTIN_BATCH_SIZE;
-use crate::request::Method;
 use crate::time::Timestamp;
 
 /// The window after the first failure.
@@ -29,7 +29,7 @@ pub(crate) struct Congestion {
     consecutive_failures: u32,
     /// While this is positive, requests are sequential and no larger than PouchDB's.
     successes_until_recovery: u32,
-    latest_success: Option<Method>,
+    failed_items: FailedItems,
     has_item_timed_out: bool,
 }
 
@@ -56,9 +56,8 @@ impl Congestion {
         self.consecutive_failures
     }
 
-    /// Returns the method of the latest request that has succeeded.
-    pub(crate) fn latest_success(&self) -> Option<Method> {
-        self.latest_success
+    pub(crate) fn failed_items(&mut self) -> &mut FailedItems {
+        &mut self.failed_items
     }
 
     /// Returns `true` if a single item has used up its timeouts, and no request was quick since.
@@ -67,8 +66,7 @@ impl Congestion {
     }
 
     /// `was_quick` says whether the request has ended within the ordinary timeout.
-    pub(crate) fn on_success(&mut self, method: Method, was_quick: bool) {
-        self.latest_success = Some(method);
+    pub(crate) fn on_success(&mut self, was_quick: bool) {
         self.has_item_timed_out &= !was_quick;
         self.consecutive_failures = 0;
         self.consecutive_successes = self.consecutive_successes.saturating_add(1);

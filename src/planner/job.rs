@@ -82,6 +82,9 @@ impl Job {
         match event {
             Event::Enqueued(sizes) => {
                 link.forget_old_failures(now);
+                link.congestion(self.config.kind)
+                    .failed_items()
+                    .on_enqueued(now);
                 self.enqueue(sizes);
             }
             Event::Awaited {

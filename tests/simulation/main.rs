@@ -9,6 +9,7 @@
 mod host;
 mod link;
 mod priority;
+mod refusals;
 mod resume;
 mod rng;
 mod server;

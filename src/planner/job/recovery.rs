@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Job;
 use crate::error::{ErrorClass, Failure, Health};
-use crate::link::Link;
+use crate::link::{Link, MAX_FAILED_ITEMS};
 use crate::planner::Command;
 use crate::planner::attachments::choose_method;
 use crate::planner::in_flight::InFlight;
@@ -13,9 +13,6 @@ use crate::planner::queue::{Key, SPLIT_PARTS, State};
 use crate::request::{ItemIndex, Method, Outcome};
 use crate::retry_policy::{Decision, FailedTry, retry_delay, throttle_cause};
 use crate::time::Timestamp;
-
-/// If more items than this fail in a row, the cause is probably not in the items.
-const MAX_FAILED_ITEMS: usize = 10;
 
 /// Isolating one item takes up to this many failed uploads in a row. Further ones are delayed.
 const MAX_UNDELAYED_FAILURES: u32 = 10;
@@ -47,7 +44,7 @@ pub(super) struct Recovery {
     retry_at: Option<Timestamp>,
     /// The failed requests that wait for the result of a probe.
     undecided: Vec<(InFlight, Failure)>,
-    /// The items that have failed on their own since the last success.
+    /// This job's items that have failed on their own or got an error row since its last success.
     failed_items: Vec<ItemIndex>,
     failed_request_count: u32,
     /// Since when requests have only timed out.
@@ -274,7 +271,7 @@ impl Job {
             Decision::Probe | Decision::Retry => {}
             Decision::Split => self.split(&request, failure, link, now),
             Decision::FallBack => self.fall_back(&request, failure, link, now),
-            Decision::FailItem => self.fail_item(first, failure, link),
+            Decision::FailItem => self.fail_item(first, failure, link, now),
             Decision::FailJob => {
                 self.recovery.fatal_item = self.recovery.fatal_item.or(Some(first.item))
             }
@@ -304,8 +301,9 @@ impl Job {
             self.queue[request.pending()[0]].failures
         };
         let max_silence = self.config.stall_timeout * MAX_SILENT_TIMEOUTS;
-        let had_extended_timeout = failure.class == ErrorClass::Timeout
-            && link.congestion(self.config.kind).has_item_timed_out();
+        let congestion = link.congestion(self.config.kind);
+        let had_extended_timeout =
+            failure.class == ErrorClass::Timeout && congestion.has_item_timed_out();
         let has_only_timed_out = self.recovery.failed_request_count >= MAX_SILENT_TIMEOUTS
             && self
                 .recovery
@@ -320,7 +318,8 @@ impl Job {
             item_count: request.item_count(),
             failures: earlier_failures + 1,
             is_silent: has_only_timed_out && !is_isolating_item,
-            follows_failed_item: had_extended_timeout || self.recovery.failed_items.len() > 1,
+            follows_failed_item: had_extended_timeout
+                || congestion.failed_items().are_retries_futile(),
         }
     }
 
@@ -357,25 +356,23 @@ impl Job {
         self.requeue_with_fallback(request.pending(), link, now);
     }
 
-    fn fail_item(&mut self, key: Key, failure: Failure, link: &mut Link) {
+    fn fail_item(&mut self, key: Key, failure: Failure, link: &mut Link, now: Timestamp) {
         let congestion = link.congestion(self.config.kind);
         if failure.class == ErrorClass::Timeout {
             congestion.on_item_timeout();
         }
+        // Several attachments of one revision may be in flight.
         if !self.recovery.failed_items.contains(&key.item) {
+            let failed_items = congestion.failed_items();
+            if failed_items.is_at_limit() {
+                failed_items.end_run();
+                self.recovery.fatal_item = Some(key.item);
+                return;
+            }
+            failed_items.on_failure(now);
             self.recovery.failed_items.push(key.item);
         }
-        // Once the server has accepted other items, any number of rejections is plausible.
-        let has_accepted_others = match self.queue[key].method {
-            Method::ReadSingle => congestion.latest_success() == Some(Method::ReadSingle),
-            _ => congestion.latest_success().is_some(),
-        };
-        let is_plausible = !failure.class.is_transient() && has_accepted_others;
-        if is_plausible || self.recovery.failed_items.len() <= MAX_FAILED_ITEMS {
-            self.queue.abandon(key.item);
-            self.commands.push_back(Command::FailItem(key.item));
-        } else {
-            self.recovery.fatal_item = Some(key.item);
-        }
+        self.queue.abandon(key.item);
+        self.commands.push_back(Command::FailItem(key.item));
     }
 }

@@ -52,6 +52,9 @@ impl Job {
         let bytes_per_doc = bytes / found_count.max(1) as u64;
         if found_count > 0 {
             self.recovery.reset_counts();
+            link.congestion(self.config.kind)
+                .failed_items()
+                .on_success();
             if method.is_read() {
                 link.read_size.on_docs(bytes_per_doc);
             }
@@ -142,7 +145,7 @@ impl Job {
         let duration = request.elapsed(now);
         link.on_success(now);
         link.congestion(kind)
-            .on_success(request.method(), duration < self.config.stall_timeout);
+            .on_success(duration < self.config.stall_timeout);
         if link.features.is_available(request.method(), now) {
             link.features.enable(request.method());
         }

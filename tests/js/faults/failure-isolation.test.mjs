@@ -130,8 +130,8 @@ test('isolates many documents that cause a 400, one with an attachment', TIMEOUT
   const photo = { content_type: 'image/jpeg', data: Buffer.alloc(300_000, 1) };
   await db.bulkDocs([...makeDocs(30), { _id: 'invalid', _attachments: { photo } }]);
   await db.bulkDocs(makeDocs(70, 100));
-  // 21 of the 101 documents are invalid: the one with the photo, and notes 110 to 129.
-  rejectBatchesContaining(database, (id) => id === 'invalid' || /^note-001[1-2]/.test(id));
+  // 21 of the 101 documents are invalid: the one with the photo, and twice ten notes in a row.
+  rejectBatchesContaining(database, (id) => id === 'invalid' || /^note-001[13]/.test(id));
 
   await assert.rejects(db.replicate.to(url, { batch_size: 50 }), { name: 'bad_request' });
 
