@@ -27,8 +27,9 @@ const SAFE_BYTES: f64 = 1_000_000.0;
 /// in memory, and is sent again after a failure.
 const MAX_BYTES: f64 = 12_000_000.0;
 
-/// Such a request may transfer data for this many latencies, which wastes 4 % of the uplink.
-const LATENCIES_PER_LONG_REQUEST: f64 = 25.0;
+/// Such a request may transfer data for this many latencies, which wastes 3 % of the uplink. Large
+/// documents may only fill half of it, and then waste twice as much.
+const LATENCIES_PER_LONG_REQUEST: f64 = 33.0;
 
 /// PouchDB spends at least three round trips on each batch. So a request with more than a third of
 /// its documents need not take longer than usual to be as efficient.

@@ -27,7 +27,6 @@ test('a compressed push stores the same documents and attachments', async (t) =>
   await db.replicate.to(proxy.url, { fastSync: { compressUploads: true } });
 
   const uploads = proxy.requests(/_bulk_docs/);
-  // Before CouchDB 3.3, the large attachment is sent as JSON too, in a second request.
   const outcomes = uploads.map(({ headers, status }) => `${headers['content-encoding']} ${status}`);
   assert.deepEqual(new Set(outcomes), new Set(['gzip 201']));
   const copy = createLocalDb(t, builtin);

@@ -147,6 +147,20 @@ fn uploads_photos_together_only_if_the_uplink_is_fast() {
 }
 
 #[test]
+fn spends_less_than_a_twentieth_of_a_push_of_photos_on_round_trips() {
+    let uplink = Uplink {
+        round_trip_ms: 20,
+        server_ms: 0,
+        bytes_per_ms: 2_000,
+    };
+    // Two such photos just exceed one megabyte.
+    let (count, bytes) = (40, 534_000);
+    let idle_ms = uplink.push(count, bytes).len() as u64 * uplink.round_trip_ms;
+    let transfer_ms = count as u64 * bytes / uplink.bytes_per_ms;
+    assert!(idle_ms * 20 < transfer_ms, "{idle_ms} of {transfer_ms} ms");
+}
+
+#[test]
 fn uploads_a_document_that_exceeds_every_limit_on_its_own() {
     for uplink in [SLOW, FAST_AND_DISTANT] {
         assert_eq!(sizes_of(&uplink.push(3, 140_000_000)), [1; 3]);
