@@ -72,6 +72,8 @@ export class Replicator {
   #lastRollback: RollbackError | undefined;
   /** The error of a failing document that the status shows. */
   #documentError: unknown;
+  /** A document's failure is reported both during its write and afterwards. */
+  #lastDocumentFailure: unknown;
 
   constructor(options: DirectionOptions) {
     const replicateOptions = options.context.options;
@@ -123,7 +125,7 @@ export class Replicator {
   #dispatch(input: Input): void {
     const previous = this.#state;
     const [state, effects] = step(previous, input);
-    if (state === previous) return;
+    if (state === previous && effects.length === 0) return;
     this.#state = state;
     if (state.phase.name !== previous.phase.name) {
       this.#direction.context.log.debug(`${previous.phase.name} -> ${state.phase.name}`);
@@ -194,8 +196,7 @@ export class Replicator {
       onIdle: (error) => this.#dispatch({ type: 'idle', error, attempt }),
       onConfirmed: (docs) => this.#dispatch({ type: 'confirmed', docs, attempt }),
       onDocumentFailed: (error) => {
-        if (!signal.aborted) this.#showDocumentError(error);
-        this.#dispatch({ type: 'documentFailed', error, attempt });
+        if (!signal.aborted) this.#reportDocumentFailure(error);
       },
       onTransferring: () => this.#dispatch({ type: 'transferring', attempt }),
       onError: (error) => void this.#handleError(error, attempt),
@@ -363,6 +364,13 @@ export class Replicator {
         this.#emitPaused(event.failure);
         break;
     }
+  }
+
+  #reportDocumentFailure(error: unknown): void {
+    if (error === this.#lastDocumentFailure) return;
+    this.#lastDocumentFailure = error;
+    this.#showDocumentError(error);
+    this.#dispatch({ type: 'documentFailed', error });
   }
 
   /** @param error - `undefined` if no document is failing. */

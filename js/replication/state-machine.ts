@@ -248,7 +248,7 @@ function onIdle(state: MachineState, error: unknown): Transition {
 function onDocumentFailed(state: MachineState, error: unknown): Transition {
   if (state.publicState !== 'active' || isStopping(state)) return [state, []];
   const failure = failureOf(state, error);
-  return [{ ...state }, [emit({ name: 'paused', failure }), emit({ name: 'active' })]];
+  return [state, [emit({ name: 'paused', failure }), emit({ name: 'active' })]];
 }
 
 function onTransferring(state: MachineState): Transition {

@@ -130,6 +130,17 @@ test('a deletion does not pass the files that have ended an attempt', TIMEOUT, a
   assert.equal(database.docs.size, 0);
 });
 
+test('reports a failure once, and continues with other documents', TIMEOUT, async (t) => {
+  const { couch, db, url } = await setupPush(t, [...makePhotos(1), ...makeDocs(20)]);
+  refuse(couch, isPhotoUpload);
+  const push = db.replicate.to(url, { batch_size: 10 });
+  const events = recordActivity(push);
+
+  await assert.rejects(push, { id: 'photo-0' });
+
+  assert.deepEqual(events, ['active', 'paused(error)', 'active']);
+});
+
 test('a quota ends a one-shot push despite an earlier success', TIMEOUT, async (t) => {
   const { couch, database, db, url } = await setupPush(t, []);
   await db.bulkDocs(makeDocs(600));
