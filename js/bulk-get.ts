@@ -6,7 +6,7 @@ import { chooseRoute } from './routes/choose-route.js';
 import type { HttpDatabase } from './routes/planned/http-database.js';
 import { isWrongPassword } from './errors.js';
 import {
-  groupById,
+  groupConsecutive,
   plannedBulkGet,
   unsplitBulkGet,
 } from './routes/planned/download/planned-bulk-get.js';
@@ -71,5 +71,5 @@ async function request(
 
 /** Servers other than CouchDB merge the results of one document, but only within one request. */
 function canSplit({ docs }: BulkGetQuery): boolean {
-  return groupById(docs).length === new Set(docs.map(({ id }) => id)).size;
+  return groupConsecutive(docs).length === new Set(docs.map(({ id }) => id)).size;
 }

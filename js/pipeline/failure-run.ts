@@ -2,7 +2,10 @@
 // requests (src/link/failed_items.rs), but it sees neither error rows nor local writes.
 import type { BulkDocsResult } from '../protocol/types.js';
 
-/** If more documents than this fail in a row, the cause is probably not in the documents. */
+/**
+ * If more documents than this fail in a row, the cause is probably not in the documents. It equals
+ * the planner's `MAX_FAILED_ITEMS`, so that the retry queue recognizes its runs too.
+ */
 export const MAX_FAILED_DOCS = 10;
 
 /** Belongs to one attempt. */

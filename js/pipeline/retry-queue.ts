@@ -88,7 +88,7 @@ export class RetryQueue {
 
   /** Whether {@link due} has anything to do now. */
   get hasDueEntries(): boolean {
-    return this.#eligibleEntries().some((entry) => this.#dueAtOf(entry) <= performance.now());
+    return this.#dueEntries().length > 0;
   }
 
   /** Returns the error of a revision that has failed since the last call, if any has. */
@@ -200,7 +200,7 @@ export class RetryQueue {
     if (eligible.length === 0 && !this.deferred.isEmpty) return { changes: [], waitMs: undefined };
     if (eligible.length === 0) throw this.firstError;
     const now = performance.now();
-    const dueIds = idsOf(eligible.filter((entry) => this.#dueAtOf(entry) <= now));
+    const dueIds = idsOf(this.#dueEntries(now));
     const dueEntries = Array.from(this.#entries.values()).filter(({ revision }) =>
       dueIds.has(revision.id),
     );
@@ -222,10 +222,8 @@ export class RetryQueue {
    * @throws like {@link due}.
    */
   takeDue(): Change[] {
-    const now = performance.now();
-    const dueEntries = this.#eligibleEntries().filter((entry) => this.#dueAtOf(entry) <= now);
-    const failingIds = idsOf(dueEntries.filter(({ dueAt }) => dueAt === 'inRounds'));
     const { changes } = this.due();
+    const failingIds = idsOf(this.#dueEntries().filter(({ dueAt }) => dueAt === 'inRounds'));
     if (failingIds.size === 0) return changes;
     const selectedIds = new Set(this.#rounds.take(Array.from(failingIds)));
     return changes.filter(({ id }) => selectedIds.has(id) || !failingIds.has(id));
@@ -344,6 +342,10 @@ export class RetryQueue {
       if (isHeld) return !retriedIds.has(revision.id);
       return this.#retriesInBackground || !failure || !wasTriedInAttempt;
     });
+  }
+
+  #dueEntries(now = performance.now()): RetryEntry[] {
+    return this.#eligibleEntries().filter((entry) => this.#dueAtOf(entry) <= now);
   }
 
   #dueAtOf({ dueAt }: RetryEntry): number {

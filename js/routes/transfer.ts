@@ -44,7 +44,7 @@ export interface JsonRequest extends Pick<
   operation: string;
   /** Whether the request writes documents. */
   isUpload?: boolean;
-  method?: string;
+  method?: 'GET' | 'POST';
   body?: RequestBody;
 }
 

@@ -143,20 +143,20 @@ export class StatusTracker {
   }
 
   /** Call this as soon as a direction knows of revisions that its target lacks. */
-  onTransferStarted({ stats }: TrackedDirection): void {
-    const direction = this.#directions.find((candidate) => candidate.stats === stats);
+  onTransferStarted(tracked: TrackedDirection): void {
+    const direction = this.#statusOf(tracked);
     if (direction) this.#setState(direction, 'syncing');
   }
 
   /** Call this after a transfer that no `paused` event follows. */
-  onTransferEnded({ stats }: TrackedDirection): void {
-    const direction = this.#directions.find((candidate) => candidate.stats === stats);
+  onTransferEnded(tracked: TrackedDirection): void {
+    const direction = this.#statusOf(tracked);
     if (direction) this.#onCaughtUp(direction);
   }
 
   /** Call this before a direction emits its last event. */
-  onEnded({ stats }: TrackedDirection, { event, value }: Outcome): void {
-    const direction = this.#directions.find((candidate) => candidate.stats === stats);
+  onEnded(tracked: TrackedDirection, { event, value }: Outcome): void {
+    const direction = this.#statusOf(tracked);
     if (!direction) return;
     this.#runningCount -= 1;
     // A `sync` reports an error without waiting for its other direction.
@@ -170,8 +170,8 @@ export class StatusTracker {
   }
 
   /** Shows the error of a document that keeps failing, even in the state `syncing`. */
-  setDocumentError({ stats }: TrackedDirection, error: Error | null): void {
-    const direction = this.#directions.find((candidate) => candidate.stats === stats);
+  setDocumentError(tracked: TrackedDirection, error: Error | null): void {
+    const direction = this.#statusOf(tracked);
     if (!direction) return;
     direction.documentError = error;
     this.#publish();
@@ -203,8 +203,8 @@ export class StatusTracker {
   }
 
   /** Call this when the built-in replicator takes over, which records no progress and no uploads. */
-  onHandedOver({ stats }: TrackedDirection): void {
-    const direction = this.#directions.find((candidate) => candidate.stats === stats);
+  onHandedOver(tracked: TrackedDirection): void {
+    const direction = this.#statusOf(tracked);
     if (!direction) return;
     direction.isHandedOver = true;
     if (direction.isPush) {
@@ -212,6 +212,10 @@ export class StatusTracker {
       this.#counter = undefined;
     }
     this.#publish();
+  }
+
+  #statusOf({ stats }: TrackedDirection): DirectionStatus | undefined {
+    return this.#directions.find((direction) => direction.stats === stats);
   }
 
   #track({ replication, stats }: TrackedDirection, isPush: boolean): DirectionStatus {

@@ -50,6 +50,13 @@ export interface UploadCounterOptions {
   onCount: () => void;
 }
 
+/** Confirmations of uploads are only valid while none of these values changes. */
+interface ConfirmationBasis {
+  attempt: PushAttempt | undefined;
+  restoreCount: number;
+  hasMissedQuorum: boolean;
+}
+
 export class UploadCounter {
   readonly #options: UploadCounterOptions;
   readonly #controller = createAbortController();
@@ -58,8 +65,7 @@ export class UploadCounter {
   #hasUnprocessedChanges = false;
   readonly #editsAtStart: Promise<number | undefined>;
 
-  /** The confirmations in `#pending` are only valid while none of these values changes. */
-  #confirmationBasis: unknown[] = [];
+  #confirmationBasis: ConfirmationBasis | undefined;
   /** Whether `#pending` already includes what the push stores in the records next. */
   #isAheadOfRecords = false;
 
@@ -186,10 +192,18 @@ export class UploadCounter {
   /** Counts again, without the confirmations, if the server may have lost those revisions. */
   #checkConfirmations(): void {
     const { remoteState, getPushAttempt } = this.#options;
-    const hasMissedQuorum = remoteState.remote.quorumMissCount > 0;
-    const previous = this.#confirmationBasis;
-    this.#confirmationBasis = [getPushAttempt(), remoteState.restoreCount, hasMissedQuorum];
-    if (previous.every((value, index) => value === this.#confirmationBasis[index])) return;
+    const current = {
+      attempt: getPushAttempt(),
+      restoreCount: remoteState.restoreCount,
+      hasMissedQuorum: remoteState.remote.quorumMissCount > 0,
+    };
+    const previous = this.#confirmationBasis ?? current;
+    this.#confirmationBasis = current;
+    const isUnchanged =
+      current.attempt === previous.attempt &&
+      current.restoreCount === previous.restoreCount &&
+      current.hasMissedQuorum === previous.hasMissedQuorum;
+    if (isUnchanged) return;
     this.#pending.clearConfirmations();
     this.count();
   }
@@ -297,7 +311,7 @@ export class UploadCounter {
       );
       if (signal.aborted) break;
       this.#lastCountMs = performance.now() - startedAt;
-      if (this.#confirmationBasis.length > 0) this.#checkConfirmations();
+      if (this.#confirmationBasis) this.#checkConfirmations();
       this.#pending.finishScan(scan);
       this.#hasUnprocessedChanges = !scan || scan.lastUnprocessedSeq > pushedSeq;
       this.#countedVersion = version;

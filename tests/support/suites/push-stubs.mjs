@@ -72,7 +72,7 @@ export function defineAttachmentStubTests(server) {
     async function check(source = db) {
       assertSameDatabase(await takeSnapshot(source), await database.snapshot());
       const bodies = proxy.requests(UPLOAD).map(({ body }) => body);
-      return bodies.join().match(/"(data|follows)":/g)?.length ?? 0;
+      return bodies.join().match(/"data":/g)?.length ?? 0;
     }
     /** Pushes, and returns the result of `check`. */
     async function push(source = db) {

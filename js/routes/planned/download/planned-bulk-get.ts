@@ -35,7 +35,7 @@ interface Lookup {
 }
 
 /** Groups consecutive entries with the same ID. */
-export function groupById(entries: readonly BulkGetEntry[]): BulkGetEntry[][] {
+export function groupConsecutive(entries: readonly BulkGetEntry[]): BulkGetEntry[][] {
   const groups: BulkGetEntry[][] = [];
   for (const entry of entries) {
     const previous = groups[groups.length - 1];
@@ -51,7 +51,7 @@ export async function plannedBulkGet(
   query: BulkGetQuery,
   stats: StatsCollector,
 ): Promise<BulkGetResponse> {
-  const lookups = groupById(query.docs).map((entries): Lookup => ({ entries, results: [] }));
+  const lookups = groupConsecutive(query.docs).map((entries): Lookup => ({ entries, results: [] }));
   const path = pathOf(query);
   const job: Job<Lookup> = new Job({
     server: source,
