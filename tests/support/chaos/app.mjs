@@ -3,11 +3,11 @@
 
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { Readable } from 'node:stream';
+import { finished, Readable } from 'node:stream';
 import { compileFunction } from 'node:vm';
 import memory from 'pouchdb-adapter-memory';
 import { createBrowserFetch, createBrowserGlobals, useBlobAttachments } from './browser.mjs';
-import { SENT_AT_HEADER } from './network.mjs';
+import { REQUEST_ID_HEADER, SENT_AT_HEADER } from './network.mjs';
 
 const POUCHDB_PATH = createRequire(import.meta.url).resolve('pouchdb');
 const BROWSER_POUCHDB_PATH = createRequire(POUCHDB_PATH).resolve('./index-browser.js');
@@ -26,6 +26,9 @@ export class App {
   #isKilled = false;
   #writesFailUntil = 0;
   #fetchFailsUntil = 0;
+  #requestCount = 0;
+  /** @type {Set<string>} */
+  #idsAwaitingBody = new Set();
 
   /**
    * @param {any} config An element of a scenario's `apps`.
@@ -89,6 +92,11 @@ export class App {
     return this.#config.fetch !== 'buffering';
   }
 
+  /** Whether the `filesLast` option has an effect. */
+  get defersFiles() {
+    return Boolean(this.#config.fastSync?.filesLast) && this.#config.replicator === 'withWasm';
+  }
+
   get isKilled() {
     return this.#isKilled;
   }
@@ -99,6 +107,15 @@ export class App {
    */
   get leakedListeners() {
     return this.db.listenerCount('destroyed') - BASELINE_LISTENER_COUNT;
+  }
+
+  /**
+   * Returns whether node-fetch has reported neither the end of a response's body nor an error.
+   *
+   * @param {{ headers: import('node:http').IncomingHttpHeaders }} request
+   */
+  awaitsBodyOf({ headers }) {
+    return this.#idsAwaitingBody.has(String(headers[REQUEST_ID_HEADER]));
   }
 
   /**
@@ -163,14 +180,20 @@ export class App {
 
   #loadNodePouchDB() {
     const sentAtByHeaders = new WeakMap();
-    const fetch = (url, init) => {
+    const fetch = async (url, init) => {
       if (this.#isKilled) return new Promise(() => {});
       const headers = new nodeFetch.Headers(init?.headers);
       // fetch-cookie follows a redirect with another call, which has the same headers.
       const sentAt = sentAtByHeaders.get(init?.headers) ?? Date.now();
       if (init?.headers) sentAtByHeaders.set(init.headers, sentAt);
       headers.set(SENT_AT_HEADER, sentAt);
-      return nodeFetch(url, { ...init, headers });
+      this.#requestCount += 1;
+      const id = String(this.#requestCount);
+      headers.set(REQUEST_ID_HEADER, id);
+      const response = await nodeFetch(url, { ...init, headers });
+      this.#idsAwaitingBody.add(id);
+      finished(response.body, { readable: false }, () => this.#idsAwaitingBody.delete(id));
+      return response;
     };
     const replacements = new Map([['node-fetch', { ...nodeFetch, default: fetch }]]);
     return loadIsolated(POUCHDB_PATH, {}, replacements);

@@ -4,6 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { App } from './app.mjs';
 import { Oracle } from './oracle.mjs';
 import { LocalReplica } from './replicas.mjs';
+import { RequestRules } from './request-rules.mjs';
 import { sleep } from './runtime.mjs';
 import { DATABASE_NAMES } from './scenario.mjs';
 import { SECRET } from './server.mjs';
@@ -29,6 +30,8 @@ export const DRAIN_MS = 60_000;
 export class Device {
   #user;
   #context;
+  #requestRules;
+  #launchedAt = 0;
   /** @type {Wrapper | undefined} */
   #wrapper;
   #databaseName = randomUUID();
@@ -72,16 +75,19 @@ export class Device {
     this.#context = context;
     const { server, onViolation } = context;
     if (wrapperKind) this.#wrapper = new Wrapper(wrapperKind);
-    server.onRequest(user, (request) => this.#findSender(request)?.onRequest(request));
-    server.onUpload(user, (ids, origin) => {
+    this.#requestRules = new RequestRules(onViolation);
+    server.onRequest(user, (request) => this.#onRequest(request));
+    server.onRefusal(user, (refusal, origin) => this.#findSender(origin)?.onRefusal(refusal));
+    server.onUpload(user, (docs, origin) => {
       if (this.#isTryingBuiltin) return;
-      for (const id of ids) this.#checkWrapper('push', id);
-      this.#findSender(origin)?.onUpload(ids);
+      for (const { _id } of docs) this.#checkWrapper('push', _id);
+      this.#findSender(origin)?.onUpload(docs);
     });
+    const defersFiles = () => this.#app.defersFiles;
     for (const databaseName of DATABASE_NAMES) {
       this.#oracles.set(
         databaseName,
-        new Oracle({ server, user, databaseName, local: this.#local, onViolation }),
+        new Oracle({ server, user, databaseName, local: this.#local, defersFiles, onViolation }),
       );
     }
   }
@@ -113,6 +119,8 @@ export class Device {
     }
     if (this.#app?.plugin || config.replicator !== 'builtin') this.#startedReplications = [];
     this.#mayLackRecords ||= config.replicator === 'builtin';
+    if (config.fastSync?.compressUploads) this.#requestRules.allowCompression();
+    this.#launchedAt = Date.now();
     const { pluginPath } = this.#context;
     await this.#local.leaves();
     this.#app = new App(config, {
@@ -122,6 +130,14 @@ export class Device {
       onStore: (doc) => this.#onStore(doc),
       log: (line) => this.#context.log(`${this.#user}: ${line}`),
     });
+  }
+
+  /** @param {import('./server.mjs').ObservedRequest} request */
+  #onRequest(request) {
+    this.#requestRules.checkForm(request);
+    const isFromPlugin = !this.runsBuiltin && request.sentAt > this.#launchedAt;
+    if (isFromPlugin && request.isRootRejection) this.#requestRules.checkRootRejection();
+    this.#findSender(request)?.onRequest(request);
   }
 
   /**
@@ -197,6 +213,7 @@ export class Device {
       app: this.#app,
       oracle: this.oracle(database),
       local: this.#local,
+      onAttempt: () => this.#requestRules.recordAttempt(),
       log,
     });
     this.#sessions.set(database, session);
@@ -393,6 +410,7 @@ export class Device {
     const remote = this.#app.remote(this.#getUrl(database));
     const startedAt = Date.now();
     this.#verifiedAt = Infinity;
+    this.#requestRules.recordAttempt();
     try {
       await oracle.checkVerify(
         () => withTimeout(plugin.verify(db, remote, { repair })),
@@ -406,7 +424,7 @@ export class Device {
         seesOutages ||
         (usesPlainRoute && this.#context.server.isRateLimited) ||
         (await oracle.isUnauthorized({ directions: repair ? ['push'] : [] }));
-      const mayHang = usesPlainRoute && oracle.hasHangingRequest(startedAt);
+      const mayHang = usesPlainRoute && oracle.findStalledPaths(this.#app, startedAt).length > 0;
       if (error instanceof TimeoutError ? !mayHang : !mayFail)
         oracle.report({ kind: 'verify-fails', detail: error.message });
     }

@@ -7,6 +7,8 @@ import { Link } from '../../../scripts/lib/link.mjs';
 
 /** The header with the time of the call of `fetch`, which shows whose request it is. */
 export const SENT_AT_HEADER = 'x-sent-at';
+/** The header with which an app in Node numbers its requests. */
+export const REQUEST_ID_HEADER = 'x-id';
 
 /** Smaller pieces would need more timers, and so more real time. */
 const MAX_PIECE_INTERVAL_MS = 50;

@@ -2,7 +2,7 @@
 // what the databases actually contain, and reports violations.
 
 import { isDeepStrictEqual } from 'node:util';
-import { keyOf, RemoteReplica } from './replicas.mjs';
+import { hasLargeFiles, keyOf, RemoteReplica } from './replicas.mjs';
 
 /** @typedef {import('./replicas.mjs').Leaf} Leaf */
 /** @typedef {'push' | 'pull'} Direction */
@@ -29,6 +29,7 @@ export class Oracle {
   #user;
   #databaseName;
   #local;
+  #defersFiles;
   #onViolation;
   /**
    * The keys of leaves that the built-in replicator or the `since` option may have skipped.
@@ -73,13 +74,15 @@ export class Oracle {
    * @param {string} params.user
    * @param {string} params.databaseName
    * @param {import('./replicas.mjs').LocalReplica} params.local
+   * @param {() => boolean} params.defersFiles Whether `filesLast` has an effect in the running app.
    * @param {(violation: Violation) => void} params.onViolation
    */
-  constructor({ server, user, databaseName, local, onViolation }) {
+  constructor({ server, user, databaseName, local, defersFiles, onViolation }) {
     this.#server = server;
     this.#user = user;
     this.#databaseName = databaseName;
     this.#local = local;
+    this.#defersFiles = defersFiles;
     this.#onViolation = onViolation;
   }
 
@@ -158,19 +161,36 @@ export class Oracle {
       return this.#server.isCorrupt(this.#databaseName, leaf.id) ? 'error' : undefined;
     const doc = await this.#local.get(leaf);
     if (this.#server.isTooLarge(doc)) return 'error';
-    if (doc._deleted && (await this.#hasOversizedSurvivor(leaf.id))) return 'error';
+    if (await this.#losesToOversizedLeaf(leaf)) return 'error';
+    if (doc._deleted && (await this.#defersOversizedFile())) return 'error';
     return this.#server.denies(this.#user, doc) ? 'denied' : undefined;
   }
 
   /**
-   * A tombstone must not pass such a leaf. PouchDB sends both in one request, which is refused.
+   * A loser must not pass such a leaf. PouchDB sends both in one request, which is refused.
    *
-   * @param {string} docId
+   * @param {Leaf} leaf
    */
-  async #hasOversizedSurvivor(docId) {
-    const unsent = await this.findMissing({ directions: ['push'], covers: (id) => id === docId });
-    const docs = await Promise.all(unsent.map((leaf) => this.#local.get(leaf)));
-    return docs.some((doc) => !doc._deleted && this.#server.isTooLarge(doc));
+  async #losesToOversizedLeaf({ id, rev }) {
+    if (!this.#local.hasConflict(id)) return false;
+    const docs = await this.#local.leafDocs(id);
+    const rank = docs.findIndex(({ _rev }) => _rev === rev);
+    return docs.slice(0, rank).some((doc) => this.#isOversizedUpload(doc));
+  }
+
+  /** With `filesLast`, deletions wait for such a file. PouchDB sends nothing that follows it. */
+  async #defersOversizedFile() {
+    if (!this.#defersFiles()) return false;
+    for (const id of getUniqueIds(await this.findMissing({ directions: ['push'] }))) {
+      const docs = await this.#local.leafDocs(id);
+      if (docs.some(hasLargeFiles) && docs.some((doc) => this.#isOversizedUpload(doc))) return true;
+    }
+    return false;
+  }
+
+  /** @param {any} doc */
+  #isOversizedUpload(doc) {
+    return this.#server.isTooLarge(doc) && !this.isOnServer({ id: doc._id, rev: doc._rev });
   }
 
   /** @param {MissingLeaf[]} leaves */
@@ -227,9 +247,18 @@ export class Oracle {
     return unsent.some(({ id }) => this.#server.isCorrupt(this.#databaseName, id));
   }
 
-  /** @param {number} sinceTime */
-  hasHangingRequest(sinceTime) {
-    return this.#server.hasHangingRequest(this.#user, sinceTime);
+  /**
+   * @param {import('./app.mjs').App} app
+   * @param {number} sinceTime
+   */
+  findStalledPaths(app, sinceTime) {
+    const sender = { user: this.#user, database: this.#databaseName, app };
+    return this.#server.findStalledPaths(sender, sinceTime);
+  }
+
+  /** @param {number} time */
+  hasOtherFaultsSince(time) {
+    return this.#server.hasOtherFaultsSince(time);
   }
 
   /**
@@ -259,6 +288,11 @@ export class Oracle {
     // After a 404, PouchDB tries to create the database, which only an admin may do.
     if (status === 401 && this.#server.hasRefusedSince(404, startedAt)) return true;
     return [401, 403].includes(status) && this.#server.hasRefusedSince(status, startedAt);
+  }
+
+  /** @param {Leaf} revision */
+  isOnServer(revision) {
+    return this.#remote.has(revision);
   }
 
   /** @param {string} id */
@@ -363,13 +397,32 @@ export class Oracle {
   }
 
   /**
+   * Checks that the server has the large files that precede a deletion, even if their uploads fail.
+   * A design document is never deferred, and neither is a revision that is sent with stubs.
+   *
+   * @param {(id: string) => boolean} precedes
+   */
+  async checkNoFilePassed(precedes) {
+    const files = [];
+    for (const leaf of await this.findMissing({ directions: ['push'], covers: precedes })) {
+      const doc = await this.#local.get(leaf);
+      if (!hasLargeFiles(doc) || this.#server.denies(this.#user, doc)) continue;
+      const mayUseStubs = this.#remote.leafDocs(leaf.id).some(({ _attachments }) => _attachments);
+      const wasLost = this.#replacedDatabases.some((before) => before.has(leaf));
+      if (!mayUseStubs && !wasLost && !this.#mayBeSkipped(leaf)) files.push(leaf);
+    }
+    this.#reportLeaves('deletion-before-file', files);
+  }
+
+  /**
    * Checks that a completed replication has transferred every leaf that existed at its start, or a
    * descendant, or has reported it as denied.
    *
    * @param {MissingLeaf[]} missingAtStart
    * @param {number} startedAt
+   * @param {string} [kind] The kind of violation to report.
    */
-  async checkComplete(missingAtStart, startedAt) {
+  async checkComplete(missingAtStart, startedAt, kind = 'false-complete') {
     const missing = await this.#filterNotArrived(missingAtStart);
     // No replicator can know that its uploads were lost while its last response was in transit.
     const lastRequestAt = Math.max(startedAt, this.#server.lastRequestAt(this.#user));
@@ -385,7 +438,52 @@ export class Oracle {
         !wasLostAfterwards(leaf) &&
         !wasRemovedMeanwhile(leaf),
     );
-    this.#reportLeaves('false-complete', unreported, this.#wasRestored);
+    this.#reportLeaves(kind, unreported, this.#wasRestored);
+  }
+
+  /**
+   * Checks what `status.filesLeft` claims: that the backlog has arrived, apart from the documents
+   * with large files, and from the deletions and denials that wait for those.
+   *
+   * @param {MissingLeaf[]} missingAtStart
+   * @param {number} startedAt
+   */
+  async checkOnlyFilesLeft(missingAtStart, startedAt) {
+    const notes = [];
+    for (const leaf of await this.#filterStillMissing(missingAtStart)) {
+      const docs = await this.#getReplicas(leaf.direction).source.leafDocs(leaf.id);
+      const mayWait = docs.some((doc) => doc._deleted || hasLargeFiles(doc));
+      if (!mayWait && (await this.#findObstacle(leaf)) !== 'denied') notes.push(leaf);
+    }
+    await this.checkComplete(notes, startedAt, 'false-files-left');
+  }
+
+  /**
+   * Checks that a revision that was just written is not the target's winner only because the
+   * source's winner is still on its way.
+   *
+   * @param {MissingLeaf} written
+   * @param {MissingLeaf[]} siblings The leaves of its document that were missing when the
+   *   replication started, so that every row of the feed has listed them.
+   * @param {number} startedAt
+   */
+  async checkWinner(written, siblings, startedAt) {
+    const { source, target } = this.#getReplicas(written.direction);
+    await this.#local.feed();
+    const [shown] = await target.leafDocs(written.id);
+    const [expected] = await source.leafDocs(written.id);
+    if (shown?._rev !== written.rev || !expected || expected._deleted) return;
+    const winner = siblings.find(({ rev }) => rev === expected._rev && rev !== written.rev);
+    if (!winner || this.#mayBeSkipped(winner)) return;
+    // An edit on either side may have replaced one of the two.
+    const isStillLeaf = (await source.leafDocs(written.id)).some(
+      ({ _rev }) => _rev === written.rev,
+    );
+    if (!isStillLeaf || (await target.findMissing([winner])).length === 0) return;
+    // A denied revision does not wait, and a stale feed may not list it.
+    if ((await this.#findObstacle(winner)) === 'denied') return;
+    if (written.direction === 'pull' && this.#server.hasStaleNodeSince(startedAt)) return;
+    this.#reportLeaves('loser-before-winner', [written]);
   }
 
   /**
@@ -408,7 +506,7 @@ export class Oracle {
    * @returns {boolean} Whether the server has several leaves of the document.
    */
   hasConflict(id) {
-    return this.#remote.leaves().filter((leaf) => leaf.id === id).length > 1;
+    return this.#remote.leafDocs(id).length > 1;
   }
 
   /**

@@ -19,6 +19,15 @@ PouchDB.plugin(memory);
  * @property {Record<string, [type: string, bytes: Buffer]>} attachments
  */
 
+/** With `filesLast`, a revision with attachments of this size may be passed. */
+const LARGE_FILE_BYTES = 256 * 1024;
+
+/** @param {any} doc A revision with attachment stubs. */
+export function hasLargeFiles({ _attachments = {} }) {
+  const bytes = Object.values(_attachments).reduce((sum, { length }) => sum + length, 0);
+  return bytes >= LARGE_FILE_BYTES;
+}
+
 /** @param {Leaf} leaf */
 export function keyOf({ id, rev }) {
   return `${id}@${rev}`;
@@ -96,6 +105,30 @@ export class LocalReplica {
   }
 
   /**
+   * @param {string} id
+   * @returns {boolean} Whether the document had several leaves when the feed was last read.
+   */
+  hasConflict(id) {
+    return this.#rowsById.get(id).leaves.length > 1;
+  }
+
+  /**
+   * @param {string} id
+   * @returns {Promise<any[]>} The leaves that a document had when the feed was last read, with the
+   *   winner first.
+   */
+  async leafDocs(id) {
+    const leaves = this.#rowsById.get(id)?.leaves ?? [];
+    const docs = await Promise.all(leaves.map((leaf) => this.get(leaf)));
+    return docs.sort(
+      (a, b) =>
+        Number(Boolean(a._deleted)) - Number(Boolean(b._deleted)) ||
+        b._revisions.start - a._revisions.start ||
+        (a._rev < b._rev ? 1 : -1),
+    );
+  }
+
+  /**
    * @param {Leaf} leaf
    * @returns {Promise<Content>}
    */
@@ -145,6 +178,14 @@ export class RemoteReplica {
   /** @param {Leaf[]} leaves */
   findMissing(leaves) {
     return leaves.filter((leaf) => !this.has(leaf));
+  }
+
+  /**
+   * @param {string} id
+   * @returns {any[]} The leaves of a document, with the winner first.
+   */
+  leafDocs(id) {
+    return this.#database.leaves(id).map(({ doc }) => doc);
   }
 
   /**

@@ -8,6 +8,7 @@ import fc from 'fast-check';
 import { STALENESS_KINDS } from '../fake-couchdb/index.mjs';
 import { FILTERS } from './filters.mjs';
 import { ERROR_ROWS, GZIP_FAULTS, REQUEST_FAULTS } from './gateway.mjs';
+import { REFUSED_PREFIX } from './refused-documents.mjs';
 import { Wrapper, WRAPPER_KINDS } from './wrappers.mjs';
 
 /** One name is a prefix of the other, to catch state that is looked up by URL prefix. */
@@ -590,6 +591,111 @@ function applyInterruption({ disturbances, interruption, ...rest }) {
   return { ...rest, disturbances: [...disturbances, { position: 50, steps: interruption }] };
 }
 
+/** Just large enough for `filesLast` to defer it. */
+const PHOTO_BYTES = 270_000;
+
+/**
+ * Generates a step with fixed fields that follows the previous one at once.
+ *
+ * @param {string} type
+ * @param {object} fields
+ */
+function fixedStep(type, fields) {
+  return fc.constant({ type, delayMs: 1, ...fields });
+}
+
+/**
+ * Generates a replication whose backlog has documents that the server keeps refusing.
+ *
+ * @param {number} deviceIndex
+ * @param {'push' | 'pull'} direction
+ */
+function refusedDocuments(deviceIndex, direction) {
+  const notes = { writer: direction === 'push' ? deviceIndex : 'server', textBytes: 10 };
+  const refused = { ...notes, prefix: REFUSED_PREFIX };
+  const [, transfer] = backlog(deviceIndex, direction);
+  return fc.tuple(
+    fixedStep('cancel', { device: deviceIndex }),
+    step('refuseDocuments', {
+      direction: fc.constant(direction),
+      status: fc.constantFrom(500, 500, 400, 403, 413),
+      durationMs: fc.constant(30_000),
+    }),
+    fixedStep('import', { ...notes, count: 3 }),
+    fc.oneof(
+      fixedStep('import', { ...refused, count: 1 }),
+      fixedStep('import', { ...refused, count: 50 }),
+      fixedStep('import', { ...refused, count: 3, photoBytes: PHOTO_BYTES }),
+    ),
+    fixedStep('import', { ...notes, count: 36 }),
+    fc
+      .tuple(transfer, optional(50, 3))
+      .map(([each, size]) => ({ ...each, options: { batch_size: size } })),
+    fixedStep('import', { ...notes, count: 1, delayMs: 20_000 }),
+  );
+}
+
+/**
+ * Generates the transfer of a conflict whose winner has a photo.
+ *
+ * @param {number} deviceIndex
+ * @param {'push' | 'pull'} direction
+ */
+function conflictWithPhoto(deviceIndex, direction) {
+  return fc.tuple(
+    fixedStep('cancel', { device: deviceIndex }),
+    step('addConflict', {
+      writer: fc.constant(direction === 'push' ? deviceIndex : 'server'),
+      id: fc.constant('trip'),
+      photoBytes: fc.constant(PHOTO_BYTES),
+      loser: fc.constantFrom({}, {}, { photoBytes: PHOTO_BYTES }, { isDeleted: true }),
+    }),
+    ...backlog(deviceIndex, direction),
+  );
+}
+
+/**
+ * Generates a push of a new file and of a later deletion, as after a rename.
+ *
+ * @param {number} deviceIndex
+ */
+function deletionAfterFile(deviceIndex) {
+  const original = { writer: deviceIndex, id: 'original' };
+  const [, push] = backlog(deviceIndex, 'push');
+  const copy = { writer: deviceIndex, count: 1, textBytes: 10, photoBytes: PHOTO_BYTES };
+  return fc.tuple(
+    fixedStep('edit', { ...original, operation: 'update' }),
+    push,
+    fixedStep('import', { ...copy, delayMs: 5000 }),
+    fixedStep('edit', { ...original, operation: 'delete' }),
+    push.map((each) => ({ ...each, delayMs: 600 })),
+  );
+}
+
+/** Steps during which some revisions wait, because they fail or are deferred. */
+const delayedRevisions = fc.record({
+  position: fc.integer({ min: 0, max: 100 }),
+  steps: device.chain((index) =>
+    weighted(
+      [7, fc.constant([])],
+      [2, refusedDocuments(index, 'push')],
+      [1, refusedDocuments(index, 'pull')],
+      [1, conflictWithPhoto(index, 'push')],
+      [1, conflictWithPhoto(index, 'pull')],
+      [2, deletionAfterFile(index)],
+    ),
+  ),
+});
+
+/**
+ * Adds the generated `delayedRevisions` to the disturbances.
+ *
+ * @param {any} generated
+ */
+function applyDelayedRevisions({ disturbances, delayedRevisions, ...rest }) {
+  return { ...rest, disturbances: [...disturbances, delayedRevisions] };
+}
+
 /**
  * The fast-check arbitrary for entire scenarios.
  *
@@ -619,6 +725,7 @@ export const scenarios = fc
     interruption: weighted([3, fc.constant([])], [1, interruptedDownload]),
     filesLast: fc.tuple(optional(50, true), optional(50, true)),
     fileTransfers: fc.array(fileTransfer, { maxLength: 1 }),
+    delayedRevisions,
   })
   .map(applyCompression)
   .map(applyFilters)
@@ -626,6 +733,7 @@ export const scenarios = fc
   .map(applyBrowser)
   .map(applyAlbum)
   .map(applyInterruption)
+  .map(applyDelayedRevisions)
   .map(applyDisturbances)
   .map(applyFiles)
   .map(applyAutoCompaction)

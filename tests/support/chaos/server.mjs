@@ -16,6 +16,7 @@ import {
   getUserName,
 } from './gateway.mjs';
 import { Network, SENT_AT_HEADER } from './network.mjs';
+import { createRefusalFaults, getUploadedDocs } from './refused-documents.mjs';
 import { DATABASE_NAMES } from './scenario.mjs';
 
 /** The part of the password that URL encoding does not change. Leak checks search for it. */
@@ -36,6 +37,7 @@ const QUORUM_PROBE_BYTES = 60;
 const CHECKPOINT_RACE_MS = 1000;
 
 /** @typedef {import('../fake-couchdb/database.mjs').Database} Database */
+/** @typedef {import('./refused-documents.mjs').Refusal} Refusal */
 
 /**
  * @typedef {object} RequestOrigin
@@ -45,7 +47,10 @@ const CHECKPOINT_RACE_MS = 1000;
 
 /**
  * @typedef {object} RequestState
+ * @property {string} method
  * @property {string} url
+ * @property {import('node:http').IncomingHttpHeaders} headers
+ * @property {boolean} isRootRejection Whether this is a `GET /` that always gets a 401.
  * @property {boolean} isUpload
  * @property {number} [refusalStatus] Set if the gateway refuses every request.
  * @property {() => boolean} isOpen Whether the client still waits for the response to start.
@@ -61,6 +66,10 @@ export class Server {
   #network;
   /** Emits each `ObservedRequest` under the name of its user. */
   #requests = new EventEmitter();
+  /** Emits each `Refusal` and its origin under the name of its user. */
+  #refusals = new EventEmitter();
+  #otherFaultsEndAt = 0;
+  #staleNodeEndsAt = 0;
   #backup;
   /** @type {Set<string>} */
   #corruptIds = new Set();
@@ -89,8 +98,9 @@ export class Server {
   /**
    * @param {any} deployment
    * @param {(line: string) => void} log
+   * @param {(violation: import('./oracle.mjs').Violation) => void} onViolation
    */
-  constructor(deployment, log) {
+  constructor(deployment, log, onViolation) {
     this.#deployment = { ...deployment };
     this.#couch = new FakeCouchDB({
       version: deployment.version,
@@ -104,6 +114,8 @@ export class Server {
     this.#gateway = new Gateway(this.#deployment, this.#couch);
     const server = createServer({ keepAliveTimeout: 0 }, (request, response) => {
       logRequest(request, response, log);
+      if (!hasValidCredentials(request))
+        onViolation({ kind: 'failed-login', detail: `${request.method} ${request.url}` });
       this.#lastRequestAtByUser.set(getUserName(request), Date.now());
       this.#trackCheckpoint(request);
       this.#emitRequest(request, response);
@@ -119,14 +131,19 @@ export class Server {
    * @param {import('node:http').ServerResponse} response
    */
   #emitRequest(request, response) {
-    const { url, socket, headers } = request;
+    const { method, url, socket, headers } = request;
     if (url.startsWith(REDIRECTED_PREFIX)) return;
     const isQuorumProbe = Number(headers['content-length']) === QUORUM_PROBE_BYTES;
+    const { refusalStatus, isThrottling } = this.#gateway;
+    const reachesRoot = url === '/' && !refusalStatus && !isThrottling;
     this.#requests.emit(getUserName(request), {
       ...getOrigin(request),
+      method,
       url,
-      isUpload: /\/_bulk_docs/.test(url) && !isQuorumProbe,
-      refusalStatus: this.#gateway.refusalStatus,
+      headers,
+      isRootRejection: reachesRoot && this.#deployment.rootStatus === 401,
+      isUpload: /\/_bulk_docs|new_edits=false/.test(url) && !isQuorumProbe,
+      refusalStatus,
       isOpen: () => !response.headersSent && socket.readable,
     });
   }
@@ -246,19 +263,22 @@ export class Server {
   }
 
   /**
-   * Returns whether PouchDB may wait forever for a response. That includes one whose connection was
-   * reset within the body, which its version of node-fetch does not always notice.
+   * Returns the paths of the requests for which PouchDB waits forever: those that hang, and those
+   * whose connection was reset within the body, if its version of node-fetch has not noticed that.
    *
-   * @param {string} user
+   * @param {{ user: string, database: string, app: import('./app.mjs').App }} sender
    * @param {number} sinceTime Requests that were sent earlier are ignored.
    */
-  hasHangingRequest(user, sinceTime) {
-    const hanging = this.#couch.log.filter(
-      (entry) => (entry.fault === 'hang' && entry.end === null) || isResetInBody(entry),
-    );
-    return hanging.some(
-      (each) => getUserName(each) === user && getOrigin(each).sentAt >= sinceTime,
-    );
+  findStalledPaths({ user, database, app }, sinceTime) {
+    const isStalled = (entry) =>
+      isResetInBody(entry) ? app.awaitsBodyOf(entry) : entry.fault === 'hang' && entry.end === null;
+    const isFromSender = (entry) => {
+      const origin = getOrigin(entry);
+      const isForDatabase = origin.database === '' || origin.database === database;
+      return getUserName(entry) === user && isForDatabase && origin.sentAt >= sinceTime;
+    };
+    const stalled = this.#couch.log.filter((entry) => isStalled(entry) && isFromSender(entry));
+    return stalled.map(({ path }) => path);
   }
 
   /**
@@ -418,6 +438,38 @@ export class Server {
     this.#gateway.refuse(step);
   }
 
+  /** @param {Parameters<typeof createRefusalFaults>[0]} step */
+  refuseDocuments(step) {
+    const added = createRefusalFaults(step, (request, refusal) => {
+      if (refusal.ids.length === 1) this.#idsRefusedAlone.add(refusal.ids[0]);
+      this.#refusals.emit(getUserName(request), refusal, getOrigin(request));
+    });
+    for (const fault of added) setTimeout(this.#couch.faults.add(fault).remove, step.durationMs);
+  }
+
+  /**
+   * @param {string} user
+   * @param {(refusal: Refusal, origin: RequestOrigin) => void} listener
+   */
+  onRefusal(user, listener) {
+    this.#refusals.on(user, listener);
+  }
+
+  /** @param {number} durationMs The duration of any fault except `refuseDocuments`. */
+  recordOtherFault(durationMs) {
+    this.#otherFaultsEndAt = Math.max(this.#otherFaultsEndAt, Date.now() + durationMs);
+  }
+
+  /** @param {number} time */
+  hasOtherFaultsSince(time) {
+    return this.isRateLimited || this.#otherFaultsEndAt >= time;
+  }
+
+  /** @param {number} time */
+  hasStaleNodeSince(time) {
+    return this.#staleNodeEndsAt >= time;
+  }
+
   /**
    * Calls `listener` when the headers of a user's request reach the gateway, after any redirect.
    *
@@ -431,16 +483,16 @@ export class Server {
   }
 
   /**
-   * Calls `listener` with the document IDs of each upload of a user that passes the gateway.
+   * Calls `listener` with the documents of each upload of a user that passes the gateway.
    *
    * @param {string} user
-   * @param {(ids: string[], origin: RequestOrigin) => void} listener
+   * @param {(docs: any[], origin: RequestOrigin) => void} listener
    */
   onUpload(user, listener) {
     const observe = (request) => {
       if (getUserName(request) !== user) return false;
-      const ids = getUploadedIds(request);
-      if (ids.length > 0) listener(ids, getOrigin(request));
+      const docs = getUploadedDocs(request);
+      if (docs.length > 0) listener(docs, getOrigin(request));
       return false;
     };
     this.#couch.faults.add({ when: observe, times: Infinity, action: faults.hang() });
@@ -477,6 +529,7 @@ export class Server {
       return matchCount % every === 0;
     });
     database.staleNode = node;
+    this.#staleNodeEndsAt = Date.now() + durationMs;
     setTimeout(() => {
       if (database.staleNode === node) database.staleNode = null;
     }, durationMs);
@@ -566,14 +619,9 @@ function getOrigin({ url, headers }) {
   return { database: url.split(/[/?]/)[1], sentAt: Number(headers[SENT_AT_HEADER]) };
 }
 
-/**
- * @param {import('../fake-couchdb/request-log.mjs').LogEntry} request
- * @returns {string[]}
- */
-function getUploadedIds({ path, bodyJSON }) {
-  if (path.endsWith('/_bulk_docs') && bodyJSON?.new_edits === false)
-    return bodyJSON.docs.map(({ _id }) => _id);
-  return [];
+/** @param {import('node:http').IncomingMessage} request */
+function hasValidCredentials({ headers }) {
+  return USERS.some((user) => headers.authorization === `Basic ${btoa(`${user}:${PASSWORD}`)}`);
 }
 
 /** @param {{ id: string, rev: string }} revision */

@@ -2,28 +2,21 @@
 // to the oracle, which checks them.
 
 import { FILTERS } from './filters.mjs';
+import { RefusalChecker } from './refused-documents.mjs';
 import { eventually } from './runtime.mjs';
 import { SECRET } from './server.mjs';
+import { areAllStalled } from './stalls.mjs';
+import { StatusChecker } from './status.mjs';
 import { TrafficChecker } from './traffic.mjs';
 
 /** @import { App } from './app.mjs' */
-/** @import { MissingLeaf, Oracle, Scope } from './oracle.mjs' */
+/** @import { Direction, MissingLeaf, Oracle, Scope } from './oracle.mjs' */
 
 /** Longer than PouchDB's longest backoff, which is ten minutes. */
 export const TIMEOUT_MS = 15 * 60_000;
 const CANCEL_TIMEOUT_MS = 5000;
 /** After this many failed attempts without a transient fault, a replication counts as stuck. */
 const STUCK_ATTEMPT_COUNT = 3;
-/**
- * The time within which `status` must reflect an edit. Counting the pending uploads may have to
- * wait for local writes.
- */
-const STATUS_DELAY_MS = 1000;
-/**
- * During a download, the plugin counts pending uploads every ten seconds instead of after every
- * change.
- */
-const DOWNLOAD_STATUS_DELAY_MS = 10_000 + STATUS_DELAY_MS;
 
 /**
  * @param {any} step A step of the type `replicate`.
@@ -34,11 +27,24 @@ function createIdFilter({ options, filter }) {
   return filter && ((id) => new RegExp(filter.pattern).test(id));
 }
 
+/**
+ * @param {MissingLeaf[]} leaves
+ * @param {Direction} direction
+ * @returns {Map<string, MissingLeaf[]>} The leaves of the documents that have several, by ID.
+ */
+function findConflicts(leaves, direction) {
+  const leavesById = new Map();
+  for (const leaf of leaves.filter((each) => each.direction === direction))
+    leavesById.set(leaf.id, [...(leavesById.get(leaf.id) ?? []), leaf]);
+  return new Map([...leavesById].filter(([, siblings]) => siblings.length > 1));
+}
+
 export class Session {
   #app;
   #oracle;
   #step;
   #log;
+  #onAttempt;
   #traffic;
   /** @type {Scope} */
   #scope;
@@ -47,12 +53,12 @@ export class Session {
   #replication;
   /** @type {MissingLeaf[]} */
   #missingAtStart = [];
-  /**
-   * The local leaves that the server lacked after the app's last successful edit.
-   *
-   * @type {MissingLeaf[]}
-   */
-  #missingUploads = [];
+  /** @type {StatusChecker | undefined} */
+  #status;
+  /** @type {Map<Direction, RefusalChecker>} */
+  #refusalCheckers = new Map();
+  /** @type {Set<Direction>} */
+  #completedDirections = new Set();
   /** When a push-only replication caught up. It then sends no requests until the next edit. */
   #idleSince = Infinity;
   #isCancelled = false;
@@ -67,18 +73,18 @@ export class Session {
    * @param {App} params.app
    * @param {Oracle} params.oracle
    * @param {import('./replicas.mjs').LocalReplica} params.local
+   * @param {() => void} params.onAttempt Called for each attempt of each direction.
    * @param {(line: string) => void} params.log
    */
-  constructor(step, { app, oracle, local, log }) {
+  constructor(step, { app, oracle, local, onAttempt, log }) {
+    this.#onAttempt = onAttempt;
     this.#app = app;
     this.#oracle = oracle;
     this.#step = { options: {}, ...step };
     this.#log = log;
     const directions = step.direction === 'sync' ? ['push', 'pull'] : [step.direction];
     this.#scope = { directions, covers: createIdFilter(this.#step) };
-    const { canAbort } = app;
-    const defersFiles =
-      Boolean(app.config.fastSync?.filesLast) && app.config.replicator === 'withWasm';
+    const { canAbort, defersFiles } = app;
     this.#traffic = new TrafficChecker({
       oracle,
       scope: this.#scope,
@@ -105,18 +111,13 @@ export class Session {
   async start(url) {
     await this.#traffic.recordFeedPositions();
     this.#missingAtStart = await this.#oracle.findMissing(this.#scope);
-    this.#missingUploads = this.#missingAtStart.filter(({ direction }) => direction === 'push');
     const replication = this.#replicate(url);
     this.#replication = replication;
-    const directions =
-      this.#step.direction === 'sync' ? [replication.push, replication.pull] : [replication];
-    for (const emitter of directions) {
-      emitter.on('denied', (error) => this.#oracle.recordDenied(error.id));
-      emitter.on('paused', (error) => this.#logEvent('paused', error));
-      emitter.on('requestError', () => {
-        this.#failedAttemptCount += 1;
-        this.#traffic.recordError();
-      });
+    if (this.#step.observesStatus && this.#app.plugin) this.#observeStatus();
+    for (const direction of this.#scope.directions) {
+      const emitter = this.#step.direction === 'sync' ? replication[direction] : replication;
+      this.#observeDirection(direction, emitter);
+      if (this.#app.plugin) this.#checkDirection(direction, emitter);
     }
     if (this.#step.direction === 'push') {
       replication.on('active', () => {
@@ -126,11 +127,74 @@ export class Session {
         this.#idleSince = error ? Infinity : Date.now();
       });
     }
-    if (this.#step.observesStatus) replication.on('status', (status) => this.#onStatus(status));
     replication.then(
       () => this.#onEnd(),
       (error) => this.#onEnd(error),
     );
+  }
+
+  #observeStatus() {
+    this.#status = new StatusChecker(this.#replication.fastSync, {
+      oracle: this.#oracle,
+      scope: this.#scope,
+      app: this.#app,
+      missingAtStart: this.#missingAtStart,
+      skipsBacklog: Boolean(this.#step.options.since),
+    });
+    this.#replication.on('status', (status) => this.#onStatus(status));
+  }
+
+  /**
+   * @param {Direction} direction
+   * @param {any} emitter
+   */
+  #observeDirection(direction, emitter) {
+    emitter.on('denied', (error) => this.#oracle.recordDenied(error.id));
+    emitter.on('paused', (error) => this.#logEvent(`${direction} paused`, error));
+    emitter.on('complete', () => this.#completedDirections.add(direction));
+    emitter.on('requestError', () => {
+      this.#failedAttemptCount += 1;
+      this.#traffic.recordError();
+    });
+  }
+
+  /**
+   * Starts the checks that only apply to the plugin.
+   *
+   * @param {Direction} direction
+   * @param {any} emitter
+   */
+  #checkDirection(direction, emitter) {
+    this.#onAttempt();
+    emitter.on('requestError', () => this.#onAttempt());
+
+    const refusals = new RefusalChecker({
+      oracle: this.#oracle,
+      isOneShot: this.#step.mode === 'once',
+      isRunning: () => !this.#hasEnded && !this.#isCancelled,
+      hasStatusError: (time) => this.#hasStatusError(time),
+    });
+    this.#refusalCheckers.set(direction, refusals);
+    emitter.on('paused', (error) => refusals.onPaused(error));
+
+    const conflicts = findConflicts(this.#missingAtStart, direction);
+    emitter.on('change', ({ docs }) => {
+      if (this.#app.isKilled) return;
+      if (direction === 'push') this.#status?.onUploaded(docs.map(({ _id }) => _id));
+      for (const { _id: id, _rev: rev } of docs.filter(({ _id }) => conflicts.has(_id)))
+        this.#oracle.checkWinner({ id, rev, direction }, conflicts.get(id), this.#startedAt);
+    });
+  }
+
+  /**
+   * The error stays while a document is failing. But on the plain route a refusal fails the whole
+   * attempt, and the next one starts without an error.
+   *
+   * @param {number} refusedAt
+   */
+  #hasStatusError(refusedAt) {
+    if (!this.#status) return true;
+    return this.#app.usesPlainRoute ? this.#status.hasErrorSince(refusedAt) : this.#status.hasError;
   }
 
   /** @param {string} url */
@@ -155,39 +219,29 @@ export class Session {
     this.#traffic.checkRequest(request);
   }
 
-  /** @param {string[]} ids The documents in an upload of this replication. */
-  async onUpload(ids) {
-    if (!this.#step.options.since) await this.#traffic.checkOrder(ids);
+  /** @param {any[]} docs The documents in an upload of this replication. */
+  async onUpload(docs) {
+    if (this.#step.options.since) return;
+    const ids = docs.map(({ _id }) => _id);
+    await Promise.all([this.#traffic.checkDeletions(docs), this.#traffic.checkOrder(ids)]);
+  }
+
+  /** @param {import('./refused-documents.mjs').Refusal} refusal */
+  async onRefusal(refusal) {
+    await this.#refusalCheckers.get(refusal.direction).onRefusal(refusal);
   }
 
   /** Called after the app has written to the local database. */
   async onEdit() {
-    if (this.#hasEnded) return;
-    await this.#traffic.recordFeedPositions();
-    if (!this.#step.observesStatus || !this.#app.plugin || this.#step.direction === 'pull') return;
-    const uploads = await this.#oracle.findMissing({ ...this.#scope, directions: ['push'] });
-    this.#missingUploads = uploads;
-    for (const delayMs of [STATUS_DELAY_MS, DOWNLOAD_STATUS_DELAY_MS])
-      setTimeout(() => this.#checkStatus(uploads, delayMs), delayMs);
-  }
-
-  /**
-   * @param {MissingLeaf[]} uploads
-   * @param {number} ageMs The time since the leaves were found to be missing.
-   */
-  #checkStatus(uploads, ageMs) {
-    if (this.#hasEnded || this.#isCancelled) return;
-    const { status } = this.#replication.fastSync;
-    const mayBeDownloading = this.#step.direction === 'sync' && status.state !== 'up-to-date';
-    if (!mayBeDownloading || ageMs >= DOWNLOAD_STATUS_DELAY_MS)
-      this.#oracle.checkStatus(status, uploads);
+    if (!this.#hasEnded) await this.#traffic.recordFeedPositions();
+    await this.#status?.onEdit();
   }
 
   /** @param {any} status */
   #onStatus(status) {
     if (this.#app.isKilled) return;
     this.#logEvent(`status ${status.state}, ${status.pendingUploads} pending`, status.error);
-    if (status.state === 'up-to-date') this.#oracle.checkStatus(status, this.#missingUploads);
+    this.#status.onStatus(status);
   }
 
   /**
@@ -236,7 +290,10 @@ export class Session {
     if (this.#step.mode === 'live' && this.#step.options.since) return;
     this.#failedAttemptCount = 0;
     const isSettled = async () => (await this.#isCaughtUp()) || this.#isStuckOnPlainRoute();
-    if (await eventually(isSettled, TIMEOUT_MS)) return;
+    if (await eventually(isSettled, TIMEOUT_MS)) {
+      await this.#status?.checkSettles(() => this.#mayStayBehind(), TIMEOUT_MS);
+      return;
+    }
     // Each of the attempts that show this may follow the longest backoff.
     const mayBeStuck = this.#app.usesPlainRoute && (await this.#oracle.hasObstacles(this.#scope));
     if (mayBeStuck && (await eventually(isSettled, (STUCK_ATTEMPT_COUNT - 1) * TIMEOUT_MS))) return;
@@ -255,9 +312,29 @@ export class Session {
    */
   async #isStuckOnPlainRoute() {
     if (!this.#app.usesPlainRoute) return false;
-    if (this.#oracle.hasHangingRequest(this.#startedAt)) return true;
+    const paths = this.#findStalledPaths();
+    if (paths.length > 0 && areAllStalled(await this.#findUnfinishedDirections(), paths))
+      return true;
     const keepsFailing = this.#failedAttemptCount >= STUCK_ATTEMPT_COUNT;
     return keepsFailing && this.#oracle.hasObstacles(this.#scope);
+  }
+
+  #findStalledPaths() {
+    return this.#oracle.findStalledPaths(this.#app, this.#startedAt);
+  }
+
+  async #findUnfinishedDirections() {
+    if (this.#step.mode !== 'live')
+      return this.#scope.directions.filter((each) => !this.#completedDirections.has(each));
+    const outstanding = await this.#oracle.findOutstanding(this.#scope);
+    return [...new Set(outstanding.map(({ direction }) => direction))];
+  }
+
+  /** Returns whether the status has a reason not to become `up-to-date`. */
+  async #mayStayBehind() {
+    if (this.#hasEnded) return true;
+    if (!this.#app.usesPlainRoute) return this.#oracle.isBlocked(this.#scope);
+    return this.#findStalledPaths().length > 0 || this.#oracle.hasObstacles(this.#scope);
   }
 
   async #isCaughtUp() {

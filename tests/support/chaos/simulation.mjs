@@ -4,7 +4,7 @@ import { Device, DRAIN_MS } from './device.mjs';
 import { runDeterministically, sleep } from './runtime.mjs';
 import { DATABASE_NAMES } from './scenario.mjs';
 import { Server } from './server.mjs';
-import { attach, edit, importDocs } from './workload.mjs';
+import { addConflict, attach, edit, importDocs } from './workload.mjs';
 
 const [MAIN_DATABASE] = DATABASE_NAMES;
 
@@ -62,12 +62,13 @@ class Simulation {
     this.#scenario = scenario;
     this.#replicator = replicator;
     const log = (/** @type {string} */ line) => this.#log(`  ${line}`);
-    this.#server = new Server(scenario.deployment, log);
+    const onViolation = (/** @type {Violation} */ violation) => this.#report(violation);
+    this.#server = new Server(scenario.deployment, log, onViolation);
     const context = {
       server: this.#server,
       pluginPath,
       possiblyDamagedIds: this.#possiblyDamagedIds,
-      onViolation: (/** @type {Violation} */ violation) => this.#report(violation),
+      onViolation,
       log,
     };
     this.#devices = ['device0', 'device1'].map(
@@ -100,6 +101,8 @@ class Simulation {
       else await sleep(step.delayMs);
       this.#log(JSON.stringify(step));
       this.#faultsEndAt = Math.max(this.#faultsEndAt, Date.now() + (step.durationMs ?? 0));
+      if (step.durationMs && step.type !== 'refuseDocuments')
+        this.#server.recordOtherFault(step.durationMs);
       await this.#runStep(step, `step${index}`);
     }
   }
@@ -116,6 +119,8 @@ class Simulation {
         return this.#write(step.writer, (db) => edit(db, step, tag));
       case 'attach':
         return this.#write(step.writer, (db) => attach(db, step, tag));
+      case 'addConflict':
+        return this.#write(step.writer, (db) => addConflict(db, step, tag));
       case 'import':
         return this.#write(step.writer, (db) => importDocs(db, step, tag));
       case 'replicate':
@@ -140,6 +145,8 @@ class Simulation {
         return server.failRows(step);
       case 'refuse':
         return server.refuse(step);
+      case 'refuseDocuments':
+        return server.refuseDocuments(step);
       case 'outage':
         return server.interrupt(step.durationMs);
       case 'busyShard':

@@ -1,6 +1,8 @@
 // Checks the requests of one replication as the server receives them. The final state of the
 // databases shows neither their order nor their number.
 
+import { hasLargeFiles } from './replicas.mjs';
+
 /** @import { Oracle, Scope } from './oracle.mjs' */
 /** @import { ObservedRequest } from './server.mjs' */
 
@@ -8,9 +10,6 @@
 const BASE_REFUSED_REQUESTS = 50;
 /** Each error that the app has received allows for the requests of another attempt. */
 const REFUSED_REQUESTS_PER_ERROR = 10;
-
-/** With `filesLast`, a document with attachments of this size may be passed. */
-const LARGE_FILE_BYTES = 256 * 1024;
 
 export class TrafficChecker {
   #oracle;
@@ -117,14 +116,42 @@ export class TrafficChecker {
     );
   }
 
-  /** @param {import('./replicas.mjs').Leaf} leaf */
-  async #mayBeDeferred(leaf) {
+  /**
+   * Checks that no deletion passes a file that `filesLast` has deferred.
+   *
+   * @param {any[]} docs The documents of one request.
+   */
+  async checkDeletions(docs) {
+    if (!this.#defersFiles) return;
+    const { covers = () => true } = this.#scope;
+    const isSent = (id) => docs.some(({ _id }) => _id === id);
+    // The server is about to store the documents, and with them their ancestors.
+    const tombstones = docs
+      .filter(({ _id, _deleted }) => _deleted && !_id.startsWith('_design/'))
+      .map((doc) => ({ doc, isParentOnServer: this.#oracle.isOnServer(getParent(doc)) }));
+    for (const { doc, isParentOnServer } of tombstones) {
+      await this.recordFeedPositions();
+      const [winner] = await this.#local.leafDocs(doc._id);
+      if (winner._rev !== doc._rev) continue;
+      const { rows } = await this.#local.feed();
+      const { seq, leaves } = rows.get(doc._id);
+      // As in PouchDB, a tombstone may take the position of a parent that was still to be sent.
+      const hasOwnPosition = isParentOnServer && leaves.length === 1;
+      const reachedSeq = hasOwnPosition ? seq : this.#firstSeqs.get(doc._id);
+      const precedes = (id) => rows.get(id).seq < reachedSeq && covers(id) && !isSent(id);
+      await this.#oracle.checkNoFilePassed(precedes);
+    }
+  }
+
+  /**
+   * The leaves of a document wait together, and a deletion waits for the files before it.
+   *
+   * @param {import('./replicas.mjs').Leaf} leaf
+   */
+  async #mayBeDeferred({ id }) {
     if (!this.#defersFiles) return false;
-    const { _attachments = {}, _deleted } = await this.#local.get(leaf);
-    // The tombstone of a conflict follows the other leaves.
-    if (_deleted) return (await this.#local.feed()).rows.get(leaf.id).leaves.length > 1;
-    const bytes = Object.values(_attachments).reduce((sum, { length }) => sum + length, 0);
-    return bytes >= LARGE_FILE_BYTES;
+    const docs = await this.#local.leafDocs(id);
+    return docs.some((doc) => doc._deleted || hasLargeFiles(doc));
   }
 
   /**
@@ -135,4 +162,9 @@ export class TrafficChecker {
     if (this.#sentSeqs.has(seq) || this.#oracle.isInBusyShard(id)) this.#failingSeqs.add(seq);
     this.#sentSeqs.add(seq);
   }
+}
+
+/** @param {any} doc A revision with its history. */
+function getParent({ _id, _revisions: { start, ids } }) {
+  return { id: _id, rev: `${start - 1}-${ids[1]}` };
 }

@@ -84,6 +84,35 @@ export async function attach(db, { id, names, contentType, bytes }, tag) {
 }
 
 /**
+ * Creates a document with two leaves. The winner has a photo.
+ *
+ * @param {any} db
+ * @param {object} step
+ * @param {string} step.id
+ * @param {number} step.photoBytes
+ * @param {{ photoBytes?: number, isDeleted?: boolean }} step.loser
+ * @param {string} tag
+ */
+export async function addConflict(db, { id, photoBytes, loser }, tag) {
+  const ancestors = [makeRev(1, tag)];
+  const loserTag = `${tag}.loser`;
+  const loserBody = loser.isDeleted ? { _deleted: true } : makePhoto(loser.photoBytes, loserTag);
+  await putBranch(db, id, ancestors, 2, { text: tag, ...makePhoto(photoBytes, tag) });
+  await putBranch(db, id, ancestors, 1, { text: loserTag, ...loserBody });
+}
+
+/**
+ * @param {number | undefined} bytes
+ * @param {string} tag
+ * @returns {object} The fields to add to a document. There are none without `bytes`.
+ */
+function makePhoto(bytes, tag) {
+  if (!bytes) return {};
+  const photo = { content_type: 'image/jpeg', revpos: 1, data: makeData(bytes, tag) };
+  return { _attachments: { 'photo.jpg': photo } };
+}
+
+/**
  * Returns base64 of a pattern that resembles the start of a multipart boundary, and is not UTF-8.
  *
  * @param {number} bytes
@@ -95,13 +124,14 @@ function makeData(bytes, tag) {
 
 /**
  * @param {any} db
- * @param {{ count: number, textBytes: number }} step
+ * @param {{ count: number, textBytes: number, prefix?: string, photoBytes?: number }} step
  * @param {string} tag
  */
-export async function importDocs(db, { count, textBytes }, tag) {
+export async function importDocs(db, { count, textBytes, prefix = '', photoBytes }, tag) {
   const docs = Array.from({ length: count }, (_, index) => ({
-    _id: `${tag}-${index}`,
+    _id: `${prefix}${tag}-${index}`,
     text: String(index).padEnd(textBytes, '.'),
+    ...makePhoto(photoBytes, `${tag}.${index}`),
   }));
   await db.bulkDocs(docs);
 }
