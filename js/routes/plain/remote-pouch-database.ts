@@ -81,7 +81,9 @@ export class RemotePouchDatabase extends PouchDatabase {
   #failureCount = 0;
   #throttledUntil = 0;
   /** Concurrent callers share it, because each request may count as a failed login. */
-  #pendingId: Promise<string> | undefined;
+  #sharedId: Promise<string> | undefined;
+  /** After a 401 for `GET /`, the ID is kept. A restart would otherwise add a failed login. */
+  #isRootUnauthorized = false;
 
   constructor(pouch: PouchInstance, log: Log, reason: string) {
     super(pouch, log);
@@ -128,10 +130,10 @@ export class RemotePouchDatabase extends PouchDatabase {
   }
 
   override async id(): Promise<string> {
-    this.#pendingId ??= super.id().finally(() => {
-      this.#pendingId = undefined;
+    this.#sharedId ??= this.#requestId().finally(() => {
+      if (!this.#isRootUnauthorized) this.#sharedId = undefined;
     });
-    const id = await this.#pendingId;
+    const id = await this.#sharedId;
     // If `GET /` fails, the ID is the URL, which must not be stored with a part of the password.
     return this.#mayBeMisparsed && id.includes('://') ? redactedUrl(this.pouch) : id;
   }
@@ -192,6 +194,15 @@ export class RemotePouchDatabase extends PouchDatabase {
 
   override async probeQuorum(docs: NewDoc[]): Promise<void> {
     if (this.#adapter) await this.#post(this.#adapter, docs, undefined);
+  }
+
+  #requestId(): Promise<string> {
+    const origin = getHttpOrigin(this.pouch);
+    if (!origin || !this.isUnmodified('id')) return super.id();
+    const adapter = createObservedAdapter(this.pouch, origin, ({ status }) => {
+      this.#isRootUnauthorized = status === 401;
+    });
+    return this.call(() => adapter.id());
   }
 
   async #upload(adapter: PouchInstance, docs: Doc[], tally: WriteTally): Promise<void> {

@@ -12,7 +12,7 @@ import { createLocalDb } from '../../support/pouchdb.mjs';
 import { waitForEvent } from '../../support/record-events.mjs';
 import '../../support/virtual-time.mjs';
 
-const { withWasm: PouchDB } = getPouchVariants(9);
+const { withWasm: PouchDB, withoutWasm: PlainPouchDB } = getPouchVariants(9);
 
 const LIVE = { live: true, retry: true };
 const BASIC = `Basic ${btoa('anna:secret')}`;
@@ -57,6 +57,20 @@ async function assertOneFailedLogin(call, rejections, status = 401) {
   await sleep(10_000);
   assert.equal(rejections.hits, 1);
 }
+
+test('the plain route does not ask a closed root again when it falls back to small requests', async (t) => {
+  const { couch } = await setupServer(t, { docs: 300 });
+  const refuse = (when, status) =>
+    couch.faults.add({ when, times: Infinity, action: faults.status(status) });
+  const root = refuse({ path: /^\/$/ }, 401);
+  const sizeLimit = refuse(faults.exceedsBuiltinBatch, 413);
+
+  const result = await createLocalDb(t, PlainPouchDB).replicate.from(`${couch.url}/db`);
+
+  assert.equal(result.docs_written, 300);
+  assert.ok(sizeLimit.hits > 0);
+  assert.equal(root.hits, 1);
+});
 
 for (const [place, openRemote] of Object.entries(REMOTES)) {
   describe(`with a password in ${place}`, () => {
