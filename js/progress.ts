@@ -81,6 +81,8 @@ export class ProgressMeter {
   #changesAfterBatch: number | null = null;
   /** Documents of the current batch that were written or found on the target. */
   #docsDoneInBatch = 0;
+  /** Those that were written. A document with several leaves counts once. */
+  readonly #writtenIdsInBatch = new Set<string>();
   /** Set from the start of an attempt until its first batch, which may repeat earlier changes. */
   #isNewAttempt = false;
 
@@ -98,7 +100,6 @@ export class ProgressMeter {
 
   /** The changes that were written, found on the target or deferred. */
   get processedChanges(): number {
-    // A change with conflicts results in several documents.
     return this.#changesBeforeBatch + Math.min(this.#changesInBatch, this.#docsDoneInBatch);
   }
 
@@ -135,6 +136,7 @@ export class ProgressMeter {
     this.#changesInBatch = changeCount;
     this.#changesAfterBatch = changesAfterBatch;
     this.#docsDoneInBatch = 0;
+    this.#writtenIdsInBatch.clear();
     this.#report();
   }
 
@@ -200,9 +202,12 @@ export class ProgressMeter {
 
   recordWritten(revisions: { id: string; rev: string }[]): void {
     for (const { id, rev } of revisions) {
-      if (!this.#waitingIds.has(id)) this.#docsDoneInBatch += 1;
+      const wasCounted = this.#waitingIds.has(id) || this.#writtenIdsInBatch.has(id);
       const otherFiles = this.#files.get(id)?.filter((file) => file.rev !== rev);
       this.#setFiles(id, otherFiles ?? []);
+      if (this.#files.has(id)) continue;
+      this.#writtenIdsInBatch.add(id);
+      if (!wasCounted) this.#docsDoneInBatch += 1;
     }
     this.#report();
   }

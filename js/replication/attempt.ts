@@ -206,7 +206,7 @@ export class Attempt implements PushAttempt {
     if (this.#direction.isPush) this.#direction.pushProgress?.markActive();
     const diff = await batch.diff();
     const missingCount = Object.keys(diff.missing).length;
-    stats.progress.recordPresent(changes.length - missingCount);
+    stats.progress.recordPresent(changes.length - missingCount - diff.failed.length);
     if (missingCount > 0 && !this.#signal.aborted) {
       this.#direction.hooks.onRevisionsMissing();
       // Whether an upload was purged can only be told from the number of purges before it.
