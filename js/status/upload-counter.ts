@@ -76,6 +76,9 @@ export class UploadCounter {
   /** The value of `#confirmedVersion` when the last count started. */
   #countedVersion: number | undefined;
 
+  /** A count that ends meanwhile must not report the push as up to date. Another one follows. */
+  #isConfirming = false;
+
   #needsCount = false;
   #isCountScheduled = false;
   #lastCountMs = 0;
@@ -256,9 +259,11 @@ export class UploadCounter {
 
   async #confirm(version: number): Promise<void> {
     const { remoteState, pushOptions, isObserved, onCount } = this.#options;
+    this.#isConfirming = true;
     const areRecordsComplete = await this.#completeRecords(version).catch(
       remoteState.local.log.ignoreFailureOf('Confirming the uploads'),
     );
+    this.#isConfirming = false;
     if (this.#controller.signal.aborted) return;
     // A count reads all pulled changes. Unless it is shown, it is only needed to tell whether a
     // one-shot replication leaves documents behind.
@@ -314,7 +319,7 @@ export class UploadCounter {
       if (this.#confirmationBasis) this.#checkConfirmations();
       this.#pending.finishScan(scan);
       this.#hasUnprocessedChanges = !scan || scan.lastUnprocessedSeq > pushedSeq;
-      this.#countedVersion = version;
+      if (!this.#isConfirming) this.#countedVersion = version;
       onCount();
     }
     this.#runningCount = undefined;
