@@ -88,9 +88,10 @@ export class Batch {
     // The documents may have been prefetched before the app has replaced a method.
     source.assertUsable();
     for (const lacking of deferred) {
-      const seq = this.#seqOf(lacking.revision);
-      retryQueue.defer(lacking, seq);
-      if (!source.isRemote) retryQueue.deletionOrder.addFile(lacking.revision.id, seq);
+      const { revision } = lacking;
+      retryQueue.defer(lacking, this.#seqOf(revision));
+      if (!source.isRemote)
+        retryQueue.deletionOrder.addFile(revision.id, this.#earliestSeqOf(revision));
     }
     for (const { revision, error } of failed) {
       log.warn('A revision could not be fetched, and is queued for a retry', error);
@@ -155,6 +156,12 @@ export class Batch {
 
   #seqOf({ id }: { id: string }): Seq {
     return this.page.changes.find((change) => change.id === id)?.seq ?? this.page.lastSeq;
+  }
+
+  /** An edit may have moved a copy behind its original's deletion. PouchDB sends both at once. */
+  #earliestSeqOf(revision: RevisionRef): Seq {
+    const [first] = this.page.changes;
+    return first && generationOf(revision.rev) > 1 ? first.seq : this.#seqOf(revision);
   }
 
   /** Queues the revisions that have to wait for another leaf or for a file, and returns the rest. */

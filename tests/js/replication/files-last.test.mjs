@@ -491,6 +491,17 @@ for (const [name, change] of Object.entries({
   });
 }
 
+test('a deletion waits for a copy that was edited before the push', async (t) => {
+  const { couch, source, target, start, isTransfer } = await setup(t, 'push', [FILES[0]]);
+  await start();
+  await rename(source, 'file-a', 'file-copy');
+  await edit(source, 'file-copy', { title: 'new' });
+  couch.faults.add({ when: isTransfer, times: Infinity, action: faults.status(413) });
+  await assert.rejects(start(), { status: 413 });
+
+  await assert.doesNotReject(target.get('file-a'));
+});
+
 test('a deletion does not wait for a later file', async (t) => {
   const { couch, source, target, start, isTransfer } = await setup(t, 'push', [FILES[0]]);
   await start();
