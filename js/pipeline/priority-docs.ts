@@ -23,6 +23,7 @@ import type { Doc, DocLeaves, RevisionRef } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { createChildController } from '../util/async.js';
 import { isArrayOf } from '../util/guards.js';
+import type { JsonRequest } from '../routes/transfer.js';
 import type { TransferContext } from './context.js';
 import { LeafCollector } from './leaf-collector.js';
 import type { Stages } from './stages.js';
@@ -93,7 +94,9 @@ async function readChanges(
   // In a cluster, the order is only approximate, because the shards are merged as they respond.
   const orderedQuery = limit ? `${query}&descending=true` : query;
   const path = buildChangesPath(orderedQuery, { since: 0, limit: limit ?? MAX_ROWS });
-  const request = body ? { method: 'POST', body, headers: JSON_HEADERS } : { headers: ACCEPT_JSON };
+  const request: Partial<JsonRequest> = body
+    ? { method: 'POST', body, headers: JSON_HEADERS }
+    : { headers: ACCEPT_JSON };
   const matchesFilter = createChangeFilter(options);
   const matches: DocLeaves[] = [];
   // The filter removes the documents from the rows, so it runs while they arrive.

@@ -136,8 +136,10 @@ for (const transparentFetch of [false, true]) {
 
 /** Leaves only the headers that `fetch` and PouchDB need. */
 const HIDE_HEADERS = alter(({ headers }) => {
-  const isNeeded = ([name]) => /^content-(type|encoding)$/i.test(name);
-  return { headers: Object.fromEntries(Object.entries(headers).filter(isNeeded)) };
+  const needed = Object.entries(headers).filter(([name]) =>
+    /^content-(type|encoding)$/i.test(name),
+  );
+  return { headers: Object.fromEntries(needed) };
 });
 
 const HIDE_HEADERS_AND_BREAK = alter((response) => ({
