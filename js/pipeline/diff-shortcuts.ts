@@ -38,7 +38,7 @@ export interface DiffHints {
 export class DiffShortcuts {
   readonly #context: TransferContext;
   readonly #diff: DiffFunction;
-  readonly #failuresToPass: DiffHints['failuresToPass'];
+  #failuresToPass: DiffHints['failuresToPass'];
   #hints: DiffHints;
   #comparesUpToSeq = -Infinity;
 
@@ -63,6 +63,16 @@ export class DiffShortcuts {
   isEcho(change: Change): boolean {
     const { uploads, isRetry } = this.#hints;
     return Boolean(!isRetry && uploads?.isEcho(change) && this.#context.target.canSkipDiff);
+  }
+
+  /** Returns the first of the changes that {@link diffUnlessFailing} would not compare. */
+  findFailing(changes: Change[]): Change | undefined {
+    if (!this.#failuresToPass?.size) return undefined;
+    return changes.find((change) => this.#earlierFailureOf(change));
+  }
+
+  forgetFailures(): void {
+    this.#failuresToPass = undefined;
   }
 
   /** Like {@link diff}, but the documents that have ended an earlier attempt fail without a request. */

@@ -120,6 +120,7 @@ export class Pipeline {
   /** The newest echoes that have not been reported yet. */
   #echoes: Change[] = [];
   #changeCount = 0;
+  #hasTestedRecovery = false;
   /** The changes after the latest page that was taken, if the source reports them. */
   #pendingChanges: number | null = null;
   #failure: { error: unknown } | undefined;
@@ -261,6 +262,11 @@ export class Pipeline {
         if (isCaughtUp) await this.#letEchoesAccumulate(page);
         continue;
       }
+
+      const failing = this.#hasTestedRecovery
+        ? undefined
+        : this.#shortcuts.findFailing(page.changes);
+      if (failing) await this.#testRecovery(failing);
 
       this.#skippedSeq = undefined;
       this.#changeCount += page.changes.length;
@@ -516,15 +522,34 @@ export class Pipeline {
     if (this.#signal.aborted) return;
     const changes = retryQueue.isEmpty ? [] : retryQueue.takeDue();
     if (changes.length > 0) {
-      // Documents are delivered in the order of queueing, so the prepared batches go first.
-      const index = this.#isLive ? this.#queue.length : 0;
-      const lastSeq = this.#queue[index - 1]?.page.lastSeq ?? this.#processedSeq;
-      const page = { changes, lastSeq, pending: null, isEnd: false };
-      this.#queue.splice(index, 0, this.#prepareBatch(page, 'retries'));
+      this.#queueRetryBatch(changes);
     } else if (this.#queue.length === 0) {
       // The retry queue may now be empty, in which case the checkpoint can advance.
       this.#skippedSeq ??= this.#processedSeq;
     }
+  }
+
+  #queueRetryBatch(changes: Change[]): void {
+    // Documents are delivered in the order of queueing, so the prepared batches go first.
+    const index = this.#isLive ? this.#queue.length : 0;
+    const lastSeq = this.#queue[index - 1]?.page.lastSeq ?? this.#processedSeq;
+    const page = { changes, lastSeq, pending: null, isEnd: false };
+    this.#queue.splice(index, 0, this.#prepareBatch(page, 'retries'));
+  }
+
+  /**
+   * Tries the first of the documents that have ended an earlier attempt. If it succeeds, the server
+   * has recovered, so later documents must not pass the others.
+   */
+  async #testRecovery(change: Change): Promise<void> {
+    this.#hasTestedRecovery = true;
+    // Until the current batch is finished, `#processedSeq` is that of an earlier one.
+    await Promise.all(Array.from(this.#unfinishedById.values()));
+    this.#queueRetryBatch([change]);
+    this.#produced.notifyAll();
+    await this.#waitForBatchesWith([change]);
+    const waitingIds = this.#options.stages.retryQueue.selectWaiting([change.id]);
+    if (waitingIds.size === 0) this.#shortcuts.forgetFailures();
   }
 
   /** A pulled revision needs no retry once the target has a descendant. */

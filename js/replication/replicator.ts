@@ -16,6 +16,7 @@ import {
   isNetworkError,
   isThrottled,
   markAsNetworkError,
+  MAX_RETRY_DELAY_MS,
 } from '../http/retry-policy.js';
 import { isStorageFailure } from '../pouchdb/idb-recovery.js';
 import { isKnownToBeDeleted } from '../pouchdb/idb-identity.js';
@@ -249,7 +250,9 @@ export class Replicator {
     } catch (error) {
       log.warn('back_off_function threw; using the default backoff', error);
     }
-    return nextAttemptDelay(this.#lastBackoffMs);
+    const delayMs = nextAttemptDelay(this.#lastBackoffMs);
+    // If only some documents fail, the others should not wait for ten minutes.
+    return this.#documentError ? Math.min(delayMs, MAX_RETRY_DELAY_MS) : delayMs;
   }
 
   // Errors

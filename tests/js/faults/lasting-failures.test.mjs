@@ -166,22 +166,24 @@ test('a document that always fails does not block the retries of others', TIMEOU
   assert.equal(database.docs.size, 5);
 });
 
-test('failed documents keep their order once the server has recovered', TIMEOUT, async (t) => {
-  const docs = makeDocs(5);
-  const { couch, database, db, url } = await setupPush(t, docs);
-  const outage = refuse(couch, { path: /_bulk_docs/ });
-  const push = db.replicate.to(url, LIVE);
-  for (let round = 0; round < 3; round += 1) await waitForEvent(push, 'requestError');
+for (const count of [5, 50]) {
+  test(`${count} documents keep their order once the server has recovered`, TIMEOUT, async (t) => {
+    const docs = makeDocs(count);
+    const { couch, database, db, url } = await setupPush(t, docs);
+    const outage = refuse(couch, { path: /_bulk_docs/ });
+    const push = db.replicate.to(url, LIVE);
+    for (let round = 0; round < 3; round += 1) await waitForEvent(push, 'requestError');
 
-  outage.remove();
-  await waitForEvent(push, 'paused', (error) => !error);
-  push.cancel();
+    outage.remove();
+    await waitForEvent(push, 'paused', (error) => !error);
+    push.cancel();
 
-  assert.deepEqual(
-    [...database.docs.keys()],
-    docs.map(({ _id }) => _id),
-  );
-});
+    assert.deepEqual(
+      [...database.docs.keys()],
+      docs.map(({ _id }) => _id),
+    );
+  });
+}
 
 test('a sync reports a failing upload while its pull is busy', TIMEOUT, async (t) => {
   const { couch, database, db, url } = await setupPush(t, makePhotos(1));
