@@ -238,6 +238,8 @@ export class Replicator {
     this.#lastBackoffMs = this.#nextBackoffMs();
     this.#direction.context.log.debug(`Starting the next attempt in ${this.#lastBackoffMs} ms`);
     await this.#retryRequested.wait(this.#controller.signal, this.#lastBackoffMs);
+    const { source, target } = this.#direction.context;
+    for (const remote of [source, target].filter(isPlainRemote)) remote.forgetId();
     return { type: 'start' };
   }
 

@@ -81,9 +81,9 @@ export class RemotePouchDatabase extends PouchDatabase {
   #failureCount = 0;
   #throttledUntil = 0;
   /** Concurrent callers share it, because each request may count as a failed login. */
-  #sharedId: Promise<string> | undefined;
-  /** After a 401 for `GET /`, the ID is kept. A restart would otherwise add a failed login. */
-  #isRootUnauthorized = false;
+  #pendingId: Promise<string> | undefined;
+  /** The ID after `GET /` has failed. That may be a failed login, which a restart must not repeat. */
+  #fallbackId: string | undefined;
 
   constructor(pouch: PouchInstance, log: Log, reason: string) {
     super(pouch, log);
@@ -129,13 +129,21 @@ export class RemotePouchDatabase extends PouchDatabase {
     if (this.#pendingCallCount > 0) await this.#becameIdle.wait(signal, MAX_OPTIONAL_WAIT_MS);
   }
 
+  /** Call this before a retry, for which PouchDB sends `GET /` again too. */
+  forgetId(): void {
+    this.#fallbackId = undefined;
+  }
+
   override async id(): Promise<string> {
-    this.#sharedId ??= this.#requestId().finally(() => {
-      if (!this.#isRootUnauthorized) this.#sharedId = undefined;
+    if (this.#fallbackId) return this.#fallbackId;
+    this.#pendingId ??= super.id().finally(() => {
+      this.#pendingId = undefined;
     });
-    const id = await this.#sharedId;
+    const id = await this.#pendingId;
+    if (!id.includes('://')) return id;
     // If `GET /` fails, the ID is the URL, which must not be stored with a part of the password.
-    return this.#mayBeMisparsed && id.includes('://') ? redactedUrl(this.pouch) : id;
+    this.#fallbackId = this.#mayBeMisparsed ? redactedUrl(this.pouch) : id;
+    return this.#fallbackId;
   }
 
   override async info(): Promise<DatabaseInfo> {
@@ -194,15 +202,6 @@ export class RemotePouchDatabase extends PouchDatabase {
 
   override async probeQuorum(docs: NewDoc[]): Promise<void> {
     if (this.#adapter) await this.#post(this.#adapter, docs, undefined);
-  }
-
-  #requestId(): Promise<string> {
-    const origin = getHttpOrigin(this.pouch);
-    if (!origin || !this.isUnmodified('id')) return super.id();
-    const adapter = createObservedAdapter(this.pouch, origin, ({ status }) => {
-      this.#isRootUnauthorized = status === 401;
-    });
-    return this.call(() => adapter.id());
   }
 
   async #upload(adapter: PouchInstance, docs: Doc[], tally: WriteTally): Promise<void> {
