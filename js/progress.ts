@@ -187,6 +187,8 @@ export class ProgressMeter {
   expectFiles({ revision: { id, rev }, history, files: added, isLarge }: LackingFiles): void {
     // A deferred revision is read again for its transfer, and is still a file then.
     if (!isLarge && this.#waitingIds.has(id)) return;
+    // It now waits for a file of its own.
+    this.#heldIds.delete(id);
     const earlier = this.#files.get(id) ?? [];
     const files = earlier.filter((file) => !history.includes(file.rev));
     for (const { digest, bytes } of added) files.push({ rev, digest, bytes, isLarge });
