@@ -56,7 +56,7 @@ export class DiffShortcuts {
 
   /** Call this if revisions up to a local sequence may have been sent before their own changes. */
   compareUpTo(seq: number): void {
-    this.#comparesUpToSeq = seq;
+    this.#comparesUpToSeq = Math.max(this.#comparesUpToSeq, seq);
   }
 
   /** Whether the change came from the target, and so need not be compared at all. */
@@ -97,6 +97,8 @@ export class DiffShortcuts {
     }
     const mayBeNewEdits = isSmall && hasRunBefore && !isRetry && canSkipDiff;
     if (mayBeNewEdits && (await uploads?.areNewEdits(changes))) {
+      // The feed of the `indexeddb` adapter may repeat these rows before their upload is recorded.
+      this.compareUpTo(Math.max(...changes.map(({ seq }) => seqNumber(seq))));
       return { missing: diffWithAllMissing(changes), failed: [], isAssumed: true };
     }
     const startedAt = performance.now();
