@@ -388,7 +388,7 @@ export class Oracle {
     const mayBePassed = (/** @type {Leaf} */ leaf) =>
       this.#replacedDatabases.some((before) => before.has(leaf)) ||
       this.#server.wasRefusedAlone(leaf.id) ||
-      this.#server.countFailedDiffs(this.#user, leaf.id) > 1;
+      this.#server.keepsFailingToCompare(this.#user, leaf.id);
     const isDeferred = await Promise.all(outstanding.map(mayBeDeferred));
     this.#reportLeaves(
       'upload-out-of-order',

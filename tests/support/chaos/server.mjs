@@ -2,7 +2,6 @@
 
 import { EventEmitter } from 'node:events';
 import { createServer } from 'node:http';
-import { isDeepStrictEqual } from 'node:util';
 import { FakeCouchDB, faults, StaleNode } from '../fake-couchdb/index.mjs';
 import { FILTER_DESIGN_DOC } from './filters.mjs';
 import {
@@ -217,16 +216,18 @@ export class Server {
   }
 
   /**
-   * Counts a user's `_revs_diff` requests for only this document that have met a fault.
+   * Whether a user's `_revs_diff` for this document has failed twice, at least once on its own.
    *
    * @param {string} user
    * @param {string} id
    */
-  countFailedDiffs(user, id) {
-    const isAboutDoc = ({ bodyJSON }) => isDeepStrictEqual(Object.keys(bodyJSON), [id]);
-    const diffs = this.#couch.findRequests(/_revs_diff/);
-    return diffs.filter((diff) => diff.fault && getUserName(diff) === user && isAboutDoc(diff))
-      .length;
+  keepsFailingToCompare(user, id) {
+    const idsOfFailedDiffs = this.#couch
+      .findRequests(/_revs_diff/)
+      .filter((diff) => diff.fault && getUserName(diff) === user)
+      .map(({ bodyJSON }) => Object.keys(bodyJSON))
+      .filter((ids) => ids.includes(id));
+    return idsOfFailedDiffs.length > 1 && idsOfFailedDiffs.some((ids) => ids.length === 1);
   }
 
   /**
