@@ -285,7 +285,7 @@ inEachBrowser((browser) => {
 
       for (let round = 0; round < 5; round += 1) {
         await tab.waitForDocCount('plugin', 3 + round);
-        proxy.stallConnections();
+        proxy.stallConnections({ sparesPreflights: true });
         // Also block new connections until the page has reacted to the event with a request.
         // A new connection that worked before the event would mask the stalled ones.
         proxy.conditions.blockedDirection = 'both';
@@ -303,10 +303,11 @@ inEachBrowser((browser) => {
     },
   );
 
-  test(
-    `${browser.name}: an idle push abandons a whole pool of stalled connections`,
-    requiresIdb(browser),
-    async (t) => {
+  for (const { name, stallTimeout, sparesPreflights } of [
+    { name: 'a whole pool of stalled connections', stallTimeout: HOUR_MS, sparesPreflights: true },
+    { name: 'stalled preflights after a timeout', stallTimeout: 2_000, sparesPreflights: false },
+  ]) {
+    test(`${browser.name}: an idle push abandons ${name}`, requiresIdb(browser), async (t) => {
       const { couch, database, url } = await setupServer(t, { docs: 0 });
       const proxy = await startFaultProxy(url);
       t.after(() => proxy.stop());
@@ -315,7 +316,7 @@ inEachBrowser((browser) => {
       await tab.call('bulkDocs', 'plugin', makeDocs(1));
       await tab.call('startReplication', 'plugin', 'push', proxy.url, {
         ...LIVE_OPTIONS,
-        fastSync: { stallTimeout: HOUR_MS },
+        fastSync: { stallTimeout },
       });
       await waitUntil('the checkpoint', () => couch.countRequests(/^PUT .*_local/) > 0);
       // The delay makes the requests overlap.
@@ -323,13 +324,13 @@ inEachBrowser((browser) => {
       await tab.page.evaluate(fillConnectionPool, proxy.url);
       proxy.conditions.roundTripMs = 0;
 
-      proxy.stallConnections();
+      proxy.stallConnections({ sparesPreflights });
       await tab.dispatchOnlineEvent();
       await tab.call('bulkDocs', 'plugin', makeDocs(1, 100));
 
       await waitUntil('the edit to be pushed', () => database.docs.size === 2);
-    },
-  );
+    });
+  }
 
   test(
     `${browser.name}: the probe of a slow server neither times out nor risks a lockout`,

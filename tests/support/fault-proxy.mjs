@@ -59,6 +59,8 @@ export async function startFaultProxy(targetUrl, conditions = {}) {
   const link = await startLink(target, conditions, TEST_LINK_OPTIONS);
   /** @type {Set<Socket>} */
   const workingSockets = new Set();
+  /** @type {WeakMap<Socket, boolean>} */
+  const hasOnlyPreflights = new WeakMap();
 
   /**
    * @param {Direction} direction
@@ -125,7 +127,8 @@ export async function startFaultProxy(targetUrl, conditions = {}) {
 
   const timeouts = { keepAliveTimeout: 0, requestTimeout: 0, headersTimeout: 0 };
   const server = http.createServer(timeouts, (request, response) => {
-    const { socket } = request;
+    const { socket, method } = request;
+    hasOnlyPreflights.set(socket, method === 'OPTIONS' && hasOnlyPreflights.get(socket) !== false);
     forward(request, response).catch(() => socket.destroy());
   });
   server.on('connection', (socket) => {
@@ -143,8 +146,17 @@ export async function startFaultProxy(targetUrl, conditions = {}) {
     /**
      * Stops forwarding data on all open connections without closing them, as happens when a NAT
      * router drops their mappings. New connections work normally.
+     *
+     * @param {object} [options]
+     * @param {boolean} [options.sparesPreflights] Leave out the separate connections that Firefox
+     *   keeps for CORS preflights. A page could only check those with anonymous requests.
      */
-    stallConnections: () => workingSockets.clear(),
+    stallConnections({ sparesPreflights = false } = {}) {
+      for (const socket of workingSockets) {
+        const isSpared = sparesPreflights && hasOnlyPreflights.get(socket);
+        if (!isSpared) workingSockets.delete(socket);
+      }
+    },
     stop() {
       listener.close();
       link.close();
