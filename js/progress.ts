@@ -2,6 +2,7 @@
 //
 // The feed only counts changes. Each one is weighed with the average size of the documents so far.
 // Attachments are added once their stubs are read, and count while their bytes arrive.
+import type { DocLeaves, RevsDiff } from './protocol/types.js';
 
 /** The size of a document until one has been read. */
 const ASSUMED_DOC_BYTES = 1_000;
@@ -79,10 +80,8 @@ export class ProgressMeter {
   #changesInBatch = 0;
   /** `null` if the source does not report how many changes are left. */
   #changesAfterBatch: number | null = null;
-  /** Documents of the current batch that were written or found on the target. */
-  #docsDoneInBatch = 0;
-  /** Those that were written. A document with several leaves counts once. */
-  readonly #writtenIdsInBatch = new Set<string>();
+  /** The documents of the current batch that are not done, with the leaves that the target may lack. */
+  readonly #unwrittenRevs = new Map<string, string[]>();
   /** Set from the start of an attempt until its first batch, which may repeat earlier changes. */
   #isNewAttempt = false;
 
@@ -100,7 +99,7 @@ export class ProgressMeter {
 
   /** The changes that were written, found on the target or deferred. */
   get processedChanges(): number {
-    return this.#changesBeforeBatch + Math.min(this.#changesInBatch, this.#docsDoneInBatch);
+    return this.#changesBeforeBatch + this.#changesInBatch - this.#unwrittenRevs.size;
   }
 
   /** `listener` is called when the estimate may have changed. */
@@ -123,20 +122,23 @@ export class ProgressMeter {
   }
 
   /** @param changesAfterBatch - `null` if the source does not report it. */
-  startBatch(changeCount: number, changesAfterBatch: number | null): void {
+  startBatch(rows: DocLeaves[], changesAfterBatch: number | null): void {
     const totalChanges = this.#totalChanges;
     if (!this.#isNewAttempt) {
       this.#changesBeforeBatch += this.#changesInBatch;
     } else if (totalChanges !== null && changesAfterBatch !== null) {
       // The attempt resumed at an earlier checkpoint. Keep the total, and move the position back.
-      const position = totalChanges - changeCount - changesAfterBatch;
+      const position = totalChanges - rows.length - changesAfterBatch;
       this.#changesBeforeBatch = Math.max(this.#backlog.earlierChanges, position);
     }
     this.#isNewAttempt = false;
-    this.#changesInBatch = changeCount;
+    this.#changesInBatch = rows.length;
     this.#changesAfterBatch = changesAfterBatch;
-    this.#docsDoneInBatch = 0;
-    this.#writtenIdsInBatch.clear();
+    this.#unwrittenRevs.clear();
+    for (const { id, changes } of rows) {
+      const revs = changes.map(({ rev }) => rev);
+      this.#unwrittenRevs.set(id, revs);
+    }
     this.#report();
   }
 
@@ -146,12 +148,12 @@ export class ProgressMeter {
    */
   finishBatch(ids: string[], waitingIds: Set<string>, heldIds: Set<string>): void {
     for (const id of ids) {
+      this.#unwrittenRevs.delete(id);
       if (!waitingIds.has(id) || heldIds.has(id)) this.#setFiles(id, []);
       if (waitingIds.has(id)) this.#waitingIds.add(id);
       if (heldIds.has(id)) this.#heldIds.add(id);
       else this.#heldIds.delete(id);
     }
-    this.#docsDoneInBatch = this.#changesInBatch;
     const files = Array.from(this.#files.values()).flat();
     const unusedDigests = new Set(this.#arrivedBytes.keys());
     for (const { digest } of files) unusedDigests.delete(digest);
@@ -171,10 +173,15 @@ export class ProgressMeter {
     this.#backlog.reportedBytes = byteCount;
   }
 
-  /** Counts documents that the target already had. */
-  recordPresent(count: number): void {
-    this.#docsDoneInBatch += count;
-    this.#backlog.presentDocs += count;
+  /** @param failed - The documents that could not be compared. */
+  recordDiff(rows: DocLeaves[], missing: RevsDiff, failed: { id: string }[]): void {
+    const failedIds = new Set(failed.map(({ id }) => id));
+    for (const { id } of rows) {
+      if (failedIds.has(id)) continue;
+      const missingRevs = missing[id]?.missing ?? [];
+      if (missingRevs.length === 0) this.#backlog.presentDocs += 1;
+      this.#retainUnwritten(id, (rev) => missingRevs.includes(rev));
+    }
   }
 
   /** Counts documents that were read with stubs. Call {@link expectFiles} for them first. */
@@ -204,12 +211,12 @@ export class ProgressMeter {
 
   recordWritten(revisions: { id: string; rev: string }[]): void {
     for (const { id, rev } of revisions) {
-      const wasCounted = this.#waitingIds.has(id) || this.#writtenIdsInBatch.has(id);
-      const otherFiles = this.#files.get(id)?.filter((file) => file.rev !== rev);
-      this.#setFiles(id, otherFiles ?? []);
-      if (this.#files.has(id)) continue;
-      this.#writtenIdsInBatch.add(id);
-      if (!wasCounted) this.#docsDoneInBatch += 1;
+      const files = this.#files.get(id) ?? [];
+      const otherFiles = files.filter((file) => file.rev !== rev);
+      // Such a note is only done with its batch, because another of its leaves may fail again.
+      const isRetriedNote = this.#waitingIds.has(id) && !files.some(({ isLarge }) => isLarge);
+      if (!isRetriedNote) this.#setFiles(id, otherFiles);
+      this.#retainUnwritten(id, (unwrittenRev) => unwrittenRev !== rev);
     }
     this.#report();
   }
@@ -297,6 +304,13 @@ export class ProgressMeter {
     const endTime = last.time + (remainingBytes / measuredBytes) * (last.time - first.time);
     const remainingMs = endTime - performance.now();
     return remainingMs > 0 ? remainingMs / 1000 : null;
+  }
+
+  #retainUnwritten(id: string, isUnwritten: (rev: string) => boolean): void {
+    const revs = this.#unwrittenRevs.get(id)?.filter(isUnwritten);
+    if (!revs) return;
+    if (revs.length > 0 || this.#files.has(id)) this.#unwrittenRevs.set(id, revs);
+    else this.#unwrittenRevs.delete(id);
   }
 
   #setFiles(id: string, files: PendingFile[]): void {

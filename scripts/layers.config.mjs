@@ -14,8 +14,9 @@ const LAYERS = [
   ['engine'],
   ['pouchdb'],
   ['http'],
+  ['stats', 'progress'],
   ['protocol'],
-  ['errors', 'options', 'log', 'stats', 'progress', 'public-types'],
+  ['errors', 'options', 'log', 'public-types'],
   ['util'],
   ['platform'],
 ];

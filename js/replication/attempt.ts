@@ -160,8 +160,7 @@ export class Attempt implements PushAttempt {
     this.#hasBatchWritten = false;
     const { page, origin } = this.#batch;
     if (page.changes.length >= MIN_BACKLOG_CHANGES) await this.#startBacklog();
-    if (origin === 'feed')
-      progress.startBatch(page.changes.length, await this.#countChangesAfter(page));
+    if (origin === 'feed') progress.startBatch(page.changes, await this.#countChangesAfter(page));
     return { type: 'page', page, isCheckpointBlocked: this.#isCheckpointBlocked };
   }
 
@@ -205,9 +204,8 @@ export class Attempt implements PushAttempt {
     const { changes } = batch.page;
     if (this.#direction.isPush) this.#direction.pushProgress?.markActive();
     const diff = await batch.diff();
-    const missingCount = Object.keys(diff.missing).length;
-    stats.progress.recordPresent(changes.length - missingCount - diff.failed.length);
-    if (missingCount > 0 && !this.#signal.aborted) {
+    stats.progress.recordDiff(changes, diff.missing, diff.failed);
+    if (Object.keys(diff.missing).length > 0 && !this.#signal.aborted) {
       this.#direction.hooks.onRevisionsMissing();
       // Whether an upload was purged can only be told from the number of purges before it.
       target.prefetchInfo();

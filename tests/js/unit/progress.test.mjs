@@ -4,10 +4,55 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ProgressMeter } from '../../../js/progress.js';
 
+const row = (id, ...revs) => ({ id, changes: revs.map((rev) => ({ rev })) });
+
+test('a document that the option `first` writes before its diff counts once', () => {
+  const progress = new ProgressMeter();
+  const rows = [row('recent', '1-a'), row('note', '1-a')];
+  progress.startBatch(rows, 0);
+
+  progress.recordWritten([{ id: 'recent', rev: '1-a' }]);
+  progress.recordDiff(rows, { note: { missing: ['1-a'] } }, []);
+
+  assert.equal(progress.estimate().otherChanges, 1);
+});
+
+test('a document of a later batch does not count for the current one', () => {
+  const progress = new ProgressMeter();
+  progress.startBatch([row('note', '1-a')], 1);
+
+  progress.recordWritten([{ id: 'recent', rev: '1-a' }]);
+
+  assert.equal(progress.processedChanges, 0);
+});
+
+test('a document is pending until its last missing leaf is written', () => {
+  const progress = new ProgressMeter();
+  const rows = [row('note', '1-a', '1-b', '1-c')];
+  progress.startBatch(rows, 0);
+  progress.recordDiff(rows, { note: { missing: ['1-a', '1-b'] } }, []);
+
+  progress.recordWritten([{ id: 'note', rev: '1-b' }]);
+  assert.equal(progress.estimate().otherChanges, 1);
+
+  progress.recordWritten([{ id: 'note', rev: '1-a' }]);
+  assert.equal(progress.estimate().otherChanges, 0);
+});
+
+test('a retry that writes one of two leaves keeps the document pending', () => {
+  const progress = new ProgressMeter();
+  progress.startBatch([row('note', '1-a', '1-b')], 0);
+  progress.finishBatch(['note'], new Set(['note']), new Set());
+
+  progress.recordWritten([{ id: 'note', rev: '1-b' }]);
+
+  assert.equal(progress.estimate().otherChanges, 1);
+});
+
 test('a held document that reads its file again does not hide a waiting note', () => {
   const progress = new ProgressMeter();
   const ids = ['album', 'note'];
-  progress.startBatch(ids.length, 0);
+  progress.startBatch([row('album', '1-a'), row('note', '1-a')], 0);
   progress.finishBatch(ids, new Set(ids), new Set(['album']));
 
   progress.expectFiles({
