@@ -39,8 +39,8 @@ pub enum Event {
     Awaited {
         /// The most items to deliver.
         max_items: u32,
-        /// Wait for that many items, or for half of the buffer. Otherwise, items are delivered as
-        /// soon as they are worth a write.
+        /// Wait for that many items, or for half of the buffer. Otherwise, or if one of them has
+        /// failed, items are delivered as soon as they are worth a write.
         waits_for_all: bool,
     },
     /// A part of a download has arrived.

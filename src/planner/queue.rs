@@ -39,6 +39,8 @@ pub(super) struct Entry {
     pub(super) held_bytes: u64,
     /// The failed requests since the entry was split off or changed its method.
     pub(super) failures: u32,
+    /// Set once the item has used up its tries.
+    pub(super) is_abandoned: bool,
     /// The furthest that an interrupted download of this attachment has got.
     pub(super) kept_bytes: u64,
     /// Entries only share a request if they are in the same group.
@@ -55,6 +57,7 @@ impl Entry {
             stubs: None,
             held_bytes: 0,
             failures: 0,
+            is_abandoned: false,
             kept_bytes: 0,
             group: 0,
         }
@@ -140,8 +143,10 @@ impl Queue {
 
     /// Sends no further request for any part of an item.
     pub(super) fn abandon(&mut self, item: ItemIndex) {
-        for entry in &mut self.entries {
-            if entry.key.item == item && entry.state == State::Waiting {
+        let entries = self.entries.iter_mut();
+        for entry in entries.filter(|entry| entry.key.item == item) {
+            entry.is_abandoned = true;
+            if entry.state == State::Waiting {
                 entry.state = State::Finished;
             }
         }

@@ -101,7 +101,12 @@ impl Job {
         if blocker.method.is_get() && blocker.bytes >= LARGE_ATTACHMENT_BYTES {
             return true;
         }
-        if waiter.waits_for_all {
+        // The app only hears of a failed download once that is delivered.
+        let mut finished = self
+            .queue
+            .iter()
+            .take_while(|entry| entry.key < blocker.key);
+        if waiter.waits_for_all && !finished.any(|entry| entry.is_abandoned) {
             return false;
         }
         // The host only reports a response in parts if it is slow.

@@ -149,9 +149,10 @@ impl Job {
                 self.retry_row(*key, now);
             } else {
                 self.queue.set_state(*key, State::Finished);
-                self.recovery
-                    .failed_items
-                    .extend(is_error.then_some(key.item));
+                if is_error {
+                    self.queue.abandon(key.item);
+                    self.recovery.failed_items.push(key.item);
+                }
             }
         }
         self.queue.split(&unconfirmed);

@@ -141,6 +141,28 @@ test('reports a failure once, and continues with other documents', TIMEOUT, asyn
   assert.deepEqual(events, ['active', 'paused(error)', 'active']);
 });
 
+test(
+  'a pull with batch_size reports a failure before the rest of its batch',
+  TIMEOUT,
+  async (t) => {
+    const docs = [{ _id: 'broken' }, ...makeDocs(40)];
+    const { couch, url } = await setupServer(t, { docs });
+    refuse(couch, ({ path, bodyJSON }) =>
+      JSON.stringify([path, bodyJSON?.docs]).includes('broken'),
+    );
+    const isLast = ({ bodyJSON }) => bodyJSON?.docs?.some(({ id }) => id === docs.at(-1)._id);
+    couch.faults.add({ when: isLast, times: Infinity, action: faults.delay(15_000) });
+    const db = createLocalDb(t, withWasm);
+    const pull = db.replicate.from(url, { ...LIVE, batch_size: 100 });
+
+    const error = await waitForEvent(pull, 'paused');
+
+    assert.equal(error?.name, 'enospc');
+    await assert.rejects(db.get(docs.at(-1)._id), { status: 404 });
+    pull.cancel();
+  },
+);
+
 test('a quota ends a one-shot push despite an earlier success', TIMEOUT, async (t) => {
   const { couch, database, db, url } = await setupPush(t, []);
   await db.bulkDocs(makeDocs(600));
