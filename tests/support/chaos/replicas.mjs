@@ -44,6 +44,8 @@ export class LocalReplica {
   /** @param {string} name The name of a database that uses the memory adapter. */
   constructor(name) {
     this.#db = new PouchDB(name, { adapter: 'memory' });
+    // Many checks read the feed at once, and each read listens for `destroyed`.
+    this.#db.setMaxListeners(0);
   }
 
   /**
