@@ -286,7 +286,7 @@ export class Attempt implements PushAttempt {
     const isCaughtUp = isEnd || (this.#hasReachedEnd && !pending);
     const confirmation = isCaughtUp ? this.#observer?.caughtUp() : undefined;
     if (isEnd && !isPush) feedDeferral?.end();
-    if (isEnd || this.#needsCheckpointPerBatch) await this.#checkpointer.flush();
+    if (isEnd || this.#mustAwaitCheckpoint(changes)) await this.#checkpointer.flush();
     await confirmation;
     if (isEnd && !isPush) await this.#waitForPush();
     if (isCaughtUp) await this.#finishCatchingUp();
@@ -306,10 +306,14 @@ export class Attempt implements PushAttempt {
     if (context.stats.docsWritten > 0) await pushProgress?.waitUntilCurrent(this.#signal);
   }
 
-  /** Whether each batch has to wait for the checkpoint of the previous one, as in PouchDB. */
-  get #needsCheckpointPerBatch(): boolean {
+  /** Whether the next batch has to wait for the checkpoint of these changes, as in PouchDB. */
+  #mustAwaitCheckpoint(changes: Change[]): boolean {
     const { source, target, hasBuiltinLimits } = this.#direction.context;
     if (hasBuiltinLimits || source.needsEveryCheckpoint || target.needsEveryCheckpoint) return true;
+    // If two devices resolve a conflict differently, their merges conflict again. That only ends
+    // when a merge is replaced before the other device gets it, which this wait makes likely.
+    const hasConflicts = changes.some((change) => change.changes.length > 1);
+    if (this.#hasReachedEnd && hasConflicts) return true;
     // Only a checkpoint tells a purged upload from one that a restore has lost.
     return this.#hasBatchWritten && target.mayHavePurges;
   }
