@@ -383,6 +383,8 @@ const APP_SCENARIOS = {
     const dialog = await nextDialog;
     assert.equal(dialog.type(), 'beforeunload');
     await dialog.dismiss();
+    // Chromium can crash if the context is closed before the page has resumed.
+    await app.waitForText(/Logging out/);
   },
 
   async 'can log out without the password, and keeps the notes for the next login'(t, fixture) {
