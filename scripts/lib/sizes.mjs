@@ -1,14 +1,14 @@
 // Measures the gzipped size of dist/index.js, and checks it against the size budget.
 //
-// The budget only catches accidental growth. If a change needs more, set it about 10% above the new
-// size.
+// The budget only catches accidental growth, such as that of a build without link-time optimization.
+// If a change needs more, set it about 1.5 kB above the new size.
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { root, CliError } from './run.mjs';
 
 /** Budget for the plugin with its engine, in gzipped bytes. */
-const MAX_BYTES = 145_000;
+const MAX_BYTES = 137_500;
 
 /**
  * Prints the size next to its budget.
