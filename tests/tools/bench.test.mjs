@@ -108,7 +108,7 @@ describe('the results of the benchmark', () => {
     assert.deepEqual(files['docs/benchmarks.md'].match(/^- Commit .*/gm), [
       '- Commit abc1234, measured on 2000-01-01: 1 core, Node 20.',
     ]);
-    assert.equal(files['README.md'].match(/( \| [\d.]+ s){3} \|$/gm).length, 7);
+    assert.equal(files['README.md'].match(/( \| [\d.]+ s){3} \|$/gm).length, 8);
     assert.doesNotMatch(Object.values(files).join(), /different machines/);
 
     scenarios.upload.commit = 'def5678';
@@ -295,6 +295,13 @@ test('the benchmark runs against CouchDB', async (t) => {
     const cells = await measureScenario(server, { ...scenario, docCount: 50 }, 1);
     const [run] = cells.visit.plugin.runs;
     assert.ok(run.notesMs <= run.ms, 'the notes should be timed too');
+  });
+
+  await t.test('with a first edit', async () => {
+    const scenario = structuredClone(getScenario('first-edit'));
+    scenario.rows.edit.variants = ['plugin'];
+    const cells = await measureScenario(server, { ...scenario, docCount: 50 }, 1);
+    assert.ok(cells.edit.plugin.runs[0].bytesDown < 50 * 1000, 'the pull should not count');
   });
 
   await t.test('with a live sync in two tabs', async () => {

@@ -78,6 +78,16 @@ export function createClientMethods(PouchDB) {
 
     live: (/** @type {string} */ url) => timeLiveSync(db, url, variant),
 
+    firstEdit: (/** @type {string} */ url) =>
+      time(async () => {
+        const sync = db.sync(url, { ...variant.options, live: true, retry: true });
+        const uploaded = new Promise((resolve, reject) => {
+          sync.on('change', resolve).on('error', reject);
+        });
+        await Promise.all([db.put({ _id: 'first-edit' }), uploaded]);
+        sync.cancel();
+      }),
+
     pendingUploads: (/** @type {string} */ url) =>
       time(async () => {
         const ids = await plugin.pendingUploads(db, url);

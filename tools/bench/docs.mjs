@@ -22,6 +22,7 @@ const README_ROWS = [
   'visit-slow-4g-50 visit',
   'visit-4g-5000 visit',
   'notebook visit',
+  'first-edit edit',
   'reopen sync',
   'cluster-3.3.1-166ms pull',
   'couchdb-160 pull',

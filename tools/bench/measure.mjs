@@ -49,6 +49,7 @@ const TASKS = {
   live: runDownload,
   push: runPush,
   reopen: runReopen,
+  firstEdit: runFirstEdit,
   localToLocal: runLocalToLocal,
   remoteToRemote: runRemoteToRemote,
 };
@@ -68,7 +69,7 @@ export function measureScenario(server, scenario, runs) {
   return server.withDatabase(async (source) => {
     await server.seed(source, scenario);
     if (scenario.group === 'scale') return measureScale({ server, scenario, source });
-    if (scenario.link) {
+    if (scenario.group === 'visits') {
       return withSite(scenario, server.getUrl(source), (site) =>
         measureRows({ server, site, scenario, source }, rounds),
       );
@@ -177,8 +178,7 @@ function withCopy(directory, use) {
  */
 function runVisit({ server, site, scenario, source, variant, variantId }) {
   return withLink(site, async (link) => {
-    const { rttMs, downBytesPerSecond, upBytesPerSecond } = scenario.link;
-    await link.reset({ roundTripMs: rttMs, bytesPerSecond: downBytesPerSecond, upBytesPerSecond });
+    await resetLink(link, scenario);
     const url = `https://127.0.0.1:${link.port}/${variantId}/`;
     const earlierRequests = site.readAccessLog().length;
     return withAppClient({ variant, url }, async (client) => {
@@ -254,6 +254,26 @@ function runRemoteToRemote(context) {
 }
 
 /**
+ * Pulls at full speed, and times the upload of a note that is saved as a live sync starts.
+ *
+ * @param {RunContext} context
+ */
+function runFirstEdit(context) {
+  const { server, proxy, scenario } = context;
+  return server.withDatabase((name) =>
+    withClients(context, async ([client]) => {
+      const url = server.getUrl(name, proxy.port);
+      await server.seed(name, scenario);
+      await proxy.reset({});
+      await client.call('pull', url);
+      const run = await timeCall(context, [client], 'firstEdit', url);
+      await checkResult(server, client, name, scenario.docCount + 1);
+      return run;
+    }),
+  );
+}
+
+/**
  * Syncs, adds notes on both sides, and times the next sync in a new process.
  *
  * @param {RunContext} context
@@ -305,7 +325,7 @@ function withClients({ scenario: { group }, row: { tabs = 1 }, variant }, use) {
  * @returns {Promise<Run>}
  */
 async function timeCall(context, clients, method, params) {
-  await resetLink(context);
+  await resetLink(context.proxy, context.scenario);
   const timings = await Promise.all(clients.map((client) => client.call(method, params)));
   const { requests, bytesDown, bytesUp } = await context.proxy.getTraffic();
   return { ...toDurations(timings), requests, bytesDown, bytesUp };
@@ -353,9 +373,16 @@ async function withLink(target, use) {
   }
 }
 
-/** @param {RunContext} context */
-function resetLink({ proxy, scenario: { rttMs, bytesPerSecond } }) {
-  return proxy.reset({ roundTripMs: rttMs, bytesPerSecond });
+/**
+ * @param {RunContext['proxy']} proxy
+ * @param {Scenario} scenario
+ */
+function resetLink(proxy, { link, rttMs, bytesPerSecond }) {
+  return proxy.reset({
+    roundTripMs: link?.rttMs ?? rttMs,
+    bytesPerSecond: link?.downBytesPerSecond ?? bytesPerSecond,
+    upBytesPerSecond: link?.upBytesPerSecond,
+  });
 }
 
 /**

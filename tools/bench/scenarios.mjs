@@ -15,7 +15,7 @@ const SLOW_RUNS = 3;
 const DISTANT_NODES_RTT_MS = 166;
 
 /**
- * The connections of the first visits. Slow 4G is Lighthouse's default for mobile devices.
+ * The connections of a new device. Slow 4G is Lighthouse's default for mobile devices.
  *
  * @satisfies {Record<string, Scenario['link']>}
  */
@@ -66,7 +66,7 @@ export const VARIANTS = {
  * @property {string} title - In Markdown.
  * @property {string[]} variants - Keys of `VARIANTS`. A row without `COMPARED_VARIANTS` only serves
  *   a target.
- * @property {'visit' | 'pull' | 'push' | 'live' | 'reopen' | 'localToLocal'
+ * @property {'visit' | 'pull' | 'push' | 'live' | 'reopen' | 'firstEdit' | 'localToLocal'
  *   | 'remoteToRemote'} [task] - Unset in the scale scenario.
  * @property {number} [tabs] - Default: 1.
  * @property {boolean} [isRoundRobin] - In a cluster: the nodes take turns with the requests. By
@@ -83,8 +83,7 @@ export const VARIANTS = {
  * @property {number} [rttMs] - The round-trip time to the server. Default: 0.
  * @property {number} [bytesPerSecond] - The bandwidth in each direction. Default: unlimited.
  * @property {{ label: string, downBytesPerSecond: number, upBytesPerSecond: number, rttMs: number }}
- *   [link] - The connection of a
- *   first visit, instead of `rttMs` and `bytesPerSecond`.
+ *   [link] - A named connection, instead of `rttMs` and `bytesPerSecond`.
  * @property {{ version: string, rttMs: number }} [cluster] - Use a three-node cluster of this
  *   CouchDB version, with this round-trip time between its nodes.
  * @property {number} [maxRuns] - Limits the runs per cell.
@@ -112,6 +111,21 @@ export const SCENARIOS = [
         title: 'First visit with 2,000 notes and 50 MB of files',
         task: 'visit',
         variants: [...COMPARED_VARIANTS, 'filesLast'],
+      },
+    },
+  },
+  {
+    id: 'first-edit',
+    group: 'browser',
+    dataset: 'randomIdNotes',
+    docCount: 10_000,
+    link: LINKS['4g'],
+    maxRuns: SLOW_RUNS,
+    rows: {
+      edit: {
+        title: 'First edit after a first pull of 10,000 notes',
+        task: 'firstEdit',
+        variants: COMPARED_VARIANTS,
       },
     },
   },
