@@ -31,6 +31,8 @@ export interface DiffHints {
   failuresToPass?: Map<string, unknown>;
   /** Only for a push to a server. */
   uploads?: UploadHints;
+  /** See `EarlierPull`. */
+  earlierPull?: { skips(change: Change): boolean };
   /** The keys of the revisions that the `first` option has already written. */
   priorityRevisions?: Promise<Set<string>>;
 }
@@ -63,6 +65,13 @@ export class DiffShortcuts {
   isEcho(change: Change): boolean {
     const { uploads, isRetry } = this.#hints;
     return Boolean(!isRetry && uploads?.isEcho(change) && this.#context.target.canSkipDiff);
+  }
+
+  /** Removes the changes that an earlier call has pulled. Unlike echoes, they need no samples. */
+  withoutPulledEarlier(changes: Change[]): Change[] {
+    const { earlierPull } = this.#hints;
+    if (!earlierPull || !this.#context.target.canSkipDiff) return changes;
+    return changes.filter((change) => !earlierPull.skips(change));
   }
 
   /** Returns the first of the changes that {@link diffUnlessFailing} would not compare. */

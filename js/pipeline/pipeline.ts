@@ -320,7 +320,9 @@ export class Pipeline {
     const { source } = this.#context;
     const page = await this.#reader.next();
     throwIfAborted(this.#signal);
-    const current = source.isRemote ? page.changes : withoutSuperseded(page.changes);
+    const current = source.isRemote
+      ? page.changes
+      : this.#shortcuts.withoutPulledEarlier(withoutSuperseded(page.changes));
     const echoes = new Set(current.filter((change) => this.#shortcuts.isEcho(change)));
     this.#echoes = [...this.#echoes, ...Array.from(echoes)].slice(-MAX_QUEUED_CHANGES);
     return { ...page, changes: current.filter((change) => !echoes.has(change)) };

@@ -10,7 +10,8 @@ import type {
 
 /** Returns a key that identifies a revision in maps and sets. */
 export function revisionKey({ id, rev }: RevisionRef): string {
-  return JSON.stringify([id, rev]);
+  // Both parts may contain any character, so only the length separates them.
+  return `${id.length} ${id}${rev}`;
 }
 
 export function revisionOf(doc: Doc): RevisionRef {

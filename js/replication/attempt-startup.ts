@@ -11,6 +11,7 @@ import { loadCachedServer, type CachedServer } from '../routes/plain/server-cach
 import { hasStatus, RestartRequiredError } from '../errors.js';
 import { Pipeline } from '../pipeline/pipeline.js';
 import { replicatePriorityDocs } from '../pipeline/priority-docs.js';
+import { isLive } from '../pouchdb/internals.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
 import { revisionKey } from '../protocol/revisions.js';
 import type { Seq } from '../protocol/types.js';
@@ -22,7 +23,9 @@ import { Attempt, type AttemptCallbacks } from './attempt.js';
 import type { CatchUpWait } from './catch-up-lock.js';
 import { Checkpointer, waitForFinalCheckpoint, type StartingPoint } from './checkpointer.js';
 import type { Direction } from './direction.js';
+import { EarlierPull } from './earlier-pull.js';
 import { UnconfirmedFeedError, type FeedGuard } from './feed-guard.js';
+import { pairKeyOf, PullRecorder, takeMemory } from './pull-memory.js';
 
 export interface StartupOptions extends AttemptCallbacks {
   direction: Direction;
@@ -73,6 +76,8 @@ export class AttemptStartup {
   #replicationId: string | undefined;
   /** Set if another tab was catching up when the attempt started. */
   #catchUpWait: CatchUpWait | undefined;
+  #pullRecorder: PullRecorder | undefined;
+  #earlierPull: EarlierPull | undefined;
 
   constructor(options: StartupOptions) {
     this.#options = options;
@@ -90,18 +95,21 @@ export class AttemptStartup {
     const loggingIn = awaitLater(this.#logIn());
     if (catchUpLock) this.#catchUpWait = await catchUpLock.startAttempt(name, this.#options.signal);
 
-    const guess = await this.#guessStart();
+    const [guess] = await Promise.all([this.#guessStart(), this.#openPullMemory()]);
     await loggingIn;
     // A password that the app's `fetch` adds is only known from an earlier session.
     if (guess?.knownServer?.usesPassword) await this.#logIn({ assumesPassword: true });
     throwIfAborted(this.#options.signal);
     const { replicationId, actualId } = await this.#connect(guess);
 
+    // The plain route sends one request at a time.
+    const validation = remoteState?.remote.server && this.#earlierPull?.validate();
     const { checkpointer, startingPoint } = await this.#findStart(replicationId, actualId);
+    const areSkipsValid = await (validation ?? this.#earlierPull?.validate() ?? true);
     this.#checkpointer = checkpointer;
     const isTargetEmpty = await this.#isTargetEmpty();
     const wasServerBehind = await this.#handleServerBehind(startingPoint);
-    const confirmed = this.#confirmGuess(guess, startingPoint);
+    const confirmed = areSkipsValid ? this.#confirmGuess(guess, startingPoint) : undefined;
     // If a known server has lost its checkpoint, the database may be gone too.
     if (guess?.knownServer && !confirmed?.start.hasRunBefore) await this.#ensureDatabasesExist();
     if (!wasServerBehind) await this.#checkUploadRecords(startingPoint);
@@ -120,6 +128,29 @@ export class AttemptStartup {
   /** Once the signal has aborted, waits until the attempt's last checkpoint is written. */
   async waitForFinalCheckpoint(): Promise<void> {
     if (this.#replicationId) await waitForFinalCheckpoint(this.#replicationId);
+  }
+
+  /** Lets a pull remember its revisions, and a push skip those of an earlier pull. */
+  async #openPullMemory(): Promise<void> {
+    const { context, remoteState, isPush, pushProgress } = this.#direction;
+    const { checkpoint = true, doc_ids: docIds } = context.options;
+    if (!remoteState?.remote.canSkipDiff) return;
+    const { local, remote } = remoteState;
+    // The app's own methods may make up rows, or keep the checkpoints elsewhere.
+    if (!remote.isUnmodified('changes') || !remote.isUnmodified('get')) return;
+    const pairKey = await pairKeyOf(local, remote);
+    throwIfAborted(this.#options.signal);
+
+    if (isPush) {
+      // A push of a few IDs leaves the memory to the regular one.
+      const memory = docIds ? undefined : takeMemory(pairKey);
+      if (memory && checkpoint === true && !this.#options.isRetry)
+        this.#earlierPull = new EarlierPull(remote, memory);
+    } else if (checkpoint === true || checkpoint === 'source') {
+      // The push of a live `sync` passes the pulled revisions by itself.
+      const isLiveSync = pushProgress && isLive(context.options);
+      if (!isLiveSync) this.#pullRecorder = new PullRecorder(remote, pairKey);
+    }
   }
 
   // Guessing the starting point
@@ -272,6 +303,8 @@ export class AttemptStartup {
       restoreDetector,
       feedGuard: this.#feedGuard,
       ownCheckpoint,
+      pullRecorder: this.#pullRecorder,
+      earlierPull: this.#earlierPull,
       prepareQuorumCheck: () => this.#running?.observer?.prepareQuorumCheck(),
       onError: (error) => this.#onCheckpointError(error),
       log,
@@ -370,6 +403,7 @@ export class AttemptStartup {
         isRetry: this.#options.isRetry,
         failuresToPass: this.#failuresToPass,
         uploads: observer?.hints,
+        earlierPull: this.#earlierPull,
         priorityRevisions: this.#priorityRevisions,
       },
       defersFiles: context.pluginOptions.filesLast,
@@ -448,6 +482,7 @@ export class AttemptStartup {
       pipeline,
       checkpointer,
       feedGuard: this.#feedGuard,
+      pullRecorder: this.#pullRecorder,
       observer,
       callbacks: this.#options,
       signal,

@@ -17,6 +17,7 @@ import { throwIfAborted } from '../util/async.js';
 import type { Checkpointer } from './checkpointer.js';
 import type { Direction } from './direction.js';
 import type { FeedGuard } from './feed-guard.js';
+import type { PullRecorder } from './pull-memory.js';
 import type { Task, TaskResult } from './state-machine.js';
 
 /**
@@ -45,6 +46,7 @@ export interface AttemptParts {
   pipeline: Pipeline;
   checkpointer: Checkpointer;
   feedGuard: FeedGuard;
+  pullRecorder: PullRecorder | undefined;
   /** `undefined` unless exactly one of the databases is remote. */
   observer: UploadObserver | undefined;
   callbacks: AttemptCallbacks;
@@ -59,6 +61,7 @@ export class Attempt implements PushAttempt {
   readonly #pipeline: Pipeline;
   readonly #checkpointer: Checkpointer;
   readonly #feedGuard: FeedGuard;
+  readonly #pullRecorder: PullRecorder | undefined;
   readonly #callbacks: AttemptCallbacks;
   readonly #signal: AbortSignal;
   #batch: Batch | undefined;
@@ -73,6 +76,7 @@ export class Attempt implements PushAttempt {
     this.#pipeline = parts.pipeline;
     this.#checkpointer = parts.checkpointer;
     this.#feedGuard = parts.feedGuard;
+    this.#pullRecorder = parts.pullRecorder;
     this.#callbacks = parts.callbacks;
     this.#signal = parts.signal;
   }
@@ -280,6 +284,7 @@ export class Attempt implements PushAttempt {
     const presentChanges = await batch.finish();
     if (this.#signal.aborted) return { type: 'batchFinished' };
 
+    if (batch.origin === 'feed') this.#pullRecorder?.addPage(batch.page);
     this.#checkpointer.addSourceChanges(changes);
     this.#checkpointer.addSamples(presentChanges.flatMap(leavesOf));
     await this.#advance(lastSeq, changes, { isUrgent });

@@ -22,8 +22,10 @@ import { isRelativeSeq } from '../protocol/sequences.js';
 import type { DocLeaves, Seq } from '../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted, withGracePeriod } from '../util/async.js';
 import { CheckpointLog } from './checkpoint-log.js';
+import type { EarlierPull } from './earlier-pull.js';
 import type { FeedGuard } from './feed-guard.js';
 import type { OwnCheckpoint } from './own-checkpoint.js';
+import type { PullRecorder } from './pull-memory.js';
 import type { RestoreDetector } from './restore-detector.js';
 
 /**
@@ -60,6 +62,10 @@ export interface CheckpointerOptions {
   feedGuard: FeedGuard;
   /** Only for a replication with a filter. */
   ownCheckpoint: OwnCheckpoint | undefined;
+  /** Only for a pull that a later push may rely on. */
+  pullRecorder: PullRecorder | undefined;
+  /** Only for a push that relies on one. */
+  earlierPull: EarlierPull | undefined;
   /** See `PushTracker.prepareQuorumCheck`. Only a push returns a function. */
   prepareQuorumCheck: () => (() => Promise<void>) | undefined;
   /** Is called if a write or a check in the background fails. */
@@ -216,6 +222,7 @@ export class Checkpointer {
   /** Call this at the end of the feed. From then on, a checkpoint after a transfer is urgent. */
   markCaughtUp(): void {
     this.#hasCaughtUp = true;
+    this.#options.earlierPull?.end();
   }
 
   /** Adds revisions that a remote target has, for the restore check of the next checkpoint. */
@@ -397,7 +404,7 @@ export class Checkpointer {
   }
 
   async #write(scheduled: ScheduledWrite): Promise<void> {
-    const { restoreDetector, ownCheckpoint } = this.#options;
+    const { restoreDetector, ownCheckpoint, earlierPull } = this.#options;
     this.#scheduled = undefined;
     this.#lastWriteAt = performance.now();
     const position = this.#position;
@@ -406,6 +413,7 @@ export class Checkpointer {
 
     // The target comes first, so that the source's document can only be ahead after a restore.
     const isTargetWritten = await this.#writeTarget(position, samples, scheduled);
+    await earlierPull?.confirmSkips();
     this.#samples.splice(0, samples.length);
     if (!isTargetWritten) {
       this.#isPositionSaved = false;
@@ -463,11 +471,19 @@ export class Checkpointer {
   async #writeSource(position: CheckpointPosition): Promise<void> {
     const sourceLog = this.#writableSourceLog;
     if (!sourceLog) return;
-    const check = (stored: CheckpointDoc | undefined) => this.#checkWrite(sourceLog, stored);
+    let rememberPull: (() => void) | undefined;
+    const check = (stored: CheckpointDoc | undefined) => {
+      rememberPull = this.#options.pullRecorder?.prepareWrite(sourceLog, stored);
+      return this.#checkWrite(sourceLog, stored);
+    };
     const confirmFeed = this.#options.feedGuard.prepareConfirmation();
     try {
-      if (await sourceLog.write(position, { check })) confirmFeed();
-      else this.#isPositionSaved = false;
+      if (await sourceLog.write(position, { check })) {
+        confirmFeed();
+        rememberPull?.();
+      } else {
+        this.#isPositionSaved = false;
+      }
       this.#localSourceError = undefined;
     } catch (error) {
       this.#handleSourceError(error);

@@ -697,6 +697,52 @@ function applyDelayedRevisions({ disturbances, delayedRevisions, ...rest }) {
 }
 
 /**
+ * Generates a pull that is large enough for a later push to rely on it, and that push. A restore
+ * before or during the push may lose the newest of the pulled notes.
+ *
+ * @param {number} deviceIndex
+ */
+function pushAfterPull(deviceIndex) {
+  const notes = { writer: 'server', textBytes: 10 };
+  const [, pull] = backlog(deviceIndex, 'pull');
+  const [edits, push] = backlog(deviceIndex, 'push');
+  const restore = step('restore');
+  const lateRestore = stepAtRequest('restore', ['_local', '_revs_diff', '_bulk_docs'], {
+    device: fc.constant(deviceIndex),
+  });
+  return fc
+    .tuple(
+      fixedStep('cancel', { device: deviceIndex }),
+      fixedStep('import', { ...notes, count: 210 }),
+      fixedStep('backUp', {}),
+      fixedStep('import', { ...notes, count: 1 }),
+      pull.map((each) => ({ ...each, options: {} })),
+      edits.map((each) => ({ ...each, count: 1, delayMs: 5000 })),
+      fc.oneof(
+        fc.tuple(push),
+        fc.tuple(restore, push),
+        fc.tuple(restore, pull, edits, push),
+        fc.tuple(push, lateRestore),
+      ),
+    )
+    .map((parts) => parts.flat());
+}
+
+const laterPush = fc.record({
+  position: fc.constantFrom(0, 0, 50, 100),
+  steps: weighted([5, fc.constant([])], [1, device.chain(pushAfterPull)]),
+});
+
+/**
+ * Inserts the generated `laterPush` into the steps.
+ *
+ * @param {any} generated
+ */
+function applyLaterPush({ laterPush, ...rest }) {
+  return applyDisturbances({ ...rest, disturbances: [laterPush] });
+}
+
+/**
  * The fast-check arbitrary for entire scenarios.
  *
  * @type {fc.Arbitrary<any>}
@@ -726,6 +772,7 @@ export const scenarios = fc
     filesLast: fc.tuple(optional(50, true), optional(50, true)),
     fileTransfers: fc.array(fileTransfer, { maxLength: 1 }),
     delayedRevisions,
+    laterPush,
   })
   .map(applyCompression)
   .map(applyFilters)
@@ -736,6 +783,7 @@ export const scenarios = fc
   .map(applyDelayedRevisions)
   .map(applyDisturbances)
   .map(applyFiles)
+  .map(applyLaterPush)
   .map(applyAutoCompaction)
   .map((scenario) => JSON.parse(JSON.stringify(scenario)));
 

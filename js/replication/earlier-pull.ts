@@ -1,0 +1,92 @@
+// Lets the first attempt of a push skip the revisions that an earlier call has pulled, as long as
+// the server has the checkpoint of that pull. See pull-memory.ts.
+//
+// That is checked before the first upload, and again between the server's and the local write of
+// each checkpoint that passes such revisions. A later restore loses the push's own checkpoint.
+//
+// No checkpoint reveals a restore just before it was written, or behind a cache. So the server's
+// `update_seq` must not have gone back either, and the newest revisions are looked up.
+import type { Database } from '../routes/choose-route.js';
+import { RestartRequiredError } from '../errors.js';
+import { revisionKey, toDocLeaves, toRevsDiffRequest } from '../protocol/revisions.js';
+import { seqNumber } from '../protocol/sequences.js';
+import type { DocLeaves } from '../protocol/types.js';
+import { isArray } from '../util/guards.js';
+import { covers, type PullMemory } from './pull-memory.js';
+
+/** Comparing fewer revisions costs no more than the checks do. */
+const MIN_REVISIONS = 200;
+
+export class EarlierPull {
+  readonly #remote: Database;
+  readonly #memory: PullMemory;
+  readonly #keys: Set<unknown>;
+  #hasUnconfirmedSkips = false;
+
+  constructor(remote: Database, memory: PullMemory) {
+    const keys: unknown = JSON.parse(`[${memory.keys.slice(1)}]`);
+    this.#remote = remote;
+    this.#memory = { ...memory, keys: '' };
+    this.#keys = new Set(isArray(keys) && keys.length >= MIN_REVISIONS ? keys : []);
+  }
+
+  /** Whether all leaves of a local change were pulled. If so, the caller is taken to skip it. */
+  skips({ id, changes }: DocLeaves): boolean {
+    const wasPulled = changes.every(({ rev }) => this.#keys.has(revisionKey({ id, rev })));
+    this.#hasUnconfirmedSkips ||= wasPulled;
+    return wasPulled;
+  }
+
+  /**
+   * Returns whether the skips so far are valid. If not, no further change is skipped. Call this
+   * before the first upload, which would raise `update_seq`. Never rejects.
+   */
+  async validate(): Promise<boolean> {
+    if (this.#keys.size === 0) return true;
+    const isValid = await this.#hasCheckpointAnd(async () => {
+      const info = await this.#remote.optionalInfo();
+      return seqNumber(info?.update_seq) >= this.#memory.updateSeq;
+    });
+    if (!isValid) this.end();
+    return isValid;
+  }
+
+  /**
+   * Call this after the server has stored a checkpoint of the push, and before the local database
+   * does. Only then are IDs sent, because the URL might have led to another user's database.
+   *
+   * @throws {RestartRequiredError} if the server may lack a revision that was skipped.
+   */
+  async confirmSkips(): Promise<void> {
+    if (!this.#hasUnconfirmedSkips) return;
+    this.#hasUnconfirmedSkips = false;
+    const isValid = await this.#hasCheckpointAnd(async () => {
+      const rows = this.#memory.newest.splice(0).map(toDocLeaves);
+      if (rows.length === 0) return true;
+      const diff = await this.#remote.revsDiff(toRevsDiffRequest(rows));
+      return Object.keys(diff).length === 0;
+    });
+    if (!isValid) throw new RestartRequiredError('The server may have lost pulled revisions');
+  }
+
+  /** Frees the memory. Call this once all skips are confirmed or discarded. */
+  end(): void {
+    this.#keys.clear();
+    this.#hasUnconfirmedSkips = false;
+  }
+
+  /** A request that fails counts as a failed check. */
+  async #hasCheckpointAnd(check: () => Promise<boolean>): Promise<boolean> {
+    const remote = this.#remote;
+    try {
+      const reading = remote.getCheckpoint(this.#memory.checkpointId);
+      // On the plain route, nothing would retry a request that a proxy rejects as parallel.
+      if (!remote.server) await reading;
+      const [stored, hasPassed] = await Promise.all([reading, check()]);
+      return hasPassed && covers(stored, this.#memory);
+    } catch (error) {
+      remote.log.debug('Checking an earlier pull failed', error);
+      return false;
+    }
+  }
+}

@@ -1,0 +1,251 @@
+// Tests that a push skips what an earlier call has pulled, but never a revision that the server lacks.
+
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { pendingUploads } from '../../../dist/index.js';
+import { faults } from '../../support/fake-couchdb/index.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import { waitForEvent } from '../../support/record-events.mjs';
+import '../../support/virtual-time.mjs';
+
+const { withWasm, withoutWasm } = getPouchVariants(9);
+const NOTE_COUNT = 210;
+const SAMPLE_SIZE = 100;
+const CHECKPOINT_READ = { method: 'GET', path: /_local/ };
+const CHECKPOINT_WRITE = { method: 'PUT', path: /_local/ };
+
+/**
+ * Creates a server whose `restore()` loses one note, and the checkpoints. By default, nothing else
+ * reveals that: the note is not among the newest of the feed, and `update_seq` does not go back.
+ */
+async function setup(t, PouchDB, { isNewest = false, rewindsSeq = false } = {}) {
+  const notes = makeDocs(NOTE_COUNT);
+  const { couch, database, url } = await setupServer(t, { docs: notes, roundTripMs: 10 });
+  const { results } = await new PouchDB(url).changes();
+  const lostId = results.at(isNewest ? -1 : 0).id;
+  const backup = couch.db('backup');
+  backup.bulkDocs(notes.filter(({ _id }) => _id !== lostId));
+  if (!rewindsSeq) backup.seqs = structuredClone(database.seqs);
+  const restore = () => {
+    database.docs.delete(lostId);
+    database.localDocs = backup.localDocs;
+    database.seqs = backup.seqs;
+  };
+  const db = createLocalDb(t, PouchDB);
+  return {
+    couch,
+    database,
+    backup,
+    url,
+    db,
+    restore,
+    restoreAt: (when) => couch.faults.add({ when, action: { name: 'restore', before: restore } }),
+    listDiffedIds: () =>
+      couch.findRequests(/_revs_diff/).flatMap(({ bodyJSON }) => Object.keys(bodyJSON)),
+    async assertRepairedByPush(options = {}) {
+      const { docs_written } = await db.replicate.to(url, options);
+      assert.equal(docs_written, 1);
+      assert.ok(database.docs.has(lostId));
+      assert.deepEqual(await pendingUploads(db, url, options), []);
+    },
+  };
+}
+
+for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+  describe(variant, { timeout: 60_000 }, () => {
+    test('a live sync after a pull only compares the edit and a sample', async (t) => {
+      const { database, url, db, listDiffedIds } = await setup(t, PouchDB);
+      await db.replicate.from(url);
+      const reopened = new PouchDB(db.name, { adapter: 'memory' });
+      await reopened.put({ _id: 'mine' });
+
+      const sync = reopened.sync(new PouchDB(url), { live: true, retry: true });
+      await waitForEvent(sync, 'status', ({ state }) => state === 'up-to-date');
+      sync.cancel();
+      await sync;
+
+      assert.ok(database.docs.has('mine'));
+      assert.equal(new Set(listDiffedIds()).size, 1 + SAMPLE_SIZE);
+      assert.deepEqual(await pendingUploads(db, url), []);
+    });
+
+    test('so does a second one-shot sync', async (t) => {
+      const { url, db, listDiffedIds } = await setup(t, PouchDB);
+      await db.sync(url);
+      await db.put({ ...(await db.get('note-00000')), text: 'edited' });
+
+      const { push } = await db.sync(url);
+
+      assert.equal(push.docs_written, 1);
+      assert.ok(listDiffedIds().length <= 1 + SAMPLE_SIZE);
+    });
+
+    test('repairs a restore between the pull and the push', async (t) => {
+      const { url, db, restore, assertRepairedByPush } = await setup(t, PouchDB);
+      await db.replicate.from(url);
+      restore();
+      await assertRepairedByPush();
+    });
+
+    test("repairs a restore just before the push's checkpoint", async (t) => {
+      const { url, db, restoreAt, assertRepairedByPush } = await setup(t, PouchDB);
+      await db.replicate.from(url);
+      restoreAt(CHECKPOINT_WRITE);
+      await assertRepairedByPush();
+    });
+
+    for (const sign of ['rewindsSeq', 'isNewest']) {
+      test(`repairs a restore just before the pull's checkpoint: ${sign}`, async (t) => {
+        const scene = await setup(t, PouchDB, { [sign]: true });
+        scene.restoreAt(CHECKPOINT_WRITE);
+        await scene.db.replicate.from(scene.url);
+        await scene.assertRepairedByPush();
+      });
+    }
+  });
+}
+
+describe('a restore that loses one pulled note is repaired', { timeout: 60_000 }, () => {
+  test('before an edit is uploaded, which may depend on the note', async (t) => {
+    const { couch, url, db, restore } = await setup(t, withWasm);
+    await db.replicate.from(url);
+    await db.put({ _id: 'mine' });
+    restore();
+
+    await db.replicate.to(url);
+
+    const uploads = couch.findRequests(/_bulk_docs/).flatMap(({ bodyJSON }) => bodyJSON.docs);
+    assert.deepEqual(
+      uploads.map(({ _id }) => _id === 'mine'),
+      [false, true],
+    );
+  });
+
+  test("if the backup has the push's checkpoint, and an earlier one of the pull", async (t) => {
+    const { database, backup, url, db, restore, ...scene } = await setup(t, withWasm);
+    await db.replicate.to(url);
+    const pull = db.replicate.from(url, { live: true });
+    await waitForEvent(pull, 'paused');
+    backup.localDocs = structuredClone(database.localDocs);
+    database.put({ _id: 'later' });
+    backup.seqs = database.seqs;
+    await waitForEvent(pull, 'paused');
+    pull.cancel();
+    await pull;
+    restore();
+    await scene.assertRepairedByPush();
+  });
+
+  for (const options of [{}, { since: 'now' }, { fastSync: false }]) {
+    test(`if a pull with ${JSON.stringify(options)} has rewritten the checkpoint`, async (t) => {
+      const { url, db, restore, assertRepairedByPush } = await setup(t, withWasm);
+      await db.replicate.from(url);
+      restore();
+      await db.replicate.from(url, options);
+      await assertRepairedByPush();
+    });
+  }
+
+  for (const checkpoint of [false, 'source', 'target']) {
+    test(`with checkpoint: ${checkpoint}`, async (t) => {
+      const { url, db, restore, assertRepairedByPush } = await setup(t, withWasm);
+      await db.replicate.from(url, { checkpoint });
+      restore();
+      await assertRepairedByPush({ checkpoint });
+    });
+  }
+
+  for (const status of [403, 503]) {
+    test(`if the pull's checkpoint has got status ${status}`, async (t) => {
+      const { couch, url, db, restoreAt, assertRepairedByPush } = await setup(t, withWasm);
+      couch.faults.add({ when: CHECKPOINT_WRITE, action: faults.status(status) });
+      restoreAt(() => couch.countRequests(/^PUT .*_local/) > 0);
+      await db.replicate.from(url);
+      await assertRepairedByPush();
+    });
+  }
+
+  test("if a cache still has the pull's checkpoint", async (t) => {
+    const { couch, database, url, db, ...scene } = await setup(t, withWasm, { isNewest: true });
+    await db.replicate.from(url);
+    const [{ body }] = database.localDocs.values();
+    const [write] = couch.findRequests(/^PUT .*_local/);
+    const when = (request) => request.url.startsWith(write.url);
+    couch.faults.add({ when, times: Infinity, action: faults.status(200, body) });
+    scene.restore();
+    await scene.assertRepairedByPush();
+  });
+
+  test('by the next push, if one is cancelled while it writes its checkpoint', async (t) => {
+    const { couch, url, db, restore, assertRepairedByPush } = await setup(t, withWasm);
+    await db.replicate.from(url);
+    const push = db.replicate.to(url);
+    const before = () => {
+      restore();
+      push.cancel();
+    };
+    couch.faults.add({ when: CHECKPOINT_WRITE, action: { name: 'restore', before } });
+    await push;
+    await assertRepairedByPush();
+  });
+});
+
+describe('a push after a pull', { timeout: 60_000 }, () => {
+  test('skips the notes of more pulls than a checkpoint has sessions', async (t) => {
+    const { database, url, db, listDiffedIds } = await setup(t, withWasm);
+    for (const note of makeDocs(7, NOTE_COUNT)) {
+      database.put(note);
+      await db.replicate.from(url);
+    }
+    await db.replicate.to(url);
+    assert.equal(listDiffedIds().length, SAMPLE_SIZE);
+  });
+
+  test('uploads a local leaf that conflicts with a pulled one', async (t) => {
+    const { database, url, db } = await setup(t, withWasm);
+    await db.put({ _id: 'note-00000', text: 'mine' });
+    await db.replicate.from(url);
+    await db.replicate.to(url);
+    assert.equal(database.leaves('note-00000').length, 2);
+  });
+
+  test('compares everything if its checkpoint is only in one database', async (t) => {
+    const { url, db, listDiffedIds } = await setup(t, withWasm);
+    await db.replicate.from(url);
+    await db.replicate.to(url, { checkpoint: 'target' });
+    assert.equal(new Set(listDiffedIds()).size, NOTE_COUNT);
+  });
+
+  test("shows every note to the app's own revsDiff", async (t) => {
+    const { url, db, listDiffedIds } = await setup(t, withWasm);
+    await db.replicate.from(url);
+    const remote = new withWasm(url);
+    const revsDiff = remote.revsDiff.bind(remote);
+    remote.revsDiff = (request) => revsDiff(request);
+    await db.replicate.to(remote);
+    assert.equal(new Set(listDiffedIds()).size, NOTE_COUNT);
+  });
+
+  test('uploads everything if the URL now leads to another database', async (t) => {
+    const { couch, url, db } = await setup(t, withWasm);
+    await db.replicate.from(url);
+    couch.db('other').bulkDocs(makeDocs(NOTE_COUNT, NOTE_COUNT));
+    const fetch = (resource, init) => withWasm.fetch(resource.replace('/db/', '/other/'), init);
+    const { docs_written } = await db.replicate.to(new withWasm(url, { fetch }));
+    assert.equal(docs_written, NOTE_COUNT);
+  });
+
+  test('sends nothing about a local database that was destroyed', async (t) => {
+    const { couch, url, db } = await setup(t, withWasm);
+    await db.replicate.from(url);
+    await db.destroy();
+    const recreated = new withWasm(db.name, { adapter: 'memory' });
+    t.after(() => recreated.destroy());
+    const action = { name: 'count' };
+    const reads = couch.faults.add({ when: CHECKPOINT_READ, times: Infinity, action });
+    await recreated.replicate.to(url);
+    assert.equal(reads.hits, 1);
+  });
+});
