@@ -11,7 +11,6 @@ import { loadCachedServer, type CachedServer } from '../routes/plain/server-cach
 import { hasStatus, RestartRequiredError } from '../errors.js';
 import { Pipeline } from '../pipeline/pipeline.js';
 import { replicatePriorityDocs } from '../pipeline/priority-docs.js';
-import { isLive } from '../pouchdb/internals.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
 import { revisionKey } from '../protocol/revisions.js';
 import type { Seq } from '../protocol/types.js';
@@ -132,7 +131,7 @@ export class AttemptStartup {
 
   /** Lets a pull remember its revisions, and a push skip those of an earlier pull. */
   async #openPullMemory(): Promise<void> {
-    const { context, remoteState, isPush, pushProgress } = this.#direction;
+    const { context, remoteState, isPush } = this.#direction;
     const { checkpoint = true, doc_ids: docIds } = context.options;
     if (!remoteState?.remote.canSkipDiff) return;
     const { local, remote } = remoteState;
@@ -147,9 +146,7 @@ export class AttemptStartup {
       if (memory && checkpoint === true && !this.#options.isRetry)
         this.#earlierPull = new EarlierPull(remote, memory);
     } else if (checkpoint === true || checkpoint === 'source') {
-      // The push of a live `sync` passes the pulled revisions by itself.
-      const isLiveSync = pushProgress && isLive(context.options);
-      if (!isLiveSync) this.#pullRecorder = new PullRecorder(remote, pairKey);
+      this.#pullRecorder = new PullRecorder(remote, pairKey);
     }
   }
 

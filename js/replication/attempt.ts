@@ -163,6 +163,7 @@ export class Attempt implements PushAttempt {
     });
     this.#hasBatchWritten = false;
     const { page, origin } = this.#batch;
+    if (origin === 'feed' && !this.#hasReachedEnd) this.#pullRecorder?.addPage(page);
     if (page.changes.length >= MIN_BACKLOG_CHANGES) await this.#startBacklog();
     if (origin === 'feed') progress.startBatch(page.changes, await this.#countChangesAfter(page));
     return { type: 'page', page, isCheckpointBlocked: this.#isCheckpointBlocked };
@@ -284,7 +285,6 @@ export class Attempt implements PushAttempt {
     const presentChanges = await batch.finish();
     if (this.#signal.aborted) return { type: 'batchFinished' };
 
-    if (batch.origin === 'feed') this.#pullRecorder?.addPage(batch.page);
     this.#checkpointer.addSourceChanges(changes);
     this.#checkpointer.addSamples(presentChanges.flatMap(leavesOf));
     await this.#advance(lastSeq, changes, { isUrgent });

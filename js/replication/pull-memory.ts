@@ -53,11 +53,12 @@ export function covers(doc: CheckpointDoc | undefined, memory: PullMemory): bool
   return seqNumber(findSession(doc, memory.sessionId)?.last_seq) >= memory.checkpointSeq;
 }
 
-/** Adds the feed of one attempt of a pull to the memory. */
+/** Adds the backlog of one attempt of a pull to the memory. */
 export class PullRecorder {
   readonly #source: Database;
   readonly #pairKey: string;
-  readonly #initialFailureCount: number;
+  /** The failures before the first page. They include the aborted requests of a wrong guess. */
+  #initialFailureCount: number | undefined;
   /** The keys that no checkpoint covers yet, in the format of {@link PullMemory.keys}. */
   #keys = '';
   #characterCount = 0;
@@ -65,14 +66,14 @@ export class PullRecorder {
   #updateSeq = 0;
   #isInDoubt = false;
 
-  /** Create it before the feed is requested. */
   constructor(source: Database, pairKey: string) {
     this.#source = source;
     this.#pairKey = pairKey;
-    this.#initialFailureCount = source.failureCount;
   }
 
+  /** Call this as soon as a page is read. */
   addPage({ changes, lastSeq, pending }: ChangesPage): void {
+    this.#initialFailureCount ??= this.#source.failureCount;
     this.#updateSeq = Math.max(this.#updateSeq, seqNumber(lastSeq) + (pending ?? 0));
     if (this.#characterCount > MAX_CHARACTERS) return;
     const keys: string[] = [];
@@ -109,7 +110,7 @@ export class PullRecorder {
     // Only a later sequence tells this checkpoint from the earlier ones of its session.
     const hasAdvanced = checkpointSeq > this.#checkpointSeq;
     // A restore comes with an outage, which retries may have hidden.
-    const hasFailed = this.#source.failureCount > this.#initialFailureCount;
+    const hasFailed = this.#source.failureCount !== this.#initialFailureCount;
     if (!sessionId || !hasAdvanced || hasFailed || this.#isInDoubt) return;
     this.#checkpointSeq = checkpointSeq;
 

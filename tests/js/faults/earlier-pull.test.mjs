@@ -124,16 +124,14 @@ describe('a restore that loses one pulled note is repaired', { timeout: 60_000 }
   });
 
   test("if the backup has the push's checkpoint, and an earlier one of the pull", async (t) => {
-    const { database, backup, url, db, restore, ...scene } = await setup(t, withWasm);
+    const { couch, database, backup, url, db, restore, ...scene } = await setup(t, withWasm);
     await db.replicate.to(url);
-    const pull = db.replicate.from(url, { live: true });
-    await waitForEvent(pull, 'paused');
-    backup.localDocs = structuredClone(database.localDocs);
-    database.put({ _id: 'later' });
-    backup.seqs = database.seqs;
-    await waitForEvent(pull, 'paused');
-    pull.cancel();
-    await pull;
+    const before = () => {
+      backup.localDocs = structuredClone(database.localDocs);
+    };
+    couch.faults.add({ when: CHECKPOINT_WRITE, after: 1, action: { name: 'back up', before } });
+    await db.replicate.from(url, { batch_size: 3, batches_limit: 1 });
+    assert.equal(backup.localDocs.size, 2);
     restore();
     await scene.assertRepairedByPush();
   });
@@ -201,6 +199,24 @@ describe('a push after a pull', { timeout: 60_000 }, () => {
     }
     await db.replicate.to(url);
     assert.equal(listDiffedIds().length, SAMPLE_SIZE);
+  });
+
+  test('skips the notes if the device has pushed before its first pull', async (t) => {
+    const { url, db, listDiffedIds } = await setup(t, withWasm);
+    await db.replicate.to(url);
+    await db.replicate.from(url);
+    await db.replicate.to(url);
+    assert.equal(listDiffedIds().length, SAMPLE_SIZE);
+  });
+
+  test('skips the notes of a live sync that was cancelled when it paused', async (t) => {
+    const { url, db, listDiffedIds } = await setup(t, withWasm);
+    const sync = db.sync(url, { live: true });
+    await waitForEvent(sync, 'paused');
+    sync.cancel();
+    await sync;
+    await db.replicate.to(url);
+    assert.ok(listDiffedIds().length < NOTE_COUNT);
   });
 
   test('uploads a local leaf that conflicts with a pulled one', async (t) => {
