@@ -3,6 +3,9 @@
 // Only the slow steps run here: the diff, the download, and the upload to a server. Each group then
 // becomes a batch, so local writes, events, retries and checkpoints take their usual path. The leaves
 // of a document are always in the same group.
+//
+// A local database gets all files that have arrived since its last write. PouchDB hashes a `Blob` in
+// small asynchronous steps (`binaryMd5` in pouchdb-md5), which only overlap within one write.
 import { builtinReadSize } from '../options.js';
 import { totalBytesOf } from '../progress.js';
 import {
@@ -36,10 +39,10 @@ import type { WriteResult } from './writer.js';
 /** The documents that share a diff. The link is idle for a round trip between two rounds. */
 const MAX_ROUND_DOCS = 500;
 
-/** The share of `maxBufferBytes` for a group of downloads. A failed attempt loses the group. */
-const DOWNLOAD_GROUP_SHARE = 1 / 16;
-
-/** The same for uploads. Each group has its own diff, because another tab may upload it too. */
+/**
+ * The share of `maxBufferBytes` for a group of uploads. Each group has its own diff, because another
+ * tab may upload it too.
+ */
 const UPLOAD_GROUP_SHARE = 1 / 4;
 
 /** The parts of a batch whose requests have ended. */
@@ -109,24 +112,50 @@ export class DeferredTransfer {
     const downloads = groups.map((group) => ({ group, job: this.#enqueue(group, diff) }));
     for (const { group, job } of downloads) {
       this.#queue.setUploading(context.target.isRemote);
-      const fetched = await context.source.rejectOnOutage(fetchAll(job), signal);
-      await this.#deliver(group, diff, fetched);
+      if (context.target.isRemote || hasConflict(group)) {
+        const fetched = await context.source.rejectOnOutage(fetchAll(job), signal);
+        await this.#deliver(group, diff, fetched);
+      } else {
+        await this.#deliverOnArrival(group, diff, job);
+      }
     }
     this.#round = undefined;
     this.#queue.setIdsInTransfer([]);
   }
 
+  /** Divides a group that has one leaf of each document. The downloader limits the bytes of a part. */
+  async #deliverOnArrival(
+    group: DeferredRevision[],
+    diff: DiffResult,
+    job: FetchJob,
+  ): Promise<void> {
+    const { context, signal } = this.#options;
+    let remaining = group;
+    while (job.hasMore) {
+      const fetched = await context.source.rejectOnOutage(job.next(false), signal);
+      const ids = documentIdsOf(fetched);
+      const arrived = remaining.filter(({ revision }) => ids.has(revision.id));
+      remaining = remaining.filter(({ revision }) => !ids.has(revision.id));
+      if (ids.size > 0) await this.#deliver(arrived, diff, fetched);
+    }
+    // The target already has these revisions, or no longer needs them.
+    if (remaining.length > 0) await this.#deliver(remaining, diff, mergeResults([]));
+  }
+
   #selectGroups(): DeferredRevision[][] {
     const { context } = this.#options;
-    const share = context.target.isRemote ? UPLOAD_GROUP_SHARE : DOWNLOAD_GROUP_SHARE;
-    const maxBytes = maxBufferBytesOf(context.pluginOptions) * share;
+    const maxUploadBytes = maxBufferBytesOf(context.pluginOptions) * UPLOAD_GROUP_SHARE;
     const maxCount = builtinReadSize(context.options.batch_size);
     let group: DeferredRevision[] = [];
     let groupBytes = 0;
     const groups = [group];
     for (const leaves of this.#queue.oldest(MAX_ROUND_DOCS)) {
       const bytes = totalBytesOf(leaves.flatMap(({ files }) => files));
-      const isFull = groupBytes + bytes > maxBytes || group.length >= maxCount;
+      // A download with several leaves cannot be divided, so no other document shares it.
+      const mayJoin = context.target.isRemote
+        ? groupBytes + bytes <= maxUploadBytes
+        : !hasConflict([...group, ...leaves]);
+      const isFull = !mayJoin || group.length >= maxCount;
       if (isFull && group.length > 0) {
         if (!context.source.isRemote) break;
         group = [];
@@ -258,6 +287,15 @@ export class DeferredTransfer {
 function selectDiff({ missing, failed }: DiffResult, group: DeferredRevision[]): DiffResult {
   const lacking = group.filter(({ revision }) => isMissingIn(missing, revision));
   return { missing: diffWithAllMissing(toChanges(lacking)), failed };
+}
+
+function hasConflict(group: DeferredRevision[]): boolean {
+  return new Set(group.map(({ revision }) => revision.id)).size < group.length;
+}
+
+function documentIdsOf({ docs, missing, omitted, failed }: FetchResult): Set<string> {
+  const unread = [...missing, ...omitted, ...failed.map(({ revision }) => revision)];
+  return new Set([...docs.map(revisionOf), ...unread].map(({ id }) => id));
 }
 
 async function fetchAll(job: FetchJob): Promise<FetchResult> {

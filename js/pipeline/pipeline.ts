@@ -106,6 +106,8 @@ export class Pipeline {
   #currentLeaves: CurrentLeaves | undefined;
   /** Starts at the end of the feed, so that files do not compete with a backlog of notes. */
   #deferredTransfer: DeferredTransfer | undefined;
+  /** Whether the latest batch that was taken had deferred revisions. */
+  #wasDeferredLast = false;
 
   /** The batches that are prepared but not yet taken. */
   readonly #queue: Batch[] = [];
@@ -179,9 +181,10 @@ export class Pipeline {
       }
 
       if (next?.page.isEnd) this.#pendingChanges &&= 0;
-      const deferredBatch = this.#pollDeferred({
-        isAtEnd: next ? next.page.isEnd : onIdle !== undefined,
-      });
+      const isAtEnd = next ? next.page.isEnd : onIdle !== undefined;
+      // If files arrive faster than they are written, some are always ready. So the two take turns.
+      const isTurnOfQueue = this.#wasDeferredLast && next && (this.#isLive || !isAtEnd);
+      const deferredBatch = isTurnOfQueue ? undefined : this.#pollDeferred({ isAtEnd });
       if (deferredBatch) return deferredBatch;
 
       const mayRetry = this.#mayQueueRetries({ isCaughtUp: onIdle !== undefined });
@@ -427,6 +430,7 @@ export class Pipeline {
 
   #dequeue(batch: Batch): Batch {
     this.#queue.shift();
+    this.#wasDeferredLast = false;
     this.#pendingChanges = batch.page.pending ?? this.#pendingChanges;
     this.#consumed.notifyAll();
     this.#options.stages.retryQueue.startBatch(batch.page.changes);
@@ -470,6 +474,7 @@ export class Pipeline {
     const group = this.#deferredTransfer?.poll();
     if (!group) return undefined;
 
+    this.#wasDeferredLast = true;
     const { changes } = group;
     const page = {
       changes,

@@ -9,6 +9,11 @@ const LEVEL_ADAPTERS = ['leveldb', 'memory', 'localstorage'];
 
 const guardedInstances = new WeakSet<PouchInstance>();
 
+/** Whether the adapter is one of PouchDB's own that are built on pouchdb-adapter-leveldb-core. */
+export function usesLevelDb(db: PouchInstance): boolean {
+  return LEVEL_ADAPTERS.includes(db.adapter);
+}
+
 /** Whether a write can delete the bodies of recent revisions. */
 export function compactsOnWrite(db: PouchInstance): boolean {
   return Boolean(db.auto_compaction) || Boolean(db.__opts?.revs_limit);
@@ -20,8 +25,7 @@ export function compactsOnWrite(db: PouchInstance): boolean {
  * instance's `changes()` for every read.
  */
 export function guardLevelChanges(db: PouchInstance): void {
-  if (!compactsOnWrite(db) || !LEVEL_ADAPTERS.includes(db.adapter) || guardedInstances.has(db))
-    return;
+  if (!compactsOnWrite(db) || !usesLevelDb(db) || guardedInstances.has(db)) return;
   guardedInstances.add(db);
   const read = db._changes.bind(db);
   db._changes = (options) =>

@@ -150,8 +150,12 @@ export abstract class BaseDatabase {
     return download;
   }
 
-  /** Compares a few revisions with one call or request, without retries. */
-  abstract revsDiff(request: RevsDiffRequest): Promise<RevsDiff>;
+  /**
+   * Compares revisions, without retries. A server gets one request.
+   *
+   * @param signal - Stops a local database between two slices.
+   */
+  abstract revsDiff(request: RevsDiffRequest, signal?: AbortSignal): Promise<RevsDiff>;
 
   /** The app's own `revsDiff` may exclude documents, so it has to see every change. */
   get canSkipDiff(): boolean {
@@ -162,7 +166,7 @@ export abstract class BaseDatabase {
   createDiff(_settings: TransferSettings): DiffFunction {
     return async (rows, signal) => {
       throwIfAborted(signal);
-      return { missing: await this.revsDiff(toRevsDiffRequest(rows)), failed: [] };
+      return { missing: await this.revsDiff(toRevsDiffRequest(rows), signal), failed: [] };
     };
   }
 

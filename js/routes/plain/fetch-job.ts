@@ -2,6 +2,8 @@
 //
 // A read limits the size of the documents, but not that of attachments which are still stubs. So
 // its result is divided into groups, and the next groups are completed while one is written.
+// Those that are complete by then are delivered together, because PouchDB hashes the attachments of
+// one write concurrently.
 import { attachmentsOf, generationOf } from '../../protocol/revisions.js';
 import type { Doc, RevisionRef } from '../../protocol/types.js';
 import { awaitLater } from '../../util/async.js';
@@ -36,6 +38,7 @@ interface Group {
   readonly docs: Doc[];
   stubBytes: number;
   completion?: Promise<FetchResult>;
+  isComplete?: boolean;
 }
 
 export class PlainFetchJob implements FetchJob {
@@ -59,7 +62,7 @@ export class PlainFetchJob implements FetchJob {
   }
 
   async next(waitForAll: boolean): Promise<FetchResult> {
-    if (this.#groups.length > 0) return this.#completeNextGroup();
+    if (this.#groups.length > 0) return this.#takeGroups();
     const { count, byteCount, ...read } = await this.#options.fetchNext(
       this.#unfetchedCount,
       waitForAll,
@@ -69,7 +72,7 @@ export class PlainFetchJob implements FetchJob {
     this.#announceFiles(current.docs);
     this.#options.context.stats.progress.recordRead(count, byteCount);
     this.#groups = this.#splitIntoGroups(current.docs);
-    return mergeResults([{ ...current, docs: [] }, await this.#completeNextGroup()]);
+    return mergeResults([{ ...current, docs: [] }, await this.#takeGroups()]);
   }
 
   /** The target may have the attachments of an edit, so those are not reported as files. */
@@ -92,7 +95,7 @@ export class PlainFetchJob implements FetchJob {
     return { ...result, docs: [...result.docs].sort((a, b) => positionOf(a) - positionOf(b)) };
   }
 
-  /** Returns at least one group, which may be empty. */
+  /** Returns at least one group, which may be empty. The leaves of a document share a group. */
   #splitIntoGroups(docs: Doc[]): Group[] {
     let group: Group = { docs: [], stubBytes: 0 };
     const groups = [group];
@@ -101,7 +104,8 @@ export class PlainFetchJob implements FetchJob {
       // A large download starts a group, so that earlier documents do not wait for it.
       const isLarge = this.#options.context.source.isRemote && stubBytes >= MIN_LARGE_BYTES;
       const isFull = group.stubBytes + stubBytes > this.#maxBufferBytes * BUFFER_SHARE_PER_GROUP;
-      if ((isFull || isLarge) && group.docs.length > 0) {
+      const previous = group.docs[group.docs.length - 1];
+      if ((isFull || isLarge) && previous && previous._id !== doc._id) {
         group = { docs: [], stubBytes: 0 };
         groups.push(group);
       }
@@ -111,28 +115,42 @@ export class PlainFetchJob implements FetchJob {
     return groups;
   }
 
-  #completeNextGroup(): Promise<FetchResult> {
-    const group = this.#groups.shift();
-    if (!group) throw new RangeError('No documents are left');
-    group.completion ??= this.#completeGroup(group);
-    let startedBytes = group.stubBytes;
-    for (const following of this.#groups) {
-      startedBytes += following.stubBytes;
-      if (startedBytes > this.#maxBufferBytes) break;
-      following.completion ??= awaitLater(this.#completeGroup(following));
+  async #takeGroups(): Promise<FetchResult> {
+    if (this.#groups.length === 0) throw new RangeError('No documents are left');
+    const completions = this.#firstGroupsWithin(this.#maxBufferBytes).map((group) => {
+      group.completion ??= awaitLater(this.#completeGroup(group));
+      return group.completion;
+    });
+    await completions[0];
+    const fitting = this.#firstGroupsWithin(this.#maxBufferBytes * BUFFER_SHARE_PER_GROUP);
+    let count = 1;
+    while (fitting[count]?.isComplete) count += 1;
+    this.#groups.splice(0, count);
+    return mergeResults(await Promise.all(completions.slice(0, count)));
+  }
+
+  /** Includes the very first group, however large it is. */
+  #firstGroupsWithin(maxBytes: number): Group[] {
+    const groups: Group[] = [];
+    let totalBytes = 0;
+    for (const group of this.#groups) {
+      totalBytes += group.stubBytes;
+      if (totalBytes > maxBytes && groups.length > 0) break;
+      groups.push(group);
     }
-    return group.completion;
+    return groups;
   }
 
   /** An edit and a compaction may remove a revision before its attachments are read. */
-  async #completeGroup({ docs }: Group): Promise<FetchResult> {
+  async #completeGroup(group: Group): Promise<FetchResult> {
     const { refresh } = this.#options;
-    let result = await this.#complete(createResult({ docs }));
+    let result = await this.#complete(createResult({ docs: group.docs }));
     for (let tries = 0; refresh && result.missing.length > 0 && tries < MAX_REFRESHES; tries++) {
       const current = await refresh(createResult({ missing: result.missing }));
       const completed = await this.#complete(current);
       result = this.#inFeedOrder(mergeResults([{ ...result, missing: [] }, completed]));
     }
+    group.isComplete = true;
     return result;
   }
 

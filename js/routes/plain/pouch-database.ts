@@ -41,10 +41,11 @@ import type {
   RevsDiffRequest,
   Seq,
 } from '../../protocol/types.js';
-import { fromCallback } from '../../util/async.js';
+import { fromCallback, throwIfAborted } from '../../util/async.js';
 import { clone } from '../../util/clone.js';
 import { withLock } from '../../util/web-locks.js';
 import { BaseDatabase } from '../route.js';
+import { CallSlicer } from './call-slicer.js';
 import { PendingWrites } from './pending-writes.js';
 import { createPouchWrite } from './pouch-write.js';
 import type { TransferSettings, WriteFunction } from '../transfer.js';
@@ -75,6 +76,7 @@ export class PouchDatabase extends BaseDatabase {
   readonly indexPause = new IndexPause(this.pouch, () => this.updateSeq());
   /** The listeners of the app's own `db.changes()` run in the zone of a write. */
   readonly #runInZone = captureZone();
+  readonly #slicer = CallSlicer.for(this.pouch);
 
   constructor(pouch: PouchInstance, log: Log) {
     super(pouch, log);
@@ -186,8 +188,12 @@ export class PouchDatabase extends BaseDatabase {
     return this.call(() => this.pouch.changes(query), Infinity).finally(endReservation);
   }
 
-  revsDiff(request: RevsDiffRequest): Promise<RevsDiff> {
-    return this.call(() => this.pouch.revsDiff(request));
+  revsDiff(request: RevsDiffRequest, signal?: AbortSignal): Promise<RevsDiff> {
+    const compare = (slice: RevsDiffRequest) => {
+      if (signal) throwIfAborted(signal);
+      return this.call(() => this.pouch.revsDiff(slice));
+    };
+    return this.#slicer?.diff(request, compare) ?? compare(request);
   }
 
   /**
@@ -242,7 +248,7 @@ export class PouchDatabase extends BaseDatabase {
   }
 
   createWrite({ options }: TransferSettings): WriteFunction {
-    return createPouchWrite(this.pouch, this.indexPause, (docs) =>
+    return createPouchWrite(this.pouch, this.indexPause, this.#slicer, (docs) =>
       this.bulkDocsUnwrapped(docs, options),
     );
   }

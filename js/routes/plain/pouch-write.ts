@@ -7,6 +7,7 @@ import type { PouchInstance } from '../../pouchdb/internals.js';
 import { takeWholeDocuments } from '../../protocol/leaves.js';
 import type { BulkDocsResult, Doc } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
+import type { CallSlicer } from './call-slicer.js';
 import { isolateFailures } from './isolate-failures.js';
 import type { WriteFunction } from '../transfer.js';
 
@@ -20,10 +21,12 @@ const MAIN_THREAD_LIMITS = { firstCount: 100, minCount: 25, maxCount: 250, targe
 export function createPouchWrite(
   pouch: PouchInstance,
   indexPause: IndexPause,
+  slicer: CallSlicer | undefined,
   bulkDocs: (docs: Doc[]) => Promise<BulkDocsResult[]>,
 ): WriteFunction {
   // In Node and in workers, one large write is faster than many small ones.
-  let docsPerCall = isMainThread ? MAIN_THREAD_LIMITS.firstCount : Infinity;
+  const maxDocsPerCall = slicer?.maxDocs ?? Infinity;
+  let docsPerCall = isMainThread ? MAIN_THREAD_LIMITS.firstCount : maxDocsPerCall;
   return async (tally, { signal, restoreAttachments }) => {
     const writeGroup = (docs: Doc[]) =>
       bulkDocs(docs).catch(async (error: unknown) => {
@@ -31,10 +34,7 @@ export function createPouchWrite(
         if (!hasStatus(error, 412) || !(await restoreAttachments?.(docs))) throw error;
         return bulkDocs(docs);
       });
-    const run = async (part: Doc[]) => {
-      const docs = part.filter((doc) => tally.isUnresolved(doc));
-      if (docs.length === 0) return;
-      await indexPause.wait();
+    const writeSlice = async (docs: Doc[]) => {
       throwIfAborted(signal);
       const startedAt = performance.now();
       await yieldToEventLoop();
@@ -42,9 +42,16 @@ export function createPouchWrite(
       for (const group of splitIntoSafeWrites(pouch, docs)) results.push(await writeGroup(group));
       tally.recordResponse(docs, results.flat());
       indexPause.recordWrite(docs, signal);
-      if (docs.length >= docsPerCall) {
-        docsPerCall = fittingCount(docs.length, performance.now() - startedAt);
+      if (isMainThread && docs.length >= docsPerCall) {
+        const count = fittingCount(docs.length, performance.now() - startedAt);
+        docsPerCall = Math.min(count, maxDocsPerCall);
       }
+    };
+    const run = async (part: Doc[]) => {
+      const docs = part.filter((doc) => tally.isUnresolved(doc));
+      if (docs.length === 0) return;
+      await indexPause.wait();
+      await (slicer?.run(() => writeSlice(docs)) ?? writeSlice(docs));
     };
     const onFailure = (doc: Doc, error: unknown) => tally.recordFailure(doc, error);
     const queue = tally.unresolvedDocs;
