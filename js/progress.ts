@@ -2,7 +2,8 @@
 //
 // The feed only counts changes. Each one is weighed with the average size of the documents so far.
 // Attachments are added once their stubs are read, and count while their bytes arrive.
-import type { DocLeaves, RevsDiff } from './protocol/types.js';
+import type { RevisionSet } from './protocol/revision-set.js';
+import type { DocLeaves } from './protocol/types.js';
 
 /** The size of a document until one has been read. */
 const ASSUMED_DOC_BYTES = 1_000;
@@ -81,7 +82,7 @@ export class ProgressMeter {
   /** `null` if the source does not report how many changes are left. */
   #changesAfterBatch: number | null = null;
   /** The documents of the current batch that are not done, with the leaves that the target may lack. */
-  readonly #unwrittenRevs = new Map<string, string[]>();
+  readonly #unwrittenRevs = new Map<string, readonly { rev: string }[]>();
   /** Set from the start of an attempt until its first batch, which may repeat earlier changes. */
   #isNewAttempt = false;
 
@@ -135,10 +136,7 @@ export class ProgressMeter {
     this.#changesInBatch = rows.length;
     this.#changesAfterBatch = changesAfterBatch;
     this.#unwrittenRevs.clear();
-    for (const { id, changes } of rows) {
-      const revs = changes.map(({ rev }) => rev);
-      this.#unwrittenRevs.set(id, revs);
-    }
+    for (const { id, changes } of rows) this.#unwrittenRevs.set(id, changes);
     this.#report();
   }
 
@@ -174,13 +172,13 @@ export class ProgressMeter {
   }
 
   /** @param failed - The documents that could not be compared. */
-  recordDiff(rows: DocLeaves[], missing: RevsDiff, failed: { id: string }[]): void {
+  recordDiff(rows: DocLeaves[], missing: RevisionSet, failed: { id: string }[]): void {
     const failedIds = new Set(failed.map(({ id }) => id));
     for (const { id } of rows) {
       if (failedIds.has(id)) continue;
-      const missingRevs = missing[id]?.missing ?? [];
-      if (missingRevs.length === 0) this.#backlog.presentDocs += 1;
-      this.#retainUnwritten(id, (rev) => missingRevs.includes(rev));
+      const leaves = missing.revisionsOf(id);
+      if (leaves.length === 0) this.#backlog.presentDocs += 1;
+      if (this.#unwrittenRevs.has(id)) this.#setUnwritten(id, leaves);
     }
   }
 
@@ -211,12 +209,9 @@ export class ProgressMeter {
 
   recordWritten(revisions: { id: string; rev: string }[]): void {
     for (const { id, rev } of revisions) {
-      const files = this.#files.get(id) ?? [];
-      const otherFiles = files.filter((file) => file.rev !== rev);
-      // Such a note is only done with its batch, because another of its leaves may fail again.
-      const isRetriedNote = this.#waitingIds.has(id) && !files.some(({ isLarge }) => isLarge);
-      if (!isRetriedNote) this.#setFiles(id, otherFiles);
-      this.#retainUnwritten(id, (unwrittenRev) => unwrittenRev !== rev);
+      if (this.#files.has(id)) this.#removeFiles(id, rev);
+      const others = this.#unwrittenRevs.get(id)?.filter((leaf) => leaf.rev !== rev);
+      if (others) this.#setUnwritten(id, others);
     }
     this.#report();
   }
@@ -306,11 +301,17 @@ export class ProgressMeter {
     return remainingMs > 0 ? remainingMs / 1000 : null;
   }
 
-  #retainUnwritten(id: string, isUnwritten: (rev: string) => boolean): void {
-    const revs = this.#unwrittenRevs.get(id)?.filter(isUnwritten);
-    if (!revs) return;
-    if (revs.length > 0 || this.#files.has(id)) this.#unwrittenRevs.set(id, revs);
+  #setUnwritten(id: string, leaves: readonly { rev: string }[]): void {
+    if (leaves.length > 0 || this.#files.has(id)) this.#unwrittenRevs.set(id, leaves);
     else this.#unwrittenRevs.delete(id);
+  }
+
+  #removeFiles(id: string, writtenRev: string): void {
+    const files = this.#files.get(id) ?? [];
+    const otherFiles = files.filter(({ rev }) => rev !== writtenRev);
+    // Such a note is only done with its batch, because another of its leaves may fail again.
+    const isRetriedNote = this.#waitingIds.has(id) && !files.some(({ isLarge }) => isLarge);
+    if (!isRetriedNote) this.#setFiles(id, otherFiles);
   }
 
   #setFiles(id: string, files: PendingFile[]): void {

@@ -17,7 +17,7 @@ use wasm_bindgen_futures::future_to_promise;
 use self::driver::Driver;
 use self::host::{Clock, JobHost, JobSettings, MultipartHost};
 use crate::planner::{Event, JobId, Planner};
-use crate::request::RequestId;
+use crate::request::{Outcome, RequestId};
 
 #[wasm_bindgen(typescript_custom_section)]
 const TYPESCRIPT_DECLARATIONS: &str = include_str!("wasm/types.d.ts");
@@ -97,18 +97,22 @@ impl Engine {
         self.driver.handle(JobId(job), event);
     }
 
-    /// Reports the outcomes of some items of a request.
+    /// Reports the outcomes of some items of a request: the indexes of those that are `done`, and
+    /// the results of the `others`.
     #[wasm_bindgen(js_name = reportResults)]
     pub fn report_results(
         &self,
         job: u32,
         request: u32,
-        #[wasm_bindgen(unchecked_param_type = "ItemResult[]")] results: &Array,
+        done: &[u32],
+        #[wasm_bindgen(unchecked_param_type = "ItemResult[]")] others: &Array,
         bytes: u32,
     ) {
+        let done = done.iter().map(|&index| (index, Outcome::Done));
+        let others = others.iter().map(convert::result_from_js);
         let event = Event::Results {
             request: RequestId(request),
-            outcomes: results.iter().map(convert::result_from_js).collect(),
+            outcomes: done.chain(others).collect(),
             bytes: bytes.into(),
         };
         self.driver.handle(JobId(job), event);

@@ -2,13 +2,13 @@
 // advance, so `diff()` and `fetch()` usually return at once.
 import type { ChangesPage } from '../routes/feed/types.js';
 import type { Database } from '../routes/choose-route.js';
-import type { DiffResult } from '../routes/planned/revs-diff.js';
 import { toLackingFiles } from '../routes/download/lacking-files.js';
 import type { Downloader, FetchJob } from '../routes/download/types.js';
 import { FastSyncError, isDenial } from '../errors.js';
 import { isPermanent } from '../http/retry-policy.js';
 import { BUILTIN_BATCH_SIZE } from '../options.js';
 import { yieldToEventLoop } from '../platform/environment.js';
+import type { DiffResult } from '../protocol/diff-result.js';
 import { findEarlyLeaves, groupById } from '../protocol/leaves.js';
 import { isDesignDocId } from '../protocol/paths.js';
 import { docsToLeaves, generationOf, leavesOf, revisionOf } from '../protocol/revisions.js';
@@ -150,7 +150,7 @@ export class Batch {
     if (page.changes.length === 0) return echoes;
     const { missing, failed } = await this.#params.diff;
     const isPresent = ({ id }: Change) =>
-      !Object.hasOwn(missing, id) && !failed.some((row) => row.id === id);
+      !missing.hasDocument(id) && !failed.some((row) => row.id === id);
     return [...page.changes.filter(isPresent), ...echoes];
   }
 
@@ -199,6 +199,7 @@ export class Batch {
 
   /** Queues every leaf of the failed documents. The next diff drops those that the target has. */
   #retryDocuments(failures: BulkDocsResult[]): void {
+    if (failures.length === 0) return;
     const failuresById = new Map(failures.map((failure) => [failure.id, failure]));
     for (const change of this.page.changes) {
       const failure = failuresById.get(change.id);
@@ -224,7 +225,7 @@ export class Batch {
     const batchSize = context.options.batch_size ?? BUILTIN_BATCH_SIZE;
     const deniedIds = new Set(result.results.filter(mayDependOnOrder).map(({ id }) => id));
     const mayBeParent = ({ id }: Change) =>
-      !deniedIds.has(id) && missing[id]?.missing?.some((rev) => generationOf(rev) > 1);
+      !deniedIds.has(id) && missing.revisionsOf(id).some(({ rev }) => generationOf(rev) > 1);
 
     const retriedIds = new Set<string>();
     for (const [index, change] of changes.entries()) {
@@ -284,7 +285,7 @@ export class Batch {
       .catch(context.log.ignoreFailureOf('Comparing rejected revisions'));
     if (!diff || diff.failed.length > 0) return result;
 
-    const present = rejected.filter(({ _id }) => !Object.hasOwn(diff.missing, _id));
+    const present = rejected.filter(({ _id }) => !diff.missing.hasDocument(_id));
     return {
       docs: result.docs.filter((doc) => !present.includes(doc)),
       results: result.results.filter(({ id }) => !present.some(({ _id }) => _id === id)),

@@ -11,7 +11,8 @@ import type { FetchResult } from '../routes/download/types.js';
 import { BUILTIN_BATCH_SIZE } from '../options.js';
 import { matchByDocument } from '../protocol/bulk-get.js';
 import { createChangeFilter, toChangesOptions, type FeedOptions } from '../protocol/changes.js';
-import { leavesOf, revisionKey, revisionOf } from '../protocol/revisions.js';
+import { RevisionSet } from '../protocol/revision-set.js';
+import { leavesOfAll, revisionKey, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { RevisionRef, Seq } from '../protocol/types.js';
 
@@ -44,6 +45,7 @@ export class CurrentLeaves {
     const { source, startSeq, onReplaced } = this.#options;
     const hasChanged = (await source.updateSeq()) !== startSeq;
     const revisions = hasChanged ? read.docs.map(revisionOf) : [];
+    if (!hasChanged && read.missing.length === 0) return { ...read, omitted: [] };
     let replacements = await this.#findReplacements([...revisions, ...read.missing]);
     const docs = read.docs.filter((doc) => !replacements.has(revisionKey(revisionOf(doc))));
     let result = createResult({ docs, failed: read.failed });
@@ -96,12 +98,12 @@ export class CurrentLeaves {
       query: (query) => source.changes(query),
     });
     const { changes } = await pageQuery.read(since, Infinity);
-    const listedKeys = new Set(changes.flatMap(leavesOf).map(revisionKey));
-    return leaves.filter((leaf) => listedKeys.has(revisionKey(leaf)));
+    const listed = new RevisionSet(leavesOfAll(changes));
+    return leaves.filter((leaf) => listed.has(leaf));
   }
 }
 
 function distinctLeaves(replacements: Map<string, RevisionRef[]>): RevisionRef[] {
   const leaves = Array.from(replacements.values()).flat();
-  return Array.from(new Map(leaves.map((leaf) => [revisionKey(leaf), leaf])).values());
+  return new RevisionSet(leaves).list();
 }

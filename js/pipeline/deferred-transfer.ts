@@ -8,6 +8,7 @@
 // small asynchronous steps (`binaryMd5` in pouchdb-md5), which only overlap within one write.
 import { builtinReadSize } from '../options.js';
 import { totalBytesOf } from '../progress.js';
+import type { DiffResult } from '../protocol/diff-result.js';
 import {
   findEarlyLeaves,
   groupById,
@@ -15,12 +16,8 @@ import {
   withWinnersFirst,
   type WaitingLeaf,
 } from '../protocol/leaves.js';
-import {
-  descendsFrom,
-  diffWithAllMissing,
-  isMissingIn,
-  revisionOf,
-} from '../protocol/revisions.js';
+import { RevisionSet } from '../protocol/revision-set.js';
+import { descendsFrom, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, RevisionRef } from '../protocol/types.js';
 import { hasRevisionTrees } from '../routes/choose-route.js';
@@ -28,7 +25,6 @@ import { createDownloader } from '../routes/download/create-downloader.js';
 import { maxBufferBytesOf } from '../routes/download/read-sizer.js';
 import { mergeResults } from '../routes/download/results.js';
 import type { Downloader, FetchJob, FetchResult, Refresh } from '../routes/download/types.js';
-import type { DiffResult } from '../routes/planned/revs-diff.js';
 import { Notifier, throwIfAborted } from '../util/async.js';
 import type { TransferContext } from './context.js';
 import { CurrentLeaves } from './current-leaves.js';
@@ -170,7 +166,7 @@ export class DeferredTransfer {
 
   #enqueue(group: DeferredRevision[], diff: DiffResult): FetchJob {
     const revisions = group.map(({ revision }) => revision);
-    const missing = revisions.filter((revision) => isMissingIn(diff.missing, revision));
+    const missing = revisions.filter((revision) => diff.missing.has(revision));
     return this.#downloader.enqueue(missing, this.#createRefresh(group));
   }
 
@@ -205,7 +201,7 @@ export class DeferredTransfer {
     const [winner] = withWinnersFirst(leaves);
     const winnerEntry = winner && this.#entryOf(winner);
     const successor = winnerEntry && this.#queue.currentOf(winnerEntry);
-    const present = this.#entriesOf(id).filter(({ revision }) => !isMissingIn(missing, revision));
+    const present = this.#entriesOf(id).filter(({ revision }) => !missing.has(revision));
     const isPresent = ({ rev }: RevisionRef) =>
       present.some(({ revision }) => revision.rev === rev);
     return this.#queue
@@ -285,8 +281,8 @@ export class DeferredTransfer {
 }
 
 function selectDiff({ missing, failed }: DiffResult, group: DeferredRevision[]): DiffResult {
-  const lacking = group.filter(({ revision }) => isMissingIn(missing, revision));
-  return { missing: diffWithAllMissing(toChanges(lacking)), failed };
+  const lacking = group.filter(({ revision }) => missing.has(revision));
+  return { missing: new RevisionSet(lacking.map(({ revision }) => revision)), failed };
 }
 
 function hasConflict(group: DeferredRevision[]): boolean {

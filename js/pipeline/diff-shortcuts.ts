@@ -1,11 +1,12 @@
 // Skips the request for a diff if its result is almost certain. A wrong guess only costs time: the
 // target is sent revisions that it already has, and ignores them.
-import type { DiffResult, DiffFunction } from '../routes/planned/revs-diff.js';
 import { messageOf } from '../errors.js';
 import { toErrorResult } from '../protocol/bulk-docs.js';
-import { diffWithAllMissing, leavesOf, revisionKey } from '../protocol/revisions.js';
+import { allMissing, type DiffFunction, type DiffResult } from '../protocol/diff-result.js';
+import type { RevisionSet } from '../protocol/revision-set.js';
+import { leavesOf, revisionKey } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { BulkDocsResult, Change, RevsDiff } from '../protocol/types.js';
+import type { BulkDocsResult, Change } from '../protocol/types.js';
 import type { TransferContext } from './context.js';
 
 /** Up to this many changes look like edits by a person, rather than like an import. */
@@ -33,8 +34,8 @@ export interface DiffHints {
   uploads?: UploadHints;
   /** See `EarlierPull`. */
   earlierPull?: { skips(change: Change): boolean };
-  /** The keys of the revisions that the `first` option has already written. */
-  priorityRevisions?: Promise<Set<string>>;
+  /** The revisions that the `first` option has already written. */
+  priorityRevisions?: Promise<RevisionSet>;
 }
 
 export class DiffShortcuts {
@@ -42,7 +43,7 @@ export class DiffShortcuts {
   readonly #diff: DiffFunction;
   #failuresToPass: DiffHints['failuresToPass'];
   #hints: DiffHints;
-  #comparesUpToSeq = -Infinity;
+  #comparesUpToSeq = 0;
 
   constructor(context: TransferContext, diff: DiffFunction, hints: DiffHints) {
     this.#context = context;
@@ -61,10 +62,11 @@ export class DiffShortcuts {
     this.#comparesUpToSeq = Math.max(this.#comparesUpToSeq, seq);
   }
 
-  /** Whether the change came from the target, and so need not be compared at all. */
-  isEcho(change: Change): boolean {
+  /** Returns the changes that came from the target, and so need not be compared at all. */
+  selectEchoes(changes: Change[]): Change[] {
     const { uploads, isRetry } = this.#hints;
-    return Boolean(!isRetry && uploads?.isEcho(change) && this.#context.target.canSkipDiff);
+    if (!uploads || isRetry || !this.#context.target.canSkipDiff) return [];
+    return changes.filter((change) => uploads.isEcho(change));
   }
 
   /** Removes the changes that an earlier call has pulled. Unlike echoes, they need no samples. */
@@ -99,16 +101,22 @@ export class DiffShortcuts {
     const { isTargetEmpty, hasRunBefore, isRetry, uploads, priorityRevisions } = this.#hints;
     const alreadyWritten = await priorityRevisions;
     const isSmall = changes.length <= MAX_SMALL_BATCH_CHANGES;
-    const mayBeSent = changes.some(({ seq }) => seqNumber(seq) <= this.#comparesUpToSeq);
+    const mayBeSent =
+      this.#comparesUpToSeq > 0 &&
+      changes.some(({ seq }) => seqNumber(seq) <= this.#comparesUpToSeq);
     const canSkipDiff = target.canSkipDiff && !mayBeSent;
     if (isTargetEmpty && canSkipDiff && (!isSmall || (await this.#isStillEmpty()))) {
-      return { missing: diffForEmptyTarget(changes, alreadyWritten), failed: [] };
+      const missing = allMissing(changes);
+      if (alreadyWritten) {
+        for (const leaf of missing.list()) if (alreadyWritten.has(leaf)) missing.delete(leaf);
+      }
+      return { missing, failed: [] };
     }
     const mayBeNewEdits = isSmall && hasRunBefore && !isRetry && canSkipDiff;
     if (mayBeNewEdits && (await uploads?.areNewEdits(changes))) {
       // The feed of the `indexeddb` adapter may repeat these rows before their upload is recorded.
       this.compareUpTo(Math.max(...changes.map(({ seq }) => seqNumber(seq))));
-      return { missing: diffWithAllMissing(changes), failed: [], isAssumed: true };
+      return { missing: allMissing(changes), failed: [], isAssumed: true };
     }
     const startedAt = performance.now();
     const result = await this.#diff(changes, signal);
@@ -133,15 +141,4 @@ export class DiffShortcuts {
     const { target } = this.#context;
     return !target.isRemote && target.isEmpty();
   }
-}
-
-function diffForEmptyTarget(changes: Change[], alreadyWritten: Set<string> | undefined): RevsDiff {
-  const diff = diffWithAllMissing(changes);
-  if (!alreadyWritten?.size) return diff;
-  for (const [id, { missing = [] }] of Object.entries(diff)) {
-    const stillMissing = missing.filter((rev) => !alreadyWritten.has(revisionKey({ id, rev })));
-    if (stillMissing.length > 0) diff[id] = { missing: stillMissing };
-    else delete diff[id];
-  }
-  return diff;
 }

@@ -7,7 +7,6 @@ import { openFeed } from '../routes/feed/open-feed.js';
 import { FIRST_PAGE_ROWS } from '../routes/planned/feed/page-sizer.js';
 import type { ChangesPage, ChangesReader } from '../routes/feed/types.js';
 import { hasRevisionTrees, isLocal, isPlainRemote } from '../routes/choose-route.js';
-import type { DiffResult } from '../routes/planned/revs-diff.js';
 import { createDownloader } from '../routes/download/create-downloader.js';
 import { maxBufferBytesOf, maxReadTargetOf } from '../routes/download/read-sizer.js';
 import type { Downloader, FetchJob, FetchResult } from '../routes/download/types.js';
@@ -16,6 +15,7 @@ import { isMainThread, yieldToEventLoop } from '../platform/environment.js';
 import { hasOpenIndex } from '../pouchdb/indexes.js';
 import { isLive } from '../pouchdb/internals.js';
 import { createChangeFilter, includesDocs, toChangesOptions } from '../protocol/changes.js';
+import type { DiffResult } from '../protocol/diff-result.js';
 import { leavesOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RawChange, Seq } from '../protocol/types.js';
@@ -273,12 +273,12 @@ export class Pipeline {
 
       this.#skippedSeq = undefined;
       this.#changeCount += page.changes.length;
-      const earlierBatches = this.#waitForBatchesWith(page.changes);
+      const earlierBatches = isCaughtUp ? this.#waitForBatchesWith(page.changes) : undefined;
       this.#queue.push(this.#prepareBatch(page, 'feed'));
       this.#produced.notifyAll();
       // Batches of the same document run in sequence. Waiting lets further edits merge into one
       // page.
-      if (isCaughtUp) await earlierBatches;
+      if (earlierBatches) await earlierBatches;
       if (isFirstBatch && this.#shouldFinishFirst(page)) {
         await this.#waitForBatchesWith(page.changes);
         if (isLocal(target)) await target.indexPause.wait();
@@ -326,7 +326,8 @@ export class Pipeline {
     const current = source.isRemote
       ? page.changes
       : this.#shortcuts.withoutPulledEarlier(withoutSuperseded(page.changes));
-    const echoes = new Set(current.filter((change) => this.#shortcuts.isEcho(change)));
+    const echoes = new Set(this.#shortcuts.selectEchoes(current));
+    if (echoes.size === 0) return { ...page, changes: current };
     this.#echoes = [...this.#echoes, ...Array.from(echoes)].slice(-MAX_QUEUED_CHANGES);
     return { ...page, changes: current.filter((change) => !echoes.has(change)) };
   }
@@ -366,7 +367,7 @@ export class Pipeline {
     const fetchJob = this.#lastEnqueue.then(async () => {
       // The request for the next page goes first. It would wait on the uplink behind those for documents.
       if (changes.length > BUILTIN_BATCH_SIZE) await yieldToEventLoop();
-      return this.#enqueueMissing(await diff, changes);
+      return this.#enqueueMissing(await diff);
     });
     this.#lastEnqueue = whenSettled(fetchJob);
 
@@ -410,8 +411,8 @@ export class Pipeline {
       : earlierBatches;
   }
 
-  #enqueueMissing(diff: DiffResult, changes: Change[]): FetchJob | undefined {
-    const revisions = this.#context.target.listMissing(diff.missing, changes);
+  #enqueueMissing(diff: DiffResult): FetchJob | undefined {
+    const revisions = diff.missing.list();
     if (revisions.length === 0 || this.#options.isDiffOnly) return undefined;
     const leaves = this.#currentLeaves;
     if (!leaves) return this.#downloader.enqueue(revisions);
@@ -423,9 +424,9 @@ export class Pipeline {
 
   /** Resolves once all batches so far that have one of these documents are finished. */
   #waitForBatchesWith(changes: Change[]): Promise<unknown> {
-    const batches = new Set(changes.flatMap(({ id }) => this.#unfinishedById.get(id) ?? []));
+    const batches = new Set(changes.map(({ id }) => this.#unfinishedById.get(id)));
     // The UMD build of zone.js replaces `Promise.all` with one that only accepts arrays.
-    return Promise.all(Array.from(batches));
+    return Promise.all(Array.from(batches).filter((batch) => batch !== undefined));
   }
 
   #dequeue(batch: Batch): Batch {
@@ -453,7 +454,7 @@ export class Pipeline {
     const { context, stages, defersFiles, signal } = this.#options;
     if (!defersFiles || !context.target.server) return read;
     // A wrapper may have renamed documents, which then cannot be read again.
-    const listed = read.docs.filter(({ _id }) => Object.hasOwn(missing, _id));
+    const listed = read.docs.filter(({ _id }) => missing.hasDocument(_id));
     const large = await stages.writer.findLargeUploads(listed, signal);
     const deferred = Array.from(large.values());
     for (const lacking of deferred) context.stats.progress.expectFiles(lacking);
@@ -581,7 +582,9 @@ function withoutFeedShare(context: TransferContext): TransferContext {
  * A local feed may have one row for each edit. The last row of a document lists its current leaves.
  */
 function withoutSuperseded(changes: Change[]): Change[] {
-  const lastSeqById = new Map(changes.map(({ id, seq }) => [id, seqNumber(seq)]));
+  const lastSeqById = new Map<string, number>();
+  for (const { id, seq } of changes) lastSeqById.set(id, seqNumber(seq));
+  if (lastSeqById.size === changes.length) return changes;
   const isSuperseded = ({ id, seq }: Change) => seqNumber(seq) < (lastSeqById.get(id) ?? 0);
   return changes.filter((change) => !isSuperseded(change));
 }

@@ -4,7 +4,6 @@
 // These documents do not advance the checkpoint. If anything fails here, they arrive with the
 // others.
 import type { HttpDatabase } from '../routes/planned/http-database.js';
-import type { DiffResult } from '../routes/planned/revs-diff.js';
 import { createDownloader } from '../routes/download/create-downloader.js';
 import type { Downloader } from '../routes/download/types.js';
 import { badShapeError } from '../errors.js';
@@ -18,7 +17,8 @@ import {
   toChangesOptions,
   type ChangesOptions,
 } from '../protocol/changes.js';
-import { isMissingIn, leavesOf, missingRevisionsOf, revisionOf } from '../protocol/revisions.js';
+import type { DiffResult } from '../protocol/diff-result.js';
+import { leavesOfAll, revisionOf } from '../protocol/revisions.js';
 import type { Doc, DocLeaves, RevisionRef } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { createChildController } from '../util/async.js';
@@ -127,7 +127,7 @@ async function transfer(
   const diff = await stages.diff(rows, signal);
   await observer?.afterPullDiff(rows, diff);
   const { missing } = diff;
-  const stored = rows.flatMap(leavesOf).filter((leaf) => !isMissingIn(missing, leaf));
+  const stored = leavesOfAll(rows).filter((leaf) => !missing.has(leaf));
 
   const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
   const write = async (docs: Doc[]) => {
@@ -138,7 +138,7 @@ async function transfer(
     if (result.results.length === 0) stored.push(...result.docs.map(revisionOf));
   };
 
-  const job = downloader.enqueue(missingRevisionsOf(missing));
+  const job = downloader.enqueue(missing.list());
   const collector = new LeafCollector();
   // The leaf that has not arrived may be the winner, so the others are not written either.
   const incompleteIds = new Set<string>();

@@ -6,7 +6,7 @@
 // or a deferred file. All queued leaves of a document are retried together.
 import { RestartRequiredError } from '../errors.js';
 import { groupById, toChanges, type WaitingLeaf } from '../protocol/leaves.js';
-import { leavesOf, revisionKey, revisionOf } from '../protocol/revisions.js';
+import { leavesOf, leavesOfAll, revisionKey, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
 import type { LackingFiles } from '../progress.js';
@@ -138,6 +138,7 @@ export class RetryQueue {
 
   /** Returns those of the documents that are deferred or await a retry. */
   selectWaiting(ids: string[]): Set<string> {
+    if (!this.blocksCheckpoint) return new Set();
     const retriedIds = new Set(Array.from(this.#entries.values(), ({ revision }) => revision.id));
     return new Set(ids.filter((id) => retriedIds.has(id) || this.deferred.hasDocument(id)));
   }
@@ -239,7 +240,7 @@ export class RetryQueue {
 
   startBatch(changes: Change[]): void {
     this.#changesInBatch = changes;
-    this.#keysInBatch = new Set(this.isEmpty ? [] : changes.flatMap(leavesOf).map(revisionKey));
+    this.#keysInBatch = new Set(this.isEmpty ? [] : leavesOfAll(changes).map(revisionKey));
   }
 
   /** Removes the revisions that the batch has tried, unless it has added them again. */
@@ -254,6 +255,7 @@ export class RetryQueue {
 
   /** Removes the revisions of earlier rows of these documents. Only for a local source's feed. */
   removeRelisted(changes: Change[]): void {
+    if (!this.blocksCheckpoint) return;
     this.deferred.removeRelisted(changes);
     const seqById = new Map(changes.map(({ id, seq }) => [id, seq]));
     for (const [key, { revision, seq }] of this.#entries) {

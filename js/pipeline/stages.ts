@@ -1,6 +1,6 @@
 // The parts of a pipeline that outlive an attempt, so that the next attempt keeps their state, such
 // as the adapted request sizes.
-import type { DiffFunction } from '../routes/planned/revs-diff.js';
+import type { DiffFunction } from '../protocol/diff-result.js';
 import type { TransferContext } from './context.js';
 import { RetryQueue } from './retry-queue.js';
 import { DocumentWriter, type WriteListener } from './writer.js';

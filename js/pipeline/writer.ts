@@ -1,7 +1,6 @@
 // Writes documents to the target with `new_edits: false`, which keeps their revisions and
 // histories.
 import { isLocal } from '../routes/choose-route.js';
-import type { DiffFunction } from '../routes/planned/revs-diff.js';
 import { toLackingFiles } from '../routes/download/lacking-files.js';
 import type { LackingFiles } from '../progress.js';
 import { copyWithStubs } from '../routes/planned/upload/upload-stubs.js';
@@ -9,7 +8,9 @@ import type { WriteFunction, WriteRequest } from '../routes/transfer.js';
 import { WriteTally, type Sample } from '../routes/write-tally.js';
 import type { Method } from '../pouchdb/internals.js';
 import { isWrapped } from '../pouchdb/wrappers.js';
-import { attachmentsOf, revisionKey, revisionOf } from '../protocol/revisions.js';
+import type { DiffFunction } from '../protocol/diff-result.js';
+import { RevisionSet } from '../protocol/revision-set.js';
+import { attachmentsOf, revisionOf } from '../protocol/revisions.js';
 import type { BulkDocsResult, Doc, RevisionRef } from '../protocol/types.js';
 import { whenSettled } from '../util/async.js';
 import { isPlainObject } from '../util/clone.js';
@@ -78,7 +79,7 @@ export class DocumentWriter {
         const revisions = writtenDocs.map(revisionOf);
         stats.progress.recordWritten(revisions);
         this.#onWritten?.(revisions);
-        if (tally.unresolvedDocs.length > 0) onConfirmed?.(originalsOf(writtenDocs, docs));
+        if (!tally.isComplete) onConfirmed?.(originalsOf(writtenDocs, docs));
       };
       const tally = new WriteTally(sentDocs, onResponse, onFailed);
       const fatalError = await this.#writeUnwrapped(tally, { ...request, readAncestor });
@@ -161,10 +162,10 @@ export function copyIfPlain(doc: Doc): Doc {
  */
 function resolvedDocs(docs: Doc[], calls: Call[], results: BulkDocsResult[]): Doc[] {
   const sentCount = calls.reduce((sum, { sentDocs }) => sum + sentDocs.length, 0);
+  if (sentCount === docs.length && calls.every(({ tally }) => tally.isComplete)) return docs;
   const resolved = calls.flatMap(({ sentDocs, tally }) =>
     sentDocs.filter((doc) => !tally.isUnresolved(doc)),
   );
-  if (resolved.length === sentCount && sentCount === docs.length) return docs;
   const resolvedOriginals = new Set(originalsOf(resolved, docs));
   const rejectedIds = new Set(results.filter(({ error }) => error).map(({ id }) => id));
   return docs.filter((doc) => rejectedIds.has(doc._id) || resolvedOriginals.has(doc));
@@ -172,6 +173,6 @@ function resolvedDocs(docs: Doc[], calls: Call[], results: BulkDocsResult[]): Do
 
 /** Returns those of `docs` that the wrappers have turned into `sentDocs`, unless they were renamed. */
 function originalsOf(sentDocs: Doc[], docs: Doc[]): Doc[] {
-  const sentKeys = new Set(sentDocs.map(revisionOf).map(revisionKey));
-  return docs.filter((doc) => sentKeys.has(revisionKey(revisionOf(doc))));
+  const sent = new RevisionSet(sentDocs.map(revisionOf));
+  return docs.filter((doc) => sent.has(revisionOf(doc)));
 }

@@ -7,6 +7,7 @@ import { docsOf } from '../protocol/bulk-get.js';
 import { revisionKey, revisionOf } from '../protocol/revisions.js';
 import type { BulkGetResult, BulkGetRow, Doc } from '../protocol/types.js';
 import { getProperty } from '../util/guards.js';
+import { flatMap } from '../util/lists.js';
 import { getBuiltinMethod, type MethodName } from './builtin-code.js';
 import type {
   ArgsOf,
@@ -159,7 +160,8 @@ export async function bulkGetWithHistories(
 
   const isPlainRead = ({ docs, attachments }: BulkGetQuery) =>
     !attachments && docs.every(({ rev }) => rev);
-  const { results } = await withWrappers(db, 'bulkGet', readAndSaveHistories, isPlainRead)(query);
+  const read = isWrapped(db, 'bulkGet') ? readAndSaveHistories : implementation;
+  const { results } = await withWrappers(db, 'bulkGet', read, isPlainRead)(query);
   const incompleteRows = rowsOf(results).filter(({ ok }) => ok && !ok._revisions);
   await Promise.all(incompleteRows.map(restoreHistory));
   return results;
@@ -172,7 +174,7 @@ async function readHistory(db: PouchInstance, doc: Doc): Promise<Doc['_revisions
 }
 
 function rowsOf(results: BulkGetResult[]): BulkGetRow[] {
-  return results.flatMap(({ docs }) => docs);
+  return flatMap(results, ({ docs }) => docs);
 }
 
 function isWrappableName(name: string): name is WrappableName {

@@ -34,7 +34,7 @@ function isBulkGetRow(value: unknown): value is BulkGetRow {
 }
 
 export function docsOf(rows: readonly BulkGetRow[]): Doc[] {
-  return rows.flatMap(({ ok }) => (ok ? [ok] : []));
+  return rows.map(({ ok }) => ok).filter((doc): doc is Doc => Boolean(doc));
 }
 
 /** A result whose `id` may be absent: in a multipart response, an error names only the revision. */
@@ -74,9 +74,9 @@ export function matchByDocument(
   requested: readonly RevisionRef[],
 ): (revision: RevisionRef) => RevisionOutcome {
   const rowsById = new Map<string, BulkGetRow[]>();
-  for (const { id, docs } of results) rowsById.set(id, [...(rowsById.get(id) ?? []), ...docs]);
+  for (const { id, docs } of results) rowsById.set(id, rowsById.get(id)?.concat(docs) ?? docs);
   const returnedDocs = new Set<Doc>();
-  const unansweredOutcome = outcomeOfUnanswered(rowsById, requested);
+  let unansweredOutcome: RevisionOutcome | undefined;
 
   return ({ id, rev }) => {
     const rows = rowsById.get(id) ?? [];
@@ -87,8 +87,12 @@ export function matchByDocument(
       return { type: 'found', docs };
     }
     const failedRow = rows.find((row) => isFailedRow(row) && isRowFor(row, rev));
-    if (!failedRow) return unansweredOutcome;
-    return isErrorRow(failedRow) ? { type: 'error', error: failedRow.error } : { type: 'missing' };
+    if (failedRow)
+      return isErrorRow(failedRow)
+        ? { type: 'error', error: failedRow.error }
+        : { type: 'missing' };
+    unansweredOutcome ??= outcomeOfUnanswered(rowsById, requested);
+    return unansweredOutcome;
   };
 }
 

@@ -92,11 +92,11 @@ export function createChangeFilter(
 ): (change: Pick<Change, 'doc'>) => boolean {
   const { filter, query_params: query } = options;
   return (change) => {
-    const { doc = {} } = change;
-    delete change.doc;
+    const { doc } = change;
+    if (doc !== undefined) delete change.doc;
     if (typeof filter !== 'function') return true;
     try {
-      return Boolean(filter(doc, { query }));
+      return Boolean(filter(doc === undefined ? {} : doc, { query }));
     } catch (error) {
       onError?.(error);
       return true;

@@ -36,8 +36,9 @@ export function toChanges(leaves: { revision: RevisionRef; seq: Seq }[]): Change
  * first. Tombstones come last, and the last one ends the branch that has won so far.
  */
 export function withWinnersFirst(docs: Doc[]): Doc[] {
+  const hasConflicts = new Set(docs.map(({ _id }) => _id)).size < docs.length;
+  if (!hasConflicts) return docs;
   const groups = groupById(docs, ({ _id }) => _id);
-  if (groups.size === docs.length) return docs;
   return Array.from(groups.values()).flatMap((leaves) => leaves.sort(compareForWriting));
 }
 

@@ -1,4 +1,5 @@
 // Conversions between documents, changes, diffs and lists of revisions.
+import { flatMap } from '../util/lists.js';
 import type {
   Attachment,
   Doc,
@@ -20,6 +21,10 @@ export function revisionOf(doc: Doc): RevisionRef {
 
 export function leavesOf({ id, changes }: DocLeaves): RevisionRef[] {
   return changes.map(({ rev }) => ({ id, rev }));
+}
+
+export function leavesOfAll(rows: readonly DocLeaves[]): RevisionRef[] {
+  return flatMap(rows, leavesOf);
 }
 
 /** Returns a row in the format of a changes feed that lists only this revision. */
@@ -46,8 +51,9 @@ export function historyOf(doc: Doc): string[] {
 
 /** Whether `doc` is the revision `rev`, or has it in its history. */
 export function descendsFrom(doc: Doc, rev: string): boolean {
+  if (doc._rev === rev) return true;
   const hash = rev.slice(rev.indexOf('-') + 1);
-  return doc._rev === rev || Boolean(doc._revisions?.ids.includes(hash));
+  return Boolean(doc._revisions?.ids.includes(hash));
 }
 
 /** Lists the attachments by name. A deleted document has none, because PouchDB drops them. */
@@ -55,28 +61,26 @@ export function attachmentsOf(doc: Doc): [string, Attachment][] {
   return doc._attachments && !doc._deleted ? Object.entries(doc._attachments) : [];
 }
 
+/** Couchbase Sync Gateway lists a pseudo-document in its feed. PouchDB skips it too. */
+export function isReplicable({ id }: DocLeaves): boolean {
+  return id !== '_user/';
+}
+
 export function toRevsDiffRequest(rows: readonly DocLeaves[]): RevsDiffRequest {
   const request = createDictionary<string[]>();
-  for (const { id, changes } of rows) {
-    // Couchbase Sync Gateway lists this pseudo-document in its feed. PouchDB skips it too.
-    if (id === '_user/') continue;
+  for (const { id, changes } of rows.filter(isReplicable)) {
     // A lagging replica can repeat a document with different leaves.
-    const earlierRevs = request[id] ?? [];
-    request[id] = Array.from(new Set([...earlierRevs, ...changes.map(({ rev }) => rev)]));
+    const revs = request[id] ?? [];
+    for (const { rev } of changes) if (!revs.includes(rev)) revs.push(rev);
+    request[id] = revs;
   }
   return request;
 }
 
-/** Returns the diff that a target without any of these revisions would report. */
-export function diffWithAllMissing(rows: readonly DocLeaves[]): RevsDiff {
-  const diff = createDictionary<{ missing: string[] }>();
-  for (const [id, missing] of Object.entries(toRevsDiffRequest(rows))) diff[id] = { missing };
-  return diff;
-}
-
 /** @throws {TypeError} if an entry has no `missing`, as PouchDB's replicator does. */
 export function missingRevisionsOf(diff: RevsDiff): RevisionRef[] {
-  return Object.entries(diff).flatMap(([id, { missing }]) => {
+  return flatMap(Object.keys(diff), (id) => {
+    const missing = diff[id]?.missing;
     if (!missing) throw new TypeError(`The diff of ${id} has no \`missing\``);
     return missing.map((rev) => ({ id, rev }));
   });

@@ -12,7 +12,7 @@ import { hasStatus, RestartRequiredError } from '../errors.js';
 import { Pipeline } from '../pipeline/pipeline.js';
 import { replicatePriorityDocs } from '../pipeline/priority-docs.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
-import { revisionKey } from '../protocol/revisions.js';
+import { RevisionSet } from '../protocol/revision-set.js';
 import type { Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { UploadObserver } from '../uploads/observer.js';
@@ -68,7 +68,7 @@ export class AttemptStartup {
   readonly #failuresToPass: Map<string, unknown>;
   /** The pipeline that was started from a guess. */
   #speculative: RunningPipeline | undefined;
-  #priorityRevisions: Promise<Set<string>> | undefined;
+  #priorityRevisions: Promise<RevisionSet> | undefined;
   #checkpointer: Checkpointer | undefined;
   /** The pipeline that the attempt uses, once that is decided. */
   #running: RunningPipeline | undefined;
@@ -425,12 +425,12 @@ export class AttemptStartup {
     }
   }
 
-  /** Implements the `first` option, and returns the keys of the revisions that are stored. */
+  /** Implements the `first` option, and returns the revisions that are stored. */
   async #replicatePriorityDocs(
     source: HttpDatabase,
     first: First,
     observer: UploadObserver | undefined,
-  ): Promise<Set<string>> {
+  ): Promise<RevisionSet> {
     const { context, stages } = this.#direction;
     const { signal } = this.#options;
     try {
@@ -446,13 +446,13 @@ export class AttemptStartup {
       const stored = await transfer;
       if (!signal.aborted)
         this.#direction.emitFirst(Array.from(new Set(stored.map(({ id }) => id))));
-      return new Set(stored.map(revisionKey));
+      return new RevisionSet(stored);
     } catch (error) {
       context.log.warn(
         'Fetching the `first` documents failed; they will arrive with the others',
         error,
       );
-      return new Set();
+      return new RevisionSet();
     }
   }
 

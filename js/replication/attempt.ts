@@ -8,7 +8,7 @@ import type { Batch, BatchWriteResult } from '../pipeline/batch.js';
 import type { Pipeline } from '../pipeline/pipeline.js';
 import { copyIfPlain, failedWrite } from '../pipeline/writer.js';
 import { isLive } from '../pouchdb/internals.js';
-import { isMissingIn, leavesOf } from '../protocol/revisions.js';
+import { leavesOfAll } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, Seq } from '../protocol/types.js';
 import type { PushAttempt } from '../status/upload-counter.js';
@@ -178,7 +178,7 @@ export class Attempt implements PushAttempt {
   }
 
   async #skipChanges(seq: Seq, echoes: Change[]): Promise<void> {
-    this.#checkpointer.addSamples(echoes.flatMap(leavesOf));
+    this.#checkpointer.addSamples(leavesOfAll(echoes));
     await this.#advance(seq, [], { isUrgent: false });
     this.#direction.hooks.onAdvanced();
     this.#reportIdlePush();
@@ -210,19 +210,19 @@ export class Attempt implements PushAttempt {
     if (this.#direction.isPush) this.#direction.pushProgress?.markActive();
     const diff = await batch.diff();
     stats.progress.recordDiff(changes, diff.missing, diff.failed);
-    if (Object.keys(diff.missing).length > 0 && !this.#signal.aborted) {
+    if (!diff.missing.isEmpty && !this.#signal.aborted) {
       this.#direction.hooks.onRevisionsMissing();
       // Whether an upload was purged can only be told from the number of purges before it.
       target.prefetchInfo();
     }
     await this.#observer?.afterDiff(changes, diff);
     if (this.#direction.isPush && diff.failed.length === 0 && !this.#signal.aborted) {
-      const present = changes.flatMap(leavesOf).filter((leaf) => !isMissingIn(diff.missing, leaf));
+      const present = leavesOfAll(changes).filter((leaf) => !diff.missing.has(leaf));
       this.#direction.hooks.onPresent(present);
     }
     return {
       type: 'diffed',
-      missing: diff.missing,
+      missingCount: diff.missing.documentCount,
       isCheckpointBlocked: this.#isCheckpointBlocked,
     };
   }
@@ -286,7 +286,7 @@ export class Attempt implements PushAttempt {
     if (this.#signal.aborted) return { type: 'batchFinished' };
 
     this.#checkpointer.addSourceChanges(changes);
-    this.#checkpointer.addSamples(presentChanges.flatMap(leavesOf));
+    this.#checkpointer.addSamples(leavesOfAll(presentChanges));
     await this.#advance(lastSeq, changes, { isUrgent });
     const isCaughtUp = isEnd || (this.#hasReachedEnd && !pending);
     const confirmation = isCaughtUp ? this.#observer?.caughtUp() : undefined;

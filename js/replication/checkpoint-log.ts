@@ -20,7 +20,7 @@ const MAX_RESPONSE_AGE_MS = 500;
 const MAX_WRITE_CONFLICTS = 5;
 
 /** As many as PouchDB compares in one request. */
-const MAX_RECENT_REVISIONS = 100;
+export const MAX_RECENT_REVISIONS = 100;
 
 export interface CheckpointLogOptions {
   database: Database;

@@ -17,11 +17,11 @@ import {
   type CheckpointDoc,
   type CheckpointPosition,
 } from '../protocol/checkpoint.js';
-import { leavesOf } from '../protocol/revisions.js';
+import { leavesOfAll } from '../protocol/revisions.js';
 import { isRelativeSeq } from '../protocol/sequences.js';
 import type { DocLeaves, Seq } from '../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted, withGracePeriod } from '../util/async.js';
-import { CheckpointLog } from './checkpoint-log.js';
+import { CheckpointLog, MAX_RECENT_REVISIONS } from './checkpoint-log.js';
 import type { EarlierPull } from './earlier-pull.js';
 import type { FeedGuard } from './feed-guard.js';
 import type { OwnCheckpoint } from './own-checkpoint.js';
@@ -237,7 +237,7 @@ export class Checkpointer {
     const { source } = this.#options;
     // The app's own `changes` may decrypt IDs, and a lookup would reveal them.
     if (!source.isRemote || !source.isUnmodified('changes')) return;
-    this.#sourceLog?.addRevisions(changes.flatMap(leavesOf));
+    this.#sourceLog?.addRevisions(leavesOfAll(changes.slice(-MAX_RECENT_REVISIONS)));
   }
 
   /**

@@ -36,6 +36,7 @@ import {
   failureOf,
   isStopping,
   step,
+  type CheckpointInfo,
   type Counters,
   type Effect,
   type Failure,
@@ -349,8 +350,7 @@ export class Replicator {
     const { replication, context } = this.#direction;
     switch (event.name) {
       case 'checkpoint':
-        if (replication.listenerCount('checkpoint') > 0)
-          this.#emitWithState('checkpoint', event.info);
+        if (replication.listenerCount('checkpoint') > 0) this.#emitCheckpoints(event.listInfos());
         break;
       case 'active':
         this.#emitWithState('active');
@@ -384,6 +384,14 @@ export class Replicator {
     this.#documentError = error;
     const publicError = error === undefined ? null : toPublicError(failureOf(this.#state, error));
     this.#direction.hooks.onDocumentError(publicError);
+  }
+
+  #emitCheckpoints(infos: CheckpointInfo[]): void {
+    const state = this.#state;
+    for (const info of infos) {
+      // A listener may have cancelled the replication.
+      if (this.#state === state) this.#emitWithState('checkpoint', info);
+    }
   }
 
   #emitChange({ info }: Extract<ReplicationEvent, { name: 'change' }>): void {

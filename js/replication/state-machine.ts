@@ -36,7 +36,7 @@ import type { ChangesPage } from '../routes/feed/types.js';
 import { DatabaseDeletedError, isDenial } from '../errors.js';
 import { isTimeout } from '../http/retry-policy.js';
 import type { WriteResult } from '../pipeline/writer.js';
-import type { BulkDocsResult, Change, Doc, RevsDiff, Seq } from '../protocol/types.js';
+import type { BulkDocsResult, Change, Doc, Seq } from '../protocol/types.js';
 
 /** The counters of PouchDB's replication results. They start again after a failure. */
 export interface Counters {
@@ -65,7 +65,8 @@ export type ReplicationEvent =
   | { name: 'active' }
   | { name: 'change'; info: Counters & { docs: Doc[]; pending?: number } }
   | { name: 'denied'; error: BulkDocsResult }
-  | { name: 'checkpoint'; info: CheckpointInfo }
+  /** One event for each entry. Few apps listen for them, so they are only created on demand. */
+  | { name: 'checkpoint'; listInfos: () => CheckpointInfo[] }
   | { name: 'paused'; failure?: Failure }
   | { name: 'requestError'; failure: Failure };
 
@@ -96,7 +97,8 @@ export type Effect =
 /** `isCheckpointBlocked`: a revision is deferred or awaits a retry, so `last_seq` must not advance. */
 export type TaskResult =
   | { type: 'page'; page: ChangesPage; isCheckpointBlocked: boolean }
-  | { type: 'diffed'; missing: RevsDiff; isCheckpointBlocked: boolean }
+  /** `missingCount`: the documents of which the target lacks a revision. */
+  | { type: 'diffed'; missingCount: number; isCheckpointBlocked: boolean }
   | { type: 'fetched'; docs: Doc[]; hasMore: boolean; isCheckpointBlocked: boolean }
   | { type: 'written'; result: Omit<WriteResult, 'samples'>; isCheckpointBlocked: boolean }
   | { type: 'batchFinished' };
@@ -262,17 +264,17 @@ function onPage(state: MachineState, { page, isCheckpointBlocked }: InputOf<'pag
     return finishBatch(isCheckpointBlocked ? state : withLastSeq(state, page.lastSeq), batch);
   // These are the events of PouchDB's replicator, in its order.
   const effects: Effect[] = [
-    ...page.changes.map(({ seq }) => emitCheckpoint({ pending_batch: seq })),
+    emitForEachChange(page, ({ seq }) => ({ pending_batch: seq })),
     ...(state.publicState === 'active' ? [] : [emit({ name: 'active' })]),
     emitCheckpoint({ start_next_batch: page.lastSeq }),
-    ...page.changes.map((change) => emitCheckpoint({ revs_diff: change })),
+    emitForEachChange(page, (change) => ({ revs_diff: change })),
     { type: 'diff' },
   ];
   return [{ ...state, phase: { name: 'diffing', batch }, publicState: 'active' }, effects];
 }
 
 function onDiffed(state: MachineState, previous: BatchState, input: InputOf<'diffed'>): Transition {
-  const unfetchedCount = Object.keys(input.missing).length;
+  const unfetchedCount = input.missingCount;
   const batch = { ...previous, unfetchedCount, isCheckpointBlocked: input.isCheckpointBlocked };
   return unfetchedCount === 0 ? report(state, batch) : fetch(state, batch);
 }
@@ -312,7 +314,7 @@ function onWritten(state: MachineState, phase: WritePhase, input: InputOf<'writt
   const errorsById = new Map(
     results.filter(({ error }) => error).map((result) => [result.id, result]),
   );
-  const errors = docs.flatMap((doc) => errorsById.get(doc._id) ?? []);
+  const errors = docs.map((doc) => errorsById.get(doc._id)).filter((error) => error !== undefined);
   const unconfirmedCount = fatalError ? phase.batch.fetchedCount - docs.length : 0;
   // After a restart, these documents are read and written again.
   const repeatedCount = phase.deferred?.type === 'restart' ? unconfirmedCount : 0;
@@ -472,5 +474,9 @@ function emitChange(
 }
 
 function emitCheckpoint(info: CheckpointInfo): Effect {
-  return emit({ name: 'checkpoint', info });
+  return emit({ name: 'checkpoint', listInfos: () => [info] });
+}
+
+function emitForEachChange(page: ChangesPage, toInfo: (change: Change) => CheckpointInfo): Effect {
+  return emit({ name: 'checkpoint', listInfos: () => page.changes.map(toInfo) });
 }

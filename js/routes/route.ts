@@ -14,21 +14,20 @@ import {
   withWrappers,
 } from '../pouchdb/wrappers.js';
 import { isEmptyDatabase, purgeCountOf } from '../protocol/database-info.js';
+import { missingInFeedOrder, type DiffFunction } from '../protocol/diff-result.js';
+import { RevisionSet } from '../protocol/revision-set.js';
 import { docsToLeaves, missingRevisionsOf, toRevsDiffRequest } from '../protocol/revisions.js';
 import type {
   Attachment,
   DatabaseInfo,
   Doc,
-  DocLeaves,
   NewDoc,
-  RevisionRef,
   RevsDiff,
   RevsDiffRequest,
   Seq,
 } from '../protocol/types.js';
 import { throwIfAborted } from '../util/async.js';
 import { getProperty } from '../util/guards.js';
-import type { DiffFunction } from './planned/revs-diff.js';
 import type { TransferSettings, WriteFunction } from './transfer.js';
 
 export type CheckpointRetryOptions = Omit<RetryOptions, 'log' | 'outages'>;
@@ -166,17 +165,12 @@ export abstract class BaseDatabase {
   createDiff(_settings: TransferSettings): DiffFunction {
     return async (rows, signal) => {
       throwIfAborted(signal);
-      return { missing: await this.revsDiff(toRevsDiffRequest(rows), signal), failed: [] };
+      const diff = await this.revsDiff(toRevsDiffRequest(rows), signal);
+      const missing = this.isRemote
+        ? missingInFeedOrder(diff, rows)
+        : new RevisionSet(missingRevisionsOf(diff));
+      return { missing, failed: [] };
     };
-  }
-
-  /** Returns the revisions in the diff of some rows, in the order in which to write them. */
-  listMissing(diff: RevsDiff, rows: DocLeaves[]): RevisionRef[] {
-    const revisions = missingRevisionsOf(diff);
-    if (!this.isRemote) return revisions;
-    // CouchDB does not keep the order of the request in its response to `_revs_diff`.
-    const positions = new Map(rows.map(({ id }, index) => [id, index]));
-    return revisions.sort((a, b) => (positions.get(a.id) ?? 0) - (positions.get(b.id) ?? 0));
   }
 
   /** Returns the attachments of `docs` that must not be read with `getAttachment`. Never rejects. */
@@ -198,9 +192,10 @@ export abstract class BaseDatabase {
   }
 
   /** Returns which of these documents the app's own `bulkDocs` has accepted, but not written. */
-  async findDropped(docs: Doc[]): Promise<RevsDiff> {
-    if (docs.length === 0 || this.isUnmodified('bulkDocs')) return {};
-    return this.revsDiff(toRevsDiffRequest(docsToLeaves(docs)));
+  async findDropped(docs: Doc[]): Promise<RevisionSet> {
+    if (docs.length === 0 || this.isUnmodified('bulkDocs')) return new RevisionSet();
+    const diff = await this.revsDiff(toRevsDiffRequest(docsToLeaves(docs)));
+    return new RevisionSet(missingRevisionsOf(diff));
   }
 
   /** Writes documents only to see the status of the response. Does nothing if that is hidden. */

@@ -37,6 +37,10 @@ export class WriteTally {
     return Array.from(this.#unresolved);
   }
 
+  get isComplete(): boolean {
+    return this.#unresolved.size === 0;
+  }
+
   /** The results in the format of `bulkDocs`. */
   get results(): BulkDocsResult[] {
     return [...this.#results];

@@ -1,11 +1,11 @@
 // Keeps the upload records up to date during one pass over a changes feed. The replication loop only
 // reports its steps, and this decides what they prove about the server.
-import type { DiffResult } from '../routes/planned/revs-diff.js';
 import type { BatchWriteResult } from '../pipeline/batch.js';
 import type { TransferContext } from '../pipeline/context.js';
 import type { UploadHints } from '../pipeline/diff-shortcuts.js';
 import type { PullObserver } from '../pipeline/priority-docs.js';
-import { isMissingIn, leavesOf, revisionOf } from '../protocol/revisions.js';
+import type { DiffResult } from '../protocol/diff-result.js';
+import { leavesOfAll, revisionOf } from '../protocol/revisions.js';
 import type { Change, Doc, DocLeaves, Seq } from '../protocol/types.js';
 import { PushTracker } from './push-tracker.js';
 import type { RemoteState } from './remote-state.js';
@@ -41,11 +41,13 @@ export class UploadObserver implements PullObserver {
 
   /** Records the leaves that need no download, so that they do not count as pending uploads. */
   async afterPullDiff(rows: DocLeaves[], { missing }: DiffResult): Promise<void> {
-    const isMissing = ({ id }: DocLeaves) => Object.hasOwn(missing, id);
-    const leaves = rows.filter(isMissing).flatMap(leavesOf);
+    const isMissing = ({ id }: DocLeaves) => missing.hasDocument(id);
+    const incomplete = rows.filter(isMissing);
+    const writeCount = incomplete.reduce((sum, { changes }) => sum + changes.length, 0);
     // Writing a conflict gives the document's other leaves a new local sequence too.
-    const otherLeaves = leaves.filter((leaf) => !isMissingIn(missing, leaf));
-    await this.#remoteState.recordPulled(otherLeaves, { writeCount: leaves.length });
+    const conflicts = incomplete.filter(({ changes }) => changes.length > 1);
+    const otherLeaves = leavesOfAll(conflicts).filter((leaf) => !missing.has(leaf));
+    await this.#remoteState.recordPulled(otherLeaves, { writeCount });
     await this.#remoteState.recordShared(rows.filter((row) => !isMissing(row)));
   }
 

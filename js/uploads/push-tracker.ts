@@ -1,15 +1,17 @@
 // Updates the upload records with the server's responses during one pass over the local changes
 // feed.
 import { confirmLoss } from '../routes/lost-revisions.js';
-import type { DiffResult } from '../routes/planned/revs-diff.js';
 import { isDenial } from '../errors.js';
 import type { BatchWriteResult } from '../pipeline/batch.js';
 import type { UploadHints } from '../pipeline/diff-shortcuts.js';
 import type { FeedOptions } from '../protocol/changes.js';
+import type { DiffResult } from '../protocol/diff-result.js';
 import { isDesignDocId } from '../protocol/paths.js';
-import { isMissingIn, leavesOf, revisionKey, revisionOf } from '../protocol/revisions.js';
+import { RevisionSet } from '../protocol/revision-set.js';
+import { leavesOf, leavesOfAll, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { BulkDocsResult, Change, DocLeaves, RevisionRef, Seq } from '../protocol/types.js';
+import { flatMap } from '../util/lists.js';
 import type { RecordUpdate } from './record-store.js';
 import { UploadRecordView } from './record-view.js';
 import type { RemoteState } from './remote-state.js';
@@ -24,9 +26,7 @@ export function unconfirmedLeaves(
   { missing, failed }: DiffResult,
 ): RevisionRef[] {
   const failedIds = new Set(failed.map(({ id }) => id));
-  return changes
-    .flatMap(leavesOf)
-    .filter((leaf) => failedIds.has(leaf.id) || isMissingIn(missing, leaf));
+  return leavesOfAll(changes).filter((leaf) => failedIds.has(leaf.id) || missing.has(leaf));
 }
 
 /** Returns the revisions that a result of `bulkDocs` reports as denied. */
@@ -47,8 +47,8 @@ export class PushTracker implements UploadHints {
   #isStale = false;
   /** The upload records from before the pass. They are only kept until the pass has caught up. */
   #earlierRecords: UploadRecordView | undefined;
-  /** The leaves of the current batch that the server has not confirmed, by key. */
-  #unconfirmed = new Map<string, RevisionRef>();
+  /** The leaves of the current batch that the server has not confirmed. */
+  #unconfirmed = new RevisionSet();
 
   /** @param since - The local sequence at which the pass starts. */
   constructor(remoteState: RemoteState, pushOptions: FeedOptions, since: Seq) {
@@ -97,13 +97,11 @@ export class PushTracker implements UploadHints {
 
   /** Starts a batch by noting which of its leaves the diff did not confirm. */
   async recordDiff(changes: Change[], diff: DiffResult): Promise<void> {
-    this.#unconfirmed = new Map(
-      unconfirmedLeaves(changes, diff).map((leaf) => [revisionKey(leaf), leaf]),
-    );
+    this.#unconfirmed = new RevisionSet(unconfirmedLeaves(changes, diff));
     const records = this.#earlierRecords;
-    if (!records) return;
-    const recordedLeaves = changes.flatMap((change) => leavesOnServer(change, records));
-    const notFound = recordedLeaves.filter((leaf) => this.#unconfirmed.has(revisionKey(leaf)));
+    if (!records || this.#unconfirmed.isEmpty) return;
+    const recordedLeaves = flatMap(changes, (change) => leavesOnServer(change, records));
+    const notFound = recordedLeaves.filter((leaf) => this.#unconfirmed.has(leaf));
     // A push only reads confirmed changes again if its checkpoint is missing or has gone back.
     const loss = await confirmLoss(this.#remoteState.remote, notFound, { isSuspected: true });
     if (loss !== 'lost') return;
@@ -126,23 +124,22 @@ export class PushTracker implements UploadHints {
 
   /** Records the server's response to a part of the batch. */
   async recordWrite({ docs, results, present = [] }: BatchWriteResult): Promise<void> {
-    for (const revision of present) this.#unconfirmed.delete(revisionKey(revision));
+    for (const revision of present) this.#unconfirmed.delete(revision);
     const rejections = results.filter(({ error }) => error);
-    const ids = new Set(docs.map(({ _id }) => _id));
     // If a wrapper of the target has renamed documents, it is unknown which ones were rejected.
-    if (rejections.some(({ id }) => !ids.has(id))) return;
+    if (rejections.some(({ id }) => !docs.some(({ _id }) => _id === id))) return;
 
     const dropped = await this.#remoteState.remote.findDropped(docs);
     const revisions = docs.map(revisionOf);
     const missing = revisions.filter(
-      (revision) => isListedIn(rejections, revision) || isMissingIn(dropped, revision),
+      (revision) => isListedIn(rejections, revision) || dropped.has(revision),
     );
-    for (const revision of revisions) this.#unconfirmed.delete(revisionKey(revision));
-    for (const revision of missing) this.#unconfirmed.set(revisionKey(revision), revision);
+    for (const revision of revisions) this.#unconfirmed.delete(revision);
+    for (const revision of missing) this.#unconfirmed.add(revision);
     // Store a denial now: the batch may never finish, and an earlier confirmation must not stay
     // valid.
     if (missing.length > 0) await this.#record({ missing }, this.#position);
-    await this.recordDenied(deniedRevisions(revisions, results));
+    await this.recordDenied(deniedRevisions(missing, results));
   }
 
   /** Notes which of these denied revisions are design documents, which then stop being pending. */
@@ -158,7 +155,7 @@ export class PushTracker implements UploadHints {
    * @param seq - `undefined` while another tab may still write at earlier sequences.
    */
   async advance(changes: Change[], seq: Seq | undefined): Promise<void> {
-    const missing = Array.from(this.#unconfirmed.values());
+    const missing = this.#unconfirmed.list();
     this.#unconfirmed.clear();
     // While the watermark cannot advance, every push reads the same rows. Store their hashes once.
     const records = seq === undefined ? this.#earlierRecords : undefined;
@@ -198,13 +195,9 @@ function leavesOnServer(change: Change, records: UploadRecordView): RevisionRef[
 }
 
 function presentLeaves(changes: Change[], missing: RevisionRef[]): RecordUpdate {
-  const missingKeys = new Set(missing.map(revisionKey));
-  const leaves = changes.flatMap(leavesOf);
+  const unconfirmed = new RevisionSet(missing);
   return {
-    present:
-      missingKeys.size === 0
-        ? leaves
-        : leaves.filter((leaf) => !missingKeys.has(revisionKey(leaf))),
+    present: leavesOfAll(changes).filter((leaf) => !unconfirmed.has(leaf)),
     presentSeq: changes.reduce((max, { seq }) => Math.max(max, seqNumber(seq)), 0),
   };
 }

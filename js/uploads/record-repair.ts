@@ -4,7 +4,8 @@
 import { backoffDelay } from '../http/retry-policy.js';
 import { startTimeout, type Timer } from '../platform/timers.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
-import { revisionKey, toDocLeaves } from '../protocol/revisions.js';
+import { RevisionSet } from '../protocol/revision-set.js';
+import { toDocLeaves } from '../protocol/revisions.js';
 import type { RevisionRef } from '../protocol/types.js';
 import type { Options } from '../public-types.js';
 import { onAbort } from '../util/async.js';
@@ -148,8 +149,8 @@ export class RecordRepair {
     });
     const rows = revisions.map(toDocLeaves);
     const diff = await context.target.createDiff(context)(rows, signal);
-    const missingKeys = new Set(unconfirmedLeaves(rows, diff).map(revisionKey));
-    return revisions.filter((revision) => !missingKeys.has(revisionKey(revision)));
+    const unconfirmed = new RevisionSet(unconfirmedLeaves(rows, diff));
+    return revisions.filter((revision) => !unconfirmed.has(revision));
   }
 
   #startBackoff(): void {

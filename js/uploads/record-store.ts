@@ -19,20 +19,19 @@ import type { RevisionRef } from '../protocol/types.js';
 import { isArrayOf, isNumber } from '../util/guards.js';
 import { emitRecordsChange } from './record-events.js';
 import {
+  addHashes,
   addLastPulled,
   addMissing,
   advanceWatermark,
+  clearRecords,
   createEmptyState,
   createEpoch,
-  clearRecords,
   discardAfter,
   dropOldestChunks,
-  hashRevision,
   markWritten,
   nextChunkNumber,
   parseUploadRecords,
   removeMissing,
-  trimHashes,
   watermarkOf,
   type MissingRevision,
   type UploadRecords,
@@ -115,11 +114,11 @@ export class UploadRecordStore {
       }
       const previousWatermark = watermarkOf(state, scope);
       const wasListedAsMissing = removeMissing(state, present);
-      const ids = new Set([...present, ...missing].map(({ id }) => id));
-      await this.#removeNonLeaves(
-        state,
-        state.missing.filter(({ id }) => ids.has(id)),
-      );
+      if (state.missing.length > 0) {
+        const ids = new Set([...present, ...missing].map(({ id }) => id));
+        const related = state.missing.filter(({ id }) => ids.has(id));
+        await this.#removeNonLeaves(state, related);
+      }
 
       const hasRoom = addMissing(state, missing, scope, rangeStart);
       if (!hasRoom) {
@@ -223,7 +222,9 @@ export class UploadRecordStore {
       const state = { ...before };
       await change(state);
       droppedChunks = { from: before.firstChunk, to: state.firstChunk };
-      hasChanged = JSON.stringify(state) !== JSON.stringify(before);
+      hasChanged =
+        state.hashes.length !== before.hashes.length ||
+        JSON.stringify(state) !== JSON.stringify(before);
       state.epoch ||= createEpoch();
       return hasChanged ? state : undefined;
     });
@@ -277,9 +278,7 @@ export class UploadRecordStore {
 
   async #addHashes(state: UploadRecords, revisions: RevisionRef[], seq: number): Promise<void> {
     if (revisions.length === 0) return;
-    state.hashes = [...state.hashes, ...revisions.map(hashRevision)];
-    state.hashesSeq = Math.max(state.hashesSeq, seq);
-    trimHashes(state);
+    addHashes(state, revisions, seq);
     if (state.hashes.length < HASHES_PER_CHUNK) return;
 
     const chunk = { number: nextChunkNumber(state), hashes: state.hashes };

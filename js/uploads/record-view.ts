@@ -1,6 +1,6 @@
 // An in-memory view of the upload records for one scope, used to check whether a local leaf is on
 // the server.
-import { revisionKey } from '../protocol/revisions.js';
+import { RevisionSet } from '../protocol/revision-set.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { RevisionRef, Seq } from '../protocol/types.js';
 import {
@@ -17,7 +17,7 @@ export class UploadRecordView {
   readonly #recordStore: UploadRecordStore | undefined;
   readonly #scope: string;
   #state = createEmptyState();
-  #missingKeys = new Set<string>();
+  #missing = new RevisionSet();
   readonly #hashes = new Set<number>();
   #nextChunkToRead = 0;
 
@@ -55,7 +55,7 @@ export class UploadRecordView {
     if (!this.#recordStore) return this;
     const state = await this.#recordStore.read();
     this.#state = state;
-    this.#missingKeys = new Set(state.missing.map(revisionKey));
+    this.#missing = new RevisionSet(state.missing);
     for (const hash of state.hashes) this.#hashes.add(hash);
 
     const end = nextChunkNumber(state);
@@ -71,13 +71,14 @@ export class UploadRecordView {
   }
 
   isRecordedMissing(leaf: RevisionRef): boolean {
-    return this.#missingKeys.size > 0 && this.#missingKeys.has(revisionKey(leaf));
+    return this.#missing.has(leaf);
   }
 
   /** @param seq - The sequence of the leaf's row in the local feed. */
   isOnServer(leaf: RevisionRef, seq: Seq): boolean {
     if (this.isRecordedMissing(leaf)) return false;
     const watermark = Math.max(this.watermark, watermarkOf(this.#state, UNFILTERED_SCOPE));
-    return seqNumber(seq) <= watermark || this.#hashes.has(hashRevision(leaf));
+    if (seqNumber(seq) <= watermark) return true;
+    return this.#hashes.size > 0 && this.#hashes.has(hashRevision(leaf));
   }
 }

@@ -2,6 +2,7 @@
 //
 // An operation assigns new values to the fields of a state, and never changes a value in place. A
 // shallow copy is therefore enough to keep the previous state.
+import { RevisionSet } from '../protocol/revision-set.js';
 import { revisionKey } from '../protocol/revisions.js';
 import type { RevisionRef } from '../protocol/types.js';
 import { getNumber, getProperty, isArrayOf, isNumber, isRecord, isString } from '../util/guards.js';
@@ -136,8 +137,8 @@ export function nextChunkNumber(state: UploadRecords): number {
 export function removeMissing(state: UploadRecords, revisions: RevisionRef[]): boolean {
   const { missing } = state;
   if (missing.length === 0) return false;
-  const keys = new Set(revisions.map(revisionKey));
-  state.missing = missing.filter((record) => !keys.has(revisionKey(record)));
+  const removed = new RevisionSet(revisions);
+  state.missing = missing.filter((record) => !removed.has(record));
   return state.missing.length < missing.length;
 }
 
@@ -170,9 +171,9 @@ export function addLastPulled(state: UploadRecords, revisions: RevisionRef[]): v
 }
 
 export function markWritten(state: UploadRecords, revisions: RevisionRef[]): void {
-  const keys = new Set(revisions.map(revisionKey));
+  const written = new RevisionSet(revisions);
   state.lastPulled = state.lastPulled.map((revision) =>
-    keys.has(revisionKey(revision)) ? { ...revision, isWritten: true } : revision,
+    written.has(revision) ? { ...revision, isWritten: true } : revision,
   );
 }
 
@@ -222,9 +223,20 @@ export function dropOldestChunks(state: UploadRecords, count: number): void {
   state.chunkSeqs = state.chunkSeqs.slice(count);
 }
 
-export function trimHashes(state: UploadRecords): void {
-  if (state.hashesSeq > watermarkOf(state, UNFILTERED_SCOPE)) return;
-  state.hashes = state.hashes.slice(-RETAINED_HASHES);
+/** @param seq - The highest local sequence of the revisions. */
+export function addHashes(state: UploadRecords, revisions: RevisionRef[], seq: number): void {
+  state.hashesSeq = Math.max(state.hashesSeq, seq);
+  const kept = needsAllHashes(state) ? revisions : revisions.slice(-RETAINED_HASHES);
+  state.hashes = state.hashes.concat(kept.map(hashRevision));
+  trimHashes(state);
+}
+
+function needsAllHashes(state: UploadRecords): boolean {
+  return state.hashesSeq > watermarkOf(state, UNFILTERED_SCOPE);
+}
+
+function trimHashes(state: UploadRecords): void {
+  if (!needsAllHashes(state)) state.hashes = state.hashes.slice(-RETAINED_HASHES);
 }
 
 /** The epoch is random because a counter would repeat its values after the records are deleted. */

@@ -11,7 +11,8 @@ import { mayBeOutage } from '../http/retry-policy.js';
 import { builtinReadSize } from '../options.js';
 import type { DatabaseArgument, ReplicateOptions } from '../pouchdb/internals.js';
 import { createChangeFilter, toChangesOptions } from '../protocol/changes.js';
-import { leavesOf, revisionKey } from '../protocol/revisions.js';
+import { RevisionSet } from '../protocol/revision-set.js';
+import { leavesOf, leavesOfAll } from '../protocol/revisions.js';
 import type { DocLeaves, RevisionRef } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
 import { UploadRecordView } from './record-view.js';
@@ -51,7 +52,7 @@ export class RemoteState {
   remote: Database;
   #recordStore: Promise<UploadRecordStore> | undefined;
   #interruptedPullCheck: Promise<void> | undefined;
-  readonly #recentlyPulledKeys = new Set<string>();
+  readonly #recentlyPulled = new RevisionSet();
   #restoreCount = 0;
 
   constructor(local: PouchDatabase, remote: Database) {
@@ -83,13 +84,13 @@ export class RemoteState {
   reset(): void {
     this.#recordStore = undefined;
     this.#interruptedPullCheck = undefined;
-    this.#recentlyPulledKeys.clear();
+    this.#recentlyPulled.clear();
   }
 
   /** Whether all leaves of a local change have just been pulled. */
-  wasPulled(row: DocLeaves): boolean {
-    const keys = this.#recentlyPulledKeys;
-    return keys.size > 0 && leavesOf(row).every((leaf) => keys.has(revisionKey(leaf)));
+  wasPulled({ id, changes }: DocLeaves): boolean {
+    const pulled = this.#recentlyPulled;
+    return pulled.hasDocument(id) && changes.every(({ rev }) => pulled.has({ id, rev }));
   }
 
   /**
@@ -104,10 +105,10 @@ export class RemoteState {
     revisions: RevisionRef[],
     { writeCount = revisions.length } = {},
   ): Promise<void> {
-    const present = revisions.filter((leaf) => !this.#recentlyPulledKeys.has(revisionKey(leaf)));
+    const present = revisions.filter((leaf) => !this.#recentlyPulled.has(leaf));
     if (present.length === 0) return;
-    if (this.#recentlyPulledKeys.size > MAX_RECENT_REVISIONS) this.#recentlyPulledKeys.clear();
-    for (const leaf of present) this.#recentlyPulledKeys.add(revisionKey(leaf));
+    if (this.#recentlyPulled.size > MAX_RECENT_REVISIONS) this.#recentlyPulled.clear();
+    for (const leaf of present) this.#recentlyPulled.add(leaf);
     try {
       const [recordStore, updateSeq] = await Promise.all([
         this.recordStore(),
@@ -141,14 +142,14 @@ export class RemoteState {
   async recordShared(rows: DocLeaves[]): Promise<void> {
     if (rows.length === 0) return;
     const recordStore = await this.recordStore();
-    await recordStore.record({ present: rows.flatMap(leavesOf) });
+    await recordStore.record({ present: leavesOfAll(rows) });
   }
 
   /** Clears the upload records, because the server has lost documents. */
   async handleRestore(): Promise<void> {
     this.local.log.warn('The server may have lost documents; discarding the upload records');
     this.#restoreCount += 1;
-    this.#recentlyPulledKeys.clear();
+    this.#recentlyPulled.clear();
     const recordStore = await this.recordStore();
     await recordStore.clear();
   }

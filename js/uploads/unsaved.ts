@@ -1,8 +1,8 @@
 // Decides which of the revisions that the server lacks are reported to the app. The others stay
 // recorded as missing, because a restore check would otherwise take them for lost.
+import { RevisionSet } from '../protocol/revision-set.js';
 import pMap from 'p-map';
 import { MAX_CONCURRENT_TREE_READS, type PouchDatabase } from '../routes/plain/pouch-database.js';
-import { revisionKey } from '../protocol/revisions.js';
 import type { RevisionRef } from '../protocol/types.js';
 import type { UploadRecordStore } from './record-store.js';
 
@@ -20,9 +20,10 @@ export async function selectUnsaved(
 ): Promise<RevisionRef[]> {
   if (missing.length === 0) return [];
   const records = await recordStore.read();
-  const denied = records.missing.filter(({ isDeniedDesignDoc }) => isDeniedDesignDoc);
-  const deniedKeys = new Set(denied.map(revisionKey));
-  const candidates = missing.filter((revision) => !deniedKeys.has(revisionKey(revision)));
+  const denied = new RevisionSet(
+    records.missing.filter(({ isDeniedDesignDoc }) => isDeniedDesignDoc),
+  );
+  const candidates = missing.filter((revision) => !denied.has(revision));
   const lacksBody = await pMap(candidates, (leaf) => local.isLeafWithoutBody(leaf), {
     concurrency: MAX_CONCURRENT_TREE_READS,
   });

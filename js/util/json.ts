@@ -18,6 +18,7 @@ export function totalJsonLength(values: readonly object[]): number {
 
 /** Returns the size of a string in UTF-8 bytes, without encoding it. */
 export function utf8Length(text: string): number {
+  if (!/[\u0080-\uffff]/.test(text)) return text.length;
   let byteCount = text.length;
   for (let index = 0; index < text.length; index++) {
     const codeUnit = text.charCodeAt(index);

@@ -69,6 +69,9 @@ impl Entry {
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     entries: VecDeque<Entry>,
+    /// The position of the first waiting entry, or the length if there is none. Each chunk of a
+    /// response asks for that entry, and thousands of others may precede it.
+    first_waiting: usize,
     enqueued_count: u32,
     group_count: u32,
     held_bytes: u64,
@@ -94,6 +97,7 @@ impl Queue {
             .map(|entry| entry.held_bytes)
             .sum();
         self.held_bytes -= bytes;
+        self.find_first_waiting(self.first_waiting.saturating_sub(entry_count));
         bytes
     }
 
@@ -118,7 +122,9 @@ impl Queue {
     }
 
     pub(super) fn waiting(&self) -> impl Iterator<Item = &Entry> + Clone {
-        self.iter().filter(|entry| entry.state == State::Waiting)
+        self.entries
+            .range(self.first_waiting..)
+            .filter(|entry| entry.state == State::Waiting)
     }
 
     /// Returns `first`, which must be the first waiting entry, and those that can share its request.
@@ -132,7 +138,11 @@ impl Queue {
     }
 
     pub(super) fn set_state(&mut self, key: Key, state: State) {
-        self.entry_mut(key).state = state;
+        let position = self.position_of(key);
+        self.entries[position].state = state;
+        if state == State::Waiting || position == self.first_waiting {
+            self.find_first_waiting(position);
+        }
     }
 
     /// Queues the rest of an attachment, and forgets its failures.
@@ -150,6 +160,7 @@ impl Queue {
                 entry.state = State::Finished;
             }
         }
+        self.find_first_waiting(self.first_waiting);
     }
 
     pub(super) fn add_held_bytes(&mut self, key: Key, bytes: u64) {
@@ -159,9 +170,8 @@ impl Queue {
 
     /// Makes an entry wait for another request with the same method.
     pub(super) fn requeue(&mut self, key: Key, failures: u32) {
-        let entry = self.entry_mut(key);
-        entry.state = State::Waiting;
-        entry.failures = failures;
+        self.set_state(key, State::Waiting);
+        self.entry_mut(key).failures = failures;
     }
 
     /// Makes an entry wait for a request with another method.
@@ -202,6 +212,17 @@ impl Queue {
             self.entries
                 .insert(first_position + offset, Entry::new(key, method, bytes));
         }
+        self.find_first_waiting(first_position);
+    }
+
+    /// Call this after the entries from `changed_position` on have changed.
+    fn find_first_waiting(&mut self, changed_position: usize) {
+        let start = self.first_waiting.min(changed_position);
+        let others = self
+            .entries
+            .range(start..)
+            .take_while(|entry| entry.state != State::Waiting);
+        self.first_waiting = start + others.count();
     }
 
     fn position_of(&self, key: Key) -> usize {

@@ -89,7 +89,6 @@ pub(super) fn result_from_js(result: JsValue) -> (ItemIndex, Outcome) {
     let value = result.outcome();
     let outcome = match value.as_string().as_deref() {
         None => Outcome::Stubs(stubs_from_js(value.unchecked_ref())),
-        Some("done") => Outcome::Done,
         Some("missing") => Outcome::Missing,
         Some("omitted") => Outcome::Omitted,
         Some(_) => Outcome::Error,

@@ -89,7 +89,7 @@ js_properties! {
     /// What a response says about one item. `Outcome` in src/request.rs documents it.
     interface ItemResult {
         index as index: u32 as "number";
-        outcome as outcome: JsValue as "'done' | HostStubs | 'missing' | 'omitted' | 'error'";
+        outcome as outcome: JsValue as "HostStubs | 'missing' | 'omitted' | 'error'";
     }
 }
 

@@ -224,7 +224,7 @@ export class PouchDatabase extends BaseDatabase {
     };
 
     const results = await read(revisions);
-    for (const result of results) {
+    for (const result of results.filter(({ docs }) => docs.some(({ missing }) => missing))) {
       const rows = await Promise.all(result.docs.map((row) => confirmMissing(result.id, row)));
       result.docs = rows.flat();
     }

@@ -130,9 +130,12 @@ export class PouchChangesReader implements ChangesReader {
     const feed = source.pouch.changes(query);
     this.#currentFeed = feed;
     const emitted: Change[] = [];
+    // The code of an app or of another adapter may use a row again.
+    const isOwnRow = !source.isRemote && !source.hasCustomFeed;
     const onRow = (row: RawChange, pending?: number) => {
-      emitted.push({ ...row, seq: row.seq ?? this.#since });
-      delete row.doc;
+      const seq = row.seq ?? this.#since;
+      emitted.push(isOwnRow ? Object.assign(row, { seq }) : { ...row, seq });
+      if (!isOwnRow) delete row.doc;
       this.#pending = pending ?? null;
     };
     const waitMs = lateEventWaitMs(this.#returnedRows, batchSize);

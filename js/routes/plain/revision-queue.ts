@@ -31,7 +31,7 @@ export class RevisionQueue {
   readonly #sizer: ReadSizer;
   /** One list for each batch. A call does not span two batches. */
   readonly #unread: RevisionRef[][] = [];
-  readonly #buffered: (RevisionRead & { byteCount: number })[] = [];
+  readonly #buffered: { read: RevisionRead; byteCount: number }[] = [];
   #bufferedBytes = 0;
   #isReading = false;
   #failure: { error: unknown } | undefined;
@@ -72,7 +72,7 @@ export class RevisionQueue {
       count += 1;
       takenBytes += byteCount;
     }
-    const reads = this.#buffered.splice(0, count);
+    const reads = this.#buffered.splice(0, count).map(({ read }) => read);
     this.#bufferedBytes -= takenBytes;
     void this.#readAhead();
     return { ...toResult(reads), count, byteCount: takenBytes };
@@ -101,7 +101,7 @@ export class RevisionQueue {
     let totalBytes = 0;
     for (const read of await readOutcomes(this.#source, revisions, this.#signal)) {
       const byteCount = read.outcome.type === 'found' ? totalJsonLength(read.outcome.docs) : 0;
-      this.#buffered.push({ ...read, byteCount });
+      this.#buffered.push({ read, byteCount });
       totalBytes += byteCount;
     }
     this.#bufferedBytes += totalBytes;

@@ -43,6 +43,7 @@ import {
   parseServerInfo,
   type ServerInfo,
 } from '../../protocol/database-info.js';
+import type { DiffFunction } from '../../protocol/diff-result.js';
 import { documentPath } from '../../protocol/paths.js';
 import type {
   DatabaseInfo,
@@ -64,7 +65,7 @@ import { PartialDownloads } from './download/partial-downloads.js';
 import { SharedDownloads } from './download/shared-downloads.js';
 import { Job } from './job.js';
 import { createDefaultFetch, createPrivateAdapter, type Endpoint } from '../private-adapter.js';
-import { createServerDiff, postRevsDiff, type DiffFunction } from './revs-diff.js';
+import { createServerDiff, postRevsDiff } from './revs-diff.js';
 import type { JsonRequest, TransferSettings, WriteFunction } from '../transfer.js';
 import { Uploader } from './upload/uploader.js';
 

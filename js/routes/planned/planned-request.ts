@@ -12,7 +12,7 @@ import { throwIfAborted } from '../../util/async.js';
 import type { JsonRequest, Server } from '../transfer.js';
 
 /** What a response says about one item. `Outcome` in src/request.rs documents the values. */
-export type Outcome = ItemResult['outcome'];
+export type Outcome = 'done' | ItemResult['outcome'];
 
 interface PlannedRequestParts<Item> {
   plan: RequestPlan;
@@ -105,10 +105,15 @@ export class PlannedRequest<Item = unknown> {
   report(items: Item[], outcomeOf: (item: Item) => Outcome = () => 'done', byteCount = 0): void {
     const { engine, jobId, indexes } = this.#parts;
     if (this.signal.aborted) return;
-    const results = items.flatMap((item) => {
+    const done: number[] = [];
+    const others: ItemResult[] = [];
+    for (const item of items) {
       const index = indexes.get(item);
-      return index === undefined ? [] : { index, outcome: outcomeOf(item) };
-    });
-    engine.reportResults(jobId, this.plan.id, results, byteCount);
+      if (index === undefined) continue;
+      const outcome = outcomeOf(item);
+      if (outcome === 'done') done.push(index);
+      else others.push({ index, outcome });
+    }
+    engine.reportResults(jobId, this.plan.id, new Uint32Array(done), others, byteCount);
   }
 }

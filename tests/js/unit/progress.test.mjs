@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ProgressMeter } from '../../../js/progress.js';
+import { RevisionSet } from '../../../js/protocol/revision-set.js';
 
 const row = (id, ...revs) => ({ id, changes: revs.map((rev) => ({ rev })) });
 
@@ -12,7 +13,7 @@ test('a document that the option `first` writes before its diff counts once', ()
   progress.startBatch(rows, 0);
 
   progress.recordWritten([{ id: 'recent', rev: '1-a' }]);
-  progress.recordDiff(rows, { note: { missing: ['1-a'] } }, []);
+  progress.recordDiff(rows, new RevisionSet([{ id: 'note', rev: '1-a' }]), []);
 
   assert.equal(progress.estimate().otherChanges, 1);
 });
@@ -30,7 +31,11 @@ test('a document is pending until its last missing leaf is written', () => {
   const progress = new ProgressMeter();
   const rows = [row('note', '1-a', '1-b', '1-c')];
   progress.startBatch(rows, 0);
-  progress.recordDiff(rows, { note: { missing: ['1-a', '1-b'] } }, []);
+  progress.recordDiff(
+    rows,
+    new RevisionSet(['1-a', '1-b'].map((rev) => ({ id: 'note', rev }))),
+    [],
+  );
 
   progress.recordWritten([{ id: 'note', rev: '1-b' }]);
   assert.equal(progress.estimate().otherChanges, 1);

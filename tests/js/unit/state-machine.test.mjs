@@ -237,8 +237,11 @@ class Simulation {
     const missingIds = changes.map(({ id }) => id).filter((id) => !this.#writtenIds.has(id));
     const missingDocs = missingIds.map((id) => ({ _id: id, _rev: REV }));
     this.#unfetchedDocsByAttempt.set(attempt, missingDocs);
-    const missing = Object.fromEntries(missingIds.map((id) => [id, { missing: [REV] }]));
-    return { type: 'diffed', missing, isCheckpointBlocked: this.#blockedAttempts.has(attempt) };
+    return {
+      type: 'diffed',
+      missingCount: missingIds.length,
+      isCheckpointBlocked: this.#blockedAttempts.has(attempt),
+    };
   }
 
   /**

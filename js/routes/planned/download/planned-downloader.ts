@@ -13,7 +13,7 @@ import { awaitLater, throwIfAborted } from '../../../util/async.js';
 import { restoreAttachments } from '../../download/restore.js';
 import { totalStubBytes } from '../../download/stubs.js';
 import { maxBufferBytesOf } from '../../download/read-sizer.js';
-import { mergeResults } from '../../download/results.js';
+import { createResult } from '../../download/results.js';
 import type {
   Downloader,
   DownloaderOptions,
@@ -60,7 +60,9 @@ export class PlannedDownloader implements Downloader {
         // The app may have replaced a method since these were prefetched.
         source.assertUsable();
         remainingCount -= downloads.length;
-        return mergeResults(downloads.map((download) => download.takeResult()));
+        const result = createResult({});
+        for (const download of downloads) download.moveTo(result);
+        return result;
       },
     };
   }
@@ -157,9 +159,9 @@ export class PlannedDownloader implements Downloader {
       const lookUp = (download: RevisionDownload) => download.lookUpIn(target);
       await pMap(incomplete, lookUp, { concurrency: MAX_CONCURRENT_LOOKUPS });
     }
-    const sharingDocs = findSharingDocs(downloads.flatMap(({ docs }) => docs));
-    for (const download of downloads) download.recordSharing(sharingDocs);
+    const sharingDocs = findSharingDocs(incomplete.flatMap(({ docs }) => docs));
     for (const download of incomplete) {
+      download.recordSharing(sharingDocs);
       const leaves = download.listLackingFiles();
       for (const lacking of leaves) stats.progress.expectFiles(lacking);
       if (this.#options.defersFiles && leaves.every(({ isLarge }) => isLarge))

@@ -9,7 +9,7 @@ import {
 import { ACCEPT_JSON } from '../../../http/types.js';
 import type { Method } from '../../../pouchdb/internals.js';
 import { bulkGetWithHistories, isWrapped } from '../../../pouchdb/wrappers.js';
-import { docsOf, isBulkGetResult } from '../../../protocol/bulk-get.js';
+import { isBulkGetResult } from '../../../protocol/bulk-get.js';
 import { documentPath, hasSafeDocumentPath } from '../../../protocol/paths.js';
 import { generationOf } from '../../../protocol/revisions.js';
 import type { BulkGetEntry, BulkGetResult, RevisionRef } from '../../../protocol/types.js';
@@ -99,7 +99,8 @@ async function getOpenRevs(
 
 function validateDocs(results: BulkGetResult[], context: RequestContext): void {
   for (const { id, docs: rows } of results) {
-    for (const doc of docsOf(rows)) {
+    for (const { ok: doc } of rows) {
+      if (!doc) continue;
       if (doc._id !== id)
         throw badShapeError(context, `the result for ${id} holds another document`);
       if (!doc._revisions && generationOf(doc._rev) !== 1)
@@ -109,7 +110,7 @@ function validateDocs(results: BulkGetResult[], context: RequestContext): void {
 }
 
 function hasDocs({ docs }: BulkGetResult): boolean {
-  return docsOf(docs).length > 0;
+  return docs.some(({ ok }) => ok);
 }
 
 function hasRev(entry: BulkGetEntry): entry is RevisionRef {

@@ -18,7 +18,7 @@ import type { LackingFiles } from '../../../progress.js';
 import { toLackingFiles } from '../../download/lacking-files.js';
 import { findReusable, type ReadFromTarget } from '../../download/reuse.js';
 import { setAttachmentData, totalStubBytes } from '../../download/stubs.js';
-import { createResult, toResult } from '../../download/results.js';
+import { addOutcome } from '../../download/results.js';
 import type { DownloadContext } from './streamed-request.js';
 import type { DownloaderOptions, FetchResult } from '../../download/types.js';
 import type { ReceivedAttachments } from './bulk-attachments.js';
@@ -45,7 +45,7 @@ export class RevisionDownload {
   #attachmentError: unknown;
   #sharesAttachment = false;
   /** Set if the attachments are not downloaded. It takes the place of the documents. */
-  #skipped: FetchResult | undefined;
+  #skipped: { deferred: LackingFiles[] } | undefined;
 
   constructor(revision: RevisionRef, source: HttpDatabase) {
     this.revision = revision;
@@ -76,30 +76,35 @@ export class RevisionDownload {
     };
   }
 
-  /** Also releases the documents. The error of an earlier request may still refer to this object. */
-  takeResult(): FetchResult {
-    const result = this.#skipped ?? this.#result;
-    this.recordRead(UNREAD);
-    return result;
-  }
-
-  /** A document is only part of the result with the data of all its attachments. */
-  get #result(): FetchResult {
+  /**
+   * Adds the outcome to `result`, and releases the documents, because the error of an earlier request
+   * may still refer to this object. A document is only added with the data of all its attachments.
+   */
+  moveTo(result: FetchResult): void {
     const { revision } = this;
-    if (!this.lacksAttachments) return toResult([{ revision, outcome: this.#outcome }]);
-    // It may have been edited and compacted in the meantime.
-    const isMissing = this.#lacking.some(({ shared }) => shared.isRevisionMissing);
-    if (isMissing) return createResult({ missing: [revision] });
-    const error = revisionError(revision, this.#attachmentError, 'fast_sync_attachment');
-    return createResult({ failed: [{ revision, error }] });
+    if (this.#skipped) {
+      result.deferred.push(...this.#skipped.deferred);
+    } else if (!this.lacksAttachments) {
+      addOutcome(result, revision, this.#outcome);
+    } else if (this.#lacking.some(({ shared }) => shared.isRevisionMissing)) {
+      // It may have been edited and compacted in the meantime.
+      result.missing.push(revision);
+    } else {
+      const error = revisionError(revision, this.#attachmentError, 'fast_sync_attachment');
+      result.failed.push({ revision, error });
+    }
+    this.recordRead(UNREAD);
   }
 
   recordRead(outcome: RevisionOutcome): void {
     this.#outcome = outcome;
-    this.#lacking = this.docs.flatMap((doc) => {
+    this.#lacking = [];
+    for (const doc of this.docs) {
+      if (!doc._attachments) continue;
       const shared: SharedResponses = { unchecked: new Map() };
-      return attachmentsOf(doc).map(([name, stub]) => ({ doc, name, stub, shared }));
-    });
+      for (const [name, stub] of attachmentsOf(doc))
+        this.#lacking.push({ doc, name, stub, shared });
+    }
   }
 
   recordFailure(error: unknown): void {
@@ -126,13 +131,13 @@ export class RevisionDownload {
 
   /** Ends the download without the attachments. */
   defer(deferred: LackingFiles[]): void {
-    this.#skipped = createResult({ deferred });
+    this.#skipped = { deferred };
   }
 
   /** Ends the download without a result if no attachment is needed, and returns whether it has. */
   skipUnless(isNeeded: NonNullable<DownloaderOptions['isNeeded']>): boolean {
     if (this.#lacking.some(({ stub }) => isNeeded(this.revision, stub.digest))) return false;
-    this.#skipped = createResult({});
+    this.#skipped = { deferred: [] };
     return true;
   }
 

@@ -54,7 +54,7 @@ export class ChangeBuffer {
    * @returns False, without adding anything, if the rows do not advance the sequence although the
    *   response has one. The same page would otherwise be read forever.
    */
-  add(rows: RawChange[], seqOfLastRow?: Seq, repeats = new Set<RawChange>()): boolean {
+  add(rows: RawChange[], seqOfLastRow?: Seq, repeats?: Set<RawChange>): boolean {
     let seq = this.#lastSeq;
     const changes = rows.map((row, index) => {
       const isLastRow = index === rows.length - 1;
@@ -62,11 +62,11 @@ export class ChangeBuffer {
       return Object.assign(row, { seq });
     });
     if (rows.length > 0 && seqOfLastRow !== undefined && seq === this.#lastSeq) return false;
-    const newChanges = changes.filter((change) => !repeats.has(change));
+    const newChanges = repeats ? changes.filter((change) => !repeats.has(change)) : changes;
     for (const change of newChanges) this.#changes.push(change);
     this.#lastSeq = seq;
     this.#totalCount += rows.length;
-    this.#repeatCount += repeats.size;
+    this.#repeatCount += changes.length - newChanges.length;
     // A response only reports `pending` at its end, so the number of the previous one counts down.
     if (this.#pendingOnServer !== null) {
       this.#pendingOnServer = Math.max(0, this.#pendingOnServer - newChanges.length);

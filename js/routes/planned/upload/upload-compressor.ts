@@ -8,10 +8,10 @@ import { hasErrorClass } from '../../../http/retry-policy.js';
 import type { Log } from '../../../log.js';
 import type { Bytes } from '../../../platform/binary.js';
 import { gzip } from '../../../platform/gzip.js';
+import type { DiffFunction } from '../../../protocol/diff-result.js';
 import { docsToLeaves } from '../../../protocol/revisions.js';
 import type { BulkDocsResult, Doc } from '../../../protocol/types.js';
 import { cancelledError } from '../../../util/async.js';
-import type { DiffFunction } from '../revs-diff.js';
 import type { Server, TransferSettings } from '../../transfer.js';
 
 /** A shorter body takes only a packet or two, and is not worth the requests that confirm it. */
@@ -103,6 +103,6 @@ export class UploadCompressor {
     const sample = docsToLeaves(docs.slice(-SAMPLE_DOCS));
     const { missing, failed } = await this.#diff(sample, signal);
     if (failed.length > 0) return 'unknown';
-    return Object.keys(missing).length > 0 ? 'missing' : 'present';
+    return missing.isEmpty ? 'present' : 'missing';
   }
 }

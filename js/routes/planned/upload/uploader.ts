@@ -6,17 +6,12 @@ import { isDenial, RestartRequiredError } from '../../../errors.js';
 import { isPermanent, retryAfterOf } from '../../../http/retry-policy.js';
 import { BUILTIN_BATCH_SIZE } from '../../../options.js';
 import { findRejections, splitAtDesignDocs } from '../../../protocol/bulk-docs.js';
-import {
-  attachmentsOf,
-  docsToLeaves,
-  isMissingIn,
-  revisionOf,
-} from '../../../protocol/revisions.js';
+import type { DiffFunction } from '../../../protocol/diff-result.js';
+import { attachmentsOf, docsToLeaves, revisionOf } from '../../../protocol/revisions.js';
 import type { BulkDocsResult, Doc } from '../../../protocol/types.js';
 import { MIN_LARGE_BYTES } from '../../download/lacking-files.js';
 import { Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
-import type { DiffFunction } from '../revs-diff.js';
 import type { Server, TransferSettings, WriteRequest } from '../../transfer.js';
 import { UploadCompressor, type BulkDocsRequest } from './upload-compressor.js';
 import { binaryByteLengthOf, encodeBulkDocs, measureUpload } from './upload-encoding.js';
@@ -83,7 +78,7 @@ export class Uploader {
     const { failureCount } = this.#target.outages;
     const { missing, failed } = await this.#diff(docsToLeaves(docs), signal);
     const isPresent = (doc: Doc) =>
-      !isMissingIn(missing, revisionOf(doc)) && !failed.some(({ id }) => id === doc._id);
+      !missing.has(revisionOf(doc)) && !failed.some(({ id }) => id === doc._id);
     tally.recordUpload(docs.filter(isPresent), [], failureCount);
   }
 
