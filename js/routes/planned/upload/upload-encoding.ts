@@ -16,20 +16,41 @@ import type { Attachment, Doc } from '../../../protocol/types.js';
 import { isPlainObject } from '../../../util/clone.js';
 import { utf8Length } from '../../../util/json.js';
 
-/**
- * Returns the JSON of a `_bulk_docs` request, as consecutive parts that split no character.
- *
- * The planner sends a very large document on its own. Its base64 does not pass through
- * `JSON.stringify`, which would hold another copy of it in memory.
- */
-export async function encodeBulkDocs(docs: Doc[]): Promise<string[]> {
-  const onlyDoc = docs.length === 1 ? docs[0] : undefined;
-  if (onlyDoc?._attachments && !onlyDoc._deleted && isCopyable(onlyDoc)) {
-    return ['{"new_edits":false,"docs":[', ...(await encodeDoc(onlyDoc)), ']}'];
+const BODY_START = '{"new_edits":false,"docs":[';
+const BODY_END = ']}';
+
+/** Serializes a document without attachments once, for both its size and its first request. */
+export class UploadEncoder {
+  readonly #unsentJson = new Map<Doc, string>();
+
+  /** Returns the bytes that a document adds to a request, including its comma. */
+  measure(doc: Doc): number {
+    if (doc._attachments) return measureWithAttachments(doc) + 1;
+    const json = JSON.stringify(doc);
+    this.#unsentJson.set(doc, json);
+    return utf8Length(json) + 1;
   }
-  const inlined: Doc[] = [];
-  for (const doc of docs) inlined.push(await withInlineAttachments(doc));
-  return [JSON.stringify({ new_edits: false, docs: inlined })];
+
+  /**
+   * Returns the JSON of a `_bulk_docs` request, as consecutive parts that split no character.
+   *
+   * The planner sends a very large document on its own. Its base64 does not pass through
+   * `JSON.stringify`, which would hold another copy of it in memory.
+   */
+  async encode(docs: Doc[]): Promise<string[]> {
+    const onlyDoc = docs.length === 1 ? docs[0] : undefined;
+    if (onlyDoc?._attachments && !onlyDoc._deleted && isCopyable(onlyDoc)) {
+      return [BODY_START, ...(await encodeDoc(onlyDoc)), BODY_END];
+    }
+    const parts = [BODY_START];
+    for (const doc of docs) {
+      if (parts.length > 1) parts.push(',');
+      parts.push(this.#unsentJson.get(doc) ?? JSON.stringify(await withInlineAttachments(doc)));
+      this.#unsentJson.delete(doc);
+    }
+    parts.push(BODY_END);
+    return [parts.join('')];
+  }
 }
 
 async function encodeDoc(doc: Doc): Promise<string[]> {
@@ -70,8 +91,8 @@ async function withInlineAttachments(doc: Doc): Promise<Doc> {
   return encoded;
 }
 
-/** Returns the bytes that a document adds to a request, without encoding its attachments. */
-export function measureUpload(doc: Doc): number {
+/** Returns the size of a document's JSON in bytes, without encoding its attachments. */
+function measureWithAttachments(doc: Doc): number {
   const attachments = attachmentsOf(doc);
   const entries = attachments.map(([name, attachment]) => [
     name,
@@ -79,8 +100,7 @@ export function measureUpload(doc: Doc): number {
   ]);
   const json = JSON.stringify(entries.length > 0 ? { ...doc, _attachments: entries } : doc);
   const base64Bytes = Math.ceil((binaryByteLengthOf(attachments) * 4) / 3);
-  // One byte is the comma.
-  return utf8Length(json) + base64Bytes + 1;
+  return utf8Length(json) + base64Bytes;
 }
 
 /** Whether a shallow copy of the document is serialized in the same way. */

@@ -14,7 +14,7 @@ import { Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
 import type { Server, TransferSettings, WriteRequest } from '../../transfer.js';
 import { UploadCompressor, type BulkDocsRequest } from './upload-compressor.js';
-import { binaryByteLengthOf, encodeBulkDocs, measureUpload } from './upload-encoding.js';
+import { binaryByteLengthOf, UploadEncoder } from './upload-encoding.js';
 import { copyWithStubs, removeCopies } from './upload-stubs.js';
 import type { WriteTally } from '../../write-tally.js';
 
@@ -35,6 +35,7 @@ interface Upload {
   stubCopies: Map<Doc, Doc>;
   /** The documents that were sent again after an error row. */
   retriedDocs: Set<Doc>;
+  encoder: UploadEncoder;
 }
 
 export class Uploader {
@@ -60,7 +61,14 @@ export class Uploader {
     try {
       const stubCopies = await copyWithStubs(tally.unresolvedDocs, this.#target, request);
       const { signal, isLowPriority = false } = request;
-      const upload = { tally, stubCopies, signal, isLowPriority, retriedDocs: new Set<Doc>() };
+      const upload = {
+        tally,
+        stubCopies,
+        signal,
+        isLowPriority,
+        retriedDocs: new Set<Doc>(),
+        encoder: new UploadEncoder(),
+      };
       if (request.isDiffAssumed) await this.#skipPresent(upload);
       for (const docs of splitAtDesignDocs(tally.unresolvedDocs, batchSize)) {
         await this.#sendInOrder(docs, upload);
@@ -115,7 +123,7 @@ export class Uploader {
     const job: Job<Doc> = new Job({
       server: this.#target,
       settings: { kind: 'write', isLowPriority: upload.isLowPriority },
-      sizeOf: (doc) => measureUpload(stubCopies.get(doc) ?? doc),
+      sizeOf: (doc) => upload.encoder.measure(stubCopies.get(doc) ?? doc),
       send: async (request) => {
         const hasFailedLeaf = request.items.some((doc) => !tally.isUnresolved(doc));
         if (hasFailedLeaf) job.end(new OutdatedJobError());
@@ -162,7 +170,7 @@ export class Uploader {
   /** Returns the results of the rejected documents. */
   async #postBulkDocs(
     request: PlannedRequest<Doc>,
-    { stubCopies, signal }: Upload,
+    { stubCopies, encoder, signal }: Upload,
   ): Promise<BulkDocsResult[]> {
     const docs = request.items.map((doc) => stubCopies.get(doc) ?? doc);
     const post: BulkDocsRequest['post'] = async (body, headers) => {
@@ -171,7 +179,7 @@ export class Uploader {
       this.#settings.stats.recordBytesSent(body.length);
       return findRejections(response, docs, { operation: OPERATION, url: this.#target.baseUrl });
     };
-    const jsonParts = await encodeBulkDocs(docs);
+    const jsonParts = await encoder.encode(docs);
     return this.#compressor.send({ docs, jsonParts, signal, post });
   }
 }
