@@ -209,6 +209,8 @@ export class Attempt implements PushAttempt {
     const { changes } = batch.page;
     if (this.#direction.isPush) this.#direction.pushProgress?.markActive();
     const diff = await batch.diff();
+    if (batch.origin === 'feed' && !this.#hasReachedEnd)
+      this.#pullRecorder?.addDownloads(diff.missing);
     stats.progress.recordDiff(changes, diff.missing, diff.failed);
     if (!diff.missing.isEmpty && !this.#signal.aborted) {
       this.#direction.hooks.onRevisionsMissing();

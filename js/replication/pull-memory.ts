@@ -1,4 +1,4 @@
-// Remembers which revisions a pull has seen on the server, so that the next push between the same
+// Remembers which revisions a pull has downloaded, so that the next push between the same
 // databases need not compare them. Nothing is stored: without this memory, a push compares all.
 //
 // A revision is only remembered once the server has stored a checkpoint after listing it. A backup
@@ -7,6 +7,7 @@ import type { ChangesPage } from '../routes/feed/types.js';
 import type { Database } from '../routes/choose-route.js';
 import { BUILTIN_BATCH_SIZE } from '../options.js';
 import { findSession, type CheckpointDoc } from '../protocol/checkpoint.js';
+import type { RevisionSet } from '../protocol/revision-set.js';
 import { revisionKey } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { RevisionRef } from '../protocol/types.js';
@@ -72,14 +73,18 @@ export class PullRecorder {
   }
 
   /** Call this as soon as a page is read. */
-  addPage({ changes, lastSeq, pending }: ChangesPage): void {
+  addPage({ lastSeq, pending }: ChangesPage): void {
     this.#initialFailureCount ??= this.#source.failureCount;
     this.#updateSeq = Math.max(this.#updateSeq, seqNumber(lastSeq) + (pending ?? 0));
+  }
+
+  /**
+   * Adds the revisions that the local database lacks. The others may still be pending uploads, which
+   * only the diff of a push confirms.
+   */
+  addDownloads(missing: RevisionSet): void {
     if (this.#characterCount > MAX_CHARACTERS) return;
-    const keys: string[] = [];
-    for (const { id, changes: leaves } of changes) {
-      for (const { rev } of leaves) keys.push(revisionKey({ id, rev }));
-    }
+    const keys = missing.list().map(revisionKey);
     if (keys.length === 0) return;
     const text = `,${JSON.stringify(keys).slice(1, -1)}`;
     this.#characterCount += text.length;
