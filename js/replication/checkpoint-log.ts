@@ -11,7 +11,7 @@ import {
   type CheckpointPosition,
 } from '../protocol/checkpoint.js';
 import type { RevisionRef } from '../protocol/types.js';
-import { throwIfAborted } from '../util/async.js';
+import { throwIfAborted, whenSettled } from '../util/async.js';
 
 /** A response that is newer than this is still current enough to base a write on. */
 const MAX_RESPONSE_AGE_MS = 500;
@@ -45,6 +45,8 @@ export class CheckpointLog {
   #lastKnown: CheckpointDoc | undefined;
   /** When `#lastKnown` was read. It is reset by the first write, which makes use of that read. */
   #readAt: number | undefined;
+  /** Settles with {@link read}, which a first pull does not wait for. */
+  #reading: Promise<void> | undefined;
   #keepsHistory = false;
   #recentRevisions: RevisionRef[] = [];
 
@@ -73,7 +75,13 @@ export class CheckpointLog {
   }
 
   /** Reads the starting point. A write before this call, for `since`, discards the history. */
-  async read(): Promise<CheckpointDoc | undefined> {
+  read(): Promise<CheckpointDoc | undefined> {
+    const reading = this.#read();
+    this.#reading = whenSettled(reading);
+    return reading;
+  }
+
+  async #read(): Promise<CheckpointDoc | undefined> {
     this.#lastKnown = await this.peek();
     this.#readAt = performance.now();
     this.#keepsHistory = true;
@@ -156,6 +164,7 @@ export class CheckpointLog {
 
   /** Returns the stored document. The first write can reuse the result of {@link read}. */
   async #getForWrite(): Promise<CheckpointDoc | undefined> {
+    if (!this.#options.signal.aborted) await this.#reading;
     const readAt = this.#readAt;
     this.#readAt = undefined;
     // Once the replication has ended, the app may delete the database and create it again.

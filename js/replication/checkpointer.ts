@@ -29,12 +29,13 @@ import type { PullRecorder } from './pull-memory.js';
 import type { RestoreDetector } from './restore-detector.js';
 
 /**
- * The minimum time between two checkpoints of a bulk transfer. Each one costs up to four requests.
+ * The delay of a checkpoint in a backlog, and the minimum time between two. Each costs up to four
+ * requests, and a short transfer would have to wait for them before it writes its last one.
  */
 const WRITE_INTERVAL_MS = 1_000;
 
-/** The minimum delay of a checkpoint. It lets the last batches of a short transfer share one. */
-const MIN_WRITE_DELAY_MS = 200;
+/** The minimum delay after the backlog. It lets the changes of one write share a checkpoint. */
+const LIVE_WRITE_DELAY_MS = 200;
 
 /**
  * How long the plain route waits for a checkpoint after its attempt has ended. PouchDB's requests
@@ -249,10 +250,8 @@ export class Checkpointer {
     if (this.#options.signal.aborted) return;
     if (seq === this.#position.last_seq && this.#isPositionSaved) return;
     this.#position = { last_seq: seq };
-    const dueAt = Math.max(
-      performance.now() + MIN_WRITE_DELAY_MS,
-      this.#lastWriteAt + WRITE_INTERVAL_MS,
-    );
+    const delayMs = this.#hasCaughtUp ? LIVE_WRITE_DELAY_MS : WRITE_INTERVAL_MS;
+    const dueAt = Math.max(performance.now() + delayMs, this.#lastWriteAt + WRITE_INTERVAL_MS);
     this.#schedule(isUrgent ? 'now' : dueAt);
   }
 

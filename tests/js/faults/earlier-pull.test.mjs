@@ -130,7 +130,7 @@ describe('a restore that loses one pulled note is repaired', { timeout: 60_000 }
       backup.localDocs = structuredClone(database.localDocs);
     };
     couch.faults.add({ when: CHECKPOINT_WRITE, after: 1, action: { name: 'back up', before } });
-    await db.replicate.from(url, { batch_size: 3, batches_limit: 1 });
+    await db.replicate.from(url, { batch_size: 1, batches_limit: 1 });
     assert.equal(backup.localDocs.size, 2);
     restore();
     await scene.assertRepairedByPush();

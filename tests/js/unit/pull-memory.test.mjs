@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { RevisionSet } from '../../../js/protocol/revision-set.js';
 import { PullRecorder, takeMemory } from '../../../js/replication/pull-memory.js';
 
 /** Records a pull with a checkpoint after each page. */
@@ -9,9 +10,13 @@ function pull(pairKey, pageCount, rowCount = 10_000) {
   const recorder = new PullRecorder(/** @type {any} */ ({ failureCount: 0 }), pairKey);
   /** @type {any} */
   const log = { id: '_local/pull', recentRevisions: [], isBehind: () => false };
-  const row = { id: `note:${'0'.repeat(36)}`, seq: 0, changes: [{ rev: `1-${'0'.repeat(32)}` }] };
+  const revisions = Array.from({ length: rowCount }, (_, index) => ({
+    id: `note:${String(index).padStart(36, '0')}`,
+    rev: `1-${'0'.repeat(32)}`,
+  }));
   for (let lastSeq = 1; lastSeq <= pageCount; lastSeq++) {
-    recorder.addPage({ changes: Array(rowCount).fill(row), lastSeq, pending: 0, isEnd: false });
+    recorder.addPage({ changes: [], lastSeq, pending: 0, isEnd: false });
+    recorder.addDownloads(new RevisionSet(revisions));
     const onWritten = recorder.prepareWrite(log, log.lastKnown);
     log.lastKnown = { session_id: 'session', last_seq: lastSeq };
     onWritten();
