@@ -274,6 +274,11 @@ export function isLoginFailure(error: unknown): boolean {
   return hasStatus(error, 401) && isDenial(error);
 }
 
+/** Whether failed logins have locked the account (`couch_auth_lockout` in CouchDB 3.4 and later). */
+export function isLockout(error: unknown): boolean {
+  return hasStatus(error, 403) && /\blocked\b/.test(getString(error, 'reason') ?? '');
+}
+
 /** Whether CouchDB has rejected the password. Any other 401 may come from a gateway. */
 export function isWrongPassword(error: unknown): boolean {
   return getString(error, 'reason') === WRONG_PASSWORD_REASON;

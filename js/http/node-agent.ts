@@ -2,6 +2,8 @@
 import type { Agent, AgentOptions, ClientRequest } from 'node:http';
 import type { Readable } from 'node:stream';
 import { getNodeModule } from '../platform/environment.js';
+import { getProperty } from '../util/guards.js';
+import { isConnectingAgent, SpareConnections } from './spare-connections.js';
 
 /** An agent with the members that Node does not document. */
 interface NodeAgent extends Agent {
@@ -18,6 +20,8 @@ interface HttpModule {
 /** The plugin's agents, by the global agent whose options they copy. */
 const keepAliveAgents = new WeakMap<Agent, NodeAgent>();
 
+const sparesByAgent = new WeakMap<Agent, SpareConnections>();
+
 /**
  * Returns a value for node-fetch's `agent` option that reuses connections. Idle connections do not
  * keep the process alive. Returns `undefined` before Node 20.16, and on other platforms.
@@ -30,12 +34,22 @@ export function getAgentSelector(): ((url: URL) => Agent | undefined) | undefine
   };
 }
 
+/** Prepares connections for parallel requests, unless the app has a proxy or a limit for them. */
+export function expectParallelRequests(url: string): void {
+  const httpModule = getHttpModule(url);
+  const agent = httpModule && getKeepAliveAgent(httpModule);
+  if (!agent || Math.min(agent.maxSockets, agent.maxTotalSockets) < Infinity) return;
+  if (getProperty(agent.options, 'proxyEnv') || !URL.canParse(url)) return;
+  sparesByAgent.get(agent)?.expect(new URL(url).hostname);
+}
+
 /** Closes the plugin's idle connections for the protocol of `url`. */
 export function closeIdleConnections(url: string): void {
   const httpModule = getHttpModule(url);
   const agent = httpModule && keepAliveAgents.get(httpModule.globalAgent);
   const idleSockets = Object.values(agent?.freeSockets ?? {}).flat();
   for (const socket of idleSockets) socket?.destroy();
+  if (agent) sparesByAgent.get(agent)?.close();
 }
 
 function getHttpModule(url: string): HttpModule | undefined {
@@ -46,7 +60,7 @@ function getHttpModule(url: string): HttpModule | undefined {
  * Returns an agent with the options of the global one, such as custom certificates. If the app has
  * replaced the global agent, for example to use a proxy, that agent is returned instead.
  */
-function getKeepAliveAgent({ globalAgent, Agent }: HttpModule): Agent {
+function getKeepAliveAgent({ globalAgent, Agent }: HttpModule): NodeAgent {
   if (globalAgent.constructor !== Agent) return globalAgent;
   const options = { ...globalAgent.options, keepAlive: true };
   let agent = keepAliveAgents.get(globalAgent);
@@ -54,6 +68,9 @@ function getKeepAliveAgent({ globalAgent, Agent }: HttpModule): Agent {
     // Node reads the proxy settings (NODE_USE_ENV_PROXY) from the constructor's options.
     agent = new Agent(options);
     propagateResponseErrors(agent);
+    const prototype = Reflect.getPrototypeOf(agent);
+    if (isConnectingAgent(agent) && isConnectingAgent(prototype))
+      sparesByAgent.set(agent, new SpareConnections(agent, prototype));
     keepAliveAgents.set(globalAgent, agent);
   }
   // The app may have changed these since the last request.

@@ -19,6 +19,7 @@ import type { DiffResult } from '../protocol/diff-result.js';
 import { leavesOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RawChange, Seq } from '../protocol/types.js';
+import type { FeedLogin } from '../routes/planned/feed/feed-login.js';
 import {
   awaitLater,
   createDeferred,
@@ -72,6 +73,10 @@ export interface PipelineOptions {
   onPosition?: (seq: Seq) => void;
   /** See `HttpReaderOptions`. */
   onReconnect?: (interruption: Interruption) => void;
+  /** See `HttpReaderOptions`. It fails with the feed. */
+  login?: FeedLogin;
+  /** Is called for each batch once its downloads, if it has any, are queued. */
+  onPrefetch?: () => void;
   /** Stops all work. The pipeline holds connections and WebAssembly memory until it aborts. */
   signal: AbortSignal;
 }
@@ -212,6 +217,7 @@ export class Pipeline {
   /** Makes {@link nextBatch} throw `error` after the batches that are already prepared. */
   stopReading(error: unknown): void {
     this.#failure ??= { error };
+    this.#options.login?.fail(error);
     this.#produced.notifyAll();
   }
 
@@ -242,6 +248,7 @@ export class Pipeline {
       onLateRow: (row) => this.#queueLateRow(row),
       onPosition,
       onReconnect,
+      login: this.#options.login,
       signal: this.#signal,
     });
   }
@@ -369,7 +376,7 @@ export class Pipeline {
       if (changes.length > BUILTIN_BATCH_SIZE) await yieldToEventLoop();
       return this.#enqueueMissing(await diff);
     });
-    this.#lastEnqueue = whenSettled(fetchJob);
+    this.#lastEnqueue = whenSettled(fetchJob).then(this.#options.onPrefetch);
 
     const finished = createDeferred();
     for (const { id } of changes) this.#unfinishedById.set(id, finished.promise);

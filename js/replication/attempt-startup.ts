@@ -4,20 +4,25 @@
 // first attempt guesses its starting point from the local checkpoint, and starts the pipeline at
 // once. Nothing is written until the server's checkpoint has confirmed the guess. If the guess was
 // wrong, that pipeline is discarded. An attempt that has to wait for another tab makes no guess.
+//
+// With a password, only one request is sent until it has succeeded. If possible, that is the feed.
 import type { Interruption } from '../routes/planned/feed/http-reader.js';
 import type { HttpDatabase } from '../routes/planned/http-database.js';
 import type { PouchDatabase } from '../routes/plain/pouch-database.js';
 import { loadCachedServer, type CachedServer } from '../routes/plain/server-cache.js';
-import { hasStatus, RestartRequiredError } from '../errors.js';
+import { hasStatus, isLockout, RestartRequiredError } from '../errors.js';
 import { Pipeline } from '../pipeline/pipeline.js';
 import { replicatePriorityDocs } from '../pipeline/priority-docs.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
+import { isEmptyDatabase } from '../protocol/database-info.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import type { Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
+import { isPlainRemote } from '../routes/choose-route.js';
+import { FeedLogin } from '../routes/planned/feed/feed-login.js';
 import { UploadObserver } from '../uploads/observer.js';
 import { scopeOf, UNFILTERED_SCOPE } from '../uploads/scope.js';
-import { awaitLater, createChildController, throwIfAborted } from '../util/async.js';
+import { awaitLater, createChildController, resolveWithin, throwIfAborted } from '../util/async.js';
 import { Attempt, type AttemptCallbacks } from './attempt.js';
 import type { CatchUpWait } from './catch-up-lock.js';
 import { Checkpointer, waitForFinalCheckpoint, type StartingPoint } from './checkpointer.js';
@@ -25,6 +30,9 @@ import type { Direction } from './direction.js';
 import { EarlierPull } from './earlier-pull.js';
 import { UnconfirmedFeedError, type FeedGuard } from './feed-guard.js';
 import { pairKeyOf, PullRecorder, takeMemory } from './pull-memory.js';
+
+/** If the local database takes longer to open, a login with `GET /db` makes use of that time. */
+const MAX_GUESS_WAIT_MS = 300;
 
 export interface StartupOptions extends AttemptCallbacks {
   direction: Direction;
@@ -59,6 +67,8 @@ interface RunningPipeline {
   pipeline: Pipeline;
   observer: UploadObserver | undefined;
   controller: AbortController;
+  /** Set if its first request was the login. */
+  login: FeedLogin | undefined;
 }
 
 export class AttemptStartup {
@@ -87,17 +97,11 @@ export class AttemptStartup {
 
   /** @throws if a database fails, or the signal aborts. */
   async run(): Promise<Attempt> {
-    const { hooks, remoteState, catchUpLock, name } = this.#direction;
+    const { hooks, remoteState } = this.#direction;
     await hooks.waitForTurn();
     if (this.#options.isRetry) remoteState?.reset();
-    // Getting the lock and opening the local database can take as long as a round trip.
-    const loggingIn = awaitLater(this.#logIn());
-    if (catchUpLock) this.#catchUpWait = await catchUpLock.startAttempt(name, this.#options.signal);
-
-    const [guess] = await Promise.all([this.#guessStart(), this.#openPullMemory()]);
-    await loggingIn;
-    // A password that the app's `fetch` adds is only known from an earlier session.
-    if (guess?.knownServer?.usesPassword) await this.#logIn({ assumesPassword: true });
+    const guessing = this.#prepareLocally();
+    const [guess] = await Promise.all([guessing, this.#logIn(guessing)]);
     throwIfAborted(this.#options.signal);
     const { replicationId, actualId } = await this.#connect(guess);
 
@@ -127,6 +131,14 @@ export class AttemptStartup {
   /** Once the signal has aborted, waits until the attempt's last checkpoint is written. */
   async waitForFinalCheckpoint(): Promise<void> {
     if (this.#replicationId) await waitForFinalCheckpoint(this.#replicationId);
+  }
+
+  /** Gets the lock and opens the local database, which can take as long as a round trip. */
+  async #prepareLocally(): Promise<Guess | undefined> {
+    const { catchUpLock, name } = this.#direction;
+    if (catchUpLock) this.#catchUpWait = await catchUpLock.startAttempt(name, this.#options.signal);
+    const [guess] = await Promise.all([this.#guessStart(), this.#openPullMemory()]);
+    return guess;
   }
 
   /** Lets a pull remember its revisions, and a push skip those of an earlier pull. */
@@ -193,7 +205,21 @@ export class AttemptStartup {
     };
   }
 
-  #startSpeculatively(guess: Guess): void {
+  /** Guesses that a replication to a server starts at 0 if one of its databases is empty. */
+  async #guessFirstPush(): Promise<Guess | undefined> {
+    const { context, isPush, remoteState } = this.#direction;
+    const { source, target } = context;
+    if (!this.#mayGuess || !isPush) return undefined;
+    const start = { since: 0, isTargetEmpty: false, hasRunBefore: false };
+    // A new device has nothing to push. Starting later would mean reading all that the pull writes.
+    if (remoteState && (await source.isEmpty())) return start;
+    // The plain route sends one request at a time.
+    const info = isPlainRemote(source) ? undefined : target.server?.latestInfo;
+    return info && isEmptyDatabase(info) ? { ...start, isTargetEmpty: true } : undefined;
+  }
+
+  #startSpeculatively(guess: Guess | undefined): void {
+    if (!guess || this.#speculative) return;
     const { source } = this.#direction.context;
     throwIfAborted(this.#options.signal);
     this.#speculative = this.#startPipeline(guess);
@@ -232,25 +258,66 @@ export class AttemptStartup {
 
     // This comes first, because the feed reader learns the server's type from the same response.
     const databasesExist = awaitLater(this.#ensureDatabasesExist());
-    if (guess) this.#startSpeculatively(guess);
+    this.#startSpeculatively(guess);
     // There may be a password that the plugin cannot see, and on a new device a typo is likely. So
     // only two requests are sent at first.
-    if (guess) await databasesExist;
+    if (guess && !this.#speculative?.login) await databasesExist;
     const actualId = this.#identify();
-    this.#direction.hooks.onFirstRequestsSent();
+    this.#letOtherDirectionStart();
     await databasesExist;
-    if (!guess) await this.#startPushOfEmptyDatabase();
+    if (!guess) this.#startSpeculatively(await this.#guessFirstPush());
     return { replicationId: await actualId, actualId };
   }
 
-  /** As in PouchDB, `GET /db` is the only request until it has shown that a password is valid. */
-  async #logIn({ assumesPassword = false } = {}): Promise<void> {
+  /** Sends one request to each server that needs a password. They may share an account, so they take turns. */
+  async #logIn(guessing: Promise<Guess | undefined>): Promise<void> {
+    const { isRetry, signal } = this.#options;
     const { source, target } = this.#direction.context;
-    // Two remote databases may belong to the same account, so they take turns.
-    for (const server of [source.server, target.server]) {
-      throwIfAborted(this.#options.signal);
-      if (assumesPassword || server?.usesPassword) await server?.ensureExists();
+    for (const { server } of [target, source]) {
+      // The other direction of a `sync` may just have logged in.
+      if (!server || (server.isLoggedIn && !isRetry)) continue;
+      if (!isRetry) server.prepareConnections();
+      // A password that the app's `fetch` adds is only known from an earlier session.
+      const usesPassword = server.usesPassword || (await guessing)?.knownServer?.usesPassword;
+      if (!usesPassword) continue;
+      const start = server === source ? await this.#guessLoginFeed(guessing) : undefined;
+      throwIfAborted(signal);
+      await (start ? this.#logInWithFeed(server, start) : server.ensureExists());
     }
+  }
+
+  /** Returns where the feed starts, if it should be the login. */
+  async #guessLoginFeed(guessing: Promise<Guess | undefined>): Promise<Guess | undefined> {
+    const { context, pendingFirst, isPush } = this.#direction;
+    // A filter may delay the response for minutes, and the `first` option has requests of its own.
+    const isFiltered =
+      scopeOf(context.options) !== UNFILTERED_SCOPE || context.source.hasCustomFeed;
+    if (!this.#mayGuess || isFiltered || pendingFirst) return undefined;
+    return isPush
+      ? this.#guessFirstPush()
+      : resolveWithin(guessing, MAX_GUESS_WAIT_MS, this.#options.signal);
+  }
+
+  /** Starts the speculative pipeline. If its first request fails, PouchDB's login follows. */
+  async #logInWithFeed(source: HttpDatabase, start: Guess): Promise<void> {
+    const { signal } = this.#options;
+    const login = new FeedLogin(signal);
+    const running = this.#startPipeline(start, login);
+    const failure = await login.outcome;
+    throwIfAborted(signal);
+    if (!failure) {
+      this.#speculative = running;
+      return;
+    }
+    running.controller.abort();
+    // With any other error, a gateway may only have rejected the parameters.
+    if (hasStatus(failure.error, 401) || isLockout(failure.error)) throw failure.error;
+    await (hasStatus(failure.error, 404) ? source.createIfAllowed() : source.ensureExists());
+  }
+
+  /** After a login with the feed, documents are about to be requested. They get the open connections. */
+  #letOtherDirectionStart(): void {
+    if (!this.#speculative?.login) this.#direction.hooks.onFirstRequestsSent();
   }
 
   async #ensureDatabasesExist(): Promise<void> {
@@ -265,15 +332,6 @@ export class AttemptStartup {
       ([sourceId, targetId]) => hooks.computeReplicationId(sourceId, targetId),
     );
     return awaitLater(Promise.all([replicationId, remoteState?.recordStore()]).then(([id]) => id));
-  }
-
-  /**
-   * A new device has nothing to push. Starting later would mean reading all that the pull writes.
-   */
-  async #startPushOfEmptyDatabase(): Promise<void> {
-    const { context, isPush, remoteState } = this.#direction;
-    if (!this.#mayGuess || !isPush || !remoteState || !(await context.source.isEmpty())) return;
-    this.#startSpeculatively({ since: 0, isTargetEmpty: false, hasRunBefore: false });
   }
 
   // Checkpoints
@@ -328,8 +386,9 @@ export class AttemptStartup {
     const checkpointer = this.#createCheckpointer(replicationId);
     await this.#direction.saveSince(checkpointer, this.#feedGuard);
     const reading = checkpointer.read();
-    this.#direction.hooks.onFirstRequestsSent();
+    this.#letOtherDirectionStart();
     const startingPoint = await reading;
+    this.#direction.hooks.onFirstRequestsSent();
     if ((await actualId) !== replicationId) {
       throw new RestartRequiredError('The server at this URL has been replaced');
     }
@@ -377,7 +436,7 @@ export class AttemptStartup {
     return this.#startPipeline(start);
   }
 
-  #startPipeline(start: PipelineStart): RunningPipeline {
+  #startPipeline(start: PipelineStart, login?: FeedLogin): RunningPipeline {
     const { since, isTargetEmpty, hasRunBefore } = start;
     const { context, stages, isPush, remoteState, pendingFirst } = this.#direction;
     const observer = remoteState && new UploadObserver(remoteState, context, since);
@@ -409,9 +468,11 @@ export class AttemptStartup {
       feedDeferral: isPush ? this.#direction.feedDeferral : undefined,
       onPosition: (seq) => this.#feedGuard.recordPosition(seq),
       onReconnect: (interruption) => this.#onReconnect(interruption),
+      login,
+      onPrefetch: login && (() => this.#direction.hooks.onFirstRequestsSent()),
       signal: controller.signal,
     });
-    return { start, pipeline, observer, controller };
+    return { start, pipeline, observer, controller, login };
   }
 
   /** The server may have been restored while the feed was interrupted. */

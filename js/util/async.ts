@@ -146,3 +146,14 @@ export function fromCallback<T>(
     });
   });
 }
+
+/** Settles like `promise`, or resolves with `undefined` after `timeoutMs` or once the signal aborts. */
+export function resolveWithin<T>(
+  promise: Promise<T>,
+  timeoutMs: number,
+  signal: AbortSignal,
+): Promise<T | undefined> {
+  const timer = createChildController(signal);
+  const timeout = sleep(timeoutMs, timer.signal).then(() => undefined);
+  return Promise.race([promise, timeout]).finally(() => timer.abort());
+}

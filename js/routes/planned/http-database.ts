@@ -13,6 +13,7 @@ import { parseJsonResponse, readText, responseError } from '../../http/body.js';
 import { HttpClient } from '../../http/client.js';
 import { Deadline } from '../../http/deadline.js';
 import { usesBasicAuth } from '../../http/lockout-guard.js';
+import { expectParallelRequests } from '../../http/node-agent.js';
 import type { OutageDetector } from '../../http/outage-detector.js';
 import type { EarlyResults } from '../../http/results-parser.js';
 import { isThrottled, markAsNetworkError } from '../../http/retry-policy.js';
@@ -55,7 +56,7 @@ import type {
 } from '../../protocol/types.js';
 import type { Options } from '../../public-types.js';
 import type { StatsCollector } from '../../stats.js';
-import { createChildController, fromCallback, sleep } from '../../util/async.js';
+import { createChildController, fromCallback, resolveWithin, sleep } from '../../util/async.js';
 import { getProperty, isRecord } from '../../util/guards.js';
 import { canonicalUrl, hasMalformedCredentials, originOf, redactedUrl } from '../../util/url.js';
 import { maxBufferBytesOf } from '../download/read-sizer.js';
@@ -68,6 +69,8 @@ import { createDefaultFetch, createPrivateAdapter, type Endpoint } from '../priv
 import { createServerDiff, postRevsDiff } from './revs-diff.js';
 import type { JsonRequest, TransferSettings, WriteFunction } from '../transfer.js';
 import { Uploader } from './upload/uploader.js';
+
+const INFO_OPERATION = 'Reading the database information';
 
 /** How long a request is retried if the replication can continue without it. */
 const OPTIONAL_RETRY_MS = 2_000;
@@ -140,6 +143,7 @@ export class HttpDatabase extends BaseDatabase {
   #info: Promise<DatabaseInfo> | undefined;
   /** The result of `#info`, or `undefined` if it fails or takes too long. */
   #timelyInfo: Promise<DatabaseInfo | undefined> | undefined;
+  #latestInfo: DatabaseInfo | undefined;
   #hasRequestedInfo = false;
   #serverInfo: Promise<ServerInfo | undefined> | undefined;
   #rootResponse: Promise<HttpResponse> | undefined;
@@ -210,9 +214,19 @@ export class HttpDatabase extends BaseDatabase {
     return usesBasicAuth(this.#adapterHeaders) || this.#client.hasSentPassword;
   }
 
+  /** Whether the database has accepted the credentials, with no 401 or interruption since. */
+  get isLoggedIn(): boolean {
+    return this.#client.isLoggedIn;
+  }
+
   /** Which `fetch` sends the requests, and what it supports. */
   get transport(): Omit<Transport, 'send'> {
     return this.#transport;
+  }
+
+  /** Call this before the first request, if parallel ones will follow it. */
+  prepareConnections(): void {
+    if (!this.#transport.usesAppFetch) expectParallelRequests(this.baseUrl);
   }
 
   override resetConnections(): void {
@@ -494,8 +508,16 @@ export class HttpDatabase extends BaseDatabase {
 
   /** Returns the result of `GET /db`. A valid result is cached. */
   info(): Promise<DatabaseInfo> {
-    if (this.#info) return this.#info;
-    const info = this.#fetchInfo();
+    return this.#info ?? this.#cacheInfo(this.#fetchInfo());
+  }
+
+  /** The latest result of {@link info} that has arrived. */
+  get latestInfo(): DatabaseInfo | undefined {
+    return this.#latestInfo;
+  }
+
+  #cacheInfo(info: Promise<DatabaseInfo>): Promise<DatabaseInfo> {
+    this.#hasRequestedInfo = true;
     this.#info = info;
     this.#timelyInfo = this.#limitWait(info);
     const forget = () => this.forgetInfo();
@@ -507,7 +529,7 @@ export class HttpDatabase extends BaseDatabase {
   /** Like {@link info}, but returns `undefined` if the request fails or takes too long. */
   override async optionalInfo(): Promise<DatabaseInfo | undefined> {
     if (this.capabilities.isDisabled('optionalInfo')) return this.cachedInfo();
-    this.info().catch(this.log.ignoreFailureOf('Reading the database information'));
+    this.info().catch(this.log.ignoreFailureOf(INFO_OPERATION));
     return this.cachedInfo();
   }
 
@@ -530,6 +552,16 @@ export class HttpDatabase extends BaseDatabase {
     await (this.#skipsSetup ? this.optionalInfo() : this.info());
   }
 
+  /** Like {@link ensureExists}, after another request has got a 404. */
+  async createIfAllowed(): Promise<void> {
+    await (this.#mayCreate ? this.#cacheInfo(this.#create()) : this.ensureExists());
+  }
+
+  /** Only the app's instance may create the database, and it only does so on its first use. */
+  get #mayCreate(): boolean {
+    return !this.#skipsSetup && !this.#setup.isComplete;
+  }
+
   get #skipsSetup(): boolean {
     return Boolean(this.#adapterOptions.skip_setup);
   }
@@ -538,14 +570,11 @@ export class HttpDatabase extends BaseDatabase {
   async #limitWait(info: Promise<DatabaseInfo>): Promise<DatabaseInfo | undefined> {
     const result = info.catch(() => undefined);
     if (!this.#skipsSetup) return result;
-    const timer = createChildController(this.#client.signal);
-    const timeout = sleep(OPTIONAL_INFO_WAIT_MS, timer.signal).then(() => undefined);
-    return Promise.race([result, timeout]).finally(() => timer.abort());
+    return resolveWithin(result, OPTIONAL_INFO_WAIT_MS, this.#client.signal);
   }
 
   async #fetchInfo(): Promise<DatabaseInfo> {
-    this.#hasRequestedInfo = true;
-    const operation = 'Reading the database information';
+    const operation = INFO_OPERATION;
     const context = { operation, url: this.baseUrl };
     // Otherwise, a 401 may only mean that a session has expired.
     const isRefusalFinal = usesBasicAuth(this.#adapterHeaders) || this.#client.isLoggedIn;
@@ -555,21 +584,30 @@ export class HttpDatabase extends BaseDatabase {
     const { status } = response;
     if (status === 401 && this.#skipsSetup && isRefusalFinal)
       this.capabilities.disable('optionalInfo');
-    let body = await response.json().catch(() => undefined);
+    const body = await response.json().catch(() => undefined);
     if (response.ok && body === undefined) {
       throw requestError(context, 'the response is not valid JSON', {
         code: 'fast_sync_bad_json',
       });
     }
-    if (status === 404 && !this.#skipsSetup && !this.#setup.isComplete) {
-      // Only the app's instance may create the database, and it only does so on its first use.
-      const { signal } = this.#client;
-      const deadline = new Deadline({ context, timeoutMs: this.stallTimeoutMs, signal });
-      body = await deadline.run(() => this.pouch.info()).finally(() => deadline.end());
-    }
+    if (status === 404 && this.#mayCreate) return this.#create();
     const isRefused = status === 401 || (!response.ok && Boolean(getProperty(body, 'error')));
     if (isRefused) throw statusError(context, body, { status });
+    return this.#recordInfo(body);
+  }
+
+  async #create(): Promise<DatabaseInfo> {
+    const context = { operation: INFO_OPERATION, url: this.baseUrl };
+    const { signal } = this.#client;
+    const deadline = new Deadline({ context, timeoutMs: this.stallTimeoutMs, signal });
+    const body = await deadline.run(() => this.pouch.info()).finally(() => deadline.end());
+    if (getProperty(body, 'error')) throw statusError(context, body, { status: 404 });
+    return this.#recordInfo(body);
+  }
+
+  #recordInfo(body: unknown): DatabaseInfo {
     const info = parseDatabaseInfo(body);
+    this.#latestInfo = info;
     if (info.update_seq !== undefined) this.#probeUrl = this.baseUrl;
     this.recordPurgeCount(info);
     return info;

@@ -174,6 +174,60 @@ for (const variant of ['builtin', 'withWasm']) {
   });
 }
 
+describe('if the feed is the login', () => {
+  const listRequests = (couch) => couch.log.map(({ method, path }) => `${method} ${path}`);
+
+  test('a missing database is created', async (t) => {
+    const { couch, db } = await setup(t);
+
+    await db.sync(REMOTES['the URL'](`${couch.url}/new`));
+
+    assert.deepEqual(listRequests(couch).slice(0, 3), [
+      'GET /new/_changes',
+      'GET /new/',
+      'PUT /new/',
+    ]);
+  });
+
+  test('a missing database is not created with `skip_setup`', async (t) => {
+    const { couch, db } = await setup(t);
+    const remote = REMOTES['a header, with `skip_setup`'](`${couch.url}/new`);
+
+    await assert.rejects(db.replicate.from(remote), { status: 404 });
+
+    assert.ok(!listRequests(couch).includes('PUT /new/'));
+  });
+
+  for (const status of [400, 403, 404, 500]) {
+    test(`a gateway may reject its parameters with ${status}`, async (t) => {
+      const { couch, url, db } = await setup(t);
+      const action = faults.status(status, {
+        error: 'forbidden',
+        reason: 'The request is blocked',
+      });
+      couch.faults.add({ when: ({ query }) => Number(query.limit) > 100, times: Infinity, action });
+
+      const result = await db.replicate.from(REMOTES['the URL'](url));
+
+      assert.equal(result.docs_written, 3);
+      assert.deepEqual(listRequests(couch).slice(0, 2), ['GET /db/_changes', 'GET /db/']);
+    });
+  }
+
+  test('a cancelled sync sends nothing else', async (t) => {
+    const { couch, url, db, failAll } = await setup(t);
+    failAll(faults.hang());
+    const sync = db.sync(REMOTES['the URL'](url), LIVE);
+    await sleep(1_000);
+
+    sync.cancel();
+    await sync;
+    await sleep(60_000);
+
+    assert.deepEqual(listRequests(couch), ['GET /db/_changes']);
+  });
+});
+
 const CREDENTIALS = {
   ...REMOTES,
   '`auth`, not in ASCII': (url) =>

@@ -61,6 +61,7 @@ export class Network {
     this.#sockets.add(server);
     server.on('close', () => this.#sockets.delete(server));
     this.#server.emit('connection', server);
+    process.nextTick(() => client.emit('connect'));
     return client;
   }
 }

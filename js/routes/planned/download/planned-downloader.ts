@@ -1,5 +1,6 @@
 // Downloads the documents of one attempt from a server. All revisions are items of one job, so the
 // planner prefetches across batches, and one buffer covers documents and attachments.
+import { BUILTIN_BATCH_SIZE } from '../../../options.js';
 import pMap from 'p-map';
 import type { HttpDatabase } from '../http-database.js';
 import { Job } from '../job.js';
@@ -76,18 +77,23 @@ export class PlannedDownloader implements Downloader {
   }
 
   async #addToJob(revisions: readonly RevisionRef[]): Promise<Job<RevisionDownload>> {
-    this.#job ??= this.#openJob();
+    this.#job ??= this.#openJob(revisions.length);
     const job = await this.#job;
     job.enqueue(revisions.map((revision) => new RevisionDownload(revision, this.#context.source)));
     return job;
   }
 
-  async #openJob(): Promise<Job<RevisionDownload>> {
+  async #openJob(firstCount: number): Promise<Job<RevisionDownload>> {
     const { source, pluginOptions, stats } = this.#context;
     const { readsLatest = false } = this.#options;
+    const { hasCouchDBFeed } = source.capabilities;
+    // `GET /db` follows such a feed. Its sizes are only worth that round trip for a backlog.
+    const needsInfo = !hasCouchDBFeed || firstCount > BUILTIN_BATCH_SIZE;
+    if (hasCouchDBFeed && needsInfo && this.#isTargetEmpty && !source.latestInfo)
+      source.prepareReads();
     const [info, isCouchDB] = await Promise.all([
-      source.cachedInfo(),
-      !readsLatest && source.isCouchDB(),
+      needsInfo ? source.cachedInfo() : source.latestInfo,
+      !readsLatest && (hasCouchDBFeed || source.isCouchDB()),
     ]);
     const job: Job<RevisionDownload> = new Job({
       server: source,

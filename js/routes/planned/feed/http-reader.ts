@@ -50,6 +50,7 @@ import { ChangeBuffer } from './change-buffer.js';
 import { PageSizer } from './page-sizer.js';
 import { RepeatedStart } from './repeated-start.js';
 import type { ChangesPage, ChangesReader, ReaderOptions } from '../../feed/types.js';
+import type { FeedLogin } from './feed-login.js';
 
 /** Tries of a page before the feed fails. The last ones use PouchDB's request. */
 const MAX_PAGE_TRIES = 4;
@@ -141,6 +142,8 @@ export interface HttpReaderOptions extends Omit<ReaderOptions, 'filter' | 'onLat
   hurriesFirstRows: boolean;
   /** Is called when a live feed resumes waiting for changes after a failed or aborted request. */
   onReconnect?: (interruption: Interruption) => void;
+  /** Until this is accepted, the reader sends only one request, and does not retry it. */
+  login?: FeedLogin;
   stats: StatsCollector;
   log: Log;
 }
@@ -259,7 +262,10 @@ export class HttpChangesReader implements ChangesReader {
   async #detectCheapRows(): Promise<boolean> {
     // A page with documents may be cut off after any row, so each row needs a sequence.
     if (this.#isFiltered || this.#bodySizer) return false;
-    const isCouchDB = await this.#options.source.isCouchDB();
+    const { source, login } = this.#options;
+    const loginFailure = login && (await login.outcome);
+    if (loginFailure) return false;
+    const isCouchDB = await source.isCouchDB();
     if (isCouchDB) this.#sizer.enableSeqInterval();
     return isCouchDB;
   }
@@ -383,7 +389,8 @@ export class HttpChangesReader implements ChangesReader {
    */
   async #prepareRetry(failedTry: FailedTry): Promise<void> {
     const { error, tries } = failedTry;
-    const { source, signal, log } = this.#options;
+    const { source, login, signal, log } = this.#options;
+    if (login && !login.isAccepted) throw error;
     const wasBuiltinRequest = this.#sizer.hasFallenBack && !this.#sizer.isLargerThanBuiltin;
     // A gateway may reject a large `limit` or an unknown parameter with any status but 401.
     const isConclusive = hasStatus(error, 401) || (isPermanent(error) && wasBuiltinRequest);
@@ -541,7 +548,7 @@ export class HttpChangesReader implements ChangesReader {
     page: PageRequest,
     deadline: Deadline,
   ): Promise<unknown> {
-    const { source, stats } = this.#options;
+    const { source, login, stats } = this.#options;
     const path = buildChangesPath(query, {
       ...page,
       since: page.repeatsStart ? 0 : (this.#scannedSeq ?? this.#buffer.lastSeq),
@@ -555,6 +562,7 @@ export class HttpChangesReader implements ChangesReader {
     };
     const startedAt = performance.now();
     const response = await source.fetch(path, { ...(body && { method: 'POST', body }), settings });
+    if (response.ok) login?.accept();
 
     let firstByteAt: number | undefined;
     const onProgress = () => {
@@ -603,6 +611,7 @@ export class HttpChangesReader implements ChangesReader {
     if (rows.length > 0) this.#scannedSeq = undefined;
     this.#firstPage = this.#firstPage?.concat(rows);
     this.#options.onPosition?.(this.#buffer.lastSeq);
+    if (this.#options.login) this.#options.source.capabilities.recordLoginSeq(this.#buffer.lastSeq);
     this.#adaptToBodies(rows);
     this.#updated.notifyAll();
   }
