@@ -1,13 +1,17 @@
-// Checks that a pull never needs more sequential round trips than with the built-in replicator, and
-// that the plain route needs at most a third of them for a backlog.
+// Pins the sequential round trips and the requests of ordinary syncs. Also checks that a pull never
+// needs more round trips than with the built-in replicator, and that the plain route needs at most a
+// third of them for a backlog.
 //
 // In virtual time, code and transfers take no time, so the clock counts the round trips on the
 // longest chain of requests. A backoff counts as the round trips that would have fit into it.
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { startLink } from '../../../scripts/lib/link.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { TEST_LINK_OPTIONS } from '../../support/link.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { setupPouchDBServer } from '../../support/pouchdb-server.mjs';
@@ -18,6 +22,26 @@ import '../../support/virtual-time.mjs';
 
 /** Typical of a mobile network, and long enough that timers of a millisecond do not count. */
 const ROUND_TRIP_MS = 100;
+
+/**
+ * What each task costs in Node: the round trips until its last note is stored, the round trips until
+ * its last response, and its requests. A new connection takes a round trip.
+ *
+ * Every app pays for a higher number, so look for another solution before you raise one.
+ */
+const COSTS = {
+  'a first pull of 80 notes': { password: [3, 5, 6], token: [3, 5, 6] },
+  'a first pull of 1,000 notes': { password: [5, 6, 9], token: [4, 5, 9] },
+  'a first push of 80 notes': { password: [5, 6, 5], token: [4, 5, 5] },
+  'a first push of 1,000 notes': { password: [6, 7, 7], token: [5, 6, 7] },
+  'reopening without news': { password: [0, 3, 5], token: [0, 2, 5] },
+  'reopening with 10 new notes': { password: [3, 4, 7], token: [3, 4, 7] },
+  'reopening with 500 new notes': { password: [5, 6, 10], token: [4, 5, 10] },
+  'reopening live with 10 new notes': { password: [3, 5, 10], token: [3, 5, 10] },
+  'reopening with a local edit': { password: [4, 5, 7], token: [3, 4, 7] },
+  'a live edit': { password: [1, 5, 6], token: [1, 5, 6] },
+  'a copy of 1,000 notes on a server': { password: [7, 9, 14], token: [6, 8, 14] },
+};
 
 /**
  * @typedef {object} Source
@@ -197,6 +221,132 @@ for (const way of ['from', 'to']) {
       const summary = `built-in: ${builtinCount}, plain route: ${plainCount}`;
       t.diagnostic(summary);
       assert.ok(plainCount <= builtinCount / 3, summary);
+    });
+  }
+}
+
+const AUTHORIZATIONS = { password: `Basic ${btoa('anna:secret')}`, token: 'Bearer anna' };
+
+/** Longer than any delay of the plugin, and shorter than the life of an idle connection. */
+const SETTLE_MS = 3_000;
+
+/** An app whose server is behind a link with handshakes. */
+async function setupApp(t, authorization) {
+  const { withWasm: PouchDB } = getPouchVariants(9);
+  const { couch, database } = await setupServer(t, { idleTimeout: 10 * SETTLE_MS });
+  const options = { ...TEST_LINK_OPTIONS, hasHandshake: true };
+  const link = await startLink(
+    { port: Number(new URL(couch.url).port) },
+    { roundTripMs: ROUND_TRIP_MS },
+    options,
+  );
+  t.after(link.close);
+  const open = (name = 'db') =>
+    new PouchDB(`http://127.0.0.1:${link.port}/${name}`, { headers: { authorization } });
+  const db = createLocalDb(t, PouchDB);
+
+  async function startLiveSync() {
+    const sync = db.sync(open(), { live: true, retry: true });
+    t.after(() => sync.cancel());
+    await sleep(SETTLE_MS);
+    return { sync };
+  }
+
+  /** Syncs some notes, and waits until the server has closed all connections. */
+  async function syncEarlier() {
+    database.bulkDocs(makeDocs(20));
+    await db.sync(open());
+    await db.sync(open());
+    await sleep(20 * SETTLE_MS);
+  }
+
+  /** Returns the costs from now on, in the format of {@link COSTS}. */
+  async function measure(replication, noteCount) {
+    const startedAt = performance.now();
+    const earlierCount = link.exchanges.length;
+    let storedAt = startedAt;
+    let storedCount = 0;
+    replication.on('change', (info) => {
+      storedAt = performance.now();
+      storedCount += (info.change ?? info).docs.length;
+    });
+    await sleep(SETTLE_MS);
+    replication.cancel();
+    assert.equal(storedCount, noteCount);
+    const exchanges = link.exchanges.slice(earlierCount);
+    const toRoundTrips = (time) => Math.round((time - startedAt) / ROUND_TRIP_MS);
+    for (const { start, request } of exchanges) t.diagnostic(`${toRoundTrips(start)} ${request}`);
+    const endedAt = Math.max(...exchanges.map(({ end }) => end ?? 0));
+    return [toRoundTrips(storedAt), toRoundTrips(endedAt), exchanges.length];
+  }
+
+  return { couch, database, db, open, startLiveSync, syncEarlier, measure };
+}
+
+/** @typedef {(app: Awaited<ReturnType<typeof setupApp>>) => Promise<number[]>} Task */
+
+/** @type {(count: number) => Task} */
+const firstPull =
+  (count) =>
+  ({ database, db, open, measure }) => {
+    database.bulkDocs(makeDocs(count));
+    return measure(db.replicate.from(open()), count);
+  };
+
+/** @type {(count: number) => Task} */
+const firstPush =
+  (count) =>
+  async ({ db, open, measure }) => {
+    await db.bulkDocs(makeDocs(count));
+    return measure(db.replicate.to(open()), count);
+  };
+
+/** @type {(newCount: number, options?: object) => Task} */
+const reopening =
+  (newCount, options) =>
+  async ({ database, db, open, syncEarlier, measure }) => {
+    await syncEarlier();
+    database.bulkDocs(makeDocs(newCount, 100));
+    return measure(db.sync(open(), options), newCount);
+  };
+
+/** @type {Record<keyof typeof COSTS, Task>} */
+const TASKS = {
+  'a first pull of 80 notes': firstPull(80),
+  'a first pull of 1,000 notes': firstPull(1_000),
+  'a first push of 80 notes': firstPush(80),
+  'a first push of 1,000 notes': firstPush(1_000),
+  'reopening without news': reopening(0),
+  'reopening with 10 new notes': reopening(10),
+  'reopening with 500 new notes': reopening(500),
+  'reopening live with 10 new notes': reopening(10, { live: true, retry: true }),
+
+  async 'reopening with a local edit'({ db, open, syncEarlier, measure }) {
+    await syncEarlier();
+    await db.put({ _id: 'edit' });
+    return measure(db.sync(open()), 1);
+  },
+
+  async 'a live edit'({ db, syncEarlier, startLiveSync, measure }) {
+    await syncEarlier();
+    const { sync } = await startLiveSync();
+    await db.put({ _id: 'edit' });
+    return measure(sync, 1);
+  },
+
+  'a copy of 1,000 notes on a server'({ couch, database, open, measure }) {
+    database.bulkDocs(makeDocs(1_000));
+    couch.db('copy');
+    return measure(open().replicate.to(open('copy')), 1_000);
+  },
+};
+
+for (const [name, task] of Object.entries(TASKS)) {
+  for (const [kind, authorization] of Object.entries(AUTHORIZATIONS)) {
+    test(`the costs of ${name} with a ${kind} are unchanged`, async (t) => {
+      const costs = await task(await setupApp(t, authorization));
+
+      assert.deepEqual(costs, COSTS[name][kind]);
     });
   }
 }
