@@ -85,14 +85,19 @@ export async function yieldToEventLoop(): Promise<void> {
 }
 
 /**
- * Asks the browser to open a connection for requests with credentials. CORS preflights use a
- * separate connection, so the two would otherwise be opened one after the other.
+ * Asks the browser to connect while the local database is being opened. CORS preflights have no
+ * credentials, and use a connection of their own. No request is sent.
  */
 export function preconnect(url: string): void {
   if (!isMainThread) return;
+  addPreconnectHint(url, 'use-credentials');
+  if (!url.startsWith(`${globals.origin}/`)) addPreconnectHint(url, 'anonymous');
+}
+
+function addPreconnectHint(url: string, crossOrigin: 'use-credentials' | 'anonymous'): void {
   const link = document.createElement('link');
   link.rel = 'preconnect';
-  link.crossOrigin = 'use-credentials';
+  link.crossOrigin = crossOrigin;
   link.href = url;
   document.head?.append(link);
   link.remove();
