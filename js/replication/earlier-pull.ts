@@ -2,12 +2,13 @@
 // the server has the checkpoint of that pull. See pull-memory.ts.
 //
 // That is checked before the first upload, and again between the server's and the local write of
-// each checkpoint that passes such revisions. A later restore loses the push's own checkpoint.
+// each checkpoint up to the end of the feed. A later restore loses the push's own checkpoint.
 //
 // No checkpoint reveals a restore just before it was written, or behind a cache. So the server's
 // `update_seq` must not have gone back either, and the newest revisions are looked up.
 import type { Database } from '../routes/choose-route.js';
 import { RestartRequiredError } from '../errors.js';
+import { purgeCountOf } from '../protocol/database-info.js';
 import { revisionKey, toDocLeaves, toRevsDiffRequest } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { DocLeaves } from '../protocol/types.js';
@@ -21,7 +22,7 @@ export class EarlierPull {
   readonly #remote: Database;
   readonly #memory: PullMemory;
   readonly #keys: Set<unknown>;
-  #hasUnconfirmedSkips = false;
+  #hasSkipped = false;
 
   constructor(remote: Database, memory: PullMemory) {
     const keys: unknown = JSON.parse(`[${memory.keys.slice(1)}]`);
@@ -32,8 +33,9 @@ export class EarlierPull {
 
   /** Whether all leaves of a local change were pulled. If so, the caller is taken to skip it. */
   skips({ id, changes }: DocLeaves): boolean {
+    if (this.#keys.size === 0) return false;
     const wasPulled = changes.every(({ rev }) => this.#keys.has(revisionKey({ id, rev })));
-    this.#hasUnconfirmedSkips ||= wasPulled;
+    this.#hasSkipped ||= wasPulled;
     return wasPulled;
   }
 
@@ -45,7 +47,9 @@ export class EarlierPull {
     if (this.#keys.size === 0) return true;
     const isValid = await this.#hasCheckpointAnd(async () => {
       const info = await this.#remote.optionalInfo();
-      return seqNumber(info?.update_seq) >= this.#memory.updateSeq;
+      // PouchDB would upload a purged revision again.
+      if (!info || purgeCountOf(info) > 0) return false;
+      return seqNumber(info.update_seq) >= this.#memory.updateSeq;
     });
     if (!isValid) this.end();
     return isValid;
@@ -58,10 +62,10 @@ export class EarlierPull {
    * @throws {RestartRequiredError} if the server may lack a revision that was skipped.
    */
   async confirmSkips(): Promise<void> {
-    if (!this.#hasUnconfirmedSkips) return;
-    this.#hasUnconfirmedSkips = false;
+    if (!this.#hasSkipped) return;
     const isValid = await this.#hasCheckpointAnd(async () => {
-      const rows = this.#memory.newest.splice(0).map(toDocLeaves);
+      const rows = this.#memory.newest.map(toDocLeaves);
+      this.#memory.newest = [];
       if (rows.length === 0) return true;
       const diff = await this.#remote.revsDiff(toRevsDiffRequest(rows));
       return Object.keys(diff).length === 0;
@@ -72,7 +76,7 @@ export class EarlierPull {
   /** Frees the memory. Call this once all skips are confirmed or discarded. */
   end(): void {
     this.#keys.clear();
-    this.#hasUnconfirmedSkips = false;
+    this.#hasSkipped = false;
   }
 
   /** A request that fails counts as a failed check. */

@@ -40,6 +40,7 @@ async function setup(t, PouchDB, { isNewest = false, rewindsSeq = false } = {}) 
     backup,
     url,
     db,
+    lostId,
     restore,
     restoreAt: (when) => couch.faults.add({ when, action: { name: 'restore', before: restore } }),
     listDiffedIds: () =>
@@ -86,6 +87,15 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       const { url, db, restore, assertRepairedByPush } = await setup(t, PouchDB);
       await db.replicate.from(url);
       restore();
+      await assertRepairedByPush();
+    });
+
+    test('uploads a note again that was purged after the pull', async (t) => {
+      const { couch, database, url, db, lostId, assertRepairedByPush } = await setup(t, PouchDB);
+      await db.replicate.from(url);
+      database.docs.delete(lostId);
+      const action = faults.mapJson((info) => ({ ...info, purge_seq: 1 }));
+      couch.faults.add({ when: { path: /^\/db\/$/ }, times: Infinity, action });
       await assertRepairedByPush();
     });
 
